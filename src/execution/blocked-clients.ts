@@ -8,56 +8,73 @@
  *
  * So an element goes to a waiting client before the next command of any client runs. If the waiting command needs something
  * else first, such as a block from disk, the client keeps its turn: clients that began to wait later are served after it.
+ *
+ * A client of another node has a stand-in in the queue (routing/remote-waits.ts). It keeps its turn in the same way, until the
+ * other node has sent the command again.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import { slotOf } from "../base/slot.ts";
-import { Interrupt } from "../store/interrupt.ts";
 import type { Client, UnblockOutcome } from "./client.ts";
+import type { ElementsMissing, ResolvedArguments } from "./elements-missing.ts";
 import type { Statistics } from "./statistics/statistics.ts";
 
 export const UNBLOCKED = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
-export const ROLE_CHANGED =
-  "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 /** Longer timeouts than a timer can hold are none. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** A command has found no elements, and its client waits for them. */
-export class ElementsMissing extends Interrupt {
-  /** One character per byte. */
-  readonly keys: readonly string[];
-  /** 0: for ever. */
-  readonly timeoutMs: number;
-  /** The key that it was to be served from holds something, but of another type. */
-  readonly isOtherType: boolean;
-
-  constructor(keys: readonly string[], timeoutMs: number, isOtherType: boolean) {
-    super("a command waits for elements");
-    this.keys = keys;
-    this.timeoutMs = timeoutMs;
-    this.isOtherType = isOtherType;
-  }
+/** The parts of a wait that stay the same when it goes on at another node. */
+export interface WaitTerms {
+  /** On the monotonic clock; infinite if there is no timeout. */
+  readonly deadlineMs: number;
+  readonly resolved: ResolvedArguments;
 }
 
-interface Wait {
-  readonly client: Client;
+export function deadlineAfter(clock: Clock, timeoutMs: number): number {
+  const isTimed = timeoutMs > 0 && timeoutMs < TIMER_MS_MAX;
+  return isTimed ? clock.monotonicMs() + timeoutMs : Number.POSITIVE_INFINITY;
+}
+
+interface Place {
   readonly keys: ReadonlySet<string>;
+  /** ElementsMissing.passesOn of the last run. */
+  passesOn: boolean;
+  /** Whether the command is about to run by itself. */
+  isAwake: boolean;
+}
+
+interface Wait extends Place, WaitTerms {
+  readonly client: Client;
   readonly timer: Timer | undefined;
   /** Lets the session go on. */
   parked: PromiseWithResolvers<void>;
   /** The key that its command is to take elements from in this run; undefined: any of them. */
   servedKey: string | undefined;
-  /** The last run has found another type at `servedKey`. */
-  isOtherType: boolean;
-  /** The session is about to run the command by itself. */
-  isAwake: boolean;
+}
+
+/** Keeps the place of another node's client. */
+export interface StandIn extends Place {
+  readonly client: undefined;
+  /** False for a command that takes nothing away: the clients behind it need not wait for it. */
+  readonly isWrite: boolean;
+  /** The number of the last write that the command has seen. */
+  seenWrite: number;
+  onTurn(): void;
+}
+
+/** The clients that wait for one key, the longest wait first. */
+class Queue extends Set<Wait | StandIn> {
+  /** The number of the key's last write. */
+  lastWrite = 0;
 }
 
 export class BlockedClients {
   readonly #clock: Clock;
   readonly #statistics: Statistics;
   readonly #waits = new Map<Client, Wait>();
-  /** By key: the longest wait first. */
-  readonly #queues = new Map<string, Set<Wait>>();
+  readonly #queues = new Map<string, Queue>();
+  #standIns = 0;
+  /** Numbers the writes of keys that have a queue. */
+  #writes = 0;
   /** Keys with a queue that have been written, in the order in which they were. */
   readonly #written = new Set<string>();
   #awake = 0;
@@ -70,11 +87,16 @@ export class BlockedClients {
   }
 
   get count(): number {
-    return this.#waits.size;
+    return this.#waits.size + this.#standIns;
   }
 
   isWaiting(client: Client): boolean {
-    return this.#waits.has(client);
+    return this.#waits.has(client) || client.routing?.peerWait?.hasWaited === true;
+  }
+
+  /** ElementsMissing.resolved of the first run of the client's command; empty during that run. */
+  resolvedOf(client: Client): ResolvedArguments {
+    return this.#waits.get(client)?.resolved ?? [];
   }
 
   /** The key that the client's command is to take elements from; undefined: any of its keys. */
@@ -86,34 +108,70 @@ export class BlockedClients {
   wait(client: Client, missing: ElementsMissing): Promise<void> {
     const known = this.#waits.get(client);
     if (known !== undefined) {
-      known.isOtherType = missing.isOtherType;
+      known.passesOn = missing.passesOn;
       if (known.isAwake) {
         this.#sleep(known);
         known.parked = Promise.withResolvers();
       }
       return known.parked.promise;
     }
-    const { timeoutMs } = missing;
-    const isTimed = timeoutMs > 0 && timeoutMs <= TIMER_MS_MAX;
+    const { timeoutMs, resolved } = missing;
+    const deadlineMs = deadlineAfter(this.#clock, timeoutMs);
     const wait: Wait = {
       client,
       keys: new Set(missing.keys),
-      timer: isTimed
+      deadlineMs,
+      resolved,
+      timer: Number.isFinite(deadlineMs)
         ? this.#clock.after(timeoutMs, () => this.#answer(wait, "timeout"))
         : undefined,
       parked: Promise.withResolvers(),
       servedKey: undefined,
-      isOtherType: false,
+      passesOn: false,
       isAwake: false,
     };
     this.#waits.set(client, wait);
-    for (const key of wait.keys) {
-      const queue = this.#queues.get(key) ?? new Set();
-      this.#queues.set(key, queue.add(wait));
-    }
+    this.#enqueue(wait);
     client.unblock = (outcome) => this.#answer(wait, outcome);
     if (client.hasEnded) client.unblock("timeout");
     return wait.parked.promise;
+  }
+
+  /** Ends the client's wait here without a reply. Returns its terms, or undefined if the client does not wait. */
+  handOver(client: Client): WaitTerms | undefined {
+    const wait = this.#waits.get(client);
+    this.finish(client);
+    return wait;
+  }
+
+  /** Queues a client of another node. `onTurn` is called when its command should run again. */
+  addStandIn({ keys, passesOn }: ElementsMissing, isWrite: boolean, onTurn: () => void): StandIn {
+    const standIn: StandIn = {
+      client: undefined,
+      keys: new Set(keys),
+      passesOn,
+      isAwake: false,
+      isWrite,
+      seenWrite: this.#writes,
+      onTurn,
+    };
+    this.#standIns++;
+    this.#enqueue(standIn);
+    return standIn;
+  }
+
+  /** Called when the stand-in's command has found nothing again. */
+  keepStandIn(standIn: StandIn, { passesOn }: ElementsMissing): void {
+    standIn.passesOn = passesOn;
+    standIn.seenWrite = this.#writes;
+    if (standIn.isAwake) this.#sleep(standIn);
+  }
+
+  removeStandIn(standIn: StandIn): void {
+    const { keys, isAwake, isWrite } = standIn;
+    this.#standIns--;
+    this.#dequeue(standIn);
+    if (isAwake && isWrite) this.#wakeNext(keys);
   }
 
   /** The key bytes[start, end) was written. */
@@ -124,7 +182,10 @@ export class BlockedClients {
       start,
       end,
     );
-    if (this.#queues.has(key)) this.#note(key);
+    const queue = this.#queues.get(key);
+    if (queue === undefined) return;
+    queue.lastWrite = ++this.#writes;
+    this.#note(key);
   }
 
   /** The client's command has run to its end: it waits no more. */
@@ -141,12 +202,19 @@ export class BlockedClients {
     // What a command writes meanwhile comes last.
     for (const key of this.#written) {
       this.#written.delete(key);
-      for (const wait of this.#queues.get(key) ?? []) if (!this.#serve(wait, key, run)) break;
+      const queue = this.#queues.get(key);
+      for (const wait of queue ?? []) {
+        const goesOn =
+          wait.client === undefined
+            ? this.#serveStandIn(wait, queue!)
+            : this.#serve(wait, key, run);
+        if (!goesOn) break;
+      }
     }
     this.isDue = this.#awake > 0;
   }
 
-  /** Lets commands go on whose slot has left: their clients are told where it is. */
+  /** Runs the commands again whose slot has a new owner: they go on waiting there, or get MOVED. */
   wakeElsewhere(isHere: (slot: number) => boolean): void {
     for (const wait of this.#waits.values()) {
       const [key] = wait.keys;
@@ -169,22 +237,29 @@ export class BlockedClients {
       parked.resolve();
       return true;
     }
-    if (reason === parked.promise) return wait.isOtherType;
+    if (reason === parked.promise) return wait.passesOn;
     this.#wake(wait, reason);
     return false;
   }
 
+  /** As #serve(). */
+  #serveStandIn(standIn: StandIn, { lastWrite }: Queue): boolean {
+    if (standIn.seenWrite < lastWrite) this.#wake(standIn);
+    return standIn.isAwake ? !standIn.isWrite : standIn.passesOn;
+  }
+
   /** The session runs the command once `reason` has resolved. */
-  #wake(wait: Wait, reason?: Promise<void>): void {
+  #wake(wait: Wait | StandIn, reason?: Promise<void>): void {
     if (wait.isAwake) return;
     wait.isAwake = true;
     this.#awake++;
     this.isDue = true;
-    wait.parked.resolve(reason);
+    if (wait.client === undefined) wait.onTurn();
+    else wait.parked.resolve(reason);
   }
 
   /** The session has run the command, or will not: the next clients have their turn. */
-  #sleep(wait: Wait): void {
+  #sleep(wait: Place): void {
     wait.isAwake = false;
     this.#awake--;
     for (const key of wait.keys) if (this.#queues.has(key)) this.#note(key);
@@ -196,11 +271,22 @@ export class BlockedClients {
   }
 
   #forget(wait: Wait): void {
-    const { client, keys, timer } = wait;
+    const { client, timer } = wait;
     timer?.cancel();
     client.unblock = undefined;
     this.#waits.delete(client);
-    for (const key of keys) {
+    this.#dequeue(wait);
+  }
+
+  #enqueue(wait: Wait | StandIn): void {
+    for (const key of wait.keys) {
+      const queue = this.#queues.get(key) ?? new Queue();
+      this.#queues.set(key, queue.add(wait));
+    }
+  }
+
+  #dequeue(wait: Wait | StandIn): void {
+    for (const key of wait.keys) {
       const queue = this.#queues.get(key)!;
       queue.delete(wait);
       if (queue.size === 0) this.#queues.delete(key);
@@ -210,14 +296,14 @@ export class BlockedClients {
 
   /** Ends the wait without elements. */
   #answer(wait: Wait, outcome: UnblockOutcome): void {
+    // The wait goes on at the next writer: wakeElsewhere().
+    if (outcome === "role") return;
     const { client, keys, isAwake } = wait;
     this.#forget(wait);
     client.work.abandon();
     if (!client.isClosed) this.#count(client, outcome);
-    if (outcome === "role") client.isClosing = true;
     client.answerParked((reply) => {
       if (outcome === "error") reply.error(UNBLOCKED);
-      else if (outcome === "role") reply.error(ROLE_CHANGED);
       else reply.nullArray();
     });
     wait.parked.resolve();
@@ -235,8 +321,10 @@ export class BlockedClients {
   /** Clients that had to wait for this one go on at once: no other command may come that would serve them. */
   #wakeNext(keys: ReadonlySet<string>): void {
     for (const key of keys) {
-      const [next] = this.#queues.get(key) ?? [];
-      if (next !== undefined) this.#wake(next);
+      for (const next of this.#queues.get(key) ?? []) {
+        this.#wake(next);
+        if (next.client !== undefined || next.isWrite) break;
+      }
     }
   }
 }

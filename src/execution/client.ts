@@ -6,6 +6,7 @@ import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import { UnitWork } from "../store/interrupt.ts";
 import type { CommandSpec } from "./command-table.ts";
+import type { ElementsMissing } from "./elements-missing.ts";
 import type { Transaction } from "./transaction.ts";
 
 /** How the wait of a blocking command ended. `timeout` and `error` also come from CLIENT UNBLOCK; `role`: the node's changed. */
@@ -60,6 +61,15 @@ export interface RoutingView {
   readonly answer: Buffer | undefined;
   /** The smallest write quorum of the sets that the client has written to through this node; infinite if there are none. */
   readonly forwardedQuorum: number;
+  /** Set while a peer runs an attempt of a command that may wait. */
+  readonly peerWait: PeerWaitView | undefined;
+}
+
+export interface PeerWaitView {
+  /** Whether an earlier attempt has found no elements. */
+  readonly hasWaited: boolean;
+  /** Keeps the client's place instead of parking the session. Returns the text of the reply. */
+  onMissing(missing: ElementsMissing): string;
 }
 
 export abstract class Client {

@@ -13,7 +13,6 @@ import { CorruptionError } from "../base/errors.ts";
 import type { Request } from "../resp/request.ts";
 import { COLD_READ, damageRefusal, PREPARING, Refusal } from "../store/interrupt.ts";
 import type { Store } from "../store/store.ts";
-import { ElementsMissing } from "./blocked-clients.ts";
 import { EFFECTS } from "./command-effects.ts";
 import {
   COMMANDS,
@@ -28,6 +27,7 @@ import {
   lookup,
   lookupSubcommand,
 } from "./command-table.ts";
+import { ElementsMissing } from "./elements-missing.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
 import type { Executor } from "./executor.ts";
 import type { Handler, RunningClient, ServerContext } from "./handler.ts";
@@ -349,19 +349,31 @@ export class Dispatcher {
         store.abortUnit();
         client.reply.truncate(start);
         this.#executor.ran = undefined;
-        const refusal = error instanceof CorruptionError ? this.#noteDamage(error) : error;
-        if (refusal instanceof Refusal) {
-          client.work.abandon();
-          // With an open transaction, this command can only be EXEC.
-          if (client.transaction !== undefined) this.#discard(client);
-          client.reply.error(refusal.reply);
-          return undefined;
-        }
+        if (this.#answerAborted(client, error)) return undefined;
         if (!store.isInterrupt(error)) throw error;
         const wait = this.#waitFor(error, client);
         if (wait !== undefined) return wait;
       }
     }
+  }
+
+  /** Answers a command that does not run again after `error`. Returns false for all others. */
+  #answerAborted(client: RunningClient, error: unknown): boolean {
+    const refusal = error instanceof CorruptionError ? this.#noteDamage(error) : error;
+    const peerWait = client.routing?.peerWait;
+    if (refusal instanceof Refusal) {
+      // With an open transaction, this command can only be EXEC.
+      if (client.transaction !== undefined) this.#discard(client);
+      client.reply.error(refusal.reply);
+    } else if (error instanceof ElementsMissing && peerWait !== undefined) {
+      this.effect = "read";
+      client.reply.simple(peerWait.onMissing(error));
+      followWrites(this.#server);
+    } else {
+      return false;
+    }
+    client.work.abandon();
+    return true;
   }
 
   /** Logs damaged data that a command needs, each place once. Returns the error for the client. */

@@ -42,6 +42,16 @@ export function encodeRequest(request: Request, indexes?: readonly number[]): Bu
   return parts;
 }
 
+/** The request with other texts for some arguments, by index. */
+export function encodeReplacing(request: Request, texts: ReadonlyMap<number, string>): Buffer {
+  let encoded = `*${request.count}\r\n`;
+  for (let index = 0; index < request.count; index++) {
+    const word = texts.get(index) ?? request.latin1(index);
+    encoded += `$${word.length}\r\n${word}\r\n`;
+  }
+  return Buffer.from(encoded, "latin1");
+}
+
 /** Hot: every forwarded command. One allocation. */
 function encodeSmall({ bytes, count, starts, ends }: Request): Buffer {
   let length = 0;

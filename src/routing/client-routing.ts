@@ -1,5 +1,5 @@
 /** The routing state of one connection. It is made when there is something to keep: most connections never miss a slot. */
-import type { Client, RoutingView } from "../execution/client.ts";
+import type { Client, PeerWaitView, RoutingView } from "../execution/client.ts";
 import type { Lane } from "./forwarding.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
@@ -63,6 +63,7 @@ export class ClientRouting implements RoutingView {
   heldSinceMs = 0;
   /** The reply to the current request, if the client was parked until it came. */
   answer: Buffer | undefined = undefined;
+  peerWait: PeerWaitView | undefined = undefined;
 
   constructor(kind: ConnectionKind = "client") {
     this.kind = kind;

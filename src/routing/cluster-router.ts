@@ -14,11 +14,11 @@ import type { Clock } from "../base/clock.ts";
 import { slotOf } from "../base/slot.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
+import type { BlockedClients } from "../execution/blocked-clients.ts";
 import { EFFECTS } from "../execution/command-effects.ts";
 import { placesOfKeys } from "../execution/command-keys.ts";
 import {
   type CommandSpec,
-  FLAG_BLOCKING,
   FLAG_MOVABLEKEYS,
   FLAG_READONLY,
   FLAG_WRITE,
@@ -29,15 +29,15 @@ import type { Request } from "../resp/request.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import { commandPlan, transactionPlan, watchedPlan, watchPlan } from "./forward-plans.ts";
 import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
-import { Forwarding, type ForwardPlan, noWriter, SLOT_NOT_SERVED } from "./forwarding.ts";
+import { Forwarding, type ForwardPlan, SLOT_NOT_SERVED } from "./forwarding.ts";
 import { MapReaders } from "./map-readers.ts";
 import { Redirects } from "./redirects.ts";
+import { mayWait, RemoteWaits } from "./remote-waits.ts";
 import { RemoteWatch } from "./remote-watch.ts";
 import { scatter } from "./scatter.ts";
 
 export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
 const READ_ONLY = "READONLY You can't write against a read only replica.";
-const TOPOLOGY_WAIT_MS = 100;
 /** The command has no key, or a key that is too large for any command. */
 const NO_SLOT = -1;
 const SEVERAL_SLOTS = -2;
@@ -48,6 +48,7 @@ export interface RouterParts {
   readonly node: RoutedNode;
   readonly config: Config;
   readonly clock: Clock;
+  readonly blockedClients: BlockedClients;
   /** Executes units whose slot this node owns: parts of scattered commands, and units that were refused elsewhere. */
   executeHere(units: readonly ForwardUnit[]): void;
 }
@@ -108,6 +109,8 @@ export class ClusterRouter implements Router {
   readonly #config: Config;
   readonly #clock: Clock;
   readonly forwarding: Forwarding;
+  readonly waits: RemoteWaits;
+  readonly #blockedClients: BlockedClients;
   readonly mapReaders: MapReaders;
   readonly redirects: Redirects;
   #scatters = 0;
@@ -126,6 +129,8 @@ export class ClusterRouter implements Router {
       abandon: () => node.forwarder.abandon(),
     };
     this.forwarding = new Forwarding({ clock, topology: node.topology, forwarder });
+    this.waits = new RemoteWaits({ node, clock, forwarder, forwarding: this.forwarding });
+    this.#blockedClients = parts.blockedClients;
     this.mapReaders = new MapReaders(node);
     this.redirects = new Redirects({ node, config, clock, mapReaders: this.mapReaders });
   }
@@ -149,9 +154,9 @@ export class ClusterRouter implements Router {
     if (slot === SEVERAL_SLOTS) return this.#routeSeveral(client, spec);
     const set = this.#node.topology.value.ownerOf(slot);
     if (set?.writer?.id === this.#node.id) return this.#here(client, slot);
+    if (client.transaction === undefined && mayWait(spec, client.request))
+      return this.#miss(client, slot, set, false) ?? this.#waitElsewhere(client, slot);
     if (this.#isReplicaRead(client, slot, set, spec.has(FLAG_READONLY))) return undefined;
-    if (spec.has(FLAG_BLOCKING) && client.transaction === undefined)
-      return this.#sendAway(client, slot, set);
     return (
       this.#miss(client, slot, set) ??
       this.#forward(client, set, (finish) => commandPlan(client, spec, slot, finish))
@@ -230,37 +235,18 @@ export class ClusterRouter implements Router {
 
   /** Waits while the slot moves. After the time limit the client gets TRYAGAIN, which is safe: nothing has been done. */
   #waitForSlot(client: RoutedClient, slot: number): Route {
-    const error = `TRYAGAIN slot ${slot} is moving to another replica set`;
-    return this.#hold(client, () => this.#node.heldSlotsChanged(), error);
-  }
-
-  /** Nothing has been done, so a client that has waited for too long gets `error` and may try again. */
-  #hold(client: RoutedClient, changed: () => Promise<void>, error: string): Route {
     const nowMs = this.#clock.monotonicMs();
     const sinceMs = client.routing?.heldSinceMs || nowMs;
     if (nowMs - sinceMs < this.#config.get("cluster-quorum-timeout")) {
       const wait = (): Promise<void> => {
         this.#routingOf(client).heldSinceMs = sinceMs;
-        return changed();
+        return this.#node.heldSlotsChanged();
       };
       return { kind: "wait", wait };
     }
     return refuse(() => {
       client.routing!.heldSinceMs = 0;
-      return error;
-    });
-  }
-
-  /** Resolves when the topology has changed, or after a moment. */
-  #topologyChanged(): Promise<void> {
-    return new Promise((resolve) => {
-      const end = (): void => {
-        timer.cancel();
-        unsubscribe();
-        resolve();
-      };
-      const timer = this.#clock.after(TOPOLOGY_WAIT_MS, end);
-      const unsubscribe = this.#node.topology.onChange(end);
+      return `TRYAGAIN slot ${slot} is moving to another replica set`;
     });
   }
 
@@ -282,14 +268,13 @@ export class ClusterRouter implements Router {
     return { kind: "queue" };
   }
 
-  /** A command that waits for elements is not forwarded: the owner would not know that its client has gone. */
-  #sendAway(client: RoutedClient, slot: number, set: TopologySet | undefined): Route {
-    const { routing } = client;
-    if (routing?.isPeer === true) return refusePeer(routing, slot);
-    if (set?.writer === undefined && this.#holdsUnowned)
-      return this.#hold(client, () => this.#topologyChanged(), noWriter(slot));
-    if (routing !== undefined) routing.heldSinceMs = 0;
-    return set === undefined ? refuse(() => SLOT_NOT_SERVED) : this.#moved(client, slot, set);
+  /** Has the owner run a command that may wait for elements. The client is parked until the reply has come. */
+  #waitElsewhere(client: RoutedClient, slot: number): Route {
+    const settle = (): Promise<void> => {
+      this.#routingOf(client);
+      return this.waits.begin(client, slot, this.#blockedClients.handOver(client));
+    };
+    return { kind: "settle", settle };
   }
 
   #moved(client: RoutedClient, slot: number, set: TopologySet): Route {

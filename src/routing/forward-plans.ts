@@ -16,6 +16,10 @@ const NIL_2 = Buffer.from("*-1\r\n");
 const NIL_3 = Buffer.from("_\r\n");
 const MINUS = 0x2d;
 
+export function nilOf(protocol: 2 | 3): Buffer {
+  return protocol === 3 ? NIL_3 : NIL_2;
+}
+
 export function commandPlan(
   client: RoutedClient,
   spec: CommandSpec,
@@ -93,7 +97,7 @@ export function watchedPlan(
     watch,
     whenRefused: () => {
       unwatch();
-      return protocol === 3 ? NIL_3 : NIL_2;
+      return nilOf(protocol);
     },
     finish(reply) {
       // The transaction may have been too large to be sent. Then the owner still has the watch.

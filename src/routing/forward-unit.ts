@@ -31,13 +31,13 @@ export interface WatchLink {
 
 export interface ForwardUnit {
   /**
-   * Number of the client at the sending node, or of its watch. Units with the same number and slot are executed in order.
+   * Number of the client at the sending node, or of its watch or wait. Units with the same number and slot run in order.
    */
   readonly client: number;
   readonly slot: number;
   /** Epoch of the replica set, as the sender knows it. */
   readonly epoch: number;
-  readonly kind: "command" | "transaction" | "watch" | "unwatch";
+  readonly kind: "command" | "transaction" | "watch" | "unwatch" | "poll" | "unwait";
   /** True for a transaction whose client watches keys at the owner. */
   readonly isWatched: boolean;
   /**
@@ -72,15 +72,17 @@ export function askNode(
   to: TopologyNode,
   question: {
     readonly slot: number;
+    readonly kind?: ForwardUnit["kind"];
+    readonly client?: number;
     readonly words: readonly string[];
     settle(outcome: ForwardOutcome): void;
   },
 ): void {
   const unit: ForwardUnit = {
-    client: NO_CLIENT,
+    client: question.client ?? NO_CLIENT,
     slot: question.slot,
     epoch: 0,
-    kind: "command",
+    kind: question.kind ?? "command",
     protocol: 2,
     isWatched: false,
     watch: undefined,

@@ -39,6 +39,11 @@ export function noWriter(slot: number): string {
   return `TRYAGAIN Slot ${slot} has no writer at the moment`;
 }
 
+/** Returns true if both show the same set with the same writer in the same epoch. */
+export function isSameOwner(a: TopologySet | undefined, b: TopologySet | undefined): boolean {
+  return a?.id === b?.id && a?.epoch === b?.epoch && a?.writer?.id === b?.writer?.id;
+}
+
 /** Returns true if a write with this outcome may be in the owner's log. */
 function mayHaveRun(outcome: ForwardOutcome): boolean {
   if (outcome.kind !== "reply") return outcome.kind === "unknown";
@@ -52,6 +57,8 @@ export interface ForwardPlan {
   readonly kind: ForwardUnit["kind"];
   /** The watch that the unit begins, joins or relies on. */
   readonly watch: RemoteWatch | undefined;
+  /** The wait of which the unit is an attempt (remote-waits.ts). */
+  readonly ticket?: number;
   readonly isWrite: boolean;
   readonly bytes: readonly Buffer[];
   readonly requests: number;
@@ -110,7 +117,7 @@ class Unit implements ForwardUnit {
     onSettled: (unit: Unit, o: ForwardOutcome) => void,
   ) {
     const watch = plan.watch ?? client.routing!.watch;
-    this.client = watch?.slot === plan.slot ? watch.number : client.id;
+    this.client = plan.ticket ?? (watch?.slot === plan.slot ? watch.number : client.id);
     this.protocol = client.reply.protocol;
     this.plan = plan;
     this.place = place;
@@ -267,10 +274,7 @@ export class Forwarding {
   }
 
   #hasNewOwner({ slot, owner }: Lane): boolean {
-    const set = this.#parts.topology.value.ownerOf(slot);
-    return (
-      set?.id !== owner?.id || set?.epoch !== owner?.epoch || set?.writer?.id !== owner?.writer?.id
-    );
+    return !isSameOwner(owner, this.#parts.topology.value.ownerOf(slot));
   }
 
   #put(lane: Lane, unit: Unit, set: TopologySet | undefined): void {

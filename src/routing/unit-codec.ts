@@ -5,7 +5,7 @@
  *        0     8  client    number at the sending node
  *        8     8  epoch     of the replica set, as the sender knows it
  *       16     2  slot
- *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch
+ *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts)
  *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3
  *       20     4  requests  their number, at least one
  *       24     …  requests, in RESP, as a client would send them
@@ -18,7 +18,14 @@ import type { ForwardUnit } from "./forward-unit.ts";
 
 export const UNIT_HEADER_BYTES = 24;
 
-const KINDS: readonly ForwardUnit["kind"][] = ["command", "transaction", "watch", "unwatch"];
+const KINDS: readonly ForwardUnit["kind"][] = [
+  "command",
+  "transaction",
+  "watch",
+  "unwatch",
+  "poll",
+  "unwait",
+];
 const FLAG_WATCHED = 1;
 const FLAG_RESP3 = 2;
 const FLAGS = FLAG_WATCHED | FLAG_RESP3;

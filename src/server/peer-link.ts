@@ -12,10 +12,14 @@
  */
 import type { Socket } from "bun";
 import { forgetSettings } from "../commands/connection/connection.ts";
+import type { PeerWaitView } from "../execution/client.ts";
+import { FLAG_WRITE } from "../execution/command-table.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { ReplySplitter } from "../resp/reply-splitter.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
 import { type ForwardUnit, REFUSED, UNKNOWN, UNWATCHED } from "../routing/forward-unit.ts";
+import { isTicket } from "../routing/wait-messages.ts";
+import { PeerWaits } from "./peer-waits.ts";
 import type { SessionHost } from "./session.ts";
 import { Session } from "./session.ts";
 
@@ -178,6 +182,7 @@ export class PeerLink {
   readonly #idle: PeerSession[] = [];
   /** All sessions: those above, and those that run the EXEC of a watch. */
   readonly #sessions = new Set<PeerSession>();
+  readonly #waits: PeerWaits;
   readonly #unsubscribe: () => void;
   #isClosed = false;
   /** Whether the link takes replies now. If not, onRoom() is called once it does. */
@@ -185,6 +190,7 @@ export class PeerLink {
 
   constructor(parts: PeerLinkParts) {
     this.#parts = parts;
+    this.#waits = new PeerWaits(parts.server, parts.nextId);
     this.#unsubscribe = parts.server.cluster!.topology.onChange(() => this.#endVoidWatches());
   }
 
@@ -194,6 +200,7 @@ export class PeerLink {
     for (const unit of units) {
       const peer = this.#isClosed ? undefined : this.#admit(unit);
       if (peer === undefined) continue;
+      peer.session.routing!.peerWait = this.#waitOf(unit.client, peer.session);
       peer.add(unit);
       peers.add(peer);
     }
@@ -210,13 +217,27 @@ export class PeerLink {
     this.#isClosed = true;
     this.#unsubscribe();
     for (const peer of [...this.#sessions]) peer.close();
+    this.#waits.clear();
     this.#watching.clear();
     this.#busy.clear();
     this.#idle.length = 0;
   }
 
+  #waitOf(ticket: number, session: Session): PeerWaitView | undefined {
+    if (!isTicket(ticket)) return undefined;
+    return {
+      hasWaited: this.#waits.has(ticket),
+      onMissing: (missing) =>
+        this.#waits.onMissing(ticket, missing, session.lastCommand!.has(FLAG_WRITE)),
+    };
+  }
+
   /** Returns the session that executes a unit, or undefined if the unit has been settled without one. */
   #admit(unit: ForwardUnit): PeerSession | undefined {
+    if (unit.kind === "poll" || unit.kind === "unwait") {
+      this.#waits[unit.kind](unit);
+      return undefined;
+    }
     const watch = this.#watching.get(unit.client);
     if (watch?.peer?.isEnded === true) watch.peer = undefined;
     if (unit.kind === "unwatch") {

@@ -24,7 +24,7 @@ import { LatencyMonitor } from "../execution/statistics/latency-monitor.ts";
 import { MemoryGauge } from "../execution/statistics/memory-gauge.ts";
 import { SlowLog } from "../execution/statistics/slow-log.ts";
 import { Statistics } from "../execution/statistics/statistics.ts";
-import { WatchedKeys } from "../execution/watched-keys.ts";
+import { followWrites, WatchedKeys } from "../execution/watched-keys.ts";
 import { ClusterKeys } from "../routing/cluster-keys.ts";
 import { ClusterRouter } from "../routing/cluster-router.ts";
 import { clientsGone } from "../routing/departure.ts";
@@ -95,7 +95,8 @@ export class Server {
       this.#loopback ??= this.peerLink();
       this.#loopback.execute(units);
     };
-    this.#router = node && new ClusterRouter({ node, config, clock, executeHere });
+    const blockedClients = new BlockedClients(clock, statistics);
+    this.#router = node && new ClusterRouter({ node, config, clock, blockedClients, executeHere });
     this.#limits = new ClientLimits({ config, logger, statistics, valueBytesMax });
     const executor = new Executor(clock, COMMAND_HANDLERS);
     this.#context = {
@@ -112,7 +113,7 @@ export class Server {
       host: options.host,
       memory: new MemoryGauge(options.processMemory),
       watchedKeys: new WatchedKeys(),
-      blockedClients: new BlockedClients(clock, statistics),
+      blockedClients,
       cluster: node && clusterContext(node, this.#router!),
       runId: options.runId,
       startedMs: clock.monotonicMs(),
@@ -137,16 +138,7 @@ export class Server {
     this.#clients.onPause = (isPaused) => {
       this.#context.store.keepsExpired = isPaused;
     };
-    // Break watches now, not at EXEC: the slot may be back by then, with other data.
-    node?.topology.onChange(() => {
-      const { value } = node.topology;
-      const isHere = (slot: number) => value.ownerOf(slot)?.writer?.id === node.id;
-      this.#context.watchedKeys.breakElsewhere(isHere);
-      // A change of the role within the set ends waits by suspend().
-      const ownSet = value.setOf(node.id);
-      this.#context.blockedClients.wakeElsewhere((slot) => value.ownerOf(slot) === ownSet);
-      store.collections.mayBegin = !value.nodes.some((other) => other.lacksCollections);
-    });
+    if (node !== undefined) this.#followTopology(node);
     const { largeBytes, inflowMemory } = this.#host;
     this.#stalled = new StalledClients({ largeBytes, inflowMemory, logger });
     const clients = this.#clients;
@@ -154,6 +146,29 @@ export class Server {
     this.#troubles = new TroubleLog(logger);
     this.#admission = new ConnectionAdmission({ config, clients, host: options.host, logger });
     this.#ticker = clock.every(TICK_MS, () => this.#tick());
+  }
+
+  #followTopology({ id, topology }: RoutedNode): void {
+    let epoch = topology.value.setOf(id)?.epoch;
+    this.#gateFormat();
+    topology.onChange(() => {
+      const { value } = topology;
+      const isHere = (slot: number) => value.ownerOf(slot)?.writer?.id === id;
+      // Break watches now, not at EXEC: the slot may be back by then, with other data.
+      this.#context.watchedKeys.breakElsewhere(isHere);
+      const isSameEpoch = epoch === value.setOf(id)?.epoch;
+      epoch = value.setOf(id)?.epoch;
+      this.#context.blockedClients.wakeElsewhere((slot) => isSameEpoch && isHere(slot));
+      this.#gateFormat();
+    });
+  }
+
+  /** Keeps records of format 2 out of the log while a node of the cluster cannot read them. */
+  #gateFormat(): void {
+    const { store, cluster } = this.#context;
+    store.collections.mayBegin = !cluster!.topology.value.nodes.some(
+      (node) => node.lacksCollections,
+    );
   }
 
   #makeAuthority(node: RoutedNode): NodeAuthority {
@@ -194,6 +209,8 @@ export class Server {
   resume(store: Store): void {
     this.#context.store = store;
     store.keepsExpired = this.#clients.pausedUntilMs !== 0;
+    this.#gateFormat();
+    followWrites(this.#context);
     store.resume();
     for (const session of this.#sessions) session.adopt(store);
     this.#dispatcher.adopt(store);
@@ -260,6 +277,7 @@ export class Server {
     const { clock } = this.#options;
     const clients = this.#clients;
     clients.unpause();
+    this.#router?.waits.stop();
     const deadline = clock.monotonicMs() + DRAIN_MS_MAX;
     for (const session of clients.all()) {
       // This session waits for its turn in the middle of a pipeline. The rest of the pipeline is still answered.

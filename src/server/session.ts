@@ -291,10 +291,11 @@ export class Session extends Client implements RunningClient {
     this.release();
   }
 
-  /** Ends the wait of a blocking command because the node's role changes. */
+  /** Ends the wait of WAIT and its like because the node's role changes. Waits for elements go on. */
   unblockForRole(): void {
-    this.#isUnblocked = this.unblock !== undefined;
+    const wasBlocked = this.unblock !== undefined;
     this.unblock?.("role");
+    this.#isUnblocked = wasBlocked && this.unblock === undefined;
   }
 
   /** Uses `store` from now on. Results prepared for a waiting command are void, and watched keys may have changed. */

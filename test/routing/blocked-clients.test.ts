@@ -17,15 +17,20 @@ describe.each(KINDS)("clients that wait, by %s", (kind) => {
   beforeEach(async () => {
     fixture.renew();
     admin = await fixture.named();
+    await untilWaiting(0, 0);
+    await untilWaiting(1, 0);
   });
 
   const popped = (key: string, element: string) => `*2\r\n${bulk(key)}${bulk(element)}`;
 
   /** The reply to a command that waits at the first node, and that of the PING behind it. */
-  async function waiting(command: string): Promise<{ replies: Promise<string[]> }> {
+  async function waiting(
+    command: string,
+    client?: RawConnection,
+  ): Promise<{ replies: Promise<string[]> }> {
     const { blockedClients } = fixture.cluster.writer(0).server.context;
     const count = blockedClients.count;
-    const replies = ask(await fixture.named(), command, "PING");
+    const replies = ask(client ?? (await fixture.named()), command, "PING");
     while (blockedClients.count === count) await Bun.sleep(1);
     return { replies };
   }
@@ -49,7 +54,7 @@ describe.each(KINDS)("clients that wait, by %s", (kind) => {
     const taken: string[] = [];
     let isOver = false;
     const consume = async (_: unknown, index: number): Promise<void> => {
-      const client = await fixture.named();
+      const client = await fixture.named(index % 2);
       while (!isOver) {
         const [reply] = await ask(client, `BLPOP ${one} ${other} 0.00${1 + index}`);
         if (reply !== "*-1\r\n") taken.push(reply!.split("\r\n")[4]!);
@@ -66,79 +71,125 @@ describe.each(KINDS)("clients that wait, by %s", (kind) => {
     isOver = true;
     await Promise.all(consumers);
     expect(new Set(taken).size).toBe(count);
-    expect(fixture.cluster.writer(0).server.context.blockedClients.count).toBe(0);
+    await untilWaiting(0, 0);
   });
 
-  test("another node sends them to the owner, whatever cluster-redirect says", async () => {
+  const waitingAt = (set: number) =>
+    fixture.cluster.writer(set).server.context.blockedClients.count;
+
+  async function untilWaiting(set: number, count: number): Promise<void> {
+    while (waitingAt(set) !== count) await Bun.sleep(1);
+  }
+
+  test("clients of all nodes are served in the order in which they came", async () => {
+    const { here } = fixture;
+    const clients = [];
+    for (const [set, node] of [
+      [1, 0],
+      [0, 0],
+      [0, 1],
+      [1, 0],
+      [0, 0],
+    ])
+      clients.push(await waiting(`BLPOP ${here} 0`, await fixture.named(set, node)));
+    await ask(admin, `RPUSH ${here} 0 1 2 3 4`);
+    for (const [index, { replies }] of clients.entries())
+      expect(await replies).toEqual([popped(here, `${index}`), "+PONG\r\n"]);
+  });
+
+  test("another node answers what is there, mistakes and timeouts", async () => {
     const { there } = fixture;
-    for (const mode of ["auto", "forward", "moved"]) {
-      fixture.redirect(mode);
-      const client = await fixture.named();
-      expect(await ask(client, `BLPOP ${there} 0`), mode).toEqual([fixture.movedTo(there)]);
-    }
-    fixture.redirect("forward");
-    // In a transaction they do not wait.
+    const pop = `BLPOP ${there} 0.01`;
+    expect(await ask(admin, `RPUSH ${there} a`, pop, pop, `BLPOP ${there} -1`)).toEqual([
+      ":1\r\n",
+      popped(there, "a"),
+      "*-1\r\n",
+      "-ERR timeout is negative\r\n",
+    ]);
     const replies = await ask(admin, "MULTI", `RPUSH ${there} a`, `BLPOP ${there} 0`, "EXEC");
     expect(replies.at(-1)).toBe(`*2\r\n:1\r\n${popped(there, "a")}`);
+    fixture.redirect("moved");
+    expect(await ask(admin, pop)).toEqual([fixture.movedTo(there)]);
   });
 
-  test("a replica sends them to the writer, also with READONLY", async () => {
-    const client = await fixture.named(0, 1);
+  test("a client that has left another node is given no element", async () => {
     const { here } = fixture;
-    expect(await ask(client, "READONLY", `BLPOP ${here} 0`)).toEqual([
-      "+OK\r\n",
-      fixture.movedTo(here),
-    ]);
+    const client = await fixture.named(1);
+    await waiting(`BLPOP ${here} 0`, client);
+    const next = await waiting(`BLPOP ${here} 0`);
+    client.close();
+    await untilWaiting(0, 1);
+    await ask(admin, `RPUSH ${here} a`);
+    expect((await next.replies)[0]).toBe(popped(here, "a"));
   });
 
-  test("they are told where their slot has gone", async () => {
+  test("CLIENT UNBLOCK ends a wait at another node", async () => {
+    const client = await fixture.named(1);
+    const id = (await ask(client, "CLIENT ID"))[0]!.slice(1, -2);
+    const { replies } = await waiting(`BLPOP ${fixture.here} 0`, client);
+    expect(await ask(await fixture.named(1), `CLIENT UNBLOCK ${id} ERROR`)).toEqual([":1\r\n"]);
+    expect((await replies)[0]).toStartWith("-UNBLOCKED ");
+  });
+
+  test("a client that waits for another type lets the next one pass", async () => {
+    const { here } = fixture;
+    const sorted = await waiting(`BZPOPMIN ${here} 0`, await fixture.named(1));
+    const list = await waiting(`BLPOP ${here} 0`);
+    await ask(admin, `RPUSH ${here} a`);
+    expect((await list.replies)[0]).toBe(popped(here, "a"));
+    await ask(admin, `ZADD ${here} 1 m`);
+    expect((await sorted.replies)[0]).toBe(`*3\r\n${bulk(here)}${bulk("m")}${bulk("1")}`);
+  });
+
+  test("a wait outlasts the link to the owner", async () => {
     const { cluster, here } = fixture;
-    const { replies } = await waiting(`BLPOP ${here} 0`);
+    const { replies } = await waiting(`BLPOP ${here} 0`, await fixture.named(1));
+    // This reply follows that of the first attempt, whose outcome would be unknown.
+    await ask(await fixture.named(1), `LLEN ${here}`);
+    cluster.links.breakLinks(cluster.writer(0).id);
+    await ask(admin, `RPUSH ${here} a`);
+    expect((await replies)[0]).toBe(popped(here, "a"));
+    await cluster.links.ready();
+  });
+
+  test("waits follow their slot to another set", async () => {
+    const { cluster, here } = fixture;
+    const own = await waiting(`BLPOP ${here} 0`);
+    const other = await waiting(`BLPOP ${here} 0`, await fixture.named(1));
     const slot = slotOfKey(here);
     cluster.move([slot], 1);
     try {
-      expect(await replies).toEqual([fixture.movedTo(here), "+PONG\r\n"]);
+      await untilWaiting(1, 2);
+      await ask(admin, `RPUSH ${here} a a`);
+      expect(await own.replies).toEqual([popped(here, "a"), "+PONG\r\n"]);
+      expect(await other.replies).toEqual([popped(here, "a"), "+PONG\r\n"]);
     } finally {
       cluster.move([slot], 0);
     }
   });
 
-  test("they are held while the slot's set has no writer", async () => {
+  test("a command that finds no writer gets TRYAGAIN in the end", async () => {
     const { cluster, there } = fixture;
     cluster.elect(1, -1);
-    const replies = ask(await fixture.named(), `BLPOP ${there} 0`);
-    await Bun.sleep(20);
-    cluster.elect(1, 0);
-    expect(await replies).toEqual([fixture.movedTo(there)]);
-    cluster.elect(1, -1);
-    cluster.clock.shiftMs += 1e6;
-    const late = ask(await fixture.named(), `BLPOP ${there} 0`);
-    await Bun.sleep(20);
-    cluster.clock.shiftMs += 1e6;
-    expect((await late)[0]).toStartWith("-TRYAGAIN ");
+    cluster.clock.speed = 100;
+    expect((await ask(admin, `BLPOP ${there} 0`))[0]).toStartWith("-TRYAGAIN ");
     cluster.elect(1, 0);
   });
 
-  test("a step-down unblocks them and ends their connections", async () => {
+  test("waits outlast a step-down, and go on at the next writer", async () => {
     const { cluster, here } = fixture;
     const old = cluster.writer(0);
-    const client = await fixture.named();
-    const reply = ask(client, `BLPOP ${here} 0`);
-    while (old.server.context.blockedClients.count === 0) await Bun.sleep(1);
+    const own = await waiting(`BLPOP ${here} 0`);
+    const other = await waiting(`BLPOP ${here} 0`, await fixture.named(1));
     old.authority.isServing = false;
     old.authority.admission = "not-writer";
-    cluster.elect(0, -1);
     await old.server.suspend();
-    expect(await reply).toEqual([
-      "-UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)\r\n",
-    ]);
-    expect(await client.closes(2000)).toBe(true);
-    cluster.elect(0, 0);
+    cluster.elect(0, -1);
     old.server.resume(old.store);
-    old.authority.isServing = true;
-    old.authority.admission = "accept";
-    const { replies } = await waiting(`BLPOP ${here} 0`);
-    expect(await ask(await fixture.named(), `RPUSH ${here} a`)).toEqual([":1\r\n"]);
-    expect(await replies).toEqual([popped(here, "a"), "+PONG\r\n"]);
+    cluster.elect(0, 1);
+    await untilWaiting(0, 2);
+    await ask(await fixture.named(0, 1), `RPUSH ${here} a a`);
+    expect(await own.replies).toEqual([popped(here, "a"), "+PONG\r\n"]);
+    expect(await other.replies).toEqual([popped(here, "a"), "+PONG\r\n"]);
   });
 });

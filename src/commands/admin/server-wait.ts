@@ -12,10 +12,12 @@
  * limit is the smallest Q − 1. A server that is not in a cluster counts no replicas.
  */
 import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
-import { ROLE_CHANGED, UNBLOCKED } from "../../execution/blocked-clients.ts";
+import { UNBLOCKED } from "../../execution/blocked-clients.ts";
 import type { Client, UnblockOutcome } from "../../execution/client.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
 
+const ROLE_CHANGED =
+  "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
 const WAIT_AT_REPLICA =
   "ERR WAIT cannot be used with replica instances. Please also note that since Redis 4.0 if a replica is configured to be writable (which is not the default) writes to replicas are just local and are not propagated.";
 const WAITAOF_AT_REPLICA =

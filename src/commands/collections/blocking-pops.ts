@@ -3,7 +3,7 @@
  * its plain form, and waits where that finds nothing (execution/blocked-clients.ts). Within a transaction none waits.
  */
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
-import { ElementsMissing } from "../../execution/blocked-clients.ts";
+import { ElementsMissing } from "../../execution/elements-missing.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { WRONG_TYPE } from "../../store/collections/collection.ts";
 import {

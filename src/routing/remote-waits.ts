@@ -1,0 +1,244 @@
+/**
+ * Clients of this node that wait for elements of another node (BLPOP and its like). The command never waits at the owner:
+ *
+ *     attempt ──► the owner runs the command ─┬─ elements: the reply
+ *        ▲                                    └─ none: WAITS, and a stand-in keeps the client's place in the key's queue
+ *        └── the poll names the ticket │ the poll fails │ the slot has a new owner
+ *
+ * Only an attempt takes elements, and this node makes one only while the client is there. So a client that has gone gets no
+ * element, and the loss of the owner leaves no doubt: the wait goes on at the next one. One poll for each owner is in flight,
+ * however many clients wait. wait-messages.ts has the messages.
+ */
+import type { Clock, Timer } from "../base/clock.ts";
+import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
+import { deadlineAfter, UNBLOCKED, type WaitTerms } from "../execution/blocked-clients.ts";
+import type { UnblockOutcome } from "../execution/client.ts";
+import { type CommandSpec, FLAG_BLOCKING } from "../execution/command-table.ts";
+import type { Request } from "../resp/request.ts";
+import { encodeReplacing } from "../resp/request-encoder.ts";
+import type { RoutedClient } from "./client-routing.ts";
+import { commandPlan, nilOf } from "./forward-plans.ts";
+import { askNode, type Forwarder, type ForwardOutcome, type RoutedNode } from "./forward-unit.ts";
+import { type Forwarding, isSameOwner, noWriter } from "./forwarding.ts";
+import { decodeReady, decodeWaits, FIRST_TICKET, type WaitsReply } from "./wait-messages.ts";
+
+/** Pause after a refused attempt, unless the slot gets a new owner first. */
+const RETRY_MS = 200;
+/** A command that no owner has accepted yet gets TRYAGAIN after this many refusals: 3 s, as other commands do. */
+const REFUSALS_MAX = 15;
+/** Errors which say that the command has not run, and may succeed later. */
+const TRANSIENT = /^-(TRYAGAIN|NOREPLICAS) /;
+const ERROR_CODE_BYTES = 12;
+
+/** Returns true if the request waits when it finds no elements. */
+export function mayWait(spec: CommandSpec, request: Request): boolean {
+  if (!spec.has(FLAG_BLOCKING)) return false;
+  if (!spec.name.startsWith("xread")) return true;
+  for (let at = 1; at < request.count && !request.isLarge(at); at++) {
+    const word = request.latin1(at).toLowerCase();
+    if (word === "block" || word === "streams") return word === "block";
+    if (word === "group") at += 2;
+  }
+  return false;
+}
+
+class RemoteWait {
+  readonly ticket: number;
+  readonly client: RoutedClient;
+  readonly slot: number;
+  readonly answered = Promise.withResolvers<void>();
+  /** Undefined until a node has found no elements for the command. */
+  terms: WaitTerms | undefined = undefined;
+  deadline: Timer | undefined = undefined;
+  retry: Timer | undefined = undefined;
+  refusals = 0;
+  /** The set that the last attempt went to. */
+  set: TopologySet | undefined = undefined;
+  /** The list of waits that has the stand-in. */
+  poll: Poll | undefined = undefined;
+  isInFlight = false;
+  /** Whether another attempt became due while one was in flight. */
+  isDue = false;
+  /** How the wait ends if the attempt in flight finds nothing. */
+  ending: UnblockOutcome | undefined = undefined;
+
+  constructor(ticket: number, client: RoutedClient, slot: number) {
+    this.ticket = ticket;
+    this.client = client;
+    this.slot = slot;
+  }
+}
+
+interface Poll {
+  readonly node: TopologyNode;
+  readonly link: string;
+  readonly waits: Set<RemoteWait>;
+}
+
+export interface RemoteWaitParts {
+  readonly node: RoutedNode;
+  readonly clock: Clock;
+  readonly forwarder: Forwarder;
+  readonly forwarding: Forwarding;
+}
+
+export class RemoteWaits {
+  readonly #parts: RemoteWaitParts;
+  readonly #waits = new Map<number, RemoteWait>();
+  /** The polls in flight, by link. */
+  readonly #polls = new Map<string, Poll>();
+  #nextTicket = FIRST_TICKET;
+
+  constructor(parts: RemoteWaitParts) {
+    this.#parts = parts;
+    const { topology } = parts.node;
+    topology.onChange(() => {
+      for (const wait of this.#waits.values())
+        if (!isSameOwner(wait.set, topology.value.ownerOf(wait.slot))) this.#attempt(wait);
+    });
+  }
+
+  /**
+   * Runs the client's command at the owner of `slot`. Resolves when the reply is in ClientRouting.answer. `terms` are given if
+   * the command has waited at this node. REQUIRES: the client has a `routing`, and no unit of the slot in flight.
+   */
+  begin(client: RoutedClient, slot: number, terms: WaitTerms | undefined): Promise<void> {
+    const wait = new RemoteWait(this.#nextTicket++, client, slot);
+    this.#waits.set(wait.ticket, wait);
+    if (terms !== undefined) this.#setTerms(wait, terms);
+    client.unblock = (outcome) => this.#unblock(wait, outcome);
+    this.#attempt(wait);
+    if (client.hasEnded) wait.ending = "timeout";
+    return wait.answered.promise;
+  }
+
+  /** Disconnects the waiting clients, since this node stops. A client whose attempt is in flight gets its reply first. */
+  stop(): void {
+    for (const wait of [...this.#waits.values()]) {
+      if (wait.isInFlight) wait.ending = "timeout";
+      else wait.client.kill();
+    }
+  }
+
+  #setTerms(wait: RemoteWait, terms: WaitTerms): void {
+    const { clock } = this.#parts;
+    wait.terms = terms;
+    if (terms.deadlineMs === Number.POSITIVE_INFINITY) return;
+    const leftMs = Math.max(0, terms.deadlineMs - clock.monotonicMs());
+    wait.deadline = clock.after(leftMs, () => this.#unblock(wait, "timeout"));
+  }
+
+  #attempt(wait: RemoteWait): void {
+    wait.isDue = wait.isInFlight;
+    if (wait.isInFlight) return;
+    const { client, slot, ticket, terms } = wait;
+    const { node, forwarding, clock } = this.#parts;
+    wait.retry?.cancel();
+    wait.isInFlight = true;
+    wait.set = node.topology.value.ownerOf(slot);
+    // The unit's lane ends after this call, and the next attempt needs a new one.
+    const finish = (reply: Buffer) => clock.immediate(() => this.#onReply(wait, reply));
+    const plan = {
+      ...commandPlan(client, client.lastCommand!, slot, finish),
+      ticket,
+      whenRefused: () => Buffer.from(`-${noWriter(slot)}\r\n`),
+    };
+    if (terms !== undefined && terms.resolved.length > 0)
+      plan.bytes = [encodeReplacing(client.request, new Map(terms.resolved))];
+    forwarding.send(client, plan, wait.set);
+  }
+
+  #onReply(wait: RemoteWait, reply: Buffer): void {
+    wait.isInFlight = false;
+    const waits = decodeWaits(reply);
+    if (waits !== undefined) {
+      this.#onWaits(wait, waits);
+    } else if (this.#mayRetry(wait, reply)) {
+      wait.retry = this.#parts.clock.after(RETRY_MS, () => this.#attempt(wait));
+    } else {
+      this.#answer(wait, reply);
+      return;
+    }
+    if (wait.ending !== undefined) this.#unblock(wait, wait.ending);
+    else if (wait.isDue) this.#attempt(wait);
+  }
+
+  #mayRetry(wait: RemoteWait, reply: Buffer): boolean {
+    const code = TRANSIENT.exec(reply.toString("latin1", 0, ERROR_CODE_BYTES))?.[1];
+    if (wait.terms !== undefined) return code !== undefined;
+    return code === "TRYAGAIN" && wait.ending === undefined && ++wait.refusals <= REFUSALS_MAX;
+  }
+
+  #onWaits(wait: RemoteWait, { link, timeoutMs, resolved }: WaitsReply): void {
+    if (wait.terms === undefined)
+      this.#setTerms(wait, { deadlineMs: deadlineAfter(this.#parts.clock, timeoutMs), resolved });
+    const known = this.#polls.get(link);
+    const poll = known ?? { node: wait.set!.writer!, link, waits: new Set() };
+    // At the same node the ticket now names the new stand-in, which has to stay.
+    if (wait.poll?.node.id === poll.node.id) wait.poll.waits.delete(wait);
+    else this.#leavePoll(wait);
+    wait.poll = poll;
+    poll.waits.add(wait);
+    if (known !== undefined) return;
+    this.#polls.set(link, poll);
+    this.#sendPoll(poll);
+  }
+
+  #sendPoll(poll: Poll): void {
+    const { forwarder, clock } = this.#parts;
+    askNode(forwarder, poll.node, {
+      slot: 0,
+      kind: "poll",
+      words: ["POLL"],
+      settle: (outcome) => clock.immediate(() => this.#onPolled(poll, outcome)),
+    });
+  }
+
+  #onPolled(poll: Poll, outcome: ForwardOutcome): void {
+    const ready = outcome.kind === "reply" ? decodeReady(outcome.bytes) : undefined;
+    for (const ticket of ready?.tickets ?? []) {
+      const wait = this.#waits.get(ticket);
+      if (wait !== undefined) this.#attempt(wait);
+    }
+    if (ready?.link === poll.link && poll.waits.size > 0) {
+      this.#sendPoll(poll);
+      return;
+    }
+    this.#polls.delete(poll.link);
+    for (const wait of poll.waits) {
+      wait.poll = undefined;
+      this.#attempt(wait);
+    }
+  }
+
+  /** Removes the stand-in at the owner, which gives the next client its turn. */
+  #leavePoll(wait: RemoteWait): void {
+    const { poll, slot, ticket } = wait;
+    if (poll === undefined) return;
+    poll.waits.delete(wait);
+    askNode(this.#parts.forwarder, poll.node, {
+      slot,
+      kind: "unwait",
+      client: ticket,
+      words: ["UNWAIT"],
+      settle: () => undefined,
+    });
+  }
+
+  #unblock(wait: RemoteWait, outcome: UnblockOutcome): void {
+    if (outcome === "role") return;
+    if (wait.isInFlight) wait.ending ??= outcome;
+    else if (outcome === "error") this.#answer(wait, Buffer.from(`-${UNBLOCKED}\r\n`));
+    else this.#answer(wait, nilOf(wait.client.reply.protocol));
+  }
+
+  #answer(wait: RemoteWait, reply: Buffer): void {
+    this.#waits.delete(wait.ticket);
+    wait.deadline?.cancel();
+    wait.retry?.cancel();
+    this.#leavePoll(wait);
+    wait.client.unblock = undefined;
+    wait.client.routing!.answer = reply;
+    wait.answered.resolve();
+  }
+}
