@@ -350,7 +350,6 @@ export class Dispatcher {
         client.reply.truncate(start);
         this.#executor.ran = undefined;
         if (this.#answerAborted(client, error)) return undefined;
-        if (!store.isInterrupt(error)) throw error;
         const wait = this.#waitFor(error, client);
         if (wait !== undefined) return wait;
       }
@@ -390,6 +389,7 @@ export class Dispatcher {
     if (interrupt instanceof ElementsMissing) return this.#block(client, interrupt);
     if (interrupt === COLD_READ)
       return this.#store.resolveCold((missed) => upcomingKeys(client, missed));
+    if (!this.#store.isInterrupt(interrupt)) throw interrupt;
     return this.#store.resolve(interrupt);
   }
 

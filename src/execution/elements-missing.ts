@@ -1,10 +1,10 @@
 /** The interrupt of a command that has found no elements and waits for them (blocked-clients.ts). */
-import { Interrupt } from "../store/interrupt.ts";
 
 /** Arguments whose meaning the first run of a command has fixed, by index: XREAD's `$`. The texts have no spaces. */
 export type ResolvedArguments = readonly (readonly [index: number, text: string])[];
 
-export class ElementsMissing extends Interrupt {
+/** Not an Error, whose stack trace would cost more than the command. */
+export class ElementsMissing {
   /** One character per byte. */
   readonly keys: readonly string[];
   /** 0: for ever. */
@@ -19,7 +19,6 @@ export class ElementsMissing extends Interrupt {
     passesOn: boolean,
     resolved: ResolvedArguments = [],
   ) {
-    super("a command waits for elements");
     this.keys = keys;
     this.timeoutMs = timeoutMs;
     this.passesOn = passesOn;
