@@ -112,6 +112,15 @@ const NEEDS = [
     skips: "tests with redis-py",
   },
   ...[
+    ["php", "php-cli", undefined],
+    ["php-redis", "php-redis", "/usr/share/doc"],
+    ["ruby", "ruby", "/usr/bin"],
+    ["ruby-redis", "ruby-redis", "/usr/share/doc"],
+  ].map(([program, debian, directory]) => ({
+    ...{ program, directory, debian, usedFor: ["test"], installedFor: ["test"] },
+    skips: "tests with phpredis or redis-rb",
+  })),
+  ...[
     ["dockerd", "docker.io"],
     ["docker-compose", "docker-compose"],
     ["debootstrap", "debootstrap"],

@@ -1,9 +1,12 @@
 """redis-py's RedisCluster against dkv, driven by script-clients.ts: `run CONTEXT` or `write LOAD`."""
+import itertools
 import json
 import sys
 import threading
+import zlib
 
 from redis.cluster import ClusterNode, RedisCluster
+from redis.crc import key_slot
 
 
 def connect(ports, **options):
@@ -54,6 +57,18 @@ def replica_reads(_client, context):
     client = connect(context["ports"], read_from_replicas=True)
     for key in context["present"]:
         equal(client.get(key), key)
+    # The library fails only if it meets a key whose own slot a MOVED has named. Such keys are rare, so they are sought.
+    # Before each one it turns to a replica of the second set, by a key that lies where it looks.
+    upper = next(keys_where(lambda own, real: own >= 8192 and real >= 512))
+    for key in itertools.islice(keys_where(lambda own, real: own == real >= 512), 8):
+        equal(client.get(upper), None)
+        equal(client.get(key), None)
+
+
+def keys_where(fits):
+    """Keys by their slot in the library and their slot in dkv."""
+    keys = (b"absent:%d" % i for i in itertools.count())
+    return (key for key in keys if fits(key_slot(key), zlib.crc32(key) & 1023))
 
 
 def scan(client, context):
@@ -66,7 +81,6 @@ FEATURES = {
     "pipelines": pipelines,
     "mixed pipelines": mixed_pipelines,
     "tagged keys": tagged_keys,
-    # First of those that read `present`: what a node has told this address lately, it forwards for some seconds.
     "replica reads": replica_reads,
     "untagged keys": untagged_keys,
     "SCAN": scan,
