@@ -1,10 +1,11 @@
 /**
- * Counters in a cluster of real processes, while writers hand over, processes are paused and slots move. Until so many
- * of these have happened, and then every counter is read through every node.
+ * Counters and job queues in a cluster of real processes, while writers hand over, processes are paused and slots move.
+ * After so many of these, every counter is read through every node, and every queue is audited.
  */
 import { SimRandom } from "../sim/random.ts";
 import { type ClusterProcess, DkvCluster } from "../support/dkv-cluster.ts";
 import { Counters, type WrongCounter } from "./counters.ts";
+import { Queues } from "./queues.ts";
 
 export interface CounterRunOptions {
   readonly seed: number;
@@ -20,6 +21,8 @@ export interface CounterReport {
   /** Transactions, by what EXEC has answered. */
   readonly outcomes: Counters["outcomes"];
   readonly wrong: readonly WrongCounter[];
+  readonly deliveredJobs: number;
+  readonly queueFaults: readonly string[];
   readonly seconds: number;
 }
 
@@ -134,6 +137,8 @@ export async function runCounters(options: CounterRunOptions): Promise<CounterRe
   const cluster = await DkvCluster.start({
     ...{ sets: SETS, nodesPerSet: NODES_PER_SET, writeQuorum: 2 },
   });
+  const ports = cluster.nodes.map(({ port }) => port);
+  const queues = new Queues(TAGS.slice(0, ports.length), ports);
   try {
     const counters = new Counters(seed, TAGS);
     for (let round = 0; round < clientsPerNode; round++)
@@ -146,9 +151,12 @@ export async function runCounters(options: CounterRunOptions): Promise<CounterRe
     for (const { port } of cluster.nodes) wrong.push(...(await counters.wrong(port)));
     return {
       ...{ seed, disturbances: disturber.done, outcomes: counters.outcomes, wrong },
+      queueFaults: await queues.audit(ports[0]!),
+      deliveredJobs: queues.delivered,
       seconds: Math.round((performance.now() - startMs) / 1000),
     };
   } finally {
+    queues.stop();
     await cluster.stop();
   }
 }

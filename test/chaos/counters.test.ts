@@ -10,13 +10,15 @@ const why = whyNoZookeeper();
 if (why !== "") console.warn(`skipped: counters by WATCH: ${why}`);
 
 test.skipIf(why !== "")(
-  "counters by WATCH and EXEC lose no update while writers hand over, processes are paused and slots move",
+  "counters by WATCH and EXEC lose no update, and queues no job, while writers hand over, processes are paused and slots move",
   async () => {
     const report = await runCounters({
       ...{ seed: SEED, disturbances: DISTURBANCES, clientsPerNode: 2, say: () => undefined },
     });
     console.log(JSON.stringify(report));
     expect(report.wrong).toEqual([]);
+    expect(report.queueFaults).toEqual([]);
+    expect(report.deliveredJobs).toBeGreaterThan(DISTURBANCES);
     expect(report.outcomes.done).toBeGreaterThan(DISTURBANCES);
   },
   RUN_MS_MAX,

@@ -130,24 +130,24 @@ export class Counters {
 }
 
 /** Clients that say which library they are have their commands forwarded. */
-const naming: Command = ["CLIENT", "SETINFO", "LIB-NAME", "counters"];
+export const naming: Command = ["CLIENT", "SETINFO", "LIB-NAME", "counters"];
 
 function keysOf(tag: string): string[] {
   return [`a{${tag}}`, `b{${tag}}`];
 }
 
-function isError(reply: ReplyValue): boolean {
+export function isError(reply: ReplyValue): boolean {
   return typeof reply === "string" && reply.startsWith("-");
 }
 
-function outcomeOf(reply: ReplyValue): keyof Counters["outcomes"] {
+export function outcomeOf(reply: ReplyValue): keyof Counters["outcomes"] {
   if (reply === null) return "nil";
   if (Array.isArray(reply)) return "done";
   return String(reply).startsWith("-UNKNOWN") ? "unknown" : "refused";
 }
 
 /** Sends commands in one piece. Throws if the connection ends before all are answered. */
-async function exchange(
+export async function exchange(
   connection: RawConnection,
   commands: readonly Command[],
 ): Promise<ReplyValue[]> {

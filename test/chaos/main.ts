@@ -26,7 +26,7 @@ const values = new Command("npm run chaos --")
   .option("--moves <n>", "instead: slots move all the time, until n moves have been interrupted")
   .option(
     "--counters <n>",
-    "instead: counters by WATCH and EXEC, during n handovers, pauses and moves",
+    "instead: counters by WATCH and EXEC, and job queues, during n handovers, pauses and moves",
   )
   .option("--target <name>", TARGETS.join(" or "), "dkv")
   .option("--seed <n>", "of the choice of faults and commands", `${Date.now() % 1_000_000}`)
@@ -159,7 +159,7 @@ async function countDuring(disturbances: number): Promise<number> {
   const text = JSON.stringify(report, null, 2);
   say(text);
   if (values.json !== undefined) writeFileSync(values.json, `${text}\n`);
-  return report.wrong.length === 0 ? 0 : 1;
+  return report.wrong.length + report.queueFaults.length === 0 ? 0 : 1;
 }
 
 async function run(): Promise<number> {

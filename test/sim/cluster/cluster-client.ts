@@ -12,11 +12,13 @@
  *   register, claim, counter, list, expiring   single commands, some of them over a connection that has said READONLY
  *   watched                                    WATCH, GET, MULTI, SET, EXEC, with pauses in between
  *   pair                                       two keys that are written and read together, in transactions
+ *   (job-queue.ts)                             collections, and commands that wait for elements
  *   (own-keys.ts)                              long pipelines
  */
 import { slotOf } from "../../../src/base/slot.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
+import type { JobQueue } from "../../support/job-queue.ts";
 import type { ReplyValue } from "../../support/raw-connection.ts";
 import type { Asked, History } from "../history.ts";
 import type { Life } from "../process.ts";
@@ -32,6 +34,7 @@ export interface ClientOptions {
   readonly id: number;
   readonly servers: readonly string[];
   readonly history: History;
+  readonly queue: JobQueue;
   readonly mix: ClientMix;
   readonly way: ClientWay;
   readonly ensemble: MemoryEnsemble;
@@ -55,6 +58,8 @@ const STAGED_BYTES = 64 * 1024 + 1;
 const STAGED_BYTES_MAX = 256 * 1024;
 const PIPELINE_SHARE = 0.05;
 const PIPELINE_MAX = 100;
+const QUEUE_SHARE = 0.1;
+const TAKE_MS_MAX = 1000;
 const MGET_SHARE = 0.05;
 const MGET_KEYS = 3;
 const PAUSE_SHARE = 0.01;
@@ -113,29 +118,52 @@ export class ClusterClient {
     while (this.#options.goesOn()) {
       await this.#think();
       const isReadonly = random.chance(mix.replicaShare);
-      if (random.chance(PIPELINE_SHARE)) {
-        await this.#pipeline(random.magnitude(2, PIPELINE_MAX));
-        continue;
-      }
-      if (random.chance(MGET_SHARE)) {
-        await this.#readSeveral(isReadonly);
-        continue;
-      }
-      if (random.chance(PAUSE_SHARE)) {
-        await this.#pauseOthers();
-        continue;
-      }
-      if (random.chance(mix.updateShare)) {
+      if (random.chance(PIPELINE_SHARE)) await this.#pipeline(random.magnitude(2, PIPELINE_MAX));
+      else if (random.chance(MGET_SHARE)) await this.#readSeveral(isReadonly);
+      else if (random.chance(PAUSE_SHARE)) await this.#pauseOthers();
+      else if (random.chance(QUEUE_SHARE)) await this.#useQueue();
+      else if (random.chance(mix.updateShare))
         await this.#update(this.#chooseKey("watched"), isReadonly);
-        continue;
-      }
-      const key = this.#chooseKey(random.pick(KINDS));
-      const isRead = random.chance(READ_SHARE);
-      if (isRead) await this.operate(key, { kind: "get" }, isReadonly);
-      else if (kindOf(key) === "watched") await this.#update(key, isReadonly);
-      else await this.operate(key, this.#chooseWrite(key));
+      else await this.#useKey(this.#chooseKey(random.pick(KINDS)), isReadonly);
     }
     await this.#readOwn();
+  }
+
+  async #useKey(key: string, isReadonly: boolean): Promise<void> {
+    if (this.#random.chance(READ_SHARE)) await this.operate(key, { kind: "get" }, isReadonly);
+    else if (kindOf(key) === "watched") await this.#update(key, isReadonly);
+    else await this.operate(key, this.#chooseWrite(key));
+  }
+
+  async #useQueue(): Promise<void> {
+    const { queue } = this.#options;
+    if (this.#random.chance(0.45)) {
+      await queue.add(async (commands) => (await this.#askQueue(commands))?.outcome ?? "refused");
+      return;
+    }
+    const reply = await this.#askQueue([queue.take(this.#random.magnitude(1, TAKE_MS_MAX) / 1000)]);
+    if (reply?.outcome === "unknown") queue.unknownTakes++;
+    else if (typeof reply?.value === "string") queue.delivered.push(reply.value);
+  }
+
+  /** Throws if the queue is not as its clients were told. Returns false if it could not be read. */
+  async auditQueue(): Promise<boolean> {
+    const { queue } = this.#options;
+    const reply = await this.#askQueue(queue.audit);
+    if (reply?.outcome !== "done") return false;
+    const faults = queue.faultsOf(reply.value);
+    if (faults.length > 0) throw new Error(faults.join("\n"));
+    return true;
+  }
+
+  /** Returns the last reply; undefined if nothing was sent. */
+  async #askQueue(commands: readonly Command[]): Promise<Reply | undefined> {
+    const slot = slotOfKey(this.#options.queue.tag);
+    const link = await this.#connect(slot, false);
+    if (link === undefined) return undefined;
+    const reply = (await link.ask(commands)).at(-1)!;
+    if (reply.outcome !== "done") await this.#retryLater(slot, link, reply);
+    return reply;
   }
 
   /** One operation; whether it was done. */

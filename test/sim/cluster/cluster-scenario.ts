@@ -5,6 +5,7 @@
  *   safety phase: faults ─► liveness phase: every client is served in time ─► all keys are read ─► nodes agree ─► checks
  */
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
+import { JobQueue } from "../../support/job-queue.ts";
 import { FaultSchedule, standardFaults } from "../faults.ts";
 import { History } from "../history.ts";
 import { SimRandom } from "../random.ts";
@@ -49,6 +50,7 @@ class ClusterRun {
   readonly #faults: FaultSchedule;
   /** Keys that one client alone uses. */
   readonly #ownKeys: string[] = [];
+  readonly #queue = new JobQueue("jobs");
   #goesOn = true;
   #clientsLeft = 0;
   /** Clients that have been served since the faults stopped. */
@@ -109,6 +111,7 @@ class ClusterRun {
         ["changes of members", this.#checks.membershipChanges],
         ["checkpoints", this.#nodes.checkpoints],
         ["replica reads", this.#history.replicaReads],
+        ["jobs delivered", this.#queue.delivered.length],
         ["slots moved", this.#nodes.movedSlots],
         ["sets formed later", this.#nodes.setCounts.formed],
         ["sets retired", this.#nodes.setCounts.retired],
@@ -187,7 +190,7 @@ class ClusterRun {
         new ClusterMover(life, {
           ...{ ensemble: this.#ensemble, nodes: this.#nodes },
           ...{ moveMs, drainMs, slotsPerMove },
-          keys: () => [...this.#history.keys, ...this.#ownKeys],
+          keys: () => [...this.#history.keys, ...this.#ownKeys, this.#queue.tag],
           goesOn: () => this.#goesOn,
         }).run(),
       onExit: (_, error) => this.#fail(error),
@@ -215,6 +218,7 @@ class ClusterRun {
         const client = new ClusterClient(life, {
           ...{ id, servers: this.#nodes.names, history: this.#history, mix: this.#swarm.clients },
           ...{ way, ensemble: this.#ensemble, areReadsStale: this.#swarm.areClocksWild },
+          queue: this.#queue,
           onKey: (name) => this.#ownKeys.push(name),
           goesOn: () => this.#goesOn,
           onAnswer: () => {
@@ -234,6 +238,7 @@ class ClusterRun {
       for (const key of this.#history.keys) {
         while (!(await client.operate(key, { kind: "get" })));
       }
+      while (!(await client.auditQueue()));
       isDone = true;
     });
     this.#world.processes.get(`client-${READER}`)!.boot();

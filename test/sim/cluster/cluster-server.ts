@@ -282,8 +282,12 @@ export class ClusterServer {
       for (const { key } of page.keys) {
         const found = await this.#look((store) => {
           store.select(key, 0, key.length);
-          if (!store.find()) return undefined;
-          return { value: store.copyValue().toString(), expiry: store.found.expiry };
+          if (!store.findAny()) return undefined;
+          const { bytes, valueStart, valueEnd, expiry } = store.found;
+          // The page or the root of a collection.
+          const record = Buffer.from(bytes.subarray(valueStart, valueEnd));
+          const value = store.collectionContent === 0 ? store.copyValue() : record;
+          return { value: value.toString("latin1"), expiry };
         });
         if (found !== undefined) entries.set(key.toString(), found);
       }
