@@ -5,6 +5,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { FileSystem } from "../base/file-system.ts";
+import { pagesOf } from "../base/memory-pages.ts";
 import { JobRunner } from "./job-runner.ts";
 import type { StorageJob, StorageResult } from "./storage-job.ts";
 import { reviveError, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
@@ -12,6 +13,8 @@ import { reviveError, type WorkerRequest, type WorkerResponse } from "./storage-
 export interface StorageExecutor {
   /** Rejects with DiskError, CorruptionError or AssertionError; the job's files are removed then. */
   run(job: StorageJob): Promise<StorageResult>;
+  /** Takes the page faults of `bytes`, which will be written soon. Absent without a thread of its own. */
+  touch?(bytes: Uint8Array): void;
   /** Waits for the jobs in progress. */
   close(): Promise<void>;
 }
@@ -88,6 +91,10 @@ export class WorkerExecutor implements StorageExecutor {
     this.#waiters.set(id, { resolve, reject });
     this.#send({ kind: "job", id, job });
     return promise;
+  }
+
+  touch(bytes: Uint8Array): void {
+    if (this.#failure === undefined) this.#send({ kind: "touch", pages: pagesOf(bytes) });
   }
 
   async close(): Promise<void> {

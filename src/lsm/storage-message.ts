@@ -3,12 +3,14 @@
  */
 import { AssertionError } from "../base/assert.ts";
 import { CorruptionError, DiskError, DiskFullError } from "../base/errors.ts";
+import type { PageRange } from "../base/memory-pages.ts";
 import type { StorageJob, StorageResult } from "./storage-job.ts";
 
 export type WorkerRequest =
   /** Memory for the whole process, and files of tables for this thread. */
   | { readonly kind: "budget"; readonly memoryBytes: number; readonly openTablesMax: number }
   | { readonly kind: "job"; readonly id: number; readonly job: StorageJob }
+  | { readonly kind: "touch"; readonly pages: PageRange }
   | { readonly kind: "close" };
 
 export type WorkerResponse =

@@ -5,6 +5,7 @@
 import { SystemClock, type Timer } from "../base/clock.ts";
 import { DiskFileSystem } from "../base/file-system.ts";
 import { MemoryGuard } from "../base/memory-guard.ts";
+import { touchPages } from "../base/memory-pages.ts";
 import { SystemProcessMemory } from "../base/process-memory.ts";
 import { JobRunner } from "./job-runner.ts";
 import { plainError, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
@@ -55,6 +56,10 @@ self.onmessage = (event: MessageEvent<WorkerRequest>) => {
   if (request.kind === "budget") {
     guard = new MemoryGuard(memory, request.memoryBytes);
     runner.limit(request.openTablesMax, request.memoryBytes * TABLE_MEMORY_SHARE);
+    return;
+  }
+  if (request.kind === "touch") {
+    touchPages(request.pages);
     return;
   }
   if (request.kind === "close") {

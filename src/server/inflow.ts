@@ -7,7 +7,7 @@
  * whole pipeline. It would wait for ever if its socket were never read. So its bytes are kept here as long as there is room;
  * after that, the socket is not read.
  */
-import type { Socket } from "bun";
+import type { StreamSocket } from "../base/stream-socket.ts";
 
 /** Memory of a chunk besides its bytes. */
 const CHUNK_OVERHEAD_BYTES = 256;
@@ -89,7 +89,7 @@ export class ChunkMemory {
 }
 
 export class Inflow {
-  readonly #socket: Socket<unknown>;
+  readonly #socket: StreamSocket;
   readonly #memory: InflowMemory;
   readonly #chunkMemory: ChunkMemory;
   readonly #chunks: Buffer[] = [];
@@ -105,7 +105,7 @@ export class Inflow {
   /** The argument of the last settle(). */
   #sentBytes = 0;
 
-  constructor(socket: Socket<unknown>, memory: InflowMemory, chunkMemory: ChunkMemory) {
+  constructor(socket: StreamSocket, memory: InflowMemory, chunkMemory: ChunkMemory) {
     this.#socket = socket;
     this.#memory = memory;
     this.#chunkMemory = chunkMemory;

@@ -9,7 +9,7 @@
  *
  * Commands for other nodes' slots are always forwarded, since an HTTP client cannot follow a redirect.
  */
-import type { Socket } from "bun";
+import type { StreamSocket } from "../base/stream-socket.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
 import type { SessionHost } from "./session.ts";
 import { Session } from "./session.ts";
@@ -28,7 +28,7 @@ export interface LocalClientParts {
 }
 
 /** Takes the place of the socket for the session. */
-class LocalSocket {
+class LocalSocket implements StreamSocket {
   readonly remoteAddress: string;
   readonly remotePort: number;
   readonly localAddress = "http";
@@ -110,7 +110,7 @@ export class LocalClient {
   constructor(parts: LocalClientParts) {
     this.#onClose = parts.onClose;
     this.#socket = new LocalSocket(parts, () => this.close());
-    this.#session = new Session(parts.id, this.#socket as unknown as Socket<Session>, parts.host);
+    this.#session = new Session(parts.id, this.#socket, parts.host);
     this.#session.routing = new ClientRouting("local");
   }
 

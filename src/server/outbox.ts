@@ -11,7 +11,7 @@
  *
  * Invariant: gateEnds, gateTags and gateRounds ascend. Replies behind the last gate wait for it.
  */
-import type { Socket } from "bun";
+import type { StreamSocket } from "../base/stream-socket.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
 import { type Effect, type Withdrawal, withdraw } from "../execution/withdraw-replies.ts";
 import { freePiece, type Piece, ReplyWriter } from "../resp/reply-writer.ts";
@@ -58,7 +58,7 @@ export class ReplyMemory {
 
 export class Outbox {
   readonly reply = new ReplyWriter();
-  readonly #socket: Socket<unknown>;
+  readonly #socket: StreamSocket;
   readonly #statistics: Statistics;
   readonly #memory: ReplyMemory;
   readonly #gateEnds: number[] = [];
@@ -85,7 +85,7 @@ export class Outbox {
   /** Estimated length of another node's reply. */
   #expectedBytes = EXPECTED_BYTES;
 
-  constructor(socket: Socket<unknown>, statistics: Statistics, memory: ReplyMemory) {
+  constructor(socket: StreamSocket, statistics: Statistics, memory: ReplyMemory) {
     this.#socket = socket;
     this.#statistics = statistics;
     this.#memory = memory;

@@ -10,7 +10,7 @@
  * The link's owner closes it when the connection to the node ends. Units that are not settled then have an unknown outcome,
  * and all watches end.
  */
-import type { Socket } from "bun";
+import type { StreamSocket } from "../base/stream-socket.ts";
 import { forgetSettings } from "../commands/connection/connection.ts";
 import type { PeerWaitView } from "../execution/client.ts";
 import { FLAG_WRITE } from "../execution/command-table.ts";
@@ -37,7 +37,7 @@ interface PendingUnit {
 }
 
 /** Takes the place of the socket for a session. */
-class PeerSocket {
+class PeerSocket implements StreamSocket {
   readonly remoteAddress = "peer";
   readonly remotePort = 0;
   readonly localAddress = "peer";
@@ -96,7 +96,7 @@ class PeerSession {
       hasRoom,
       () => this.close(),
     );
-    this.session = new Session(id, socket as unknown as Socket<Session>, host);
+    this.session = new Session(id, socket, host);
     this.session.routing = new ClientRouting("peer");
   }
 

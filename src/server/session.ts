@@ -8,10 +8,11 @@
  * Later commands wait, too, since replies keep the order of requests. After the wait the command runs again from its start.
  * If the client does not read its replies, the session runs no more commands, and keeps what arrives (inflow.ts).
  */
-import type { Socket } from "bun";
+
 import { assert } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
+import type { StreamSocket } from "../base/stream-socket.ts";
 import { Client } from "../execution/client.ts";
 import type { CommandContext, RunningClient, ServerContext } from "../execution/handler.ts";
 import { isLarge } from "../execution/reply-memory.ts";
@@ -83,7 +84,7 @@ export interface SessionHost extends Passed {
 const NO_REQUEST = new Request();
 
 export class Session extends Client implements RunningClient {
-  readonly socket: Socket<Session>;
+  readonly socket: StreamSocket;
   /** The requests of the host's batch that follow the current one: [batchNext, batchEnd). */
   batchNext = 0;
   batchEnd = 0;
@@ -114,7 +115,7 @@ export class Session extends Client implements RunningClient {
   takenBytes = 0;
   readonly #statistics: Statistics;
 
-  constructor(id: number, socket: Socket<Session>, host: SessionHost) {
+  constructor(id: number, socket: StreamSocket, host: SessionHost) {
     super(id);
     this.socket = socket;
     this.#host = host;
@@ -167,7 +168,7 @@ export class Session extends Client implements RunningClient {
   }
 
   get descriptor(): number {
-    return (this.socket as unknown as { fd: number }).fd;
+    return this.socket.fd ?? -1;
   }
 
   get keptBytes(): number {

@@ -170,9 +170,12 @@ function makeMemory(options: StoreOptions, walDirectory: string, baseCounts: Flo
     powerOfTwo(largestSegmentBytes(options.fileSystem, walDirectory)),
   );
   const segmentCount = Math.max(SEGMENTS_MIN, Math.floor(options.segmentPoolBytes / segmentBytes));
-  const { arenas } = options;
+  const { arenas, executor } = options;
+  const touch = executor.touch?.bind(executor);
   const pool =
-    arenas?.segmentBytes === segmentBytes ? arenas : new ArenaPool(segmentBytes, segmentCount);
+    arenas?.segmentBytes === segmentBytes
+      ? arenas
+      : new ArenaPool(segmentBytes, segmentCount, touch);
   const memtable = new Memtable(segmentBytes, bucketsFor(segmentBytes, segmentCount));
   memtable.reserve(segmentRecordsMax(logBytes(options.fileSystem, walDirectory)));
   const counts = new KeyCounts(memtable);

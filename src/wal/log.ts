@@ -423,6 +423,7 @@ export class Log {
     const segment = this.#active;
     const end = this.#frameStart;
     if (end > segment.writtenEnd) {
+      segment.arena.touchAhead(end);
       segment.file.write(segment.bytes.subarray(segment.writtenEnd, end), segment.writtenEnd);
       this.writtenBytes += end - segment.writtenEnd;
       segment.writtenEnd = end;

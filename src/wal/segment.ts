@@ -11,18 +11,36 @@ import type { LogPosition } from "./log.ts";
 
 /** Of the frames in so many bytes one is marked, so that the others are near. */
 const MARK_BYTES = 16 * 1024;
+/** A new arena is touched ahead once this many bytes are used, so that a store with few writes stays small. */
+const TOUCH_FROM_BYTES = 256 * 1024;
+/** Bytes that are touched at a time, and the least lead over the writes. */
+const TOUCH_BYTES = 2 * 1024 * 1024;
+
+/** Has another thread take the page faults of `bytes`. */
+export type PageToucher = (bytes: Uint8Array) => void;
 
 export class Arena {
   readonly shared: SharedArrayBuffer;
   readonly bytes: Buffer;
   readonly words: Int32Array;
   readonly words64: BigUint64Array;
+  readonly #touch: PageToucher | undefined;
+  #touchedEnd = 0;
 
-  constructor(segmentBytes: number) {
+  constructor(segmentBytes: number, touch?: PageToucher) {
+    this.#touch = touch;
     this.shared = new SharedArrayBuffer(segmentBytes);
     this.bytes = Buffer.from(this.shared);
     this.words = new Int32Array(this.shared);
     this.words64 = new BigUint64Array(this.shared);
+  }
+
+  /** Called as the arena fills. The first write to a page costs ten times as much as a later one. */
+  touchAhead(usedBytes: number): void {
+    if (usedBytes + TOUCH_BYTES <= this.#touchedEnd || usedBytes < TOUCH_FROM_BYTES) return;
+    const start = Math.max(usedBytes, this.#touchedEnd);
+    this.#touchedEnd = usedBytes + 2 * TOUCH_BYTES;
+    if (start < this.bytes.length) this.#touch?.(this.bytes.subarray(start, this.#touchedEnd));
   }
 }
 
@@ -34,8 +52,10 @@ export class ArenaPool {
   #unmade: number;
   /** Arenas that there are beyond `count`. */
   #extra = 0;
+  readonly #touch: PageToucher | undefined;
 
-  constructor(segmentBytes: number, count: number) {
+  constructor(segmentBytes: number, count: number, touch?: PageToucher) {
+    this.#touch = touch;
     this.segmentBytes = segmentBytes;
     this.#unmade = count;
   }
@@ -61,7 +81,7 @@ export class ArenaPool {
   }
 
   #make(): Arena {
-    const arena = new Arena(this.segmentBytes);
+    const arena = new Arena(this.segmentBytes, this.#touch);
     this.#made.add(arena);
     return arena;
   }

@@ -1,0 +1,35 @@
+/**
+ * Has the system supply pages of memory before their first use, so that another thread does not wait for page faults.
+ * The content stays as it is, even if that thread writes meanwhile. Needs Linux 5.14, and does nothing elsewhere.
+ */
+import { FFIType, ptr } from "bun:ffi";
+import { loadFunctions } from "./c-library.ts";
+
+/** Addresses, which all threads share. Unlike a buffer in a message, they keep no memory alive. */
+export interface PageRange {
+  readonly start: number;
+  readonly end: number;
+}
+
+const MADV_POPULATE_WRITE = 23;
+/** A multiple of every page size. Other threads cannot map memory during a step. */
+const STEP_BYTES = 64 * 1024;
+
+const load = () =>
+  loadFunctions({
+    madvise: { args: [FFIType.u64, FFIType.u64, FFIType.i32], returns: FFIType.i32 },
+  });
+let library: ReturnType<typeof load> | undefined;
+
+export function pagesOf(bytes: Uint8Array): PageRange {
+  const start = ptr(bytes);
+  return { start, end: start + bytes.length };
+}
+
+/** Harmless if the memory has been freed since pagesOf(). */
+export function touchPages({ start, end }: PageRange): void {
+  if (process.platform !== "linux") return;
+  library ??= load();
+  for (let at = Math.ceil(start / STEP_BYTES) * STEP_BYTES; at < end; at += STEP_BYTES)
+    if (library.madvise(at, Math.min(STEP_BYTES, end - at), MADV_POPULATE_WRITE) !== 0) return;
+}

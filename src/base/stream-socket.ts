@@ -1,0 +1,33 @@
+/** The contract between a connection and its transport: a socket of the runtime, of the ring, or within the process. */
+
+export interface StreamSocket {
+  /** Undefined on a Unix socket. */
+  readonly remoteAddress: string | undefined;
+  readonly remotePort: number;
+  readonly localAddress: string | undefined;
+  readonly localPort: number;
+  /** The descriptor; absent within the process. */
+  readonly fd?: number;
+  /**
+   * Takes up to `count` bytes and returns their number, or −1 if the connection has ended. The caller may reuse `bytes` at
+   * once. After a short write, onDrain() reports that there is room again.
+   */
+  write(bytes: Buffer, start: number, count: number): number;
+  /** Stops the calls of onData() until resume(). */
+  pause(): void;
+  resume(): void;
+  /** Closes the connection after the bytes that write() has taken. */
+  end(): void;
+  /** Resets the connection at once. */
+  terminate(): void;
+}
+
+export interface SocketEvents {
+  /** Takes ownership of `chunk`. */
+  onData(chunk: Buffer): void;
+  onDrain(): void;
+  /** Called when the peer has closed its sending side. It may still read. */
+  onEnd(): void;
+  /** The last call. It may come within end() or terminate(). */
+  onClose(): void;
+}
