@@ -31,9 +31,9 @@ const COLLECTIONS = `hdel hexists hget hgetall hincrby hincrbyfloat hkeys hlen h
 
 const PLAIN = `append asking auth bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos copy dbsize debug decr
   decrby del discard dump echo exec exists expire expireat expiretime flushall flushdb get getbit getdel getex getrange
-  getset hello incr incrby incrbyfloat info keys lastsave lcs mget monitor mset msetnx multi persist pexpire
+  getset hello incr incrby incrbyfloat info keys lastsave lcs mget monitor move mset msetnx multi persist pexpire
   pexpireat pexpiretime ping psetex pttl quit randomkey readonly readwrite rename renamenx reset restore role save scan
-  select set setbit setex setnx setrange shutdown strlen substr time touch ttl type unlink unwatch wait watch`;
+  select set setbit setex setnx setrange shutdown strlen substr swapdb time touch ttl type unlink unwatch wait watch`;
 
 /** Containers with their subcommands; "*" takes all that Redis has. */
 const CONTAINERS: Record<string, string> = {

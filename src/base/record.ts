@@ -4,7 +4,7 @@
  *   offset  size
  *        0     1  type        RecordType
  *        1     1  flags       RecordFlag bits
- *        2     2  slot        0 … 1023
+ *        2     2  slot        0 … 1023; higher in other databases (database.ts)
  *        4     4  order hash  of the user key (order-hash.ts)
  *        8     4  value length in bytes
  *       12     2  key length in bytes (the user key)

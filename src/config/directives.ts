@@ -123,6 +123,10 @@ const DATA = {
     default: "always",
     help: "When the log is synced: every second, before a write is answered, or when the system does. Only `always` keeps every answered write through a loss of power; all three keep it through a crash of the process.",
   }),
+  databases: fixed("data", integer({ ...UNBOUNDED, min: -UNBOUNDED.max }), {
+    default: "16",
+    help: "Number of databases that SELECT can choose from. More than 256 count as 256, fewer than 1 as 1. A cluster has database 0 only.",
+  }),
   "min-free-disk": settable("data", memory(UNBOUNDED), {
     default: "256mb",
     help: "Writes are refused while the disk has less free space than this; reads go on.",

@@ -70,7 +70,6 @@ cluster-migration-barrier 1
 cluster-node-timeout 15000
 cluster-port 0
 cluster-replica-validity-factor 10
-databases 16
 hash-max-listpack-entries 512
 hash-max-listpack-value 64
 hz 10
@@ -195,7 +194,6 @@ bgsave_cpulist
 bio_cpulist
 cluster-config-file
 cluster-port
-databases
 dbfilename
 disable-thp
 enable-debug-command

@@ -12,7 +12,9 @@
  * A client of another node has a stand-in in the queue (routing/remote-waits.ts). It keeps its turn in the same way, until the
  * other node has sent the command again.
  */
+
 import type { Clock, Timer } from "../base/clock.ts";
+import { databaseOfQualified, keyOfQualified, qualifiedKey } from "../base/database.ts";
 import { slotOf } from "../base/slot.ts";
 import type { Client, UnblockOutcome } from "./client.ts";
 import type { ElementsMissing, ResolvedArguments } from "./elements-missing.ts";
@@ -101,7 +103,8 @@ export class BlockedClients {
 
   /** The key that the client's command is to take elements from; undefined: any of its keys. */
   servedKeyOf(client: Client): string | undefined {
-    return this.#waits.get(client)?.servedKey;
+    const name = this.#waits.get(client)?.servedKey;
+    return name === undefined ? undefined : keyOfQualified(name);
   }
 
   /** The client's command has found nothing. Returns what its session waits for before the command runs again. */
@@ -119,7 +122,7 @@ export class BlockedClients {
     const deadlineMs = deadlineAfter(this.#clock, timeoutMs);
     const wait: Wait = {
       client,
-      keys: new Set(missing.keys),
+      keys: new Set(missing.keys.map((key) => qualifiedKey(client.database, key))),
       deadlineMs,
       resolved,
       timer: Number.isFinite(deadlineMs)
@@ -175,13 +178,23 @@ export class BlockedClients {
   }
 
   /** The key bytes[start, end) was written. */
-  touch(bytes: Uint8Array, start: number, end: number): void {
+  touch(bytes: Uint8Array, start: number, end: number, database: number): void {
     if (this.#queues.size === 0) return;
     const key = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(
       "latin1",
       start,
       end,
     );
+    this.#touchName(qualifiedKey(database, key));
+  }
+
+  /** Any key of the database may have changed. */
+  touchDatabase(database: number): void {
+    for (const name of this.#queues.keys())
+      if (databaseOfQualified(name) === database) this.#touchName(name);
+  }
+
+  #touchName(key: string): void {
     const queue = this.#queues.get(key);
     if (queue === undefined) return;
     queue.lastWrite = ++this.#writes;

@@ -84,6 +84,8 @@ export abstract class Client {
   abstract readonly connectedMs: number;
   /** Time of the last batch of commands on the log's clock (Store.nowMs). */
   lastActiveMs = 0;
+  /** Set by SELECT. */
+  database = 0;
   name = "";
   libraryName = "";
   libraryVersion = "";
@@ -91,6 +93,7 @@ export abstract class Client {
   hasAskedId = false;
   lastCommand: CommandSpec | undefined = undefined;
   transaction: Transaction | undefined = undefined;
+  /** Qualified by their database (base/database.ts). */
   readonly watchedKeys = new Set<string>();
   isWatchBroken = false;
   /** Undefined if routing keeps nothing of the client: so for most clients, and for all on a server without a cluster. */

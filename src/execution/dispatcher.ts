@@ -149,7 +149,7 @@ export class Dispatcher {
 
   /** Counts the commands of an EXEC that has run to its end, and shows them to monitors. */
   #accountTransaction(client: RunningClient): void {
-    const { specs, requests, micros, errors } = this.#executor.ran!;
+    const { specs, requests, micros, errors, databases } = this.#executor.ran!;
     this.#executor.ran = undefined;
     for (let i = 0; i < specs.length; i++) {
       const spec = specs[i]!;
@@ -158,15 +158,21 @@ export class Dispatcher {
         this.#endTimed(client, spec, requests[i]!, micros[i]!);
       }
       if (error !== undefined) this.#countError(spec, error);
-      if (this.#server.clients.monitors.size > 0) this.#feedMonitors(client, spec, requests[i]!);
+      if (this.#server.clients.monitors.size > 0)
+        this.#feedMonitors(client, spec, requests[i]!, databases[i]);
     }
   }
 
-  #feedMonitors(client: RunningClient, spec: CommandSpec, request: Request): void {
+  #feedMonitors(
+    client: RunningClient,
+    spec: CommandSpec,
+    request: Request,
+    database = client.database,
+  ): void {
     if (spec.has(FLAG_SKIP_MONITOR | FLAG_ADMIN)) return;
     // Shown when it began to wait.
     if (this.#server.blockedClients.isWaiting(client)) return;
-    feedMonitors(this.#server, client, request, this.#store.nowMs);
+    feedMonitors(this.#server, { address: client.address, database }, request, this.#store.nowMs);
   }
 
   /** Finds and checks the command. Returns undefined if it is refused; the error has then been replied. */
@@ -336,8 +342,10 @@ export class Dispatcher {
    */
   #runUnit(client: RunningClient, handler: Handler, start: number): Promise<void> | undefined {
     const store = this.#store;
+    const { database } = client;
     client.work.replyStart = start;
     for (;;) {
+      store.database = database;
       store.beginUnit(client.work);
       try {
         this.#executor.call(client, handler, start);
@@ -347,6 +355,7 @@ export class Dispatcher {
         return undefined;
       } catch (error) {
         store.abortUnit();
+        client.database = database;
         client.reply.truncate(start);
         this.#executor.ran = undefined;
         if (this.#answerAborted(client, error)) return undefined;

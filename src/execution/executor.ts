@@ -49,6 +49,7 @@ export class Executor {
         if (client.reply.pendingBytes > client.context.store.largeBytes.capacity * 2)
           throw OUT_OF_MEMORY;
         admitReply(client.context, 1);
+        transaction.databases[i] = client.database;
         micros.push(endMicros - startMicros);
         errors.push(client.reply.isErrorAt(start) ? client.reply.lineAt(start) : undefined);
       }

@@ -9,7 +9,7 @@ import { isSecret, REDACTED } from "./secrets.ts";
 
 export function feedMonitors(
   { clients, limits }: Pick<ServerContext, "clients" | "limits">,
-  source: Client,
+  source: Pick<Client, "address" | "database">,
   request: Request,
   nowMs: number,
 ): void {
@@ -23,7 +23,7 @@ export function feedMonitors(
   }
   if (words.length < request.count)
     words.push(`"... (${request.count - words.length} more arguments)"`);
-  const line = `+${seconds}.${micros} [0 ${source.address}] ${words.join(" ")}\r\n`;
+  const line = `+${seconds}.${micros} [${source.database} ${source.address}] ${words.join(" ")}\r\n`;
   const encoded = Buffer.from(line, "latin1");
   for (const monitor of clients.monitors) {
     monitor.sendUnasked(encoded);

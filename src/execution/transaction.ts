@@ -16,6 +16,8 @@ export class Transaction {
   /** The duration of each command that EXEC has run, and the line of its error. */
   readonly micros: number[] = [];
   readonly errors: (string | undefined)[] = [];
+  /** The client's database after each command. */
+  readonly databases: number[] = [];
   #isDirty = false;
   #bytes = 0;
 

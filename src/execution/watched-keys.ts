@@ -1,4 +1,5 @@
 /** Keys under WATCH. After a write of such a key, EXEC answers nil to every client that watches it. */
+import { databaseOfQualified, keyOfQualified, qualifiedKey } from "../base/database.ts";
 import { slotOf } from "../base/slot.ts";
 import type { Store } from "../store/store.ts";
 import type { BlockedClients } from "./blocked-clients.ts";
@@ -9,7 +10,7 @@ import type { Router } from "./router.ts";
 const WATCH_BYTES = 550;
 
 export class WatchedKeys {
-  /** The clients that watch each key. Keys are strings with one character per byte. */
+  /** The clients that watch each key. Keys are qualified by their database. */
   readonly #clients = new Map<string, Set<Client>>();
   readonly #bytes = new Map<Client, number>();
 
@@ -47,14 +48,18 @@ export class WatchedKeys {
   }
 
   /** Breaks the watches of the key bytes[start, end), which was written. */
-  touch(bytes: Uint8Array, start: number, end: number): void {
+  touch(bytes: Uint8Array, start: number, end: number, database: number): void {
     if (this.#clients.size === 0) return;
     const key = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString(
       "latin1",
       start,
       end,
     );
-    for (const client of this.#clients.get(key) ?? []) client.isWatchBroken = true;
+    this.breakWatches(qualifiedKey(database, key));
+  }
+
+  breakWatches(name: string): void {
+    for (const client of this.#clients.get(name) ?? []) client.isWatchBroken = true;
   }
 
   /** Breaks the watches of keys whose slot is not served here, since this node does not see writes at other nodes. */
@@ -66,7 +71,7 @@ export class WatchedKeys {
     }
   }
 
-  /** Every watched key, one character per byte. */
+  /** Every watched key, qualified by its database. */
   keys(): Iterable<string> {
     return this.#clients.keys();
   }
@@ -80,11 +85,24 @@ interface Written {
 
 /** Has the store tell of writes for as long as keys are watched or waited for. */
 export function followWrites({ watchedKeys, blockedClients, store }: Written): void {
-  store.watcher = (bytes, start, end) => {
-    watchedKeys.touch(bytes, start, end);
-    blockedClients.touch(bytes, start, end);
+  store.watcher = (bytes, start, end, database) => {
+    watchedKeys.touch(bytes, start, end, database);
+    blockedClients.touch(bytes, start, end, database);
     if (watchedKeys.count + blockedClients.count === 0) store.watcher = undefined;
   };
+}
+
+/** Returns whether a qualified key exists in its own database, or in another. Removes it if it has expired. */
+export function findWatched(
+  store: Store,
+  name: string,
+  database = databaseOfQualified(name),
+): boolean {
+  const key = Buffer.from(keyOfQualified(name), "latin1");
+  return store.inDatabase(database, () => {
+    store.select(key, 0, key.length);
+    return store.findAny();
+  });
 }
 
 interface Watchers {

@@ -120,9 +120,11 @@ function latencies({ context }: Scrape): Sample[] {
 }
 
 function registerKeyspace({ gauge }: SeriesRegistrar): void {
-  const ofDatabase = (part: string, factor: number) => (scrape: Scrape) => [
-    { labels: { db: "db0" }, value: Number(scrape.parts("db0").get(part) ?? 0) * factor },
-  ];
+  const ofDatabase = (part: string, factor: number) => (scrape: Scrape) =>
+    scrape.databases.map((db) => ({
+      labels: { db },
+      value: Number(scrape.parts(db).get(part) ?? 0) * factor,
+    }));
   gauge("redis_db_keys", "Number of keys.", ["db"], ofDatabase("keys", 1));
   gauge(
     "redis_db_keys_expiring",

@@ -47,6 +47,11 @@ export class Scrape {
     this.#fields = fields;
   }
 
+  /** The fields of the databases that have keys, and always "db0". */
+  get databases(): string[] {
+    return ["db0", ...this.#fields.keys().filter((name) => /^db[1-9]/.test(name))];
+  }
+
   /** Returns an empty text if there is no such field. */
   text(field: string): string {
     return this.#fields.get(field) ?? "";

@@ -173,7 +173,8 @@ export function* runSweep(job: SweepJob, pool: TablePool): JobSteps {
   let bytesRead = 0;
   try {
     const iterator = readers.scan(job.table);
-    for (iterator.seek(job.fromPosition); iterator.isValid() && !expired.isFull; iterator.next()) {
+    const from = Math.max(job.fromPosition, job.table.minPosition);
+    for (iterator.seek(from); iterator.isValid() && !expired.isFull; iterator.next()) {
       const record = iterator.current;
       sliceBytes += record.valueEnd - record.keyStart + RECORD_OVERHEAD_BYTES;
       if (sliceBytes >= SLICE_BYTES) {

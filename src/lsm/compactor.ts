@@ -1,9 +1,10 @@
 /**
  * Keeps the levels in shape: one merge, move or sweep at a time, chosen by the picker after every change.
  */
+
 import { assert } from "../base/assert.ts";
+import { STORED_SLOT_COUNT } from "../base/database.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
 import {
   type CompactionPick,
   cutsOf,
@@ -45,7 +46,7 @@ const RESTING_ROUNDS = 10;
  */
 const GARBAGE_BYTES_PER_SECOND = 32 * 2 ** 20;
 
-const EVERY_SLOT = new Uint8Array(SLOT_COUNT).fill(1);
+const EVERY_SLOT = new Uint8Array(STORED_SLOT_COUNT).fill(1);
 
 const ALWAYS = (): boolean => true;
 

@@ -8,13 +8,10 @@ export interface ExpirySummary {
   readonly leftMs: number;
 }
 
-export function summarizeExpiry(
-  levels: readonly (readonly TableMeta[])[],
-  nowMs: number,
-): ExpirySummary {
+export function summarizeExpiry(tables: readonly TableMeta[], nowMs: number): ExpirySummary {
   let records = 0;
   let leftMs = 0;
-  for (const table of levels.flat()) {
+  for (const table of tables) {
     const share = table.expiringCount / EXPIRY_QUANTILES;
     for (const expiry of table.expiryQuantiles) {
       if (expiry <= nowMs) continue;

@@ -7,8 +7,8 @@
  *
  * Hot: budget 400 ms for 600k records of 100 bytes; see bench/micro/flush.bench.ts.
  */
+import { STORED_SLOT_COUNT } from "../base/database.ts";
 import { RecordType } from "../base/record.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
 import { ChunkFilter, chunkedVersion } from "./chunk-filter.ts";
 import { CountResolver } from "./count-resolver.ts";
 import { ExpiredCollector } from "./expired-collector.ts";
@@ -42,7 +42,7 @@ export function* runFlush(job: FlushJob, pool: TablePool): JobSteps {
   const cleanSequence = last.firstSequence + last.recordCount - 1;
   const writer = new TableWriter(pool.fileSystem, output, cleanSequence, replaced);
   const expired = new ExpiredCollector(job.expiredMax);
-  const deltas = new Float64Array(SLOT_COUNT);
+  const deltas = new Float64Array(STORED_SLOT_COUNT);
   let finished = false;
   try {
     const written = yield* write(job, pool, { sorted, writer, expired, deltas, replaced });
@@ -179,7 +179,7 @@ const delta = (
 export function* runResolve(job: ResolveJob, pool: TablePool): JobSteps {
   const sorted = new SortedSources(job.sources);
   yield 0;
-  const deltas = new Float64Array(SLOT_COUNT * job.sources.length);
+  const deltas = new Float64Array(STORED_SLOT_COUNT * job.sources.length);
   const hidden = hiddenBelow([...job.rangeDeletions, ...sorted.rangeDeletions]);
   const tables = new CountResolver({ pool, directory: job.directory, levels: job.levels, hidden });
   const record = new RecordView();
@@ -198,7 +198,7 @@ export function* runResolve(job: ResolveJob, pool: TablePool): JobSteps {
     if (record.sequence < hidden[record.slot]!) continue;
     if (isMarked) {
       const source = sorted.sourceOf(i);
-      deltas[source * SLOT_COUNT + record.slot]! += delta(sorted, i, record, tables);
+      deltas[source * STORED_SLOT_COUNT + record.slot]! += delta(sorted, i, record, tables);
     }
     if (!skips) replacements.note(record);
   }

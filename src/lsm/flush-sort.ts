@@ -9,8 +9,10 @@
  *
  * Hot: 600k records must be sorted in tens of milliseconds; see bench/micro/flush.bench.ts.
  */
+
 import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
+import { SPACE_COUNT, spaceOfSlot } from "../base/database.ts";
 import {
   expiryAt,
   flagsAt,
@@ -71,6 +73,8 @@ export class SortedSources {
     const prefixes = new Uint32Array(total);
     const ranks = new Uint32Array(total);
     const deletions: RangeDeletion[] = [];
+    const spaces = new Uint16Array(total);
+    let allSpaces = 0;
     let rank = 0;
     let count = 0;
     for (let s = sources.length - 1; s >= 0; s--) {
@@ -91,12 +95,16 @@ export class SortedSources {
           continue;
         }
         prefixes[count] = prefixOf(slotAt(words, offset), hashAt(words, offset));
+        spaces[rank] = spaceOfSlot(slotAt(words, offset));
+        allSpaces |= spaces[rank]!;
         ranks[count++] = rank;
       }
     }
     this.count = count;
     this.rangeDeletions = deletions.reverse();
-    const sorted = radixSort(prefixes, ranks, count);
+    const byPrefix = radixSort(prefixes, ranks, count);
+    const sorted = allSpaces === 0 ? byPrefix : sortBySpace(byPrefix, spaces);
+    freeBuffer(spaces);
     this.#prefixes = sorted.keys;
     this.#order = sorted.values;
     this.#sortRuns();
@@ -242,6 +250,8 @@ export class SortedSources {
     const bWords = this.#words[bArena]!;
     const aOffset = this.#entryOf[a]! & ~OFFSET_COUNT_UNKNOWN;
     const bOffset = this.#entryOf[b]! & ~OFFSET_COUNT_UNKNOWN;
+    const slotOrder = slotAt(aWords, aOffset) - slotAt(bWords, bOffset);
+    if (slotOrder !== 0) return slotOrder;
     const hashOrder = hashAt(aWords, aOffset) - hashAt(bWords, bOffset);
     if (hashOrder !== 0) return hashOrder;
     const aBytes = this.#arenas[aArena]!;
@@ -269,12 +279,30 @@ const readRangeDeletion = (words: Int32Array, offset: number, sequence: number):
   return { sequence, startSlot, endSlot: bytes.getUint16(value + 2, true) };
 };
 
+interface Pairs {
+  readonly keys: Uint32Array;
+  readonly values: Uint32Array;
+}
+
+/** Sorts pairs by `spaces[value]`, stably. Frees the pairs that it is given. */
+const sortBySpace = ({ keys, values }: Pairs, spaces: Uint16Array): Pairs => {
+  const count = keys.length;
+  const starts = new Uint32Array(SPACE_COUNT + 1);
+  for (let i = 0; i < count; i++) starts[spaces[values[i]!]! + 1]!++;
+  for (let space = 1; space < SPACE_COUNT; space++) starts[space]! += starts[space - 1]!;
+  const sorted = { keys: new Uint32Array(count), values: new Uint32Array(count) };
+  for (let i = 0; i < count; i++) {
+    const at = starts[spaces[values[i]!]!]!++;
+    sorted.keys[at] = keys[i]!;
+    sorted.values[at] = values[i]!;
+  }
+  freeBuffer(keys);
+  freeBuffer(values);
+  return sorted;
+};
+
 /** Sorts `count` pairs by key, stably. Uses the arrays it is given as scratch. */
-const radixSort = (
-  keys: Uint32Array,
-  values: Uint32Array,
-  count: number,
-): { keys: Uint32Array; values: Uint32Array } => {
+const radixSort = (keys: Uint32Array, values: Uint32Array, count: number): Pairs => {
   const starts = new Uint32Array(3 * RADIX);
   for (let i = 0; i < count; i++) {
     const key = keys[i]!;

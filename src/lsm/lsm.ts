@@ -8,8 +8,9 @@
  * Everything here runs on the event loop and never waits for the disk but in open(); jobs run in the executor.
  * Reads are synchronous and see one version per turn.
  */
+
 import { assert } from "../base/assert.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
+import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/database.ts";
 import type { BlockCache } from "./block-cache.ts";
 import type { Space } from "./compaction-picker.ts";
 import { Compactor } from "./compactor.ts";
@@ -26,8 +27,10 @@ import type { OutputOptions, StorageResult } from "./storage-job.ts";
 import { FindStatus } from "./table-reader.ts";
 import { TableStore } from "./table-store.ts";
 import {
+  countsOf,
   LEVEL_COUNT,
   type RangeDeletion,
+  storedCounts,
   type TableMeta,
   type VersionEdit,
   type VersionState,
@@ -94,7 +97,7 @@ export class Lsm {
         this.#compactor.forget(tableId);
       },
     });
-    this.#baseCounts = Float64Array.from(this.#tables.state.counts);
+    this.#baseCounts = countsOf(this.#tables.state);
     this.#deletions.setCommitted(this.#tables.state.rangeDeletions);
     this.#compactor = new Compactor({
       tables: this.#tables,
@@ -162,9 +165,14 @@ export class Lsm {
     };
   }
 
+  /** All tables. */
+  get tables(): readonly TableMeta[] {
+    return this.#tables.state.levels.flat();
+  }
+
   /** Records in tables that carry an expiry, for statistics. O(tables). */
   expiring(nowMs: number): ExpirySummary {
-    return summarizeExpiry(this.#tables.state.levels, nowMs);
+    return summarizeExpiry(this.tables, nowMs);
   }
 
   /**
@@ -333,7 +341,9 @@ export class Lsm {
    */
   async resolveCounts(sources: readonly FlushSource[]): Promise<Float64Array[]> {
     const { deltas } = await this.#resolve(sources, false);
-    return sources.map((_, index) => deltas.subarray(index * SLOT_COUNT, (index + 1) * SLOT_COUNT));
+    return sources.map((_, index) =>
+      deltas.subarray(index * STORED_SLOT_COUNT, (index + 1) * STORED_SLOT_COUNT),
+    );
   }
 
   /** About how many bytes of tables could go if the sources were flushed. As resolveCounts(). */
@@ -409,7 +419,7 @@ export class Lsm {
     result: StorageResult,
     flush: { readonly knownDeltas: Float64Array; readonly flushedSequence: number },
   ): VersionEdit {
-    const counts = state.counts.map(
+    const counts = countsOf(state).map(
       (count, slot) => count + flush.knownDeltas[slot]! + result.deltas[slot]!,
     );
     assert(counts.every(Number.isSafeInteger), "counts are integers");
@@ -418,14 +428,14 @@ export class Lsm {
       added: result.tables.map((table) => ({ level: 0, table })),
       removed: coveredTables(state, change.rangeDeletions),
       flushedSequence: flush.flushedSequence,
-      counts,
+      counts: storedCounts(counts),
       ...change,
     };
   }
 
   #onInstalled(): void {
     const { state } = this.#tables;
-    this.#baseCounts = Float64Array.from(state.counts);
+    this.#baseCounts = countsOf(state);
     this.#deletions.setCommitted(state.rangeDeletions);
     this.#compactor.schedule();
   }
@@ -451,7 +461,7 @@ export class Lsm {
     return {
       directory: this.#options.directory,
       firstTableId: this.#tables.reserveIds(tableIdCount),
-      tableIdCount,
+      tableIdCount: tableIdCount - SPACE_COUNT,
       targetTableBytes,
       partitions: level === 0 ? partitions : 1,
       cuts,

@@ -2,10 +2,14 @@
  * What the memtable keeps per resident segment, beside the arena: its records in order, the chains that scans follow,
  * and what its records change in the counts (memtable.ts).
  */
+
+import { STORED_SLOT_COUNT } from "../base/database.ts";
+import { SLOT_COUNT } from "../base/slot.ts";
 import { deadSetBytes } from "./flush.ts";
 
 /** Chains in the order of positions: slot << 6 | top 6 bits of the hash. */
-export const CHAIN_COUNT = 1 << 16;
+export const SLOT_CHAINS = 64;
+export const CHAIN_COUNT = STORED_SLOT_COUNT * SLOT_CHAINS;
 /**
  * Mean record size that a segment's arrays and the buckets are sized for: a segment of smaller records closes early, and
  * the keys of all segments fill two thirds of the buckets.
@@ -15,6 +19,25 @@ const RECORD_BYTES_EXPECTED_MIN = 96;
 /** Records behind which a segment takes no more units. One unit may have more than that. */
 export function segmentRecordsMax(segmentBytes: number): number {
   return Math.floor(segmentBytes / RECORD_BYTES_EXPECTED_MIN);
+}
+
+const SAMPLES_MAX = 2048;
+const GOLDEN_RATIO = 0.618_033_988_75;
+
+/**
+ * Visits a sample of the ordinals [start, end), or all if they are few. `weight` is the number that one stands for. The steps are
+ * uneven, since clients often write in a fixed rhythm.
+ */
+export function eachSample(
+  start: number,
+  end: number,
+  visit: (ordinal: number, weight: number) => void,
+): void {
+  const stride = Math.ceil((end - start) / SAMPLES_MAX);
+  for (let from = start, step = 0; from < end; from += stride, step++) {
+    const weight = Math.min(stride, end - from);
+    visit(from + Math.floor(((step * GOLDEN_RATIO) % 1) * weight), weight);
+  }
 }
 
 /** The arena of a segment, as the log provides it. */
@@ -36,7 +59,8 @@ export class MemorySegment {
   deadCount = 0;
   /** Segments of one group are flushed together. */
   group = 0;
-  readonly chains = new Uint32Array(CHAIN_COUNT);
+  /** Covers the first key space until widenChains(). */
+  chains = new Uint32Array(SLOT_COUNT * SLOT_CHAINS);
   arena: SegmentArena | undefined = undefined;
   recordCount = 0;
   firstSequence = 0;
@@ -80,6 +104,19 @@ export class MemorySegment {
     this.chains.fill(0);
     this.dead.fill(0);
     this.knownDeltas.fill(0);
+  }
+
+  /** Makes room for the chains of all key spaces. */
+  widenChains(): void {
+    if (this.chains.length === CHAIN_COUNT) return;
+    const chains = new Uint32Array(CHAIN_COUNT);
+    chains.set(this.chains);
+    this.chains = chains;
+  }
+
+  /** The first link of a chain; 0 if it is empty. */
+  headOf(chain: number): number {
+    return chain < this.chains.length ? this.chains[chain]! : 0;
   }
 
   noteExpiry(expiry: number): void {

@@ -17,6 +17,7 @@
  *
  * All changes since `begin()` can be undone. Hot: no object per key, so the collector has nothing to walk.
  */
+
 import { assert } from "../base/assert.ts";
 import { equalBytes, equalWords } from "../base/bytes.ts";
 import {
@@ -30,6 +31,7 @@ import {
   typeAt,
   valueBytesAt,
 } from "../base/record.ts";
+import { SLOT_COUNT } from "../base/slot.ts";
 import { markDead, OFFSET_COUNT_UNKNOWN, unmarkDead } from "./flush.ts";
 import type { MemorySegment } from "./memory-segment.ts";
 import type { KeyQuery, RecordView } from "./order-key.ts";
@@ -85,6 +87,8 @@ export class Memtable {
   readonly #warmPositions = new Int32Array(WARMED_MAX);
   /** Keeps the reads of warm() from being optimised away. */
   warmed = 0;
+  /** False if all records so far have been of the first key space. */
+  hasOtherSpaces = false;
 
   /** Both powers of two. The table starts small, because a small one stays in the processor's cache, and grows. */
   constructor(segmentBytes: number, bucketCountMax: number) {
@@ -186,6 +190,11 @@ export class Memtable {
     return ((this.#placeOf(number) << this.#segmentShift) | (offset >>> 3)) >>> 0;
   }
 
+  /** Whether slots [startSlot, endSlot) hold all records. */
+  isWithin(startSlot: number, endSlot: number): boolean {
+    return startSlot === 0 && endSlot >= SLOT_COUNT && !this.hasOtherSpaces;
+  }
+
   /** Hides everything written before `position`: all keys were deleted. Returns what undoes it. */
   hideBefore(position: number): () => void {
     const floor = this.#floor;
@@ -221,16 +230,17 @@ export class Memtable {
 
   /**
    * Reads the buckets and records that lookups of these hashes will need. The loads do not depend on each other, so
-   * the processor waits for all of them about as long as for one.
+   * the processor waits for all of them about as long as for one. Each hash is XORed with `salt`.
    */
-  warm(hashes: Int32Array, count: number): void {
+  warm(hashes: Int32Array, count: number, salt: number): void {
     const buckets = this.#buckets;
     const positions = this.#warmPositions;
     let touched = 0;
-    for (let i = 0; i < count; i++) touched ^= buckets[(hashes[i]! & this.#mask) * 2]!;
+    for (let i = 0; i < count; i++) touched ^= buckets[((hashes[i]! ^ salt) & this.#mask) * 2]!;
     for (let i = 0; i < count; i++) {
-      let bucket = hashes[i]! & this.#mask;
-      while (buckets[bucket * 2] !== hashes[i] && buckets[bucket * 2 + 1] !== 0)
+      const hash = hashes[i]! ^ salt;
+      let bucket = hash & this.#mask;
+      while (buckets[bucket * 2] !== hash && buckets[bucket * 2 + 1] !== 0)
         bucket = (bucket + 1) & this.#mask;
       positions[i] = buckets[bucket * 2 + 1]!;
     }
@@ -293,6 +303,10 @@ export class Memtable {
     const position = (place << this.#segmentShift) | (offset >>> 3);
     const ordinal = active.add();
     active.offsets[ordinal] = offset;
+    if (query.slot >= SLOT_COUNT) {
+      this.hasOtherSpaces = true;
+      active.widenChains();
+    }
     let bucket = this.#bucketOf(query, indexHash);
     let previous = 0;
     let isFirstInSegment = true;
@@ -370,7 +384,7 @@ export class Memtable {
    * thousand even when all keys share a slot.
    */
   eachInChain(segment: MemorySegment, chain: number, visit: (offset: number) => void): void {
-    let link = segment.chains[chain]!;
+    let link = segment.headOf(chain);
     while (link !== 0) {
       visit(segment.offsets[link - 1]! & ~OFFSET_COUNT_UNKNOWN);
       link = segment.next[link - 1]!;

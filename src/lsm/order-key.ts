@@ -3,15 +3,21 @@
  * highest sequence first.
  *
  *   prefix    u32   slot << 22 | hash >>> 10       compared first everywhere; uniform, so searched by interpolation
- *   position  < 2^42   slot * 2^32 + hash          where a scan stands
+ *   position  < 2^43   slot * 2^32 + hash          where a scan stands
+ *
+ * Prefixes order the records of one key space (base/database.ts), so no table holds two spaces. In all spaces but the first a
+ * prefix has the low 5 bits of the slot and 27 of the hash.
  *
  * Records with one position are ordered by bytes, a key that is a prefix of another first. A record of the key
  * itself has an empty sub-key and so stands before all parts of that key.
  *
  * Hot: a RecordView and a KeyQuery are allocated once by their owner and refilled.
  */
+
 import { compareBytes, wordAt } from "../base/bytes.ts";
+import { SPACE_SLOT_BITS } from "../base/database.ts";
 import { RecordType } from "../base/record.ts";
+import { SLOT_COUNT } from "../base/slot.ts";
 
 const PREFIX_SLOT_SHIFT = 22;
 const PREFIX_HASH_SHIFT = 10;
@@ -75,7 +81,9 @@ export const emptyQuery = (): KeyQuery => ({
 });
 
 export const prefixOf = (slot: number, hash: number): number =>
-  ((slot << PREFIX_SLOT_SHIFT) | (hash >>> PREFIX_HASH_SHIFT)) >>> 0;
+  slot < SLOT_COUNT
+    ? ((slot << PREFIX_SLOT_SHIFT) | (hash >>> PREFIX_HASH_SHIFT)) >>> 0
+    : ((slot << (32 - SPACE_SLOT_BITS)) | (hash >>> SPACE_SLOT_BITS)) >>> 0;
 
 export const positionOf = (slot: number, hash: number): number => slot * SLOT_POSITIONS + hash;
 

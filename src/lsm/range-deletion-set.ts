@@ -4,14 +4,15 @@
  *
  * Thousands may be pending, nearly always of all slots: what is done for each looks at the newest only.
  */
+
 import { assert } from "../base/assert.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
+import { STORED_SLOT_COUNT } from "../base/database.ts";
 import { covers, hiddenBelow, raise, uncovered } from "./range-deletions.ts";
 import type { RangeDeletion } from "./version-edit.ts";
 
 export class RangeDeletionSet {
   /** Hot: records of slot s with a sequence below hidden[s] are hidden. Replaced at each change. */
-  hidden: Float64Array = new Float64Array(SLOT_COUNT);
+  hidden: Float64Array = new Float64Array(STORED_SLOT_COUNT);
   #committed: readonly RangeDeletion[] = [];
   #pending: RangeDeletion[] = [];
   /** Since the last change; undefined: nobody has asked. */
@@ -60,14 +61,7 @@ export class RangeDeletionSet {
   }
 
   #update(): void {
-    const hidden = hiddenBelow(this.#committed);
-    for (let i = this.#pending.length - 1; i >= 0; i--) {
-      const deletion = this.#pending[i]!;
-      raise(hidden, deletion);
-      // Those before it are older.
-      if (deletion.startSlot === 0 && deletion.endSlot === SLOT_COUNT) break;
-    }
-    this.hidden = hidden;
     this.#inForce = undefined;
+    this.hidden = hiddenBelow([...this.#committed, ...uncovered(this.#pending)]);
   }
 }

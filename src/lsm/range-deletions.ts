@@ -2,13 +2,13 @@
  * Which sequences are hidden, per slot: the highest range deletion over each slot decides. So one that a newer one
  * covers is needed no more, and goes when that one comes: however often all keys are deleted, one deletion is kept.
  */
-import { SLOT_COUNT } from "../base/slot.ts";
+import { STORED_SLOT_COUNT } from "../base/database.ts";
 import { positionOf } from "./order-key.ts";
 import { overlapsSlots, type RangeDeletion, type TableMeta } from "./version-edit.ts";
 
 /** Entry s: records of slot s with a lower sequence are hidden. 0 where no range deletion is. */
 export function hiddenBelow(deletions: readonly RangeDeletion[]): Float64Array {
-  const below = new Float64Array(SLOT_COUNT);
+  const below = new Float64Array(STORED_SLOT_COUNT);
   for (const deletion of deletions) raise(below, deletion);
   return below;
 }

@@ -48,8 +48,10 @@ export class RunIterator implements RecordIterator {
   #openTable(position: number): void {
     this.#iterator = undefined;
     while (this.#at < this.#tables.length) {
-      const iterator = this.#open(this.#tables[this.#at]!);
-      iterator.seek(position);
+      const table = this.#tables[this.#at]!;
+      const iterator = this.#open(table);
+      // The index of a table cannot place a position of another key space.
+      iterator.seek(position < table.minPosition ? 0 : position);
       if (iterator.isValid()) {
         this.#iterator = iterator;
         return;

@@ -3,11 +3,11 @@
  *
  * Positions are compared within half of their range, so a floor must not outlive what it hides (memtable.ts).
  */
-import { SLOT_COUNT } from "../base/slot.ts";
+import { STORED_SLOT_COUNT } from "../base/database.ts";
 
 export class SlotFloors {
   /** 0, which no record has: none. */
-  readonly #floors = new Int32Array(SLOT_COUNT);
+  readonly #floors = new Int32Array(STORED_SLOT_COUNT);
   #count = 0;
 
   get isEmpty(): boolean {
@@ -35,7 +35,7 @@ export class SlotFloors {
   /** Forgets the floors that lie in a segment. */
   drop(isInSegment: (floor: number) => boolean): void {
     if (this.#count === 0) return;
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+    for (let slot = 0; slot < STORED_SLOT_COUNT; slot++) {
       const floor = this.#floors[slot]!;
       if (floor === 0 || !isInSegment(floor)) continue;
       this.#floors[slot] = 0;

@@ -18,7 +18,7 @@ import type { RangeDeletion, TableMeta } from "./version-edit.ts";
 /** Where and how a job writes tables. */
 export interface OutputOptions {
   readonly directory: string;
-  /** Ids firstTableId … firstTableId + tableIdCount − 1 are the job's own. */
+  /** Ids firstTableId … firstTableId + tableIdCount − 1 are the job's own, and one more for each key space but the first. */
   readonly firstTableId: number;
   readonly tableIdCount: number;
   readonly targetTableBytes: number;

@@ -165,7 +165,7 @@ export class TableIterator implements RecordIterator {
    * block where there are none.
    */
   skipTowards(query: KeyQuery): void {
-    if (!this.isValid()) return;
+    if (!this.isValid() || this.current.slot > query.slot) return;
     const block = this.#index.locate(query);
     if (block <= this.#block) return;
     this.#load(block);

@@ -3,8 +3,10 @@
  *
  * A table is closed when it has reached its target size, at given positions, and, if there are partitions, where the slot
  * passes into the next one; never between records of one position, so that tables of a level share no position.
+ * Each key space begins a table of its own.
  * Nothing counts until finish() has returned: files and their names are synced then.
  */
+import { spaceOfSlot } from "../base/database.ts";
 import type { File, FileSystem } from "../base/file-system.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
 import { positionOf, type RecordView } from "./order-key.ts";
@@ -83,6 +85,7 @@ export class TableWriter {
   }
 
   #passPosition(record: RecordView): void {
+    const isFirstOfSpace = this.#slot < 0 || spaceOfSlot(record.slot) !== spaceOfSlot(this.#slot);
     this.#slot = record.slot;
     this.#hash = record.hash;
     const partition = Math.floor(record.slot / this.#slotsPerPartition);
@@ -92,7 +95,7 @@ export class TableWriter {
       (this.#builder?.estimatedBytes ?? 0) >= this.#options.targetTableBytes;
     this.#partition = partition;
     // When the ids run out the last table grows beyond its target instead.
-    if (this.#builder === undefined || (isDue && this.#nextId < this.#endId)) this.#startTable();
+    if (isFirstOfSpace || (isDue && this.#nextId < this.#endId)) this.#startTable();
   }
 
   /** Whether a cut lies between the last record and this one. */

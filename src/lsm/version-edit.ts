@@ -10,7 +10,9 @@
  * - a record in level n is newer than every record of the same key in level n + 1;
  * - range deletions are committed ones only, ascending by sequence.
  */
+
 import { z } from "zod";
+import { STORED_SLOT_COUNT } from "../base/database.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
 import { positionOf, SLOT_POSITIONS } from "./order-key.ts";
 
@@ -22,7 +24,7 @@ const sequence = z.int().min(0);
 const position = z
   .int()
   .min(0)
-  .max(SLOT_COUNT * SLOT_POSITIONS);
+  .max(STORED_SLOT_COUNT * SLOT_POSITIONS);
 
 const tableMeta = z.strictObject({
   id: z.int().min(1),
@@ -45,8 +47,8 @@ const rangeDeletion = z.strictObject({
   startSlot: z
     .int()
     .min(0)
-    .max(SLOT_COUNT - 1),
-  endSlot: z.int().min(1).max(SLOT_COUNT),
+    .max(STORED_SLOT_COUNT - 1),
+  endSlot: z.int().min(1).max(STORED_SLOT_COUNT),
 });
 
 const versionEdit = z.strictObject({
@@ -62,8 +64,11 @@ const versionEdit = z.strictObject({
   ),
   removed: z.array(z.int().min(1)),
   flushedSequence: sequence.optional(),
-  /** Live keys of each slot as of flushedSequence. */
-  counts: z.array(z.int()).length(SLOT_COUNT).optional(),
+  /** Live keys of each slot as of flushedSequence. Of the first space alone if no other has keys, as format 1 requires. */
+  counts: z
+    .array(z.int())
+    .refine(({ length }) => length === SLOT_COUNT || length === STORED_SLOT_COUNT)
+    .optional(),
   rangeDeletions: z.array(rangeDeletion).optional(),
   /** Sequences of range deletions that hide nothing any more. */
   retired: z.array(sequence).optional(),
@@ -90,6 +95,19 @@ export const EMPTY_STATE: VersionState = {
   rangeDeletions: [],
   nextTableId: 1,
 };
+
+/** The counts of a state for the slots of all spaces. */
+export function countsOf(state: VersionState): Float64Array {
+  const counts = new Float64Array(STORED_SLOT_COUNT);
+  counts.set(state.counts);
+  return counts;
+}
+
+/** Counts as an edit has them. */
+export function storedCounts(counts: Float64Array): number[] {
+  const hasOthers = counts.subarray(SLOT_COUNT).some((count) => count !== 0);
+  return Array.from(hasOthers ? counts : counts.subarray(0, SLOT_COUNT));
+}
 
 export function encodeEdit(edit: VersionEdit): string {
   return JSON.stringify(edit);

@@ -12,6 +12,7 @@
  */
 
 import { uint48At } from "../base/bytes.ts";
+import { spaceOfSlot } from "../base/database.ts";
 import { CorruptionError } from "../base/errors.ts";
 import { CHUNK_BYTES, CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../base/record.ts";
 import type { Lsm } from "../lsm/lsm.ts";
@@ -75,10 +76,13 @@ export class ColdReads {
 
   async #loadFrom(selected: KeyQuery, keys: readonly Buffer[], work: UnitWork): Promise<void> {
     const isPart = selected.subKeyEnd > selected.subKeyStart;
+    const space = spaceOfSlot(selected.slot);
+    this.#records.space = space;
     const queries = [selected, ...keys.map((key) => this.#records.queryOf(key))];
     await this.#keeping(this.#lsm.prefetch(queries), work);
     // A command that has missed a second chunk reads whole values.
     if (!isPart || work.missedParts++ === 0) return;
+    this.#records.space = space;
     const parts = this.#partsOf([selected.bytes, ...keys]);
     await this.#keeping(this.#lsm.prefetch(parts), work);
   }

@@ -4,6 +4,8 @@
  * The estimate samples the records of each unflushed segment, and counts those that have an expiry and are the newest of
  * their key. It adds the numbers that each table has in its properties.
  */
+
+import { SPACE_COUNT, spaceOfSlot } from "../base/database.ts";
 import {
   expiryAt,
   hashAt,
@@ -13,18 +15,20 @@ import {
   subKeyBytesAt,
   typeAt,
 } from "../base/record.ts";
+import { summarizeExpiry } from "../lsm/expiry-summary.ts";
 import { OFFSET_COUNT_UNKNOWN } from "../lsm/flush.ts";
 import type { Lsm } from "../lsm/lsm.ts";
+import { eachSample } from "../lsm/memory-segment.ts";
 import type { Memtable } from "../lsm/memtable.ts";
-import { emptyQuery, isLiveType } from "../lsm/order-key.ts";
+import { emptyQuery, isLiveType, slotOfPosition } from "../lsm/order-key.ts";
 import type { Resident } from "./resident.ts";
 import type { Segments } from "./segments.ts";
 
-const SAMPLES_PER_SEGMENT = 1024;
-
+/** By key space. */
 export interface ExpiryEstimate {
-  readonly keys: number;
-  readonly averageMs: number;
+  readonly keys: Float64Array;
+  /** Sum of the milliseconds that the keys have left. */
+  readonly leftMs: Float64Array;
 }
 
 interface Parts {
@@ -34,44 +38,44 @@ interface Parts {
 }
 
 /** Extrapolates from a sample of the records of one segment. */
-function sampleSegment(memtable: Memtable, { segment, memory }: Resident, nowMs: number) {
+function sampleSegment(
+  memtable: Memtable,
+  { segment, memory }: Resident,
+  nowMs: number,
+  into: ExpiryEstimate,
+): void {
   const { words, bytes } = segment;
-  const stride = Math.max(1, Math.floor(memory.recordCount / SAMPLES_PER_SEGMENT));
   const query = emptyQuery();
-  let keys = 0;
-  let leftMs = 0;
-  for (let ordinal = 0; ordinal < memory.recordCount; ordinal += stride) {
+  eachSample(0, memory.recordCount, (ordinal, weight) => {
     const offset = memory.offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
     const expiry = expiryAt(words, offset);
     const type = typeAt(words, offset);
-    if (expiry === 0 || subKeyBytesAt(words, offset) !== 0) continue;
-    if (!isLiveType(type)) continue;
+    if (expiry === 0 || subKeyBytesAt(words, offset) !== 0) return;
+    if (!isLiveType(type)) return;
     query.bytes = bytes;
     query.keyStart = keyStartAt(words, offset);
     query.keyEnd = query.keyStart + keyBytesAt(words, offset);
     query.slot = slotAt(words, offset);
     query.hash = hashAt(words, offset);
     const newest = memtable.find(query, query.hash);
-    if (newest !== memtable.positionOf(segment.number, offset)) continue;
-    keys += stride;
-    leftMs += stride * Math.max(0, expiry - nowMs);
-  }
-  return { keys, leftMs };
+    if (newest !== memtable.positionOf(segment.number, offset)) return;
+    const space = spaceOfSlot(query.slot);
+    into.keys[space]! += weight;
+    into.leftMs[space]! += weight * Math.max(0, expiry - nowMs);
+  });
 }
 
-/** `keysMax` is the number of all keys. */
-export function estimateExpiring(parts: Parts, keysMax: number, nowMs: number): ExpiryEstimate {
-  const tables = parts.lsm.expiring(nowMs);
-  let keys = tables.records;
-  let leftMs = tables.leftMs;
-  for (const resident of parts.segments.unflushed) {
-    if (resident.memory.expiringCount === 0) continue;
-    const sample = sampleSegment(parts.memtable, resident, nowMs);
-    keys += sample.keys;
-    leftMs += sample.leftMs;
+export function estimateExpiring(parts: Parts, nowMs: number): ExpiryEstimate {
+  const estimate = { keys: new Float64Array(SPACE_COUNT), leftMs: new Float64Array(SPACE_COUNT) };
+  const bySpace = Map.groupBy(parts.lsm.tables, (table) =>
+    spaceOfSlot(slotOfPosition(table.minPosition)),
+  );
+  for (const [space, tables] of bySpace) {
+    const { records, leftMs } = summarizeExpiry(tables, nowMs);
+    estimate.keys[space] = records;
+    estimate.leftMs[space] = leftMs;
   }
-  return {
-    keys: Math.min(keys, keysMax),
-    averageMs: keys === 0 ? 0 : Math.round(leftMs / keys),
-  };
+  for (const resident of parts.segments.unflushed)
+    if (resident.memory.expiringCount > 0) sampleSegment(parts.memtable, resident, nowMs, estimate);
+  return estimate;
 }

@@ -35,7 +35,7 @@ export class ExpirySweep {
   step(
     count: number,
     nowMs: number,
-    visit: (bytes: Buffer, start: number, end: number) => void,
+    visit: (bytes: Buffer, start: number, end: number, slot: number) => void,
   ): void {
     let left = count;
     for (const { segment, memory } of this.#segments.unflushed) {
@@ -52,8 +52,8 @@ export class ExpirySweep {
         if (expiry === 0 || expiry > nowMs || subKeyBytesAt(words, offset) !== 0) continue;
         if (typeAt(words, offset) === RecordType.RANGE_DELETION) continue;
         if (!this.#isNewest(segment, offset)) continue;
-        const { keyStart, keyEnd } = this.#query;
-        visit(segment.bytes, keyStart, keyEnd);
+        const { keyStart, keyEnd, slot } = this.#query;
+        visit(segment.bytes, keyStart, keyEnd, slot);
       }
     }
     this.#number = 0;

@@ -11,6 +11,7 @@
  */
 
 import type { Timer } from "../base/clock.ts";
+import { spaceOfSlot } from "../base/database.ts";
 import { CorruptionError } from "../base/errors.ts";
 import type { ExpiredBatch } from "../lsm/storage-job.ts";
 import { ExpirySweep } from "./expiry-sweep.ts";
@@ -46,6 +47,7 @@ interface KeptStore {
   readonly replica: unknown;
   readonly isSuspended: boolean;
   readonly keepsExpired: boolean;
+  space: number;
   readonly selectedSlot: number;
   select(bytes: Uint8Array, start: number, end: number): void;
   findAny(): boolean;
@@ -205,7 +207,7 @@ export class Housekeeping {
         const start = batch.keyEnds[done - 1] ?? 0;
         if (done % EXPIRED_PER_TURN === 0) await this.#store.nextTurn();
         if (!this.mayExpire) return;
-        await this.#removeIfExpired(bytes, start, batch.keyEnds[done]!);
+        await this.#removeIfExpired(batch.slots[done]!, bytes.subarray(start, batch.keyEnds[done]));
       }
     } finally {
       if (done < batch.count) again();
@@ -216,18 +218,18 @@ export class Housekeeping {
   /** Removes expired keys from unflushed segments, a limited number of records at a time. */
   #sweepExpired(): void {
     if (this.#isSweeping || !this.mayExpire) return;
-    const due: Buffer[] = [];
+    const due: { slot: number; key: Buffer }[] = [];
     const nowMs = this.#parts.pipeline.time.nowMs();
-    this.#sweep.step(SWEEP_RECORDS, nowMs, (bytes, start, end) => {
-      due.push(Buffer.from(bytes.subarray(start, end)));
+    this.#sweep.step(SWEEP_RECORDS, nowMs, (bytes, start, end, slot) => {
+      due.push({ slot, key: Buffer.from(bytes.subarray(start, end)) });
     });
     if (due.length === 0) return;
     this.#isSweeping = true;
     const remove = async () => {
-      for (const [index, key] of due.entries()) {
+      for (const [index, { slot, key }] of due.entries()) {
         if (index % EXPIRED_PER_TURN === 0) await this.#store.nextTurn();
         if (!this.mayExpire) return;
-        await this.#removeIfExpired(key, 0, key.length);
+        await this.#removeIfExpired(slot, key);
       }
     };
     const removal = remove().finally(() => {
@@ -237,13 +239,14 @@ export class Housekeeping {
   }
 
   /** find() removes what has expired. */
-  async #removeIfExpired(bytes: Buffer, start: number, end: number): Promise<void> {
-    if (!this.#isClosing) await this.#runOn(bytes, start, end, () => this.#store.findAny());
+  async #removeIfExpired(slot: number, key: Buffer): Promise<void> {
+    if (!this.#isClosing) await this.#runOn(spaceOfSlot(slot), key, () => this.#store.findAny());
   }
 
-  async #runOn(bytes: Buffer, start: number, end: number, action: () => void): Promise<void> {
+  async #runOn(space: number, key: Buffer, action: () => void): Promise<void> {
     const removal = this.#store.runUnit(() => {
-      this.#store.select(bytes, start, end);
+      this.#store.space = space;
+      this.#store.select(key, 0, key.length);
       // Keys of a moving slot stay as they are. The next owner removes the expired ones.
       const { slotMoves } = this.#parts;
       const slot = this.#store.selectedSlot;
@@ -255,8 +258,8 @@ export class Housekeeping {
   }
 
   /** Runs `action`, which writes the key, outside of any command. Does nothing if this node may not write. */
-  runAside(key: Buffer, action: () => void): Promise<void> {
-    const run = () => (this.mayWrite ? this.#runOn(key, 0, key.length, action) : Promise.resolve());
+  runAside(space: number, key: Buffer, action: () => void): Promise<void> {
+    const run = () => (this.mayWrite ? this.#runOn(space, key, action) : Promise.resolve());
     // The caller may be in the middle of a batch.
     const done = this.#store.nextTurn().then(run);
     this.#report(done);

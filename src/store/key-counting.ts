@@ -4,7 +4,7 @@
  * With many tables this takes long, so flushes and writers do not wait for it. If the arena of a segment is needed
  * meanwhile, the pool gets an extra one (segments.ts). The result resolves the marks, unless a flush did so before.
  */
-import { SLOT_COUNT } from "../base/slot.ts";
+import { STORED_SLOT_COUNT } from "../base/database.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import type { KeyCounts } from "./key-counts.ts";
 import { type Resident, sourceOf } from "./resident.ts";
@@ -93,7 +93,7 @@ export class KeyCounting {
     try {
       const resolved = await this.#lsm.resolveCounts(sources);
       for (const [index, deltas] of resolved.entries()) {
-        for (let slot = 0; slot < SLOT_COUNT; slot++) keys[slot]! += deltas[slot]!;
+        for (let slot = 0; slot < STORED_SLOT_COUNT; slot++) keys[slot]! += deltas[slot]!;
         const { phase, memory } = residents[index]!;
         const isFlushed = phase === "flushing" || phase === "flushed";
         if (isFlushed || counts.generation !== generation) continue;

@@ -6,10 +6,20 @@
  * A blind write of a key that memory does not know leaves a mark on its record instead of reading a table: a
  * flush, or a resolution asked for by DBSIZE, finds out whether the key existed (lsm/flush.ts).
  */
-import { SLOT_COUNT } from "../base/slot.ts";
+
+import {
+  endSlotOf,
+  firstSlotOf,
+  SPACE_COUNT,
+  STORED_SLOT_COUNT,
+  spaceOfSlot,
+} from "../base/database.ts";
+import { slotAt, typeAt } from "../base/record.ts";
 import { OFFSET_COUNT_UNKNOWN } from "../lsm/flush.ts";
 import type { MemorySegment } from "../lsm/memory-segment.ts";
+import { eachSample } from "../lsm/memory-segment.ts";
 import type { Memtable } from "../lsm/memtable.ts";
+import { isLiveType } from "../lsm/order-key.ts";
 import type { SlotMoves } from "./slot-moves.ts";
 
 interface MarkState {
@@ -23,7 +33,7 @@ const NOTHING_TO_UNDO = (): void => undefined;
 export class KeyCounts {
   readonly #memtable: Memtable;
   /** Live keys per slot, in tables and unflushed segments together, without unresolved marks. */
-  readonly #known = new Float64Array(SLOT_COUNT);
+  readonly #known = new Float64Array(STORED_SLOT_COUNT);
   /** Changes of the open unit, to be undone: slot << 2 | delta + 1. */
   readonly #unit: number[] = [];
   /** Segments whose records are not in tables, oldest first. */
@@ -42,12 +52,12 @@ export class KeyCounts {
     return this.#known[slot]!;
   }
 
-  /** Sum of the known counts of slots whose keys can be seen, or of other counts by slot. */
-  visible(moves: SlotMoves, keys: Float64Array = this.#known): number {
-    if (moves.isIdle && keys === this.#known) return this.total;
+  /** Sum of the known counts of a space's slots whose keys can be seen, or of other counts by slot. */
+  visible(space: number, moves: SlotMoves, keys: Float64Array = this.#known): number {
+    const end = endSlotOf(space);
     let total = 0;
-    for (const { start, end } of moves.visibleRuns())
-      for (let slot = start; slot < end; slot++) total += keys[slot]!;
+    for (let slot = firstSlotOf(space); slot < end; slot++)
+      if (moves.isIdle || !moves.isImporting(slot)) total += keys[slot]!;
     return total;
   }
 
@@ -63,9 +73,38 @@ export class KeyCounts {
     return count;
   }
 
+  /** Unresolved marks by key space. If several spaces are in use, this extrapolates from a sample of each segment. */
+  estimateUnresolved(): Float64Array {
+    const memtable = this.#memtable;
+    const marks = new Float64Array(SPACE_COUNT);
+    if (!memtable.hasOtherSpaces) return marks.fill(this.unresolved, 0, 1);
+    for (const {
+      arena,
+      offsets,
+      recordCount,
+      resolvedRecords,
+      unknownCounts,
+    } of this.unflushed()) {
+      if (unknownCounts === 0) continue;
+      eachSample(resolvedRecords, recordCount, (ordinal, weight) => {
+        const offset = offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
+        if (
+          offset === offsets[ordinal] ||
+          !memtable.isVisible(memtable.positionOf(arena!.number, offset))
+        )
+          return;
+        const { words } = arena!;
+        marks[spaceOfSlot(slotAt(words, offset))]! += isLiveType(typeAt(words, offset))
+          ? weight
+          : -weight;
+      });
+    }
+    return marks;
+  }
+
   /** Called at the start with the counts of the tables. */
   load(base: Float64Array): void {
-    for (let slot = 0; slot < SLOT_COUNT; slot++) this.#settle(slot, base[slot]!);
+    for (let slot = 0; slot < STORED_SLOT_COUNT; slot++) this.#settle(slot, base[slot]!);
   }
 
   /** Changes the count of a slot for the active segment; undoUnit() takes it back. delta: −1 or 1. Hot. */
@@ -106,8 +145,9 @@ export class KeyCounts {
     const total = this.total;
     const changes = this.#unit.length;
     const hadRangeDeletion = active.hasRangeDeletion;
-    const undoMarks =
-      startSlot === 0 && endSlot === SLOT_COUNT ? this.#forgetMarks() : NOTHING_TO_UNDO;
+    const undoMarks = this.#memtable.isWithin(startSlot, endSlot)
+      ? this.#forgetMarks()
+      : NOTHING_TO_UNDO;
     for (let slot = startSlot; slot < endSlot; slot++) {
       active.knownDeltas[slot]! -= this.#known[slot]!;
       this.#settle(slot, -this.#known[slot]!);
@@ -145,7 +185,7 @@ export class KeyCounts {
 
   /** The marks among a segment's records [resolvedRecords, end) have been resolved to these deltas per slot. */
   resolve(segment: MemorySegment, end: number, deltas: Float64Array): void {
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+    for (let slot = 0; slot < STORED_SLOT_COUNT; slot++) {
       const delta = deltas[slot]!;
       if (delta === 0) continue;
       segment.knownDeltas[slot]! += delta;
@@ -166,7 +206,7 @@ export class KeyCounts {
    */
   settleFlush(resolved: Float64Array): void {
     const withDeletions = this.unflushed().filter((segment) => segment.hasRangeDeletion);
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+    for (let slot = 0; slot < STORED_SLOT_COUNT; slot++) {
       const delta = resolved[slot]!;
       if (delta === 0) continue;
       const deleting = withDeletions.find((segment) => segment.deletedSlots[slot] === 1);

@@ -2,6 +2,13 @@
  * Keeps track of large values that are being moved: staged before a unit writes them, or copied before it reads them. A
  * write of the key in between breaks the move, and the value is moved again.
  */
+import {
+  databaseOfQualified,
+  keyOfQualified,
+  qualifiedKey,
+  SYSTEM_DATABASE,
+  slotInSpace,
+} from "../base/database.ts";
 import { slotOf } from "../base/slot.ts";
 import { Refusal } from "./interrupt.ts";
 
@@ -11,6 +18,8 @@ const ATTEMPTS_MAX = 8;
 const CHANGED = new Refusal("TRYAGAIN other clients keep changing this large value");
 
 export interface LargeMove {
+  readonly space: number;
+  /** Qualified by the space. */
   readonly keys: readonly string[];
   isBroken: boolean;
 }
@@ -28,9 +37,9 @@ export class LargeMoves {
     return this.#moving.size > 0;
   }
 
-  begin(keys: readonly Buffer[]): LargeMove {
-    const names = keys.map((key) => key.toString("latin1"));
-    const move = { keys: names, isBroken: false };
+  begin(keys: readonly Buffer[], space: number): LargeMove {
+    const names = keys.map((key) => qualifiedKey(space, key.toString("latin1")));
+    const move = { space, keys: names, isBroken: false };
     for (const name of names) {
       const moves = this.#moving.get(name) ?? new Set();
       this.#moving.set(name, moves.add(move));
@@ -75,16 +84,20 @@ export class LargeMoves {
   }
 
   /** A key was written: moves of its value are broken, unless the unit is aborted. */
-  noteWrite(bytes: Uint8Array, start: number, end: number): void {
+  noteWrite(bytes: Uint8Array, start: number, end: number, space: number): void {
     if (!this.areSome) return;
-    this.#written.push(Buffer.from(bytes.subarray(start, end)).toString("latin1"));
+    this.#written.push(
+      qualifiedKey(space, Buffer.from(bytes.subarray(start, end)).toString("latin1")),
+    );
   }
 
   /** A replica has applied a write of a key: it is there at once. */
   noteApplied(bytes: Uint8Array, start: number, end: number): void {
     if (!this.areSome) return;
     const key = Buffer.from(bytes.subarray(start, end)).toString("latin1");
-    for (const move of this.#moving.get(key) ?? []) this.#break(move);
+    // A cluster has these two spaces.
+    for (const space of [0, SYSTEM_DATABASE])
+      for (const move of this.#moving.get(qualifiedKey(space, key)) ?? []) this.#break(move);
   }
 
   /** The keys of slots [startSlot, endSlot) were deleted: their moves are broken, unless the unit is aborted. */
@@ -117,8 +130,8 @@ export class LargeMoves {
   /** Breaks all moves of keys in slots [startSlot, endSlot). */
   breakSlots(startSlot: number, endSlot: number): void {
     for (const [name, moves] of this.#moving) {
-      const key = Buffer.from(name, "latin1");
-      const slot = slotOf(key, 0, key.length);
+      const key = Buffer.from(keyOfQualified(name), "latin1");
+      const slot = slotInSpace(databaseOfQualified(name), slotOf(key, 0, key.length));
       if (slot < startSlot || slot >= endSlot) continue;
       for (const move of moves) this.#break(move);
     }

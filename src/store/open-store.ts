@@ -63,14 +63,13 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   let log: Log | undefined;
   let pipeline: CommitPipeline | undefined;
   let store: Store | undefined;
-  const mayExpire = () => store?.housekeeping.mayExpire === true;
   const lsm = Lsm.open({
     fileSystem,
     directory: `${directory}/tables`,
     executor: options.executor,
     nowMicros: () => clock.monotonicMicros(),
     // 0 stops the search for expired keys in tables while this node could not remove them.
-    clockMs: () => (mayExpire() ? pipeline!.time.nowMs() : 0),
+    clockMs: () => (store?.housekeeping.mayExpire === true ? pipeline!.time.nowMs() : 0),
     hashSeed: seed,
     tuning: options.tuning,
     onError: (error) => options.onFatal(error),
@@ -137,6 +136,7 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   replica?.bind(pipeline, options.replication!.retainBytesMax);
   const parts = { ...data, replay, log, pipeline, segments, options, replica };
   store = new Store(parts);
+  if (replica === undefined) await store.runUnit(() => store.databases.load());
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
 }
 

@@ -3,11 +3,13 @@
  * large value was being written. The next writer has to hide them (values.ts). Otherwise they stay until the key is
  * written, all in one table.
  */
+import { qualifiedKey, spaceOfSlot } from "../base/database.ts";
 import { VERSION_BYTES } from "../base/record.ts";
 import { isInParts, type KeyQuery } from "../lsm/order-key.ts";
 
 /** The first `count` chunks of the value that was begun at sequence `version`. */
 export interface UnnamedValue {
+  readonly space: number;
   readonly key: Buffer;
   readonly version: number;
   readonly count: number;
@@ -25,7 +27,8 @@ export class OrphanedChunks {
   noteChunk(query: KeyQuery, valueBytes: number): void {
     const { bytes, keyStart, keyEnd, subBytes, subKeyStart, slot } = query;
     const key = Buffer.from(bytes.subarray(keyStart, keyEnd));
-    const name = key.toString("latin1");
+    const space = spaceOfSlot(slot);
+    const name = qualifiedKey(space, key.toString("latin1"));
     const subKey = Buffer.from(subBytes.buffer, subBytes.byteOffset + subKeyStart);
     const version = subKey.readUIntBE(0, VERSION_BYTES);
     const number = subKey.readUInt32BE(VERSION_BYTES);
@@ -38,14 +41,17 @@ export class OrphanedChunks {
     }
     if (known !== undefined && known.version > version) return;
     const before = known?.version === version ? known.count : 0;
-    this.#values.set(name, { key, slot, version, count: Math.max(count, before) });
+    this.#values.set(name, { space, key, slot, version, count: Math.max(count, before) });
     if (this.#values.size > KEYS_MAX) this.#values.delete(this.#values.keys().next().value!);
   }
 
   /** Takes a record of a key itself that has been replayed, with its value at bytes[valueStart]. */
-  noteKey({ bytes, keyStart, keyEnd }: KeyQuery, type: number, valueStart: number): void {
+  noteKey({ bytes, keyStart, keyEnd, slot }: KeyQuery, type: number, valueStart: number): void {
     if (this.#values.size === 0) return;
-    const name = Buffer.from(bytes.subarray(keyStart, keyEnd)).toString("latin1");
+    const name = qualifiedKey(
+      spaceOfSlot(slot),
+      Buffer.from(bytes.subarray(keyStart, keyEnd)).toString("latin1"),
+    );
     const known = this.#values.get(name);
     if (known === undefined) return;
     const value = Buffer.from(bytes.buffer, bytes.byteOffset + valueStart);

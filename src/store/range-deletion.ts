@@ -1,8 +1,3 @@
-/**
- * A deletion of all keys, or of those of some slots, as memory sees it: everything before it is hidden, in the memtable
- * by position and in tables by sequence, and the slots' counts start again from zero.
- */
-import { SLOT_COUNT } from "../base/slot.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import type { Memtable } from "../lsm/memtable.ts";
 import type { KeyCounts } from "./key-counts.ts";
@@ -31,8 +26,7 @@ export function applyRangeDeletion(
   const { memtable, counts, lsm } = parts;
   const { offset, sequence, startSlot, endSlot } = record;
   const position = memtable.positionOf(segmentNumber, offset);
-  const isOfAll = startSlot === 0 && endSlot === SLOT_COUNT;
-  const unhide = isOfAll
+  const unhide = memtable.isWithin(startSlot, endSlot)
     ? memtable.hideBefore(position)
     : memtable.hideSlotsBefore(startSlot, endSlot, position);
   lsm.addRangeDeletion(sequence, startSlot, endSlot);

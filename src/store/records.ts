@@ -8,7 +8,9 @@
  *
  * Hot: select, find and append run once per command, on offsets, without allocation.
  */
+
 import { copyBytes } from "../base/bytes.ts";
+import { hashInSpace, slotInSpace } from "../base/database.ts";
 import { type HashSeed, orderHash } from "../base/order-hash.ts";
 import {
   alignRecord,
@@ -101,6 +103,8 @@ export class Records {
   #deletionIndex = 0;
   /** Range deletions whose frames are not committed and durable: sequence and frame index, oldest first. */
   readonly #uncommittedDeletions: { sequence: number; index: number }[] = [];
+  /** The key space of the keys that are selected (base/database.ts). After a change, select() comes before any other call. */
+  space = 0;
   /** The selected key. */
   readonly query: KeyQuery = emptyQuery();
   /** Highest frame index that the current batch's replies depend on; 0: none. */
@@ -180,7 +184,7 @@ export class Records {
   /** Makes bytes[start, end) the key that find and append mean. Borrows the bytes. */
   select(bytes: Uint8Array, start: number, end: number): void {
     const query = this.query;
-    const hash = this.#hashOf(bytes, start, end);
+    const hash = hashInSpace(this.space, this.#hashOf(bytes, start, end));
     query.bytes = bytes;
     query.keyStart = start;
     query.keyEnd = end;
@@ -212,7 +216,7 @@ export class Records {
   #needSlot(): void {
     const query = this.query;
     if (query.slot !== NO_SLOT) return;
-    query.slot = slotOf(query.bytes, query.keyStart, query.keyEnd);
+    query.slot = slotInSpace(this.space, slotOf(query.bytes, query.keyStart, query.keyEnd));
     query.prefix = prefixOf(query.slot, query.hash);
   }
 
@@ -234,7 +238,7 @@ export class Records {
       this.#warmStarts[i] = start;
       this.#hashes[i] = orderHash(bytes, start, keys.ends[i]!, this.#seedLow, this.#seedHigh);
     }
-    this.#memtable.warm(this.#hashes, count);
+    this.#memtable.warm(this.#hashes, count, hashInSpace(this.space, 0) | 0);
   }
 
   /** A query for a key of its own, which the selection does not change. */
@@ -242,8 +246,11 @@ export class Records {
     const query = emptyQuery();
     query.bytes = key;
     query.keyEnd = key.length;
-    query.hash = orderHash(key, 0, key.length, this.#seedLow, this.#seedHigh);
-    query.slot = slotOf(key, 0, key.length);
+    query.hash = hashInSpace(
+      this.space,
+      orderHash(key, 0, key.length, this.#seedLow, this.#seedHigh),
+    );
+    query.slot = slotInSpace(this.space, slotOf(key, 0, key.length));
     query.prefix = prefixOf(query.slot, query.hash);
     return query;
   }
@@ -403,7 +410,7 @@ export class Records {
     room: number,
   ): void {
     this.#needSlot();
-    if (type >= RecordType.PACKED) this.#log.raiseFormat(COLLECTIONS_FORMAT);
+    if (type >= RecordType.PACKED || this.space !== 0) this.#log.raiseFormat(COLLECTIONS_FORMAT);
     const query = this.query;
     const memtable = this.#memtable;
     const keyBytes = query.keyEnd - query.keyStart;

@@ -4,7 +4,9 @@
  * A cursor is the position slot * 2^32 + hash at which the next page starts; 0 starts and ends a scan. It holds
  * no state anywhere, so it stays valid after a restart: a key that exists during the whole scan is returned at
  * least once, all keys of one position together. No page costs more than a bounded number of records.
+ * Slots count from the first one of the key space.
  */
+import { endSlotOf, firstSlotOf, STORED_SLOT_COUNT } from "../base/database.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   hashAt,
@@ -18,7 +20,7 @@ import { SLOT_COUNT } from "../base/slot.ts";
 import { OFFSET_COUNT_UNKNOWN } from "../lsm/flush.ts";
 import type { RecordIterator } from "../lsm/iterator.ts";
 import type { Lsm } from "../lsm/lsm.ts";
-import { CHAIN_COUNT } from "../lsm/memory-segment.ts";
+import { CHAIN_COUNT, SLOT_CHAINS } from "../lsm/memory-segment.ts";
 import type { Memtable } from "../lsm/memtable.ts";
 import {
   emptyQuery,
@@ -41,7 +43,7 @@ import type { SlotMoves } from "./slot-moves.ts";
 
 /** Cursors are below. */
 export const POSITIONS = SLOT_COUNT * SLOT_POSITIONS;
-const CHAIN_POSITIONS = POSITIONS / CHAIN_COUNT;
+const CHAIN_POSITIONS = SLOT_POSITIONS / SLOT_CHAINS;
 /** Records of tables that one page looks at beyond what it returns: tombstones, chunks, overwritten ones. */
 const EXAMINED_MAX = 4096;
 /** Pages without a key after which the search for a random one goes on in another turn. */
@@ -54,6 +56,10 @@ const REMEMBERED_MIN = 256;
 const ORDER_STEP = 2 ** 27;
 const ORDER_INITIAL = 64;
 const NO_KEYS: readonly ScannedKey[] = [];
+
+/** Cursors of a key space are below this. */
+export const positionsOf = (space: number): number =>
+  (endSlotOf(space) - firstSlotOf(space)) * SLOT_POSITIONS;
 
 export interface ScannedKey {
   readonly key: Buffer;
@@ -135,6 +141,7 @@ export class KeyScan {
   /** The latest expiry of all keys that were skipped because they had expired. */
   latestExpired = 0;
   readonly #parts: ScanParts;
+  readonly #selection: { readonly space: number };
   readonly #query = emptyQuery();
   readonly #view = new RecordView();
   /** Number of table records that the current page has read. */
@@ -149,7 +156,9 @@ export class KeyScan {
 
   readonly #hasLeft = (slot: number): boolean => this.#parts.slotMoves.hasLeft(slot);
 
-  constructor(parts: ScanParts) {
+  /** All methods work on the key space that `selection` names when they are called. */
+  constructor(parts: ScanParts, selection: { readonly space: number }) {
+    this.#selection = selection;
     this.#parts = parts;
   }
 
@@ -166,6 +175,19 @@ export class KeyScan {
     isSettled: boolean,
     limit = POSITIONS,
   ): ScanPage {
+    const { space } = this.#selection;
+    if (space === 0) return this.#page(cursor, count, nowMs, isSettled, limit);
+    const base = positionOf(firstSlotOf(space), 0);
+    const end = base + Math.min(limit, positionsOf(space));
+    const { next, keys } = this.#page(base + cursor, count, nowMs, isSettled, end);
+    return {
+      next: next === 0 ? 0 : next - base,
+      keys: keys.map((key) => ({ ...key, position: key.position - base })),
+    };
+  }
+
+  /** As page(), with positions that count from the first slot of all. */
+  #page(cursor: number, count: number, nowMs: number, isSettled: boolean, limit: number): ScanPage {
     const keys: ScannedKey[] = [];
     if (cursor >= limit) return { next: 0, keys };
     const tables = this.#tablesFrom(cursor);
@@ -214,19 +236,22 @@ export class KeyScan {
 
   #randomPosition(random: number): number {
     const { counts, slotMoves } = this.#parts;
+    const { space } = this.#selection;
+    const [first, end] = [firstSlotOf(space), endSlotOf(space)];
     // The known count can be negative: a deletion may be counted before the write of the key is resolved.
     const knownOf = (slot: number) =>
       slotMoves.isImporting(slot) ? 0 : Math.max(counts.known(slot), 0);
     let total = 0;
-    for (let slot = 0; slot < SLOT_COUNT; slot++) total += knownOf(slot);
+    for (let slot = first; slot < end; slot++) total += knownOf(slot);
     let rest = random * total;
-    for (let slot = 0; slot < SLOT_COUNT; slot++) {
+    for (let slot = first; slot < end; slot++) {
       const known = knownOf(slot);
-      if (rest < known) return positionOf(slot, Math.floor((rest / known) * SLOT_POSITIONS));
+      if (rest < known)
+        return positionOf(slot - first, Math.floor((rest / known) * SLOT_POSITIONS));
       rest -= known;
     }
     // No key is known to exist, but there may be some among the unresolved records.
-    return Math.floor(random * POSITIONS);
+    return Math.floor(random * positionsOf(space));
   }
 
   /**
@@ -243,7 +268,7 @@ export class KeyScan {
       if (memory.firstSequence < this.#parts.lsm.flushedSequence) {
         throw new ColdReadError(() => this.#parts.segments.flush());
       }
-      const deltas = new Float64Array(SLOT_COUNT);
+      const deltas = new Float64Array(STORED_SLOT_COUNT);
       for (let at = memory.resolvedRecords; at < memory.recordCount; at++) {
         const entry = memory.offsets[at]!;
         if ((entry & OFFSET_COUNT_UNKNOWN) === 0) continue;
@@ -263,8 +288,8 @@ export class KeyScan {
   }
 
   #sumVisible(deltas: Float64Array): number {
-    const { slotMoves } = this.#parts;
-    return deltas.reduce((sum, delta, slot) => sum + (slotMoves.isImporting(slot) ? 0 : delta), 0);
+    const { counts, slotMoves } = this.#parts;
+    return counts.visible(this.#selection.space, slotMoves, deltas);
   }
 
   /** What the record at `offset` adds to the number of keys; one that tables must be read for goes to `cold`. */
@@ -301,7 +326,7 @@ export class KeyScan {
     const end = Math.min(tableChain, limitChain);
     for (let chain = Math.floor(position / CHAIN_POSITIONS); chain < end; chain++) {
       for (const { memory } of unflushed) {
-        if (memory.chains[chain] !== 0) return chain;
+        if (memory.headOf(chain) !== 0) return chain;
       }
     }
     return end;
@@ -313,7 +338,7 @@ export class KeyScan {
     const { heads } = candidates;
     heads.length = 0;
     for (const { segment, memory } of unflushed) {
-      if (memory.chains[chain] !== 0) heads.push(segment.number, memory.chains[chain]!);
+      if (memory.headOf(chain) !== 0) heads.push(segment.number, memory.headOf(chain));
     }
     const remembered = this.#remembered;
     if (remembered?.chain === chain && isSameList(remembered.heads, heads)) return remembered;
@@ -347,8 +372,9 @@ export class KeyScan {
     let previous = -1;
     let next = this.#tablesEnd;
     for (;;) {
-      const inMemory = at < count ? base + Math.floor(order[at]! / ORDER_STEP) : POSITIONS;
-      const inTables = fromTables[table]?.position ?? POSITIONS;
+      const inMemory =
+        at < count ? base + Math.floor(order[at]! / ORDER_STEP) : Number.POSITIVE_INFINITY;
+      const inTables = fromTables[table]?.position ?? Number.POSITIVE_INFINITY;
       const position = Math.min(inMemory, inTables);
       if (position >= this.#tablesEnd) break;
       const isFull = keys.length >= full || looked > EXAMINED_MAX;

@@ -11,7 +11,7 @@
  */
 
 import type { Clock } from "../base/clock.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
+import { STORED_SLOT_COUNT } from "../base/database.ts";
 import type { FlushSource } from "../lsm/flush.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import { MemorySegment } from "../lsm/memory-segment.ts";
@@ -200,7 +200,7 @@ export class Segments {
     }
     if (this.#isGroupDone()) this.#group++;
     const memory =
-      this.#spare.pop() ?? new MemorySegment(this.#parts.pool.segmentBytes, SLOT_COUNT);
+      this.#spare.pop() ?? new MemorySegment(this.#parts.pool.segmentBytes, STORED_SLOT_COUNT);
     memory.attach(segment, firstSequence, this.#group);
     this.#residents.push({ segment, memory, phase: "active" });
     this.#parts.memtable.activate(memory);
@@ -394,7 +394,7 @@ export class Segments {
 
   /** Returns false if the disk had no room for the tables. */
   async #run(ready: readonly Resident[]): Promise<boolean> {
-    const deltas = new Float64Array(SLOT_COUNT);
+    const deltas = new Float64Array(STORED_SLOT_COUNT);
     const sources = ready.map((resident) => {
       const source = sourceOf(resident);
       // A record may be overwritten by one that is not in this flush and could still be lost: then write both.
@@ -402,7 +402,7 @@ export class Segments {
     });
     for (const resident of ready) {
       resident.phase = "flushing";
-      for (let slot = 0; slot < SLOT_COUNT; slot++) {
+      for (let slot = 0; slot < STORED_SLOT_COUNT; slot++) {
         deltas[slot]! += resident.memory.knownDeltas[slot]!;
       }
     }

@@ -1,5 +1,3 @@
-/** Figures about the store for INFO, MEMORY and metrics. They are computed when they are read; nothing here is hot. */
-import { type ExpiryEstimate, estimateExpiring } from "./expiry-estimate.ts";
 import type { StoreParts } from "./store-parts.ts";
 
 type MeasuredParts = Pick<
@@ -77,10 +75,5 @@ export class StoreStatistics {
   /** Records of which it is not known yet whether they add a key. */
   get unresolvedCount(): number {
     return this.#parts.counts.unresolved;
-  }
-
-  /** Estimates how many of `keyCount` keys have an expiry. */
-  estimateExpiring(keyCount: number, nowMs: number): ExpiryEstimate {
-    return estimateExpiring(this.#parts, keyCount, nowMs);
   }
 }

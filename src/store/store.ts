@@ -8,8 +8,10 @@
  *
  * Replies of a batch may leave once `committed` has reached the batch's `tag`.
  */
+
 import { assert } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
+import { DATABASE_COUNT_MAX, SYSTEM_DATABASE } from "../base/database.ts";
 import { CHUNK_BYTES, RecordType } from "../base/record.ts";
 import type { BlockCache } from "../lsm/block-cache.ts";
 import { isLiveType, RecordView } from "../lsm/order-key.ts";
@@ -20,6 +22,7 @@ import { copyParts, WRONG_TYPE } from "./collections/collection.ts";
 import { Collections } from "./collections/collections.ts";
 import { decodeRoot, ROOT_ENCODING_OFFSET } from "./collections/root.ts";
 import type { CommitPipeline } from "./commit-pipeline.ts";
+import { Databases } from "./databases.ts";
 import { Housekeeping } from "./housekeeping.ts";
 import {
   COLD_READ,
@@ -64,6 +67,14 @@ export type LogView = Readonly<
   >
 >;
 
+/** Gets the key bytes[start, end) of a write. */
+export type WriteWatcher = (
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  database: number,
+) => void;
+
 export class Store {
   readonly #parts: StoreParts;
   readonly #records: Records;
@@ -76,6 +87,7 @@ export class Store {
   readonly statistics: StoreStatistics;
   /** Slots that move between replica sets. */
   readonly slots: SlotData;
+  readonly databases: Databases;
   #replica: ReplicaLog | undefined;
   #work = new UnitWork();
   /** A deletion is being written, or has been interrupted. */
@@ -91,7 +103,7 @@ export class Store {
   /** CLIENT PAUSE: expired keys are hidden, and removed once it has ended. */
   keepsExpired = false;
   readonly #rest = new Rest();
-  #watcher: ((bytes: Uint8Array, start: number, end: number) => void) | undefined = undefined;
+  #watcher: WriteWatcher | undefined = undefined;
 
   constructor(parts: StoreParts) {
     this.#parts = parts;
@@ -102,7 +114,7 @@ export class Store {
       nextTurn: () => this.nextTurn(),
       logRoom: (bytes) => this.housekeeping.logRoom(bytes),
       hookWrites: () => this.#hookWrites(),
-      runAside: (key, action) => this.housekeeping.runAside(key, action),
+      runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
     });
     this.#cold = new ColdReads(parts.lsm, this.#records, this.#rest);
     this.collections = new Collections({
@@ -110,7 +122,8 @@ export class Store {
       found: this.found,
       find: () => this.findAny(),
     });
-    this.#scan = new KeyScan(parts);
+    this.#scan = new KeyScan(parts, this.#records);
+    this.databases = new Databases(parts, this.#records, this.#values.moves);
     const { log, slotMoves: moves, options } = parts;
     const { clock, segmentBytes } = options;
     const access = { records: this.#records, values: this.#values, scan: this.#scan };
@@ -175,9 +188,38 @@ export class Store {
   }
 
   /** Called with each key that is written; undefined if no key is watched. */
-  set watcher(watcher: ((bytes: Uint8Array, start: number, end: number) => void) | undefined) {
+  set watcher(watcher: WriteWatcher | undefined) {
     this.#watcher = watcher;
     this.#hookWrites();
+  }
+
+  /** The database of the keys that are selected from now on. Hot. */
+  get database(): number {
+    return this.databases.selected;
+  }
+
+  set database(database: number) {
+    this.databases.select(database);
+  }
+
+  /** The key space of that database. Work over several turns keeps this, since SWAPDB does not change the space of a key. */
+  get space(): number {
+    return this.#records.space;
+  }
+
+  set space(space: number) {
+    this.#records.space = space;
+  }
+
+  /** Runs `action` in another database. No key is selected afterwards. */
+  inDatabase<T>(database: number, action: () => T): T {
+    const before = this.database;
+    this.database = database;
+    try {
+      return action();
+    } finally {
+      this.database = before;
+    }
   }
 
   /** Starts a batch of units, for which the time is the same. */
@@ -225,9 +267,13 @@ export class Store {
       return prepared.value as T;
     }
     work.dropRest();
+    const { space } = this;
     // Start later: the work runs units of its own, and this unit has not been taken back yet.
     work.pending = Promise.resolve()
-      .then(start)
+      .then(() => {
+        this.space = space;
+        return start();
+      })
       .catch(refusalOf)
       .then((value) => ({ kind, value }));
     throw PREPARING;
@@ -289,7 +335,7 @@ export class Store {
     return this.#rest.isSuspended;
   }
 
-  /** Runs `action` as a unit outside of any command. Repeats it after each interrupt. */
+  /** Runs `action` as a unit outside of any command, in database 0. Repeats it after each interrupt. */
   runUnit(action: () => void): Promise<void> {
     return this.#rest.during(this.#repeatUnit(action));
   }
@@ -300,6 +346,7 @@ export class Store {
       this.#rest.check();
       this.beginBatch();
       this.beginUnit(work);
+      this.database = 0;
       try {
         action();
         this.endUnit();
@@ -416,7 +463,7 @@ export class Store {
       this.#values.foldNow(keys, range, fold);
       return fold;
     }
-    const kind = `fold ${keys.map((key) => key.toString("latin1")).join(" ")}`;
+    const kind = `fold ${this.space} ${keys.map((key) => key.toString("latin1")).join(" ")}`;
     const start = () => this.#values.fold(keys, range, begin());
     return this.#values.moves.unbroken(() => this.prepare(start, kind)).fold;
   }
@@ -428,7 +475,7 @@ export class Store {
   inTurns<T extends TurnWork>(name: string, begin: () => T): T | undefined {
     const key = this.#records.copySelectedKey();
     const start = () => this.#values.inTurns(key, begin());
-    const kind = `turns ${name} ${key.toString("latin1")}`;
+    const kind = `turns ${this.space} ${name} ${key.toString("latin1")}`;
     const { moves } = this.#values;
     return moves.unbrokenOf(TURN_ATTEMPTS_MAX, () => this.prepare(start, kind))?.fold;
   }
@@ -459,7 +506,7 @@ export class Store {
       return;
     }
     const key = this.#records.copySelectedKey();
-    const kind = `stage ${key.toString("latin1")}`;
+    const kind = `stage ${this.space} ${key.toString("latin1")}`;
     const stage = () => this.#values.stage(key, pieces);
     const staged = this.#values.moves.unbroken(
       () => this.prepare(stage, kind),
@@ -487,14 +534,15 @@ export class Store {
     return bytes[valueStart + (type === RecordType.PAGED ? ROOT_ENCODING_OFFSET : 1)]!;
   }
 
-  /** Copies the found collection, with its expiry, to the key bytes[start, end), and selects that key. */
-  copyCollection(bytes: Uint8Array, start: number, end: number): void {
+  /** Copies the found collection, with its expiry, to the key bytes[start, end) of a space, and selects both. */
+  copyCollection(bytes: Uint8Array, start: number, end: number, space = this.space): void {
     const { type, expiry, bytes: source, valueStart, valueEnd } = this.found;
     const value = Buffer.from(source.subarray(valueStart, valueEnd));
     if (type === RecordType.PAGED) {
-      copyParts(this.#records, decodeRoot(value, 0), { bytes, start, end }, expiry);
+      copyParts(this.#records, decodeRoot(value, 0), { bytes, start, end, space }, expiry);
       return;
     }
+    this.space = space;
     this.select(bytes, start, end);
     this.#records.append(type, 0, value, 0, value.length, expiry);
   }
@@ -513,8 +561,26 @@ export class Store {
     return true;
   }
 
-  /** Deletes all keys except those in slots that are being imported: the node that still serves a slot deletes its keys. */
+  /** Deletes the keys of all databases. */
   removeAll(): void {
+    this.#removeFirstSpace();
+    this.#removeSpaces(1, DATABASE_COUNT_MAX - 1);
+  }
+
+  /** Deletes the keys of the selected database. */
+  removeDatabase(): void {
+    if (this.space === 0) this.#removeFirstSpace();
+    else this.#removeSpaces(this.space, this.space);
+  }
+
+  #removeSpaces(first: number, last: number): void {
+    this.#isFreeing = true;
+    this.databases.clearSpaces(first, last);
+    this.#isFreeing = false;
+  }
+
+  /** Keeps the keys of slots that are being imported: the node that still serves a slot deletes its keys. */
+  #removeFirstSpace(): void {
     const decide = () => this.prepare(() => this.slots.decided(), "decision");
     if (this.slots.moves.areSomeMoving) decide();
     while (this.slots.moves.awaitsDecision) decide();
@@ -524,7 +590,7 @@ export class Store {
   }
 
   /**
-   * Returns the exact number of keys in one slot, or in all. Expired keys count until they are removed.
+   * Returns the exact number of keys in one slot, or in the database. Expired keys count until they are removed.
    *
    * The number may be from any moment since the unit first ran. With `isOfNow`, for a unit of several commands, it is
    * from now.
@@ -533,17 +599,19 @@ export class Store {
     const { counts, segments, slotMoves } = this.#parts;
     this.#records.tagNewest();
     if (counts.unresolved > INLINE_MARKS_MAX) {
-      const keys = this.prepare(() => segments.countKeys(), "count");
-      if (!isOfNow) return slot === undefined ? counts.visible(slotMoves, keys) : keys[slot]!;
+      const keys = this.prepare(() => segments.countKeys(), `count ${this.space}`);
+      if (!isOfNow)
+        return slot === undefined ? counts.visible(this.space, slotMoves, keys) : keys[slot]!;
     }
     const unsettled = this.#scan.unresolvedKeys(!this.#records.hasWrites, slot);
-    return (slot === undefined ? counts.visible(slotMoves) : counts.known(slot)) + unsettled;
+    return (
+      (slot === undefined ? counts.visible(this.space, slotMoves) : counts.known(slot)) + unsettled
+    );
   }
 
-  /** Number of keys for INFO, without a wait. Each record that is not resolved yet counts as a new key. */
+  /** Number of keys in all databases, without a wait. Each record that is not resolved yet counts as a new key. */
   get approximateSize(): number {
-    const { counts, slotMoves } = this.#parts;
-    return counts.visible(slotMoves) + counts.unresolved;
+    return this.databases.approximateSizes().reduce((sum, keys) => sum + keys);
   }
 
   /** Returns about `count` keys from `cursor` on. The scan ends at `limit`. REQUIRES: a unit is open. */
@@ -572,7 +640,7 @@ export class Store {
     if (key !== undefined || next === 0) return key;
     // Rare: tables still hold thousands of deleted or expired keys in a row.
     for (;;) {
-      const later = this.prepare(() => this.#firstKeyFrom(next), "randomkey");
+      const later = this.prepare(() => this.#firstKeyFrom(next), `randomkey ${this.space}`);
       if (later === undefined) return undefined;
       this.select(later, 0, later.length);
       if (this.findAny()) return later;
@@ -581,10 +649,12 @@ export class Store {
 
   /** The first key from `cursor` on, or else the first key of all. Searches over several turns. */
   async #firstKeyFrom(cursor: number): Promise<Buffer | undefined> {
+    const { space } = this;
     for (const from of [cursor, 0]) {
       let page: ScanPage = { next: from, keys: [] };
       do {
         await this.runUnit(() => {
+          this.space = space;
           page = this.scan(page.next, 1);
         });
         if (page.keys.length > 0) return page.keys[0]!.key;
@@ -629,8 +699,8 @@ export class Store {
 
   #hookWrites(): void {
     this.#records.onWrite = (bytes, start, end) => {
-      this.#values.moves.noteWrite(bytes, start, end);
-      this.#watcher?.(bytes, start, end);
+      this.#values.moves.noteWrite(bytes, start, end, this.space);
+      if (this.space !== SYSTEM_DATABASE) this.#watcher?.(bytes, start, end, this.database);
       if (this.#watcher === undefined && !this.#values.moves.areSome)
         this.#records.onWrite = undefined;
     };

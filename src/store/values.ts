@@ -6,9 +6,11 @@
  * that is absent, or shorter than its place, stands for zeros. A value longer than SYNC_BYTES_MAX is moved in
  * slices over several turns, before the unit that makes it visible runs. So a value of 100 MB stalls no other client.
  */
+
 import { assert } from "../base/assert.ts";
 import { copyBytes, uint48At } from "../base/bytes.ts";
 import { chainChecksum } from "../base/checksum.ts";
+import { qualifiedKey } from "../base/database.ts";
 import {
   CHUNK_BYTES,
   CHUNK_SUB_KEY_BYTES,
@@ -79,7 +81,7 @@ export interface ValueEffects {
   /** Makes the store report writes to `moves` for as long as values are being moved. */
   hookWrites(): void;
   /** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may write the key then. */
-  runAside(key: Buffer, action: () => void): Promise<void>;
+  runAside(space: number, key: Buffer, action: () => void): Promise<void>;
 }
 
 export class Values {
@@ -199,10 +201,11 @@ export class Values {
       key.length,
       pieces.reduce((sum, piece) => sum + piece.length, 0),
     );
-    const name = key.toString("latin1");
+    const { space } = this.#records;
+    const name = qualifiedKey(space, key.toString("latin1"));
     // The work that hides an abandoned value may write the key, which would break this attempt, too.
     await this.#hiding.get(name);
-    const move = this.#beginMove([key]);
+    const move = this.#beginMove([key], space);
     const { version, checksum, count } = await this.#stageOnce(move, key, pieces);
     // Pieces from the client are the same objects in every run. Copies are new objects, so their checksum is compared.
     const source = new WeakRef(pieces);
@@ -213,7 +216,7 @@ export class Values {
       if (isAbandoned) return;
       isAbandoned = true;
       this.moves.end(move);
-      const hidden = this.hideStaged({ key, version, count }).finally(() => {
+      const hidden = this.hideStaged({ space, key, version, count }).finally(() => {
         if (this.#hiding.get(name) === hidden) this.#hiding.delete(name);
       });
       this.#hiding.set(name, hidden);
@@ -225,11 +228,11 @@ export class Values {
    * Hides staged chunks that no record will name, by writing the record of the key again. The record of a large value hides
    * only older chunks. If the staged ones are newer, they are emptied, some at a time.
    */
-  async hideStaged({ key, version, count }: UnnamedValue): Promise<void> {
+  async hideStaged({ space, key, version, count }: UnnamedValue): Promise<void> {
     const found = new RecordView();
     for (let index = 0, isExposed = true; isExposed && index < count; index += EMPTIED_PER_UNIT) {
       isExposed = false;
-      await this.#effects.runAside(key, () => {
+      await this.#effects.runAside(space, key, () => {
         const exists = this.#records.find(found) && isLiveType(found.type);
         const isChunked = exists && isInParts(found.type);
         isExposed = isChunked && uint48At(found.bytes, found.valueStart + 6) < version;
@@ -257,6 +260,7 @@ export class Values {
     while (place.index < keys.length && !move.isBroken) {
       let turn = { slices: [] as Slice[], next: place };
       await this.#effects.runUnit(() => {
+        this.#records.space = move.space;
         turn = this.#slices(keys, range, place, scratch);
       });
       if (!turn.slices.every(({ bytes, at }) => fold.take(bytes, at))) break;
@@ -277,6 +281,7 @@ export class Values {
     const move = this.#beginMove([key]);
     for (let isDone = false; !isDone && !move.isBroken; ) {
       await this.#effects.runUnit(() => {
+        this.#records.space = move.space;
         // It may hold anything now.
         if (move.isBroken) return;
         this.#records.select(key, 0, key.length);
@@ -305,9 +310,9 @@ export class Values {
     }
   }
 
-  #beginMove(keys: readonly Buffer[]): LargeMove {
+  #beginMove(keys: readonly Buffer[], space = this.#records.space): LargeMove {
     this.#effects.hookWrites();
-    return this.moves.begin(keys);
+    return this.moves.begin(keys, space);
   }
 
   async #stageOnce(
@@ -323,6 +328,7 @@ export class Values {
     const chunk = Buffer.alloc(CHUNK_BYTES);
     const write = async (end: number) => {
       await this.#effects.runUnit(() => {
+        this.#records.space = move.space;
         this.#records.select(key, 0, key.length);
         if (index === 0) version = this.#records.nextSequence;
         this.#appendChunk(version, index, chunk, 0, end);

@@ -13,12 +13,14 @@ import {
   addressesOf,
   type ConnectionFlags,
   clientOptions,
+  integerArgument,
 } from "./connection-options.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import { FollowingClient } from "./following-client.ts";
 import { EXIT_FAILED, EXIT_OK, ToolError } from "./tool-error.ts";
 
 interface CliFlags extends ConnectionFlags {
+  readonly n: number;
   readonly x?: boolean;
   readonly raw?: boolean;
   readonly resp3?: boolean;
@@ -32,6 +34,7 @@ export function cliCommand(environment: ToolEnvironment): Command {
   return addConnectionOptions(new Command("cli"))
     .description("Sends commands to a server, and goes where a cluster tells it to.")
     .argument("[words...]", "one command; without it, lines from the terminal or standard input")
+    .option("-n <database>", "the number of the database", integerArgument(0, 2 ** 31 - 1), 0)
     .option("-x", "the last argument comes from standard input")
     .option("-c", "accepted for the habit: a cluster is always followed")
     .option("--raw", "bare values, as when the output is no terminal")
@@ -63,7 +66,11 @@ export async function runCli(
   environment: ToolEnvironment,
 ): Promise<number> {
   const { stdin, stdout } = environment;
-  const options = { ...clientOptions(flags, environment), isNewProtocol: flags.resp3 === true };
+  const options = {
+    ...clientOptions(flags, environment),
+    database: flags.n,
+    isNewProtocol: flags.resp3 === true,
+  };
   const client = await FollowingClient.open(addressesOf(flags), options);
   const isFormatted = flags.raw === undefined ? stdout.isTTY === true : !flags.raw;
   const open = (of: ToolEnvironment) => new CliSession(client, of, { isFormatted });

@@ -44,7 +44,8 @@ export class CliSession {
 
   get prompt(): string {
     if (!this.#client.isConnected) return "not connected> ";
-    return `${formatAddress(this.#client.address)}> `;
+    const { address, database } = this.#client;
+    return `${formatAddress(address)}${database === 0 ? "" : `[${database}]`}> `;
   }
 
   /** Runs one command; prints what comes of it. Throws ToolError when the server does not answer. */

@@ -76,6 +76,10 @@ export class FollowingClient {
     return this.#current.address;
   }
 
+  get database(): number {
+    return this.#options.database ?? 0;
+  }
+
   get connection(): RespClient {
     return this.#current;
   }
@@ -132,6 +136,9 @@ export class FollowingClient {
     this.#isBound = isBoundAfter(name, reply, this.#isBound);
     // Every other connection needs it, too.
     if (errorOf(reply) !== undefined || reply.equals(QUEUED)) return;
+    if (name === "SELECT")
+      this.#options = { ...this.#options, database: Number(textOfWord(words[1]!)) };
+    if (name === "RESET") this.#options = { ...this.#options, database: 0 };
     if (name === "AUTH") this.#options = { ...this.#options, password: textOfWord(words.at(-1)!) };
     if (name === "HELLO" && words.length > 1)
       this.#options = { ...this.#options, ...greetingOf(words.map(textOfWord)) };

@@ -18,6 +18,8 @@ export interface ClientOptions {
   readonly clock: Clock;
   /** Empty: none. */
   readonly password: string;
+  /** Selected on each new connection. */
+  readonly database?: number;
   /** RESP3. */
   readonly isNewProtocol?: boolean;
   /** Milliseconds for the connection, and for the password. */
@@ -174,7 +176,7 @@ export class RespClient {
   }
 
   async #greet(): Promise<void> {
-    const { password, isNewProtocol, connectMs = CONNECT_MS } = this.#options;
+    const { password, isNewProtocol, database = 0, connectMs = CONNECT_MS } = this.#options;
     const auth = password === "" ? [] : ["default", password];
     if (isNewProtocol === true) {
       const words = auth.length === 0 ? ["HELLO", "3"] : ["HELLO", "3", "AUTH", ...auth];
@@ -182,13 +184,20 @@ export class RespClient {
     } else if (auth.length > 0) {
       this.#refuse(errorOf(await this.request(["AUTH", ...auth], connectMs)));
     }
+    if (database !== 0) {
+      const error = errorOf(await this.request(["SELECT", `${database}`], connectMs));
+      this.#refuse(
+        error,
+        error?.startsWith("NOAUTH") ? PASSWORD_HINT : "Choose another database with -n.",
+      );
+    }
     this.#isGreeted = true;
   }
 
-  #refuse(error: string | undefined): void {
+  #refuse(error: string | undefined, advice = PASSWORD_HINT): void {
     // A server that has no password accepts everybody.
     if (error === undefined || error.includes("without any password configured")) return;
-    const hint = error.startsWith("DENIED") ? "" : PASSWORD_HINT;
+    const hint = error.startsWith("DENIED") ? "" : advice;
     throw new ToolError(`${formatAddress(this.address)}: ${error}`, { hint });
   }
 

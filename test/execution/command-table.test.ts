@@ -56,7 +56,7 @@ describe("lookup", () => {
     expect(find("bitfield\x1fro")).toBeUndefined();
     const noEvict = Buffer.from("no\revict");
     expect(lookupSubcommand(named("client"), noEvict, 0, noEvict.length)).toBeUndefined();
-    for (const name of ["", "ge", "gett", "g\x05t", "g\xc5t", "config|get", "xadd", "move"]) {
+    for (const name of ["", "ge", "gett", "g\x05t", "g\xc5t", "config|get", "xadd", "mov"]) {
       expect(find(name)).toBeUndefined();
     }
   });

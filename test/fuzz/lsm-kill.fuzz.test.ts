@@ -2,7 +2,9 @@
  * Lsm killed at every change of a file: what was flushed is there after reopening, the flush in progress is there as a
  * whole or not at all, no file is left over, and the directory works on.
  */
+
 import { expect, test } from "bun:test";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { RecordType } from "../../src/base/record.ts";
 import { SLOT_COUNT } from "../../src/base/slot.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";
@@ -53,7 +55,7 @@ async function play(fileSystem: MemoryFileSystem, rounds: Round[]): Promise<numb
     const contents = new Map<string, string>();
     for (let round = 0; round < ROUNDS; round++) {
       const arena = new ArenaBuilder(sequence, 64 * 1024);
-      const known = new Float64Array(SLOT_COUNT);
+      const known = new Float64Array(STORED_SLOT_COUNT);
       if (round === DROP_ROUND) {
         const dropped = arena.addRangeDeletion(0, SLOT_COUNT);
         contents.clear();

@@ -3,8 +3,10 @@
  * restarts; tables and levels so small that every few records make one. Reads, scans and counts must agree
  * exactly after every step, and after a full compaction nothing but live records may be left.
  */
+
 import { expect, test } from "bun:test";
 import fc from "fast-check";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { RecordType } from "../../src/base/record.ts";
 import { SLOT_COUNT } from "../../src/base/slot.ts";
 import type { Space } from "../../src/lsm/compaction-picker.ts";
@@ -147,7 +149,7 @@ class Harness {
   readonly #sources: FlushSource[] = [];
   #arena: ArenaBuilder;
   /** As a memtable would know them. */
-  #known = new Float64Array(SLOT_COUNT);
+  #known = new Float64Array(STORED_SLOT_COUNT);
   readonly #inMemory = new Set<string>();
   readonly #uncommitted: number[] = [];
   readonly #tuning: { forceAsync: boolean; compression: "none" | "zstd" };
@@ -289,7 +291,7 @@ class Harness {
     );
     await this.lsm.flush(sources, this.#known);
     expect([...this.lsm.baseCounts]).toEqual([...expected]);
-    this.#known = new Float64Array(SLOT_COUNT);
+    this.#known = new Float64Array(STORED_SLOT_COUNT);
     this.#inMemory.clear();
   }
 
@@ -301,7 +303,7 @@ class Harness {
   }
 
   async check(): Promise<void> {
-    const counts = new Float64Array(SLOT_COUNT);
+    const counts = new Float64Array(STORED_SLOT_COUNT);
     for (const name of this.model.keys()) counts[QUERIES.get(name)!.slot]!++;
     expect([...this.lsm.baseCounts]).toEqual([...counts]);
     for (const [name, query] of QUERIES) {

@@ -1,5 +1,7 @@
 /** Reads of blocks that are not in memory, on a disk that answers when it is told to. */
+
 import { expect, test } from "bun:test";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import type { File, OpenMode } from "../../src/base/file-system.ts";
 import { RecordType } from "../../src/base/record.ts";
 import { SLOT_COUNT } from "../../src/base/slot.ts";
@@ -49,7 +51,7 @@ test.each([
     const arena = new ArenaBuilder(0);
     const keys = Array.from({ length: KEYS }, (_, i) => `key-${i}`);
     for (const key of keys) arena.add({ type: RecordType.VALUE, key, value: "v", mark: true });
-    await lsm.flush([arena.source()], new Float64Array(SLOT_COUNT));
+    await lsm.flush([arena.source()], new Float64Array(STORED_SLOT_COUNT));
     const files = (): number =>
       fileSystem.list("/lsm").filter((name) => name.endsWith(".table")).length;
     const tables = (): number => lsm.info.levels.reduce((sum, level) => sum + level.tables, 0);

@@ -1,7 +1,8 @@
 /** Merging everything into one level, seen in the jobs that the executor gets. */
+
 import { expect, test } from "bun:test";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { RecordType } from "../../src/base/record.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
 import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/storage-job.ts";
 import { ArenaBuilder } from "../support/arena.ts";
@@ -45,7 +46,7 @@ async function open() {
       const key = `key-${((sequence + i) * 7) % KEYS}`;
       arena.add({ type: RecordType.VALUE, key, value: "v".repeat(20), mark: true });
     }
-    await lsm.flush([arena.source()], new Float64Array(SLOT_COUNT));
+    await lsm.flush([arena.source()], new Float64Array(STORED_SLOT_COUNT));
     await lsm.waitIdle();
   };
   while (lsm.flushedSequence < 2 * KEYS) await flush(FLUSH_KEYS);

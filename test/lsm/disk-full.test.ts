@@ -1,7 +1,8 @@
 /** Tables on a full disk: what finds no room is dropped and done later, and all that is there can be read. */
+
 import { describe, expect, test } from "bun:test";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { RecordType } from "../../src/base/record.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
 import type { Lsm } from "../../src/lsm/lsm.ts";
 import { RecordView } from "../../src/lsm/order-key.ts";
 import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
@@ -51,7 +52,7 @@ function open(fileSystem = new MemoryFileSystem()) {
       const record = { key: `key-${i}`, value: `${value}-${i}`, mark: true };
       arena.add({ type: RecordType.VALUE, ...record });
     }
-    const flushed = lsm.flush([arena.source()], new Float64Array(SLOT_COUNT));
+    const flushed = lsm.flush([arena.source()], new Float64Array(STORED_SLOT_COUNT));
     while (executor.step());
     return await flushed;
   };

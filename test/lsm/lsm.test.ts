@@ -1,6 +1,7 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { CorruptionError } from "../../src/base/errors.ts";
 import { DiskFileSystem, type FileSystem } from "../../src/base/file-system.ts";
 import { RecordType } from "../../src/base/record.ts";
@@ -20,7 +21,7 @@ import { MemoryFileSystem } from "../support/memory-file-system.ts";
 
 const { VALUE, TOMBSTONE } = RecordType;
 const directories: string[] = [];
-const NO_DELTAS = new Float64Array(SLOT_COUNT);
+const NO_DELTAS = new Float64Array(STORED_SLOT_COUNT);
 const TINY: Partial<LsmTuning> = {
   blockBytes: 256,
   targetTableBytes: 2048,
@@ -154,7 +155,7 @@ describe("Lsm", () => {
       fill(arena, 0, 300, `r${round}`);
       arena.add({ type: TOMBSTONE, key: `key-${round}`, mark: false });
       sequence = arena.nextSequence;
-      const deltas = new Float64Array(SLOT_COUNT);
+      const deltas = new Float64Array(STORED_SLOT_COUNT);
       const bytes = new TextEncoder().encode(`key-${round}`);
       deltas[slotOf(bytes, 0, bytes.length)]! -= 1;
       await lsm.flush([arena.source()], deltas);

@@ -1,8 +1,9 @@
 /** A disk that takes 5 ms for each read, and a thousand lookups a second: how long does the event loop stand still? */
+
 import { expect, test } from "bun:test";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import type { File, OpenMode } from "../../src/base/file-system.ts";
 import { RecordType } from "../../src/base/record.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
 import { RecordView } from "../../src/lsm/order-key.ts";
 import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
 import { FindStatus } from "../../src/lsm/table-reader.ts";
@@ -59,7 +60,7 @@ test.each([
   const keys = Array.from({ length: KEYS }, (_, i) => `key-${i}`);
   for (const key of keys)
     arena.add({ type: RecordType.VALUE, key, value: "v".repeat(200), mark: true });
-  await lsm.flush([arena.source()], new Float64Array(SLOT_COUNT));
+  await lsm.flush([arena.source()], new Float64Array(STORED_SLOT_COUNT));
   await lsm.waitIdle();
   const tables = lsm.info.levels.reduce((sum, level) => sum + level.tables, 0);
   fileSystem.isSlow = true;

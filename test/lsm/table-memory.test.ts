@@ -1,7 +1,8 @@
 /** A store whose filters and indexes do not fit their budget finds everything all the same. */
+
 import { expect, test } from "bun:test";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { RecordType } from "../../src/base/record.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
 import { RecordView } from "../../src/lsm/order-key.ts";
 import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
 import { FindStatus } from "../../src/lsm/table-reader.ts";
@@ -26,7 +27,7 @@ async function openFull(tableMemoryBytes: number, forceAsync: boolean) {
     const arena = new ArenaBuilder((part * KEYS) / PARTS, 2 ** 22);
     for (let i = part; i < KEYS; i += PARTS)
       arena.add({ type: RecordType.VALUE, key: `key-${i}`, value: `value-${i}`, mark: true });
-    await opened.lsm.flush([arena.source()], new Float64Array(SLOT_COUNT));
+    await opened.lsm.flush([arena.source()], new Float64Array(STORED_SLOT_COUNT));
   }
   await opened.lsm.waitIdle();
   return { ...opened, fileSystem };

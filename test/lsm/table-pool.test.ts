@@ -1,5 +1,7 @@
 /** The storage thread's open tables, seen in the number of open files: a deleted one that is open keeps its space. */
+
 import { describe, expect, test } from "bun:test";
+import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { RecordType } from "../../src/base/record.ts";
 import { SLOT_COUNT } from "../../src/base/slot.ts";
 import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
@@ -49,7 +51,7 @@ function open() {
     errors,
     work,
     flush: async (sequence: number): Promise<void> => {
-      const flushed = lsm.flush([source(sequence)], new Float64Array(SLOT_COUNT));
+      const flushed = lsm.flush([source(sequence)], new Float64Array(STORED_SLOT_COUNT));
       work();
       await flushed;
     },

@@ -49,10 +49,12 @@ export function persistenceFields({ store, statistics }: ServerContext): InfoFie
 }
 
 export function keyspaceFields({ store }: ServerContext): InfoField[] {
-  const keys = store.approximateSize;
-  if (keys === 0) return [];
-  const { keys: expires, averageMs } = store.statistics.estimateExpiring(keys, store.nowMs);
-  return [["db0", `keys=${keys},expires=${expires},avg_ttl=${averageMs}`]];
+  return store.databases
+    .summarize(store.nowMs)
+    .map(({ database, keys, expiringKeys, averageLeftMs }) => [
+      `db${database}`,
+      `keys=${keys},expires=${expiringKeys},avg_ttl=${averageLeftMs}`,
+    ]);
 }
 
 function tableFields({ store }: ServerContext): InfoField[] {

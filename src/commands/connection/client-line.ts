@@ -57,7 +57,7 @@ export function clientLine(client: Client, context: CommandContext): string {
     ["age", seconds(ageMs)],
     ["idle", seconds(idleMs)],
     ["flags", flagsOf(client, server.clients.isBlocked(client))],
-    ["db", 0],
+    ["db", client.database],
     ["sub", 0],
     ["psub", 0],
     ["ssub", 0],

@@ -1,14 +1,9 @@
 /**
- * Commands about the connection: PING, ECHO, HELLO, AUTH, SELECT, RESET, QUIT
+ * Commands about the connection: PING, ECHO, HELLO, AUTH, RESET, QUIT
  * (https://redis.io/docs/latest/commands/?group=connection).
  */
 
-import {
-  integerArgument,
-  isWord,
-  NOT_AN_INTEGER,
-  SYNTAX_ERROR,
-} from "../../execution/arguments.ts";
+import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
@@ -24,7 +19,6 @@ const NO_PASSWORD =
 const WRONG_PASSWORD = "WRONGPASS invalid username-password pair or user is disabled.";
 const HELLO_NO_AUTH =
   "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
-const INT_MAX = 2 ** 31 - 1;
 
 /** Replies argument `index` as a bulk string. A large argument is sent without a copy. */
 function replyArgument(reply: ReplyWriter, request: Request, index: number): void {
@@ -139,15 +133,6 @@ function replyServer(server: ServerContext, reply: ReplyWriter, clientId: number
   reply.array(0);
 }
 
-function select({ request, reply }: CommandContext): void {
-  const index = integerArgument(request, 1);
-  if (Number.isNaN(index)) reply.error(NOT_AN_INTEGER);
-  else if (index > INT_MAX || index < -INT_MAX - 1) {
-    reply.error("ERR value is out of range, value must between -2147483648 and 2147483647");
-  } else if (index !== 0) reply.error("ERR SELECT is not allowed in cluster mode");
-  else reply.ok();
-}
-
 /** Resets everything that commands have set for a client, except its authentication and its library's name. */
 export function forgetSettings(server: ServerContext, client: Client): void {
   server.clients.removeMonitor(client);
@@ -155,6 +140,7 @@ export function forgetSettings(server: ServerContext, client: Client): void {
   server.cluster?.router.forget(client);
   client.reply.protocol = 2;
   client.transaction = undefined;
+  client.database = 0;
   client.name = "";
   client.replyMode.set("on");
   client.isMonitor = client.isNoEvict = client.isNoTouch = false;
@@ -171,4 +157,4 @@ function quit({ client, reply }: CommandContext): void {
   client.isClosing = true;
 }
 
-export const CONNECTION_HANDLERS: Handlers = { ping, echo, hello, auth, select, reset, quit };
+export const CONNECTION_HANDLERS: Handlers = { ping, echo, hello, auth, reset, quit };

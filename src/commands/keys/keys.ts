@@ -1,26 +1,22 @@
 /**
- * Commands for keys of any type: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY.
+ * Commands for keys of any type: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY, MOVE.
  *
  * Hot: del and exists.
  */
+
 import { equalBytes } from "../../base/bytes.ts";
-import {
-  integerArgument,
-  isWord,
-  keysFit,
-  NOT_AN_INTEGER,
-  SYNTAX_ERROR,
-  selectKey,
-} from "../../execution/arguments.ts";
+import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { CommandError } from "../../store/interrupt.ts";
 import { findAnyForRead } from "../strings/strings.ts";
+import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
 /** Indexed by PageContent, with strings at 0. */
 const TYPE_NAMES = ["string", "list", "set", "zset", "hash"];
 export const typeName = (content: number): string => TYPE_NAMES[content]!;
 
 const NO_SUCH_KEY = "ERR no such key";
-const INT32_MAX = 0x7fff_ffff;
+const SAME_KEY = "ERR source and destination objects are the same";
 
 const del = (context: CommandContext): void => {
   const { store, request, reply } = context;
@@ -59,21 +55,37 @@ const isSameKey = ({ request }: CommandContext, one: number, other: number): boo
 };
 
 /**
- * Copies the value and the expiry from the key at argument 1 to the one at argument 2. Either may be selected afterwards.
+ * Copies the value and the expiry from the key at argument 1 to the one at argument `target` in `database`. No key is selected afterwards.
  * REQUIRES: the key at argument 1 exists.
  */
-const copyKey = ({ store, request }: CommandContext): void => {
-  store.select(request.bytes, request.starts[1]!, request.ends[1]!);
-  store.findAny();
-  if (store.collectionContent !== 0) {
-    store.copyCollection(request.bytes, request.starts[2]!, request.ends[2]!);
-    return;
-  }
-  const expiry = store.found.expiry;
-  const pieces = store.valuePieces();
-  store.select(request.bytes, request.starts[2]!, request.ends[2]!);
-  store.putPieces(pieces, expiry);
+const copyKey = ({ store, request }: CommandContext, target: number, database: number): void => {
+  const { bytes, starts, ends } = request;
+  // A refusal must leave the command's database selected, too.
+  store.inDatabase(store.database, () => {
+    store.select(bytes, starts[1]!, ends[1]!);
+    store.findAny();
+    if (store.collectionContent !== 0) {
+      store.copyCollection(
+        bytes,
+        starts[target]!,
+        ends[target]!,
+        store.databases.spaceOf(database),
+      );
+      return;
+    }
+    const expiry = store.found.expiry;
+    const pieces = store.valuePieces();
+    store.database = database;
+    store.select(bytes, starts[target]!, ends[target]!);
+    store.putPieces(pieces, expiry);
+  });
 };
+
+const existsIn = ({ store, request }: CommandContext, index: number, database: number): boolean =>
+  store.inDatabase(database, () => {
+    store.select(request.bytes, request.starts[index]!, request.ends[index]!);
+    return store.findAny();
+  });
 
 const renameKey = (context: CommandContext, isRefusedIfTaken: boolean): void => {
   const { store, request, reply } = context;
@@ -95,7 +107,7 @@ const renameKey = (context: CommandContext, isRefusedIfTaken: boolean): void => 
       return;
     }
   }
-  copyKey(context);
+  copyKey(context, 2, store.database);
   store.select(request.bytes, request.starts[1]!, request.ends[1]!);
   store.remove();
   if (isRefusedIfTaken) reply.integer(1);
@@ -111,54 +123,52 @@ const renamenx = (context: CommandContext): void => {
 };
 
 /** Reads the options of COPY. `replaces` says whether REPLACE is among them. */
-const copyOptions = ({ request }: CommandContext): { error?: string; replaces: boolean } => {
+const copyOptions = (context: CommandContext): { database: number; replaces: boolean } => {
+  const { store, request } = context;
   let replaces = false;
-  let database = 0;
+  let { database } = store;
   for (let index = 3; index < request.count; index++) {
     if (isWord(request, index, "replace")) {
       replaces = true;
     } else if (isWord(request, index, "db") && index + 1 < request.count) {
-      index++;
-      database = integerArgument(request, index);
-      if (Number.isNaN(database)) return { error: NOT_AN_INTEGER, replaces };
-      if (database > INT32_MAX || database < -INT32_MAX - 1)
-        return { error: OUTSIDE_INT, replaces };
-      if (database < 0 || database >= DATABASES) return { error: NO_SUCH_DATABASE, replaces };
+      database = databaseArgument(context, ++index);
+      requireDatabase(context, database);
     } else {
-      return { error: SYNTAX_ERROR, replaces };
+      throw new CommandError(SYNTAX_ERROR);
     }
   }
-  return database === 0 ? { replaces } : { error: OTHER_DATABASE, replaces };
+  if (database !== 0) refuseInCluster(context, "Copying to another database");
+  return { database, replaces };
 };
-
-/** Redis's default number of databases. It only decides which error a number other than 0 gets. */
-const DATABASES = 16;
-const OUTSIDE_INT = `ERR value is out of range, value must between ${-INT32_MAX - 1} and ${INT32_MAX}`;
-const NO_SUCH_DATABASE = "ERR DB index is out of range";
-const OTHER_DATABASE = "ERR Copying to another database is not allowed in cluster mode";
-const SAME_KEY = "ERR source and destination objects are the same";
 
 const copy = (context: CommandContext): void => {
   const { store, request, reply } = context;
   if (!keysFit(context, 1, 3, 1)) return;
-  const { error, replaces } = copyOptions(context);
-  if (error !== undefined || isSameKey(context, 1, 2)) {
-    reply.error(error ?? SAME_KEY);
-    return;
-  }
+  const { database, replaces } = copyOptions(context);
+  if (database === store.database && isSameKey(context, 1, 2)) throw new CommandError(SAME_KEY);
   store.select(request.bytes, request.starts[1]!, request.ends[1]!);
-  if (!findAnyForRead(context)) {
+  if (!findAnyForRead(context) || (!replaces && existsIn(context, 2, database))) {
     reply.integer(0);
     return;
   }
-  if (!replaces) {
-    store.select(request.bytes, request.starts[2]!, request.ends[2]!);
-    if (store.findAny()) {
-      reply.integer(0);
-      return;
-    }
+  copyKey(context, 2, database);
+  reply.integer(1);
+};
+
+const move = (context: CommandContext): void => {
+  const { store, reply } = context;
+  refuseInCluster(context, "MOVE");
+  const database = databaseArgument(context, 2);
+  requireDatabase(context, database);
+  if (database === store.database) throw new CommandError(SAME_KEY);
+  if (!selectKey(context, 1)) return;
+  if (!store.findAny() || existsIn(context, 1, database)) {
+    reply.integer(0);
+    return;
   }
-  copyKey(context);
+  copyKey(context, 1, database);
+  selectKey(context, 1);
+  store.remove();
   reply.integer(1);
 };
 
@@ -171,4 +181,5 @@ export const KEY_HANDLERS: Handlers = {
   rename,
   renamenx,
   copy,
+  move,
 };

@@ -1,7 +1,12 @@
-/** Commands for all keys together: DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL. */
+/** Commands for whole databases: SELECT, SWAPDB, DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL. */
+
+import { databaseOfQualified } from "../../base/database.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
+import { findWatched } from "../../execution/watched-keys.ts";
+import { CommandError } from "../../store/interrupt.ts";
 import { randomNumbers } from "../collections/random.ts";
+import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
 function dbsize({ client, store, server, reply }: CommandContext): void {
   const keys = server.cluster?.keys;
@@ -23,25 +28,61 @@ function randomkey({ client, store, server, reply }: CommandContext): void {
 }
 
 /** SYNC and ASYNC are the same here: the deletion of all keys is a single record, however many keys there are. */
-function flush({ store, server, request, reply }: CommandContext): void {
-  const { count } = request;
-  const isPlain = count === 1;
-  if (!isPlain && (count > 2 || !(isWord(request, 1, "sync") || isWord(request, 1, "async")))) {
-    reply.error(SYNTAX_ERROR);
-    return;
-  }
-  touchWatched(server);
+function checkFlushOptions({ request }: CommandContext): void {
+  if (request.count === 1) return;
+  if (request.count > 2 || !(isWord(request, 1, "sync") || isWord(request, 1, "async")))
+    throw new CommandError(SYNTAX_ERROR);
+}
+
+function flushdb(context: CommandContext): void {
+  const { store, server, reply } = context;
+  checkFlushOptions(context);
+  breakWatches(server, [store.database]);
+  store.removeDatabase();
+  reply.ok();
+}
+
+function flushall(context: CommandContext): void {
+  const { store, server, reply } = context;
+  checkFlushOptions(context);
+  for (const name of server.watchedKeys.keys())
+    if (findWatched(store, name)) server.watchedKeys.breakWatches(name);
   store.removeAll();
   reply.ok();
 }
 
-/** Marks the watched keys that exist as changed, since all keys are about to be deleted. */
-function touchWatched({ store, watchedKeys }: ServerContext): void {
-  for (const key of watchedKeys.keys()) {
-    const bytes = Buffer.from(key, "latin1");
-    store.select(bytes, 0, bytes.length);
-    if (store.findAny()) watchedKeys.touch(bytes, 0, bytes.length);
+/** Breaks the watches in these databases whose key exists in any of them. */
+function breakWatches({ store, watchedKeys }: ServerContext, databases: readonly number[]): void {
+  for (const name of watchedKeys.keys()) {
+    if (!databases.includes(databaseOfQualified(name))) continue;
+    if (databases.some((database) => findWatched(store, name, database)))
+      watchedKeys.breakWatches(name);
   }
 }
 
-export const KEYSPACE_HANDLERS: Handlers = { dbsize, randomkey, flushdb: flush, flushall: flush };
+function select(context: CommandContext): void {
+  const database = databaseArgument(context, 1);
+  if (database !== 0) refuseInCluster(context, "SELECT");
+  requireDatabase(context, database);
+  context.client.database = database;
+  context.store.database = database;
+  context.reply.ok();
+}
+
+function swapdb(context: CommandContext): void {
+  const { store, server, reply } = context;
+  refuseInCluster(context, "SWAPDB");
+  const one = databaseArgument(context, 1, "ERR invalid first DB index");
+  const other = databaseArgument(context, 2, "ERR invalid second DB index");
+  requireDatabase(context, one);
+  requireDatabase(context, other);
+  if (one !== other) {
+    breakWatches(server, [one, other]);
+    store.databases.swap(one, other);
+    server.blockedClients.touchDatabase(one);
+    server.blockedClients.touchDatabase(other);
+  }
+  reply.ok();
+}
+
+export const KEYSPACE_HANDLERS: Handlers = { select, swapdb, dbsize, randomkey, flushdb, flushall };

@@ -19,7 +19,7 @@ import { bulkOf, elementsOf } from "../../resp/reply-splitter.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { OUT_OF_MEMORY, Refusal } from "../../store/interrupt.ts";
 import { holdLarge } from "../../store/large-hold.ts";
-import { POSITIONS, type ScannedKey, type ScanPage } from "../../store/scan.ts";
+import { POSITIONS, positionsOf, type ScannedKey, type ScanPage } from "../../store/scan.ts";
 import { typeName } from "./keys.ts";
 import { KeyList } from "./scan-key-list.ts";
 
@@ -232,9 +232,11 @@ type ReadPage = (position: number) => Promise<KeyPage>;
 function pagesFor({ server, client, store, request }: CommandContext): ReadPage {
   const { cluster } = server;
   if (cluster?.keys.isListedWhole(client) !== true) {
+    const { space } = store;
     return async (position) => {
       let page: ScanPage = { next: 0, keys: [] };
       await store.runUnit(() => {
+        store.space = space;
         page = store.scan(position, SLICE_KEYS);
       });
       return page;
@@ -256,6 +258,7 @@ async function collect(
   readPage: ReadPage,
 ): Promise<KeyList> {
   const { clock } = server;
+  const positions = positionsOf(store.space);
   const list = new KeyList(store.largeBytes.slabs, client.work.slabs);
   let page: KeyPage = { next: 0, keys: [] };
   let heldBytes = LIST_BYTES_FREE;
@@ -277,7 +280,7 @@ async function collect(
     if (list.byteLength <= heldBytes || page.next === 0) continue;
     // Hashes are uniform, so the part that has been read predicts the length of the whole list. If many keys share a hash tag,
     // the prediction can be far too high: it is capped by the budget.
-    const expected = Math.ceil((list.byteLength * POSITIONS) / page.next);
+    const expected = Math.ceil((list.byteLength * positions) / page.next);
     const wanted = Math.min(
       expected,
       Math.max(store.largeBytes.capacity, list.byteLength + STEP_BYTES),

@@ -4,9 +4,10 @@
  * EXEC is one unit of the store, so its writes are in one frame: after a crash all of them exist or none.
  */
 
+import { qualifiedKey } from "../../base/database.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { Transaction } from "../../execution/transaction.ts";
-import { followWrites, unwatchAll } from "../../execution/watched-keys.ts";
+import { findWatched, followWrites, unwatchAll } from "../../execution/watched-keys.ts";
 
 function multi({ client, reply }: CommandContext): void {
   if (client.transaction !== undefined) {
@@ -63,10 +64,8 @@ function hasWatchedChange(
 ): boolean {
   for (const key of client.watchedKeys) {
     if (client.isWatchBroken) break;
-    const bytes = Buffer.from(key, "latin1");
-    store.select(bytes, 0, bytes.length);
     // This removes the key if it has expired. The removal is a write, and breaks the watch.
-    store.findAny();
+    findWatched(store, key);
   }
   return client.isWatchBroken;
 }
@@ -85,7 +84,7 @@ function watch({ client, server, store, request, reply }: CommandContext): void 
   }
   // The watches are added last. If findAny() has to wait for a key, this node may no longer own the keys afterwards.
   const { watchedKeys } = server;
-  for (const key of keys) watchedKeys.add(key, client);
+  for (const key of keys) watchedKeys.add(qualifiedKey(client.database, key), client);
   server.cluster?.router.hasWatched(client);
   followWrites(server);
   reply.ok();

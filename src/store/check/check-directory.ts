@@ -11,7 +11,7 @@ import { StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 import type { HashSeed } from "../../base/order-hash.ts";
 import { RunIterator } from "../../lsm/run-iterator.ts";
-import { level0Runs, type TableMeta, type VersionState } from "../../lsm/version-edit.ts";
+import { countsOf, level0Runs, type TableMeta, type VersionState } from "../../lsm/version-edit.ts";
 import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { INSTALLATION, STAGING } from "../checkpoint-staging.ts";
@@ -19,7 +19,7 @@ import { type Identity, readIdentity } from "../identity.ts";
 import { type CheckedLog, checkLog, type LogReport } from "./check-log.ts";
 import { type CheckedManifest, checkManifest, type ManifestReport } from "./check-manifest.ts";
 import { CheckedTable } from "./checked-table.ts";
-import { type CountedKeys, countKeys } from "./count-keys.ts";
+import { type CountedKeys, clientKeys, countKeys } from "./count-keys.ts";
 import { type Finding, Findings } from "./findings.ts";
 import { SortedRun } from "./sorted-run.ts";
 import { readTableParts, type TableContext } from "./table-parts.ts";
@@ -260,14 +260,15 @@ class DirectoryCheck {
     if (!this.#findings.isContentWhole) {
       return { manifest: report.keys, tables: undefined, total: undefined };
     }
-    const tables = counted.tables.reduce((sum, count) => sum + count, 0);
+    const tables = clientKeys(counted.tables);
     // A deletion after the last flush has taken keys from the tables that the manifest still counts.
     const isComparable = state.rangeDeletions.every(
       ({ sequence }) => sequence < state.flushedSequence,
     );
-    const wrong = state.counts.findIndex((count, slot) => count !== counted.tables[slot]);
+    const counts = countsOf(state);
+    const wrong = counts.findIndex((count, slot) => count !== counted.tables[slot]);
     if (isComparable && wrong >= 0) {
-      const message = `the manifest counts ${report.keys} keys, the tables hold ${tables} (slot ${wrong}: ${state.counts[wrong]} and ${counted.tables[wrong]})`;
+      const message = `the manifest counts ${report.keys} keys, the tables hold ${tables} (slot ${wrong}: ${counts[wrong]} and ${counted.tables[wrong]})`;
       const path = `${this.#options.directory}/${TABLES}/${report.file ?? "CURRENT"}`;
       this.#findings.addDamage(message, path);
     }

@@ -1,10 +1,12 @@
 /** The check of the manifest, and of the files beside it: which tables it names, and which files nothing names. */
+
 import { xxh64 } from "../../base/checksum.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 import { isManifestFile, manifestName, readManifest } from "../../lsm/manifest.ts";
 import { tableIdOf } from "../../lsm/table-writer.ts";
-import { EMPTY_STATE, type VersionState } from "../../lsm/version-edit.ts";
+import { countsOf, EMPTY_STATE, type VersionState } from "../../lsm/version-edit.ts";
+import { clientKeys } from "./count-keys.ts";
 import type { Findings } from "./findings.ts";
 
 export interface ManifestReport {
@@ -74,7 +76,7 @@ export function checkManifest(
       superfluousFiles,
       rangeDeletions: state.rangeDeletions.length,
       flushedSequence: state.flushedSequence,
-      keys: state.counts.reduce((sum, count) => sum + count, 0),
+      keys: clientKeys(countsOf(state)),
     },
   };
 }

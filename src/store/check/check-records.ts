@@ -1,4 +1,5 @@
 /** The check of one frame's records (base/record.ts): they fill it, are well formed and lie where their keys belong. */
+import { hashInSpace, STORED_SLOT_COUNT, slotInSpace, spaceOfSlot } from "../../base/database.ts";
 import { type HashSeed, orderHash } from "../../base/order-hash.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
@@ -19,7 +20,7 @@ import {
   typeAt,
   valueBytesAt,
 } from "../../base/record.ts";
-import { SLOT_COUNT, slotOf } from "../../base/slot.ts";
+import { slotOf } from "../../base/slot.ts";
 import type { Uint32List } from "../../base/uint32-list.ts";
 import type { ArenaViews } from "../../wal/frame.ts";
 import { pageProblem } from "../collections/page.ts";
@@ -77,7 +78,7 @@ function problemOf(
     const startSlot = bytes.readUInt16LE(valueEnd - RANGE_BYTES);
     const endSlot = bytes.readUInt16LE(valueEnd - RANGE_BYTES + 2);
     const isRange = valueBytesAt(words, offset) === RANGE_BYTES;
-    return isRange && startSlot < endSlot && endSlot <= SLOT_COUNT
+    return isRange && startSlot < endSlot && endSlot <= STORED_SLOT_COUNT
       ? undefined
       : "deletes an impossible range";
   }
@@ -89,9 +90,11 @@ function problemOf(
   if (seed === undefined) return undefined;
   const keyStart = keyStartAt(words, offset);
   const keyEnd = keyStart + keyBytesAt(words, offset);
+  const space = spaceOfSlot(slotAt(words, offset));
   const isPlaced =
-    slotOf(bytes, keyStart, keyEnd) === slotAt(words, offset) &&
-    orderHash(bytes, keyStart, keyEnd, seed.low, seed.high) === hashAt(words, offset);
+    slotInSpace(space, slotOf(bytes, keyStart, keyEnd)) === slotAt(words, offset) &&
+    hashInSpace(space, orderHash(bytes, keyStart, keyEnd, seed.low, seed.high)) ===
+      hashAt(words, offset);
   return isPlaced ? undefined : "is not where this directory's identity puts its key";
 }
 
@@ -100,7 +103,7 @@ function isWellFormed(words: Int32Array, offset: number): boolean {
   const flags = flagsAt(words, offset);
   const subKeyBytes = subKeyBytesAt(words, offset);
   const valueBytes = valueBytesAt(words, offset);
-  if ((flags & ~KNOWN_FLAGS) !== 0) return false;
+  if ((flags & ~KNOWN_FLAGS) !== 0 || slotAt(words, offset) >= STORED_SLOT_COUNT) return false;
   if ((flags & RecordFlag.EXPIRES) !== 0 && expiryAt(words, offset) === 0) return false;
   if (type === RecordType.VALUE || type === RecordType.PACKED) return subKeyBytes === 0;
   if (type === RecordType.TOMBSTONE) return valueBytes === 0;

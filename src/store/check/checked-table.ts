@@ -7,7 +7,9 @@
  *
  * Hot: #check runs for every record; it allocates nothing.
  */
+
 import { copyBytes } from "../../base/bytes.ts";
+import { hashInSpace, slotInSpace, spaceOfSlot } from "../../base/database.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import {
@@ -133,10 +135,15 @@ export class CheckedTable implements RecordIterator {
     if (this.#hasPrevious && compareRecords(this.#previous, record) >= 0) {
       this.#fault("records do not ascend");
     }
+    const space = spaceOfSlot(slot);
+    if (this.#hasPrevious && spaceOfSlot(this.#previous.slot) !== space) {
+      this.#fault("the table holds keys of two databases");
+    }
     if (
       this.#context.seed !== undefined &&
-      (slotOf(bytes, keyStart, keyEnd) !== slot ||
-        orderHash(bytes, keyStart, keyEnd, this.#seedLow, this.#seedHigh) !== hash)
+      (slotInSpace(space, slotOf(bytes, keyStart, keyEnd)) !== slot ||
+        hashInSpace(space, orderHash(bytes, keyStart, keyEnd, this.#seedLow, this.#seedHigh)) !==
+          hash)
     ) {
       this.#fault(
         "a key is not where this directory's identity puts it: another directory's table",

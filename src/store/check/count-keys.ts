@@ -2,7 +2,7 @@
  * The exact number of keys, from content alone: the tables' records and the log's, merged in order and side by
  * side, so that one pass tells what the tables hold as of the last flush and what both hold together.
  */
-import { SLOT_COUNT } from "../../base/slot.ts";
+import { firstSlotOf, STORED_SLOT_COUNT, SYSTEM_DATABASE } from "../../base/database.ts";
 import type { FlushSource } from "../../lsm/flush.ts";
 import type { RecordIterator } from "../../lsm/iterator.ts";
 import { MergingIterator } from "../../lsm/merging-iterator.ts";
@@ -41,8 +41,8 @@ export function countKeys(inputs: KeyCountInputs): CountedKeys {
   const hiddenNow = hiddenBelow([...inputs.rangeDeletions, ...deletions]);
   const tables = new MergingIterator(inputs.tables);
   const log = new MergingIterator(runs);
-  const counts = new Float64Array(SLOT_COUNT);
-  let total = 0;
+  const counts = new Float64Array(STORED_SLOT_COUNT);
+  const together = new Float64Array(STORED_SLOT_COUNT);
   tables.seek(0);
   log.seek(0);
   while (tables.isValid() || log.isValid()) {
@@ -51,16 +51,21 @@ export function countKeys(inputs: KeyCountInputs): CountedKeys {
       const record = tables.current;
       if (isLive(record, hidden)) {
         counts[record.slot]!++;
-        if (order < 0 && record.sequence >= hiddenNow[record.slot]!) total++;
+        if (order < 0 && record.sequence >= hiddenNow[record.slot]!) together[record.slot]!++;
       }
     }
     if (order >= 0) {
-      if (isLive(log.current, hiddenNow)) total++;
+      if (isLive(log.current, hiddenNow)) together[log.current.slot]!++;
       log.next();
     }
     if (order <= 0) tables.next();
   }
-  return { tables: counts, total };
+  return { tables: counts, total: clientKeys(together) };
+}
+
+/** Sums counts by slot, without the server's own keys. */
+export function clientKeys(counts: Float64Array): number {
+  return counts.subarray(0, firstSlotOf(SYSTEM_DATABASE)).reduce((sum, count) => sum + count);
 }
 
 /** Negative: the tables' record comes first; 0: both have one of the same key. */

@@ -91,13 +91,25 @@ class StoredParts implements PartRecords {
 export const copyParts = (
   records: Records,
   root: Root,
-  target: { readonly bytes: Uint8Array; readonly start: number; readonly end: number },
+  target: {
+    readonly bytes: Uint8Array;
+    readonly start: number;
+    readonly end: number;
+    readonly space: number;
+  },
   expiry: number,
 ): void => {
   const { bytes, keyStart, keyEnd } = records.query;
   const key = Buffer.from(bytes.subarray(keyStart, keyEnd));
-  const selectTarget = () => records.select(target.bytes, target.start, target.end);
-  const from = new StoredParts(records, () => records.select(key, 0, key.length));
+  const { space } = records;
+  const selectTarget = () => {
+    records.space = target.space;
+    records.select(target.bytes, target.start, target.end);
+  };
+  const from = new StoredParts(records, () => {
+    records.space = space;
+    records.select(key, 0, key.length);
+  });
   const to = new StoredParts(records, selectTarget);
   const version = records.nextSequence;
   for (let index = 0; index < partCount(root); index++) {

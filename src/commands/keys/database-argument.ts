@@ -1,0 +1,34 @@
+/** Reads and checks the number of a database. */
+import { DATABASE_COUNT_MAX } from "../../base/database.ts";
+import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import { CommandError } from "../../store/interrupt.ts";
+
+const OUTSIDE_INT = "ERR value is out of range, value must between -2147483648 and 2147483647";
+const NO_SUCH_DATABASE = "ERR DB index is out of range";
+const BEYOND_LIMIT = `${NO_SUCH_DATABASE}: dkv has at most ${DATABASE_COUNT_MAX} databases. Use a lower number`;
+
+/** Returns argument `index` as a 32-bit integer. `error` takes the place of the usual replies. */
+export function databaseArgument(
+  { request }: CommandContext,
+  index: number,
+  error?: string,
+): number {
+  const database = integerArgument(request, index);
+  if (Number.isNaN(database)) throw new CommandError(error ?? NOT_AN_INTEGER);
+  if (database !== (database | 0)) throw new CommandError(error ?? OUTSIDE_INT);
+  return database | 0;
+}
+
+/** Ends the command with an error unless the server has the database. */
+export function requireDatabase({ server }: CommandContext, database: number): void {
+  if (database < 0 || database >= Math.max(1, server.config.get("databases")))
+    throw new CommandError(NO_SUCH_DATABASE);
+  if (database >= DATABASE_COUNT_MAX) throw new CommandError(BEYOND_LIMIT);
+}
+
+/** Ends the command with an error on a node of a cluster. */
+export function refuseInCluster({ server }: CommandContext, action: string): void {
+  if (server.cluster !== undefined)
+    throw new CommandError(`ERR ${action} is not allowed in cluster mode`);
+}
