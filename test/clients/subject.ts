@@ -57,7 +57,7 @@ export interface Subject {
   readonly write: ((load: Load) => Promise<void>) | undefined;
 }
 
-const FEATURE_MS_MAX = 15_000;
+const FEATURE_MS_MAX = 45_000;
 const CLOSE_MS_MAX = 2000;
 const WRITE_MS_MAX = 10_000;
 

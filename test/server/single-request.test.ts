@@ -4,6 +4,11 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 import { askValue, RawConnection, type ReplyValue } from "../support/raw-connection.ts";
 
+const OPERATIONS: Record<string, (a: number, b: number) => number> = {
+  AND: (a, b) => a & b,
+  OR: (a, b) => a | b,
+  XOR: (a, b) => a ^ b,
+};
 const TIMEOUT_MS = 60_000;
 const MIB = 1024 * 1024;
 let dkv: ManagedDkv;
@@ -86,14 +91,12 @@ test(
 /** What BITOP makes of values, as its description says. */
 function combined(operation: string, values: readonly Buffer[]): Buffer {
   const result = Buffer.alloc(Math.max(...values.map((value) => value.length)));
-  for (let i = 0; i < result.length; i++) {
-    let byte = values[0]![i] ?? 0;
-    for (const value of values.slice(1)) {
-      const other = value[i] ?? 0;
-      if (operation === "AND") byte &= other;
-      else byte = operation === "OR" ? byte | other : byte ^ other;
-    }
-    result[i] = operation === "NOT" ? ~byte : byte;
+  values[0]!.copy(result);
+  if (operation === "NOT") return Buffer.from(result.map((byte) => ~byte));
+  const combine = OPERATIONS[operation]!;
+  for (const value of values.slice(1)) {
+    const padded = Buffer.concat([value], result.length);
+    for (let i = 0; i < result.length; i++) result[i] = combine(result[i]!, padded[i]!);
   }
   return result;
 }

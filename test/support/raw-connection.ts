@@ -108,7 +108,7 @@ export class RawConnection {
       socket: {
         drain: () => this.#flush(),
         data: (_socket, chunk) => {
-          this.#received = Buffer.concat([this.#received, chunk]);
+          this.#receive(chunk);
           this.#wake?.();
         },
         close: () => {
@@ -117,6 +117,19 @@ export class RawConnection {
         },
       },
     });
+  }
+
+  /** Appends behind the unread bytes where there is room, so that a long reply is not copied once for each chunk. */
+  #receive(chunk: Uint8Array): void {
+    const unread = this.#received;
+    const length = unread.length + chunk.length;
+    if (unread.byteOffset + length <= unread.buffer.byteLength) {
+      this.#received = Buffer.from(unread.buffer, unread.byteOffset, length);
+    } else {
+      this.#received = Buffer.allocUnsafeSlow(length + unread.length).subarray(0, length);
+      this.#received.set(unread);
+    }
+    this.#received.set(chunk, unread.length);
   }
 
   /** Sends all of `bytes`, as fast as the server takes them. */
