@@ -35,6 +35,9 @@ const PLAIN = `append asking auth bgrewriteaof bgsave bitcount bitfield bitfield
   pexpireat pexpiretime ping psetex pttl quit randomkey readonly readwrite rename renamenx reset restore role save scan
   select set setbit setex setnx setrange shutdown strlen substr swapdb time touch ttl type unlink unwatch wait watch`;
 
+const PUBSUB =
+  "psubscribe publish punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe";
+
 /** Containers with their subcommands; "*" takes all that Redis has. */
 const CONTAINERS: Record<string, string> = {
   client: `getname getredir help id info kill list no-evict pause reply setname tracking trackinginfo unblock unpause`,
@@ -45,6 +48,7 @@ const CONTAINERS: Record<string, string> = {
   memory: "*",
   module: "help list",
   object: "*",
+  pubsub: "*",
   slowlog: "*",
 };
 
@@ -162,7 +166,12 @@ function toHelp(container: string, lines: readonly string[]): string[] {
 async function main(port: number): Promise<void> {
   const connection = await RawConnection.open(port);
   await ask(connection, ["HELLO", "3"]);
-  const names = [...words(PLAIN), ...words(COLLECTIONS), ...Object.keys(CONTAINERS)].sort();
+  const names = [
+    ...words(PLAIN),
+    ...words(COLLECTIONS),
+    ...words(PUBSUB),
+    ...Object.keys(CONTAINERS),
+  ].sort();
   const commands: RawCommand[] = [];
   const docs = new Map<string, Docs>();
   for (const info of list(await ask(connection, ["COMMAND", "INFO", ...names]))) {

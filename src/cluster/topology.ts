@@ -73,9 +73,17 @@ export class Topology {
   readonly ownedSlots: number;
   /** Index into sets by slot, negative for none. */
   readonly #owners = new Int32Array(SLOT_COUNT).fill(UNOWNED);
+  /** Documents of all nodes, those without a replica set included. */
+  readonly #documents: readonly NodeDocument[];
   readonly #setOfNode = new Map<string, TopologySet>();
 
-  constructor(version: number, sets: readonly TopologySet[], past?: TopologyPast) {
+  constructor(
+    version: number,
+    sets: readonly TopologySet[],
+    past?: TopologyPast,
+    documents: readonly NodeDocument[] = [],
+  ) {
+    this.#documents = documents;
     this.version = version;
     this.sets = sets;
     const before = past === undefined ? undefined : this.#ownersBefore(past);
@@ -99,6 +107,13 @@ export class Topology {
   /** The replica set in which a node is writer, replica or learner. */
   setOf(nodeId: string): TopologySet | undefined {
     return this.#setOfNode.get(nodeId);
+  }
+
+  /** Whether the node is known to have a version with publish and subscribe. */
+  hasMessages(nodeId: string): boolean {
+    const document = this.#documents.find(({ id }) => id === nodeId);
+    if (document !== undefined) return document.version !== VERSION_WITHOUT_COLLECTIONS;
+    return this.nodes.some((node) => node.id === nodeId && node.lacksCollections !== true);
   }
 
   /** All nodes of replica sets, by id. */
@@ -189,6 +204,7 @@ export function topologyOf(source: TopologySource): Topology {
     source.version,
     sets.map((set) => setOfDocument(set, documents, source.present, placed)),
     source.past,
+    source.nodes,
   );
 }
 

@@ -1,4 +1,5 @@
 /** The handlers of all commands. */
+
 import type { Handlers } from "../execution/handler.ts";
 import { COMMAND_INTROSPECTION_HANDLERS } from "./admin/command-introspection.ts";
 import { CONFIG_HANDLERS } from "./admin/config.ts";
@@ -24,6 +25,7 @@ import { KEY_HANDLERS } from "./keys/keys.ts";
 import { KEYSPACE_HANDLERS } from "./keys/keyspace.ts";
 import { OBJECT_HANDLERS } from "./keys/object.ts";
 import { SCAN_HANDLERS } from "./keys/scan.ts";
+import { PUBSUB_HANDLERS } from "./pubsub/pubsub.ts";
 import { DUMP_HANDLERS } from "./rdb/dump.ts";
 import { BIT_HANDLERS } from "./strings/bits.ts";
 import { BITFIELD_HANDLERS } from "./strings/bits-field.ts";
@@ -68,6 +70,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...KEY_HANDLERS,
   ...KEYSPACE_HANDLERS,
   ...OBJECT_HANDLERS,
+  ...PUBSUB_HANDLERS,
   ...SCAN_HANDLERS,
   ...TRANSACTION_HANDLERS,
 };

@@ -2,11 +2,13 @@
  * One client, as commands, routing and statistics see it: its name and rights, its settings, its transaction, and the methods
  * that answer or disconnect it. server/session.ts adds what the connection needs.
  */
+
 import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import { UnitWork } from "../store/interrupt.ts";
 import type { CommandSpec } from "./command-table.ts";
 import type { ElementsMissing } from "./elements-missing.ts";
+import type { Subscriber } from "./pubsub/subscriber.ts";
 import type { Transaction } from "./transaction.ts";
 
 /** How the wait of a blocking command ended. `timeout` and `error` also come from CLIENT UNBLOCK; `role`: the node's changed. */
@@ -45,6 +47,8 @@ export interface ReplyQueue {
   readonly position: number;
   /** Highest frame index that any reply has depended on. */
   readonly newestTag: number;
+  /** Highest frame index that an unsent reply waits for; 0 if none does. */
+  readonly awaitedTag: number;
   /** Whether all replies before `position` have been sent. */
   hasSent(position: number): boolean;
 }
@@ -100,6 +104,8 @@ export abstract class Client {
   abstract routing: RoutingView | undefined;
   readonly replyMode = new ReplyMode();
   isMonitor = false;
+  /** Undefined until the client subscribes or gets a message. */
+  subscriber: Subscriber | undefined = undefined;
   /** CLIENT NO-EVICT and NO-TOUCH. NO-TOUCH has no effect, since dkv evicts no keys. */
   isNoEvict = false;
   isNoTouch = false;
@@ -136,6 +142,10 @@ export abstract class Client {
   /** Bytes that the parser holds for an incomplete request. */
   abstract get queryBytes(): number;
 
+  get isSubscribed(): boolean {
+    return this.subscriber !== undefined && this.subscriber.names.size > 0;
+  }
+
   /** Removes the reply that starts at `start`, since CLIENT REPLY has turned it off. */
   dropReply(start: number): void {
     this.reply.truncate(start);
@@ -146,6 +156,8 @@ export abstract class Client {
   abstract sendNow(): void;
   /** Appends a message that no request asked for (MONITOR, push) and sends it. */
   abstract sendUnasked(encoded: Buffer): void;
+  /** Sends the messages that were appended to `reply`. REQUIRES: no command of the client is running. */
+  abstract sendMessages(): void;
   /** Puts another node's reply into the place that `hole` has kept for it. Takes ownership of `encoded`. */
   abstract fill(hole: Piece, encoded: Buffer): void;
   /** Answers the command that waits. Later commands run once its wait has ended. */

@@ -8,12 +8,13 @@
  *
  * Hot: `execute` runs once per command.
  */
+
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
 import type { Request } from "../resp/request.ts";
 import { COLD_READ, damageRefusal, PREPARING, Refusal } from "../store/interrupt.ts";
 import type { Store } from "../store/store.ts";
-import { EFFECTS } from "./command-effects.ts";
+import { EFFECTS, isPublishing } from "./command-effects.ts";
 import {
   COMMANDS,
   type CommandSpec,
@@ -33,6 +34,7 @@ import type { Executor } from "./executor.ts";
 import type { Handler, RunningClient, ServerContext } from "./handler.ts";
 import { feedMonitors } from "./monitor.ts";
 import type { NodeAuthority } from "./node-authority.ts";
+import { subscribedRefusal } from "./pubsub/subscribed-state.ts";
 import { settleReply } from "./reply-memory.ts";
 import type { Route, Router } from "./router.ts";
 import { slowLogArguments } from "./statistics/slow-log.ts";
@@ -61,6 +63,7 @@ export interface DispatcherOptions {
 const TAKES_LONG: ReadonlySet<string> = new Set([
   "echo",
   "ping",
+  "publish",
   "command|getkeys",
   "command|getkeysandflags",
 ]);
@@ -207,7 +210,8 @@ export class Dispatcher {
     if (client.transaction !== undefined && spec.has(FLAG_NO_MULTI)) {
       return this.#reject(client, spec, NOT_IN_MULTI);
     }
-    return spec;
+    const refusal = client.subscriber && subscribedRefusal(client, spec);
+    return refusal === undefined ? spec : this.#reject(client, spec, refusal);
   }
 
   /** Refuses a command that exists. If it is EXEC, the transaction ends. */
@@ -333,7 +337,8 @@ export class Dispatcher {
     const clients = this.#server.clients;
     if (clients.pausedUntilMs === 0) return undefined;
     if (spec.name.startsWith("client|") || client.isClosing) return undefined;
-    return clients.pausesReads || mayWrite(client, spec) ? clients.unpaused(client) : undefined;
+    const isHeld = clients.pausesReads || mayWrite(client, spec) || isPublishing(spec);
+    return isHeld ? clients.unpaused(client) : undefined;
   }
 
   /**
@@ -356,6 +361,7 @@ export class Dispatcher {
       } catch (error) {
         store.abortUnit();
         client.database = database;
+        this.#server.broker.takeBack();
         client.reply.truncate(start);
         this.#executor.ran = undefined;
         if (this.#answerAborted(client, error)) return undefined;

@@ -6,6 +6,7 @@
  * the handler again from its start. So a handler keeps no state of its own between reads and writes.
  * A client's mistake is an error reply, never an exception.
  */
+
 import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
 import type { Host } from "../base/host.ts";
@@ -18,6 +19,7 @@ import type { BlockedClients } from "./blocked-clients.ts";
 import type { Client } from "./client.ts";
 import type { ClientRegistry } from "./client-registry.ts";
 import type { ClusterContext } from "./cluster-context.ts";
+import type { Broker } from "./pubsub/broker.ts";
 import type { LatencyMonitor } from "./statistics/latency-monitor.ts";
 import type { MemoryGauge } from "./statistics/memory-gauge.ts";
 import type { SlowLog } from "./statistics/slow-log.ts";
@@ -26,7 +28,7 @@ import type { WatchedKeys } from "./watched-keys.ts";
 
 export interface MonitorLimits {
   /** Called after each line that MONITOR sends. Disconnects a client that has too many unread bytes. */
-  checkMonitor(client: Client): void;
+  checkUnasked(client: Client): void;
 }
 
 export interface ServerContext {
@@ -46,6 +48,7 @@ export interface ServerContext {
   readonly memory: MemoryGauge;
   readonly watchedKeys: WatchedKeys;
   readonly blockedClients: BlockedClients;
+  readonly broker: Broker;
   /** Undefined on a server that is not in a cluster. */
   readonly cluster: ClusterContext | undefined;
   /** 40 hexadecimal digits, new at each start. */

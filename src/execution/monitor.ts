@@ -27,7 +27,7 @@ export function feedMonitors(
   const encoded = Buffer.from(line, "latin1");
   for (const monitor of clients.monitors) {
     monitor.sendUnasked(encoded);
-    limits.checkMonitor(monitor);
+    limits.checkUnasked(monitor);
   }
 }
 

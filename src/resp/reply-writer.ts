@@ -257,6 +257,14 @@ export class ReplyWriter {
     this.bulkBytes(Buffer.from(text, "utf8"));
   }
 
+  /** `text` holds one byte per character. */
+  bulkLatin1(text: string): void {
+    this.#header(DOLLAR, text.length);
+    this.ensure(text.length);
+    this.length += this.buffer.write(text, this.length, "latin1");
+    this.crlf();
+  }
+
   bulkBytes(bytes: Buffer): void {
     this.bulk(bytes, 0, bytes.length);
   }

@@ -15,11 +15,12 @@ import { slotOf } from "../base/slot.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
 import type { BlockedClients } from "../execution/blocked-clients.ts";
-import { EFFECTS } from "../execution/command-effects.ts";
+import { EFFECTS, isPublishing } from "../execution/command-effects.ts";
 import { placesOfKeys } from "../execution/command-keys.ts";
 import {
   type CommandSpec,
   FLAG_MOVABLEKEYS,
+  FLAG_PUBSUB,
   FLAG_READONLY,
   FLAG_WRITE,
   lastKeyOf,
@@ -146,6 +147,7 @@ export class ClusterRouter implements Router {
   }
 
   route(client: RoutedClient, spec: CommandSpec): Route | undefined {
+    if (spec.has(FLAG_PUBSUB)) return this.#routeChannels(client, spec);
     if (!spec.hasKeys) return this.#routeKeyless(client, spec);
     const slot = slotOfKeys(spec, client.request);
     if (slot === NO_SLOT) return undefined;
@@ -193,6 +195,23 @@ export class ClusterRouter implements Router {
   #routingOf(client: RoutedClient): ClientRouting {
     client.routing ??= new ClientRouting();
     return client.routing;
+  }
+
+  /**
+   * Every node serves every channel. Only a client that always gets MOVED is sent to the replica set of a shard channel.
+   * A message waits for its client's forwarded commands: its subscribers may read what these write.
+   */
+  #routeChannels(client: RoutedClient, spec: CommandSpec): Route | undefined {
+    const { id, topology } = this.#node;
+    const isBound =
+      spec.hasKeys && client.routing?.isPeer !== true && this.redirects.always(client);
+    const slot = isBound ? slotOfKeys(spec, client.request) : NO_SLOT;
+    if (slot === SEVERAL_SLOTS) return refuse(() => CROSS_SLOT);
+    const set = slot === NO_SLOT ? undefined : topology.value.ownerOf(slot);
+    if (set !== undefined && set !== topology.value.setOf(id))
+      return this.#moved(client, slot, set);
+    const isSent = isPublishing(spec) && client.transaction === undefined;
+    return isSent ? this.#afterAllForwarded(client) : undefined;
   }
 
   #routeKeyless(client: RoutedClient, spec: CommandSpec): Route | undefined {
@@ -453,8 +472,8 @@ export class ClusterRouter implements Router {
     let slot = NO_SLOT;
     let isOfNode = false;
     for (const [index, spec] of transaction.specs.entries()) {
-      if (!spec.hasKeys) {
-        isOfNode ||= EFFECTS[spec.id] !== "none";
+      if (!spec.hasKeys || spec.has(FLAG_PUBSUB)) {
+        isOfNode ||= EFFECTS[spec.id] !== "none" || isPublishing(spec);
         continue;
       }
       const each = slotOfKeys(spec, transaction.requests[index]!);

@@ -1,5 +1,6 @@
 /** Builds the plans that forwarding.ts sends: for a single command, a WATCH, and a transaction. */
 
+import { isPublishing } from "../execution/command-effects.ts";
 import { type CommandSpec, FLAG_WRITE } from "../execution/command-table.ts";
 import type { Transaction } from "../execution/transaction.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
@@ -74,7 +75,7 @@ export function transactionPlan(
     slot,
     kind: "transaction",
     watch: undefined,
-    isWrite: specs.some((spec) => spec.has(FLAG_WRITE)),
+    isWrite: specs.some((spec) => spec.has(FLAG_WRITE) || isPublishing(spec)),
     bytes: [MULTI, ...requests.flatMap((request) => encodeRequest(request)), EXEC],
     requests: specs.length + 2,
     whenRefused: undefined,

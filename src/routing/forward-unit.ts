@@ -9,9 +9,11 @@
  * silent, the forwarder settles the units that it carried. It REQUIRES care with the outcome: "refused" only if no node can
  * have appended anything of the unit, "unknown" in every doubt.
  */
+
 import type { TopologyNode } from "../cluster/topology.ts";
 import type { NodeView } from "../execution/cluster-context.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
+import type { MeshPort } from "./pubsub/mesh-port.ts";
 
 export type ForwardOutcome =
   /** The reply to the unit's last request, in the unit's protocol. */
@@ -53,6 +55,8 @@ export interface ForwardUnit {
 }
 
 export interface Forwarder {
+  /** Carries published messages over the same links. Without it they stay on their node. */
+  readonly meshPort?: MeshPort;
   forward(node: TopologyNode, units: readonly ForwardUnit[]): void;
   /** This node stops: it waits for no more replies of other nodes, and forwards nothing any more. */
   abandon(): void;

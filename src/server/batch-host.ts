@@ -4,6 +4,7 @@
  *     beginBatch ─► execute … execute ─► endBatch ─► batchTag, batchRound: the replies wait for these
  *     sendSoon ─► sent together, within the turn        gate ─► sent by release() once enough is committed
  */
+
 import { assert } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
@@ -12,6 +13,7 @@ import type { Client } from "../execution/client.ts";
 import type { Dispatcher } from "../execution/dispatcher.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import type { NodeAuthority } from "../execution/node-authority.ts";
+import type { Broker } from "../execution/pubsub/broker.ts";
 import { Request } from "../resp/request.ts";
 import type { ParserLimits } from "../resp/request-parser.ts";
 import type { KeyBatch } from "../store/records.ts";
@@ -54,6 +56,7 @@ export class BatchHost implements SessionHost {
   readonly #dispatcher: Dispatcher;
   readonly #authority: NodeAuthority | undefined;
   readonly #blockedClients: BlockedClients;
+  readonly #broker: Broker;
   #running: Session | undefined = undefined;
   /** Whether the batch has read data that only a writer may show. */
   #hasRead = false;
@@ -76,6 +79,7 @@ export class BatchHost implements SessionHost {
     this.#dispatcher = dispatcher;
     this.#authority = authority;
     this.#blockedClients = server.blockedClients;
+    this.#broker = server.broker;
     this.onFatal = options.onFatal;
     this.limits = parserLimits(server);
     this.slice = new TimeSlice(clock);
@@ -122,6 +126,7 @@ export class BatchHost implements SessionHost {
     const { store } = this.server;
     store.beginBatch();
     session.lastActiveMs = store.nowMs;
+    if (session.subscriber !== undefined) this.#broker.deliveries.send(session.subscriber);
   }
 
   endBatch(): void {
@@ -135,6 +140,7 @@ export class BatchHost implements SessionHost {
   execute(session: Session): Promise<void> | undefined {
     const wait = this.#dispatcher.execute(session);
     if (this.#authority !== undefined && wait === undefined) this.#mark(session);
+    if (this.#broker.isDue) this.#broker.endCommand(session);
     if (this.#blockedClients.isDue) this.#serveBlocked(session, wait === undefined);
     return wait;
   }
@@ -142,6 +148,7 @@ export class BatchHost implements SessionHost {
   #serveBlocked(session: Session, hasRun: boolean): void {
     if (hasRun) this.#blockedClients.finish(session);
     this.#blockedClients.serve(this.#runBlocked);
+    this.#broker.endCommand(session);
   }
 
   /** Runs the command of a client that waits for elements, while another session's batch goes on. */
@@ -153,13 +160,15 @@ export class BatchHost implements SessionHost {
     const { outbox } = session;
     outbox.newestTag = Math.max(outbox.newestTag, this.batchTag);
     session.endParked(this.batchTag, this.batchRound);
+    if (this.#broker.isDue) this.#broker.endCommand(session);
     return undefined;
   };
 
   /** The session's command has been answered: marks what its reply tells. */
   #mark({ outbox }: Session): void {
     const { effect } = this.#dispatcher;
-    outbox.mark(effect);
+    // A read may be repeated, but not a unit that has published.
+    outbox.mark(effect === "read" && this.#broker.stagedBytes > 0 ? "write" : effect);
     if (this.#isWriters && effect !== "none") this.#hasRead = true;
   }
 
@@ -206,6 +215,7 @@ export class BatchHost implements SessionHost {
 
   /** Sends the replies that have waited for the frames committed since the last call. */
   release(): void {
+    this.#broker.onCommitted(this.isRunning);
     const gated = this.#gated;
     if (gated.length === 0) return;
     this.#gated = [];
@@ -214,8 +224,11 @@ export class BatchHost implements SessionHost {
 
   /** Withdraws the replies that have waited since before `tick`. */
   withdrawBefore(tick: number): void {
-    for (const session of [...this.#gated])
-      if (session.outbox.isGated && session.outbox.waitsSinceTick < tick) session.withdraw();
+    for (const session of [...this.#gated]) {
+      if (!session.outbox.isGated || session.outbox.waitsSinceTick >= tick) continue;
+      this.#broker.withdraw();
+      session.withdraw();
+    }
   }
 
   opened(session: Session): void {

@@ -2,7 +2,7 @@
  * Keeps the memory of all clients together below maxmemory-clients. Above it, the clients that take the most are disconnected
  * until the others fit (https://redis.io/docs/latest/develop/reference/clients/#client-eviction).
  *
- * It counts the watches of each client, its unfinished requests and its unread replies, of which it may have about a megabyte
+ * It counts the watches and subscriptions of each client, its unfinished requests and its unread replies, of which it may have about a megabyte
  * each without asking. Larger requests and replies take turns within a budget of their own (large-memory.ts).
  */
 import type { Logger } from "../base/logger.ts";
@@ -89,5 +89,6 @@ function takenBytes(session: Session): number {
     0,
     Math.max(parser.unreadBytes, parser.bufferedBytes) - inflow.countedBytes,
   );
-  return watched + Math.max(0, unreadBytes + reply.pendingBytes - work.heldBytes);
+  const subscribed = session.subscriber?.bytes ?? 0;
+  return watched + subscribed + Math.max(0, unreadBytes + reply.pendingBytes - work.heldBytes);
 }

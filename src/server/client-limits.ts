@@ -1,12 +1,15 @@
 /**
  * Disconnects clients that are idle for too long (timeout) or have too many unread replies (client-output-buffer-limit).
  *
- * A session stops running commands at a megabyte of unread replies, so only a large value or MONITOR can reach a limit.
+ * A session stops running commands at a megabyte of unread replies, so only a large value, MONITOR or messages can reach a limit.
  * Clients may read every value, whatever its size. So the hard limit comes on top of the longest value. A client above the
- * soft limit must read at least as many bytes as that limit in each period.
+ * soft limit must read at least as many bytes as that limit in each period. Subscribers have the limits of the class pubsub,
+ * without either allowance.
  */
+
 import type { Logger } from "../base/logger.ts";
 import type { Config } from "../config/config.ts";
+import type { BufferLimit } from "../config/kinds.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
 import type { Session } from "./session.ts";
 
@@ -30,6 +33,10 @@ interface Activity {
   readonly movedBytes: number;
 }
 
+function isListening(session: Session): boolean {
+  return session.isMonitor || session.isSubscribed;
+}
+
 export class ClientLimits {
   readonly #options: ClientLimitsOptions;
   readonly #activity = new WeakMap<Session, Activity>();
@@ -43,13 +50,12 @@ export class ClientLimits {
   check(sessions: readonly Session[], nowMs: number): void {
     const { config } = this.#options;
     const idleMs = config.get("timeout") * 1000;
-    const { hardBytes, softBytes, softSeconds } = config.get("client-output-buffer-limit").normal;
     for (const session of sessions) {
+      const { softBytes, softSeconds } = this.#limitOf(session);
       // The runtime does not always report that a connection broke during a write.
       if (session.outbox.isBlocked && session.socket.remotePort === undefined) session.kill();
       const pending = session.reply.pendingBytes;
-      const allowance = session.isMonitor ? 0 : this.#options.valueBytesMax;
-      if (hardBytes > 0 && pending > hardBytes + allowance) this.#end(session, pending);
+      if (this.#isOverHardLimit(session, pending)) this.#end(session, pending);
       else if (softBytes > 0 && pending > softBytes) {
         if (this.#isTooSlow(session, nowMs, { softBytes, softSeconds }))
           this.#end(session, pending);
@@ -60,11 +66,21 @@ export class ClientLimits {
     }
   }
 
-  /** Checks the hard limit of a monitoring client. Called after each line that MONITOR sends. */
-  checkMonitor(session: Session): void {
-    const { hardBytes } = this.#options.config.get("client-output-buffer-limit").normal;
+  /** Checks the hard limit of a client that gets bytes without asking: lines of MONITOR, or messages. */
+  checkUnasked(session: Session): void {
     const pending = session.reply.pendingBytes;
-    if (hardBytes > 0 && pending > hardBytes) this.#end(session, pending);
+    if (pending > 0 && this.#isOverHardLimit(session, pending)) this.#end(session, pending);
+  }
+
+  #limitOf(session: Session): BufferLimit {
+    const limits = this.#options.config.get("client-output-buffer-limit");
+    return session.isSubscribed ? limits.pubsub : limits.normal;
+  }
+
+  #isOverHardLimit(session: Session, pendingBytes: number): boolean {
+    const { hardBytes } = this.#limitOf(session);
+    const allowance = isListening(session) ? 0 : this.#options.valueBytesMax;
+    return hardBytes > 0 && pendingBytes > hardBytes + allowance;
   }
 
   forget(session: Session): void {
@@ -75,7 +91,7 @@ export class ClientLimits {
   #idleMs(session: Session, nowMs: number): number {
     const { movedBytes } = session;
     const last = this.#activity.get(session);
-    if (last?.movedBytes === movedBytes && !session.isHeldBack && !session.isMonitor)
+    if (last?.movedBytes === movedBytes && !session.isHeldBack && !isListening(session))
       return nowMs - last.sinceMs;
     this.#activity.set(session, { sinceMs: nowMs, movedBytes });
     return 0;
@@ -102,6 +118,7 @@ export class ClientLimits {
       return false;
     }
     if (nowMs - reader.sinceMs < soft.softSeconds * 1000) return false;
+    if (session.isSubscribed) return true;
     if (session.outbox.sentBytes - reader.sentBytes < soft.softBytes) return true;
     reader.sinceMs = nowMs;
     reader.sentBytes = session.outbox.sentBytes;

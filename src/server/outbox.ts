@@ -107,6 +107,11 @@ export class Outbox {
     return this.#gateEnds.length > 0;
   }
 
+  /** Highest frame index that a reply waits for; 0 if none does. */
+  get awaitedTag(): number {
+    return this.#gateTags.at(-1) ?? 0;
+  }
+
   get isEmpty(): boolean {
     return this.reply.length === 0 && this.reply.pieces.length === 0;
   }

@@ -11,6 +11,7 @@
  *   reply is replaced by an error which says that the command has run.
  * - When a link ends, its PeerLink ends, and with it the watches and sessions of that node's clients.
  */
+
 import type { Clock } from "../base/clock.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import {
@@ -34,6 +35,7 @@ import {
   UNKNOWN,
   UNWATCHED,
 } from "../routing/forward-unit.ts";
+import { MeshPort } from "../routing/pubsub/mesh-port.ts";
 import { readUnit, unitLength, writeUnit } from "../routing/unit-codec.ts";
 import type { PeerLink } from "./peer-link.ts";
 
@@ -54,6 +56,7 @@ export interface PeerForwardingOptions {
 }
 
 export class PeerForwarding implements Forwarder {
+  readonly meshPort: MeshPort;
   readonly #forwarder: TransportForwarder<ForwardUnit>;
   readonly #unitBytesMax: number;
   readonly #messageBytesMax: number;
@@ -88,7 +91,9 @@ export class PeerForwarding implements Forwarder {
       onRoom: (from) => this.#links.get(from)?.onRoom(),
       onEnd: (from) => this.#end(from),
     });
-    transport.handle("forward", forwardHandlers(this.#forwarder, this.#server));
+    this.meshPort = new MeshPort(transport);
+    const handlers = forwardHandlers(this.#forwarder, this.#server);
+    transport.handle("forward", this.meshPort.around(handlers));
   }
 
   /** Begins to execute the commands that other nodes forward. Until then they are refused. */
@@ -118,6 +123,7 @@ export class PeerForwarding implements Forwarder {
       for (const unit of units) unit.settle(REFUSED);
       return;
     }
+    this.meshPort.flush();
     const link = this.#forwarder.linkTo(node.id);
     let bytes = 0;
     let isTooLarge = false;

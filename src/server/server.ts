@@ -4,6 +4,7 @@
  *
  *   listen → Session per connection → Dispatcher → Store;   Store.committed grows → gated sessions send
  */
+
 import type { Socket, SocketListener, UnixSocketOptions } from "bun";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock, Timer } from "../base/clock.ts";
@@ -20,6 +21,7 @@ import { Dispatcher } from "../execution/dispatcher.ts";
 import { Executor } from "../execution/executor.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { NodeAuthority } from "../execution/node-authority.ts";
+import { Broker } from "../execution/pubsub/broker.ts";
 import { LatencyMonitor } from "../execution/statistics/latency-monitor.ts";
 import { MemoryGauge } from "../execution/statistics/memory-gauge.ts";
 import { SlowLog } from "../execution/statistics/slow-log.ts";
@@ -29,6 +31,8 @@ import { ClusterKeys } from "../routing/cluster-keys.ts";
 import { ClusterRouter } from "../routing/cluster-router.ts";
 import { clientsGone } from "../routing/departure.ts";
 import type { ForwardUnit, RoutedNode } from "../routing/forward-unit.ts";
+import { MessageMesh } from "../routing/pubsub/message-mesh.ts";
+import { endMovedShards } from "../routing/pubsub/moved-shards.ts";
 import type { Store } from "../store/store.ts";
 import { ConnectionAdmission } from "./admission.ts";
 import { BatchHost } from "./batch-host.ts";
@@ -114,6 +118,7 @@ export class Server {
       memory: new MemoryGauge(options.processMemory),
       watchedKeys: new WatchedKeys(),
       blockedClients,
+      broker: this.#makeBroker(),
       cluster: node && clusterContext(node, this.#router!),
       runId: options.runId,
       startedMs: clock.monotonicMs(),
@@ -171,6 +176,23 @@ export class Server {
     );
   }
 
+  #makeBroker(): Broker {
+    const { clock, cluster: node } = this.#options;
+    const broker = new Broker({
+      clock,
+      store: () => this.#context.store,
+      onSent: (client) => {
+        this.#limits.checkUnasked(client as Session);
+        this.#eviction.note(client as Session);
+      },
+    });
+    const port = node?.forwarder.meshPort;
+    if (node === undefined || port === undefined) return broker;
+    new MessageMesh({ node, port, clock, broker }).start();
+    node.topology.onChange(() => endMovedShards(broker, node, this.#router!.redirects));
+    return broker;
+  }
+
   #makeAuthority(node: RoutedNode): NodeAuthority {
     const { config, clock, onFatal } = this.#options;
     return new NodeAuthority({
@@ -197,6 +219,7 @@ export class Server {
     // If a batch is running, let it end first. Its replies wait.
     while (this.#host.isRunning) await new Promise<void>((resolve) => clock.immediate(resolve));
     this.#authority!.suspend();
+    this.#context.broker.withdraw();
     const isQuiet = this.#context.store.suspend();
     for (const session of [...this.#sessions]) {
       if (session.outbox.isGated) session.withdraw();
@@ -272,6 +295,7 @@ export class Server {
     if (this.#isStopping) return;
     this.#isStopping = true;
     for (const listener of this.#listeners) listener.stop();
+    this.#context.broker.deliveries.sendAll();
     this.#ticker.cancel();
     this.#authority?.stop();
     const { clock } = this.#options;
@@ -346,6 +370,7 @@ export class Server {
     this.#eviction.forget(session);
     clients.remove(session);
     this.#router?.forget(session);
+    this.#context.broker.forget(session);
     this.#context.watchedKeys.removeAll(session);
   }
 

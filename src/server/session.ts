@@ -340,6 +340,14 @@ export class Session extends Client implements RunningClient {
     this.flush(0, 0);
   }
 
+  sendMessages(): void {
+    if (this.#isClosed) return;
+    this.outbox.mark("none");
+    if (this.#isRunning) return;
+    this.outbox.tag(0, 0, this.#host);
+    this.#send();
+  }
+
   /** Runs commands until one has to wait or no complete request is left. `hasWaited`: begins with the current request. */
   #run(hasWaited = false): void {
     this.#isRunning = true;

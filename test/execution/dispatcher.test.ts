@@ -46,6 +46,7 @@ class Fixture {
       clients: { pausedUntilMs: 0, monitors: new Set() },
       latency: { thresholdMs: 0 },
       watchedKeys: { removeAll() {} },
+      broker: { takeBack() {} },
       logger: { error: (_: object, message: string) => this.logged.push(message) },
     } as unknown as ServerContext;
     this.#dispatcher = new Dispatcher({ server, executor: new Executor(clock, handlers) });

@@ -73,6 +73,7 @@ export class SocketLinks implements ClusterLinks {
           setImmediate(() => units.forEach((unit) => void unit.settle(outcome)));
         }
       },
+      meshPort: forwarding.meshPort,
       abandon: () => forwarding.abandon(),
     };
   }

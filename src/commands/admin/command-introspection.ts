@@ -322,7 +322,7 @@ export function replyCommandKeys(
     reply.error("ERR Invalid command specified");
     return;
   }
-  if (spec.keySpecs.length === 0) {
+  if (spec.keySpecs.every((key) => key.flags.includes("not_key"))) {
     reply.error("ERR The command has no key arguments");
     return;
   }

@@ -8,7 +8,7 @@ function kilobytes(bytes: number): string {
   return (bytes / 1024).toFixed(2);
 }
 
-export function statisticsFields({ statistics, store }: ServerContext): InfoField[] {
+export function statisticsFields({ statistics, store, broker }: ServerContext): InfoField[] {
   return [
     ["total_connections_received", statistics.connections],
     ["total_commands_processed", statistics.commands],
@@ -30,7 +30,10 @@ export function statisticsFields({ statistics, store }: ServerContext): InfoFiel
     ...zeros("total_eviction_exceeded_time current_eviction_exceeded_time"),
     ["keyspace_hits", statistics.keyspaceHits],
     ["keyspace_misses", statistics.keyspaceMisses],
-    ...zeros("pubsub_channels pubsub_patterns pubsubshard_channels latest_fork_usec total_forks"),
+    ["pubsub_channels", broker.topics.of("channel").size],
+    ["pubsub_patterns", broker.topics.of("pattern").size],
+    ["pubsubshard_channels", broker.topics.of("shard").size],
+    ...zeros("latest_fork_usec total_forks"),
     ...zeros("migrate_cached_sockets slave_expires_tracked_keys"),
     ...zeros("active_defrag_hits active_defrag_misses active_defrag_key_hits"),
     ...zeros("active_defrag_key_misses total_active_defrag_time current_active_defrag_time"),

@@ -11,7 +11,11 @@ const LEAVE_MS_MAX = 5000;
 
 export type ClientType = "normal" | "replica" | "pubsub" | "master";
 
-/** Returns the type that argument `index` names. All clients of dkv have the type "normal", also monitors. */
+export function hasType(client: Client, type: ClientType): boolean {
+  return type === (client.isSubscribed ? "pubsub" : "normal");
+}
+
+/** Returns the type that argument `index` names. */
 export function clientTypeOf(request: Request, index: number): ClientType | undefined {
   for (const type of ["normal", "replica", "pubsub", "master"] as const) {
     if (isWord(request, index, type)) return type;
@@ -53,7 +57,7 @@ function takeOption(request: Request, at: number, filter: Filter): string | unde
 
 function matches(client: Client, filter: Filter): boolean {
   if (filter.id !== undefined && client.id !== filter.id) return false;
-  if (filter.type !== undefined && filter.type !== "normal") return false;
+  if (filter.type !== undefined && !hasType(client, filter.type)) return false;
   if (filter.address !== undefined && client.address !== filter.address) return false;
   return filter.localAddress === undefined || client.localAddress === filter.localAddress;
 }

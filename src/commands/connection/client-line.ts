@@ -6,6 +6,7 @@ import type { Request } from "../../resp/request.ts";
 function flagsOf(client: Client, isBlocked: boolean): string {
   let flags = "";
   if (client.isMonitor) flags += "O";
+  if (client.isSubscribed) flags += "P";
   if (client.routing?.isReadonly === true) flags += "r";
   if (isBlocked) flags += "b";
   if (client.transaction !== undefined) flags += "x";
@@ -40,6 +41,7 @@ export function clientLine(client: Client, context: CommandContext): string {
   const { store, server, request } = context;
   const monotonicMs = server.clock.monotonicMs();
   const { reply, transaction } = client;
+  const names = client.subscriber?.names;
   const own = client === context.client ? sizeOf(request) : { argumentBytes: 0, queryBytes: 0 };
   const queryBytes = client.queryBytes + own.queryBytes;
   const queuedBytes = transaction?.bytes ?? 0;
@@ -58,9 +60,9 @@ export function clientLine(client: Client, context: CommandContext): string {
     ["idle", seconds(idleMs)],
     ["flags", flagsOf(client, server.clients.isBlocked(client))],
     ["db", client.database],
-    ["sub", 0],
-    ["psub", 0],
-    ["ssub", 0],
+    ["sub", names?.channel.size ?? 0],
+    ["psub", names?.pattern.size ?? 0],
+    ["ssub", names?.shard.size ?? 0],
     ["multi", transaction === undefined ? -1 : transaction.specs.length],
     ["qbuf", queryBytes],
     ["qbuf-free", 0],

@@ -13,7 +13,7 @@ import {
 import type { Client } from "../../execution/client.ts";
 import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { clientKill, clientTypeOf } from "./client-kill.ts";
+import { clientKill, clientTypeOf, hasType } from "./client-kill.ts";
 import { clientLine } from "./client-line.ts";
 import { nameProblem } from "./client-name.ts";
 import { clientTracking, clientTrackingInfo } from "./client-tracking.ts";
@@ -73,7 +73,13 @@ function list(context: CommandContext): void {
   } else if (request.count === 4 && isWord(request, 2, "type")) {
     const type = clientTypeOf(request, 3);
     if (type === undefined) reply.error(`ERR Unknown client type '${echoed(request, 3)}'`);
-    else reply.verbatim(type === "normal" ? lines(context, server.clients.all()) : "");
+    else
+      reply.verbatim(
+        lines(
+          context,
+          [...server.clients.all()].filter((each) => hasType(each, type)),
+        ),
+      );
   } else if (request.count > 3 && isWord(request, 2, "id")) {
     const clients = new Set<Client>();
     for (let at = 3; at < request.count; at++) {

@@ -7,6 +7,7 @@ import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments
 import type { Client } from "../../execution/client.ts";
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
+import { isRestricted } from "../../execution/pubsub/subscribed-state.ts";
 import { unwatchAll } from "../../execution/watched-keys.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
@@ -32,9 +33,14 @@ function replyArgument(reply: ReplyWriter, request: Request, index: number): voi
   );
 }
 
-function ping({ request, reply }: CommandContext): void {
+function ping({ client, request, reply }: CommandContext): void {
   if (request.count > 2) reply.error("ERR wrong number of arguments for 'ping' command");
-  else if (request.count === 2) replyArgument(reply, request, 1);
+  else if (isRestricted(client)) {
+    reply.array(2);
+    reply.bulkString("pong");
+    if (request.count === 2) replyArgument(reply, request, 1);
+    else reply.bulkString("");
+  } else if (request.count === 2) replyArgument(reply, request, 1);
   else reply.simple("PONG");
 }
 
@@ -136,6 +142,7 @@ function replyServer(server: ServerContext, reply: ReplyWriter, clientId: number
 /** Resets everything that commands have set for a client, except its authentication and its library's name. */
 export function forgetSettings(server: ServerContext, client: Client): void {
   server.clients.removeMonitor(client);
+  server.broker.forget(client);
   unwatchAll(server, client);
   server.cluster?.router.forget(client);
   client.reply.protocol = 2;

@@ -1,0 +1,281 @@
+/**
+ * Publish and subscribe on one node: keeps the subscriptions, and decides when a message leaves.
+ *
+ *     PUBLISH alone, its client's writes committed ──────────────────────────┐
+ *     in a unit ─► staged ─┬─ the unit ends ─► CommitQueue ─► committed ─────┴─► Deliveries, and the other nodes
+ *                          └─ taken back: dropped          └► in doubt: dropped
+ *
+ * Messages reach reply buffers only between commands, so a message never lies within a reply, or in one that is taken back.
+ */
+import type { Clock } from "../../base/clock.ts";
+import type { Piece } from "../../resp/reply-writer.ts";
+import type { Store } from "../../store/store.ts";
+import type { Client } from "../client.ts";
+import { CommitQueue, type Notice } from "./commit-queue.ts";
+import { Deliveries, SHARED_BYTES_MIN } from "./deliveries.ts";
+import { Subscriber } from "./subscriber.ts";
+import { type ChannelKind, TOPIC_KINDS, type Topic, type TopicKind, Topics } from "./topics.ts";
+
+/** Most bytes of one message, and of all messages of one unit. */
+export const PUBLISHED_BYTES_MAX = 32 * 1024 * 1024;
+/** Memory of a waiting message besides its channel and its payload. */
+export const NOTICE_BYTES = 200;
+/** With more bytes of messages that wait for commits, publishers wait. */
+const QUEUED_BYTES_MAX = 16 * 1024 * 1024;
+/** Memory of a subscription besides its name. */
+const SUBSCRIPTION_BYTES = 400;
+const NO_BYTES = Buffer.alloc(0);
+
+/** A message. Its payload is bytes[start, end), which are borrowed. */
+export interface Publication {
+  readonly kind: ChannelKind;
+  readonly channel: string;
+  readonly bytes: Buffer;
+  readonly start: number;
+  readonly end: number;
+}
+
+/** The other nodes of a cluster (routing/pubsub/message-mesh.ts). */
+export interface BrokerPeers {
+  /** Tells all nodes that a topic has got its first subscriber here, or has lost its last one. */
+  want(kind: TopicKind, name: string, isWanted: boolean): void;
+  /** Whether all nodes that answer know what this node wants. */
+  readonly areInformed: boolean;
+  /** Calls `done` once they know what it wants now. */
+  whenInformed(done: () => void): void;
+  publish(message: Publication): void;
+  /** Resolves when the links take more messages; undefined if they do now. */
+  readonly congestion: Promise<void> | undefined;
+  /** Sends now what would be sent at the end of the turn. */
+  flush(): void;
+}
+
+export interface BrokerOptions {
+  readonly clock: Clock;
+  store(): Store;
+  /** Called after messages were appended to the client's replies: checks its limits. */
+  onSent(client: Client): void;
+}
+
+export class Broker {
+  readonly topics = new Topics<Subscriber>();
+  readonly deliveries: Deliveries;
+  peers: BrokerPeers | undefined = undefined;
+  /** Whether endCommand() has something to do. */
+  isDue = false;
+  /** Bytes of the messages that the open unit has published. */
+  stagedBytes = 0;
+  /** Messages that were dropped, because a write was in doubt or a node did not take them. */
+  droppedMessages = 0;
+  readonly #store: () => Store;
+  readonly #queue = new CommitQueue();
+  /** Steps for the end of the open unit, and steps for the case that it is taken back. */
+  #staged: ((tag: number) => void)[] = [];
+  #undo: (() => void)[] = [];
+  #room: PromiseWithResolvers<void> | undefined = undefined;
+
+  constructor({ clock, store, onSent }: BrokerOptions) {
+    this.#store = store;
+    this.deliveries = new Deliveries(clock, ({ client }) => onSent(client as Client));
+  }
+
+  subscriberOf(client: Client): Subscriber {
+    client.subscriber ??= new Subscriber(client);
+    return client.subscriber;
+  }
+
+  /** Returns false if the subscription exists already. */
+  subscribe(subscriber: Subscriber, kind: TopicKind, name: string): boolean {
+    const names = subscriber.names.of(kind);
+    const { size } = names;
+    if (names.add(name).size === size) return false;
+    subscriber.bytes += name.length + SUBSCRIPTION_BYTES;
+    if (this.topics.add(kind, name, subscriber)) this.peers?.want(kind, name, true);
+    return true;
+  }
+
+  /** Returns false if there is no such subscription. */
+  unsubscribe(subscriber: Subscriber, kind: TopicKind, name: string): boolean {
+    if (!subscriber.names.of(kind).delete(name)) return false;
+    subscriber.bytes -= name.length + SUBSCRIPTION_BYTES;
+    if (this.topics.remove(kind, name, subscriber)) this.peers?.want(kind, name, false);
+    return true;
+  }
+
+  /** Ends all subscriptions of the client, without confirmations. */
+  forget({ subscriber }: Client): void {
+    if (subscriber === undefined) return;
+    for (const kind of TOPIC_KINDS)
+      for (const name of subscriber.names.of(kind)) this.unsubscribe(subscriber, kind, name);
+  }
+
+  /** Holds the reply of the open unit back, behind an empty hole, until the other nodes know what this node wants. */
+  holdReply(client: Client): void {
+    const { peers } = this;
+    if (peers === undefined) return;
+    this.stage(() => {
+      if (peers.areInformed) return;
+      const { reply } = client;
+      const hole: Piece = { at: client.work.replyStart, bytes: NO_BYTES, hole: "open" };
+      reply.pieces.splice(reply.pieces.findLastIndex(({ at }) => at <= hole.at) + 1, 0, hole);
+      reply.openHoles++;
+      peers.whenInformed(() => client.fill(hole, NO_BYTES));
+    });
+  }
+
+  /** Resolves when publishers may go on; undefined if they may now. */
+  get congestion(): Promise<void> | undefined {
+    if (this.#queue.bytes <= QUEUED_BYTES_MAX) return this.peers?.congestion;
+    this.#room ??= Promise.withResolvers();
+    return this.#room.promise;
+  }
+
+  /**
+   * Publishes a message of the running command, and returns the number of its subscribers at this node. `isAlone`: the unit
+   * has no other command, so it is not taken back.
+   */
+  publish(client: Client, message: Publication, isAlone: boolean): number {
+    const { kind, channel, bytes, start, end } = message;
+    const isShort = end - start < SHARED_BYTES_MIN;
+    if (isAlone && isShort && !this.isDue && this.#tagOf(client) <= this.#store().committed) {
+      const count = this.#send(message);
+      this.isDue = this.deliveries.isFull || client.subscriber !== undefined;
+      return count;
+    }
+    const payload = Buffer.from(bytes.subarray(start, end));
+    const notice: Notice = {
+      bytes: NOTICE_BYTES + channel.length + payload.length,
+      isSentInDoubt: false,
+      send: () => this.#send({ kind, channel, bytes: payload, start: 0, end: payload.length }),
+    };
+    this.stagedBytes += notice.bytes;
+    this.stage((tag) => this.sendAfter(tag, notice));
+    return this.topics.matching(kind, channel).reduce((sum, each) => sum + each.listeners.size, 0);
+  }
+
+  /**
+   * Gives a message to the subscribers of this node, and returns their number. `isOfOtherSet`: it is a key event of another
+   * replica set. REQUIRES: no command is running, or the payload is short.
+   */
+  deliver({ kind, channel, bytes, start, end }: Publication, isOfOtherSet = false): number {
+    const { deliveries } = this;
+    const topics = this.topics.matching(kind, channel);
+    const isShared = end - start >= SHARED_BYTES_MIN && topics.length > 0;
+    const shared = isShared ? Buffer.from(bytes.subarray(start, end)) : undefined;
+    let count = 0;
+    for (const topic of topics) {
+      const writer = deliveries.begin();
+      topic.head ??= headOf(topic);
+      writer.raw(topic.head);
+      if (topic.kind === "pattern") writer.bulkLatin1(channel);
+      if (shared === undefined) writer.bulk(bytes, start, end);
+      count += topic.listeners.size;
+      this.#fanOut(topic, shared, isOfOtherSet);
+    }
+    return count;
+  }
+
+  #fanOut(topic: Topic<Subscriber>, shared: Buffer | undefined, isOfOtherSet: boolean): void {
+    const { deliveries } = this;
+    for (const subscriber of topic.listeners) {
+      if (isOfOtherSet && !subscriber.hearsAllSets) continue;
+      if (shared === undefined) deliveries.add(subscriber);
+      else deliveries.sendShared(subscriber, shared);
+    }
+  }
+
+  /** Runs `step` when the open unit has ended, with the index of the frame that its messages wait for. */
+  stage(step: (tag: number) => void): void {
+    this.#staged.push(step);
+    this.isDue = true;
+  }
+
+  /** Runs `step` if the open unit is taken back. */
+  addUndo(step: () => void): void {
+    this.#undo.push(step);
+    this.isDue = true;
+  }
+
+  sendAfter(tag: number, notice: Notice): void {
+    this.#queue.add(tag, notice);
+  }
+
+  /** Called after a unit was taken back. */
+  takeBack(): void {
+    while (this.#undo.length > 0) this.#undo.pop()!();
+    this.#staged = [];
+    this.stagedBytes = 0;
+  }
+
+  /** Called if `isDue` after a command has run or has begun to wait. Without a client: after a unit of the store's own. */
+  endCommand(client: Client | undefined): void {
+    const staged = this.#staged;
+    if (staged.length > 0) {
+      this.#staged = [];
+      this.stagedBytes = 0;
+      const tag = client === undefined ? this.#store().tag : this.#tagOf(client);
+      for (const step of staged) step(tag);
+    }
+    if (this.#undo.length > 0) this.#undo = [];
+    this.isDue = false;
+    this.#sendCommitted();
+    if (this.deliveries.isFull) this.deliveries.sendAll();
+    if (client?.subscriber !== undefined) this.deliveries.send(client.subscriber);
+  }
+
+  /** Called after the commit index has grown, before the replies leave. `isRunning`: in the middle of a command. */
+  onCommitted(isRunning: boolean): void {
+    if (!this.#queue.hasReady(this.#store().committed)) return;
+    if (isRunning) {
+      this.isDue = true;
+      return;
+    }
+    this.#sendCommitted();
+    this.peers?.flush();
+    this.deliveries.sendAll();
+  }
+
+  /** Called when the frames that are not committed may never be. REQUIRES: no command is running. */
+  withdraw(): void {
+    this.#sendCommitted();
+    const notices = this.#queue.take(Number.POSITIVE_INFINITY);
+    const kept = notices.filter((notice) => notice.isSentInDoubt);
+    this.droppedMessages += notices.length - kept.length;
+    this.#sendNotices(kept);
+  }
+
+  #sendCommitted(): void {
+    const { committed } = this.#store();
+    if (this.#queue.hasReady(committed)) this.#sendNotices(this.#queue.take(committed));
+  }
+
+  #sendNotices(notices: readonly Notice[]): void {
+    for (const notice of notices) {
+      notice.send();
+      if (this.deliveries.isFull) this.deliveries.sendAll();
+    }
+    if (this.#queue.bytes > QUEUED_BYTES_MAX) return;
+    this.#room?.resolve();
+    this.#room = undefined;
+  }
+
+  #send(message: Publication): number {
+    this.peers?.publish(message);
+    return this.deliver(message);
+  }
+
+  /** The newest frame that the client's commands have written to or read, and whose commit they wait for. */
+  #tagOf({ outbox }: Client): number {
+    return Math.max(this.#store().tag, outbox.awaitedTag);
+  }
+}
+
+const HEADS: Readonly<Record<TopicKind, string>> = {
+  channel: "*3\r\n$7\r\nmessage\r\n",
+  pattern: "*4\r\n$8\r\npmessage\r\n",
+  shard: "*3\r\n$8\r\nsmessage\r\n",
+};
+
+function headOf({ kind, name }: Topic<Subscriber>): Buffer {
+  return Buffer.from(`${HEADS[kind]}$${name.length}\r\n${name}\r\n`, "latin1");
+}

@@ -1,0 +1,137 @@
+/**
+ * The channels and patterns that have listeners. A listener is a client of this node, or another node. Names are strings with
+ * one character per byte.
+ *
+ * Patterns are indexed by the literal text before their first wildcard, and then by that behind their last one. So a message
+ * is matched only against patterns that begin and end as its channel does.
+ */
+import { Glob } from "../../base/glob.ts";
+import { AffixMap } from "./affix-map.ts";
+
+export const TOPIC_KINDS = ["channel", "pattern", "shard"] as const;
+export type TopicKind = (typeof TOPIC_KINDS)[number];
+export type ChannelKind = Exclude<TopicKind, "pattern">;
+
+export class Topic<L> {
+  readonly kind: TopicKind;
+  readonly name: string;
+  readonly listeners = new Set<L>();
+  /** The beginning of each encoded message, once there has been one. */
+  head: Buffer | undefined = undefined;
+  /** This topic as a result of Topics.matching(), which then allocates nothing. */
+  readonly alone: readonly Topic<L>[] = [this];
+
+  constructor(kind: TopicKind, name: string) {
+    this.kind = kind;
+    this.name = name;
+  }
+}
+
+const NONE: readonly never[] = [];
+const SPECIAL = "*?[]\\";
+
+export class Topics<L> {
+  readonly #channels = new Map<string, Topic<L>>();
+  readonly #patterns = new Map<string, Topic<L>>();
+  readonly #shards = new Map<string, Topic<L>>();
+  readonly #index = new AffixMap<AffixMap<Map<Topic<L>, Glob>>>("prefix");
+
+  get isEmpty(): boolean {
+    return this.#channels.size + this.#patterns.size + this.#shards.size === 0;
+  }
+
+  of(kind: TopicKind): ReadonlyMap<string, Topic<L>> {
+    return this.#mapOf(kind);
+  }
+
+  /** Returns true if the topic is new. */
+  add(kind: TopicKind, name: string, listener: L): boolean {
+    const topics = this.#mapOf(kind);
+    const known = topics.get(name);
+    const topic = known ?? new Topic<L>(kind, name);
+    topic.listeners.add(listener);
+    if (known !== undefined) return false;
+    topics.set(name, topic);
+    if (kind === "pattern") this.#addPattern(topic);
+    return true;
+  }
+
+  /** Returns true if the topic has lost its last listener. */
+  remove(kind: TopicKind, name: string, listener: L): boolean {
+    const topics = this.#mapOf(kind);
+    const topic = topics.get(name);
+    if (topic?.listeners.delete(listener) !== true || topic.listeners.size > 0) return false;
+    topics.delete(name);
+    if (kind === "pattern") this.#removePattern(topic);
+    return true;
+  }
+
+  /** Returns the topics that get a message to `channel`: the channel itself, and then patterns. */
+  matching(kind: ChannelKind, channel: string): readonly Topic<L>[] {
+    const exact = this.#mapOf(kind).get(channel)?.alone ?? NONE;
+    if (kind === "shard" || this.#patterns.size === 0) return exact;
+    const topics = [...exact];
+    let bytes: Buffer | undefined;
+    for (const bySuffix of this.#index.matching(channel)) {
+      for (const patterns of bySuffix.matching(channel)) {
+        bytes ??= Buffer.from(channel, "latin1");
+        for (const [topic, glob] of patterns)
+          if (glob.matches(bytes, 0, bytes.length)) topics.push(topic);
+      }
+    }
+    return topics;
+  }
+
+  #mapOf(kind: TopicKind): Map<string, Topic<L>> {
+    if (kind === "channel") return this.#channels;
+    return kind === "pattern" ? this.#patterns : this.#shards;
+  }
+
+  #addPattern(topic: Topic<L>): void {
+    const { name } = topic;
+    this.#index
+      .obtain(literalPrefix(name), () => new AffixMap("suffix"))
+      .obtain(literalSuffix(name), () => new Map())
+      .set(topic, new Glob(Buffer.from(name, "latin1")));
+  }
+
+  #removePattern(topic: Topic<L>): void {
+    const prefix = literalPrefix(topic.name);
+    const suffix = literalSuffix(topic.name);
+    const bySuffix = this.#index.get(prefix)!;
+    const patterns = bySuffix.get(suffix)!;
+    patterns.delete(topic);
+    if (patterns.size === 0) bySuffix.delete(suffix);
+    if (bySuffix.size === 0) this.#index.delete(prefix);
+  }
+}
+
+function literalPrefix(pattern: string): string {
+  let end = 0;
+  while (end < pattern.length && !SPECIAL.includes(pattern[end]!)) end++;
+  return pattern.slice(0, end);
+}
+
+function literalSuffix(pattern: string): string {
+  // A class may reach to the end of the pattern.
+  if (pattern.includes("[")) return "";
+  let start = pattern.length;
+  while (start > 0 && !SPECIAL.includes(pattern[start - 1]!)) start--;
+  return pattern.slice(start);
+}
+
+/** The names that one listener has subscribed to. */
+export class TopicNames {
+  readonly channel = new Set<string>();
+  readonly pattern = new Set<string>();
+  readonly shard = new Set<string>();
+
+  get size(): number {
+    return this.channel.size + this.pattern.size + this.shard.size;
+  }
+
+  of(kind: TopicKind): Set<string> {
+    if (kind === "channel") return this.channel;
+    return kind === "pattern" ? this.pattern : this.shard;
+  }
+}

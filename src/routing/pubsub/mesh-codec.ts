@@ -1,0 +1,77 @@
+/**
+ * The entries that nodes exchange for publish and subscribe. A message of the peer port has one part, with any number of them:
+ *
+ *   offset  size
+ *        0     1  type    index in ENTRY_TYPES
+ *        1     4  number  its meaning depends on the type
+ *        5     4  n       length of the name
+ *        9     4  b       length of the body
+ *       13     n  name
+ *   13 + n     b  body
+ *
+ *   type      from the  number                   name     body
+ *   want      listener  index in TOPIC_KINDS     topic
+ *   unwant    listener  index in TOPIC_KINDS     topic
+ *   sync      listener
+ *   synced    source
+ *   message   source    index in TOPIC_KINDS     channel  payload
+ *
+ * All integers are little-endian. A reader skips entries of a type that it does not know.
+ */
+import { copyBytes } from "../../base/bytes.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
+
+const ENTRY_TYPES = ["want", "unwant", "sync", "synced", "message"] as const;
+export type MeshEntryType = (typeof ENTRY_TYPES)[number];
+
+const HEADER_BYTES = 13;
+
+/** bytes[start, end), which are borrowed. */
+export interface MeshBody {
+  readonly bytes: Buffer;
+  readonly start: number;
+  readonly end: number;
+}
+
+export interface MeshEntry extends MeshBody {
+  readonly type: MeshEntryType;
+  readonly number: number;
+  readonly name: string;
+}
+
+export const NO_BODY: MeshBody = { bytes: Buffer.alloc(0), start: 0, end: 0 };
+
+export function writeEntry(
+  target: ReplyWriter,
+  type: MeshEntryType,
+  number: number,
+  name: string,
+  { bytes, start, end }: MeshBody,
+): void {
+  const entryBytes = HEADER_BYTES + name.length + end - start;
+  target.ensure(entryBytes);
+  const { buffer, length: at } = target;
+  buffer[at] = ENTRY_TYPES.indexOf(type);
+  buffer.writeUInt32LE(number, at + 1);
+  buffer.writeUInt32LE(name.length, at + 5);
+  buffer.writeUInt32LE(end - start, at + 9);
+  buffer.write(name, at + HEADER_BYTES, "latin1");
+  copyBytes(bytes, start, end, buffer, at + HEADER_BYTES + name.length);
+  target.length += entryBytes;
+}
+
+/** Calls `visit` with each entry. Returns false if the bytes end within an entry. */
+export function readEntries(bytes: Buffer, visit: (entry: MeshEntry) => void): boolean {
+  for (let at = 0; at < bytes.length; ) {
+    if (bytes.length - at < HEADER_BYTES) return false;
+    const start = at + HEADER_BYTES + bytes.readUInt32LE(at + 5);
+    const end = start + bytes.readUInt32LE(at + 9);
+    if (end > bytes.length) return false;
+    const type = ENTRY_TYPES[bytes[at]!];
+    const name = bytes.toString("latin1", at + HEADER_BYTES, start);
+    const number = bytes.readUInt32LE(at + 1);
+    if (type !== undefined) visit({ type, number, name, bytes, start, end });
+    at = end;
+  }
+  return true;
+}
