@@ -63,8 +63,21 @@ export class UnitWork {
   #keptBytes = 0;
   #keptSlabs = 0;
 
+  /** Seed of the owner's random numbers; 0 before the first one. */
+  randomSeed = 0;
+  /** How many of them have been drawn, and how many by units that have ended. */
+  #draws = 0;
+  #endedDraws = 0;
+
+  /** Returns the place of the next random number in its sequence. Each run of a unit gets the same ones. */
+  draw(): number {
+    this.#draws = (this.#draws + 1) | 0;
+    return this.#draws;
+  }
+
   /** Called before each run of the unit. */
   rewind(): void {
+    this.#draws = this.#endedDraws;
     this.next = 0;
     this.#lookups = 0;
     this.replyBytes = 0;
@@ -137,6 +150,7 @@ export class UnitWork {
     }
     this.next = 0;
     this.#lookupsSeen = 0;
+    this.#endedDraws = this.#draws;
     if (this.coldWaits > 0) this.#forgetWaits();
   }
 

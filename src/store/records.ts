@@ -48,8 +48,9 @@ import { RecordChanges } from "./record-changes.ts";
 const TWO_32 = 0x1_0000_0000;
 const NO_BYTES = Buffer.alloc(0);
 const NO_SLOT = -1;
-/** A page that is written a second time within a frame gets so much more room: a quarter. */
+/** A page that is written a second time within a frame gets so much more room: a quarter, and some elements at least. */
 const ROOM_SHIFT = 2;
+const ROOM_BYTES_MIN = 128;
 
 export interface RecordsParts {
   readonly log: Log;
@@ -109,6 +110,8 @@ export class Records {
   readonly query: KeyQuery = emptyQuery();
   /** Highest frame index that the current batch's replies depend on; 0: none. */
   tag = 0;
+  /** Position in the memtable of the record that find() has met; 0 if memory has none. */
+  foundPosition = 0;
   /** False while no table exists: then memory knows every key. */
   tablesMayHoldKeys: boolean;
   /** Called with each key that is written; undefined if nothing needs it. */
@@ -267,6 +270,7 @@ export class Records {
   /** Whether the selection has a record, a tombstone included; `view` then shows the newest. */
   find(view: RecordView): boolean {
     const position = this.#memtable.find(this.query, this.#indexHash);
+    this.foundPosition = position | 0;
     if (position !== 0) {
       this.#gate(position);
       this.#memtable.view(position, view);
@@ -341,32 +345,45 @@ export class Records {
     expiry: number,
     hasRoom: boolean,
   ): void {
-    const offset = this.#openRecord();
-    if (offset !== 0 && this.#change(offset, type, page, start, end, expiry, hasRoom)) return;
-    const length = end - start;
-    const room =
-      offset !== 0 && hasRoom ? Math.min(length >>> ROOM_SHIFT, CHUNK_BYTES - length) : 0;
-    this.#write(type, 0, page, start, end, expiry, room);
+    const position = this.#memtable.find(this.query, this.#indexHash);
+    if (!this.changePage(position, type, page, start, end, expiry, hasRoom))
+      this.appendPage(position, type, page, start, end, expiry, hasRoom);
   }
 
-  /** Offset of the selection's newest record if that lies in the open frame, or 0. */
-  #openRecord(): number {
+  /** The second half of putPage(), after changePage() was false. */
+  // biome-ignore lint/complexity/useMaxParams: as append().
+  appendPage(
+    position: number,
+    type: number,
+    page: Uint8Array,
+    start: number,
+    end: number,
+    expiry: number,
+    hasRoom: boolean,
+  ): void {
+    const length = end - start;
+    const isGrowing = hasRoom && this.#openOffset(position) !== 0;
+    const room = isGrowing ? Math.max(ROOM_BYTES_MIN, length >>> ROOM_SHIFT) : 0;
+    this.#write(type, 0, page, start, end, expiry, Math.min(room, CHUNK_BYTES - length));
+  }
+
+  /** Offset of the record at `position` if that lies in the open frame, or 0. */
+  #openOffset(position: number): number {
     const log = this.#log;
-    if (!log.hasOpenRecords) return 0;
     const memtable = this.#memtable;
-    const position = memtable.find(this.query, this.#indexHash);
     if (position === 0 || memtable.segmentAt(position) !== memtable.active) return 0;
     const offset = memtable.offsetAt(position);
     return offset >= log.openFrameStart ? offset : 0;
   }
 
   /**
-   * Gives the record at `offset` of the open frame another value; false: it has to be written anew. Its type, its flags and
-   * its length stay, since counts depend on them, and other threads read the headers of the open frame.
+   * The first half of putPage(), for a caller that knows the `foundPosition` of the newest record. A CHUNK need not be selected.
+   * Returns false if the record has to be written anew. Its type, its flags and its length stay, since counts depend on them,
+   * and other threads read the headers of the open frame.
    */
   // biome-ignore lint/complexity/useMaxParams: as append().
-  #change(
-    offset: number,
+  changePage(
+    position: number,
     type: number,
     value: Uint8Array,
     start: number,
@@ -374,6 +391,8 @@ export class Records {
     expiry: number,
     hasRoom: boolean,
   ): boolean {
+    const offset = this.#openOffset(position);
+    if (offset === 0) return false;
     const { words, bytes } = this.#log.active;
     const word = offset >>> 2;
     const flags = expiry === 0 ? 0 : RecordFlag.EXPIRES;
@@ -390,11 +409,15 @@ export class Records {
     const isOwn = offset >= this.#log.unitStart;
     if (!isOwn && !this.#changes.save(bytes, offset, recordBytes)) return false;
     copyBytes(value, start, end, bytes, valueAt);
-    bytes.fill(0, behind, offset + recordBytes);
+    const recordEnd = offset + recordBytes;
+    let at = behind;
+    // Loops are faster than fill() for so few bytes.
+    for (; (at & 3) !== 0; at++) bytes[at] = 0;
+    for (; at < recordEnd; at += 4) words[at >> 2] = 0;
     if (isSameLength) words[word + 2] = end - start;
     this.tag = this.#log.openIndex;
     const { query } = this;
-    if (query.subKeyStart === query.subKeyEnd && this.onWrite !== undefined)
+    if (type !== RecordType.CHUNK && this.onWrite !== undefined)
       this.onWrite(query.bytes, query.keyStart, query.keyEnd);
     return true;
   }

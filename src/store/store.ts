@@ -121,6 +121,8 @@ export class Store {
       records: this.#records,
       found: this.found,
       find: () => this.findAny(),
+      nowMs: () => this.nowMs,
+      noteExpired: (expiry) => this.#noteExpired(expiry),
     });
     this.#scan = new KeyScan(parts, this.#records);
     this.databases = new Databases(parts, this.#records, this.#values.moves);
@@ -622,10 +624,10 @@ export class Store {
     return page;
   }
 
-  /** Writes the time to the log if a scan has skipped expired keys: they stay expired if the system clock is set back. */
-  #noteExpired(): void {
+  /** Writes the time to the log if expired keys or fields were skipped: they stay expired if the system clock is set back. */
+  #noteExpired(latest = this.#scan.latestExpired): void {
     const { log, pipeline } = this.#parts;
-    if (this.#replica !== undefined || this.#scan.latestExpired <= log.clockMs) return;
+    if (this.#replica !== undefined || latest <= log.clockMs) return;
     if (this.housekeeping.deletionRefusal !== undefined) return;
     if (!log.hasRoomForFrame) throw SEGMENT_FULL;
     pipeline.noteShown(this.nowMs);

@@ -18,6 +18,12 @@ const OUT_OF_RANGE = "ERR value is out of range";
 const INVALID_CURSOR = "ERR invalid cursor";
 const HALF_OF_LONG = 2 ** 62;
 const FLOAT_BYTES_MAX = 512;
+/** Powers of ten are exact up to here. */
+const SCALE_MAX = 1e22;
+const MINUS = 0x2d;
+const POINT = 0x2e;
+const ZERO = 0x30;
+const NINE = 0x39;
 
 const DECIMAL = /^[+-]?(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?$/i;
 const HEXADECIMAL = /^[+-]?0x[\da-f]+$/i;
@@ -52,7 +58,7 @@ export function visitRandom(
   visit: () => void,
 ): void {
   const length = randomLength(elements, wanted);
-  if (wanted < 0) {
+  if (wanted < 0 || length === 1) {
     for (let i = 0; i < length; i++) {
       elements.pick(random);
       visit();
@@ -104,12 +110,33 @@ export function parseDouble(text: string): number | undefined {
   return Number.isFinite(value) ? value : undefined;
 }
 
+/** Reads bytes[start, end) as strtod() does. Returns NaN if it is not a number, or too large. */
+export const doubleAt = (bytes: Buffer, start: number, end: number): number => {
+  const first = bytes[start] === MINUS ? start + 1 : start;
+  let digits = 0;
+  let scale = 0;
+  let at = first;
+  for (; at < end; at++) {
+    const byte = bytes[at]!;
+    if (byte >= ZERO && byte <= NINE) {
+      digits = digits * 10 + (byte - ZERO);
+      scale *= 10;
+    } else if (byte === POINT && scale === 0 && at > first) scale = 1;
+    else break;
+  }
+  if (at < end || at === first || digits > Number.MAX_SAFE_INTEGER || scale > SCALE_MAX)
+    return parseDouble(bytes.toString("latin1", start, end)) ?? Number.NaN;
+  // The quotient of two exact numbers is rounded correctly.
+  const value = scale === 0 ? digits : digits / scale;
+  return first > start ? -value : value;
+};
+
 /** Returns argument `index` as a double, or undefined if it is not one. */
-export function doubleArgument({ request }: CommandContext, index: number): number | undefined {
-  return request.byteLength(index) > FLOAT_BYTES_MAX
-    ? undefined
-    : parseDouble(request.latin1(index));
-}
+export const doubleArgument = ({ request }: CommandContext, index: number): number | undefined => {
+  if (request.byteLength(index) > FLOAT_BYTES_MAX) return undefined;
+  const value = doubleAt(request.bytes, request.starts[index]!, request.ends[index]!);
+  return Number.isNaN(value) ? undefined : value;
+};
 
 /** Formats as printf's %.17g, as Redis 7.0 does for scores. */
 export function formatDouble(value: number): string {
@@ -118,10 +145,9 @@ export function formatDouble(value: number): string {
   if (Number.isSafeInteger(value)) return String(value);
   // String() would show the shortest text that means the number, which ends with zeros.
   if (Number.isInteger(value) && Math.abs(value) < 1e17) return BigInt(value).toString();
+  if (Math.abs(value) >= 1e-4 && Math.abs(value) < 1e17) return withoutZeros(value.toPrecision(17));
   const [mantissa = "", exponent = 0] = value.toExponential(16).split("e");
   const order = Number(exponent);
-  if (order >= 0 && order < 17) return withoutZeros(value.toPrecision(17));
-  if (order >= -4 && order < 0) return withoutZeros(value.toFixed(16 - order));
   const digits = String(Math.abs(order)).padStart(2, "0");
   return `${withoutZeros(mantissa)}e${order < 0 ? "-" : "+"}${digits}`;
 }

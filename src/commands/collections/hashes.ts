@@ -55,12 +55,21 @@ const hashForRead = (context: CommandContext): Hash | undefined => {
 const selectField = ({ request }: CommandContext, hash: Hash, index: number): boolean =>
   hash.select(request.bytes, request.starts[index]!, request.ends[index]!);
 
+/** As selectField(), but does not read the value. */
+const hasField = ({ request }: CommandContext, hash: Hash, index: number): boolean =>
+  hash.has(request.bytes, request.starts[index]!, request.ends[index]!);
+
 const writeField = (reply: ReplyWriter, hash: Hash): void => {
   reply.bulk(hash.bytes, hash.from, hash.to);
 };
 
 const writeValue = (reply: ReplyWriter, hash: Hash): void => {
   reply.bulk(hash.valueBytes, hash.valueFrom, hash.valueTo);
+};
+
+const writePair = (reply: ReplyWriter, hash: Hash): void => {
+  writeField(reply, hash);
+  writeValue(reply, hash);
 };
 
 const replyValue = ({ reply }: CommandContext, hash: Hash): void => writeValue(reply, hash);
@@ -73,7 +82,9 @@ const replyAll = (
 ): void => {
   const open = () => context.store.collections.hash();
   replyRange(context, hash, {
-    ...{ from: 0, to: hash.count, open },
+    from: 0,
+    to: hash.count,
+    open,
     write: (reply, each, index) => {
       each.show(index);
       write(reply, each);
@@ -86,7 +97,7 @@ const setFields = (context: CommandContext, hash: Hash): number => {
   const { request } = context;
   let added = 0;
   for (let index = 2; index < request.count; index += 2) {
-    if (!selectField(context, hash, index)) added++;
+    if (!hasField(context, hash, index)) added++;
     hash.put(request.bytes, request.starts[index + 1]!, request.ends[index + 1]!);
   }
   hash.save();
@@ -116,7 +127,7 @@ const hmset = (context: CommandContext): void => {
 const hsetnx = (context: CommandContext): void => {
   const hash = hashOf(context);
   if (hash === undefined) return;
-  const exists = selectField(context, hash, 2);
+  const exists = hasField(context, hash, 2);
   if (!exists) setFields(context, hash);
   context.reply.integer(exists ? 0 : 1);
 };
@@ -144,7 +155,7 @@ const hdel = (context: CommandContext): void => {
   if (hash === undefined) return;
   let removed = 0;
   for (let index = 2; index < context.request.count; index++) {
-    if (!selectField(context, hash, index)) continue;
+    if (!hasField(context, hash, index)) continue;
     hash.remove();
     removed++;
   }
@@ -166,17 +177,23 @@ const hstrlen = (context: CommandContext): void => {
 
 const hexists = (context: CommandContext): void => {
   const hash = hashForRead(context);
-  if (hash !== undefined) context.reply.integer(selectField(context, hash, 2) ? 1 : 0);
+  if (hash !== undefined) context.reply.integer(hasField(context, hash, 2) ? 1 : 0);
 };
 
 const hgetall = (context: CommandContext): void => {
   const hash = hashForRead(context);
   if (hash === undefined) return;
-  context.reply.map(hash.count);
-  replyAll(context, hash, (reply, each) => {
-    writeField(reply, each);
-    writeValue(reply, each);
-  });
+  const { reply } = context;
+  const { count } = hash;
+  reply.map(count);
+  if (!hash.isShort(count)) {
+    replyAll(context, hash, writePair);
+    return;
+  }
+  for (let index = 0; index < count; index++) {
+    hash.show(index);
+    writePair(reply, hash);
+  }
 };
 
 const hkeys = (context: CommandContext): void => {
@@ -193,12 +210,14 @@ const hvals = (context: CommandContext): void => {
   replyAll(context, hash, writeValue);
 };
 
-/** Sets the selected field to `text`. Returns the bytes of the text. */
-const putText = (hash: Hash, text: string): Buffer => {
-  const bytes = Buffer.from(text, "latin1");
-  hash.put(bytes, 0, bytes.length);
+const numberText = Buffer.alloc(LONG_DOUBLE_TEXT_BYTES_MAX);
+
+/** Sets the selected field to the text of a number, and returns the text. The field keeps its expiry. */
+const putText = (hash: Hash, text: string): string => {
+  for (let i = 0; i < text.length; i++) numberText[i] = text.charCodeAt(i);
+  hash.put(numberText, 0, text.length, hash.expiry);
   hash.save();
-  return bytes;
+  return text;
 };
 
 const hincrby = (context: CommandContext): void => {
@@ -250,7 +269,7 @@ const hincrbyfloat = (context: CommandContext): void => {
     return;
   }
   const sum = addLongDoubles(value, increment);
-  if (isFiniteLongDouble(sum)) reply.bulkBytes(putText(hash, formatLongDouble(sum)));
+  if (isFiniteLongDouble(sum)) reply.bulkString(putText(hash, formatLongDouble(sum)));
   else reply.error(INFINITE_RESULT);
 };
 
@@ -275,7 +294,7 @@ const hrandfield = (context: CommandContext): void => {
   }
   const arePairsNested = withValues && reply.protocol === 3;
   if (isCounted) reply.array(randomLength(hash, count) * (withValues && !arePairsNested ? 2 : 1));
-  visitRandom(hash, count, randomNumbers(context.server), () => {
+  visitRandom(hash, count, randomNumbers(context), () => {
     if (arePairsNested) reply.array(2);
     reply.bulk(hash.bytes, hash.from, hash.to);
     if (withValues) replyValue(context, hash);

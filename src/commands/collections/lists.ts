@@ -102,7 +102,8 @@ const llen = (context: CommandContext): void => {
 
 /** Returns arguments 2 and 3 as positions [from, to) in a list of `count` elements. */
 const rangeOf = ({ request }: CommandContext, count: number): { from: number; to: number } => {
-  const [start, stop] = [integerArgument(request, 2), integerArgument(request, 3)];
+  const start = integerArgument(request, 2);
+  const stop = integerArgument(request, 3);
   const from = Math.max(0, start < 0 ? start + count : start);
   const last = Math.min(count - 1, stop < 0 ? stop + count : stop);
   return from > last || from >= count ? { from: 0, to: 0 } : { from, to: last + 1 };
@@ -123,6 +124,11 @@ const lrange = (context: CommandContext): void => {
   if (list === undefined) return;
   const { from, to } = rangeOf(context, list.count);
   context.reply.array(to - from);
+  if (list.isShort(to - from)) {
+    const { reply } = context;
+    for (let index = from; index < to; index++) writeElement(reply, list, index);
+    return;
+  }
   const open = () => context.store.collections.list();
   replyRange(context, list, { from, to, open, write: writeElement });
 };

@@ -1,12 +1,16 @@
 /** Random numbers for commands. A command that runs again after a wait gets the same numbers. */
-import type { ServerContext } from "../../execution/handler.ts";
+import type { CommandContext } from "../../execution/handler.ts";
 
-/** Returns a generator of numbers in [0, 1), with another sequence for each command that the server runs. */
-export function randomNumbers(server: ServerContext): () => number {
-  const seed = Number.parseInt(server.runId.slice(0, 8), 16);
-  let state = Math.imul(seed ^ (server.statistics.commands + 1), 0x9e3779b1);
+/** Returns a generator of numbers in [0, 1). Each client has a sequence of its own. */
+export function randomNumbers({ server, client }: CommandContext): () => number {
+  const { work } = client;
+  work.randomSeed ||=
+    Math.imul(
+      Number.parseInt(server.runId.slice(0, 8), 16) ^ (server.statistics.commands + 1),
+      0x9e3779b1,
+    ) ^ client.id;
   return () => {
-    state = (state + 0x6d2b79f5) | 0;
+    const state = (work.randomSeed + Math.imul(work.draw(), 0x6d2b79f5)) | 0;
     let mixed = Math.imul(state ^ (state >>> 15), state | 1);
     mixed ^= mixed + Math.imul(mixed ^ (mixed >>> 7), mixed | 61);
     return ((mixed ^ (mixed >>> 14)) >>> 0) / 2 ** 32;

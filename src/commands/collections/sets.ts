@@ -79,7 +79,9 @@ const smismember = (context: CommandContext): void => {
 const replyMembers = (context: CommandContext, set: MemberSet): void => {
   context.reply.set(set.count);
   replyRange(context, set, {
-    ...{ from: 0, to: set.count, open: () => context.store.collections.set() },
+    from: 0,
+    to: set.count,
+    open: () => context.store.collections.set(),
     write: (reply, each, index) => {
       each.show(index);
       reply.bulk(each.bytes, each.from, each.to);
@@ -133,7 +135,7 @@ const srandmember = (context: CommandContext): void => {
     return;
   }
   if (isCounted) reply.array(randomLength(set, count));
-  visitRandom(set, count, randomNumbers(context.server), () => {
+  visitRandom(set, count, randomNumbers(context), () => {
     reply.bulk(set.bytes, set.from, set.to);
   });
 };
@@ -153,16 +155,25 @@ const spop = (context: CommandContext): void => {
     reply.nullBulk();
     return;
   }
-  const chosen: Buffer[] = [];
-  visitRandom(set, count, randomNumbers(context.server), () => {
-    chosen.push(Buffer.from(set.bytes.subarray(set.from, set.to)));
-  });
-  if (isCounted) reply.set(chosen.length);
-  for (const member of chosen) {
-    reply.bulkBytes(member);
-    set.remove(member, 0, member.length);
+  const taken = Math.min(count, set.count);
+  const random = randomNumbers(context);
+  if (isCounted && taken === set.count) {
+    reply.set(taken);
+    for (let index = 0; index < taken; index++) {
+      set.show(index);
+      reply.bulk(set.bytes, set.from, set.to);
+    }
+    reselect(context, 1);
+    context.store.remove();
+    return;
   }
-  if (chosen.length > 0) set.save();
+  if (isCounted) reply.set(taken);
+  for (let i = 0; i < taken; i++) {
+    set.pick(random);
+    reply.bulk(set.bytes, set.from, set.to);
+    set.removePicked();
+  }
+  if (taken > 0) set.save();
 };
 
 const sscan = (context: CommandContext): void => {

@@ -8,7 +8,7 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { SortedSet } from "../../store/collections/sorted-set.ts";
-import { parseDouble } from "./collections.ts";
+import { doubleAt } from "./collections.ts";
 
 const NOT_A_SCORE = "ERR min or max is not a float";
 const NOT_A_MEMBER = "ERR min or max not valid string range item";
@@ -50,21 +50,20 @@ interface Bound {
 }
 
 const scoreBound = ({ request }: CommandContext, index: number): Bound | undefined => {
-  const text = request.latin1(index);
-  const isOpen = text.startsWith("(");
-  // "(" alone means 0, since strtod() reads an empty text as 0.
-  const score = text === "(" ? 0 : parseDouble(isOpen ? text.slice(1) : text);
-  return score === undefined ? undefined : { score, isOpen };
+  if (request.isLarge(index)) return undefined;
+  const end = request.ends[index]!;
+  const isOpen = request.byteLength(index) > 0 && request.bytes[request.starts[index]!] === OPEN;
+  const start = request.starts[index]! + (isOpen ? 1 : 0);
+  // strtod() reads an empty text as 0.
+  const score = start === end ? 0 : doubleAt(request.bytes, start, end);
+  return Number.isNaN(score) ? undefined : { score, isOpen };
 };
 
 const scoreRange = (least: Bound, most: Bound): Range => {
   return (set) => {
-    const from = set.countWhile(
-      () => set.score < least.score || (least.isOpen && set.score === least.score),
-    );
-    const to = set.countWhile(
-      () => set.score < most.score || (!most.isOpen && set.score === most.score),
-    );
+    // The start comes last: its page is the one that is read next.
+    const to = set.countBelow(most.score, !most.isOpen);
+    const from = set.countBelow(least.score, least.isOpen);
     return from < to ? { from, to } : EMPTY;
   };
 };
@@ -113,7 +112,8 @@ export const rangeArguments = (
     return isValid ? rankRange(start, stop, isReversed) : NOT_AN_INTEGER;
   }
   if (kind === "score") {
-    const [from, to] = [scoreBound(context, least), scoreBound(context, most)];
+    const from = scoreBound(context, least);
+    const to = scoreBound(context, most);
     return from === undefined || to === undefined ? NOT_A_SCORE : scoreRange(from, to);
   }
   const [from, to] = [memberBound(context, least), memberBound(context, most)];
@@ -189,20 +189,27 @@ export const rangeQuery = (context: CommandContext, form: RangeForm): RangeQuery
   if (withScores && kind === "member") return SCORES_BY_MEMBER;
   // By score and by member, a reversed range names the higher bound first.
   const isSwapped = isReversed && kind !== "rank";
-  const [least, most] = isSwapped ? [form.at + 1, form.at] : [form.at, form.at + 1];
+  const least = isSwapped ? form.at + 1 : form.at;
+  const most = isSwapped ? form.at : form.at + 1;
   const range = rangeArguments(context, kind, least, most, isReversed);
   if (typeof range === "string") return range;
   // Redis takes a limit of -1 by rank, too, and ignores its offset.
   return { range, isReversed, withScores, offset: kind === "rank" ? 0 : offset, limit };
 };
 
+/** The `count` ranks first, first + step … */
+export interface SelectedRanks {
+  readonly first: number;
+  readonly count: number;
+  readonly step: 1 | -1;
+}
+
 /** Returns the ranks that a query selects, in the order of the reply. */
-export const selectedRanks = (set: SortedSet, query: RangeQuery): number[] => {
+export const selectedRanks = (set: SortedSet, query: RangeQuery): SelectedRanks => {
   const { from, to } = query.range(set);
   const { offset, limit } = query;
   const count = offset < 0 ? 0 : Math.max(0, to - from - offset);
   const taken = limit < 0 ? count : Math.min(count, limit);
-  return Array.from({ length: taken }, (_, index) =>
-    query.isReversed ? to - 1 - offset - index : from + offset + index,
-  );
+  const first = query.isReversed ? to - 1 - offset : from + offset;
+  return { first, count: taken, step: query.isReversed ? -1 : 1 };
 };

@@ -21,6 +21,7 @@ import {
 import { type ManyPop, manyPopArguments } from "./lists.ts";
 import { replyRange } from "./long-replies.ts";
 import { distinctBelow, randomNumbers } from "./random.ts";
+import { replyScore } from "./scores.ts";
 import {
   type RangeForm,
   type RangeKind,
@@ -53,7 +54,7 @@ const writeRank = (reply: ReplyWriter, set: SortedSet, rank: number, withScore: 
   set.show(rank);
   if (withScore && reply.protocol === 3) reply.array(2);
   reply.bulk(set.bytes, set.from, set.to);
-  if (withScore) reply.double(formatDouble(set.score));
+  if (withScore) replyScore(reply, set.score);
 };
 
 const beginRanks = ({ reply }: CommandContext, count: number, withScores: boolean): void =>
@@ -80,6 +81,7 @@ export interface AddOptions {
   incr: boolean;
 }
 
+const NINE = 0x39;
 const ADD_OPTIONS = ["nx", "xx", "gt", "lt", "ch", "incr"] as const;
 
 /** Reads the options from argument 2 on. `first` is the index of the first score. */
@@ -89,7 +91,8 @@ export const addOptions = (
 ): { options: AddOptions; first: number } => {
   const options = { nx: false, xx: false, gt: false, lt: false, ch: false, incr: false };
   for (let index = 2; index < request.count; index++) {
-    const name = names.find((each) => isWord(request, index, each));
+    const isNumber = request.bytes[request.starts[index]!]! <= NINE;
+    const name = isNumber ? undefined : names.find((each) => isWord(request, index, each));
     if (name === undefined) return { options, first: index };
     options[name] = true;
   }
@@ -115,12 +118,13 @@ export const addMembers = (
   const { reply } = context;
   const set = sortedSetOf(context);
   if (set === undefined) return;
-  let [added, updated] = [0, 0];
+  let added = 0;
+  let updated = 0;
   let last: number | undefined;
-  for (const [at, score] of scores.entries()) {
+  for (let at = 0; at < scores.length; at++) {
     const exists = selectMember(context, set, members[at]!);
     const before = set.score;
-    const next = newScore(set, exists, score, options);
+    const next = newScore(set, exists, scores[at]!, options);
     last = next;
     if (next === undefined) continue;
     if (Number.isNaN(next)) {
@@ -135,7 +139,7 @@ export const addMembers = (
   if (added + updated > 0) set.save();
   if (!options.incr) reply.integer(options.ch ? added + updated : added);
   else if (last === undefined) reply.nullBulk();
-  else reply.double(formatDouble(last));
+  else replyScore(reply, last);
 };
 
 const zadd = (context: CommandContext): void => {
@@ -191,7 +195,7 @@ const zcard = (context: CommandContext): void => {
 const zscore = (context: CommandContext): void => {
   const set = sortedSetForRead(context);
   if (set === undefined) return;
-  if (selectMember(context, set, 2)) context.reply.double(formatDouble(set.score));
+  if (selectMember(context, set, 2)) replyScore(context.reply, set.score);
   else context.reply.nullBulk();
 };
 
@@ -201,7 +205,7 @@ const zmscore = (context: CommandContext): void => {
   const { request, reply } = context;
   reply.array(request.count - 2);
   for (let index = 2; index < request.count; index++) {
-    if (selectMember(context, set, index)) reply.double(formatDouble(set.score));
+    if (selectMember(context, set, index)) replyScore(reply, set.score);
     else reply.nullBulk();
   }
 };
@@ -227,7 +231,9 @@ const openRange = (
     return undefined;
   }
   const set = open(context);
-  return set && { set, ...range(set) };
+  if (set === undefined) return undefined;
+  const { from, to } = range(set);
+  return { set, from, to };
 };
 
 /** ZCOUNT and ZLEXCOUNT. */
@@ -259,12 +265,18 @@ const range =
     }
     const set = sortedSetForRead(context);
     if (set === undefined) return;
-    const ranks = selectedRanks(set, query);
+    const { first, count: length, step } = selectedRanks(set, query);
     const { withScores } = query;
-    beginRanks(context, ranks.length, withScores);
+    beginRanks(context, length, withScores);
+    if (set.isShort(length)) {
+      for (let i = 0; i < length; i++) writeRank(context.reply, set, first + i * step, withScores);
+      return;
+    }
     replyRange(context, set, {
-      ...{ from: 0, to: ranks.length, open: () => context.store.collections.sortedSet() },
-      write: (reply, each, index) => writeRank(reply, each, ranks[index]!, withScores),
+      from: 0,
+      to: length,
+      open: () => context.store.collections.sortedSet(),
+      write: (reply, each, index) => writeRank(reply, each, first + index * step, withScores),
     });
   };
 
@@ -273,13 +285,13 @@ const storeRanks = (context: CommandContext, source: SortedSet, query: RangeQuer
   const ranks = selectedRanks(source, query);
   reselect(context, 1);
   const target = context.store.collections.newSortedSet();
-  for (const each of ranks) {
-    source.show(each);
+  for (let i = 0; i < ranks.count; i++) {
+    source.show(ranks.first + i * ranks.step);
     target.select(source.bytes, source.from, source.to);
     target.put(source.score);
   }
   target.save();
-  context.reply.integer(ranks.length);
+  context.reply.integer(ranks.count);
 };
 
 const zrangestore = (context: CommandContext): void => {
@@ -322,14 +334,14 @@ const pop =
     const set = sortedSetOf(context);
     if (set === undefined) return;
     const taken = Math.min(wanted, set.count);
-    const ranks = poppedRanks(set, isMax, taken);
-    if (isCounted || taken === 0) replyRanks(context, set, ranks, true);
+    if (taken === 0) reply.array(0);
+    else if (isCounted) replyRanks(context, set, poppedRanks(set, isMax, taken), true);
     else {
       // Without a count, the reply is flat in RESP3, too.
-      set.show(ranks[0]!);
+      set.show(isMax ? set.count - 1 : 0);
       reply.array(2);
       reply.bulk(set.bytes, set.from, set.to);
-      reply.double(formatDouble(set.score));
+      replyScore(reply, set.score);
     }
     removePopped(set, isMax, taken);
   };
@@ -353,7 +365,7 @@ export const popFromFirstSortedSet = (
       set.show(each);
       reply.array(2);
       reply.bulk(set.bytes, set.from, set.to);
-      reply.double(formatDouble(set.score));
+      replyScore(reply, set.score);
     }
     removePopped(set, isMax, taken);
     return true;
@@ -370,7 +382,7 @@ const zmpop = (context: CommandContext): void => {
 };
 
 const zrandmember = (context: CommandContext): void => {
-  const { request, reply, server } = context;
+  const { request, reply } = context;
   const isCounted = request.count > 2;
   const withScores = request.count > 3;
   let wanted = 1;
@@ -389,7 +401,7 @@ const zrandmember = (context: CommandContext): void => {
     else reply.nullBulk();
     return;
   }
-  const random = randomNumbers(server);
+  const random = randomNumbers(context);
   const ranks =
     wanted >= 0
       ? distinctBelow(set.count, Math.min(wanted, set.count), random)

@@ -15,8 +15,9 @@ function dbsize({ client, store, server, reply }: CommandContext): void {
   else reply.integer(store.size(undefined, client.transaction !== undefined));
 }
 
-function randomkey({ client, store, server, reply }: CommandContext): void {
-  const random = randomNumbers(server)();
+function randomkey(context: CommandContext): void {
+  const { store, reply, server, client } = context;
+  const random = randomNumbers(context)();
   const keys = server.cluster?.keys;
   if (keys?.isShownWhole(client) === true) {
     reply.raw(store.prepare(() => keys.random(client, random), "randomkey"));

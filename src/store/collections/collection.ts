@@ -6,40 +6,49 @@
  *                     └─ edit() ─► change ─► save(): new records, or a tombstone when it is empty
  *
  * Nothing reaches the log before save(). So a command that finds out late that it cannot run ends without a trace.
+ *
+ * Hot: open and save allocate nothing, unless the collection changes its form.
  */
-import { assert } from "../../base/assert.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
 import { RecordView } from "../../lsm/order-key.ts";
 import { CommandError, OLD_NODES } from "../interrupt.ts";
 import type { Records } from "../records.ts";
-import { NO_ROOM, PAGE_BYTES_MAX, Page, type PageContent } from "./page.ts";
-import { type PartRecords, Parts } from "./parts.ts";
+import { LongStrings } from "./long-strings.ts";
+import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent } from "./page.ts";
+import { type PartRecords, Parts, type PartValue } from "./parts.ts";
 import {
-  decodeRoot,
   encodeRoot,
   newRoot,
   partCount,
   partNumberAt,
   ROOT_CONTENT_OFFSET,
   type Root,
+  readRoot,
+  rootBytes,
+  writeRoot,
 } from "./root.ts";
 
 export const WRONG_TYPE = new CommandError(
   "WRONGTYPE Operation against a key holding the wrong kind of value",
 );
-const LONG_NAME = new CommandError(
-  "ERR fields and members of a large collection have at most 8192 bytes",
-);
-const NAME_BYTES_MAX = 8192;
-const NO_BYTES = Buffer.alloc(0);
 /** Above this a collection gets pages of its own, and below that it is one page again. Tuning, not format. */
 export const PACKED_BYTES_MAX = 4096;
 const PACKED_BYTES_AGAIN = 1024;
-/** An insert writes behind the columns before it knows that they have to grow. */
-const SCRATCH_BYTES = PAGE_BYTES_MAX + 1024;
+/** So many elements without long strings are read in well under a millisecond. */
+const SHORT_COUNT_MAX = 128;
+
+/** How large a collection may be before OBJECT ENCODING names the other encoding: Redis's directives. */
+export interface EncodingLimits {
+  hashEntries: number;
+  hashBytes: number;
+  sortedSetEntries: number;
+  sortedSetBytes: number;
+  setIntegers: number;
+}
 
 export interface CollectionParts {
+  readonly limits: EncodingLimits;
   readonly records: Records;
   /** The newest record of the selected key after find() was true. */
   readonly found: RecordView;
@@ -47,6 +56,10 @@ export interface CollectionParts {
   find(): boolean;
   /** False while a node of the cluster would not understand their records. */
   mayBegin(): boolean;
+  /** The time of the open unit. */
+  nowMs(): number;
+  /** Called before a command hides fields that have expired, the last one at `expiry`. */
+  noteExpired(expiry: number): void;
 }
 
 /** Parts of the selected key in the store. */
@@ -55,6 +68,8 @@ class StoredParts implements PartRecords {
   readonly #select: () => void;
   readonly #view = new RecordView();
   readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
+  readonly #subKeyView = new DataView(this.#subKey.buffer, this.#subKey.byteOffset);
+  readonly #value: PartValue = { bytes: NO_BYTES, start: 0, end: 0, position: 0 };
 
   /** `select` makes the collection's key the selected one. */
   constructor(records: Records, select: () => void) {
@@ -64,8 +79,9 @@ class StoredParts implements PartRecords {
 
   #selectPart(version: number, number: number): void {
     this.#select();
-    this.#subKey.writeUIntBE(version, 0, VERSION_BYTES);
-    this.#subKey.writeUInt32BE(number, VERSION_BYTES);
+    this.#subKeyView.setUint16(0, (version / 2 ** 32) | 0);
+    this.#subKeyView.setInt32(2, version | 0);
+    this.#subKeyView.setInt32(VERSION_BYTES, number | 0);
     this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
   }
 
@@ -73,7 +89,12 @@ class StoredParts implements PartRecords {
     this.#selectPart(version, number);
     const view = this.#view;
     if (!this.#records.find(view) || view.type !== RecordType.CHUNK) return undefined;
-    return { bytes: view.bytes, start: view.valueStart, end: view.valueEnd };
+    const value = this.#value;
+    value.bytes = view.bytes;
+    value.start = view.valueStart;
+    value.end = view.valueEnd;
+    value.position = this.#records.foundPosition;
+    return value;
   }
 
   write(version: number, number: number, bytes: Uint8Array, start: number, end: number): void {
@@ -81,9 +102,11 @@ class StoredParts implements PartRecords {
     this.#records.append(RecordType.CHUNK, 0, bytes, start, end, 0);
   }
 
-  writePage(version: number, number: number, page: Page): void {
+  writePage(version: number, number: number, page: Page, position: number): void {
+    const records = this.#records;
+    if (records.changePage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true)) return;
     this.#selectPart(version, number);
-    this.#records.putPage(RecordType.CHUNK, page.bytes, 0, page.length, 0, true);
+    records.appendPage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true);
   }
 }
 
@@ -124,43 +147,112 @@ export const copyParts = (
   records.append(RecordType.PAGED, 0, value, 0, value.length, expiry);
 };
 
-export abstract class Collection {
-  readonly #parts: CollectionParts;
-  readonly #content: PageContent;
-  /** A small collection. */
-  protected readonly page = new Page();
-  /** Where a page without unused bytes is made; takes the place of `page` then. */
-  #scratch: Buffer | undefined = undefined;
-  #spare: Buffer | undefined = undefined;
-  #isOwn = false;
-  #exists = false;
-  #expiry = 0;
-  #keyBytes: Uint8Array = NO_BYTES;
-  #keyStart = 0;
-  #keyEnd = 0;
-  /** Of a large collection; undefined: it is small. */
-  protected root: Root | undefined = undefined;
-  protected readonly pages: Parts;
-  /** What was shown last lies here. */
-  bytes: Uint8Array = NO_BYTES;
+/** The record of a collection's key. */
+class KeyRecord {
+  readonly #store: CollectionParts;
+  readonly #records: Records;
+  #bytes: Uint8Array = NO_BYTES;
+  #start = 0;
+  #end = 0;
+  /** Where the record was found. That holds while the log's next sequence is `#sequence`. */
+  #position = 0;
+  #sequence = 0;
+  exists = false;
+  expiry = 0;
 
-  constructor(parts: CollectionParts, content: PageContent) {
-    this.#parts = parts;
-    this.#content = content;
-    this.pages = new Parts(new StoredParts(parts.records, () => this.#selectKey()));
+  constructor(store: CollectionParts) {
+    this.#store = store;
+    this.#records = store.records;
   }
 
+  /** Looks the selected key up, and borrows it. */
+  find(): void {
+    const records = this.#records;
+    const { query } = records;
+    this.#bytes = query.bytes;
+    this.#start = query.keyStart;
+    this.#end = query.keyEnd;
+    this.#sequence = records.nextSequence;
+    this.exists = this.#store.find();
+    this.#position = records.foundPosition;
+  }
+
+  /** Selects the key, unless it or one of its parts is selected: that saves working out its hash and its slot. */
+  borrow(): void {
+    const { bytes, keyStart, keyEnd } = this.#records.query;
+    if (bytes !== this.#bytes || keyStart !== this.#start || keyEnd !== this.#end)
+      this.#records.select(this.#bytes, this.#start, this.#end);
+  }
+
+  select(): void {
+    this.borrow();
+    this.#records.selectPart(NO_BYTES, 0, 0);
+  }
+
+  /** Writes value[0, length), in place if the record lies in the open frame. */
+  put(type: number, value: Uint8Array, length: number): void {
+    const records = this.#records;
+    const { expiry } = this;
+    const hasRoom = type === RecordType.PACKED;
+    this.select();
+    if (records.nextSequence !== this.#sequence)
+      records.putPage(type, value, 0, length, expiry, hasRoom);
+    else if (!records.changePage(this.#position, type, value, 0, length, expiry, hasRoom))
+      records.appendPage(this.#position, type, value, 0, length, expiry, hasRoom);
+  }
+
+  /** A seed for the hash of names. Clients must not know which names share a page. */
+  newSeed(): number {
+    const { nextSequence, secret } = this.#records;
+    return orderHash(this.#bytes, this.#start, this.#end, nextSequence | 0, secret);
+  }
+}
+
+export abstract class Collection {
+  protected readonly store: CollectionParts;
+  readonly #content: PageContent;
+  readonly #key: KeyRecord;
+  /** A small collection. It lies in `#scratch` once it is changed or kept. */
+  protected readonly page = new Page();
+  #scratch = NO_BYTES;
+  /** The root of a large collection; undefined: it is small. */
+  protected root: Root | undefined = undefined;
+  readonly #storedRoot = newRoot(PageContent.LIST, 0, 0);
+  protected readonly pages: Parts;
+  protected readonly strings: LongStrings;
+  /** Elements that have expired, and are still stored. */
+  expiredCount = 0;
   /** Whether the key exists. One that does not is an empty collection. */
-  get exists(): boolean {
-    return this.#exists;
+  exists = false;
+  /** The shown element, or its name, is bytes[from, to) until the next call. */
+  bytes: Uint8Array = NO_BYTES;
+  from = 0;
+  to = 0;
+
+  constructor(store: CollectionParts, content: PageContent) {
+    const key = new KeyRecord(store);
+    this.store = store;
+    this.#content = content;
+    this.#key = key;
+    this.pages = new Parts(new StoredParts(store.records, () => key.borrow()));
+    this.strings = new LongStrings(this.pages);
   }
 
   get count(): number {
-    return this.root?.count ?? this.page.count;
+    return this.root === undefined ? this.page.count : this.root.count - this.expiredCount;
   }
 
   get encoding(): number {
-    return this.root?.encoding ?? this.page.encoding;
+    return this.root === undefined ? this.page.encoding : this.root.encoding;
+  }
+
+  /** Whether `count` of the elements are sure to make a short reply. */
+  isShort(count: number): boolean {
+    const { root } = this;
+    return (
+      root === undefined ||
+      (count + this.expiredCount <= SHORT_COUNT_MAX && root.strings.given === 0)
+    );
   }
 
   protected addEncoding(flags: number): void {
@@ -168,52 +260,71 @@ export abstract class Collection {
     else this.root.encoding |= flags;
   }
 
+  /** Shows the string at offset `at` of a page, and returns the offset behind it. */
+  protected showString(page: Page, at: number): number {
+    const end = page.readString(at);
+    this.bytes = page.bytes;
+    this.from = page.from;
+    this.to = end;
+    if (page.isReference) {
+      this.bytes = this.strings.read(page.bytes, at);
+      this.from = 0;
+      this.to = this.bytes.length;
+    }
+    return end;
+  }
+
   /** Shows the selected key until the next lookup or write. Throws WRONG_TYPE. Borrows the key. */
   open(): void {
-    this.#noteKey();
-    this.#isOwn = false;
-    this.#expiry = 0;
-    if (!this.#exists) {
-      this.#clear();
+    this.#find();
+    if (!this.exists) {
+      this.#clear(0);
       return;
     }
-    const { type, bytes, valueStart, expiry } = this.#parts.found;
-    const isLarge = type === RecordType.PAGED;
-    const content = isLarge ? bytes[valueStart + ROOT_CONTENT_OFFSET] : bytes[valueStart];
-    if ((type !== RecordType.PACKED && !isLarge) || content !== this.#content) throw WRONG_TYPE;
-    this.#expiry = expiry;
-    this.root = isLarge ? decodeRoot(bytes, valueStart) : undefined;
-    if (this.root === undefined) this.page.open(bytes, valueStart);
-    else {
-      this.pages.open(this.root.version);
-      this.openLarge(this.root);
+    const { type, bytes, valueStart, expiry } = this.store.found;
+    this.#key.expiry = expiry;
+    if (type === RecordType.PACKED && bytes[valueStart] === this.#content) {
+      this.root = undefined;
+      this.page.open(bytes, valueStart);
+      return;
     }
+    if (type !== RecordType.PAGED || bytes[valueStart + ROOT_CONTENT_OFFSET] !== this.#content)
+      throw WRONG_TYPE;
+    this.#openRoot(readRoot(bytes, valueStart, this.#storedRoot));
+    if (this.count > 0) return;
+    // All its elements have expired.
+    this.exists = false;
+    this.#clear(0);
+  }
+
+  #openRoot(root: Root): void {
+    this.root = root;
+    this.pages.open(root.version);
+    this.strings.state = root.strings;
+    this.openLarge(root);
   }
 
   /** Begins an empty collection for the selected key, whatever it holds. Borrows the key. */
   replace(expiry: number): void {
-    this.#noteKey();
-    this.#expiry = expiry;
-    this.#clear();
+    this.#find();
+    this.#clear(expiry);
   }
 
-  #noteKey(): void {
-    const { query } = this.#parts.records;
-    this.#keyBytes = query.bytes;
-    this.#keyStart = query.keyStart;
-    this.#keyEnd = query.keyEnd;
-    this.#exists = this.#parts.find();
+  #find(): void {
+    this.#key.find();
+    this.exists = this.#key.exists;
+    this.expiredCount = 0;
   }
 
-  #selectKey(): void {
-    this.#parts.records.select(this.#keyBytes, this.#keyStart, this.#keyEnd);
-  }
-
-  #clear(): void {
-    this.#scratch ??= Buffer.alloc(SCRATCH_BYTES);
+  #clear(expiry: number): void {
+    this.#key.expiry = expiry;
     this.root = undefined;
-    this.page.begin(this.#content, this.#scratch, 0);
-    this.#isOwn = true;
+    this.page.begin(this.#content, this.#memory(), 0);
+  }
+
+  #memory(): Buffer {
+    if (this.#scratch === NO_BYTES) this.#scratch = Buffer.alloc(PAGE_BYTES_MAX);
+    return this.#scratch;
   }
 
   /** Copies the page: it stays as it is while other keys are looked up and written. */
@@ -223,71 +334,24 @@ export abstract class Collection {
 
   /** Before the first change. */
   protected edit(): void {
-    if (this.#isOwn || this.root !== undefined) return;
-    this.#scratch ??= Buffer.alloc(SCRATCH_BYTES);
-    this.page.moveTo(this.#scratch, 0);
-    this.#isOwn = true;
+    if (this.root === undefined && this.page.bytes !== this.#scratch)
+      this.page.moveTo(this.#memory(), 0);
   }
 
-  /** As Page.insert(), with room made where bytes are unused. REQUIRES: makeRoom(). */
-  protected insert(index: number, size: number, hash: number): number {
-    const { page } = this;
-    const at = page.insert(index, size, hash);
-    if (at !== NO_ROOM) return at;
-    this.#compact();
-    const next = page.insert(index, size, hash);
-    assert(next !== NO_ROOM, "a small collection has room");
-    return next;
-  }
-
-  /** As Page.rewrite(), likewise. */
-  protected rewrite(index: number, size: number): number {
-    const { page } = this;
-    const at = page.rewrite(index, size);
-    if (at !== NO_ROOM) return at;
-    this.#compact();
-    const next = page.rewrite(index, size);
-    assert(next !== NO_ROOM, "a small collection has room");
-    return next;
-  }
-
-  #compact(): void {
-    assert(this.#isOwn, "a page is compacted in memory of its own");
-    const target = this.#spare ?? Buffer.alloc(SCRATCH_BYTES);
-    this.#spare = this.#scratch;
-    this.#scratch = target;
-    this.page.rebuildIn(target);
-  }
-
-  /** Before a body of `size` bytes is written: a small collection becomes a large one if it would outgrow its page. */
-  protected makeRoom(size: number): void {
+  /** Before a body of `size` bytes is written: a small collection becomes a large one if it would outgrow `bytesMax`. */
+  protected makeRoom(size: number, bytesMax = PACKED_BYTES_MAX): void {
+    if (this.root !== undefined) return;
     this.edit();
-    if (this.root !== undefined || this.page.length + size <= PACKED_BYTES_MAX) return;
-    if (this.page.isSparse) this.#compact();
-    if (this.page.length + size <= PACKED_BYTES_MAX) return;
-    const { records } = this.#parts;
-    // Clients must not know which names share a page.
-    const seed = orderHash(
-      this.#keyBytes,
-      this.#keyStart,
-      this.#keyEnd,
-      records.nextSequence,
-      records.secret,
-    );
-    this.pages.open(0);
-    const small = new Page();
-    const copy = Buffer.alloc(this.page.length);
-    this.page.moveTo(copy, 0);
-    this.page.seal();
-    small.open(copy, 0);
-    this.root = newRoot(this.#content, small.encoding, seed);
-    this.openLarge(this.root);
-    this.fillLarge(small);
+    if (this.page.length + size <= bytesMax) return;
+    this.page.compact();
+    if (this.page.length + size > bytesMax) this.becomeLarge();
   }
 
-  /** Names lie in pages as they are. */
-  protected refuseLongName(length: number): void {
-    if (this.root !== undefined && length > NAME_BYTES_MAX) throw LONG_NAME;
+  protected becomeLarge(): void {
+    this.edit();
+    this.expiredCount = 0;
+    this.#openRoot(newRoot(this.#content, this.page.encoding, this.#key.newSeed()));
+    this.fillLarge(this.page);
   }
 
   /** The root of a large collection has been read, or made. */
@@ -299,50 +363,55 @@ export abstract class Collection {
 
   /** Writes what has changed. The key is selected again then. */
   save(): void {
-    const { records } = this.#parts;
-    if (this.count === 0) {
-      this.#selectKey();
-      if (this.#exists) records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
-      this.#exists = false;
+    const key = this.#key;
+    const { root, page } = this;
+    this.exists = this.count > 0;
+    if (!this.exists) {
+      key.select();
+      if (key.exists) this.store.records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
+      key.exists = false;
       return;
     }
-    if (!this.#exists && !this.#parts.mayBegin()) throw OLD_NODES;
-    if (this.root !== undefined && this.largeBytes < PACKED_BYTES_AGAIN) this.#becomeSmall();
-    this.#exists = true;
-    if (this.root !== undefined) {
-      this.#saveLarge(this.root);
+    if (!key.exists && !this.store.mayBegin()) throw OLD_NODES;
+    key.exists = true;
+    if (
+      root !== undefined &&
+      (root.earliestExpiry !== 0 || this.largeBytes >= PACKED_BYTES_AGAIN)
+    ) {
+      this.#saveLarge(root);
       return;
     }
-    const { page } = this;
-    if (page.isSparse) this.#compact();
+    if (root === undefined) this.edit();
+    else this.#becomeSmall();
+    if (page.isSparse) page.compact();
     page.seal();
-    this.#selectKey();
-    records.putPage(RecordType.PACKED, page.bytes, 0, page.length, this.#expiry, true);
+    key.put(RecordType.PACKED, page.bytes, page.length);
   }
 
   #saveLarge(root: Root): void {
-    const { records } = this.#parts;
-    // Older pages of the key are hidden by it.
-    if (root.version === 0) root.version = records.nextSequence;
-    const { nextSequence } = records;
+    const key = this.#key;
+    const length = rootBytes(root.content);
+    if (root.version !== 0) {
+      key.put(RecordType.PAGED, writeRoot(root), length);
+      this.pages.save(root.version);
+      key.select();
+      return;
+    }
+    // The new version hides older pages of the key. Its first root follows its pages, as that of a large value does.
+    const { records } = this.store;
+    root.version = records.nextSequence;
     this.pages.save(root.version);
-    const value = encodeRoot(root);
-    this.#selectKey();
-    // Recovery takes pages that no root follows for those of a collection that never got there.
-    if (records.nextSequence !== nextSequence)
-      records.append(RecordType.PAGED, 0, value, 0, value.length, this.#expiry);
-    else records.putPage(RecordType.PAGED, value, 0, value.length, this.#expiry, false);
+    key.select();
+    records.append(RecordType.PAGED, 0, writeRoot(root), 0, length, key.expiry);
   }
 
   #becomeSmall(): void {
-    const { encoding } = this.root!;
+    const { page, encoding } = this;
     const elements = this.elements();
-    this.#clear();
-    this.page.encoding = encoding;
-    for (const { body, hash } of elements) {
-      const at = this.insert(this.page.count, body.length, hash);
-      this.page.bytes.set(body, at);
-    }
+    this.#clear(this.#key.expiry);
+    page.encoding = encoding;
+    for (const { body, hash } of elements)
+      page.bytes.set(body, page.insert(page.count, body.length, hash));
   }
 
   /** All elements of a large collection, as the bodies of a small one, in order. */

@@ -2,26 +2,13 @@
  * The collections that the current command works on. Objects are used again by later commands: what they show is valid until
  * the command ends.
  */
-import type { Collection, CollectionParts } from "./collection.ts";
-import { Hash, type PackedLimits } from "./hash.ts";
+import type { Collection, CollectionParts, EncodingLimits } from "./collection.ts";
+import { Hash } from "./hash.ts";
 import { List } from "./list.ts";
 import { MemberSet } from "./set.ts";
 import { SortedSet } from "./sorted-set.ts";
 
-/** How large a collection may be before OBJECT ENCODING names the other encoding: Redis's directives. */
-export interface EncodingLimits {
-  readonly hash: PackedLimits;
-  readonly sortedSet: PackedLimits;
-  readonly setIntegers: number;
-}
-
-const REDIS_DEFAULTS: EncodingLimits = {
-  hash: { entries: 128, valueBytes: 64 },
-  sortedSet: { entries: 128, valueBytes: 64 },
-  setIntegers: 512,
-};
-
-/** Each has up to 66 KB: those of a command with many keys are not kept. */
+/** Each has some 40 KB: those of a command with many keys are not kept. */
 const KEPT_MAX = 8;
 
 /** Objects of one type: as many as a command has needed at once. */
@@ -51,7 +38,13 @@ class Pool<T extends Collection> {
 }
 
 export class Collections {
-  limits = REDIS_DEFAULTS;
+  readonly limits: EncodingLimits = {
+    hashEntries: 512,
+    hashBytes: 64,
+    sortedSetEntries: 128,
+    sortedSetBytes: 64,
+    setIntegers: 512,
+  };
   /** False while a node of the cluster would not understand their records: there are no new ones then. */
   mayBegin = true;
   #areUsed = false;
@@ -60,12 +53,12 @@ export class Collections {
   readonly #sets: Pool<MemberSet>;
   readonly #sortedSets: Pool<SortedSet>;
 
-  constructor(given: Omit<CollectionParts, "mayBegin">) {
-    const parts = { ...given, mayBegin: () => this.mayBegin };
-    this.#hashes = new Pool(() => new Hash(parts, () => this.limits.hash));
+  constructor(given: Omit<CollectionParts, "mayBegin" | "limits">) {
+    const parts = { ...given, limits: this.limits, mayBegin: () => this.mayBegin };
+    this.#hashes = new Pool(() => new Hash(parts));
     this.#lists = new Pool(() => new List(parts));
-    this.#sets = new Pool(() => new MemberSet(parts, () => this.limits.setIntegers));
-    this.#sortedSets = new Pool(() => new SortedSet(parts, () => this.limits.sortedSet));
+    this.#sets = new Pool(() => new MemberSet(parts));
+    this.#sortedSets = new Pool(() => new SortedSet(parts));
   }
 
   /** A new command begins: objects of the last one are used again. */

@@ -1,65 +1,65 @@
-/** A hash: fields with their values. A small one keeps the order in which they came. */
+/**
+ * A hash: fields with their values. A small one keeps the order in which they came.
+ *
+ * A hash with fields that expire is always a large one. Expired fields are hidden, and stay in the pages until removeExpired().
+ *
+ * Hot: select and put allocate nothing unless a string is long.
+ */
+import { copyBytes } from "../../base/bytes.ts";
 import type { CollectionParts } from "./collection.ts";
-import { INLINE_BYTES_MAX, LongStrings } from "./long-strings.ts";
+import { FieldExpiries, TIME_BYTES } from "./field-expiries.ts";
+import { INLINE_BYTES_MAX } from "./long-strings.ts";
 import { NamedCollection } from "./named-collection.ts";
 import {
   EncodingFlag,
+  FIELD_EXPIRY_BYTES,
+  fieldExpiryAt,
+  fieldValueAt,
+  NO_BYTES,
   nameHash,
+  PAGE_BYTES_MAX,
   type Page,
   PageContent,
   REFERENCE_BYTES,
   stringBytes,
+  writeFieldExpiry,
   writeString,
 } from "./page.ts";
 import type { Root } from "./root.ts";
 
-/** Up to which size Redis keeps a collection in one piece, by its directives. */
-export interface PackedLimits {
-  readonly entries: number;
-  readonly valueBytes: number;
-}
+/** Holds a value as its page has it, while the field gets another expiry. */
+const storedValue = Buffer.alloc(PAGE_BYTES_MAX);
 
 export class Hash extends NamedCollection {
   /** The shown field's value is valueBytes[valueFrom, valueTo), until the next call. */
-  valueBytes: Uint8Array = new Uint8Array(0);
+  valueBytes: Uint8Array = NO_BYTES;
   valueFrom = 0;
   valueTo = 0;
-  /** What select() has looked for. */
-  #name: Uint8Array = new Uint8Array(0);
-  #nameStart = 0;
-  #nameEnd = 0;
-  #nameHash = 0;
-  #index = -1;
-  readonly #limits: () => PackedLimits;
-  readonly #strings: LongStrings;
+  /** When the shown or selected field expires; 0: never, or there is no such field. */
+  expiry = 0;
+  readonly #expiries = new FieldExpiries(this.pages);
 
-  constructor(parts: CollectionParts, limits: () => PackedLimits) {
+  constructor(parts: CollectionParts) {
     super(parts, PageContent.HASH);
-    this.#limits = limits;
-    this.#strings = new LongStrings(this.pages);
   }
 
   protected openLarge(root: Root): void {
     this.hashed.open(root.hashed, root.count);
-    this.#strings.state = root.strings;
+    if (root.earliestExpiry === 0) return;
+    const nowMs = this.store.nowMs();
+    if (root.earliestExpiry > nowMs) return;
+    this.hashed.expiredAt = nowMs;
+    this.expiredCount = this.#expiries.countExpired(root, nowMs);
+    this.store.noteExpired(this.#expiries.expiryAt(this.expiredCount - 1));
   }
 
   protected fillLarge(page: Page): void {
     this.hashed.begin();
-    const source = page.bytes;
     for (let index = 0; index < page.count; index++) {
-      const behind = page.readString(page.bodyAt(index));
-      const [from, to] = [page.from, page.to];
-      page.readString(behind);
-      const value = [page.from, page.to] as const;
-      this.select(source, from, to);
-      this.#putLarge(source, value[0], value[1]);
+      this.showIn(page, index);
+      this.find(page.bytes, this.from, this.to);
+      this.#putLarge(page.bytes, this.valueFrom, this.valueTo, 0);
     }
-  }
-
-  protected override get largeBytes(): number {
-    const { hashed, strings } = this.root!;
-    return hashed.bytes + strings.given * INLINE_BYTES_MAX;
   }
 
   protected elements(): { body: Buffer; hash: number }[] {
@@ -74,98 +74,151 @@ export class Hash extends NamedCollection {
   }
 
   protected showIn(page: Page, index: number): void {
-    const behind = page.readString(page.bodyAt(index));
-    this.bytes = this.valueBytes = page.bytes;
-    this.from = page.from;
-    this.to = page.to;
-    page.readString(behind);
+    const behind = this.showString(page, page.bodyAt(index));
+    this.expiry = fieldExpiryAt(page.bytes, behind);
+    this.#showValue(page, behind);
+  }
+
+  #showValue(page: Page, nameEnd: number): void {
+    this.valueTo = page.readString(fieldValueAt(page.bytes, nameEnd));
     this.valueFrom = page.from;
-    this.valueTo = page.to;
+    this.valueBytes = page.bytes;
     if (!page.isReference) return;
-    this.valueBytes = this.#strings.read(page.bytes, behind);
+    this.valueBytes = this.strings.read(page.bytes, page.from);
     this.valueFrom = 0;
     this.valueTo = this.valueBytes.length;
   }
 
-  /** Makes bytes[start, end) the field that put() and remove() mean. Whether there is one, which is shown then. Borrows it. */
-  select(bytes: Uint8Array, start: number, end: number): boolean {
-    this.#name = bytes;
-    this.#nameStart = start;
-    this.#nameEnd = end;
-    if (this.root !== undefined) {
-      const page = this.hashed.select(bytes, start, end);
-      if (this.hashed.index >= 0) this.showIn(page, this.hashed.index);
-      return this.hashed.index >= 0;
-    }
-    this.#nameHash = nameHash(bytes, start, end);
-    this.#index = this.page.find(bytes, start, end, this.#nameHash);
-    if (this.#index >= 0) this.showIn(this.page, this.#index);
-    return this.#index >= 0;
+  /** Whether some fields have an expiry. */
+  get hasExpiries(): boolean {
+    return this.root !== undefined && this.root.earliestExpiry !== 0;
   }
 
-  /** Gives the selected field the value[start, end). */
-  put(value: Uint8Array, start: number, end: number): void {
-    const name = this.#name;
-    const nameStart = this.#nameStart;
-    const nameEnd = this.#nameEnd;
-    const nameBytes = nameEnd - nameStart;
-    const size = stringBytes(nameBytes) + stringBytes(end - start);
-    const wasSmall = this.root === undefined;
-    this.makeRoom(size);
-    if (this.root === undefined) this.#putSmall(value, start, end, size);
-    else {
-      this.refuseLongName(nameBytes);
-      if (wasSmall) this.select(name, nameStart, nameEnd);
-      this.#putLarge(value, start, end);
-    }
-    const { entries, valueBytes } = this.#limits();
-    if (this.count > entries || end - start > valueBytes || nameBytes > valueBytes)
+  /** Makes bytes[start, end) the field that the next change means. Returns whether there is one. Borrows the name. */
+  has(bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#isLive(this.find(bytes, start, end));
+  }
+
+  /** As has(), and shows the value. */
+  select(bytes: Uint8Array, start: number, end: number): boolean {
+    const page = this.find(bytes, start, end);
+    if (!this.#isLive(page)) return false;
+    this.#showValue(page, page.to);
+    return true;
+  }
+
+  #isLive(page: Page): boolean {
+    const isLive =
+      this.index >= 0 && (this.root === undefined || !this.hashed.isExpired(page, this.index));
+    this.expiry = isLive ? fieldExpiryAt(page.bytes, page.to) : 0;
+    return isLive;
+  }
+
+  /** Gives the selected field the value[start, end). `expiry` is 0 or lies in the future. */
+  put(value: Uint8Array, start: number, end: number, expiry = 0): void {
+    const nameBytes = this.nameEnd - this.nameStart;
+    this.makeRoom(stringBytes(nameBytes) + stringBytes(end - start));
+    if (expiry !== 0 && this.root === undefined) this.becomeLarge();
+    if (this.root === undefined) this.#putSmall(value, start, end);
+    else this.#putLarge(value, start, end, expiry);
+    const { hashEntries, hashBytes } = this.store.limits;
+    if (this.count > hashEntries || end - start > hashBytes || nameBytes > hashBytes)
       this.addEncoding(EncodingFlag.LARGE);
   }
 
-  #putSmall(value: Uint8Array, start: number, end: number, size: number): void {
-    const { page } = this;
-    const isNew = this.#index < 0;
-    if (isNew) this.#index = page.count;
-    const at = isNew
-      ? this.insert(this.#index, size, this.#nameHash)
-      : this.rewrite(this.#index, size);
-    const valueAt = writeString(page.bytes, at, this.#name, this.#nameStart, this.#nameEnd);
-    writeString(page.bytes, valueAt, value, start, end);
+  #putSmall(value: Uint8Array, start: number, end: number): void {
+    const { page, name, nameStart, nameEnd } = this;
+    const size = stringBytes(end - start);
+    let at: number;
+    if (this.index < 0) at = this.insertName(page.count, size);
+    else {
+      at = page.rewrite(this.index, stringBytes(nameEnd - nameStart) + size);
+      at = writeString(page.bytes, at, name, nameStart, nameEnd);
+    }
+    writeString(page.bytes, at, value, start, end);
   }
 
-  #putLarge(value: Uint8Array, start: number, end: number): void {
-    this.#freeValue();
-    const isLong = end - start > INLINE_BYTES_MAX;
-    const reference = isLong ? this.#strings.write(value, start, end) : undefined;
-    const nameBytes = this.#nameEnd - this.#nameStart;
-    const valueSize = isLong ? REFERENCE_BYTES : stringBytes(end - start);
-    this.hashed.put(stringBytes(nameBytes) + valueSize, (bytes, at) => {
-      const valueAt = writeString(bytes, at, this.#name, this.#nameStart, this.#nameEnd);
-      if (reference === undefined) writeString(bytes, valueAt, value, start, end);
-      else bytes.set(reference, valueAt);
-    });
-    this.root!.count = this.hashed.count;
+  #putLarge(value: Uint8Array, start: number, end: number, expiry: number): void {
+    const isExpiryNew = this.index < 0 || this.#release(expiry);
+    if (end - start > INLINE_BYTES_MAX) {
+      const reference = this.strings.write(value, start, end);
+      const at = this.#beginField(REFERENCE_BYTES, expiry);
+      copyBytes(reference, 0, REFERENCE_BYTES, this.hashed.changed.bytes, at);
+    } else {
+      const at = this.#beginField(stringBytes(end - start), expiry);
+      writeString(this.hashed.changed.bytes, at, value, start, end);
+    }
+    this.#endField(isExpiryNew && expiry !== 0);
   }
 
-  /** The selected field's value may lie in records of its own. */
-  #freeValue(): void {
-    if (this.hashed.index < 0) return;
-    const page = this.pages.read(this.hashed.number);
-    const behind = page.readString(page.bodyAt(this.hashed.index));
-    page.readString(behind);
-    if (page.isReference) this.#strings.free(page.bytes, behind);
+  /** Writes the selected field up to its value of `size` bytes, and returns the offset for that. */
+  #beginField(size: number, expiry: number): number {
+    const at = this.hashed.put(expiry === 0 ? size : size + FIELD_EXPIRY_BYTES);
+    return writeFieldExpiry(this.hashed.changed.bytes, at, expiry);
   }
 
-  /** Removes the selected field. REQUIRES: select() was true. */
+  #endField(hasNewExpiry: boolean): void {
+    const { hashed } = this;
+    if (hasNewExpiry) {
+      this.#expiries.add(this.root!, hashed.changed, hashed.index);
+      this.addEncoding(EncodingFlag.EXPIRING);
+    }
+    hashed.settle();
+    this.root!.count = hashed.count;
+  }
+
+  /** Frees the value of the selected field, and forgets its expiry unless that is `next`. Returns true if it is not. */
+  #release(next: number): boolean {
+    const page = this.pages.change(this.hashed.number);
+    const behind = page.readString(page.bodyAt(this.index));
+    page.readString(fieldValueAt(page.bytes, behind));
+    if (page.isReference) this.strings.free(page.bytes, page.from);
+    const expiry = fieldExpiryAt(page.bytes, behind);
+    if (expiry === next) return false;
+    if (expiry === 0) return true;
+    if (expiry <= this.hashed.expiredAt) this.expiredCount--;
+    this.#expiries.remove(this.root!, page, this.index);
+    return true;
+  }
+
+  /** Gives the selected field an expiry in the future; 0: none. A long value stays where it is. REQUIRES: has() was true. */
+  setExpiry(expiry: number): void {
+    const before = this.expiry;
+    if (expiry === before) return;
+    if (this.root === undefined) this.becomeLarge();
+    const page = this.pages.change(this.hashed.number);
+    if (before !== 0) this.#expiries.remove(this.root!, page, this.index);
+    const start = fieldValueAt(page.bytes, page.readString(page.bodyAt(this.index)));
+    const size = page.readString(start) - start;
+    copyBytes(page.bytes, start, start + size, storedValue, 0);
+    const at = this.#beginField(size, expiry);
+    copyBytes(storedValue, 0, size, page.bytes, at);
+    this.#endField(expiry !== 0);
+  }
+
+  /** Removes the selected field. REQUIRES: has() or select() was true. */
   remove(): void {
     if (this.root === undefined) {
       this.edit();
-      this.page.remove(this.#index, 1);
+      this.page.remove(this.index, 1);
       return;
     }
-    this.#freeValue();
+    this.#release(0);
     this.hashed.remove();
     this.root.count = this.hashed.count;
+  }
+
+  /** Removes up to `countMax` expired fields from the pages, or all at once if there are no others. Returns their number. */
+  removeExpired(countMax: number): number {
+    if (this.root === undefined) return this.expiredCount;
+    const count = Math.min(countMax, this.expiredCount);
+    for (let i = 0; i < count; i++) {
+      const page = this.#expiries.keyAt(0);
+      this.showString(page, page.from + TIME_BYTES);
+      const name = Buffer.from(this.bytes.subarray(this.from, this.to));
+      this.find(name, 0, name.length);
+      this.remove();
+    }
+    return count;
   }
 }

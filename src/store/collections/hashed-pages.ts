@@ -2,16 +2,33 @@
  * Names of a large hash, set or sorted set, by linear hashing: of N pages, numbered from 0, a name with hash h is in page h mod
  * 2^k, or h mod 2^(k−1) if that is not below N, where 2^(k−1) < N ≤ 2^k. Page N is split off its counterpart when the pages have
  * grown, and the last one is joined to its counterpart again when they have shrunk. So any name is one page away.
+ *
+ * Hot: select, put and remove allocate nothing unless a name is long.
  */
+import { copyBytes, copyOf, equalBytes } from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
-import type { Page, PageContent } from "./page.ts";
-import { insertInto, type Parts, rewriteIn } from "./parts.ts";
+import { type LongStrings, referredLength } from "./long-strings.ts";
+import {
+  fieldExpiryAt,
+  NO_BYTES,
+  Page,
+  type PageContent,
+  type PagePlace,
+  REFERENCE_BYTES,
+  stringBytes,
+  writeString,
+} from "./page.ts";
+import { appendElement, insertInto, type Parts, rewriteIn } from "./parts.ts";
 
 /** Pages have so many bytes on average. Tuning, not format. */
 const PAGE_BYTES = 256;
-const ELEMENTS_LEAST = 2;
-/** Few pages have more: their last elements are never picked. */
-const ELEMENTS_MOST = 128;
+/** Pages have two elements at least on average, or one if they are longer than this. */
+const LONG_PAGE_BYTES = 1024;
+/**
+ * Longer names lie in records of their own. So a page holds 20 elements of any length, where two are expected at most: it
+ * gets more with a probability below 10^−14.
+ */
+const NAME_BYTES_MAX = 512;
 
 /** What the root of a collection says of its hashed pages. */
 export interface HashedState {
@@ -28,112 +45,183 @@ export interface HashedPlace {
   readonly first: number;
 }
 
+/** 2^k − 1, where 2^(k−1) < pageCount ≤ 2^k. */
+const maskOf = (pageCount: number): number => (1 << (32 - Math.clz32(pageCount - 1))) - 1;
+
+/** The number of the page for names with this hash. */
+export const hashedPageOf = (hash: number, pageCount: number): number => {
+  const mask = maskOf(pageCount);
+  return (hash & mask) < pageCount ? hash & mask : hash & (mask >> 1);
+};
+
+/** The hashes of a page agree in these bits. A page that is still to be split has one bit less, and twice the names. */
+const ownMaskOf = (number: number, pageCount: number): number => {
+  const mask = maskOf(pageCount);
+  return (number | ((mask + 1) >> 1)) >= pageCount ? mask >> 1 : mask;
+};
+
 export class HashedPages {
   readonly #parts: Parts;
+  readonly #strings: LongStrings;
   readonly #content: PageContent;
   state: HashedState = { pageCount: 1, bytes: 0, seedLow: 0, seedHigh: 0 };
   count = 0;
+  /** at() and pick() pass over the fields that have expired at this time; 0 if there are none. */
+  expiredAt = 0;
   /** What select() has looked for: its page, and its place there; −1: there is no such name. */
   number = 0;
   index = -1;
+  #name: Uint8Array = NO_BYTES;
+  #nameStart = 0;
+  #nameEnd = 0;
   #hash = 0;
-  /** Where show() is: the page, and the index of its first element among all. */
+  /** The page that put() has changed, and its length before. */
+  changed = new Page();
+  #lengthBefore = 0;
+  /** Where at() is: the page, and the index of its first element among all. */
   #shown = 0;
   #first = 0;
+  readonly #place: PagePlace = { page: this.changed, index: 0 };
 
-  constructor(parts: Parts, content: PageContent) {
+  constructor(parts: Parts, strings: LongStrings, content: PageContent) {
     this.#parts = parts;
+    this.#strings = strings;
     this.#content = content;
   }
 
   open(state: HashedState, count: number): void {
     this.state = state;
     this.count = count;
-    this.#shown = this.#first = 0;
-  }
-
-  #numberOf(hash: number, pageCount: number): number {
-    const bits = 32 - Math.clz32(pageCount - 1);
-    const low = bits === 0 ? 0 : hash & (2 ** bits - 1);
-    return low < pageCount ? low : low - 2 ** (bits - 1);
+    this.expiredAt = this.#shown = this.#first = 0;
   }
 
   #hashOf(bytes: Uint8Array, start: number, end: number): number {
-    return orderHash(bytes, start, end, this.state.seedLow, this.state.seedHigh);
+    return orderHash(bytes, start, end, this.state.seedLow, this.state.seedHigh) | 0;
   }
 
-  /** The page of the name bytes[start, end); `index` is its place. */
+  /** The hash of an element's name. */
+  hashAt(page: Page, index: number): number {
+    page.readString(page.bodyAt(index));
+    if (!page.isReference) return this.#hashOf(page.bytes, page.from, page.to);
+    const name = this.#strings.read(page.bytes, page.from);
+    return this.#hashOf(name, 0, name.length);
+  }
+
+  /** Returns the page of the name bytes[start, end); `index` is its place. Borrows the name. */
   select(bytes: Uint8Array, start: number, end: number): Page {
+    this.#name = bytes;
+    this.#nameStart = start;
+    this.#nameEnd = end;
     this.#hash = this.#hashOf(bytes, start, end);
-    this.number = this.#numberOf(this.#hash, this.state.pageCount);
+    this.number = hashedPageOf(this.#hash, this.state.pageCount);
     const page = this.#parts.read(this.number);
     this.index = page.find(bytes, start, end, this.#hash);
+    if (this.index < 0 && end - start > NAME_BYTES_MAX) this.index = this.#findLong(page);
     return page;
   }
 
-  /** Gives the selected name a body of `size` bytes; `write` writes it at the given place. */
-  put(size: number, write: (bytes: Uint8Array, at: number) => void): void {
-    const page = this.#parts.change(this.number);
-    const before = page.length;
-    if (this.index < 0) {
-      this.index = page.count;
-      const at = insertInto(page, this.index, size, this.#hash);
-      write(page.bytes, at);
-      this.count++;
-    } else {
-      const at = rewriteIn(page, this.index, size);
-      write(page.bytes, at);
+  #findLong(page: Page): number {
+    const length = this.#nameEnd - this.#nameStart;
+    for (let index = 0; index < page.count; index++) {
+      page.readString(page.bodyAt(index));
+      if (!page.isReference || !page.mayHaveHash(index, this.#hash)) continue;
+      if (referredLength(page.bytes, page.from) !== length) continue;
+      const name = this.#strings.read(page.bytes, page.from);
+      if (equalBytes(name, 0, this.#name, this.#nameStart, length)) return index;
     }
+    return -1;
+  }
+
+  /**
+   * Gives the selected name a body with `restBytes` behind the name. Returns their offset in `changed.bytes`. The caller writes
+   * them, and then calls settle().
+   */
+  put(restBytes: number): number {
+    const page = this.#parts.change(this.number);
+    this.changed = page;
+    this.#lengthBefore = page.length;
+    const length = this.#nameEnd - this.#nameStart;
+    const reference = length > NAME_BYTES_MAX ? this.#referenceIn(page) : undefined;
+    const size = (reference === undefined ? stringBytes(length) : REFERENCE_BYTES) + restBytes;
+    const isNew = this.index < 0;
+    if (isNew) {
+      this.index = page.count;
+      this.count++;
+    }
+    const at = isNew
+      ? insertInto(page, this.index, size, this.#hash)
+      : rewriteIn(page, this.index, size);
+    if (reference === undefined)
+      return writeString(page.bytes, at, this.#name, this.#nameStart, this.#nameEnd);
+    copyBytes(reference, 0, REFERENCE_BYTES, page.bytes, at);
+    return at + REFERENCE_BYTES;
+  }
+
+  /** The reference to the selected name, which is long; undefined if the page holds the name itself. */
+  #referenceIn(page: Page): Uint8Array | undefined {
+    if (this.index < 0) return this.#strings.write(this.#name, this.#nameStart, this.#nameEnd);
+    page.readString(page.bodyAt(this.index));
+    return page.isReference ? copyOf(page.bytes.subarray(page.from, page.to)) : undefined;
+  }
+
+  /** Ends put(). No name is selected then. */
+  settle(): void {
+    this.#noteLength(this.changed, this.#lengthBefore);
+    const { pageCount, bytes } = this.state;
+    if (bytes <= pageCount * PAGE_BYTES) return;
+    const elementsMin = bytes > pageCount * LONG_PAGE_BYTES ? 1 : 2;
+    if (this.count >= elementsMin * (pageCount + 1)) this.#split();
+  }
+
+  #noteLength(page: Page, before: number): void {
+    if (page.isSparse) page.compact();
     this.state.bytes += page.length - before;
     this.#shown = this.#first = 0;
-    const { pageCount, bytes } = this.state;
-    if (bytes > pageCount * PAGE_BYTES && this.count >= ELEMENTS_LEAST * (pageCount + 1))
-      this.#split();
   }
 
   /** Removes the selected name. REQUIRES: it is there. */
   remove(): void {
     const page = this.#parts.change(this.number);
+    page.readString(page.bodyAt(this.index));
+    if (page.isReference) this.#strings.free(page.bytes, page.from);
     page.remove(this.index, 1);
     this.count--;
-    this.#shown = this.#first = 0;
-    const before = page.length;
-    if (page.isSparse) page.rebuildIn(Buffer.alloc(Math.max(512, page.length)));
-    this.state.bytes += page.length - before;
-    const { pageCount, bytes } = this.state;
-    if (pageCount > 1 && bytes < (pageCount * PAGE_BYTES) / 4) this.#join();
+    this.#noteLength(page, page.length);
+    const { state } = this;
+    // One long element may have stood for two pages.
+    for (let joins = 0; joins < 2 && state.pageCount > 1; joins++) {
+      if (state.bytes >= state.pageCount * (PAGE_BYTES / 4) && 2 * this.count >= state.pageCount)
+        return;
+      this.#join();
+    }
   }
 
   #split(): void {
     const { state } = this;
     const next = state.pageCount;
-    const source = this.#parts.change(this.#numberOf(next, next));
+    const source = this.#parts.change(hashedPageOf(next, next));
     const target = this.#parts.create(next, this.#content);
     const before = source.length;
     state.pageCount++;
-    for (let index = 0; index < source.count; ) {
-      source.readString(source.bodyAt(index));
-      const hash = this.#hashOf(source.bytes, source.from, source.to);
-      if (this.#numberOf(hash, state.pageCount) === next) move(source, index, target, hash);
-      else index++;
+    for (let index = source.count - 1; index >= 0; index--) {
+      const hash = this.hashAt(source, index);
+      if (hashedPageOf(hash, state.pageCount) !== next) continue;
+      appendElement(source, index, target, hash);
+      source.remove(index, 1);
     }
-    source.rebuildIn(Buffer.alloc(Math.max(512, 2 * source.length)));
+    source.compact();
     state.bytes += source.length + target.length - before;
   }
 
   #join(): void {
-    const { state } = this;
-    const last = state.pageCount - 1;
+    const last = --this.state.pageCount;
+    const target = this.#parts.change(hashedPageOf(last, last));
     const source = this.#parts.change(last);
-    const target = this.#parts.change(this.#numberOf(last, last));
     const before = source.length + target.length;
-    state.pageCount--;
-    while (source.count > 0) {
-      source.readString(source.bodyAt(0));
-      move(source, 0, target, this.#hashOf(source.bytes, source.from, source.to));
-    }
-    this.#parts.writeBytes(last, Buffer.alloc(0));
-    state.bytes += target.length - before;
+    for (let index = 0; index < source.count; index++)
+      appendElement(source, index, target, this.hashAt(source, index));
+    this.#parts.writeBytes(last, NO_BYTES);
+    this.#noteLength(target, before);
   }
 
   /** The first page, empty. */
@@ -141,13 +229,34 @@ export class HashedPages {
     this.#parts.create(0, this.#content);
   }
 
-  /** Any element: pages that have more are more likely to be met. */
-  pick(random: () => number): { readonly page: Page; readonly index: number } {
+  /**
+   * Returns a random element, which remove() then means. A random hash chooses a page, and one of as many places as few such
+   * pages exceed. If the place is empty, it tries again: so elements of full and of empty pages are equally likely.
+   */
+  pick(random: () => number): PagePlace {
+    const { pageCount } = this.state;
+    const least = this.count / (maskOf(pageCount) + 1);
+    const placesOfAll = (least + 1.5 * Math.sqrt(least) + 1) * (maskOf(pageCount) + 1);
     for (;;) {
-      const page = this.#parts.read(Math.floor(random() * this.state.pageCount));
-      const index = Math.floor(random() * ELEMENTS_MOST);
-      if (index < page.count) return { page, index };
+      this.number = hashedPageOf((random() * 2 ** 30) | 0, pageCount);
+      const page = this.#parts.read(this.number);
+      const places = placesOfAll / (ownMaskOf(this.number, pageCount) + 1);
+      this.index = (random() * Math.max(places, page.count)) | 0;
+      if (this.index < page.count && !this.isExpired(page, this.index))
+        return this.#placeAt(page, this.index);
     }
+  }
+
+  isExpired(page: Page, index: number): boolean {
+    if (this.expiredAt === 0) return false;
+    const expiry = fieldExpiryAt(page.bytes, page.readString(page.bodyAt(index)));
+    return expiry !== 0 && expiry <= this.expiredAt;
+  }
+
+  #placeAt(page: Page, index: number): PagePlace {
+    this.#place.page = page;
+    this.#place.index = index;
+    return this.#place;
   }
 
   /**
@@ -157,11 +266,8 @@ export class HashedPages {
    */
   scan(cursor: number): { readonly number: number; readonly next: number } {
     const { pageCount } = this.state;
-    const number = this.#numberOf(reverseBits(cursor), pageCount);
-    const bits = 32 - Math.clz32(pageCount - 1);
-    const half = 2 ** (bits - 1);
-    const isWhole = bits > 0 && number < half && number + half >= pageCount;
-    const run = 2 ** (32 - (isWhole ? bits - 1 : bits));
+    const number = hashedPageOf(reverseBits(cursor), pageCount);
+    const run = 2 ** 32 / (ownMaskOf(number, pageCount) + 1);
     const next = (Math.floor(cursor / run) + 1) * run;
     return { number, next: next < 2 ** 32 ? next : 0 };
   }
@@ -181,14 +287,23 @@ export class HashedPages {
   }
 
   /** The page with the element of this index, and its place there. Quick for ascending indexes. */
-  at(index: number): { readonly page: Page; readonly index: number } {
+  at(index: number): PagePlace {
     if (index < this.#first) this.#shown = this.#first = 0;
     let page = this.#parts.read(this.#shown);
-    while (index >= this.#first + page.count) {
-      this.#first += page.count;
+    while (index >= this.#first + this.#liveCount(page)) {
+      this.#first += this.#liveCount(page);
       page = this.#parts.read(++this.#shown);
     }
-    return { page, index: index - this.#first };
+    let place = index - this.#first;
+    if (this.expiredAt !== 0) for (let i = 0; i <= place; i++) if (this.isExpired(page, i)) place++;
+    return this.#placeAt(page, place);
+  }
+
+  #liveCount(page: Page): number {
+    let { count } = page;
+    if (this.expiredAt !== 0)
+      for (let i = 0; i < page.count; i++) if (this.isExpired(page, i)) count--;
+    return count;
   }
 }
 
@@ -199,12 +314,4 @@ const reverseBits = (value: number): number => {
   bits = ((bits >>> 4) & 0x0f0f0f0f) | ((bits & 0x0f0f0f0f) << 4);
   bits = ((bits >>> 8) & 0x00ff00ff) | ((bits & 0x00ff00ff) << 8);
   return ((bits >>> 16) | (bits << 16)) >>> 0;
-};
-
-const move = (source: Page, index: number, target: Page, hash: number): void => {
-  const at = source.bodyAt(index);
-  const size = source.bodyEndAt(index) - at;
-  const to = insertInto(target, target.count, size, hash);
-  target.bytes.set(source.bytes.subarray(at, at + size), to);
-  source.remove(index, 1);
 };

@@ -2,32 +2,36 @@
  * A list: elements by position. A large one has a page at each end, which pushes and pops change alone, and a tree between them:
  *
  *     first page ─ ordered pages ─ last page
+ *
+ * Hot: pushes and pops allocate nothing unless an element is long.
  */
-import { Collection, type CollectionParts } from "./collection.ts";
-import { INLINE_BYTES_MAX, LongStrings } from "./long-strings.ts";
+import { Collection, type CollectionParts, PACKED_BYTES_MAX } from "./collection.ts";
+import { INLINE_BYTES_MAX, referredLength } from "./long-strings.ts";
 import { LEAF_BYTES, ORDERED_BASE, OrderedPages } from "./ordered-pages.ts";
 import { type Page, PageContent, REFERENCE_BYTES, stringBytes, writeString } from "./page.ts";
-import { insertInto, rewriteIn } from "./parts.ts";
+import { insertInto } from "./parts.ts";
 import type { ListEnd, Root } from "./root.ts";
 
-type Write = (bytes: Uint8Array, at: number) => void;
+/**
+ * A push to a large list logs less than one to a page of this length. So only a list of a few elements stays in one page beyond it.
+ * Tuning, not format.
+ */
+const PACKED_LIST_BYTES_MAX = 768;
+const FEW_ELEMENTS = 4;
 
 export class List extends Collection {
-  /** The element that show() has met is bytes[from, to), until the next call. */
-  from = 0;
-  to = 0;
-  readonly #ordered: OrderedPages;
-  readonly #strings: LongStrings;
+  readonly #ordered = new OrderedPages(this.pages, false);
+  /** The page that #pageOf() has returned last, the position of its first element, and the changes of the pages by then. */
+  #shown = this.page;
+  #shownFirst = 0;
+  #shownChanges = 0;
 
   constructor(parts: CollectionParts) {
     super(parts, PageContent.LIST);
-    this.#ordered = new OrderedPages(this.pages, false);
-    this.#strings = new LongStrings(this.pages);
   }
 
   protected openLarge(root: Root): void {
     this.#ordered.open(root.ordered, root.count - root.first.count - root.last.count);
-    this.#strings.state = root.strings;
   }
 
   protected fillLarge(page: Page): void {
@@ -38,8 +42,14 @@ export class List extends Collection {
   }
 
   protected get largeBytes(): number {
-    // An element has a byte at least, and nearly all are longer.
-    return this.root!.count * 8 + this.root!.strings.given * INLINE_BYTES_MAX;
+    if (this.count >= FEW_ELEMENTS) return Infinity;
+    let bytes = 0;
+    for (let index = 0; index < this.count; index++) {
+      const page = this.#pageOf(index);
+      page.readString(page.bodyAt(index - this.#shownFirst));
+      bytes += page.isReference ? referredLength(page.bytes, page.from) : page.to - page.from;
+    }
+    return bytes;
   }
 
   protected elements(): { body: Buffer; hash: number }[] {
@@ -52,105 +62,82 @@ export class List extends Collection {
   }
 
   show(index: number): void {
-    const place = this.root === undefined ? { page: this.page, index } : this.#at(this.root, index);
-    this.#showIn(place.page, place.index);
+    if (this.root === undefined) {
+      this.showString(this.page, this.page.bodyAt(index));
+      return;
+    }
+    const page = this.#pageOf(index);
+    this.showString(page, page.bodyAt(index - this.#shownFirst));
   }
 
-  #showIn(page: Page, index: number): void {
-    const at = page.bodyAt(index);
-    page.readString(at);
-    this.bytes = page.bytes;
-    this.from = page.from;
-    this.to = page.to;
-    if (!page.isReference) return;
-    this.bytes = this.#strings.read(page.bytes, at);
-    this.from = 0;
-    this.to = this.bytes.length;
+  /** The page of a large list that has the element at `index`. */
+  #pageOf(index: number): Page {
+    const place = index - this.#shownFirst;
+    if (place < 0 || place >= this.#shown.count || this.#shownChanges !== this.pages.changes)
+      this.#turnTo(index);
+    return this.#shown;
   }
 
-  #at({ first, last, count }: Root, index: number): { page: Page; index: number } {
-    if (index < first.count) return { page: this.#read(first), index };
-    if (index >= count - last.count)
-      return { page: this.#read(last), index: index - (count - last.count) };
-    return this.#ordered.at(index - first.count);
-  }
-
-  #read({ number }: ListEnd): Page {
-    return this.pages.read(ORDERED_BASE + number);
+  #turnTo(index: number): void {
+    const { first, last, count } = this.root!;
+    const treeEnd = count - last.count;
+    if (index < first.count || index >= treeEnd) {
+      this.#shown = this.pages.read(ORDERED_BASE + (index < first.count ? first : last).number);
+      this.#shownFirst = index < first.count ? 0 : treeEnd;
+    } else {
+      const place = this.#ordered.at(index - first.count);
+      this.#shown = place.page;
+      this.#shownFirst = index - place.index;
+    }
+    this.#shownChanges = this.pages.changes;
   }
 
   /** Inserts bytes[start, end) in front of the element at `index`; at `count`: behind the last one. */
   add(index: number, bytes: Uint8Array, start: number, end: number): void {
     const size = stringBytes(end - start);
-    this.makeRoom(size);
-    if (this.root === undefined) {
-      const at = this.insert(index, size, 0);
-      writeString(this.page.bytes, at, bytes, start, end);
-    } else this.#insertLarge(index, bytes, start, end);
+    this.makeRoom(size, this.count < 2 * FEW_ELEMENTS ? PACKED_BYTES_MAX : PACKED_LIST_BYTES_MAX);
+    if (this.root !== undefined) this.#insertLarge(index, bytes, start, end);
+    else writeString(this.page.bytes, this.page.insert(index, size, 0), bytes, start, end);
   }
 
   #insertLarge(index: number, bytes: Uint8Array, start: number, end: number): void {
-    const { size, write } = this.#bodyOf(bytes, start, end);
     const root = this.root!;
     const { first, last, count } = root;
     const treeEnd = count - last.count;
-    if (index === count || index > treeEnd) this.#insertAtEnd("last", index - treeEnd, size, write);
-    else if (index === 0 || index < first.count) this.#insertAtEnd("first", index, size, write);
-    else this.#ordered.insert(index - first.count, size, write);
+    const isLast = index === count || index > treeEnd;
+    const reference =
+      end - start > INLINE_BYTES_MAX ? this.strings.write(bytes, start, end) : undefined;
     root.count++;
-  }
-
-  /** What a page holds of the element, and how it is written there. */
-  #bodyOf(bytes: Uint8Array, start: number, end: number): { size: number; write: Write } {
-    if (end - start <= INLINE_BYTES_MAX) {
-      const write: Write = (target, at) => writeString(target, at, bytes, start, end);
-      return { size: stringBytes(end - start), write };
-    }
-    const reference = this.#strings.write(bytes, start, end);
-    return { size: REFERENCE_BYTES, write: (target, at) => target.set(reference, at) };
-  }
-
-  #insertAtEnd(side: "first" | "last", index: number, size: number, write: Write): void {
-    const end = this.root![side];
-    if (end.number === 0) end.number = this.#ordered.take(PageContent.LIST);
-    const page = this.pages.change(ORDERED_BASE + end.number);
-    const at = insertInto(page, index, size, 0);
-    write(page.bytes, at);
-    end.count++;
-    if (page.length <= LEAF_BYTES || page.count === 1) return;
-    // It is full: the tree gets it, and the next push begins another one.
-    this.#ordered.attach(end.number, end.count, side);
-    end.number = end.count = 0;
-  }
-
-  set(index: number, bytes: Uint8Array, start: number, end: number): void {
-    const size = stringBytes(end - start);
-    this.makeRoom(size);
-    if (this.root === undefined) {
-      const at = this.rewrite(index, size);
-      writeString(this.page.bytes, at, bytes, start, end);
+    if (!isLast && index > 0 && index >= first.count) {
+      this.#insertInTree(index - first.count, bytes.subarray(start, end), reference);
       return;
     }
-    const place = this.#at(this.root, index);
-    this.#freeIn(place.page, place.index);
-    const body = this.#bodyOf(bytes, start, end);
-    const number = this.#numberOf(this.root, index);
-    const page = this.pages.change(number);
-    const at = rewriteIn(page, place.index, body.size);
-    body.write(page.bytes, at);
+    const side = isLast ? last : first;
+    if (side.number === 0) side.number = this.#ordered.take(PageContent.LIST);
+    const page = this.pages.change(ORDERED_BASE + side.number);
+    const size = reference === undefined ? stringBytes(end - start) : REFERENCE_BYTES;
+    const at = insertInto(page, isLast ? index - treeEnd : index, size, 0);
+    if (reference === undefined) writeString(page.bytes, at, bytes, start, end);
+    else page.bytes.set(reference, at);
+    side.count++;
+    if (page.length <= LEAF_BYTES || page.count === 1) return;
+    // It is full: the tree gets it, and the next push begins another one.
+    this.#ordered.attach(side.number, side.count, isLast ? "last" : "first");
+    side.number = side.count = 0;
   }
 
-  /** The number of the page that has the element. */
-  #numberOf({ first, last, count }: Root, index: number): number {
-    if (index < first.count) return ORDERED_BASE + first.number;
-    if (index >= count - last.count) return ORDERED_BASE + last.number;
-    return ORDERED_BASE + this.#ordered.leafOf(index - first.count);
+  #insertInTree(rank: number, element: Uint8Array, reference: Buffer | undefined): void {
+    const size = reference === undefined ? stringBytes(element.length) : REFERENCE_BYTES;
+    this.#ordered.insert(rank, size, (target, at) => {
+      if (reference === undefined) writeString(target, at, element, 0, element.length);
+      else target.set(reference, at);
+    });
   }
 
-  #freeIn(page: Page, index: number): void {
-    const at = page.bodyAt(index);
-    page.readString(at);
-    if (page.isReference) this.#strings.free(page.bytes, at);
+  /** Replaces an element. As an insert, it splits a page that grows too long. */
+  set(index: number, bytes: Uint8Array, start: number, end: number): void {
+    this.remove(index, 1);
+    this.add(index, bytes, start, end);
   }
 
   remove(index: number, count: number): void {
@@ -160,30 +147,40 @@ export class List extends Collection {
       this.page.remove(index, count);
       return;
     }
-    // From the end of the list on, where that is nearer: its page is the one that changes.
-    const isAtEnd = index + count === this.count;
-    for (let i = 0; i < count; i++) this.#removeOne(this.root, isAtEnd ? this.count - 1 : index);
+    for (let left = count; left > 0; ) left -= this.#removeInPage(this.root, index, left);
   }
 
-  #removeOne(root: Root, index: number): void {
+  /** Removes up to `countMax` elements from `index` to the end of their page. Returns their number. */
+  #removeInPage(root: Root, index: number, countMax: number): number {
     const { first, last } = root;
-    if (index === 0 && first.count === 0 && this.#ordered.count > 0)
-      Object.assign(first, this.#ordered.detach("first"));
-    if (index === root.count - 1 && last.count === 0 && this.#ordered.count > 0)
-      Object.assign(last, this.#ordered.detach("last"));
-    const place = this.#at(root, index);
-    this.#freeIn(place.page, place.index);
-    const treeEnd = root.count - last.count;
-    if (index < first.count) this.#removeAtEnd(first, index);
-    else if (index >= treeEnd) this.#removeAtEnd(last, index - treeEnd);
-    else this.#ordered.remove(index - first.count);
-    root.count--;
+    if (index === 0) this.#refill(first, "first");
+    if (index === root.count - 1) this.#refill(last, "last");
+    this.#turnTo(index);
+    const page = this.#shown;
+    const place = index - this.#shownFirst;
+    const count = Math.min(countMax, page.count - place);
+    for (let i = place; root.strings.given > 0 && i < place + count; i++) {
+      page.readString(page.bodyAt(i));
+      if (page.isReference) this.strings.free(page.bytes, page.from);
+    }
+    if (index < first.count) this.#removeAtEnd(first, place, count);
+    else if (index >= root.count - last.count) this.#removeAtEnd(last, place, count);
+    else this.#ordered.remove(index - first.count, count);
+    root.count -= count;
+    return count;
   }
 
-  #removeAtEnd(end: ListEnd, index: number): void {
-    this.pages.change(ORDERED_BASE + end.number).remove(index, 1);
-    end.count--;
-    if (end.count > 0) return;
+  /** Gives an end that has no page the nearest one of the tree. */
+  #refill(end: ListEnd, side: "first" | "last"): void {
+    if (end.count === 0 && this.#ordered.count > 0) Object.assign(end, this.#ordered.detach(side));
+  }
+
+  #removeAtEnd(end: ListEnd, index: number, count: number): void {
+    end.count -= count;
+    if (end.count > 0) {
+      this.pages.change(ORDERED_BASE + end.number).remove(index, count);
+      return;
+    }
     this.#ordered.release(end.number);
     end.number = 0;
   }

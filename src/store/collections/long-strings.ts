@@ -10,7 +10,7 @@
  * Each record has the number of the next one (u32), then up to PIECE_BYTES of the string. Records that are free again stay linked
  * in the same way.
  */
-import { uint48At } from "../../base/bytes.ts";
+import { copyBytes, uint48At, wordAt } from "../../base/bytes.ts";
 import { REFERENCE_BYTES } from "./page.ts";
 import type { Parts } from "./parts.ts";
 
@@ -28,6 +28,9 @@ export interface StringsState {
   free: number;
 }
 
+/** The length of the string that a page refers to at bytes[at]. */
+export const referredLength = (bytes: Uint8Array, at: number): number => uint48At(bytes, at + 1);
+
 export class LongStrings {
   readonly #parts: Parts;
   state: StringsState = { given: 0, free: 0 };
@@ -40,7 +43,7 @@ export class LongStrings {
     const { state } = this;
     const number = state.free;
     if (number === 0) return ++state.given;
-    state.free = this.#parts.readBytes(STRINGS_BASE + number).readUInt32LE();
+    state.free = this.#parts.nextFree(STRINGS_BASE + number);
     return number;
   }
 
@@ -65,22 +68,20 @@ export class LongStrings {
 
   /** The string that a page refers to at bytes[at]. */
   read(bytes: Uint8Array, at: number): Buffer {
-    const reference = Buffer.from(bytes.subarray(at, at + REFERENCE_BYTES));
-    const text = Buffer.alloc(uint48At(reference, 1));
-    let number = reference.readUInt32LE(7);
+    const text = Buffer.allocUnsafe(referredLength(bytes, at));
+    let number = wordAt(bytes, at + 7);
     for (let filled = 0; filled < text.length; ) {
       const record = this.#parts.readBytes(STRINGS_BASE + number);
-      filled += record.copy(text, filled, LINK_BYTES);
-      number = record.readUInt32LE();
+      copyBytes(record, LINK_BYTES, record.length, text, filled);
+      filled += record.length - LINK_BYTES;
+      number = wordAt(record, 0);
     }
     return text;
   }
 
   /** The string is not needed any more. */
   free(bytes: Uint8Array, at: number): void {
-    const reference = Buffer.from(bytes.subarray(at, at + REFERENCE_BYTES));
-    const last = reference.readUInt32LE(11);
-    this.#parts.free(STRINGS_BASE + last, this.state.free);
-    this.state.free = reference.readUInt32LE(7);
+    this.#parts.free(STRINGS_BASE + wordAt(bytes, at + 11), this.state.free);
+    this.state.free = wordAt(bytes, at + 7);
   }
 }

@@ -1,27 +1,72 @@
 /**
  * A collection whose elements have names: a hash, a set, or a sorted set. A small one is one page; the elements of a large one are
  * found by name in hashed pages.
+ *
+ * Hot: allocates nothing unless a name is long.
  */
 import { Collection, type CollectionParts } from "./collection.ts";
 import { HashedPages, type HashedPlace } from "./hashed-pages.ts";
-import type { Page, PageContent } from "./page.ts";
+import { INLINE_BYTES_MAX } from "./long-strings.ts";
+import {
+  NO_BYTES,
+  nameHash,
+  type Page,
+  type PageContent,
+  stringBytes,
+  writeString,
+} from "./page.ts";
 
 export abstract class NamedCollection extends Collection {
-  /** The name of the shown element is bytes[from, to), until the next call. */
-  from = 0;
-  to = 0;
   protected readonly hashed: HashedPages;
+  /** The selected name. */
+  protected name: Uint8Array = NO_BYTES;
+  protected nameStart = 0;
+  protected nameEnd = 0;
+  #nameHash = 0;
+  /** Its place in its page; −1: there is no such element. */
+  protected index = -1;
 
   constructor(parts: CollectionParts, content: PageContent) {
     super(parts, content);
-    this.hashed = new HashedPages(this.pages, content);
+    this.hashed = new HashedPages(this.pages, this.strings, content);
   }
 
   /** Shows the element at `index` of a page. */
   protected abstract showIn(page: Page, index: number): void;
 
   protected get largeBytes(): number {
-    return this.root!.hashed.bytes;
+    const { hashed, strings } = this.root!;
+    return hashed.bytes + strings.given * INLINE_BYTES_MAX;
+  }
+
+  /** Selects the name bytes[start, end), and returns its page. Borrows the name. */
+  protected find(bytes: Uint8Array, start: number, end: number): Page {
+    this.name = bytes;
+    this.nameStart = start;
+    this.nameEnd = end;
+    if (this.root === undefined) {
+      this.#nameHash = nameHash(bytes, start, end) | 0;
+      this.index = this.page.find(bytes, start, end, this.#nameHash);
+      return this.page;
+    }
+    const page = this.hashed.select(bytes, start, end);
+    this.index = this.hashed.index;
+    return page;
+  }
+
+  /** The name stays selected. */
+  protected override becomeLarge(): void {
+    const { name, nameStart, nameEnd } = this;
+    super.becomeLarge();
+    this.find(name, nameStart, nameEnd);
+  }
+
+  /** Inserts the selected name into a small collection. Returns where the caller writes `restBytes` behind it. */
+  protected insertName(index: number, restBytes: number): number {
+    const { name, nameStart, nameEnd, page } = this;
+    const at = page.insert(index, stringBytes(nameEnd - nameStart) + restBytes, this.#nameHash);
+    this.index = index;
+    return writeString(page.bytes, at, name, nameStart, nameEnd);
   }
 
   /** Shows the element at `index`: quick for ascending ones. */
@@ -46,7 +91,8 @@ export abstract class NamedCollection extends Collection {
   /** Shows any element. */
   pick(random: () => number): void {
     if (this.root === undefined) {
-      this.show(Math.floor(random() * this.count));
+      this.index = (random() * this.count) | 0;
+      this.showIn(this.page, this.index);
       return;
     }
     const place = this.hashed.pick(random);
@@ -65,7 +111,9 @@ export abstract class NamedCollection extends Collection {
     const { number, next } = this.hashed.scan(cursor);
     const { count } = this.hashed.page(number);
     for (let index = 0; index < count; index++) {
-      this.showIn(this.hashed.page(number), index);
+      const page = this.hashed.page(number);
+      if (this.hashed.isExpired(page, index)) continue;
+      this.showIn(page, index);
       visit();
     }
     return next;

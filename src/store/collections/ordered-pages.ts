@@ -8,18 +8,30 @@
  *
  * A descent by counts finds a position, a descent by keys an element, and the counts on the way add up to its rank. Keys are
  * the elements themselves, compared as bytes; a list has none.
+ *
+ * Hot: only a split allocates.
  */
-import { compareBytes } from "../../base/bytes.ts";
-import { type Page, PageContent, stringBytes, writeString } from "./page.ts";
-import { insertInto, type Parts } from "./parts.ts";
+import { compareBytes, copyBytes, wordAt } from "../../base/bytes.ts";
+import { varintEnd, writeVarint } from "../../base/varint.ts";
+import {
+  NO_BYTES,
+  Page,
+  PageContent,
+  type PagePlace,
+  stringBytes,
+  writeString,
+  writeUint32,
+} from "./page.ts";
+import { appendElement, insertInto, type Parts } from "./parts.ts";
 
 /** Numbers of these pages among all parts of the key. */
 export const ORDERED_BASE = 2 ** 30;
 /** Sizes at which a page is divided. Tuning, not format. */
-export const LEAF_BYTES = 1024;
-const NODE_BYTES = 1024;
-const ENTRY_BYTES = 8;
-const NO_KEY = new Uint8Array(0);
+export const LEAF_BYTES = 512;
+const NODE_BYTES = 512;
+export const ENTRY_BYTES = 8;
+/** A node is split into halves of two entries at least, so 2^32 elements need fewer levels. */
+const LEVELS_MAX = 64;
 
 export interface OrderedState {
   /** 0: there are no elements. */
@@ -30,24 +42,98 @@ export interface OrderedState {
   free: number;
 }
 
-/** A node on the way down, and the entry that was taken. */
-interface Step {
-  readonly number: number;
-  readonly entry: number;
-}
-
-const uint32At = (bytes: Uint8Array, at: number): number =>
-  (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0;
-
-const writeUint32 = (bytes: Uint8Array, at: number, value: number): void => {
-  for (let i = 0; i < 4; i++) bytes[at + i] = value >>> (8 * i);
+/** Offset of an entry's page number. */
+const entryAt = (node: Page, entry: number): number => {
+  const at = node.bodyAt(entry);
+  return node.bytes[at]! < 0x80 ? at + 1 : varintEnd(node.bytes, at);
 };
 
-const compare = (page: Page, skip: number, key: Uint8Array, start: number, end: number): number => {
-  const [from, length] = [page.from + skip, end - start];
-  const mine = page.to - from;
-  const order = compareBytes(page.bytes, from, key, start, Math.min(mine, length));
-  return order !== 0 ? order : mine - length;
+export const childAt = (node: Page, entry: number): number =>
+  wordAt(node.bytes, entryAt(node, entry));
+
+export const countAt = (node: Page, entry: number): number =>
+  wordAt(node.bytes, entryAt(node, entry) + 4) >>> 0;
+
+const addToCount = (node: Page, entry: number, by: number): void => {
+  const at = entryAt(node, entry) + 4;
+  writeUint32(node.bytes, at, wordAt(node.bytes, at) + by);
+};
+
+/** Elements below the entries [from, to). */
+const sumOfCounts = (node: Page, from: number, to: number): number => {
+  let sum = 0;
+  for (let entry = from; entry < to; entry++) sum += countAt(node, entry);
+  return sum;
+};
+
+const countBelow = (page: Page): number =>
+  page.content === PageContent.NODE ? sumOfCounts(page, 0, page.count) : page.count;
+
+const putEntry = (
+  node: Page,
+  entry: number,
+  number: number,
+  count: number,
+  key: Uint8Array,
+): void => {
+  const length = ENTRY_BYTES + key.length;
+  const bodyAt = insertInto(node, entry, stringBytes(length), 0);
+  const at = writeVarint(node.bytes, bodyAt, length + 1);
+  writeUint32(node.bytes, at, number);
+  writeUint32(node.bytes, at + 4, count);
+  copyBytes(key, 0, key.length, node.bytes, at + ENTRY_BYTES);
+};
+
+/** Drops the key of the first entry, which says nothing: a page has no room for four of the longest. */
+const dropFirstKey = (node: Page): void => {
+  if (node.readString(node.bodyAt(0)) - node.from <= NODE_BYTES / 4) return;
+  const number = childAt(node, 0);
+  const count = countAt(node, 0);
+  node.remove(0, 1);
+  putEntry(node, 0, number, count, NO_BYTES);
+};
+
+/** In a node, returns the entry that leads to key[start, end); in a leaf, the number of elements below the key. */
+const search = (page: Page, key: Uint8Array, start: number, end: number): number => {
+  const first = page.content === PageContent.NODE ? 1 : 0;
+  const length = end - start;
+  let low = first;
+  for (let high = page.count; low < high; ) {
+    const middle = (low + high) >> 1;
+    const to = page.readString(page.bodyAt(middle));
+    const from = page.from + first * ENTRY_BYTES;
+    const order =
+      compareBytes(page.bytes, from, key, start, Math.min(to - from, length)) || to - from - length;
+    if (order < first) low = middle + 1;
+    else high = middle;
+  }
+  return low - first;
+};
+
+/** The index that divides the bytes of a page most evenly. */
+const middleOf = (page: Page): number => {
+  let before = 0;
+  let behind = 0;
+  let low = 0;
+  for (let high = page.count; low < high; ) {
+    const index = before <= behind ? low++ : --high;
+    const size = page.bodyEndAt(index) - page.bodyAt(index);
+    if (index < low) before += size;
+    else behind += size;
+  }
+  return low;
+};
+
+/** The shortest key that parts the element or entry at `index` from those before it. It lies in the page. */
+const keyBefore = (page: Page, index: number): Uint8Array => {
+  const { bytes } = page;
+  const to = page.readString(page.bodyAt(index));
+  const { from } = page;
+  if (page.content === PageContent.NODE) return bytes.subarray(from + ENTRY_BYTES, to);
+  page.readString(page.bodyAt(index - 1));
+  let same = 0;
+  while (page.from + same < page.to && bytes[page.from + same] === bytes[from + same]) same++;
+  return bytes.subarray(from, from + same + 1);
 };
 
 export class OrderedPages {
@@ -55,16 +141,17 @@ export class OrderedPages {
   readonly #hasKeys: boolean;
   state: OrderedState = { top: 0, given: 0, free: 0 };
   count = 0;
-  /** Where the last descent has ended. */
-  readonly #path: Step[] = [];
+  /** The last descent: its nodes, the entry that it took in each, and where it has ended. */
+  readonly #nodes = new Int32Array(LEVELS_MAX);
+  readonly #entries = new Int32Array(LEVELS_MAX);
+  #depth = 0;
   #leaf = 0;
   #index = 0;
-  /** The page that at() has shown last, with its first element's rank: the next element is there as a rule. */
-  #shownLeaf = 0;
-  #shownRank = 0;
-  #shownCount = 0;
-  /** Of the parts, when it did. */
-  #shownChanges = -1;
+  /** The rank of that leaf's first element, and its elements. They hold while the parts have had `#leafChanges`. */
+  #leafRank = 0;
+  #leafCount = 0;
+  #leafChanges = 0;
+  readonly #place: PagePlace = { page: new Page(), index: 0 };
 
   constructor(parts: Parts, hasKeys: boolean) {
     this.#parts = parts;
@@ -74,6 +161,13 @@ export class OrderedPages {
   open(state: OrderedState, count: number): void {
     this.state = state;
     this.count = count;
+    this.#leafCount = 0;
+  }
+
+  /** As open(), for a tree whose elements the root does not count. */
+  openCounting(state: OrderedState): void {
+    this.open(state, 0);
+    if (state.top !== 0) this.count = countBelow(this.#read(state.top));
   }
 
   #read(number: number): Page {
@@ -84,157 +178,161 @@ export class OrderedPages {
     return this.#parts.change(ORDERED_BASE + number);
   }
 
-  #childAt(node: Page, entry: number): number {
-    node.readString(node.bodyAt(entry));
-    return uint32At(node.bytes, node.from);
+  #top(): Page {
+    this.#depth = this.#leafCount = 0;
+    this.#leaf = this.state.top;
+    return this.#read(this.#leaf);
   }
 
-  #countAt(node: Page, entry: number): number {
-    node.readString(node.bodyAt(entry));
-    return uint32At(node.bytes, node.from + 4);
+  /** Goes down from the node where the descent is. */
+  #descend(node: Page, entry: number): Page {
+    this.#nodes[this.#depth] = this.#leaf;
+    this.#entries[this.#depth++] = entry;
+    this.#leaf = childAt(node, entry);
+    return this.#read(this.#leaf);
   }
 
-  /** Descends to the element of this rank; `isInsert`: to where an element gets that rank. */
-  #locate(rank: number, isInsert: boolean): Page {
-    this.#path.length = 0;
-    let left = rank;
-    let number = this.state.top;
-    for (;;) {
-      const page = this.#read(number);
-      if (page.content !== PageContent.NODE) {
-        this.#leaf = number;
-        this.#index = left;
-        return page;
-      }
+  #arrive(leaf: Page, rank: number): void {
+    this.#leafRank = rank;
+    this.#leafCount = leaf.count;
+    this.#leafChanges = this.#parts.changes;
+  }
+
+  /** Goes to the element of this rank. As a rule it lies in the leaf of the last descent. */
+  #locate(rank: number): Page {
+    const index = rank - this.#leafRank;
+    if (index < 0 || index >= this.#leafCount || this.#leafChanges !== this.#parts.changes)
+      return this.#descendTo(rank);
+    this.#index = index;
+    return this.#read(this.#leaf);
+  }
+
+  #descendTo(rank: number): Page {
+    let page = this.#top();
+    // The page has `below` elements, from the rank `first` on. Its counts are added up from the nearer end.
+    let first = 0;
+    let below = this.count;
+    while (page.content === PageContent.NODE) {
       let entry = 0;
-      for (; entry < page.count - 1; entry++) {
-        const below = this.#countAt(page, entry);
-        if (isInsert ? left <= below : left < below) break;
-        left -= below;
+      if (2 * (rank - first) < below) {
+        for (below = countAt(page, 0); rank >= first + below; below = countAt(page, ++entry))
+          first += below;
+      } else {
+        entry = page.count;
+        for (first += below; rank < first; first -= below) below = countAt(page, --entry);
       }
-      this.#path.push({ number, entry });
-      number = this.#childAt(page, entry);
+      page = this.#descend(page, entry);
     }
+    this.#index = rank - first;
+    this.#arrive(page, first);
+    return page;
+  }
+
+  /** Goes to where key[start, end) is, or belongs. */
+  #seek(key: Uint8Array, start: number, end: number): void {
+    let page = this.#top();
+    while (page.content === PageContent.NODE)
+      page = this.#descend(page, search(page, key, start, end));
+    this.#index = search(page, key, start, end);
   }
 
   /** The page with the element of this rank, and its place there. */
-  at(rank: number): { readonly page: Page; readonly index: number } {
-    const { changes } = this.#parts;
-    const index = rank - this.#shownRank;
-    if (changes === this.#shownChanges && index >= 0 && index < this.#shownCount)
-      return { page: this.#read(this.#shownLeaf), index };
-    const page = this.#locate(rank, false);
-    this.#shownLeaf = this.#leaf;
-    this.#shownRank = rank - this.#index;
-    this.#shownCount = page.count;
-    this.#shownChanges = changes;
-    return { page, index: this.#index };
+  at(rank: number): PagePlace {
+    this.#place.page = this.#locate(rank);
+    this.#place.index = this.#index;
+    return this.#place;
   }
 
-  /** Number of that page. */
-  leafOf(rank: number): number {
-    this.#locate(rank, false);
-    return this.#leaf;
+  /** How many elements are below key[start, end). */
+  rankOf(key: Uint8Array, start: number, end: number): number {
+    if (this.state.top === 0) return 0;
+    let page = this.#top();
+    let first = 0;
+    let below = this.count;
+    while (page.content === PageContent.NODE) {
+      const entry = search(page, key, start, end);
+      first +=
+        2 * entry < page.count
+          ? sumOfCounts(page, 0, entry)
+          : below - sumOfCounts(page, entry, page.count);
+      below = countAt(page, entry);
+      page = this.#descend(page, entry);
+    }
+    this.#arrive(page, first);
+    return first + search(page, key, start, end);
   }
 
   /** Takes a page of `count` elements, which is not in the tree yet, as its first or last one. */
   attach(number: number, count: number, side: "first" | "last"): void {
-    const { state } = this;
-    this.count += count;
-    if (state.top === 0) {
-      state.top = number;
+    if (this.state.top === 0) {
+      this.state.top = number;
+      this.count = count;
       return;
     }
-    const isFirst = side === "first";
-    this.#locate(isFirst ? 0 : this.count - count, true);
-    const leaf = this.#leaf;
-    const step = this.#path.pop();
-    if (step === undefined) {
-      const top = this.take(PageContent.NODE);
-      const node = this.#change(top);
-      const others = this.count - count;
-      this.#putEntry(node, 0, isFirst ? number : leaf, isFirst ? count : others, NO_KEY);
-      this.#putEntry(node, 1, isFirst ? leaf : number, isFirst ? others : count, NO_KEY);
-      state.top = top;
-      return;
-    }
-    const node = this.#change(step.number);
-    this.#putEntry(node, isFirst ? 0 : node.count, number, count, NO_KEY);
+    this.#locate(side === "first" ? 0 : this.count - 1);
+    const node = this.#ascend();
+    putEntry(node, side === "first" ? 0 : node.count, number, count, NO_BYTES);
     this.#adjust(count);
-    if (node.length > NODE_BYTES && node.count > 3) this.#split(step.number);
+    this.#splitNode(node);
   }
 
   /** Takes the first or last page out of the tree. REQUIRES: there is one. */
   detach(side: "first" | "last"): { number: number; count: number } {
-    const page = this.#locate(side === "first" ? 0 : this.count - 1, false);
-    const end = { number: this.#leaf, count: page.count };
-    this.count -= end.count;
-    this.#adjust(-end.count);
-    this.#removeEmpty(this.#leaf, false);
-    return end;
+    const { count } = this.#locate(side === "first" ? 0 : this.count - 1);
+    const number = this.#leaf;
+    this.#adjust(-count);
+    this.#unlink();
+    return { number, count };
   }
 
-  /** How many elements are below key[start, end); the next add() is at that place. */
-  rankOf(key: Uint8Array, start: number, end: number): number {
-    this.#path.length = 0;
-    if (this.state.top === 0) return 0;
-    let rank = 0;
-    let number = this.state.top;
-    for (;;) {
-      const page = this.#read(number);
-      const isNode = page.content === PageContent.NODE;
-      let low = isNode ? 1 : 0;
-      for (let high = page.count; low < high; ) {
-        const middle = (low + high) >>> 1;
-        page.readString(page.bodyAt(middle));
-        const order = compare(page, isNode ? ENTRY_BYTES : 0, key, start, end);
-        if (isNode ? order <= 0 : order < 0) low = middle + 1;
-        else high = middle;
-      }
-      if (!isNode) {
-        this.#leaf = number;
-        this.#index = low;
-        return rank + low;
-      }
-      const entry = low - 1;
-      for (let before = 0; before < entry; before++) rank += this.#countAt(page, before);
-      this.#path.push({ number, entry });
-      number = this.#childAt(page, entry);
-    }
-  }
-
-  /** Inserts the element bytes[start, end) so that it gets this rank. */
+  /** Inserts an element of `size` bytes so that it gets this rank. `write` writes it at the given place. */
   insert(rank: number, size: number, write: (bytes: Uint8Array, at: number) => void): void {
-    if (this.state.top !== 0) this.#locate(rank, true);
-    this.#add(size, write);
-  }
-
-  /** Inserts a key where it belongs. */
-  add(key: Uint8Array, start: number, end: number): void {
-    this.rankOf(key, start, end);
-    this.#add(stringBytes(end - start), (bytes, at) => writeString(bytes, at, key, start, end));
-  }
-
-  #add(size: number, write: (bytes: Uint8Array, at: number) => void): void {
-    if (this.state.top === 0) {
-      this.state.top = this.#leaf = this.take(PageContent.LIST);
-      this.#index = 0;
+    if (this.state.top === 0) this.#begin();
+    else {
+      this.#locate(Math.max(0, rank - 1));
+      if (rank > 0) this.#index++;
     }
     const page = this.#change(this.#leaf);
     const at = insertInto(page, this.#index, size, 0);
     write(page.bytes, at);
-    this.count++;
+    this.#noteInsert(page);
+  }
+
+  /** Inserts a key where it belongs. REQUIRES: it is not there. */
+  add(key: Uint8Array, start: number, end: number): void {
+    if (this.state.top === 0) this.#begin();
+    else this.#seek(key, start, end);
+    const page = this.#change(this.#leaf);
+    const at = insertInto(page, this.#index, stringBytes(end - start), 0);
+    writeString(page.bytes, at, key, start, end);
+    this.#noteInsert(page);
+  }
+
+  #begin(): void {
+    this.state.top = this.#leaf = this.take(PageContent.LIST);
+    this.#depth = this.#index = 0;
+  }
+
+  #noteInsert(leaf: Page): void {
     this.#adjust(1);
-    if (page.length > LEAF_BYTES && page.count > 1) this.#split(this.#leaf);
+    if (leaf.length <= LEAF_BYTES || leaf.count === 1) return;
+    // Ascending keys, such as times, leave full pages behind.
+    this.#split(leaf, this.#isAtEnd(leaf) ? this.#index : middleOf(leaf));
+  }
+
+  /** Whether the descent has ended at the last element of all. */
+  #isAtEnd(leaf: Page): boolean {
+    if (this.#index < leaf.count - 1) return false;
+    for (let level = 0; level < this.#depth; level++)
+      if (this.#entries[level]! < this.#read(this.#nodes[level]!).count - 1) return false;
+    return true;
   }
 
   /** Adds to the counts on the way down. */
   #adjust(by: number): void {
-    for (const { number, entry } of this.#path) {
-      const node = this.#change(number);
-      const count = this.#countAt(node, entry);
-      writeUint32(node.bytes, node.from + 4, count + by);
-    }
+    this.count += by;
+    for (let level = 0; level < this.#depth; level++)
+      addToCount(this.#change(this.#nodes[level]!), this.#entries[level]!, by);
   }
 
   /** A new page, and its number. */
@@ -242,7 +340,7 @@ export class OrderedPages {
     const { state } = this;
     let number = state.free;
     if (number === 0) number = ++state.given;
-    else state.free = this.#parts.readBytes(ORDERED_BASE + number).readUInt32LE();
+    else state.free = this.#parts.nextFree(ORDERED_BASE + number);
     this.#parts.create(ORDERED_BASE + number, content);
     return number;
   }
@@ -253,93 +351,80 @@ export class OrderedPages {
     this.state.free = number;
   }
 
-  /** Elements below a page. */
-  #below(page: Page): number {
-    if (page.content !== PageContent.NODE) return page.count;
-    let sum = 0;
-    for (let entry = 0; entry < page.count; entry++) sum += this.#countAt(page, entry);
-    return sum;
+  /** Goes one step back up, and returns that node to be changed. Above the top it makes a new one. */
+  #ascend(): Page {
+    if (this.#depth > 0) return this.#change(this.#nodes[--this.#depth]!);
+    const below = this.state.top;
+    this.state.top = this.take(PageContent.NODE);
+    this.#entries[0] = 0;
+    const node = this.#change(this.state.top);
+    putEntry(node, 0, below, this.count, NO_BYTES);
+    return node;
   }
 
-  /** Moves the second half of a page into a new one behind it. The path leads to the page. */
-  #split(number: number): void {
-    const page = this.#change(number);
-    const half = page.count >>> 1;
-    const other = this.take(page.content);
-    const target = this.#change(other);
-    for (let index = half; index < page.count; index++) {
-      const at = page.bodyAt(index);
-      const size = page.bodyEndAt(index) - at;
-      const to = insertInto(target, target.count, size, 0);
-      target.bytes.set(page.bytes.subarray(at, at + size), to);
-    }
-    page.remove(half, page.count - half);
-    const moved = this.#below(target);
-    const key = this.#keyOf(target);
-    const step = this.#path.pop();
-    if (step === undefined) {
-      const top = this.take(PageContent.NODE);
-      const node = this.#change(top);
-      this.#putEntry(node, 0, number, this.#below(page), NO_KEY);
-      this.#putEntry(node, 1, other, moved, key);
-      this.state.top = top;
-      return;
-    }
-    const node = this.#change(step.number);
-    const count = this.#countAt(node, step.entry);
-    writeUint32(node.bytes, node.from + 4, count - moved);
-    this.#putEntry(node, step.entry + 1, other, moved, key);
-    if (node.length > NODE_BYTES && node.count > 3) this.#split(step.number);
+  /** Moves the elements from `index` on into a new page behind `page`, to which the descent leads. */
+  #split(page: Page, index: number): void {
+    const number = this.take(page.content);
+    const target = this.#change(number);
+    for (let each = index; each < page.count; each++) appendElement(page, each, target, 0);
+    if (page.content === PageContent.NODE) dropFirstKey(target);
+    const moved = countBelow(target);
+    const node = this.#ascend();
+    const entry = this.#entries[this.#depth]!;
+    addToCount(node, entry, -moved);
+    dropFirstKey(node);
+    putEntry(node, entry + 1, number, moved, this.#hasKeys ? keyBefore(page, index) : NO_BYTES);
+    page.remove(index, page.count - index);
+    page.compact();
+    this.#splitNode(node);
   }
 
-  /** The least key of a page. */
-  #keyOf(page: Page): Uint8Array {
-    if (!this.#hasKeys) return NO_KEY;
-    page.readString(page.bodyAt(0));
-    const skip = page.content === PageContent.NODE ? ENTRY_BYTES : 0;
-    return Buffer.from(page.bytes.subarray(page.from + skip, page.to));
+  #splitNode(node: Page): void {
+    if (node.length > NODE_BYTES && node.count > 3)
+      this.#split(node, Math.max(2, Math.min(node.count - 2, middleOf(node))));
   }
 
-  #putEntry(node: Page, entry: number, number: number, count: number, key: Uint8Array): void {
-    const bytes = Buffer.alloc(ENTRY_BYTES + key.length);
-    writeUint32(bytes, 0, number);
-    writeUint32(bytes, 4, count);
-    bytes.set(key, ENTRY_BYTES);
-    const at = insertInto(node, entry, stringBytes(bytes.length), 0);
-    writeString(node.bytes, at, bytes, 0, bytes.length);
+  /** Removes `count` elements from this rank on. REQUIRES: they lie in one page. */
+  remove(rank: number, count = 1): void {
+    this.#locate(rank);
+    this.#removeHere(count);
   }
 
-  /** Removes the element of this rank. */
-  remove(rank: number): void {
-    this.#locate(rank, false);
+  /** Removes key[start, end). REQUIRES: it is there. */
+  removeKey(key: Uint8Array, start: number, end: number): void {
+    this.#seek(key, start, end);
+    this.#removeHere(1);
+  }
+
+  #removeHere(count: number): void {
     const page = this.#change(this.#leaf);
-    page.remove(this.#index, 1);
-    this.count--;
-    this.#adjust(-1);
-    if (page.count === 0) this.#removeEmpty(this.#leaf, true);
+    page.remove(this.#index, count);
+    this.#adjust(-count);
+    if (page.count > 0) return;
+    this.release(this.#leaf);
+    this.#unlink();
   }
 
-  /** The page without elements at the end of the path goes, and the nodes that are empty without it. */
-  #removeEmpty(leaf: number, isFree: boolean): void {
-    let number = leaf;
+  /** Takes the leaf of the descent out of the tree, and the nodes that are not needed without it. */
+  #unlink(): void {
+    const { state } = this;
+    this.#leafCount = 0;
     for (;;) {
-      if (isFree || number !== leaf) this.release(number);
-      const step = this.#path.pop();
-      if (step === undefined) {
-        this.state.top = 0;
+      if (this.#depth === 0) {
+        state.top = 0;
         return;
       }
-      const node = this.#change(step.number);
-      node.remove(step.entry, 1);
-      number = step.number;
+      const node = this.#ascend();
+      node.remove(this.#entries[this.#depth]!, 1);
       if (node.count > 0) break;
+      this.release(this.#nodes[this.#depth]!);
     }
     for (;;) {
-      const top = this.#read(this.state.top);
+      const top = this.#read(state.top);
       if (top.content !== PageContent.NODE || top.count > 1) return;
-      const below = this.#childAt(top, 0);
-      this.release(this.state.top);
-      this.state.top = below;
+      const below = childAt(top, 0);
+      this.release(state.top);
+      state.top = below;
     }
   }
 }

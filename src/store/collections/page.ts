@@ -19,15 +19,16 @@
  *
  * A body is made of strings, each a varint (length + 1) and its bytes. One that begins with 0 is a reference of REFERENCE_BYTES to
  * a string in records of its own (long-strings.ts). A list or set has the
- * element, a hash field and value, a sorted set the member and behind it its score, a double of 8 bytes.
+ * element, a hash field and value, a sorted set the member and behind it its score, a double of 8 bytes. A field that expires
+ * has the bytes 0x80 0x00, which begin no string, and its expiry (u48) between name and value.
  *
- * Hot: reads allocate nothing.
+ * Hot: allocates nothing.
  */
-import { copyBytes, equalBytes } from "../../base/bytes.ts";
+import { copyBytes, equalBytes, uint48At, wordAt } from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/varint.ts";
 
-export const PageContent = { LIST: 1, SET: 2, SORTED_SET: 3, HASH: 4, NODE: 6 } as const;
+export const PageContent = { LIST: 1, SET: 2, SORTED_SET: 3, HASH: 4, STREAM: 5, NODE: 6 } as const;
 export type PageContent = (typeof PageContent)[keyof typeof PageContent];
 
 export const EncodingFlag = {
@@ -35,14 +36,21 @@ export const EncodingFlag = {
   LARGE: 1,
   /** A set has had a member that is no integer. */
   NOT_INTEGERS: 2,
+  /** A hash has had a field with an expiry. */
+  EXPIRING: 4,
 } as const;
 
 export const PAGE_BYTES_MAX = 32 * 1024;
 const HEADER_BYTES = 12;
-const SCORE_BYTES = 8;
+export const SCORE_BYTES = 8;
+/** The mark and the expiry of a field. */
+export const FIELD_EXPIRY_BYTES = 8;
+const EXPIRY_MARK = 0x80;
+/** A string below this length has a varint of one byte. */
+const SHORT_BYTES = 0x7f;
 const PLACES = 4;
 export const REFERENCE_BYTES = 15;
-/** Returned by reserve() and resize() when the page would grow beyond PAGE_BYTES_MAX. */
+/** Returned by insert() and rewrite() when the page would grow beyond PAGE_BYTES_MAX. */
 export const NO_ROOM = -1;
 
 const uint16At = (bytes: Uint8Array, at: number): number => bytes[at]! | (bytes[at + 1]! << 8);
@@ -50,6 +58,21 @@ const uint16At = (bytes: Uint8Array, at: number): number => bytes[at]! | (bytes[
 const writeUint16 = (bytes: Uint8Array, at: number, value: number): void => {
   bytes[at] = value;
   bytes[at + 1] = value >>> 8;
+};
+
+export const writeUint32 = (bytes: Uint8Array, at: number, value: number): void => {
+  writeUint16(bytes, at, value);
+  writeUint16(bytes, at + 2, value >>> 16);
+};
+
+export const writeUint48 = (bytes: Uint8Array, at: number, value: number): void => {
+  writeUint32(bytes, at, value | 0);
+  writeUint16(bytes, at + 4, (value / 2 ** 32) | 0);
+};
+
+/** For a few bytes a loop is faster than fill(). */
+const zero = (bytes: Uint8Array, start: number, end: number): void => {
+  for (let at = start; at < end; at++) bytes[at] = 0;
 };
 
 /** The hash by which a page of its own finds a name. It has no seed: a page goes from node to node as it is. */
@@ -61,7 +84,8 @@ const hasNames = (content: PageContent): boolean =>
   content !== PageContent.LIST && content !== PageContent.NODE;
 
 /** Bytes of a string of `length` within a body. */
-export const stringBytes = (length: number): number => varintBytes(length + 1) + length;
+export const stringBytes = (length: number): number =>
+  (length < SHORT_BYTES ? 1 : varintBytes(length + 1)) + length;
 
 /** Writes bytes[start, end) as a string of a body; returns the offset behind it. */
 export const writeString = (
@@ -71,37 +95,66 @@ export const writeString = (
   start: number,
   end: number,
 ): number => {
-  const textAt = writeVarint(target, at, end - start + 1);
+  let textAt = at + 1;
+  if (end - start < SHORT_BYTES) target[at] = end - start + 1;
+  else textAt = writeVarint(target, at, end - start + 1);
   copyBytes(bytes, start, end, target, textAt);
   return textAt + end - start;
 };
 
 const scores = new Float64Array(1);
-const scoreBytes = new Uint8Array(scores.buffer);
+const scoreWords = new Int32Array(scores.buffer);
 
 export const writeScore = (target: Uint8Array, at: number, score: number): number => {
   scores[0] = score;
-  for (let i = 0; i < SCORE_BYTES; i++) target[at + i] = scoreBytes[i]!;
+  writeUint32(target, at, scoreWords[0]!);
+  writeUint32(target, at + 4, scoreWords[1]!);
   return at + SCORE_BYTES;
 };
 
 export const scoreAt = (bytes: Uint8Array, at: number): number => {
-  for (let i = 0; i < SCORE_BYTES; i++) scoreBytes[i] = bytes[at + i]!;
+  scoreWords[0] = wordAt(bytes, at);
+  scoreWords[1] = wordAt(bytes, at + 4);
   return scores[0]!;
 };
 
-const stringEnd = (bytes: Uint8Array, at: number): number =>
-  bytes[at] === 0 ? at + REFERENCE_BYTES : varintEnd(bytes, at) + readVarint(bytes, at) - 1;
+const hasExpiryAt = (bytes: Uint8Array, at: number): boolean =>
+  bytes[at] === EXPIRY_MARK && bytes[at + 1] === 0;
+
+/** The expiry of the field whose name ends at `at`; 0 if it has none. */
+export const fieldExpiryAt = (bytes: Uint8Array, at: number): number =>
+  hasExpiryAt(bytes, at) ? uint48At(bytes, at + 2) : 0;
+
+/** Offset of the value of the field whose name ends at `at`. */
+export const fieldValueAt = (bytes: Uint8Array, at: number): number =>
+  hasExpiryAt(bytes, at) ? at + FIELD_EXPIRY_BYTES : at;
+
+/** Writes the expiry behind a field's name, unless it is 0. Returns the offset of the value. */
+export const writeFieldExpiry = (target: Uint8Array, at: number, expiry: number): number => {
+  if (expiry === 0) return at;
+  writeUint16(target, at, EXPIRY_MARK);
+  writeUint48(target, at + 2, expiry);
+  return at + FIELD_EXPIRY_BYTES;
+};
+
+const stringEnd = (bytes: Uint8Array, at: number): number => {
+  const first = bytes[at]!;
+  if (first > SHORT_BYTES) return varintEnd(bytes, at) + readVarint(bytes, at) - 1;
+  return at + (first === 0 ? REFERENCE_BYTES : first);
+};
 
 /** Offset behind the body at `at`. */
 const bodyEnd = (bytes: Uint8Array, at: number, content: PageContent): number => {
   const end = stringEnd(bytes, at);
   if (content === PageContent.SORTED_SET) return end + SCORE_BYTES;
-  return content === PageContent.HASH ? stringEnd(bytes, end) : end;
+  return content === PageContent.HASH ? stringEnd(bytes, fieldValueAt(bytes, end)) : end;
 };
 
+export const NO_BYTES: Buffer = Buffer.alloc(0);
+const compacted = Buffer.alloc(PAGE_BYTES_MAX);
+
 export class Page {
-  bytes: Uint8Array = new Uint8Array(0);
+  bytes: Uint8Array = NO_BYTES;
   #start = 0;
   content: PageContent = PageContent.LIST;
   encoding = 0;
@@ -164,20 +217,28 @@ export class Page {
 
   /** Sets [from, to) to the string at `at` and returns the offset behind it. */
   readString(at: number): number {
-    this.isReference = this.bytes[at] === 0;
-    if (this.isReference) {
-      this.from = at;
-      this.to = at + REFERENCE_BYTES;
-      return this.to;
-    }
-    this.from = varintEnd(this.bytes, at);
-    this.to = this.from + readVarint(this.bytes, at) - 1;
+    const first = this.bytes[at]!;
+    this.isReference = first === 0;
+    if (first === 0 || first > SHORT_BYTES) return this.#readLongString(at);
+    this.from = at + 1;
+    this.to = at + first;
+    return at + first;
+  }
+
+  #readLongString(at: number): number {
+    this.from = this.isReference ? at : varintEnd(this.bytes, at);
+    this.to = stringEnd(this.bytes, at);
     return this.to;
+  }
+
+  /** Whether the name of an element may have this hash. */
+  mayHaveHash(index: number, hash: number): boolean {
+    return this.bytes[this.#hashes + index] === hash >>> 24;
   }
 
   /**
    * Index of the element with the name bytes[start, end), whose nameHash() is `hash`; −1: there is none. [from, to) is the
-   * name then. REQUIRES: no list.
+   * name then. Passes over references. REQUIRES: no list.
    */
   find(bytes: Uint8Array, start: number, end: number, hash: number): number {
     const mine = this.bytes;
@@ -189,8 +250,8 @@ export class Page {
       if (mine[at] !== wanted) continue;
       const index = at - first;
       this.readString(this.bodyAt(index));
-      if (this.to - this.from === length && equalBytes(mine, this.from, bytes, start, length))
-        return index;
+      if (this.to - this.from !== length || this.isReference) continue;
+      if (equalBytes(mine, this.from, bytes, start, length)) return index;
     }
     return -1;
   }
@@ -206,11 +267,11 @@ export class Page {
     const moved = this.count - index;
     if (hasNames(this.content)) {
       const at = this.#hashes + index;
-      if (moved > 0) bytes.copyWithin(at + 1, at, at + moved);
+      if (moved > 0) copyBytes(bytes, at, at + moved, bytes, at + 1);
       bytes[at] = hash >>> 24;
     }
     const at = this.#offsets + 2 * index;
-    if (moved > 0) bytes.copyWithin(at + 2, at, at + 2 * moved);
+    if (moved > 0) copyBytes(bytes, at, at + 2 * moved, bytes, at + 2);
     writeUint16(bytes, at, this.#bodyBytes);
     this.count++;
     return this.#append(size);
@@ -234,12 +295,16 @@ export class Page {
       const at = this.bodyAt(i);
       this.#unusedBytes += bodyEnd(bytes, at, this.content) - at;
     }
-    const behind = index + count;
-    if (hasNames(this.content))
-      bytes.copyWithin(this.#hashes + index, this.#hashes + behind, this.#hashes + this.count);
-    const end = this.#offsets + 2 * this.count;
-    bytes.copyWithin(this.#offsets + 2 * index, this.#offsets + 2 * behind, end);
+    if (hasNames(this.content)) this.#close(this.#hashes + index, count, this.#hashes + this.count);
+    this.#close(this.#offsets + 2 * index, 2 * count, this.#offsets + 2 * this.count);
     this.count -= count;
+  }
+
+  /** Removes `length` bytes at `at` from the column that ends at `end`. */
+  #close(at: number, length: number, end: number): void {
+    const { bytes } = this;
+    if (at + length < end) copyBytes(bytes, at + length, end, bytes, at);
+    zero(bytes, end - length, end);
   }
 
   /** Moves the element at `from` to `to`, between the others. */
@@ -280,14 +345,21 @@ export class Page {
 
   #addPlaces(): void {
     const { bytes } = this;
-    const [offsets, bodies] = [this.#offsets, this.#bodies];
+    const offsets = this.#offsets;
+    const bodies = this.#bodies;
     this.#places += this.#morePlaces;
     this.#layOut();
-    bytes.copyWithin(this.#bodies, bodies, bodies + this.#bodyBytes);
-    bytes.copyWithin(this.#offsets, offsets, offsets + 2 * this.count);
+    copyBytes(bytes, bodies, bodies + this.#bodyBytes, bytes, this.#bodies);
+    copyBytes(bytes, offsets, offsets + 2 * this.count, bytes, this.#offsets);
+    this.#zeroFreePlaces();
   }
 
-  /** Writes the header: the page is bytes[start, start + length) then. Places that no element uses are zero. */
+  #zeroFreePlaces(): void {
+    zero(this.bytes, this.#hashes + this.count, this.#offsets);
+    zero(this.bytes, this.#offsets + 2 * this.count, this.#bodies);
+  }
+
+  /** Writes the header: the page is bytes[start, start + length) then. */
   seal(): void {
     const { bytes } = this;
     const start = this.#start;
@@ -298,9 +370,6 @@ export class Page {
     writeUint16(bytes, start + 6, this.#bodyBytes);
     writeUint16(bytes, start + 8, this.#unusedBytes);
     writeUint16(bytes, start + 10, 0);
-    if (hasNames(this.content))
-      bytes.fill(0, this.#hashes + this.count, this.#hashes + this.#places);
-    bytes.fill(0, this.#offsets + 2 * this.count, this.#bodies);
   }
 
   /** Whether a copy without what is unused is worth its while. */
@@ -309,31 +378,63 @@ export class Page {
   }
 
   /** Copies the page to target[start…], and shows it there from then on. */
-  moveTo(target: Buffer, start: number): void {
+  moveTo(target: Uint8Array, start: number): void {
     copyBytes(this.bytes, this.#start, this.#start + this.length, target, start);
     this.bytes = target;
     this.#start = start;
     this.#layOut();
   }
 
+  /** Shows a copy of a sealed page, at the start of `target`. */
+  copy(page: Page, target: Uint8Array): void {
+    copyBytes(page.bytes, page.#start, page.#start + page.length, target, 0);
+    this.open(target, 0);
+  }
+
+  /** Drops the unused bytes. */
+  compact(): void {
+    const { bytes } = this;
+    const start = this.#start;
+    this.rebuildIn(compacted);
+    this.moveTo(bytes, start);
+  }
+
   /** Makes a page of the same elements without unused bytes at the start of `target`, and shows it from then on. */
   rebuildIn(target: Buffer): void {
     const { bytes, content } = this;
-    const [hashes, offsets, bodies] = [this.#hashes, this.#offsets, this.#bodies];
+    const hashes = this.#hashes;
+    const offsets = this.#offsets;
+    const bodies = this.#bodies;
     this.bytes = target;
     this.#start = 0;
     this.#places = (this.count + PLACES - 1) & ~(PLACES - 1);
     this.#bodyBytes = this.#unusedBytes = 0;
     this.#layOut();
     if (hasNames(content)) copyBytes(bytes, hashes, hashes + this.count, target, this.#hashes);
+    this.#zeroFreePlaces();
+    // Bodies that follow each other are copied together: bytes[from, to) to `runAt`.
+    let from = 0;
+    let to = 0;
+    let runAt = 0;
     for (let index = 0; index < this.count; index++) {
       const at = bodies + uint16At(bytes, offsets + 2 * index);
-      const end = bodyEnd(bytes, at, content);
+      if (at !== to) {
+        if (from < to) copyBytes(bytes, from, to, target, runAt);
+        from = at;
+        runAt = this.#bodies + this.#bodyBytes;
+      }
+      to = bodyEnd(bytes, at, content);
       writeUint16(target, this.#offsets + 2 * index, this.#bodyBytes);
-      copyBytes(bytes, at, end, target, this.#bodies + this.#bodyBytes);
-      this.#bodyBytes += end - at;
+      this.#bodyBytes += to - at;
     }
+    copyBytes(bytes, from, to, target, runAt);
   }
+}
+
+/** An element of a page. The object is used again by the next call that returns one. */
+export interface PagePlace {
+  page: Page;
+  index: number;
 }
 
 /** What is wrong with the page bytes[start, end); undefined: nothing. For `check`, and for what comes from outside. */

@@ -17,12 +17,14 @@
  *       44     4  records of long strings: numbers given out
  *       48     4  the first free one of them
  *       52     8  seed of the names' hash
- *       60     6  zero
+ *       60     6  the earliest expiry of a field, or 0
  *       66    12  only of a list: first and last page (number u32, elements u16), which the tree does not count
  *
  * Parts are numbered from 0 (hashed pages), ORDERED_BASE (ordered ones) and STRINGS_BASE (long strings) on.
+ *
+ * Hot: readRoot and writeRoot.
  */
-import { uint48At } from "../../base/bytes.ts";
+import { copyBytes } from "../../base/bytes.ts";
 import type { HashedState } from "./hashed-pages.ts";
 import { STRINGS_BASE, type StringsState } from "./long-strings.ts";
 import { ORDERED_BASE, type OrderedState } from "./ordered-pages.ts";
@@ -42,8 +44,9 @@ export interface ListEnd {
 export interface Root {
   count: number;
   version: number;
-  readonly origin: number;
-  readonly content: PageContent;
+  origin: number;
+  content: PageContent;
+  earliestExpiry: number;
   encoding: number;
   readonly hashed: HashedState;
   readonly ordered: OrderedState;
@@ -53,8 +56,13 @@ export interface Root {
 }
 
 export const newRoot = (content: PageContent, encoding: number, seed: number): Root => ({
-  ...{ count: 0, version: 0, origin: 0, content, encoding },
-  hashed: { pageCount: 1, bytes: 0, seedLow: seed, seedHigh: ~seed },
+  count: 0,
+  version: 0,
+  origin: 0,
+  content,
+  earliestExpiry: 0,
+  encoding,
+  hashed: { pageCount: 1, bytes: 0, seedLow: seed | 0, seedHigh: ~seed },
   ordered: { top: 0, given: 0, free: 0 },
   strings: { given: 0, free: 0 },
   first: { number: 0, count: 0 },
@@ -80,52 +88,74 @@ export const partNumberAt = (root: Root, index: number): number => {
 export const rootBytes = (content: number): number =>
   content === PageContent.LIST ? LIST_ROOT_BYTES : ROOT_BYTES;
 
-export const encodeRoot = (root: Root): Buffer => {
-  const { hashed, ordered, strings, first, last } = root;
-  const bytes = Buffer.alloc(rootBytes(root.content));
-  bytes.writeUIntLE(root.count, 0, 6);
-  bytes.writeUIntLE(root.version, 6, 6);
-  bytes.writeUIntLE(root.origin, 12, 6);
-  bytes[ROOT_CONTENT_OFFSET] = root.content;
-  bytes[ROOT_ENCODING_OFFSET] = root.encoding;
-  bytes.writeUIntLE(hashed.bytes, 22, 6);
-  bytes.writeUInt32LE(hashed.pageCount, 28);
-  bytes.writeUInt32LE(ordered.given, 32);
-  bytes.writeUInt32LE(ordered.free, 36);
-  bytes.writeUInt32LE(ordered.top, 40);
-  bytes.writeUInt32LE(strings.given, 44);
-  bytes.writeUInt32LE(strings.free, 48);
-  bytes.writeInt32LE(hashed.seedLow | 0, 52);
-  bytes.writeInt32LE(hashed.seedHigh | 0, 56);
-  if (root.content !== PageContent.LIST) return bytes;
-  bytes.writeUInt32LE(first.number, 66);
-  bytes.writeUInt16LE(first.count, 70);
-  bytes.writeUInt32LE(last.number, 72);
-  bytes.writeUInt16LE(last.count, 76);
-  return bytes;
+const encoded = Buffer.alloc(LIST_ROOT_BYTES);
+const view = new DataView(encoded.buffer, encoded.byteOffset, encoded.length);
+
+/** Small numbers stay integers for the compiler: counts become indexes. */
+const get48 = (at: number): number => {
+  const low = view.getInt32(at, true);
+  const high = view.getUint16(at + 4, true);
+  return high === 0 && low >= 0 ? low : high * 2 ** 32 + (low >>> 0);
 };
 
-export const decodeRoot = (source: Uint8Array, start: number): Root => {
-  const content = source[start + ROOT_CONTENT_OFFSET] as PageContent;
-  const bytes = Buffer.from(source.subarray(start, start + rootBytes(content)));
-  const isList = content === PageContent.LIST;
-  const end = (at: number): ListEnd =>
-    isList
-      ? { number: bytes.readUInt32LE(at), count: bytes.readUInt16LE(at + 4) }
-      : { number: 0, count: 0 };
-  return {
-    ...{ count: uint48At(bytes, 0), version: uint48At(bytes, 6), origin: uint48At(bytes, 12) },
-    ...{ content, encoding: bytes[ROOT_ENCODING_OFFSET]! },
-    hashed: {
-      ...{ bytes: uint48At(bytes, 22), pageCount: bytes.readUInt32LE(28) },
-      ...{ seedLow: bytes.readInt32LE(52), seedHigh: bytes.readInt32LE(56) },
-    },
-    ordered: {
-      ...{ given: bytes.readUInt32LE(32), free: bytes.readUInt32LE(36) },
-      top: bytes.readUInt32LE(40),
-    },
-    strings: { given: bytes.readUInt32LE(44), free: bytes.readUInt32LE(48) },
-    first: end(66),
-    last: end(72),
-  };
+const set48 = (at: number, value: number): void => {
+  view.setInt32(at, value | 0, true);
+  view.setUint16(at + 4, (value / 2 ** 32) | 0, true);
 };
+
+/** Returns a buffer that begins with the rootBytes() of the root. It is valid until the next root is read or written. */
+export const writeRoot = (root: Root): Buffer => {
+  const { hashed, ordered, strings, first, last } = root;
+  set48(0, root.count);
+  set48(6, root.version);
+  set48(12, root.origin);
+  view.setInt32(ROOT_CONTENT_OFFSET, root.content | (root.encoding << 8), true);
+  set48(22, hashed.bytes);
+  view.setInt32(28, hashed.pageCount, true);
+  view.setInt32(32, ordered.given, true);
+  view.setInt32(36, ordered.free, true);
+  view.setInt32(40, ordered.top, true);
+  view.setInt32(44, strings.given, true);
+  view.setInt32(48, strings.free, true);
+  view.setInt32(52, hashed.seedLow, true);
+  view.setInt32(56, hashed.seedHigh, true);
+  set48(60, root.earliestExpiry);
+  view.setInt32(66, first.number, true);
+  view.setUint16(70, first.count, true);
+  view.setInt32(72, last.number, true);
+  view.setUint16(76, last.count, true);
+  return encoded;
+};
+
+/** Fills `root` from the record's value at source[start], and returns it. */
+export const readRoot = (source: Uint8Array, start: number, root: Root): Root => {
+  const { hashed, ordered, strings, first, last } = root;
+  root.content = source[start + ROOT_CONTENT_OFFSET] as PageContent;
+  root.encoding = source[start + ROOT_ENCODING_OFFSET]!;
+  copyBytes(source, start, start + rootBytes(root.content), encoded, 0);
+  root.count = get48(0);
+  root.version = get48(6);
+  root.origin = get48(12);
+  hashed.bytes = get48(22);
+  hashed.pageCount = view.getInt32(28, true);
+  ordered.given = view.getInt32(32, true);
+  ordered.free = view.getInt32(36, true);
+  ordered.top = view.getInt32(40, true);
+  strings.given = view.getInt32(44, true);
+  strings.free = view.getInt32(48, true);
+  hashed.seedLow = view.getInt32(52, true);
+  hashed.seedHigh = view.getInt32(56, true);
+  root.earliestExpiry = get48(60);
+  if (root.content !== PageContent.LIST) return root;
+  first.number = view.getInt32(66, true);
+  first.count = view.getUint16(70, true);
+  last.number = view.getInt32(72, true);
+  last.count = view.getUint16(76, true);
+  return root;
+};
+
+export const encodeRoot = (root: Root): Buffer =>
+  Buffer.from(writeRoot(root).subarray(0, rootBytes(root.content)));
+
+export const decodeRoot = (source: Uint8Array, start: number): Root =>
+  readRoot(source, start, newRoot(PageContent.LIST, 0, 0));

@@ -16,12 +16,8 @@ import {
 import type { Root } from "./root.ts";
 
 export class MemberSet extends NamedCollection {
-  readonly #integersMax: () => number;
-
-  /** `integersMax`: set-max-intset-entries. */
-  constructor(parts: CollectionParts, integersMax: () => number) {
+  constructor(parts: CollectionParts) {
     super(parts, PageContent.SET);
-    this.#integersMax = integersMax;
   }
 
   protected openLarge(root: Root): void {
@@ -32,7 +28,8 @@ export class MemberSet extends NamedCollection {
     this.hashed.begin();
     for (let index = 0; index < page.count; index++) {
       page.readString(page.bodyAt(index));
-      this.#addLarge(page.bytes, page.from, page.to);
+      this.find(page.bytes, page.from, page.to);
+      this.#addLarge();
     }
   }
 
@@ -49,55 +46,35 @@ export class MemberSet extends NamedCollection {
   }
 
   protected showIn(page: Page, index: number): void {
-    page.readString(page.bodyAt(index));
-    this.bytes = page.bytes;
-    this.from = page.from;
-    this.to = page.to;
+    this.showString(page, page.bodyAt(index));
   }
 
   has(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.root === undefined)
-      return this.page.find(bytes, start, end, nameHash(bytes, start, end)) >= 0;
-    this.hashed.select(bytes, start, end);
-    return this.hashed.index >= 0;
+    this.find(bytes, start, end);
+    return this.index >= 0;
   }
 
   /** Adds the member bytes[start, end); whether it is new. */
   add(bytes: Uint8Array, start: number, end: number): boolean {
     if (this.has(bytes, start, end)) return false;
-    const size = stringBytes(end - start);
-    this.makeRoom(size);
-    if (this.root === undefined) {
-      const index = this.#placeOf(bytes, start, end);
-      const at = this.insert(index, size, nameHash(bytes, start, end));
-      writeString(this.page.bytes, at, bytes, start, end);
-    } else {
-      this.refuseLongName(end - start);
-      if (this.encoding === 0 && exactInteger(bytes, start, end) === undefined)
-        this.addEncoding(EncodingFlag.NOT_INTEGERS);
-      this.#addLarge(bytes, start, end);
-    }
-    if (this.count > this.#integersMax()) this.addEncoding(EncodingFlag.LARGE);
+    this.makeRoom(stringBytes(end - start));
+    const value = this.encoding === 0 ? exactInteger(bytes, start, end) : undefined;
+    if (value === undefined) this.addEncoding(EncodingFlag.NOT_INTEGERS);
+    if (this.root !== undefined) this.#addLarge();
+    else this.insertName(value === undefined ? this.count : this.#placeOf(value), 0);
+    if (this.count > this.store.limits.setIntegers) this.addEncoding(EncodingFlag.LARGE);
     return true;
   }
 
-  #addLarge(bytes: Uint8Array, start: number, end: number): void {
-    this.hashed.select(bytes, start, end);
-    this.hashed.put(stringBytes(end - start), (target, at) => {
-      writeString(target, at, bytes, start, end);
-    });
+  #addLarge(): void {
+    this.hashed.put(0);
+    this.hashed.settle();
     this.root!.count = this.hashed.count;
   }
 
-  /** Where a new member of a small set goes. */
-  #placeOf(bytes: Uint8Array, start: number, end: number): number {
+  /** Where a new member of a small set of integers goes. */
+  #placeOf(value: number | bigint): number {
     const { page } = this;
-    if (page.encoding !== 0) return page.count;
-    const value = exactInteger(bytes, start, end);
-    if (value === undefined) {
-      page.encoding |= EncodingFlag.NOT_INTEGERS;
-      return page.count;
-    }
     let low = 0;
     for (let high = page.count; low < high; ) {
       const middle = (low + high) >>> 1;
@@ -110,16 +87,19 @@ export class MemberSet extends NamedCollection {
 
   /** Removes the member bytes[start, end); whether there was one. */
   remove(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.root !== undefined) {
-      if (!this.has(bytes, start, end)) return false;
-      this.hashed.remove();
-      this.root.count = this.hashed.count;
-      return true;
-    }
-    const index = this.page.find(bytes, start, end, nameHash(bytes, start, end));
-    if (index < 0) return false;
-    this.edit();
-    this.page.remove(index, 1);
+    if (!this.has(bytes, start, end)) return false;
+    this.removePicked();
     return true;
+  }
+
+  /** Removes the member that pick() has just shown. */
+  removePicked(): void {
+    if (this.root === undefined) {
+      this.edit();
+      this.page.remove(this.index, 1);
+      return;
+    }
+    this.hashed.remove();
+    this.root.count = this.hashed.count;
   }
 }

@@ -2,10 +2,12 @@
  * A sorted set: members with a score, in the order of the scores, and of the members' bytes where scores are equal. A large one
  * has hashed pages from member to score, and ordered ones of keys that compare as its order does: the score as 8 bytes, then the
  * member.
+ *
+ * Hot: allocates nothing unless a member is long.
  */
-import { compareBytes } from "../../base/bytes.ts";
+import { compareBytes, copyBytes } from "../../base/bytes.ts";
+import { CommandError } from "../interrupt.ts";
 import type { CollectionParts } from "./collection.ts";
-import type { PackedLimits } from "./hash.ts";
 import { NamedCollection } from "./named-collection.ts";
 import { OrderedPages } from "./ordered-pages.ts";
 import {
@@ -13,6 +15,7 @@ import {
   nameHash,
   type Page,
   PageContent,
+  SCORE_BYTES,
   scoreAt,
   stringBytes,
   writeScore,
@@ -20,45 +23,45 @@ import {
 } from "./page.ts";
 import type { Root } from "./root.ts";
 
-const SCORE_BYTES = 8;
+/** Members lie in the ordered pages as they are, and a page has to hold three. */
+export const MEMBER_BYTES_MAX = 8192;
+export const LONG_MEMBER = new CommandError(
+  `ERR a member of a sorted set has at most ${MEMBER_BYTES_MAX} bytes: store it in a hash, and its field here`,
+);
+const SIGN = 1 << 31;
 
-/** The score and the member as bytes that compare as they do. */
-const keyOf = (score: number, member: Uint8Array, start: number, end: number): Buffer => {
-  const key = Buffer.alloc(SCORE_BYTES + end - start);
-  key.writeDoubleBE(score);
-  const isNegative = (key[0]! & 0x80) !== 0;
-  for (let i = 0; i < SCORE_BYTES; i++) key[i] = isNegative ? ~key[i]! : key[i]!;
-  if (!isNegative) key[0] = key[0]! | 0x80;
-  key.set(member.subarray(start, end), SCORE_BYTES);
-  return key;
+/** The key that is being looked for. */
+const key = Buffer.alloc(SCORE_BYTES + MEMBER_BYTES_MAX);
+const keyView = new DataView(key.buffer, key.byteOffset);
+const scoreView = new DataView(new ArrayBuffer(SCORE_BYTES));
+
+/** Begins `key` with bytes that compare as the score does: its sign is flipped, or all its bits if it is negative. */
+const writeKeyScore = (score: number): void => {
+  keyView.setFloat64(0, score === 0 ? 0 : score);
+  const high = keyView.getInt32(0);
+  keyView.setInt32(0, high ^ ((high >> 31) | SIGN));
+  keyView.setInt32(4, keyView.getInt32(4) ^ (high >> 31));
 };
 
-const keyScore = (bytes: Uint8Array, at: number): number => {
-  const score = Buffer.from(bytes.subarray(at, at + SCORE_BYTES));
-  const isNegative = (score[0]! & 0x80) === 0;
-  for (let i = 0; i < SCORE_BYTES; i++) score[i] = isNegative ? ~score[i]! : score[i]!;
-  if (!isNegative) score[0] = score[0]! & 0x7f;
-  return score.readDoubleBE();
+const bigEndianAt = (bytes: Uint8Array, at: number): number =>
+  (bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
+
+/** The score of the key at bytes[at]. */
+export const keyScoreAt = (bytes: Uint8Array, at: number): number => {
+  const high = bigEndianAt(bytes, at);
+  const flipped = ~(high >> 31);
+  scoreView.setInt32(0, high ^ (flipped | SIGN));
+  scoreView.setInt32(4, bigEndianAt(bytes, at + 4) ^ flipped);
+  return scoreView.getFloat64(0);
 };
 
 export class SortedSet extends NamedCollection {
-  /** Of the shown member. */
+  /** The score of the shown member. */
   score = 0;
-  /** What select() has looked for. */
-  #name: Uint8Array = new Uint8Array(0);
-  #nameStart = 0;
-  #nameEnd = 0;
-  #nameHash = 0;
-  #exists = false;
-  /** Its rank in a small set. */
-  #rank = -1;
-  readonly #limits: () => PackedLimits;
-  readonly #ordered: OrderedPages;
+  readonly #ordered = new OrderedPages(this.pages, true);
 
-  constructor(parts: CollectionParts, limits: () => PackedLimits) {
+  constructor(parts: CollectionParts) {
     super(parts, PageContent.SORTED_SET);
-    this.#limits = limits;
-    this.#ordered = new OrderedPages(this.pages, true);
   }
 
   protected openLarge(root: Root): void {
@@ -70,7 +73,7 @@ export class SortedSet extends NamedCollection {
     this.hashed.begin();
     for (let index = 0; index < page.count; index++) {
       const behind = page.readString(page.bodyAt(index));
-      this.select(page.bytes, page.from, page.to);
+      this.find(page.bytes, page.from, page.to);
       this.#putLarge(scoreAt(page.bytes, behind));
     }
   }
@@ -95,7 +98,7 @@ export class SortedSet extends NamedCollection {
     this.bytes = page.bytes;
     this.from = page.from + SCORE_BYTES;
     this.to = page.to;
-    this.score = keyScore(page.bytes, page.from);
+    this.score = keyScoreAt(page.bytes, page.from);
   }
 
   /** Shows any member. */
@@ -104,104 +107,96 @@ export class SortedSet extends NamedCollection {
   }
 
   protected showIn(page: Page, index: number): void {
-    const behind = page.readString(page.bodyAt(index));
-    this.bytes = page.bytes;
-    this.from = page.from;
-    this.to = page.to;
-    this.score = scoreAt(page.bytes, behind);
+    this.score = scoreAt(page.bytes, this.showString(page, page.bodyAt(index)));
   }
 
   /** Makes bytes[start, end) the member that put() and `rank` mean. Whether there is one, which is shown then. Borrows it. */
   select(bytes: Uint8Array, start: number, end: number): boolean {
-    this.#name = bytes;
-    this.#nameStart = start;
-    this.#nameEnd = end;
-    if (this.root === undefined) {
-      this.#nameHash = nameHash(bytes, start, end);
-      this.#rank = this.page.find(bytes, start, end, this.#nameHash);
-      this.#exists = this.#rank >= 0;
-      if (this.#exists) this.showIn(this.page, this.#rank);
-    } else {
-      const page = this.hashed.select(bytes, start, end);
-      this.#exists = this.hashed.index >= 0;
-      if (this.#exists) this.showIn(page, this.hashed.index);
-    }
-    return this.#exists;
+    const page = this.find(bytes, start, end);
+    if (this.index < 0) return false;
+    this.bytes = bytes;
+    this.from = start;
+    this.to = end;
+    this.score = scoreAt(page.bytes, page.to);
+    return true;
+  }
+
+  /** Makes `key` that of the selected member with this score, and returns its length. */
+  #writeKey(score: number): number {
+    writeKeyScore(score);
+    copyBytes(this.name, this.nameStart, this.nameEnd, key, SCORE_BYTES);
+    return SCORE_BYTES + this.nameEnd - this.nameStart;
   }
 
   /** Rank of the selected member. REQUIRES: select() was true. */
   get rank(): number {
-    if (this.root === undefined) return this.#rank;
-    const key = keyOf(this.score, this.#name, this.#nameStart, this.#nameEnd);
-    return this.#ordered.rankOf(key, 0, key.length);
+    if (this.root === undefined) return this.index;
+    return this.#ordered.rankOf(key, 0, this.#writeKey(this.score));
   }
 
   /** Gives the selected member a score, which is no NaN, and its place. −0 becomes 0. */
   put(given: number): void {
-    const score = given + 0;
-    const name = this.#name;
-    const nameStart = this.#nameStart;
-    const nameEnd = this.#nameEnd;
-    const nameBytes = nameEnd - nameStart;
-    const wasSmall = this.root === undefined;
-    this.makeRoom(this.#exists ? 0 : stringBytes(nameBytes) + SCORE_BYTES);
+    const score = given === 0 ? 0 : given;
+    const nameBytes = this.nameEnd - this.nameStart;
+    if (nameBytes > MEMBER_BYTES_MAX) throw LONG_MEMBER;
+    const isNew = this.index < 0;
+    if (isNew) this.makeRoom(stringBytes(nameBytes) + SCORE_BYTES);
     if (this.root === undefined) this.#putSmall(score);
-    else {
-      this.refuseLongName(nameBytes);
-      if (wasSmall) this.select(name, nameStart, nameEnd);
-      this.#putLarge(score);
-    }
-    this.#exists = true;
-    const { entries, valueBytes } = this.#limits();
-    if (this.count > entries || nameBytes > valueBytes) this.addEncoding(EncodingFlag.LARGE);
+    else this.#putLarge(score);
+    this.score = score;
+    const { sortedSetEntries, sortedSetBytes } = this.store.limits;
+    if (isNew && (this.count > sortedSetEntries || nameBytes > sortedSetBytes))
+      this.addEncoding(EncodingFlag.LARGE);
   }
 
   #putSmall(score: number): void {
-    const { page } = this;
-    if (this.#rank >= 0) {
-      const behind = page.readString(page.bodyAt(this.#rank));
-      const place = this.#placeOf(score);
-      writeScore(page.bytes, behind, score);
-      if (place !== this.#rank) page.move(this.#rank, place);
-      this.#rank = place;
+    this.edit();
+    const { page, index } = this;
+    const place = this.#placeOf(score);
+    if (index < 0) {
+      writeScore(page.bytes, this.insertName(place, SCORE_BYTES), score);
       return;
     }
-    const nameBytes = this.#nameEnd - this.#nameStart;
-    this.#rank = this.#placeOf(score);
-    const at = this.insert(this.#rank, stringBytes(nameBytes) + SCORE_BYTES, this.#nameHash);
-    const behind = writeString(page.bytes, at, this.#name, this.#nameStart, this.#nameEnd);
-    writeScore(page.bytes, behind, score);
+    writeScore(page.bytes, page.readString(page.bodyAt(index)), score);
+    if (place !== index) page.move(index, place);
+    this.index = place;
   }
 
   #putLarge(score: number): void {
-    const [name, start, end] = [this.#name, this.#nameStart, this.#nameEnd];
-    if (this.hashed.index >= 0) {
-      const old = keyOf(this.score, name, start, end);
-      this.#ordered.remove(this.#ordered.rankOf(old, 0, old.length));
-    }
-    this.hashed.put(stringBytes(end - start) + SCORE_BYTES, (bytes, at) => {
-      writeScore(bytes, writeString(bytes, at, name, start, end), score);
-    });
-    const key = keyOf(score, name, start, end);
-    this.#ordered.add(key, 0, key.length);
-    this.root!.count = this.hashed.count;
-    this.score = score;
+    const { hashed } = this;
+    if (this.index >= 0) this.#ordered.removeKey(key, 0, this.#writeKey(this.score));
+    this.#ordered.add(key, 0, this.#writeKey(score));
+    const at = hashed.put(SCORE_BYTES);
+    writeScore(hashed.changed.bytes, at, score);
+    hashed.settle();
+    this.root!.count = hashed.count;
   }
 
   /** How many other members of a small set come before the selected one with this score. */
   #placeOf(score: number): number {
-    const own = this.#rank;
+    const own = this.index;
     let low = 0;
     for (let high = this.count - (own < 0 ? 0 : 1); low < high; ) {
       const middle = (low + high) >>> 1;
-      this.show(own >= 0 && middle >= own ? middle + 1 : middle);
+      this.showIn(this.page, own >= 0 && middle >= own ? middle + 1 : middle);
       const isBefore =
         this.score < score ||
-        (this.score === score && this.compare(this.#name, this.#nameStart, this.#nameEnd) < 0);
+        (this.score === score && this.compare(this.name, this.nameStart, this.nameEnd) < 0);
       if (isBefore) low = middle + 1;
       else high = middle;
     }
     return low;
+  }
+
+  /** Returns the number of members with a lower score, and with this one if `isIncluded`. */
+  countBelow(score: number, isIncluded: boolean): number {
+    if (score === (isIncluded ? Infinity : -Infinity)) return isIncluded ? this.count : 0;
+    if (this.root === undefined)
+      return this.countWhile(() => this.score < score || (isIncluded && this.score === score));
+    writeKeyScore(score);
+    // Add 1 to the bytes: that gives the next score.
+    for (let at = SCORE_BYTES - 1; isIncluded && at >= 0; at--) if (++key[at]! <= 0xff) break;
+    return this.#ordered.rankOf(key, 0, SCORE_BYTES);
   }
 
   /** Order of the shown member and bytes[start, end). */
@@ -234,10 +229,11 @@ export class SortedSet extends NamedCollection {
     }
     for (let i = 0; i < count; i++) {
       this.show(rank);
-      const member = Buffer.from(this.bytes.subarray(this.from, this.to));
-      this.hashed.select(member, 0, member.length);
-      this.hashed.remove();
+      copyBytes(this.bytes, this.from, this.to, key, 0);
+      const length = this.to - this.from;
       this.#ordered.remove(rank);
+      this.hashed.select(key, 0, length);
+      this.hashed.remove();
     }
     this.root.count = this.hashed.count;
   }

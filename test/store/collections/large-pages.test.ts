@@ -2,6 +2,7 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { HashedPages, type HashedState } from "../../../src/store/collections/hashed-pages.ts";
+import { LongStrings } from "../../../src/store/collections/long-strings.ts";
 import { OrderedPages, type OrderedState } from "../../../src/store/collections/ordered-pages.ts";
 import {
   type Page,
@@ -22,7 +23,7 @@ class MemoryRecords implements PartRecords {
     const record = this.records.get(number);
     if (record === undefined) return undefined;
     this.#shown = Buffer.concat([Buffer.alloc(3), record]);
-    return { bytes: this.#shown, start: 3, end: this.#shown.length };
+    return { bytes: this.#shown, start: 3, end: this.#shown.length, position: 0 };
   }
 
   write(_version: number, number: number, bytes: Uint8Array, start: number, end: number): void {
@@ -40,6 +41,11 @@ const writeText = (text: Buffer) => (bytes: Uint8Array, at: number) => {
   writeString(bytes, at, text, 0, text.length);
 };
 
+function addSelected(pages: HashedPages): void {
+  pages.put(0);
+  pages.settle();
+}
+
 describe("HashedPages", () => {
   test("holds what a set holds while it grows and shrinks", () => {
     const steps = fc.array(fc.tuple(fc.integer({ min: -2, max: 3 }), fc.nat(3000)), {
@@ -51,7 +57,7 @@ describe("HashedPages", () => {
       const records = new MemoryRecords();
       const parts = new Parts(records);
       const state: HashedState = { pageCount: 1, bytes: 0, seedLow: 5, seedHigh: 9 };
-      const pages = new HashedPages(parts, PageContent.SET);
+      const pages = new HashedPages(parts, new LongStrings(parts), PageContent.SET);
       parts.open(1);
       parts.create(0, PageContent.SET);
       pages.open(state, 0);
@@ -64,7 +70,7 @@ describe("HashedPages", () => {
           pages.select(name, 0, name.length);
           expect(pages.index >= 0).toBe(model.has(text));
           if (kind >= 0) {
-            if (pages.index < 0) pages.put(stringBytes(name.length), writeText(name));
+            if (pages.index < 0) addSelected(pages);
             model.add(text);
           } else if (pages.index >= 0) {
             pages.remove();
@@ -92,14 +98,14 @@ describe("HashedPages", () => {
     const changes = fc.array(fc.integer({ min: -400, max: 400 }), { minLength: 1, maxLength: 20 });
     const property = fc.property(changes, fc.integer({ min: 1, max: 600 }), (steps, staying) => {
       const parts = new Parts(new MemoryRecords());
-      const pages = new HashedPages(parts, PageContent.SET);
+      const pages = new HashedPages(parts, new LongStrings(parts), PageContent.SET);
       parts.open(1);
       parts.create(0, PageContent.SET);
       pages.open({ pageCount: 1, bytes: 0, seedLow: 5, seedHigh: 9 }, 0);
       const add = (text: string) => {
         const name = bytesOf(text);
         pages.select(name, 0, name.length);
-        pages.put(stringBytes(name.length), writeText(name));
+        addSelected(pages);
       };
       for (let i = 0; i < staying; i++) add(`stays ${i}`);
       const met = new Set<string>();
