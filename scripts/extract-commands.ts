@@ -29,6 +29,8 @@ const COLLECTIONS = `hdel hexists hget hgetall hincrby hincrbyfloat hkeys hlen h
   geoadd geodist geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore
   pfadd pfcount pfmerge sort sort_ro`;
 
+const STREAMS = `xack xadd xautoclaim xclaim xdel xlen xpending xrange xread xreadgroup xrevrange xsetid xtrim`;
+
 const PLAIN = `append asking auth bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos copy dbsize debug decr
   decrby del discard dump echo exec exists expire expireat expiretime flushall flushdb get getbit getdel getex getrange
   getset hello incr incrby incrbyfloat info keys lastsave lcs mget monitor move mset msetnx multi persist pexpire
@@ -50,6 +52,8 @@ const CONTAINERS: Record<string, string> = {
   object: "*",
   pubsub: "*",
   slowlog: "*",
+  xgroup: "*",
+  xinfo: "*",
 };
 
 type Json = string | number | readonly Json[] | { readonly [key: string]: Json };
@@ -169,6 +173,7 @@ async function main(port: number): Promise<void> {
   const names = [
     ...words(PLAIN),
     ...words(COLLECTIONS),
+    ...words(STREAMS),
     ...words(PUBSUB),
     ...Object.keys(CONTAINERS),
   ].sort();

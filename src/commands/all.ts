@@ -27,6 +27,11 @@ import { OBJECT_HANDLERS } from "./keys/object.ts";
 import { SCAN_HANDLERS } from "./keys/scan.ts";
 import { PUBSUB_HANDLERS } from "./pubsub/pubsub.ts";
 import { DUMP_HANDLERS } from "./rdb/dump.ts";
+import { STREAM_ENTRY_HANDLERS } from "./streams/stream-entries.ts";
+import { STREAM_GROUP_HANDLERS } from "./streams/stream-groups.ts";
+import { STREAM_INFO_HANDLERS } from "./streams/stream-info.ts";
+import { STREAM_PENDING_HANDLERS } from "./streams/stream-pending.ts";
+import { STREAM_READ_HANDLERS } from "./streams/stream-reads.ts";
 import { BIT_HANDLERS } from "./strings/bits.ts";
 import { BITFIELD_HANDLERS } from "./strings/bits-field.ts";
 import { BIT_OPERATION_HANDLERS } from "./strings/bits-operation.ts";
@@ -65,6 +70,11 @@ export const COMMAND_HANDLERS: Handlers = {
   ...SET_HANDLERS,
   ...SORTED_SET_HANDLERS,
   ...SORTED_SET_OPERATION_HANDLERS,
+  ...STREAM_ENTRY_HANDLERS,
+  ...STREAM_GROUP_HANDLERS,
+  ...STREAM_INFO_HANDLERS,
+  ...STREAM_PENDING_HANDLERS,
+  ...STREAM_READ_HANDLERS,
   ...DUMP_HANDLERS,
   ...EXPIRY_HANDLERS,
   ...KEY_HANDLERS,

@@ -194,6 +194,11 @@ export class BlockedClients {
       if (databaseOfQualified(name) === database) this.#touchName(name);
   }
 
+  /** All keys were deleted: a client that waits in a consumer group gets an error. */
+  touchAll(): void {
+    for (const name of this.#queues.keys()) this.#touchName(name);
+  }
+
   #touchName(key: string): void {
     const queue = this.#queues.get(key);
     if (queue === undefined) return;

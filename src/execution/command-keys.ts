@@ -34,6 +34,17 @@ function sortTarget(request: RequestWords, offset: number): number[] {
   return target < 0 ? [] : [target];
 }
 
+/** Indexes of the keys of XREAD and XREADGROUP: the first half of the words behind STREAMS. A group may be named "streams". */
+function streamKeys(request: RequestWords, offset: number): number[] {
+  for (let at = offset + 1; at < request.count; at++) {
+    const word = request.latin1(at).toLowerCase();
+    if (word === "group") at += 2;
+    if (word !== "streams") continue;
+    return Array.from({ length: (request.count - at - 1) >> 1 }, (_, index) => at + 1 + index);
+  }
+  return [];
+}
+
 /**
  * Indexes of the keys that one specification describes; none if the arguments are invalid. The command's name is the word
  * at `offset`.
@@ -42,6 +53,7 @@ export function keyPlaces(spec: KeySpec, request: RequestWords, offset: number):
   const { begin, keyword, from, keynum, last, step } = spec;
   if (begin === undefined && keyword === undefined)
     return spec.flags.includes("OW") ? sortTarget(request, offset) : [];
+  if (keyword === "STREAMS") return streamKeys(request, offset);
   const keywordAt = keyword === undefined ? 0 : placeOf(request, offset, keyword, from!);
   if (keywordAt < 0) return [];
   const first = begin === undefined ? keywordAt + 1 : offset + begin;

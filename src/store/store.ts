@@ -20,7 +20,7 @@ import type { Log } from "../wal/log.ts";
 import { ColdReads } from "./cold-reads.ts";
 import { copyParts, WRONG_TYPE } from "./collections/collection.ts";
 import { Collections } from "./collections/collections.ts";
-import { decodeRoot, ROOT_ENCODING_OFFSET } from "./collections/root.ts";
+import { ROOT_ENCODING_OFFSET } from "./collections/root.ts";
 import type { CommitPipeline } from "./commit-pipeline.ts";
 import { Databases } from "./databases.ts";
 import { Housekeeping } from "./housekeeping.ts";
@@ -44,6 +44,7 @@ import { contentOf, KeyScan, type ScanPage } from "./scan.ts";
 import { SlotData } from "./slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { StoreStatistics } from "./store-statistics.ts";
+import { Stream } from "./streams/stream.ts";
 import type { TurnWork } from "./turn-work.ts";
 import { type Fold, SYNC_BYTES_MAX, Values } from "./values.ts";
 
@@ -95,6 +96,7 @@ export class Store {
   readonly #cold: ColdReads;
   /** Hashes, lists, sets and sorted sets. */
   readonly collections: Collections;
+  readonly stream: Stream;
   /** The newest record of the selected key after a find() that was true. Valid until the next call. */
   readonly found = new RecordView();
   /** The batch's time: milliseconds since the epoch, never less than the log's clock. */
@@ -124,6 +126,7 @@ export class Store {
       nowMs: () => this.nowMs,
       noteExpired: (expiry) => this.#noteExpired(expiry),
     });
+    this.stream = new Stream(this.#records, this);
     this.#scan = new KeyScan(parts, this.#records);
     this.databases = new Databases(parts, this.#records, this.#values.moves);
     const { log, slotMoves: moves, options } = parts;
@@ -248,6 +251,7 @@ export class Store {
 
   /** Takes back everything since beginUnit(). */
   abortUnit(): void {
+    if (this.#records.hasWrites) this.stream.pages.forget();
     this.#records.abortUnit();
     this.#values.moves.abortUnit();
     this.#work.takeBack(this.largeBytes);
@@ -541,7 +545,7 @@ export class Store {
     const { type, expiry, bytes: source, valueStart, valueEnd } = this.found;
     const value = Buffer.from(source.subarray(valueStart, valueEnd));
     if (type === RecordType.PAGED) {
-      copyParts(this.#records, decodeRoot(value, 0), { bytes, start, end, space }, expiry);
+      copyParts(this.#records, value, { bytes, start, end, space }, expiry);
       return;
     }
     this.space = space;

@@ -56,7 +56,7 @@ describe("lookup", () => {
     expect(find("bitfield\x1fro")).toBeUndefined();
     const noEvict = Buffer.from("no\revict");
     expect(lookupSubcommand(named("client"), noEvict, 0, noEvict.length)).toBeUndefined();
-    for (const name of ["", "ge", "gett", "g\x05t", "g\xc5t", "config|get", "xadd", "mov"]) {
+    for (const name of ["", "ge", "gett", "g\x05t", "g\xc5t", "config|get", "nosuch", "mov"]) {
       expect(find(name)).toBeUndefined();
     }
   });
@@ -165,7 +165,7 @@ describe("bindHandlers", () => {
     const { get, ...rest } = handlers();
     expect(get).toBeDefined();
     expect(() => bindHandlers(rest)).toThrow("no handler for get");
-    const extra = { ...handlers(), xadd: (): string => "" };
-    expect(() => bindHandlers(extra)).toThrow("handlers of unknown commands: xadd");
+    const extra = { ...handlers(), nosuch: (): string => "" };
+    expect(() => bindHandlers(extra)).toThrow("handlers of unknown commands: nosuch");
   });
 });

@@ -12,7 +12,7 @@ import { findAnyForRead } from "../strings/strings.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
 /** Indexed by PageContent, with strings at 0. */
-const TYPE_NAMES = ["string", "list", "set", "zset", "hash"];
+const TYPE_NAMES = ["string", "list", "set", "zset", "hash", "stream"];
 export const typeName = (content: number): string => TYPE_NAMES[content]!;
 
 const NO_SUCH_KEY = "ERR no such key";

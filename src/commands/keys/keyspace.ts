@@ -40,6 +40,7 @@ function flushdb(context: CommandContext): void {
   checkFlushOptions(context);
   breakWatches(server, [store.database]);
   store.removeDatabase();
+  server.blockedClients.touchDatabase(store.database);
   reply.ok();
 }
 
@@ -49,6 +50,7 @@ function flushall(context: CommandContext): void {
   for (const name of server.watchedKeys.keys())
     if (findWatched(store, name)) server.watchedKeys.breakWatches(name);
   store.removeAll();
+  server.blockedClients.touchAll();
   reply.ok();
 }
 

@@ -31,6 +31,7 @@ const INDEX_BYTES = 32;
 
 /** Returns the name that Redis 7.0 gives to the encoding of a collection. */
 function encodingName(content: number, encoding: number): string {
+  if (content === PageContent.STREAM) return "stream";
   if (content === PageContent.LIST) return "quicklist";
   if (content === PageContent.SET) return encoding === 0 ? "intset" : "hashtable";
   const isPacked = (encoding & EncodingFlag.LARGE) === 0;
@@ -95,7 +96,9 @@ function memoryUsage(context: CommandContext): void {
     return;
   }
   const expiryBytes = store.found.expiry === 0 ? 0 : RECORD_EXPIRY_BYTES;
-  const bytes = RECORD_HEADER_BYTES + expiryBytes + request.byteLength(2) + store.valueLength;
+  const isStream = store.collectionContent === PageContent.STREAM;
+  const valueBytes = isStream ? store.stream.open().byteLength : store.valueLength;
+  const bytes = RECORD_HEADER_BYTES + expiryBytes + request.byteLength(2) + valueBytes;
   reply.integer(Math.ceil(bytes / 8) * 8 + INDEX_BYTES);
 }
 

@@ -18,6 +18,7 @@ import { EncodingFlag, PageContent } from "../../store/collections/page.ts";
 import { CommandError, tooLarge } from "../../store/interrupt.ts";
 import { SYNC_BYTES_MAX } from "../../store/values.ts";
 import { reselect, selectCollection } from "../collections/collections.ts";
+import { dumpStream, isStreamPayload, restoreStream } from "../streams/stream-payload.ts";
 import { findAnyForRead } from "../strings/strings.ts";
 import { lengthMax, tooLong } from "../strings/strings-ranges.ts";
 import { BAD_FORMAT } from "./byte-reader.ts";
@@ -150,6 +151,7 @@ const DUMPS = {
   [PageContent.SET]: dumpSet,
   [PageContent.SORTED_SET]: dumpSortedSet,
   [PageContent.HASH]: dumpHash,
+  [PageContent.STREAM]: dumpStream,
 };
 
 const dump = (context: CommandContext): void => {
@@ -305,7 +307,13 @@ const restore = (context: CommandContext): void => {
   }
   const time = timeArgument(context, 2, options.isAbsolute ? PXAT : PX);
   const expiry = ttl === 0 ? 0 : Math.min(time, EXPIRY_MAX);
-  const value = readValue(payload.subarray(0, -FOOTER_BYTES), (bytes) => admitText(context, bytes));
+  const body = payload.subarray(0, -FOOTER_BYTES);
+  const admit = (bytes: number) => admitText(context, bytes);
+  if (isStreamPayload(body)) {
+    restoreStream(context, body, expiry, admit);
+    return;
+  }
+  const value = readValue(body, admit);
   const collection = value.type === "string" ? undefined : collectionOf(context, value, expiry);
   if (collection?.count === 0) throw BAD_FORMAT;
   reselect(context, 1);

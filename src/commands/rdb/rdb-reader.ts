@@ -8,7 +8,7 @@
  *     2  set: count, members         11  set: intset              17  sorted set: listpack
  *     3  sorted set, scores as text  12  sorted set: ziplist      18  list: number of parts, for each 1 and an element,
  *     4  hash: count, fields         13  hash: ziplist                or 2 and a listpack
- *     5  sorted set, scores as doubles
+ *     5  sorted set, scores as doubles                            15, 19  stream (streams/stream-payload.ts)
  *
  * What is packed into one string is a string here, too. A count, or the length of a string, is
  *
@@ -48,9 +48,11 @@ export const RdbType = {
   SORTED_SET_ZIPLIST: 12,
   HASH_ZIPLIST: 13,
   LIST_ZIPLISTS: 14,
+  STREAM: 15,
   HASH_LISTPACK: 16,
   SORTED_SET_LISTPACK: 17,
   LIST_LISTPACKS: 18,
+  STREAM_2: 19,
 } as const;
 
 export const StringKind = { INTEGER_8: 0, INTEGER_16: 1, INTEGER_32: 2, COMPRESSED: 3 } as const;
@@ -76,7 +78,7 @@ export const isFooterRight = (footer: Buffer, crc: Crc64): boolean =>
   footer.readUInt16LE(0) <= RDB_VERSION &&
   checksumBytes(crc).equals(footer.subarray(VERSION_BYTES));
 
-class RdbReader extends ByteReader {
+export class RdbReader extends ByteReader {
   readonly #admit: (bytes: number) => void;
 
   constructor(bytes: Buffer, admit: (bytes: number) => void) {

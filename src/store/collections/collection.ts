@@ -113,7 +113,7 @@ class StoredParts implements PartRecords {
 /** Writes the large collection of the selected key to another key, which is selected then. */
 export const copyParts = (
   records: Records,
-  root: Root,
+  value: Buffer,
   target: {
     readonly bytes: Uint8Array;
     readonly start: number;
@@ -122,6 +122,7 @@ export const copyParts = (
   },
   expiry: number,
 ): void => {
+  const root = decodeRoot(value, 0);
   const { bytes, keyStart, keyEnd } = records.query;
   const key = Buffer.from(bytes.subarray(keyStart, keyEnd));
   const { space } = records;
@@ -142,7 +143,7 @@ export const copyParts = (
     const copy = Buffer.from(part.bytes.subarray(part.start, part.end));
     to.write(version, number, copy, 0, copy.length);
   }
-  const value = encodeRoot({ ...root, version, origin: 0 });
+  value.set(encodeRoot({ ...root, version, origin: 0 }));
   selectTarget();
   records.append(RecordType.PAGED, 0, value, 0, value.length, expiry);
 };

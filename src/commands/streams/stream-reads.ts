@@ -1,0 +1,280 @@
+/**
+ * XREAD and XREADGROUP. With BLOCK a command that finds nothing waits, and runs again when one of its keys is written
+ * (execution/blocked-clients.ts). It has written nothing by then, so it may as well run again on another node.
+ *
+ * Hot: a command that does not wait allocates nothing. The ID and options below are reused by each command.
+ */
+import { isWord } from "../../execution/arguments.ts";
+import { ElementsMissing } from "../../execution/elements-missing.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { Request } from "../../resp/request.ts";
+import { CommandError } from "../../store/interrupt.ts";
+import { GREATEST_ID, StreamId } from "../../store/streams/keys.ts";
+import type { Stream } from "../../store/streams/stream.ts";
+import {
+  BAD_SYNTAX,
+  checkName,
+  enterConsumer,
+  findNamed,
+  idArgument,
+  isOption,
+  noKeyOrGroup,
+  numberArgument,
+  parseId,
+  readStream,
+  selectStream,
+} from "./stream-arguments.ts";
+import {
+  admitList,
+  beginList,
+  endList,
+  idText,
+  replyEntries,
+  replyEntry,
+  replyId,
+} from "./stream-replies.ts";
+
+const NO_WAIT = -1;
+/** Most entries for a client that has waited and gave no COUNT. */
+const WOKEN_COUNT = 1000;
+const UNBALANCED =
+  "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.";
+const LAST_ID_IN_GROUP =
+  "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.";
+const NEW_ENTRIES_WITHOUT_GROUP =
+  "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.";
+const KEY_GONE = "UNBLOCKED the stream key no longer exists";
+const GROUP_GONE = "NOGROUP the consumer group this client was blocked on no longer exists";
+
+class ReadOptions {
+  isGroup = false;
+  count = 0;
+  timeoutMs = NO_WAIT;
+  /** Index of the group's name, which the consumer's follows. */
+  groupAt = 0;
+  needsAck = true;
+  firstKey = 0;
+  keyCount = 0;
+
+  parse(request: Request, isGroup: boolean): void {
+    this.isGroup = isGroup;
+    this.count = this.groupAt = 0;
+    this.timeoutMs = NO_WAIT;
+    this.needsAck = true;
+    let index = 1;
+    while (!isOption(request, index, "streams")) index += this.#parseOption(request, index);
+    this.firstKey = index + 1;
+    const rest = request.count - this.firstKey;
+    if (rest % 2 === 1) throw new CommandError(UNBALANCED);
+    this.keyCount = rest >> 1;
+    if (!isGroup) return;
+    if (this.groupAt === 0) throw new CommandError("ERR Missing GROUP option for XREADGROUP");
+    checkName(request, this.groupAt + 1);
+  }
+
+  /** Returns the number of arguments that the option at `index` takes up. */
+  #parseOption(request: Request, index: number): number {
+    if (isOption(request, index, "count")) {
+      this.count = numberArgument(request, index + 1);
+      return 2;
+    }
+    if (isOption(request, index, "block")) {
+      this.timeoutMs = numberArgument(
+        request,
+        index + 1,
+        "ERR timeout is not an integer or out of range",
+      );
+      if (this.timeoutMs < 0) throw new CommandError("ERR timeout is negative");
+      return 2;
+    }
+    if (index + 2 < request.count && isWord(request, index, "group")) {
+      this.#requireGroup("GROUP");
+      this.groupAt = index + 1;
+      return 3;
+    }
+    if (index === request.count || !isWord(request, index, "noack")) throw BAD_SYNTAX;
+    this.#requireGroup("NOACK");
+    this.needsAck = false;
+    return 1;
+  }
+
+  #requireGroup(option: string): void {
+    if (!this.isGroup)
+      throw new CommandError(
+        `ERR The ${option} option is only supported by XREADGROUP. You called XREAD instead.`,
+      );
+  }
+}
+
+const options = new ReadOptions();
+/** The command reads the entries behind this ID. In a group, GREATEST_ID stands for `>`. */
+const after = new StreamId();
+
+/** Whether the meaning of an ID depends on the moment: `$`, or `+` for the last entry. */
+const isRelative = (request: Request, index: number): boolean =>
+  isWord(request, index, "$") || isWord(request, index, "+");
+
+/** Goes to the group of XREADGROUP, and sets `after`. */
+const openForGroup = (
+  context: CommandContext,
+  stream: Stream,
+  keyAt: number,
+  hasWaited: boolean,
+): void => {
+  const { request } = context;
+  const idAt = keyAt + options.keyCount;
+  if (!findNamed(stream.group, request, options.groupAt)) {
+    if (hasWaited) throw new CommandError(stream.exists ? GROUP_GONE : KEY_GONE);
+    throw new CommandError(
+      `${noKeyOrGroup(request, keyAt, options.groupAt)} in XREADGROUP with GROUP option`,
+    );
+  }
+  if (isWord(request, idAt, ">")) after.set(GREATEST_ID);
+  else if (isWord(request, idAt, "$")) throw new CommandError(LAST_ID_IN_GROUP);
+  else idArgument(request, idAt, after);
+};
+
+/** Sets `after` for XREAD. */
+const readAfter = (
+  context: CommandContext,
+  stream: Stream,
+  idAt: number,
+  hasWaited: boolean,
+): void => {
+  const { request, server, client } = context;
+  if (isWord(request, idAt, ">")) throw new CommandError(NEW_ENTRIES_WITHOUT_GROUP);
+  if (!isRelative(request, idAt)) idArgument(request, idAt, after);
+  else if (hasWaited) {
+    const [, text] = server.blockedClients.resolvedOf(client).find(([index]) => index === idAt)!;
+    parseId(Buffer.from(text, "latin1"), 0, text.length, after);
+  } else if (isWord(request, idAt, "+") && stream.entries.last())
+    after.set(stream.entries.id).step(-1);
+  else after.set(stream.root.lastId);
+};
+
+/** Opens the stream at argument `keyAt`, and sets `after`. A client that has waited gets no WRONGTYPE. */
+const open = (context: CommandContext, keyAt: number, hasWaited: boolean): Stream => {
+  const stream = hasWaited ? selectStream(context, keyAt) : readStream(context, keyAt);
+  if (hasWaited) stream.tryOpen();
+  if (options.isGroup) openForGroup(context, stream, keyAt, hasWaited);
+  else readAfter(context, stream, keyAt + options.keyCount, hasWaited);
+  return stream;
+};
+
+/** Delivers entries from the position on to the group's consumer. */
+const deliver = (context: CommandContext, { entries, group }: Stream): void => {
+  const { reply, store } = context;
+  const list = beginList(reply);
+  let count = 0;
+  do {
+    replyEntry(reply, entries);
+    group.advance(entries.id);
+    if (options.needsAck) group.assign(entries.id, store.nowMs, 1);
+    admitList(context, ++count, Math.min(options.count, entries.count));
+  } while (count < options.count && entries.next());
+  endList(reply, list, count);
+};
+
+/** Delivers the consumer's pending entries behind `after` again. */
+const redeliver = (context: CommandContext, { entries, group }: Stream): void => {
+  const { reply, store } = context;
+  const { pending, consumer } = group;
+  const list = beginList(reply);
+  let count = 0;
+  pending.id.set(after);
+  while (count < options.count && pending.next(consumer)) {
+    if (entries.find(pending.id)) {
+      replyEntry(reply, entries);
+      pending.write(consumer.name, store.nowMs, pending.deliveries + 1);
+    } else {
+      reply.array(2);
+      replyId(reply, pending.id);
+      reply.nullArray();
+    }
+    admitList(context, ++count, Math.min(options.count, consumer.pendingCount));
+  }
+  endList(reply, list, count);
+};
+
+/** Replies the key at `keyAt` with its entries. Returns false, and replies nothing, if it has none for the client. */
+const serve = (context: CommandContext, stream: Stream, keyAt: number): boolean => {
+  const { request, reply } = context;
+  const { entries, group, root } = stream;
+  const isHistory = options.isGroup && after.compare(GREATEST_ID) !== 0;
+  if (!isHistory) {
+    if (options.isGroup) after.set(group.lastId);
+    if (after.compare(root.lastId) >= 0 || !after.step(1) || !entries.seek(after)) return false;
+  }
+  if (reply.protocol === 2) reply.array(2);
+  reply.bulk(request.bytes, request.starts[keyAt]!, request.ends[keyAt]!);
+  if (!options.isGroup) {
+    replyEntries(context, GREATEST_ID, options.count, 1);
+    return true;
+  }
+  enterConsumer(context, options.groupAt + 1);
+  if (isHistory) redeliver(context, stream);
+  else deliver(context, stream);
+  group.save();
+  stream.save();
+  return true;
+};
+
+const missing = (context: CommandContext, hasWaited: boolean): ElementsMissing => {
+  const { request } = context;
+  const { firstKey, keyCount, timeoutMs } = options;
+  const keys: string[] = [];
+  const resolved: [number, string][] = [];
+  for (let keyAt = firstKey; keyAt < firstKey + keyCount; keyAt++) {
+    keys.push(request.latin1(keyAt));
+    if (!hasWaited && isRelative(request, keyAt + keyCount))
+      resolved.push([keyAt + keyCount, idText(selectStream(context, keyAt).open().root.lastId)]);
+  }
+  return new ElementsMissing(keys, timeoutMs, true, resolved);
+};
+
+/** Serves all keys. Returns how many have entries. */
+const serveAll = (context: CommandContext): number => {
+  const { firstKey, keyCount } = options;
+  const end = firstKey + keyCount;
+  if (options.count <= 0) options.count = Number.POSITIVE_INFINITY;
+  // An error at any key comes before the first delivery.
+  if (keyCount > 1) for (let keyAt = firstKey; keyAt < end; keyAt++) open(context, keyAt, false);
+  let served = 0;
+  for (let keyAt = firstKey; keyAt < end; keyAt++)
+    if (serve(context, open(context, keyAt, false), keyAt)) served++;
+  return served;
+};
+
+/** Serves a client that has waited from one key, as Redis 7.0 does. Returns 1, or 0 if it waits on. */
+const serveWoken = (context: CommandContext): number => {
+  const { request, server, client } = context;
+  const { firstKey, keyCount } = options;
+  const servedKey = keyCount > 1 ? server.blockedClients.servedKeyOf(client) : undefined;
+  if (options.count <= 0) options.count = WOKEN_COUNT;
+  for (let keyAt = firstKey; keyAt < firstKey + keyCount; keyAt++) {
+    if (servedKey !== undefined && request.latin1(keyAt) !== servedKey) continue;
+    if (serve(context, open(context, keyAt, true), keyAt)) return 1;
+  }
+  return 0;
+};
+
+const read = (context: CommandContext, isGroup: boolean): void => {
+  const { request, reply, server, client } = context;
+  options.parse(request, isGroup);
+  const mayWait = options.timeoutMs !== NO_WAIT && client.transaction === undefined;
+  const hasWaited = mayWait && server.blockedClients.isWaiting(client);
+  const list = beginList(reply, true);
+  const served = hasWaited ? serveWoken(context) : serveAll(context);
+  if (served > 0) {
+    endList(reply, list, served);
+    return;
+  }
+  reply.length = list;
+  if (mayWait) throw missing(context, hasWaited);
+  reply.nullArray();
+};
+
+export const STREAM_READ_HANDLERS: Handlers = {
+  xread: (context) => read(context, false),
+  xreadgroup: (context) => read(context, true),
+};

@@ -1,0 +1,110 @@
+/**
+ * IDs, entries and lists of them in replies.
+ *
+ * Hot: only IDs beyond 2^53 allocate.
+ */
+import { copyBytes } from "../../base/bytes.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import { admitReply, BYTES_FREE } from "../../execution/reply-memory.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { StreamEntries } from "../../store/streams/entries.ts";
+import { MS, type NameKey, SEQUENCE, type StreamId } from "../../store/streams/keys.ts";
+
+const DASH = 0x2d;
+const ZERO = 0x30;
+const BILLION = 1e9;
+const BILLION_DIGITS = 9;
+/** Length of `*0\r\n`. */
+const EMPTY_LIST_BYTES = 4;
+const text = Buffer.alloc(40);
+
+/** Writes at least `digitsMin` digits of an int32 so that they end at text[end]. Returns their start. */
+const prependDigits = (value: number, end: number, digitsMin: number): number => {
+  let at = end;
+  for (let rest = value | 0; rest > 0 || end - at < digitsMin; ) {
+    const tens = (rest / 10) | 0;
+    text[--at] = ZERO + rest - tens * 10;
+    rest = tens;
+  }
+  return at;
+};
+
+const prependNumber = (value: number, end: number): number => {
+  if (value < BILLION) return prependDigits(value, end, 1);
+  const high = Math.floor(value / BILLION);
+  return prependDigits(high, prependDigits(value - high * BILLION, end, BILLION_DIGITS), 1);
+};
+
+export const idText = ({ view }: StreamId): string =>
+  `${view.getBigUint64(MS)}-${view.getBigUint64(SEQUENCE)}`;
+
+export const replyId = (reply: ReplyWriter, id: StreamId): void => {
+  const ms = id.part(MS);
+  const sequence = id.part(SEQUENCE);
+  if (ms > Number.MAX_SAFE_INTEGER || sequence > Number.MAX_SAFE_INTEGER) {
+    reply.bulkString(idText(id));
+    return;
+  }
+  const dash = prependNumber(sequence, text.length) - 1;
+  text[dash] = DASH;
+  reply.bulk(text, prependNumber(ms, dash), text.length);
+};
+
+export const replyName = (reply: ReplyWriter, name: NameKey): void =>
+  reply.bulk(name.bytes, 0, name.length);
+
+/** Replies the entry at the position. */
+export const replyEntry = (reply: ReplyWriter, entries: StreamEntries): void => {
+  reply.array(2);
+  replyId(reply, entries.id);
+  const count = entries.openBody();
+  reply.array(count);
+  for (let index = 0; index < count; index++) {
+    entries.nextString();
+    reply.bulk(entries.bytes, entries.from, entries.to);
+  }
+};
+
+/** Begins an array or map whose length is not known yet. Returns its place, for endList(). */
+export const beginList = (reply: ReplyWriter, isMap = false): number => {
+  if (isMap) reply.map(0);
+  else reply.array(0);
+  return reply.length - EMPTY_LIST_BYTES;
+};
+
+export const endList = (reply: ReplyWriter, start: number, count: number): void => {
+  if (count < 10) {
+    reply.buffer[start + 1] = ZERO + count;
+    return;
+  }
+  const first = prependNumber(count, text.length);
+  const added = text.length - first - 1;
+  reply.ensure(added);
+  copyBytes(reply.buffer, start + 2, reply.length, reply.buffer, start + 2 + added);
+  copyBytes(text, first, text.length, reply.buffer, start + 1);
+  reply.length += added;
+};
+
+/** Called after `done` of at most `total` elements. Takes memory for a long reply from the budget. */
+export const admitList = (context: CommandContext, done: number, total: number): void => {
+  if (context.reply.length > BYTES_FREE) admitReply(context, Math.min(1, done / total));
+};
+
+/** Replies an array of up to `countMax` entries, from the position up to `bound`, or down to it. */
+export const replyEntries = (
+  context: CommandContext,
+  bound: StreamId,
+  countMax: number,
+  direction: 1 | -1,
+): void => {
+  const { reply } = context;
+  const { entries } = context.store.stream;
+  const list = beginList(reply);
+  let count = 0;
+  while (direction === 1 ? entries.id.compare(bound) <= 0 : entries.id.compare(bound) >= 0) {
+    replyEntry(reply, entries);
+    admitList(context, ++count, Math.min(countMax, entries.count));
+    if (count === countMax || !(direction === 1 ? entries.next() : entries.previous())) break;
+  }
+  endList(reply, list, count);
+};

@@ -1,0 +1,153 @@
+/**
+ * The stream that the current command works on. A store has one such object.
+ *
+ *     select(key) ─► open() ─► read and change `entries`, `group`, `root` ─► save()
+ *
+ * No other key may be selected in between. Pages may reach the log before save(), so a command checks its arguments first.
+ *
+ * Hot: allocates nothing.
+ */
+import { RecordType } from "../../base/record.ts";
+import type { RecordView } from "../../lsm/order-key.ts";
+import { WRONG_TYPE } from "../collections/collection.ts";
+import { PageContent } from "../collections/page.ts";
+import { OLD_NODES } from "../interrupt.ts";
+import type { Records } from "../records.ts";
+import { contentOf } from "../scan.ts";
+import { StreamEntries } from "./entries.ts";
+import { ConsumerGroup } from "./groups.ts";
+import { StreamPages } from "./stream-pages.ts";
+import { StreamRoot } from "./stream-root.ts";
+
+/** Pages that a command frees, beside as many as it has created; and pages that a turn of the background work frees. */
+const COMMAND_PAGES = 32;
+const SWEEP_PAGES = 128;
+/** Streams that are swept at the same time. Others follow when they are used next. */
+const SWEEPS_MAX = 64;
+
+/** What a stream needs of the store. */
+export interface StreamHost {
+  readonly found: RecordView;
+  readonly collections: { readonly mayBegin: boolean };
+  readonly housekeeping: {
+    runAside(space: number, key: Buffer, action: () => void): Promise<void>;
+  };
+  findAny(): boolean;
+}
+
+export class Stream {
+  readonly #records: Records;
+  readonly #host: StreamHost;
+  readonly root = new StreamRoot();
+  readonly pages: StreamPages;
+  readonly entries: StreamEntries;
+  readonly group: ConsumerGroup;
+  /** A key that does not exist is shown as an empty stream. */
+  exists = false;
+  #expiry = 0;
+  /** Versions of the streams whose pages are being freed in the background. */
+  readonly #swept = new Set<number>();
+
+  constructor(records: Records, host: StreamHost) {
+    this.#records = records;
+    this.#host = host;
+    this.pages = new StreamPages(records, this.root);
+    this.entries = new StreamEntries(this.root, this.pages);
+    this.group = new ConsumerGroup(this.root, this.pages);
+  }
+
+  /** Shows the selected key. Throws WRONG_TYPE. */
+  open(): this {
+    if (!this.tryOpen()) throw WRONG_TYPE;
+    return this;
+  }
+
+  /** As open(), but returns false for a key of another type, and shows it as one that does not exist. */
+  tryOpen(): boolean {
+    const { found } = this.#host;
+    const isThere = this.#host.findAny();
+    if (!isThere || contentOf(found) !== PageContent.STREAM) {
+      this.replace(0);
+      return !isThere;
+    }
+    this.exists = true;
+    this.#expiry = found.expiry;
+    this.root.load(found.bytes, found.valueStart, found.valueEnd);
+    this.#openTrees();
+    if (this.root.garbage !== 0) this.#startSweep();
+    return true;
+  }
+
+  /** Begins an empty stream, which save() puts in the place of whatever the selected key holds. */
+  replace(expiry: number): this {
+    this.exists = false;
+    this.#expiry = expiry;
+    this.root.clear();
+    this.root.version = this.#records.nextSequence;
+    this.#openTrees();
+    return this;
+  }
+
+  #openTrees(): void {
+    this.pages.open();
+    this.entries.tree.top = this.root.entriesTop;
+    this.group.tree.top = this.root.groupsTop;
+  }
+
+  /** Bytes of the root and of all pages in use. */
+  get byteLength(): number {
+    return this.root.tail.end + this.root.pageBytes;
+  }
+
+  /** Writes what has changed. A changed group is saved first. */
+  save(): void {
+    const { root, pages } = this;
+    const records = this.#records;
+    if (!this.exists && !this.#host.collections.mayBegin) throw OLD_NODES;
+    root.entriesTop = this.entries.tree.top;
+    root.groupsTop = this.group.tree.top;
+    const storedVersion = this.exists ? root.version : 0;
+    if (pages.hasDropped || pages.createdCount > 0) this.#freePages();
+    pages.flush();
+    root.encode();
+    const { bytes, end } = root.tail;
+    // A version is a sequence, which only a new record uses up.
+    if (root.version !== storedVersion)
+      records.append(RecordType.PAGED, 0, bytes, 0, end, this.#expiry);
+    else records.putPage(RecordType.PAGED, bytes, 0, end, this.#expiry, true);
+    this.exists = true;
+    if (root.garbage !== 0) this.#startSweep();
+  }
+
+  #freePages(): void {
+    const { root, pages } = this;
+    if (root.count === 0 && root.groupCount === 0) {
+      pages.forget();
+      root.renew(this.#records.nextSequence);
+    } else pages.collect(COMMAND_PAGES + pages.createdCount);
+  }
+
+  #startSweep(): void {
+    const { version } = this.root;
+    if (this.#swept.has(version) || this.#swept.size === SWEEPS_MAX) return;
+    this.#swept.add(version);
+    void this.#sweep(this.#records.copySelectedKey(), version);
+  }
+
+  /** Frees pages turn by turn. Ends early if this node may not write the key; the next use of the stream starts it again. */
+  async #sweep(key: Buffer, version: number): Promise<void> {
+    const { root } = this;
+    const { space } = this.#records;
+    for (let hasMore = true; hasMore; ) {
+      hasMore = false;
+      await this.#host.housekeeping.runAside(space, key, () => {
+        this.tryOpen();
+        if (root.garbage === 0 || root.version !== version) return;
+        this.pages.collect(SWEEP_PAGES);
+        this.save();
+        hasMore = root.garbage !== 0;
+      });
+    }
+    this.#swept.delete(version);
+  }
+}
