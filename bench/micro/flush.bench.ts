@@ -144,7 +144,6 @@ for (let round = 0; round < ROUNDS; round++) {
       levels,
       rangeDeletions: [],
       output: outputOptions(0),
-      expiredMax: 1,
     }),
   );
   checksum += result.deltas.reduce((sum, delta) => sum + delta, 0);
@@ -164,7 +163,6 @@ const merged = measure("compaction", records, () =>
     keepSequences: new Uint8Array(SLOT_COUNT),
     output: outputOptions(LEVEL_COUNT - 1),
     bytesPerSecond: 0,
-    expiredMax: 1,
   }),
 );
 checksum += merged.tables.reduce((sum, table) => sum + table.recordCount, 0);

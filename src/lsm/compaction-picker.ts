@@ -12,14 +12,13 @@
  *   2. the level furthest above its aim: the table that rewrites the least below it per byte of its own;
  *   3. tables of which range deletions hide a good part, or anything once they rest; a last level's tables that still
  *      hold tombstones;
- *   4. a table of which newer ones have replaced or deleted much (dead-picker.ts);
- *   5. a sweep of a table that holds many records that expired since the last one.
+ *   4. a table of which newer ones have replaced or deleted much (dead-picker.ts).
  *
  * A table weighs what it has replaced in older ones if that is more than its own bytes, so deletions return space early.
  */
 import { pickDead, rewrite } from "./dead-picker.ts";
 import { firstTableFrom } from "./run-iterator.ts";
-import { EXPIRY_QUANTILES, LEVEL_COUNT, type TableMeta } from "./version-edit.ts";
+import { LEVEL_COUNT, type TableMeta } from "./version-edit.ts";
 
 export interface PickerTuning {
   /** Overlapping flushes in level 0 that are worth merging. */
@@ -40,7 +39,6 @@ export type Space = "busy" | "resting" | "short";
 export interface PickerInput {
   readonly levels: readonly (readonly TableMeta[])[];
   readonly tuning: PickerTuning;
-  readonly clockMs: number;
   /** Records in the table that committed range deletions hide. */
   hiddenRecords(table: TableMeta): number;
   /** No range deletion has come for a while: a table is not written anew for each of many. */
@@ -52,8 +50,6 @@ export interface PickerInput {
   readonly space: Space;
   /** The table cannot be read as a whole, and takes part in nothing. */
   isDamaged(table: TableMeta): boolean;
-  /** The clock of the last complete expiry sweep of the table; 0 if none. */
-  sweptMs(table: TableMeta): number;
 }
 
 export type PickReason =
@@ -62,8 +58,7 @@ export type PickReason =
   | "range deletion"
   | "tombstones"
   | "dead records"
-  | "whole"
-  | "expired records";
+  | "whole";
 
 export interface CompactionPick {
   readonly kind: "compact" | "move";
@@ -78,15 +73,6 @@ export interface CompactionPick {
   readonly newer: readonly TableMeta[];
 }
 
-export interface SweepPick {
-  readonly kind: "sweep";
-  readonly reason: PickReason;
-  readonly level: number;
-  readonly table: TableMeta;
-}
-
-export type Pick = CompactionPick | SweepPick;
-
 /** A merge is worth its price when it rewrites at most this many times what it brings down. */
 const LEVEL0_RATIO = 4;
 /**
@@ -94,22 +80,19 @@ const LEVEL0_RATIO = 4;
  * one after the other, and a table holds many.
  */
 const HIDDEN_SHARE = 0.25;
-/** Share of a table's records that must have expired since the last sweep to read it again. */
-const SWEEP_SHARE = 0.1;
 /**
  * Tables' worth of bytes that one job takes of a level, and that a table may span of the level below: some seconds, which
  * is what writers and a store that closes may have to wait for.
  */
 const JOB_TABLES = 16;
 
-export function pick(input: PickerInput): Pick | undefined {
+export function pick(input: PickerInput): CompactionPick | undefined {
   const base = baseLevel(input.levels, input.tuning);
   return (
     pickLevel0(input, base) ??
     pickBySize(input, base) ??
     pickGarbage(input, base) ??
-    pickDead(input) ??
-    pickSweep(input)
+    pickDead(input)
   );
 }
 
@@ -204,7 +187,7 @@ function spanned(run: readonly TableMeta[], upper: readonly TableMeta[]): TableM
   return run.slice(first, last);
 }
 
-function pickLevel0(input: PickerInput, base: number): Pick | undefined {
+function pickLevel0(input: PickerInput, base: number): CompactionPick | undefined {
   const { levels, tuning } = input;
   let best: { group: TableMeta[]; lower: TableMeta[]; depth: number } | undefined;
   for (const group of overlapGroups(levels[0]!)) {
@@ -227,7 +210,7 @@ function pickLevel0(input: PickerInput, base: number): Pick | undefined {
   });
 }
 
-function pickBySize(input: PickerInput, base: number): Pick | undefined {
+function pickBySize(input: PickerInput, base: number): CompactionPick | undefined {
   const { levels, tuning } = input;
   const targets = levelTargets(levels, tuning);
   let level = 0;
@@ -268,7 +251,7 @@ function pickCheapest(
   });
 }
 
-function pickGarbage(input: PickerInput, base: number): Pick | undefined {
+function pickGarbage(input: PickerInput, base: number): CompactionPick | undefined {
   const { levels } = input;
   const last = lastLevel(levels);
   for (let level = 0; level < LEVEL_COUNT; level++) {
@@ -397,33 +380,4 @@ export function pendingBytes(
     if (excess > 0) pending += excess * (1 + tuning.levelMultiplier);
   }
   return pending;
-}
-
-/** Expiring records of a table whose time has come by `clockMs`, as its quantiles tell. */
-function expiredBy(table: TableMeta, clockMs: number): number {
-  let passed = 0;
-  while (passed < table.expiryQuantiles.length && table.expiryQuantiles[passed]! <= clockMs)
-    passed++;
-  return (table.expiringCount * passed) / EXPIRY_QUANTILES;
-}
-
-function pickSweep(input: PickerInput): Pick | undefined {
-  let best: SweepPick | undefined;
-  let bestShare = 0;
-  input.levels.forEach((tables, level) => {
-    for (const table of tables) {
-      if (table.expiringCount === 0 || input.isDamaged(table)) continue;
-      const sweptMs = input.sweptMs(table);
-      const fresh = expiredBy(table, input.clockMs) - expiredBy(table, sweptMs);
-      const share = fresh / table.recordCount;
-      // After the last expiry of all, one sweep reports the remainder however small.
-      const latest = table.expiryQuantiles.at(-1)!;
-      const isOver = latest <= input.clockMs && latest > sweptMs;
-      if (share < SWEEP_SHARE && !isOver) continue;
-      if (best !== undefined && share <= bestShare) continue;
-      best = { kind: "sweep", reason: "expired records", level, table };
-      bestShare = share;
-    }
-  });
-  return best;
 }

@@ -12,19 +12,18 @@
  * Tables can also be written anew without those above them taking part: newer records of these then hide what they
  * have replaced, and stay where they are. That needs room for what is left of the table, and for nothing else.
  *
- * An expired record stays (only a logged tombstone may remove a key, or counts would drift); it is reported.
+ * An expired record stays (only a logged tombstone may remove a key, or counts would drift).
  * Hot: less than 0.5 µs a record for the merge; see bench/micro/flush.bench.ts.
  */
 import { RecordType } from "../base/record.ts";
 import { ChunkFilter } from "./chunk-filter.ts";
-import { ExpiredCollector } from "./expired-collector.ts";
 import type { RecordIterator } from "./iterator.ts";
 import { MergingIterator } from "./merging-iterator.ts";
-import { isLiveType, positionOf, type RecordView } from "./order-key.ts";
+import { positionOf, type RecordView } from "./order-key.ts";
 import { hiddenBelow } from "./range-deletions.ts";
 import { ReplacedBytes } from "./replaced-bytes.ts";
 import { RunIterator } from "./run-iterator.ts";
-import { type CompactionJob, EMPTY_RESULT, type JobSteps, type SweepJob } from "./storage-job.ts";
+import { type CompactionJob, EMPTY_RESULT, type JobSteps } from "./storage-job.ts";
 import type { TablePool } from "./table-pool.ts";
 import type { TableReader } from "./table-reader.ts";
 import { TableWriter } from "./table-writer.ts";
@@ -39,19 +38,16 @@ const RECORD_OVERHEAD_BYTES = 16;
 export function* runCompaction(job: CompactionJob, pool: TablePool): JobSteps {
   const inputs = job.runs.flat();
   const readers = new ScanReaders(pool, job.output.directory);
-  const expired = new ExpiredCollector(job.expiredMax);
   const replaced = new ReplacedBytes(job.replaced);
   const writer = new TableWriter(pool.fileSystem, job.output, job.cleanSequence, replaced);
   let finished = false;
   try {
-    const kept = yield* merge(job, readers, { writer, expired });
+    const kept = yield* merge(job, readers, writer);
     const tables = writer.finish();
     finished = true;
     return {
       ...EMPTY_RESULT,
       tables,
-      expired: expired.batch(),
-      resumePosition: expired.resumePosition,
       bytesRead: inputs.reduce((sum, table) => sum + table.bytes, 0),
       bytesWritten: tables.reduce((sum, table) => sum + table.bytes, 0),
       droppedCount: inputs.reduce((sum, table) => sum + table.recordCount, 0) - kept,
@@ -88,7 +84,7 @@ class ScanReaders {
 function* merge(
   job: CompactionJob,
   readers: ScanReaders,
-  sinks: { writer: TableWriter; expired: ExpiredCollector },
+  writer: TableWriter,
 ): Generator<number, number, void> {
   const runs = [...job.newer, ...job.runs];
   const merged = new MergingIterator(
@@ -99,7 +95,6 @@ function* merge(
   const hidden = hiddenBelow(job.rangeDeletions);
   const chunks = new ChunkFilter();
   const below = new RangeCursor(job.below);
-  const { clockMs } = job.output;
   const isDropped = (record: RecordView): boolean =>
     record.sequence < hidden[record.slot]! || !chunks.keeps(record) || merged.child < newerCount;
   let kept = 0;
@@ -115,11 +110,8 @@ function* merge(
     if (isDropped(record)) continue;
     const isLowest = !below.covers(record);
     if (isLowest && record.type === RecordType.TOMBSTONE) continue;
-    if (record.expiry !== 0 && record.expiry <= clockMs && isLiveType(record.type)) {
-      sinks.expired.add(record);
-    }
     if (isLowest && job.keepSequences[record.slot] === 0) record.sequence = 0;
-    sinks.writer.add(record);
+    writer.add(record);
     kept++;
   }
   return kept;
@@ -163,36 +155,4 @@ class RangeCursor {
     }
     return this.#starts[this.#at]! <= position;
   }
-}
-
-/** Reads one table from a position on and reports what has expired. */
-export function* runSweep(job: SweepJob, pool: TablePool): JobSteps {
-  const expired = new ExpiredCollector(job.expiredMax);
-  const readers = new ScanReaders(pool, job.directory);
-  let sliceBytes = 0;
-  let bytesRead = 0;
-  try {
-    const iterator = readers.scan(job.table);
-    const from = Math.max(job.fromPosition, job.table.minPosition);
-    for (iterator.seek(from); iterator.isValid() && !expired.isFull; iterator.next()) {
-      const record = iterator.current;
-      sliceBytes += record.valueEnd - record.keyStart + RECORD_OVERHEAD_BYTES;
-      if (sliceBytes >= SLICE_BYTES) {
-        yield sliceBytes;
-        bytesRead += sliceBytes;
-        sliceBytes = 0;
-      }
-      if (record.expiry !== 0 && record.expiry <= job.clockMs && isLiveType(record.type)) {
-        expired.add(record);
-      }
-    }
-  } finally {
-    readers.close();
-  }
-  return {
-    ...EMPTY_RESULT,
-    expired: expired.batch(),
-    resumePosition: expired.resumePosition,
-    bytesRead: bytesRead + sliceBytes,
-  };
 }

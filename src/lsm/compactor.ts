@@ -1,5 +1,5 @@
 /**
- * Keeps the levels in shape: one merge, move or sweep at a time, chosen by the picker after every change.
+ * Keeps the levels in shape: one merge or move at a time, chosen by the picker after every change.
  */
 
 import { assert } from "../base/assert.ts";
@@ -9,13 +9,11 @@ import {
   type CompactionPick,
   cutsOf,
   level0Depth,
-  type Pick,
   type PickerInput,
   pendingBytes,
   pick,
   pickWhole,
   type Space,
-  type SweepPick,
   totalBytes,
 } from "./compaction-picker.ts";
 import { DeadBytes } from "./dead-bytes.ts";
@@ -25,7 +23,7 @@ import type { LsmTuning } from "./lsm-options.ts";
 import { slotOfPosition } from "./order-key.ts";
 import type { RangeDeletionSet } from "./range-deletion-set.ts";
 import { cleanAfterMerge, mayHide } from "./range-deletions.ts";
-import type { ExpiredBatch, OutputOptions, StorageResult } from "./storage-job.ts";
+import type { OutputOptions, StorageResult } from "./storage-job.ts";
 import type { TableStore } from "./table-store.ts";
 import { tableIdOf } from "./table-writer.ts";
 import {
@@ -55,9 +53,7 @@ export interface CompactorOptions extends DiskRoomOptions {
   readonly deletions: RangeDeletionSet;
   readonly tuning: LsmTuning;
   outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions;
-  clockMs(): number;
   onError(error: Error): void;
-  onExpired(batch: ExpiredBatch, again: () => void): void;
 }
 
 export interface CompactorCounters {
@@ -71,8 +67,6 @@ export interface CompactorCounters {
 
 export class Compactor {
   readonly #options: CompactorOptions;
-  /** Table id → clock up to which its expired records have been reported, and where the report stopped. */
-  readonly #swept = new Map<number, { ms: number; resumePosition: number }>();
   readonly #room: DiskRoom;
   readonly #dead = new DeadBytes();
   readonly #damaged = new Set<number>();
@@ -133,11 +127,6 @@ export class Compactor {
     this.schedule();
   }
 
-  /** The table's file has gone. */
-  forget(tableId: number): void {
-    this.#swept.delete(tableId);
-  }
-
   /** The tables, or the clock, have changed: starts what is due unless something runs. */
   schedule(): void {
     const { levels } = this.#options.tables.state;
@@ -177,30 +166,6 @@ export class Compactor {
     while (this.#running !== undefined) await this.#running;
   }
 
-  /** A job that reported what had expired by `ms` wrote these tables. */
-  noteSwept(tables: readonly TableMeta[], result: StorageResult, ms: number): void {
-    for (const table of tables) {
-      const isComplete = result.resumePosition === -1;
-      // Tables are in position order, so those before the stop are complete as well.
-      if (isComplete || table.maxPosition < result.resumePosition) {
-        this.#swept.set(table.id, { ms, resumePosition: 0 });
-      } else {
-        this.#swept.set(table.id, {
-          ms: 0,
-          resumePosition: Math.max(0, Math.min(result.resumePosition, table.maxPosition)),
-        });
-      }
-    }
-  }
-
-  /** Tells of the expired records that a job found in these tables. */
-  reportExpired(tables: readonly TableMeta[], { expired }: StorageResult): void {
-    if (expired === undefined) return;
-    this.#options.onExpired(expired, () => {
-      for (const table of tables) this.#swept.delete(table.id);
-    });
-  }
-
   #readReplaced(levels: VersionState["levels"]): void {
     if (this.#levels === levels) return;
     this.#levels = levels;
@@ -214,7 +179,7 @@ export class Compactor {
   }
 
   /** What is due and has room. */
-  #next(): Pick | undefined {
+  #next(): CompactionPick | undefined {
     const due = this.#due();
     if (due?.kind !== "compact") {
       this.#room.noteNone();
@@ -229,7 +194,7 @@ export class Compactor {
     return this.#room.hasRoomForRest(table.bytes - this.#dead.of(table)) ? dead : undefined;
   }
 
-  #due(): Pick | undefined {
+  #due(): CompactionPick | undefined {
     if (this.#goesOn?.() === false) this.#goesOn = undefined;
     const input = this.#pickerInput();
     const due = pick(input);
@@ -255,19 +220,15 @@ export class Compactor {
     }
   }
 
-  #run(next: Pick): Promise<void> {
-    if (next.kind === "sweep") return this.#sweep(next);
+  #run(next: CompactionPick): Promise<void> {
     return next.kind === "move" ? this.#move(next) : this.#compact(next);
   }
 
   /** A damaged table takes part in nothing until the next start: what it has can still be read, but for a block. */
-  #putAside(failed: Pick, error: Error): void {
+  #putAside(failed: CompactionPick, error: Error): void {
     if (!(error instanceof CorruptionError) || this.#options.tables.failure !== undefined)
       throw error;
-    const tables =
-      failed.kind === "sweep"
-        ? [failed.table]
-        : [...failed.upper, ...failed.lower, ...failed.newer];
+    const tables = [...failed.upper, ...failed.lower, ...failed.newer];
     const id = tableIdOf(error.path.split("/").at(-1)!);
     assert(
       tables.some((table) => table.id === id),
@@ -283,7 +244,6 @@ export class Compactor {
     return {
       levels,
       tuning,
-      clockMs: this.#options.clockMs(),
       hiddenRecords: (table) => this.#hiddenRecords(table, rangeDeletions),
       deadBytes: (table) => this.#dead.of(table),
       replacedBytes: (table) => this.#dead.replacedBy(table),
@@ -291,7 +251,6 @@ export class Compactor {
       space: this.#goesOn !== undefined && this.#space === "resting" ? "busy" : this.#space,
       isDamaged: (table) => this.#damaged.has(table.id),
       areDeletionsResting: this.#goesOn !== undefined || this.#areDeletionsResting,
-      sweptMs: (table) => this.#swept.get(table.id)?.ms ?? 0,
     };
   }
 
@@ -365,7 +324,6 @@ export class Compactor {
         keepSequences: outputLevel === 0 ? EVERY_SLOT : deletions.coveredSlots(),
         output,
         bytesPerSecond: this.#paceOf(chosen),
-        expiredMax: tuning.expiredPerJob,
       });
       if (result === undefined) {
         this.#room.noteFull();
@@ -376,14 +334,10 @@ export class Compactor {
       this.#bytesWritten += result.bytesWritten;
       this.#dead.noteMerge(inputs, result.tables, chosen.reason === "dead records");
       const applied = await tables.apply((current) => compactionEdit(current, chosen, result));
-      if (applied) {
-        for (const table of inputs) this.#swept.delete(table.id);
-        this.noteSwept(result.tables, result, output.clockMs);
-      } else {
+      if (!applied) {
         // A range deletion took an input away meanwhile.
         tables.discard(result.tables);
       }
-      this.reportExpired(result.tables, result);
     } finally {
       release();
     }
@@ -395,38 +349,6 @@ export class Compactor {
     const isUrgent = this.#goesOn !== undefined || this.#space === "short";
     if (isUrgent || level !== outputLevel) return limit;
     return limit === 0 ? GARBAGE_BYTES_PER_SECOND : Math.min(limit, GARBAGE_BYTES_PER_SECOND);
-  }
-
-  async #sweep(chosen: SweepPick): Promise<void> {
-    const { tables, executor, tuning } = this.#options;
-    const clockMs = this.#options.clockMs();
-    const { id, maxPosition } = chosen.table;
-    const before = this.#swept.get(id);
-    const release = tables.retain([chosen.table]);
-    try {
-      const result = await executor.run({
-        kind: "sweep",
-        directory: this.#options.directory,
-        table: chosen.table,
-        fromPosition: before?.resumePosition ?? 0,
-        clockMs,
-        expiredMax: tuning.expiredPerJob,
-        bytesPerSecond: tuning.compactionBytesPerSecond,
-      });
-      this.#bytesRead += result.bytesRead;
-      const isComplete = result.resumePosition === -1;
-      assert(result.resumePosition <= maxPosition, "a sweep stops within its table");
-      // Else an earlier part is to be reported again: the next sweep begins anew.
-      if (this.#swept.get(id) === before) {
-        this.#swept.set(id, {
-          ms: isComplete ? clockMs : (before?.ms ?? 0),
-          resumePosition: isComplete ? 0 : result.resumePosition,
-        });
-      }
-      this.reportExpired([chosen.table], result);
-    } finally {
-      release();
-    }
   }
 }
 

@@ -11,7 +11,6 @@ import { STORED_SLOT_COUNT } from "../base/database.ts";
 import { RecordType } from "../base/record.ts";
 import { ChunkFilter, chunkedVersion } from "./chunk-filter.ts";
 import { CountResolver } from "./count-resolver.ts";
-import { ExpiredCollector } from "./expired-collector.ts";
 import type { FlushSource } from "./flush.ts";
 import { SortedSources } from "./flush-sort.ts";
 import { isLiveType, RecordView } from "./order-key.ts";
@@ -41,11 +40,10 @@ export function* runFlush(job: FlushJob, pool: TablePool): JobSteps {
   // Deletions of the sources are applied to the sources, and older ones hide nothing in them.
   const cleanSequence = last.firstSequence + last.recordCount - 1;
   const writer = new TableWriter(pool.fileSystem, output, cleanSequence, replaced);
-  const expired = new ExpiredCollector(job.expiredMax);
   const deltas = new Float64Array(STORED_SLOT_COUNT);
   let finished = false;
   try {
-    const written = yield* write(job, pool, { sorted, writer, expired, deltas, replaced });
+    const written = yield* write(job, pool, { sorted, writer, deltas, replaced });
     const tables = writer.finish();
     finished = true;
     return {
@@ -53,8 +51,6 @@ export function* runFlush(job: FlushJob, pool: TablePool): JobSteps {
       tables,
       deltas,
       rangeDeletions: sorted.rangeDeletions,
-      expired: expired.batch(),
-      resumePosition: expired.resumePosition,
       bytesWritten: tables.reduce((sum, table) => sum + table.bytes, 0),
       droppedCount: sorted.count - written,
       replacedBytes: replaced.total,
@@ -68,7 +64,6 @@ export function* runFlush(job: FlushJob, pool: TablePool): JobSteps {
 interface FlushState {
   readonly sorted: SortedSources;
   readonly writer: TableWriter;
-  readonly expired: ExpiredCollector;
   readonly deltas: Float64Array;
   readonly replaced: ReplacedBytes;
 }
@@ -89,7 +84,6 @@ function* write(
   });
   const chunks = new ChunkFilter();
   const record = new RecordView();
-  const clockMs = job.output.clockMs;
   const replacements = new Replacements(job.sources, sorted.count, tables, state.replaced);
   let written = 0;
   let isOlderVersion = false;
@@ -104,9 +98,6 @@ function* write(
     if (isMarked) deltas[record.slot]! += delta(state.sorted, i, record, tables);
     if (skips || !chunks.keeps(record)) continue;
     if (record.type === RecordType.TOMBSTONE && !tables.mayHold(record)) continue;
-    if (record.expiry !== 0 && record.expiry <= clockMs && isLiveType(record.type)) {
-      state.expired.add(record);
-    }
     writer.add(record);
     replacements.note(record);
     written++;

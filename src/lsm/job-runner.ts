@@ -1,9 +1,10 @@
 /**
  * Advances storage jobs a step at a time. Short jobs (flush, forget) run one after the other, each before the next step
- * of a long one. Long ones are merges and sweeps, and counts, which read the fingerprints of all tables: they take turns.
+ * of a long one. Long ones are merges, and jobs that only read tables (counts, sweeps): they take turns.
  */
+
 import type { FileSystem } from "../base/file-system.ts";
-import { runCompaction, runSweep } from "./compaction.ts";
+import { runCompaction } from "./compaction.ts";
 import { runFlush, runResolve } from "./flush-job.ts";
 import {
   EMPTY_RESULT,
@@ -12,6 +13,7 @@ import {
   type StorageJob,
   type StorageResult,
 } from "./storage-job.ts";
+import { runSweep } from "./sweep-job.ts";
 import { TablePool } from "./table-pool.ts";
 
 export interface JobOutcome {
@@ -44,10 +46,10 @@ export class JobRunner {
   }
 
   add(job: StorageJob, outcome: JobOutcome): void {
-    const isLong = job.kind === "compact" || job.kind === "sweep";
+    const isLong = job.kind === "compact";
     const bytesPerSecond = isLong ? job.bytesPerSecond : 0;
     const task = { steps: start(job, this.#pool), outcome, bytesPerSecond };
-    if (job.kind === "resolve") this.#counting.push(task);
+    if (job.kind === "resolve" || job.kind === "sweep") this.#counting.push(task);
     else (isLong ? this.#long : this.#short).push(task);
   }
 

@@ -5,7 +5,6 @@ import { assert } from "../base/assert.ts";
 import type { HashSeed } from "../base/order-hash.ts";
 import type { DiskRoomOptions } from "./disk-room.ts";
 import type { StorageExecutor } from "./storage-executor.ts";
-import type { ExpiredBatch } from "./storage-job.ts";
 import type { Compression } from "./table-format.ts";
 
 const KIB = 1024;
@@ -37,7 +36,7 @@ export interface LsmTuning {
   readonly targetTableBytes: number;
   /** Parts of the key space that level 0 is merged in: a power of two. */
   readonly partitions: number;
-  /** Input of merges and sweeps a second; 0: no limit. */
+  /** Input of merges a second; 0: no limit. */
   readonly compactionBytesPerSecond: number;
   /** Expired keys that one job reports. */
   readonly expiredPerJob: number;
@@ -103,17 +102,12 @@ export interface LsmOptions extends DiskRoomOptions {
   /** Owned: close() closes it. */
   readonly executor: StorageExecutor;
   nowMicros(): number;
-  /** What has expired is reported by it, also while nothing is written: it must not stand still then. */
+  /** The time that new tables note as that of their creation. */
   clockMs(): number;
   readonly hashSeed: HashSeed;
   readonly tuning?: Partial<LsmTuning>;
   /** A failure outside any call, or one that a call rejects with too: nothing works after it. */
   onError(error: Error): void;
-  /**
-   * Keys whose time has come, as tables saw them: a newer record may exist. Who cannot remove them all now calls `again`:
-   * their tables report what has expired once more.
-   */
-  onExpired(batch: ExpiredBatch, again: () => void): void;
 }
 
 export function completeTuning(tuning: Partial<LsmTuning> | undefined): LsmTuning {

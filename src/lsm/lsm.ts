@@ -26,6 +26,7 @@ import type { ReadPace } from "./read-pace.ts";
 import type { OutputOptions, StorageResult } from "./storage-job.ts";
 import { FindStatus } from "./table-reader.ts";
 import { TableStore } from "./table-store.ts";
+import { TableSweeps } from "./table-sweeps.ts";
 import {
   countsOf,
   LEVEL_COUNT,
@@ -74,6 +75,7 @@ export class Lsm {
   readonly #tables: TableStore;
   readonly #deletions = new RangeDeletionSet();
   readonly #compactor: Compactor;
+  readonly sweeps: TableSweeps;
   #baseCounts: Float64Array;
   /** Range deletions that the next edit makes durable, ascending by sequence. */
   #committing: RangeDeletion[] = [];
@@ -92,24 +94,18 @@ export class Lsm {
       nowMicros: () => options.nowMicros(),
       onError: (error) => options.onError(error),
       onInstalled: () => this.#onInstalled(),
-      onUnused: (tableId) => {
-        this.#forget(tableId);
-        this.#compactor.forget(tableId);
-      },
+      onUnused: (tableId) => this.#forget(tableId),
     });
     this.#baseCounts = countsOf(this.#tables.state);
     this.#deletions.setCommitted(this.#tables.state.rangeDeletions);
+    this.sweeps = new TableSweeps(options, this.#tuning, this.#tables);
     this.#compactor = new Compactor({
       tables: this.#tables,
       deletions: this.#deletions,
       ...options,
       tuning: this.#tuning,
       outputOptions: (level, bytes, cuts) => this.#outputOptions(level, bytes, cuts),
-      clockMs: () => options.clockMs(),
       onError: (error) => this.#onError(error),
-      onExpired: (batch, again) => {
-        if (!this.#closing) options.onExpired(batch, again);
-      },
     });
     this.#compactor.schedule();
   }
@@ -315,7 +311,6 @@ export class Lsm {
         levels: state.levels,
         rangeDeletions: state.rangeDeletions,
         output,
-        expiredMax: this.#tuning.expiredPerJob,
       });
       if (result === undefined) return false;
       await this.#tables.apply((current) =>
@@ -323,8 +318,6 @@ export class Lsm {
       );
       this.#flushCount++;
       this.#flushBytesWritten += result.bytesWritten;
-      this.#compactor.noteSwept(result.tables, result, output.clockMs);
-      this.#compactor.reportExpired(result.tables, result);
       return true;
     } catch (error) {
       this.#onError(error as Error);
@@ -370,7 +363,7 @@ export class Lsm {
   }
 
   /**
-   * Starts what has become due by the clock alone (reports of expired records), or has found no room on the disk.
+   * Starts what has become due by the clock alone, or has found no room on the disk.
    * Cheap: call it every second or so.
    */
   maintain(space: Space = "busy"): void {
@@ -398,7 +391,7 @@ export class Lsm {
     assert(!this.#flushing, "no flush is in progress at close");
     if (this.#closing) return;
     this.#closing = true;
-    await this.#compactor.close();
+    await Promise.allSettled([this.#compactor.close(), this.sweeps.running]);
     // The executor is told of tables that the last edits take away.
     await this.#tables.settled();
     await this.#options.executor.close();

@@ -74,6 +74,8 @@ export class MemorySegment {
   expiringCount = 0;
   /** The latest expiry of a record, units that were taken back included; 0 without any. */
   latestExpiry = 0;
+  /** No record that is still to be removed expires before this (store/expiry-sweep.ts). */
+  dueMs = Number.POSITIVE_INFINITY;
   /** It holds a deletion of all keys, or of some slots: 1 for each of them. */
   hasRangeDeletion = false;
   readonly deletedSlots: Uint8Array;
@@ -99,6 +101,7 @@ export class MemorySegment {
     this.resolvedRecords = 0;
     this.expiringCount = 0;
     this.latestExpiry = 0;
+    this.dueMs = Number.POSITIVE_INFINITY;
     if (this.hasRangeDeletion) this.deletedSlots.fill(0);
     this.hasRangeDeletion = false;
     this.chains.fill(0);
@@ -121,6 +124,7 @@ export class MemorySegment {
 
   noteExpiry(expiry: number): void {
     this.expiringCount++;
+    if (expiry < this.dueMs) this.dueMs = expiry;
     if (expiry > this.latestExpiry) this.latestExpiry = expiry;
   }
 

@@ -5,13 +5,16 @@
  *   flush     frozen memtables → tables of level 0, and the count deltas of marked records
  *   resolve   the count deltas alone, and how much a flush and merges would free
  *   compact   tables of one or two levels → tables of one level
- *   sweep     reads one table and reports what has expired
+ *   sweep     reports the keys of tables that have expired
  *   forget    closes tables that no later job names
  *
  * A job changes nothing but files with ids that it was given; what becomes of them the caller decides.
  */
+
 import type { FlushSource } from "./flush.ts";
+import type { FoundKeys } from "./found-keys.ts";
 import type { ReplacedPart } from "./replaced-bytes.ts";
+import type { PlainError } from "./storage-message.ts";
 import type { Compression } from "./table-format.ts";
 import type { RangeDeletion, TableMeta } from "./version-edit.ts";
 
@@ -42,7 +45,6 @@ export interface FlushJob {
   /** Committed ones. */
   readonly rangeDeletions: readonly RangeDeletion[];
   readonly output: OutputOptions;
-  readonly expiredMax: number;
 }
 
 export interface ResolveJob {
@@ -76,17 +78,22 @@ export interface CompactionJob {
   readonly keepSequences: Uint8Array;
   readonly output: OutputOptions;
   readonly bytesPerSecond: number;
-  readonly expiredMax: number;
+}
+
+export interface SweptTable {
+  readonly table: TableMeta;
+  /** Whether to begin a new timetable, and so report all keys that have expired. */
+  readonly isFirst: boolean;
 }
 
 export interface SweepJob {
   readonly kind: "sweep";
   readonly directory: string;
-  readonly table: TableMeta;
-  readonly fromPosition: number;
+  readonly tables: readonly SweptTable[];
   readonly clockMs: number;
-  readonly expiredMax: number;
-  readonly bytesPerSecond: number;
+  /** Blocks per entry of a new timetable. */
+  readonly groupBlocks: number;
+  readonly keysMax: number;
 }
 
 export interface ForgetJob {
@@ -97,16 +104,13 @@ export interface ForgetJob {
 
 export type StorageJob = FlushJob | ResolveJob | CompactionJob | SweepJob | ForgetJob;
 
-/** Keys that have expired, packed: key i is keys[keyEnds[i − 1] ?? 0, keyEnds[i]). */
-export interface ExpiredBatch {
-  readonly count: number;
-  readonly slots: Uint16Array;
-  readonly hashes: Uint32Array;
-  /** Sequence of the record that was seen; a newer one may exist. */
-  readonly sequences: Float64Array;
-  readonly expiries: Float64Array;
-  readonly keyEnds: Uint32Array;
-  readonly keys: Uint8Array;
+export interface SweepResult {
+  readonly keys: FoundKeys;
+  /** For each table that the job has reached: the time at which it is due again. */
+  readonly dueMs: readonly number[];
+  readonly blocksRead: number;
+  /** Set if the job has passed over damaged blocks. */
+  readonly damage: PlainError | undefined;
 }
 
 /** One shape for all jobs; fields that a job does not have are empty. */
@@ -117,9 +121,7 @@ export interface StorageResult {
   readonly deltas: Float64Array;
   /** Those found in the sources. */
   readonly rangeDeletions: readonly RangeDeletion[];
-  readonly expired: ExpiredBatch | undefined;
-  /** Where expired keys stopped being collected because there were too many; -1 when all were. */
-  readonly resumePosition: number;
+  readonly swept?: SweepResult;
   readonly bytesRead: number;
   readonly bytesWritten: number;
   /** Input records that are in no output. */
@@ -132,8 +134,6 @@ export const EMPTY_RESULT: StorageResult = {
   tables: [],
   deltas: new Float64Array(0),
   rangeDeletions: [],
-  expired: undefined,
-  resumePosition: -1,
   bytesRead: 0,
   bytesWritten: 0,
   droppedCount: 0,

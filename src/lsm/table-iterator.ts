@@ -172,6 +172,14 @@ export class TableIterator implements RecordIterator {
     this.#decode();
   }
 
+  /** Visits the records of one block, and reads no other. The iterator is not positioned afterwards. */
+  eachInBlock(block: number, visit: (record: RecordView) => void): void {
+    for (this.#load(block); this.#record < this.#count; this.#record++) {
+      this.#decode();
+      visit(this.current);
+    }
+  }
+
   #load(block: number): void {
     // Not valid while the source may throw.
     this.#count = 0;

@@ -19,6 +19,8 @@ export class TablePool {
   readonly fileSystem: FileSystem;
   readonly files: OpenFiles;
   readonly memory = new TableMemory(DEFAULT_TUNING.tableMemoryBytes);
+  /** By table id: see sweep-job.ts. */
+  readonly timetables = new Map<number, Float64Array>();
   #cache = new BlockCache(CACHE_BYTES);
   readonly #readers = new Map<number, TableReader>();
 
@@ -55,6 +57,7 @@ export class TablePool {
   forget(id: number): void {
     this.#readers.get(id)?.close();
     this.#readers.delete(id);
+    this.timetables.delete(id);
   }
 
   /** Also blocks, which are known by their tables' ids. */

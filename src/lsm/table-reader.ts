@@ -13,7 +13,6 @@ import { findInBlock, openBlock } from "./block.ts";
 import { type BlockCache, type CacheSlots, OFFSET_MASK, SLAB_SHIFT } from "./block-cache.ts";
 import { Filter } from "./filter.ts";
 import { FingerprintColumn } from "./fingerprint-column.ts";
-import type { RecordIterator } from "./iterator.ts";
 import { type OpenFiles, TableFile } from "./open-files.ts";
 import type { KeyQuery, RecordView } from "./order-key.ts";
 import type { ReadPace } from "./read-pace.ts";
@@ -216,7 +215,7 @@ export class TableReader implements BlockSource, HeldTable {
     into.set(bytes, base, base + this.#cache.payloadBytesAt(location));
   }
 
-  iterator(options: TableIteratorOptions): RecordIterator {
+  iterator(options: TableIteratorOptions): TableIterator {
     const index = this.#index ?? this.#loadIndex();
     const source = options.useCache
       ? this

@@ -74,6 +74,7 @@ export class TableStatistics {
       keyBytes: this.#keyBytes,
       valueBytes: this.#valueBytes,
       expiringCount: this.#expiringCount,
+      ...(this.#minExpiry > 0 && { minExpiryMs: this.#minExpiry }),
       expiryQuantilesMs: this.#quantiles(),
     };
   }

@@ -1,63 +1,88 @@
 /** Expired keys in memory, found by looking through the records of unflushed segments. */
-import {
-  expiryAt,
-  hashAt,
-  keyBytesAt,
-  keyStartAt,
-  RecordType,
-  slotAt,
-  subKeyBytesAt,
-  typeAt,
-} from "../base/record.ts";
+
+import { expiryAt, hashAt, keyBytesAt, keyStartAt, slotAt, subKeyBytesAt } from "../base/record.ts";
 import { OFFSET_COUNT_UNKNOWN } from "../lsm/flush.ts";
+import { type FoundKeys, KeyCollector } from "../lsm/found-keys.ts";
 import type { Memtable } from "../lsm/memtable.ts";
 import { emptyQuery } from "../lsm/order-key.ts";
 import type { Segment } from "../wal/segment.ts";
+import type { Resident } from "./resident.ts";
 import type { Segments } from "./segments.ts";
 
+const GROUP_RECORDS = 32;
+/** Groups that are read in one turn. */
+const TURN_GROUPS = 512;
+const NEVER = Number.POSITIVE_INFINITY;
+
 /**
- * Looks through records that carry an expiry in unflushed segments, a bounded number per call, and tells of each
- * one whose time has come and that is still its key's newest: of others again and again, since nothing removes them.
+ * Keeps a timetable for each segment: the earliest expiry in each group of records. It reads only groups that are due. A key is
+ * reported again until it has been removed.
  */
 export class ExpirySweep {
   readonly #segments: Segments;
   readonly #memtable: Memtable;
   readonly #query = emptyQuery();
-  #number = 0;
-  #ordinal = 0;
+  /** Entries exist for complete groups only. */
+  readonly #timetables = new WeakMap<Resident, number[]>();
 
   constructor(segments: Segments, memtable: Memtable) {
     this.#segments = segments;
     this.#memtable = memtable;
   }
 
-  /** Looks at `count` records; `visit` gets the key of each that has expired at `nowMs`. */
-  step(
-    count: number,
-    nowMs: number,
-    visit: (bytes: Buffer, start: number, end: number, slot: number) => void,
-  ): void {
-    let left = count;
-    for (const { segment, memory } of this.#segments.unflushed) {
-      if (memory.expiringCount === 0 || segment.number < this.#number) continue;
-      if (segment.number > this.#number) {
-        this.#number = segment.number;
-        this.#ordinal = 0;
+  /** Yields the keys that have expired at `nowMs`, after each turn's worth of work. */
+  *expired(nowMs: number): Generator<FoundKeys> {
+    for (const resident of this.#segments.unflushed)
+      if (resident.phase !== "flushed" && resident.memory.dueMs <= nowMs)
+        yield* this.#readSegment(resident, nowMs);
+  }
+
+  *#readSegment(resident: Resident, nowMs: number): Generator<FoundKeys> {
+    const { memory } = resident;
+    const timetable = this.#timetables.get(resident) ?? [];
+    this.#timetables.set(resident, timetable);
+    let keys = new KeyCollector(TURN_GROUPS * GROUP_RECORDS);
+    let dueMs = NEVER;
+    for (let group = 0, read = 0; group * GROUP_RECORDS < memory.recordCount; group++) {
+      if (read === TURN_GROUPS || keys.isFull) {
+        yield keys.finish();
+        // Its arena may hold another segment by now.
+        if (resident.phase === "flushed") return;
+        keys = new KeyCollector(TURN_GROUPS * GROUP_RECORDS);
+        read = 0;
       }
-      for (; this.#ordinal < memory.recordCount; this.#ordinal++) {
-        if (left-- === 0) return;
-        const offset = memory.offsets[this.#ordinal]! & ~OFFSET_COUNT_UNKNOWN;
-        const words = segment.words;
-        const expiry = expiryAt(words, offset);
-        if (expiry === 0 || expiry > nowMs || subKeyBytesAt(words, offset) !== 0) continue;
-        if (typeAt(words, offset) === RecordType.RANGE_DELETION) continue;
-        if (!this.#isNewest(segment, offset)) continue;
-        const { keyStart, keyEnd, slot } = this.#query;
-        visit(segment.bytes, keyStart, keyEnd, slot);
+      let groupMs = timetable[group] ?? 0;
+      if (groupMs <= nowMs) {
+        read++;
+        groupMs = this.#readGroup(resident, group, nowMs, keys);
+        if ((group + 1) * GROUP_RECORDS <= memory.recordCount) timetable[group] = groupMs;
       }
+      dueMs = Math.min(dueMs, groupMs);
     }
-    this.#number = 0;
-    this.#ordinal = 0;
+    memory.dueMs = dueMs;
+    yield keys.finish();
+  }
+
+  /** Collects the expired keys of a group. Returns when the group is due again. */
+  #readGroup(
+    { segment, memory }: Resident,
+    group: number,
+    nowMs: number,
+    keys: KeyCollector,
+  ): number {
+    const end = Math.min(memory.recordCount, (group + 1) * GROUP_RECORDS);
+    let dueMs = NEVER;
+    for (let ordinal = group * GROUP_RECORDS; ordinal < end; ordinal++) {
+      const offset = memory.offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
+      const expiry = expiryAt(segment.words, offset);
+      if (expiry === 0 || subKeyBytesAt(segment.words, offset) !== 0) continue;
+      if (expiry <= nowMs) {
+        if (!this.#isNewest(segment, offset)) continue;
+        keys.add(this.#query);
+      }
+      dueMs = Math.min(dueMs, expiry);
+    }
+    return dueMs;
   }
 
   /** Leaves the record's key in #query. */

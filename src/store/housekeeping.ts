@@ -1,7 +1,7 @@
 /**
  * Work that the store does without being asked, driven by the clock:
  *
- *   - removes expired keys
+ *   - removes expired keys (expiry-rounds.ts)
  *   - slows writers down while merges are behind
  *   - refuses writes while the disk is nearly full
  *   - frees space while little is written (tidying.ts)
@@ -11,11 +11,10 @@
  */
 
 import type { Timer } from "../base/clock.ts";
-import { spaceOfSlot } from "../base/database.ts";
 import { CorruptionError } from "../base/errors.ts";
-import type { ExpiredBatch } from "../lsm/storage-job.ts";
-import { ExpirySweep } from "./expiry-sweep.ts";
+import { ExpiryRounds } from "./expiry-rounds.ts";
 import { SUSPENDED } from "./interrupt.ts";
+import { KeyRemover, type RemovingStore } from "./key-remover.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { Tidying } from "./tidying.ts";
 import type { Values } from "./values.ts";
@@ -38,37 +37,25 @@ const THROTTLE_MS_MAX = 50;
 const LARGE_PRESSURE = 4;
 const LARGE_WAIT_MS_MAX = 50;
 const SWEEP_INTERVAL_MS = 100;
-const SWEEP_RECORDS = 20_000;
-const EXPIRED_PER_TURN = 64;
 
 /** What housekeeping asks of the store. */
-interface KeptStore {
+interface KeptStore extends RemovingStore {
   /** Undefined if this node is the writer. */
   readonly replica: unknown;
   readonly isSuspended: boolean;
   readonly keepsExpired: boolean;
-  space: number;
   readonly selectedSlot: number;
-  select(bytes: Uint8Array, start: number, end: number): void;
-  findAny(): boolean;
-  runUnit(action: () => void): Promise<void>;
-  nextTurn(): Promise<void>;
 }
 
 export class Housekeeping {
   readonly #parts: StoreParts;
   readonly #store: KeptStore;
   readonly #values: Values;
-  readonly #sweep: ExpirySweep;
+  readonly #expiry: ExpiryRounds;
   readonly #diskTimer: Timer;
   readonly #sweepTimer: Timer;
   readonly #removals = new Set<Promise<void>>();
-  /** Calls that make tables report expired keys again, for slots that were moving at the first report. */
-  readonly #skipped: (() => void)[] = [];
-  /** Number of expired keys that were kept because their slot is moving. */
-  #heldKeys = 0;
   #isClosing = false;
-  #isSweeping = false;
   readonly #tidying: Tidying;
   #isDiskShort = false;
   /** The error reply for writes; undefined if they are accepted. */
@@ -88,9 +75,12 @@ export class Housekeeping {
     this.#store = store;
     this.#values = values;
     this.#tidying = new Tidying(parts);
-    this.#sweep = new ExpirySweep(parts.segments, parts.memtable);
+    const remover = new KeyRemover(parts, store, () => this.mayExpire);
+    this.#expiry = new ExpiryRounds(parts, store, remover);
     const { clock } = parts.options;
-    this.#sweepTimer = clock.every(SWEEP_INTERVAL_MS, () => this.#sweepExpired());
+    this.#sweepTimer = clock.every(SWEEP_INTERVAL_MS, () =>
+      this.#report(this.#expiry.sweepMemory()),
+    );
     this.#diskTimer = clock.every(DISK_CHECK_MS, () => this.checkDisk());
     this.checkDisk();
   }
@@ -110,7 +100,7 @@ export class Housekeeping {
     lsm.maintain(space);
     segments.retry();
     if (this.#store.replica !== undefined) return;
-    if (!this.#parts.slotMoves.areSomeMoving) for (const again of this.#skipped.splice(0)) again();
+    this.#report(this.#expiry.sweepTables());
     this.#tidying.tidy(space);
     if (!this.mayWrite) return;
     for (const chunks of this.#parts.replay.orphans.take()) void this.#values.hideStaged(chunks);
@@ -193,65 +183,14 @@ export class Housekeeping {
     return this.mayWrite && !this.#store.keepsExpired;
   }
 
-  /** Removes keys that tables report as expired, if their newest record has expired. Calls `again` if some are left. */
-  expireBatch(batch: ExpiredBatch, again: () => void): void {
-    this.#report(this.#removeExpired(batch, again));
-  }
-
-  async #removeExpired(batch: ExpiredBatch, again: () => void): Promise<void> {
-    const bytes = Buffer.from(batch.keys.buffer, batch.keys.byteOffset, batch.keys.byteLength);
-    const heldBefore = this.#heldKeys;
-    let done = 0;
-    try {
-      for (; done < batch.count; done++) {
-        const start = batch.keyEnds[done - 1] ?? 0;
-        if (done % EXPIRED_PER_TURN === 0) await this.#store.nextTurn();
-        if (!this.mayExpire) return;
-        await this.#removeIfExpired(batch.slots[done]!, bytes.subarray(start, batch.keyEnds[done]));
-      }
-    } finally {
-      if (done < batch.count) again();
-      else if (this.#heldKeys > heldBefore) this.#skipped.push(again);
-    }
-  }
-
-  /** Removes expired keys from unflushed segments, a limited number of records at a time. */
-  #sweepExpired(): void {
-    if (this.#isSweeping || !this.mayExpire) return;
-    const due: { slot: number; key: Buffer }[] = [];
-    const nowMs = this.#parts.pipeline.time.nowMs();
-    this.#sweep.step(SWEEP_RECORDS, nowMs, (bytes, start, end, slot) => {
-      due.push({ slot, key: Buffer.from(bytes.subarray(start, end)) });
-    });
-    if (due.length === 0) return;
-    this.#isSweeping = true;
-    const remove = async () => {
-      for (const [index, { slot, key }] of due.entries()) {
-        if (index % EXPIRED_PER_TURN === 0) await this.#store.nextTurn();
-        if (!this.mayExpire) return;
-        await this.#removeIfExpired(slot, key);
-      }
-    };
-    const removal = remove().finally(() => {
-      this.#isSweeping = false;
-    });
-    this.#report(removal);
-  }
-
-  /** find() removes what has expired. */
-  async #removeIfExpired(slot: number, key: Buffer): Promise<void> {
-    if (!this.#isClosing) await this.#runOn(spaceOfSlot(slot), key, () => this.#store.findAny());
-  }
-
   async #runOn(space: number, key: Buffer, action: () => void): Promise<void> {
     const removal = this.#store.runUnit(() => {
       this.#store.space = space;
       this.#store.select(key, 0, key.length);
-      // Keys of a moving slot stay as they are. The next owner removes the expired ones.
+      // Keys of a moving slot stay as they are.
       const { slotMoves } = this.#parts;
       const slot = this.#store.selectedSlot;
-      if (slotMoves.isMoving(slot)) this.#heldKeys++;
-      else if (!slotMoves.hasLeft(slot)) action();
+      if (!slotMoves.isMoving(slot) && !slotMoves.hasLeft(slot)) action();
     });
     this.#removals.add(removal);
     await removal.finally(() => this.#removals.delete(removal));

@@ -68,15 +68,13 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
     directory: `${directory}/tables`,
     executor: options.executor,
     nowMicros: () => clock.monotonicMicros(),
-    // 0 stops the search for expired keys in tables while this node could not remove them.
-    clockMs: () => (store?.housekeeping.mayExpire === true ? pipeline!.time.nowMs() : 0),
+    clockMs: () => clock.wallMs(),
     hashSeed: seed,
     tuning: options.tuning,
     onError: (error) => options.onFatal(error),
     spareDiskBytes: () => options.minFreeDiskBytes() * SPARE_SHARE,
     onDiskFull: (error) => options.onDiskFull?.(error),
     onDamage: (error) => options.onDamage?.(error),
-    onExpired: (batch, again) => store?.housekeeping.expireBatch(batch, again),
   });
   const memory = makeMemory(options, walDirectory, lsm.baseCounts);
   const { segmentBytes, segmentCount, pool, memtable, counts } = memory;

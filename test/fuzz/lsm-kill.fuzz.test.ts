@@ -35,7 +35,6 @@ function open(fileSystem: MemoryFileSystem, onError: (error: Error) => void): Ls
       manifestBytes: 20_000,
     },
     onError,
-    onExpired: () => undefined,
   });
 }
 

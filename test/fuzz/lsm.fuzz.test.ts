@@ -144,7 +144,6 @@ class Harness {
   readonly model = new Map<string, Entry>();
   clockMs = 1;
   sequence = 0;
-  reported = 0;
   lsm: Lsm;
   readonly #sources: FlushSource[] = [];
   #arena: ArenaBuilder;
@@ -177,13 +176,9 @@ class Harness {
         level0Trigger: 2,
         level0DepthMax: 3,
         manifestBytes: 16 * 1024,
-        expiredPerJob: 3,
       },
       onError: (error) => {
         throw error;
-      },
-      onExpired: (batch) => {
-        this.reported += batch.count;
       },
     });
   }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import fc from "fast-check";
 import {
   baseLevel,
-  type Pick,
+  type CompactionPick,
   type PickerInput,
   pendingBytes,
   pick,
@@ -25,14 +25,12 @@ function bytesOf(text: string): number {
 interface Layout {
   readonly levels: TableMeta[][];
   readonly hidden: Map<number, number>;
-  readonly swept: Map<number, number>;
   readonly dead: Map<number, number>;
   readonly replaced: Map<number, number>;
 }
 
 const emptyMaps = () => ({
   hidden: new Map<number, number>(),
-  swept: new Map<number, number>(),
   dead: new Map<number, number>(),
   replaced: new Map<number, number>(),
 });
@@ -53,8 +51,6 @@ function parseTable(text: string, layout: Layout, age: number): TableMeta {
   const recordCount = Math.max(1, Math.floor(bytes / RECORD_BYTES));
   const share = (name: string): number =>
     Math.floor((recordCount * Number(values.get(name) ?? 0)) / 100);
-  const quantiles = values.get("expire")?.split("-").map(Number);
-  const [first = 0, last = 0] = quantiles ?? [];
   const table: TableMeta = {
     id: Number(id),
     bytes,
@@ -65,14 +61,10 @@ function parseTable(text: string, layout: Layout, age: number): TableMeta {
     minSequence: age * 100,
     maxSequence: age * 100 + 99,
     cleanSequence: 0,
-    expiringCount: share("expiring%"),
-    expiryQuantiles:
-      quantiles === undefined
-        ? []
-        : Array.from({ length: 16 }, (_, i) => Math.round(first + ((last - first) * (i + 1)) / 16)),
+    expiringCount: 0,
+    expiryQuantiles: [],
   };
   layout.hidden.set(table.id, share("hidden%"));
-  layout.swept.set(table.id, Number(values.get("swept") ?? 0));
   layout.dead.set(table.id, bytesOf(values.get("dead") ?? "0"));
   layout.replaced.set(table.id, bytesOf(values.get("replaced") ?? "0"));
   return table;
@@ -100,14 +92,12 @@ function parseInput(golden: GoldenCase): PickerInput {
       levelMultiplier: option("multiplier", 10),
       targetTableBytes: option("table", 32 * 2 ** 20),
     },
-    clockMs: option("clock", 0),
     hiddenRecords: (table) => layout.hidden.get(table.id)!,
     areDeletionsResting: option("resting", 0) === 1,
     deadBytes: (table) => layout.dead.get(table.id)!,
     replacedBytes: (table) => layout.replaced.get(table.id)!,
     isDamaged: () => false,
     space: (golden.options.get("space") ?? "busy") as Space,
-    sweptMs: (table) => layout.swept.get(table.id)!,
   };
 }
 
@@ -115,9 +105,8 @@ function ids(tables: readonly TableMeta[]): string {
   return tables.map((table) => table.id).join(" ") || "nothing";
 }
 
-function describePick(picked: Pick | undefined): string {
+function describePick(picked: CompactionPick | undefined): string {
   if (picked === undefined) return "nothing to do";
-  if (picked.kind === "sweep") return `sweep L${picked.level}: ${picked.table.id}`;
   const { kind, reason, level, outputLevel, upper, lower, newer } = picked;
   const below = newer.length > 0 ? ` below ${ids(newer)}` : "";
   return `${kind} (${reason}) L${level} → L${outputLevel}: ${ids(upper)} with ${ids(lower)}${below}`;
@@ -171,14 +160,12 @@ function inputOf(upper: readonly TableMeta[], lower: readonly TableMeta[]): Pick
       levelMultiplier: 1e6,
       targetTableBytes: 1,
     },
-    clockMs: 0,
     hiddenRecords: () => 0,
     deadBytes: () => 0,
     replacedBytes: () => 0,
     isDamaged: () => false,
     space: "busy",
     areDeletionsResting: false,
-    sweptMs: () => 0,
   };
 }
 

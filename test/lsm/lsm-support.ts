@@ -13,7 +13,6 @@ export function openLsm(options: Given): { readonly lsm: Lsm; readonly errors: r
     clockMs: () => 0,
     hashSeed: SEED,
     onError: (error) => errors.push(error),
-    onExpired: () => undefined,
     ...options,
   });
   return { lsm, errors };

@@ -6,15 +6,15 @@ import { CorruptionError } from "../../src/base/errors.ts";
 import { DiskFileSystem, type FileSystem } from "../../src/base/file-system.ts";
 import { RecordType } from "../../src/base/record.ts";
 import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import type { FoundKeys } from "../../src/lsm/found-keys.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";
-import type { LsmOptions, LsmTuning } from "../../src/lsm/lsm-options.ts";
+import type { LsmTuning } from "../../src/lsm/lsm-options.ts";
 import { RecordView } from "../../src/lsm/order-key.ts";
 import {
   InlineExecutor,
   type StorageExecutor,
   WorkerExecutor,
 } from "../../src/lsm/storage-executor.ts";
-import type { ExpiredBatch, StorageJob, StorageResult } from "../../src/lsm/storage-job.ts";
 import { FindStatus } from "../../src/lsm/table-reader.ts";
 import { ArenaBuilder, keyOf, queryOf, SEED, valueTextOf } from "../support/arena.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
@@ -44,7 +44,6 @@ afterEach(() => {
 
 interface Opened {
   readonly lsm: Lsm;
-  readonly expired: ExpiredBatch[];
   readonly errors: Error[];
   readonly clock: { ms: number };
 }
@@ -53,11 +52,9 @@ interface OpenOptions {
   readonly fileSystem?: FileSystem;
   readonly executor?: StorageExecutor;
   readonly tuning?: Partial<LsmTuning>;
-  readonly onExpired?: LsmOptions["onExpired"];
 }
 
 function open(directory: string, options: OpenOptions = {}): Opened {
-  const expired: ExpiredBatch[] = [];
   const errors: Error[] = [];
   const clock = { ms: 1_000_000 };
   const fileSystem = options.fileSystem ?? new DiskFileSystem();
@@ -70,9 +67,8 @@ function open(directory: string, options: OpenOptions = {}): Opened {
     hashSeed: SEED,
     tuning: options.tuning ?? {},
     onError: (error) => errors.push(error),
-    onExpired: options.onExpired ?? ((batch) => expired.push(batch)),
   });
-  return { lsm, expired, errors, clock };
+  return { lsm, errors, clock };
 }
 
 function openInMemory(
@@ -97,7 +93,7 @@ function scan(lsm: Lsm): string[] {
   return keys;
 }
 
-function keysOf({ keyEnds, keys }: ExpiredBatch): string[] {
+function keysOf({ ends: keyEnds, bytes: keys }: FoundKeys): string[] {
   return [...keyEnds].map((end, i) =>
     new TextDecoder().decode(keys.subarray(keyEnds[i - 1] ?? 0, end)),
   );
@@ -309,8 +305,8 @@ describe("Lsm", () => {
     expect(fileSystem.openFiles).toBe(0);
   });
 
-  test("expired records are reported by the flush, and later by sweeps, once", async () => {
-    const { lsm, expired, clock } = openInMemory({ expiredPerJob: 30 });
+  test("sweeps report each expired key once, and read only blocks that are due", async () => {
+    const { lsm, clock } = openInMemory({ expiredPerJob: 30 });
     const arena = new ArenaBuilder(0);
     for (let i = 0; i < 200; i++) {
       arena.add({
@@ -323,48 +319,27 @@ describe("Lsm", () => {
     }
     await lsm.flush([arena.source()], NO_DELTAS);
     await lsm.waitIdle();
-    const reported = (): number => expired.reduce((sum, batch) => sum + batch.count, 0);
-    expect(reported()).toBe(1);
-    clock.ms += 1000;
-    await lsm.waitIdle();
-    expect(reported()).toBeGreaterThanOrEqual(100);
-    const keys = expired.flatMap(keysOf);
-    expect(new Set(keys)).toEqual(new Set(Array.from({ length: 101 }, (_, i) => `key-${i}`)));
-    const before = reported();
-    await lsm.waitIdle();
-    expect(reported()).toBe(before);
+    const sweep = async (afterMs: number) => {
+      const keys: string[] = [];
+      for (;;) {
+        const found = await lsm.sweeps.next(clock.ms + afterMs);
+        if (found === undefined) return keys.sort();
+        keys.push(...keysOf(found));
+      }
+    };
+    const range = (end: number) => Array.from({ length: end }, (_, i) => `key-${i}`).sort();
+    expect(await sweep(-1)).toEqual([]);
+    expect(lsm.sweeps.blocksRead).toBe(0);
+    expect(await sweep(1000)).toEqual(range(101));
+    const { blocksRead } = lsm.sweeps;
+    expect(await sweep(1009)).toEqual([]);
+    expect(await sweep(1010)).toEqual(["key-101"]);
+    expect(lsm.sweeps.blocksRead).toBe(blocksRead + 1);
+    lsm.sweeps.restart();
+    expect(await sweep(1010)).toEqual(range(102));
     // They stay until a tombstone says otherwise: counts must not drift.
     expect(get(lsm, "key-1")).toBe("v");
     expect(total(lsm.baseCounts)).toBe(200);
-    await lsm.close();
-  });
-
-  test("a sweep's part that nobody could use is reported again, though the next part is on its way", async () => {
-    const reported = new Map<string, number>();
-    let reportAgain: (() => void) | undefined;
-    class Executor extends InlineExecutor {
-      override run(job: StorageJob): Promise<StorageResult> {
-        reportAgain?.();
-        return super.run(job);
-      }
-    }
-    const fileSystem = new MemoryFileSystem();
-    const { lsm, clock } = open("/lsm", {
-      fileSystem,
-      executor: new Executor(fileSystem),
-      tuning: { expiredPerJob: 30 },
-      onExpired: (batch, again) => {
-        reportAgain = reported.size === 0 ? again : undefined;
-        for (const key of keysOf(batch)) reported.set(key, (reported.get(key) ?? 0) + 1);
-      },
-    });
-    const arena = new ArenaBuilder(0);
-    for (let i = 0; i < 50; i++)
-      arena.add({ type: VALUE, key: `key-${i}`, value: "v", mark: true, expiry: clock.ms + 10 });
-    await lsm.flush([arena.source()], NO_DELTAS);
-    clock.ms += 1000;
-    await lsm.waitIdle();
-    expect([...reported.values()]).toEqual(new Array(50).fill(2));
     await lsm.close();
   });
 
@@ -455,23 +430,27 @@ describe("Lsm", () => {
     const job = executor.run({
       kind: "sweep",
       directory: newDirectory(),
-      table: {
-        id: 1,
-        bytes: 1,
-        recordCount: 1,
-        tombstoneCount: 0,
-        minPosition: 0,
-        maxPosition: 0,
-        minSequence: 0,
-        maxSequence: 0,
-        cleanSequence: 0,
-        expiringCount: 0,
-        expiryQuantiles: [],
-      },
-      fromPosition: 0,
+      tables: [
+        {
+          isFirst: true,
+          table: {
+            id: 1,
+            bytes: 1,
+            recordCount: 1,
+            tombstoneCount: 0,
+            minPosition: 0,
+            maxPosition: 0,
+            minSequence: 0,
+            maxSequence: 0,
+            cleanSequence: 0,
+            expiringCount: 0,
+            expiryQuantiles: [],
+          },
+        },
+      ],
       clockMs: 0,
-      expiredMax: 1,
-      bytesPerSecond: 0,
+      keysMax: 1,
+      groupBlocks: 1,
     });
     expect(await job.catch((error: Error) => error)).toMatchObject({
       name: "DiskError",

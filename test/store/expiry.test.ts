@@ -65,17 +65,17 @@ test("keys that tables report as expired while writes are refused are removed on
   const { lsm } = partsOf(fixture.store);
   fixture.clock.shiftMs = 2 * HOUR_MS;
   housekeeping.maintain();
-  // A sweep begins.
-  await fixture.store.nextTurn();
+  // A sweep has begun.
   housekeeping.deletionRefusal = "MISCONF";
-  await lsm.waitIdle();
-  const { compactionBytesRead } = lsm.info;
-  expect(compactionBytesRead).toBeGreaterThan(0);
+  await lsm.sweeps.running;
+  const { blocksRead } = lsm.sweeps;
+  expect(blocksRead).toBeGreaterThan(0);
   for (let turn = 0; turn < 10; turn++) await fixture.store.nextTurn();
   expect(await size()).toBe(KEYS);
   // Another sweep would be in vain.
-  await lsm.waitIdle();
-  expect(lsm.info.compactionBytesRead).toBe(compactionBytesRead);
+  housekeeping.maintain();
+  await lsm.sweeps.running;
+  expect(lsm.sweeps.blocksRead).toBe(blocksRead);
   housekeeping.deletionRefusal = undefined;
   await untilEmpty();
 });
@@ -124,7 +124,36 @@ test("what has expired in memory and been removed is not looked up again", async
   fixture.clock.shiftMs = 2 * HOUR_MS;
   while ((await size()) > 0) await Bun.sleep(20);
   const { segments, memtable } = partsOf(fixture.store);
-  let visits = 0;
-  new ExpirySweep(segments, memtable).step(10 * KEYS, fixture.clock.wallMs(), () => visits++);
-  expect(visits).toBe(0);
+  const found = [...new ExpirySweep(segments, memtable).expired(fixture.clock.wallMs())];
+  expect(found.flatMap(({ slots }) => [...slots])).toEqual([]);
 });
+
+test.each(["memory", "tables"])(
+  "one expired key among many in %s is removed from its own database",
+  async (place) => {
+    const key = Buffer.from("key-1");
+    await fixture.run((store) => {
+      store.database = 3;
+      for (const [name, leftMs] of [
+        [key, HOUR_MS / 4],
+        [Buffer.from("later"), HOUR_MS],
+      ] as const) {
+        store.select(name, 0, name.length);
+        store.put(name, 0, name.length, store.nowMs + leftMs);
+      }
+    });
+    await putExpiring();
+    const { store } = fixture;
+    if (place === "tables") {
+      partsOf(store).segments.flushAll();
+      await fixture.flush();
+    }
+    fixture.clock.shiftMs = HOUR_MS / 2;
+    while (store.expiredKeys === 0) {
+      store.housekeeping.maintain();
+      await Bun.sleep(5);
+    }
+    expect(await size()).toBe(KEYS);
+    expect(store.databases.approximateSizes()[3]).toBe(1);
+  },
+);

@@ -25,7 +25,7 @@ test("a key that SCAN no longer shows does not come back when the clock is set r
       store.put(other, 0, other.length, clock.wallMs() + 1e9);
     }
   });
-  // In a table: only one key in twenty has expired, which is not worth a sweep.
+  // In a table, where no sweep finds it before the scan does.
   store.pipeline.endTurn();
   expect(partsOf(store).segments.roll()).toBe(true);
   await partsOf(store).segments.flush();
@@ -46,11 +46,6 @@ test("a key that SCAN no longer shows does not come back when the clock is set r
   };
   expect(await isShown()).toBe(true);
   clock.shiftMs = 61_000;
-  for (let second = 0; second < 5; second++) {
-    clock.advance(100);
-    store.housekeeping.maintain();
-    await Bun.sleep(1);
-  }
   const whileAhead = await isShown();
   clock.shiftMs = 0;
   const result = { whileAhead, isShown: await isShown(), exists: await exists() };

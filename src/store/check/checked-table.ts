@@ -291,6 +291,8 @@ export class CheckedTable implements RecordIterator {
       dataBytes: index.offsetOf(last) + index.storedBytesOf(last),
     };
     for (const [name, value] of Object.entries(found)) {
+      // Tables of earlier versions lack the optional ones.
+      if (!(name in properties)) continue;
       if (Bun.deepEquals(value, properties[name as keyof TableProperties])) continue;
       this.#isDamaged = true;
       this.#context.findings.addDamage(

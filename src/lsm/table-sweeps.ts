@@ -1,0 +1,84 @@
+/** Knows when each table has the next key that expires, and has the Worker fetch the expired ones (sweep-job.ts). */
+import type { CorruptionError } from "../base/errors.ts";
+import { totalBytes } from "./compaction-picker.ts";
+import type { FoundKeys } from "./found-keys.ts";
+import type { LsmOptions, LsmTuning } from "./lsm-options.ts";
+import { reviveError } from "./storage-message.ts";
+import type { TableStore } from "./table-store.ts";
+import type { TableMeta } from "./version-edit.ts";
+
+/** Memory for timetables, as a share of that for filters and indexes. */
+const MEMORY_SHARE = 0.125;
+const GROUP_BLOCKS_MAX = 1024;
+const JOB_TABLES_MAX = 256;
+
+export class TableSweeps {
+  readonly #options: LsmOptions;
+  readonly #tuning: LsmTuning;
+  readonly #tables: TableStore;
+  /** For tables that have been swept. */
+  #dueMs = new WeakMap<TableMeta, number>();
+  /** The last job. It retains tables until it settles. */
+  running: Promise<unknown> | undefined = undefined;
+  blocksRead = 0;
+
+  constructor(options: LsmOptions, tuning: LsmTuning, tables: TableStore) {
+    this.#options = options;
+    this.#tuning = tuning;
+    this.#tables = tables;
+  }
+
+  /** Has all expired keys reported again. */
+  restart(): void {
+    this.#dueMs = new WeakMap();
+  }
+
+  /** Returns more keys that have expired by `clockMs`; undefined if all have been reported. One call at a time. */
+  next(clockMs: number): Promise<FoundKeys> | undefined {
+    const expiring = this.#tables.state.levels.flat().filter((table) => table.expiringCount > 0);
+    const due = expiring.filter((table) => this.#dueOf(table) <= clockMs);
+    if (due.length === 0) return undefined;
+    // A first sweep takes long, so the others come before it.
+    due.sort((a, b) => Number(this.#dueMs.has(b)) - Number(this.#dueMs.has(a)));
+    const sweep = this.#sweep(due.slice(0, JOB_TABLES_MAX), clockMs, this.#groupBlocks(expiring));
+    this.running = sweep;
+    return sweep;
+  }
+
+  #dueOf(table: TableMeta): number {
+    return this.#dueMs.get(table) ?? this.#tables.version.reader(table).properties.minExpiryMs ?? 0;
+  }
+
+  /** Blocks per entry with which the timetables of these tables fit their memory. */
+  #groupBlocks(tables: readonly TableMeta[]): number {
+    const { blockBytes, tableMemoryBytes } = this.#tuning;
+    const bytes = (totalBytes(tables) / blockBytes) * Float64Array.BYTES_PER_ELEMENT;
+    return Math.min(GROUP_BLOCKS_MAX, Math.ceil(bytes / (tableMemoryBytes * MEMORY_SHARE)));
+  }
+
+  async #sweep(
+    tables: readonly TableMeta[],
+    clockMs: number,
+    groupBlocks: number,
+  ): Promise<FoundKeys> {
+    const known = this.#dueMs;
+    const release = this.#tables.retain(tables);
+    try {
+      const { swept } = await this.#options.executor.run({
+        kind: "sweep",
+        directory: this.#options.directory,
+        tables: tables.map((table) => ({ table, isFirst: !known.has(table) })),
+        clockMs,
+        groupBlocks,
+        keysMax: this.#tuning.expiredPerJob,
+      });
+      const { keys, dueMs, blocksRead, damage } = swept!;
+      for (const [index, ms] of dueMs.entries()) known.set(tables[index]!, ms);
+      this.blocksRead += blocksRead;
+      if (damage !== undefined) this.#options.onDamage?.(reviveError(damage) as CorruptionError);
+      return keys;
+    } finally {
+      release();
+    }
+  }
+}
