@@ -1,3 +1,7 @@
+/**
+ * A deletion of all keys, or of those of some slots, as memory sees it: everything before it is hidden, in the memtable
+ * by position and in tables by sequence, and the slots' counts start again from zero.
+ */
 import type { Lsm } from "../lsm/lsm.ts";
 import type { Memtable } from "../lsm/memtable.ts";
 import type { KeyCounts } from "./key-counts.ts";

@@ -1,3 +1,4 @@
+/** Figures about the store for INFO, MEMORY and metrics. They are computed when they are read; nothing here is hot. */
 import type { StoreParts } from "./store-parts.ts";
 
 type MeasuredParts = Pick<

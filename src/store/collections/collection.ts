@@ -18,6 +18,7 @@ import { LongStrings } from "./long-strings.ts";
 import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent } from "./page.ts";
 import { type PartRecords, Parts, type PartValue } from "./parts.ts";
 import {
+  decodeRoot,
   encodeRoot,
   newRoot,
   partCount,
