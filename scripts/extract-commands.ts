@@ -42,7 +42,7 @@ const PUBSUB =
 
 /** Containers with their subcommands; "*" takes all that Redis has. */
 const CONTAINERS: Record<string, string> = {
-  client: `getname getredir help id info kill list no-evict pause reply setname tracking trackinginfo unblock unpause`,
+  client: `caching getname getredir help id info kill list no-evict pause reply setname tracking trackinginfo unblock unpause`,
   cluster: "*",
   command: "*",
   config: "*",

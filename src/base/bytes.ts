@@ -81,3 +81,9 @@ export const copyBytes = (
 ): void => {
   bufferCopy.call(from as Buffer, to, toStart, start, end);
 };
+
+const bufferText = Buffer.prototype.toString;
+
+/** bytes[start, end) as a string with one character per byte. */
+export const latin1Of = (bytes: Uint8Array, start: number, end: number): string =>
+  bufferText.call(bytes as Buffer, "latin1", start, end);

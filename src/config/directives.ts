@@ -5,8 +5,10 @@
  * Sizes and times carry their unit in `help`. A default of 0 that is described as automatic is derived at start
  * from the memory budget or the machine.
  */
+
 import { CLUSTER } from "./cluster-directives.ts";
 import { type Directive, fixed, settable } from "./directive.ts";
+import { eventClasses } from "./event-classes.ts";
 import {
   bufferLimits,
   choice,
@@ -168,6 +170,14 @@ const CLIENTS = {
   "client-output-buffer-limit": settable("clients", bufferLimits(), {
     default: "normal 64mb 16mb 60 replica 256mb 64mb 60 pubsub 32mb 8mb 60",
     help: "Replies that may wait for a client that does not read: disconnected at once above the hard limit, and after some seconds above the soft one. 0: no limit. Redis has none for class normal; here one slow client must not take the memory of all.",
+  }),
+  "notify-keyspace-events": settable("clients", eventClasses(), {
+    default: "",
+    help: "Key events that the subscribers of this node get. K: on the channel of the key; E: on that of the event. Classes: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, x expired, e evicted, A all of these; n new keys, m misses. Empty: none.",
+  }),
+  "tracking-table-max-keys": settable("clients", integer(UNBOUNDED), {
+    default: "1000000",
+    help: "Keys that CLIENT TRACKING remembers; beyond them the oldest are invalidated. 0: no limit. The table takes at most 5 % of maxmemory besides.",
   }),
 };
 

@@ -19,7 +19,7 @@ export interface Kind<T> {
 
 const WRONG_COUNT = "wrong number of arguments";
 
-function single<T>(
+export function single<T>(
   label: string,
   parse: (text: string) => Parsed<T>,
   format: (value: T) => string,

@@ -99,7 +99,6 @@ tcp-backlog 511
 tls-port 0
 tls-session-cache-size 20480
 tls-session-cache-timeout 300
-tracking-table-max-keys 1000000
 zset-max-listpack-entries 128
 zset-max-listpack-value 64
 `;
@@ -131,7 +130,6 @@ enable-protected-configs no
 ignore-warnings
 masterauth
 masteruser
-notify-keyspace-events
 oom-score-adj no
 oom-score-adj-values 0 200 800
 proc-title-template {title} {listen-addr} {server-mode}

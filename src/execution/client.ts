@@ -9,6 +9,7 @@ import { UnitWork } from "../store/interrupt.ts";
 import type { CommandSpec } from "./command-table.ts";
 import type { ElementsMissing } from "./elements-missing.ts";
 import type { Subscriber } from "./pubsub/subscriber.ts";
+import type { Tracker } from "./pubsub/tracker.ts";
 import type { Transaction } from "./transaction.ts";
 
 /** How the wait of a blocking command ended. `timeout` and `error` also come from CLIENT UNBLOCK; `role`: the node's changed. */
@@ -106,6 +107,8 @@ export abstract class Client {
   isMonitor = false;
   /** Undefined until the client subscribes or gets a message. */
   subscriber: Subscriber | undefined = undefined;
+  /** Undefined unless CLIENT TRACKING is on. */
+  tracker: Tracker | undefined = undefined;
   /** CLIENT NO-EVICT and NO-TOUCH. NO-TOUCH has no effect, since dkv evicts no keys. */
   isNoEvict = false;
   isNoTouch = false;

@@ -229,6 +229,7 @@ export class Dispatcher {
   #giveAnswer(router: Router, client: RunningClient): undefined {
     client.work.abandon();
     router.giveAnswer(client);
+    if (client.tracker !== undefined) this.#server.tracking.stageLateReply(client);
   }
 
   /** Handles a command that does not run here now. Returns a promise if it has to wait. */
@@ -245,6 +246,7 @@ export class Dispatcher {
       case "refuse":
         return this.#redirect(client, spec, route.error());
       case "settle": {
+        if (client.tracker !== undefined) this.#server.tracking.stageForwardedRead(client, spec);
         const wait = route.settle();
         if (wait === undefined) client.work.abandon();
         return wait;

@@ -20,6 +20,17 @@ export class Executor {
 
   /** Runs a handler. `start`: where its reply begins. */
   call(client: RunningClient, handler: Handler, start: number): void {
+    if (client.context.server.keyObserver.isOn) this.#callObserved(client, handler, start);
+    else this.#call(client, handler, start);
+  }
+
+  /** A method of its own: the closure would cost call() an allocation, whether it is made or not. */
+  #callObserved(client: RunningClient, handler: Handler, start: number): void {
+    const { context } = client;
+    context.server.keyObserver.observe(client, context, () => this.#call(client, handler, start));
+  }
+
+  #call(client: RunningClient, handler: Handler, start: number): void {
     try {
       handler(client.context);
     } catch (error) {

@@ -20,6 +20,9 @@ import type { Client } from "./client.ts";
 import type { ClientRegistry } from "./client-registry.ts";
 import type { ClusterContext } from "./cluster-context.ts";
 import type { Broker } from "./pubsub/broker.ts";
+import type { KeyEvents } from "./pubsub/key-events.ts";
+import type { KeyObserver } from "./pubsub/key-observer.ts";
+import type { Tracking } from "./pubsub/tracking.ts";
 import type { LatencyMonitor } from "./statistics/latency-monitor.ts";
 import type { MemoryGauge } from "./statistics/memory-gauge.ts";
 import type { SlowLog } from "./statistics/slow-log.ts";
@@ -49,6 +52,9 @@ export interface ServerContext {
   readonly watchedKeys: WatchedKeys;
   readonly blockedClients: BlockedClients;
   readonly broker: Broker;
+  readonly keyEvents: KeyEvents;
+  readonly tracking: Tracking;
+  readonly keyObserver: KeyObserver;
   /** Undefined on a server that is not in a cluster. */
   readonly cluster: ClusterContext | undefined;
   /** 40 hexadecimal digits, new at each start. */

@@ -319,6 +319,8 @@ export class ClusterRouter implements Router {
   ): boolean {
     const { routing } = client;
     if (!isRead || routing?.isReadonly !== true || set === undefined) return false;
+    // The replica may be behind an invalidation. Then the client would cache an old value for ever.
+    if (client.tracker !== undefined) return false;
     // The replica may be behind the watch. Then EXEC would write a value that was made from an old one.
     if (routing.watch?.slot === slot) return false;
     const isFresh = this.#node.replication.hearsWriter;

@@ -141,6 +141,8 @@ export class BatchHost implements SessionHost {
     const wait = this.#dispatcher.execute(session);
     if (this.#authority !== undefined && wait === undefined) this.#mark(session);
     if (this.#broker.isDue) this.#broker.endCommand(session);
+    if (session.tracker !== undefined && wait === undefined)
+      this.server.tracking.endCommand(session);
     if (this.#blockedClients.isDue) this.#serveBlocked(session, wait === undefined);
     return wait;
   }
@@ -160,6 +162,7 @@ export class BatchHost implements SessionHost {
     const { outbox } = session;
     outbox.newestTag = Math.max(outbox.newestTag, this.batchTag);
     session.endParked(this.batchTag, this.batchRound);
+    if (session.tracker !== undefined) this.server.tracking.endCommand(session);
     if (this.#broker.isDue) this.#broker.endCommand(session);
     return undefined;
   };

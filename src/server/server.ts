@@ -21,7 +21,6 @@ import { Dispatcher } from "../execution/dispatcher.ts";
 import { Executor } from "../execution/executor.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { NodeAuthority } from "../execution/node-authority.ts";
-import { Broker } from "../execution/pubsub/broker.ts";
 import { LatencyMonitor } from "../execution/statistics/latency-monitor.ts";
 import { MemoryGauge } from "../execution/statistics/memory-gauge.ts";
 import { SlowLog } from "../execution/statistics/slow-log.ts";
@@ -31,14 +30,13 @@ import { ClusterKeys } from "../routing/cluster-keys.ts";
 import { ClusterRouter } from "../routing/cluster-router.ts";
 import { clientsGone } from "../routing/departure.ts";
 import type { ForwardUnit, RoutedNode } from "../routing/forward-unit.ts";
-import { MessageMesh } from "../routing/pubsub/message-mesh.ts";
-import { endMovedShards } from "../routing/pubsub/moved-shards.ts";
 import type { Store } from "../store/store.ts";
 import { ConnectionAdmission } from "./admission.ts";
 import { BatchHost } from "./batch-host.ts";
 import { ClientEviction } from "./client-eviction.ts";
 import { ClientLimits } from "./client-limits.ts";
 import { LocalClient } from "./local-client.ts";
+import { makeMessaging, startMessaging } from "./messaging.ts";
 import { keepAliveMsOf, LOOPBACK, listenOnAll, listenOnSocket, type TcpPlace } from "./network.ts";
 import { PeerLink } from "./peer-link.ts";
 import { Session } from "./session.ts";
@@ -118,7 +116,7 @@ export class Server {
       memory: new MemoryGauge(options.processMemory),
       watchedKeys: new WatchedKeys(),
       blockedClients,
-      broker: this.#makeBroker(),
+      ...this.#makeMessaging(),
       cluster: node && clusterContext(node, this.#router!),
       runId: options.runId,
       startedMs: clock.monotonicMs(),
@@ -140,6 +138,7 @@ export class Server {
       onFatal: options.onFatal,
     });
     this.#followConfig();
+    startMessaging(this.#context, node, this.#router?.redirects);
     this.#clients.onPause = (isPaused) => {
       this.#context.store.keepsExpired = isPaused;
     };
@@ -176,21 +175,17 @@ export class Server {
     );
   }
 
-  #makeBroker(): Broker {
-    const { clock, cluster: node } = this.#options;
-    const broker = new Broker({
-      clock,
+  #makeMessaging(): ReturnType<typeof makeMessaging> {
+    return makeMessaging({
+      clock: this.#options.clock,
+      config: this.#options.config,
+      clients: this.#clients,
       store: () => this.#context.store,
       onSent: (client) => {
         this.#limits.checkUnasked(client as Session);
         this.#eviction.note(client as Session);
       },
     });
-    const port = node?.forwarder.meshPort;
-    if (node === undefined || port === undefined) return broker;
-    new MessageMesh({ node, port, clock, broker }).start();
-    node.topology.onChange(() => endMovedShards(broker, node, this.#router!.redirects));
-    return broker;
   }
 
   #makeAuthority(node: RoutedNode): NodeAuthority {
@@ -220,6 +215,7 @@ export class Server {
     while (this.#host.isRunning) await new Promise<void>((resolve) => clock.immediate(resolve));
     this.#authority!.suspend();
     this.#context.broker.withdraw();
+    this.#context.tracking.flush();
     const isQuiet = this.#context.store.suspend();
     for (const session of [...this.#sessions]) {
       if (session.outbox.isGated) session.withdraw();
@@ -237,6 +233,7 @@ export class Server {
     store.resume();
     for (const session of this.#sessions) session.adopt(store);
     this.#dispatcher.adopt(store);
+    this.#context.keyObserver.attach();
     this.#authority!.resume();
   }
 
@@ -371,6 +368,7 @@ export class Server {
     clients.remove(session);
     this.#router?.forget(session);
     this.#context.broker.forget(session);
+    this.#context.tracking.disable(session);
     this.#context.watchedKeys.removeAll(session);
   }
 

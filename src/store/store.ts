@@ -11,6 +11,7 @@
 
 import { assert } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
+import { latin1Of } from "../base/bytes.ts";
 import { DATABASE_COUNT_MAX, SYSTEM_DATABASE } from "../base/database.ts";
 import { CHUNK_BYTES, RecordType } from "../base/record.ts";
 import type { BlockCache } from "../lsm/block-cache.ts";
@@ -76,6 +77,17 @@ export type WriteWatcher = (
   database: number,
 ) => void;
 
+/** Something that happens to a key besides the writes of commands. */
+export type StoreEvent = "expired" | "evicted";
+
+/** Follows the changes of keys, for key events and tracking. Keys have one character per byte. */
+export interface StoreObserver {
+  onWrite(key: string): void;
+  onEvent(event: StoreEvent, key: string, database: number): void;
+  /** Called after a unit outside of commands has ended, or was taken back. */
+  onOwnUnit(hasEnded: boolean): void;
+}
+
 export class Store {
   readonly #parts: StoreParts;
   readonly #records: Records;
@@ -106,6 +118,7 @@ export class Store {
   keepsExpired = false;
   readonly #rest = new Rest();
   #watcher: WriteWatcher | undefined = undefined;
+  #observer: StoreObserver | undefined = undefined;
 
   constructor(parts: StoreParts) {
     this.#parts = parts;
@@ -196,6 +209,23 @@ export class Store {
   set watcher(watcher: WriteWatcher | undefined) {
     this.#watcher = watcher;
     this.#hookWrites();
+  }
+
+  set observer(observer: StoreObserver | undefined) {
+    this.#observer = observer;
+    this.#hookWrites();
+  }
+
+  /** Tells the observer of an event of the selected key. A removal is announced right after its record was written. */
+  announce(event: StoreEvent): void {
+    if (this.#observer === undefined || this.space === SYSTEM_DATABASE) return;
+    this.#observer.onEvent(event, this.selectedKey, this.database);
+  }
+
+  /** One character per byte. */
+  get selectedKey(): string {
+    const { bytes, keyStart, keyEnd } = this.#records.query;
+    return latin1Of(bytes, keyStart, keyEnd);
   }
 
   /** The database of the keys that are selected from now on. Hot. */
@@ -356,9 +386,11 @@ export class Store {
       try {
         action();
         this.endUnit();
+        this.#observer?.onOwnUnit(true);
         return;
       } catch (error) {
         this.abortUnit();
+        this.#observer?.onOwnUnit(false);
         if (!this.isInterrupt(error)) throw error;
         await this.resolve(error);
       }
@@ -395,6 +427,7 @@ export class Store {
     const { segments } = this.#parts;
     if (segments.isDiskFull || this.#replica !== undefined || this.keepsExpired) return false;
     this.#records.removeExpired();
+    this.announce("expired");
     this.expiredKeys++;
     // The unit may run again.
     this.#records.addUndo(() => this.expiredKeys--);
@@ -706,8 +739,15 @@ export class Store {
   #hookWrites(): void {
     this.#records.onWrite = (bytes, start, end) => {
       this.#values.moves.noteWrite(bytes, start, end, this.space);
-      if (this.space !== SYSTEM_DATABASE) this.#watcher?.(bytes, start, end, this.database);
-      if (this.#watcher === undefined && !this.#values.moves.areSome)
+      if (this.space !== SYSTEM_DATABASE) {
+        this.#watcher?.(bytes, start, end, this.database);
+        this.#observer?.onWrite(latin1Of(bytes, start, end));
+      }
+      if (
+        this.#watcher === undefined &&
+        this.#observer === undefined &&
+        !this.#values.moves.areSome
+      )
         this.#records.onWrite = undefined;
     };
     const { replica } = this.#parts;

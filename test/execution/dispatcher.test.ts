@@ -46,6 +46,7 @@ class Fixture {
       clients: { pausedUntilMs: 0, monitors: new Set() },
       latency: { thresholdMs: 0 },
       watchedKeys: { removeAll() {} },
+      keyObserver: { isOn: false },
       broker: { takeBack() {} },
       logger: { error: (_: object, message: string) => this.logged.push(message) },
     } as unknown as ServerContext;
@@ -53,6 +54,7 @@ class Fixture {
     this.#session = {
       reply: new ReplyWriter(),
       isAuthenticated: true,
+      context: { server },
       work: new UnitWork(),
       replyMode: new ReplyMode(),
     } as unknown as Session;

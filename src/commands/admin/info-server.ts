@@ -44,7 +44,7 @@ export function serverFields({
   ];
 }
 
-export function clientFields({ clients, config }: ServerContext): InfoField[] {
+export function clientFields({ clients, config, tracking }: ServerContext): InfoField[] {
   let blocked = 0;
   let inputMax = 0;
   let outputMax = 0;
@@ -60,7 +60,8 @@ export function clientFields({ clients, config }: ServerContext): InfoField[] {
     ["client_recent_max_input_buffer", inputMax],
     ["client_recent_max_output_buffer", outputMax],
     ["blocked_clients", blocked],
-    ...zeros("tracking_clients clients_in_timeout_table"),
+    ["tracking_clients", tracking.clientCount],
+    ...zeros("clients_in_timeout_table"),
   ];
 }
 

@@ -8,7 +8,12 @@ function kilobytes(bytes: number): string {
   return (bytes / 1024).toFixed(2);
 }
 
-export function statisticsFields({ statistics, store, broker }: ServerContext): InfoField[] {
+export function statisticsFields({
+  statistics,
+  store,
+  broker,
+  tracking,
+}: ServerContext): InfoField[] {
   return [
     ["total_connections_received", statistics.connections],
     ["total_commands_processed", statistics.commands],
@@ -37,7 +42,9 @@ export function statisticsFields({ statistics, store, broker }: ServerContext): 
     ...zeros("migrate_cached_sockets slave_expires_tracked_keys"),
     ...zeros("active_defrag_hits active_defrag_misses active_defrag_key_hits"),
     ...zeros("active_defrag_key_misses total_active_defrag_time current_active_defrag_time"),
-    ...zeros("tracking_total_keys tracking_total_items tracking_total_prefixes"),
+    ["tracking_total_keys", tracking.table.size],
+    ["tracking_total_items", tracking.table.items],
+    ["tracking_total_prefixes", tracking.prefixes.size],
     ["unexpected_error_replies", 0],
     ["total_error_replies", statistics.errorReplies],
     ["dump_payload_sanitizations", 0],
@@ -48,6 +55,7 @@ export function statisticsFields({ statistics, store, broker }: ServerContext): 
     ["client_query_buffer_limit_disconnections", statistics.queryBufferDisconnections],
     ["client_output_buffer_limit_disconnections", statistics.outputBufferDisconnections],
     ["acl_access_denied_auth", statistics.authFailures],
+    ["pubsub_dropped_messages", broker.droppedMessages],
   ];
 }
 

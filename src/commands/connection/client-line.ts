@@ -10,6 +10,9 @@ function flagsOf(client: Client, isBlocked: boolean): string {
   if (client.routing?.isReadonly === true) flags += "r";
   if (isBlocked) flags += "b";
   if (client.transaction !== undefined) flags += "x";
+  if (client.tracker !== undefined) flags += "t";
+  if (client.tracker?.isRedirectBroken === true) flags += "R";
+  if (client.tracker?.options.mode === "bcast") flags += "B";
   if (client.isWatchBroken) flags += "d";
   if (client.isClosing) flags += "c";
   if (client.isOnUnixSocket) flags += "U";
@@ -77,7 +80,7 @@ export function clientLine(client: Client, context: CommandContext): string {
     ["events", client.outbox.isBlocked ? "rw" : "r"],
     ["cmd", client.lastCommand?.name ?? "NULL"],
     ["user", "default"],
-    ["redir", -1],
+    ["redir", client.tracker?.options.redirect ?? -1],
     ["resp", reply.protocol],
     ["lib-name", client.libraryName],
     ["lib-ver", client.libraryVersion],

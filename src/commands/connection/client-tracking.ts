@@ -1,69 +1,183 @@
-/** CLIENT TRACKING: checks the options as Redis does, and then refuses ON. dkv has no client-side caching. */
+/** CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO (https://redis.io/docs/latest/commands/client-tracking/). */
 import {
   integerArgument,
   isWord,
   NOT_AN_INTEGER,
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
-import type { CommandContext } from "../../execution/handler.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { Tracker } from "../../execution/pubsub/tracker.ts";
+import { CommandError } from "../../store/interrupt.ts";
 
-const NOT_SUPPORTED = "ERR client-side caching (CLIENT TRACKING) is not supported by dkv";
-const NO_TARGET = "ERR The client ID you want redirect to does not exist";
-const FLAGS = ["bcast", "optin", "optout", "noloop"];
+const MODES = ["bcast", "optin", "optout"] as const;
+const FLAGS = [...MODES, "noloop"];
+/** Most prefixes of one client, and their length together. Each prefix is compared with all others. */
+const PREFIXES_MAX = 1024;
+const PREFIX_BYTES_MAX = 128 * 1024;
+const SWITCH_OFF_FIRST =
+  "before disabling tracking for this client, and then re-enabling it with a different mode.";
+const NO_OVERLAP = "Prefixes for a single client must not overlap.";
 
-/** Adds the names of the options to `given`. Returns the error if an option is wrong. */
-function takeOptions({ server, request }: CommandContext, given: Set<string>): string | undefined {
+interface GivenOptions {
+  readonly flags: Set<string>;
+  readonly prefixes: string[];
+  redirect: number;
+}
+
+function refuseIf(isWrong: boolean, error: string): void {
+  if (isWrong) throw new CommandError(error);
+}
+
+function readOptions({ server, request }: CommandContext): GivenOptions {
+  const given: GivenOptions = { flags: new Set(), prefixes: [], redirect: 0 };
   for (let at = 3; at < request.count; at++) {
     const hasMore = at + 1 < request.count;
     if (hasMore && isWord(request, at, "redirect")) {
-      if (given.has("redirect")) return "ERR A client can only redirect to a single other client";
-      given.add("redirect");
-      const target = integerArgument(request, ++at);
-      if (Number.isNaN(target)) return NOT_AN_INTEGER;
-      if (server.clients.get(target) === undefined) return NO_TARGET;
+      refuseIf(given.redirect !== 0, "ERR A client can only redirect to a single other client");
+      given.redirect = integerArgument(request, ++at);
+      refuseIf(Number.isNaN(given.redirect), NOT_AN_INTEGER);
+      const isGone = server.clients.get(given.redirect) === undefined;
+      refuseIf(isGone, "ERR The client ID you want redirect to does not exist");
     } else if (hasMore && isWord(request, at, "prefix")) {
-      given.add("prefix");
-      at++;
+      given.prefixes.push(request.latin1(++at));
     } else {
       const flag = FLAGS.find((word) => isWord(request, at, word));
-      if (flag === undefined) return SYNTAX_ERROR;
-      given.add(flag);
+      refuseIf(flag === undefined, SYNTAX_ERROR);
+      given.flags.add(flag!);
     }
   }
-  return undefined;
+  return given;
 }
 
-/** Returns the error for ON with these options. */
-function refusal(given: ReadonlySet<string>): string {
-  if (given.has("prefix") && !given.has("bcast")) {
-    return "ERR PREFIX option requires BCAST mode to be enabled";
-  }
-  if (given.has("bcast") && (given.has("optin") || given.has("optout"))) {
-    return "ERR OPTIN and OPTOUT are not compatible with BCAST";
-  }
-  if (given.has("optin") && given.has("optout")) {
-    return "ERR You can't specify both OPTIN mode and OPTOUT mode";
-  }
-  return NOT_SUPPORTED;
+function checkMode({ flags, prefixes }: GivenOptions, tracker: Tracker | undefined): void {
+  const isBroadcast = flags.has("bcast");
+  const isIn = flags.has("optin");
+  const isOut = flags.has("optout");
+  const mode = tracker?.options.mode;
+  refuseIf(
+    !isBroadcast && prefixes.length > 0,
+    "ERR PREFIX option requires BCAST mode to be enabled",
+  );
+  refuseIf(
+    mode !== undefined && isBroadcast !== (mode === "bcast"),
+    `ERR You can't switch BCAST mode on/off ${SWITCH_OFF_FIRST}`,
+  );
+  refuseIf(isBroadcast && (isIn || isOut), "ERR OPTIN and OPTOUT are not compatible with BCAST");
+  refuseIf(isIn && isOut, "ERR You can't specify both OPTIN mode and OPTOUT mode");
+  refuseIf(
+    (isIn && mode === "optout") || (isOut && mode === "optin"),
+    `ERR You can't switch OPTIN/OPTOUT mode ${SWITCH_OFF_FIRST}`,
+  );
 }
 
-export function clientTracking(context: CommandContext): void {
-  const { request, reply } = context;
-  const given = new Set<string>();
-  const problem = takeOptions(context, given);
-  if (problem !== undefined) reply.error(problem);
-  else if (isWord(request, 2, "on")) reply.error(refusal(given));
-  else if (isWord(request, 2, "off")) reply.ok();
-  else reply.error(SYNTAX_ERROR);
+function checkPrefixes(added: readonly string[], existing: readonly string[]): void {
+  const all = [...existing, ...added];
+  refuseIf(
+    all.length > PREFIXES_MAX ||
+      all.reduce((sum, { length }) => sum + length, 0) > PREFIX_BYTES_MAX,
+    `ERR a client tracks at most ${PREFIXES_MAX} prefixes of ${PREFIX_BYTES_MAX} bytes together: use fewer, shorter ones`,
+  );
+  for (const [index, prefix] of added.entries()) {
+    const overlaps = (other: string) => other.startsWith(prefix) || prefix.startsWith(other);
+    const known = existing.find(overlaps);
+    const other = known ?? added.slice(index + 1).find(overlaps);
+    if (other === undefined) continue;
+    const which = known === undefined ? "another provided" : "an existing";
+    throw new CommandError(
+      `ERR Prefix '${prefix}' overlaps with ${which} prefix '${other}'. ${NO_OVERLAP}`,
+    );
+  }
 }
 
-export function clientTrackingInfo({ reply }: CommandContext): void {
+function prefixesOf(tracker: Tracker | undefined): string[] {
+  return [...(tracker?.prefixes ?? [])].sort();
+}
+
+/** Restores the client's tracking if its transaction is taken back. */
+function keepForUndo({ server, client }: CommandContext): void {
+  if (client.transaction === undefined) return;
+  const before = client.tracker && { ...client.tracker, prefixes: prefixesOf(client.tracker) };
+  server.broker.addUndo(() => {
+    server.tracking.disable(client);
+    if (before === undefined) return;
+    server.tracking.enable(client, before.options, before.prefixes);
+    client.tracker!.hasException = before.hasException;
+  });
+}
+
+function tracking(context: CommandContext): void {
+  const { server, client, request, reply } = context;
+  refuseIf(
+    client.routing?.isPeer === true,
+    "ERR CLIENT TRACKING is not possible in a transaction on another node: send it outside of MULTI",
+  );
+  const given = readOptions(context);
+  keepForUndo(context);
+  if (isWord(request, 2, "on")) {
+    const { flags, prefixes, redirect } = given;
+    checkMode(given, client.tracker);
+    checkPrefixes(prefixes, prefixesOf(client.tracker));
+    const mode = MODES.find((each) => flags.has(each)) ?? "default";
+    if (mode === "bcast" && prefixes.length === 0) prefixes.push("");
+    server.tracking.enable(client, { mode, redirect, skipsOwn: flags.has("noloop") }, prefixes);
+    server.broker.holdReply(client);
+  } else {
+    refuseIf(!isWord(request, 2, "off"), SYNTAX_ERROR);
+    server.tracking.disable(client);
+  }
+  reply.ok();
+}
+
+function caching(context: CommandContext): void {
+  const { client, request, reply } = context;
+  refuseIf(
+    client.tracker === undefined,
+    "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT mode enabled",
+  );
+  const isYes = isWord(request, 2, "yes");
+  refuseIf(!isYes && !isWord(request, 2, "no"), SYNTAX_ERROR);
+  const mode = isYes ? "optin" : "optout";
+  refuseIf(
+    client.tracker!.options.mode !== mode,
+    `ERR CLIENT CACHING ${isYes ? "YES" : "NO"} is only valid when tracking is enabled in ${mode.toUpperCase()} mode.`,
+  );
+  keepForUndo(context);
+  client.tracker!.hasException = true;
+  reply.ok();
+}
+
+function getRedirection({ client, reply }: CommandContext): void {
+  reply.integer(client.tracker?.options.redirect ?? -1);
+}
+
+function flagsOf({ options, hasException, isRedirectBroken }: Tracker): string[] {
+  const flags = ["on"];
+  if (options.mode !== "default") flags.push(options.mode);
+  if (hasException && options.mode === "optin") flags.push("caching-yes");
+  if (hasException && options.mode === "optout") flags.push("caching-no");
+  if (options.skipsOwn) flags.push("noloop");
+  if (isRedirectBroken) flags.push("broken_redirect");
+  return flags;
+}
+
+function trackingInfo(context: CommandContext): void {
+  const { client, reply } = context;
+  const flags = client.tracker === undefined ? ["off"] : flagsOf(client.tracker);
+  const prefixes = prefixesOf(client.tracker);
   reply.map(3);
   reply.bulkString("flags");
-  reply.set(1);
-  reply.bulkString("off");
+  reply.set(flags.length);
+  for (const flag of flags) reply.bulkString(flag);
   reply.bulkString("redirect");
-  reply.integer(-1);
+  getRedirection(context);
   reply.bulkString("prefixes");
-  reply.array(0);
+  reply.array(prefixes.length);
+  for (const prefix of prefixes) reply.bulkLatin1(prefix);
 }
+
+export const TRACKING_HANDLERS: Handlers = {
+  "client|caching": caching,
+  "client|getredir": getRedirection,
+  "client|tracking": tracking,
+  "client|trackinginfo": trackingInfo,
+};

@@ -1,8 +1,7 @@
 /**
  * CLIENT and its subcommands, except KILL and TRACKING (https://redis.io/docs/latest/commands/?group=connection).
  *
- * There is no client-side caching, so GETREDIR and TRACKINGINFO answer as for a client without it. Keys have no access time,
- * so NO-TOUCH only sets a flag that CLIENT LIST shows.
+ * Keys have no access time, so NO-TOUCH only sets a flag that CLIENT LIST shows.
  */
 import {
   integerArgument,
@@ -16,7 +15,7 @@ import type { CommandContext, Handler, Handlers } from "../../execution/handler.
 import { clientKill, clientTypeOf, hasType } from "./client-kill.ts";
 import { clientLine } from "./client-line.ts";
 import { nameProblem } from "./client-name.ts";
-import { clientTracking, clientTrackingInfo } from "./client-tracking.ts";
+import { TRACKING_HANDLERS } from "./client-tracking.ts";
 
 /** Notes the question: some libraries that do not send their name, such as fred, can be recognized by it. */
 function id({ client, reply }: CommandContext): void {
@@ -180,13 +179,9 @@ function unblock(context: CommandContext): void {
   reply.integer(end === undefined ? 0 : 1);
 }
 
-function getRedirection({ reply }: CommandContext): void {
-  reply.integer(-1);
-}
-
 export const CLIENT_HANDLERS: Handlers = {
+  ...TRACKING_HANDLERS,
   "client|getname": getName,
-  "client|getredir": getRedirection,
   "client|id": id,
   "client|info": info,
   "client|kill": clientKill,
@@ -197,8 +192,6 @@ export const CLIENT_HANDLERS: Handlers = {
   "client|reply": replyMode,
   "client|setinfo": setInfo,
   "client|setname": setName,
-  "client|tracking": clientTracking,
-  "client|trackinginfo": clientTrackingInfo,
   "client|unblock": unblock,
   "client|unpause": unpause,
 };

@@ -143,6 +143,7 @@ function replyServer(server: ServerContext, reply: ReplyWriter, clientId: number
 export function forgetSettings(server: ServerContext, client: Client): void {
   server.clients.removeMonitor(client);
   server.broker.forget(client);
+  server.tracking.disable(client);
   unwatchAll(server, client);
   server.cluster?.router.forget(client);
   client.reply.protocol = 2;

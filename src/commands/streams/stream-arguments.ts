@@ -166,13 +166,12 @@ export const checkName = (request: Request, index: number): void => {
 };
 
 /** Enters the consumer that argument `index` names into the current group. REQUIRES: checkName(). */
-export const enterConsumer = ({ request, store }: CommandContext, index: number): void =>
-  store.stream.group.enter(
-    request.bytes,
-    request.starts[index]!,
-    request.ends[index]!,
-    store.nowMs,
-  );
+export const enterConsumer = ({ server, request, store }: CommandContext, index: number): void => {
+  const { group } = store.stream;
+  const { consumerCount } = group;
+  group.enter(request.bytes, request.starts[index]!, request.ends[index]!, store.nowMs);
+  if (group.consumerCount > consumerCount) server.keyObserver.note("t", "xgroup-createconsumer");
+};
 
 export const quoted = (request: Request, index: number): string =>
   `'${echoed(request, index, ECHOED_NAME_BYTES_MAX)}'`;

@@ -150,7 +150,7 @@ const xadd = (context: CommandContext): void => {
   }
   chooseId(stream.root.lastId, form, store.nowMs);
   stream.entries.add(id, request, idAt + 1);
-  trim.apply(stream);
+  if (trim.apply(stream) > 0) context.server.keyObserver.note("t", "xtrim");
   stream.save();
   replyId(reply, id);
 };

@@ -187,7 +187,7 @@ const setWithOptions = (context: CommandContext): void => {
 const setFound = (context: CommandContext, flags: number, expiry: number): void => {
   const { store, reply } = context;
   const replies = (flags & GET) !== 0;
-  const exists = replies ? findForRead(context) : store.find();
+  const exists = replies ? findForRead(context) : store.findAny();
   const kept = exists && (flags & KEEPTTL) !== 0 ? store.found.expiry : expiry;
   const refuses = (flags & (exists ? NX : XX)) !== 0;
   if (replies && exists) replyFound(context);
@@ -199,7 +199,7 @@ const setFound = (context: CommandContext, flags: number, expiry: number): void 
 
 const setnx = (context: CommandContext): void => {
   if (!selectKey(context, 1)) return;
-  const exists = context.store.find();
+  const exists = context.store.findAny();
   if (!exists) putArgument(context, 2, 0);
   context.reply.integer(exists ? 0 : 1);
 };
@@ -269,7 +269,10 @@ const mget = (context: CommandContext): void => {
   for (let index = 1; index < count; index++) {
     const pieces = reply.pieces.length;
     store.select(request.bytes, request.starts[index]!, request.ends[index]!);
-    replyValue(context);
+    const exists = store.findAny();
+    countLookup(context, exists);
+    if (exists && store.collectionContent === 0) replyFound(context);
+    else reply.nullBulk();
     if (reply.pieces.length > pieces) uncheckedBytes += reply.pieces.at(-1)!.bytes.length;
     if ((index & CHECK_MASK) !== 0 && uncheckedBytes < BYTES_FREE) continue;
     uncheckedBytes = 0;
@@ -307,7 +310,7 @@ const msetnx = (context: CommandContext): void => {
   if (!arePairs(context, "msetnx")) return;
   for (let index = 1; index < request.count; index += 2) {
     store.select(request.bytes, request.starts[index]!, request.ends[index]!);
-    if (store.find()) {
+    if (store.findAny()) {
       reply.integer(0);
       return;
     }

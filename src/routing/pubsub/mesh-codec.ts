@@ -15,13 +15,33 @@
  *   sync      listener
  *   synced    source
  *   message   source    index in TOPIC_KINDS     channel  payload
+ *   events    listener  notify-keyspace-events
+ *   event     source                             channel  payload
+ *   follow    listener                           key                a client caches the key
+ *   prefix    listener  1 wanted, 0 no longer    prefix             a client tracks in BCAST mode
+ *   untrack   listener                                              its last tracking client has gone
+ *   changed   source                             key
+ *   flushed   source                                                any key may have changed
  *
  * All integers are little-endian. A reader skips entries of a type that it does not know.
  */
 import { copyBytes } from "../../base/bytes.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 
-const ENTRY_TYPES = ["want", "unwant", "sync", "synced", "message"] as const;
+const ENTRY_TYPES = [
+  "want",
+  "unwant",
+  "sync",
+  "synced",
+  "message",
+  "events",
+  "event",
+  "follow",
+  "prefix",
+  "untrack",
+  "changed",
+  "flushed",
+] as const;
 export type MeshEntryType = (typeof ENTRY_TYPES)[number];
 
 const HEADER_BYTES = 13;

@@ -38,6 +38,10 @@ export class MeshSender {
     this.#host = host;
   }
 
+  get hasBacklog(): boolean {
+    return this.#backlog.length > 0;
+  }
+
   /** Whether the caller should drop the entries that may be lost. */
   get isOverrun(): boolean {
     return this.#isStalled || this.#backlogBytes > BACKLOG_BYTES_MAX;

@@ -4,41 +4,41 @@
  *     listener ── want, unwant, sync ──► source          over the listener's outgoing link
  *              ◄───── message, synced ──┘
  *
+ * Key events and the invalidations of tracking take the same way (mesh-codec.ts has all entries).
+ *
  * Every node is a listener of all others, and a source for all others. A message goes from the node where it was published
  * straight to each listener, over one link, and is never sent again. So it arrives at most once, and in order.
  *
  * All state belongs to a link. When the link ends, the source forgets the wishes; the listener repeats them on the next one.
  */
+
 import type { Clock } from "../../base/clock.ts";
+import { slotOf } from "../../base/slot.ts";
+import type { Topology } from "../../cluster/topology.ts";
 import type { Link } from "../../cluster/transport/transport.ts";
 import type { NodeView } from "../../execution/cluster-context.ts";
-import type { Broker, BrokerPeers, Publication } from "../../execution/pubsub/broker.ts";
-import { TOPIC_KINDS, type TopicKind, TopicNames, Topics } from "../../execution/pubsub/topics.ts";
+import type { BrokerPeers, Publication } from "../../execution/pubsub/broker.ts";
+import type { EventPeers } from "../../execution/pubsub/key-events.ts";
+import { TOPIC_KINDS, type TopicKind } from "../../execution/pubsub/topics.ts";
+import type { TrackingPeers } from "../../execution/pubsub/tracking.ts";
 import { type MeshEntry, type MeshEntryType, readEntries } from "./mesh-codec.ts";
+import { MeshListeners, type MeshUsers } from "./mesh-listeners.ts";
 import type { MeshHandlers, MeshPort } from "./mesh-port.ts";
 import { MeshSender, type MeshSenderHost } from "./mesh-sender.ts";
 import { SyncRounds } from "./sync-rounds.ts";
 
-export interface MessageMeshParts {
+export interface MessageMeshParts extends MeshUsers {
   readonly node: Pick<NodeView, "id" | "topology">;
   readonly port: MeshPort;
   readonly clock: Clock;
-  readonly broker: Broker;
 }
 
-/** Another node that gets messages from this one. */
-interface Listener {
-  readonly sender: MeshSender;
-  readonly names: TopicNames;
-  /** Number of the last message that it was sent. It gets a message once, however many of its topics match. */
-  lastMessage: number;
-}
-
-export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
+export class MessageMesh
+  implements BrokerPeers, EventPeers, TrackingPeers, MeshHandlers, MeshSenderHost
+{
   readonly clock: Clock;
   readonly #parts: MessageMeshParts;
-  readonly #listeners = new Map<Link, Listener>();
-  readonly #wanted = new Topics<Listener>();
+  readonly #listeners: MeshListeners;
   /** By node id. */
   readonly #sources = new Map<string, MeshSender>();
   /** Outgoing links to nodes whose version may not know the mesh. They would close the link at the first entry. */
@@ -47,18 +47,22 @@ export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
   readonly #unflushed = new Set<MeshSender>();
   readonly #congested = new Set<MeshSender>();
   #room: PromiseWithResolvers<void> | undefined = undefined;
-  #messages = 0;
+  #writers: string;
 
   constructor(parts: MessageMeshParts) {
     this.#parts = parts;
     this.clock = parts.clock;
+    this.#listeners = new MeshListeners(parts);
+    this.#writers = writersOf(parts.node.topology.value);
     this.#rounds = new SyncRounds(parts.clock);
   }
 
   start(): void {
-    const { broker, node, port } = this.#parts;
+    const { broker, events, tracking, node, port } = this.#parts;
     broker.peers = this;
-    node.topology.onChange(() => this.#askNewSources());
+    events.peers = this;
+    tracking.peers = this;
+    node.topology.onChange(() => this.#onTopology());
     port.serve(this);
   }
 
@@ -78,18 +82,34 @@ export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
     this.#rounds.whenConfirmed(done);
   }
 
-  publish(message: Publication): void {
-    if (this.#wanted.isEmpty) return;
-    const { kind, channel } = message;
-    this.#messages++;
-    for (const topic of this.#wanted.matching(kind, channel)) {
-      for (const listener of topic.listeners) {
-        if (listener.lastMessage === this.#messages) continue;
-        listener.lastMessage = this.#messages;
-        if (listener.sender.isOverrun) this.#parts.broker.droppedMessages++;
-        else listener.sender.add("message", TOPIC_KINDS.indexOf(kind), channel, message);
-      }
-    }
+  get hasListeners(): boolean {
+    return this.#listeners.hasTopics;
+  }
+
+  publish(message: Publication, eventBits = 0): void {
+    this.#listeners.publish(message, eventBits);
+  }
+
+  wantEvents(bits: number): void {
+    for (const source of this.#sources.values()) this.#wish(source, "events", bits, "");
+  }
+
+  wantPrefix(prefix: string, isWanted: boolean): void {
+    for (const source of this.#sources.values())
+      this.#wish(source, "prefix", Number(isWanted), prefix);
+  }
+
+  canFollow(key: string): boolean {
+    const writer = this.#writerOf(key);
+    return writer === this.#parts.node.id || this.#sources.get(writer)?.hasBacklog === false;
+  }
+
+  follow(key: string): void {
+    this.#sources.get(this.#writerOf(key))?.add("follow", 0, key);
+  }
+
+  followNothing(): void {
+    for (const source of this.#sources.values()) source.add("untrack", 0);
   }
 
   get congestion(): Promise<void> | undefined {
@@ -97,7 +117,10 @@ export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
   }
 
   onCongestion(sender: MeshSender, isCongested: boolean): void {
-    if (isCongested && !sender.link.isOutgoing) {
+    if (sender.link.isOutgoing) {
+      // A forwarded read may overtake its entry `follow` in the backlog.
+      if (isCongested) this.#distrust(sender);
+    } else if (isCongested) {
       this.#congested.add(sender);
       this.#room ??= Promise.withResolvers();
     } else if (this.#congested.delete(sender) && this.#congested.size === 0) {
@@ -126,32 +149,25 @@ export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
       this.#askNewSources();
       return;
     }
-    const sender = new MeshSender(link, this);
-    this.#listeners.set(link, { sender, names: new TopicNames(), lastMessage: 0 });
+    this.#listeners.add(new MeshSender(link, this));
   }
 
   onDown(link: Link): void {
     this.#unasked.delete(link);
     const source = this.#sourceOf(link);
     if (source !== undefined) this.#dropSource(source);
-    const listener = this.#listeners.get(link);
-    if (listener === undefined) return;
-    this.#listeners.delete(link);
-    listener.sender.clear();
-    for (const kind of TOPIC_KINDS)
-      for (const name of listener.names.of(kind)) this.#wanted.remove(kind, name, listener);
+    this.#listeners.remove(link);
   }
 
   onDrain(link: Link): void {
-    (this.#sourceOf(link) ?? this.#listeners.get(link)?.sender)?.flush();
+    (this.#sourceOf(link) ?? this.#listeners.senderOf(link))?.flush();
   }
 
   onParts(link: Link, parts: readonly Uint8Array[]): void {
     const source = this.#sourceOf(link);
-    const listener = this.#listeners.get(link);
     const visit = (entry: MeshEntry): void => {
       if (source !== undefined) this.#onSourceEntry(source, entry);
-      else if (listener !== undefined) this.#onListenerEntry(listener, entry);
+      else this.#listeners.onEntry(link, entry);
     };
     const isWhole = parts.every(({ buffer, byteOffset, length }) =>
       readEntries(Buffer.from(buffer, byteOffset, length), visit),
@@ -160,26 +176,41 @@ export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
   }
 
   #onSourceEntry(source: MeshSender, entry: MeshEntry): void {
-    const { broker } = this.#parts;
+    const { broker, tracking, node } = this.#parts;
     const { type, number, name, bytes, start, end } = entry;
     if (type === "synced") this.#rounds.onConfirmed(source);
-    else if (type === "message") {
+    else if (type === "changed") tracking.onChangeElsewhere(name);
+    else if (type === "flushed") tracking.onChangeElsewhere();
+    else if (type === "message" || type === "event") {
+      const topology = node.topology.value;
+      const isOfOtherSet =
+        type === "event" && topology.setOf(source.link.peer) !== topology.setOf(node.id);
       const kind = TOPIC_KINDS[number] === "shard" ? "shard" : "channel";
-      broker.deliver({ kind, channel: name, bytes, start, end });
+      broker.deliver({ kind, channel: name, bytes, start, end }, isOfOtherSet);
     }
     if (broker.deliveries.isFull) broker.deliveries.sendAll();
   }
 
-  #onListenerEntry(listener: Listener, { type, number, name }: MeshEntry): void {
-    const kind = TOPIC_KINDS[number] ?? "channel";
-    if (type === "sync") listener.sender.add("synced", 0);
-    else if (type === "want") {
-      listener.names.of(kind).add(name);
-      this.#wanted.add(kind, name, listener);
-    } else if (type === "unwant") {
-      listener.names.of(kind).delete(name);
-      this.#wanted.remove(kind, name, listener);
-    }
+  /** Id of the key's writer; empty if it has none. */
+  #writerOf(key: string): string {
+    const slot = slotOf(Buffer.from(key, "latin1"), 0, key.length);
+    return this.#parts.node.topology.value.ownerOf(slot)?.writer?.id ?? "";
+  }
+
+  /** A new writer does not know which keys are cached. */
+  #onTopology(): void {
+    const { node, tracking } = this.#parts;
+    const writers = writersOf(node.topology.value);
+    if (writers !== this.#writers) tracking.flush();
+    this.#writers = writers;
+    this.#askNewSources();
+  }
+
+  /** Empties the caches of this node's clients if the source is a writer: changes there may go unreported. */
+  #distrust({ link }: MeshSender): void {
+    const { node, tracking } = this.#parts;
+    if (node.topology.value.setOf(link.peer)?.writer?.id === link.peer)
+      tracking.onChangeElsewhere();
   }
 
   #sourceOf(link: Link): MeshSender | undefined {
@@ -188,7 +219,7 @@ export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
   }
 
   #askNewSources(): void {
-    const { node, broker } = this.#parts;
+    const { node, broker, events, tracking } = this.#parts;
     for (const link of this.#unasked) {
       if (!node.topology.value.hasMessages(link.peer)) continue;
       this.#unasked.delete(link);
@@ -199,6 +230,9 @@ export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
       this.#rounds.add(source);
       for (const [number, kind] of TOPIC_KINDS.entries())
         for (const name of broker.topics.of(kind).keys()) this.#wish(source, "want", number, name);
+      for (const prefix of tracking.prefixes.keys()) this.#wish(source, "prefix", 1, prefix);
+      if (events.ownBits !== 0) this.#wish(source, "events", events.ownBits, "");
+      this.#distrust(source);
     }
   }
 
@@ -206,10 +240,16 @@ export class MessageMesh implements BrokerPeers, MeshHandlers, MeshSenderHost {
     this.#sources.delete(source.link.peer);
     this.#rounds.remove(source);
     source.clear();
+    this.#distrust(source);
   }
 
   #wish(source: MeshSender, type: MeshEntryType, number: number, name: string): void {
     source.add(type, number, name);
     this.#rounds.noteWish();
   }
+}
+
+/** A text that changes whenever a slot gets another writer or epoch. */
+function writersOf({ runs }: Topology): string {
+  return runs.map(({ start, end, set }) => `${start}-${end} ${set.writer?.id} ${set.epoch}`).join();
 }

@@ -5,6 +5,8 @@
 import type { Clock, Timer } from "../../base/clock.ts";
 import { type MeshSender, STALL_MS } from "./mesh-sender.ts";
 
+const WAIT_STEPS = 10;
+
 interface Standing {
   /** The rounds that the node was sent and has not confirmed, oldest first. */
   readonly open: number[];
@@ -88,13 +90,18 @@ export class SyncRounds {
     });
   }
 
-  #watchOldest(): void {
+  /** Waits in steps, so that a pause of this process does not make the other nodes late. */
+  #watchOldest(steps = WAIT_STEPS): void {
     const [oldest] = this.#waits;
     if (oldest === undefined) return;
-    this.#timer ??= this.#clock.after(STALL_MS, () => {
+    this.#timer ??= this.#clock.after(STALL_MS / WAIT_STEPS, () => {
+      this.#timer = undefined;
+      if (steps > 1) {
+        this.#watchOldest(steps - 1);
+        return;
+      }
       for (const standing of this.#nodes.values())
         standing.isLate ||= standing.open.length > 0 && standing.open[0]! <= oldest.round;
-      this.#timer = undefined;
       this.#endWaits();
       this.#watchOldest();
     });

@@ -1,0 +1,29 @@
+/** The value of notify-keyspace-events: a set of letters, kept as bits. Nodes exchange these bits, so they must not change. */
+import { type Kind, single } from "./kinds.ts";
+
+/** In the order in which Redis prints them. A letter's bit is its index. */
+const LETTERS = "g$lshzxetdnKEm";
+/** The classes that the letter A stands for. */
+const ALL = "g$lshzxetd";
+
+export type EventClass = "g" | "$" | "l" | "s" | "h" | "z" | "x" | "e" | "t" | "n" | "m";
+
+export function eventBit(letter: string): number {
+  return 1 << LETTERS.indexOf(letter);
+}
+
+export function eventClasses(): Kind<number> {
+  return single(
+    "letters",
+    (text) => {
+      const letters = [...new Set(text)].flatMap((letter) => [...(letter === "A" ? ALL : letter)]);
+      if (letters.some((letter) => !LETTERS.includes(letter)))
+        return { error: "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." };
+      return { value: letters.reduce((bits, letter) => bits | eventBit(letter), 0) };
+    },
+    (bits) => {
+      const letters = [...LETTERS].filter((letter) => (bits & eventBit(letter)) !== 0);
+      return letters.join("").replace(ALL, "A");
+    },
+  );
+}

@@ -1,0 +1,99 @@
+/** A write command as the rules of key events see it: its request, its reply, and the keys that it has written. */
+import { KEY_BYTES_MAX } from "../../base/record.ts";
+import type { EventClass } from "../../config/event-classes.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { Request } from "../../resp/request.ts";
+import type { Store } from "../../store/store.ts";
+import { placesOfKeys } from "../command-keys.ts";
+import type { CommandSpec } from "../command-table.ts";
+import type { KeyEvents } from "./key-events.ts";
+
+export interface ObservedCommand {
+  readonly store: Store;
+  readonly request: Request;
+  readonly reply: ReplyWriter;
+}
+
+/** Returns the keys of a request, without those that are too long to exist. */
+export function keysOfRequest(spec: CommandSpec, request: Request): string[] {
+  return placesOfKeys(spec, request)
+    .filter((at) => request.byteLength(at) <= KEY_BYTES_MAX)
+    .map((at) => request.latin1(at));
+}
+
+/** Returns the index of the last argument from `first` on that is one of `words`; −1 if there is none. */
+export function lastOption(request: Request, first: number, words: readonly string[]): number {
+  for (let at = request.count - 1; at >= first; at--)
+    if (!request.isLarge(at) && words.includes(request.latin1(at).toLowerCase())) return at;
+  return -1;
+}
+
+export function isScript(spec: CommandSpec): boolean {
+  return spec.aclCategories.includes("scripting");
+}
+
+export function hasKey(store: Store, key: string): boolean {
+  store.select(Buffer.from(key, "latin1"), 0, key.length);
+  return store.findAny();
+}
+
+export class CommandOutcome {
+  readonly request: Request;
+  readonly #command: ObservedCommand;
+  readonly #events: KeyEvents;
+  readonly #replyStart: number;
+  /** The keys that did not exist before the command; undefined unless the event `new` is wanted. */
+  readonly #absent: Set<string> | undefined;
+  /** The keys that the command has written or deleted, in that order. */
+  written: readonly string[] = [];
+
+  /** REQUIRES: the command is about to run. */
+  constructor(command: ObservedCommand, spec: CommandSpec, events: KeyEvents) {
+    this.request = command.request;
+    this.#command = command;
+    this.#events = events;
+    this.#replyStart = command.reply.length;
+    this.#absent = events.wants("n")
+      ? new Set(keysOfRequest(spec, this.request).filter((key) => !this.exists(key)))
+      : undefined;
+  }
+
+  get hasWritten(): boolean {
+    return this.written.length > 0;
+  }
+
+  /** The number in the first line of the reply: an integer, or a length. Nil is −1. */
+  get count(): number {
+    return Number(this.#command.reply.lineAt(this.#replyStart) || -1);
+  }
+
+  word(index: number): string {
+    return this.request.latin1(index);
+  }
+
+  findOption(first: number, ...words: string[]): number {
+    return lastOption(this.request, first, words);
+  }
+
+  exists(key: string): boolean {
+    return hasKey(this.#command.store, key);
+  }
+
+  /** Announces an event. The first one of a key that did not exist comes after `new`. */
+  emit(eventClass: EventClass, name: string, key = this.word(1), database?: number): void {
+    if (this.#absent?.delete(key) === true && eventClass !== "n")
+      this.emit("n", "new", key, database);
+    this.#events.stage({
+      eventClass,
+      name,
+      key,
+      database: database ?? this.#command.store.database,
+    });
+  }
+
+  /** Announces that elements were taken from a collection, and its deletion if they were the last ones. */
+  emitRemoval(eventClass: EventClass, name: string, key = this.word(1)): void {
+    this.emit(eventClass, name, key);
+    if (this.#events.wants("g") && !this.exists(key)) this.emit("g", "del", key);
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * Publishes key events (https://redis.io/docs/latest/develop/pubsub/keyspace-notifications/) once their frame is committed.
+ * In a cluster the setting of the subscriber's node counts, so a writer makes the events that any node asks for.
+ */
+import { type EventClass, eventBit } from "../../config/event-classes.ts";
+import { type Broker, NOTICE_BYTES, type Publication } from "./broker.ts";
+
+const KEYSPACE = eventBit("K");
+const KEYEVENT = eventBit("E");
+
+export interface KeyEvent {
+  readonly eventClass: EventClass;
+  readonly name: string;
+  readonly key: string;
+  readonly database: number;
+}
+
+/** The other nodes of a cluster. */
+export interface EventPeers {
+  /** Whether another node has a subscription. */
+  readonly hasListeners: boolean;
+  wantEvents(bits: number): void;
+  /** Sends an event to the nodes that have subscribers for it, and all of `bits` in their setting. */
+  publish(message: Publication, bits: number): void;
+}
+
+export class KeyEvents {
+  peers: EventPeers | undefined = undefined;
+  /** Called when `isOn` may have changed. */
+  onSwitch: () => void = () => undefined;
+  readonly #broker: Broker;
+  #ownBits = 0;
+  #peerBits = 0;
+
+  constructor(broker: Broker) {
+    this.#broker = broker;
+  }
+
+  /** This node's notify-keyspace-events. */
+  get ownBits(): number {
+    return this.#ownBits;
+  }
+
+  set ownBits(bits: number) {
+    this.#ownBits = bits;
+    this.peers?.wantEvents(bits);
+    this.onSwitch();
+  }
+
+  /** The union of the other nodes' settings. */
+  set peerBits(bits: number) {
+    this.#peerBits = bits;
+    this.onSwitch();
+  }
+
+  get isOn(): boolean {
+    return this.#has(KEYSPACE | KEYEVENT);
+  }
+
+  /** Whether an event could reach a subscriber. */
+  get isHeard(): boolean {
+    return this.isOn && (!this.#broker.topics.isEmpty || this.peers?.hasListeners === true);
+  }
+
+  wants(eventClass: EventClass): boolean {
+    return this.#has(eventBit(eventClass)) && this.isHeard;
+  }
+
+  /** Adds an event to the open unit. */
+  stage(event: KeyEvent): void {
+    if (!this.wants(event.eventClass)) return;
+    const notice = {
+      bytes: NOTICE_BYTES + event.key.length,
+      isSentInDoubt: false,
+      send: () => this.#send(event),
+    };
+    this.#broker.stage((tag) => this.#broker.sendAfter(tag, notice));
+  }
+
+  #has(anyOf: number): boolean {
+    return ((this.#ownBits | this.#peerBits) & anyOf) !== 0;
+  }
+
+  #send({ eventClass, name, key, database }: KeyEvent): void {
+    const bit = eventBit(eventClass);
+    if (this.#has(KEYSPACE)) this.#publish(bit | KEYSPACE, `__keyspace@${database}__:${key}`, name);
+    if (this.#has(KEYEVENT)) this.#publish(bit | KEYEVENT, `__keyevent@${database}__:${name}`, key);
+  }
+
+  #publish(bits: number, channel: string, payload: string): void {
+    const bytes = Buffer.from(payload, "latin1");
+    const message: Publication = { kind: "channel", channel, bytes, start: 0, end: bytes.length };
+    this.peers?.publish(message, bits);
+    if ((this.#ownBits & bits) === bits) this.#broker.deliver(message);
+  }
+}

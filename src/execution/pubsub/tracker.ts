@@ -1,0 +1,30 @@
+/** The settings of a client that has turned CLIENT TRACKING on. */
+
+export interface TrackerOptions {
+  readonly mode: "default" | "bcast" | "optin" | "optout";
+  /** NOLOOP: the client is not told of its own writes. */
+  readonly skipsOwn: boolean;
+  /** Id of the client that gets the invalidations; 0: this one. */
+  readonly redirect: number;
+}
+
+export class Tracker {
+  options: TrackerOptions;
+  readonly prefixes = new Set<string>();
+  /** Whether CLIENT CACHING has made an exception for the next command or transaction. */
+  hasException = false;
+  /** Whether an invalidation has found that the client of `redirect` is gone. */
+  isRedirectBroken = false;
+  /** The keys that the last forwarded command has read. */
+  forwardedKeys: readonly string[] = [];
+
+  constructor(options: TrackerOptions) {
+    this.options = options;
+  }
+
+  /** Whether the client may cache the reply to its current command. */
+  get isCaching(): boolean {
+    const { mode } = this.options;
+    return this.hasException ? mode !== "optout" : mode !== "optin";
+  }
+}

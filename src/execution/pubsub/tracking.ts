@@ -1,0 +1,271 @@
+/**
+ * Client-side caching (https://redis.io/docs/latest/develop/reference/client-side-caching/): remembers which readers may have
+ * cached a key, and tells them when it changes. A reader is a client of this node, or another node on behalf of its clients.
+ *
+ *     read  ─► the unit ends ─► key and reader enter the table
+ *     write ─► the unit ends ─► the key leaves the table ─► committed ─► invalidations ─► the reply to the write
+ *
+ * A forwarded read enters the tables of both nodes before it runs. Its reply has a place in the client's buffer by then, so an
+ * invalidation never overtakes it. In every doubt more is invalidated, never less.
+ */
+import type { Config } from "../../config/config.ts";
+import type { Request } from "../../resp/request.ts";
+import type { Client } from "../client.ts";
+import type { ClientRegistry } from "../client-registry.ts";
+import { type CommandSpec, FLAG_READONLY } from "../command-table.ts";
+import { AffixMap } from "./affix-map.ts";
+import { type Broker, NOTICE_BYTES } from "./broker.ts";
+import { isScript, keysOfRequest } from "./command-outcome.ts";
+import { type InvalidKeys, sendInvalidation } from "./invalidations.ts";
+import { TrackedKeys } from "./tracked-keys.ts";
+import { Tracker, type TrackerOptions } from "./tracker.ts";
+
+/** Share of maxmemory that the table of keys may take. */
+const TABLE_SHARE = 0.05;
+/** Most keys that one new key pushes out of the table, after a limit was lowered. */
+const EVICTED_KEYS_MAX = 100;
+/** The id of no reader. Clients have positive ids, and nodes negative ones. */
+const NO_READER = 0;
+
+/** The other nodes of a cluster. */
+export interface TrackingPeers {
+  /** Whether the key's writer is this node, or one that can tell this node of changes now. */
+  canFollow(key: string): boolean;
+  /** Asks the key's writer to tell of its next change. */
+  follow(key: string): void;
+  /** Tells all nodes that no client tracks here any more. */
+  followNothing(): void;
+  wantPrefix(prefix: string, isWanted: boolean): void;
+}
+
+export interface TrackingParts {
+  readonly broker: Broker;
+  readonly clients: ClientRegistry;
+  readonly config: Config;
+}
+
+/** The changes of one frame for BCAST: by the readers of a prefix, each key with the id of the client that wrote it. */
+type Broadcast = Map<ReadonlySet<number>, Map<string, number>>;
+
+export class Tracking {
+  peers: TrackingPeers | undefined = undefined;
+  /** Called when `isOn` may have changed. */
+  onSwitch: () => void = () => undefined;
+  table = new TrackedKeys();
+  /** The readers in BCAST mode: clients of this node, and other nodes. */
+  readonly prefixes = new AffixMap<Set<number>>("prefix");
+  readonly #nodePrefixes = new AffixMap<Set<number>>("prefix");
+  readonly #parts: TrackingParts;
+  readonly #clients = new Map<number, Client>();
+  readonly #nodes = new Map<number, (keys: InvalidKeys) => void>();
+  #lastNodeId = NO_READER;
+  /** By frame index. */
+  readonly #broadcasts = new Map<number, Broadcast>();
+
+  constructor(parts: TrackingParts) {
+    this.#parts = parts;
+  }
+
+  get clientCount(): number {
+    return this.#clients.size;
+  }
+
+  get isOn(): boolean {
+    return this.#clients.size + this.#nodes.size > 0;
+  }
+
+  /** Turns tracking on, or changes its options and adds prefixes. */
+  enable(client: Client, options: TrackerOptions, prefixes: Iterable<string>): void {
+    client.tracker ??= new Tracker(options);
+    client.tracker.options = options;
+    client.tracker.isRedirectBroken = false;
+    for (const prefix of prefixes) {
+      client.tracker.prefixes.add(prefix);
+      this.addPrefix(client.id, prefix);
+    }
+    this.#clients.set(client.id, client);
+    this.onSwitch();
+  }
+
+  disable(client: Client): void {
+    if (client.tracker === undefined) return;
+    for (const prefix of client.tracker.prefixes) this.removePrefix(client.id, prefix);
+    client.tracker = undefined;
+    this.#clients.delete(client.id);
+    // A transaction may be taken back, and the client then tracks as before.
+    if (this.#clients.size === 0 && client.transaction === undefined) this.peers?.followNothing();
+    this.onSwitch();
+  }
+
+  /** Adds another node as a reader, and returns its id. */
+  addNode(invalidate: (keys: InvalidKeys) => void): number {
+    this.#nodes.set(--this.#lastNodeId, invalidate);
+    this.onSwitch();
+    return this.#lastNodeId;
+  }
+
+  removeNode(id: number): void {
+    for (const prefix of [...this.#nodePrefixes.keys()]) this.removePrefix(id, prefix);
+    this.#nodes.delete(id);
+    this.onSwitch();
+  }
+
+  addPrefix(id: number, prefix: string): void {
+    const readers = (id > 0 ? this.prefixes : this.#nodePrefixes).obtain(prefix, () => new Set());
+    if (id > 0 && readers.size === 0) this.peers?.wantPrefix(prefix, true);
+    readers.add(id);
+  }
+
+  removePrefix(id: number, prefix: string): void {
+    const prefixes = id > 0 ? this.prefixes : this.#nodePrefixes;
+    const readers = prefixes.get(prefix);
+    if (readers?.delete(id) !== true || readers.size > 0) return;
+    prefixes.delete(prefix);
+    if (id > 0) this.peers?.wantPrefix(prefix, false);
+  }
+
+  /** Notes that a reader may cache the key. If the table is full, its oldest keys are invalidated. */
+  remember(id: number, key: string): void {
+    const { config } = this.#parts;
+    const { table } = this;
+    const keysMax = config.get("tracking-table-max-keys") || Number.POSITIVE_INFINITY;
+    table.add(key, id);
+    for (let count = 0; count < EVICTED_KEYS_MAX; count++) {
+      if (table.size <= keysMax && table.bytes <= config.memoryBytes * TABLE_SHARE) return;
+      const oldest = table.oldest();
+      for (const reader of this.#takeReaders(oldest, NO_READER)) this.#tell(reader, [oldest]);
+    }
+  }
+
+  /** Called after a command of a tracking client has run here. A script's own commands say what it has read. */
+  stageRead({ id, tracker }: Client, spec: CommandSpec, request: Request): void {
+    const isRemembered = tracker!.isCaching && tracker!.options.mode !== "bcast";
+    if (!isRemembered || !spec.has(FLAG_READONLY) || isScript(spec)) return;
+    const keys = keysOfRequest(spec, request);
+    this.#parts.broker.stage(() => {
+      for (const key of keys) this.remember(id, key);
+    });
+  }
+
+  /** Called before the current command or transaction of a tracking client is forwarded. */
+  stageForwardedRead(client: Client, spec: CommandSpec): void {
+    const tracker = client.tracker!;
+    const { specs, requests } = client.transaction ?? { specs: [spec], requests: [client.request] };
+    const keys = requests.flatMap((request, index) => {
+      const each = specs[index]!;
+      const isRead = each.has(FLAG_READONLY) || isScript(each);
+      return isRead && tracker.isCaching ? keysOfRequest(each, request) : [];
+    });
+    tracker.forwardedKeys = keys;
+    this.#parts.broker.stage(() => {
+      for (const key of keys) {
+        if (this.peers?.canFollow(key) !== true) this.#tell(client.id, [key]);
+        else if (tracker.options.mode !== "bcast") {
+          this.peers.follow(key);
+          this.remember(client.id, key);
+        }
+      }
+    });
+  }
+
+  /** Called with a forwarded reply that had no place in the client's buffer, so that invalidations may have overtaken it. */
+  stageLateReply({ id, tracker }: Client): void {
+    const keys = tracker!.forwardedKeys;
+    if (keys.length > 0) this.#parts.broker.stage(() => this.#tell(id, keys));
+  }
+
+  /** Called after each command of a tracking client. */
+  endCommand({ tracker, transaction, lastCommand }: Client): void {
+    if (transaction === undefined && lastCommand?.container?.name !== "client")
+      tracker!.hasException = false;
+  }
+
+  stageWrites(keys: readonly string[], writer: Client | undefined): void {
+    if (keys.length === 0 || !this.isOn) return;
+    const writerId = writer?.id ?? NO_READER;
+    this.#parts.broker.stage((tag) => {
+      for (const key of keys) {
+        this.#tellAfter(tag, this.#takeReaders(key, writerId), [key]);
+        if (this.prefixes.size + this.#nodePrefixes.size > 0) this.#broadcast(tag, key, writerId);
+      }
+    });
+  }
+
+  stageFlush(): void {
+    this.#parts.broker.stage((tag) => this.#tellAfter(tag, this.#takeAll(), "all"));
+  }
+
+  /** Invalidates all keys of all readers now, because this node may miss changes of them. */
+  flush(): void {
+    for (const id of this.#takeAll()) this.#tell(id, "all");
+  }
+
+  /** Tells this node's clients that a key of another node has changed; without a key, that any may have. */
+  onChangeElsewhere(key?: string): void {
+    if (key === undefined) {
+      for (const id of this.#clients.keys()) this.#tell(id, "all");
+      return;
+    }
+    for (const readers of [this.#takeReaders(key, NO_READER), ...this.prefixes.matching(key)])
+      for (const id of readers) this.#tell(id, [key]);
+  }
+
+  #takeAll(): number[] {
+    this.table = new TrackedKeys();
+    return [...this.#clients.keys(), ...this.#nodes.keys()];
+  }
+
+  #takeReaders(key: string, writerId: number): number[] {
+    return this.table.take(key).filter((id) => {
+      const mode = this.#clients.get(id)?.tracker?.options.mode;
+      return mode !== "bcast" && !this.#skips(id, writerId);
+    });
+  }
+
+  #skips(id: number, writerId: number): boolean {
+    return id === writerId && this.#clients.get(id)?.tracker?.options.skipsOwn === true;
+  }
+
+  #broadcast(tag: number, key: string, writerId: number): void {
+    for (const readers of [...this.prefixes.matching(key), ...this.#nodePrefixes.matching(key)]) {
+      const broadcast = this.#broadcasts.get(tag) ?? this.#beginBroadcast(tag);
+      const keys = broadcast.get(readers) ?? new Map<string, number>();
+      // A key that two clients have written is news to both.
+      const isSoleWriter = (keys.get(key) ?? writerId) === writerId;
+      broadcast.set(readers, keys.set(key, isSoleWriter ? writerId : NO_READER));
+    }
+  }
+
+  #beginBroadcast(tag: number): Broadcast {
+    const broadcast: Broadcast = new Map();
+    this.#broadcasts.set(tag, broadcast);
+    this.#sendAfter(tag, () => {
+      this.#broadcasts.delete(tag);
+      for (const [readers, writers] of broadcast) {
+        const keys = [...writers.keys()].sort();
+        for (const id of readers) {
+          const told = keys.filter((key) => !this.#skips(id, writers.get(key)!));
+          if (told.length > 0) this.#tell(id, told);
+        }
+      }
+    });
+    return broadcast;
+  }
+
+  #tellAfter(tag: number, ids: readonly number[], keys: InvalidKeys): void {
+    if (ids.length === 0) return;
+    this.#sendAfter(tag, () => {
+      for (const id of ids) this.#tell(id, keys);
+    });
+  }
+
+  #sendAfter(tag: number, send: () => void): void {
+    this.#parts.broker.sendAfter(tag, { bytes: NOTICE_BYTES, isSentInDoubt: true, send });
+  }
+
+  #tell(id: number, keys: InvalidKeys): void {
+    const client = this.#clients.get(id);
+    if (client === undefined) this.#nodes.get(id)?.(keys);
+    else sendInvalidation(this.#parts, client, keys);
+  }
+}

@@ -1,0 +1,130 @@
+/** This node as a source: what the other nodes want of it, and the messages, events and invalidations for them. */
+import type { Link } from "../../cluster/transport/transport.ts";
+import type { Broker, Publication } from "../../execution/pubsub/broker.ts";
+import type { KeyEvents } from "../../execution/pubsub/key-events.ts";
+import { TOPIC_KINDS, TopicNames, Topics } from "../../execution/pubsub/topics.ts";
+import type { Tracking } from "../../execution/pubsub/tracking.ts";
+import type { MeshEntry } from "./mesh-codec.ts";
+import type { MeshSender } from "./mesh-sender.ts";
+
+export interface MeshUsers {
+  readonly broker: Broker;
+  readonly events: KeyEvents;
+  readonly tracking: Tracking;
+}
+
+class Listener {
+  readonly sender: MeshSender;
+  readonly names = new TopicNames();
+  /** Number of the last message that the node was sent. It gets a message once, however many of its topics match. */
+  lastMessage = 0;
+  /** The node's notify-keyspace-events. */
+  eventBits = 0;
+  /** Its id in Tracking, once it has a tracking client. */
+  readerId: number | undefined = undefined;
+
+  constructor(sender: MeshSender) {
+    this.sender = sender;
+  }
+}
+
+export class MeshListeners {
+  readonly #users: MeshUsers;
+  readonly #listeners = new Map<Link, Listener>();
+  readonly #wanted = new Topics<Listener>();
+  #messages = 0;
+
+  constructor(users: MeshUsers) {
+    this.#users = users;
+  }
+
+  get hasTopics(): boolean {
+    return !this.#wanted.isEmpty;
+  }
+
+  senderOf(link: Link): MeshSender | undefined {
+    return this.#listeners.get(link)?.sender;
+  }
+
+  add(sender: MeshSender): void {
+    this.#listeners.set(sender.link, new Listener(sender));
+  }
+
+  remove(link: Link): void {
+    const listener = this.#listeners.get(link);
+    if (listener === undefined) return;
+    this.#listeners.delete(link);
+    listener.sender.clear();
+    for (const kind of TOPIC_KINDS)
+      for (const name of listener.names.of(kind)) this.#wanted.remove(kind, name, listener);
+    if (listener.readerId !== undefined) this.#users.tracking.removeNode(listener.readerId);
+    if (listener.eventBits !== 0) this.#uniteEvents();
+  }
+
+  /** `eventBits`: the message is a key event, for nodes with these bits in their setting; 0 for other messages. */
+  publish(message: Publication, eventBits: number): void {
+    if (this.#wanted.isEmpty) return;
+    const { kind, channel } = message;
+    const type = eventBits === 0 ? "message" : "event";
+    this.#messages++;
+    for (const topic of this.#wanted.matching(kind, channel)) {
+      for (const listener of topic.listeners) {
+        const isWanted = (listener.eventBits & eventBits) === eventBits;
+        if (!isWanted || listener.lastMessage === this.#messages) continue;
+        listener.lastMessage = this.#messages;
+        if (listener.sender.isOverrun) this.#users.broker.droppedMessages++;
+        else listener.sender.add(type, TOPIC_KINDS.indexOf(kind), channel, message);
+      }
+    }
+  }
+
+  onEntry(link: Link, { type, number, name }: MeshEntry): void {
+    const listener = this.#listeners.get(link);
+    if (listener === undefined) return;
+    const { tracking } = this.#users;
+    const kind = TOPIC_KINDS[number] ?? "channel";
+    switch (type) {
+      case "sync":
+        listener.sender.add("synced", 0);
+        break;
+      case "want":
+        listener.names.of(kind).add(name);
+        this.#wanted.add(kind, name, listener);
+        break;
+      case "unwant":
+        listener.names.of(kind).delete(name);
+        this.#wanted.remove(kind, name, listener);
+        break;
+      case "events":
+        listener.eventBits = number;
+        this.#uniteEvents();
+        break;
+      case "follow":
+        tracking.remember(this.#readerIdOf(listener), name);
+        break;
+      case "prefix":
+        if (number === 1) tracking.addPrefix(this.#readerIdOf(listener), name);
+        else tracking.removePrefix(this.#readerIdOf(listener), name);
+        break;
+      case "untrack":
+        if (listener.readerId !== undefined) tracking.removeNode(listener.readerId);
+        listener.readerId = undefined;
+        break;
+      default:
+        link.close("an entry that only a source sends");
+    }
+  }
+
+  #uniteEvents(): void {
+    const listeners = [...this.#listeners.values()];
+    this.#users.events.peerBits = listeners.reduce((bits, each) => bits | each.eventBits, 0);
+  }
+
+  #readerIdOf(listener: Listener): number {
+    listener.readerId ??= this.#users.tracking.addNode((keys) => {
+      if (keys === "all") listener.sender.add("flushed", 0);
+      else for (const key of keys) listener.sender.add("changed", 0, key);
+    });
+    return listener.readerId;
+  }
+}

@@ -1,0 +1,112 @@
+import { expect, test } from "bun:test";
+import { createClient } from "redis";
+import { until } from "../cluster/transport/transport-support.ts";
+import { type ClusterMember, slotOfKey } from "../support/static-cluster.ts";
+import { holdCommits, PubsubFixture, runAt } from "./pubsub-fixture.ts";
+
+const lab = new PubsubFixture();
+
+async function cache(node: ClusterMember, ...reads: string[]) {
+  const client = await lab.connect(node);
+  await client.ask("CLIENT TRACKING on", ...reads);
+  return client;
+}
+
+test("an invalidation waits for the commit of its write", async () => {
+  const reader = await cache(lab.writer, `GET ${lab.here}`);
+  const commit = holdCommits(lab.writer);
+  await runAt(lab.writer, await lab.connect(lab.writer), `SET ${lab.here} v`);
+  expect(await reader.drain()).toEqual([]);
+  commit();
+  expect(await reader.pushes(1)).toEqual([`invalidate ${lab.here}`]);
+});
+
+test("a write with an unknown outcome invalidates", async () => {
+  const reader = await cache(lab.writer, `GET ${lab.here}`);
+  lab.writer.config.set([["cluster-quorum-timeout", "100"]]);
+  const commit = holdCommits(lab.writer);
+  expect(await (await lab.connect(lab.writer)).ask(`SET ${lab.here} v`)).toStartWith("-UNKNOWN");
+  expect(await reader.drain()).toEqual([`invalidate ${lab.here}`]);
+  commit();
+});
+
+test("a forwarded read is invalidated before the reply to a write arrives, and once", async () => {
+  const read = `GET ${lab.there}`;
+  const reader = await cache(lab.writer);
+  const writer = await lab.connect(lab.writer);
+  for (const reads of [[read], ["MULTI", read, "EXEC"], [read, read], []]) {
+    await reader.ask(...reads);
+    await writer.ask(`INCR ${lab.there}`);
+    expect(await reader.drain()).toEqual(reads.length > 0 ? [`invalidate ${lab.there}`] : []);
+  }
+  await reader.ask("CLIENT TRACKING off");
+  await until("the owner stops tracking", () => !lab.other.server.context.keyObserver.isOn);
+});
+
+test("a tracking client reads at the writer, even after READONLY", async () => {
+  await (await lab.connect(lab.writer)).ask(`SET ${lab.here} new`);
+  const reader = await cache(lab.replica, "READONLY");
+  expect(await reader.ask(`GET ${lab.here}`)).toBe("new");
+});
+
+test.each<[string, () => unknown]>([
+  ["its link to the owner ends", () => lab.relink(lab.other)],
+  ["the owner begins a new epoch", () => lab.cluster.elect(1, 0, [lab.other])],
+  [
+    "only the owner knows that the slot has moved",
+    () => lab.cluster.move([slotOfKey(lab.there)], 0, [lab.writer]),
+  ],
+  ["the owner deletes all keys", async () => (await lab.connect(lab.other)).ask("FLUSHALL")],
+])("a node empties its clients' caches when %s", async (_, happen) => {
+  const reader = await cache(lab.writer, `GET ${lab.there}`);
+  await happen();
+  expect(await reader.pushes(1)).toEqual(["invalidate null"]);
+});
+
+test("a read at a node of an old version is invalidated right behind its reply", async () => {
+  lab.cluster.oldNodes.add(lab.other.id);
+  lab.cluster.tellAll();
+  await lab.relink(lab.other);
+  const reader = await cache(lab.writer);
+  reader.send(`GET ${lab.there}`);
+  expect(String(await reader.connection.reply())).toBe("_\r\n");
+  expect(await reader.drain()).toEqual([`invalidate ${lab.there}`]);
+});
+
+test("tracking-table-max-keys invalidates the oldest keys", async () => {
+  lab.writer.config.set([["tracking-table-max-keys", "2"]]);
+  const keys = [0, 1, 2, 3, 4].map((index) => lab.cluster.keyOf(0, index));
+  const reader = await cache(lab.writer, ...keys.map((key) => `GET ${key}`));
+  expect(await reader.drain()).toEqual(keys.slice(0, 3).map((key) => `invalidate ${key}`));
+  expect(await reader.ask("INFO stats")).toContain(
+    "tracking_total_keys:2\r\ntracking_total_items:2",
+  );
+});
+
+test("REDIRECT sends invalidations to a subscriber in RESP2, and reports when it has gone", async () => {
+  const target = await lab.connect(lab.writer);
+  const id = await target.ask("CLIENT ID");
+  await target.ask("HELLO 2", "SUBSCRIBE __redis__:invalidate");
+  const change = [`GET ${lab.here}`, `INCR ${lab.here}`];
+  const reader = await cache(lab.writer, `CLIENT TRACKING on REDIRECT ${id}`, ...change);
+  expect(await target.reply()).toBe(`message __redis__:invalidate ${lab.here}`);
+  target.connection.close();
+  await until("the end", () => lab.writer.server.context.clients.get(Number(id)) === undefined);
+  await reader.ask(...change);
+  expect(await reader.drain()).toEqual([`tracking-redir-broken ${id}`]);
+  expect(await reader.ask("CLIENT INFO")).toMatch(new RegExp(`flags=tR .* redir=${id} `));
+});
+
+test("the cache of node-redis follows the writes at another node", async () => {
+  lab.writer.config.set([["cluster-redirect", "forward"]]);
+  const url = `redis://127.0.0.1:${lab.writer.port}`;
+  const client = await createClient({ url, RESP: 3, clientSideCache: {} }).connect();
+  const writer = await lab.connect(lab.writer);
+  for (const value of ["1", "2", "3"]) {
+    await writer.ask(`SET ${lab.there} ${value}`);
+    await client.ping();
+    expect([await client.get(lab.there), await client.get(lab.there)]).toEqual([value, value]);
+  }
+  expect(client.clientSideCache!.stats().hitCount).toBe(3);
+  client.destroy();
+});
