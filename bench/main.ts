@@ -14,6 +14,8 @@ import { type FsyncPolicy, SetupError, Violation } from "./harness.ts";
 import { large, sizeBytes } from "./large.ts";
 import { YCSB_NAMES } from "./load/workloads.ts";
 import { noisy } from "./noisy.ts";
+import { longStream } from "./streams/long-stream.ts";
+import { STREAM_WORKLOADS, streams } from "./streams/streams.ts";
 import { ycsb } from "./ycsb.ts";
 
 type Size = "full" | "quick" | "smoke";
@@ -113,6 +115,18 @@ const YCSB_SIZES = {
   full: { records: 100_000, rounds: 3, seconds: 3, pipelines: [1, 16] },
   quick: { records: 100_000, rounds: 1, seconds: 1, pipelines: [1, 16] },
   smoke: { records: 2000, rounds: 1, seconds: 0.2, pipelines: [16] },
+};
+
+const STREAMS_SIZES = {
+  full: { rounds: 3, seconds: 1, pipelines: [1, 16], warmRequests: 100_000 },
+  quick: { rounds: 1, seconds: 0.5, pipelines: [1, 16], warmRequests: 50_000 },
+  smoke: { rounds: 1, seconds: 0.001, pipelines: [16], warmRequests: 1 },
+};
+
+const LONG_STREAM_SIZES = {
+  full: { entries: 100_000_000, requests: 200_000, reclaimSeconds: 600 },
+  quick: { entries: 5_000_000, requests: 100_000, reclaimSeconds: 40 },
+  smoke: { entries: 5000, requests: 800, reclaimSeconds: 0 },
 };
 
 const LARGE_SIZES = {
@@ -244,6 +258,24 @@ async function runYcsb(flags: YcsbFlags): Promise<number> {
   });
 }
 
+async function runStreams(flags: CollectionsFlags & { fsync: FsyncPolicy[] }): Promise<number> {
+  const size = STREAMS_SIZES[sizeOf(flags)];
+  return await streams({
+    ...common(flags),
+    workloads: flags.only,
+    fsyncs: flags.fsync,
+    pipelines: flags.pipeline ?? size.pipelines,
+    rounds: flags.rounds ?? size.rounds,
+    seconds: flags.seconds ?? size.seconds,
+    warmRequests: size.warmRequests,
+  });
+}
+
+async function runLongStream(flags: CommonFlags & { entries?: number }): Promise<number> {
+  const size = LONG_STREAM_SIZES[sizeOf(flags)];
+  return await longStream({ ...common(flags), ...size, entries: flags.entries ?? size.entries });
+}
+
 async function runLarge(flags: LargeFlags): Promise<number> {
   const size = LARGE_SIZES[sizeOf(flags)];
   return await large({
@@ -345,6 +377,20 @@ withTarget(withCommonOptions(program.command("ycsb")))
   .option("--rounds <n>", "interleaved rounds; medians are reported", count)
   .option("--seconds <s>", "time of one measurement", count)
   .action((flags: YcsbFlags) => run(flags, () => runYcsb(flags)));
+
+withTarget(withCommonOptions(program.command("streams")))
+  .description("appending, following and consumer groups against redis-server")
+  .option("--only <workloads>", `of ${STREAM_WORKLOADS}`, words(STREAM_WORKLOADS), STREAM_WORKLOADS)
+  .option("--fsync <policies>", "of everysec,always", words(FSYNC_POLICIES), [...FSYNC_POLICIES])
+  .option("--pipeline <depths>", "commands in flight on a connection, e.g. 1,16", counts)
+  .option("--rounds <n>", "interleaved rounds; medians are reported", count)
+  .option("--seconds <s>", "time of one measurement", count)
+  .action((flags) => run(flags, () => runStreams(flags)));
+
+withTarget(withCommonOptions(program.command("long-stream")))
+  .description("a stream larger than memory beside a short one; space after XTRIM")
+  .option("--entries <n>", "length of the long stream", count)
+  .action((flags) => run(flags, () => runLongStream(flags)));
 
 withTarget(withCommonOptions(program.command("noisy"), "1gb"))
   .description("ten hostile clients beside one that must not notice: stalls, memory, correctness")

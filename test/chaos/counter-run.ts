@@ -22,6 +22,7 @@ export interface CounterReport {
   readonly outcomes: Counters["outcomes"];
   readonly wrong: readonly WrongCounter[];
   readonly deliveredJobs: number;
+  readonly acknowledgedEntries: number;
   readonly queueFaults: readonly string[];
   readonly seconds: number;
 }
@@ -153,6 +154,7 @@ export async function runCounters(options: CounterRunOptions): Promise<CounterRe
       ...{ seed, disturbances: disturber.done, outcomes: counters.outcomes, wrong },
       queueFaults: await queues.audit(ports[0]!),
       deliveredJobs: queues.delivered,
+      acknowledgedEntries: queues.acknowledgedEntries,
       seconds: Math.round((performance.now() - startMs) / 1000),
     };
   } finally {

@@ -19,6 +19,7 @@ test.skipIf(why !== "")(
     expect(report.wrong).toEqual([]);
     expect(report.queueFaults).toEqual([]);
     expect(report.deliveredJobs).toBeGreaterThan(DISTURBANCES);
+    expect(report.acknowledgedEntries).toBeGreaterThan(DISTURBANCES);
     expect(report.outcomes.done).toBeGreaterThan(DISTURBANCES);
   },
   RUN_MS_MAX,

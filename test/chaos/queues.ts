@@ -1,13 +1,15 @@
-/** Producers and consumers of job queues, through every node. Consumers wait without a timeout, so a lost wake-up shows. */
+/** Producers and consumers of job queues and streams, through every node. Consumers wait without a timeout, so a lost wake-up shows. */
 import { until } from "../support/dkv-cluster.ts";
 import { JobQueue } from "../support/job-queue.ts";
 import { RawConnection } from "../support/raw-connection.ts";
 import { exchange, isError, naming, outcomeOf } from "./counters.ts";
+import { StreamGroup } from "./stream-group.ts";
 
 const PAUSE_MS = 50;
 
 export class Queues {
   readonly #queues: JobQueue[] = [];
+  readonly #streams: StreamGroup[] = [];
   readonly #producers: Promise<void>[] = [];
   readonly #connections = new Set<RawConnection>();
   #produces = true;
@@ -19,6 +21,7 @@ export class Queues {
       const queue = new JobQueue(tag);
       const portAt = (offset: number) => ports[(index + offset) % ports.length]!;
       this.#queues.push(queue);
+      this.#addStream(new StreamGroup(tag), portAt);
       this.#producers.push(
         this.#repeat(
           portAt(0),
@@ -33,6 +36,22 @@ export class Queues {
           (link) => consume(queue, link),
         );
     }
+  }
+
+  #addStream(stream: StreamGroup, portAt: (offset: number) => number): void {
+    this.#streams.push(stream);
+    const add = (link: RawConnection) => stream.produce(link).then(() => Bun.sleep(PAUSE_MS));
+    this.#producers.push(this.#repeat(portAt(0), () => this.#produces, add));
+    for (const offset of [1, 2]) {
+      const take = async (link: RawConnection) => {
+        if (!(await stream.consume(link, `consumer-${offset}`))) await Bun.sleep(PAUSE_MS);
+      };
+      void this.#repeat(portAt(offset), () => this.#consumes, take);
+    }
+  }
+
+  get acknowledgedEntries(): number {
+    return this.#streams.reduce((sum, stream) => sum + stream.acknowledged.size, 0);
   }
 
   get delivered(): number {
@@ -53,6 +72,12 @@ export class Queues {
         return true;
       });
     }
+    for (const stream of this.#streams)
+      await until(`consumers get all entries of ${stream.key}`, async () => {
+        const found = await stream.audit(connection);
+        faults.push(...(found ?? []));
+        return found !== undefined;
+      });
     return faults;
   }
 

@@ -6,6 +6,7 @@
 import { ByteBudget } from "../../src/base/byte-budget.ts";
 import { slotOf } from "../../src/base/slot.ts";
 import type { InlineExecutor } from "../../src/lsm/storage-executor.ts";
+import { PageContent } from "../../src/store/collections/page.ts";
 import type { SyncPolicy } from "../../src/store/commit-pipeline.ts";
 import { PREPARING, Refusal, UnitWork } from "../../src/store/interrupt.ts";
 import { decodeSlotMoves, encodeSlotMoves } from "../../src/store/slot-moves.ts";
@@ -13,6 +14,7 @@ import type { Store } from "../../src/store/store.ts";
 import type { StoreOptions } from "../../src/store/store-options.ts";
 import type { SimulatedClock } from "../support/simulated-clock.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";
+import { putPending, readPending } from "../support/stored-streams.ts";
 import type { TracedFileSystem } from "../support/traced-file-system.ts";
 import { applyUnit, contentsAfter, digestOf, type Entry, MOVES_KEY, type Unit } from "./history.ts";
 
@@ -153,10 +155,12 @@ export class StoreSession {
     this.store.select(bytes, 0, bytes.length);
   }
 
-  /** Some values become a list of pieces: what holds for strings holds for collections. */
+  /** Some values become a list or a stream of pieces: what holds for strings holds for collections. */
   put(key: string, value: Uint8Array, expiry: number): Changes[number] {
     this.select(key);
     if (value.length % 3 === 1 && value.length <= LIST_BYTES_MAX) this.#putList(key, value, expiry);
+    else if (value.length % 3 === 2 && value.length <= LIST_BYTES_MAX)
+      this.#putStream(value, expiry);
     else this.store.put(value, 0, value.length, expiry);
     return [key, { digest: digestOf(value), expiry }];
   }
@@ -172,11 +176,21 @@ export class StoreSession {
     this.store.setExpiry(expiry);
   }
 
+  #putStream(value: Uint8Array, expiry: number): void {
+    const { store } = this;
+    const pieces = Array.from({ length: Math.ceil(value.length / PIECE_BYTES) }, (_, index) =>
+      value.subarray(index * PIECE_BYTES, (index + 1) * PIECE_BYTES),
+    );
+    store.stream.tryOpen();
+    putPending(store.stream, pieces);
+    if (store.findAny() && store.found.expiry !== expiry) store.setExpiry(expiry);
+  }
+
   #readList(): Buffer {
     const list = this.store.collections.list();
     const pieces = Array.from({ length: list.count }, (_, index) => {
       list.show(index);
-      return list.bytes.slice(list.from, list.to);
+      return Buffer.from(list.bytes.subarray(list.from, list.to));
     });
     return Buffer.concat(pieces);
   }
@@ -185,6 +199,8 @@ export class StoreSession {
   read(key: string): { bytes: Buffer; expiry: number } | undefined {
     this.select(key);
     if (!this.store.findAny()) return undefined;
+    if (this.store.collectionContent === PageContent.STREAM)
+      return { expiry: this.store.found.expiry, bytes: readPending(this.store.stream.open()) };
     if (this.store.collectionContent !== 0)
       return { expiry: this.store.found.expiry, bytes: this.#readList() };
     const { expiry } = this.store.found;

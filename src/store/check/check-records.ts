@@ -24,6 +24,7 @@ import { slotOf } from "../../base/slot.ts";
 import type { Uint32List } from "../../base/uint32-list.ts";
 import type { ArenaViews } from "../../wal/frame.ts";
 import { pageProblem } from "../collections/page.ts";
+import { isBrokenStreamRecord } from "../streams/stream-check.ts";
 
 const KNOWN_FLAGS = RecordFlag.EXPIRES | RecordFlag.EXPIRED;
 const RANGE_BYTES = 4;
@@ -87,6 +88,9 @@ function problemOf(
     const problem = pageProblem(bytes, valueEnd - valueBytesAt(words, offset), valueEnd);
     if (problem !== undefined) return `has ${problem}`;
   }
+  const valueStart = valueEnd - valueBytesAt(words, offset);
+  if (isBrokenStreamRecord(typeAt(words, offset), bytes, valueStart, valueStart, valueEnd))
+    return "has a malformed part of a stream";
   if (seed === undefined) return undefined;
   const keyStart = keyStartAt(words, offset);
   const keyEnd = keyStart + keyBytesAt(words, offset);

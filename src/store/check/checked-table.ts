@@ -36,6 +36,7 @@ import type { TableIndex } from "../../lsm/table-index.ts";
 import { BlockBuffer } from "../../lsm/table-iterator.ts";
 import { TableStatistics } from "../../lsm/table-statistics.ts";
 import { pageProblem } from "../collections/page.ts";
+import { isBrokenStreamRecord } from "../streams/stream-check.ts";
 import type { TableContext, TableParts } from "./table-parts.ts";
 
 const READ_AHEAD_BYTES = 1 << 20;
@@ -306,6 +307,8 @@ export class CheckedTable implements RecordIterator {
 const isWellFormed = (record: RecordView): boolean => {
   const subKeyBytes = record.subKeyEnd - record.subKeyStart;
   if ((record.flags & ~KNOWN_FLAGS) !== 0) return false;
+  const { type, bytes, subKeyEnd, valueStart, valueEnd } = record;
+  if (isBrokenStreamRecord(type, bytes, subKeyEnd, valueStart, valueEnd)) return false;
   if (record.type === RecordType.CHUNK) return subKeyBytes === CHUNK_SUB_KEY_BYTES;
   if (record.type === RecordType.SLOT_MOVES) return subKeyBytes === SLOT_MOVES_SUB_KEY.length;
   if (record.type === RecordType.TOMBSTONE) return record.valueStart === record.valueEnd;

@@ -2,8 +2,8 @@
  * A page of a stream: items in the order of their keys, one behind the other. Zeros may follow.
  *
  *   page   size                             item   size
- *      0      1  ItemPageKind                  0      2  bytes of the item
- *      1      1  zero                          2      2  bits 0 to 13: bytes of the key; 14 and 15: number of links
+ *      0      1  content: 5                    0      2  bytes of the item
+ *      1      1  ItemPageKind                  2      2  bits 0 to 13: bytes of the key; 14 and 15: number of links
  *      2      2  number of items               4      …  key
  *      4      …  items                         …      …  value, which begins with the links
  *
@@ -13,6 +13,7 @@
  * Hot: a page object is reused, and allocates only when it meets a longer page than before.
  */
 import { copyBytes } from "../../base/bytes.ts";
+import { PageContent } from "../collections/page.ts";
 import { type TreeKey, viewOf } from "./keys.ts";
 
 export const ItemPageKind = { LEAF: 1, NODE: 2 } as const;
@@ -40,7 +41,7 @@ export class ItemPage {
   }
 
   get isNode(): boolean {
-    return this.bytes[this.#base] === ItemPageKind.NODE;
+    return this.bytes[this.#base + 1] === ItemPageKind.NODE;
   }
 
   get end(): number {
@@ -48,7 +49,7 @@ export class ItemPage {
   }
 
   clear(kind: number): void {
-    this.view.setUint32(this.#base, kind, true);
+    this.view.setUint32(this.#base, PageContent.STREAM | (kind << 8), true);
     this.index();
   }
 
@@ -171,7 +172,7 @@ export class ItemPage {
 export const isItemPage = (view: DataView, start: number): boolean => {
   let at = start + PAGE_HEADER_BYTES;
   if (at > view.byteLength) return false;
-  const kind = view.getUint16(start, true);
+  const kind = view.getUint8(start + 1);
   const count = view.getUint16(start + 2, true);
   if (kind < ItemPageKind.LEAF || kind > ItemPageKind.NODE || count > ITEMS_MAX) return false;
   for (let index = 0; index < count; index++) {

@@ -1,0 +1,132 @@
+/** Stream commands where a golden script would be too long: approximate trimming, limits, long replies, damaged payloads. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { join } from "node:path";
+import { crc64 } from "../../../src/commands/rdb/crc64.ts";
+import { FOOTER_BYTES } from "../../../src/commands/rdb/rdb-reader.ts";
+import { footerOf } from "../../../src/commands/rdb/rdb-writer.ts";
+import { exchange } from "../../chaos/counters.ts";
+import { SimRandom } from "../../sim/random.ts";
+import { askValue, RawConnection } from "../../support/raw-connection.ts";
+import { type ServerProcess, START_TIMEOUT_MS, startServer } from "../../support/server-process.ts";
+
+const MAIN = join(import.meta.dir, "../../../src/main.ts");
+const FUZZ_RUNS = 20 * Number(process.env["DKV_FUZZ_RUNS"] ?? 40);
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Date.now() % 2 ** 32);
+
+let server: ServerProcess;
+let connection: RawConnection;
+beforeAll(async () => {
+  server = await startServer((port, dir) => [
+    process.execPath,
+    MAIN,
+    "--port",
+    `${port}`,
+    "--dir",
+    dir,
+    "--maxmemory",
+    "256mb",
+    "--appendfsync",
+    "no",
+  ]);
+  connection = await RawConnection.open(server.port);
+}, START_TIMEOUT_MS);
+afterAll(() => server.stop());
+
+const ask = (line: string, ...more: string[]) => askValue(connection, ...line.split(" "), ...more);
+const add = (count: number, start: string, value = "v") =>
+  exchange(
+    connection,
+    Array.from({ length: count }, (_, index) => [...start.split(" "), `${index + 1}`, "f", value]),
+  );
+const sealed = (body: Buffer) => Buffer.concat([body, footerOf(crc64(body))]).toString("latin1");
+const bodyOf = async (key: string) =>
+  Buffer.from(`${await ask(`DUMP ${key}`)}`, "latin1").subarray(0, -FOOTER_BYTES);
+
+test("~ trims small entries by the hundred, and large ones one by one", async () => {
+  await add(1000, "XADD small MAXLEN ~ 555");
+  expect(await ask("XLEN small")).toBe(600);
+  expect(await ask("XTRIM small MAXLEN ~ 0 LIMIT 250")).toBe(200);
+  expect(await ask("XTRIM small MINID ~ 799")).toBe(100);
+  await add(20, "XADD large MAXLEN ~ 3", "v".repeat(5000));
+  expect(await ask("XLEN large")).toBe(3);
+});
+
+test("long replies are whole, and deliver each entry once", async () => {
+  const value = "v".repeat(200);
+  const entries = (await add(12_000, "XADD long", value)).map((id) => [id, ["f", value]]);
+  expect(await ask("XRANGE long - +")).toEqual(entries);
+  expect(await ask("XREVRANGE long (11000 7")).toEqual(entries.slice(6, 11_000).reverse());
+  expect(await ask("XREAD COUNT 9000 STREAMS none long 0 5")).toEqual([
+    ["long", entries.slice(5, 9005)],
+  ]);
+  await ask("XGROUP CREATE long g 0");
+  expect(await ask("XREADGROUP GROUP g c STREAMS long >")).toEqual([["long", entries]]);
+  expect(await ask("RENAME long renamed")).toBe("OK");
+  expect(await ask("XPENDING renamed g")).toEqual([12_000, "1-0", "12000-0", [["c", "12000"]]]);
+  expect(await ask("XTRIM renamed MAXLEN ~ 0")).toBe(9994);
+});
+
+test("an entry may be as long as a unit, and a name 2048 bytes", async () => {
+  const value = "0123456".repeat(300_000);
+  expect(await ask("XADD limits 1 f", value)).toBe("1-0");
+  expect(await ask("XADD limits 2 f", value.repeat(9))).toContain("larger than one log segment");
+  expect(await ask("XRANGE limits - +")).toEqual([["1-0", ["f", value]]]);
+  const name = "n".repeat(2048);
+  expect(await ask(`XGROUP CREATE limits ${name} 0`)).toBe("OK");
+  expect(await ask(`XGROUP CREATE limits ${name}n 0`)).toContain("at most 2048 bytes");
+  expect(await ask(`XREADGROUP GROUP ${name} ${name}n STREAMS limits >`)).toContain(
+    "at most 2048 bytes",
+  );
+  expect(await ask(`XGROUP DESTROY limits ${name}n`)).toBe(0);
+});
+
+test("RESTORE reads the form of Redis 6, which has no counters", async () => {
+  await add(2, "XADD old");
+  const entries = (await bodyOf("old")).subarray(1, -6);
+  const oneGroup = Buffer.from("\x01\x01g\x01\0\0\0");
+  expect(
+    await ask("RESTORE restored 0", sealed(Buffer.concat([Buffer.of(15), entries, oneGroup]))),
+  ).toBe("OK");
+  expect(`${await ask("XINFO GROUPS restored")}`).toEndWith("1-0,entries-read,1,lag,1");
+});
+
+test("RESTORE refuses a damaged stream, or makes one that works", async () => {
+  await add(3, "XADD sample");
+  for (const line of [
+    "XADD sample 9 a 1 b 2",
+    "XGROUP CREATE sample g 0",
+    "XREADGROUP GROUP g c STREAMS sample >",
+    "XCLAIM sample g d 0 2",
+  ])
+    await ask(line);
+  const sample = await bodyOf("sample");
+  const random = new SimRandom(SEED);
+  for (let run = 0; run < FUZZ_RUNS; run++) {
+    const body = Buffer.from(sample);
+    for (let left = random.between(1, 3); left > 0; left--)
+      body[random.between(1, body.length - 1)] = random.pick([
+        0,
+        1,
+        2,
+        0x80,
+        0x81,
+        0xc3,
+        0xff,
+        random.below(256),
+      ]);
+    const uses = [
+      "XINFO STREAM f FULL",
+      "XAUTOCLAIM f g e 0 0",
+      "XADD f MAXLEN 2 * f v",
+      "DUMP f",
+      "DEL f",
+    ];
+    const [restored, info] = await exchange(connection, [
+      ["RESTORE", "f", "0", sealed(body)],
+      ...uses.map((line) => line.split(" ")),
+    ]);
+    expect(`${restored} ${info}`, `seed ${SEED}`).toMatch(
+      /^(OK length,|-ERR Bad data format -ERR no such key)/,
+    );
+  }
+}, 3_600_000);

@@ -1,0 +1,150 @@
+/** Streams in a real store: trees against an array, freed pages, aborted units, and the check of their records. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { RecordType } from "../../../src/base/record.ts";
+import { MS } from "../../../src/store/streams/keys.ts";
+import type { Stream } from "../../../src/store/streams/stream.ts";
+import { isBrokenStreamRecord } from "../../../src/store/streams/stream-check.ts";
+import { TAIL_OFFSET } from "../../../src/store/streams/stream-root.ts";
+import { SimRandom } from "../../sim/random.ts";
+import {
+  append,
+  auditPages,
+  currentValue,
+  idOf,
+  putPending,
+  readPending,
+} from "../../support/stored-streams.ts";
+import { StoreFixture } from "../store-support.ts";
+
+const KEY = Buffer.from("stream");
+const SEED = Number(process.env["DKV_MODEL_SEED"] ?? Date.now() % 2 ** 32);
+
+let fixture: StoreFixture;
+beforeEach(async () => {
+  fixture = await StoreFixture.open();
+});
+afterEach(() => fixture.close());
+
+async function read<T>(action: (stream: Stream) => T): Promise<T> {
+  let result: T | undefined;
+  await fixture.run((store) => {
+    store.select(KEY, 0, KEY.length);
+    result = action(store.stream.open());
+  });
+  return result as T;
+}
+
+const change = (action: (stream: Stream) => unknown) =>
+  read((stream) => {
+    action(stream);
+    stream.save();
+  });
+
+const valueAt = (ms: number) => Buffer.alloc(ms % 97 === 0 ? 20_000 : (ms * 37) % 900, `${ms} `);
+
+async function grow(count: number): Promise<void> {
+  for (let left = count; left > 0; left -= 500)
+    await change((stream) => {
+      for (let i = Math.min(left, 500); i > 0; i--)
+        append(stream, valueAt(stream.root.entriesAdded + 1));
+    });
+}
+
+async function untilSwept(): Promise<void> {
+  while (await read(({ root }) => root.garbage !== 0)) await fixture.store.nextTurn();
+}
+
+test("StreamEntries holds what an array holds through appends, deletions, trims and a restart", async () => {
+  const random = new SimRandom(SEED);
+  const model: number[] = [];
+  for (let step = 0, added = 0; step < 30; step++) {
+    const count = step === 0 ? 4000 : random.magnitude(1, 500);
+    await grow(count);
+    for (let i = 0; i < count; i++) model.push(++added);
+    const deleted = random.shuffle(
+      model.splice(random.below(model.length), random.magnitude(1, 400)),
+    );
+    await change(({ entries }) => deleted.map((ms) => entries.remove(idOf(ms))));
+    const trimmed = model.splice(0, random.magnitude(1, 1500)).length;
+    await change(({ entries }) => entries.trim(trimmed));
+    if (step === 10) await fixture.reopen();
+    const rank = random.below(model.length);
+    await read((stream) => {
+      const { entries } = stream;
+      auditPages(stream);
+      const backwards: number[] = [];
+      for (let isThere = entries.last(); isThere; isThere = entries.previous())
+        backwards.push(entries.id.part(MS));
+      expect(backwards.reverse(), `seed ${SEED}`).toEqual(model);
+      if (model.length === 0) return;
+      entries.goTo(rank);
+      expect(currentValue(stream), `seed ${SEED}`).toEqual(valueAt(model[rank]!));
+      expect([entries.find(idOf(model[rank]!)), entries.rank], `seed ${SEED}`).toEqual([
+        true,
+        rank,
+      ]);
+    });
+  }
+});
+
+test("a large trim frees its pages in the background, also after a restart, and appends use them again", async () => {
+  await grow(4000);
+  const { given, pageBytes } = await read(({ root }) => ({ ...root }));
+  await change(({ entries }) => entries.trim(3990));
+  await fixture.reopen();
+  expect(await read((stream) => stream.byteLength)).toBeGreaterThan(pageBytes / 10);
+  await untilSwept();
+  expect(await read((stream) => stream.byteLength)).toBeLessThan(pageBytes / 100);
+  await grow(3500);
+  expect(await read(({ root }) => root.given)).toBe(given);
+  await read(auditPages);
+});
+
+test("a stream without entries and groups gives up all pages at once", async () => {
+  await grow(500);
+  await change(({ entries }) => entries.trim(500));
+  expect(await read(({ root }) => [root.given, root.lastId.part(MS)])).toEqual([0, 500]);
+});
+
+test("a destroyed group leaves no page", async () => {
+  await read((stream) => putPending(stream, Array(3000).fill(KEY)));
+  await change(({ group, entries }) => {
+    group.each(() => group.destroy());
+    entries.trim(2999);
+  });
+  await untilSwept();
+  expect(await read(({ root }) => root.pageBytes)).toBe(0);
+});
+
+test("an aborted unit leaves nothing in the copies of pages", async () => {
+  const pieces = [1, 2, 97, 20, 21].map(valueAt);
+  await read((stream) => putPending(stream, pieces));
+  const aborted = read((stream) => {
+    putPending(stream, [22, 23, 24].map(valueAt));
+    throw new Error("aborted");
+  });
+  await expect(aborted).rejects.toThrow("aborted");
+  expect(await read(readPending)).toEqual(Buffer.concat(pieces));
+});
+
+test("isBrokenStreamRecord finds wrong counts, links, lengths and orders", async () => {
+  await read((stream) => putPending(stream, Array(45).fill(KEY)));
+  const [root, leaf] = await read(({ root: { tail, entriesTop }, pages }) =>
+    [tail, pages.read(entriesTop)].map(({ bytes, end }) => Buffer.from(bytes.subarray(0, end))),
+  );
+  const isBroken = (type: number, value: Buffer, changes: Record<number, number>) => {
+    const record = Buffer.concat([
+      Buffer.from([0x40, 0, 0, 1]),
+      Object.assign(Buffer.from(value), changes),
+    ]);
+    return isBrokenStreamRecord(type, record, 4, 4, record.length);
+  };
+  expect(isBroken(RecordType.PAGED, root!, {})).toBe(false);
+  expect(isBroken(RecordType.CHUNK, leaf!, {})).toBe(false);
+  expect(isBroken(RecordType.PAGED, root!, { 0: 1 })).toBe(true);
+  expect(isBroken(RecordType.PAGED, root!, { 40: 200 })).toBe(true);
+  for (const at of [1, 2, 5, 8]) {
+    expect(isBroken(RecordType.PAGED, root!, { [TAIL_OFFSET + at]: 200 })).toBe(true);
+    expect(isBroken(RecordType.CHUNK, leaf!, { [at]: 200 })).toBe(true);
+  }
+});
