@@ -40,17 +40,21 @@ const PLAIN = `append asking auth bgrewriteaof bgsave bitcount bitfield bitfield
 const PUBSUB =
   "psubscribe publish punsubscribe spublish ssubscribe subscribe sunsubscribe unsubscribe";
 
+const SCRIPTS = "eval eval_ro evalsha evalsha_ro fcall fcall_ro";
+
 /** Containers with their subcommands; "*" takes all that Redis has. */
 const CONTAINERS: Record<string, string> = {
   client: `caching getname getredir help id info kill list no-evict pause reply setname tracking trackinginfo unblock unpause`,
   cluster: "*",
   command: "*",
   config: "*",
+  function: "*",
   latency: "*",
   memory: "*",
   module: "help list",
   object: "*",
   pubsub: "*",
+  script: "*",
   slowlog: "*",
   xgroup: "*",
   xinfo: "*",
@@ -173,6 +177,7 @@ async function main(port: number): Promise<void> {
   const names = [
     ...words(PLAIN),
     ...words(COLLECTIONS),
+    ...words(SCRIPTS),
     ...words(STREAMS),
     ...words(PUBSUB),
     ...Object.keys(CONTAINERS),

@@ -27,6 +27,8 @@ import { OBJECT_HANDLERS } from "./keys/object.ts";
 import { SCAN_HANDLERS } from "./keys/scan.ts";
 import { PUBSUB_HANDLERS } from "./pubsub/pubsub.ts";
 import { DUMP_HANDLERS } from "./rdb/dump.ts";
+import { FUNCTION_HANDLERS } from "./scripts/functions.ts";
+import { SCRIPT_HANDLERS } from "./scripts/scripts.ts";
 import { STREAM_ENTRY_HANDLERS } from "./streams/stream-entries.ts";
 import { STREAM_GROUP_HANDLERS } from "./streams/stream-groups.ts";
 import { STREAM_INFO_HANDLERS } from "./streams/stream-info.ts";
@@ -82,5 +84,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...OBJECT_HANDLERS,
   ...PUBSUB_HANDLERS,
   ...SCAN_HANDLERS,
+  ...SCRIPT_HANDLERS,
+  ...FUNCTION_HANDLERS,
   ...TRANSACTION_HANDLERS,
 };

@@ -151,6 +151,10 @@ const MEMORY = {
 };
 
 const CLIENTS = {
+  "busy-reply-threshold": settable("clients", integer(UNBOUNDED), {
+    default: "5000",
+    help: "Milliseconds that a script may run before other clients get BUSY; 0: never. Also called lua-time-limit.",
+  }),
   maxclients: settable("clients", integer({ min: 1, max: 2 ** 32 - 1 }), {
     default: "10000",
     help: "Connections at a time.",

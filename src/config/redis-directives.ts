@@ -63,7 +63,6 @@ active-defrag-threshold-lower 10
 active-defrag-threshold-upper 100
 active-expire-effort 1
 auto-aof-rewrite-percentage 100
-busy-reply-threshold 5000
 cluster-announce-bus-port 0
 cluster-announce-tls-port 0
 cluster-migration-barrier 1

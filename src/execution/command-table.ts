@@ -86,6 +86,8 @@ export class CommandSpec {
   /** Index of the last key; a negative one counts from the end of the request. */
   readonly lastKey: number;
   readonly keyStep: number;
+  /** Whether it is a write, or a script that is not read-only. */
+  readonly mayWrite: boolean;
   readonly aclCategories: readonly string[];
   readonly tips: readonly string[];
   readonly keySpecs: readonly KeySpec[];
@@ -97,6 +99,7 @@ export class CommandSpec {
     this.container = container;
     this.arity = raw.arity;
     this.flags = flagSet(words(raw.flags));
+    this.mayWrite = this.has(FLAG_WRITE) || ["eval", "evalsha", "fcall"].includes(raw.name);
     this.firstKey = raw.keys?.[0] ?? 0;
     this.lastKey = raw.keys?.[1] ?? 0;
     this.keyStep = raw.keys?.[2] ?? 0;

@@ -15,6 +15,7 @@ import type { Request } from "../resp/request.ts";
 import { COLD_READ, damageRefusal, PREPARING, Refusal } from "../store/interrupt.ts";
 import type { Store } from "../store/store.ts";
 import { EFFECTS, isPublishing } from "./command-effects.ts";
+import { placesOfKeys } from "./command-keys.ts";
 import {
   COMMANDS,
   type CommandSpec,
@@ -64,6 +65,8 @@ const TAKES_LONG: ReadonlySet<string> = new Set([
   "echo",
   "ping",
   "publish",
+  "cluster|functions",
+  "function|restore",
   "command|getkeys",
   "command|getkeysandflags",
 ]);
@@ -318,12 +321,12 @@ export class Dispatcher {
    * if it may run now.
    */
   #hold(client: RunningClient, spec: CommandSpec): Promise<void> | string | undefined {
-    const paused = this.#pause(client, spec);
+    const paused = this.#server.scripts.long?.hold(client, spec) ?? this.#pause(client, spec);
     if (paused !== undefined) return paused;
     const { throttled } = this.#store.housekeeping;
     if (throttled !== undefined && mayWrite(client, spec)) return throttled;
     if (this.#authority === undefined) return undefined;
-    const effect = spec.name === "exec" && mayWrite(client, spec) ? "write" : EFFECTS[spec.id]!;
+    const effect = this.#effectOf(client, spec);
     if (effect === "none") return undefined;
     const { suspension } = this.#authority;
     if (suspension !== undefined) return suspension;
@@ -332,6 +335,19 @@ export class Dispatcher {
     const held = effect === "write" && !isVoid ? this.#authority.admit(client) : undefined;
     if (held === undefined) this.effect = effect;
     return held;
+  }
+
+  #effectOf(client: RunningClient, spec: CommandSpec): Effect {
+    if (spec.name === "exec") return mayWrite(client, spec) ? "write" : "read";
+    // A script without keys runs on a replica, too, which refuses its writes.
+    if (
+      spec.mayWrite &&
+      !spec.has(FLAG_WRITE) &&
+      this.#store.replica !== undefined &&
+      placesOfKeys(spec, client.request).length === 0
+    )
+      return "read";
+    return EFFECTS[spec.id]!;
   }
 
   /** Returns a promise if CLIENT PAUSE holds the command back. */
@@ -450,14 +466,14 @@ export class Dispatcher {
 /** Writes that free space. They are accepted as long as the disk has room for their records. */
 const FREEING: ReadonlySet<string> = new Set(["del", "unlink", "getdel", "flushdb", "flushall"]);
 
-/** Whether all writes of the command free space. REQUIRES: mayWrite(). */
+/** Whether all writes of the command free space. A script's are checked when it calls them. REQUIRES: mayWrite(). */
 const onlyFrees = (client: RunningClient, spec: CommandSpec): boolean => {
-  if (spec.name !== "exec") return FREEING.has(spec.name);
+  if (spec.name !== "exec") return !spec.has(FLAG_WRITE) || FREEING.has(spec.name);
   return client.transaction!.specs.every((each) => !each.has(FLAG_WRITE) || FREEING.has(each.name));
 };
 
 /** Whether the command is a write, or an EXEC with a write. */
 const mayWrite = (client: RunningClient, spec: CommandSpec): boolean => {
-  if (spec.name !== "exec") return spec.has(FLAG_WRITE);
-  return client.transaction?.specs.some((each) => each.has(FLAG_WRITE)) ?? false;
+  if (spec.name !== "exec") return spec.mayWrite;
+  return client.transaction?.specs.some((each) => each.mayWrite) ?? false;
 };

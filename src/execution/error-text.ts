@@ -22,15 +22,9 @@ export function isCrossProtocol(request: Request): boolean {
   return isWord(request, 0, "post") || isWord(request, 0, "host:");
 }
 
-/** Commands for scripts have an error of their own: after "unknown command" Redisson would repeat them for ever. */
-const SCRIPTS = new Set(
-  "EVAL EVALSHA EVAL_RO EVALSHA_RO FCALL FCALL_RO SCRIPT FUNCTION".split(" "),
-);
-
 export function unknownCommand(client: Client): string {
   const request = client.request;
   const name = echoed(request, 0, ECHOED_BYTES_MAX);
-  if (SCRIPTS.has(name.toUpperCase())) return `ERR ${name}: this server runs no scripts`;
   let args = "";
   for (let index = 1; index < request.count && args.length < ECHOED_BYTES_MAX; index++) {
     args += `'${echoed(request, index, ECHOED_BYTES_MAX - args.length)}' `;

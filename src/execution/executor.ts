@@ -1,4 +1,4 @@
-/** Runs commands within an open unit of the store: a single command, or those of a transaction. */
+/** Runs commands within an open unit of the store: a single command, or those of a transaction or a script. */
 import type { Clock } from "../base/clock.ts";
 import { CommandError, OUT_OF_MEMORY } from "../store/interrupt.ts";
 import { bindHandlers } from "./command-table.ts";
@@ -40,8 +40,8 @@ export class Executor {
     }
   }
 
-  /** Runs the queued commands of EXEC in order, within EXEC's own unit. */
-  runTransaction(client: RunningClient): void {
+  /** Runs the first `count` queued commands of EXEC in order, within EXEC's own unit. */
+  runTransaction(client: RunningClient, count = client.transaction!.specs.length): void {
     const transaction = client.transaction!;
     const { micros, errors } = transaction;
     const own = client.request;
@@ -50,7 +50,7 @@ export class Executor {
     micros.length = 0;
     errors.length = 0;
     try {
-      for (let i = 0; i < transaction.specs.length; i++) {
+      for (let i = 0; i < count; i++) {
         const spec = transaction.specs[i]!;
         client.request = transaction.requests[i]!;
         const start = client.reply.length;

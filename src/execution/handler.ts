@@ -23,6 +23,7 @@ import type { Broker } from "./pubsub/broker.ts";
 import type { KeyEvents } from "./pubsub/key-events.ts";
 import type { KeyObserver } from "./pubsub/key-observer.ts";
 import type { Tracking } from "./pubsub/tracking.ts";
+import type { Scripting } from "./scripts/scripting.ts";
 import type { LatencyMonitor } from "./statistics/latency-monitor.ts";
 import type { MemoryGauge } from "./statistics/memory-gauge.ts";
 import type { SlowLog } from "./statistics/slow-log.ts";
@@ -51,6 +52,7 @@ export interface ServerContext {
   readonly memory: MemoryGauge;
   readonly watchedKeys: WatchedKeys;
   readonly blockedClients: BlockedClients;
+  readonly scripts: Scripting;
   readonly broker: Broker;
   readonly keyEvents: KeyEvents;
   readonly tracking: Tracking;

@@ -8,11 +8,19 @@ import type { ServerContext } from "./handler.ts";
 import { isSecret, REDACTED } from "./secrets.ts";
 
 export function feedMonitors(
-  { clients, limits }: Pick<ServerContext, "clients" | "limits">,
+  server: Pick<ServerContext, "clients" | "limits">,
   source: Pick<Client, "address" | "database">,
   request: Request,
   nowMs: number,
 ): void {
+  sendToMonitors(server, monitorLine(source, request, nowMs));
+}
+
+export function monitorLine(
+  source: Pick<Client, "address" | "database">,
+  request: Request,
+  nowMs: number,
+): Buffer {
   const seconds = Math.floor(nowMs / 1000);
   const micros = String((nowMs % 1000) * 1000).padStart(6, "0");
   const words: string[] = [];
@@ -24,7 +32,13 @@ export function feedMonitors(
   if (words.length < request.count)
     words.push(`"... (${request.count - words.length} more arguments)"`);
   const line = `+${seconds}.${micros} [${source.database} ${source.address}] ${words.join(" ")}\r\n`;
-  const encoded = Buffer.from(line, "latin1");
+  return Buffer.from(line, "latin1");
+}
+
+export function sendToMonitors(
+  { clients, limits }: Pick<ServerContext, "clients" | "limits">,
+  encoded: Buffer,
+): void {
   for (const monitor of clients.monitors) {
     monitor.sendUnasked(encoded);
     limits.checkUnasked(monitor);

@@ -7,6 +7,7 @@ interface OwnCommand {
   readonly summary: string;
   /** The line that CLUSTER HELP shows. */
   readonly words: string;
+  readonly isWrite?: boolean;
 }
 
 /** Subcommands of CLUSTER (commands/cluster/cluster-moves.ts). */
@@ -30,6 +31,13 @@ const OF_CLUSTER: readonly OwnCommand[] = [
     summary: "Move all slots of a replica set to the others.",
   },
   {
+    name: "functions",
+    arity: 3,
+    words: "FUNCTIONS <libraries>",
+    summary: "Take the function libraries of another replica set; only nodes send this.",
+    isWrite: true,
+  },
+  {
     name: "move",
     arity: -5,
     words: "MOVE <slots> [<slots> ...] TO <set-id> [DRYRUN]",
@@ -49,12 +57,14 @@ const OF_CLUSTER: readonly OwnCommand[] = [
   },
 ];
 
-export const OWN_CLUSTER_COMMANDS: readonly RawCommand[] = OF_CLUSTER.map(({ name, arity }) => ({
-  name: `cluster|${name}`,
-  arity,
-  flags: "admin stale no_async_loading",
-  acl: "admin slow dangerous",
-}));
+export const OWN_CLUSTER_COMMANDS: readonly RawCommand[] = OF_CLUSTER.map(
+  ({ name, arity, isWrite }) => ({
+    name: `cluster|${name}`,
+    arity,
+    flags: isWrite ? "write admin" : "admin stale no_async_loading",
+    acl: "admin slow dangerous",
+  }),
+);
 
 /** By printed name. */
 export const OWN_CLUSTER_DOCS = Object.fromEntries(

@@ -10,6 +10,7 @@
  *
  * A command never overtakes an earlier one of the same client and slot that is in flight.
  */
+
 import type { Clock } from "../base/clock.ts";
 import { slotOf } from "../base/slot.ts";
 import type { TopologySet } from "../cluster/topology.ts";
@@ -36,6 +37,7 @@ import { Redirects } from "./redirects.ts";
 import { mayWait, RemoteWaits } from "./remote-waits.ts";
 import { RemoteWatch } from "./remote-watch.ts";
 import { scatter } from "./scatter.ts";
+import { type KnownScripts, ScriptTexts } from "./script-texts.ts";
 
 export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
 const READ_ONLY = "READONLY You can't write against a read only replica.";
@@ -49,6 +51,7 @@ export interface RouterParts {
   readonly node: RoutedNode;
   readonly config: Config;
   readonly clock: Clock;
+  readonly scripts: KnownScripts;
   readonly blockedClients: BlockedClients;
   /** Executes units whose slot this node owns: parts of scattered commands, and units that were refused elsewhere. */
   executeHere(units: readonly ForwardUnit[]): void;
@@ -114,6 +117,7 @@ export class ClusterRouter implements Router {
   readonly #blockedClients: BlockedClients;
   readonly mapReaders: MapReaders;
   readonly redirects: Redirects;
+  readonly #texts: ScriptTexts;
   #scatters = 0;
   #nextWatch = 0;
 
@@ -121,6 +125,7 @@ export class ClusterRouter implements Router {
     this.#node = parts.node;
     this.#config = parts.config;
     this.#clock = parts.clock;
+    this.#texts = new ScriptTexts(parts.scripts);
     const { clock, config, node, executeHere } = parts;
     const forwarder: Forwarder = {
       forward(to, units) {
@@ -161,7 +166,9 @@ export class ClusterRouter implements Router {
     if (this.#isReplicaRead(client, slot, set, spec.has(FLAG_READONLY))) return undefined;
     return (
       this.#miss(client, slot, set) ??
-      this.#forward(client, set, (finish) => commandPlan(client, spec, slot, finish))
+      this.#forward(client, set, (finish) =>
+        this.#texts.complete(commandPlan(client, spec, slot, finish), spec, client.request, set),
+      )
     );
   }
 
@@ -512,7 +519,7 @@ export class ClusterRouter implements Router {
     const makePlan = (finish: ForwardPlan["finish"]): ForwardPlan => {
       client.transaction = undefined;
       client.routing!.watch = undefined;
-      const plan = transactionPlan(transaction, slot, finish);
+      const plan = transactionPlan(transaction, slot, finish, this.#texts);
       if (watch === undefined) return plan;
       const unwatch = () => this.forwarding.unwatch(client, watch);
       return watchedPlan(plan, watch, client.reply.protocol, unwatch);

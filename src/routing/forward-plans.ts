@@ -1,12 +1,13 @@
 /** Builds the plans that forwarding.ts sends: for a single command, a WATCH, and a transaction. */
 
 import { isPublishing } from "../execution/command-effects.ts";
-import { type CommandSpec, FLAG_WRITE } from "../execution/command-table.ts";
+import type { CommandSpec } from "../execution/command-table.ts";
 import type { Transaction } from "../execution/transaction.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import type { ForwardPlan } from "./forwarding.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
+import type { ScriptTexts } from "./script-texts.ts";
 
 type Finish = ForwardPlan["finish"];
 
@@ -31,7 +32,7 @@ export function commandPlan(
     slot,
     kind: "command",
     watch: undefined,
-    isWrite: spec.has(FLAG_WRITE),
+    isWrite: spec.mayWrite,
     bytes: encodeRequest(client.request),
     requests: 1,
     whenRefused: undefined,
@@ -70,13 +71,14 @@ export function transactionPlan(
   { specs, requests }: Transaction,
   slot: number,
   finish: Finish,
+  texts: ScriptTexts,
 ): ForwardPlan {
   return {
     slot,
     kind: "transaction",
     watch: undefined,
-    isWrite: specs.some((spec) => spec.has(FLAG_WRITE) || isPublishing(spec)),
-    bytes: [MULTI, ...requests.flatMap((request) => encodeRequest(request)), EXEC],
+    isWrite: specs.some((spec) => spec.mayWrite || isPublishing(spec)),
+    bytes: [MULTI, ...requests.flatMap((request, at) => texts.encode(specs[at]!, request)), EXEC],
     requests: specs.length + 2,
     whenRefused: undefined,
     finish,

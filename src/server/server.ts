@@ -21,6 +21,7 @@ import { Dispatcher } from "../execution/dispatcher.ts";
 import { Executor } from "../execution/executor.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { NodeAuthority } from "../execution/node-authority.ts";
+import { ScriptRunner } from "../execution/scripts/script-runner.ts";
 import { LatencyMonitor } from "../execution/statistics/latency-monitor.ts";
 import { MemoryGauge } from "../execution/statistics/memory-gauge.ts";
 import { SlowLog } from "../execution/statistics/slow-log.ts";
@@ -30,6 +31,7 @@ import { ClusterKeys } from "../routing/cluster-keys.ts";
 import { ClusterRouter } from "../routing/cluster-router.ts";
 import { clientsGone } from "../routing/departure.ts";
 import type { ForwardUnit, RoutedNode } from "../routing/forward-unit.ts";
+import { FunctionSpread } from "../routing/function-spread.ts";
 import type { Store } from "../store/store.ts";
 import { ConnectionAdmission } from "./admission.ts";
 import { BatchHost } from "./batch-host.ts";
@@ -81,6 +83,7 @@ export class Server {
   readonly #admission: ConnectionAdmission;
   readonly #troubles: TroubleLog;
   readonly #ticker: Timer;
+  readonly #functions: FunctionSpread | undefined;
   readonly #router: ClusterRouter | undefined;
   /** Executes units that routing sends to this node itself. */
   #loopback: PeerLink | undefined = undefined;
@@ -98,9 +101,20 @@ export class Server {
       this.#loopback.execute(units);
     };
     const blockedClients = new BlockedClients(clock, statistics);
-    this.#router = node && new ClusterRouter({ node, config, clock, blockedClients, executeHere });
-    this.#limits = new ClientLimits({ config, logger, statistics, valueBytesMax });
     const executor = new Executor(clock, COMMAND_HANDLERS);
+    const scripts = new ScriptRunner(executor, clock, config.memoryBytes);
+    this.#functions = node && new FunctionSpread(node, scripts.functions);
+    this.#router =
+      node &&
+      new ClusterRouter({
+        node,
+        config,
+        clock,
+        blockedClients,
+        executeHere,
+        scripts: scripts.cache,
+      });
+    this.#limits = new ClientLimits({ config, logger, statistics, valueBytesMax });
     this.#context = {
       config,
       store,
@@ -118,9 +132,10 @@ export class Server {
       blockedClients,
       ...this.#makeMessaging(),
       cluster: node && clusterContext(node, this.#router!),
+      scripts,
       runId: options.runId,
       startedMs: clock.monotonicMs(),
-      runTransaction: (client) => executor.runTransaction(client as Session),
+      runTransaction: (client) => scripts.runTransaction(client as Session),
       shutdown: () => options.onShutdown(),
     };
     this.#authority = node && this.#makeAuthority(node);
@@ -164,6 +179,7 @@ export class Server {
       epoch = value.setOf(id)?.epoch;
       this.#context.blockedClients.wakeElsewhere((slot) => isSameEpoch && isHere(slot));
       this.#gateFormat();
+      this.#functions!.catchUp(this.#context.store).catch(this.#options.onFatal);
     });
   }
 
@@ -414,6 +430,7 @@ export class Server {
     statistics.tick();
     this.#context.memory.read();
     store.housekeeping.maintain();
+    this.#functions?.catchUp(store).catch(this.#options.onFatal);
     this.#troubles.check(this.#context);
     if (clients.pausedUntilMs !== 0 && clock.monotonicMs() >= clients.pausedUntilMs) {
       clients.unpause();

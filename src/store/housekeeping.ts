@@ -48,6 +48,8 @@ interface KeptStore extends RemovingStore {
 }
 
 export class Housekeeping {
+  /** Set while a long script runs: no key is removed unless a command does it. */
+  keepsKeys = false;
   readonly #parts: StoreParts;
   readonly #store: KeptStore;
   readonly #values: Values;
@@ -180,7 +182,7 @@ export class Housekeeping {
 
   /** Whether expired keys may be removed now. */
   get mayExpire(): boolean {
-    return this.mayWrite && !this.#store.keepsExpired;
+    return this.mayWrite && !this.#store.keepsExpired && !this.keepsKeys;
   }
 
   async #runOn(space: number, key: Buffer, action: () => void): Promise<void> {

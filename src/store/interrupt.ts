@@ -24,6 +24,16 @@ export const COLD_READ = new Interrupt("a block must be read from disk");
 /** Work that cannot be done within the turn was started by prepare(). */
 export const PREPARING = new Interrupt("slow work is being done first");
 
+/** The unit runs again when `until` has resolved. */
+export class Postponed extends Interrupt {
+  readonly until: Promise<void>;
+
+  constructor(until: Promise<void>) {
+    super("the unit waits for other work");
+    this.until = until;
+  }
+}
+
 /** A result of slow work; `kind` tells it from what another run of the unit may ask for in its place. */
 export interface Prepared {
   readonly kind: string;
@@ -116,6 +126,11 @@ export class UnitWork {
     const isGivenUp = this.pending !== pending;
     (isGivenUp ? this.#unwanted : this.results).push(prepared);
     if (!isGivenUp) this.pending = undefined;
+  }
+
+  /** Calls `step` when the unit has ended, or will not run again. */
+  atEnd(step: () => void): void {
+    this.#unwanted.push({ kind: "", value: { abandon: step } });
   }
 
   /** Discards the results that this run has not taken. */

@@ -29,6 +29,7 @@ import {
   COLD_READ,
   INDEX_FULL,
   Interrupt,
+  Postponed,
   PREPARING,
   REMOVAL_FULL,
   Refusal,
@@ -332,6 +333,7 @@ export class Store {
       this.#parts.pipeline.endTurn();
       return this.#parts.segments.next(interrupt === REMOVAL_FULL, isFreeing);
     }
+    if (interrupt instanceof Postponed) return interrupt.until;
     if (interrupt === COLD_READ) return this.resolveCold(() => []);
     assert(interrupt instanceof ColdReadError, "an interrupt that the store does not know");
     return this.#cold.loadBlock(interrupt, this.#work);

@@ -5,6 +5,7 @@
 
 import type { Client } from "../../execution/client.ts";
 import type { ServerContext } from "../../execution/handler.ts";
+import type { Scripting } from "../../execution/scripts/scripting.ts";
 import { type InfoField, percentText, sizeFields, zeros } from "./info-text.ts";
 
 export interface MemoryParts {
@@ -53,12 +54,7 @@ export function memoryFields(server: ServerContext): InfoField[] {
     ["used_memory_dataset", dataset],
     ["used_memory_dataset_perc", percentText(dataset, grown)],
     ...sizeFields("total_system_memory", server.host.memoryBytes),
-    ...sizeFields("used_memory_lua", 0),
-    ...zeros("number_of_cached_scripts number_of_functions number_of_libraries"),
-    ...zeros("used_memory_vm_eval used_memory_scripts_eval used_memory_vm_functions"),
-    ...sizeFields("used_memory_vm_total", 0),
-    ["used_memory_functions", 0],
-    ...sizeFields("used_memory_scripts", 0),
+    ...scriptFields(server.scripts),
     ...sizeFields("maxmemory", server.config.memoryBytes),
     ["maxmemory_policy", server.config.get("maxmemory-policy")],
     // The allocator has no count of its own, so these are the memory of the process.
@@ -77,5 +73,21 @@ export function memoryFields(server: ServerContext): InfoField[] {
     ...zeros("mem_cluster_links mem_aof_buffer"),
     ["mem_allocator", server.host.runtime],
     ...zeros("active_defrag_running lazyfree_pending_objects lazyfreed_objects"),
+  ];
+}
+
+/** Scripts and functions share their engines, whose memory counts for EVAL. */
+function scriptFields({ cache, engines, functions: { counts } }: Scripting): InfoField[] {
+  return [
+    ...sizeFields("used_memory_lua", engines.usedBytes),
+    ["number_of_cached_scripts", cache.count],
+    ["number_of_functions", counts.functions],
+    ["number_of_libraries", counts.libraries],
+    ["used_memory_vm_eval", engines.usedBytes],
+    ["used_memory_scripts_eval", cache.bytes],
+    ["used_memory_vm_functions", 0],
+    ...sizeFields("used_memory_vm_total", engines.usedBytes),
+    ["used_memory_functions", counts.bytes],
+    ...sizeFields("used_memory_scripts", cache.bytes + counts.bytes),
   ];
 }

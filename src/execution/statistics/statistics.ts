@@ -12,6 +12,7 @@ import { LatencyHistogram } from "./latency-histogram.ts";
 export const SAMPLE_INTERVAL = 16;
 /** The first calls of a command are all timed; after so many, sampling starts. */
 const SAMPLED_FROM_CALLS = 256;
+const ERROR_CODES_MAX = 128;
 
 export class Statistics {
   readonly calls = new Float64Array(COMMAND_COUNT);
@@ -95,6 +96,9 @@ export class Statistics {
 
   countError(code: string): void {
     this.errorReplies++;
+    // Scripts choose their own codes.
+    if (!this.errors.has(code) && (this.errors.size >= ERROR_CODES_MAX || !/^\w{1,32}$/.test(code)))
+      return;
     this.errors.set(code, (this.errors.get(code) ?? 0) + 1);
   }
 

@@ -1,0 +1,99 @@
+/**
+ * Decides whether a script may call a command, in the order of Redis's checks.
+ *
+ * Hot: once for each command that a script calls.
+ */
+import { slotOf } from "../../base/slot.ts";
+import type { Request } from "../../resp/request.ts";
+import { type Invocation, ScriptFlag } from "../../scripting/script.ts";
+import { Refusal } from "../../store/interrupt.ts";
+import type { ClusterContext } from "../cluster-context.ts";
+import { isPublishing } from "../command-effects.ts";
+import { placesOfKeys } from "../command-keys.ts";
+import {
+  type CommandSpec,
+  FLAG_ADMIN,
+  FLAG_DENYOOM,
+  FLAG_MOVABLEKEYS,
+  FLAG_NOSCRIPT,
+  FLAG_WRITE,
+  keysOf,
+  lookup,
+  lookupSubcommand,
+} from "../command-table.ts";
+import type { CommandContext } from "../handler.ts";
+
+export const NO_SLOT = -1;
+export const NOT_LOCAL = "ERR Script attempted to access a non local key in a cluster node";
+export const OTHER_SLOT = "ERR Script attempted to access keys that do not hash to the same slot";
+
+export const commandOf = ({ bytes, starts, ends, count }: Request): CommandSpec | undefined => {
+  const spec = lookup(bytes, starts[0]!, ends[0]!);
+  return spec?.isContainer && count > 1
+    ? lookupSubcommand(spec, bytes, starts[1]!, ends[1]!)
+    : spec;
+};
+
+export const keyIndexes = (spec: CommandSpec, request: Request): number[] =>
+  spec.has(FLAG_MOVABLEKEYS) ? placesOfKeys(spec, request) : keysOf(spec, request.count);
+
+/** Returns the error for a command that the script may not call, whatever its keys are. */
+export const refusalOfCall = (
+  { store }: CommandContext,
+  { isReadOnly }: Invocation,
+  spec: CommandSpec,
+  count: number,
+): string | undefined => {
+  if (!spec.acceptsArity(count))
+    return "ERR Wrong number of args calling Redis command from script";
+  // The commands that change a cluster cannot be taken back, and a script may run again.
+  if (spec.has(FLAG_NOSCRIPT) || (spec.has(FLAG_ADMIN) && spec.container?.name === "cluster"))
+    return "ERR This Redis command is not allowed from script";
+  const isWrite = spec.has(FLAG_WRITE);
+  if (isReadOnly && (isWrite || isPublishing(spec) || spec.name === "pfcount"))
+    return "ERR Write commands are not allowed from read-only scripts.";
+  if (!isWrite) return undefined;
+  if (store.replica !== undefined) return "READONLY You can't write against a read only replica.";
+  const { housekeeping } = store;
+  if (housekeeping.refusal === undefined) return undefined;
+  const reason = spec.has(FLAG_DENYOOM) ? housekeeping.refusal : housekeeping.deletionRefusal;
+  // A full disk takes the whole script back: half of it would be worse than none.
+  if (reason !== undefined) throw new Refusal(reason);
+  return undefined;
+};
+
+/** Returns the slot of the command's keys; NO_SLOT without keys, undefined if they have several. */
+export const slotOfCall = (spec: CommandSpec, request: Request): number | undefined => {
+  const { bytes, starts, ends } = request;
+  if (spec.lastKey === 1 && !spec.has(FLAG_MOVABLEKEYS)) return slotOf(bytes, starts[1]!, ends[1]!);
+  let slot = NO_SLOT;
+  for (const at of keyIndexes(spec, request)) {
+    const each = slotOf(bytes, starts[at]!, ends[at]!);
+    if (slot !== NO_SLOT && slot !== each) return undefined;
+    slot = each;
+  }
+  return slot;
+};
+
+export const staysInSlot = ({ script }: Invocation): boolean =>
+  (script.flags & (ScriptFlag.UNDECLARED | ScriptFlag.CROSS_SLOT)) === 0;
+
+/** Whether this node answers the client for the slot. If the slot is moving, the whole script is refused. */
+export const servesSlot = (
+  { client, server }: CommandContext,
+  cluster: ClusterContext,
+  slot: number,
+): boolean => {
+  const set = cluster.topology.value.ownerOf(slot);
+  if (set?.writer?.id !== cluster.id) {
+    const isReplica = set?.replicas.some(
+      ({ id, health }) => id === cluster.id && health !== "loading",
+    );
+    const isFresh =
+      cluster.replication.hearsWriter || server.config.get("replica-serve-stale-data");
+    if (!(isReplica && isFresh && client.routing?.isReadonly)) return false;
+  }
+  if (cluster.isHeld(slot))
+    throw new Refusal(`TRYAGAIN slot ${slot} is moving to another replica set`);
+  return true;
+};

@@ -1,0 +1,230 @@
+/**
+ * One run of a script within an open unit: it checks the commands that the script calls, and has the executor run them.
+ *
+ * A command runs as the script's client, and as if in a transaction, so it never blocks. Its reply is written behind the client's
+ * other replies and taken away again. If it throws, the script is stopped and `thrown` has the reason.
+ *
+ * Hot: one object serves all short scripts.
+ */
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import { Request } from "../../resp/request.ts";
+import { Tick } from "../../scripting/lua-module.ts";
+import type { Invocation, ScriptHost } from "../../scripting/script.ts";
+import { Interrupt } from "../../store/interrupt.ts";
+import { type CommandSpec, commandNamed, FLAG_ADMIN } from "../command-table.ts";
+import type { Executor } from "../executor.ts";
+import type { RunningClient, ServerContext } from "../handler.ts";
+import { Transaction } from "../transaction.ts";
+import { CallAccount } from "./call-account.ts";
+import {
+  commandOf,
+  NO_SLOT,
+  NOT_LOCAL,
+  OTHER_SLOT,
+  refusalOfCall,
+  servesSlot,
+  slotOfCall,
+  staysInSlot,
+} from "./call-checks.ts";
+
+export const TAKES_LONG = new Interrupt("the script goes on in slices");
+const MINUS = 0x2d;
+
+/** Stands in `client.transaction` while a script's command runs. */
+const IN_SCRIPT = new Transaction();
+IN_SCRIPT.specs.push(commandNamed("eval")!);
+
+/** Slow work may keep the arguments of a request of this size, so they must not lie in the engine's memory. */
+const BORROWED_BYTES_MAX = 16_384;
+
+export const bytesOfRequest = ({ starts, ends, count }: Request): number => {
+  let bytes = 0;
+  for (let i = 0; i < count; i++) bytes += ends[i]! - starts[i]!;
+  return bytes;
+};
+
+/** Request.clone() would also copy all that lies between the arguments. */
+const copyRequest = (request: Request): Request => {
+  const copy = new Request();
+  copy.reserve(request.count);
+  copy.count = request.count;
+  copy.bytes = Buffer.allocUnsafe(bytesOfRequest(request));
+  for (let i = 0, at = 0; i < request.count; i++) {
+    request.copyTo(i, copy.bytes, at);
+    copy.starts[i] = at;
+    at += request.byteLength(i);
+    copy.ends[i] = at;
+  }
+  return copy;
+};
+
+/** Takes the reply from `start` on out of the writer, with its pieces. */
+export const takeReply = (reply: ReplyWriter, start: number): Buffer => {
+  const parts: Buffer[] = [];
+  let at = start;
+  for (const piece of reply.pieces) {
+    if (piece.at <= start) continue;
+    parts.push(reply.buffer.subarray(at, piece.at), piece.bytes);
+    at = piece.at;
+  }
+  const bytes = Buffer.concat([...parts, reply.buffer.subarray(at, reply.length)]);
+  reply.truncate(start);
+  return bytes;
+};
+
+export interface RunParts {
+  readonly server: ServerContext;
+  readonly executor: Executor;
+}
+
+export class ScriptRun implements ScriptHost {
+  protected readonly server: ServerContext;
+  readonly #executor: Executor;
+  readonly account: CallAccount;
+  protected client!: RunningClient;
+  protected invocation!: Invocation;
+  /** The database that the script has selected. */
+  protected database = 0;
+  /** Seeds the random choices of the next command. */
+  protected seed = 0;
+  /** The slot of the last command with keys, in a cluster. */
+  protected slot = NO_SLOT;
+  replyStart = 0;
+  protected replyEnd = 0;
+  thrown: unknown = undefined;
+  /** Called before each command while another client's long script runs. Throws if the command has to wait for it. */
+  guard: ((spec: CommandSpec, request: Request) => void) | undefined = undefined;
+  readonly #msMax: number;
+  /** Set at the first tick, so that a short script never reads the clock. */
+  #endMs = 0;
+
+  /** A run that takes longer than `msMax` is stopped with TAKES_LONG. */
+  constructor({ server, executor }: RunParts, msMax: number) {
+    this.server = server;
+    this.#executor = executor;
+    this.#msMax = msMax;
+    this.account = new CallAccount(server);
+  }
+
+  begin(client: RunningClient, invocation: Invocation): void {
+    this.client = client;
+    this.invocation = invocation;
+    this.database = client.database;
+    this.seed = Math.imul(
+      this.server.statistics.commands + (client.transaction?.micros.length ?? 0),
+      0x9e3779b1,
+    );
+    this.slot = NO_SLOT;
+    this.thrown = undefined;
+    this.#endMs = 0;
+    this.account.clear();
+    if (this.server.clients.monitors.size > 0)
+      this.account.show(invocation.request, client.address, client.database);
+  }
+
+  call(request: Request, protocol: 2 | 3): Buffer | undefined {
+    if (this.thrown !== undefined) return undefined;
+    try {
+      const spec = commandOf(request);
+      if (spec === undefined) return this.#refuse("ERR Unknown Redis command called from script");
+      const refusal =
+        refusalOfCall(this.client.context, this.invocation, spec, request.count) ??
+        this.#refusalOfKeys(spec, request);
+      if (refusal !== undefined) {
+        this.account.countError(spec, "rejected");
+        return this.#refuse(refusal);
+      }
+      const bytes = this.perform(spec, request, protocol);
+      this.seed = (this.seed + 1) | 0;
+      this.account.count(spec);
+      if (bytes[this.replyStart] === MINUS) this.account.countError(spec, "failed");
+      if (this.server.clients.monitors.size > 0 && !spec.has(FLAG_ADMIN))
+        this.account.show(request, "lua", this.database);
+      return bytes;
+    } catch (error) {
+      this.thrown = error;
+      return undefined;
+    }
+  }
+
+  permits(request: Request): boolean | undefined {
+    return commandOf(request) === undefined ? undefined : true;
+  }
+
+  log(level: number, text: string): void {
+    this.account.log(level, this.invocation.script.name, text);
+  }
+
+  tick(_canSuspend: boolean): number {
+    if (this.thrown !== undefined) return Tick.STOP;
+    const nowMs = this.server.clock.monotonicMs();
+    this.#endMs ||= nowMs + this.#msMax;
+    if (nowMs < this.#endMs) return Tick.GO_ON;
+    this.thrown = TAKES_LONG;
+    return Tick.STOP;
+  }
+
+  /** Runs a command that has passed the checks. */
+  protected perform(spec: CommandSpec, request: Request, protocol: 2 | 3): Buffer {
+    this.guard?.(spec, request);
+    return this.execute(spec, request, protocol);
+  }
+
+  /** Returns bytes that have the command's reply at [replyStart, replyEnd). */
+  protected execute(spec: CommandSpec, request: Request, protocol: 2 | 3): Buffer {
+    const { client } = this;
+    const { scripts } = this.server;
+    const { reply, transaction, database, request: ownRequest } = client;
+    const { length: start, protocol: ownProtocol } = reply;
+    const pieceCount = reply.pieces.length;
+    const { seed } = scripts;
+    client.request = bytesOfRequest(request) > BORROWED_BYTES_MAX ? copyRequest(request) : request;
+    client.transaction = IN_SCRIPT;
+    reply.protocol = protocol;
+    scripts.seed = this.seed;
+    if (this.database !== database) this.#select(this.database);
+    try {
+      this.#executor.call(client, this.#executor.handlers[spec.id]!, start);
+      this.database = client.database;
+    } finally {
+      client.request = ownRequest;
+      client.transaction = transaction;
+      reply.protocol = ownProtocol;
+      scripts.seed = seed;
+      client.database = database;
+    }
+    // After an interrupt the store's selection stays: it tells which key to load.
+    if (this.database !== database) this.#select(database);
+    if (reply.pieces.length !== pieceCount) return this.#whole(takeReply(reply, start));
+    this.replyStart = start;
+    this.replyEnd = reply.length;
+    reply.length = start;
+    return reply.buffer;
+  }
+
+  #select(database: number): void {
+    this.client.database = database;
+    this.server.store.database = database;
+  }
+
+  #whole(bytes: Buffer): Buffer {
+    this.replyStart = 0;
+    this.replyEnd = bytes.length;
+    return bytes;
+  }
+
+  #refuse(error: string): Buffer {
+    return this.#whole(Buffer.from(`-${error}\r\n`, "latin1"));
+  }
+
+  #refusalOfKeys(spec: CommandSpec, request: Request): string | undefined {
+    const { cluster } = this.server;
+    if (cluster === undefined) return undefined;
+    const slot = slotOfCall(spec, request);
+    if (slot === NO_SLOT || slot === this.slot) return undefined;
+    if (slot === undefined || !servesSlot(this.client.context, cluster, slot)) return NOT_LOCAL;
+    if (this.slot !== NO_SLOT && staysInSlot(this.invocation)) return OTHER_SLOT;
+    this.slot = slot;
+    return undefined;
+  }
+}

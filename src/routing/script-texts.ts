@@ -1,0 +1,78 @@
+/**
+ * Gives the owner of a script's keys the text that a client has loaded at this node. A forwarded EVALSHA becomes EVAL until the
+ * writer of that set and epoch has answered one.
+ */
+import type { TopologySet } from "../cluster/topology.ts";
+import type { CommandSpec } from "../execution/command-table.ts";
+import type { Request } from "../resp/request.ts";
+import { encodeRequest } from "../resp/request-encoder.ts";
+import type { ForwardPlan } from "./forwarding.ts";
+
+interface KnownScript {
+  readonly source: Buffer;
+}
+
+/** The scripts of this node, by SHA-1. */
+export interface KnownScripts {
+  find(bytes: Buffer, start: number, end: number): KnownScript | undefined;
+}
+
+const MINUS = 0x2d;
+
+function encodeWithText(spec: CommandSpec, request: Request, { source }: KnownScript): Buffer[] {
+  const name = spec.name.replace("sha", "");
+  const [first, ...rest] = encodeRequest(
+    request,
+    Array.from({ length: request.count - 2 }, (_, index) => index + 2),
+  );
+  const head = Buffer.from(
+    `*${request.count}\r\n$${name.length}\r\n${name}\r\n$${source.length}\r\n`,
+  );
+  // The line end behind the count of the other arguments now ends the text.
+  return [Buffer.concat([head, source, first!.subarray(first!.indexOf("\r"))]), ...rest];
+}
+
+export class ScriptTexts {
+  readonly #scripts: KnownScripts;
+  /** For each script and set, the epoch whose writer has it. */
+  readonly #epochs = new WeakMap<KnownScript, Map<string, number>>();
+
+  constructor(scripts: KnownScripts) {
+    this.#scripts = scripts;
+  }
+
+  /** Encodes a command of a transaction. The text always goes along: NOSCRIPT would leave the transaction half done. */
+  encode(spec: CommandSpec, request: Request): Buffer[] {
+    const script = this.#scriptOf(spec, request);
+    return script === undefined ? encodeRequest(request) : encodeWithText(spec, request, script);
+  }
+
+  /** Returns the plan of a single command, with the text if the set may lack it. */
+  complete(
+    plan: ForwardPlan,
+    spec: CommandSpec,
+    request: Request,
+    set: TopologySet | undefined,
+  ): ForwardPlan {
+    const script = this.#scriptOf(spec, request);
+    if (script === undefined) return plan;
+    if (set?.writer === undefined) return { ...plan, bytes: encodeWithText(spec, request, script) };
+    const epochs = this.#epochs.get(script) ?? new Map<string, number>();
+    this.#epochs.set(script, epochs);
+    return {
+      ...plan,
+      bytes: epochs.get(set.id) === set.epoch ? plan.bytes : encodeWithText(spec, request, script),
+      finish(reply) {
+        if (reply[0] === MINUS) epochs.delete(set.id);
+        else epochs.set(set.id, set.epoch);
+        plan.finish(reply);
+      },
+    };
+  }
+
+  #scriptOf({ name }: CommandSpec, { bytes, starts, ends }: Request): KnownScript | undefined {
+    return name === "evalsha" || name === "evalsha_ro"
+      ? this.#scripts.find(bytes, starts[1]!, ends[1]!)
+      : undefined;
+  }
+}

@@ -1,0 +1,54 @@
+/** The engines of a server. There is none before the first script, and a second one only while a long script has the first. */
+import { LuaEngine, type LuaEngineOptions } from "./lua-engine.ts";
+
+export class EnginePool {
+  readonly #options: LuaEngineOptions;
+  #current: LuaEngine | undefined = undefined;
+  #spare: LuaEngine | undefined = undefined;
+  /** The engine that is lent, unless it has missed a forget() or a clear() and so cannot come back. */
+  #lent: LuaEngine | undefined = undefined;
+
+  constructor(options: LuaEngineOptions) {
+    this.#options = options;
+  }
+
+  get usedBytes(): number {
+    return [this.#current, this.#spare, this.#lent].reduce(
+      (sum, engine) => sum + (engine?.usedBytes ?? 0),
+      0,
+    );
+  }
+
+  /** The engine for work that ends within the turn. */
+  get current(): LuaEngine {
+    if (this.#current === undefined || this.#current.isWorn)
+      this.#current = new LuaEngine(this.#options);
+    return this.#current;
+  }
+
+  /** Gives `use` an engine of its own. */
+  async lend(use: (engine: LuaEngine) => Promise<void>): Promise<void> {
+    const engine = this.current;
+    this.#lent = engine;
+    this.#current = this.#spare;
+    this.#spare = undefined;
+    await use(engine);
+    if (this.#lent === engine && !engine.isWorn) {
+      this.#spare = this.#current;
+      this.#current = engine;
+    }
+    this.#lent = undefined;
+  }
+
+  forget(source: Buffer): void {
+    this.#current?.forget(source);
+    this.#spare?.forget(source);
+    this.#lent = undefined;
+  }
+
+  clear(): void {
+    this.#current = undefined;
+    this.#spare = undefined;
+    this.#lent = undefined;
+  }
+}

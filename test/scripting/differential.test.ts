@@ -1,0 +1,74 @@
+/**
+ * Random programs in dkv and in redis-server 7.0: every reply must be the same bytes.
+ * DKV_LUA_PROGRAMS: how many (default 5,000). DKV_LUA_SEED: the seed (default 1).
+ */
+import { expect, test } from "bun:test";
+import { SimRandom } from "../sim/random.ts";
+import { askText, encodeRequest, RawConnection } from "../support/raw-connection.ts";
+import { redisCommand, startServer } from "../support/server-process.ts";
+import { MAIN } from "../support/tool.ts";
+import { randomProgram } from "./random-programs.ts";
+
+const PROGRAMS = Number(process.env["DKV_LUA_PROGRAMS"] ?? 5000);
+const SEED = Number(process.env["DKV_LUA_SEED"] ?? 1);
+const BATCH_PROGRAMS = 500;
+const SHOWN_MAX = 20;
+const TIMEOUT_MS = 3_600_000;
+
+async function repliesTo(
+  connection: RawConnection,
+  requests: Buffer,
+  protocol: number,
+): Promise<string[]> {
+  await askText(connection, "HELLO", `${protocol}`);
+  connection.send(requests);
+  const replies: string[] = [];
+  while (replies.length < BATCH_PROGRAMS)
+    replies.push(Buffer.from((await connection.reply()) ?? "(closed)").toString("latin1"));
+  return replies;
+}
+
+test.skipIf(Bun.which("redis-server") === null)(
+  "dkv answers random Lua programs as redis-server does",
+  async () => {
+    const servers = await Promise.all([
+      startServer((port, dir) => [process.execPath, MAIN, "--port", `${port}`, "--dir", dir]),
+      startServer(redisCommand),
+    ]);
+    try {
+      const connections = await Promise.all(servers.map(({ port }) => RawConnection.open(port)));
+      const random = new SimRandom(SEED);
+      const differences: string[] = [];
+      let errors = 0;
+      for (
+        let count = 0;
+        count < PROGRAMS && differences.length < SHOWN_MAX;
+        count += BATCH_PROGRAMS
+      ) {
+        const programs = Array.from({ length: BATCH_PROGRAMS }, () => randomProgram(random));
+        const requests = Buffer.concat(
+          programs.map((program) => encodeRequest(["EVAL", program, "1", "key", "12"])),
+        );
+        const protocol = random.between(2, 3);
+        const [dkv, redis] = await Promise.all(
+          connections.map((each) => repliesTo(each, requests, protocol)),
+        );
+        for (const [at, program] of programs.entries()) {
+          if (redis![at]!.startsWith("-")) errors++;
+          if (dkv![at] !== redis![at])
+            differences.push(
+              JSON.stringify({ seed: SEED, program, dkv: dkv![at], redis: redis![at] }),
+            );
+        }
+        // redis-server keeps every script.
+        await askText(connections[1]!, "SCRIPT", "FLUSH");
+      }
+      expect(differences.slice(0, SHOWN_MAX).join("\n")).toBe("");
+      // Programs that fail early would compare little.
+      expect(errors).toBeLessThan(PROGRAMS / 3);
+    } finally {
+      await Promise.all(servers.map((server) => server.stop()));
+    }
+  },
+  TIMEOUT_MS,
+);
