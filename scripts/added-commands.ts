@@ -1,8 +1,9 @@
 /**
- * Commands of Redis 7.2 that dkv answers and Redis 7.0 does not have, in the form that extract-commands.ts writes:
+ * Commands of later releases that dkv answers and Redis 7.0 does not have, in the form that extract-commands.ts writes:
  * `info` as COMMAND INFO reports it, `docs` as COMMAND DOCS does.
  */
 import type { RawCommand } from "../src/execution/raw-command.ts";
+import { FIELD_EXPIRY_COMMANDS } from "./field-expiry-commands.ts";
 
 type Json = string | number | readonly Json[] | { readonly [key: string]: Json };
 
@@ -15,6 +16,7 @@ interface Added {
 }
 
 export const ADDED: readonly Added[] = [
+  ...FIELD_EXPIRY_COMMANDS,
   {
     container: "client",
     info: {

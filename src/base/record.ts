@@ -25,6 +25,7 @@
  * SLOT_MOVES is the state of all slots that are on the move (store/slot-moves.ts): key "", sub-key SLOT_MOVES_SUB_KEY,
  * so that logs, tables and checkpoints keep it as they keep everything, and no lookup of a client meets it.
  */
+import { uint48At } from "./bytes.ts";
 
 export const RecordType = {
   VALUE: 1,
@@ -111,4 +112,22 @@ export const recordBytesAt = (words: Int32Array, offset: number): number => {
     subKeyBytesAt(words, offset),
     valueBytesAt(words, offset),
   );
+};
+
+/** Where a PAGED record has the earliest expiry of a hash's fields. */
+export const EARLIEST_EXPIRY_OFFSET = 60;
+
+/** When the first field of the hash in a record expires; 0 if none does, or if it is no such record. */
+export const earliestFieldExpiry = (type: number, bytes: Uint8Array, valueStart: number): number =>
+  type === RecordType.PAGED ? uint48At(bytes, valueStart + EARLIEST_EXPIRY_OFFSET) : 0;
+
+/** When a sweep has to look at a record: at its own expiry, or that of its first field. 0: never. */
+export const dueMsOf = (
+  expiry: number,
+  type: number,
+  bytes: Uint8Array,
+  valueStart: number,
+): number => {
+  const earliest = earliestFieldExpiry(type, bytes, valueStart);
+  return earliest !== 0 && (expiry === 0 || earliest < expiry) ? earliest : expiry;
 };

@@ -13,6 +13,7 @@ import { CLUSTER_HANDLERS } from "./cluster/cluster.ts";
 import { BLOCKING_POP_HANDLERS } from "./collections/blocking-pops.ts";
 import { GEO_HANDLERS } from "./collections/geo.ts";
 import { HASH_HANDLERS } from "./collections/hashes.ts";
+import { HASH_EXPIRY_HANDLERS } from "./collections/hashes-expiry.ts";
 import { LIST_HANDLERS } from "./collections/lists.ts";
 import { SET_HANDLERS } from "./collections/sets.ts";
 import { SORT_HANDLERS } from "./collections/sort.ts";
@@ -65,6 +66,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...BIT_OPERATION_HANDLERS,
   ...GEO_HANDLERS,
   ...HASH_HANDLERS,
+  ...HASH_EXPIRY_HANDLERS,
   ...HYPERLOGLOG_HANDLERS,
   ...SORT_HANDLERS,
   ...LIST_HANDLERS,

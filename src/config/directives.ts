@@ -135,6 +135,29 @@ const DATA = {
   }),
 };
 
+const ENCODINGS = {
+  "hash-max-listpack-entries": settable("data", integer(UNBOUNDED), {
+    default: "512",
+    help: "Fields up to which OBJECT ENCODING calls a hash `listpack`. Like the next four, it changes what OBJECT and DUMP say, not how data is stored.",
+  }),
+  "hash-max-listpack-value": settable("data", memory(UNBOUNDED), {
+    default: "64",
+    help: "Bytes of a field or value up to which a hash is a `listpack`.",
+  }),
+  "set-max-intset-entries": settable("data", integer(UNBOUNDED), {
+    default: "512",
+    help: "Members up to which a set of integers is an `intset`.",
+  }),
+  "zset-max-listpack-entries": settable("data", integer(UNBOUNDED), {
+    default: "128",
+    help: "Members up to which a sorted set is a `listpack`.",
+  }),
+  "zset-max-listpack-value": settable("data", memory(UNBOUNDED), {
+    default: "64",
+    help: "Bytes of a member up to which a sorted set is a `listpack`.",
+  }),
+};
+
 const MEMORY = {
   maxmemory: fixed("memory", maxmemoryKind(), {
     default: "0",
@@ -268,6 +291,7 @@ export const DIRECTIVES = {
   ...PROCESS,
   ...SECURITY,
   ...DATA,
+  ...ENCODINGS,
   ...MEMORY,
   ...CLIENTS,
   ...LOG,

@@ -69,8 +69,6 @@ cluster-migration-barrier 1
 cluster-node-timeout 15000
 cluster-port 0
 cluster-replica-validity-factor 10
-hash-max-listpack-entries 512
-hash-max-listpack-value 64
 hz 10
 io-threads 1
 lfu-decay-time 1
@@ -88,7 +86,6 @@ repl-ping-replica-period 10
 repl-timeout 60
 replica-announce-port 0
 replica-priority 100
-set-max-intset-entries 512
 set-max-listpack-entries 128
 set-max-listpack-value 64
 shutdown-timeout 10
@@ -98,8 +95,6 @@ tcp-backlog 511
 tls-port 0
 tls-session-cache-size 20480
 tls-session-cache-timeout 300
-zset-max-listpack-entries 128
-zset-max-listpack-value 64
 `;
 
 const SIZES = `

@@ -53,6 +53,7 @@ export class Executor {
       for (let i = 0; i < count; i++) {
         const spec = transaction.specs[i]!;
         client.request = transaction.requests[i]!;
+        client.context.store.collections.release();
         const start = client.reply.length;
         const startMicros = this.#clock.monotonicMicros();
         this.call(client, this.handlers[spec.id]!, start);

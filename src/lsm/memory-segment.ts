@@ -124,6 +124,12 @@ export class MemorySegment {
 
   noteExpiry(expiry: number): void {
     this.expiringCount++;
+    this.noteDue(expiry);
+  }
+
+  /** A key or a field expires at this time, unless it is 0. */
+  noteDue(expiry: number): void {
+    if (expiry === 0) return;
     if (expiry < this.dueMs) this.dueMs = expiry;
     if (expiry > this.latestExpiry) this.latestExpiry = expiry;
   }

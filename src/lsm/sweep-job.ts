@@ -6,6 +6,7 @@
  * many keys expire later.
  */
 import { CorruptionError } from "../base/errors.ts";
+import { dueMsOf } from "../base/record.ts";
 import { KeyCollector } from "./found-keys.ts";
 import { isLiveType } from "./order-key.ts";
 import { EMPTY_RESULT, type JobSteps, type SweepJob, type SweptTable } from "./storage-job.ts";
@@ -92,9 +93,10 @@ class Sweep {
     let dueMs = NEVER;
     try {
       records.eachInBlock(block, (record) => {
-        if (record.expiry < fromMs || !isLiveType(record.type)) return;
-        if (record.expiry <= this.#job.clockMs) this.keys.add(record);
-        else dueMs = Math.min(dueMs, record.expiry);
+        const expiry = dueMsOf(record.expiry, record.type, record.bytes, record.valueStart);
+        if (expiry < fromMs || !isLiveType(record.type)) return;
+        if (expiry <= this.#job.clockMs) this.keys.add(record);
+        else dueMs = Math.min(dueMs, expiry);
       });
     } catch (error) {
       this.noteDamage(error);

@@ -4,7 +4,7 @@
  * Expiries are thinned, not sorted whole: when the sample is full every other one goes and the stride doubles,
  * so that it stays even over the table and bounded.
  */
-import { RecordFlag, RecordType } from "../base/record.ts";
+import { dueMsOf, RecordFlag, RecordType } from "../base/record.ts";
 import { isLiveType, type RecordView, slotOfPosition } from "./order-key.ts";
 import { EXPIRY_QUANTILES, type TableProperties } from "./table-format.ts";
 
@@ -31,6 +31,8 @@ export class TableStatistics {
   #valueBytes = 0;
   #expiringCount = 0;
   #minExpiry = 0;
+  /** The earliest expiry of a key or a field. */
+  #dueMs = 0;
   #maxExpiry = 0;
   readonly #expirySample = new Float64Array(SAMPLE_MAX);
   #sampleCount = 0;
@@ -57,6 +59,8 @@ export class TableStatistics {
     this.#keyBytes += record.keyEnd - record.keyStart + record.subKeyEnd - record.subKeyStart;
     this.#valueBytes += record.valueEnd - record.valueStart;
     if (record.flags & RecordFlag.EXPIRES) this.#sampleExpiry(record.expiry);
+    const dueMs = dueMsOf(record.expiry, record.type, record.bytes, record.valueStart);
+    if (dueMs !== 0 && (this.#dueMs === 0 || dueMs < this.#dueMs)) this.#dueMs = dueMs;
   }
 
   finish(): RecordStatistics {
@@ -74,7 +78,7 @@ export class TableStatistics {
       keyBytes: this.#keyBytes,
       valueBytes: this.#valueBytes,
       expiringCount: this.#expiringCount,
-      ...(this.#minExpiry > 0 && { minExpiryMs: this.#minExpiry }),
+      ...(this.#dueMs > 0 && { minExpiryMs: this.#dueMs }),
       expiryQuantilesMs: this.#quantiles(),
     };
   }

@@ -32,6 +32,7 @@ import { ClusterRouter } from "../routing/cluster-router.ts";
 import { clientsGone } from "../routing/departure.ts";
 import type { ForwardUnit, RoutedNode } from "../routing/forward-unit.ts";
 import { FunctionSpread } from "../routing/function-spread.ts";
+import { ENCODING_DIRECTIVES } from "../store/collections/collections.ts";
 import type { Store } from "../store/store.ts";
 import { ConnectionAdmission } from "./admission.ts";
 import { BatchHost } from "./batch-host.ts";
@@ -243,6 +244,7 @@ export class Server {
   /** Runs commands on `store` from now on. */
   resume(store: Store): void {
     this.#context.store = store;
+    this.#applyEncodingLimits();
     store.keepsExpired = this.#clients.pausedUntilMs !== 0;
     this.#gateFormat();
     followWrites(this.#context);
@@ -388,8 +390,16 @@ export class Server {
     this.#context.watchedKeys.removeAll(session);
   }
 
+  #applyEncodingLimits(): void {
+    const { limits } = this.#context.store.collections;
+    for (const [name, limit] of ENCODING_DIRECTIVES) limits[limit] = this.#options.config.get(name);
+  }
+
   #followConfig(): void {
     const { config } = this.#options;
+    this.#applyEncodingLimits();
+    for (const [name] of ENCODING_DIRECTIVES)
+      config.onChange(name, () => this.#applyEncodingLimits());
     const apply = () => {
       this.#dispatcher.slowLogMicros = config.get("slowlog-log-slower-than");
       const threshold = this.#dispatcher.slowLogMicros;

@@ -12,9 +12,12 @@ export class ExpiryRounds {
   #isInTables = false;
   /** Whether the tables have reported keys that may not have been removed. */
   #hasLeftKeys = false;
+  /** Whether a hash has more expired fields than its unit has removed. */
+  #hasLeftFields = false;
   /** A lookup removes a key that has expired. */
   readonly #lookUp = (): void => {
-    this.#store.findAny();
+    if (this.#store.findAny() && this.#store.collections.removeExpiredFields())
+      this.#hasLeftFields = true;
   };
 
   constructor(parts: StoreParts, store: RemovingStore, remover: KeyRemover) {
@@ -28,11 +31,14 @@ export class ExpiryRounds {
     if (this.#isInMemory || !this.#remover.isAllowed()) return;
     this.#isInMemory = true;
     try {
-      for (const keys of this.#memory.expired(this.#nowMs)) {
-        await this.#remover.each(keys, this.#lookUp);
-        await this.#store.nextTurn();
-        if (!this.#remover.isAllowed()) return;
-      }
+      do {
+        this.#hasLeftFields = false;
+        for (const keys of this.#memory.expired(this.#nowMs)) {
+          await this.#remover.each(keys, this.#lookUp);
+          await this.#store.nextTurn();
+          if (!this.#remover.isAllowed()) return;
+        }
+      } while (this.#hasLeftFields);
     } finally {
       this.#isInMemory = false;
     }

@@ -1,6 +1,15 @@
 /** Expired keys in memory, found by looking through the records of unflushed segments. */
 
-import { expiryAt, hashAt, keyBytesAt, keyStartAt, slotAt, subKeyBytesAt } from "../base/record.ts";
+import {
+  dueMsOf,
+  expiryAt,
+  hashAt,
+  keyBytesAt,
+  keyStartAt,
+  slotAt,
+  subKeyBytesAt,
+  typeAt,
+} from "../base/record.ts";
 import { OFFSET_COUNT_UNKNOWN } from "../lsm/flush.ts";
 import { type FoundKeys, KeyCollector } from "../lsm/found-keys.ts";
 import type { Memtable } from "../lsm/memtable.ts";
@@ -74,7 +83,9 @@ export class ExpirySweep {
     let dueMs = NEVER;
     for (let ordinal = group * GROUP_RECORDS; ordinal < end; ordinal++) {
       const offset = memory.offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
-      const expiry = expiryAt(segment.words, offset);
+      const { words, bytes } = segment;
+      const valueStart = keyStartAt(words, offset) + keyBytesAt(words, offset);
+      const expiry = dueMsOf(expiryAt(words, offset), typeAt(words, offset), bytes, valueStart);
       if (expiry === 0 || subKeyBytesAt(segment.words, offset) !== 0) continue;
       if (expiry <= nowMs) {
         if (!this.#isNewest(segment, offset)) continue;

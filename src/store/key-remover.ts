@@ -11,6 +11,7 @@ const TURN_UNITS = 4;
 
 export interface RemovingStore {
   space: number;
+  readonly collections: { removeExpiredFields(): boolean };
   select(bytes: Uint8Array, start: number, end: number): void;
   findAny(): boolean;
   prefetch(keys: readonly Buffer[]): Promise<void>;

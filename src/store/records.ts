@@ -15,6 +15,7 @@ import { type HashSeed, orderHash } from "../base/order-hash.ts";
 import {
   alignRecord,
   CHUNK_BYTES,
+  earliestFieldExpiry,
   expiryAt,
   keyBytesAt,
   keyStartAt,
@@ -458,6 +459,7 @@ export class Records {
       words[word + 5] = (expiry / TWO_32) | 0;
       memtable.active.noteExpiry(expiry);
     }
+    if (type === RecordType.PAGED) memtable.active.noteDue(earliestFieldExpiry(type, value, start));
     const keyAt = offset + headerBytes;
     copyBytes(query.bytes, query.keyStart, query.keyEnd, segment.bytes, keyAt);
     if (subKeyBytes !== 0) {

@@ -2,6 +2,7 @@
 import { assert } from "../base/assert.ts";
 import type { HashSeed } from "../base/order-hash.ts";
 import {
+  earliestFieldExpiry,
   expiryAt,
   hashAt,
   keyBytesAt,
@@ -111,6 +112,7 @@ export class Replay {
     const previous = memtable.insert(query, isPart ? indexHashOf(query) : query.hash, offset);
     const expiry = expiryAt(words, offset);
     if (expiry !== 0) memtable.active.noteExpiry(expiry);
+    memtable.active.noteDue(earliestFieldExpiry(type, segment.bytes, query.subKeyEnd));
     if (type === RecordType.SLOT_MOVES) this.#noteSlotMoves(segment, query.subKeyEnd, offset);
     if (type === RecordType.CHUNK) this.orphans.noteChunk(query, valueBytesAt(words, offset));
     if (isPart) return;

@@ -5,6 +5,8 @@
  *     DKV_REWRITE_GOLDEN=1      the same, and writes what it answers into the scripts; `!override` replies stay
  *     DKV_TEST_PORT=n           the port to start the server on, instead of any free one
  *
+ * A script whose first line says "Needs Redis 8" is played against that version of redis-server alone, and no other script is.
+ *
  * The form of the scripts: compat-script.ts.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
@@ -20,6 +22,8 @@ import { parseScript, run } from "./compat-script.ts";
 
 const REWRITES = process.env["DKV_REWRITE_GOLDEN"] === "1";
 const USES_REDIS = REWRITES || process.env["DKV_COMPAT_TARGET"] === "redis";
+const IS_REDIS_8 =
+  USES_REDIS && Bun.spawnSync(["redis-server", "--version"]).stdout.includes(" v=8.");
 const FOLDER = join(import.meta.dir, "compat");
 const MAIN = join(import.meta.dir, "../../src/main.ts");
 const SECTION_TIMEOUT_MS = 60_000;
@@ -38,7 +42,8 @@ function playFile(name: string): void {
   const path = join(FOLDER, name);
   const { head, sections } = parseScript(readFileSync(path, "utf8"));
   const played = [...head];
-  describe(name, () => {
+  const needsRedis8 = head[0]?.includes("Needs Redis 8") === true;
+  describe.skipIf(USES_REDIS && needsRedis8 !== IS_REDIS_8)(name, () => {
     for (const section of sections) {
       test(
         section.title,
@@ -54,7 +59,8 @@ function playFile(name: string): void {
         SECTION_TIMEOUT_MS,
       );
     }
-    if (REWRITES) afterAll(() => writeFileSync(path, `${played.join("\n")}\n`));
+    if (REWRITES && needsRedis8 === IS_REDIS_8)
+      afterAll(() => writeFileSync(path, `${played.join("\n")}\n`));
   });
 }
 

@@ -1,83 +1,97 @@
 /**
- * Large lists and sorted sets in dkv and in redis-server 7.0: both get the same random commands, and every reply must be the same
- * bytes. DKV_MODEL_RUNS: 30 commands each (default 40). DKV_MODEL_SEED: the seed; a failure prints its own.
+ * Collections in dkv and in redis-server 7.0: both get the same random commands, and every reply must be the same bytes, but for the
+ * order of hashes and sets and for −0 (docs/differences.md). Then `dkv check` reads the directory.
+ *
+ * DKV_MODEL_RUNS: batches of 200 commands (default 40). DKV_MODEL_SEED: the seed (default 1).
  */
 import { expect, test } from "bun:test";
-import { join } from "node:path";
-import { askText, RawConnection } from "../support/raw-connection.ts";
+import { check } from "../check/check-support.ts";
+import { ManagedDkv } from "../support/managed-dkv.ts";
+import { decodeReply, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { redisCommand, startServer } from "../support/server-process.ts";
+import { collectionCommands } from "./collections-commands.ts";
 
-const MAIN = join(import.meta.dir, "../../src/main.ts");
-const COMMANDS = 30 * Number(process.env["DKV_MODEL_RUNS"] ?? 40);
-const SEED = Number(process.env["DKV_MODEL_SEED"] ?? Date.now() % 2 ** 32);
+const BATCHES = Number(process.env["DKV_MODEL_RUNS"] ?? 40);
+const BATCH_COMMANDS = 200;
+const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
-
-let state = SEED;
-/** A random integer in [0, limit). */
-const below = (limit: number): number => {
-  state = (Math.imul(state, 1_103_515_245) + 12_345) >>> 0;
-  return Math.floor((state / 2 ** 32) * limit);
+const UNORDERED = /^(HGETALL|HKEYS|HVALS|SMEMBERS|SINTER|SUNION|SDIFF|GEOSEARCH|GEORADIUS.*)$/;
+/** Commands that choose at random, and the command that has Redis confirm dkv's choice. */
+const CONFIRMED_BY: Record<string, string> = {
+  SPOP: "SREM",
+  SRANDMEMBER: "SMISMEMBER",
+  HRANDFIELD: "HEXISTS",
+  ZRANDMEMBER: "ZRANK",
 };
-const oneOf = (...words: readonly string[]): string => words[below(words.length)]!;
-const several = (limit: number, make: () => string[]): string[] =>
-  Array.from({ length: 1 + below(limit) }, make).flat();
 
-const list = () => oneOf("l", "m");
-const sortedSet = () => oneOf("y", "z");
-const element = () => `e${below(900)}${"x".repeat(below(3) === 0 ? below(60) : 0)}`;
-const index = () => `${below(2400) - 1200}`;
-const score = () => `${below(400)}`;
-const end = () => oneOf("LEFT", "RIGHT");
+async function askAll(connection: RawConnection, commands: string[][]): Promise<Buffer[]> {
+  connection.send(Buffer.concat(commands.map(encodeRequest)));
+  const replies: Buffer[] = [];
+  while (replies.length < commands.length) replies.push(Buffer.from((await connection.reply())!));
+  return replies;
+}
 
-const OPERATIONS: readonly (() => string[])[] = [
-  () => ["RPUSH", list(), ...several(60, () => [element()])],
-  () => ["LPUSH", list(), ...several(60, () => [element()])],
-  () => ["LINSERT", list(), oneOf("BEFORE", "AFTER"), element(), element()],
-  () => ["LSET", list(), index(), element()],
-  () => ["LREM", list(), `${below(7) - 3}`, element()],
-  () => ["LPOP", list(), `${below(40)}`],
-  () => ["RPOP", list(), `${below(40)}`],
-  () => ["LMOVE", list(), list(), end(), end()],
-  () => ["LTRIM", list(), `${below(50)}`, `${-1 - below(50)}`],
-  () => ["LRANGE", list(), "0", "-1"],
-  () => ["LRANGE", list(), index(), index()],
-  () => ["LINDEX", list(), index()],
-  () => ["LPOS", list(), element()],
-  () => ["COPY", "l", "m", "REPLACE"],
-  () => ["SORT", list(), "ALPHA", "STORE", list()],
-  () => ["ZADD", sortedSet(), ...several(50, () => [score(), element()])],
-  () => ["ZREM", sortedSet(), ...several(5, () => [element()])],
-  () => ["ZINCRBY", sortedSet(), "3", element()],
-  () => ["ZREMRANGEBYRANK", sortedSet(), index(), "5"],
-  () => ["ZPOPMIN", sortedSet(), `${below(20)}`],
-  () => ["ZUNIONSTORE", sortedSet(), "2", "y", "z"],
-  () => ["ZRANGE", sortedSet(), "0", "-1", "WITHSCORES"],
-  () => ["ZRANGEBYSCORE", sortedSet(), score(), score()],
-  () => ["ZRANK", sortedSet(), element()],
-];
+const elementsOf = (reply: Buffer): unknown[] => [decodeReply(reply, 0)[0] ?? []].flat();
+
+function forRedis(words: string[], reply: Buffer): string[] {
+  const command = CONFIRMED_BY[words[0]!];
+  const chosen = command === undefined ? [] : elementsOf(reply).map(String);
+  return chosen.length === 0 ? words : [command!, words[1]!, ...chosen];
+}
+
+function isConfirmed(words: string[], reply: Buffer): boolean {
+  const values = elementsOf(reply);
+  if (words[0] === "ZRANK") return values.length === 1;
+  return values.reduce((sum: number, each) => sum + Number(each), 0) === words.length - 2;
+}
+
+function comparable(command: string, reply: Buffer): string {
+  if (!UNORDERED.test(command))
+    return reply.toString("latin1").replaceAll("$2\r\n-0\r\n", "$$1\r\n0\r\n");
+  const all = elementsOf(reply).map(String);
+  const isValue = (index: number) => command === "HGETALL" && index % 2 === 1;
+  return all
+    .map((each, index) => (isValue(index) ? `${all[index - 1]}=${each}` : each))
+    .sort()
+    .join("\n");
+}
+
+/** Runs a batch on both servers, and returns the commands whose replies differ. */
+async function differences(dkv: RawConnection, redis: RawConnection, commands: string[][]) {
+  const ours = await askAll(dkv, commands);
+  const asked = commands.map((words, at) => forRedis(words, ours[at]!));
+  const theirs = await askAll(redis, asked);
+  return commands.flatMap((words, at) => {
+    const [our, their] = [ours[at]!, theirs[at]!];
+    const isSame =
+      asked[at] === words
+        ? our.equals(their) || comparable(words[0]!, our) === comparable(words[0]!, their)
+        : isConfirmed(asked[at]!, their);
+    return isSame ? [] : [JSON.stringify({ at, words, dkv: `${our}`, redis: `${their}` })];
+  });
+}
 
 test.skipIf(Bun.which("redis-server") === null)(
-  "dkv answers random commands on large collections as redis-server does",
+  "dkv answers random commands on collections as redis-server does",
   async () => {
-    const servers = await Promise.all([
-      startServer((port, dir) => [process.execPath, MAIN, "--port", `${port}`, "--dir", dir]),
+    const [dkv, redis] = await Promise.all([
+      ManagedDkv.start(["--maxmemory", "256mb", "--appendfsync", "no"]),
       startServer(redisCommand),
     ]);
     try {
-      const [dkv, redis] = await Promise.all(servers.map(({ port }) => RawConnection.open(port)));
-      for (let count = 0; count < COMMANDS; count++) {
-        const words = OPERATIONS[below(OPERATIONS.length)]!();
-        const expected = await askText(redis!, ...words);
-        const actual = await askText(dkv!, ...words);
-        if (actual !== expected)
-          expect({ seed: SEED, words, reply: actual }).toEqual({
-            seed: SEED,
-            words,
-            reply: expected,
-          });
+      const [ours, theirs] = [
+        await RawConnection.open(dkv.port),
+        await RawConnection.open(redis.port),
+      ];
+      const commands = collectionCommands(SEED);
+      for (let batch = 0; batch < BATCHES; batch++) {
+        const next = Array.from({ length: BATCH_COMMANDS }, () => commands.next().value);
+        expect(await differences(ours, theirs, next), `seed ${SEED}, batch ${batch}`).toEqual([]);
       }
+      await dkv.terminate();
+      expect(check(dkv.directory).damage, `seed ${SEED}`).toEqual([]);
     } finally {
-      await Promise.all(servers.map((server) => server.stop()));
+      await Promise.all([dkv.dispose(), redis.stop()]);
     }
   },
   TIMEOUT_MS,

@@ -112,7 +112,7 @@ export function parseDouble(text: string): number | undefined {
 
 /** Reads bytes[start, end) as strtod() does. Returns NaN if it is not a number, or too large. */
 export const doubleAt = (bytes: Buffer, start: number, end: number): number => {
-  const first = bytes[start] === MINUS ? start + 1 : start;
+  const first = start < end && bytes[start] === MINUS ? start + 1 : start;
   let digits = 0;
   let scale = 0;
   let at = first;

@@ -42,21 +42,21 @@ const INFINITE_RESULT = "ERR increment would produce NaN or Infinity";
 const OVERFLOW = "ERR increment or decrement would overflow";
 
 /** Returns the hash at argument 1. Undefined: an error has been replied. */
-const hashOf = (context: CommandContext): Hash | undefined =>
+export const hashOf = (context: CommandContext): Hash | undefined =>
   selectCollection(context, 1) ? context.store.collections.hash() : undefined;
 
 /** As hashOf(), and counts the lookup. */
-const hashForRead = (context: CommandContext): Hash | undefined => {
+export const hashForRead = (context: CommandContext): Hash | undefined => {
   const hash = hashOf(context);
   if (hash !== undefined) countLookup(context, hash.exists);
   return hash;
 };
 
-const selectField = ({ request }: CommandContext, hash: Hash, index: number): boolean =>
+export const selectField = ({ request }: CommandContext, hash: Hash, index: number): boolean =>
   hash.select(request.bytes, request.starts[index]!, request.ends[index]!);
 
 /** As selectField(), but does not read the value. */
-const hasField = ({ request }: CommandContext, hash: Hash, index: number): boolean =>
+export const hasField = ({ request }: CommandContext, hash: Hash, index: number): boolean =>
   hash.has(request.bytes, request.starts[index]!, request.ends[index]!);
 
 const writeField = (reply: ReplyWriter, hash: Hash): void => {
@@ -72,7 +72,7 @@ const writePair = (reply: ReplyWriter, hash: Hash): void => {
   writeValue(reply, hash);
 };
 
-const replyValue = ({ reply }: CommandContext, hash: Hash): void => writeValue(reply, hash);
+export const replyValue = ({ reply }: CommandContext, hash: Hash): void => writeValue(reply, hash);
 
 /** Replies what `write` writes of each field. */
 const replyAll = (

@@ -161,10 +161,11 @@ const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
   ["pfmerge", always("$", "pfadd")],
 
   ["hset hmset", always("h", "hset")],
-  ["hsetnx", counted("h", "hset")],
+  ["hsetnx hsetex", counted("h", "hset")],
   ["hincrby", always("h", "hincrby")],
   ["hincrbyfloat", always("h", "hincrbyfloat")],
   ["hdel", removal("h", "hdel")],
+  ["hexpire hpexpire hexpireat hpexpireat hpersist hgetex hgetdel", none],
 
   ["lpush lpushx", counted("l", "lpush")],
   ["rpush rpushx", counted("l", "rpush")],

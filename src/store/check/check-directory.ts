@@ -16,6 +16,7 @@ import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { INSTALLATION, STAGING } from "../checkpoint-staging.ts";
 import { type Identity, readIdentity } from "../identity.ts";
+import { CollectionsCheck } from "./check-collections.ts";
 import { type CheckedLog, checkLog, type LogReport } from "./check-log.ts";
 import { type CheckedManifest, checkManifest, type ManifestReport } from "./check-manifest.ts";
 import { CheckedTable } from "./checked-table.ts";
@@ -221,11 +222,15 @@ class DirectoryCheck {
       for (const table of tables) levels.set(table.id, level);
     });
     const open = (table: TableMeta) => this.#openTable(context, table, levels.get(table.id)!);
-    return countKeys({
+    const collections = new CollectionsCheck(this.#findings, this.#options.directory);
+    const counted = countKeys({
       tables: runsOf(state).map((run) => new RunIterator(run, open)),
       rangeDeletions: state?.rangeDeletions ?? [],
       log: log.sources,
+      visit: (record) => collections.add(record),
     });
+    collections.end();
+    return counted;
   }
 
   #openTable(context: TableContext, table: TableMeta, level: number): CheckedTable | SortedRun {

@@ -18,6 +18,8 @@ export interface KeyCountInputs {
   readonly rangeDeletions: readonly RangeDeletion[];
   /** Records that are not in tables, oldest first. */
   readonly log: readonly FlushSource[];
+  /** Called with the newest record of each key and part, unless its slot was deleted since. */
+  visit?(record: RecordView): void;
 }
 
 export interface CountedKeys {
@@ -47,17 +49,11 @@ export function countKeys(inputs: KeyCountInputs): CountedKeys {
   log.seek(0);
   while (tables.isValid() || log.isValid()) {
     const order = compareHeads(tables, log);
-    if (order <= 0) {
-      const record = tables.current;
-      if (isLive(record, hidden)) {
-        counts[record.slot]!++;
-        if (order < 0 && record.sequence >= hiddenNow[record.slot]!) together[record.slot]!++;
-      }
-    }
-    if (order >= 0) {
-      if (isLive(log.current, hiddenNow)) together[log.current.slot]!++;
-      log.next();
-    }
+    if (order <= 0 && isLive(tables.current, hidden)) counts[tables.current.slot]!++;
+    const newest = order < 0 ? tables.current : log.current;
+    if (isLive(newest, hiddenNow)) together[newest.slot]!++;
+    if (newest.sequence >= hiddenNow[newest.slot]!) inputs.visit?.(newest);
+    if (order >= 0) log.next();
     if (order <= 0) tables.next();
   }
   return { tables: counts, total: clientKeys(together) };

@@ -161,6 +161,8 @@ class KeyRecord {
   #sequence = 0;
   exists = false;
   expiry = 0;
+  /** The earliest expiry of a field that the stored root has. */
+  earliestExpiry = 0;
 
   constructor(store: CollectionParts) {
     this.#store = store;
@@ -201,6 +203,27 @@ class KeyRecord {
       records.putPage(type, value, 0, length, expiry, hasRoom);
     else if (!records.changePage(this.#position, type, value, 0, length, expiry, hasRoom))
       records.appendPage(this.#position, type, value, 0, length, expiry, hasRoom);
+  }
+
+  putRoot(root: Root): void {
+    const due = root.earliestExpiry;
+    // Sweeps may have read the record, and come back only at the time that it had then.
+    if (due !== 0 && (this.earliestExpiry === 0 || due < this.earliestExpiry))
+      this.appendRoot(root);
+    else this.put(RecordType.PAGED, writeRoot(root), rootBytes(root.content));
+    this.earliestExpiry = due;
+  }
+
+  appendRoot(root: Root): void {
+    this.select();
+    this.#records.append(
+      RecordType.PAGED,
+      0,
+      writeRoot(root),
+      0,
+      rootBytes(root.content),
+      this.expiry,
+    );
   }
 
   /** A seed for the hash of names. Clients must not know which names share a page. */
@@ -301,6 +324,7 @@ export abstract class Collection {
 
   #openRoot(root: Root): void {
     this.root = root;
+    this.#key.earliestExpiry = root.earliestExpiry;
     this.pages.open(root.version);
     this.strings.state = root.strings;
     this.openLarge(root);
@@ -392,9 +416,8 @@ export abstract class Collection {
 
   #saveLarge(root: Root): void {
     const key = this.#key;
-    const length = rootBytes(root.content);
     if (root.version !== 0) {
-      key.put(RecordType.PAGED, writeRoot(root), length);
+      key.putRoot(root);
       this.pages.save(root.version);
       key.select();
       return;
@@ -403,8 +426,7 @@ export abstract class Collection {
     const { records } = this.store;
     root.version = records.nextSequence;
     this.pages.save(root.version);
-    key.select();
-    records.append(RecordType.PAGED, 0, writeRoot(root), 0, length, key.expiry);
+    key.appendRoot(root);
   }
 
   #becomeSmall(): void {

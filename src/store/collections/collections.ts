@@ -2,14 +2,28 @@
  * The collections that the current command works on. Objects are used again by later commands: what they show is valid until
  * the command ends.
  */
+import { earliestFieldExpiry } from "../../base/record.ts";
 import type { Collection, CollectionParts, EncodingLimits } from "./collection.ts";
 import { Hash } from "./hash.ts";
 import { List } from "./list.ts";
 import { MemberSet } from "./set.ts";
 import { SortedSet } from "./sorted-set.ts";
 
+/** The directives that set the limits. */
+export const ENCODING_DIRECTIVES = [
+  ["hash-max-listpack-entries", "hashEntries"],
+  ["hash-max-listpack-value", "hashBytes"],
+  ["set-max-intset-entries", "setIntegers"],
+  ["zset-max-listpack-entries", "sortedSetEntries"],
+  ["zset-max-listpack-value", "sortedSetBytes"],
+] as const;
+
 /** Each has some 40 KB: those of a command with many keys are not kept. */
 const KEPT_MAX = 8;
+
+/** A unit removes expired fields until it has written so much. */
+const EXPIRING_BYTES_MAX = 32 * 1024;
+const EXPIRING_FIELDS_MAX = 256;
 
 /** Objects of one type: as many as a command has needed at once. */
 class Pool<T extends Collection> {
@@ -32,6 +46,7 @@ class Pool<T extends Collection> {
   }
 
   release(): void {
+    if (this.#used === 0) return;
     this.#used = 0;
     if (this.#objects.length > KEPT_MAX) this.#objects.length = KEPT_MAX;
   }
@@ -48,6 +63,7 @@ export class Collections {
   /** False while a node of the cluster would not understand their records: there are no new ones then. */
   mayBegin = true;
   #areUsed = false;
+  readonly #parts: CollectionParts;
   readonly #hashes: Pool<Hash>;
   readonly #lists: Pool<List>;
   readonly #sets: Pool<MemberSet>;
@@ -55,6 +71,7 @@ export class Collections {
 
   constructor(given: Omit<CollectionParts, "mayBegin" | "limits">) {
     const parts = { ...given, limits: this.limits, mayBegin: () => this.mayBegin };
+    this.#parts = parts;
     this.#hashes = new Pool(() => new Hash(parts));
     this.#lists = new Pool(() => new List(parts));
     this.#sets = new Pool(() => new MemberSet(parts));
@@ -103,6 +120,25 @@ export class Collections {
 
   newHash(expiry = 0): Hash {
     return this.#replace(this.#hashes, expiry);
+  }
+
+  /**
+   * Removes some expired fields of the key that has just been found, or the key if no others are left. Returns true if there are
+   * more. Its root is in memory then, where the next sweep meets it.
+   */
+  removeExpiredFields(): boolean {
+    const { found, records } = this.#parts;
+    const earliest = earliestFieldExpiry(found.type, found.bytes, found.valueStart);
+    if (earliest === 0 || earliest > this.#parts.nowMs()) return false;
+    this.release();
+    const hash = this.hash();
+    hash.save();
+    for (let removed = 0; hash.exists && hash.expiredCount > 0; removed++) {
+      if (removed === EXPIRING_FIELDS_MAX || records.unitBytes > EXPIRING_BYTES_MAX) return true;
+      hash.removeExpired();
+      hash.save();
+    }
+    return false;
   }
 
   #open<T extends Collection>(pool: Pool<T>): T {

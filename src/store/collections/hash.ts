@@ -89,11 +89,6 @@ export class Hash extends NamedCollection {
     this.valueTo = this.valueBytes.length;
   }
 
-  /** Whether some fields have an expiry. */
-  get hasExpiries(): boolean {
-    return this.root !== undefined && this.root.earliestExpiry !== 0;
-  }
-
   /** Makes bytes[start, end) the field that the next change means. Returns whether there is one. Borrows the name. */
   has(bytes: Uint8Array, start: number, end: number): boolean {
     return this.#isLive(this.find(bytes, start, end));
@@ -159,10 +154,7 @@ export class Hash extends NamedCollection {
 
   #endField(hasNewExpiry: boolean): void {
     const { hashed } = this;
-    if (hasNewExpiry) {
-      this.#expiries.add(this.root!, hashed.changed, hashed.index);
-      this.addEncoding(EncodingFlag.EXPIRING);
-    }
+    if (hasNewExpiry) this.#expiries.add(this.root!, hashed.changed, hashed.index);
     hashed.settle();
     this.root!.count = hashed.count;
   }
@@ -208,17 +200,12 @@ export class Hash extends NamedCollection {
     this.root.count = this.hashed.count;
   }
 
-  /** Removes up to `countMax` expired fields from the pages, or all at once if there are no others. Returns their number. */
-  removeExpired(countMax: number): number {
-    if (this.root === undefined) return this.expiredCount;
-    const count = Math.min(countMax, this.expiredCount);
-    for (let i = 0; i < count; i++) {
-      const page = this.#expiries.keyAt(0);
-      this.showString(page, page.from + TIME_BYTES);
-      const name = Buffer.from(this.bytes.subarray(this.from, this.to));
-      this.find(name, 0, name.length);
-      this.remove();
-    }
-    return count;
+  /** Removes the field that has expired first from the pages. REQUIRES: the hash exists, and expiredCount > 0. */
+  removeExpired(): void {
+    const page = this.#expiries.keyAt(0);
+    this.showString(page, page.from + TIME_BYTES);
+    const name = Buffer.from(this.bytes.subarray(this.from, this.to));
+    this.find(name, 0, name.length);
+    this.remove();
   }
 }

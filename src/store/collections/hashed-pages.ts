@@ -28,7 +28,7 @@ const LONG_PAGE_BYTES = 1024;
  * Longer names lie in records of their own. So a page holds 20 elements of any length, where two are expected at most: it
  * gets more with a probability below 10^−14.
  */
-const NAME_BYTES_MAX = 512;
+export const NAME_BYTES_MAX = 512;
 
 /** What the root of a collection says of its hashed pages. */
 export interface HashedState {

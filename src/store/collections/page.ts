@@ -36,8 +36,6 @@ export const EncodingFlag = {
   LARGE: 1,
   /** A set has had a member that is no integer. */
   NOT_INTEGERS: 2,
-  /** A hash has had a field with an expiry. */
-  EXPIRING: 4,
 } as const;
 
 export const PAGE_BYTES_MAX = 32 * 1024;
@@ -438,7 +436,12 @@ export interface PagePlace {
 }
 
 /** What is wrong with the page bytes[start, end); undefined: nothing. For `check`, and for what comes from outside. */
-export const pageProblem = (bytes: Uint8Array, start: number, end: number): string | undefined => {
+export const pageProblem = (
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  mayBeEmpty = false,
+): string | undefined => {
   const length = end - start;
   if (length < HEADER_BYTES || length > PAGE_BYTES_MAX)
     return "a collection of an impossible length";
@@ -448,7 +451,7 @@ export const pageProblem = (bytes: Uint8Array, start: number, end: number): stri
   const [count, places] = [uint16At(bytes, start + 2), uint16At(bytes, start + 4)];
   const bodyBytes = uint16At(bytes, start + 6);
   const columns = places * (hasNames(content as PageContent) ? 3 : 2);
-  if (count === 0 || count > places || HEADER_BYTES + columns + bodyBytes > length)
+  if ((count === 0 && !mayBeEmpty) || count > places || HEADER_BYTES + columns + bodyBytes > length)
     return "a collection whose lengths do not fit";
   const offsets = start + HEADER_BYTES + columns - 2 * places;
   const bodies = start + HEADER_BYTES + columns;

@@ -25,6 +25,7 @@
  * Hot: readRoot and writeRoot.
  */
 import { copyBytes } from "../../base/bytes.ts";
+import { EARLIEST_EXPIRY_OFFSET } from "../../base/record.ts";
 import type { HashedState } from "./hashed-pages.ts";
 import { STRINGS_BASE, type StringsState } from "./long-strings.ts";
 import { ORDERED_BASE, type OrderedState } from "./ordered-pages.ts";
@@ -119,7 +120,7 @@ export const writeRoot = (root: Root): Buffer => {
   view.setInt32(48, strings.free, true);
   view.setInt32(52, hashed.seedLow, true);
   view.setInt32(56, hashed.seedHigh, true);
-  set48(60, root.earliestExpiry);
+  set48(EARLIEST_EXPIRY_OFFSET, root.earliestExpiry);
   view.setInt32(66, first.number, true);
   view.setUint16(70, first.count, true);
   view.setInt32(72, last.number, true);
@@ -145,7 +146,7 @@ export const readRoot = (source: Uint8Array, start: number, root: Root): Root =>
   strings.free = view.getInt32(48, true);
   hashed.seedLow = view.getInt32(52, true);
   hashed.seedHigh = view.getInt32(56, true);
-  root.earliestExpiry = get48(60);
+  root.earliestExpiry = get48(EARLIEST_EXPIRY_OFFSET);
   if (root.content !== PageContent.LIST) return root;
   first.number = view.getInt32(66, true);
   first.count = view.getUint16(70, true);

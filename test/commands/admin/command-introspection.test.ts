@@ -9,6 +9,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { ADDED } from "../../../scripts/added-commands.ts";
 import {
   replyCommand,
   replyCommandCount,
@@ -46,8 +47,8 @@ const REWRITES = process.env["DKV_REWRITE_GOLDEN"] === "1";
 const USES_REDIS = REWRITES || process.env["DKV_COMPAT_TARGET"] === "redis";
 const GOLDEN = join(import.meta.dir, "../../golden/command-digests.txt");
 const SCRIPTS = join(import.meta.dir, "../../golden/compat");
-/** Commands of Redis 7.2. */
-const NEWER_OF_REDIS = ["client|no-touch", "client|setinfo", "cluster|myshardid", "waitaof"];
+/** Commands of later releases than Redis 7.0. */
+const NEWER_OF_REDIS = ADDED.map(({ info }) => info.name);
 const NEWER = [...NEWER_OF_REDIS, ...OWN_CLUSTER_COMMANDS.map(({ name }) => name)];
 const PROTOCOLS = [2, 3] as const;
 const VARIANTS = [
@@ -196,7 +197,7 @@ describe("replies about all commands", () => {
     for (const name of NEWER) {
       const docs = Buffer.from(answer(["COMMAND", "DOCS", name], 2)).toString();
       expect(docs).toContain("summary");
-      expect(docs).toContain(NEWER_OF_REDIS.includes(name) ? "7.2.0" : "0.1.0");
+      expect(docs).toMatch(NEWER_OF_REDIS.includes(name) ? /7\.[24]\.0|8\.0\.0/ : "0.1.0");
     }
   });
 

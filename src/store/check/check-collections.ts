@@ -1,0 +1,265 @@
+/**
+ * The check of large hashes, lists, sets and sorted sets: their pages are there and well formed, the counts of root and nodes add
+ * up, keys ascend, and hashed and ordered pages hold the same elements.
+ *
+ * Parts come in any order, so each version has a tally until its root and all its parts have been seen. A tally keeps sums of the
+ * hashed pages, and an outline of each ordered one.
+ */
+import { orderHash } from "../../base/order-hash.ts";
+import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
+import { hasSlot, type SlotRange } from "../../base/slot-ranges.ts";
+import type { RecordView } from "../../lsm/order-key.ts";
+import { TIME_BYTES } from "../collections/field-expiries.ts";
+import { hashedPageOf, NAME_BYTES_MAX } from "../collections/hashed-pages.ts";
+import { referredLength, STRINGS_BASE } from "../collections/long-strings.ts";
+import { childAt, countAt, ENTRY_BYTES, ORDERED_BASE } from "../collections/ordered-pages.ts";
+import {
+  fieldExpiryAt,
+  nameHash,
+  Page,
+  PageContent,
+  pageProblem,
+  SCORE_BYTES,
+  scoreAt,
+} from "../collections/page.ts";
+import { decodeRoot, partCount, type Root } from "../collections/root.ts";
+import { keyScoreAt } from "../collections/sorted-set.ts";
+import { decodeSlotMoves } from "../slot-moves.ts";
+import type { Findings } from "./findings.ts";
+
+/** Keys of different pages are compared by so many bytes. */
+const PREFIX_BYTES = 24;
+const FREE_BYTES = 4;
+/** The part with this number marks a version that is being staged. */
+const MARKER = 0xffffffff;
+const SHOWN_KEY_BYTES = 80;
+
+interface Entry {
+  readonly child: number;
+  readonly count: number;
+  readonly key: string;
+}
+
+interface Leaf {
+  readonly count: number;
+  readonly first: string;
+  readonly last: string;
+}
+
+const bufferOf = (bytes: Uint8Array, start: number, end: number): Buffer =>
+  Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
+
+const prefixAt = (bytes: Uint8Array, start: number, end: number): string =>
+  bufferOf(bytes, start, end).toString("latin1", 0, PREFIX_BYTES);
+
+const double = new Float64Array(1);
+const doubleWords = new Int32Array(double.buffer);
+
+/** A hash of a member with its score. A long member counts by its length, since a hashed page only refers to it. */
+function memberPrint(bytes: Uint8Array, start: number, length: number, score: number): number {
+  double[0] = score;
+  const end = length > NAME_BYTES_MAX ? start : start + length;
+  return orderHash(bytes, start, end, doubleWords[0]! ^ length, doubleWords[1]!);
+}
+
+class Tally {
+  root: Root | undefined = undefined;
+  key = "";
+  parts = 0;
+  #problem: string | undefined = undefined;
+  #names = 0;
+  #expiring = 0;
+  #earliest = 0;
+  /** Hashes of the elements, each added by its hashed page and by its leaf: they cancel out. The root says which one counts. */
+  #memberPrints = 0;
+  #fieldPrints = 0;
+  #isAscending = true;
+  readonly #ordered = new Map<number, Leaf | Entry[]>();
+
+  addPart(number: number, { bytes, valueStart, valueEnd }: RecordView): void {
+    this.parts++;
+    if (number >= STRINGS_BASE || this.root?.content === PageContent.STREAM) return;
+    if (number >= ORDERED_BASE && valueEnd - valueStart === FREE_BYTES) return;
+    if (pageProblem(bytes, valueStart, valueEnd, number < ORDERED_BASE) !== undefined) {
+      this.#problem ??= `a malformed page ${number}`;
+      return;
+    }
+    const page = new Page();
+    page.open(bytes, valueStart);
+    if (number < ORDERED_BASE)
+      for (let index = 0; index < page.count; index++) this.#addName(number, page, index);
+    else if (page.content === PageContent.NODE) this.#addNode(number - ORDERED_BASE, page);
+    else this.#addLeaf(number - ORDERED_BASE, page);
+  }
+
+  #addName(number: number, page: Page, index: number): void {
+    const to = page.readString(page.bodyAt(index));
+    const { bytes, from, content, isReference } = page;
+    this.#names++;
+    if (this.root !== undefined && !isReference) {
+      const { seedLow, seedHigh, pageCount } = this.root.hashed;
+      const hash = orderHash(bytes, from, to, seedLow, seedHigh);
+      if (hashedPageOf(hash, pageCount) !== number || !page.mayHaveHash(index, hash))
+        this.#problem ??= `a name in page ${number} that no lookup finds`;
+    }
+    if (content === PageContent.SORTED_SET) {
+      const length = isReference ? referredLength(bytes, from) : to - from;
+      this.#memberPrints ^= memberPrint(bytes, from, length, scoreAt(bytes, to));
+    }
+    const expiry = content === PageContent.HASH ? fieldExpiryAt(bytes, to) : 0;
+    if (expiry === 0) return;
+    if (this.#expiring++ === 0 || expiry < this.#earliest) this.#earliest = expiry;
+    const key = Buffer.concat([Buffer.alloc(TIME_BYTES), bytes.subarray(page.bodyAt(index), to)]);
+    key.writeUIntBE(expiry, 0, TIME_BYTES);
+    this.#fieldPrints ^= nameHash(key, 0, key.length);
+  }
+
+  #addNode(number: number, node: Page): void {
+    const entries = Array.from({ length: node.count }, (_, entry): Entry => {
+      const to = node.readString(node.bodyAt(entry));
+      const key = prefixAt(node.bytes, Math.min(to, node.from + ENTRY_BYTES), to);
+      return { child: childAt(node, entry), count: countAt(node, entry), key };
+    });
+    this.#ordered.set(number, entries);
+  }
+
+  #addLeaf(number: number, page: Page): void {
+    const keys = Array.from({ length: page.count }, (_, index) => {
+      page.readString(page.bodyAt(index));
+      return bufferOf(page.bytes, page.from, page.to);
+    });
+    for (const [index, key] of keys.entries()) {
+      if (index > 0 && key.compare(keys[index - 1]!) <= 0) this.#isAscending = false;
+      this.#fieldPrints ^= nameHash(key, 0, key.length);
+      if (key.length >= SCORE_BYTES)
+        this.#memberPrints ^= memberPrint(
+          key,
+          SCORE_BYTES,
+          key.length - SCORE_BYTES,
+          keyScoreAt(key, 0),
+        );
+    }
+    const prefix = (index: number) => keys.at(index)!.toString("latin1", 0, PREFIX_BYTES);
+    this.#ordered.set(number, { count: page.count, first: prefix(0), last: prefix(-1) });
+  }
+
+  /** Returns the number of elements below a page, whose keys lie between `low` and `high`. NaN: a page or a count is wrong. */
+  #walk(number: number, low = "", high = "\uffff"): number {
+    if (number === 0) return 0;
+    const outline = this.#ordered.get(number);
+    // A page that is named twice is missing the second time.
+    this.#ordered.delete(number);
+    if (outline === undefined) return Number.NaN;
+    if (!Array.isArray(outline)) {
+      if (outline.first < low || outline.last > high) this.#isAscending = false;
+      return outline.count;
+    }
+    return outline.reduce((sum, { child, count, key }, entry) => {
+      const below = this.#walk(child, entry === 0 ? low : key, outline[entry + 1]?.key ?? high);
+      return below === count ? sum + count : Number.NaN;
+    }, 0);
+  }
+
+  /** Returns what is wrong with the collection. It may be called once. */
+  finish(root: Root): string | undefined {
+    const { content, count, first, last } = root;
+    if (content === PageContent.STREAM) return undefined;
+    if (this.parts !== partCount(root)) return `${this.parts} pages instead of ${partCount(root)}`;
+    if (this.#problem !== undefined) return this.#problem;
+    const isSorted = content === PageContent.SORTED_SET;
+    const isList = content === PageContent.LIST;
+    const inTree = isSorted || isList ? count - first.count - last.count : this.#expiring;
+    const trees = [first, last, { number: root.ordered.top, count: inTree }];
+    if (trees.some((tree) => this.#walk(tree.number) !== tree.count))
+      return "counts that do not add up";
+    if (isList) return undefined;
+    if (this.#names !== count) return `${this.#names} elements instead of ${count}`;
+    if (!this.#isAscending) return "elements out of order";
+    if ((isSorted ? this.#memberPrints : this.#fieldPrints) !== 0)
+      return "other elements by name than in order";
+    return this.#earliest === root.earliestExpiry ? undefined : "a wrong earliest expiry";
+  }
+}
+
+export class CollectionsCheck {
+  readonly #findings: Findings;
+  readonly #directory: string;
+  /** By version. */
+  readonly #tallies = new Map<number, Tally>();
+  readonly #problems: { readonly slot: number; readonly message: string }[] = [];
+  /** Slots that are on their way to this node: their collections are not whole yet. */
+  #importing: readonly SlotRange[] = [];
+  #slot = 0;
+
+  constructor(findings: Findings, directory: string) {
+    this.#findings = findings;
+    this.#directory = directory;
+  }
+
+  /** Takes the newest record of each key and part. */
+  add(record: RecordView): void {
+    const { type, bytes, valueStart, valueEnd } = record;
+    if (record.slot !== this.#slot) this.#endSlot();
+    this.#slot = record.slot;
+    if (type === RecordType.PAGED) this.#addRoot(record);
+    else if (type === RecordType.CHUNK && valueStart < valueEnd) this.#addPart(record);
+    else if (type === RecordType.SLOT_MOVES) {
+      const moves = this.#findings.attempt(() =>
+        decodeSlotMoves(bytes.subarray(valueStart, valueEnd), this.#directory),
+      );
+      this.#importing = (moves ?? []).flatMap((move) =>
+        move.kind === "importing" ? move.slots : [],
+      );
+    }
+  }
+
+  #tallyOf(version: number): Tally {
+    const tally = this.#tallies.get(version) ?? new Tally();
+    this.#tallies.set(version, tally);
+    return tally;
+  }
+
+  #addRoot({ bytes, keyStart, keyEnd, valueStart }: RecordView): void {
+    const root = decodeRoot(bytes, valueStart);
+    const tally = this.#tallyOf(root.version);
+    tally.root = root;
+    tally.key = bufferOf(bytes, keyStart, keyEnd).toString("utf8", 0, SHOWN_KEY_BYTES);
+    if (tally.parts === partCount(root)) this.#finish(tally, root);
+  }
+
+  #addPart(record: RecordView): void {
+    const subKey = bufferOf(record.bytes, record.subKeyStart, record.subKeyEnd);
+    if (subKey.length !== CHUNK_SUB_KEY_BYTES) return;
+    const number = subKey.readUInt32BE(VERSION_BYTES);
+    if (number === MARKER) return;
+    const tally = this.#tallyOf(subKey.readUIntBE(0, VERSION_BYTES));
+    tally.addPart(number, record);
+    const { root } = tally;
+    if (root !== undefined && tally.parts === partCount(root)) this.#finish(tally, root);
+  }
+
+  #finish(tally: Tally, root: Root): void {
+    this.#tallies.delete(root.version);
+    const problem = tally.finish(root);
+    if (problem !== undefined)
+      this.#problems.push({
+        slot: this.#slot,
+        message: `the collection ${JSON.stringify(tally.key)} has ${problem}`,
+      });
+  }
+
+  /** All parts of a key lie in its slot. Those without a root are chunks of a string, or hidden. */
+  #endSlot(): void {
+    for (const tally of this.#tallies.values())
+      if (tally.root !== undefined) this.#finish(tally, tally.root);
+    this.#tallies.clear();
+  }
+
+  /** Adds the findings, unless other damage has taken records: that is reported already. */
+  end(): void {
+    this.#endSlot();
+    if (!this.#findings.isContentWhole) return;
+    for (const { slot, message } of this.#problems)
+      if (!hasSlot(this.#importing, slot)) this.#findings.addDamage(message, this.#directory);
+  }
+}

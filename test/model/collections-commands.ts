@@ -1,0 +1,104 @@
+/**
+ * Random commands of all groups of collections. Phases differ in how many names there are and how many a command takes, so
+ * collections grow into pages of their own, and shrink back.
+ *
+ * A template is a command whose lower-case words are drawn: see WORDS. `a|b` is a choice, in which `_` is nothing; `a+b` are two
+ * arguments; `…` repeats.
+ */
+import { Random } from "../../bench/load/random.ts";
+
+const TEMPLATES = `
+  HSET hash name+value… ; HSET hash name+value… ; HMSET hash name+value… ; HSETNX hash name value ; HGET hash name
+  HMGET hash name… ; HDEL hash name… ; HLEN hash ; HSTRLEN|HEXISTS hash name ; HINCRBY hash name index
+  HINCRBYFLOAT hash name quarter ; HRANDFIELD hash
+  LPUSH|RPUSH list value… ; LPUSH|RPUSH list name… ; LPUSHX|RPUSHX list value ; LPOP|RPOP list _|few ; LLEN list
+  LINSERT list BEFORE|AFTER name value ; LSET list index value ; LINDEX list index ; LREM list -2|0|1 name ; LRANGE list window
+  LPOS list name _|RANK+-1|RANK+2 _|COUNT+few _|MAXLEN+100 ; LMOVE list list LEFT|RIGHT LEFT|RIGHT ; RPOPLPUSH list list
+  LMPOP 2 list list LEFT|RIGHT _|COUNT+few
+  SADD set name… ; SADD set name… ; SREM set name… ; SCARD set ; SISMEMBER set name ; SMISMEMBER set name…
+  SMOVE set set name ; SPOP set _|few ; SRANDMEMBER set _|few
+  ZADD zset score+name… ; ZADD zset _|NX|XX _|_|GT|LT _|CH score+name… ; ZADD zset _|NX|XX|GT INCR score name
+  ZINCRBY zset score name ; ZREM zset name… ; ZCARD zset ; ZSCORE|ZRANK|ZREVRANK zset name ; ZMSCORE zset name…
+  ZCOUNT zset bound bound ; ZRANGE zset window _|REV _|WITHSCORES ; ZREVRANGE zset window _|WITHSCORES
+  ZRANGEBYSCORE|ZREVRANGEBYSCORE zset bound bound _|WITHSCORES LIMIT few few ; ZPOPMIN|ZPOPMAX zset _|few
+  ZMPOP 2 zset zset MIN|MAX _|COUNT+few ; ZRANDMEMBER zset
+  ZADD LEX 0+name… ; ZLEXCOUNT LEX edge edge ; ZRANGEBYLEX|ZREVRANGEBYLEX LEX edge edge LIMIT few few
+  GEOADD GEO _|NX|XX|CH place+name… ; GEOPOS|GEOHASH GEO name name ; GEODIST GEO name name _|KM|MI
+  PFADD LOG1|LOG2 name… ; TYPE|EXISTS|PERSIST|EXPIRETIME key ; OBJECT ENCODING key`;
+
+/** These work on whole collections. */
+const RARE_TEMPLATES = `
+  HGETALL|HKEYS|HVALS hash ; LRANGE list 0 -1 ; SMEMBERS set ; ZRANGE zset 0 -1 WITHSCORES ; LTRIM list few|index -1|-9|index
+  SINTER|SUNION|SDIFF set set ; SINTERSTORE|SUNIONSTORE|SDIFFSTORE set set set ; SINTERCARD 2 set set _|LIMIT+few
+  ZUNION|ZINTER 2 zset zset|set _|WEIGHTS+2+quarter _|AGGREGATE+MIN|AGGREGATE+MAX WITHSCORES ; ZDIFF 2 zset zset _|WITHSCORES
+  ZUNIONSTORE|ZINTERSTORE|ZDIFFSTORE zset 2 zset zset|set ; ZINTERCARD 2 zset zset ; ZRANGESTORE zset zset bound bound BYSCORE _|REV
+  ZREMRANGEBYRANK zset index index ; ZREMRANGEBYSCORE zset bound bound ; ZREMRANGEBYLEX LEX edge edge
+  SORT|SORT_RO list|set|zset ALPHA _|DESC LIMIT few few ; SORT list|set ALPHA STORE list
+  GEOSEARCH GEO FROMLONLAT+place|FROMMEMBER+name BYRADIUS+few|BYBOX+few+few KM _|WITHDIST _|WITHCOORD _|WITHHASH
+  GEORADIUS GEO place few KM ; GEORADIUSBYMEMBER GEO name few KM ; GEOSEARCHSTORE zset GEO FROMLONLAT place BYRADIUS few KM
+  PFCOUNT LOG1 _|LOG2 ; PFMERGE LOG1 LOG2 ; COPY H0+H1|L0+L1|S0+S1|Z0+Z1 REPLACE ; RENAME H1+H0|L1+L0|S1+S0|Z1+Z0
+  DEL key|key|GEO|LOG1|LOG2 ; EXPIREAT key 4102444800 ; HLEN|LPOP|SCARD|ZPOPMIN|GET key
+  CONFIG SET HASH-MAX-LISTPACK-ENTRIES|ZSET-MAX-LISTPACK-ENTRIES|SET-MAX-INTSET-ENTRIES 5|128|512
+  CONFIG SET HASH-MAX-ZIPLIST-VALUE|ZSET-MAX-LISTPACK-VALUE 20|64|1000`;
+
+const PHASE_COMMANDS = 2000;
+const PHASES = [
+  { names: 3000, repeats: 60, isNumeric: false },
+  { names: 12, repeats: 3, isNumeric: false },
+  { names: 700, repeats: 20, isNumeric: true },
+  { names: 300, repeats: 12, isNumeric: false },
+];
+
+const parse = (text: string): string[][] =>
+  text
+    .trim()
+    .split(/\s*[;\n]\s*/)
+    .map((line) => line.split(" "));
+
+export function* collectionCommands(seed: number): Generator<string[], never> {
+  const random = new Random(seed);
+  const below = (limit: number) => random.below(limit);
+  const oneOf = <T>(choices: readonly T[]): T => choices[below(choices.length)]!;
+  let phase = PHASES[0]!;
+  const name = (): string => {
+    const number = below(phase.names);
+    if (phase.isNumeric) return `${number - 100}`;
+    return `e${number}`.padEnd(number % 199 === 198 ? number * 2 : (number % 5) * 8, "x");
+  };
+  const index = () => below(phase.names) - (phase.names >> 1);
+  const score = () =>
+    below(100) === 0 ? oneOf(["inf", "-inf", "1e30", "x"]) : `${index() / oneOf([1, 1, 8, 10])}`;
+  const WORDS: Record<string, () => string | string[]> = {
+    hash: () => `H${below(2)}`,
+    list: () => `L${below(2)}`,
+    set: () => `S${below(2)}`,
+    zset: () => `Z${below(2)}`,
+    key: () => `${oneOf([..."HLSZ"])}${below(2)}`,
+    name,
+    score,
+    value: () =>
+      below(2) === 0 ? `${index()}` : name().padEnd(below(150) === 0 ? below(5000) : 0, "v"),
+    index: () => `${index()}`,
+    few: () => `${below(phase.repeats)}`,
+    quarter: () => `${below(40) / 4}`,
+    window: () => [index()].flatMap((first) => [`${first}`, `${first + below(40)}`]),
+    bound: () => oneOf(["", "("]) + score(),
+    edge: () => (below(8) === 0 ? oneOf(["-", "+"]) : oneOf(["(", "["]) + name()),
+    place: () => [`${13 + below(1e5) / 1e5}`, `${52 + below(1e5) / 1e5}`],
+    _: () => [],
+  };
+  const draw = (word: string): string[] => {
+    const parts = oneOf(word.replace("…", "").split("|")).split("+");
+    const drawn: string[] = [];
+    for (let left = word.endsWith("…") ? below(phase.repeats) : 0; left >= 0; left--)
+      drawn.push(...parts.flatMap((part) => WORDS[part]?.() ?? part));
+    return drawn;
+  };
+  const [common, rare] = [parse(TEMPLATES), parse(RARE_TEMPLATES)];
+  for (;;) {
+    for (let i = 0; i < PHASE_COMMANDS; i++)
+      yield oneOf(below(25) === 0 ? rare : common).flatMap(draw);
+    phase = oneOf(PHASES);
+    if (below(4) === 0) yield ["FLUSHALL"];
+  }
+}
