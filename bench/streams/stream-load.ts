@@ -152,6 +152,24 @@ export function consume(load: StreamLoad): Promise<LoadResult> {
   });
 }
 
+/** An operation is one entry, which a producer adds and one of many waiting consumers gets. REQUIRES: the group has no entries. */
+export function dispatch(load: StreamLoad): Promise<LoadResult> {
+  const add = encode("XADD", KEY, "*", ...FIELDS);
+  const acknowledge = endingWithId("XACK", KEY, GROUP);
+  let unread = load.requests;
+  return timed({ ...load, connections: load.connections + 1 }, async (connection, index) => {
+    if (index === 0) {
+      for (let left = load.requests; left > 0; left -= load.pipeline)
+        await connection.ask(add.repeat(load.pipeline), load.pipeline);
+      return;
+    }
+    const read = encode(
+      ...`XREADGROUP GROUP ${GROUP} worker-${index} BLOCK 0 COUNT 1 STREAMS ${KEY} >`.split(" "),
+    );
+    while (unread-- > 0) await connection.ask(acknowledge((await connection.ask(read, 1))[0]!), 1);
+  });
+}
+
 /** An operation is one entry, which a producer adds and ten waiting readers get. REQUIRES: the stream is empty. */
 export function follow(load: StreamLoad): Promise<LoadResult> {
   const add = encode("XADD", KEY, "*", ...FIELDS);

@@ -4,6 +4,7 @@
  *     xadd      appends to one stream                      tail     ten readers ask for the last ten entries
  *     capped    the same with MAXLEN ~ 10000               follow   one producer, and ten readers that wait
  *     many      appends to one of 1,000 streams            group    XREADGROUP and XACK, one entry each
+ *     workers   one producer, and consumers that wait
  */
 import { command } from "../client.ts";
 import {
@@ -36,6 +37,7 @@ import {
 } from "../report.ts";
 import {
   consume,
+  dispatch,
   FIELDS,
   fill,
   follow,
@@ -66,6 +68,11 @@ const WORKLOADS: Readonly<Record<string, Workload>> = {
   },
   tail: { hasBudget: true, prepare: ({ port }) => fill(port, 10_000), run: readTail },
   follow: { hasBudget: true, run: follow },
+  workers: {
+    hasBudget: false,
+    prepare: ({ port }) => command(port, "XGROUP", "CREATE", KEY, GROUP, "0", "MKSTREAM"),
+    run: dispatch,
+  },
   capped: {
     hasBudget: false,
     run: (load) => repeat(load, ["XADD", KEY, "MAXLEN", "~", "10000", "*", ...FIELDS]),

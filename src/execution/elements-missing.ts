@@ -12,16 +12,20 @@ export class ElementsMissing {
   /** Whether other clients may find something at the key all the same, for example since it holds another type. */
   readonly passesOn: boolean;
   readonly resolved: ResolvedArguments;
+  /** The consumer group of the command. If one of its clients finds nothing at a key, the others need not look. */
+  readonly group: string | undefined;
 
   constructor(
     keys: readonly string[],
     timeoutMs: number,
     passesOn: boolean,
     resolved: ResolvedArguments = [],
+    group?: string,
   ) {
     this.keys = keys;
     this.timeoutMs = timeoutMs;
     this.passesOn = passesOn;
     this.resolved = resolved;
+    this.group = group;
   }
 }

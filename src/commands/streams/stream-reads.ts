@@ -229,7 +229,8 @@ const missing = (context: CommandContext, hasWaited: boolean): ElementsMissing =
     if (!hasWaited && isRelative(request, keyAt + keyCount))
       resolved.push([keyAt + keyCount, idText(selectStream(context, keyAt).open().root.lastId)]);
   }
-  return new ElementsMissing(keys, timeoutMs, true, resolved);
+  const group = options.isGroup ? request.latin1(options.groupAt) : undefined;
+  return new ElementsMissing(keys, timeoutMs, true, resolved, group);
 };
 
 /** Serves all keys. Returns how many have entries. */

@@ -16,7 +16,8 @@ const BILLION = 1e9;
 const BILLION_DIGITS = 9;
 /** Length of `*0\r\n`. */
 const EMPTY_LIST_BYTES = 4;
-const text = Buffer.alloc(40);
+const DASH_AT = 16;
+const text = Buffer.alloc(40, DASH);
 
 /** Writes at least `digitsMin` digits of an int32 so that they end at text[end]. Returns their start. */
 const prependDigits = (value: number, end: number, digitsMin: number): number => {
@@ -35,6 +36,10 @@ const prependNumber = (value: number, end: number): number => {
   return prependDigits(high, prependDigits(value - high * BILLION, end, BILLION_DIGITS), 1);
 };
 
+/** Neighbouring IDs have the same milliseconds, so their digits are kept: before text[DASH_AT], from `msStart` on. */
+let shownMs = -1;
+let msStart = 0;
+
 export const idText = ({ view }: StreamId): string =>
   `${view.getBigUint64(MS)}-${view.getBigUint64(SEQUENCE)}`;
 
@@ -45,9 +50,14 @@ export const replyId = (reply: ReplyWriter, id: StreamId): void => {
     reply.bulkString(idText(id));
     return;
   }
-  const dash = prependNumber(sequence, text.length) - 1;
-  text[dash] = DASH;
-  reply.bulk(text, prependNumber(ms, dash), text.length);
+  if (ms !== shownMs) {
+    shownMs = ms;
+    msStart = prependNumber(ms, DASH_AT);
+  }
+  let end = DASH_AT + 2;
+  for (let bound = 10; sequence >= bound; bound *= 10) end++;
+  prependNumber(sequence, end);
+  reply.bulk(text, msStart, end);
 };
 
 export const replyName = (reply: ReplyWriter, name: NameKey): void =>

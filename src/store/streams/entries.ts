@@ -8,7 +8,7 @@
  *
  * Hot: only long bodies allocate.
  */
-import { copyBytes } from "../../base/bytes.ts";
+import { copyFewBytes } from "../../base/bytes.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/varint.ts";
 import { type ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
 import { ItemTree, PAGE_BYTES } from "./item-tree.ts";
@@ -48,7 +48,7 @@ const writeBody = (strings: EntryStrings, first: number, target: Buffer, start: 
   for (let index = first; index < count; index++) {
     const length = ends[index]! - starts[index]!;
     at = writeVarint(target, at, length);
-    copyBytes(bytes, starts[index]!, ends[index]!, target, at);
+    copyFewBytes(bytes, starts[index]!, ends[index]!, target, at);
     at += length;
   }
 };

@@ -12,7 +12,7 @@
  * Hot: allocates nothing.
  */
 import { assert } from "../../base/assert.ts";
-import { copyBytes } from "../../base/bytes.ts";
+import { copyFewBytes } from "../../base/bytes.ts";
 import { ItemTree } from "./item-tree.ts";
 import { NameKey, StreamId } from "./keys.ts";
 import type { StreamPages } from "./stream-pages.ts";
@@ -139,7 +139,7 @@ export class PendingEntry {
     const at = page.valueAt(this.tree.index);
     page.view.setFloat64(at, deliveredMs, true);
     page.view.setFloat64(at + 8, deliveries, true);
-    copyBytes(owner.bytes, 0, owner.length, page.bytes, at + DELIVERY_BYTES);
+    copyFewBytes(owner.bytes, 0, owner.length, page.bytes, at + DELIVERY_BYTES);
   }
 }
 

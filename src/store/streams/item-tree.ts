@@ -9,7 +9,7 @@
  *
  * Hot: allocates nothing.
  */
-import { copyBytes } from "../../base/bytes.ts";
+import { copyFewBytes } from "../../base/bytes.ts";
 import { type ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
 import type { TreeKey } from "./keys.ts";
 import type { StreamPages } from "./stream-pages.ts";
@@ -166,7 +166,7 @@ export class ItemTree {
     const page = this.change();
     const { index } = this;
     const at = page.insert(index, key.length, linkCount, valueBytes);
-    copyBytes(key.bytes, 0, key.length, page.bytes, at);
+    copyFewBytes(key.bytes, 0, key.length, page.bytes, at);
     this.#count(1);
     const left = this.#leaf;
     const right = this.#splitIfFull();
@@ -230,7 +230,7 @@ export class ItemTree {
     const keyBytes = child.keyBytes(0);
     const count = this.#isCounted ? countBefore(child, child.count) : 0;
     const at = node.insert(index, keyBytes, 1, CHILD_BYTES);
-    copyBytes(child.bytes, child.keyAt(0), child.valueAt(0), node.bytes, at);
+    copyFewBytes(child.bytes, child.keyAt(0), child.valueAt(0), node.bytes, at);
     node.view.setUint32(at + keyBytes, number, true);
     node.view.setFloat64(at + keyBytes + LINK_BYTES, count, true);
     return count;

@@ -3,7 +3,7 @@
  *
  * Hot: keys are reused, and only numbers beyond 2^53 allocate.
  */
-import { copyBytes } from "../../base/bytes.ts";
+import { copyFewBytes } from "../../base/bytes.ts";
 
 export const ID_BYTES = 16;
 /** Offsets of the two numbers of an ID. */
@@ -11,6 +11,8 @@ export const MS = 0;
 export const SEQUENCE = 8;
 /** Longest name of a group or consumer: a page holds several. */
 export const NAME_BYTES_MAX = 2048;
+/** With this bit flipped, signed words compare as unsigned ones do. */
+const SIGN_BIT = 1 << 31;
 const TWO_32 = 0x1_0000_0000;
 
 export const viewOf = (bytes: Uint8Array): DataView =>
@@ -32,7 +34,11 @@ export class TreeKey {
     const { view } = this;
     const shared = Math.min(length, this.length);
     let i = 0;
-    while (i + 4 <= shared && view.getInt32(i) === other.getInt32(at + i)) i += 4;
+    for (; i + 4 <= shared; i += 4) {
+      const mine = view.getInt32(i);
+      const theirs = other.getInt32(at + i);
+      if (mine !== theirs) return (mine ^ SIGN_BIT) < (theirs ^ SIGN_BIT) ? -1 : 1;
+    }
     for (; i < shared; i++) {
       const difference = view.getUint8(i) - other.getUint8(at + i);
       if (difference !== 0) return difference;
@@ -54,7 +60,7 @@ export class NameKey extends TreeKey {
   /** A name that is too long is cut behind its first excess byte: it then equals no stored name. */
   set(bytes: Uint8Array, start: number, end: number): this {
     this.length = Math.min(end - start, NAME_BYTES_MAX + 1);
-    copyBytes(bytes, start, start + this.length, this.bytes, 0);
+    copyFewBytes(bytes, start, start + this.length, this.bytes, 0);
     return this;
   }
 }

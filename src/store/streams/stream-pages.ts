@@ -76,6 +76,7 @@ export class StreamPages {
 
   /** Discards all copies, changed ones too. */
   forget(): void {
+    this.#root.isWritten = false;
     this.#slotsUsed = 0;
     while (this.#changed.length > 0) this.#changed.pop()!.isChanged = false;
     while (this.#dropped.length > 0) this.#dropped.pop();

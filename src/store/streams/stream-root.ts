@@ -23,7 +23,7 @@
  *
  * Hot: one object shows the root of each command's stream.
  */
-import { uint48At } from "../../base/bytes.ts";
+import { uint48At, wordAt } from "../../base/bytes.ts";
 import { CHUNK_BYTES } from "../../base/record.ts";
 import { PageContent } from "../collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
@@ -51,6 +51,8 @@ export class StreamRoot {
   pageBytes = 0;
   groupCount = 0;
   entriesAdded = 0;
+  /** Whether the last command has written this root. The next one need not read it then. */
+  isWritten = false;
 
   #idAt(offset: number): StreamId {
     return new StreamId(this.bytes.subarray(offset, offset + ID_BYTES));
@@ -58,6 +60,7 @@ export class StreamRoot {
 
   /** Becomes the root of a new stream, which has no version yet. */
   clear(): void {
+    this.isWritten = false;
     this.bytes.fill(0, 0, TAIL_OFFSET);
     this.bytes[ROOT_CONTENT_OFFSET] = PageContent.STREAM;
     this.tail.clear(ItemPageKind.LEAF);
@@ -65,6 +68,12 @@ export class StreamRoot {
   }
 
   load(source: Uint8Array, start: number, end: number): void {
+    const isKnown =
+      this.isWritten &&
+      wordAt(source, start + 68) === this.changes &&
+      uint48At(source, start + 6) === this.version;
+    this.isWritten = false;
+    if (isKnown) return;
     this.tail.load(source, start, end);
     this.tail.index();
     this.#decode();

@@ -45,6 +45,8 @@ export class Stream {
   /** A key that does not exist is shown as an empty stream. */
   exists = false;
   #expiry = 0;
+  /** Where the memtable has the root. */
+  #position = 0;
   /** Versions of the streams whose pages are being freed in the background. */
   readonly #swept = new Set<number>();
 
@@ -72,6 +74,7 @@ export class Stream {
     }
     this.exists = true;
     this.#expiry = found.expiry;
+    this.#position = this.#records.foundPosition;
     this.root.load(found.bytes, found.valueStart, found.valueEnd);
     this.#openTrees();
     if (this.root.garbage !== 0) this.#startSweep();
@@ -99,7 +102,7 @@ export class Stream {
     return this.root.tail.end + this.root.pageBytes;
   }
 
-  /** Writes what has changed. A changed group is saved first. */
+  /** Writes what has changed, once after each open(). A changed group is saved first. */
   save(): void {
     const { root, pages } = this;
     const records = this.#records;
@@ -114,8 +117,11 @@ export class Stream {
     // A version is a sequence, which only a new record uses up.
     if (root.version !== storedVersion)
       records.append(RecordType.PAGED, 0, bytes, 0, end, this.#expiry);
-    else records.putPage(RecordType.PAGED, bytes, 0, end, this.#expiry, true);
-    this.exists = true;
+    else if (
+      !records.changePage(this.#position, RecordType.PAGED, bytes, 0, end, this.#expiry, true)
+    )
+      records.appendPage(this.#position, RecordType.PAGED, bytes, 0, end, this.#expiry, true);
+    root.isWritten = true;
     if (root.garbage !== 0) this.#startSweep();
   }
 
