@@ -82,6 +82,20 @@ export const copyBytes = (
   bufferCopy.call(from as Buffer, to, toStart, start, end);
 };
 
+const LOOPED_BYTES_MAX = 24;
+
+/** As copyBytes(), for ranges that do not overlap and are often short. A loop copies 8 bytes in a quarter of a native call's time. */
+export const copyFewBytes = (
+  from: Uint8Array,
+  start: number,
+  end: number,
+  to: Uint8Array,
+  toStart: number,
+): void => {
+  if (end - start > LOOPED_BYTES_MAX) bufferCopy.call(from as Buffer, to, toStart, start, end);
+  else for (let at = start, toAt = toStart; at < end; at++) to[toAt++] = from[at]!;
+};
+
 const bufferText = Buffer.prototype.toString;
 
 /** bytes[start, end) as a string with one character per byte. */

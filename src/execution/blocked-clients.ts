@@ -40,6 +40,7 @@ interface Place {
   readonly keys: ReadonlySet<string>;
   /** ElementsMissing.passesOn of the last run. */
   passesOn: boolean;
+  readonly group: ElementsMissing["group"];
   /** Whether the command is about to run by itself. */
   isAwake: boolean;
 }
@@ -131,6 +132,7 @@ export class BlockedClients {
       parked: Promise.withResolvers(),
       servedKey: undefined,
       passesOn: false,
+      group: missing.group,
       isAwake: false,
     };
     this.#waits.set(client, wait);
@@ -148,11 +150,16 @@ export class BlockedClients {
   }
 
   /** Queues a client of another node. `onTurn` is called when its command should run again. */
-  addStandIn({ keys, passesOn }: ElementsMissing, isWrite: boolean, onTurn: () => void): StandIn {
+  addStandIn(
+    { keys, passesOn, group }: ElementsMissing,
+    isWrite: boolean,
+    onTurn: () => void,
+  ): StandIn {
     const standIn: StandIn = {
       client: undefined,
       keys: new Set(keys),
       passesOn,
+      group,
       isAwake: false,
       isWrite,
       seenWrite: this.#writes,
@@ -221,15 +228,22 @@ export class BlockedClients {
     for (const key of this.#written) {
       this.#written.delete(key);
       const queue = this.#queues.get(key);
-      for (const wait of queue ?? []) {
-        const goesOn =
-          wait.client === undefined
-            ? this.#serveStandIn(wait, queue!)
-            : this.#serve(wait, key, run);
-        if (!goesOn) break;
-      }
+      if (queue !== undefined) this.#serveQueue(queue, key, run);
     }
     this.isDue = this.#awake > 0;
+  }
+
+  #serveQueue(queue: Queue, key: string, run: (client: Client) => Promise<void> | undefined): void {
+    let idleGroups: Set<string | undefined> | undefined;
+    for (const wait of queue) {
+      if (idleGroups?.has(wait.group)) continue;
+      const goesOn =
+        wait.client === undefined ? this.#serveStandIn(wait, queue) : this.#serve(wait, key, run);
+      if (!goesOn) return;
+      if (wait.group === undefined || !queue.has(wait) || wait.client?.isClosing) continue;
+      idleGroups ??= new Set();
+      idleGroups.add(wait.group);
+    }
   }
 
   /** Runs the commands again whose slot has a new owner: they go on waiting there, or get MOVED. */

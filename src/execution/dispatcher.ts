@@ -464,7 +464,14 @@ export class Dispatcher {
 }
 
 /** Writes that free space. They are accepted as long as the disk has room for their records. */
-const FREEING: ReadonlySet<string> = new Set(["del", "unlink", "getdel", "flushdb", "flushall"]);
+const FREEING: ReadonlySet<string> = new Set([
+  "del",
+  "unlink",
+  "getdel",
+  "xtrim",
+  "flushdb",
+  "flushall",
+]);
 
 /** Whether all writes of the command free space. A script's are checked when it calls them. REQUIRES: mayWrite(). */
 const onlyFrees = (client: RunningClient, spec: CommandSpec): boolean => {

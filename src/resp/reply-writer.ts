@@ -7,7 +7,7 @@
  * page fault for every 4 KiB, more than all that is copied into it.
  */
 
-import { copyBytes } from "../base/bytes.ts";
+import { copyFewBytes } from "../base/bytes.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
 
 /** The smallest buffer of the pool; each class is twice as large as the one before. */
@@ -220,7 +220,7 @@ export class ReplyWriter {
     this.ensure(count + HEADER_BYTES_MAX + 2);
     const { buffer } = this;
     const at = writeHeader(buffer, this.length, DOLLAR, count);
-    copyBytes(bytes, start, end, buffer, at);
+    copyFewBytes(bytes, start, end, buffer, at);
     buffer[at + count] = CR;
     buffer[at + count + 1] = LF;
     this.length = at + count + 2;

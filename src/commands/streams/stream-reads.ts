@@ -7,6 +7,7 @@
 import { isWord } from "../../execution/arguments.ts";
 import { ElementsMissing } from "../../execution/elements-missing.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
 import type { Request } from "../../resp/request.ts";
 import { CommandError } from "../../store/interrupt.ts";
 import { GREATEST_ID, StreamId } from "../../store/streams/keys.ts";
@@ -262,6 +263,10 @@ const serveWoken = (context: CommandContext): number => {
 const read = (context: CommandContext, isGroup: boolean): void => {
   const { request, reply, server, client } = context;
   options.parse(request, isGroup);
+  if (options.timeoutMs !== NO_WAIT && client.transaction === IN_SCRIPT)
+    throw new CommandError(
+      `ERR ${request.latin1(0)} command is not allowed with BLOCK option from scripts`,
+    );
   const mayWait = options.timeoutMs !== NO_WAIT && client.transaction === undefined;
   const hasWaited = mayWait && server.blockedClients.isWaiting(client);
   const list = beginList(reply, true);

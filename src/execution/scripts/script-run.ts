@@ -31,7 +31,7 @@ export const TAKES_LONG = new Interrupt("the script goes on in slices");
 const MINUS = 0x2d;
 
 /** Stands in `client.transaction` while a script's command runs. */
-const IN_SCRIPT = new Transaction();
+export const IN_SCRIPT = new Transaction();
 IN_SCRIPT.specs.push(commandNamed("eval")!);
 
 /** Slow work may keep the arguments of a request of this size, so they must not lie in the engine's memory. */

@@ -25,6 +25,7 @@ import {
 import { decodeRoot, partCount, type Root } from "../collections/root.ts";
 import { keyScoreAt } from "../collections/sorted-set.ts";
 import { decodeSlotMoves } from "../slot-moves.ts";
+import { StreamTally } from "../streams/stream-check.ts";
 import type { Findings } from "./findings.ts";
 
 /** Keys of different pages are compared by so many bytes. */
@@ -66,6 +67,7 @@ class Tally {
   root: Root | undefined = undefined;
   key = "";
   parts = 0;
+  readonly stream = new StreamTally();
   #problem: string | undefined = undefined;
   #names = 0;
   #expiring = 0;
@@ -78,6 +80,7 @@ class Tally {
 
   addPart(number: number, { bytes, valueStart, valueEnd }: RecordView): void {
     this.parts++;
+    this.stream.addPart(number, bytes.subarray(valueStart, valueEnd));
     if (number >= STRINGS_BASE || this.root?.content === PageContent.STREAM) return;
     if (number >= ORDERED_BASE && valueEnd - valueStart === FREE_BYTES) return;
     if (pageProblem(bytes, valueStart, valueEnd, number < ORDERED_BASE) !== undefined) {
@@ -163,8 +166,8 @@ class Tally {
   /** Returns what is wrong with the collection. It may be called once. */
   finish(root: Root): string | undefined {
     const { content, count, first, last } = root;
-    if (content === PageContent.STREAM) return undefined;
     if (this.parts !== partCount(root)) return `${this.parts} pages instead of ${partCount(root)}`;
+    if (content === PageContent.STREAM) return this.stream.problem;
     if (this.#problem !== undefined) return this.#problem;
     const isSorted = content === PageContent.SORTED_SET;
     const isList = content === PageContent.LIST;
@@ -219,10 +222,12 @@ export class CollectionsCheck {
     return tally;
   }
 
-  #addRoot({ bytes, keyStart, keyEnd, valueStart }: RecordView): void {
+  #addRoot({ bytes, keyStart, keyEnd, valueStart, valueEnd }: RecordView): void {
     const root = decodeRoot(bytes, valueStart);
     const tally = this.#tallyOf(root.version);
     tally.root = root;
+    if (root.content === PageContent.STREAM)
+      tally.stream.addRoot(bytes.subarray(valueStart, valueEnd));
     tally.key = bufferOf(bytes, keyStart, keyEnd).toString("utf8", 0, SHOWN_KEY_BYTES);
     if (tally.parts === partCount(root)) this.#finish(tally, root);
   }

@@ -1,11 +1,15 @@
 /** Streams in a real store: trees against an array, freed pages, aborted units, and the check of their records. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
+import { dirname } from "node:path";
 import { RecordType } from "../../../src/base/record.ts";
+import { ItemPageKind } from "../../../src/store/streams/item-page.ts";
 import { MS } from "../../../src/store/streams/keys.ts";
 import type { Stream } from "../../../src/store/streams/stream.ts";
 import { isBrokenStreamRecord } from "../../../src/store/streams/stream-check.ts";
 import { TAIL_OFFSET } from "../../../src/store/streams/stream-root.ts";
+import { check } from "../../check/check-support.ts";
 import { SimRandom } from "../../sim/random.ts";
+import { partsOf } from "../../support/store-parts.ts";
 import {
   append,
   auditPages,
@@ -147,4 +151,17 @@ test("isBrokenStreamRecord finds wrong counts, links, lengths and orders", async
     expect(isBroken(RecordType.PAGED, root!, { [TAIL_OFFSET + at]: 200 })).toBe(true);
     expect(isBroken(RecordType.CHUNK, leaf!, { [at]: 200 })).toBe(true);
   }
+});
+
+test("dkv check passes free pages, and finds a page that has lost its link", async () => {
+  const checked = () => {
+    const segment = partsOf(fixture.store).log.segments[0]!.file.path;
+    return JSON.stringify(check(dirname(dirname(segment))));
+  };
+  await grow(400);
+  await change(({ entries }) => entries.trim(300));
+  await untilSwept();
+  expect(checked()).not.toContain("the collection");
+  await change(({ pages }) => pages.create(ItemPageKind.LEAF));
+  expect(checked()).toContain("pages and links that do not match");
 });
