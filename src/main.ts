@@ -15,6 +15,7 @@ import packageJson from "../package.json" with { type: "json" };
 import { clusterSettings } from "./app/cluster-settings.ts";
 import { ClusteredNode } from "./app/clustered-node.ts";
 import { divideMemory } from "./app/memory-plan.ts";
+import { openRing } from "./app/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node-parts.ts";
 import { startStandalone } from "./app/standalone-node.ts";
 import { reportReady, startInBackground } from "./base/background.ts";
@@ -141,7 +142,8 @@ function announceProcess(config: Config, log: Logger): (state: string) => void {
 }
 
 async function serve(config: Config, logger: RootLogger): Promise<void> {
-  const clock = new SystemClock();
+  const ring = openRing(config, logger.child("server"));
+  const clock = ring?.clock ?? new SystemClock();
   const fileSystem = new DiskFileSystem();
   const directory = config.get("dir");
   makeDataDirectory(directory);
@@ -182,7 +184,7 @@ async function serve(config: Config, logger: RootLogger): Promise<void> {
   });
   process.on("SIGHUP", () => logger.reopen());
   node = await startNode(config, {
-    ...{ config, logger, clock, fileSystem, directory, plan, onFatal },
+    ...{ config, logger, clock, ring, fileSystem, directory, plan, onFatal },
     executor: await WorkerExecutor.start(config.memoryBytes, tableFiles),
     largeBytes: new ByteBudget(plan.clientBytes),
     host,

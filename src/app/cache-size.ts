@@ -42,7 +42,12 @@ export class CacheSize {
   readonly #timer: Timer;
 
   /** The cache's present capacity becomes its own share, below which it never shrinks. */
-  constructor(cache: SizedCache, memory: ProcessMemory, budgetBytes: number, clock: Clock) {
+  constructor(
+    cache: SizedCache,
+    memory: ProcessMemory,
+    budgetBytes: number,
+    clock: Pick<Clock, "every">,
+  ) {
     this.#cache = cache;
     this.#memory = memory;
     this.#budgetBytes = budgetBytes;

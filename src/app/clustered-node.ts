@@ -163,6 +163,7 @@ export class ClusteredNode implements RunningNode {
       clock,
     });
     this.#server = new Server({
+      onInput: () => this.#keeper?.wake(),
       ...serverOptions(this.#parts),
       store: this.#node.store,
       cluster: this.#serverNode(coordinator, replication),

@@ -6,6 +6,8 @@ import type { Host } from "../base/host.ts";
 import type { RootLogger } from "../base/logger.ts";
 import { MemoryGuard } from "../base/memory-guard.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
+import { RestingTimers } from "../base/resting-timers.ts";
+import type { SocketRing } from "../base/ring/socket-ring.ts";
 import type { StoreLogOptions } from "../cluster/member/store-log.ts";
 import type { Config } from "../config/config.ts";
 import type { StorageExecutor } from "../lsm/storage-executor.ts";
@@ -18,6 +20,8 @@ export interface NodeParts {
   readonly config: Config;
   readonly logger: RootLogger;
   readonly clock: Clock;
+  /** Serves the clients' sockets; `clock` is then the ring's. Undefined: the runtime serves them. */
+  readonly ring?: SocketRing | undefined;
   readonly fileSystem: FileSystem;
   /** The data directory. It exists, and no other process uses it. */
   readonly directory: string;
@@ -42,6 +46,8 @@ export interface RunningNode {
 }
 
 const RUN_ID_BYTES = 20;
+/** Growth of the process within a tenth of a second that counts as a sign of work. */
+const WORK_BYTES = 256 * 1024;
 
 type CommonStoreOptions = Omit<StoreLogOptions, "random" | "replication" | "onCommitted">;
 
@@ -78,6 +84,7 @@ export function serverOptions(parts: NodeParts): Omit<ServerOptions, "store"> {
     onShutdown,
     onFatal,
     logger: logger.child("server"),
+    ring: parts.ring,
     runId: Buffer.from(parts.random(RUN_ID_BYTES)).toString("hex"),
   };
 }
@@ -89,23 +96,43 @@ export function serverOptions(parts: NodeParts): Omit<ServerOptions, "store"> {
 export class BudgetKeeper {
   readonly #parts: NodeParts;
   readonly #guard: MemoryGuard;
+  readonly #timers: RestingTimers;
+  #residentBytes = 0;
   #cacheSize: CacheSize | undefined = undefined;
 
   constructor(parts: NodeParts, store: Store) {
     this.#parts = parts;
     this.#guard = new MemoryGuard(parts.processMemory, parts.config.memoryBytes);
-    this.#guard.watch(parts.clock);
+    this.#timers = new RestingTimers(parts.clock, () => this.#hasGrown());
+    this.#guard.watch(this.#timers);
     this.adopt(store);
   }
 
+  /** Called when a client has sent something: memory may now grow fast. */
+  wake(): void {
+    this.#timers.wake();
+  }
+
+  #hasGrown(): boolean {
+    const before = this.#residentBytes;
+    this.#residentBytes = this.#parts.processMemory.residentBytes();
+    return this.#residentBytes > before + WORK_BYTES;
+  }
+
   adopt(store: Store): void {
-    const { config, processMemory, clock } = this.#parts;
+    const { config, processMemory } = this.#parts;
     this.#cacheSize?.stop();
     if (config.get("engine-block-cache-percent") !== 0) return;
-    this.#cacheSize = new CacheSize(store.blockCache, processMemory, config.memoryBytes, clock);
+    this.#cacheSize = new CacheSize(
+      store.blockCache,
+      processMemory,
+      config.memoryBytes,
+      this.#timers,
+    );
   }
 
   stop(): void {
+    this.#timers.stop();
     this.#guard.stop();
     this.#cacheSize?.stop();
   }

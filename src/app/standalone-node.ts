@@ -27,7 +27,7 @@ export async function startStandalone(parts: NodeParts): Promise<RunningNode> {
   const ms = Math.round(clock.monotonicMs() - startMs);
   logger.child("server").info({ ...recovery, ms }, "recovered");
   const keeper = new BudgetKeeper(parts, store);
-  const listening = new Server({ ...serverOptions(parts), store });
+  const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
   server = listening;
   listening.listen();
   return {

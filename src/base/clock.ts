@@ -17,6 +17,17 @@ export interface Clock {
   every(intervalMs: number, action: () => void): Timer;
   /** Runs `action` once the events that are ready now have been handled. */
   immediate(action: () => void): void;
+  /** Present if dkv runs the turns of its clients' sockets itself (ring/ring-loop.ts). */
+  readonly turns?: Turns;
+}
+
+export interface Turns {
+  /** Runs `action` after the next turn, which sleeps some tens of microseconds unless `count` chunks arrive. */
+  afterInput(count: number, action: () => void): void;
+  /** Number of sends to clients since the start. */
+  readonly sendCount: number;
+  /** Sends the bytes that wait for the end of the turn. */
+  flush(): void;
 }
 
 /** The runtime runs longer timers at once. */

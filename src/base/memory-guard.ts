@@ -38,7 +38,7 @@ export class MemoryGuard {
   }
 
   /** Looks until stop(). */
-  watch(clock: Clock): void {
+  watch(clock: Pick<Clock, "every">): void {
     this.#timer = clock.every(INTERVAL_MS, () => this.look());
   }
 

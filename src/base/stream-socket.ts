@@ -8,6 +8,8 @@ export interface StreamSocket {
   readonly localPort: number;
   /** The descriptor; absent within the process. */
   readonly fd?: number;
+  /** Bytes on their way, in either direction, that the socket itself keeps in memory. */
+  readonly heldBytes?: number;
   /**
    * Takes up to `count` bytes and returns their number, or −1 if the connection has ended. The caller may reuse `bytes` at
    * once. After a short write, onDrain() reports that there is room again.

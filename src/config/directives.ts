@@ -79,6 +79,10 @@ const NETWORK = {
     default: "300",
     help: "Seconds of silence after which a client's connection is probed; 0: never.",
   }),
+  "multiplexing-api": fixed("network", choice("auto", "io_uring", "epoll"), {
+    default: "auto",
+    help: "What serves the clients' sockets. `io_uring` needs less CPU, and Linux 6.1; `epoll` is the runtime's event loop; `auto` takes io_uring where the system allows it. INFO shows the choice as multiplexing_api.",
+  }),
   "http-port": fixed("network", integer({ min: 0, max: 65535 }), {
     default: "0",
     help: "TCP port for HTTP: /metrics for Prometheus, /livez and /readyz for probes, values under /kv/, and /cluster. 0: none.",

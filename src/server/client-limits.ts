@@ -52,8 +52,9 @@ export class ClientLimits {
     const idleMs = config.get("timeout") * 1000;
     for (const session of sessions) {
       const { softBytes, softSeconds } = this.#limitOf(session);
-      // The runtime does not always report that a connection broke during a write.
-      if (session.outbox.isBlocked && session.socket.remotePort === undefined) session.kill();
+      // The runtime does not always report that a connection broke during a write. A Unix socket never has a port.
+      const mayBeBroken = session.outbox.isBlocked && !session.isOnUnixSocket;
+      if (mayBeBroken && session.socket.remotePort === undefined) session.kill();
       const pending = session.reply.pendingBytes;
       if (this.#isOverHardLimit(session, pending)) this.#end(session, pending);
       else if (softBytes > 0 && pending > softBytes) {

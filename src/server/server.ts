@@ -12,6 +12,7 @@ import { StartupError } from "../base/errors.ts";
 import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
+import type { SocketRing } from "../base/ring/socket-ring.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
 import type { Config } from "../config/config.ts";
 import { BlockedClients } from "../execution/blocked-clients.ts";
@@ -57,8 +58,12 @@ export interface ServerOptions {
   readonly runId: string;
   /** Undefined: not a node of a cluster. */
   readonly cluster?: RoutedNode;
+  /** Serves the clients' sockets; `clock` is then the ring's. Undefined: the runtime serves them. */
+  readonly ring?: SocketRing | undefined;
   /** Replaces Bun.listen in simulations. */
   readonly listen?: typeof Bun.listen;
+  /** Called for each chunk from a client. */
+  onInput?(): void;
   onShutdown(): void;
   onFatal(error: Error): void;
 }
@@ -365,14 +370,22 @@ export class Server {
     socket.setNoDelay(true);
     const keepAliveMs = keepAliveMsOf(config.get("tcp-keepalive"));
     if (keepAliveMs > 0) socket.setKeepAlive(true, keepAliveMs);
-    const session = new Session(this.#nextId++, socket, this.#host);
+    const adopted = this.#options.ring?.adopt(socket);
+    const session = new Session(this.#nextId++, adopted ?? socket, this.#host);
     session.isAuthenticated = config.get("requirepass") === "";
-    socket.data = session;
+    if (adopted === undefined) socket.data = session;
+    adopted?.start({
+      onData: (chunk) => this.#onData(session, chunk),
+      onDrain: () => session.onDrain(),
+      onEnd: () => session.onEnd(),
+      onClose: () => session.onClose(),
+    });
     this.#clients.add(session);
   }
 
   #onData(session: Session | undefined, chunk: Buffer): void {
     if (session === undefined) return;
+    this.#options.onInput?.();
     session.onData(chunk);
     this.#eviction.note(session);
   }

@@ -106,6 +106,7 @@ export class Session extends Client implements RunningClient {
   #isClosed = false;
   readonly context: CommandContext & { store: Store; request: Request };
   readonly address: string;
+  readonly isOnUnixSocket: boolean;
   readonly connectedMs: number;
   #isAuthenticated = true;
   routing: ClientRouting | undefined = undefined;
@@ -126,6 +127,7 @@ export class Session extends Client implements RunningClient {
     this.parser = new RequestParser(host.limits, host.largeBytes.slabs);
     this.#large = new LargeMemory(host.largeBytes, this.work, this.parser);
     this.address = endOf(host.server, socket.remoteAddress, socket.remotePort);
+    this.isOnUnixSocket = socket.remoteAddress === undefined;
     this.connectedMs = host.server.clock.monotonicMs();
     this.lastActiveMs = host.server.store.nowMs;
     host.opened(this);
@@ -163,16 +165,12 @@ export class Session extends Client implements RunningClient {
     return endOf(this.#host.server, this.socket.localAddress, this.socket.localPort);
   }
 
-  get isOnUnixSocket(): boolean {
-    return this.socket.remoteAddress === undefined;
-  }
-
   get descriptor(): number {
     return this.socket.fd ?? -1;
   }
 
   get keptBytes(): number {
-    return this.inflow.keptBytes;
+    return this.inflow.keptBytes + (this.socket.heldBytes ?? 0);
   }
 
   get queryBytes(): number {

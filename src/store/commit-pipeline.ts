@@ -11,6 +11,9 @@
  * two groups would take turns, and each would wait for two syncs. So the next sync waits a moment, until as many records
  * have arrived as the last one committed. A single client does not wait: its next record is already there.
  *
+ * On the ring that wait is a sleep. And if all clients wait for the sync anyway, the event loop runs it itself: handing it
+ * to another thread and back takes two wake-ups.
+ *
  *   committed <= log.writtenIndex < log.openIndex
  */
 import { assert } from "../base/assert.ts";
@@ -27,6 +30,10 @@ const STILL_MS = 500;
 const QUIET_TURNS_MAX = 20;
 /** … or after the duration of this many syncs. */
 const GATHER_SYNCS_MAX = 2;
+/** A turn of the ring sleeps, and counts as this many. */
+const RING_TURN_WEIGHT = 10;
+/** After a slower sync, the next one runs on another thread. */
+const BLOCKING_SYNC_MS_MAX = 2;
 
 export interface CommitEffects {
   readonly clock: Clock;
@@ -69,6 +76,8 @@ export class CommitPipeline {
   #gatheredSequence = 0;
   #quietTurns = 0;
   #isGathering = false;
+  /** Turns.sendCount after the replies of the last sync; −1 if clients were answered during that sync. */
+  #sendCount = -1;
   /** Index of the newest committed frame. */
   committed: number;
   /** True on a replica: another node makes the frames. */
@@ -272,37 +281,54 @@ export class CommitPipeline {
   #gather(): void {
     if (this.#syncing !== undefined || this.#failed) return;
     if (this.#writtenSequence >= this.#gatherSequence) {
-      this.#startSync();
+      this.#startSync(this.#mayBlock);
     } else if (!this.#isGathering) {
       this.#quietTurns = 0;
-      this.#isGathering = true;
-      this.#effects.clock.immediate(this.#onGatherTurn);
+      this.#gatherOneTurn();
     }
+  }
+
+  #gatherOneTurn(): void {
+    const { clock } = this.#effects;
+    this.#isGathering = true;
+    const missing = Math.max(1, this.#gatherSequence - this.#writtenSequence);
+    if (clock.turns === undefined) clock.immediate(this.#onGatherTurn);
+    else clock.turns.afterInput(missing, this.#onGatherTurn);
+  }
+
+  /**
+   * Whether the event loop may run the next sync: the disk is fast, and no client was answered since the last one.
+   * Never in a cluster, where the other nodes can commit while this node's disk stalls.
+   */
+  get #mayBlock(): boolean {
+    if (this.#isReplicated || this.lastSyncDurationMs > BLOCKING_SYNC_MS_MAX) return false;
+    return this.#effects.clock.turns?.sendCount === this.#sendCount;
   }
 
   readonly #onGatherTurn = (): void => {
     this.#isGathering = false;
     if (this.#syncing !== undefined || this.#failed) return;
-    this.#quietTurns = this.#writtenSequence === this.#gatheredSequence ? this.#quietTurns + 1 : 0;
+    const weight = this.#effects.clock.turns === undefined ? 1 : RING_TURN_WEIGHT;
+    const isQuiet = this.#writtenSequence === this.#gatheredSequence;
+    this.#quietTurns = isQuiet ? this.#quietTurns + weight : 0;
     this.#gatheredSequence = this.#writtenSequence;
     const waitedMs = this.#effects.clock.monotonicMs() - this.lastSyncMs;
     const waitsMs = this.lastSyncDurationMs * GATHER_SYNCS_MAX;
-    if (this.#quietTurns >= QUIET_TURNS_MAX || waitedMs >= waitsMs) {
-      this.#startSync();
-      return;
-    }
-    this.#isGathering = true;
-    this.#effects.clock.immediate(this.#onGatherTurn);
+    if (this.#quietTurns >= QUIET_TURNS_MAX || waitedMs >= waitsMs) this.#startSync(this.#mayBlock);
+    else this.#gatherOneTurn();
   };
 
-  #startSync(): void {
+  #startSync(isBlocking = false): void {
     if (this.#syncing !== undefined || this.#failed) return;
     if (this.#log.durableIndex === this.#log.writtenIndex) {
       this.#replicator.onDurable(this.#log.writtenIndex);
       return;
     }
     const startMs = this.#effects.clock.monotonicMs();
-    this.#syncing = this.#log.sync().then(
+    const { turns } = this.#effects.clock;
+    if (isBlocking) turns?.flush();
+    const sendCount = turns?.sendCount;
+    this.#syncing = this.#log.sync(isBlocking).then(
       (index) => {
         this.#syncing = undefined;
         this.lastSyncMs = this.#effects.clock.monotonicMs();
@@ -313,8 +339,10 @@ export class CommitPipeline {
         }
         const sequence = this.#committedSequence;
         const { committed } = this;
+        const hasReaders = turns === undefined || turns.sendCount !== sendCount;
         this.#replicator.onDurable(index);
         if (this.committed === committed) this.#effects.onCommitted();
+        this.#sendCount = hasReaders ? -1 : turns.sendCount;
         const answered = this.#committedSequence - sequence;
         this.#gatherSequence = this.#writtenSequence + answered;
         if (this.#log.writtenIndex > index) this.#gather();

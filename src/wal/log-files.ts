@@ -49,14 +49,15 @@ export class LogFiles {
     this.#epochs = epochs;
   }
 
-  /** Makes all that is written when it is called durable, oldest first, then names. */
-  async sync(): Promise<void> {
+  /** Makes all that is written when it is called durable, oldest first, then names. `isBlocking`: syncs files on this thread. */
+  async sync(isBlocking: boolean): Promise<void> {
     this.isSyncing = true;
     for (const segment of [...this.segments]) {
       // A header alone counts: without it recovery would not read on to the segments behind it.
       const end = segment.writtenEnd;
       if (segment.syncedEnd === end || !segment.isFileOpen) continue;
-      await segment.file.syncAsync();
+      if (isBlocking) segment.file.sync();
+      else await segment.file.syncAsync();
       segment.syncedEnd = end;
     }
     if (this.#hasRemovedNames || this.segments.some((segment) => !segment.isNameDurable)) {

@@ -431,12 +431,15 @@ export class Log {
     this.writtenIndex = this.openIndex - 1;
   }
 
-  /** Makes everything written so far durable; resolves with the index up to which it is. One at a time. */
-  async sync(): Promise<number> {
+  /**
+   * Makes everything written so far durable; resolves with the index up to which it is. One at a time.
+   * `isBlocking`: this thread waits for the files itself.
+   */
+  async sync(isBlocking = false): Promise<number> {
     const target = this.writtenIndex;
     if (target === this.durableIndex) return target;
     assert(!this.#files.isSyncing, "two syncs at a time");
-    await this.#files.sync();
+    await this.#files.sync(isBlocking);
     this.syncCount++;
     this.durableIndex = Math.max(this.durableIndex, target);
     this.#files.deleteOld(this.#deletableIndex);

@@ -17,9 +17,11 @@ test("ClientLimits ends connections that have broken while they were written to"
   const session = (name: string, isBlocked: boolean, remotePort: number | undefined) =>
     ({
       ...{ outbox: { isBlocked }, socket: { remotePort }, reply: { pendingBytes: 0 } },
+      isOnUnixSocket: name === "slow on a Unix socket",
       kill: () => killed.push(name),
     }) as unknown as Session;
   const sessions = [session("slow", true, 1), session("idle", false, 1)];
+  sessions.push(session("slow on a Unix socket", true, undefined));
   limits.check([...sessions, session("broken", true, undefined)], 0);
   expect(killed).toEqual(["broken"]);
 });

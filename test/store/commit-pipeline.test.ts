@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import { CommitPipeline } from "../../src/store/commit-pipeline.ts";
+import { StandaloneReplicator } from "../../src/store/replicator.ts";
 import { LOG_START, Log } from "../../src/wal/log.ts";
 import { Arena } from "../../src/wal/segment.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
@@ -16,6 +17,8 @@ class Fixture {
   readonly clock = new SimulatedClock(1_000_000);
   readonly log: Log;
   readonly pipeline: CommitPipeline;
+  /** Whether the last sync was to run on the event loop. */
+  isBlocking = false;
   #endSync: (() => void) | undefined = undefined;
 
   constructor() {
@@ -24,8 +27,9 @@ class Fixture {
     this.log = new Log(new MemoryFileSystem(), "/wal", start);
     this.log.roll(new Arena(SEGMENT_BYTES));
     const sync = this.log.sync.bind(this.log);
-    this.log.sync = async () => {
-      const target = sync();
+    this.log.sync = async (isBlocking = false) => {
+      this.isBlocking = isBlocking;
+      const target = sync(isBlocking);
       await new Promise<void>((resolve) => {
         this.#endSync = resolve;
       });
@@ -55,8 +59,8 @@ class Fixture {
     throw new Error("no sync begins");
   }
 
-  async endSync(): Promise<void> {
-    this.clock.advance(SYNC_MS);
+  async endSync(ms = SYNC_MS): Promise<void> {
+    this.clock.advance(ms);
     const end = this.#endSync!;
     this.#endSync = undefined;
     end();
@@ -120,5 +124,44 @@ describe("CommitPipeline with appendfsync always", () => {
       fixture.clock.runImmediates();
     }
     expect(waitedMs).toBe(2 * SYNC_MS);
+  });
+});
+
+describe("CommitPipeline on the ring", () => {
+  function onRing() {
+    const fixture = new Fixture();
+    const awaited: number[] = [];
+    const afterInput = (count: number, action: () => void) => {
+      awaited.push(count);
+      fixture.clock.immediate(action);
+    };
+    const turns = { sendCount: 0, flush: () => undefined, afterInput };
+    Object.assign(fixture.clock, { turns });
+    /** Writes a record, whose sync takes `ms`; returns whether it has blocked. */
+    const blocks = async (ms = 1) => {
+      fixture.turn(1);
+      await fixture.endSync(ms);
+      return fixture.isBlocking;
+    };
+    return { fixture, turns, awaited, blocks };
+  }
+
+  test("the event loop syncs itself, but not beside readers, after a slow sync or in a cluster", async () => {
+    const { fixture, turns, blocks } = onRing();
+    expect([await blocks(), await blocks()]).toEqual([false, true]);
+    turns.sendCount++;
+    expect([await blocks(), await blocks(50)]).toEqual([false, true]);
+    expect([await blocks(), await blocks()]).toEqual([false, true]);
+    fixture.pipeline.replicator = new StandaloneReplicator(() => undefined);
+    expect(await blocks()).toBe(false);
+  });
+
+  test("a sync sleeps for the missing clients, and begins without those that stay away", async () => {
+    const { fixture, awaited } = onRing();
+    fixture.turn(10);
+    await fixture.endSync();
+    fixture.turn(3);
+    fixture.turnsUntilSync();
+    expect(awaited).toEqual([7, 7, 7]);
   });
 });

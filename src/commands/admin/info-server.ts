@@ -27,7 +27,7 @@ export function serverFields({
     ["os", host.system],
     ["arch_bits", 64],
     ["monotonic_clock", "POSIX clock_gettime"],
-    ["multiplexing_api", "epoll"],
+    ["multiplexing_api", clock.turns === undefined ? "epoll" : "io_uring"],
     ["process_id", host.pid],
     ["process_supervised", "no"],
     ["run_id", runId],
