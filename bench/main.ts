@@ -7,6 +7,7 @@
  */
 
 import { Command, InvalidArgumentError, Option } from "commander";
+import { ANY_SIZE_PARTS, anySize } from "./any-size/any-size.ts";
 import { CLUSTER_PARTS, type ClusterPart, cluster } from "./cluster/cluster.ts";
 import { COLLECTION_COMMANDS, collections } from "./collections.ts";
 import { CANONICAL_WORKLOADS, compare } from "./compare/compare.ts";
@@ -65,6 +66,12 @@ interface LargeFlags extends CommonFlags {
   keys?: number;
   readSeconds?: number;
   logPattern: string;
+}
+
+interface AnySizeFlags extends CommonFlags {
+  only: string[];
+  members?: number;
+  listBytes?: string;
 }
 
 interface NoisyFlags extends CommonFlags {
@@ -133,6 +140,12 @@ const LARGE_SIZES = {
   full: { keys: 10_000_000, readSeconds: 10, quietSeconds: 4 },
   quick: { keys: 1_000_000, readSeconds: 3, quietSeconds: 3 },
   smoke: { keys: 20_000, readSeconds: 0.3, quietSeconds: 0.5 },
+};
+
+const ANY_SIZES = {
+  full: { members: 1_000_000, listBytes: "5gb" },
+  quick: { members: 200_000, listBytes: "500mb" },
+  smoke: { members: 2000, listBytes: "2mb" },
 };
 
 const NOISY_SIZES = {
@@ -287,6 +300,16 @@ async function runLarge(flags: LargeFlags): Promise<number> {
   });
 }
 
+async function runAnySize(flags: AnySizeFlags): Promise<number> {
+  const size = ANY_SIZES[sizeOf(flags)];
+  return await anySize({
+    ...common(flags),
+    parts: flags.only,
+    members: flags.members ?? size.members,
+    listBytes: sizeBytes(flags.listBytes ?? size.listBytes),
+  });
+}
+
 async function runNoisy(flags: NoisyFlags): Promise<number> {
   const size = NOISY_SIZES[sizeOf(flags)];
   return await noisy({
@@ -398,6 +421,15 @@ withTarget(withCommonOptions(program.command("noisy"), "1gb"))
   .option("--large-bytes <size>", "size of the large values, at most an eighth of maxmemory")
   .option("--seconds <s>", "time for which the hostile clients run", count)
   .action((flags: NoisyFlags) => run(flags, () => runNoisy(flags)));
+
+withTarget(withCommonOptions(program.command("any-size")))
+  .description("very large collections: how long they hold up another client, memory, disk space")
+  .option("--only <parts>", `of ${ANY_SIZE_PARTS.join(",")}`, words(ANY_SIZE_PARTS), [
+    ...ANY_SIZE_PARTS,
+  ])
+  .option("--members <n>", "members for the commands; the largest set has ten times as many", count)
+  .option("--list-bytes <size>", "size of the largest list")
+  .action((flags: AnySizeFlags) => run(flags, () => runAnySize(flags)));
 
 withTarget(withCommonOptions(program.command("large")))
   .description("data larger than memory: stalls, memory, amplification, restart")

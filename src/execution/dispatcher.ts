@@ -41,6 +41,7 @@ import type { Route, Router } from "./router.ts";
 import { slowLogArguments } from "./statistics/slow-log.ts";
 import type { Statistics } from "./statistics/statistics.ts";
 import { upcomingKeys } from "./upcoming-keys.ts";
+import { upcomingNames } from "./upcoming-names.ts";
 import { followWrites, unwatchAll } from "./watched-keys.ts";
 import type { Effect } from "./withdraw-replies.ts";
 
@@ -421,7 +422,10 @@ export class Dispatcher {
     if (interrupt === PREPARING) return client.work.finish();
     if (interrupt instanceof ElementsMissing) return this.#block(client, interrupt);
     if (interrupt === COLD_READ)
-      return this.#store.resolveCold((missed) => upcomingKeys(client, missed));
+      return this.#store.resolveCold(
+        (missed) => upcomingKeys(client, missed),
+        (missed) => upcomingNames(client, missed),
+      );
     if (!this.#store.isInterrupt(interrupt)) throw interrupt;
     return this.#store.resolve(interrupt);
   }

@@ -1,12 +1,14 @@
 /**
  * Tells chunks that their key's newest record hides (base/record.ts): of an older version than a CHUNKED record
- * names, or begun before a VALUE or TOMBSTONE. Shown every record that a merge keeps, in order.
+ * names, or begun before any other record that does not name them. Shown every record that a merge keeps, in order.
+ * Far parts do not follow their key: far-parts.ts judges them.
  */
+
 import { copyBytes, equalBytes, uint48At } from "../base/bytes.ts";
+import { partVersionOf } from "../base/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, CHUNKED_VALUE_BYTES, RecordType } from "../base/record.ts";
 import { isInParts, type RecordView } from "./order-key.ts";
 
-const TWO_32 = 0x1_0000_0000;
 const KEY_BYTES_INITIAL = 256;
 const CHUNKED_VERSION_OFFSET = 6;
 
@@ -16,8 +18,9 @@ export class ChunkFilter {
   #hash = -1;
   #key = new Uint8Array(KEY_BYTES_INITIAL);
   #keyBytes = 0;
-  /** Chunks of that key with a lower version are hidden. */
+  /** Chunks of that key with a lower version are hidden, except those that the record names. */
   #hidesBelow = 0;
+  #named = 0;
 
   /** Whether the record must be kept as far as chunks are concerned. */
   keeps(record: RecordView): boolean {
@@ -30,7 +33,8 @@ export class ChunkFilter {
     if (record.subKeyEnd - record.subKeyStart !== CHUNK_SUB_KEY_BYTES) return true;
     if (record.keyEnd - record.keyStart !== this.#keyBytes) return true;
     if (!equalBytes(record.bytes, record.keyStart, this.#key, 0, this.#keyBytes)) return true;
-    return chunkVersion(record.bytes, record.subKeyStart) >= this.#hidesBelow;
+    const version = partVersionOf(record.bytes, record.subKeyStart);
+    return version === this.#named || version >= this.#hidesBelow;
   }
 
   #remember(record: RecordView): void {
@@ -40,21 +44,22 @@ export class ChunkFilter {
     this.#keyBytes = keyBytes;
     this.#slot = record.slot;
     this.#hash = record.hash;
-    const hasVersion =
-      isInParts(record.type) && record.valueEnd - record.valueStart >= CHUNKED_VALUE_BYTES;
-    this.#hidesBelow = hasVersion ? chunkedVersion(record) : record.sequence;
+    this.#named = namedVersion(record);
+    this.#hidesBelow = hiddenVersionsBelow(record);
   }
 }
 
-/** The version of the chunks that a CHUNKED record names. */
-export function chunkedVersion(record: RecordView): number {
-  return uint48At(record.bytes, record.valueStart + CHUNKED_VERSION_OFFSET);
+/** Returns the version of the parts that the record of a key names; −1 if it names none. */
+export function namedVersion({ type, bytes, valueStart, valueEnd }: RecordView): number {
+  const hasVersion = isInParts(type) && valueEnd - valueStart >= CHUNKED_VALUE_BYTES;
+  return hasVersion ? uint48At(bytes, valueStart + CHUNKED_VERSION_OFFSET) : -1;
 }
 
-/** The version that starts a chunk's sub-key: u48 big-endian. */
-function chunkVersion(bytes: Uint8Array, at: number): number {
-  const low =
-    ((bytes[at + 2]! << 24) | (bytes[at + 3]! << 16) | (bytes[at + 4]! << 8) | bytes[at + 5]!) >>>
-    0;
-  return ((bytes[at]! << 8) | bytes[at + 1]!) * TWO_32 + low;
+/** The record of a key hides the parts of lower versions than this, except those that it names. */
+export function hiddenVersionsBelow(record: RecordView): number {
+  const named = namedVersion(record);
+  // In the last level a sequence is 0.
+  return record.type === RecordType.CHUNKED && named >= 0
+    ? named
+    : Math.max(named, record.sequence);
 }

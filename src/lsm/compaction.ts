@@ -3,7 +3,7 @@
  *
  *   1. every version but the newest of a (key, sub-key)                           (the merge itself)
  *   2. records that a committed range deletion hides
- *   3. chunks that the key's newest record hides                                  (chunk-filter.ts)
+ *   3. chunks that the key's newest record hides                                  (chunk-filter.ts, far-parts.ts)
  *   4. tombstones, where no table below the output level could hold the key
  *
  * Where 4 would apply a kept record's sequence is written as 0: nothing older can ever be compared with it. Not
@@ -15,8 +15,10 @@
  * An expired record stays (only a logged tombstone may remove a key, or counts would drift).
  * Hot: less than 0.5 µs a record for the merge; see bench/micro/flush.bench.ts.
  */
+
 import { RecordType } from "../base/record.ts";
 import { ChunkFilter } from "./chunk-filter.ts";
+import { OwnerNames } from "./far-part-list.ts";
 import type { RecordIterator } from "./iterator.ts";
 import { MergingIterator } from "./merging-iterator.ts";
 import { positionOf, type RecordView } from "./order-key.ts";
@@ -95,8 +97,13 @@ function* merge(
   const hidden = hiddenBelow(job.rangeDeletions);
   const chunks = new ChunkFilter();
   const below = new RangeCursor(job.below);
+  const owners = new OwnerNames();
+  const dead = new Set<string | undefined>(job.deadOwners);
   const isDropped = (record: RecordView): boolean =>
-    record.sequence < hidden[record.slot]! || !chunks.keeps(record) || merged.child < newerCount;
+    record.sequence < hidden[record.slot]! ||
+    !chunks.keeps(record) ||
+    merged.child < newerCount ||
+    (dead.size > 0 && dead.has(owners.of(record)));
   let kept = 0;
   let sliceBytes = 0;
   for (merged.seek(start); merged.isValid(); merged.next()) {

@@ -19,6 +19,7 @@ import {
 import { DeadBytes } from "./dead-bytes.ts";
 import { pickDead } from "./dead-picker.ts";
 import { DiskRoom, type DiskRoomOptions, runIfRoom } from "./disk-room.ts";
+import type { FarParts } from "./far-parts.ts";
 import type { LsmTuning } from "./lsm-options.ts";
 import { slotOfPosition } from "./order-key.ts";
 import type { RangeDeletionSet } from "./range-deletion-set.ts";
@@ -51,6 +52,7 @@ const ALWAYS = (): boolean => true;
 export interface CompactorOptions extends DiskRoomOptions {
   readonly tables: TableStore;
   readonly deletions: RangeDeletionSet;
+  readonly farParts: FarParts;
   readonly tuning: LsmTuning;
   outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions;
   onError(error: Error): void;
@@ -191,7 +193,29 @@ export class Compactor {
     const dead = isDead ? due : pickDead({ ...this.#pickerInput(), space: "short" });
     if (dead === undefined) return undefined;
     const table = dead.upper[0]!;
-    return this.#room.hasRoomForRest(table.bytes - this.#dead.of(table)) ? dead : undefined;
+    return this.#room.hasRoomForRest(table.bytes - this.#deadBytes(table)) ? dead : undefined;
+  }
+
+  #deadBytes(table: TableMeta): number {
+    let sum = this.#dead.of(table);
+    for (const [, , bytes] of this.#options.farParts.deadIn(table)) sum += bytes;
+    return Math.min(table.bytes, sum);
+  }
+
+  /** Whether the table holds nothing but dead far parts. It need not be read then. */
+  #isAllDead(table: TableMeta): boolean {
+    const dead = this.#options.farParts.deadIn(table);
+    return dead.reduce((sum, [, records]) => sum + records, 0) === table.recordCount;
+  }
+
+  async #removeAllDead(): Promise<void> {
+    await this.#options.tables.apply(({ levels }) => {
+      const removed = levels
+        .flat()
+        .filter((table) => this.#isAllDead(table))
+        .map(({ id }) => id);
+      return removed.length === 0 ? undefined : { added: [], removed };
+    });
   }
 
   #due(): CompactionPick | undefined {
@@ -221,6 +245,8 @@ export class Compactor {
   }
 
   #run(next: CompactionPick): Promise<void> {
+    if ([...next.upper, ...next.lower].some((table) => this.#isAllDead(table)))
+      return this.#removeAllDead();
     return next.kind === "move" ? this.#move(next) : this.#compact(next);
   }
 
@@ -245,7 +271,7 @@ export class Compactor {
       levels,
       tuning,
       hiddenRecords: (table) => this.#hiddenRecords(table, rangeDeletions),
-      deadBytes: (table) => this.#dead.of(table),
+      deadBytes: (table) => this.#deadBytes(table),
       replacedBytes: (table) => this.#dead.replacedBy(table),
       // A merge of everything frees the rest, too.
       space: this.#goesOn !== undefined && this.#space === "resting" ? "busy" : this.#space,
@@ -303,7 +329,7 @@ export class Compactor {
   }
 
   async #compact(chosen: CompactionPick): Promise<void> {
-    const { tables, deletions, tuning } = this.#options;
+    const { tables, deletions, farParts, tuning } = this.#options;
     const { state } = tables;
     const inputs = [...chosen.upper, ...chosen.lower];
     const { outputLevel } = chosen;
@@ -319,6 +345,7 @@ export class Compactor {
         replaced: this.#dead.inherited(inputs, state.levels),
         below: tablesBelow(state, outputLevel, inputs),
         rangeDeletions: state.rangeDeletions,
+        deadOwners: inputs.flatMap((table) => farParts.deadIn(table).map(([owner]) => owner)),
         cleanSequence: cleanAfterMerge(state.rangeDeletions, deletions.pending[0], inputs),
         // The order of level 0 is that of sequences.
         keepSequences: outputLevel === 0 ? EVERY_SLOT : deletions.coveredSlots(),

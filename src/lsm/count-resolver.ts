@@ -147,6 +147,19 @@ export class CountResolver {
     }
   }
 
+  /** Adds to `replaced` the newest record that the tables hold of a part, `weight` times. REQUIRES: as mayHold. */
+  noteReplacedPart(record: RecordView, replaced: ReplacedBytes, weight: number): void {
+    const position = positionOf(record.slot, record.hash);
+    this.#ask(record);
+    for (const run of this.#runs) {
+      const table = run.at(position);
+      if (table === undefined || !this.#reader(run, table).mayHold(this.#query)) continue;
+      if (!this.#holds(run, table, () => true)) continue;
+      replaced.add(table.id, (this.#found.valueEnd - this.#found.keyStart) * weight);
+      return;
+    }
+  }
+
   /** Fingerprints of a table that may hold the record's key, and not as a range deletion hides it: that frees it anyway. */
   #columnFor(run: RunCursor, table: TableMeta, record: RecordView): FingerprintColumn | undefined {
     if (!this.#reader(run, table).mayContain(record.slot, record.hash)) return undefined;
@@ -172,6 +185,9 @@ export class CountResolver {
     query.bytes = record.bytes;
     query.keyStart = record.keyStart;
     query.keyEnd = record.keyEnd;
+    query.subBytes = record.bytes;
+    query.subKeyStart = record.subKeyStart;
+    query.subKeyEnd = record.subKeyEnd;
     query.slot = record.slot;
     query.hash = record.hash;
     query.prefix = prefixOf(record.slot, record.hash);

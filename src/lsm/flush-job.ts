@@ -9,7 +9,7 @@
  */
 import { STORED_SLOT_COUNT } from "../base/database.ts";
 import { RecordType } from "../base/record.ts";
-import { ChunkFilter, chunkedVersion } from "./chunk-filter.ts";
+import { ChunkFilter, namedVersion } from "./chunk-filter.ts";
 import { CountResolver } from "./count-resolver.ts";
 import type { FlushSource } from "./flush.ts";
 import { SortedSources } from "./flush-sort.ts";
@@ -24,6 +24,9 @@ import { TableWriter } from "./table-writer.ts";
 const PARTITION_BYTES_MIN = 4 * 1024 * 1024;
 /** Keys of which a flush asks the tables how many bytes it has replaced; of more it takes a sample. */
 const REPLACED_KEYS_MAX = 32_768;
+/** A part this short stands for a page that was freed. One in so many is looked up in the tables. */
+const EMPTIED_BYTES_MAX = 16;
+const EMPTIED_STEP = 31;
 /** Records between two yields. */
 const SLICE_RECORDS = 65_536;
 /** The same where nothing is written, only counted. */
@@ -112,6 +115,7 @@ class Replacements {
   readonly #firstSequence: number;
   readonly #step: number;
   #count = 0;
+  #emptiedCount = 0;
 
   constructor(
     sources: readonly FlushSource[],
@@ -127,20 +131,24 @@ class Replacements {
 
   /** REQUIRES: ascending positions over all calls. */
   note(record: RecordView): void {
-    if (record.subKeyEnd !== record.subKeyStart) return;
-    // Few, and each of them may stand for as many bytes as all others.
-    if (record.type === RecordType.CHUNKED) {
-      const version = chunkedVersion(record);
-      // A value that was begun earlier: perhaps a part of it has changed, perhaps it took long to write.
-      const isOther =
-        version >= this.#firstSequence
-          ? undefined
-          : (older: RecordView) =>
-              older.type !== RecordType.CHUNKED || chunkedVersion(older) !== version;
-      this.#tables.noteReplaced(record, this.#replaced, 1, isOther);
-    } else if (this.#count++ % this.#step === 0) {
-      this.#tables.noteReplaced(record, this.#replaced, this.#step);
+    if (record.subKeyEnd !== record.subKeyStart) {
+      // Other parts are as long as those that they replace: merges are due by their own bytes.
+      const isEmptied = record.valueEnd - record.valueStart <= EMPTIED_BYTES_MAX;
+      if (isEmptied && ++this.#emptiedCount % EMPTIED_STEP === 0)
+        this.#tables.noteReplacedPart(record, this.#replaced, EMPTIED_STEP);
+      return;
     }
+    // Large values are few, and each of them may stand for as many bytes as all others.
+    if (record.type === RecordType.CHUNKED) this.#noteKey(record, 1);
+    else if (this.#count++ % this.#step === 0) this.#noteKey(record, this.#step);
+  }
+
+  #noteKey(record: RecordView, weight: number): void {
+    const version = namedVersion(record);
+    // Parts that were begun earlier: perhaps one of them has changed, perhaps they took long to write.
+    const isEarlier = version >= 0 && version < this.#firstSequence;
+    const isOther = isEarlier ? (older: RecordView) => namedVersion(older) !== version : undefined;
+    this.#tables.noteReplaced(record, this.#replaced, weight, isOther);
   }
 }
 

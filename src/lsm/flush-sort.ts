@@ -13,7 +13,10 @@
 import { assert } from "../base/assert.ts";
 import { compareBytes } from "../base/bytes.ts";
 import { SPACE_COUNT, spaceOfSlot } from "../base/database.ts";
+import { mergeSort } from "../base/merge-sort.ts";
+import { partNumberOf } from "../base/part-groups.ts";
 import {
+  CHUNK_SUB_KEY_BYTES,
   expiryAt,
   flagsAt,
   hashAt,
@@ -36,6 +39,8 @@ const RADIX = 1 << RADIX_BITS;
 const RADIX_MASK = RADIX - 1;
 /** Runs up to this length are sorted by insertion, longer ones (parts of large values) by merging. */
 const INSERTION_MAX = 12;
+/** A number of 33 bits and a place in a run of this length fit one double. */
+const NUMBERED_MAX = 2 ** 20;
 /** Records whose memory is fetched at once. */
 const BATCH = 32;
 const LINE_WORDS = 16;
@@ -219,27 +224,31 @@ export class SortedSources {
     }
   }
 
-  /** Bottom-up and stable. */
+  /**
+   * A long run is the parts of one version of one key as a rule. Sorted by their numbers first, they need one comparison of keys
+   * each. Both sorts are stable.
+   */
   #mergeSort(start: number, end: number): void {
-    const length = end - start;
-    let from = this.#order.slice(start, end);
-    let to = new Uint32Array(length);
-    for (let width = 1; width < length; width *= 2) {
-      for (let low = 0; low < length; low += 2 * width) {
-        const middle = Math.min(low + width, length);
-        const high = Math.min(low + 2 * width, length);
-        let a = low;
-        let b = middle;
-        for (let out = low; out < high; out++) {
-          const takeA = b >= high || (a < middle && this.#compare(from[a]!, from[b]!) <= 0);
-          to[out] = takeA ? from[a++]! : from[b++]!;
-        }
-      }
-      const swap = from;
-      from = to;
-      to = swap;
+    const run = this.#order.subarray(start, end);
+    if (run.length <= NUMBERED_MAX) {
+      const ranks = run.slice();
+      const places = new Float64Array(run.length);
+      for (let i = 0; i < run.length; i++) places[i] = this.#numberOf(ranks[i]!) * NUMBERED_MAX + i;
+      places.sort();
+      for (let i = 0; i < run.length; i++) run[i] = ranks[places[i]! % NUMBERED_MAX]!;
     }
-    this.#order.set(from, start);
+    mergeSort(run, (a, b) => this.#compare(a, b));
+  }
+
+  /** The number of a part plus 1; 0 for any other record. */
+  #numberOf(rank: number): number {
+    const arena = this.#arenaOf[rank]!;
+    const words = this.#words[arena]!;
+    const offset = this.#entryOf[rank]! & ~OFFSET_COUNT_UNKNOWN;
+    if (subKeyBytesAt(words, offset) !== CHUNK_SUB_KEY_BYTES) return 0;
+    return (
+      partNumberOf(this.#arenas[arena]!, keyStartAt(words, offset) + keyBytesAt(words, offset)) + 1
+    );
   }
 
   /** Order of two records of one prefix, without their sequences. */

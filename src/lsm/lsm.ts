@@ -16,6 +16,7 @@ import type { Space } from "./compaction-picker.ts";
 import { Compactor } from "./compactor.ts";
 import { runIfRoom } from "./disk-room.ts";
 import { type ExpirySummary, summarizeExpiry } from "./expiry-summary.ts";
+import { FarParts } from "./far-parts.ts";
 import type { FlushSource } from "./flush.ts";
 import type { RecordIterator } from "./iterator.ts";
 import { completeTuning, type LsmOptions, type LsmTuning } from "./lsm-options.ts";
@@ -76,6 +77,8 @@ export class Lsm {
   readonly #deletions = new RangeDeletionSet();
   readonly #compactor: Compactor;
   readonly sweeps: TableSweeps;
+  readonly farParts: FarParts;
+  #surveying: Promise<void> | undefined = undefined;
   #baseCounts: Float64Array;
   /** Range deletions that the next edit makes durable, ascending by sequence. */
   #committing: RangeDeletion[] = [];
@@ -99,7 +102,13 @@ export class Lsm {
     this.#baseCounts = countsOf(this.#tables.state);
     this.#deletions.setCommitted(this.#tables.state.rangeDeletions);
     this.sweeps = new TableSweeps(options, this.#tuning, this.#tables);
+    this.farParts = new FarParts({
+      tables: this.#tables,
+      seed: options.hashSeed,
+      prefetch: (queries) => this.prefetch(queries),
+    });
     this.#compactor = new Compactor({
+      farParts: this.farParts,
       tables: this.#tables,
       deletions: this.#deletions,
       ...options,
@@ -368,6 +377,15 @@ export class Lsm {
    */
   maintain(space: Space = "busy"): void {
     this.#compactor.maintain(space);
+    if (this.#closing) return;
+    this.#surveying ??= this.farParts
+      .survey()
+      ?.catch((error: Error) => this.#onError(error))
+      .finally(() => {
+        this.#surveying = undefined;
+        this.unpin();
+        this.#compactor.schedule();
+      });
   }
 
   /** Whether a merge is due that the disk has no room for. */
@@ -382,6 +400,7 @@ export class Lsm {
 
   /** Resolves when no merge is due, and all edits and removals of files are done. */
   async waitIdle(): Promise<void> {
+    if (this.#surveying !== undefined) await this.#surveying;
     await this.#compactor.idle();
     await this.#tables.settled();
   }
@@ -391,7 +410,7 @@ export class Lsm {
     assert(!this.#flushing, "no flush is in progress at close");
     if (this.#closing) return;
     this.#closing = true;
-    await Promise.allSettled([this.#compactor.close(), this.sweeps.running]);
+    await Promise.allSettled([this.#compactor.close(), this.sweeps.running, this.#surveying]);
     // The executor is told of tables that the last edits take away.
     await this.#tables.settled();
     await this.#options.executor.close();

@@ -72,6 +72,8 @@ export interface CompactionJob {
   readonly below: readonly TableMeta[];
   /** Committed ones: what they hide is dropped. */
   readonly rangeDeletions: readonly RangeDeletion[];
+  /** Names of owners whose far parts are dropped (far-parts.ts). */
+  readonly deadOwners?: readonly string[];
   /** Of the outputs: see TableMeta. */
   readonly cleanSequence: number;
   /** Per slot 1 where a range deletion is in force, committed or not: sequences are kept there. */

@@ -4,12 +4,16 @@
  * Memory: the write buffer, one block, and per record 4 bytes of filter input and 5 of fingerprint. Data blocks go
  * to the file as the write buffer fills; nothing of the table is valid before finish() has returned.
  */
+
 import { assert } from "../base/assert.ts";
 import { copyBytes } from "../base/bytes.ts";
 import type { File } from "../base/file-system.ts";
+import { partNumberOf, STRING_CHUNKS_MAX } from "../base/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES, RecordType } from "../base/record.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
 import { Uint32List } from "../base/uint32-list.ts";
 import { BlockBuilder, bodyBytes } from "./block.ts";
+import { FarPartCounter } from "./far-part-list.ts";
 import { buildFilter, filterMix, probesFor } from "./filter.ts";
 import {
   compareRecords,
@@ -29,6 +33,7 @@ import {
   encodeProperties,
   FOOTER_BYTES,
   type Footer,
+  partFilterHash,
   TABLE_BYTES_MAX,
   type TableOptions,
   type TableProperties,
@@ -65,6 +70,11 @@ export class TableBuilder {
   readonly #last = new RecordView();
   #lastBytes = new Uint8Array(1024);
   #lastPosition = -1;
+  readonly #farParts = new FarPartCounter();
+  readonly #partMixes = new Uint32List();
+  /** Whether a record belongs to a large collection. Chunks of strings are few, and need no entries in the filter. */
+  #hasPages = false;
+  #bodyBytes = 0;
   #recordCount = 0;
   #finished = false;
 
@@ -112,10 +122,21 @@ export class TableBuilder {
       const fingerprint = fingerprintOf(record.bytes, record.keyStart, record.keyEnd);
       this.#fingerprints.push(fingerprint | live);
       this.#fingerprintHashes.push(record.hash);
-    }
+      if (record.type === RecordType.PAGED) this.#hasPages = true;
+    } else this.#notePart(record, bytes);
+    this.#bodyBytes += bytes;
     this.#statistics.add(record, position);
     this.#remember(record, position);
     this.#recordCount++;
+  }
+
+  #notePart(record: RecordView, bytes: number): void {
+    const hash = partFilterHash(record.hash, record.bytes, record.subKeyStart, record.subKeyEnd);
+    this.#partMixes.push(filterMix(record.slot, hash));
+    const isNumbered = record.subKeyEnd - record.subKeyStart === CHUNK_SUB_KEY_BYTES;
+    if (isNumbered && partNumberOf(record.bytes, record.subKeyStart) >= STRING_CHUNKS_MAX)
+      this.#hasPages = true;
+    this.#farParts.add(record, bytes);
   }
 
   /** Writes what is left, the metadata and the footer, and syncs the file. REQUIRES: at least one record. */
@@ -126,11 +147,13 @@ export class TableBuilder {
     this.#closeBlock();
     this.#writeOutput();
     const dataBytes = this.#fileEnd;
+    if (this.#hasPages) for (const mix of this.#partMixes.view()) this.#mixes.push(mix);
     const filter = buildFilter(
       this.#mixes.view(),
       this.#mixes.length,
       this.#options.filterBitsPerKey,
     );
+    const farParts = this.#farParts.finish(dataBytes / this.#bodyBytes);
     const properties = {
       ...this.#statistics.finish(),
       blockCount: this.#firstPrefixes.length,
@@ -138,6 +161,7 @@ export class TableBuilder {
       level: this.#options.level,
       createdMs: this.#options.createdMs,
       ...(replaced !== undefined && { replaced }),
+      ...(this.#hasPages && { farParts, filtersParts: true }),
     };
     const sections = [
       this.#fingerprintSection(),
@@ -162,7 +186,8 @@ export class TableBuilder {
   /** Tables follow each other faster than the collector would find out. */
   #free(): void {
     freeBuffer(this.#output);
-    for (const list of [this.#fingerprints, this.#fingerprintHashes, this.#mixes]) list.free();
+    for (const list of [this.#fingerprints, this.#fingerprintHashes, this.#mixes, this.#partMixes])
+      list.free();
   }
 
   get #dataEnd(): number {

@@ -22,6 +22,7 @@ import {
   decodeProperties,
   FOOTER_BYTES,
   type Footer,
+  partFilterHash,
   TABLE_BYTES_MAX,
   type TableProperties,
   type TableSection,
@@ -145,6 +146,17 @@ export class TableReader implements BlockSource, HeldTable {
   /** Hot. False: the table holds no record of any key with this slot and order hash. */
   mayContain(slot: number, hash: number): boolean {
     return this.#filter.mayContain(slot, hash);
+  }
+
+  /** Hot. False: the table holds no record of the query's (key, sub-key). */
+  mayHold(query: KeyQuery): boolean {
+    const { slot, hash, subKeyStart, subKeyEnd } = query;
+    if (!this.#filter.mayContain(slot, hash)) return false;
+    if (subKeyStart === subKeyEnd || this.properties.filtersParts !== true) return true;
+    return this.#filter.mayContain(
+      slot,
+      partFilterHash(hash, query.subBytes, subKeyStart, subKeyEnd),
+    );
   }
 
   /**

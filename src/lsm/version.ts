@@ -78,7 +78,7 @@ export class Version {
     const position = positionOf(slot, hash);
     for (let run = 0; run < this.#runs.length; run++) {
       const reader = this.#tableAt(run, position);
-      if (reader === undefined || !reader.mayContain(slot, hash)) continue;
+      if (reader === undefined || !reader.mayHold(query)) continue;
       const status = reader.find(query, into);
       if (status !== FindStatus.ABSENT) return status;
     }
@@ -93,7 +93,7 @@ export class Version {
       const reader = this.#tableAt(run, position);
       if (reader !== undefined) readers.push(reader);
     }
-    return readers.filter((reader) => reader.mayContain(query.slot, query.hash));
+    return readers.filter((reader) => reader.mayHold(query));
   }
 
   /**

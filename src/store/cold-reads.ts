@@ -14,11 +14,15 @@
 import { uint48At } from "../base/bytes.ts";
 import { spaceOfSlot } from "../base/database.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { CHUNK_BYTES, CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../base/record.ts";
+import { partNumberOf, partVersionOf } from "../base/part-groups.ts";
+import { CHUNK_BYTES, RecordType, VERSION_BYTES } from "../base/record.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import { type KeyQuery, RecordView } from "../lsm/order-key.ts";
+import { partQuery } from "../lsm/part-query.ts";
 import type { ColdReadError } from "../lsm/table-iterator.ts";
+import { decodeRoot } from "./collections/root.ts";
 import { COLD_READ, type UnitWork } from "./interrupt.ts";
+import { isReadingOn, upcomingPages } from "./large/upcoming-pages.ts";
 import { ownQuery, type Records } from "./records.ts";
 import type { Rest } from "./rest.ts";
 import { SYNC_BYTES_MAX } from "./values.ts";
@@ -38,6 +42,8 @@ export class ColdReads {
   hasPins = false;
   /** #reads at the start of the current run. */
   #startReads = 0;
+  /** Number of the page that was missed last. */
+  #lastPage = -1;
 
   constructor(lsm: Lsm, records: Records, rest: Rest) {
     this.#lsm = lsm;
@@ -56,11 +62,18 @@ export class ColdReads {
     this.#lsm.pace.allowanceMicros = 0;
   }
 
-  /** Loads the blocks of the selection, which a run of the unit has missed, together with those of `keys`. */
-  loadSelected(keys: readonly Buffer[], work: UnitWork): Promise<void> {
+  /**
+   * Loads the blocks of the selection, which a run of the unit has missed, together with those of `keys`, and with the pages of
+   * `names` in the selected collection.
+   */
+  loadSelected(
+    keys: readonly Buffer[],
+    work: UnitWork,
+    names: Iterable<Uint8Array> = [],
+  ): Promise<void> {
     this.#noteMiss(work);
     // The selection borrows memory that may be reused between units.
-    return this.#rest.during(this.#loadFrom(ownQuery(this.#records.query), keys, work));
+    return this.#rest.during(this.#loadFrom(ownQuery(this.#records.query), keys, work, names));
   }
 
   /** Loads the block that an iterator has missed in a run of the unit. */
@@ -74,11 +87,17 @@ export class ColdReads {
     return this.#rest.during(this.#keeping(this.#lsm.prefetch(queries)));
   }
 
-  async #loadFrom(selected: KeyQuery, keys: readonly Buffer[], work: UnitWork): Promise<void> {
+  async #loadFrom(
+    selected: KeyQuery,
+    keys: readonly Buffer[],
+    work: UnitWork,
+    names: Iterable<Uint8Array>,
+  ): Promise<void> {
     const isPart = selected.subKeyEnd > selected.subKeyStart;
     const space = spaceOfSlot(selected.slot);
     this.#records.space = space;
     const queries = [selected, ...keys.map((key) => this.#records.queryOf(key))];
+    if (isPart) queries.push(...this.#pagesWith(selected, names));
     await this.#keeping(this.#lsm.prefetch(queries), work);
     // A command that has missed a second chunk reads whole values.
     if (!isPart || work.missedParts++ === 0) return;
@@ -118,6 +137,19 @@ export class ColdReads {
     return hits + misses;
   }
 
+  /** Queries for the pages that are likely to be read after the missed one. */
+  #pagesWith(missed: KeyQuery, names: Iterable<Uint8Array>): KeyQuery[] {
+    const found = this.#find(missed.bytes);
+    if (found?.type !== RecordType.PAGED) return [];
+    const root = decodeRoot(found.bytes, found.valueStart);
+    if (partVersionOf(missed.subBytes, missed.subKeyStart) !== root.version) return [];
+    const number = partNumberOf(missed.subBytes, missed.subKeyStart);
+    const pages = upcomingPages(root, number, names, isReadingOn(this.#lastPage, number));
+    this.#lastPage = number;
+    const key = this.#records.queryOf(Buffer.from(missed.bytes));
+    return pages.map((page) => partQuery(key, root.version, page));
+  }
+
   /** Queries for the chunks of the keys' values, except for values that are copied over several turns. */
   #partsOf(keys: readonly Uint8Array[]): KeyQuery[] {
     const parts: KeyQuery[] = [];
@@ -128,13 +160,9 @@ export class ColdReads {
       const length = uint48At(found.bytes, found.valueStart);
       const version = uint48At(found.bytes, found.valueStart + VERSION_BYTES);
       if (length > SYNC_BYTES_MAX) continue;
-      for (let index = 0; index * CHUNK_BYTES < length; index++) {
-        const subBytes = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
-        subBytes.writeUIntBE(version, 0, VERSION_BYTES);
-        subBytes.writeUInt32BE(index, VERSION_BYTES);
-        const part = ownQuery(this.#records.query);
-        parts.push(Object.assign(part, { subBytes, subKeyEnd: CHUNK_SUB_KEY_BYTES }));
-      }
+      const query = this.#records.queryOf(Buffer.from(key));
+      for (let index = 0; index * CHUNK_BYTES < length; index++)
+        parts.push(partQuery(query, version, index));
     }
     return parts;
   }
@@ -145,7 +173,8 @@ export class ColdReads {
     try {
       return this.#records.find(this.#view) ? this.#view : undefined;
     } catch (error) {
-      if (error === COLD_READ) return undefined;
+      // The unit meets the damage itself if it needs that block.
+      if (error === COLD_READ || error instanceof CorruptionError) return undefined;
       throw error;
     }
   }

@@ -133,6 +133,11 @@ export class UnitWork {
     this.#unwanted.push({ kind: "", value: { abandon: step } });
   }
 
+  /** Whether the next prepare() of this kind gets a result. */
+  hasPrepared(kind: string): boolean {
+    return this.results[this.next]?.kind === kind;
+  }
+
   /** Discards the results that this run has not taken. */
   dropRest(): void {
     this.#unwanted.push(...this.results.splice(this.next));

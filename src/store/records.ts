@@ -12,6 +12,7 @@
 import { copyBytes } from "../base/bytes.ts";
 import { hashInSpace, slotInSpace } from "../base/database.ts";
 import { type HashSeed, orderHash } from "../base/order-hash.ts";
+import { groupOffsetAt } from "../base/part-groups.ts";
 import {
   alignRecord,
   CHUNK_BYTES,
@@ -97,6 +98,8 @@ export class Records {
   readonly #undo: (() => void)[] = [];
   readonly #changes = new RecordChanges();
   #indexHash = 0;
+  /** The distance of the selection from its key's position (base/part-groups.ts). */
+  #groupOffset = 0;
   #hasWrites = false;
   #hasDeleted = false;
   /** `tag` when the open unit began. */
@@ -197,6 +200,7 @@ export class Records {
     query.hash = hash;
     query.slot = NO_SLOT;
     this.#indexHash = hash;
+    this.#groupOffset = 0;
   }
 
   copySelectedKey(): Buffer {
@@ -265,7 +269,17 @@ export class Records {
     query.subBytes = subBytes;
     query.subKeyStart = start;
     query.subKeyEnd = end;
-    this.#indexHash = start === end ? query.hash : indexHashOf(query);
+    this.#placeAt(groupOffsetAt(subBytes, start, end));
+  }
+
+  #placeAt(groupOffset: number): void {
+    const query = this.query;
+    if (groupOffset !== this.#groupOffset) {
+      query.hash = (query.hash + groupOffset - this.#groupOffset) >>> 0;
+      if (query.slot !== NO_SLOT) query.prefix = prefixOf(query.slot, query.hash);
+      this.#groupOffset = groupOffset;
+    }
+    this.#indexHash = query.subKeyStart === query.subKeyEnd ? query.hash : indexHashOf(query);
   }
 
   /** Whether the selection has a record, a tombstone included; `view` then shows the newest. */
@@ -278,11 +292,21 @@ export class Records {
       return true;
     }
     if (this.#deletionIndex > this.#pipeline.committed) this.tagAtLeast(this.#deletionIndex);
-    if (!this.tablesMayHoldKeys) return false;
+    if (!this.tablesMayHoldKeys) return this.#findNearKey(view);
     this.#needSlot();
     const status = this.#lsm.find(this.query, view);
     if (status === FindStatus.COLD) throw COLD_READ;
-    return status === FindStatus.FOUND;
+    return status === FindStatus.FOUND || this.#findNearKey(view);
+  }
+
+  /** Looks for a far part at the position of its key, where directories without groups have it. */
+  #findNearKey(view: RecordView): boolean {
+    const groupOffset = this.#groupOffset;
+    if (groupOffset === 0) return false;
+    this.#placeAt(0);
+    const isFound = this.find(view);
+    this.#placeAt(groupOffset);
+    return isFound;
   }
 
   /** Makes the batch's replies wait for frame `index`. */

@@ -11,8 +11,10 @@
  * here, since a version is a sequence of the log that it was begun in (base/record.ts): the first chunk of each gets the
  * sequence that it is written with, and the CHUNKED record keeps what the version was at the source.
  */
+
 import { assert } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
+import { groupOffsetAt } from "../base/part-groups.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   expiryAt,
@@ -33,6 +35,7 @@ import type { SlotRange } from "../base/slot-ranges.ts";
 import { isInParts, RecordView } from "../lsm/order-key.ts";
 import type { Log } from "../wal/log.ts";
 import { Refusal, SUSPENDED } from "./interrupt.ts";
+import { writeMarker } from "./large/staged-parts.ts";
 import {
   encodeSlotMoves,
   type ImportingSlots,
@@ -79,6 +82,8 @@ export class SlotData {
   readonly #parts: SlotDataParts;
   readonly #view = new RecordView();
   readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
+  /** The last version for which the current piece has written a marker. */
+  #markedVersion = 0;
 
   constructor(parts: SlotDataParts) {
     this.#parts = parts;
@@ -215,6 +220,7 @@ export class SlotData {
 
   #import(move: ImportingSlots, piece: SlotPiece): void {
     const versions = new Map(move.versions);
+    this.#markedVersion = 0;
     eachRecord(piece.records, (offset) =>
       this.#importRecord(move, piece.records, offset, versions),
     );
@@ -275,7 +281,12 @@ export class SlotData {
     const { keyEnd, valueStart, valueEnd } = place;
     const origin = bytes.readUIntBE(keyEnd, VERSION_BYTES);
     const version = this.#versionOf(origin, versions);
-    versions.set(origin, version);
+    if (version === records.nextSequence) versions.set(origin, version);
+    const isFar = groupOffsetAt(bytes, keyEnd, valueStart) !== 0;
+    if (isFar && versions.has(origin) && version !== this.#markedVersion) {
+      writeMarker(records, version);
+      this.#markedVersion = version;
+    }
     bytes.copy(this.#subKey, 0, keyEnd, valueStart);
     this.#subKey.writeUIntBE(version, 0, VERSION_BYTES);
     records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);

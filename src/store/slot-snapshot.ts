@@ -7,16 +7,12 @@
  *
  * A piece may contain writes that are not committed. It names the frame that must be committed before it may leave.
  */
-import {
-  CHUNK_BYTES,
-  CHUNK_SUB_KEY_BYTES,
-  CHUNKED_VALUE_BYTES,
-  RecordType,
-  VERSION_BYTES,
-} from "../base/record.ts";
+
+import { CHUNK_BYTES, CHUNKED_VALUE_BYTES, RecordType, VERSION_BYTES } from "../base/record.ts";
 import type { SlotRange } from "../base/slot-ranges.ts";
 import { isInParts, isLiveType, positionOf, RecordView } from "../lsm/order-key.ts";
 import { decodeRoot, partCount, partNumberAt, type Root } from "./collections/root.ts";
+import { findPart } from "./large/staged-parts.ts";
 import type { Records } from "./records.ts";
 import type { KeyScan, ScannedKey } from "./scan.ts";
 import { encodeRecord } from "./slot-records.ts";
@@ -25,6 +21,8 @@ import { encodeRecord } from "./slot-records.ts";
 const PAGE_KEYS = 128;
 /** Expired keys are moved, too. The receiver removes them. */
 const EVER = 0;
+/** The lookup of a part that is not there counts as so many bytes of a piece. */
+const MISSING_BYTES = 64;
 
 export interface SnapshotPiece {
   readonly records: Buffer;
@@ -67,7 +65,6 @@ export class SlotSnapshot {
   #pageEnd: number;
   readonly #large: LargeValue[] = [];
   readonly #view = new RecordView();
-  readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
 
   /** `from` is the position at which an earlier snapshot stopped. */
   constructor(
@@ -94,8 +91,9 @@ export class SlotSnapshot {
       pieces.push(...records);
       index = Math.max(index, tag);
     };
-    while (size < bytesMax && this.#slots.length > 0) {
-      if (this.#large.length > 0) await this.#readChunks(bytesMax - size, take);
+    let isFull = false;
+    while (!isFull && size < bytesMax && this.#slots.length > 0) {
+      if (this.#large.length > 0) isFull = await this.#readChunks(bytesMax - size, take);
       else await this.#readPage(bytesMax - size, take);
       if (this.#large.length === 0) this.#goOn();
     }
@@ -181,36 +179,34 @@ export class SlotSnapshot {
     return chunkCount * CHUNK_BYTES;
   }
 
-  /** Reads chunks of the first large value. The record of the key follows the last chunk. */
+  /** Reads chunks of the first large value. The record of the key follows the last chunk. Returns whether the piece is full. */
   async #readChunks(
     bytesMax: number,
     take: (records: readonly Buffer[], tag: number) => void,
-  ): Promise<void> {
+  ): Promise<boolean> {
     const { records, store } = this.#parts;
     const large = this.#large[0]!;
-    const count = Math.max(1, Math.ceil(bytesMax / CHUNK_BYTES));
-    const end = Math.min(large.chunkCount, large.nextChunk + count);
-    let found: Buffer[] = [];
+    const found: Buffer[] = [];
+    let size = 0;
     let tag = 0;
+    // A run that is interrupted keeps what it has read: the pieces need not show one moment.
     await store.runUnit(() => {
-      found = [];
       records.select(large.key, 0, large.key.length);
-      for (let chunk = large.nextChunk; chunk < end; chunk++) {
-        this.#subKey.writeUIntBE(large.version, 0, VERSION_BYTES);
-        const number = large.root === undefined ? chunk : partNumberAt(large.root, chunk);
-        this.#subKey.writeUInt32BE(number, VERSION_BYTES);
-        records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
-        if (!records.find(this.#view) || this.#view.type !== RecordType.CHUNK) continue;
-        found.push(encodeRecord(this.#view, Number.POSITIVE_INFINITY));
+      for (; large.nextChunk < large.chunkCount && size < bytesMax; large.nextChunk++) {
+        const { root, version, nextChunk } = large;
+        const part = findPart(records, version, root ? partNumberAt(root, nextChunk) : nextChunk);
+        if (part !== undefined) found.push(encodeRecord(part, Number.POSITIVE_INFINITY));
+        // The key may have been deleted, and millions of its pages be gone.
+        size += part === undefined ? MISSING_BYTES : found.at(-1)!.length;
       }
       records.tagNewest();
       tag = records.tag;
     });
-    large.nextChunk = end;
-    if (end === large.chunkCount) {
+    if (large.nextChunk === large.chunkCount) {
       found.push(large.shown);
       this.#large.shift();
     }
     take(found, tag);
+    return size >= bytesMax;
   }
 }

@@ -19,7 +19,7 @@ import { isLiveType, RecordView } from "../lsm/order-key.ts";
 import { ColdReadError } from "../lsm/table-iterator.ts";
 import type { Log } from "../wal/log.ts";
 import { ColdReads } from "./cold-reads.ts";
-import { copyParts, WRONG_TYPE } from "./collections/collection.ts";
+import { WRONG_TYPE } from "./collections/collection.ts";
 import { Collections } from "./collections/collections.ts";
 import { ROOT_ENCODING_OFFSET } from "./collections/root.ts";
 import type { CommitPipeline } from "./commit-pipeline.ts";
@@ -37,6 +37,7 @@ import {
   SEGMENT_FULL,
   UnitWork,
 } from "./interrupt.ts";
+import { Jobs } from "./large/jobs.ts";
 import { forceLarge, holdLarge } from "./large-hold.ts";
 import { PiecesFold } from "./pieces-fold.ts";
 import { type KeyBatch, Records } from "./records.ts";
@@ -47,14 +48,11 @@ import { SlotData } from "./slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { StoreStatistics } from "./store-statistics.ts";
 import { Stream } from "./streams/stream.ts";
-import type { TurnWork } from "./turn-work.ts";
 import { type Fold, SYNC_BYTES_MAX, Values } from "./values.ts";
 
 const NO_BYTES = Buffer.alloc(0);
 /** Most marks that DBSIZE resolves at once; the Worker resolves more of them. */
 const INLINE_MARKS_MAX = 256;
-/** Attempts at reading a collection over several turns, before it is read at once. */
-const TURN_ATTEMPTS_MAX = 2;
 
 /** The log as other folders see it: how far it is, and its frames. */
 export type LogView = Readonly<
@@ -110,6 +108,8 @@ export class Store {
   /** Hashes, lists, sets and sorted sets. */
   readonly collections: Collections;
   readonly stream: Stream;
+  /** Work on many elements, over several turns. */
+  readonly jobs: Jobs;
   /** The newest record of the selected key after a find() that was true. Valid until the next call. */
   readonly found = new RecordView();
   /** The batch's time: milliseconds since the epoch, never less than the log's clock. */
@@ -147,6 +147,16 @@ export class Store {
     const { clock, segmentBytes } = options;
     const access = { records: this.#records, values: this.#values, scan: this.#scan };
     this.slots = new SlotData({ ...access, log, moves, clock, store: this });
+    this.jobs = new Jobs({
+      records: this.#records,
+      values: this.#values,
+      collections: this.collections,
+      budget: options.largeBytes,
+      clock,
+      slotMoves: moves,
+      work: () => this.#work,
+      store: this,
+    });
     this.#unitValueBytesMax = Math.max(CHUNK_BYTES, Math.min(SYNC_BYTES_MAX, segmentBytes >> 2));
     this.nowMs = clock.wallMs();
     this.housekeeping = new Housekeeping(parts, this, this.#values);
@@ -339,9 +349,13 @@ export class Store {
     return this.#cold.loadBlock(interrupt, this.#work);
   }
 
-  /** Resolves COLD_READ. Loads the key that was missed together with `keysAfter`, the keys that the unit reads next. */
-  resolveCold(keysAfter: (missed: Buffer) => readonly Buffer[]): Promise<void> {
-    return this.#cold.loadSelected(keysAfter(this.#records.copySelectedKey()), this.#work);
+  /** Resolves COLD_READ. Loads the key that was missed together with `keysAfter`, the keys that the unit reads next, and the pages of `namesIn`. */
+  resolveCold(
+    keysAfter: (missed: Buffer) => readonly Buffer[],
+    namesIn?: (missed: Buffer) => Iterable<Uint8Array>,
+  ): Promise<void> {
+    const missed = this.#records.copySelectedKey();
+    return this.#cold.loadSelected(keysAfter(missed), this.#work, namesIn?.(missed));
   }
 
   /** Loads the blocks that `keys` will need, all together. */
@@ -509,18 +523,6 @@ export class Store {
     return this.#values.moves.unbroken(() => this.prepare(start, kind)).fold;
   }
 
-  /**
-   * Work on the selected key over several turns. Undefined: the key was written meanwhile, each time that it was tried. Another
-   * run of the unit gets what has the same `name`. REQUIRES: the unit has not written.
-   */
-  inTurns<T extends TurnWork>(name: string, begin: () => T): T | undefined {
-    const key = this.#records.copySelectedKey();
-    const start = () => this.#values.inTurns(key, begin());
-    const kind = `turns ${this.space} ${name} ${key.toString("latin1")}`;
-    const { moves } = this.#values;
-    return moves.unbrokenOf(TURN_ATTEMPTS_MAX, () => this.prepare(start, kind))?.fold;
-  }
-
   /** Writes value[start, end) for the selected key. `expiry` is in milliseconds since the epoch; 0 means never. Hot. */
   put(value: Uint8Array, start: number, end: number, expiry: number): void {
     const length = end - start;
@@ -575,16 +577,12 @@ export class Store {
     return bytes[valueStart + (type === RecordType.PAGED ? ROOT_ENCODING_OFFSET : 1)]!;
   }
 
-  /** Copies the found collection, with its expiry, to the key bytes[start, end) of a space, and selects both. */
-  copyCollection(bytes: Uint8Array, start: number, end: number, space = this.space): void {
-    const { type, expiry, bytes: source, valueStart, valueEnd } = this.found;
-    const value = Buffer.from(source.subarray(valueStart, valueEnd));
-    if (type === RecordType.PAGED) {
-      copyParts(this.#records, value, { bytes, start, end, space }, expiry);
-      return;
-    }
+  /** Copies the found collection, which is one page, with its expiry to a key of a space, and selects both. */
+  copyPacked(key: Buffer, space: number): void {
+    const { type, expiry, bytes, valueStart, valueEnd } = this.found;
+    const value = Buffer.from(bytes.subarray(valueStart, valueEnd));
     this.space = space;
-    this.select(bytes, start, end);
+    this.select(key, 0, key.length);
     this.#records.append(type, 0, value, 0, value.length, expiry);
   }
 

@@ -20,7 +20,7 @@ const WORTH_SHARE = 0.04;
 /** No survey if more segments are unflushed: they are flushed soon anyway. */
 const SEGMENTS_MAX = 8;
 
-type TidyingParts = Pick<StoreParts, "counts" | "log" | "lsm" | "segments">;
+type TidyingParts = Pick<StoreParts, "counts" | "log" | "lsm" | "memtable" | "segments">;
 
 export class Tidying {
   readonly #parts: TidyingParts;
@@ -94,9 +94,18 @@ export class Tidying {
     const { counts, segments } = this.#parts;
     if (counts.unresolved > 0) await segments.countKeys();
     if (segments.unflushed.length > SEGMENTS_MAX) return;
-    const bytes = await segments.replacedBytes();
+    const bytes = (await segments.replacedBytes()) + this.#replacedFarBytes;
     const isGain = bytes > 2 * segments.unflushedBytes;
     if (isGain && (space === "short" || this.#isWorth(bytes))) segments.flushAll();
+  }
+
+  get #replacedFarBytes(): number {
+    const { lsm, memtable } = this.#parts;
+    return lsm.farParts.bytesReplacedBy((query, into) => {
+      const position = memtable.find(query, query.hash);
+      if (position !== 0) memtable.view(position, into);
+      return position !== 0;
+    });
   }
 
   #isWorth(bytes: number): boolean {

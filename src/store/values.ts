@@ -18,12 +18,12 @@ import {
   RecordType,
 } from "../base/record.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
-import { isInParts, isLiveType, RecordView } from "../lsm/order-key.ts";
+import { namedVersion } from "../lsm/chunk-filter.ts";
+import { isLiveType, RecordView } from "../lsm/order-key.ts";
 import { Refusal } from "./interrupt.ts";
-import { type LargeMove, LargeMoves } from "./large-moves.ts";
+import { type FurtherKeys, type LargeMove, LargeMoves } from "./large-moves.ts";
 import type { UnnamedValue } from "./orphaned-chunks.ts";
 import type { Records } from "./records.ts";
-import type { TurnWork } from "./turn-work.ts";
 
 /** Longer values are moved in slices of this size, one per turn of the event loop. */
 export const SYNC_BYTES_MAX = 1 << 20;
@@ -205,7 +205,7 @@ export class Values {
     const name = qualifiedKey(space, key.toString("latin1"));
     // The work that hides an abandoned value may write the key, which would break this attempt, too.
     await this.#hiding.get(name);
-    const move = this.#beginMove([key], space);
+    const move = this.beginMove([key], space);
     const { version, checksum, count } = await this.#stageOnce(move, key, pieces);
     // Pieces from the client are the same objects in every run. Copies are new objects, so their checksum is compared.
     const source = new WeakRef(pieces);
@@ -230,17 +230,21 @@ export class Values {
    */
   async hideStaged({ space, key, version, count }: UnnamedValue): Promise<void> {
     const found = new RecordView();
-    for (let index = 0, isExposed = true; isExposed && index < count; index += EMPTIED_PER_UNIT) {
+    let index = 0;
+    let isExposed = false;
+    const hide = (): void => {
+      const exists = this.#records.find(found) && isLiveType(found.type);
+      if (exists && namedVersion(found) >= version) return;
+      isExposed = exists && found.type === RecordType.CHUNKED;
+      if (isExposed) this.#emptyChunks(version, index, Math.min(count, index + EMPTIED_PER_UNIT));
+      else if (exists) this.setExpiry(found, found.expiry);
+      else this.#records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
+    };
+    do {
       isExposed = false;
-      await this.#effects.runAside(space, key, () => {
-        const exists = this.#records.find(found) && isLiveType(found.type);
-        const isChunked = exists && isInParts(found.type);
-        isExposed = isChunked && uint48At(found.bytes, found.valueStart + 6) < version;
-        if (isExposed) this.#emptyChunks(version, index, Math.min(count, index + EMPTIED_PER_UNIT));
-        else if (!exists) this.#records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
-        else if (!isChunked) this.setExpiry(found, found.expiry);
-      });
-    }
+      await this.#effects.runAside(space, key, hide);
+      index += EMPTIED_PER_UNIT;
+    } while (isExposed && index < count);
   }
 
   #emptyChunks(version: number, start: number, end: number): void {
@@ -254,7 +258,7 @@ export class Values {
     range: { from: number; to: number },
     fold: T,
   ): Promise<FoldedValues<T>> {
-    const move = this.#beginMove(keys);
+    const move = this.beginMove(keys);
     const scratch = Buffer.allocUnsafeSlow(SYNC_BYTES_MAX);
     let place: Place = { index: 0, at: range.from };
     while (place.index < keys.length && !move.isBroken) {
@@ -276,29 +280,6 @@ export class Values {
     return { move, fold, abandon };
   }
 
-  /** Work on one key, a unit and a turn at a time. */
-  async inTurns<T extends TurnWork>(key: Buffer, work: T): Promise<FoldedValues<T>> {
-    const move = this.#beginMove([key]);
-    for (let isDone = false; !isDone && !move.isBroken; ) {
-      await this.#effects.runUnit(() => {
-        this.#records.space = move.space;
-        // It may hold anything now.
-        if (move.isBroken) return;
-        this.#records.select(key, 0, key.length);
-        work.read();
-      });
-      if (move.isBroken) break;
-      isDone = await work.keep();
-      await this.#effects.nextTurn();
-    }
-    if (move.isBroken) work.discard();
-    const abandon = () => {
-      this.moves.end(move);
-      work.discard();
-    };
-    return { move, fold: work, abandon };
-  }
-
   /** Does the same at once, with the values that the open unit sees. Selects the last key. */
   foldNow(keys: readonly Buffer[], range: { from: number; to: number }, fold: Fold): void {
     const scratch = Buffer.allocUnsafeSlow(SYNC_BYTES_MAX);
@@ -310,9 +291,14 @@ export class Values {
     }
   }
 
-  #beginMove(keys: readonly Buffer[], space = this.#records.space): LargeMove {
+  /** Begins to watch keys for writes. */
+  beginMove(
+    keys: readonly Buffer[],
+    space = this.#records.space,
+    further?: FurtherKeys,
+  ): LargeMove {
     this.#effects.hookWrites();
-    return this.moves.begin(keys, space);
+    return this.moves.begin(keys, space, further);
   }
 
   async #stageOnce(

@@ -2,19 +2,17 @@
  * Slots that move between two real stores, piece by piece, while clients write at the source: what has arrived is what is
  * there, and the source shows nothing of it any more.
  */
+
 import { expect, test } from "bun:test";
 import { freeBuffer } from "../../src/base/slab-pool.ts";
 import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
-import { PREPARING, UnitWork } from "../../src/store/interrupt.ts";
-import type { SlotMove } from "../../src/store/slot-moves.ts";
-import { areRecords, filterFrames, recordBytesOf } from "../../src/store/slot-records.ts";
+import { UnitWork } from "../../src/store/interrupt.ts";
+import { recordBytesOf } from "../../src/store/slot-records.ts";
 import type { Store } from "../../src/store/store.ts";
 import { seededRandom } from "../support/crash-states.ts";
-import { partsOf } from "../support/store-parts.ts";
+import { MOVE, Mover, PIECE_BYTES, tryUnit } from "./slot-mover.ts";
 import { StoreFixture } from "./store-support.ts";
 
-const MOVE = "m".repeat(40);
-const PIECE_BYTES = 200 * 1024;
 const TIMEOUT_MS = 600_000;
 const LARGE = 100_000;
 
@@ -28,27 +26,6 @@ function keyIn(slot: number, index: number): Buffer {
 function put(store: Store, key: Buffer, value: Uint8Array, expiry = 0): void {
   store.select(key, 0, key.length);
   store.put(value, 0, value.length, expiry);
-}
-
-/** Runs a unit as a session does, up to where it must wait, and waits. Whether it has ended. */
-async function tryUnit(
-  store: Store,
-  work: UnitWork,
-  action: (store: Store) => void,
-): Promise<boolean> {
-  store.beginBatch();
-  store.beginUnit(work);
-  try {
-    action(store);
-    store.endUnit();
-    return true;
-  } catch (error) {
-    store.abortUnit();
-    if (error === PREPARING) await work.finish();
-    else if (store.isInterrupt(error)) await store.resolve(error);
-    else throw error;
-    return false;
-  }
 }
 
 /** Every key that can be seen, with its value and expiry. */
@@ -100,80 +77,6 @@ test("pieces of a slot's keys are no larger than asked for, but for their last k
   expect(Math.max(...sizes)).toBeLessThan(PIECE_BYTES + value.length + 100);
   await fixture.close();
 });
-
-/** One step of a move, as the source's and the destination's writers would do it. False: nothing is left to be sent. */
-class Mover {
-  readonly slots: { start: number; end: number }[];
-  readonly #source: StoreFixture;
-  readonly #target: StoreFixture;
-  #snapshot: ReturnType<Store["slots"]["snapshot"]> | undefined;
-
-  constructor(source: StoreFixture, target: StoreFixture, slot: number) {
-    this.#source = source;
-    this.#target = target;
-    this.slots = [{ start: slot, end: slot }];
-  }
-
-  get #state() {
-    return this.#target.store.slots.moves.importing(MOVE)!;
-  }
-
-  /** A writer of the source has died: another one goes on from what the destination has. */
-  forget(): void {
-    this.#snapshot = undefined;
-  }
-
-  async step(sourceClockMs?: number): Promise<boolean> {
-    const { pieces, resume } = this.#state;
-    if (resume?.phase === "log") return await this.#sendLog(pieces, resume, sourceClockMs);
-    const { store } = this.#source;
-    const index = resume?.index ?? store.committed;
-    this.#snapshot ??= store.slots.snapshot(this.slots, resume);
-    const piece = await this.#snapshot.next(PIECE_BYTES);
-    await this.#send(
-      pieces,
-      piece.records,
-      piece.next === undefined
-        ? { phase: "log", index, skip: 0 }
-        : { phase: "keys", index, ...piece.next },
-    );
-    return true;
-  }
-
-  async #sendLog(
-    number: number,
-    place: { index: number; skip: number },
-    sourceClockMs: number | undefined,
-  ): Promise<boolean> {
-    const { log } = partsOf(this.#source.store);
-    const frames = await log.readFrames(place.index + 1, log.writtenIndex, PIECE_BYTES);
-    const found =
-      frames === undefined
-        ? { records: Buffer.alloc(0), index: place.index, skip: place.skip }
-        : filterFrames(frames.bytes, place, this.slots, PIECE_BYTES);
-    const isLast = found.index === log.writtenIndex;
-    const { records, index, skip } = found;
-    const resume = { phase: "log", index, skip } as const;
-    await this.#send(number, records, resume, isLast ? sourceClockMs : undefined);
-    return !isLast;
-  }
-
-  async #send(
-    number: number,
-    bytes: Buffer,
-    resume: NonNullable<Extract<SlotMove, { kind: "importing" }>["resume"]>,
-    sourceClockMs?: number,
-  ): Promise<void> {
-    const records = recordBytesOf(bytes);
-    expect(areRecords(records, this.slots)).toBe(true);
-    const { slots } = this.#target.store;
-    const before = slots.moves.importing(MOVE)!.chain;
-    const piece = { number, before, records, resume, sourceClockMs };
-    expect(await slots.importPiece(MOVE, { ...piece, before: "1" })).toBeUndefined();
-    expect(await slots.importPiece(MOVE, piece)).toBeDefined();
-    expect(await slots.importPiece(MOVE, piece)).toBeUndefined();
-  }
-}
 
 /** Random writes of one slot's keys, large values among them. */
 async function write(fixture: StoreFixture, slot: number, random: () => number): Promise<void> {

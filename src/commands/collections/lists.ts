@@ -1,4 +1,5 @@
 /** Lists, without the blocking commands (https://redis.io/docs/latest/commands/?group=list). */
+
 import { equalBytes } from "../../base/bytes.ts";
 import {
   integerArgument,
@@ -11,6 +12,7 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { List } from "../../store/collections/list.ts";
 import { countLookup } from "../strings/strings.ts";
 import { collectionKeysFit, countToPop, reselect, selectCollection } from "./collections.ts";
+import { keepOnly } from "./large-changes.ts";
 import { replyRange } from "./long-replies.ts";
 
 const NO_SUCH_KEY = "ERR no such key";
@@ -139,10 +141,11 @@ const ltrim = (context: CommandContext): void => {
   if (list === undefined) return;
   if (list.exists) {
     const { from, to } = rangeOf(context, list.count);
-    const isChanged = to - from < list.count;
-    list.remove(to, list.count - to);
-    list.remove(0, from);
-    if (isChanged) list.save();
+    if (to - from < list.count && !keepOnly(context, list.count, [{ from, to }])) {
+      list.remove(to, list.count - to);
+      list.remove(0, from);
+      list.save();
+    }
   }
   context.reply.ok();
 };

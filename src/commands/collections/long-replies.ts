@@ -1,128 +1,110 @@
 /**
- * Replies that show very many elements of one collection. They are encoded some at a time, over several turns, into memory of
- * the budget for large values: so other clients are served in between. A write of the key meanwhile makes the work begin anew, and
- * after two attempts the reply is made at once.
+ * Runs the job of a command (store/large/jobs.ts), and makes replies of very many elements. These are encoded some at a time into
+ * memory of the budget for large values.
  */
 import { SlabWriter } from "../../base/slab-pool.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
-import type { HashedPlace } from "../../store/collections/hashed-pages.ts";
-import { holdLarge } from "../../store/large-hold.ts";
-import type { TurnWork } from "../../store/turn-work.ts";
+import type { Job, Outlet, Steps } from "../../store/large/job.ts";
+import { type JobPlan, LONG_ELEMENTS } from "../../store/large/jobs.ts";
 
-/** Fewer elements are replied at once. */
-const COUNT_MIN = 4096;
-/** Elements of one turn, unless their bytes end it before: about a millisecond. */
-const TURN_ELEMENTS = 1024;
-const TURN_BYTES = 256 * 1024;
-/** Every client may have so much waiting. */
-const BYTES_FREE = 1 << 20;
-const LINE_END_BYTES = 2;
+const STEP_BYTES = 128 * 1024;
 
-interface Elements {
-  readonly count: number;
-  /** Where its show() is; another object that shows the same collection can go on from there. */
-  place?: HashedPlace;
+/** Returns a copy of the key at argument `index`: a job outlives the bytes of its request. */
+export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
+  Buffer.from(request.bytes.subarray(request.starts[index]!, request.ends[index]!));
+
+/** Returns the result of a job for the current command. Collections that the command has opened are not valid afterwards. */
+export function runJob<T>({ store, client, request }: CommandContext, plan: JobPlan<T>): T {
+  const name = (): string => {
+    let hash = 0n;
+    for (let index = 0; index < request.count; index++)
+      for (const piece of request.pieces(index)) hash = Bun.hash.xxHash64(piece, hash);
+    return `${hash}`;
+  };
+  return store.jobs.run(plan, { name, isGone: () => client.isClosed });
+}
+
+/** The elements of a reply, without its header. */
+export class LongReply implements Outlet {
+  readonly #job: Job;
+  readonly #slabs: SlabWriter;
+  /** Takes the next elements. */
+  readonly writer = new ReplyWriter();
+  /** Elements so far. The user of the writer counts them. */
+  count = 0;
+  /** The number of elements in the end, if it is known. */
+  expectedCount = 0;
+
+  constructor(job: Job, protocol: 2 | 3) {
+    this.#job = job;
+    this.#slabs = new SlabWriter(job.parts.budget.slabs, job.slabs);
+    this.writer.protocol = protocol;
+  }
+
+  get isFull(): boolean {
+    return this.writer.length >= STEP_BYTES;
+  }
+
+  *flush(): Steps {
+    const { buffer, length } = this.writer;
+    if (this.#slabs.pieces.length === 0 && this.expectedCount > 0)
+      yield* this.#job.reserve((length * this.expectedCount) / this.count, 1);
+    this.#job.use(length);
+    // A piece is sent before the byte that follows it, so the last byte is never part of one.
+    this.#slabs.write(buffer, 0, length - 1);
+    buffer[0] = buffer[length - 1]!;
+    this.writer.length = 1;
+    yield;
+  }
+
+  /** All bytes so far. */
+  get pieces(): Buffer[] {
+    return [...this.#slabs.pieces, this.writer.buffer.subarray(0, this.writer.length)];
+  }
+
+  appendTo(reply: ReplyWriter): void {
+    for (const piece of this.#slabs.pieces) reply.rawPiece(piece);
+    reply.raw(this.writer.buffer.subarray(0, this.writer.length));
+    // The result of a job in turns is used again if the unit is interrupted.
+    if (!this.#job.isInTurns) this.writer.truncate(0);
+  }
 }
 
 interface Range<T> {
   readonly from: number;
   readonly to: number;
-  /** The collection of the selected key. */
+  /** Opens the collection of the selected key. */
   open(): T;
-  /** Replies the element at `index`. */
+  /** Replies the element at `index`. Looks it up before it writes anything. */
   write(reply: ReplyWriter, elements: T, index: number): void;
 }
 
-class EncodedRange<T extends Elements> implements TurnWork {
-  readonly #context: CommandContext;
-  readonly #range: Range<T>;
-  readonly #slabs: Buffer[] = [];
-  readonly #writer: SlabWriter;
-  /** What the current turn has encoded, up to the element before `#next`. */
-  readonly #encoded = new ReplyWriter();
-  #next: number;
-  #at: number;
-  #place: HashedPlace | undefined = undefined;
-  #nextPlace: HashedPlace | undefined = undefined;
-  #bytes = 0;
-
-  constructor(context: CommandContext, range: Range<T>) {
-    this.#context = context;
-    this.#range = range;
-    this.#writer = new SlabWriter(context.store.largeBytes.slabs, this.#slabs);
-    this.#at = this.#next = range.from;
-    this.#encoded.protocol = context.reply.protocol;
-  }
-
-  /** May run again from its start. */
-  read(): void {
-    const { open, write, to } = this.#range;
-    const elements = open();
-    if (this.#place !== undefined) elements.place = this.#place;
-    const encoded = this.#encoded;
-    encoded.length = 0;
-    this.#next = to;
-    // It has expired: the command will see that, too.
-    if (elements.count < to) return;
-    const end = Math.min(to, this.#at + TURN_ELEMENTS);
-    let index = this.#at;
-    for (; index < end && encoded.length < TURN_BYTES; index++) write(encoded, elements, index);
-    this.#next = index;
-    this.#nextPlace = elements.place;
-  }
-
-  async keep(): Promise<boolean> {
-    const { from, to } = this.#range;
-    const { buffer, length } = this.#encoded;
-    this.#at = this.#next;
-    this.#place = this.#nextPlace;
-    const isDone = this.#at === to || this.#context.client.isClosed;
-    this.#bytes += length;
-    await this.#hold(Math.ceil((this.#bytes * (to - from)) / (this.#at - from)));
-    // A piece is sent before the byte that follows it: the end stays in the client's own buffer.
-    this.#writer.write(buffer, 0, isDone ? Math.max(0, length - LINE_END_BYTES) : length);
-    return isDone;
-  }
-
-  /** Takes memory for a reply that is likely to have `bytes`. */
-  async #hold(bytes: number): Promise<void> {
-    const { store, client } = this.#context;
-    const missing = bytes - BYTES_FREE - client.work.heldBytes;
-    // Guesses differ a little from turn to turn.
-    if (missing > 0) await holdLarge(store.largeBytes, client.work, missing + (bytes >> 4));
-  }
-
-  reply(): void {
-    const { client, reply } = this.#context;
-    client.work.own(this.#slabs.splice(0), true);
-    for (const piece of this.#writer.pieces) reply.rawPiece(piece);
-    reply.crlf();
-  }
-
-  discard(): void {
-    this.#writer.pieces.length = 0;
-    this.#context.store.largeBytes.slabs.giveAll(this.#slabs);
-  }
+/** Replies elements [from, to) of `elements`, the collection of the key at argument 1. */
+export function replyRange<T>(context: CommandContext, elements: T, range: Range<T>): void {
+  const { reply } = context;
+  const { from, to, write } = range;
+  if (to - from >= LONG_ELEMENTS) replyLongRange(context, range);
+  else for (let index = from; index < to; index++) write(reply, elements, index);
 }
 
-/** Replies elements [from, to) of `elements`, the collection of the key at argument 1. */
-export function replyRange<T extends Elements>(
-  context: CommandContext,
-  elements: T,
-  range: Range<T>,
-): void {
-  const { client, reply, store } = context;
-  const { from, to, write } = range;
-  // A transaction is one step.
-  const isLong = to - from >= COUNT_MIN && client.transaction === undefined;
-  const begin = () => new EncodedRange(context, range);
-  const encoded = isLong ? store.inTurns(`${from} ${to}`, begin) : undefined;
-  if (encoded !== undefined) {
-    encoded.reply();
-    store.tagNewest();
-    return;
+function replyLongRange<T>(context: CommandContext, range: Range<T>): void {
+  const { from, to } = range;
+  const { protocol } = context.reply;
+  const key = keyAt(context, 1);
+  function* steps(job: Job): Steps<LongReply> {
+    const long = new LongReply(job, protocol);
+    long.expectedCount = to - from;
+    const open = (): T => {
+      job.select(key);
+      return range.open();
+    };
+    const visit = (elements: T, index: number): void => {
+      range.write(long.writer, elements, index);
+      long.count++;
+    };
+    yield* job.each({ from, to, open, visit }, long);
+    return long;
   }
-  // Other clients keep writing it, or it is short.
-  for (let index = from; index < to; index++) write(reply, elements, index);
+  runJob(context, { sources: [key], size: to - from, steps }).appendTo(context.reply);
 }

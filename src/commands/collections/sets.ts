@@ -1,6 +1,6 @@
 /** Sets (https://redis.io/docs/latest/commands/?group=set). */
 
-import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { MemberSet } from "../../store/collections/set.ts";
 import { countLookup } from "../strings/strings.ts";
@@ -17,10 +17,7 @@ import {
 } from "./collections.ts";
 import { replyRange } from "./long-replies.ts";
 import { randomNumbers } from "./random.ts";
-
-const NO_KEYS = "ERR numkeys should be greater than 0";
-const TOO_MANY_KEYS = "ERR Number of keys can't be greater than number of args";
-const NEGATIVE_LIMIT = "ERR LIMIT can't be negative";
+import { SET_OPERATION_HANDLERS } from "./set-operations.ts";
 
 /** Returns the set at argument 1. Undefined: an error has been replied. */
 const setOf = (context: CommandContext): MemberSet | undefined =>
@@ -183,113 +180,6 @@ const sscan = (context: CommandContext): void => {
   if (set !== undefined) replyScan(context, set, cursor);
 };
 
-/** Returns the sets at arguments [first, end). keep() lets each stay valid while the next one is looked up. */
-const setsOf = (context: CommandContext, first: number, end: number): MemberSet[] => {
-  const sets: MemberSet[] = [];
-  for (let index = first; index < end; index++) {
-    reselect(context, index);
-    const set = context.store.collections.set();
-    set.keep();
-    sets.push(set);
-  }
-  return sets;
-};
-
-type Visit = (bytes: Uint8Array, start: number, end: number) => void;
-
-/** Calls `visit` with each member of `set` for which `takes` returns true. */
-const eachMember = (
-  set: MemberSet,
-  visit: Visit,
-  takes: (bytes: Uint8Array, start: number, end: number) => boolean,
-): void => {
-  for (let index = 0; index < set.count; index++) {
-    set.show(index);
-    const { bytes, from, to } = set;
-    if (takes(bytes, from, to)) visit(bytes, from, to);
-  }
-};
-
-/** Visits the members that are in all sets, in the order of the smallest set. */
-const intersection = (sets: readonly MemberSet[], visit: Visit): void => {
-  const [smallest, ...others] = [...sets].sort((a, b) => a.count - b.count);
-  eachMember(smallest!, visit, (bytes, from, to) =>
-    others.every((each) => each.has(bytes, from, to)),
-  );
-};
-
-/** Visits the members of the first set that are in none of the others. */
-const difference = ([first, ...others]: readonly MemberSet[], visit: Visit): void => {
-  eachMember(first!, visit, (bytes, from, to) => !others.some((each) => each.has(bytes, from, to)));
-};
-
-/** Visits the members of all sets, each once. */
-const union = (sets: readonly MemberSet[], visit: Visit): void => {
-  for (const [at, set] of sets.entries()) {
-    const earlier = sets.slice(0, at);
-    eachMember(set, visit, (bytes, from, to) => !earlier.some((each) => each.has(bytes, from, to)));
-  }
-};
-
-type Operation = (sets: readonly MemberSet[], visit: Visit) => void;
-
-const combined =
-  (operation: Operation) =>
-  (context: CommandContext): void => {
-    const { request, reply } = context;
-    if (!collectionKeysFit(context, 1, request.count)) return;
-    const members: Buffer[] = [];
-    operation(setsOf(context, 1, request.count), (bytes, start, end) => {
-      members.push(Buffer.from(bytes.subarray(start, end)));
-    });
-    reply.set(members.length);
-    for (const member of members) reply.bulkBytes(member);
-  };
-
-const stored =
-  (operation: Operation) =>
-  (context: CommandContext): void => {
-    const { store, request, reply } = context;
-    if (!collectionKeysFit(context, 1, request.count)) return;
-    const sets = setsOf(context, 2, request.count);
-    reselect(context, 1);
-    const target = store.collections.newSet();
-    operation(sets, (bytes, start, end) => target.add(bytes, start, end));
-    target.save();
-    reply.integer(target.count);
-  };
-
-const sintercard = (context: CommandContext): void => {
-  const { request, reply } = context;
-  const count = integerArgument(request, 1);
-  if (!(count > 0)) {
-    reply.error(NO_KEYS);
-    return;
-  }
-  if (count > request.count - 2) {
-    reply.error(TOO_MANY_KEYS);
-    return;
-  }
-  let limit = 0;
-  for (let index = 2 + count; index < request.count; index += 2) {
-    if (!isWord(request, index, "limit") || index + 1 === request.count) {
-      reply.error(SYNTAX_ERROR);
-      return;
-    }
-    limit = integerArgument(request, index + 1);
-    if (!(limit >= 0)) {
-      reply.error(NEGATIVE_LIMIT);
-      return;
-    }
-  }
-  if (!collectionKeysFit(context, 2, 2 + count)) return;
-  let found = 0;
-  intersection(setsOf(context, 2, 2 + count), () => {
-    found++;
-  });
-  reply.integer(limit === 0 ? found : Math.min(limit, found));
-};
-
 export const SET_HANDLERS: Handlers = {
   sadd,
   srem,
@@ -301,11 +191,5 @@ export const SET_HANDLERS: Handlers = {
   srandmember,
   spop,
   sscan,
-  sintercard,
-  sinter: combined(intersection),
-  sinterstore: stored(intersection),
-  sdiff: combined(difference),
-  sdiffstore: stored(difference),
-  sunion: combined(union),
-  sunionstore: stored(union),
+  ...SET_OPERATION_HANDLERS,
 };

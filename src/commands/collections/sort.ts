@@ -3,16 +3,39 @@
  * themselves or by the values of other keys.
  */
 
+import { integerAt } from "../../base/integer.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { WRONG_TYPE } from "../../store/collections/collection.ts";
 import { PageContent } from "../../store/collections/page.ts";
-import { collectionKeysFit, parseDouble, reselect } from "./collections.ts";
+import { CommandError } from "../../store/interrupt.ts";
+import { ListBuilder } from "../../store/large/builders.ts";
+import { ELEMENT_BYTES } from "../../store/large/copy.ts";
+import { type ElementSink, JobElement, Relay } from "../../store/large/element.ts";
+import { ElementSorter } from "../../store/large/element-sorter.ts";
+import type { Job, Outlet, Steps } from "../../store/large/job.ts";
+import type { Store } from "../../store/store.ts";
+import { collectionKeysFit, parseDouble } from "./collections.ts";
+import {
+  type IndexRange,
+  type JobSource,
+  openSource,
+  readSource,
+  type SourceElements,
+  showElement,
+  sourceAt,
+} from "./job-sources.ts";
+import { keyAt, LongReply, runJob } from "./long-replies.ts";
 
-const NOT_NUMBERS = "ERR One or more scores can't be converted into double";
+const NOT_NUMBERS = new CommandError("ERR One or more scores can't be converted into double");
 const BY_IN_CLUSTER = "ERR BY option of SORT denied in cluster mode.";
 const GET_IN_CLUSTER = "ERR GET option of SORT denied in cluster mode.";
 const STAR = 0x2a;
+const CONTENTS = [PageContent.LIST, PageContent.SET, PageContent.SORTED_SET];
+const NO_BYTES = Buffer.alloc(0);
+/** So many bytes of a text are compared as one number. */
+const ORDER_BYTES = 6;
+/** Bytes of elements whose GET patterns are looked up together. */
+const LOOKUP_BYTES = 32 * 1024;
 
 interface Options {
   isDescending: boolean;
@@ -27,12 +50,14 @@ interface Options {
   target: number;
 }
 
-interface Entry {
-  readonly element: Buffer;
-  readonly weight: number;
-  /** The value that ALPHA compares; undefined if its key does not exist. */
-  readonly text: Buffer | undefined;
+interface Sorting {
+  readonly store: Store;
+  readonly source: JobSource;
+  readonly options: Options;
 }
+
+/** Takes the values of the result; undefined stands for one that GET has not found. */
+type Output = (value: JobElement | undefined) => void;
 
 /** Reads an option that has no value. Returns whether the argument at `index` is one. */
 const readFlag = ({ request }: CommandContext, options: Options, index: number): boolean => {
@@ -94,33 +119,8 @@ const optionsOf = (context: CommandContext, mayStore: boolean): Options | string
   return options;
 };
 
-/** Returns the elements of the key at argument 1, in their stored order. */
-const elementsOf = (context: CommandContext): { elements: Buffer[]; content: number } => {
-  const { store } = context;
-  reselect(context, 1);
-  if (!store.findAny()) return { elements: [], content: 0 };
-  const content = store.collectionContent;
-  const isSorted = content === PageContent.SORTED_SET;
-  if (!isSorted && content !== PageContent.SET && content !== PageContent.LIST) throw WRONG_TYPE;
-  const { collections } = store;
-  const source = isSorted
-    ? collections.sortedSet()
-    : content === PageContent.SET
-      ? collections.set()
-      : collections.list();
-  const elements = Array.from({ length: source.count }, (_, index) => {
-    source.show(index);
-    return Buffer.from(source.bytes.subarray(source.from, source.to));
-  });
-  return { elements, content };
-};
-
 /** Returns the value that a pattern names for an element: `weight_*`, `object_*->field`, or `#`, the element itself. */
-const valueFor = (
-  { store }: CommandContext,
-  pattern: Buffer,
-  element: Buffer,
-): Buffer | undefined => {
+const valueFor = (store: Store, pattern: Buffer, element: Buffer): Buffer | undefined => {
   if (pattern.length === 1 && pattern[0] === 0x23) return element;
   const star = pattern.indexOf(STAR);
   if (star < 0) return undefined;
@@ -139,76 +139,167 @@ const valueFor = (
   return Buffer.from(hash.valueBytes.subarray(hash.valueFrom, hash.valueTo));
 };
 
-const compareTexts = (a: Buffer | undefined, b: Buffer | undefined): number => {
-  if (a === undefined || b === undefined)
-    return (a === undefined ? 0 : 1) - (b === undefined ? 0 : 1);
-  return a.compare(b);
+const copyOfName = ({ bytes, from, to }: JobElement): Buffer =>
+  Buffer.from(bytes.subarray(from, to));
+
+/** Returns the number by which a text is sorted first. */
+const orderOf = (bytes: Uint8Array, from: number, to: number, isAlphabetic: boolean): number => {
+  if (isAlphabetic) {
+    let order = 0;
+    for (let at = from; at < from + ORDER_BYTES; at++)
+      order = order * 256 + (at < to ? bytes[at]! : 0);
+    return order;
+  }
+  const integer = integerAt(bytes, from, to);
+  if (Number.isSafeInteger(integer)) return integer;
+  const weight = parseDouble(Buffer.from(bytes.subarray(from, to)).toString("latin1"));
+  if (weight === undefined) throw NOT_NUMBERS;
+  return weight;
 };
 
-/** Returns the elements sorted, or the error. */
-const sorted = (
-  context: CommandContext,
-  elements: readonly Buffer[],
-  options: Options,
-): Buffer[] | string => {
+/** Passes on a range of the sorted elements. In the sorter an element is the value, and the name is the text of BY … ALPHA. */
+function* sorted(
+  job: Job,
+  { store, source, options }: Sorting,
+  range: IndexRange,
+  sink: ElementSink,
+): Steps {
   const { by, isAlphabetic, isDescending } = options;
-  const entries: Entry[] = [];
-  for (const element of elements) {
-    const text = by === undefined ? element : valueFor(context, by, element);
-    const weight = isAlphabetic || text === undefined ? 0 : parseDouble(text.toString("latin1"));
-    if (weight === undefined) return NOT_NUMBERS;
-    entries.push({ element, weight, text });
+  const sorter = new ElementSorter(job, isDescending);
+  const entry = new JobElement();
+  const addPlain = ({ bytes, from, to }: JobElement): void => {
+    entry.order = orderOf(bytes, from, to, isAlphabetic);
+    sorter.add(entry.setValue(bytes, from, to));
+  };
+  const addWeighed = (element: Buffer): void => {
+    const text = valueFor(store, by!, element);
+    const missing = isAlphabetic ? -1 : 0;
+    entry.order = text === undefined ? missing : orderOf(text, 0, text.length, isAlphabetic);
+    const name = (isAlphabetic && text) || NO_BYTES;
+    sorter.add(entry.setName(name, 0, name.length).setValue(element, 0, element.length));
+  };
+  const input =
+    by === undefined ? new Relay(sorter, addPlain) : new Lookups(job, sorter, addWeighed);
+  yield* readSource(job, source, input);
+  yield* input.flush();
+  const element = new JobElement();
+  let rank = 0;
+  const pass = ({ valueBytes, valueFrom, valueTo }: JobElement): void => {
+    if (rank++ >= range.from) sink.add(element.setName(valueBytes, valueFrom, valueTo));
+  };
+  yield* sorter.drain(new Relay(sink, pass), range.to);
+}
+
+/** Gathers elements, and hands them to a function that looks up other keys and then fills `outlet`. */
+class Lookups implements ElementSink {
+  readonly #job: Job;
+  readonly #outlet: Outlet;
+  readonly #lookUp: (element: Buffer) => void;
+  readonly #elements: Buffer[] = [];
+  #bytes = 0;
+
+  constructor(job: Job, outlet: Outlet, lookUp: (element: Buffer) => void) {
+    this.#job = job;
+    this.#outlet = outlet;
+    this.#lookUp = lookUp;
   }
-  entries.sort((a, b) => {
-    const order = isAlphabetic ? compareTexts(a.text, b.text) : a.weight - b.weight;
-    const decided = order === 0 || Number.isNaN(order) ? a.element.compare(b.element) : order;
-    return isDescending ? -decided : decided;
-  });
-  return entries.map(({ element }) => element);
-};
 
-/** Returns the values to reply or store: those that GET names for each chosen element, or the elements themselves. */
-const valuesOf = (
-  context: CommandContext,
-  chosen: readonly Buffer[],
-  get: readonly Buffer[],
-): (Buffer | undefined)[] =>
-  get.length === 0
-    ? [...chosen]
-    : chosen.flatMap((element) => get.map((pattern) => valueFor(context, pattern, element)));
+  get isFull(): boolean {
+    return this.#bytes >= LOOKUP_BYTES;
+  }
 
-/** Returns the elements in the order that the options ask for, or the error. */
-const ordered = (context: CommandContext, options: Options): Buffer[] | string => {
-  const { elements, content } = elementsOf(context);
+  add(element: JobElement): void {
+    this.#elements.push(copyOfName(element));
+    this.#bytes += element.encodedBytesMax;
+  }
+
+  flush(): Steps {
+    const elements = this.#elements.splice(0);
+    this.#bytes = 0;
+    const visit = (_: unknown, index: number): void => {
+      this.#job.parts.collections.release();
+      this.#lookUp(elements[index]!);
+    };
+    return this.#job.each(
+      { from: 0, to: elements.length, open: () => undefined, visit },
+      this.#outlet,
+    );
+  }
+}
+
+/** Passes on the elements that LIMIT chooses, in the order that the options ask for. */
+const chosen = (job: Job, sorting: Sorting, sink: ElementSink): Steps => {
+  const { source, options } = sorting;
+  const from = Math.max(0, options.offset);
+  const to = options.count < 0 ? source.count : Math.min(source.count, from + options.count);
   // BY with a pattern that names no key means: do not sort.
-  const isSorted = options.by === undefined || options.by.includes(STAR);
-  if (isSorted) return sorted(context, elements, options);
-  if (content !== PageContent.SET) return options.isDescending ? elements.reverse() : elements;
-  if (options.target === 0) return elements;
-  // A set has no order of its own, and what is stored must not depend on chance.
-  return sorted(context, elements, { ...options, by: undefined, isAlphabetic: true });
-};
-
-const replyValues = ({ reply }: CommandContext, values: readonly (Buffer | undefined)[]): void => {
-  reply.array(values.length);
-  for (const value of values) {
-    if (value === undefined) reply.nullBulk();
-    else reply.bulkBytes(value);
+  if (options.by === undefined || options.by.includes(STAR))
+    return sorted(job, sorting, { from, to }, sink);
+  const isSet = source.content === PageContent.SET;
+  if (isSet && options.target !== 0) {
+    // A set has no order of its own, and what is stored must not depend on chance.
+    const alphabetic = { ...options, by: undefined, isAlphabetic: true };
+    return sorted(job, { ...sorting, options: alphabetic }, { from, to }, sink);
   }
+  if (isSet || !options.isDescending) return readSource(job, source, sink, { from, to });
+  const element = new JobElement();
+  const visit = (elements: SourceElements, index: number): void =>
+    sink.add(showElement(elements, source.count - 1 - index, element));
+  return job.each({ from, to, open: () => openSource(job, source), visit }, sink);
 };
 
-/** Stores the values as a list at argument `index`, and replies their number. */
-const storeValues = (
-  context: CommandContext,
-  values: readonly (Buffer | undefined)[],
-  index: number,
-): void => {
-  reselect(context, index);
-  const target = context.store.collections.newList();
-  for (const value of values)
-    target.add(target.count, value ?? Buffer.alloc(0), 0, value?.length ?? 0);
-  target.save();
-  context.reply.integer(values.length);
+/** Passes on the values that GET names for each chosen element, or the elements themselves. */
+function* values(job: Job, sorting: Sorting, outlet: Outlet, output: Output): Steps {
+  const { store, source, options } = sorting;
+  yield* job.reserve(source.size * ELEMENT_BYTES);
+  if (options.get.length === 0) return yield* chosen(job, sorting, new Relay(outlet, output));
+  const shown = new JobElement();
+  const lookups = new Lookups(job, outlet, (element) => {
+    const found = options.get.map((pattern) => valueFor(store, pattern, element));
+    for (const value of found) output(value && shown.setName(value, 0, value.length));
+  });
+  yield* chosen(job, sorting, lookups);
+  yield* lookups.flush();
+}
+
+function* replied(job: Job, sorting: Sorting, protocol: 2 | 3) {
+  const long = new LongReply(job, protocol);
+  yield* values(job, sorting, long, (value) => {
+    if (value === undefined) long.writer.nullBulk();
+    else long.writer.bulk(value.bytes, value.from, value.to);
+    long.count++;
+  });
+  return long;
+}
+
+function* stored(job: Job, sorting: Sorting) {
+  const list = new ListBuilder(job);
+  const empty = new JobElement();
+  yield* values(job, sorting, list, (value) => list.add(value ?? empty));
+  return yield* list.finish();
+}
+
+const run = (context: CommandContext, options: Options): void => {
+  const { store, reply } = context;
+  const { protocol } = reply;
+  const source = sourceAt(context, 1, CONTENTS);
+  const sorting = { store, source, options };
+  const patterns = [options.by ?? NO_BYTES, ...options.get].filter((each) => each.includes(STAR));
+  const plan = {
+    sources: [source.key],
+    prefixes: patterns.map((pattern) => pattern.subarray(0, pattern.indexOf(STAR))),
+    size: source.size * (1 + options.get.length),
+  };
+  if (options.target === 0) {
+    const long = runJob(context, { ...plan, steps: (job) => replied(job, sorting, protocol) });
+    reply.array(long.count);
+    long.appendTo(reply);
+    return;
+  }
+  const target = keyAt(context, options.target);
+  const list = runJob(context, { ...plan, target, steps: (job) => stored(job, sorting) });
+  list.save(0);
+  reply.integer(list.count);
 };
 
 const sort =
@@ -216,20 +307,8 @@ const sort =
   (context) => {
     if (!collectionKeysFit(context, 1, 2)) return;
     const options = optionsOf(context, mayStore);
-    if (typeof options === "string") {
-      context.reply.error(options);
-      return;
-    }
-    const elements = ordered(context, options);
-    if (typeof elements === "string") {
-      context.reply.error(elements);
-      return;
-    }
-    const start = Math.max(0, options.offset);
-    const end = options.count < 0 ? elements.length : start + options.count;
-    const values = valuesOf(context, elements.slice(start, end), options.get);
-    if (options.target === 0) replyValues(context, values);
-    else storeValues(context, values, options.target);
+    if (typeof options === "string") context.reply.error(options);
+    else if (collectionKeysFit(context, options.target, options.target + 1)) run(context, options);
   };
 
 export const SORT_HANDLERS: Handlers = { sort: sort(true), sort_ro: sort(false) };

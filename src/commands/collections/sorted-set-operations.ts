@@ -11,15 +11,27 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { PageContent } from "../../store/collections/page.ts";
-import type { MemberSet } from "../../store/collections/set.ts";
-import type { SortedSet } from "../../store/collections/sorted-set.ts";
-import { collectionKeysFit, doubleArgument, reselect } from "./collections.ts";
-import { replyRanks } from "./sorted-sets.ts";
+import { orderByScore } from "../../store/large/builders.ts";
+import { type JobElement, Relay } from "../../store/large/element.ts";
+import { ElementSorter } from "../../store/large/element-sorter.ts";
+import type { Job } from "../../store/large/job.ts";
+import { collectionKeysFit, doubleArgument, formatDouble } from "./collections.ts";
+import { sourceAt } from "./job-sources.ts";
+import { LongReply } from "./long-replies.ts";
+import {
+  type Combination,
+  combine,
+  countIntersection,
+  runCombination,
+  type SetOperation,
+  storeCombination,
+} from "./set-algebra.ts";
 
 const WEIGHT_NOT_A_FLOAT = "ERR weight value is not a float";
 const NEGATIVE_LIMIT = "ERR LIMIT can't be negative";
 
-type Operation = "union" | "inter" | "diff";
+const CONTENTS = [PageContent.SORTED_SET, PageContent.SET];
+
 type Aggregate = (a: number, b: number) => number;
 
 /** As in Redis, infinity and −infinity add up to 0. */
@@ -37,7 +49,7 @@ interface Options {
 
 interface Form {
   readonly name: string;
-  readonly operation: Operation;
+  readonly operation: SetOperation;
   /** Index of the argument that holds the number of keys. */
   readonly at: number;
   readonly isStored: boolean;
@@ -110,78 +122,36 @@ const optionsOf = (context: CommandContext, form: Form, keys: number): Options |
   return options;
 };
 
-type Elements = SortedSet | MemberSet;
-
-interface Input {
-  readonly elements: Elements;
-  readonly weight: number;
-}
-
-const elementsAt = (context: CommandContext, index: number): Elements => {
-  const { store } = context;
-  reselect(context, index);
-  const isSet = store.findAny() && store.collectionContent === PageContent.SET;
-  const elements = isSet ? store.collections.set() : store.collections.sortedSet();
-  elements.keep();
-  return elements;
-};
-
-/** Returns a member's score times the weight, or undefined if the input does not have the member. */
-const weighted = (
-  { elements, weight }: Input,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): number | undefined => {
-  if (!("score" in elements)) return elements.has(bytes, start, end) ? weight : undefined;
-  if (!elements.select(bytes, start, end)) return undefined;
-  const score = elements.score * weight;
-  return Number.isNaN(score) ? 0 : score;
-};
-
-/** Adds the result of the operation on all inputs to `target`. */
-const combine = (
-  target: SortedSet,
-  inputs: readonly Input[],
-  operation: Operation,
-  aggregate: Aggregate,
-): void => {
-  const sources = operation === "union" ? inputs : inputs.slice(0, 1);
-  for (const source of sources) {
-    const { elements } = source;
-    for (let index = 0; index < elements.count; index++) {
-      elements.show(index);
-      // A copy: weighted() looks into the same elements, which then show another page.
-      const member = Buffer.from(elements.bytes.subarray(elements.from, elements.to));
-      if (operation === "union" && target.select(member, 0, member.length)) continue;
-      const scores = inputs.map((each) => weighted(each, member, 0, member.length));
-      const present = scores.filter((score) => score !== undefined);
-      if (operation === "inter" && present.length < inputs.length) continue;
-      if (operation === "diff" && present.length > 1) continue;
-      target.select(member, 0, member.length);
-      target.put(present.reduce((total, score) => aggregate(total, score)));
-    }
-  }
-};
-
-const replyResult = (
+/** Replies the result in the order of its scores. */
+const replyCombination = (
   context: CommandContext,
-  { isStored, isCount }: Form,
-  result: SortedSet,
-  { withScores, limit }: Options,
+  combination: Combination,
+  withScores: boolean,
 ): void => {
-  if (isStored || isCount === true) {
-    context.reply.integer(limit === 0 ? result.count : Math.min(limit, result.count));
-    return;
+  const { reply } = context;
+  const { protocol } = reply;
+  function* steps(job: Job) {
+    const byScore = new ElementSorter(job);
+    yield* combine(job, combination, new Relay(byScore, (each) => byScore.add(orderByScore(each))));
+    const long = new LongReply(job, protocol);
+    const write = ({ bytes, from, to, order }: JobElement): void => {
+      if (withScores && protocol === 3) long.writer.array(2);
+      long.writer.bulk(bytes, from, to);
+      if (withScores) long.writer.double(formatDouble(order));
+      long.count++;
+    };
+    yield* byScore.drain(new Relay(long, write));
+    return long;
   }
-  const ranks = Array.from({ length: result.count }, (_, rank) => rank);
-  replyRanks(context, result, ranks, withScores);
+  const members = runCombination(context, combination, steps);
+  reply.array(members.count * (withScores && protocol === 2 ? 2 : 1));
+  members.appendTo(reply);
 };
 
 const operate =
   (form: Form): Handler =>
   (context) => {
-    const { store, reply } = context;
+    const { reply } = context;
     const keys = keyCount(context, form);
     if (typeof keys === "string") {
       reply.error(keys);
@@ -190,24 +160,22 @@ const operate =
     const first = form.at + 1;
     if (form.isStored && !collectionKeysFit(context, 1, 2)) return;
     if (!collectionKeysFit(context, first, first + keys)) return;
-    const sources = Array.from({ length: keys }, (_, at) => elementsAt(context, first + at));
+    const inputs = Array.from({ length: keys }, (_, at) => sourceAt(context, first + at, CONTENTS));
     const query = optionsOf(context, form, keys);
     if (typeof query === "string") {
       reply.error(query);
       return;
     }
-    const inputs = sources.map((elements, at) => ({ elements, weight: query.weights[at]! }));
-    // A result that is not stored is built under the first input's key, and never saved.
-    reselect(context, form.isStored ? 1 : first);
-    const target = store.collections.newSortedSet();
-    combine(target, inputs, form.operation, query.aggregate);
-    if (form.isStored) target.save();
-    replyResult(context, form, target, query);
+    const { weights, aggregate } = query;
+    const combination = { operation: form.operation, inputs, weights, aggregate };
+    if (form.isStored) storeCombination(context, combination, PageContent.SORTED_SET);
+    else if (form.isCount === true) countIntersection(context, combination, query.limit);
+    else replyCombination(context, combination, query.withScores);
   };
 
-const plain = (name: string, operation: Operation): Handler =>
+const plain = (name: string, operation: SetOperation): Handler =>
   operate({ name, operation, at: 1, isStored: false });
-const stored = (name: string, operation: Operation): Handler =>
+const stored = (name: string, operation: SetOperation): Handler =>
   operate({ name, operation, at: 2, isStored: true });
 
 export const SORTED_SET_OPERATION_HANDLERS: Handlers = {

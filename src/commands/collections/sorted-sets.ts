@@ -18,6 +18,7 @@ import {
   reselect,
   selectCollection,
 } from "./collections.ts";
+import { removeMany, storeRange } from "./large-changes.ts";
 import { type ManyPop, manyPopArguments } from "./lists.ts";
 import { replyRange } from "./long-replies.ts";
 import { distinctBelow, randomNumbers } from "./random.ts";
@@ -25,7 +26,6 @@ import { replyScore } from "./scores.ts";
 import {
   type RangeForm,
   type RangeKind,
-  type RangeQuery,
   rangeArguments,
   rangeQuery,
   selectedRanks,
@@ -250,8 +250,10 @@ const removeRange =
     const found = openRange(context, kind, sortedSetOf);
     if (found === undefined) return;
     const { set, from, to } = found;
-    set.remove(from, to - from);
-    if (from < to) set.save();
+    if (from < to && !removeMany(context, set.count, from, to)) {
+      set.remove(from, to - from);
+      set.save();
+    }
     context.reply.integer(to - from);
   };
 
@@ -280,20 +282,6 @@ const range =
     });
   };
 
-/** Stores the members that `query` selects from `source` as the sorted set at argument 1. */
-const storeRanks = (context: CommandContext, source: SortedSet, query: RangeQuery): void => {
-  const ranks = selectedRanks(source, query);
-  reselect(context, 1);
-  const target = context.store.collections.newSortedSet();
-  for (let i = 0; i < ranks.count; i++) {
-    source.show(ranks.first + i * ranks.step);
-    target.select(source.bytes, source.from, source.to);
-    target.put(source.score);
-  }
-  target.save();
-  context.reply.integer(ranks.count);
-};
-
 const zrangestore = (context: CommandContext): void => {
   const query = rangeQuery(context, { at: 3, isStored: true });
   if (typeof query === "string") {
@@ -302,9 +290,14 @@ const zrangestore = (context: CommandContext): void => {
   }
   if (!collectionKeysFit(context, 1, 3)) return;
   reselect(context, 2);
-  const source = context.store.collections.sortedSet();
-  source.keep();
-  storeRanks(context, source, query);
+  const {
+    first,
+    count: length,
+    step,
+  } = selectedRanks(context.store.collections.sortedSet(), query);
+  const from = step === 1 ? first : first - length + 1;
+  storeRange(context, { from, to: from + length });
+  context.reply.integer(length);
 };
 
 /** Returns the ranks of the `taken` lowest or highest members, in the order in which they are popped. */

@@ -8,6 +8,7 @@ import { equalBytes } from "../../base/bytes.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { CommandError } from "../../store/interrupt.ts";
+import { copyCollection } from "../collections/large-changes.ts";
 import { findAnyForRead } from "../strings/strings.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
@@ -58,19 +59,15 @@ const isSameKey = ({ request }: CommandContext, one: number, other: number): boo
  * Copies the value and the expiry from the key at argument 1 to the one at argument `target` in `database`. No key is selected afterwards.
  * REQUIRES: the key at argument 1 exists.
  */
-const copyKey = ({ store, request }: CommandContext, target: number, database: number): void => {
+const copyKey = (context: CommandContext, target: number, database: number): void => {
+  const { store, request } = context;
   const { bytes, starts, ends } = request;
   // A refusal must leave the command's database selected, too.
   store.inDatabase(store.database, () => {
     store.select(bytes, starts[1]!, ends[1]!);
     store.findAny();
     if (store.collectionContent !== 0) {
-      store.copyCollection(
-        bytes,
-        starts[target]!,
-        ends[target]!,
-        store.databases.spaceOf(database),
-      );
+      copyCollection(context, target, store.databases.spaceOf(database));
       return;
     }
     const expiry = store.found.expiry;

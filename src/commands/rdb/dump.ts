@@ -13,22 +13,20 @@ import {
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitReply } from "../../execution/reply-memory.ts";
 import { admitWork } from "../../execution/working-memory.ts";
-import type { Collection } from "../../store/collections/collection.ts";
 import { EncodingFlag, PageContent } from "../../store/collections/page.ts";
-import { CommandError, tooLarge } from "../../store/interrupt.ts";
+import { CommandError } from "../../store/interrupt.ts";
 import { SYNC_BYTES_MAX } from "../../store/values.ts";
 import { reselect, selectCollection } from "../collections/collections.ts";
 import { dumpStream, isStreamPayload, restoreStream } from "../streams/stream-payload.ts";
 import { findAnyForRead } from "../strings/strings.ts";
 import { lengthMax, tooLong } from "../strings/strings-ranges.ts";
-import { BAD_FORMAT } from "./byte-reader.ts";
+import { dumpElements, restoreElements, view } from "./collection-payloads.ts";
 import { type Crc64, crc64 } from "./crc64.ts";
 import {
   CHECKSUM_BYTES,
   FOOTER_BYTES,
   isFooterRight,
   RdbType,
-  type RdbValue,
   readValue,
   type ScoredMember,
 } from "./rdb-reader.ts";
@@ -40,23 +38,12 @@ const INVALID_IDLETIME = "ERR Invalid IDLETIME value, must be >= 0";
 const INVALID_FREQ = "ERR Invalid FREQ value, must be >= 0 and <= 255";
 const NOT_INTACT = "ERR DUMP payload version or checksum are wrong";
 const FREQ_MAX = 255;
-/** What a page needs for an element beside its bytes, at least. */
-const ELEMENT_OVERHEAD = 2;
-/** As many as a command may have arguments. A longer payload may have an element a byte. */
-const ELEMENTS_MAX = 1_048_576;
-const TOO_MANY = new CommandError(
-  `ERR the payload stands for more than ${ELEMENTS_MAX} elements, and is too short for that: push them instead`,
-);
 
 interface Shown {
   readonly bytes: Uint8Array;
   readonly from: number;
   readonly to: number;
 }
-
-/** bytes[from, to), where they lie. */
-const view = (bytes: Uint8Array, from: number, to: number): Buffer =>
-  Buffer.from(bytes.buffer, bytes.byteOffset + from, to - from);
 
 /** The elements that show() shows, each until the next one. */
 function* shownElements(
@@ -69,11 +56,8 @@ function* shownElements(
 }
 
 const dumpSet = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
-  const set = store.collections.set();
-  const isPacked = set.encoding === 0;
-  const writer = new RdbWriter(isPacked ? RdbType.SET_INTSET : RdbType.SET, bytesMax);
-  if (isPacked) writer.intset(shownElements(set));
-  else writer.texts(set.count, shownElements(set));
+  const writer = new RdbWriter(RdbType.SET_INTSET, bytesMax);
+  writer.intset(shownElements(store.collections.set()));
   return writer;
 };
 
@@ -85,33 +69,21 @@ const dumpHash = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
       yield view(hash.valueBytes, hash.valueFrom, hash.valueTo);
     }
   }
-  const isPacked = (hash.encoding & EncodingFlag.LARGE) === 0;
-  const writer = new RdbWriter(isPacked ? RdbType.HASH_LISTPACK : RdbType.HASH, bytesMax);
-  if (isPacked) writer.listpack(fieldsAndValues());
-  else writer.texts(hash.count, fieldsAndValues());
+  const writer = new RdbWriter(RdbType.HASH_LISTPACK, bytesMax);
+  writer.listpack(fieldsAndValues());
   return writer;
 };
 
 const dumpSortedSet = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
   const set = store.collections.sortedSet();
-  const isPacked = (set.encoding & EncodingFlag.LARGE) === 0;
-  /** Redis writes a skip list from its end, and so reads it faster. */
   function* members(): Generator<ScoredMember> {
     for (let index = 0; index < set.count; index++) {
-      set.show(isPacked ? index : set.count - 1 - index);
+      set.show(index);
       yield { member: view(set.bytes, set.from, set.to), score: set.score };
     }
   }
-  const type = isPacked ? RdbType.SORTED_SET_LISTPACK : RdbType.SORTED_SET;
-  const writer = new RdbWriter(type, bytesMax);
-  if (isPacked) writer.scoredListpack(members());
-  else writer.scored(set.count, members());
-  return writer;
-};
-
-const dumpList = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
-  const writer = new RdbWriter(RdbType.LIST_LISTPACKS, bytesMax);
-  writer.listParts(shownElements(store.collections.list()));
+  const writer = new RdbWriter(RdbType.SORTED_SET_LISTPACK, bytesMax);
+  writer.scoredListpack(members());
   return writer;
 };
 
@@ -145,9 +117,18 @@ const dumpLongString = (context: CommandContext): void => {
   reply.bulkPieces([...pieces, footerOf(checksumOf(context, pieces))]);
 };
 
+/** Whether Redis writes the found value element by element, or in parts, and not as one string. */
+const hasElements = ({ store }: CommandContext): boolean => {
+  const content = store.collectionContent;
+  if (content === PageContent.SET) return store.collectionEncoding !== 0;
+  const isNamed = content === PageContent.HASH || content === PageContent.SORTED_SET;
+  return isNamed
+    ? (store.collectionEncoding & EncodingFlag.LARGE) !== 0
+    : content === PageContent.LIST;
+};
+
 const DUMPS = {
   0: dumpString,
-  [PageContent.LIST]: dumpList,
   [PageContent.SET]: dumpSet,
   [PageContent.SORTED_SET]: dumpSortedSet,
   [PageContent.HASH]: dumpHash,
@@ -159,6 +140,10 @@ const dump = (context: CommandContext): void => {
   const { store, reply } = context;
   if (!findAnyForRead(context)) {
     reply.nullBulk();
+    return;
+  }
+  if (hasElements(context)) {
+    dumpElements(context, store.collectionContent);
     return;
   }
   const content = store.collectionContent as keyof typeof DUMPS;
@@ -211,76 +196,23 @@ const isIntact = (context: CommandContext, payload: Buffer): boolean => {
   return isFooterRight(payload.subarray(-FOOTER_BYTES), checksumOf(context, pieces));
 };
 
+const checkLength = (context: CommandContext, bytes: number): void => {
+  if (bytes > lengthMax(context)) throw new CommandError(tooLong(context, bytes));
+};
+
 /** Before a string of the payload is decompressed. */
 const admitText = (context: CommandContext, bytes: number): void => {
-  if (bytes > lengthMax(context)) throw new CommandError(tooLong(context, bytes));
+  checkLength(context, bytes);
   if (bytes > SYNC_BYTES_MAX) admitWork(context, bytes);
 };
 
-/** Makes a collection of the value, in the place of what the selected key holds. Nothing is written before its save(). */
-const collectionOf = (
-  { store, request }: CommandContext,
-  value: Exclude<RdbValue, { type: "string" }>,
-  expiry: number,
-): Collection => {
-  // A list of equal elements is compressed to so little that a short payload would hold up all clients.
-  const elementsMax = Math.max(ELEMENTS_MAX, request.byteLength(3));
-  let elements = 0;
-  const { collections, log } = store;
-  const { unitBytesMax } = log;
-  let bytes = 0;
-  /** The changes wait in memory: what the log will refuse must not grow there. */
-  const count = ({ length }: Buffer) => {
-    bytes += length + ELEMENT_OVERHEAD;
-    if (bytes > unitBytesMax) throw tooLarge(unitBytesMax);
-    if (++elements > elementsMax) throw TOO_MANY;
-  };
-  const refuseAnother = (exists: boolean) => {
-    if (exists) throw BAD_FORMAT;
-  };
-  switch (value.type) {
-    case "list": {
-      const list = collections.newList(expiry);
-      for (const element of value.elements) {
-        count(element);
-        list.add(list.count, element, 0, element.length);
-      }
-      return list;
-    }
-    case "set": {
-      const set = collections.newSet(expiry);
-      for (const member of value.elements) {
-        count(member);
-        refuseAnother(!set.add(member, 0, member.length));
-      }
-      return set;
-    }
-    case "hash": {
-      const hash = collections.newHash(expiry);
-      let field: Buffer | undefined;
-      for (const element of value.elements) {
-        count(element);
-        if (field === undefined) {
-          field = element;
-          continue;
-        }
-        refuseAnother(hash.select(field, 0, field.length));
-        hash.put(element, 0, element.length);
-        field = undefined;
-      }
-      refuseAnother(field !== undefined);
-      return hash;
-    }
-    case "sorted set": {
-      const set = collections.newSortedSet(expiry);
-      for (const { member, score } of value.elements) {
-        count(member);
-        refuseAnother(set.select(member, 0, member.length));
-        set.put(score);
-      }
-      return set;
-    }
-  }
+/** Reads a payload without its footer. The result's save() writes the value for the selected key. */
+const valueOfBody = (context: CommandContext, body: Buffer): { save(expiry: number): void } => {
+  const isString = body[0] === RdbType.STRING;
+  const value = isString ? readValue(body, (bytes) => admitText(context, bytes)) : undefined;
+  if (value?.type !== "string")
+    return restoreElements(context, body, (bytes) => checkLength(context, bytes));
+  return { save: (expiry) => context.store.put(value.text, 0, value.text.length, expiry) };
 };
 
 const restore = (context: CommandContext): void => {
@@ -308,19 +240,15 @@ const restore = (context: CommandContext): void => {
   const time = timeArgument(context, 2, options.isAbsolute ? PXAT : PX);
   const expiry = ttl === 0 ? 0 : Math.min(time, EXPIRY_MAX);
   const body = payload.subarray(0, -FOOTER_BYTES);
-  const admit = (bytes: number) => admitText(context, bytes);
   if (isStreamPayload(body)) {
-    restoreStream(context, body, expiry, admit);
+    restoreStream(context, body, expiry, (bytes) => admitText(context, bytes));
     return;
   }
-  const value = readValue(body, admit);
-  const collection = value.type === "string" ? undefined : collectionOf(context, value, expiry);
-  if (collection?.count === 0) throw BAD_FORMAT;
+  const value = valueOfBody(context, body);
   reselect(context, 1);
   // It may have expired on its way here.
   if (expiry !== 0 && expiry <= store.nowMs) store.remove();
-  else if (value.type === "string") store.put(value.text, 0, value.text.length, expiry);
-  else collection!.save();
+  else value.save(expiry);
   reply.ok();
 };
 

@@ -54,6 +54,8 @@ export class RdbWriter {
   readonly #bytesMax: number;
   #buffer = Buffer.allocUnsafe(BUFFER_BYTES);
   #length = 0;
+  #listPart: ListpackWriter | undefined = undefined;
+  #listPartCount = 0;
 
   constructor(type: number, bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -62,6 +64,17 @@ export class RdbWriter {
 
   get bytes(): Buffer {
     return this.#buffer.subarray(0, this.#length);
+  }
+
+  get byteLength(): number {
+    return this.#length;
+  }
+
+  /** Returns the bytes so far, valid until the next write, and forgets them. */
+  take(): Buffer {
+    const { bytes } = this;
+    this.#length = 0;
+    return bytes;
   }
 
   #reserve(count: number): void {
@@ -125,13 +138,9 @@ export class RdbWriter {
     this.text(writeIntset(elements));
   }
 
-  scored(count: number, elements: Iterable<ScoredMember>): void {
-    this.length(count);
-    for (const { member, score } of elements) {
-      this.text(member);
-      this.#reserve(8);
-      this.#length = this.#buffer.writeDoubleLE(score, this.#length);
-    }
+  double(value: number): void {
+    this.#reserve(8);
+    this.#length = this.#buffer.writeDoubleLE(value, this.#length);
   }
 
   scoredListpack(elements: Iterable<ScoredMember>): void {
@@ -143,27 +152,20 @@ export class RdbWriter {
     this.text(listpack.finish());
   }
 
-  listParts(elements: Iterable<Buffer>): void {
-    const parts: Buffer[] = [];
-    let bytes = 0;
-    const part = new ListpackWriter();
-    const finish = () => {
-      const finished = part.finish();
-      bytes += finished.length;
-      if (bytes > this.#bytesMax) throw OUT_OF_MEMORY;
-      parts.push(finished);
-    };
-    for (const element of elements) {
-      const next = part.length + element.length + LIST_ELEMENT_OVERHEAD;
-      if (part.count > 0 && next > LIST_PART_BYTES_MAX) finish();
-      part.add(element);
-    }
-    finish();
-    this.length(parts.length);
-    for (const each of parts) {
-      this.length(ListPart.LISTPACK);
-      this.text(each);
-    }
+  /** Adds an element to the current part of a list, or to the next one. */
+  listElement(element: Buffer): void {
+    this.#listPart ??= new ListpackWriter();
+    const part = this.#listPart;
+    const next = part.length + element.length + LIST_ELEMENT_OVERHEAD;
+    if (part.count > 0 && next > LIST_PART_BYTES_MAX) this.endListPart();
+    part.add(element);
+  }
+
+  /** Writes the current part of a list. Returns the number of parts so far. */
+  endListPart(): number {
+    this.length(ListPart.LISTPACK);
+    this.text(this.#listPart!.finish());
+    return ++this.#listPartCount;
   }
 
   /** The whole payload. */

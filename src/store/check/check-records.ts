@@ -1,6 +1,8 @@
 /** The check of one frame's records (base/record.ts): they fill it, are well formed and lie where their keys belong. */
+
 import { hashInSpace, STORED_SLOT_COUNT, slotInSpace, spaceOfSlot } from "../../base/database.ts";
 import { type HashSeed, orderHash } from "../../base/order-hash.ts";
+import { isHashOfPart } from "../../base/part-groups.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   CHUNKED_VALUE_BYTES,
@@ -95,10 +97,16 @@ function problemOf(
   const keyStart = keyStartAt(words, offset);
   const keyEnd = keyStart + keyBytesAt(words, offset);
   const space = spaceOfSlot(slotAt(words, offset));
+  const keyHash = hashInSpace(space, orderHash(bytes, keyStart, keyEnd, seed.low, seed.high));
   const isPlaced =
     slotInSpace(space, slotOf(bytes, keyStart, keyEnd)) === slotAt(words, offset) &&
-    hashInSpace(space, orderHash(bytes, keyStart, keyEnd, seed.low, seed.high)) ===
-      hashAt(words, offset);
+    isHashOfPart(
+      hashAt(words, offset),
+      keyHash,
+      bytes,
+      keyEnd,
+      keyEnd + subKeyBytesAt(words, offset),
+    );
   return isPlaced ? undefined : "is not where this directory's identity puts its key";
 }
 

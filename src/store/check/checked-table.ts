@@ -12,6 +12,7 @@ import { copyBytes } from "../../base/bytes.ts";
 import { hashInSpace, slotInSpace, spaceOfSlot } from "../../base/database.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { orderHash } from "../../base/order-hash.ts";
+import { isHashOfPart } from "../../base/part-groups.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   RecordFlag,
@@ -31,7 +32,7 @@ import {
   prefixOf,
   RecordView,
 } from "../../lsm/order-key.ts";
-import type { TableProperties } from "../../lsm/table-format.ts";
+import { partFilterHash, type TableProperties } from "../../lsm/table-format.ts";
 import type { TableIndex } from "../../lsm/table-index.ts";
 import { BlockBuffer } from "../../lsm/table-iterator.ts";
 import { TableStatistics } from "../../lsm/table-statistics.ts";
@@ -131,7 +132,7 @@ export class CheckedTable implements RecordIterator {
   }
 
   #check(record: RecordView): void {
-    const { filter, fingerprints } = this.#parts;
+    const { fingerprints } = this.#parts;
     const { bytes, keyStart, keyEnd, slot, hash } = record;
     if (this.#hasPrevious && compareRecords(this.#previous, record) >= 0) {
       this.#fault("records do not ascend");
@@ -140,17 +141,12 @@ export class CheckedTable implements RecordIterator {
     if (this.#hasPrevious && spaceOfSlot(this.#previous.slot) !== space) {
       this.#fault("the table holds keys of two databases");
     }
-    if (
-      this.#context.seed !== undefined &&
-      (slotInSpace(space, slotOf(bytes, keyStart, keyEnd)) !== slot ||
-        hashInSpace(space, orderHash(bytes, keyStart, keyEnd, this.#seedLow, this.#seedHigh)) !==
-          hash)
-    ) {
+    if (this.#context.seed !== undefined && !this.#isPlaced(record)) {
       this.#fault(
         "a key is not where this directory's identity puts it: another directory's table",
       );
     }
-    if (filter?.mayContain(slot, hash) === false) this.#fault("the filter denies a key");
+    if (!this.#passesFilter(record)) this.#fault("the filter denies a key");
     if (!isWellFormed(record)) this.#fault("a record is malformed");
     if (record.subKeyStart === record.subKeyEnd) {
       if (fingerprints !== undefined) {
@@ -164,6 +160,21 @@ export class CheckedTable implements RecordIterator {
       this.#fingerprint++;
     }
     this.#statistics.add(record, positionOf(slot, hash));
+  }
+
+  #isPlaced({ bytes, keyStart, keyEnd, subKeyStart, subKeyEnd, slot, hash }: RecordView): boolean {
+    const space = spaceOfSlot(slot);
+    if (slotInSpace(space, slotOf(bytes, keyStart, keyEnd)) !== slot) return false;
+    const keyHash = orderHash(bytes, keyStart, keyEnd, this.#seedLow, this.#seedHigh);
+    return isHashOfPart(hash, hashInSpace(space, keyHash), bytes, subKeyStart, subKeyEnd);
+  }
+
+  #passesFilter({ bytes, subKeyStart, subKeyEnd, slot, hash }: RecordView): boolean {
+    const { filter, properties } = this.#parts;
+    if (filter === undefined) return true;
+    if (!filter.mayContain(slot, hash)) return false;
+    if (subKeyStart === subKeyEnd || properties?.filtersParts !== true) return true;
+    return filter.mayContain(slot, partFilterHash(hash, bytes, subKeyStart, subKeyEnd));
   }
 
   #nextBlock(): void {

@@ -17,18 +17,7 @@ import type { Records } from "../records.ts";
 import { LongStrings } from "./long-strings.ts";
 import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent } from "./page.ts";
 import { type PartRecords, Parts, type PartValue } from "./parts.ts";
-import {
-  decodeRoot,
-  encodeRoot,
-  newRoot,
-  partCount,
-  partNumberAt,
-  ROOT_CONTENT_OFFSET,
-  type Root,
-  readRoot,
-  rootBytes,
-  writeRoot,
-} from "./root.ts";
+import { newRoot, ROOT_CONTENT_OFFSET, type Root, readRoot, rootBytes, writeRoot } from "./root.ts";
 
 export const WRONG_TYPE = new CommandError(
   "WRONGTYPE Operation against a key holding the wrong kind of value",
@@ -110,44 +99,6 @@ class StoredParts implements PartRecords {
     records.appendPage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true);
   }
 }
-
-/** Writes the large collection of the selected key to another key, which is selected then. */
-export const copyParts = (
-  records: Records,
-  value: Buffer,
-  target: {
-    readonly bytes: Uint8Array;
-    readonly start: number;
-    readonly end: number;
-    readonly space: number;
-  },
-  expiry: number,
-): void => {
-  const root = decodeRoot(value, 0);
-  const { bytes, keyStart, keyEnd } = records.query;
-  const key = Buffer.from(bytes.subarray(keyStart, keyEnd));
-  const { space } = records;
-  const selectTarget = () => {
-    records.space = target.space;
-    records.select(target.bytes, target.start, target.end);
-  };
-  const from = new StoredParts(records, () => {
-    records.space = space;
-    records.select(key, 0, key.length);
-  });
-  const to = new StoredParts(records, selectTarget);
-  const version = records.nextSequence;
-  for (let index = 0; index < partCount(root); index++) {
-    const number = partNumberAt(root, index);
-    const part = from.read(root.version, number);
-    if (part === undefined) continue;
-    const copy = Buffer.from(part.bytes.subarray(part.start, part.end));
-    to.write(version, number, copy, 0, copy.length);
-  }
-  value.set(encodeRoot({ ...root, version, origin: 0 }));
-  selectTarget();
-  records.append(RecordType.PAGED, 0, value, 0, value.length, expiry);
-};
 
 /** The record of a collection's key. */
 class KeyRecord {

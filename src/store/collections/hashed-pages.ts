@@ -307,7 +307,7 @@ export class HashedPages {
   }
 }
 
-const reverseBits = (value: number): number => {
+export const reverseBits = (value: number): number => {
   let bits = value;
   bits = ((bits >>> 1) & 0x55555555) | ((bits & 0x55555555) << 1);
   bits = ((bits >>> 2) & 0x33333333) | ((bits & 0x33333333) << 2);

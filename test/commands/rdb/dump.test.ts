@@ -329,17 +329,15 @@ test.skipIf(!HAS_REDIS)("a payload that means more than a value may be is refuse
   await askValue(dkv, "CONFIG", "SET", "proto-max-bulk-len", "512mb");
 });
 
-test.skipIf(!HAS_REDIS)("a short payload with millions of elements is refused", async () => {
+test.skipIf(!HAS_REDIS)("a short payload with a million elements is restored", async () => {
   await askValue(redis, "CONFIG", "SET", "rdbcompression", "yes");
   await askValue(redis, "DEL", "k");
   const elements = Array.from({ length: 100_000 }, () => "a");
   for (let i = 0; i < 11; i++) await askValue(redis, "RPUSH", "k", ...elements);
   const dumped = String(await askValue(redis, "DUMP", "k"));
   expect(dumped.length).toBeLessThan(100_000);
-  expect(await restore(dkv, dumped)).toStartWith("-ERR the payload stands for more than 1048576");
-  await askValue(redis, "LTRIM", "k", "0", "999999");
-  expect(await restore(dkv, String(await askValue(redis, "DUMP", "k")))).toBe("OK");
-  expect(await askValue(dkv, "LLEN", "k")).toBe(1_000_000);
+  expect(await restore(dkv, dumped)).toBe("OK");
+  expect(await askValue(dkv, "LLEN", "k")).toBe(1_100_000);
 });
 
 const text = fc.oneof(

@@ -1,0 +1,170 @@
+/**
+ * Unions, intersections and differences of sets and sorted sets, as jobs. A union reads each input once. An intersection reads the
+ * smallest input, and a difference the first; both look each member up in the others.
+ */
+import type { CommandContext } from "../../execution/handler.ts";
+import { PageContent } from "../../store/collections/page.ts";
+import type { MemberSet } from "../../store/collections/set.ts";
+import { SortedSet } from "../../store/collections/sorted-set.ts";
+import { NamedBuilder } from "../../store/large/builders.ts";
+import { ELEMENT_BYTES } from "../../store/large/copy.ts";
+import { DistinctNames, type ScoreMerge } from "../../store/large/distinct-names.ts";
+import { type ElementSink, JobElement, KeptElement, Relay } from "../../store/large/element.ts";
+import type { Job, Outlet, Steps } from "../../store/large/job.ts";
+import {
+  type JobSource,
+  openSource,
+  readSource,
+  type SourceElements,
+  showElement,
+} from "./job-sources.ts";
+import { keyAt, runJob } from "./long-replies.ts";
+
+export type SetOperation = "union" | "inter" | "diff";
+
+export interface Combination {
+  readonly operation: SetOperation;
+  readonly inputs: readonly JobSource[];
+  /** One for each input. A member of a set has its weight as score. */
+  readonly weights: readonly number[];
+  readonly aggregate: ScoreMerge;
+}
+
+const NOWHERE: Outlet = {
+  isFull: false,
+  *flush() {
+    yield;
+  },
+};
+
+/** Returns the index of the input whose members are looked up in the others. */
+function leadOf({ operation, inputs }: Combination): number {
+  if (operation === "diff") return 0;
+  return inputs.reduce((best, { count }, at) => (count < inputs[best]!.count ? at : best), 0);
+}
+
+/** Returns the score that a member has in input `at`, times its weight. As in Redis, 0 × infinity is 0. */
+function weighted({ inputs, weights }: Combination, at: number, score: number): number {
+  return (inputs[at]!.content === PageContent.SET ? weights[at]! : score * weights[at]!) || 0;
+}
+
+/** Returns the member's score, 0 in a set; undefined if it is not there. */
+function scoreIn(elements: SourceElements, { bytes, from, to }: JobElement): number | undefined {
+  if (elements instanceof SortedSet)
+    return elements.select(bytes, from, to) ? elements.score : undefined;
+  return (elements as MemberSet).has(bytes, from, to) ? 0 : undefined;
+}
+
+/** Passes on the members of an intersection or a difference, `countMax` at most. Returns their number. */
+function* probe(job: Job, combination: Combination, sink: ElementSink, countMax = Infinity) {
+  const { operation, inputs, aggregate } = combination;
+  const lead = leadOf(combination);
+  const shown = new JobElement();
+  const kept = new KeptElement();
+  let opened: SourceElements[] = [];
+  let count = 0;
+  const inAll = (member: JobElement): number | undefined => {
+    let total = 0;
+    for (let at = 0; at < opened.length; at++) {
+      const score = at === lead ? member.score : scoreIn(opened[at]!, member);
+      if (score === undefined) return undefined;
+      const next = weighted(combination, at, score);
+      total = at === 0 ? next : aggregate(total, next);
+    }
+    return total;
+  };
+  const inFirstOnly = (member: JobElement): number | undefined => {
+    for (let at = 1; at < opened.length; at++)
+      if (scoreIn(opened[at]!, member) !== undefined) return undefined;
+    return weighted(combination, 0, member.score);
+  };
+  const loop = {
+    from: 0,
+    to: inputs[lead]!.count,
+    open: () => {
+      opened = inputs.map((input) => openSource(job, input));
+      return opened[lead]!;
+    },
+    visit: (elements: SourceElements, index: number) => {
+      const member = kept.keep(showElement(elements, index, shown));
+      const score = operation === "inter" ? inAll(member) : inFirstOnly(member);
+      if (score === undefined) return;
+      member.score = score;
+      sink.add(member);
+      if (++count === countMax) loop.to = 0;
+    },
+  };
+  yield* job.each(loop, sink);
+  return count;
+}
+
+/** Passes on the members of all inputs, as often as they occur. */
+function* concatenate(job: Job, combination: Combination, sink: ElementSink): Steps {
+  for (const [at, input] of combination.inputs.entries()) {
+    const add = (member: JobElement): void => {
+      member.score = weighted(combination, at, member.score);
+      sink.add(member);
+    };
+    yield* readSource(job, input, new Relay(sink, add));
+  }
+}
+
+/** Returns the size of the largest result that the combination can have. */
+function resultSizeMax(combination: Combination): number {
+  const { operation, inputs } = combination;
+  if (operation !== "union") return inputs[leadOf(combination)]!.size;
+  return inputs.reduce((sum, { size }) => sum + size, 0);
+}
+
+/** Passes on each member of the result once, with its score. */
+export function* combine(job: Job, combination: Combination, sink: ElementSink): Steps {
+  yield* job.reserve(resultSizeMax(combination) * ELEMENT_BYTES);
+  if (combination.operation !== "union") {
+    yield* probe(job, combination, sink);
+    return;
+  }
+  const names = new DistinctNames(job, combination.aggregate);
+  yield* concatenate(job, combination, names);
+  yield* names.drain(sink);
+}
+
+/** Runs a job that reads the inputs. */
+export function runCombination<T>(
+  context: CommandContext,
+  combination: Combination,
+  steps: (job: Job) => Steps<T>,
+  target?: Buffer,
+): T {
+  const { operation, inputs } = combination;
+  const size = resultSizeMax(combination) * (operation === "union" ? 1 : inputs.length);
+  return runJob(context, { sources: inputs.map(({ key }) => key), target, size, steps });
+}
+
+/** Replaces the key at argument 1 by the result, and replies the number of its members. */
+export function storeCombination(
+  context: CommandContext,
+  combination: Combination,
+  content: PageContent,
+): void {
+  function* steps(job: Job) {
+    yield* job.reserve(resultSizeMax(combination) * ELEMENT_BYTES);
+    const builder = new NamedBuilder(job, content, combination.aggregate);
+    if (combination.operation === "union") yield* concatenate(job, combination, builder);
+    else yield* probe(job, combination, builder);
+    return yield* builder.finish();
+  }
+  const built = runCombination(context, combination, steps, keyAt(context, 1));
+  built.save(0);
+  context.reply.integer(built.count);
+}
+
+/** Replies the number of members of an intersection, up to `limit` unless that is 0. */
+export function countIntersection(
+  context: CommandContext,
+  combination: Combination,
+  limit: number,
+) {
+  const sink = new Relay(NOWHERE, () => undefined);
+  const steps = (job: Job) => probe(job, combination, sink, limit || Infinity);
+  context.reply.integer(runCombination(context, combination, steps));
+}

@@ -1,0 +1,100 @@
+/** SUNION, SINTER, SDIFF, their forms that store the result, and SINTERCARD. */
+import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import { PageContent } from "../../store/collections/page.ts";
+import { type JobElement, Relay } from "../../store/large/element.ts";
+import type { Job } from "../../store/large/job.ts";
+import { collectionKeysFit } from "./collections.ts";
+import { sourceAt } from "./job-sources.ts";
+import { LongReply } from "./long-replies.ts";
+import {
+  type Combination,
+  combine,
+  countIntersection,
+  runCombination,
+  type SetOperation,
+  storeCombination,
+} from "./set-algebra.ts";
+
+const NO_KEYS = "ERR numkeys should be greater than 0";
+const TOO_MANY_KEYS = "ERR Number of keys can't be greater than number of args";
+const NEGATIVE_LIMIT = "ERR LIMIT can't be negative";
+
+/** Combines the sets at arguments [first, end). */
+const combinationOf = (
+  context: CommandContext,
+  operation: SetOperation,
+  first: number,
+  end: number,
+): Combination => {
+  const inputs = Array.from({ length: end - first }, (_, at) =>
+    sourceAt(context, first + at, [PageContent.SET]),
+  );
+  return { operation, inputs, weights: inputs.map(() => 0), aggregate: Math.min };
+};
+
+const combined =
+  (operation: SetOperation): Handler =>
+  (context) => {
+    const { request, reply } = context;
+    const { protocol } = reply;
+    if (!collectionKeysFit(context, 1, request.count)) return;
+    const combination = combinationOf(context, operation, 1, request.count);
+    function* steps(job: Job) {
+      const long = new LongReply(job, protocol);
+      const write = ({ bytes, from, to }: JobElement): void => {
+        long.writer.bulk(bytes, from, to);
+        long.count++;
+      };
+      yield* combine(job, combination, new Relay(long, write));
+      return long;
+    }
+    const members = runCombination(context, combination, steps);
+    reply.set(members.count);
+    members.appendTo(reply);
+  };
+
+const stored =
+  (operation: SetOperation): Handler =>
+  (context) => {
+    const { count } = context.request;
+    if (!collectionKeysFit(context, 1, count)) return;
+    storeCombination(context, combinationOf(context, operation, 2, count), PageContent.SET);
+  };
+
+const sintercard = (context: CommandContext): void => {
+  const { request, reply } = context;
+  const count = integerArgument(request, 1);
+  if (!(count > 0)) {
+    reply.error(NO_KEYS);
+    return;
+  }
+  if (count > request.count - 2) {
+    reply.error(TOO_MANY_KEYS);
+    return;
+  }
+  let limit = 0;
+  for (let index = 2 + count; index < request.count; index += 2) {
+    if (!isWord(request, index, "limit") || index + 1 === request.count) {
+      reply.error(SYNTAX_ERROR);
+      return;
+    }
+    limit = integerArgument(request, index + 1);
+    if (!(limit >= 0)) {
+      reply.error(NEGATIVE_LIMIT);
+      return;
+    }
+  }
+  if (!collectionKeysFit(context, 2, 2 + count)) return;
+  countIntersection(context, combinationOf(context, "inter", 2, 2 + count), limit);
+};
+
+export const SET_OPERATION_HANDLERS: Handlers = {
+  sintercard,
+  sinter: combined("inter"),
+  sinterstore: stored("inter"),
+  sdiff: combined("diff"),
+  sdiffstore: stored("diff"),
+  sunion: combined("union"),
+  sunionstore: stored("union"),
+};

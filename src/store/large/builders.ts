@@ -1,0 +1,189 @@
+/**
+ * Builds the collection that replaces a job's target. Few elements are kept, and the command's unit adds them one by one. Many
+ * become staged pages, and the command's unit writes only the root.
+ *
+ *     list                     elements ─────────────────────────────────────────────► ordered pages
+ *     set, hash, sorted set    elements ─► distinct, by hash ─► hashed pages ─► by score ─► ordered pages
+ */
+import { exactInteger } from "../../base/integer.ts";
+import { EncodingFlag, PageContent } from "../collections/page.ts";
+import { encodeRoot, newRoot, type Root } from "../collections/root.ts";
+import { LONG_MEMBER, MEMBER_BYTES_MAX } from "../collections/sorted-set.ts";
+import { areFew, DistinctNames, type ScoreMerge } from "./distinct-names.ts";
+import { type ElementSink, type JobElement, Relay } from "./element.ts";
+import { ElementQueue } from "./element-queue.ts";
+import { ElementSorter } from "./element-sorter.ts";
+import type { Job, Outlet, Steps } from "./job.ts";
+import { HashedWriter, hashedBodyBytes, OrderedWriter } from "./page-writers.ts";
+import { StagedParts } from "./staged-parts.ts";
+
+export interface BuiltCollection {
+  readonly count: number;
+  /** Replaces the target within the command's unit; deletes it if there are no elements. `expiry`: as in Store.put(). */
+  save(expiry: number): void;
+}
+
+export interface CollectionBuilder extends ElementSink {
+  finish(): Steps<BuiltCollection>;
+}
+
+function saveFew(job: Job, content: PageContent, elements: ElementQueue, expiry: number): void {
+  const { collections } = job.parts;
+  job.selectTarget();
+  if (content === PageContent.LIST) {
+    const list = collections.newList(expiry);
+    elements.visit(({ bytes, from, to }) => list.add(list.count, bytes, from, to));
+    list.save();
+  } else if (content === PageContent.SET) {
+    const set = collections.newSet(expiry);
+    elements.visit(({ bytes, from, to }) => set.add(bytes, from, to));
+    set.save();
+  } else if (content === PageContent.HASH) {
+    const hash = collections.newHash(expiry);
+    elements.visit(({ bytes, from, to, valueBytes, valueFrom, valueTo }) => {
+      hash.select(bytes, from, to);
+      hash.put(valueBytes, valueFrom, valueTo);
+    });
+    hash.save();
+  } else {
+    const set = collections.newSortedSet(expiry);
+    elements.visit(({ bytes, from, to, score }) => {
+      set.select(bytes, from, to);
+      set.put(score);
+    });
+    set.save();
+  }
+}
+
+const builtOfFew = (job: Job, content: PageContent, elements: ElementQueue): BuiltCollection => ({
+  count: elements.count,
+  save: (expiry) => saveFew(job, content, elements, expiry),
+});
+
+function* builtOfPages(parts: StagedParts, root: Root): Steps<BuiltCollection> {
+  yield* parts.flush();
+  return { count: root.count, save: (expiry) => parts.publish(encodeRoot(root), expiry) };
+}
+
+export class ListBuilder implements CollectionBuilder {
+  readonly #job: Job;
+  readonly #few: ElementQueue;
+  readonly #parts: StagedParts;
+  readonly #root = newRoot(PageContent.LIST, 0, 0);
+  /** Undefined while there are few elements. */
+  #writer: OrderedWriter | undefined = undefined;
+
+  constructor(job: Job) {
+    this.#job = job;
+    this.#few = new ElementQueue(job);
+    this.#parts = new StagedParts(job);
+  }
+
+  get isFull(): boolean {
+    return this.#parts.isFull;
+  }
+
+  add(element: JobElement): void {
+    if (this.#writer !== undefined) {
+      this.#writer.addToList(element);
+      this.#root.count++;
+      return;
+    }
+    this.#few.add(element);
+    if (areFew(this.#few)) return;
+    this.#writer = new OrderedWriter(this.#parts, this.#root);
+    this.#few.visit((each) => this.add(each));
+  }
+
+  flush(): Steps {
+    return this.#parts.flush();
+  }
+
+  *finish(): Steps<BuiltCollection> {
+    if (this.#writer === undefined) return builtOfFew(this.#job, PageContent.LIST, this.#few);
+    this.#writer.finish();
+    return yield* builtOfPages(this.#parts, this.#root);
+  }
+}
+
+/** Builds a set, a hash or a sorted set. */
+export class NamedBuilder extends DistinctNames implements CollectionBuilder {
+  readonly #job: Job;
+  readonly #content: PageContent;
+  #bodyBytes = 0;
+  #longestBytes = 0;
+  #areIntegers = true;
+
+  constructor(job: Job, content: PageContent, merge: ScoreMerge = (before) => before) {
+    super(job, merge);
+    this.#job = job;
+    this.#content = content;
+  }
+
+  *finish(): Steps<BuiltCollection> {
+    // The number of pages follows from all elements, and decides where the first one goes.
+    const distinct = new ElementQueue(this.#job);
+    const measure = (element: JobElement): void => {
+      this.#measure(element);
+      distinct.add(element);
+    };
+    yield* this.drain(new Relay(distinct, measure));
+    if (!this.areSorted || areFew(distinct)) return builtOfFew(this.#job, this.#content, distinct);
+    const root = newRoot(this.#content, this.#encodingOf(distinct.count), this.seed);
+    root.count = distinct.count;
+    const parts = new StagedParts(this.#job);
+    const hashed = new HashedWriter(parts, root, this.#bodyBytes);
+    if (this.#content === PageContent.SORTED_SET) {
+      const ordered = new OrderedWriter(parts, root);
+      const byScore = new ElementSorter(this.#job);
+      const add = (element: JobElement): void => {
+        // −0 becomes 0.
+        element.score += 0;
+        hashed.add(element);
+        byScore.add(orderByScore(element));
+      };
+      yield* distinct.drain(new Relay(both(parts, byScore), add));
+      yield* byScore.drain(new Relay(parts, (element) => ordered.addToSortedSet(element)));
+      ordered.finish();
+    } else yield* distinct.drain(new Relay(parts, (element) => hashed.add(element)));
+    hashed.finish();
+    return yield* builtOfPages(parts, root);
+  }
+
+  #measure(element: JobElement): void {
+    const { bytes, from, to, valueFrom, valueTo } = element;
+    if (to - from > MEMBER_BYTES_MAX && this.#content === PageContent.SORTED_SET) throw LONG_MEMBER;
+    this.#bodyBytes += hashedBodyBytes(this.#content, element);
+    this.#longestBytes = Math.max(this.#longestBytes, to - from, valueTo - valueFrom);
+    this.#areIntegers &&= exactInteger(bytes, from, to) !== undefined;
+  }
+
+  #encodingOf(count: number): number {
+    const { limits } = this.#job.parts.collections;
+    if (this.#content === PageContent.SET) {
+      const kind = this.#areIntegers ? 0 : EncodingFlag.NOT_INTEGERS;
+      return kind | (count > limits.setIntegers ? EncodingFlag.LARGE : 0);
+    }
+    const isHash = this.#content === PageContent.HASH;
+    const entries = isHash ? limits.hashEntries : limits.sortedSetEntries;
+    const valueBytes = isHash ? limits.hashBytes : limits.sortedSetBytes;
+    return count > entries || this.#longestBytes > valueBytes ? EncodingFlag.LARGE : 0;
+  }
+}
+
+/** Moves the element's score into its order, where −0 becomes 0. */
+export function orderByScore(element: JobElement): JobElement {
+  element.order = element.score + 0;
+  element.score = 0;
+  return element;
+}
+
+const both = (one: Outlet, other: Outlet): Outlet => ({
+  get isFull() {
+    return one.isFull || other.isFull;
+  },
+  *flush() {
+    if (one.isFull) yield* one.flush();
+    if (other.isFull) yield* other.flush();
+  },
+});

@@ -1,0 +1,103 @@
+/**
+ * Makes one element of all that have the same name. A few keep the order in which they came. Many are sorted by the hash of the
+ * name with its bits reversed: equal names then follow each other, and so do the names of each hashed page.
+ */
+
+import { orderHash } from "../../base/order-hash.ts";
+import { reverseBits } from "../collections/hashed-pages.ts";
+import { type ElementSink, type JobElement, KeptElement, Relay } from "./element.ts";
+import { ElementQueue } from "./element-queue.ts";
+import { ElementSorter } from "./element-sorter.ts";
+import type { Job, Steps } from "./job.ts";
+
+/** Returns the score of a name that has come again. May throw. */
+export type ScoreMerge = (before: number, next: number) => number;
+
+/** Whether a queue is short enough to be written element by element in one step. Such a queue has never been full. */
+export const areFew = ({ count, byteLength }: ElementQueue): boolean =>
+  count <= 1024 && byteLength <= 64 * 1024;
+
+const nameOf = ({ bytes, from, to }: JobElement): string =>
+  (bytes as Buffer).toString("latin1", from, to);
+
+export class DistinctNames implements ElementSink {
+  readonly #job: Job;
+  readonly #merge: ScoreMerge;
+  /** The first elements. */
+  readonly #few: ElementQueue;
+  /** Undefined while there are few. */
+  #sorter: ElementSorter | undefined = undefined;
+  /** Seed of the names' hash, for the root. Clients must not know which names share a page. */
+  readonly seed: number;
+
+  constructor(job: Job, merge: ScoreMerge) {
+    const { nextSequence, secret } = job.parts.records;
+    this.#job = job;
+    this.#merge = merge;
+    this.#few = new ElementQueue(job);
+    this.seed = orderHash(this.#few.current.bytes, 0, 0, nextSequence, secret) | 0;
+  }
+
+  get isFull(): boolean {
+    return this.#sorter?.isFull === true;
+  }
+
+  /** Whether drain() passes the elements on by their hashes. */
+  get areSorted(): boolean {
+    return this.#sorter !== undefined;
+  }
+
+  add(element: JobElement): void {
+    if (this.#sorter !== undefined) {
+      const { bytes, from, to } = element;
+      element.order = reverseBits(orderHash(bytes, from, to, this.seed, ~this.seed));
+      this.#sorter.add(element);
+      return;
+    }
+    this.#few.add(element);
+    if (areFew(this.#few)) return;
+    this.#sorter = new ElementSorter(this.#job);
+    this.#few.visit((each) => this.add(each));
+  }
+
+  flush(): Steps {
+    return this.#sorter!.flush();
+  }
+
+  /** Passes on one element for each name. */
+  *drain(sink: ElementSink): Steps {
+    if (this.#sorter === undefined) {
+      this.#drainFew(sink);
+      return;
+    }
+    const kept = new KeptElement();
+    let last: JobElement | undefined;
+    const add = (element: JobElement): void => {
+      if (last?.order === element.order && last.compareNames(element) === 0) {
+        last.score = this.#merge(last.score, element.score);
+        return;
+      }
+      if (last !== undefined) sink.add(last);
+      last = kept.keep(element);
+    };
+    yield* this.#sorter.drain(new Relay(sink, add));
+    sink.add(last!);
+  }
+
+  #drainFew(sink: ElementSink): void {
+    const scores = new Map<string, number>();
+    const names: string[] = [];
+    this.#few.visit((element) => {
+      const name = nameOf(element);
+      const before = scores.get(name);
+      scores.set(name, before === undefined ? element.score : this.#merge(before, element.score));
+      names.push(name);
+    });
+    let index = 0;
+    this.#few.visit((element) => {
+      const name = names[index++]!;
+      element.score = scores.get(name) ?? 0;
+      if (scores.delete(name)) sink.add(element);
+    });
+  }
+}

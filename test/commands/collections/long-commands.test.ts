@@ -1,0 +1,250 @@
+/**
+ * Commands on many elements beside redis-server. The server runs in this process with small limits: results exceed a segment and
+ * the budget for large values, and every block of a table has to be waited for.
+ */
+
+import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { ByteBudget } from "../../../src/base/byte-budget.ts";
+import { SystemClock } from "../../../src/base/clock.ts";
+import { DiskFileSystem } from "../../../src/base/file-system.ts";
+import { SystemHost } from "../../../src/base/host.ts";
+import { createLogger } from "../../../src/base/logger.ts";
+import { SystemProcessMemory } from "../../../src/base/process-memory.ts";
+import { Config } from "../../../src/config/config.ts";
+import { InlineExecutor } from "../../../src/lsm/storage-executor.ts";
+import { Server } from "../../../src/server/server.ts";
+import { checkDirectory } from "../../../src/store/check/check-directory.ts";
+import type { Store } from "../../../src/store/store.ts";
+import { memoryStoreOptions } from "../../store/memory-store.ts";
+import { freePort } from "../../support/dkv-process.ts";
+import { askValue, encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
+import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
+import { openStore, partsOf } from "../../support/store-parts.ts";
+
+const COUNT = 12_000;
+const BATCH = 200;
+const KIB = 1024;
+
+const port = freePort();
+const fileSystem = new DiskFileSystem();
+const options = {
+  ...memoryStoreOptions(),
+  fileSystem,
+  directory: "",
+  executor: new InlineExecutor(fileSystem),
+  clock: new SystemClock(),
+  largeBytes: new ByteBudget(1024 * KIB),
+  valueBytesMax: 1024 * KIB,
+  tuning: { forceAsync: true },
+  onCommitted: () => server?.onCommitted(),
+};
+let store: Store;
+let server: Server | undefined;
+let peer: ServerProcess;
+let dkv: RawConnection;
+let redis: RawConnection;
+
+const ask = (connection: RawConnection, line: string) => askValue(connection, ...line.split(" "));
+
+async function expectSame(...lines: string[]): Promise<void> {
+  for (const line of lines) {
+    const replies = await Promise.all([ask(dkv, line), ask(redis, line)]);
+    const isUnordered = /^(SMEMBERS|SUNION|SINTER|SDIFF|HGETALL) /.test(line);
+    const [mine, theirs] = replies.map((reply) => {
+      const text = JSON.stringify(isUnordered && Array.isArray(reply) ? reply.toSorted() : reply);
+      return `${line.slice(0, 60)}: ${text.slice(0, 120)} ${Bun.hash(text)}`;
+    });
+    expect(mine).toBe(theirs!);
+  }
+}
+
+async function fill(command: string, count: number, words: (index: number) => string) {
+  for (let first = 0; first < count; first += BATCH)
+    await expectSame(
+      `${command} ${Array.from({ length: BATCH }, (_, at) => words(first + at)).join(" ")}`,
+    );
+}
+
+/** Some are long strings. */
+const name = (index: number): string => `member:${index}`.padEnd(index % 997 === 0 ? 2000 : 0, "x");
+const mixed = (index: number): number => (index * 7919) % COUNT;
+const SOME = Array.from({ length: 100 }, (_, index) => name(index * 3 + (index % 12) * 997)).join(
+  " ",
+);
+
+/** By type: commands that read all of `out`, find elements by name, and change pages. */
+const USES: Record<string, string[]> = {
+  none: [],
+  set: ["SMEMBERS out", `SREM out ${SOME}`, `SADD out ${SOME}`, "SINTERCARD 2 out a"],
+  hash: ["HGETALL out", `HMGET out ${SOME}`, `HDEL out ${SOME}`],
+  list: ["LPOP out 50", "RPUSH out z", "LSET out 70 y", "LRANGE out 0 -1"],
+  zset: [
+    `ZMSCORE out ${SOME}`,
+    `ZREM out ${SOME}`,
+    "ZADD out 0 new",
+    "ZRANK out new",
+    "ZRANGE out 0 -1 WITHSCORES",
+  ],
+};
+
+async function expectSameResult(): Promise<void> {
+  await expectSame("TYPE out", "PEXPIRETIME out", ...USES[String(await ask(redis, "TYPE out"))]!);
+}
+
+/** Sends `line` while another client sends `write` again and again. Returns the reply. */
+async function whileWriting(line: string, write: (round: number) => string) {
+  const other = await RawConnection.open(port);
+  let isOver = false;
+  await ask(other, write(0));
+  const reply = ask(dkv, line).finally(() => {
+    isOver = true;
+  });
+  for (let round = 1; !isOver; round++)
+    expect(String(await ask(other, write(round)))).not.toStartWith("-");
+  other.close();
+  return await reply;
+}
+
+describe.skipIf(Bun.which("redis-server") === null)("commands on many elements", () => {
+  beforeAll(async () => {
+    options.directory = mkdtempSync(`${tmpdir()}/dkv-long-`);
+    ({ store } = await openStore(options));
+    server = new Server({
+      ...options,
+      store,
+      config: Config.load({ argv: ["--bind", "127.0.0.1", "--port", `${port}`], environment: {} }),
+      logger: createLogger({ level: "nothing", file: "" }),
+      host: new SystemHost(),
+      processMemory: new SystemProcessMemory(),
+      runId: "a".repeat(40),
+      onShutdown: () => undefined,
+    });
+    server.listen();
+    peer = await startServer(redisCommand);
+    dkv = await RawConnection.open(port);
+    redis = await RawConnection.open(peer.port);
+    await fill("SADD a", COUNT, name);
+    await fill("SADD b", COUNT, (index) => name(2 * index));
+    await fill("ZADD z", COUNT, (index) => `${(index >> 2) - 1000.5} ${name(mixed(index))}`);
+    await fill("HSET h", COUNT, (index) => `${name(index)} ${name(mixed(index))}`);
+    await fill("RPUSH l", COUNT, (index) => `${mixed(index)}`);
+    await fill("MSET", COUNT, (index) => `w:${index} ${mixed(index)}`);
+    await expectSame("PEXPIREAT z 9000000000000", "ZADD z inf top -inf bottom");
+  });
+
+  afterAll(async () => {
+    dkv.close();
+    redis.close();
+    await peer.stop();
+    await server!.stop();
+    await store.close();
+    const { damage } = checkDirectory({ ...options, onProgress: () => undefined });
+    rmSync(options.directory, { recursive: true });
+    expect(damage).toEqual([]);
+    expect(options.largeBytes.used).toBe(0);
+  });
+
+  test.each([
+    "SUNION a b",
+    "SINTER a b",
+    "SDIFF a b none",
+    "SINTERCARD 2 a b LIMIT 5000",
+    "SUNION a l",
+    "ZUNION 2 z b WEIGHTS 2 -1 WITHSCORES",
+    "ZINTER 2 z b AGGREGATE MAX",
+    "ZDIFF 2 z b WITHSCORES",
+    "SORT l DESC LIMIT 10 9000",
+    "SORT a ALPHA",
+    "SORT a",
+    "SORT l BY w:* ALPHA GET # GET w:*0",
+    "SORT z BY nothing DESC LIMIT 5 9000",
+    "DUMP l",
+    "DUMP z",
+  ])("%s replies as Redis does", (line) => expectSame(line));
+
+  test.each([
+    "SUNIONSTORE out a b a b",
+    "SINTERSTORE out a b",
+    "SDIFFSTORE out a a",
+    "ZUNIONSTORE out 3 z a b WEIGHTS 1 2 0",
+    "ZINTERSTORE out 2 z b WEIGHTS 0 3",
+    "ZRANGESTORE out z 5 -7 REV",
+    "SORT b ALPHA DESC STORE out",
+    "SORT l BY w:* GET w:*0 STORE out",
+    "COPY a out REPLACE; SUNIONSTORE out out b",
+    "COPY h tmp; RENAME tmp out",
+    "DEL out; COPY z out DB 3; SELECT 3; ZREMRANGEBYRANK out 100 5000; MOVE out 0; SELECT 0",
+    "COPY z out REPLACE; ZREMRANGEBYSCORE out -990 inf",
+    "COPY z out REPLACE; ZREMRANGEBYSCORE out -inf inf",
+    "COPY l out REPLACE; LTRIM out 3000 6000",
+    "EVAL return{#redis.call('SUNION','a','b'),#redis.call('SORT','l'),redis.call('ZUNIONSTORE','out',2,'z','b')} 0",
+    "MULTI; ZUNIONSTORE out 2 z b; PEXPIREAT out 9000000000001; EXEC",
+    "MULTI; RPUSH l -1; SORT l STORE out; RPOP l; EXEC",
+  ])("%s stores what Redis stores", async (lines) => {
+    await expectSame(...lines.split("; "));
+    await expectSameResult();
+  });
+
+  test.each(["a", "h", "l", "z"])("DUMP and RESTORE carry %s to Redis and from it", async (key) => {
+    for (const [from, to] of [
+      [dkv, redis],
+      [redis, dkv],
+    ] as const) {
+      const payload = String(await ask(from, `DUMP ${key}`));
+      expect(await askValue(to, "RESTORE", "out", "0", payload, "REPLACE")).toBe("OK");
+    }
+    await expectSame("OBJECT ENCODING out");
+    await expectSameResult();
+  });
+
+  test("a result that exceeds a segment after a write of its transaction is refused as a whole", async () => {
+    for (const line of ["SET out old", "MULTI", "SET out new", "COPY z out REPLACE"])
+      await ask(dkv, line);
+    expect(await ask(dkv, "EXEC")).toStartWith(
+      "-ERR the transaction is larger than one log segment",
+    );
+    expect(await ask(dkv, "GET out")).toBe("old");
+  });
+
+  test("a result shows one moment of sources that are written all the time", async () => {
+    await ask(dkv, "COPY z hot REPLACE");
+    const write = (round: number) =>
+      `ZADD hot ${-9000 - round} low:${round} ${9000 + round} high:${round}`;
+    expect(await whileWriting("ZUNIONSTORE out 1 hot", write)).toBeGreaterThan(COUNT);
+    expect(await ask(dkv, "ZCOUNT out -inf -9000")).toBe(await ask(dkv, "ZCOUNT out 9000 inf"));
+    const all = (await whileWriting("ZRANGE hot 0 -1", (round) => write(round + 1e6))) as string[];
+    expect(all[1]!.replace("low", "high")).toBe(all.at(-2)!);
+  });
+
+  test("SORT shows one moment of the keys that its patterns name", async () => {
+    const write = (round: number) => `MSET v:0 ${round} v:${COUNT - 1} ${round}`;
+    const values = (await whileWriting("SORT l GET v:*", write)) as string[];
+    expect(values[0]).toBe(values[COUNT - 1]!);
+  });
+
+  test("several clients that store to one key at once all succeed", async () => {
+    const clients = await Promise.all(Array.from({ length: 6 }, () => RawConnection.open(port)));
+    const replies = await Promise.all(clients.map((each) => ask(each, "COPY z out REPLACE")));
+    for (const each of clients) each.close();
+    expect(replies).toEqual(clients.map(() => 1));
+    await ask(redis, "COPY z out REPLACE");
+    await expectSameResult();
+  });
+
+  test("the pages of a pipeline's fields are loaded together", async () => {
+    // The copy of z takes the place of the hash in the log's memory.
+    for (const line of ["COPY h cold", "COPY z out REPLACE", "COPY z out REPLACE"])
+      await ask(dkv, line);
+    const { lsm, segments } = partsOf(store);
+    await segments.flush();
+    await lsm.waitIdle();
+    const waits = spyOn(store, "resolveCold");
+    const fields = Array.from({ length: 50 }, (_, index) => index + 1);
+    dkv.send(Buffer.concat(fields.map((index) => encodeRequest(["HGET", "cold", name(index)]))));
+    for (const index of fields) expect(await nextValue(dkv)).toBe(name(mixed(index)));
+    expect(waits.mock.calls.length).toBeWithin(1, 6);
+    waits.mockRestore();
+  });
+});
