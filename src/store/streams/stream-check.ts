@@ -81,7 +81,8 @@ export class StreamTally {
   /** Takes a part that may belong to a stream. `number` is the one in its sub-key. */
   addPart(number: number, value: Uint8Array): void {
     this.#count(number - ORDERED_BASE, 1);
-    if (value.length === LINK_BYTES) this.#count(wordAt(value, 0), -1);
+    const nextFree = wordAt(value, 0) - ORDERED_BASE;
+    if (value.length === LINK_BYTES && nextFree >= 0) this.#count(nextFree, -1);
     else if (value[0] === PageContent.STREAM && loadPage(value)) {
       this.#addLinks(page, []);
       this.#uncountedBytes += page.end;

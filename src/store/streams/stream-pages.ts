@@ -4,8 +4,9 @@
  * The copies stay for the next command. They are still right if the root has the same version and number of changes, so a busy
  * stream costs one lookup a command, however deep its trees are.
  *
- * A free page is a record of 4 bytes, the number of the next free one. Removing an item only notes the pages that it links to.
- * collect() frees some of them, and leaves the rest linked from the root. So any removal takes a bounded time.
+ * A free page is a record of 4 bytes: ORDERED_BASE plus the number of the next free one, which no empty page looks like.
+ * Removing an item only notes the pages that it links to. collect() frees some of them, and leaves the rest linked from the root.
+ * So any removal takes a bounded time.
  *
  * Hot: allocates nothing once its slots are made.
  */
@@ -100,7 +101,7 @@ export class StreamPages {
       this.#assign(slot, ++root.given);
     } else {
       slot = this.#slotOf(root.free, true);
-      root.free = wordAt(slot.page.bytes, 0);
+      root.free = wordAt(slot.page.bytes, 0) - ORDERED_BASE;
     }
     slot.isFree = false;
     this.#mark(slot).clear(kind);
@@ -112,7 +113,7 @@ export class StreamPages {
   free(number: number): void {
     const slot = this.#slotOf(number, false);
     slot.isFree = true;
-    this.#mark(slot).view.setUint32(0, this.#root.free, true);
+    this.#mark(slot).view.setUint32(0, ORDERED_BASE + this.#root.free, true);
     this.#root.free = number;
   }
 

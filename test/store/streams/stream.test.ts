@@ -153,11 +153,12 @@ test("isBrokenStreamRecord finds wrong counts, links, lengths and orders", async
   }
 });
 
-test("dkv check passes free pages, and finds a page that has lost its link", async () => {
+test("dkv check passes free and empty pages, and finds a page that has lost its link", async () => {
   const checked = () => {
     const segment = partsOf(fixture.store).log.segments[0]!.file.path;
     return JSON.stringify(check(dirname(dirname(segment))));
   };
+  for (const pieces of [[KEY], []]) await read((stream) => putPending(stream, pieces));
   await grow(400);
   await change(({ entries }) => entries.trim(300));
   await untilSwept();
