@@ -15,6 +15,8 @@ import { type FsyncPolicy, SetupError, Violation } from "./harness.ts";
 import { large, sizeBytes } from "./large.ts";
 import { YCSB_NAMES } from "./load/workloads.ts";
 import { noisy } from "./noisy.ts";
+import { scripts } from "./scripts/scripts.ts";
+import { SCRIPT_WORKLOADS } from "./scripts/workloads.ts";
 import { longStream } from "./streams/long-stream.ts";
 import { STREAM_WORKLOADS, streams } from "./streams/streams.ts";
 import { ycsb } from "./ycsb.ts";
@@ -391,6 +393,23 @@ withTarget(withCommonOptions(program.command("collections")))
   .option("--seconds <s>", "time of one measurement", count)
   .option("--keyspace <n>", "number of collections of each type", count)
   .action((flags: CollectionsFlags) => run(flags, () => runCollections(flags)));
+
+const SCRIPT_NAMES = Object.keys(SCRIPT_WORKLOADS);
+const SCRIPTS_SIZES = {
+  full: { rounds: 3, seconds: 1 },
+  quick: { rounds: 1, seconds: 1 },
+  smoke: { rounds: 1, seconds: 0.001 },
+};
+
+withTarget(withCommonOptions(program.command("scripts")))
+  .description("rate limiters, locks and BullMQ's scripts against redis-server")
+  .option("--only <workloads>", `of ${SCRIPT_NAMES.join(",")}`, words(SCRIPT_NAMES), SCRIPT_NAMES)
+  .option("--rounds <n>", "interleaved rounds; medians are reported", count)
+  .option("--seconds <s>", "rough time of one measurement", count)
+  .action((flags: CollectionsFlags) => {
+    const { rounds, seconds } = { ...SCRIPTS_SIZES[sizeOf(flags)], ...flags };
+    return run(flags, () => scripts({ ...common(flags), workloads: flags.only, rounds, seconds }));
+  });
 
 withTarget(withCommonOptions(program.command("ycsb")))
   .description("YCSB A, B, C, D and F against redis-server")

@@ -49,10 +49,11 @@ export interface Scatter {
 /** Splits the client's current request; undefined if that is not possible. REQUIRES: no large argument is a key. */
 export function scatter({ request }: RoutedClient, spec: CommandSpec): Scatter | undefined {
   const gather = GATHERS[spec.name];
+  if (gather === undefined) return undefined;
   const keys = keysOf(spec, request.count);
   // MSET without its last value is not split: it gets its error from one node.
   const isWhole = keys.at(-1)! + spec.keyStep <= request.count;
-  if (gather === undefined || !isWhole) return undefined;
+  if (!isWhole) return undefined;
   const clientSlot = clientSlotOf(keyAt(request, keys[0]!));
   if (!keys.every((at) => clientSlotOf(keyAt(request, at)) === clientSlot)) return undefined;
   const bySlot = new Map<number, Part>();

@@ -109,6 +109,11 @@ describe.skipIf(MISSING !== "")("a cluster of two sets with three nodes each", (
 
   test("loses nothing and goes on when a writer is killed, which comes back as a replica", async () => {
     const killed = await cluster.writerOf("key:1");
+    const read =
+      "{function_name='read', flags={'no-writes'}, callback=function(keys) return redis.call('get',keys[1]) end}";
+    expect(
+      await killed.ask("FUNCTION", "LOAD", `#!lua name=kept\nredis.register_function${read}`),
+    ).toBe("kept");
     const writers = await writersWhile(() => killed.kill());
     await expectAllThere(writers);
     const longestMs = Math.max(...writers.map((each) => each.longestMs));
@@ -118,6 +123,15 @@ describe.skipIf(MISSING !== "")("a cluster of two sets with three nodes each", (
       const [, value] = await killed.pipeline([["READONLY"], ["GET", "key:1"]]);
       return value === "key:1";
     });
+    // The next writer and the replica have the function. A script without keys runs on the replica, but cannot write.
+    const call = ["FCALL_RO", "read", "1", "key:1"];
+    const write = ["EVAL", "return redis.pcall('del','key:1').err", "0"];
+    expect(await (await cluster.writerOf("key:1")).ask(...call)).toBe("key:1");
+    expect(await killed.pipeline([["READONLY"], call, write])).toEqual([
+      "OK",
+      "key:1",
+      expect.stringMatching(/^READONLY/),
+    ]);
   });
 
   test("hands over when a writer is told to stop: no command fails, nothing is lost", async () => {

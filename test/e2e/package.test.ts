@@ -40,6 +40,7 @@ async function serve(directory: string, words: string[], env = process.env): Pro
     }
     expect(await askValue(connection, "SET", "key", "value")).toBe("OK");
     expect(await askValue(connection, "GET", "key")).toBe("value");
+    expect(await askValue(connection, "EVAL", "return redis.call('get','key')", "0")).toBe("value");
     // A signal would end npx, and say nothing of the server behind it.
     connection.send(encodeRequest(["SHUTDOWN"]));
     return await server.exited;
