@@ -1,33 +1,16 @@
 /**
  * Commands of hashes, lists, sets and sorted sets on dkv and redis-server, side by side (appendfsync everysec).
+ * collections-load.ts has the workloads. Both servers get the same number of requests, so their collections have the same sizes.
  *
- *     small   one of many collections by chance: 16 elements, 100 in lists
- *     hot     always the same one
- *
- * A command that adds or removes elements has a counterpart, which runs as often before each measurement: so small
- * collections stay small, and no pop meets an empty one. A hot one grows by what a measurement adds.
+ * Commands that add elements and those that pop them take turns: so small collections stay small, and pops find elements.
  */
 
-import { encodeCommand, info, pipeline } from "./client.ts";
-import {
-  type Cell,
-  compareCell,
-  contenderList,
-  requestsFor,
-  startContenders,
-} from "./compare/rounds.ts";
-import {
-  type ContenderOptions,
-  median,
-  Progress,
-  peerKind,
-  requireProgram,
-  type ServerProcess,
-  SetupError,
-  targetKind,
-  Workspace,
-} from "./harness.ts";
-import { type LoadResult, runRedisBenchmark } from "./load/redis-benchmark.ts";
+import { info } from "./client.ts";
+import { type CollectionPlace, type CollectionWorkload, commandsOf, loadCollections, runWorkload } from "./collections-load.ts";
+import { measureQuorumBytes } from "./collections-quorum.ts";
+import { type Cell, type Contenders, compareCell, contenderList, SETTLE_DEADLINE_MS, startContenders } from "./compare/rounds.ts";
+import { type ContenderOptions, median, Progress, peerKind, requireProgram, type ServerProcess, SetupError, targetKind, Workspace } from "./harness.ts";
+import type { LoadResult } from "./load/redis-benchmark.ts";
 import {
   type BudgetCheck,
   type Comparison,
@@ -39,48 +22,30 @@ import {
   saveResults,
 } from "./report.ts";
 
-const ANY = "__rand_int__";
-const SMALL = "small";
-const HOT = "hot";
-const PLACES = [SMALL, HOT] as const;
+export const COLLECTION_PARTS = ["small", "hot", "large", "quorum"] as const;
+
 const PREPARING_PIPELINE = 64;
-
-interface MeasuredCommand {
-  /** Arguments behind the key; __rand_int__ is a number of 12 digits. */
-  readonly rest: readonly string[];
-  readonly family: string;
-  /** What takes back the elements that this adds, or puts back those that it removes. */
-  readonly counterpart?: string;
-}
-
-const COMMANDS: Readonly<Record<string, MeasuredCommand>> = {
-  hset: { family: "hash", rest: ["field:07", "value:00000007"] },
-  hget: { family: "hash", rest: ["field:07"] },
-  hgetall: { family: "hash", rest: [] },
-  lpush: { family: "list", rest: [`job:${ANY}`], counterpart: "rpop" },
-  rpop: { family: "list", rest: [], counterpart: "lpush" },
-  lrange: { family: "list", rest: ["0", "99"] },
-  sadd: { family: "set", rest: [`member:${ANY}`], counterpart: "spop" },
-  spop: { family: "set", rest: [], counterpart: "sadd" },
-  zadd: { family: "zset", rest: [ANY, `member:${ANY}`], counterpart: "zpopmin" },
-  zrange: { family: "zset", rest: ["0", "9"] },
-  zpopmin: { family: "zset", rest: [], counterpart: "zadd" },
-};
-
-export const COLLECTION_COMMANDS = Object.keys(COMMANDS);
+/** Commands that add an element, each with the one that pops it. */
+const PAIRS = [["lpush", "rpop"], ["sadd", "spop"], ["zadd", "zpopmin"]];
+/** Commands a second that a measurement's time is reckoned with, with and without a pipeline. */
+const PIPELINED_RATE = 500_000;
+const SINGLE_RATE = 60_000;
+/** These get fewer requests, by this factor. */
+const SLOWER: Readonly<Record<string, number>> = { hgetall: 3, lrange: 8, zrangebyscore: 2 };
 
 export interface CollectionsOptions extends ContenderOptions {
+  parts: readonly (typeof COLLECTION_PARTS)[number][];
   commands: readonly string[];
   pipelines: readonly number[];
-  /** Collections of each type. */
+  /** Small collections of each type, and the elements of a large one. */
   keyspace: number;
+  members: number;
   /** Runs of a command before the first measurement of it, until its code is compiled. */
   warmRequests: number;
 }
 
 interface Run {
   readonly options: CollectionsOptions;
-  readonly generator: string;
   readonly progress: Progress;
   /** Bytes of log for a command, in each round, by cell and server. */
   readonly logBytes: Record<string, number[]>;
@@ -88,40 +53,24 @@ interface Run {
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
 export async function collections(options: CollectionsOptions): Promise<number> {
-  const generator = requireProgram("redis-benchmark", "redis-tools");
+  requireProgram("redis-benchmark", "redis-tools");
   const kinds = { target: targetKind(options.target), peer: peerKind(options.peer) };
-  const run: Run = { options, generator, progress: new Progress(), logBytes: {} };
+  const run: Run = { options, progress: new Progress(), logBytes: {} };
   const workspace = await Workspace.open(options);
   const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
-  const servers = await startContenders(workspace, kinds, settings);
-  for (const server of contenderList(servers)) await preload(run, server);
   const done: Comparison[] = [];
-  for (const cell of plan(options)) {
-    const requests = new Map<ServerProcess, number>();
-    run.progress.show(describe(cell));
-    for (const server of contenderList(servers)) {
-      const load = (count: number) => runCommand(run, server, cell, count);
-      const isFirst = cell.pipeline === options.pipelines[0];
-      if (isFirst && options.warmRequests > 0)
-        await runCommand(
-          run,
-          server,
-          { ...cell, pipeline: PREPARING_PIPELINE },
-          options.warmRequests,
-        );
-      requests.set(server, await requestsFor(options.seconds, server, load));
-    }
-    const prepare = (server: ServerProcess) => runCounterpart(run, server, cell, requests);
-    const load = (server: ServerProcess) => runLogged(run, server, cell, requests.get(server)!);
-    const compared = await compareCell(cell, servers, options.rounds, load, prepare);
-    done.push(compared);
-    const throughput = ratiosOf(compared)?.throughput.toFixed(2) ?? "-";
-    run.progress.show(`${describe(cell)}: throughput ratio ${throughput}`, true);
+  for (const place of options.parts.filter((part) => part !== "quorum")) {
+    const servers = await startContenders(workspace, kinds, settings);
+    const cells = await measurePlace(run, servers, place);
+    for (const server of contenderList(servers)) await server.stop();
+    run.progress.done();
+    printComparisons(cells, kinds);
+    printLogBytes(run, cells, contenderList(servers));
+    done.push(...cells);
   }
+  const requestsAt = (depth: number) => requestsOf(options, "hset", depth);
+  const quorum = options.parts.includes("quorum") ? await measureQuorumBytes(workspace, { ...options, requestsAt }) : [];
   workspace.close();
-  run.progress.done();
-  printComparisons(done, kinds);
-  printLogBytes(run, done, contenderList(servers));
   const budgets = kinds.peer === undefined ? [] : collectionBudgets(done);
   const missed = budgets.length === 0 ? 0 : printBudgets(budgets);
   const path = await saveResults(
@@ -133,6 +82,7 @@ export async function collections(options: CollectionsOptions): Promise<number> 
       budgets,
       cells: done,
       logBytes: run.logBytes,
+quorum,
     },
     { path: options.out, isLocal: options.isLocal },
   );
@@ -140,77 +90,66 @@ export async function collections(options: CollectionsOptions): Promise<number> 
   return missed;
 }
 
-function plan(options: CollectionsOptions): Cell[] {
-  return PLACES.flatMap((place) =>
-    options.commands.flatMap((name) =>
-      options.pipelines.map((depth) => ({
-        workload: `${name} ${place}`,
-        ...{ valueBytes: 0, pipeline: depth, fsync: "everysec" },
-      })),
-    ),
-  );
-}
-
 const describe = (cell: Cell): string => `${cell.workload} pipeline ${cell.pipeline}`;
 
-async function preload(run: Run, server: ServerProcess): Promise<void> {
-  const { keyspace } = run.options;
-  const numbers = (count: number) => Array.from({ length: count }, (_, i) => i);
-  const name = (prefix: string, i: number) => `${prefix}:${String(i).padStart(2, "0")}`;
-  const elements: Record<string, string[]> = {
-    hset: numbers(16).flatMap((i) => [name("field", i), `value:${String(i).padStart(8, "0")}`]),
-    rpush: numbers(100).map((i) => `job:${String(i).padStart(12, "0")}`),
-    sadd: numbers(16).map((i) => name("member", i)),
-    zadd: numbers(16).flatMap((i) => [String(i), name("member", i)]),
-  };
-  for (const [command, values] of Object.entries(elements)) {
-    const { family } = COMMANDS[command === "rpush" ? "lpush" : command]!;
-    run.progress.show(`loading ${keyspace} collections by ${command} into ${server.name}`);
-    const keyOf = (i: number) =>
-      i === keyspace ? `${family}:${HOT}` : `${family}:${String(i).padStart(12, "0")}`;
-    await pipeline(server.port, keyspace + 1, (i) => encodeCommand([command, keyOf(i), ...values]));
+function requestsOf({ seconds }: CollectionsOptions, command: string, depth: number): number {
+  return seconds * Math.min(depth * SINGLE_RATE, PIPELINED_RATE / (SLOWER[command] ?? 1));
+}
+
+async function measurePlace(run: Run, servers: Contenders, place: CollectionPlace): Promise<Comparison[]> {
+  const { options, progress } = run;
+  const commands = commandsOf(place).filter((command) => options.commands.includes(command));
+  progress.show(`loading ${place} collections`);
+  await Promise.all(contenderList(servers).map(({ port }) => loadCollections(port, place, commands, options)));
+  const pairOf = (command: string) => place === "large" ? undefined : PAIRS.find((pair) => pair.includes(command));
+  const cells: Comparison[] = [];
+  for (const group of new Set(commands.map((command) => pairOf(command) ?? [command]))) {
+    const workloads = group.map((command) => ({ command, place }));
+    for (const server of contenderList(servers)) await warmUp(options, server, workloads);
+    for (const depth of options.pipelines) cells.push(...(await measureInTurns(run, servers, workloads, depth)));
   }
+  return cells;
 }
 
-function runCommand(
-  run: Run,
-  server: ServerProcess,
-  cell: Cell,
-  requests: number,
-): Promise<LoadResult> {
-  const [name, place] = cell.workload.split(" ") as [string, string];
-  const { family, rest } = COMMANDS[name]!;
-  return runRedisBenchmark({
-    executable: run.generator,
-    test: [name, `${family}:${place === HOT ? HOT : ANY}`, ...rest],
-    ...{ port: server.port, connections: run.options.connections, pipeline: cell.pipeline },
-    ...{ valueBytes: 1, keyspace: run.options.keyspace, threads: 1, requests },
-  });
+async function warmUp(options: CollectionsOptions, server: ServerProcess, workloads: readonly CollectionWorkload[]): Promise<void> {
+  if (options.warmRequests === 0) return;
+  for (const workload of workloads) {
+    const requests = options.warmRequests / (SLOWER[workload.command] ?? 1);
+    await runWorkload(server.port, workload, options, PREPARING_PIPELINE, requests);
+  }
+  await server.settle(SETTLE_DEADLINE_MS);
 }
 
-async function runCounterpart(
-  run: Run,
-  server: ServerProcess,
-  cell: Cell,
-  requests: ReadonlyMap<ServerProcess, number>,
-): Promise<void> {
-  run.progress.show(`${describe(cell)}: ${server.name}`);
-  const [name, place] = cell.workload.split(" ") as [string, string];
-  const { counterpart } = COMMANDS[name]!;
-  if (counterpart === undefined) return;
-  const other = { ...cell, workload: `${counterpart} ${place}`, pipeline: PREPARING_PIPELINE };
-  await runCommand(run, server, other, requests.get(server)!);
-  await server.settle(1000);
+/** Measures one workload, or a pair. If it is the turn of the other one of a pair, that runs first and is not measured. */
+async function measureInTurns(run: Run, servers: Contenders, workloads: readonly CollectionWorkload[], depth: number): Promise<Comparison[]> {
+  const { options, progress } = run;
+  const requests = requestsOf(options, workloads[0]!.command, depth);
+  const turns = new Map(contenderList(servers).map((server) => [server, 0]));
+  const runNext = (server: ServerProcess, pipeline: number) => {
+    const turn = turns.get(server)!;
+    turns.set(server, (turn + 1) % workloads.length);
+    return runWorkload(server.port, workloads[turn]!, options, pipeline, requests);
+  };
+  const skipTo = async (turn: number, server: ServerProcess) => {
+    if (turns.get(server) === turn) return;
+    await runNext(server, PREPARING_PIPELINE);
+    await server.settle(SETTLE_DEADLINE_MS);
+  };
+  const cells: Comparison[] = [];
+  for (const [turn, { command, place }] of workloads.entries()) {
+    if (!options.commands.includes(command)) continue;
+    const cell = { workload: `${command} ${place}`, valueBytes: 0, pipeline: depth, fsync: "everysec" };
+    progress.show(describe(cell));
+    const load = (server: ServerProcess) => runLogged(run, server, cell, () => runNext(server, depth));
+    cells.push(await compareCell(cell, servers, options.rounds, load, (server) => skipTo(turn, server)));
+  }
+  for (const server of contenderList(servers)) await skipTo(0, server);
+  return cells;
 }
 
-async function runLogged(
-  run: Run,
-  server: ServerProcess,
-  cell: Cell,
-  requests: number,
-): Promise<LoadResult> {
+async function runLogged(run: Run, server: ServerProcess, cell: Cell, load: () => Promise<LoadResult>): Promise<LoadResult> {
   const before = await logBytes(server);
-  const result = await runCommand(run, server, cell, requests);
+  const result = await load();
   const written = (await logBytes(server)) - before;
   const label = `${describe(cell)} ${server.name}`;
   run.logBytes[label] ??= [];
@@ -240,21 +179,21 @@ function printLogBytes(run: Run, done: Comparison[], servers: ServerProcess[]): 
 }
 
 const BUDGETS = [
-  { pipeline: 64, ratio: "throughput", relation: ">=", budget: 1.0 },
-  { pipeline: 16, ratio: "throughput", relation: ">=", budget: 1.0 },
-  { pipeline: 16, ratio: "cpu", relation: "<=", budget: 1.0 },
-  { pipeline: 1, ratio: "throughput", relation: ">=", budget: 0.9 },
+  { of: /small|hot/, pipelines: [16, 64], ratio: "throughput", relation: ">=", budget: 1.5 },
+  { of: /small|hot/, pipelines: [16, 64], ratio: "cpu", relation: "<=", budget: 0.75 },
+  { of: /small|hot/, pipelines: [1], ratio: "throughput", relation: ">=", budget: 1.0 },
+  { of: /(hget|zrank|zrangebyscore) large/, pipelines: [1, 16, 64], ratio: "cpu", relation: "<=", budget: 2 },
 ] as const;
 
-/** One check for every budget and command that was measured on small collections. */
+/** One check for every budget and every cell that it is about. */
 export function collectionBudgets(cells: readonly Comparison[]): BudgetCheck[] {
-  return BUDGETS.flatMap(({ pipeline: depth, ratio, relation, budget }) =>
+  return BUDGETS.flatMap(({ of, pipelines, ratio, relation, budget }) =>
     cells
-      .filter((cell) => cell.pipeline === depth && cell.workload.endsWith(SMALL))
+      .filter((cell) => pipelines.some((depth) => depth === cell.pipeline) && of.test(cell.workload))
       .map((cell) => ({
         what: `${describe(cell)}: ${ratio} ratio`,
         measured: ratiosOf(cell)?.[ratio],
-        ...{ relation, budget, unit: "x", isDisturbed: isDisturbed(cell) },
+        relation, budget, unit: "x", isDisturbed: isDisturbed(cell),
       })),
   );
 }

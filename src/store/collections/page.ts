@@ -24,7 +24,7 @@
  *
  * Hot: allocates nothing.
  */
-import { copyBytes, equalBytes, uint48At, wordAt } from "../../base/bytes.ts";
+import { copyBytes, copyShort, equalBytes, uint48At, wordAt } from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/varint.ts";
 
@@ -96,7 +96,7 @@ export const writeString = (
   let textAt = at + 1;
   if (end - start < SHORT_BYTES) target[at] = end - start + 1;
   else textAt = writeVarint(target, at, end - start + 1);
-  copyBytes(bytes, start, end, target, textAt);
+  copyShort(bytes, start, end, target, textAt);
   return textAt + end - start;
 };
 

@@ -5,7 +5,7 @@
  *
  * Hot: allocates nothing unless a member is long.
  */
-import { compareBytes, copyBytes } from "../../base/bytes.ts";
+import { compareBytes, copyShort } from "../../base/bytes.ts";
 import { CommandError } from "../interrupt.ts";
 import type { CollectionParts } from "./collection.ts";
 import { NamedCollection } from "./named-collection.ts";
@@ -124,7 +124,7 @@ export class SortedSet extends NamedCollection {
   /** Makes `key` that of the selected member with this score, and returns its length. */
   #writeKey(score: number): number {
     writeKeyScore(score);
-    copyBytes(this.name, this.nameStart, this.nameEnd, key, SCORE_BYTES);
+    copyShort(this.name, this.nameStart, this.nameEnd, key, SCORE_BYTES);
     return SCORE_BYTES + this.nameEnd - this.nameStart;
   }
 
@@ -229,7 +229,7 @@ export class SortedSet extends NamedCollection {
     }
     for (let i = 0; i < count; i++) {
       this.show(rank);
-      copyBytes(this.bytes, this.from, this.to, key, 0);
+      copyShort(this.bytes, this.from, this.to, key, 0);
       const length = this.to - this.from;
       this.#ordered.remove(rank);
       this.hashed.select(key, 0, length);
