@@ -79,18 +79,31 @@ function addition(type: string, name: string, from: number, to: number): Buffer 
 }
 
 /** Writes the collections that these commands need. */
-export async function loadCollections(port: number, place: CollectionPlace, commands: readonly string[], { keyspace, members }: CollectionSizes): Promise<void> {
+export async function loadCollections(
+  port: number,
+  place: CollectionPlace,
+  commands: readonly string[],
+  { keyspace, members }: CollectionSizes,
+): Promise<void> {
   for (const type of new Set(commands.map((command) => argumentsOf({ command, place })[0]!))) {
     const count = type === "list" ? 100 : 16;
-    if (place === "small") await pipeline(port, keyspace, (i) => addition(type, digits(i), 0, count));
+    if (place === "small")
+      await pipeline(port, keyspace, (i) => addition(type, digits(i), 0, count));
     else if (place === "hot") await pipeline(port, 1, () => addition(type, place, 0, count));
     else
       await pipeline(port, Math.ceil(members / LOADED_TOGETHER), (i) =>
-        addition(type, place, i * LOADED_TOGETHER, Math.min(members, (i + 1) * LOADED_TOGETHER)));
+        addition(type, place, i * LOADED_TOGETHER, Math.min(members, (i + 1) * LOADED_TOGETHER)),
+      );
   }
 }
 
-export function runWorkload(port: number, workload: CollectionWorkload, sizes: CollectionSizes, depth: number, requests: number): Promise<LoadResult> {
+export function runWorkload(
+  port: number,
+  workload: CollectionWorkload,
+  sizes: CollectionSizes,
+  depth: number,
+  requests: number,
+): Promise<LoadResult> {
   const { command, place } = workload;
   const [type, ...rest] = argumentsOf(workload);
   return runRedisBenchmark({

@@ -35,7 +35,10 @@ async function bytesOf(group: DkvGroup) {
 /** Measures and prints; returns the rows. */
 export async function measureQuorumBytes(workspace: Workspace, options: QuorumBytesOptions) {
   requireZookeeper();
-  const group = await DkvGroup.start(workspace, { fsync: "everysec", maxmemory: options.maxmemory });
+  const group = await DkvGroup.start(workspace, {
+    fsync: "everysec",
+    maxmemory: options.maxmemory,
+  });
   const { port } = await group.writer();
   const rows = [];
   for (const command of COMMANDS) {
@@ -43,12 +46,23 @@ export async function measureQuorumBytes(workspace: Workspace, options: QuorumBy
     for (const depth of options.pipelines) {
       const before = await bytesOf(group);
       const workload = { command, place: "large" } as const;
-      const { operations, seconds } = await runWorkload(port, workload, options, depth, options.requestsAt(depth));
+      const { operations, seconds } = await runWorkload(
+        port,
+        workload,
+        options,
+        depth,
+        options.requestsAt(depth),
+      );
       const after = await bytesOf(group);
-      const each = (what: keyof typeof after) => Math.round((after[what] - before[what]) / operations);
+      const each = (what: keyof typeof after) =>
+        Math.round((after[what] - before[what]) / operations);
       rows.push({
-        command, pipeline: depth, operationsPerSecond: Math.round(operations / seconds),
-        sentBytes: each("sent"), logBytes: each("log"), tableBytes: each("tables"),
+        command,
+        pipeline: depth,
+        operationsPerSecond: Math.round(operations / seconds),
+        sentBytes: each("sent"),
+        logBytes: each("log"),
+        tableBytes: each("tables"),
       });
     }
   }

@@ -6,10 +6,33 @@
  */
 
 import { info } from "./client.ts";
-import { type CollectionPlace, type CollectionWorkload, commandsOf, loadCollections, runWorkload } from "./collections-load.ts";
+import {
+  type CollectionPlace,
+  type CollectionWorkload,
+  commandsOf,
+  loadCollections,
+  runWorkload,
+} from "./collections-load.ts";
 import { measureQuorumBytes } from "./collections-quorum.ts";
-import { type Cell, type Contenders, compareCell, contenderList, SETTLE_DEADLINE_MS, startContenders } from "./compare/rounds.ts";
-import { type ContenderOptions, median, Progress, peerKind, requireProgram, type ServerProcess, SetupError, targetKind, Workspace } from "./harness.ts";
+import {
+  type Cell,
+  type Contenders,
+  compareCell,
+  contenderList,
+  SETTLE_DEADLINE_MS,
+  startContenders,
+} from "./compare/rounds.ts";
+import {
+  type ContenderOptions,
+  median,
+  Progress,
+  peerKind,
+  requireProgram,
+  type ServerProcess,
+  SetupError,
+  targetKind,
+  Workspace,
+} from "./harness.ts";
 import type { LoadResult } from "./load/redis-benchmark.ts";
 import {
   type BudgetCheck,
@@ -26,7 +49,11 @@ export const COLLECTION_PARTS = ["small", "hot", "large", "quorum"] as const;
 
 const PREPARING_PIPELINE = 64;
 /** Commands that add an element, each with the one that pops it. */
-const PAIRS = [["lpush", "rpop"], ["sadd", "spop"], ["zadd", "zpopmin"]];
+const PAIRS = [
+  ["lpush", "rpop"],
+  ["sadd", "spop"],
+  ["zadd", "zpopmin"],
+];
 /** Commands a second that a measurement's time is reckoned with, with and without a pipeline. */
 const PIPELINED_RATE = 500_000;
 const SINGLE_RATE = 60_000;
@@ -69,7 +96,9 @@ export async function collections(options: CollectionsOptions): Promise<number> 
     done.push(...cells);
   }
   const requestsAt = (depth: number) => requestsOf(options, "hset", depth);
-  const quorum = options.parts.includes("quorum") ? await measureQuorumBytes(workspace, { ...options, requestsAt }) : [];
+  const quorum = options.parts.includes("quorum")
+    ? await measureQuorumBytes(workspace, { ...options, requestsAt })
+    : [];
   workspace.close();
   const budgets = kinds.peer === undefined ? [] : collectionBudgets(done);
   const missed = budgets.length === 0 ? 0 : printBudgets(budgets);
@@ -82,7 +111,7 @@ export async function collections(options: CollectionsOptions): Promise<number> 
       budgets,
       cells: done,
       logBytes: run.logBytes,
-quorum,
+      quorum,
     },
     { path: options.out, isLocal: options.isLocal },
   );
@@ -96,22 +125,34 @@ function requestsOf({ seconds }: CollectionsOptions, command: string, depth: num
   return seconds * Math.min(depth * SINGLE_RATE, PIPELINED_RATE / (SLOWER[command] ?? 1));
 }
 
-async function measurePlace(run: Run, servers: Contenders, place: CollectionPlace): Promise<Comparison[]> {
+async function measurePlace(
+  run: Run,
+  servers: Contenders,
+  place: CollectionPlace,
+): Promise<Comparison[]> {
   const { options, progress } = run;
   const commands = commandsOf(place).filter((command) => options.commands.includes(command));
   progress.show(`loading ${place} collections`);
-  await Promise.all(contenderList(servers).map(({ port }) => loadCollections(port, place, commands, options)));
-  const pairOf = (command: string) => place === "large" ? undefined : PAIRS.find((pair) => pair.includes(command));
+  await Promise.all(
+    contenderList(servers).map(({ port }) => loadCollections(port, place, commands, options)),
+  );
+  const pairOf = (command: string) =>
+    place === "large" ? undefined : PAIRS.find((pair) => pair.includes(command));
   const cells: Comparison[] = [];
   for (const group of new Set(commands.map((command) => pairOf(command) ?? [command]))) {
     const workloads = group.map((command) => ({ command, place }));
     for (const server of contenderList(servers)) await warmUp(options, server, workloads);
-    for (const depth of options.pipelines) cells.push(...(await measureInTurns(run, servers, workloads, depth)));
+    for (const depth of options.pipelines)
+      cells.push(...(await measureInTurns(run, servers, workloads, depth)));
   }
   return cells;
 }
 
-async function warmUp(options: CollectionsOptions, server: ServerProcess, workloads: readonly CollectionWorkload[]): Promise<void> {
+async function warmUp(
+  options: CollectionsOptions,
+  server: ServerProcess,
+  workloads: readonly CollectionWorkload[],
+): Promise<void> {
   if (options.warmRequests === 0) return;
   for (const workload of workloads) {
     const requests = options.warmRequests / (SLOWER[workload.command] ?? 1);
@@ -121,7 +162,12 @@ async function warmUp(options: CollectionsOptions, server: ServerProcess, worklo
 }
 
 /** Measures one workload, or a pair. If it is the turn of the other one of a pair, that runs first and is not measured. */
-async function measureInTurns(run: Run, servers: Contenders, workloads: readonly CollectionWorkload[], depth: number): Promise<Comparison[]> {
+async function measureInTurns(
+  run: Run,
+  servers: Contenders,
+  workloads: readonly CollectionWorkload[],
+  depth: number,
+): Promise<Comparison[]> {
   const { options, progress } = run;
   const requests = requestsOf(options, workloads[0]!.command, depth);
   const turns = new Map(contenderList(servers).map((server) => [server, 0]));
@@ -138,16 +184,29 @@ async function measureInTurns(run: Run, servers: Contenders, workloads: readonly
   const cells: Comparison[] = [];
   for (const [turn, { command, place }] of workloads.entries()) {
     if (!options.commands.includes(command)) continue;
-    const cell = { workload: `${command} ${place}`, valueBytes: 0, pipeline: depth, fsync: "everysec" };
+    const cell = {
+      workload: `${command} ${place}`,
+      valueBytes: 0,
+      pipeline: depth,
+      fsync: "everysec",
+    };
     progress.show(describe(cell));
-    const load = (server: ServerProcess) => runLogged(run, server, cell, () => runNext(server, depth));
-    cells.push(await compareCell(cell, servers, options.rounds, load, (server) => skipTo(turn, server)));
+    const load = (server: ServerProcess) =>
+      runLogged(run, server, cell, () => runNext(server, depth));
+    cells.push(
+      await compareCell(cell, servers, options.rounds, load, (server) => skipTo(turn, server)),
+    );
   }
   for (const server of contenderList(servers)) await skipTo(0, server);
   return cells;
 }
 
-async function runLogged(run: Run, server: ServerProcess, cell: Cell, load: () => Promise<LoadResult>): Promise<LoadResult> {
+async function runLogged(
+  run: Run,
+  server: ServerProcess,
+  cell: Cell,
+  load: () => Promise<LoadResult>,
+): Promise<LoadResult> {
   const before = await logBytes(server);
   const result = await load();
   const written = (await logBytes(server)) - before;
@@ -182,18 +241,29 @@ const BUDGETS = [
   { of: /small|hot/, pipelines: [16, 64], ratio: "throughput", relation: ">=", budget: 1.5 },
   { of: /small|hot/, pipelines: [16, 64], ratio: "cpu", relation: "<=", budget: 0.75 },
   { of: /small|hot/, pipelines: [1], ratio: "throughput", relation: ">=", budget: 1.0 },
-  { of: /(hget|zrank|zrangebyscore) large/, pipelines: [1, 16, 64], ratio: "cpu", relation: "<=", budget: 2 },
+  {
+    of: /(hget|zrank|zrangebyscore) large/,
+    pipelines: [1, 16, 64],
+    ratio: "cpu",
+    relation: "<=",
+    budget: 2,
+  },
 ] as const;
 
 /** One check for every budget and every cell that it is about. */
 export function collectionBudgets(cells: readonly Comparison[]): BudgetCheck[] {
   return BUDGETS.flatMap(({ of, pipelines, ratio, relation, budget }) =>
     cells
-      .filter((cell) => pipelines.some((depth) => depth === cell.pipeline) && of.test(cell.workload))
+      .filter(
+        (cell) => pipelines.some((depth) => depth === cell.pipeline) && of.test(cell.workload),
+      )
       .map((cell) => ({
         what: `${describe(cell)}: ${ratio} ratio`,
         measured: ratiosOf(cell)?.[ratio],
-        relation, budget, unit: "x", isDisturbed: isDisturbed(cell),
+        relation,
+        budget,
+        unit: "x",
+        isDisturbed: isDisturbed(cell),
       })),
   );
 }

@@ -9,7 +9,8 @@
 import { Command, InvalidArgumentError, Option } from "commander";
 import { ANY_SIZE_PARTS, anySize } from "./any-size/any-size.ts";
 import { CLUSTER_PARTS, type ClusterPart, cluster } from "./cluster/cluster.ts";
-import { COLLECTION_COMMANDS, collections } from "./collections.ts";
+import { COLLECTION_PARTS, type CollectionsOptions, collections } from "./collections.ts";
+import { COLLECTION_COMMANDS } from "./collections-load.ts";
 import { CANONICAL_WORKLOADS, compare } from "./compare/compare.ts";
 import { type FsyncPolicy, SetupError, Violation } from "./harness.ts";
 import { large, sizeBytes } from "./large.ts";
@@ -49,6 +50,8 @@ interface CompareFlags extends CommonFlags {
 }
 
 interface CollectionsFlags extends CommonFlags {
+  parts: CollectionsOptions["parts"];
+  members?: number;
   only: string[];
   pipeline?: number[];
   rounds?: number;
@@ -113,11 +116,29 @@ const COMPARE_SIZES = {
 
 const COLLECTIONS_SIZES = {
   full: {
-    ...{ rounds: 3, seconds: 1, keyspace: 20_000, pipelines: [1, 16, 64] },
-    warmRequests: 50_000,
+    rounds: 3,
+    seconds: 1,
+    keyspace: 20_000,
+    members: 1e6,
+    pipelines: [1, 16, 64],
+    warmRequests: 300_000,
   },
-  quick: { rounds: 1, seconds: 0.3, keyspace: 20_000, pipelines: [16], warmRequests: 50_000 },
-  smoke: { rounds: 1, seconds: 0.02, keyspace: 200, pipelines: [16], warmRequests: 0 },
+  quick: {
+    rounds: 1,
+    seconds: 0.4,
+    keyspace: 20_000,
+    members: 1e6,
+    pipelines: [1, 16, 64],
+    warmRequests: 200_000,
+  },
+  smoke: {
+    rounds: 1,
+    seconds: 0.01,
+    keyspace: 200,
+    members: 2000,
+    pipelines: [16],
+    warmRequests: 0,
+  },
 };
 
 const YCSB_SIZES = {
@@ -257,6 +278,8 @@ async function runCollections(flags: CollectionsFlags): Promise<number> {
     rounds: flags.rounds ?? size.rounds,
     seconds: flags.seconds ?? size.seconds,
     keyspace: flags.keyspace ?? size.keyspace,
+    parts: flags.parts,
+    members: flags.members ?? size.members,
     warmRequests: size.warmRequests,
   });
 }
@@ -392,6 +415,13 @@ withTarget(withCommonOptions(program.command("collections")))
   .option("--rounds <n>", "interleaved rounds; medians are reported", count)
   .option("--seconds <s>", "time of one measurement", count)
   .option("--keyspace <n>", "number of collections of each type", count)
+  .option("--members <n>", "elements of a large collection", count)
+  .option(
+    "--parts <parts>",
+    `of ${COLLECTION_PARTS.join(",")}; quorum needs ZooKeeper`,
+    words(COLLECTION_PARTS),
+    [...COLLECTION_PARTS],
+  )
   .action((flags: CollectionsFlags) => run(flags, () => runCollections(flags)));
 
 const SCRIPT_NAMES = Object.keys(SCRIPT_WORKLOADS);

@@ -87,6 +87,8 @@ export class Memtable {
   readonly #warmPositions = new Int32Array(WARMED_MAX);
   /** Keeps the reads of warm() from being optimised away. */
   warmed = 0;
+  /** Grows when a record with a sub-key comes or changes, and when any records go. Pages that are kept elsewhere are stale then. */
+  partsStamp = 0;
   /** False if all records so far have been of the first key space. */
   hasOtherSpaces = false;
 
@@ -179,6 +181,7 @@ export class Memtable {
     const place = this.#placeOf(segment.arena!.number);
     assert(this.#resident[place] === segment, "the retired segment is not resident");
     this.#resident[place] = undefined;
+    this.partsStamp++;
     // Positions are compared within half of their range: a floor must not outlive what it hides.
     const isThere = (floor: number) => floor >>> this.#segmentShift === place;
     if (this.#hasFloor && isThere(this.#floor)) this.#hasFloor = false;
@@ -331,6 +334,7 @@ export class Memtable {
       active.chains[chain] = ordinal + 1;
     } else {
       active.next[ordinal] = NOT_CHAINED;
+      if (query.subKeyStart !== query.subKeyEnd) this.partsStamp++;
     }
     return previous;
   }
@@ -352,6 +356,7 @@ export class Memtable {
 
   /** Takes back every insert() since begin(). */
   undo(): void {
+    this.partsStamp++;
     const buckets = this.#buckets;
     const undo = this.#undo;
     for (let entry = this.#undoCount - 1; entry >= 0; entry--) {

@@ -1,14 +1,14 @@
 /**
  * What records of the open frame were before the open unit changed them where they lie. Hot: allocates nothing.
  */
-import { copyBytes } from "../base/bytes.ts";
+import { copyFewBytes } from "../base/bytes.ts";
 
 /** A unit that changes more copies records instead: so a long script needs little memory. */
 const SAVED_BYTES_MAX = 64 * 1024;
 const CHANGES_MAX = 2048;
 
 export class RecordChanges {
-  readonly #saved = new Uint8Array(SAVED_BYTES_MAX);
+  readonly #saved = Buffer.alloc(SAVED_BYTES_MAX);
   /** Offset and length of each saved record, oldest first. */
   readonly #places = new Int32Array(2 * CHANGES_MAX);
   #count = 0;
@@ -24,7 +24,7 @@ export class RecordChanges {
   save(arena: Uint8Array, offset: number, length: number): boolean {
     const count = this.#count;
     if (count === CHANGES_MAX || this.#savedBytes + length > SAVED_BYTES_MAX) return false;
-    copyBytes(arena, offset, offset + length, this.#saved, this.#savedBytes);
+    copyFewBytes(arena, offset, offset + length, this.#saved, this.#savedBytes);
     this.#places[2 * count] = offset;
     this.#places[2 * count + 1] = length;
     this.#count = count + 1;
@@ -39,7 +39,7 @@ export class RecordChanges {
       const offset = this.#places[2 * this.#count]!;
       const length = this.#places[2 * this.#count + 1]!;
       this.#savedBytes -= length;
-      copyBytes(this.#saved, this.#savedBytes, this.#savedBytes + length, arena, offset);
+      copyFewBytes(this.#saved, this.#savedBytes, this.#savedBytes + length, arena, offset);
     }
   }
 }

@@ -9,7 +9,7 @@
  * Hot: select, find and append run once per command, on offsets, without allocation.
  */
 
-import { copyBytes } from "../base/bytes.ts";
+import { copyBytes, copyFewBytes } from "../base/bytes.ts";
 import { hashInSpace, slotInSpace } from "../base/database.ts";
 import { type HashSeed, orderHash } from "../base/order-hash.ts";
 import { groupOffsetAt } from "../base/part-groups.ts";
@@ -375,7 +375,7 @@ export class Records {
       this.appendPage(position, type, page, start, end, expiry, hasRoom);
   }
 
-  /** The second half of putPage(), after changePage() was false. */
+  /** The second half of putPage(), after changePage() was false. Returns the position of the new record. */
   // biome-ignore lint/complexity/useMaxParams: as append().
   appendPage(
     position: number,
@@ -385,11 +385,33 @@ export class Records {
     end: number,
     expiry: number,
     hasRoom: boolean,
-  ): void {
+  ): number {
+    const { number, end: offset } = this.#log.active;
     const length = end - start;
     const isGrowing = hasRoom && this.#openOffset(position) !== 0;
     const room = isGrowing ? Math.max(ROOM_BYTES_MIN, length >>> ROOM_SHIFT) : 0;
     this.#write(type, 0, page, start, end, expiry, Math.min(room, CHUNK_BYTES - length));
+    return this.#memtable.positionOf(number, offset) | 0;
+  }
+
+  /** Changes whenever a part of any key is written or taken back, or leaves memory. */
+  get partsStamp(): number {
+    return this.#memtable.partsStamp;
+  }
+
+  /** As changePage(), for the four bytes at offset `at` of a CHUNK's value. */
+  changeWord(position: number, at: number, word: number): boolean {
+    const offset = this.#openOffset(position);
+    if (offset === 0) return false;
+    const { words, bytes } = this.#log.active;
+    const start =
+      keyStartAt(words, offset) + keyBytesAt(words, offset) + subKeyBytesAt(words, offset) + at;
+    this.#begin();
+    if (offset < this.#log.unitStart && !this.#changes.save(bytes, start, 4)) return false;
+    for (let i = 0; i < 4; i++) bytes[start + i] = word >>> (8 * i);
+    this.#memtable.partsStamp++;
+    this.tag = this.#log.openIndex;
+    return true;
   }
 
   /** Offset of the record at `position` if that lies in the open frame, or 0. */
@@ -442,8 +464,8 @@ export class Records {
     if (isSameLength) words[word + 2] = end - start;
     this.tag = this.#log.openIndex;
     const { query } = this;
-    if (type !== RecordType.CHUNK && this.onWrite !== undefined)
-      this.onWrite(query.bytes, query.keyStart, query.keyEnd);
+    if (type === RecordType.CHUNK) this.#memtable.partsStamp++;
+    else if (this.onWrite !== undefined) this.onWrite(query.bytes, query.keyStart, query.keyEnd);
     return true;
   }
 
@@ -485,9 +507,9 @@ export class Records {
     }
     if (type === RecordType.PAGED) memtable.active.noteDue(earliestFieldExpiry(type, value, start));
     const keyAt = offset + headerBytes;
-    copyBytes(query.bytes, query.keyStart, query.keyEnd, segment.bytes, keyAt);
+    copyFewBytes(query.bytes, query.keyStart, query.keyEnd, segment.bytes, keyAt);
     if (subKeyBytes !== 0) {
-      copyBytes(
+      copyFewBytes(
         query.subBytes,
         query.subKeyStart,
         query.subKeyEnd,

@@ -15,11 +15,21 @@ const missing = ["redis-server", "redis-benchmark"].filter((name) => Bun.which(n
 if (missing.length > 0) console.log(`skipped: the smoke benchmark needs ${missing.join(", ")}`);
 
 test.skipIf(missing.length > 0)(
-  "bench collections --smoke measures small and hot collections on both servers",
+  "bench collections --smoke measures small, hot and large collections on both servers",
   async () => {
     const directory = mkdtempSync(join(tmpdir(), "dkv-bench-test-"));
     const out = join(directory, "results.json");
-    const flags = ["--smoke", "--only", "hset,rpop", "--out", out, "--dir", directory];
+    const flags = [
+      "--smoke",
+      "--only",
+      "hset,rpop",
+      "--parts",
+      "small,hot,large",
+      "--out",
+      out,
+      "--dir",
+      directory,
+    ];
     const bench = Bun.spawn(
       [process.execPath, BENCH, "collections", ...flags, "--target", REDIS_AS_TARGET],
       { stdout: "pipe", stderr: "pipe" },
@@ -39,6 +49,7 @@ test.skipIf(missing.length > 0)(
       "rpop small",
       "hset hot",
       "rpop hot",
+      "hset large",
     ]);
     for (const cell of cells) expect(cell.target.operationsPerSecond).toBeGreaterThan(0);
   },

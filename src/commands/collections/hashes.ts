@@ -33,6 +33,7 @@ import {
   visitRandom,
 } from "./collections.ts";
 import { replyRange } from "./long-replies.ts";
+import { replyElements } from "./page-replies.ts";
 import { randomNumbers } from "./random.ts";
 
 const HASH_NOT_AN_INTEGER = "ERR hash value is not an integer";
@@ -186,14 +187,8 @@ const hgetall = (context: CommandContext): void => {
   const { reply } = context;
   const { count } = hash;
   reply.map(count);
-  if (!hash.isShort(count)) {
-    replyAll(context, hash, writePair);
-    return;
-  }
-  for (let index = 0; index < count; index++) {
-    hash.show(index);
-    writePair(reply, hash);
-  }
+  if (hash.isShort(count)) replyElements(reply, hash, 0, count);
+  else replyAll(context, hash, writePair);
 };
 
 const hkeys = (context: CommandContext): void => {

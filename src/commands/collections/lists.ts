@@ -14,6 +14,7 @@ import { countLookup } from "../strings/strings.ts";
 import { collectionKeysFit, countToPop, reselect, selectCollection } from "./collections.ts";
 import { keepOnly } from "./large-changes.ts";
 import { replyRange } from "./long-replies.ts";
+import { replyElements } from "./page-replies.ts";
 
 const NO_SUCH_KEY = "ERR no such key";
 const INDEX_OUT_OF_RANGE = "ERR index out of range";
@@ -127,8 +128,7 @@ const lrange = (context: CommandContext): void => {
   const { from, to } = rangeOf(context, list.count);
   context.reply.array(to - from);
   if (list.isShort(to - from)) {
-    const { reply } = context;
-    for (let index = from; index < to; index++) writeElement(reply, list, index);
+    replyElements(context.reply, list, from, to);
     return;
   }
   const open = () => context.store.collections.list();

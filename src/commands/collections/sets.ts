@@ -16,6 +16,7 @@ import {
   visitRandom,
 } from "./collections.ts";
 import { replyRange } from "./long-replies.ts";
+import { replyElements } from "./page-replies.ts";
 import { randomNumbers } from "./random.ts";
 import { SET_OPERATION_HANDLERS } from "./set-operations.ts";
 
@@ -75,6 +76,10 @@ const smismember = (context: CommandContext): void => {
 
 const replyMembers = (context: CommandContext, set: MemberSet): void => {
   context.reply.set(set.count);
+  if (set.isShort(set.count)) {
+    replyElements(context.reply, set, 0, set.count);
+    return;
+  }
   replyRange(context, set, {
     from: 0,
     to: set.count,

@@ -21,6 +21,7 @@ import {
 import { removeMany, storeRange } from "./large-changes.ts";
 import { type ManyPop, manyPopArguments } from "./lists.ts";
 import { replyRange } from "./long-replies.ts";
+import { replyElements } from "./page-replies.ts";
 import { distinctBelow, randomNumbers } from "./random.ts";
 import { replyScore } from "./scores.ts";
 import {
@@ -271,7 +272,10 @@ const range =
     const { withScores } = query;
     beginRanks(context, length, withScores);
     if (set.isShort(length)) {
-      for (let i = 0; i < length; i++) writeRank(context.reply, set, first + i * step, withScores);
+      if (step === 1 && !withScores) replyElements(context.reply, set, first, first + length);
+      else
+        for (let i = 0; i < length; i++)
+          writeRank(context.reply, set, first + i * step, withScores);
       return;
     }
     replyRange(context, set, {

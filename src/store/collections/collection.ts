@@ -15,7 +15,7 @@ import { RecordView } from "../../lsm/order-key.ts";
 import { CommandError, OLD_NODES } from "../interrupt.ts";
 import type { Records } from "../records.ts";
 import { LongStrings } from "./long-strings.ts";
-import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent } from "./page.ts";
+import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent, type PagePlace } from "./page.ts";
 import { type PartRecords, Parts, type PartValue } from "./parts.ts";
 import { newRoot, ROOT_CONTENT_OFFSET, type Root, readRoot, rootBytes, writeRoot } from "./root.ts";
 
@@ -92,11 +92,20 @@ class StoredParts implements PartRecords {
     this.#records.append(RecordType.CHUNK, 0, bytes, start, end, 0);
   }
 
-  writePage(version: number, number: number, page: Page, position: number): void {
+  writePage(version: number, number: number, page: Page, position: number): number {
     const records = this.#records;
-    if (records.changePage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true)) return;
+    if (records.changePage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true))
+      return position;
     this.#selectPart(version, number);
-    records.appendPage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true);
+    return records.appendPage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true);
+  }
+
+  writeWord(position: number, at: number, word: number): boolean {
+    return this.#records.changeWord(position, at, word);
+  }
+
+  get stamp(): number {
+    return this.#records.partsStamp;
   }
 }
 
@@ -191,6 +200,7 @@ export abstract class Collection {
   /** A small collection. It lies in `#scratch` once it is changed or kept. */
   protected readonly page = new Page();
   #scratch = NO_BYTES;
+  readonly #place: PagePlace = { page: this.page, index: 0 };
   /** The root of a large collection; undefined: it is small. */
   protected root: Root | undefined = undefined;
   readonly #storedRoot = newRoot(PageContent.LIST, 0, 0);
@@ -222,13 +232,27 @@ export abstract class Collection {
     return this.root === undefined ? this.page.encoding : this.root.encoding;
   }
 
-  /** Whether `count` of the elements are sure to make a short reply. */
+  /** Whether `count` of the elements are sure to make a short reply, and the pages hold neither references nor expiries. */
   isShort(count: number): boolean {
     const { root } = this;
     return (
       root === undefined ||
-      (count + this.expiredCount <= SHORT_COUNT_MAX && root.strings.given === 0)
+      (count <= SHORT_COUNT_MAX && root.earliestExpiry === 0 && root.strings.given === 0)
     );
+  }
+
+  /** The page with the element at `index`, and its place there. The next elements follow it. */
+  abstract locate(index: number): PagePlace;
+
+  /** Bytes that the strings of such a page have in front of an element. */
+  get prefixBytes(): number {
+    return 0;
+  }
+
+  protected placeAt(page: Page, index: number): PagePlace {
+    this.#place.page = page;
+    this.#place.index = index;
+    return this.#place;
   }
 
   protected addEncoding(flags: number): void {

@@ -190,7 +190,7 @@ export class HashedPages {
     const { state } = this;
     // One long element may have stood for two pages.
     for (let joins = 0; joins < 2 && state.pageCount > 1; joins++) {
-      if (state.bytes >= state.pageCount * (PAGE_BYTES / 4) && 2 * this.count >= state.pageCount)
+      if (state.bytes >= state.pageCount * (PAGE_BYTES * 0.4) && 2 * this.count >= state.pageCount)
         return;
       this.#join();
     }

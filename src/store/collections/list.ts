@@ -8,7 +8,14 @@
 import { Collection, type CollectionParts, PACKED_BYTES_MAX } from "./collection.ts";
 import { INLINE_BYTES_MAX, referredLength } from "./long-strings.ts";
 import { LEAF_BYTES, ORDERED_BASE, OrderedPages } from "./ordered-pages.ts";
-import { type Page, PageContent, REFERENCE_BYTES, stringBytes, writeString } from "./page.ts";
+import {
+  type Page,
+  PageContent,
+  type PagePlace,
+  REFERENCE_BYTES,
+  stringBytes,
+  writeString,
+} from "./page.ts";
 import { insertInto } from "./parts.ts";
 import type { ListEnd, Root } from "./root.ts";
 
@@ -68,6 +75,12 @@ export class List extends Collection {
     }
     const page = this.#pageOf(index);
     this.showString(page, page.bodyAt(index - this.#shownFirst));
+  }
+
+  locate(index: number): PagePlace {
+    if (this.root === undefined) return this.placeAt(this.page, index);
+    const page = this.#pageOf(index);
+    return this.placeAt(page, index - this.#shownFirst);
   }
 
   /** The page of a large list that has the element at `index`. */

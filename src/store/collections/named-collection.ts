@@ -12,6 +12,7 @@ import {
   nameHash,
   type Page,
   type PageContent,
+  type PagePlace,
   stringBytes,
   writeString,
 } from "./page.ts";
@@ -77,6 +78,10 @@ export abstract class NamedCollection extends Collection {
     }
     const place = this.hashed.at(index);
     this.showIn(place.page, place.index);
+  }
+
+  locate(index: number): PagePlace {
+    return this.root === undefined ? this.placeAt(this.page, index) : this.hashed.at(index);
   }
 
   /** Where show() is in a large collection: another object that shows it can go on from there. */

@@ -331,8 +331,13 @@ export class OrderedPages {
   /** Adds to the counts on the way down. */
   #adjust(by: number): void {
     this.count += by;
-    for (let level = 0; level < this.#depth; level++)
-      addToCount(this.#change(this.#nodes[level]!), this.#entries[level]!, by);
+    for (let level = 0; level < this.#depth; level++) {
+      const number = ORDERED_BASE + this.#nodes[level]!;
+      const node = this.#parts.read(number);
+      const at = entryAt(node, this.#entries[level]!) + 4 - node.start;
+      const { bytes } = this.#parts.change(number, at);
+      writeUint32(bytes, at, wordAt(bytes, at) + by);
+    }
   }
 
   /** A new page, and its number. */

@@ -24,7 +24,7 @@
  *
  * Hot: allocates nothing.
  */
-import { copyBytes, copyShort, equalBytes, uint48At, wordAt } from "../../base/bytes.ts";
+import { copyBytes, copyFewBytes, equalBytes, uint48At, wordAt } from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/varint.ts";
 
@@ -47,6 +47,8 @@ const EXPIRY_MARK = 0x80;
 /** A string below this length has a varint of one byte. */
 const SHORT_BYTES = 0x7f;
 const PLACES = 4;
+/** Logging so many unused bytes costs less than dropping them. */
+const UNUSED_BYTES_FREE = 64;
 export const REFERENCE_BYTES = 15;
 /** Returned by insert() and rewrite() when the page would grow beyond PAGE_BYTES_MAX. */
 export const NO_ROOM = -1;
@@ -96,7 +98,7 @@ export const writeString = (
   let textAt = at + 1;
   if (end - start < SHORT_BYTES) target[at] = end - start + 1;
   else textAt = writeVarint(target, at, end - start + 1);
-  copyShort(bytes, start, end, target, textAt);
+  copyFewBytes(bytes, start, end, target, textAt);
   return textAt + end - start;
 };
 
@@ -198,6 +200,11 @@ export class Page {
     this.#bodies = this.#offsets + 2 * this.#places;
   }
 
+  /** Where the page begins in `bytes`. */
+  get start(): number {
+    return this.#start;
+  }
+
   /** Bytes of the whole page. */
   get length(): number {
     return this.#bodies + this.#bodyBytes - this.#start;
@@ -265,11 +272,11 @@ export class Page {
     const moved = this.count - index;
     if (hasNames(this.content)) {
       const at = this.#hashes + index;
-      if (moved > 0) copyBytes(bytes, at, at + moved, bytes, at + 1);
+      if (moved > 0) bytes.copyWithin(at + 1, at, at + moved);
       bytes[at] = hash >>> 24;
     }
     const at = this.#offsets + 2 * index;
-    if (moved > 0) copyBytes(bytes, at, at + 2 * moved, bytes, at + 2);
+    if (moved > 0) bytes.copyWithin(at + 2, at, at + 2 * moved);
     writeUint16(bytes, at, this.#bodyBytes);
     this.count++;
     return this.#append(size);
@@ -301,7 +308,7 @@ export class Page {
   /** Removes `length` bytes at `at` from the column that ends at `end`. */
   #close(at: number, length: number, end: number): void {
     const { bytes } = this;
-    if (at + length < end) copyBytes(bytes, at + length, end, bytes, at);
+    if (at + length < end) bytes.copyWithin(at, at + length, end);
     zero(bytes, end - length, end);
   }
 
@@ -372,7 +379,9 @@ export class Page {
 
   /** Whether a copy without what is unused is worth its while. */
   get isSparse(): boolean {
-    return this.#unusedBytes * 4 > this.#bodyBytes || this.#places > 2 * this.count + PLACES;
+    return this.#unusedBytes > UNUSED_BYTES_FREE
+      ? this.#unusedBytes * 4 > this.#bodyBytes
+      : this.count === 0;
   }
 
   /** Copies the page to target[start…], and shows it there from then on. */
@@ -381,12 +390,6 @@ export class Page {
     this.bytes = target;
     this.#start = start;
     this.#layOut();
-  }
-
-  /** Shows a copy of a sealed page, at the start of `target`. */
-  copy(page: Page, target: Uint8Array): void {
-    copyBytes(page.bytes, page.#start, page.#start + page.length, target, 0);
-    this.open(target, 0);
   }
 
   /** Drops the unused bytes. */
@@ -417,7 +420,7 @@ export class Page {
     for (let index = 0; index < this.count; index++) {
       const at = bodies + uint16At(bytes, offsets + 2 * index);
       if (at !== to) {
-        if (from < to) copyBytes(bytes, from, to, target, runAt);
+        if (from < to) copyFewBytes(bytes, from, to, target, runAt);
         from = at;
         runAt = this.#bodies + this.#bodyBytes;
       }

@@ -2,6 +2,8 @@
  * The pages of one large collection: records beside the key's own, found by number. Pages that a command changes are kept here
  * until save(), so that one that ends with an error leaves no trace.
  *
+ * The pages that were used last stay at hand for the next commands, as long as nothing else writes parts.
+ *
  * Hot: a page in the log's memory is read where it lies, and copies of pages use the memory of earlier commands.
  */
 import { copyBytes, wordAt } from "../../base/bytes.ts";
@@ -19,11 +21,15 @@ export interface PartValue {
 
 /** Where the records are. */
 export interface PartRecords {
+  /** Changes whenever a part of any key is written or taken back, or leaves memory. */
+  readonly stamp: number;
   /** Value of the record `number` of this version; undefined: there is none. Valid until the next call. */
   read(version: number, number: number): PartValue | undefined;
   write(version: number, number: number, bytes: Uint8Array, start: number, end: number): void;
-  /** Writes a page that begins at page.bytes[0]; what read() shows may be longer. `position` is that of read(), or 0. */
-  writePage(version: number, number: number, page: Page, position: number): void;
+  /** Writes a page that begins at page.bytes[0]; what read() shows may be longer. `position` is that of read(), or 0. Returns the new one. */
+  writePage(version: number, number: number, page: Page, position: number): number;
+  /** Changes four bytes at offset `at` of the page at `position`. Returns false if the page has to be written as a whole. */
+  writeWord(position: number, at: number, word: number): boolean;
 }
 
 /** An element of a page that is as full as a page may be. */
@@ -35,8 +41,12 @@ const MEMORY_BYTES_MIN = 1024;
 /** So many copies of pages are kept for later commands, each with at most so much memory. */
 const SPARE_PARTS_MAX = 256;
 const KEPT_BYTES_MAX = 4096;
-/** Pages that stay at hand after read(): a way down a tree, and a hashed page. A power of two. */
-const RECENT_MAX = 8;
+/** Places for pages at hand. Hashed pages are met at random, so they get few. Powers of two. */
+const ORDERED_PLACES = 64;
+const HASHED_PLACES = 4;
+/** For Part.changedAt. */
+const UNCHANGED = -1;
+const ANYWHERE = -2;
 /** More changed parts than these are found by a map. */
 const SEARCHED_MAX = 16;
 /** Room for more columns, beside what is asked for. */
@@ -76,14 +86,32 @@ export const appendElement = (source: Page, index: number, target: Page, hash: n
   copyBytes(source.bytes, from, to, target.bytes, at);
 };
 
-/** A record that the current command has read or changed. */
+/** A record that has been read or changed. */
 class Part {
   number = 0;
   position = 0;
+  /** The part is valid while this is the era of its Parts. */
+  era = 0;
+  /** False while the page lies in the log's memory. */
+  isCopy = false;
+  /** UNCHANGED, ANYWHERE, or the offset of the only four bytes that have changed. */
+  changedAt = UNCHANGED;
   readonly page = new Page();
   /** The value of a record that is no page. */
   bytes: Buffer | undefined = undefined;
   #memory = NO_BYTES;
+
+  copyPage(): void {
+    this.page.moveTo(this.memoryFor(this.page.length), 0);
+    this.isCopy = true;
+  }
+
+  /** Makes the part invalid, and lets go of long values. */
+  empty(): void {
+    this.era = 0;
+    this.bytes = undefined;
+    this.page.bytes = NO_BYTES;
+  }
 
   /** Returns memory for a page of `length` bytes that may grow. */
   memoryFor(length: number): Buffer {
@@ -96,17 +124,27 @@ class Part {
 
 const spareParts: Part[] = [];
 
+const NO_PART = new Part();
+
+const placeOf = (number: number): number =>
+  number >> 30 === 0
+    ? ORDERED_PLACES + (number & (HASHED_PLACES - 1))
+    : number & (ORDERED_PLACES - 1);
+
 export class Parts {
   readonly #records: PartRecords;
   #version = 0;
-  /** Parts that have changed since open(). The map has them too if there are more than SEARCHED_MAX. */
-  readonly #changed: Part[] = [];
+  /** The first `#changedCount` have changed since open(). The map has them too if there are more than SEARCHED_MAX. */
+  #changed: Part[] = [];
+  #changedCount = 0;
   #changedByNumber: Map<number, Part> | undefined = undefined;
-  /** A ring of the pages that were looked up last, and the number of lookups. */
-  readonly #recent: Part[] = [];
-  #lookups = 0;
-  /** The part that read() has returned last; undefined if it may have changed since. */
-  #shown: Part | undefined = undefined;
+  /** Pages at hand, by placeOf(). A new era makes all of them invalid. */
+  readonly #atHand: Part[] = new Array(ORDERED_PLACES + HASHED_PLACES).fill(NO_PART);
+  #era = 1;
+  /** The stamp of the records up to which they are valid; −1: only for the current command. */
+  #stamp = -1;
+  /** Whether one of them has more memory than is kept. */
+  #hasLongPage = false;
   /** Grows with each call that may change a page. */
   changes = 0;
 
@@ -116,84 +154,115 @@ export class Parts {
 
   /** Drops all changes. Each unit calls it before it reads: the log's memory is used again later. */
   open(version: number): void {
+    const { stamp } = this.#records;
+    if (version !== this.#version || stamp !== this.#stamp || this.#changedCount > 0) this.#era++;
     this.#version = version;
-    this.#lookups = 0;
-    this.#changedByNumber = undefined;
-    this.#forget();
-    while (this.#changed.length > 0) {
-      const part = this.#changed.pop()!;
-      part.bytes = undefined;
-      part.page.bytes = NO_BYTES;
-      if (spareParts.length < SPARE_PARTS_MAX) spareParts.push(part);
-    }
+    this.#stamp = stamp;
+    this.#endChanges();
   }
 
-  #forget(): void {
-    this.#shown = undefined;
+  #endChanges(): void {
+    this.#noteChange();
+    for (let i = 0; i < this.#changedCount; i++) {
+      const part = this.#changed[i]!;
+      part.changedAt = UNCHANGED;
+      if (part.bytes !== undefined || part.page.bytes.length > KEPT_BYTES_MAX) part.empty();
+      if (this.#atHand[placeOf(part.number)] !== part && spareParts.length < SPARE_PARTS_MAX)
+        spareParts.push(part);
+    }
+    if (this.#changedCount > SEARCHED_MAX) {
+      this.#changed = [];
+      this.#changedByNumber = undefined;
+    }
+    this.#changedCount = 0;
+    if (this.#hasLongPage) this.#atHand.fill(NO_PART);
+    this.#hasLongPage = false;
+  }
+
+  #noteChange(): void {
     this.changes = (this.changes + 1) | 0;
   }
 
   get hasChanges(): boolean {
-    return this.#changed.length > 0;
+    return this.#changedCount > 0;
   }
 
   /** The page `number`, until the next call. Other keys may be looked up meanwhile. */
   read(number: number): Page {
-    const shown = this.#shown;
-    if (shown !== undefined && shown.number === number) return shown.page;
-    this.#shown = this.#changedPart(number) ?? this.#storedPart(number);
-    return this.#shown.page;
+    return (this.#known(number) ?? this.#load(number)).page;
+  }
+
+  #known(number: number): Part | undefined {
+    const part = this.#atHand[placeOf(number)]!;
+    return part.number === number && part.era === this.#era ? part : this.#changedPart(number);
   }
 
   #changedPart(number: number): Part | undefined {
     if (this.#changedByNumber !== undefined) return this.#changedByNumber.get(number);
     const changed = this.#changed;
-    for (let i = 0; i < changed.length; i++) if (changed[i]!.number === number) return changed[i];
+    for (let i = 0; i < this.#changedCount; i++)
+      if (changed[i]!.number === number) return changed[i];
     return undefined;
   }
 
-  #storedPart(number: number): Part {
-    const recent = this.#recent;
-    for (let i = Math.min(this.#lookups, RECENT_MAX) - 1; i >= 0; i--)
-      if (recent[i]!.number === number) return recent[i]!;
+  #load(number: number): Part {
     const { bytes, start, position } = this.#find(number);
-    const place = this.#lookups++ & (RECENT_MAX - 1);
-    if (place === recent.length) recent.push(new Part());
-    const part = recent[place]!;
-    part.number = number;
-    part.position = position;
+    const part = this.#take(number, position);
     part.page.open(bytes, start);
-    if (position === 0) part.page.moveTo(part.memoryFor(part.page.length), 0);
+    if (position !== 0) return part;
+    part.copyPage();
+    // A unit that waits for the disk counts the blocks of each run, to see whether it gets on.
+    this.#stamp = -1;
+    this.#hasLongPage ||= part.page.bytes.length > KEPT_BYTES_MAX;
     return part;
   }
 
-  #add(number: number, position: number): Part {
-    const part = spareParts.pop() ?? new Part();
+  /** Returns a part at hand for a number that has none. */
+  #take(number: number, position: number): Part {
+    const place = placeOf(number);
+    let part = this.#atHand[place]!;
+    if (part === NO_PART || part.changedAt !== UNCHANGED) {
+      part = spareParts.pop() ?? new Part();
+      this.#atHand[place] = part;
+    }
     part.number = number;
     part.position = position;
-    this.#changed.push(part);
-    if (this.#changed.length > SEARCHED_MAX) {
-      this.#changedByNumber ??= new Map(this.#changed.map((each) => [each.number, each]));
-      this.#changedByNumber.set(number, part);
-    }
+    part.era = this.#era;
+    part.isCopy = false;
     return part;
   }
 
-  /** The page `number`, to be changed. It is valid until save(). */
-  change(number: number): Page {
-    this.#forget();
-    const changed = this.#changedPart(number);
-    if (changed !== undefined) return changed.page;
-    const { page, position } = this.#storedPart(number);
-    const part = this.#add(number, position);
-    part.page.copy(page, part.memoryFor(page.length));
+  #mark(part: Part, at: number): void {
+    this.#noteChange();
+    if (part.changedAt !== UNCHANGED) {
+      if (part.changedAt !== at) part.changedAt = ANYWHERE;
+      return;
+    }
+    part.changedAt = at;
+    this.#changed[this.#changedCount++] = part;
+    if (this.#changedCount <= SEARCHED_MAX) return;
+    this.#changedByNumber ??= new Map(this.#changed.map((each) => [each.number, each]));
+    this.#changedByNumber.set(part.number, part);
+  }
+
+  /** The page `number`, to be changed: anywhere, or only in the four bytes at offset `at` of it. It is valid until save(). */
+  change(number: number, at = ANYWHERE): Page {
+    const part = this.#known(number) ?? this.#load(number);
+    if (!part.isCopy) part.copyPage();
+    this.#mark(part, at);
     return part.page;
   }
 
+  #replace(number: number, bytes: Buffer | undefined): Part {
+    const part = this.#known(number) ?? this.#take(number, 0);
+    part.bytes = bytes;
+    part.isCopy = true;
+    this.#mark(part, ANYWHERE);
+    return part;
+  }
+
   create(number: number, content: PageContent): Page {
-    this.#forget();
-    const part = this.#changedPart(number) ?? this.#add(number, 0);
-    part.bytes = undefined;
+    const part = this.#replace(number, undefined);
     part.page.begin(content, part.memoryFor(0), 0);
     return part.page;
   }
@@ -212,12 +281,11 @@ export class Parts {
   }
 
   writeBytes(number: number, bytes: Buffer): void {
-    (this.#changedPart(number) ?? this.#add(number, 0)).bytes = bytes;
+    this.#replace(number, bytes);
   }
 
   /** Puts `number` into a list of free ones, of which `next` was the first. */
   free(number: number, next: number): void {
-    this.#forget();
     const bytes = Buffer.alloc(NUMBER_BYTES);
     bytes.writeUInt32LE(next);
     this.writeBytes(number, bytes);
@@ -229,19 +297,25 @@ export class Parts {
     return found;
   }
 
-  /** Writes what has changed, as pages of `version` from now on. */
+  /** Writes what has changed, as pages of `version` from now on. REQUIRES: that is the version of open(), or all pages are new. */
   save(version: number): void {
-    const changed = this.#changed;
-    for (let i = 0; i < changed.length; i++) {
-      const { number, position, page, bytes } = changed[i]!;
-      if (bytes !== undefined) {
-        this.#records.write(version, number, bytes, 0, bytes.length);
-        continue;
+    const records = this.#records;
+    const isCurrent = records.stamp === this.#stamp;
+    this.#version = version;
+    for (let i = 0; i < this.#changedCount; i++) {
+      const part = this.#changed[i]!;
+      const { number, position, page, bytes, changedAt } = part;
+      if (bytes !== undefined) records.write(version, number, bytes, 0, bytes.length);
+      else if (
+        changedAt === ANYWHERE ||
+        !records.writeWord(position, changedAt, wordAt(page.bytes, changedAt))
+      ) {
+        if (page.isSparse) page.compact();
+        page.seal();
+        part.position = records.writePage(version, number, page, position);
       }
-      if (page.isSparse) page.compact();
-      page.seal();
-      this.#records.writePage(version, number, page, version === this.#version ? position : 0);
     }
-    this.open(version);
+    this.#stamp = isCurrent ? records.stamp : -1;
+    this.#endChanges();
   }
 }

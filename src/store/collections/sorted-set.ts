@@ -5,7 +5,7 @@
  *
  * Hot: allocates nothing unless a member is long.
  */
-import { compareBytes, copyShort } from "../../base/bytes.ts";
+import { compareBytes, copyFewBytes } from "../../base/bytes.ts";
 import { CommandError } from "../interrupt.ts";
 import type { CollectionParts } from "./collection.ts";
 import { NamedCollection } from "./named-collection.ts";
@@ -15,6 +15,7 @@ import {
   nameHash,
   type Page,
   PageContent,
+  type PagePlace,
   SCORE_BYTES,
   scoreAt,
   stringBytes,
@@ -101,6 +102,14 @@ export class SortedSet extends NamedCollection {
     this.score = keyScoreAt(page.bytes, page.from);
   }
 
+  override locate(rank: number): PagePlace {
+    return this.root === undefined ? this.placeAt(this.page, rank) : this.#ordered.at(rank);
+  }
+
+  override get prefixBytes(): number {
+    return this.root === undefined ? 0 : SCORE_BYTES;
+  }
+
   /** Shows any member. */
   override pick(random: () => number): void {
     this.show(Math.floor(random() * this.count));
@@ -124,7 +133,7 @@ export class SortedSet extends NamedCollection {
   /** Makes `key` that of the selected member with this score, and returns its length. */
   #writeKey(score: number): number {
     writeKeyScore(score);
-    copyShort(this.name, this.nameStart, this.nameEnd, key, SCORE_BYTES);
+    copyFewBytes(this.name, this.nameStart, this.nameEnd, key, SCORE_BYTES);
     return SCORE_BYTES + this.nameEnd - this.nameStart;
   }
 
@@ -229,7 +238,7 @@ export class SortedSet extends NamedCollection {
     }
     for (let i = 0; i < count; i++) {
       this.show(rank);
-      copyShort(this.bytes, this.from, this.to, key, 0);
+      copyFewBytes(this.bytes, this.from, this.to, key, 0);
       const length = this.to - this.from;
       this.#ordered.remove(rank);
       this.hashed.select(key, 0, length);

@@ -1,11 +1,13 @@
 /** Pages of the open frame are changed in place: what must hold of the units that do it, against a model. */
 import { expect, test } from "bun:test";
 import fc from "fast-check";
+import { Random } from "../../../bench/load/random.ts";
 import { UnitWork } from "../../../src/store/interrupt.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
 import { memoryStoreOptions } from "../memory-store.ts";
+import { CollectionsFixture } from "./collections-fixture.ts";
 
 const KEYS = ["one", "two", "three"];
 const RUNS = 30;
@@ -177,4 +179,29 @@ test("pages that are nearly full get no more room than a page may have", async (
     }
   }
   await store.close();
+});
+
+test("pages at hand and counts of nodes follow other objects, errors and units that are taken back", async () => {
+  const fixture = await CollectionsFixture.open();
+  const { store } = fixture;
+  const random = new Random(1);
+  const scores = new Set<number>();
+  for (let step = 0; step < 4000; step++) {
+    const score = random.below(2000);
+    const member = Buffer.from(`member:${score}`);
+    const fate = ["other object", "not saved", "taken back", "ends turn"][random.below(12)];
+    const toggle = () => {
+      select(store, "z");
+      if (fate === "other object") store.collections.sortedSet();
+      const set = store.collections.sortedSet();
+      expect(set.countBelow(score, false)).toBe([...scores].filter((each) => each < score).length);
+      if (set.select(member, 0, member.length)) set.remove(set.rank, 1);
+      else set.put(score);
+      if (fate !== "not saved") set.save();
+    };
+    await run(store, toggle, fate === "taken back");
+    if (fate === "ends turn") store.pipeline.endTurn();
+    if (fate !== "not saved" && fate !== "taken back" && !scores.delete(score)) scores.add(score);
+  }
+  expect(await fixture.closeAndCheck()).toEqual([]);
 });

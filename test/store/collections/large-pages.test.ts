@@ -17,6 +17,7 @@ class MemoryRecords implements PartRecords {
   readonly records = new Map<number, Buffer>();
   #shown: Buffer | undefined;
   writtenBytes = 0;
+  readonly stamp = 0;
 
   read(_version: number, number: number) {
     this.#shown?.fill(0xee);
@@ -31,8 +32,13 @@ class MemoryRecords implements PartRecords {
     this.writtenBytes += end - start;
   }
 
-  writePage(version: number, number: number, page: Page): void {
+  writePage(version: number, number: number, page: Page): number {
     this.write(version, number, page.bytes, 0, page.length);
+    return 0;
+  }
+
+  writeWord(): boolean {
+    return false;
   }
 }
 
