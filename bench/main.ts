@@ -1,6 +1,6 @@
 /**
  * Entry of all load benchmarks: `bench` (against redis-server), `bench collections`, `bench ycsb`, `bench large`,
- * `bench noisy`, `bench cluster`.
+ * `bench pubsub`, `bench noisy`, `bench cluster`.
  *
  * Without arguments it runs the canonical comparison. Exit status: 0, or 1 when `--assert` is given and a budget was
  * missed, or when moving slots did harm, or 2 when the benchmark could not run.
@@ -16,6 +16,7 @@ import { type FsyncPolicy, SetupError, Violation } from "./harness.ts";
 import { large, sizeBytes } from "./large.ts";
 import { YCSB_NAMES } from "./load/workloads.ts";
 import { noisy } from "./noisy.ts";
+import { PUBSUB_PARTS, pubsub, USUAL_PUBSUB_PARTS } from "./pubsub/pubsub.ts";
 import { scripts } from "./scripts/scripts.ts";
 import { SCRIPT_WORKLOADS } from "./scripts/workloads.ts";
 import { longStream } from "./streams/long-stream.ts";
@@ -112,6 +113,12 @@ const COMPARE_SIZES = {
   },
   quick: { rounds: 3, seconds: 0.7, keyspace: 100_000, pipelines: [1, 16, 64], valueSizes: [64] },
   smoke: { rounds: 1, seconds: 0.1, keyspace: 2000, pipelines: [16], valueSizes: [64] },
+};
+
+const PUBSUB_SIZES = {
+  full: { rounds: 3, seconds: 0.6, pipelines: [1, 16], keyspace: 10_000_000 },
+  quick: { rounds: 1, seconds: 0.6, pipelines: [16], keyspace: 1_000_000 },
+  smoke: { rounds: 1, seconds: 0.02, pipelines: [16], keyspace: 10_000 },
 };
 
 const COLLECTIONS_SIZES = {
@@ -284,6 +291,17 @@ async function runCollections(flags: CollectionsFlags): Promise<number> {
   });
 }
 
+async function runPubsub(flags: CollectionsFlags): Promise<number> {
+  const size = PUBSUB_SIZES[sizeOf(flags)];
+  return await pubsub({
+    ...common(flags),
+    ...size,
+    parts: flags.only,
+    pipelines: flags.pipeline ?? size.pipelines,
+    keyspace: flags.keyspace ?? size.keyspace,
+  });
+}
+
 async function runYcsb(flags: YcsbFlags): Promise<number> {
   const size = YCSB_SIZES[sizeOf(flags)];
   return await ycsb({
@@ -440,6 +458,13 @@ withTarget(withCommonOptions(program.command("scripts")))
     const { rounds, seconds } = { ...SCRIPTS_SIZES[sizeOf(flags)], ...flags };
     return run(flags, () => scripts({ ...common(flags), workloads: flags.only, rounds, seconds }));
   });
+
+withTarget(withCommonOptions(program.command("pubsub")))
+  .description("publish and subscribe against redis-server, and the delay of the event expired")
+  .option("--only <parts>", `of ${PUBSUB_PARTS.join(",")}`, words(PUBSUB_PARTS), USUAL_PUBSUB_PARTS)
+  .option("--pipeline <depths>", "commands in flight on a connection, e.g. 1,16,64", counts)
+  .option("--keyspace <n>", "keys with an expiry, for the part expired", count)
+  .action((flags: CollectionsFlags) => run(flags, () => runPubsub(flags)));
 
 withTarget(withCommonOptions(program.command("ycsb")))
   .description("YCSB A, B, C, D and F against redis-server")

@@ -52,7 +52,16 @@ const TOO_MUCH_QUEUED = "OOM the transaction needs more memory than maxmemory le
 const UNQUEUED = new Set(["exec", "discard", "multi", "watch", "quit", "reset"]);
 
 /** Commands without the flag `fast` that are too frequent for each call to be timed. */
-const FREQUENT = new Set(["set", "setex", "psetex", "del", "ping", "echo"]);
+const FREQUENT = new Set([
+  "set",
+  "setex",
+  "psetex",
+  "del",
+  "ping",
+  "echo",
+  "subscribe",
+  "unsubscribe",
+]);
 
 export interface DispatcherOptions {
   readonly server: ServerContext;

@@ -137,6 +137,7 @@ export const REDIS_COUNTERS: readonly FieldMetric[] = table(`
 `);
 
 export const DKV_GAUGES: readonly FieldMetric[] = table(`
+  pubsubshard_channels             dkv_pubsub_shard_channels
   flush_running                    dkv_lsm_flush_running
   compaction_running               dkv_lsm_compaction_running
   compaction_pending_bytes         dkv_lsm_compaction_pending_bytes
@@ -163,6 +164,7 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
 `);
 
 export const DKV_COUNTERS: readonly FieldMetric[] = table(`
+  pubsub_dropped_messages          dkv_pubsub_dropped_messages_total
   flushes                          dkv_lsm_flushes_total
   flush_bytes_written              dkv_lsm_flush_written_bytes_total
   compactions                      dkv_lsm_compactions_total

@@ -19,6 +19,8 @@ const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 const KEPT_LARGER_BYTES_MAX = 2 * 1024 * 1024;
 /** Shorter pieces are copied. */
 const PIECE_BYTES_MIN = 16 * 1024;
+/** Up to this length a loop copies a text faster than the runtime does. */
+const LOOPED_TEXT_MAX = 48;
 const NO_BYTES = Buffer.alloc(0);
 
 const CR = 0x0d;
@@ -261,7 +263,10 @@ export class ReplyWriter {
   bulkLatin1(text: string): void {
     this.#header(DOLLAR, text.length);
     this.ensure(text.length);
-    this.length += this.buffer.write(text, this.length, "latin1");
+    const { buffer, length: at } = this;
+    if (text.length > LOOPED_TEXT_MAX) buffer.write(text, at, "latin1");
+    else for (let i = 0; i < text.length; i++) buffer[at + i] = text.charCodeAt(i);
+    this.length += text.length;
     this.crlf();
   }
 

@@ -77,7 +77,7 @@ export type WriteWatcher = (
 ) => void;
 
 /** Something that happens to a key besides the writes of commands. */
-export type StoreEvent = "expired" | "evicted";
+export type StoreEvent = "expired" | "evicted" | "hexpired" | "del";
 
 /** Follows the changes of keys, for key events and tracking. Keys have one character per byte. */
 export interface StoreObserver {
@@ -139,6 +139,7 @@ export class Store {
       find: () => this.findAny(),
       nowMs: () => this.nowMs,
       noteExpired: (expiry) => this.#noteExpired(expiry),
+      announce: (event) => this.announce(event),
     });
     this.stream = new Stream(this.#records, this);
     this.#scan = new KeyScan(parts, this.#records);

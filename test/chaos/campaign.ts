@@ -5,6 +5,7 @@
  *
  * The seed chooses faults, their victims and lengths and what clients do; the timing is the machine's.
  */
+
 import { SimRandom } from "../sim/random.ts";
 import { Auditor } from "./auditor.ts";
 import { Availability } from "./availability.ts";
@@ -18,6 +19,7 @@ import { FaultImpossible, Lab } from "./lab.ts";
 import { CLIENT_HOSTS, LabClients } from "./lab-clients.ts";
 import { LabNetwork } from "./lab-network.ts";
 import { zookeeperHosts } from "./lab-zookeeper.ts";
+import { Messages } from "./messages.ts";
 import { auditCounts, auditDocuments } from "./move-audit.ts";
 import { MOVE_FAULTS } from "./move-faults.ts";
 import { RecordedHistory } from "./recorded-history.ts";
@@ -43,6 +45,8 @@ export interface CampaignOptions {
   /** Names of faults: chosen among these; or, with `once`, each of them in this order, and then the end, without `moves`. */
   readonly faults: readonly string[];
   readonly once: boolean;
+  /** Whether clients also publish, subscribe and cache at every node. */
+  readonly hasMessages: boolean;
   /** How likely a second fault comes while the first one lasts. */
   readonly overlap: number;
   /** Whether it goes on when acknowledged writes are missing. */
@@ -94,6 +98,9 @@ const FIRST_MS_MAX = 30_000;
 /** A fault may come when the last move has just been decided. */
 const ATTEMPTS_PER_MOVE = 2;
 
+/** These faults end no process and no link between nodes, so they may lose no message. */
+const LOSSLESS = ["hand-over", "cut-coordination", "stop-coordination"];
+
 const ALL_TAGS: readonly number[] = Array.from({ length: TAGS }, (_, tag) => tag);
 const ALL_FAULTS = [...FAULTS, ...MOVE_FAULTS];
 
@@ -110,6 +117,7 @@ export class Campaign {
   readonly #faults: FaultRun[] = [];
   readonly #failures: string[] = [];
   readonly #startMicros = sharedMicros();
+  #messages: Messages | undefined = undefined;
 
   constructor(options: CampaignOptions) {
     this.#options = options;
@@ -136,7 +144,10 @@ export class Campaign {
     const monitor = new FailoverMonitor(this.#lab.target.nodes);
     const clients = this.#startClients();
     await this.#untilBusy();
+    if (this.#options.hasMessages) this.#messages = new Messages(this.#lab.target.nodes);
+    await this.#messages?.catchUp();
     await this.#torment();
+    await this.#endMessages();
     await Bun.sleep(this.#random.between(...CALM_MS));
     await this.#endMoves();
     await clients.stop();
@@ -155,6 +166,16 @@ export class Campaign {
       failures: this.#failures,
       seconds: this.#elapsed(),
     };
+  }
+
+  async #endMessages(): Promise<void> {
+    if (this.#messages === undefined) return;
+    await this.#messages.finish();
+    const { received, lost, faults } = this.#messages.history;
+    this.#options.say(
+      `${received} messages received, ${lost} lost during faults, ${faults.length} wrong`,
+    );
+    this.#failures.push(...faults);
   }
 
   #elapsed(): number {
@@ -259,6 +280,8 @@ export class Campaign {
     const isDouble = !isAlone && this.#random.chance(this.#options.overlap);
     const faults = isDouble ? [fault, this.#random.pick(others)] : [fault];
     const name = faults.map((each) => each.name).join(" + ");
+    await this.#messages?.catchUp();
+    if (!faults.every((each) => LOSSLESS.includes(each.name))) this.#messages?.history.doubt();
     const startMicros = sharedMicros();
     await Promise.all(
       faults.map(async (each, index) => {
@@ -280,6 +303,7 @@ export class Campaign {
     for (const each of faults)
       this.#faults.push({ name: each.name, startMicros, healedMicros, wholeMicros });
     await this.#audit();
+    await this.#messages?.catchUp();
     const lasted = ((healedMicros - startMicros) / 1e6).toFixed(1);
     const healing = ((wholeMicros - healedMicros) / 1e6).toFixed(1);
     const missing = [...this.#missing.values()].reduce((sum, count) => sum + count, 0);

@@ -37,6 +37,7 @@ const values = new Command("npm run chaos --")
   .option("--rate <n>", "commands a second", "300")
   .option("--faults <names>", "only these, with commas")
   .option("--overlap <share>", "of the faults that begin while another one lasts", "0.25")
+  .option("--messages", "clients also publish, subscribe and cache at every node", false)
   .option("--once", "each fault once", false)
   .option("--json <file>", "the report, for programs")
   .option("--directory <path>", "where logs and histories go")
@@ -58,6 +59,7 @@ const values = new Command("npm run chaos --")
     readonly faults?: string;
     readonly overlap: string;
     readonly once: boolean;
+    readonly messages: boolean;
     readonly json?: string;
     readonly directory?: string;
     readonly keep: boolean;
@@ -101,6 +103,7 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     coordinators: values.zookeepers === "1" ? 1 : 3,
     rate: Number(values.rate),
     once: values.once,
+    hasMessages: values.messages,
     overlap: moves === undefined ? Number(values.overlap) : 0,
     // A control is there to be counted; of what must not happen the first time is the one to look at.
     goesOn: target === "redis",

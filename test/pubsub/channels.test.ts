@@ -183,3 +183,12 @@ test("PUBLISH refuses a message or a name that is too long", async () => {
   const payload = "x".repeat(PUBLISHED_BYTES_MAX + 1);
   expect(await client.ask(`PUBLISH c ${payload}`)).toContain("publishes at most");
 });
+
+test("a message that matches thousands of patterns ends their subscriber before all copies are made", async () => {
+  lab.writer.config.set([["client-output-buffer-limit", "pubsub 1mb 0 0"]]);
+  const patterns = numbers(3000).map((n) => `[c${n}]`);
+  await lab.connect(lab.writer, `PSUBSCRIBE ${patterns.join(" ")}`);
+  const count = await (await lab.connect(lab.writer)).ask(`PUBLISH c ${"x".repeat(30_000)}`);
+  expect(Number(count)).toBeLessThan(patterns.length);
+  expect(lab.writer.server.context.statistics.outputBufferDisconnections).toBe(1);
+});

@@ -1,6 +1,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { COMMANDS, FLAG_WRITE } from "../../src/execution/command-table.ts";
 import { EVENT_RULES } from "../../src/execution/pubsub/event-rules.ts";
+import { askText } from "../support/raw-connection.ts";
 import type { ClusterMember } from "../support/static-cluster.ts";
 import { holdCommits, PubsubFixture, runAt } from "./pubsub-fixture.ts";
 
@@ -79,4 +80,33 @@ test("a cluster client gets the events of its node's replica set only", async ()
   expect(await subscriber.pushes(1)).toEqual(["pmessage * end m"]);
   await (await lab.connect(lab.writer)).ask(`SET ${lab.here} v`);
   expect(await subscriber.pushes(1)).toEqual([event("set", lab.here)]);
+});
+
+test("an expired key that SET overwrites is announced", async () => {
+  const subscriber = await listen(lab.writer, "Ex");
+  await subscriber.ask("MULTI", `SET ${lab.here} old PXAT 1`, `SET ${lab.here} new`, "EXEC");
+  expect(await subscriber.drain()).toEqual([event("expired", lab.here)]);
+});
+
+test("an expired field is announced, and the deletion of its hash if it was the last one", async () => {
+  const subscriber = await listen(lab.writer);
+  await subscriber.ask(`HSETEX ${lab.here} PX 1 FIELDS 1 f v`);
+  const names = ["hset", "hexpire", "hexpired", "del"];
+  expect(await subscriber.pushes(4)).toEqual(names.map((name) => event(name, lab.here)));
+});
+
+test("a script that runs in slices announces, publishes and tracks once", async () => {
+  const { writer, here } = lab;
+  const subscriber = await listen(writer);
+  const client = await lab.connect(writer);
+  await client.ask("CLIENT TRACKING on");
+  using aborts = spyOn(writer.store, "abortUnit");
+  const calls =
+    "redis.call('incr',KEYS[1]);redis.call('get',KEYS[1]);redis.call('publish','c','m')";
+  const script = `${calls};for i=1,2e7 do end`;
+  await askText(client.connection, "EVAL", script, "1", here);
+  expect(aborts).toHaveBeenCalled();
+  expect(await subscriber.drain()).toEqual([event("incrby", here), "pmessage * c m"]);
+  await subscriber.ask(`DEL ${here}`);
+  expect(await client.drain()).toEqual([`invalidate ${here}`]);
 });

@@ -29,3 +29,17 @@ test("Topics.matching tries only patterns that begin and end as the channel does
   expect(topics.matching("channel", "room:17:user:4711")).toHaveLength(2);
   expect(matches).toHaveBeenCalledTimes(2);
 });
+
+test("Topics keeps the listeners of a channel as a Set does", () => {
+  const changes = fc.array(fc.tuple(fc.nat(60), fc.boolean()), { minLength: 200 });
+  const property = fc.property(changes, (steps) => {
+    const topics = new Topics<number>();
+    const model = new Set<number>();
+    for (const [listener, isAdded] of steps) {
+      topics[isAdded ? "add" : "remove"]("channel", "c", listener);
+      model[isAdded ? "add" : "delete"](listener);
+    }
+    expect(topics.of("channel").get("c")?.listeners.toSorted() ?? []).toEqual([...model].sort());
+  });
+  fc.assert(property);
+});

@@ -1,4 +1,5 @@
 /** SUBSCRIBE, PUBLISH, PUBSUB and their forms for patterns and shards (https://redis.io/docs/latest/commands/?group=pubsub). */
+
 import { Glob } from "../../base/glob.ts";
 import { FLAG_PUBSUB } from "../../execution/command-table.ts";
 import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
@@ -8,6 +9,7 @@ import type { ChannelKind, TopicKind } from "../../execution/pubsub/topics.ts";
 import { encodeReply, type ReplyWriter } from "../../resp/reply-writer.ts";
 import { LARGE_ARGUMENT_BYTES } from "../../resp/request.ts";
 import { CommandError } from "../../store/interrupt.ts";
+import { nameArgument } from "./recent-names.ts";
 
 const AT_OTHER_NODE = new CommandError(
   "ERR subscriptions cannot change in a transaction on another node: send the command outside of MULTI",
@@ -16,79 +18,78 @@ const LONG_CHANNEL = new CommandError(
   `ERR the name of a channel is at most ${LARGE_ARGUMENT_BYTES} bytes long`,
 );
 const TOO_MUCH = `ERR a command, transaction or script publishes at most ${PUBLISHED_BYTES_MAX} bytes: store the data under a key, and publish its name`;
-const NO_SHARDS_IN_MULTI = "ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client";
+const NO_SHARDS_IN_MULTI = new CommandError(
+  "ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client",
+);
 
-function checkSubscriber({ client, request }: CommandContext): void {
-  if (client.routing?.isPeer === true) throw AT_OTHER_NODE;
-  if (request.large.length > 0) throw LONG_CHANNEL;
-}
+/** One of the six commands that begin or end subscriptions. */
+class SubscriptionCommand {
+  readonly #word: Buffer;
+  readonly #kind: TopicKind;
+  readonly #isBeginning: boolean;
 
-/** Returns a function that confirms a change of subscriptions. CLIENT REPLY does not turn confirmations off. */
-function confirmer(word: string, kind: TopicKind) {
-  const encoded = encodeReply(`$${word.length}\r\n${word}\r\n`);
-  const write = (writer: ReplyWriter, name: string | undefined, count: number): void => {
-    writer.raw(encoded);
-    if (name === undefined) writer.nullBulk();
-    else writer.bulkLatin1(name);
-    writer.integer(count);
+  constructor(word: string, kind: TopicKind) {
+    this.#word = encodeReply(`$${word.length}\r\n${word}\r\n`);
+    this.#kind = kind;
+    this.#isBeginning = !word.endsWith("unsubscribe");
+  }
+
+  readonly handler: Handler = (context) => {
+    const { server, client, request } = context;
+    if (client.routing?.isPeer === true) throw AT_OTHER_NODE;
+    if (request.large.length > 0) throw LONG_CHANNEL;
+    const names = server.broker.subscriberOf(client).names.of(this.#kind);
+    if (this.#isBeginning) this.#prepare(context);
+    for (let at = 1; at < request.count; at++) this.#change(context, nameArgument(request, at));
+    if (request.count > 1) return;
+    if (names.size === 0) this.#confirm(context, undefined);
+    for (const name of names) this.#change(context, name);
   };
-  return ({ server, client, reply }: CommandContext, name: string | undefined): void => {
-    const count = client.subscriber!.count(kind);
-    if (!client.replyMode.isSilent) {
-      reply.push(3);
-      write(reply, name, count);
-      return;
-    }
+
+  #prepare({ server: { broker, cluster }, client }: CommandContext): void {
+    const isInMulti = client.transaction !== undefined;
+    if (isInMulti && this.#kind === "shard") throw NO_SHARDS_IN_MULTI;
+    if (cluster === undefined) return;
+    if (!isInMulti) client.subscriber!.hearsAllSets = cluster.keys.isShownWhole(client);
+    broker.holdReply(client);
+  }
+
+  #change(context: CommandContext, name: string): void {
+    const hasChanged = this.#set(context, name, this.#isBeginning);
+    if (hasChanged && context.client.transaction !== undefined) this.#addUndo(context, name);
+    this.#confirm(context, name);
+  }
+
+  #set({ server: { broker }, client }: CommandContext, name: string, isOn: boolean): boolean {
+    if (isOn) return broker.subscribe(client.subscriber!, this.#kind, name);
+    return broker.unsubscribe(client.subscriber!, this.#kind, name);
+  }
+
+  #addUndo(context: CommandContext, name: string): void {
+    context.server.broker.addUndo(() => this.#set(context, name, !this.#isBeginning));
+  }
+
+  #confirm(context: CommandContext, name: string | undefined): void {
+    const count = context.client.subscriber!.count(this.#kind);
+    if (context.client.replyMode.isSilent) this.#confirmLater(context, name, count);
+    else this.#write(context.reply, name, count);
+  }
+
+  /** CLIENT REPLY does not turn confirmations off, so this one is written after the reply was dropped. */
+  #confirmLater({ server, client }: CommandContext, name: string | undefined, count: number): void {
     server.broker.stage(() => {
-      client.reply.push(3);
-      write(client.reply, name, count);
+      this.#write(client.reply, name, count);
       client.sendMessages();
     });
-  };
-}
+  }
 
-function subscribe(word: string, kind: TopicKind): Handler {
-  const confirm = confirmer(word, kind);
-  return (context) => {
-    const { server, client, request, reply } = context;
-    const { broker, cluster } = server;
-    const isInMulti = client.transaction !== undefined;
-    if (isInMulti && kind === "shard") {
-      reply.error(NO_SHARDS_IN_MULTI);
-      return;
-    }
-    checkSubscriber(context);
-    const subscriber = broker.subscriberOf(client);
-    if (cluster !== undefined && !isInMulti)
-      subscriber.hearsAllSets = cluster.keys.isShownWhole(client);
-    broker.holdReply(client);
-    for (let at = 1; at < request.count; at++) {
-      const name = request.latin1(at);
-      if (broker.subscribe(subscriber, kind, name) && isInMulti)
-        broker.addUndo(() => broker.unsubscribe(subscriber, kind, name));
-      confirm(context, name);
-    }
-  };
-}
-
-function unsubscribe(word: string, kind: TopicKind): Handler {
-  const confirm = confirmer(word, kind);
-  const end = (context: CommandContext, name: string): void => {
-    const { broker } = context.server;
-    const { subscriber, transaction } = context.client;
-    if (broker.unsubscribe(subscriber!, kind, name) && transaction !== undefined)
-      broker.addUndo(() => broker.subscribe(subscriber!, kind, name));
-    confirm(context, name);
-  };
-  return (context) => {
-    const { server, client, request } = context;
-    checkSubscriber(context);
-    const names = server.broker.subscriberOf(client).names.of(kind);
-    for (let at = 1; at < request.count; at++) end(context, request.latin1(at));
-    if (request.count > 1) return;
-    if (names.size === 0) confirm(context, undefined);
-    for (const name of names) end(context, name);
-  };
+  #write(reply: ReplyWriter, name: string | undefined, count: number): void {
+    reply.push(3);
+    reply.raw(this.#word);
+    if (name === undefined) reply.nullBulk();
+    else reply.bulkLatin1(name);
+    reply.integer(count);
+  }
 }
 
 function publish(kind: ChannelKind): Handler {
@@ -105,17 +106,13 @@ function publish(kind: ChannelKind): Handler {
     request.materialize();
     const message = {
       kind,
-      channel: request.latin1(1),
+      channel: nameArgument(request, 1),
       bytes: request.bytes,
       start: request.starts[2]!,
       end: request.ends[2]!,
     };
     const isAlone = client.lastCommand!.has(FLAG_PUBSUB);
-    const count = broker.publish(client, message, isAlone);
-    // Redis 7.0 sends a client's own message before the reply.
-    if (isAlone && client.subscriber !== undefined && !client.replyMode.isSilent)
-      broker.deliveries.append(client.subscriber);
-    reply.integer(count);
+    reply.integer(broker.publish(client, message, isAlone));
   };
 }
 
@@ -143,7 +140,7 @@ function countSubscribers(kind: ChannelKind): Handler {
     for (let at = 2; at < request.count; at++) {
       const name = request.latin1(at);
       reply.bulkLatin1(name);
-      reply.integer(server.broker.topics.of(kind).get(name)?.listeners.size ?? 0);
+      reply.integer(server.broker.topics.of(kind).get(name)?.listeners.length ?? 0);
     }
   };
 }
@@ -153,12 +150,12 @@ function countPatterns({ server, reply }: CommandContext): void {
 }
 
 export const PUBSUB_HANDLERS: Handlers = {
-  subscribe: subscribe("subscribe", "channel"),
-  psubscribe: subscribe("psubscribe", "pattern"),
-  ssubscribe: subscribe("ssubscribe", "shard"),
-  unsubscribe: unsubscribe("unsubscribe", "channel"),
-  punsubscribe: unsubscribe("punsubscribe", "pattern"),
-  sunsubscribe: unsubscribe("sunsubscribe", "shard"),
+  subscribe: new SubscriptionCommand("subscribe", "channel").handler,
+  psubscribe: new SubscriptionCommand("psubscribe", "pattern").handler,
+  ssubscribe: new SubscriptionCommand("ssubscribe", "shard").handler,
+  unsubscribe: new SubscriptionCommand("unsubscribe", "channel").handler,
+  punsubscribe: new SubscriptionCommand("punsubscribe", "pattern").handler,
+  sunsubscribe: new SubscriptionCommand("sunsubscribe", "shard").handler,
   publish: publish("channel"),
   spublish: publish("shard"),
   "pubsub|channels": channels("channel"),

@@ -135,13 +135,20 @@ export class Broker {
    * has no other command, so it is not taken back.
    */
   publish(client: Client, message: Publication, isAlone: boolean): number {
-    const { kind, channel, bytes, start, end } = message;
-    const isShort = end - start < SHARED_BYTES_MIN;
-    if (isAlone && isShort && !this.isDue && this.#tagOf(client) <= this.#store().committed) {
+    const isShort = message.end - message.start < SHARED_BYTES_MIN;
+    // A silent client's own message would be dropped together with the reply.
+    const isPlain =
+      isAlone && isShort && (client.subscriber === undefined || !client.replyMode.isSilent);
+    if (isPlain && !this.isDue && this.#tagOf(client) <= this.#store().committed) {
       const count = this.#send(message);
-      this.isDue = this.deliveries.isFull || client.subscriber !== undefined;
+      // Redis 7.0 sends a client's own message before the reply.
+      if (client.subscriber !== undefined) this.deliveries.send(client.subscriber);
       return count;
     }
+    return this.#stageMessage(message);
+  }
+
+  #stageMessage({ kind, channel, bytes, start, end }: Publication): number {
     const payload = Buffer.from(bytes.subarray(start, end));
     const notice: Notice = {
       bytes: NOTICE_BYTES + channel.length + payload.length,
@@ -150,12 +157,14 @@ export class Broker {
     };
     this.stagedBytes += notice.bytes;
     this.stage((tag) => this.sendAfter(tag, notice));
-    return this.topics.matching(kind, channel).reduce((sum, each) => sum + each.listeners.size, 0);
+    return this.topics
+      .matching(kind, channel)
+      .reduce((sum, each) => sum + each.listeners.length, 0);
   }
 
   /**
    * Gives a message to the subscribers of this node, and returns their number. `isOfOtherSet`: it is a key event of another
-   * replica set. REQUIRES: no command is running, or the payload is short.
+   * replica set. REQUIRES: no command is running, except a PUBLISH that is alone in its unit.
    */
   deliver({ kind, channel, bytes, start, end }: Publication, isOfOtherSet = false): number {
     const { deliveries } = this;
@@ -164,20 +173,24 @@ export class Broker {
     const shared = isShared ? Buffer.from(bytes.subarray(start, end)) : undefined;
     let count = 0;
     for (const topic of topics) {
+      // The limit of unread messages may have ended its subscribers meanwhile.
+      if (topic.listeners.length === 0) continue;
       const writer = deliveries.begin();
       topic.head ??= headOf(topic);
       writer.raw(topic.head);
       if (topic.kind === "pattern") writer.bulkLatin1(channel);
       if (shared === undefined) writer.bulk(bytes, start, end);
-      count += topic.listeners.size;
+      count += topic.listeners.length;
       this.#fanOut(topic, shared, isOfOtherSet);
+      deliveries.sendIfFull();
     }
     return count;
   }
 
   #fanOut(topic: Topic<Subscriber>, shared: Buffer | undefined, isOfOtherSet: boolean): void {
     const { deliveries } = this;
-    for (const subscriber of topic.listeners) {
+    // A shared payload is sent at once, and may end subscribers by their limit.
+    for (const subscriber of shared === undefined ? topic.listeners : [...topic.listeners]) {
       if (isOfOtherSet && !subscriber.hearsAllSets) continue;
       if (shared === undefined) deliveries.add(subscriber);
       else deliveries.sendShared(subscriber, shared);
@@ -219,7 +232,7 @@ export class Broker {
     if (this.#undo.length > 0) this.#undo = [];
     this.isDue = false;
     this.#sendCommitted();
-    if (this.deliveries.isFull) this.deliveries.sendAll();
+    this.deliveries.sendIfFull();
     if (client?.subscriber !== undefined) this.deliveries.send(client.subscriber);
   }
 
@@ -252,7 +265,7 @@ export class Broker {
   #sendNotices(notices: readonly Notice[]): void {
     for (const notice of notices) {
       notice.send();
-      if (this.deliveries.isFull) this.deliveries.sendAll();
+      this.deliveries.sendIfFull();
     }
     if (this.#queue.bytes > QUEUED_BYTES_MAX) return;
     this.#room?.resolve();

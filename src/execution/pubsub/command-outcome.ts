@@ -42,7 +42,7 @@ export class CommandOutcome {
   readonly #command: ObservedCommand;
   readonly #events: KeyEvents;
   readonly #replyStart: number;
-  /** The keys that did not exist before the command; undefined unless the event `new` is wanted. */
+  /** The keys that did not exist before the command; undefined unless the event `new` or `expired` is wanted. */
   readonly #absent: Set<string> | undefined;
   /** The keys that the command has written or deleted, in that order. */
   written: readonly string[] = [];
@@ -53,9 +53,11 @@ export class CommandOutcome {
     this.#command = command;
     this.#events = events;
     this.#replyStart = command.reply.length;
-    this.#absent = events.wants("n")
-      ? new Set(keysOfRequest(spec, this.request).filter((key) => !this.exists(key)))
-      : undefined;
+    // The lookup also finds an expired key that SET would overwrite without a look.
+    this.#absent =
+      events.wants("n") || events.wants("x")
+        ? new Set(keysOfRequest(spec, this.request).filter((key) => !this.exists(key)))
+        : undefined;
   }
 
   get hasWritten(): boolean {

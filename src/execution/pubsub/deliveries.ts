@@ -41,8 +41,9 @@ export class Deliveries {
     this.#onSent = onSent;
   }
 
-  get isFull(): boolean {
-    return this.#arrays.length > BUFFERED_BYTES_MAX || this.#runs > RUNS_MAX;
+  /** REQUIRES: no command is running. */
+  sendIfFull(): void {
+    if (this.#arrays.length > BUFFERED_BYTES_MAX || this.#runs > RUNS_MAX) this.sendAll();
   }
 
   /** Begins a message. The caller writes an array to the result, and then calls add() for each subscriber. */
@@ -71,14 +72,14 @@ export class Deliveries {
     const { client } = subscriber;
     if (client.isClosing) return;
     this.add(subscriber);
-    this.append(subscriber);
+    this.#append(subscriber);
     client.reply.bulkPieces([payload]);
     client.sendMessages();
     this.#onSent(subscriber);
   }
 
   /** Moves the subscriber's messages to its reply buffer. */
-  append(subscriber: Subscriber): void {
+  #append(subscriber: Subscriber): void {
     const { client, earlier, start, end } = subscriber;
     if (end < 0) return;
     subscriber.end = -1;
@@ -95,7 +96,7 @@ export class Deliveries {
   /** REQUIRES: no command is running. */
   send(subscriber: Subscriber): void {
     if (subscriber.end < 0) return;
-    this.append(subscriber);
+    this.#append(subscriber);
     subscriber.client.sendMessages();
     this.#onSent(subscriber);
   }

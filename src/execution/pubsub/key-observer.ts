@@ -20,6 +20,8 @@ import type { Tracking } from "./tracking.ts";
 const STORE_EVENTS: Readonly<Record<StoreEvent, EventClass>> = {
   expired: "x",
   evicted: "e",
+  hexpired: "h",
+  del: "g",
 };
 /** Commands that change all keys without writing each. */
 const FLUSHES: ReadonlySet<string> = new Set(["flushall", "flushdb", "swapdb"]);

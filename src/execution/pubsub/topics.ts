@@ -12,22 +12,48 @@ export const TOPIC_KINDS = ["channel", "pattern", "shard"] as const;
 export type TopicKind = (typeof TOPIC_KINDS)[number];
 export type ChannelKind = Exclude<TopicKind, "pattern">;
 
+/** Up to so many listeners of a topic are searched one by one. Most topics have one, and a Map costs more than all the rest. */
+const SEARCHED_MAX = 16;
+
 export class Topic<L> {
   readonly kind: TopicKind;
   readonly name: string;
-  readonly listeners = new Set<L>();
+  /** In any order. A loop that removes listeners needs a copy. */
+  readonly listeners: L[];
   /** The beginning of each encoded message, once there has been one. */
   head: Buffer | undefined = undefined;
-  /** This topic as a result of Topics.matching(), which then allocates nothing. */
-  readonly alone: readonly Topic<L>[] = [this];
+  #places: Map<L, number> | undefined = undefined;
 
-  constructor(kind: TopicKind, name: string) {
+  constructor(kind: TopicKind, name: string, listener: L) {
     this.kind = kind;
     this.name = name;
+    this.listeners = [listener];
+  }
+
+  add(listener: L): void {
+    if (this.#placeOf(listener) >= 0) return;
+    const { listeners } = this;
+    this.#places?.set(listener, listeners.length);
+    if (listeners.push(listener) > SEARCHED_MAX)
+      this.#places ??= new Map(listeners.map((each, place) => [each, place]));
+  }
+
+  remove(listener: L): void {
+    const place = this.#placeOf(listener);
+    if (place < 0) return;
+    const last = this.listeners.pop()!;
+    this.#places?.delete(listener);
+    if (last === listener) return;
+    this.listeners[place] = last;
+    this.#places?.set(last, place);
+  }
+
+  #placeOf(listener: L): number {
+    if (this.#places === undefined) return this.listeners.indexOf(listener);
+    return this.#places.get(listener) ?? -1;
   }
 }
 
-const NONE: readonly never[] = [];
 const SPECIAL = "*?[]\\";
 
 export class Topics<L> {
@@ -48,9 +74,9 @@ export class Topics<L> {
   add(kind: TopicKind, name: string, listener: L): boolean {
     const topics = this.#mapOf(kind);
     const known = topics.get(name);
-    const topic = known ?? new Topic<L>(kind, name);
-    topic.listeners.add(listener);
+    known?.add(listener);
     if (known !== undefined) return false;
+    const topic = new Topic(kind, name, listener);
     topics.set(name, topic);
     if (kind === "pattern") this.#addPattern(topic);
     return true;
@@ -60,7 +86,8 @@ export class Topics<L> {
   remove(kind: TopicKind, name: string, listener: L): boolean {
     const topics = this.#mapOf(kind);
     const topic = topics.get(name);
-    if (topic?.listeners.delete(listener) !== true || topic.listeners.size > 0) return false;
+    topic?.remove(listener);
+    if (topic === undefined || topic.listeners.length > 0) return false;
     topics.delete(name);
     if (kind === "pattern") this.#removePattern(topic);
     return true;
@@ -68,9 +95,9 @@ export class Topics<L> {
 
   /** Returns the topics that get a message to `channel`: the channel itself, and then patterns. */
   matching(kind: ChannelKind, channel: string): readonly Topic<L>[] {
-    const exact = this.#mapOf(kind).get(channel)?.alone ?? NONE;
-    if (kind === "shard" || this.#patterns.size === 0) return exact;
-    const topics = [...exact];
+    const exact = this.#mapOf(kind).get(channel);
+    const topics = exact === undefined ? [] : [exact];
+    if (kind === "shard" || this.#patterns.size === 0) return topics;
     let bytes: Buffer | undefined;
     for (const bySuffix of this.#index.matching(channel)) {
       for (const patterns of bySuffix.matching(channel)) {

@@ -246,6 +246,7 @@ export class Tracking {
         for (const id of readers) {
           const told = keys.filter((key) => !this.#skips(id, writers.get(key)!));
           if (told.length > 0) this.#tell(id, told);
+          this.#parts.broker.deliveries.sendIfFull();
         }
       }
     });

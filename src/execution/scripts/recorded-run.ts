@@ -76,7 +76,10 @@ export class RecordedRun extends ScriptRun {
     const prepared = client.work.next;
     const bytes = this.execute(spec, request, protocol);
     // Locks do not hold back the frames that a replica gets, so its reads are checked instead.
-    const isChecked = server.store.replica !== undefined && EFFECTS[spec.id] !== "none";
+    // Reads of a tracking client have to be in the last unit, to be remembered.
+    const isChecked =
+      (server.store.replica !== undefined || client.tracker !== undefined) &&
+      EFFECTS[spec.id] !== "none";
     // Results of slow work are found by their order, so a command that has taken one must take it again.
     if (spec.has(FLAG_WRITE) || isPublishing(spec) || isChecked || client.work.next !== prepared)
       this.#journal.add({

@@ -67,7 +67,7 @@ export class MeshSender {
       this.#stopTimer();
     }
     if (backlog.length === 0 || !this.link.isUp) this.clear();
-    else if (this.#backlogBytes > 2 * BACKLOG_BYTES_MAX) this.link.close("it takes no messages");
+    else if (this.#isHopeless) this.link.close("it takes no messages");
     else if (this.#stallTimer === undefined) this.#beginWait();
   }
 
@@ -77,6 +77,11 @@ export class MeshSender {
     this.#backlogBytes = 0;
     this.#stopTimer();
     this.#host.onCongestion(this, false);
+  }
+
+  /** A new outgoing link gets all topics at once, however many there are. It may take its time as long as it moves. */
+  get #isHopeless(): boolean {
+    return this.#backlogBytes > 2 * BACKLOG_BYTES_MAX && (this.#isStalled || !this.link.isOutgoing);
   }
 
   #beginWait(): void {

@@ -188,7 +188,7 @@ export class MessageMesh
       const kind = TOPIC_KINDS[number] === "shard" ? "shard" : "channel";
       broker.deliver({ kind, channel: name, bytes, start, end }, isOfOtherSet);
     }
-    if (broker.deliveries.isFull) broker.deliveries.sendAll();
+    broker.deliveries.sendIfFull();
   }
 
   /** Id of the key's writer; empty if it has none. */

@@ -13,7 +13,7 @@ export function endMovedShards(broker: Broker, node: NodeView, redirects: Redire
   for (const { name, listeners } of broker.topics.of("shard").values()) {
     const owner = topology.ownerOf(slotOf(Buffer.from(name, "latin1"), 0, name.length));
     if (owner === undefined || owner === topology.setOf(node.id)) continue;
-    for (const subscriber of listeners) {
+    for (const subscriber of [...listeners]) {
       if (!redirects.always(subscriber.client as RoutedClient)) continue;
       broker.unsubscribe(subscriber, "shard", name);
       const writer = broker.deliveries.begin();

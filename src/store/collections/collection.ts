@@ -50,6 +50,8 @@ export interface CollectionParts {
   nowMs(): number;
   /** Called before a command hides fields that have expired, the last one at `expiry`. */
   noteExpired(expiry: number): void;
+  /** Announces a key event of the selected key. */
+  announce(event: "hexpired" | "del"): void;
 }
 
 /** Parts of the selected key in the store. */

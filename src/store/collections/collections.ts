@@ -133,12 +133,15 @@ export class Collections {
     this.release();
     const hash = this.hash();
     hash.save();
-    for (let removed = 0; hash.exists && hash.expiredCount > 0; removed++) {
-      if (removed === EXPIRING_FIELDS_MAX || records.unitBytes > EXPIRING_BYTES_MAX) return true;
+    let removed = 0;
+    for (; hash.exists && hash.expiredCount > 0; removed++) {
+      if (removed === EXPIRING_FIELDS_MAX || records.unitBytes > EXPIRING_BYTES_MAX) break;
       hash.removeExpired();
       hash.save();
     }
-    return false;
+    if (removed > 0 || !hash.exists) this.#parts.announce("hexpired");
+    if (!hash.exists) this.#parts.announce("del");
+    return hash.exists && hash.expiredCount > 0;
   }
 
   #open<T extends Collection>(pool: Pool<T>): T {

@@ -10,6 +10,8 @@ import {
   replyEnd,
 } from "../../support/raw-connection.ts";
 
+const PUSH = 0x3e;
+
 export interface Address {
   readonly host: string;
   readonly port: number;
@@ -27,6 +29,8 @@ export class RespSocket {
   readonly #waiting: Waiting[] = [];
   #received: Buffer = Buffer.alloc(0);
   #isClosed = false;
+  /** Gets the pushes of RESP3. */
+  onPush: ((push: readonly ReplyValue[]) => void) | undefined = undefined;
 
   private constructor(socket: net.Socket, timeoutMs: number) {
     this.#socket = socket;
@@ -74,6 +78,11 @@ export class RespSocket {
     });
   }
 
+  /** Sends commands that are answered by pushes. */
+  send(...commands: readonly (readonly string[])[]): void {
+    this.#socket.write(Buffer.concat(commands.map(encodeRequest)));
+  }
+
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
@@ -90,6 +99,11 @@ export class RespSocket {
     while (at < this.#received.length) {
       const end = replyEnd(this.#received, at);
       if (end < 0) break;
+      if (this.#received[at] === PUSH) {
+        this.onPush?.(decodeReply(this.#received, at)[0] as ReplyValue[]);
+        at = end;
+        continue;
+      }
       const waiting = this.#waiting.shift();
       if (waiting === undefined) break;
       clearTimeout(waiting.timer);
