@@ -12,6 +12,8 @@ import { CLUSTER_PARTS, type ClusterPart, cluster } from "./cluster/cluster.ts";
 import { COLLECTION_PARTS, type CollectionsOptions, collections } from "./collections.ts";
 import { COLLECTION_COMMANDS } from "./collections-load.ts";
 import { CANONICAL_WORKLOADS, compare } from "./compare/compare.ts";
+import { eviction } from "./eviction.ts";
+import { expiry } from "./expiry.ts";
 import { type FsyncPolicy, SetupError, Violation } from "./harness.ts";
 import { large, sizeBytes } from "./large.ts";
 import { YCSB_NAMES } from "./load/workloads.ts";
@@ -78,6 +80,21 @@ interface AnySizeFlags extends CommonFlags {
   only: string[];
   members?: number;
   listBytes?: string;
+}
+
+interface ExpiryFlags extends CommonFlags {
+  keys?: number;
+  rate: number;
+  seconds?: number;
+  loadSeconds?: number;
+}
+
+interface EvictionFlags extends CommonFlags {
+  workingSet?: string;
+  maxData?: string;
+  valueSize: number;
+  policy: string;
+  seconds?: number;
 }
 
 interface NoisyFlags extends CommonFlags {
@@ -176,6 +193,18 @@ const ANY_SIZES = {
   full: { members: 1_000_000, listBytes: "5gb" },
   quick: { members: 200_000, listBytes: "500mb" },
   smoke: { members: 2000, listBytes: "2mb" },
+};
+
+const EXPIRY_SIZES = {
+  full: { keys: 10_000_000, seconds: 20, loadSeconds: 70 },
+  quick: { keys: 1_000_000, seconds: 5, loadSeconds: 12 },
+  smoke: { keys: 5000, seconds: 1, loadSeconds: 2 },
+};
+
+const EVICTION_SIZES = {
+  full: { workingSet: "512mb", seconds: 20 },
+  quick: { workingSet: "128mb", seconds: 6 },
+  smoke: { workingSet: "8mb", seconds: 1 },
 };
 
 const NOISY_SIZES = {
@@ -353,6 +382,31 @@ async function runAnySize(flags: AnySizeFlags): Promise<number> {
   });
 }
 
+async function runExpiry(flags: ExpiryFlags): Promise<number> {
+  const size = EXPIRY_SIZES[sizeOf(flags)];
+  return await expiry({
+    ...common(flags),
+    keys: flags.keys ?? size.keys,
+    rate: flags.rate,
+    seconds: flags.seconds ?? size.seconds,
+    loadSeconds: flags.loadSeconds ?? size.loadSeconds,
+  });
+}
+
+async function runEviction(flags: EvictionFlags): Promise<number> {
+  const size = EVICTION_SIZES[sizeOf(flags)];
+  const workingSetBytes = sizeBytes(flags.workingSet ?? size.workingSet);
+  return await eviction({
+    ...common(flags),
+    workingSetBytes,
+    limitBytes:
+      flags.maxData === undefined ? Math.floor(workingSetBytes / 2) : sizeBytes(flags.maxData),
+    valueBytes: flags.valueSize,
+    policy: flags.policy,
+    seconds: flags.seconds ?? size.seconds,
+  });
+}
+
 async function runNoisy(flags: NoisyFlags): Promise<number> {
   const size = NOISY_SIZES[sizeOf(flags)];
   return await noisy({
@@ -504,6 +558,26 @@ withTarget(withCommonOptions(program.command("any-size")))
   .option("--members <n>", "members for the commands; the largest set has ten times as many", count)
   .option("--list-bytes <size>", "size of the largest list")
   .action((flags: AnySizeFlags) => run(flags, () => runAnySize(flags)));
+
+withTarget(withCommonOptions(program.command("expiry")))
+  .description("how soon keys in tables are removed after their expiry, while no client reads them")
+  .option("--keys <n>", "number of keys with an expiry", count)
+  .option("--rate <n>", "keys that expire in a second", count, 5000)
+  .option("--seconds <s>", "time for which keys expire", count)
+  .option("--load-seconds <s>", "time for loading, before the first key expires", count)
+  .action((flags: ExpiryFlags) => run(flags, () => runExpiry(flags)));
+
+withTarget(withCommonOptions(program.command("eviction")))
+  .description("a cache smaller than its working set, against redis-server: hits, p99, disk")
+  .option("--working-set <size>", "bytes of all values")
+  .option(
+    "--max-data <size>",
+    "the limit, also of the peer's memory (default: half the working set)",
+  )
+  .option("--value-size <bytes>", "size of a value", count, 1000)
+  .option("--policy <name>", "an allkeys policy", "allkeys-lru")
+  .option("--seconds <s>", "time of reading with the limit", count)
+  .action((flags: EvictionFlags) => run(flags, () => runEviction(flags)));
 
 withTarget(withCommonOptions(program.command("large")))
   .description("data larger than memory: stalls, memory, amplification, restart")

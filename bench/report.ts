@@ -45,6 +45,10 @@ export interface BudgetCheck {
   isDisturbed?: boolean;
 }
 
+export function atMost(what: string, measured: number, budget: number): BudgetCheck {
+  return { what, measured, relation: "<=", budget, unit: "" };
+}
+
 export interface RunRecord {
   benchmark: string;
   /** Cores that others used on this machine just before the run. */

@@ -7,6 +7,7 @@
  * When this node steps down, its store changes: the server pauses, the store is opened again, and pending commands go to the
  * next writer.
  */
+
 import type { Logger } from "../base/logger.ts";
 import type { Coordinator } from "../cluster/coordination/coordinator.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
@@ -34,6 +35,7 @@ import {
   serverOptions,
   storeOptions,
 } from "./node-parts.ts";
+import { refuseOtherDatabases } from "./standalone-node.ts";
 
 const NO_SECRET =
   "no cluster-secret: any process that reaches the peer port is accepted as a node of the cluster";
@@ -78,6 +80,7 @@ export class ClusteredNode implements RunningNode {
     settings: NodeSettings,
     coordinator: Coordinator,
   ): Promise<ClusteredNode> {
+    await refuseOtherDatabases(parts);
     const node = new ClusteredNode(parts);
     await node.#start(settings, coordinator);
     return node;

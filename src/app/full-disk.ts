@@ -4,11 +4,13 @@
  *
  *     writes refused for a while ──► ask each replica for INFO persistence ──► hand over to the most advanced one with room
  */
+
 import type { Clock, Timer } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
 import type { ClusterNode } from "../cluster/node/cluster-node.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import { askNode, type Forwarder } from "../routing/forward-unit.ts";
+import { DATA_FULL } from "../store/eviction/eviction.ts";
 
 /** The disk must be full at two checks in a row: a running merge may free space by itself. */
 const CHECK_MS = 2000;
@@ -45,7 +47,8 @@ export class FullDiskHandover {
   #check(): void {
     const { node, onFatal } = this.#options;
     const isServing = node.member?.isServing === true;
-    const isFull = isServing && node.store.housekeeping.refusal !== undefined;
+    // Replicas hold the same data, so a handover does not help at max-data.
+    const isFull = isServing && (node.store.housekeeping.refusal ?? DATA_FULL) !== DATA_FULL;
     if (isFull && this.#wasFull && !this.#isAtWork) {
       this.#isAtWork = true;
       this.#giveAway()

@@ -28,6 +28,9 @@ const SEGMENT_POOL_MAX = 4096 * MIB;
 const CACHE_SHARE = 0.08;
 const TABLE_MEMORY_SHARE = 0.2;
 const CLIENT_SHARE = 0.125;
+const SKETCH_SHARE = 1 / 16;
+/** The event loop passes over all of it once a minute. */
+const SKETCH_BYTES_MAX = 128 * MIB;
 const VALUE_SHARE = 0.125;
 /**
  * A value lies in a single table. Table offsets end at 4 GiB, and the table must also have room for the next version of the
@@ -53,6 +56,11 @@ export function divideMemory(
     clientBytes: Math.floor(budget * CLIENT_SHARE),
     tuning: { ...engineTuning(config, budget), openTablesMax },
   };
+}
+
+/** Memory that records the use of keys, if there is an eviction policy. */
+export function sketchBytesOf(config: Config): number {
+  return Math.min(SKETCH_BYTES_MAX, 2 ** Math.floor(Math.log2(config.memoryBytes * SKETCH_SHARE)));
 }
 
 function engineTuning(config: Config, budget: number): Partial<LsmTuning> {

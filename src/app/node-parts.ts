@@ -14,7 +14,7 @@ import type { StorageExecutor } from "../lsm/storage-executor.ts";
 import type { Server, ServerOptions } from "../server/server.ts";
 import type { Store } from "../store/store.ts";
 import { CacheSize } from "./cache-size.ts";
-import type { MemoryPlan } from "./memory-plan.ts";
+import { type MemoryPlan, sketchBytesOf } from "./memory-plan.ts";
 
 export interface NodeParts {
   readonly config: Config;
@@ -65,6 +65,14 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     ...plan,
     syncPolicy: config.get("appendfsync"),
     minFreeDiskBytes: () => config.get("min-free-disk"),
+    eviction: () => ({
+      policy: config.get("maxmemory-policy"),
+      limitBytes: (diskBytes) => config.get("max-data").bytesOf(diskBytes),
+      samples: config.get("maxmemory-samples"),
+      logFactor: config.get("lfu-log-factor"),
+      decayMinutes: config.get("lfu-decay-time"),
+      sketchBytes: sketchBytesOf(config),
+    }),
     onDamage: (error) => log.error({ error }, "data on the disk is damaged"),
     onDiskFull: (error) =>
       log.warn({ error }, "no room on the disk for tables: writing them is tried again"),

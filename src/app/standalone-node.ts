@@ -1,6 +1,8 @@
 /** Runs a node by itself: a store and its server. */
+
 import { StartupError } from "../base/errors.ts";
 import { MEMBER_FILE } from "../cluster/node/member-file.ts";
+import { InlineExecutor } from "../lsm/storage-executor.ts";
 import { Server } from "../server/server.ts";
 import { openStore } from "../store/open-store.ts";
 import {
@@ -50,4 +52,33 @@ function refuseMember({ fileSystem, directory }: NodeParts): void {
   throw new StartupError(
     `${directory} belongs to a node of a cluster: start it with cluster-enabled yes. To use its data without the cluster, copy the directory, remove ${MEMBER_FILE} from the copy and start that`,
   );
+}
+
+/** Throws StartupError if the directory is that of a node by itself, and has keys that a cluster would not show. */
+export async function refuseOtherDatabases(parts: NodeParts): Promise<void> {
+  const { fileSystem, directory, random } = parts;
+  if (
+    fileSystem.exists(`${directory}/${MEMBER_FILE}`) ||
+    !fileSystem.exists(`${directory}/tables/CURRENT`)
+  )
+    return;
+  const { store } = await openStore({
+    ...storeOptions(parts),
+    executor: new InlineExecutor(fileSystem),
+    random: random(STORE_RANDOM_BYTES),
+    onCommitted: () => undefined,
+  });
+  const others = (await store.databases.inUse()).filter((database) => database !== 0);
+  store.space = 0;
+  const first = store.database;
+  await store.close();
+  const advice = "Start it with cluster-enabled no, and";
+  if (first !== 0)
+    throw new StartupError(
+      `${directory} cannot begin a cluster after SWAPDB. ${advice} send SWAPDB 0 ${first}; then MOVE the keys to database 0`,
+    );
+  if (others.length > 0)
+    throw new StartupError(
+      `${directory} has keys in database ${others.join(", ")}, but a cluster has database 0 only. ${advice} MOVE or delete them`,
+    );
 }

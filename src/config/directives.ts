@@ -6,6 +6,7 @@
  * from the memory budget or the machine.
  */
 
+import { EVICTION_POLICIES } from "../base/eviction-policy.ts";
 import { CLUSTER } from "./cluster-directives.ts";
 import { type Directive, fixed, settable } from "./directive.ts";
 import { eventClasses } from "./event-classes.ts";
@@ -30,11 +31,11 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 const GIB = 1024 * MIB;
 const SECONDS = { min: 0, max: 2 ** 31 - 1 };
+/** For directives with which dkv 0.1.0 started whatever their value. */
+const ANY_INTEGER = { ...UNBOUNDED, min: -UNBOUNDED.max };
 const MEMORY_MIN_MIB = 128;
 
 const MEMORY_PROBLEM = `argument must be 0 or at least ${MEMORY_MIN_MIB}mb`;
-const POLICY_PROBLEM =
-  "argument must be noeviction: data goes to disk, and dkv removes only what has expired";
 
 function maxmemoryKind(): Kind<number> {
   const size = memory(UNBOUNDED, true);
@@ -47,15 +48,6 @@ function maxmemoryKind(): Kind<number> {
       return { error: MEMORY_PROBLEM };
     },
   };
-}
-
-function policyKind(): Kind<"noeviction"> {
-  const policy = choice("noeviction");
-  const parse: typeof policy.parse = (args, previous) => {
-    const parsed = policy.parse(args, previous);
-    return "error" in parsed ? { error: POLICY_PROBLEM } : parsed;
-  };
-  return { ...policy, parse };
 }
 
 const NETWORK = {
@@ -129,7 +121,7 @@ const DATA = {
     default: "always",
     help: "When the log is synced: every second, before a write is answered, or when the system does. Only `always` keeps every answered write through a loss of power; all three keep it through a crash of the process.",
   }),
-  databases: fixed("data", integer({ ...UNBOUNDED, min: -UNBOUNDED.max }), {
+  databases: fixed("data", integer(ANY_INTEGER), {
     default: "16",
     help: "Number of databases that SELECT can choose from. More than 256 count as 256, fewer than 1 as 1. A cluster has database 0 only.",
   }),
@@ -167,9 +159,25 @@ const MEMORY = {
     default: "0",
     help: "Memory of the whole process in bytes, not of the data, which may be many times larger. Automatic: 60 % of the container's limit or else of the machine's memory. At least 128mb.",
   }),
-  "maxmemory-policy": settable("memory", policyKind(), {
+  "maxmemory-policy": settable("memory", choice(...EVICTION_POLICIES), {
     default: "noeviction",
-    help: "Data lives on disk, so nothing is ever evicted.",
+    help: "Which keys are deleted when the data nears max-data. noeviction: none, and writes are refused.",
+  }),
+  "max-data": settable("memory", memoryLimit(), {
+    default: "0",
+    help: "Disk space for the data, in bytes or as a share of what min-free-disk leaves for it. 0: all of that.",
+  }),
+  "maxmemory-samples": settable("memory", integer(ANY_INTEGER), {
+    default: "5",
+    help: "Evicted keys are among the lowest 1 / (n + 1) by the policy. A higher n is more exact and writes more to the disk. It counts from 1 to 12.",
+  }),
+  "lfu-log-factor": settable("memory", integer(ANY_INTEGER), {
+    default: "10",
+    help: "The higher it is, the more uses a key needs to raise its frequency.",
+  }),
+  "lfu-decay-time": settable("memory", integer(ANY_INTEGER), {
+    default: "1",
+    help: "Minutes in which the frequency of every key falls by one; 0: never.",
   }),
   "maxmemory-clients": settable("memory", memoryLimit(), {
     default: "100%",

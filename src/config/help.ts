@@ -131,7 +131,7 @@ ${codeList(REDIS_DIRECTIVES.keys())}.
 
 Old names of these: ${codeList(REDIS_ALIASES.keys())}.
 
-Refused, because ignoring them would be dangerous, are other values than the default for \`aclfile\`, \`maxmemory-policy\`,
+Refused, because ignoring them would be dangerous, are other values than the default for \`aclfile\`,
 \`min-replicas-to-write\`, \`replicaof\`, \`tls-cluster\`, \`tls-port\` and \`tls-replication\`, and these:
 
 ${unsupported.join("\n")}

@@ -71,12 +71,9 @@ cluster-port 0
 cluster-replica-validity-factor 10
 hz 10
 io-threads 1
-lfu-decay-time 1
-lfu-log-factor 10
 list-compress-depth 0
 list-max-listpack-size -2
 maxmemory-eviction-tenacity 10
-maxmemory-samples 5
 min-replicas-max-lag 10
 min-replicas-to-write 0
 repl-backlog-ttl 3600

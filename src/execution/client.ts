@@ -109,7 +109,7 @@ export abstract class Client {
   subscriber: Subscriber | undefined = undefined;
   /** Undefined unless CLIENT TRACKING is on. */
   tracker: Tracker | undefined = undefined;
-  /** CLIENT NO-EVICT and NO-TOUCH. NO-TOUCH has no effect, since dkv evicts no keys. */
+  /** CLIENT NO-EVICT and NO-TOUCH. */
   isNoEvict = false;
   isNoTouch = false;
   /** Whether the client's commands wait: for the current one to go on, or for other clients to have their turn. */

@@ -31,6 +31,7 @@ export class Executor {
   }
 
   #call(client: RunningClient, handler: Handler, start: number): void {
+    client.context.server.store.uses?.begin(!client.isNoTouch);
     try {
       handler(client.context);
     } catch (error) {

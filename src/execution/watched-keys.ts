@@ -99,6 +99,7 @@ export function findWatched(
   database = databaseOfQualified(name),
 ): boolean {
   const key = Buffer.from(keyOfQualified(name), "latin1");
+  store.uses?.begin(false);
   return store.inDatabase(database, () => {
     store.select(key, 0, key.length);
     return store.findAny();

@@ -85,6 +85,8 @@ const HIDDEN_SHARE = 0.25;
  * is what writers and a store that closes may have to wait for.
  */
 const JOB_TABLES = 16;
+/** Share of all tables that a merge may take while the data is at its limit. */
+const RECLAIMED_SHARE_MAX = 0.1;
 
 export function pick(input: PickerInput): CompactionPick | undefined {
   const base = baseLevel(input.levels, input.tuning);
@@ -267,6 +269,24 @@ function pickGarbage(input: PickerInput, base: number): CompactionPick | undefin
     }
   }
   return undefined;
+}
+
+/**
+ * The job that frees the table with the most dead bytes, if they are `shareMin` of it. Level 0 comes along where it can: that
+ * saves writing the table again for its next merge.
+ */
+export function pickReclaimed(input: PickerInput, shareMin: number): CompactionPick | undefined {
+  const dead = pickDead({ ...input, space: "short" });
+  if (dead === undefined) return undefined;
+  const table = dead.upper[0]!;
+  if (input.deadBytes(table) < shareMin * table.bytes) return undefined;
+  const base = baseLevel(input.levels, input.tuning);
+  const [above] = dead.newer;
+  if (dead.level > base || above === undefined) return dead;
+  const group = pickGroup(input, above, base);
+  const tables = [...group.upper, ...group.lower];
+  const isSmall = totalBytes(tables) <= totalBytes(input.levels.flat()) * RECLAIMED_SHARE_MAX;
+  return isSmall && !tables.some(input.isDamaged) ? { ...group, reason: "level0" } : dead;
 }
 
 /** The group of level 0 that a table belongs to. */

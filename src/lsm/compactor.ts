@@ -12,6 +12,7 @@ import {
   type PickerInput,
   pendingBytes,
   pick,
+  pickReclaimed,
   pickWhole,
   type Space,
   totalBytes,
@@ -58,6 +59,13 @@ export interface CompactorOptions extends DiskRoomOptions {
   onError(error: Error): void;
 }
 
+export interface ReclaimGoal {
+  /** Bytes of all tables that are few enough. */
+  readonly bytes: number;
+  /** Share of a table that must be dead for it to be written anew. */
+  readonly deadShare: number;
+}
+
 export interface CompactorCounters {
   readonly isCompacting: boolean;
   readonly pendingCompactionBytes: number;
@@ -74,6 +82,7 @@ export class Compactor {
   readonly #damaged = new Set<number>();
   #levels: VersionState["levels"] | undefined = undefined;
   #space: Space = "busy";
+  #reclaiming: (ReclaimGoal & { readonly done: () => void }) | undefined = undefined;
   #running: Promise<void> | undefined = undefined;
   /** Whether merging everything goes on, asked before each job; undefined: nobody wants it. */
   #goesOn: (() => boolean) | undefined = undefined;
@@ -162,6 +171,24 @@ export class Compactor {
     await this.#options.tables.settled();
   }
 
+  /** Writes the tables with the most dead bytes anew, before all other merges, until the goal is met or none is left. */
+  async reclaim(goal: ReclaimGoal): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#reclaiming = { ...goal, done: resolve };
+    await Promise.race([promise, this.idle()]);
+    this.#reclaiming = undefined;
+  }
+
+  #pickReclaimed(): CompactionPick | undefined {
+    const goal = this.#reclaiming;
+    if (goal === undefined) return undefined;
+    const input = this.#pickerInput();
+    const isMet = totalBytes(input.levels.flat()) <= goal.bytes;
+    const picked = isMet ? undefined : pickReclaimed(input, goal.deadShare);
+    if (picked === undefined) goal.done();
+    return picked;
+  }
+
   /** Waits for what runs; starts nothing more. */
   async close(): Promise<void> {
     this.#closing = true;
@@ -182,7 +209,7 @@ export class Compactor {
 
   /** What is due and has room. */
   #next(): CompactionPick | undefined {
-    const due = this.#due();
+    const due = this.#pickReclaimed() ?? this.#due();
     if (due?.kind !== "compact") {
       this.#room.noteNone();
       return due;
@@ -373,7 +400,8 @@ export class Compactor {
   /** Bytes a second; 0: no limit. */
   #paceOf({ level, outputLevel }: CompactionPick): number {
     const { compactionBytesPerSecond: limit } = this.#options.tuning;
-    const isUrgent = this.#goesOn !== undefined || this.#space === "short";
+    const isUrgent =
+      this.#goesOn !== undefined || this.#reclaiming !== undefined || this.#space === "short";
     if (isUrgent || level !== outputLevel) return limit;
     return limit === 0 ? GARBAGE_BYTES_PER_SECOND : Math.min(limit, GARBAGE_BYTES_PER_SECOND);
   }

@@ -15,6 +15,7 @@ import {
 } from "./storage-job.ts";
 import { runSweep } from "./sweep-job.ts";
 import { TablePool } from "./table-pool.ts";
+import { runVictims } from "./victim-job.ts";
 
 export interface JobOutcome {
   resolve(result: StorageResult): void;
@@ -22,6 +23,7 @@ export interface JobOutcome {
 }
 
 interface Task {
+  readonly kind: StorageJob["kind"];
   readonly steps: JobSteps;
   readonly outcome: JobOutcome;
   /** 0: no limit. */
@@ -48,8 +50,9 @@ export class JobRunner {
   add(job: StorageJob, outcome: JobOutcome): void {
     const isLong = job.kind === "compact";
     const bytesPerSecond = isLong ? job.bytesPerSecond : 0;
-    const task = { steps: start(job, this.#pool), outcome, bytesPerSecond };
-    if (job.kind === "resolve" || job.kind === "sweep") this.#counting.push(task);
+    const task = { kind: job.kind, steps: start(job, this.#pool), outcome, bytesPerSecond };
+    if (job.kind === "resolve" || job.kind === "sweep" || job.kind === "victims")
+      this.#counting.push(task);
     else (isLong ? this.#long : this.#short).push(task);
   }
 
@@ -76,6 +79,8 @@ export class JobRunner {
 
   #nextLong(): Task[] {
     if (this.#counting.length === 0) return this.#long;
+    // A search for victims keeps the files of all tables, so each merge beside it would take more of a disk that is short.
+    if (this.#counting.some(({ kind }) => kind === "victims")) return this.#counting;
     // Merges that keep to a rate would have counts rest too.
     const isAlone = this.#long.length === 0 || this.#long[0]!.bytesPerSecond > 0;
     this.#isCountingNext = isAlone || !this.#isCountingNext;
@@ -103,6 +108,8 @@ function start(job: StorageJob, pool: TablePool): JobSteps {
       return runCompaction(job, pool);
     case "sweep":
       return runSweep(job, pool);
+    case "victims":
+      return runVictims(job, pool);
     case "forget":
       return runForget(job, pool);
   }

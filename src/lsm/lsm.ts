@@ -13,7 +13,7 @@ import { assert } from "../base/assert.ts";
 import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/database.ts";
 import type { BlockCache } from "./block-cache.ts";
 import type { Space } from "./compaction-picker.ts";
-import { Compactor } from "./compactor.ts";
+import { Compactor, type ReclaimGoal } from "./compactor.ts";
 import { runIfRoom } from "./disk-room.ts";
 import { type ExpirySummary, summarizeExpiry } from "./expiry-summary.ts";
 import { FarParts } from "./far-parts.ts";
@@ -79,6 +79,8 @@ export class Lsm {
   readonly sweeps: TableSweeps;
   readonly farParts: FarParts;
   #surveying: Promise<void> | undefined = undefined;
+  /** Positions at which all new tables are cut, so that each merge takes a small part of the data. */
+  fixedCuts: readonly number[] = [];
   #baseCounts: Float64Array;
   /** Range deletions that the next edit makes durable, ascending by sequence. */
   #committing: RangeDeletion[] = [];
@@ -398,6 +400,16 @@ export class Lsm {
     return this.#compactor.compactAll(goesOn);
   }
 
+  /** Gives back the space of keys that were deleted or overwritten, now. One call at a time. */
+  reclaim(goal: ReclaimGoal): Promise<void> {
+    return this.#compactor.reclaim(goal);
+  }
+
+  /** Bytes of all tables. */
+  get bytes(): number {
+    return this.#tables.version.bytes;
+  }
+
   /** Resolves when no merge is due, and all edits and removals of files are done. */
   async waitIdle(): Promise<void> {
     if (this.#surveying !== undefined) await this.#surveying;
@@ -476,7 +488,7 @@ export class Lsm {
       tableIdCount: tableIdCount - SPACE_COUNT,
       targetTableBytes,
       partitions: level === 0 ? partitions : 1,
-      cuts,
+      cuts: [...cuts, ...this.fixedCuts].sort((a, b) => a - b),
       blockBytes,
       filterBitsPerKey,
       // Data above the last level is rewritten soon: only there does packing pay.

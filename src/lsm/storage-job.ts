@@ -6,6 +6,7 @@
  *   resolve   the count deltas alone, and how much a flush and merges would free
  *   compact   tables of one or two levels → tables of one level
  *   sweep     reports the keys of tables that have expired
+ *   victims   reports keys to evict
  *   forget    closes tables that no later job names
  *
  * A job changes nothing but files with ids that it was given; what becomes of them the caller decides.
@@ -13,6 +14,7 @@
 
 import type { FlushSource } from "./flush.ts";
 import type { FoundKeys } from "./found-keys.ts";
+import type { Ranking } from "./key-rank.ts";
 import type { ReplacedPart } from "./replaced-bytes.ts";
 import type { PlainError } from "./storage-message.ts";
 import type { Compression } from "./table-format.ts";
@@ -98,13 +100,41 @@ export interface SweepJob {
   readonly keysMax: number;
 }
 
+export interface VictimSearch {
+  readonly ranking: Ranking;
+  /** The highest rank of a victim. If undefined, the job chooses it so that `share` of the keys qualify. */
+  readonly rankMax: number | undefined;
+  readonly share: number;
+  /** Positions [from, to) are read until the victims have `bytesWanted`. */
+  readonly from: number;
+  readonly to: number;
+  readonly bytesWanted: number;
+}
+
+export interface VictimJob {
+  readonly kind: "victims";
+  readonly directory: string;
+  readonly levels: readonly (readonly TableMeta[])[];
+  readonly rangeDeletions: readonly RangeDeletion[];
+  readonly search: VictimSearch;
+}
+
+export interface Victims {
+  readonly keys: FoundKeys;
+  /** Their size in tables, before compression. */
+  readonly bytes: number;
+  /** The first position that was not read. */
+  readonly next: number;
+  readonly rankMax: number;
+}
+
 export interface ForgetJob {
   readonly kind: "forget";
   /** "all": other tables are about to have the same ids. */
   readonly tableIds: readonly number[] | "all";
 }
 
-export type StorageJob = FlushJob | ResolveJob | CompactionJob | SweepJob | ForgetJob;
+export type StorageJob = FlushJob | ResolveJob | CompactionJob | SweepJob | VictimJob | ForgetJob;
 
 export interface SweepResult {
   readonly keys: FoundKeys;
@@ -123,6 +153,7 @@ export interface StorageResult {
   readonly deltas: Float64Array;
   /** Those found in the sources. */
   readonly rangeDeletions: readonly RangeDeletion[];
+  readonly victims?: Victims;
   readonly swept?: SweepResult;
   readonly bytesRead: number;
   readonly bytesWritten: number;

@@ -1,10 +1,13 @@
-/** Knows when each table has the next key that expires, and has the Worker fetch the expired ones (sweep-job.ts). */
-import type { CorruptionError } from "../base/errors.ts";
+/** Has the Worker search the tables for keys to remove: expired ones (sweep-job.ts) and victims of eviction (victim-job.ts). */
+
+import { CorruptionError } from "../base/errors.ts";
 import { totalBytes } from "./compaction-picker.ts";
 import type { FoundKeys } from "./found-keys.ts";
 import type { LsmOptions, LsmTuning } from "./lsm-options.ts";
+import type { VictimSearch, Victims } from "./storage-job.ts";
 import { reviveError } from "./storage-message.ts";
 import type { TableStore } from "./table-store.ts";
+import { tableIdOf } from "./table-writer.ts";
 import type { TableMeta } from "./version-edit.ts";
 
 /** Memory for timetables, as a share of that for filters and indexes. */
@@ -18,14 +21,45 @@ export class TableSweeps {
   readonly #tables: TableStore;
   /** For tables that have been swept. */
   #dueMs = new WeakMap<TableMeta, number>();
-  /** The last job. It retains tables until it settles. */
-  running: Promise<unknown> | undefined = undefined;
+  #sweeping: Promise<unknown> | undefined = undefined;
+  #searching: Promise<unknown> | undefined = undefined;
+  /** Ids of tables that searches for victims leave out. */
+  readonly #damaged = new Set<number>();
   blocksRead = 0;
 
   constructor(options: LsmOptions, tuning: LsmTuning, tables: TableStore) {
     this.#options = options;
     this.#tuning = tuning;
     this.#tables = tables;
+  }
+
+  /** Resolves when the current jobs no longer retain tables. */
+  get running(): Promise<unknown> {
+    return Promise.allSettled([this.#sweeping, this.#searching]);
+  }
+
+  /** One call at a time. Rejects with CorruptionError once for each damaged table. */
+  victims(search: VictimSearch): Promise<Victims> {
+    const searching = this.#search(search);
+    this.#searching = searching;
+    return searching;
+  }
+
+  async #search(search: VictimSearch): Promise<Victims> {
+    const { executor, directory } = this.#options;
+    const { levels: all, rangeDeletions } = this.#tables.state;
+    const levels = all.map((tables) => tables.filter(({ id }) => !this.#damaged.has(id)));
+    const release = this.#tables.retain(levels.flat());
+    try {
+      return (await executor.run({ kind: "victims", directory, levels, rangeDeletions, search }))
+        .victims!;
+    } catch (error) {
+      if (error instanceof CorruptionError)
+        this.#damaged.add(tableIdOf(error.path.split("/").at(-1)!)!);
+      throw error;
+    } finally {
+      release();
+    }
   }
 
   /** Has all expired keys reported again. */
@@ -43,7 +77,7 @@ export class TableSweeps {
     // A first sweep takes long, so the others come before it.
     due.sort((a, b) => Number(this.#dueMs.has(b)) - Number(this.#dueMs.has(a)));
     const sweep = this.#sweep(due.slice(0, JOB_TABLES_MAX), clockMs, this.#groupBlocks(expiring));
-    this.running = sweep;
+    this.#sweeping = sweep;
     return sweep;
   }
 

@@ -6,7 +6,9 @@
  *
  * Hot: find.
  */
+
 import { assert } from "../base/assert.ts";
+import { totalBytes } from "./compaction-picker.ts";
 import { MergingIterator } from "./merging-iterator.ts";
 import { type KeyQuery, positionOf, type RecordView } from "./order-key.ts";
 import { RunIterator } from "./run-iterator.ts";
@@ -41,6 +43,8 @@ export class TableHandle {
 
 export class Version {
   readonly state: VersionState;
+  /** Sum of the sizes of the tables. */
+  readonly bytes: number;
   readonly handles: ReadonlyMap<number, TableHandle>;
   /** Runs of tables in position order that do not overlap, newest first: flushes, then the levels below. */
   readonly #runs: (readonly TableMeta[])[];
@@ -51,6 +55,7 @@ export class Version {
   /** REQUIRES: a handle for every table of the state. */
   constructor(state: VersionState, handles: ReadonlyMap<number, TableHandle>) {
     this.state = state;
+    this.bytes = totalBytes(state.levels.flat());
     this.handles = handles;
     this.#runs = [
       ...level0Runs(state.levels[0]!),

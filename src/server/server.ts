@@ -441,6 +441,8 @@ export class Server {
         session.isAuthenticated = true;
       }
     });
+    for (const name of ["maxmemory-policy", "max-data", "lfu-log-factor"] as const)
+      config.onChange(name, () => this.#context.store.housekeeping.checkLimits());
     config.onChange("appendfsync", (policy) => {
       this.#context.store.pipeline.policy = policy;
     });

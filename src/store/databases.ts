@@ -111,7 +111,16 @@ export class Databases {
     );
   }
 
-  /** Returns the databases that have keys. */
+  /** Returns the numbers of the databases that have keys, by an exact count. */
+  async inUse(): Promise<number[]> {
+    const { counts, segments, slotMoves } = this.#parts;
+    const keys = await segments.countKeys();
+    return [...this.#spaces.subarray(0, DATABASE_COUNT_MAX).keys()].filter(
+      (database) => counts.visible(this.spaceOf(database), slotMoves, keys) > 0,
+    );
+  }
+
+  /** Returns estimates for the databases that have keys. */
   summarize(nowMs: number): DatabaseSummary[] {
     const expiring = estimateExpiring(this.#parts, nowMs);
     return this.approximateSizes().flatMap((keys, database) => {

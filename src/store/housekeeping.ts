@@ -2,6 +2,7 @@
  * Work that the store does without being asked, driven by the clock:
  *
  *   - removes expired keys (expiry-rounds.ts)
+ *   - evicts keys (eviction/eviction.ts)
  *   - slows writers down while merges are behind
  *   - refuses writes while the disk is nearly full
  *   - frees space while little is written (tidying.ts)
@@ -12,6 +13,7 @@
 
 import type { Timer } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
+import { DATA_FULL, type EvictingStore, Eviction } from "./eviction/eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";
 import { SUSPENDED } from "./interrupt.ts";
 import { KeyRemover, type RemovingStore } from "./key-remover.ts";
@@ -39,7 +41,7 @@ const LARGE_WAIT_MS_MAX = 50;
 const SWEEP_INTERVAL_MS = 100;
 
 /** What housekeeping asks of the store. */
-interface KeptStore extends RemovingStore {
+interface KeptStore extends RemovingStore, EvictingStore {
   /** Undefined if this node is the writer. */
   readonly replica: unknown;
   readonly isSuspended: boolean;
@@ -54,6 +56,7 @@ export class Housekeeping {
   readonly #store: KeptStore;
   readonly #values: Values;
   readonly #expiry: ExpiryRounds;
+  readonly eviction: Eviction;
   readonly #diskTimer: Timer;
   readonly #sweepTimer: Timer;
   readonly #removals = new Set<Promise<void>>();
@@ -78,6 +81,7 @@ export class Housekeeping {
     this.#values = values;
     this.#tidying = new Tidying(parts);
     const remover = new KeyRemover(parts, store, () => this.mayExpire);
+    this.eviction = new Eviction(parts, store, remover);
     this.#expiry = new ExpiryRounds(parts, store, remover);
     const { clock } = parts.options;
     this.#sweepTimer = clock.every(SWEEP_INTERVAL_MS, () =>
@@ -101,9 +105,13 @@ export class Housekeeping {
     const space = this.#tidying.look(this.#isDiskShort);
     lsm.maintain(space);
     segments.retry();
+    this.eviction.tick();
+    this.#evictIfDue();
     if (this.#store.replica !== undefined) return;
     this.#report(this.#expiry.sweepTables());
-    this.#tidying.tidy(space);
+    const { isNearLimit } = this.eviction;
+    // Rounds of eviction do this work for a busy cache.
+    if (!isNearLimit || space !== "busy") this.#tidying.tidy(space, !isNearLimit);
     if (!this.mayWrite) return;
     for (const chunks of this.#parts.replay.orphans.take()) void this.#values.hideStaged(chunks);
     if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) {
@@ -124,7 +132,8 @@ export class Housekeeping {
    */
   throttle(): void {
     // Deletions go on, and may fill the disk before the next check by the clock.
-    if (this.refusal !== undefined) this.checkDisk();
+    if (this.refusal !== undefined || this.eviction.isFull) this.checkDisk();
+    this.#evictIfDue();
     const { writtenBytes } = this.#parts.log;
     const bytes = writtenBytes - this.#writtenBytes - this.#largeBytes;
     this.#writtenBytes = writtenBytes;
@@ -135,6 +144,19 @@ export class Housekeeping {
     this.throttled = this.#hold().finally(() => {
       this.throttled = undefined;
     });
+  }
+
+  #evictIfDue(): void {
+    if (this.#isClosing || !this.eviction.isDue) return;
+    const round = this.eviction.run().then(() => this.checkLimits());
+    this.#report(round);
+  }
+
+  /** Called after the size of the data or the settings of eviction have changed. */
+  checkLimits(): void {
+    if (this.#store.isSuspended) return;
+    this.checkDisk();
+    this.#evictIfDue();
   }
 
   async #hold(): Promise<void> {
@@ -151,7 +173,9 @@ export class Housekeeping {
   /** The write pressure; 0 if writers are not to be slowed, whatever the tables need. */
   get #pressure(): number {
     const isOver = this.#isClosing || this.#store.isSuspended || this.refusal !== undefined;
-    return isOver || this.#store.replica !== undefined ? 0 : this.#parts.lsm.writePressure;
+    return isOver || this.#store.replica !== undefined
+      ? 0
+      : Math.max(this.#parts.lsm.writePressure, this.eviction.pressure);
   }
 
   /** The rate that the pressure allows. Its square covers the range from small records to large ones. */
@@ -216,18 +240,22 @@ export class Housekeeping {
     });
   }
 
-  /** Decides from the free disk space whether writes are refused. */
+  /** Decides from the free disk space and the settings whether writes are refused. */
   checkDisk(): void {
     const { lsm, options, segments } = this.#parts;
     // Without this, writers would wait forever for a merge or flush that has no room.
     const isStuck = segments.isDiskFull || (lsm.lacksRoom && lsm.writePressure >= 1);
     const freeBytes = options.fileSystem.freeBytes(options.directory);
     const minFreeBytes = options.minFreeDiskBytes();
-    const isFull = freeBytes < minFreeBytes;
+    this.eviction.configure(freeBytes - minFreeBytes);
+    // Evictions need room for their records, too.
+    const isFull =
+      freeBytes < minFreeBytes && !(this.eviction.canEvict && freeBytes >= DELETION_ROOM_BYTES);
     this.#isDiskShort = isStuck || lsm.lacksRoom || freeBytes < SHORT_FACTOR * minFreeBytes;
     const refusal = isStuck ? NO_TABLE_ROOM : isFull ? DISK_FULL : undefined;
     this.deletionRefusal =
       refusal !== undefined && freeBytes < DELETION_ROOM_BYTES ? NO_RECORD_ROOM : undefined;
-    this.refusal = this.deletionRefusal ?? refusal;
+    this.refusal =
+      this.deletionRefusal ?? refusal ?? (this.eviction.isFull ? DATA_FULL : undefined);
   }
 }

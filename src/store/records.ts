@@ -42,6 +42,7 @@ import { FindStatus } from "../lsm/table-reader.ts";
 import { COLLECTIONS_FORMAT } from "../wal/frame.ts";
 import type { Log } from "../wal/log.ts";
 import type { CommitPipeline } from "./commit-pipeline.ts";
+import type { KeyUses } from "./eviction/key-uses.ts";
 import { COLD_READ, INDEX_FULL, REMOVAL_FULL, SEGMENT_FULL, tooLarge } from "./interrupt.ts";
 import type { KeyCounts } from "./key-counts.ts";
 import { applyRangeDeletion } from "./range-deletion.ts";
@@ -116,6 +117,8 @@ export class Records {
   tag = 0;
   /** Position in the memtable of the record that find() has met; 0 if memory has none. */
   foundPosition = 0;
+  /** Undefined unless there is an eviction policy. */
+  uses: KeyUses | undefined = undefined;
   /** False while no table exists: then memory knows every key. */
   tablesMayHoldKeys: boolean;
   /** Called with each key that is written; undefined if nothing needs it. */
@@ -612,6 +615,7 @@ export class Records {
   #count(live: number, previous: number): void {
     const query = this.query;
     if (this.onWrite !== undefined) this.onWrite(query.bytes, query.keyStart, query.keyEnd);
+    if (this.uses !== undefined && live === 1) this.uses.touch(query.hash);
     if (previous !== 0) {
       const delta = live - (isLiveType(this.#memtable.typeAt(previous)) ? 1 : 0);
       if (delta !== 0) this.#counts.add(query.slot, delta);

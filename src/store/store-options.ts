@@ -1,11 +1,24 @@
 /** What the owner of a data directory chooses for its store, and what the store reports to it. */
+
 import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
+import type { EvictionPolicy } from "../base/eviction-policy.ts";
 import type { FileSystem } from "../base/file-system.ts";
 import type { LsmTuning } from "../lsm/lsm-options.ts";
 import type { StorageExecutor } from "../lsm/storage-executor.ts";
 import type { ArenaPool } from "../wal/segment.ts";
 import type { SyncPolicy } from "./commit-pipeline.ts";
+
+export interface EvictionSettings {
+  readonly policy: EvictionPolicy;
+  /** Returns the limit of the data, given what the disk has for it; 0 if none is set. */
+  limitBytes(diskBytes: number): number;
+  readonly samples: number;
+  readonly logFactor: number;
+  readonly decayMinutes: number;
+  /** Memory for the record of uses: a power of two. */
+  readonly sketchBytes: number;
+}
 
 export interface StoreOptions {
   readonly fileSystem: FileSystem;
@@ -22,6 +35,8 @@ export interface StoreOptions {
   readonly tuning: Partial<LsmTuning>;
   /** Free disk space below which writes are refused. */
   readonly minFreeDiskBytes: () => number;
+  /** Returns the current settings. Without it, the disk is the only limit and no key is evicted. */
+  readonly eviction?: () => EvictionSettings;
   /** Memory for requests and replies too large to be copied. */
   readonly largeBytes: ByteBudget;
   /** Longest value in bytes. */

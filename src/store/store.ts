@@ -24,6 +24,7 @@ import { Collections } from "./collections/collections.ts";
 import { ROOT_ENCODING_OFFSET } from "./collections/root.ts";
 import type { CommitPipeline } from "./commit-pipeline.ts";
 import { Databases } from "./databases.ts";
+import type { KeyUses } from "./eviction/key-uses.ts";
 import { Housekeeping } from "./housekeeping.ts";
 import {
   COLD_READ,
@@ -115,6 +116,7 @@ export class Store {
   /** The batch's time: milliseconds since the epoch, never less than the log's clock. */
   nowMs = 0;
   expiredKeys = 0;
+  evictedKeys = 0;
   /** CLIENT PAUSE: expired keys are hidden, and removed once it has ended. */
   keepsExpired = false;
   readonly #rest = new Rest();
@@ -269,6 +271,15 @@ export class Store {
     }
   }
 
+  /** Records the use of keys; undefined unless there is an eviction policy. */
+  get uses(): KeyUses | undefined {
+    return this.#records.uses;
+  }
+
+  set uses(uses: KeyUses | undefined) {
+    this.#records.uses = uses;
+  }
+
   /** Starts a batch of units, for which the time is the same. */
   beginBatch(): void {
     this.#records.tag = 0;
@@ -400,6 +411,7 @@ export class Store {
       this.beginBatch();
       this.beginUnit(work);
       this.database = 0;
+      this.uses?.begin(false);
       try {
         action();
         this.endUnit();
@@ -439,6 +451,7 @@ export class Store {
   findAny(): boolean {
     const found = this.found;
     if (!this.#records.find(found) || !isLiveType(found.type)) return false;
+    this.#records.uses?.noteRead(found.hash);
     if (found.expiry === 0 || found.expiry > this.nowMs) return true;
     // A read must not wait for room on the disk. A replica writes nothing, nor does a writer during CLIENT PAUSE.
     const { segments } = this.#parts;
@@ -599,6 +612,14 @@ export class Store {
     this.#records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
     this.#isFreeing = false;
     return true;
+  }
+
+  /** Deletes the selected key to make room. REQUIRES: findAny() was true. */
+  evict(): void {
+    this.#records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
+    this.announce("evicted");
+    this.evictedKeys++;
+    this.#records.addUndo(() => this.evictedKeys--);
   }
 
   /** Deletes the keys of all databases. */

@@ -46,11 +46,11 @@ export class Tidying {
   }
 
   /** Starts the work that is due. REQUIRES: this node is the writer. */
-  tidy(space: Space): void {
+  tidy(space: Space, mayMerge = true): void {
     const { segments } = this.#parts;
     if (segments.isBusy || segments.isClosing) return;
     this.#surveySeconds++;
-    if (space === "resting" && (this.#flushLog() || this.#merge())) return;
+    if (space === "resting" && (this.#flushLog() || (mayMerge && this.#merge()))) return;
     if (space === "busy" && this.#surveySeconds < SURVEY_SECONDS) return;
     this.#surveySeconds = 0;
     const { nextSequence } = this.#parts.log;

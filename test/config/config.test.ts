@@ -307,7 +307,7 @@ describe("Config.match", () => {
     const names = load()
       .match(["MAXCL*", "max[cm]*s", "Port"])
       .map(([name]) => name);
-    expect(names).toEqual(["port", "maxmemory-clients", "maxclients", "maxmemory-samples"]);
+    expect(names).toEqual(["port", "maxmemory-samples", "maxmemory-clients", "maxclients"]);
     expect(load().match(["nothing*"])).toEqual([]);
   });
 

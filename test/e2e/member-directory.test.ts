@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
-import { DkvProcess } from "../support/dkv-process.ts";
+import { DkvProcess, freePort } from "../support/dkv-process.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
@@ -65,6 +65,35 @@ test.skipIf(MISSING !== "")(
       await ask(server.port, "SET", "greeting", value === "hello" ? "1" : "2");
       await server.kill();
     }
+  },
+);
+
+test.skipIf(MISSING !== "")(
+  "a directory with keys in another database begins no cluster",
+  async () => {
+    const own = `${directory}-databases`;
+    const server = await DkvProcess.start({ directory: own, arguments: [] });
+    await ask(server.port, "SET", "key", "value");
+    await ask(server.port, "MOVE", "key", "3");
+    await server.kill();
+    const zookeeper = `127.0.0.1:${cluster!.zookeeper.servers[0]!.clientPort}/databases`;
+    const node = new DkvProcess({
+      directory: own,
+      arguments: [
+        "--cluster-enabled",
+        "yes",
+        "--zookeeper",
+        zookeeper,
+        "--peer-port",
+        `${freePort()}`,
+        "--cluster-secret",
+        "of the tests' nodes",
+      ],
+    });
+    const exitCode = await node.exitCode(EXIT_MS);
+    await node.kill();
+    expect(node.output).toContain("has keys in database 3");
+    expect(exitCode).toBe(1);
   },
 );
 

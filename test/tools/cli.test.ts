@@ -54,6 +54,18 @@ describe.skipIf(REDIS_CLI === null)("replies are printed as redis-cli prints the
 });
 
 describe("one-shot", () => {
+  test("-n selects a database, and no command runs if that is refused", async () => {
+    await runTool(["cli", ...here(), "-n", "2", "SET", "numbered", "two"]);
+    expect(
+      (await runTool(["cli", ...here(), "-n", "99", "SET", "numbered", "lost"])).stderr,
+    ).toContain("out of range");
+    const { stdout } = await runTool(
+      ["cli", ...here()],
+      "EXISTS numbered\nSELECT 2\nGET numbered\n",
+    );
+    expect(stdout).toBe("0\nOK\ntwo\n");
+  });
+
   test("values go through as bytes, from standard input and to standard output", async () => {
     const value = Uint8Array.from({ length: 4096 }, (_, at) => at % 256);
     expect((await runTool(["cli", ...here(), "-x", "SET", "bytes"], value)).stdout).toBe("OK\n");

@@ -49,6 +49,7 @@ function set({ server, request, reply }: CommandContext): void {
 function resetStatistics({ server, store, reply }: CommandContext): void {
   server.statistics.reset();
   store.expiredKeys = 0;
+  store.evictedKeys = 0;
   reply.ok();
 }
 

@@ -59,6 +59,7 @@ export function keyspaceFields({ store }: ServerContext): InfoField[] {
 
 function tableFields({ store }: ServerContext): InfoField[] {
   const { tables } = store.statistics;
+  const { dataBytes, limitBytes } = store.housekeeping.eviction;
   const levels = tables.levels.flatMap(({ tables: count, bytes, records }, level): InfoField[] => [
     [`level${level}_tables`, count],
     [`level${level}_bytes`, bytes],
@@ -67,6 +68,8 @@ function tableFields({ store }: ServerContext): InfoField[] {
   return [
     ["table_files", tables.levels.reduce((sum, level) => sum + level.tables, 0)],
     ["table_bytes", tables.levels.reduce((sum, level) => sum + level.bytes, 0)],
+    ["data_bytes", dataBytes],
+    ["data_limit_bytes", Number.isFinite(limitBytes) ? limitBytes : 0],
     ...levels,
     ["flushes", tables.flushCount],
     ["flush_running", tables.isFlushing ? 1 : 0],

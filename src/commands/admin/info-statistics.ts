@@ -30,7 +30,7 @@ export function statisticsFields({
     ["expired_keys", store.expiredKeys],
     ["expired_stale_perc", "0.00"],
     ...zeros("expired_time_cap_reached_count expire_cycle_cpu_milliseconds"),
-    ["evicted_keys", 0],
+    ["evicted_keys", store.evictedKeys],
     ["evicted_clients", statistics.evictedClients],
     ...zeros("total_eviction_exceeded_time current_eviction_exceeded_time"),
     ["keyspace_hits", statistics.keyspaceHits],

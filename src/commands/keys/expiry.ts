@@ -107,6 +107,7 @@ const pexpireat = (context: CommandContext): void => {
 const expiryOf = (context: CommandContext): number => {
   const { store, reply } = context;
   if (!selectKey(context, 1)) return NO_KEY;
+  store.uses?.begin(false);
   if (!findAnyForRead(context)) {
     reply.integer(NO_KEY);
     return NO_KEY;

@@ -1,7 +1,7 @@
 /**
  * Commands for keys of any type: DEL, UNLINK, EXISTS, TOUCH, TYPE, RENAME, RENAMENX, COPY, MOVE.
  *
- * Hot: del and exists.
+ * Hot: del and countKeys.
  */
 
 import { equalBytes } from "../../base/bytes.ts";
@@ -31,7 +31,8 @@ const del = (context: CommandContext): void => {
 };
 
 /** EXISTS and TOUCH. A key that the request names twice counts twice. */
-const exists = (context: CommandContext): void => {
+const countKeys = (context: CommandContext, isUse: boolean): void => {
+  context.store.uses?.begin(isUse);
   const { store, request, reply } = context;
   if (!keysFit(context, 1, request.count, 1)) return;
   let found = 0;
@@ -43,6 +44,7 @@ const exists = (context: CommandContext): void => {
 };
 
 const type = (context: CommandContext): void => {
+  context.store.uses?.begin(false);
   if (!selectKey(context, 1)) return;
   const { store, reply } = context;
   reply.simple(findAnyForRead(context) ? typeName(store.collectionContent) : "none");
@@ -172,8 +174,8 @@ const move = (context: CommandContext): void => {
 export const KEY_HANDLERS: Handlers = {
   del,
   unlink: del,
-  exists,
-  touch: exists,
+  exists: (context) => countKeys(context, false),
+  touch: (context) => countKeys(context, true),
   type,
   rename,
   renamenx,

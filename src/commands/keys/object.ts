@@ -1,8 +1,8 @@
 /**
  * OBJECT and MEMORY: the encoding and the memory of values.
  *
- * The encoding of a string is computed from the value, as if SET had just written it. dkv evicts no keys and keeps no access
- * times, so IDLETIME is always 0.
+ * The encoding of a string is computed from the value, as if SET had just written it. Without an eviction policy no use
+ * is recorded, and IDLETIME is 0.
  */
 
 import { exactlyIntegerAt } from "../../base/integer.ts";
@@ -17,9 +17,12 @@ import {
 import { commandNamed } from "../../execution/command-table.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { EncodingFlag, PageContent } from "../../store/collections/page.ts";
+import { FrequentUses, RecentUses } from "../../store/eviction/key-uses.ts";
 import { replyHelp } from "../admin/command-introspection.ts";
 import { findAnyForRead } from "../strings/strings.ts";
 
+const NO_LRU =
+  "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 const NO_LFU =
   "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 /** Length of the longest 64-bit integer, with its sign. */
@@ -41,6 +44,7 @@ function encodingName(content: number, encoding: number): string {
 
 /** Finds the key at argument 2. Returns false if it does not exist: nil has been replied. */
 function findObject(context: CommandContext): boolean {
+  context.store.uses?.begin(false);
   if (!selectKey(context, 2)) return false;
   if (findAnyForRead(context)) return true;
   context.reply.nullBulk();
@@ -69,15 +73,26 @@ function objectRefcount(context: CommandContext): void {
 }
 
 function objectIdletime(context: CommandContext): void {
-  if (findObject(context)) context.reply.integer(0);
+  if (!findObject(context)) return;
+  const {
+    store: { uses, found },
+    reply,
+  } = context;
+  if (uses instanceof FrequentUses) reply.error(NO_LRU);
+  else if (uses instanceof RecentUses) reply.integer(uses.idleSeconds(found.hash));
+  else reply.integer(0);
 }
 
 function objectFreq(context: CommandContext): void {
-  if (findObject(context)) context.reply.error(NO_LFU);
+  if (!findObject(context)) return;
+  const { uses, found } = context.store;
+  if (uses instanceof FrequentUses) context.reply.integer(uses.of(found.hash));
+  else context.reply.error(NO_LFU);
 }
 
 /** Replies the memory of a key's record and of its place in the index. */
 function memoryUsage(context: CommandContext): void {
+  context.store.uses?.begin(false);
   const { store, request, reply } = context;
   for (let index = 3; index < request.count; index += 2) {
     if (!isWord(request, index, "samples") || index + 1 === request.count) {

@@ -75,6 +75,7 @@ function watch({ client, server, store, request, reply }: CommandContext): void 
     reply.error("ERR WATCH inside MULTI is not allowed");
     return;
   }
+  store.uses?.begin(false);
   const keys = Array.from({ length: request.count - 1 }, (_, index) => request.latin1(index + 1));
   for (const key of keys) {
     const bytes = Buffer.from(key, "latin1");

@@ -93,6 +93,9 @@ describe.skipIf(!HAS_REDIS)("as redis-server", () => {
     ["ASKING"],
     ["INFO", "cluster"],
     ["SELECT", "1"],
+    ["MOVE", "k", "1"],
+    ["SWAPDB", "0", "1"],
+    ["COPY", "k", "k", "DB", "1"],
     ["MSET", "a", "1", "b", "2"],
     ["WATCH", "a", "b"],
   ];

@@ -1,0 +1,173 @@
+/**
+ * dkv as a cache: zipfian reads of a working set larger than the limit, and a SET after each miss. It runs with the limit, without
+ * it, and on redis-server with the limit as its `maxmemory`. Each server first gets the whole working set, in scrambled order.
+ * The other two then serve as many reads as the first did in its time. The second half of the reads counts.
+ */
+import { Redis } from "ioredis";
+import { command, encodeCommand, info, pipeline } from "./client.ts";
+import {
+  type ContenderOptions,
+  peerKind,
+  type ServerProcess,
+  targetKind,
+  Workspace,
+} from "./harness.ts";
+import { Random } from "./load/random.ts";
+import { Zipfian } from "./load/zipfian.ts";
+import { diskUsage } from "./process-stats.ts";
+import { atMost, mebibytes, printBudgets, printTable, saveResults } from "./report.ts";
+
+const BATCH = 16;
+const DISK_SAMPLE_MS = 100;
+const HIT_POINTS_BEHIND_MAX = 3;
+/** A prime above any number of keys: multiples of it visit each rank once. */
+const SCRAMBLE = 2_147_483_647n;
+
+export interface EvictionOptions extends Omit<ContenderOptions, "rounds"> {
+  workingSetBytes: number;
+  limitBytes: number;
+  valueBytes: number;
+  policy: string;
+}
+
+/** Reads batches of keys until `isDone` says so. Returns the hits and the duration of each batch, its SETs included. */
+async function readThrough(
+  port: number,
+  options: EvictionOptions,
+  isDone: (batches: number) => boolean,
+) {
+  const ranks = new Zipfian(Math.floor(options.workingSetBytes / options.valueBytes));
+  const random = new Random(1);
+  const value = Buffer.alloc(options.valueBytes, "v");
+  const run = { hits: [] as number[], ms: [] as number[], refused: 0 };
+  const read = async () => {
+    const client = new Redis({ host: "127.0.0.1", port, retryStrategy: () => null });
+    while (!isDone(run.hits.length)) {
+      const keys = Array.from({ length: BATCH }, () => `key:${ranks.next(random)}`);
+      const startMs = performance.now();
+      const values = await client.mgetBuffer(keys);
+      const missed = keys.filter((_, index) => values[index] === null);
+      if (missed.length > 0)
+        await client.mset(missed.flatMap((key) => [key, value])).catch(() => run.refused++);
+      run.hits.push(BATCH - missed.length);
+      run.ms.push(performance.now() - startMs);
+    }
+    client.disconnect();
+  };
+  await Promise.all(Array.from({ length: options.connections }, read));
+  return run;
+}
+
+async function measure(
+  name: string,
+  server: ServerProcess,
+  options: EvictionOptions,
+  batches?: number,
+) {
+  let diskBytes = 0;
+  const sampler = setInterval(() => {
+    diskBytes = Math.max(
+      diskBytes,
+      diskUsage(server.options.directory)
+        .values()
+        .reduce((sum, bytes) => sum + bytes, 0),
+    );
+  }, DISK_SAMPLE_MS);
+  const keys = Math.floor(options.workingSetBytes / options.valueBytes);
+  const value = Buffer.alloc(options.valueBytes, "v");
+  const fillStartMs = performance.now();
+  await pipeline(server.port, keys, (index) =>
+    encodeCommand(["SET", `key:${(BigInt(index) * SCRAMBLE) % BigInt(keys)}`, value]),
+  );
+  const startMs = performance.now();
+  const { hits, ms, refused } = await readThrough(server.port, options, (done) =>
+    batches === undefined ? performance.now() - startMs > options.seconds * 1000 : done >= batches,
+  );
+  clearInterval(sampler);
+  const counted = hits.slice(hits.length >> 1);
+  const times = Float64Array.from(ms.slice(ms.length >> 1)).sort();
+  const result = {
+    name,
+    batches: hits.length,
+    fillBytesPerSecond: (options.workingSetBytes * 1000) / (startMs - fillStartMs),
+    hitPercent: (100 * counted.reduce((sum, count) => sum + count, 0)) / (counted.length * BATCH),
+    p99Ms: times[Math.floor(times.length * 0.99)]!,
+    refused,
+    evicted: Number((await info(server.port, "stats")).get("evicted_keys")),
+    diskBytes,
+  };
+  server.killNow();
+  return result;
+}
+
+/** Returns the number of missed budgets. */
+export async function eviction(options: EvictionOptions): Promise<number> {
+  const { maxmemory, policy, limitBytes } = options;
+  const workspace = await Workspace.open(options);
+  const start = (kind = targetKind(options.target)) =>
+    workspace.start(kind, { fsync: "everysec", maxmemory });
+  const cache = await start();
+  await command(
+    cache.port,
+    "CONFIG",
+    "SET",
+    "maxmemory-policy",
+    policy,
+    "max-data",
+    `${limitBytes}`,
+  );
+  const own = await measure(cache.name, cache, options);
+  const results = [own, await measure("without a limit", await start(), options, own.batches)];
+  const budgets = [
+    atMost("refused writes", own.refused, 0),
+    atMost("peak of the disk / max-data", own.diskBytes / limitBytes, 1),
+  ];
+  const kind = peerKind(options.peer);
+  if (kind !== undefined) {
+    const peer = await start(kind);
+    await command(
+      peer.port,
+      "CONFIG",
+      "SET",
+      "appendonly",
+      "no",
+      "maxmemory-policy",
+      policy,
+      "maxmemory",
+      `${limitBytes}`,
+    );
+    const other = await measure(peer.name, peer, options, own.batches);
+    results.push(other);
+    budgets.push(
+      atMost(
+        "points of hit rate behind the peer",
+        other.hitPercent - own.hitPercent,
+        HIT_POINTS_BEHIND_MAX,
+      ),
+    );
+  }
+  printTable(
+    `${policy}, ${own.batches * BATCH} reads in batches of ${BATCH}`,
+    ["server", "fill a second", "hits %", "p99 ms", "refused", "evicted", "disk peak"],
+    results.map((each) => [
+      each.name,
+      mebibytes(each.fillBytesPerSecond),
+      each.hitPercent.toFixed(1),
+      each.p99Ms.toFixed(1),
+      `${each.refused}`,
+      `${each.evicted}`,
+      mebibytes(each.diskBytes),
+    ]),
+  );
+  await saveResults(
+    {
+      benchmark: "eviction",
+      busyCoresBefore: workspace.busyCoresBefore,
+      settings: { ...options },
+      budgets,
+      results,
+    },
+    { path: options.out, isLocal: options.isLocal },
+  );
+  return printBudgets(budgets);
+}
