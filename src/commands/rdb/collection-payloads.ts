@@ -1,5 +1,6 @@
 /** DUMP and RESTORE of lists, sets, hashes and sorted sets of any size, as jobs. */
 import type { CommandContext } from "../../execution/handler.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Hash } from "../../store/collections/hash.ts";
 import { PageContent } from "../../store/collections/page.ts";
 import type { SortedSet } from "../../store/collections/sorted-set.ts";
@@ -76,19 +77,35 @@ export function dumpElements(context: CommandContext, content: number): void {
     body.writer.raw(writer.take());
     writer.byte(TYPES[content]!);
     writer.length(count);
-    const header = writer.take();
-    let crc = crc64(header);
-    let bytes = header.length;
-    for (const piece of body.pieces) {
-      crc = crc64(piece, crc);
-      bytes += piece.length;
-      yield;
-    }
-    return { header, body, bytes, footer: footerOf(crc) };
+    return yield* sealPayload(writer.take(), body);
   }
   const plan = { sources: [source.key], size: source.size, steps };
-  const { header, body, bytes, footer } = runJob(context, plan);
-  const { reply } = context;
+  replyPayload(context.reply, runJob(context, plan));
+}
+
+interface SealedPayload {
+  readonly header: Buffer;
+  readonly body: LongReply;
+  /** The length of header and body. */
+  readonly bytes: number;
+  readonly footer: Buffer;
+}
+
+export function* sealPayload(header: Buffer, body: LongReply): Steps<SealedPayload> {
+  let crc = crc64(header);
+  let bytes = header.length;
+  for (const piece of body.pieces) {
+    crc = crc64(piece, crc);
+    bytes += piece.length;
+    yield;
+  }
+  return { header, body, bytes, footer: footerOf(crc) };
+}
+
+export function replyPayload(
+  reply: ReplyWriter,
+  { header, body, bytes, footer }: SealedPayload,
+): void {
   reply.bulkHeader(bytes + footer.length);
   reply.raw(header);
   body.appendTo(reply);
@@ -121,6 +138,17 @@ const refuseRepeatedName = (): never => {
   throw BAD_FORMAT;
 };
 
+/** Returns the function that a reader calls before it decompresses a string. The job holds memory for the longest one. */
+export function admitterOf(job: Job, checkLength: (bytes: number) => void) {
+  let longest = 0;
+  return (bytes: number): void => {
+    checkLength(bytes);
+    job.use(Math.max(0, bytes - longest));
+    job.settleMemory();
+    longest = Math.max(longest, bytes);
+  };
+}
+
 /**
  * Builds the collection for the key at argument 1 from a payload without its footer. `checkLength` is called before a string is
  * decompressed to so many bytes, and may throw.
@@ -134,13 +162,7 @@ export function restoreElements(
   const payload = context.request.large.length > 0 ? body : Buffer.from(body);
   function* steps(job: Job): Steps<BuiltCollection> {
     yield* job.reserve(MEMORY_FACTOR * payload.length);
-    let longest = 0;
-    const value = readValue(payload, (bytes) => {
-      checkLength(bytes);
-      job.use(Math.max(0, bytes - longest));
-      job.settleMemory();
-      longest = Math.max(longest, bytes);
-    }) as CollectionValue;
+    const value = readValue(payload, admitterOf(job, checkLength)) as CollectionValue;
     const builder =
       value.type === "list"
         ? new ListBuilder(job)

@@ -17,7 +17,8 @@ import { EncodingFlag, PageContent } from "../../store/collections/page.ts";
 import { CommandError } from "../../store/interrupt.ts";
 import { SYNC_BYTES_MAX } from "../../store/values.ts";
 import { reselect, selectCollection } from "../collections/collections.ts";
-import { dumpStream, isStreamPayload, restoreStream } from "../streams/stream-payload.ts";
+import { dumpStream } from "../streams/stream-dump.ts";
+import { isStreamPayload, restoreStream } from "../streams/stream-restore.ts";
 import { findAnyForRead } from "../strings/strings.ts";
 import { lengthMax, tooLong } from "../strings/strings-ranges.ts";
 import { dumpElements, restoreElements, view } from "./collection-payloads.ts";
@@ -132,7 +133,6 @@ const DUMPS = {
   [PageContent.SET]: dumpSet,
   [PageContent.SORTED_SET]: dumpSortedSet,
   [PageContent.HASH]: dumpHash,
-  [PageContent.STREAM]: dumpStream,
 };
 
 const dump = (context: CommandContext): void => {
@@ -140,6 +140,10 @@ const dump = (context: CommandContext): void => {
   const { store, reply } = context;
   if (!findAnyForRead(context)) {
     reply.nullBulk();
+    return;
+  }
+  if (store.collectionContent === PageContent.STREAM) {
+    dumpStream(context);
     return;
   }
   if (hasElements(context)) {
@@ -208,6 +212,8 @@ const admitText = (context: CommandContext, bytes: number): void => {
 
 /** Reads a payload without its footer. The result's save() writes the value for the selected key. */
 const valueOfBody = (context: CommandContext, body: Buffer): { save(expiry: number): void } => {
+  if (isStreamPayload(body))
+    return restoreStream(context, body, (bytes) => checkLength(context, bytes));
   const isString = body[0] === RdbType.STRING;
   const value = isString ? readValue(body, (bytes) => admitText(context, bytes)) : undefined;
   if (value?.type !== "string")
@@ -240,10 +246,6 @@ const restore = (context: CommandContext): void => {
   const time = timeArgument(context, 2, options.isAbsolute ? PXAT : PX);
   const expiry = ttl === 0 ? 0 : Math.min(time, EXPIRY_MAX);
   const body = payload.subarray(0, -FOOTER_BYTES);
-  if (isStreamPayload(body)) {
-    restoreStream(context, body, expiry, (bytes) => admitText(context, bytes));
-    return;
-  }
   const value = valueOfBody(context, body);
   reselect(context, 1);
   // It may have expired on its way here.

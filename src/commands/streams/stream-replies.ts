@@ -1,14 +1,17 @@
 /**
  * IDs, entries and lists of them in replies.
  *
- * Hot: only IDs beyond 2^53 allocate.
+ * Hot: only IDs beyond 2^53 and long lists allocate.
  */
 import { copyBytes } from "../../base/bytes.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { admitReply, BYTES_FREE } from "../../execution/reply-memory.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import { ELEMENT_BYTES } from "../../store/large/copy.ts";
+import type { Job, Steps } from "../../store/large/job.ts";
 import type { StreamEntries } from "../../store/streams/entries.ts";
 import { MS, type NameKey, SEQUENCE, type StreamId } from "../../store/streams/keys.ts";
+import { LongReply } from "../collections/long-replies.ts";
 
 const DASH = 0x2d;
 const ZERO = 0x30;
@@ -16,6 +19,7 @@ const BILLION = 1e9;
 const BILLION_DIGITS = 9;
 /** Length of `*0\r\n`. */
 const EMPTY_LIST_BYTES = 4;
+const LIST_BYTES_AT_ONCE = 256 * 1024;
 const DASH_AT = 16;
 const text = Buffer.alloc(40, DASH);
 
@@ -63,11 +67,11 @@ export const replyId = (reply: ReplyWriter, id: StreamId): void => {
 export const replyName = (reply: ReplyWriter, name: NameKey): void =>
   reply.bulk(name.bytes, 0, name.length);
 
-/** Replies the entry at the position. */
+/** Replies the entry at the position. Looks it up before it writes anything. */
 export const replyEntry = (reply: ReplyWriter, entries: StreamEntries): void => {
+  const count = entries.openBody();
   reply.array(2);
   replyId(reply, entries.id);
-  const count = entries.openBody();
   reply.array(count);
   for (let index = 0; index < count; index++) {
     entries.nextString();
@@ -93,11 +97,55 @@ export const endList = (reply: ReplyWriter, start: number, count: number): void 
   copyBytes(reply.buffer, start + 2, reply.length, reply.buffer, start + 2 + added);
   copyBytes(text, first, text.length, reply.buffer, start + 1);
   reply.length += added;
+  for (const piece of reply.pieces) if (piece.at > start) piece.at += added;
 };
 
 /** Called after `done` of at most `total` elements. Takes memory for a long reply from the budget. */
 export const admitList = (context: CommandContext, done: number, total: number): void => {
   if (context.reply.length > BYTES_FREE) admitReply(context, Math.min(1, done / total));
+};
+
+/** Replies the rest of a long list, over several turns if it is large enough. Returns the number of its entries. */
+const replyRest = (
+  context: CommandContext,
+  bound: StreamId,
+  countMax: number,
+  direction: 1 | -1,
+): number => {
+  const { store, reply, client } = context;
+  const { stream } = store;
+  const { entries } = stream;
+  const first = entries.rank;
+  if (direction === 1) entries.seekBack(bound);
+  else entries.seek(bound);
+  const count = Math.min(countMax, Math.abs(entries.rank - first) + 1);
+  const key = stream.copyKey();
+  const { protocol } = reply;
+  function* steps(job: Job): Steps<LongReply> {
+    const long = new LongReply(job, protocol);
+    long.expectedCount = count;
+    const open = (): void => {
+      job.select(key);
+      stream.open();
+    };
+    const visit = (_: unknown, index: number): void => {
+      entries.goTo(first + direction * index);
+      replyEntry(long.writer, entries);
+      long.count++;
+    };
+    yield* job.each({ from: 0, to: count, open, visit }, long);
+    return long;
+  }
+  const size = Math.max(
+    count,
+    Math.ceil((count * stream.byteLength) / entries.count / ELEMENT_BYTES),
+  );
+  // One XREAD may have a job for each of its keys.
+  const name = () => `entries ${first} ${direction * count} ${key.toString("latin1")}`;
+  store.jobs
+    .run({ sources: [key], size, steps }, { name, isGone: () => client.isClosed })
+    .appendTo(reply);
+  return count;
 };
 
 /** Replies an array of up to `countMax` entries, from the position up to `bound`, or down to it. */
@@ -112,6 +160,10 @@ export const replyEntries = (
   const list = beginList(reply);
   let count = 0;
   while (direction === 1 ? entries.id.compare(bound) <= 0 : entries.id.compare(bound) >= 0) {
+    if (reply.length - list > LIST_BYTES_AT_ONCE) {
+      count += replyRest(context, bound, countMax - count, direction);
+      break;
+    }
     replyEntry(reply, entries);
     admitList(context, ++count, Math.min(countMax, entries.count));
     if (count === countMax || !(direction === 1 ? entries.next() : entries.previous())) break;

@@ -69,7 +69,7 @@ export class Stream {
     const { found } = this.#host;
     const isThere = this.#host.findAny();
     if (!isThere || contentOf(found) !== PageContent.STREAM) {
-      this.replace(0);
+      this.openStaged(this.#records.nextSequence, undefined);
       return !isThere;
     }
     this.exists = true;
@@ -81,20 +81,30 @@ export class Stream {
     return true;
   }
 
-  /** Begins an empty stream, which save() puts in the place of whatever the selected key holds. */
-  replace(expiry: number): this {
+  /** Shows a stream beside the selected key that no record names yet: an empty one, or the result of saveStaged(). */
+  openStaged(version: number, root: Buffer | undefined): void {
     this.exists = false;
-    this.#expiry = expiry;
-    this.root.clear();
-    this.root.version = this.#records.nextSequence;
+    this.#expiry = 0;
+    if (root === undefined) this.root.clear();
+    else this.root.load(root, 0, root.length);
+    this.root.version = version;
     this.#openTrees();
-    return this;
+  }
+
+  /** Writes the pages, and returns a copy of the root instead of writing it. REQUIRES: nothing was removed. */
+  saveStaged(): Buffer {
+    this.#flush();
+    return Buffer.from(this.root.bytes.subarray(0, this.root.tail.end));
   }
 
   #openTrees(): void {
     this.pages.open();
     this.entries.tree.top = this.root.entriesTop;
     this.group.tree.top = this.root.groupsTop;
+  }
+
+  copyKey(): Buffer {
+    return this.#records.copySelectedKey();
   }
 
   /** Bytes of the root and of all pages in use. */
@@ -107,12 +117,9 @@ export class Stream {
     const { root, pages } = this;
     const records = this.#records;
     if (!this.exists && !this.#host.collections.mayBegin) throw OLD_NODES;
-    root.entriesTop = this.entries.tree.top;
-    root.groupsTop = this.group.tree.top;
     const storedVersion = this.exists ? root.version : 0;
     if (pages.hasDropped || pages.createdCount > 0) this.#freePages();
-    pages.flush();
-    root.encode();
+    this.#flush();
     const { bytes, end } = root.tail;
     // A version is a sequence, which only a new record uses up.
     if (root.version !== storedVersion)
@@ -123,6 +130,13 @@ export class Stream {
       records.appendPage(this.#position, RecordType.PAGED, bytes, 0, end, this.#expiry, true);
     root.isWritten = true;
     if (root.garbage !== 0) this.#startSweep();
+  }
+
+  #flush(): void {
+    this.root.entriesTop = this.entries.tree.top;
+    this.root.groupsTop = this.group.tree.top;
+    this.pages.flush();
+    this.root.encode();
   }
 
   #freePages(): void {
@@ -137,7 +151,7 @@ export class Stream {
     const { version } = this.root;
     if (this.#swept.has(version) || this.#swept.size === SWEEPS_MAX) return;
     this.#swept.add(version);
-    void this.#sweep(this.#records.copySelectedKey(), version);
+    void this.#sweep(this.copyKey(), version);
   }
 
   /** Frees pages turn by turn. Ends early if this node may not write the key; the next use of the stream starts it again. */

@@ -61,7 +61,15 @@ test("long replies are whole, and deliver each entry once", async () => {
   ]);
   await ask("XGROUP CREATE long g 0");
   expect(await ask("XREADGROUP GROUP g c STREAMS long >")).toEqual([["long", entries]]);
-  expect(await ask("RENAME long renamed")).toBe("OK");
+  expect(await ask("RESTORE restored-long 0", `${await ask("DUMP long")}`)).toBe("OK");
+  expect(await ask("RENAME restored-long renamed")).toBe("OK");
+  expect(await ask("XINFO STREAM renamed FULL COUNT 0")).toEqual(
+    await ask("XINFO STREAM long FULL COUNT 0"),
+  );
+  expect(await ask("XREAD COUNT 5000 STREAMS long renamed 0 7")).toEqual([
+    ["long", entries.slice(0, 5000)],
+    ["renamed", entries.slice(7, 5007)],
+  ]);
   expect(await ask("XPENDING renamed g")).toEqual([12_000, "1-0", "12000-0", [["c", "12000"]]]);
   expect(await ask("XTRIM renamed MAXLEN ~ 0")).toBe(9994);
 });
