@@ -213,7 +213,9 @@ test("a torn last frame is cut off, and all before it is there", async () => {
   const start = framesOf(bytes).at(-2)!;
   const before = new Map(contents);
   before.delete(`key-${KEYS - 1}`);
-  for (let end = start; end < bytes.length; end += 97) {
+  // A frame that has lost only zeros is whole again with a tail of zeros.
+  const last = bytes.findLastIndex((byte) => byte !== 0);
+  for (let end = start; end <= last; end += 97) {
     for (const tail of [0, 4096]) {
       const torn = new Uint8Array(end + tail);
       torn.set(bytes.subarray(0, end));
