@@ -379,6 +379,10 @@ export class Lsm {
    */
   maintain(space: Space = "busy"): void {
     this.#compactor.maintain(space);
+    this.#surveyFarParts();
+  }
+
+  #surveyFarParts(): void {
     if (this.#closing) return;
     this.#surveying ??= this.farParts
       .survey()
@@ -401,8 +405,12 @@ export class Lsm {
   }
 
   /** Gives back the space of keys that were deleted or overwritten, now. One call at a time. */
-  reclaim(goal: ReclaimGoal): Promise<void> {
-    return this.#compactor.reclaim(goal);
+  async reclaim(goal: ReclaimGoal): Promise<void> {
+    // A survey that runs may have begun before the last flush.
+    await this.#surveying;
+    this.#surveyFarParts();
+    await this.#surveying;
+    if (!this.#closing) await this.#compactor.reclaim(goal);
   }
 
   /** Bytes of all tables. */

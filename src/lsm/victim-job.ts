@@ -3,9 +3,13 @@
  * reads on from a position, and reports the keys up to that rank. So the victims are among the least used of all databases, and yet
  * lie close together: few tables have to be written anew to free their space.
  */
+
 import { firstSlotOf, SYSTEM_DATABASE } from "../base/database.ts";
+import { RecordType } from "../base/record.ts";
 import { bodyBytes } from "./block.ts";
+import { namedVersion } from "./chunk-filter.ts";
 import { totalBytes } from "./compaction-picker.ts";
+import { parseOwner } from "./far-part-list.ts";
 import { KeyCollector } from "./found-keys.ts";
 import { rankOf, scatter } from "./key-rank.ts";
 import { MergingIterator } from "./merging-iterator.ts";
@@ -53,6 +57,7 @@ export function* runVictims(job: VictimJob, pool: TablePool): JobSteps {
     }
     if (tables.rank(record) <= rankMax) {
       keys.add(record);
+      bytes += tables.farBytesOf(record);
       isVictim = true;
     }
     // The parts of a key follow its own record.
@@ -70,6 +75,8 @@ class RankedTables {
   readonly #job: VictimJob;
   readonly #pool: TablePool;
   readonly #hidden: Float64Array;
+  /** By version. Read for the first victim that may have far parts. */
+  #farBytes: Map<number, number> | undefined = undefined;
 
   constructor(job: VictimJob, pool: TablePool) {
     this.#job = job;
@@ -84,6 +91,26 @@ class RankedTables {
       record.sequence >= this.#hidden[record.slot]! &&
       record.slot < firstSlotOf(SYSTEM_DATABASE);
     return isKey ? rankOf(this.#job.search.ranking, record) : STAYS;
+  }
+
+  /** Bytes of the key's parts that do not lie behind its record. */
+  farBytesOf(record: RecordView): number {
+    if (record.type !== RecordType.PAGED) return 0;
+    this.#farBytes ??= this.#readFarBytes();
+    return this.#farBytes.get(namedVersion(record)) ?? 0;
+  }
+
+  #readFarBytes(): Map<number, number> {
+    const { levels, directory } = this.#job;
+    const sums = new Map<number, number>();
+    for (const table of levels.flat()) {
+      for (const [owner, , bytes] of this.#pool.reader(directory, table).properties.farParts ??
+        []) {
+        const { version } = parseOwner(owner);
+        sums.set(version, (sums.get(version) ?? 0) + bytes);
+      }
+    }
+    return sums;
   }
 
   iterator(readAheadBytes: number): MergingIterator {

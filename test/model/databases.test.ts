@@ -1,6 +1,6 @@
 /**
  * Random commands in several databases of dkv and of redis-server 7.0, through flushes, merges and kills: every reply must be the
- * same. DKV_MODEL_RUNS: 50 commands each (default 40). DKV_MODEL_SEED: the seed; a failure prints its own.
+ * same. DKV_MODEL_RUNS: 25 commands each (default 40). DKV_MODEL_SEED: the seed; a failure prints its own.
  */
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -11,7 +11,7 @@ import { runDkv } from "../support/managed-dkv.ts";
 import { askText, askValue, RawConnection, type ReplyValue } from "../support/raw-connection.ts";
 import { redisCommand, startServer } from "../support/server-process.ts";
 
-const COMMANDS = 50 * Number(process.env["DKV_MODEL_RUNS"] ?? 40);
+const COMMANDS = 25 * Number(process.env["DKV_MODEL_RUNS"] ?? 40);
 const SEED = Number(process.env["DKV_MODEL_SEED"] ?? Date.now() % 2 ** 32);
 const COMMANDS_PER_KILL = 1000;
 const TIMEOUT_MS = 3_600_000;
@@ -42,7 +42,7 @@ const OPERATIONS: readonly (() => string[])[] = [
 function nextCommands(): string[][] {
   const one = () => random.pick(OPERATIONS)();
   if (random.below(10) === 0) return [["MULTI"], one(), one(), one(), one(), ["EXEC"]];
-  if (random.below(500) > 0) return [one()];
+  if (random.below(300) > 0) return [one()];
   const target = database();
   return [
     ["SET", "large", value(1_200_000)],

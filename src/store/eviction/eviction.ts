@@ -41,6 +41,8 @@ const GRID_PARTS = 16;
 const GRID_BYTES_MAX = 32 * 2 ** 30;
 /** Each part costs a flush one more sync. */
 const PART_BYTES_MIN = 4 * 2 ** 20;
+/** While tables are being written, each look at the disk lowers the limit to this share at most. */
+const DISK_KEPT = 0.99;
 const POLL_MS = 2;
 
 export interface EvictingStore {
@@ -59,6 +61,8 @@ export class Eviction {
   #settings: EvictionSettings | undefined = undefined;
   /** Infinite if there is neither a policy nor `max-data`. */
   limitBytes = Number.POSITIVE_INFINITY;
+  /** What the disk had for the data at the last look. */
+  #diskBytes = 0;
   #isRunning = false;
   /** The log's next sequence when a round last found nothing to evict; undefined if it found something. */
   #exhaustedAt: number | undefined = undefined;
@@ -122,7 +126,15 @@ export class Eviction {
     if (settings === undefined) return;
     const isNew = settings.policy !== this.#settings?.policy;
     this.#settings = settings;
-    const diskBytes = Math.max(1, this.dataBytes + roomBytes);
+    // The files of a flush or merge that runs take room for a moment. Keys must not go for that.
+    const { lsm, segments } = this.#parts;
+    const isWriting = segments.isFlushing || lsm.info.isCompacting;
+    const diskBytes = Math.max(
+      1,
+      this.dataBytes + roomBytes,
+      isWriting ? this.#diskBytes * DISK_KEPT : 0,
+    );
+    this.#diskBytes = diskBytes;
     const wanted = settings.limitBytes(diskBytes) || Number.POSITIVE_INFINITY;
     this.limitBytes = this.#hasPolicy ? Math.min(wanted, diskBytes) : wanted;
     if (isNew || this.#load < START) this.#exhaustedAt = undefined;
@@ -153,10 +165,9 @@ export class Eviction {
   }
 
   #grid(): number[] {
-    const parts = Math.min(
-      GRID_PARTS,
-      2 ** Math.floor(Math.log2(Math.max(1, this.limitBytes / PART_BYTES_MIN))),
-    );
+    const sized = 2 ** Math.floor(Math.log2(Math.max(1, this.limitBytes / PART_BYTES_MIN)));
+    // Fewer parts make larger merges, for which the disk must have room beyond the limit.
+    const parts = this.#diskBytes < 2 * this.limitBytes ? GRID_PARTS : Math.min(GRID_PARTS, sized);
     const bySpace = Map.groupBy(this.#parts.lsm.tables, (table) =>
       spaceOfSlot(slotOfPosition(table.minPosition)),
     );
@@ -239,20 +250,22 @@ export class Eviction {
     const unranked = policy === "volatile-ttl" ? "expiry" : "chance";
     const by = /-l[rf]u$/.test(policy) ? this.#store.uses!.sketch : unranked;
     const wanted = Math.max(SHARE_MIN, 1 / (Math.max(1, samples) + 1), bytes / lsm.bytes);
-    // The sample may have misled, or its keys have been used since.
-    for (const share of [wanted, 2 * wanted, 1])
-      if (await this.#lap(policy, { by, isVolatile, salt: ++this.#laps }, share, bytes))
-        return true;
-    return false;
+    let evicted = 0;
+    // The sample may have misled, its keys may have been used since, or few keys have an expiry.
+    for (const share of [wanted, 2 * wanted, 1]) {
+      evicted += await this.#lap(policy, { by, isVolatile, salt: ++this.#laps }, share, bytes);
+      if (evicted >= bytes / 2) break;
+    }
+    return evicted > 0;
   }
 
-  /** Moves the hand on until keys of `bytes` are deleted, at most once around. Returns whether any key was deleted. */
+  /** Moves the hand on until keys of `bytes` are deleted, at most once around. Returns about how many bytes were deleted. */
   async #lap(
     policy: EvictionPolicy,
     ranking: Ranking,
     share: number,
     bytes: number,
-  ): Promise<boolean> {
+  ): Promise<number> {
     const store = this.#store;
     let rankMax: number | undefined;
     let bytesWanted = bytes;
@@ -281,7 +294,7 @@ export class Eviction {
       left -= victims.next - from;
       this.#hand = victims.next % VICTIMS_END;
     }
-    return hasEvicted;
+    return bytes - bytesWanted;
   }
 
   #pause(): Promise<void> {

@@ -1,4 +1,4 @@
-/** Each eviction policy on a server whose `max-data` holds about 3,000 values. */
+/** Each eviction policy on a server whose `max-data` holds about 800 values. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -6,7 +6,7 @@ import { Redis } from "ioredis";
 import { DkvProcess } from "../../support/dkv-process.ts";
 
 const LIMIT_BYTES = 4 << 20;
-const VALUE = "v".repeat(1000);
+const VALUE = "v".repeat(4000);
 const root = mkdtempSync(`${tmpdir()}/dkv-eviction-`);
 let server: DkvProcess;
 let client: Redis;
@@ -35,9 +35,9 @@ async function until(isTrue: () => Promise<boolean>): Promise<void> {
 }
 
 async function write(keys: readonly string[], ...options: string[]): Promise<void> {
-  for (let at = 0; at < keys.length; at += 50)
+  for (let at = 0; at < keys.length; at += 20)
     await Promise.all(
-      keys.slice(at, at + 50).map((key) => client.call("SET", key, VALUE, ...options)),
+      keys.slice(at, at + 20).map((key) => client.call("SET", key, VALUE, ...options)),
     );
 }
 
@@ -60,7 +60,7 @@ afterAll(async () => {
 test.each(["allkeys-lru", "volatile-lru", "allkeys-lfu", "volatile-lfu"])(
   "%s keeps the keys in use, whatever their database",
   async (policy) => {
-    const [hot, cold] = [names("hot", 800), names("cold", 3400)];
+    const [hot, cold] = [names("hot", 200), names("cold", 850)];
     await write(hot, "EX", "9000");
     await client.select(2);
     await write(cold, "EX", "9000");
@@ -70,31 +70,31 @@ test.each(["allkeys-lru", "volatile-lru", "allkeys-lfu", "volatile-lfu"])(
     await shrink();
     expect(await client.exists(hot)).toBe(hot.length);
     await client.select(2);
-    expect(await client.dbsize()).toBeWithin(1500, 3000);
+    expect(await client.dbsize()).toBeWithin(375, 750);
   },
 );
 
 test("volatile-ttl evicts the keys that expire first", async () => {
-  const kept = [names("late", 600), names("lasting", 600)];
+  const kept = [names("late", 150), names("lasting", 150)];
   await write(kept[0]!, "EX", "9000");
   await write(kept[1]!);
-  await write(names("soon", 3000), "EX", "5000");
+  await write(names("soon", 750), "EX", "5000");
   await configure("maxmemory-policy", "volatile-ttl");
   await shrink();
-  expect(await client.exists(kept.flat())).toBe(1200);
+  expect(await client.exists(kept.flat())).toBe(300);
 });
 
 test.each(["volatile-random", "noeviction"])(
   "%s refuses writes when no key may go, until keys are deleted",
   async (policy) => {
-    const lasting = names("lasting", 4200);
+    const lasting = names("lasting", 1050);
     await write(lasting);
     await write(names("volatile", 100), "EX", "9000");
     await configure("maxmemory-policy", policy, "max-data", `${LIMIT_BYTES}`);
     const reply = () => client.set("lasting:0", "v").catch((error: Error) => error.message);
     await until(async () => (await reply()).startsWith("OOM the data has reached max-data"));
-    expect(await client.dbsize()).toBe(policy === "noeviction" ? 4300 : 4200);
-    expect(await client.del(lasting)).toBe(4200);
+    expect(await client.dbsize()).toBe(policy === "noeviction" ? 1150 : 1050);
+    expect(await client.del(lasting)).toBe(1050);
     await until(async () => (await reply()) === "OK");
   },
 );
@@ -103,8 +103,8 @@ test("an eviction breaks a watch, is announced, and frees the space of large val
   const keys = names("large", 40);
   for (const [index, key] of keys.entries())
     await (index % 2 === 0
-      ? client.set(key, VALUE.repeat(150))
-      : client.rpush(key, ...new Array(150).fill(VALUE)));
+      ? client.set(key, VALUE.repeat(38))
+      : client.rpush(key, ...new Array(38).fill(VALUE)));
   const [listener, watcher] = [client.duplicate(), client.duplicate()];
   const announced: string[] = [];
   listener.on("message", (_, key) => announced.push(key));
@@ -142,11 +142,11 @@ test("OBJECT FREQ counts reads, writes and TOUCH, but no inspection and no read 
 
 test("a cache takes more writes than fit, and its evictions survive a kill", async () => {
   await configure("maxmemory-policy", "allkeys-random", "max-data", `${LIMIT_BYTES}`);
-  await write(names("key", 4400));
+  await write(names("key", 1200));
   expect(await field("data_bytes")).toBeLessThan(LIMIT_BYTES);
   await configure("maxmemory-policy", "noeviction", "max-data", "0");
   const left = await client.dbsize();
-  expect(left).toBe(4400 - (await field("evicted_keys")));
+  expect(left).toBe(1200 - (await field("evicted_keys")));
   await stop();
   await start();
   expect(await client.dbsize()).toBe(left);

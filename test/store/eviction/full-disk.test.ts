@@ -1,0 +1,45 @@
+/** A cache without `max-data`, on a small disk in memory. */
+import { expect, test } from "bun:test";
+import { MemoryFileSystem } from "../../support/memory-file-system.ts";
+import { openStore } from "../../support/store-parts.ts";
+import { memoryStoreOptions } from "../memory-store.ts";
+import { MovableClock, sizeOf } from "../store-support.ts";
+
+const MIB = 1024 * 1024;
+const KEYS = 800;
+const VALUE = Buffer.alloc(16 * 1024, "v");
+
+test("a full disk refuses no write of a cache, and the cache stays nearly full", async () => {
+  const files = new MemoryFileSystem();
+  files.capacityBytes = 12 * MIB;
+  const clock = new MovableClock();
+  const { store } = await openStore({
+    ...memoryStoreOptions(files),
+    clock,
+    tuning: { targetTableBytes: MIB / 2 },
+    minFreeDiskBytes: () => 4 * MIB,
+    eviction: () => ({
+      policy: "allkeys-random",
+      limitBytes: () => 0,
+      samples: 5,
+      logFactor: 10,
+      decayMinutes: 1,
+      sketchBytes: 1024,
+    }),
+  });
+  const { housekeeping } = store;
+  clock.every(100, () => housekeeping.maintain());
+  for (let index = 0; index < KEYS; index++) {
+    await housekeeping.throttled;
+    expect(housekeeping.refusal).toBeUndefined();
+    const key = Buffer.from(`key-${index}`);
+    await store.runUnit(() => {
+      store.select(key, 0, key.length);
+      store.put(VALUE, 0, VALUE.length, 0);
+    });
+    await store.nextTurn();
+  }
+  expect((await sizeOf(store)) * VALUE.length).toBeWithin(4 * MIB, 8 * MIB);
+  clock.cancelTimers();
+  await store.close();
+});
