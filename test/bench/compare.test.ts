@@ -82,7 +82,7 @@ test("comparisonBudgets judges the ratio of the matching cell only", () => {
     rounds: { target: [], peer: [] },
   };
   const verdicts = comparisonBudgets([cell, { ...cell, workload: "get", valueBytes: 1024 }])
-    .filter((check) => check.what.includes("pipeline 64: throughput"))
+    .filter((check) => check.what.includes(" 64 B, everysec, pipeline 64: throughput"))
     .map((check) => [check.what.slice(0, 3), check.measured, verdict(check)]);
   expect(verdicts).toEqual([
     ["SET", 1.5, "MISSED"],

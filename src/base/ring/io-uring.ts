@@ -5,7 +5,8 @@
  *   completion, 4 words   0 tag   2 result, or −errno   3 flags
  *
  * With DEFER_TASKRUN (Linux 6.1) the kernel reads and writes the queues only while this thread is in io_uring_enter.
- * So they need no memory barriers. Positions in the queues are 32-bit counters that wrap. A ring lasts as long as the process.
+ * Without it the kernel interrupts this thread for that. Either way they need no memory barriers.
+ * Positions in the queues are 32-bit counters that wrap. A ring lasts as long as the process.
  *
  * Hot: once a request.
  */
@@ -21,14 +22,12 @@ const SETUP_SUBMIT_ALL = 1 << 7;
 const SETUP_TASKRUN_FLAG = 1 << 9;
 const SETUP_SINGLE_ISSUER = 1 << 12;
 const SETUP_DEFER_TASKRUN = 1 << 13;
-const SETUP =
-  SETUP_CQSIZE | SETUP_SUBMIT_ALL | SETUP_TASKRUN_FLAG | SETUP_SINGLE_ISSUER | SETUP_DEFER_TASKRUN;
+const DEFERRED = SETUP_TASKRUN_FLAG | SETUP_SINGLE_ISSUER | SETUP_DEFER_TASKRUN;
 const FEATURE_MIN_TIMEOUT = 1 << 15;
 const ENTER_GETEVENTS = 1;
 const ENTER_EXT_ARG = 8;
 const SQ_CQ_OVERFLOW = 2;
 const SQ_TASKRUN = 4;
-const CQ_EVENTFD_DISABLED = 1;
 const OFFSET_SQES = 0x10000000;
 
 const OP_POLL_ADD = 6;
@@ -61,7 +60,6 @@ const Parameter = {
   CQ_HEAD: 20,
   CQ_TAIL: 21,
   CQES: 25,
-  CQ_FLAGS: 26,
   COUNT: 30,
 } as const;
 
@@ -111,10 +109,15 @@ export class IoUring {
   readonly #waitAddress: number = ptr(this.#wait);
 
   /** The counts are powers of two. Throws RingError. */
-  constructor(requestCount: number, completionCount: number) {
+  constructor(
+    requestCount: number,
+    completionCount: number,
+    work: "deferred" | "at once" = "deferred",
+  ) {
     const parameters = new Int32Array(new ArrayBuffer(Parameter.COUNT * 4));
     parameters[Parameter.CQ_ENTRIES] = completionCount;
-    parameters[Parameter.FLAGS] = SETUP;
+    parameters[Parameter.FLAGS] =
+      SETUP_CQSIZE | SETUP_SUBMIT_ALL | (work === "deferred" ? DEFERRED : 0);
     const descriptor = this.#syscall(SYS_SETUP, requestCount, ptr(parameters), 0, 0, 0, 0);
     this.#descriptor = checked("io_uring_setup", descriptor);
     this.#hasMinimumWait = (parameters[Parameter.FEATURES]! & FEATURE_MIN_TIMEOUT) !== 0;
@@ -135,11 +138,6 @@ export class IoUring {
     fixed.set(argument);
     const result = this.#syscall(SYS_REGISTER, this.#descriptor, opcode, ptr(fixed), 1, 0, 0);
     checked("io_uring_register", result);
-  }
-
-  /** Chooses whether completions are announced on the registered eventfd. */
-  announce(isOn: boolean): void {
-    Atomics.store(this.#shared, this.#at[Parameter.CQ_FLAGS]!, isOn ? 0 : CQ_EVENTFD_DISABLED);
   }
 
   get unsubmittedCount(): number {

@@ -1,7 +1,7 @@
 /**
  * Serves the ring beside the runtime's event loop, which keeps timers, Workers, files and all other sockets.
  *
- *   asleep ── eventfd ──► pass ──► the runtime's loop ──► pass … ── no completion for a while ──► asleep
+ *   asleep ── doorbell ─► pass ──► the runtime's loop ──► pass … ── no input for a while ──► asleep
  *                          └─ turn, turn, …:   wait → completions → immediates → queued sends
  *
  * A pass ends after a millisecond, or as soon as the runtime's epoll is ready. While the loop is asleep, a pass only runs
@@ -11,6 +11,7 @@
  */
 import { drainMicrotasks } from "bun:jsc";
 import { SystemClock, type Turns } from "../clock.ts";
+import type { Doorbell } from "./doorbell.ts";
 import { type IoUring, NO_TAG } from "./io-uring.ts";
 import type { Transfers } from "./transfers.ts";
 
@@ -28,8 +29,7 @@ const RUNTIME_TAG = -2;
 export interface RingLoopParts {
   readonly ring: IoUring;
   readonly transfers: Transfers;
-  /** The epoll of the runtime's event loop. */
-  readonly runtimeDescriptor: number;
+  readonly doorbell: Doorbell;
   onCompletion(descriptor: number, result: number, flags: number): void;
 }
 
@@ -97,11 +97,10 @@ export class RingLoop extends SystemClock implements Turns {
     return this.#passNumber;
   }
 
-  /** Called when the ring has requests or completions. */
+  /** Called when the ring has requests, or a socket has input. */
   wake(): void {
     if (this.#isAwake) return;
     this.#isAwake = true;
-    this.#ring.announce(false);
     this.schedule();
   }
 
@@ -122,7 +121,8 @@ export class RingLoop extends SystemClock implements Turns {
   #serve(): void {
     const startMs = performance.now();
     this.flush();
-    if (!this.#isRuntimePolled) this.#ring.poll(RUNTIME_TAG, this.#parts.runtimeDescriptor);
+    if (!this.#isRuntimePolled)
+      this.#ring.poll(RUNTIME_TAG, this.#parts.doorbell.runtimeDescriptor);
     this.#isRuntimePolled = true;
     let nowMs = startMs;
     while (this.#isRuntimePolled && nowMs - startMs < PASS_MS) {
@@ -172,18 +172,13 @@ export class RingLoop extends SystemClock implements Turns {
     this.flush();
   }
 
-  /** Leaves the waiting to the runtime. The eventfd announces only later completions, so earlier ones are handled here. */
+  /** Leaves the waiting to the runtime, unless the ring has already taken input from a socket. */
   #sleep(): void {
     const ring = this.#ring;
-    if (this.#isRuntimePolled) {
-      ring.cancel(RUNTIME_TAG);
-      ring.submit();
-      this.#complete();
-      this.flush();
-    }
+    if (ring.unsubmittedCount > 0) ring.submit();
+    ring.fetchBacklog();
+    if (ring.completedCount > 0) return;
     this.#isAwake = false;
-    ring.announce(true);
-    ring.submit();
-    if (ring.completedCount > 0 || ring.hasBacklog || this.#afterInput.length > 0) this.wake();
+    this.#parts.doorbell.arm();
   }
 }

@@ -10,9 +10,10 @@
  * Hot: once a chunk and once a reply.
  */
 import type { SocketEvents, StreamSocket } from "../stream-socket.ts";
+import type { Doorbell } from "./doorbell.ts";
 import type { ReceiveBuffers } from "./receive-buffers.ts";
 import type { RingLoop } from "./ring-loop.ts";
-import { Readiness, type SocketWatch } from "./socket-watch.ts";
+import { ONCE, Readiness, type SocketWatch } from "./socket-watch.ts";
 import { Errno, systemCalls } from "./system-calls.ts";
 import { QUEUED_BYTES_MAX, type QueuedSender, type Transfers } from "./transfers.ts";
 
@@ -26,6 +27,7 @@ export interface RingSocketParts {
   readonly transfers: Transfers;
   readonly buffers: ReceiveBuffers;
   readonly watch: SocketWatch;
+  readonly doorbell: Doorbell;
   /** Closes the descriptor, which no request refers to any more. */
   release(descriptor: number): void;
 }
@@ -39,6 +41,7 @@ export class RingSocket implements StreamSocket, QueuedSender {
   readonly #parts: RingSocketParts;
   #events: SocketEvents | undefined = undefined;
   #isReceiving = false;
+  #isAtDoorbell = false;
   #isPaused = false;
   /** The chunk that has arrived during a pause. */
   #unread: Buffer | undefined = undefined;
@@ -162,11 +165,15 @@ export class RingSocket implements StreamSocket, QueuedSender {
 
   /** Requests the next chunk. A socket that is not read is watched instead. */
   #receive(): void {
-    if (this.#isReceiving || this.#isEnding) return;
-    if (this.#isPaused || this.#hasPeerEnded) {
+    if (this.#isReceiving || this.#isClosed) return;
+    if (this.#isPaused || this.#hasPeerEnded || this.#isEnding) {
+      this.#isAtDoorbell = false;
+      this.#parts.doorbell.remove(this.fd);
       this.#watch();
       return;
     }
+    this.#isAtDoorbell ||= this.#parts.doorbell.add(this.fd);
+    if (!this.#isAtDoorbell) this.#fail();
     this.#isReceiving = true;
     this.#parts.loop.receive(this.fd);
   }
@@ -185,7 +192,8 @@ export class RingSocket implements StreamSocket, QueuedSender {
   }
 
   #watch(): void {
-    if (!this.#parts.watch.watch(this.fd, this.#isBlocked ? Readiness.WRITABLE : 0)) this.#fail();
+    if (!this.#parts.watch.watch(this.fd, ONCE | (this.#isBlocked ? Readiness.WRITABLE : 0)))
+      this.#fail();
   }
 
   #onWritable(): void {
@@ -209,13 +217,14 @@ export class RingSocket implements StreamSocket, QueuedSender {
 
   #close(): void {
     if (this.#isClosed) return;
-    const { transfers, watch, loop } = this.#parts;
+    const { transfers, watch, doorbell, loop } = this.#parts;
     if (this.#isQueued) transfers.flush();
     this.#isClosed = true;
     this.#isEnding = true;
     this.#unsent = undefined;
     this.#unread = undefined;
     watch.forget(this.fd);
+    doorbell.remove(this.fd);
     // The number of the descriptor must not go to another file while a request names it.
     if (this.#isReceiving) loop.cancel(this.fd);
     else this.#parts.release(this.fd);

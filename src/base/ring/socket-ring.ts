@@ -4,24 +4,21 @@
  * The runtime listens and accepts, and adopt() then moves the connection to the ring. So no ring refers to a listening
  * socket. That matters after kill -9: the kernel takes rings apart only after their process has ended.
  */
-import { readdirSync, readFileSync } from "node:fs";
 import type { Clock } from "../clock.ts";
 import type { StreamSocket } from "../stream-socket.ts";
+import { Doorbell } from "./doorbell.ts";
 import { IoUring } from "./io-uring.ts";
 import { ReceiveBuffers } from "./receive-buffers.ts";
 import { RingLoop } from "./ring-loop.ts";
 import { RingSocket, type RingSocketParts } from "./ring-socket.ts";
 import { SocketWatch } from "./socket-watch.ts";
-import { checked, O_CLOEXEC, RingError, systemCalls } from "./system-calls.ts";
+import { RingError, systemCalls } from "./system-calls.ts";
 import { Transfers } from "./transfers.ts";
 
 const REQUEST_COUNT = 256;
 /** The kernel keeps further completions in a list of its own. */
 const COMPLETION_COUNT = 2048;
-const REGISTER_EVENTFD = 4;
-const O_NONBLOCK = 0x800;
 const F_DUPFD_CLOEXEC = 1030;
-const DESCRIPTORS = "/proc/self/fdinfo";
 
 export class SocketRing {
   readonly #calls = systemCalls();
@@ -36,13 +33,12 @@ export class SocketRing {
     const transfers = new Transfers();
     const buffers = new ReceiveBuffers(ring, transfers);
     const watch = new SocketWatch();
-    const signal = checked("eventfd", this.#calls.eventfd(0, O_NONBLOCK | O_CLOEXEC));
-    ring.register(REGISTER_EVENTFD, Int32Array.of(signal));
-    this.#follow(Bun.file(signal).stream().getReader());
+    const doorbell = new Doorbell(() => this.#parts.loop.wake());
+    if (!doorbell.add(watch.descriptor)) throw new RingError("epoll_ctl failed");
     const loop = new RingLoop({
       ring,
       transfers,
-      runtimeDescriptor: epollOf(signal),
+      doorbell,
       onCompletion: (descriptor, result, flags) => {
         if (descriptor === watch.descriptor) this.#onWatched();
         else this.#sockets[descriptor]!.onReceived(result, flags);
@@ -52,7 +48,7 @@ export class SocketRing {
       this.#sockets[descriptor] = undefined;
       this.#calls.close(descriptor);
     };
-    this.#parts = { loop, transfers, buffers, watch, release };
+    this.#parts = { loop, transfers, buffers, watch, doorbell, release };
     loop.poll(watch.descriptor);
   }
 
@@ -76,38 +72,9 @@ export class SocketRing {
     return socket;
   }
 
-  /** Wakes the loop whenever the eventfd is signalled. A failed read ends the process, as an unhandled rejection. */
-  #follow(reader: { read(): Promise<{ done: boolean }> }): void {
-    void reader.read().then(({ done }) => {
-      if (done) throw new RingError("the ring's eventfd has ended");
-      this.#parts.loop.wake();
-      this.#follow(reader);
-    });
-  }
-
   #onWatched(): void {
     const { watch, loop } = this.#parts;
     watch.report((descriptor, events) => this.#sockets[descriptor]?.onReady(events));
     loop.poll(watch.descriptor);
-  }
-}
-
-/** Finds the epoll that watches the eventfd `signal`, or a duplicate of it. Throws RingError. */
-function epollOf(signal: number): number {
-  const idOf = (name: string) => /^eventfd-id:\s*(\d+)/m.exec(describe(name))?.[1];
-  const id = idOf(`${signal}`);
-  for (const name of id === undefined ? [] : readdirSync(DESCRIPTORS)) {
-    const watched = [...describe(name).matchAll(/^tfd:\s*(\d+)/gm)];
-    if (watched.some((match) => idOf(match[1]!) === id)) return Number(name);
-  }
-  throw new RingError(`${DESCRIPTORS} does not show the runtime's event loop`);
-}
-
-/** Empty for a descriptor that has been closed. */
-function describe(name: string): string {
-  try {
-    return readFileSync(`${DESCRIPTORS}/${name}`, "latin1");
-  } catch {
-    return "";
   }
 }

@@ -1,13 +1,14 @@
 /**
- * An epoll for the few sockets that wait for room to write, or that are not read and may break meanwhile.
- * A poll of the ring cannot do this: it always reports a half-closed socket as ready.
+ * An epoll. It watches the sockets that wait for room to write, or that are not read and may break meanwhile.
+ * A poll of the ring cannot do this: it always reports a half-closed socket as ready. The doorbell has another one.
  */
 import { checked, O_CLOEXEC, systemCalls } from "./system-calls.ts";
 
 /** Events of epoll. It reports the last two without being asked. */
-export const Readiness = { WRITABLE: 4, FAILED: 8, HUNG_UP: 16 } as const;
+export const Readiness = { READABLE: 1, WRITABLE: 4, FAILED: 8, HUNG_UP: 16 } as const;
 
-const EPOLLONESHOT = 1 << 30;
+/** Added to events, asks for a single report. */
+export const ONCE = 1 << 30;
 const CTL_ADD = 1;
 const CTL_DEL = 2;
 const CTL_MOD = 3;
@@ -23,11 +24,11 @@ export class SocketWatch {
   readonly #events = new Int32Array(EVENTS_MAX * EVENT_WORDS);
   readonly #sockets = new Set<number>();
 
-  /** Asks for one report of `events`, in place of earlier ones. Returns false if the kernel has no memory for it. */
+  /** Asks for reports of `events`, in place of earlier ones. Returns false if the kernel has no memory for it. */
   watch(socket: number, events: number): boolean {
     const operation = this.#sockets.has(socket) ? CTL_MOD : CTL_ADD;
     this.#sockets.add(socket);
-    this.#event[0] = events | EPOLLONESHOT;
+    this.#event[0] = events;
     this.#event[DATA_WORD] = socket;
     return this.#calls.epoll_ctl(this.descriptor, operation, socket, this.#event) === 0;
   }
