@@ -27,6 +27,8 @@ import { runPrepared } from "./prepared-load.ts";
 import { SCRIPT_WORKLOADS, textsOf } from "./workloads.ts";
 
 const PIPELINE = 16;
+/** These runs compile dkv's code. */
+const WARMING_RUNS = 2;
 
 export interface ScriptsOptions extends ContenderOptions {
   workloads: readonly string[];
@@ -93,9 +95,10 @@ export async function scripts(options: ScriptsOptions): Promise<number> {
       for (const step of steps) await runPrepared(server.port, step, PIPELINE);
       await server.settle(SETTLE_DEADLINE_MS);
     };
-    // The first run compiles dkv's code.
-    await prepare(servers.target);
-    await load(servers.target);
+    for (let run = 0; run < WARMING_RUNS; run++) {
+      await prepare(servers.target);
+      await load(servers.target);
+    }
     cells.push(
       await compareCell(
         { workload, valueBytes: 0, pipeline: PIPELINE, fsync: "everysec" },

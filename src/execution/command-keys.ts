@@ -62,7 +62,9 @@ export function keyPlaces(spec: KeySpec, request: RequestWords, offset: number):
     const count = /^\d{1,7}$/.test(text) ? Number(text) : 0;
     const start = first + keynum[1];
     if (start + count > request.count) return [];
-    return Array.from({ length: count }, (_, index) => start + index);
+    const counted: number[] = [];
+    for (let at = start; at < start + count; at++) counted.push(at);
+    return counted;
   }
   const end = last! >= 0 ? first + last! : request.count + last!;
   const places: number[] = [];
@@ -72,5 +74,6 @@ export function keyPlaces(spec: KeySpec, request: RequestWords, offset: number):
 
 /** Indexes of all keys of a request for the command `spec`. */
 export function placesOfKeys(spec: CommandSpec, request: RequestWords): number[] {
+  if (spec.keySpecs.length === 1) return keyPlaces(spec.keySpecs[0]!, request, 0);
   return spec.keySpecs.flatMap((each) => keyPlaces(each, request, 0));
 }

@@ -141,7 +141,7 @@ export class Dispatcher {
       return typeof held === "string" ? this.#reject(client, spec, held) : held;
     const isSlow = this.#isSlow[spec.id]!;
     const isTimed = this.#statistics.beginCall(spec.id, isSlow);
-    const startMicros = isTimed ? this.#clock.monotonicMicros() : 0;
+    const startMicros = isTimed ? this.#startMicros(client) : 0;
     const wait = this.#runUnit(client, this.#handlers[spec.id]!, start);
     if (wait !== undefined) {
       this.#statistics.calls[spec.id]!--;
@@ -157,6 +157,12 @@ export class Dispatcher {
     if (this.#server.clients.monitors.size > 0) this.#feedMonitors(client, spec, request);
     if (client.replyMode.isSilent) client.dropReply(start);
     return undefined;
+  }
+
+  /** The time of a long script includes its slices. */
+  #startMicros(client: RunningClient): number {
+    const { long } = this.#server.scripts;
+    return this.#clock.monotonicMicros() - (long?.client === client ? long.elapsedMs * 1000 : 0);
   }
 
   adopt(store: Store): void {

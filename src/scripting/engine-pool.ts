@@ -26,6 +26,11 @@ export class EnginePool {
     return this.#current;
   }
 
+  /** Lets go of a worn engine now, since the next script may not come soon. */
+  dropWorn(): void {
+    if (this.#current?.isWorn) this.#current = undefined;
+  }
+
   /** Gives `use` an engine of its own. */
   async lend(use: (engine: LuaEngine) => Promise<void>): Promise<void> {
     const engine = this.current;

@@ -238,15 +238,18 @@ export class LuaEngine {
   #copyArguments(target: number, request: Request, from: number, to: number): void {
     const lua = this.#lua;
     const { bytes, starts, ends } = request;
-    for (
-      let index = from, value = lua.setArray(target, to - from);
-      index < to;
-      index++, value += VALUE_BYTES
-    ) {
-      if (starts[index]! >= 0) {
-        lua.setBytes(value, bytes, starts[index]!, ends[index]!);
-        continue;
-      }
+    const first = lua.setArray(target, to - from);
+    if (from === to) return;
+    lua.scratchLength = 0;
+    if (request.large.length === 0) {
+      // The arguments lie one behind the other, so one copy takes them all.
+      lua.append(bytes, starts[from]!, ends[to - 1]!);
+      const shift = lua.scratch - starts[from]!;
+      for (let index = from, value = first; index < to; index++, value += VALUE_BYTES)
+        lua.setString(value, shift + starts[index]!, ends[index]! - starts[index]!);
+      return;
+    }
+    for (let index = from, value = first; index < to; index++, value += VALUE_BYTES) {
       lua.scratchLength = 0;
       request.copyTo(index, lua.bytes, lua.extend(request.byteLength(index)));
       lua.setScratch(value);
@@ -301,6 +304,7 @@ export class LuaEngine {
   #tick(): number {
     const lua = this.#lua;
     const thread = lua.word(Cell.THREAD);
+    lua.setWord(Cell.IS_TICK_DUE, lua.word(Cell.IS_IN_HOST));
     const isLate = this.#loading !== undefined && this.#clock.monotonicMs() > this.#loading.endMs;
     const answer = isLate
       ? Tick.STOP

@@ -18,6 +18,7 @@ export const HostImport = {
 
 /** Indexes of functions, by their names in C. */
 export const CFunction = {
+  lua_lessthan: 46,
   lua_tonumber: 47,
   lua_tointeger: 48,
   lua_rawseti: 77,
@@ -43,6 +44,7 @@ export const CFunction = {
   luaV_lessthan: 444,
   memcpy: 460,
   memchr: 490,
+  memcmp: 491,
   sprintf: 498,
   malloc: 535,
   free: 538,
@@ -105,6 +107,7 @@ export const SHARED_USED_BYTES = 68;
 export const SHARED_PAUSE = 80;
 export const SHARED_STEP = 84;
 export const SHARED_STRING_METATABLE = 168;
+export const MATCH_END = 4;
 export const DEBUG_WHAT = 12;
 export const DEBUG_SOURCE = 16;
 export const DEBUG_LINE = 20;
@@ -128,6 +131,8 @@ export const Cell = {
   /** The unused part of the block from which small objects are cut. */
   SMALL_NEXT: 36,
   SMALL_END: 40,
+  /** Not 0 if a tick came while the script could not be suspended. It is repeated when the host returns. */
+  IS_TICK_DUE: 44,
   /** Three values for the host: a key, a value, and one that is always nil. */
   KEY: 48,
   VALUE: 64,

@@ -276,6 +276,11 @@ export class LuaMemory {
     this.setWord(this.shared + SHARED_GRAY_AGAIN, table);
   }
 
+  /** Brings the next tick nearer by the time of so many instructions. */
+  burn(fuel: number): void {
+    this.setWord(Cell.FUEL, this.word(Cell.FUEL) - fuel);
+  }
+
   /** Runs the steps of the collector that are due. This may move the stack. */
   collect(): void {
     for (

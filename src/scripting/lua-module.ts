@@ -20,13 +20,17 @@ import {
   JUMP_BYTES,
   JUMP_STATUS,
   LUA_FILE_SHA256,
+  LuaType,
   MARK_READ_ONLY,
+  MATCH_END,
   OBJECT_MARKS,
   Signature,
   STATUS_NO_MEMORY,
+  STRING_LENGTH,
   THREAD_BASE,
   THREAD_JUMP,
   THREAD_TOP,
+  VALUE_TYPE,
 } from "./lua-layout.ts";
 import { WasmEditor } from "./wasm-editor.ts";
 
@@ -97,6 +101,8 @@ const PAGE_BYTES = 65_536;
 /** Objects up to this size come from free lists, one for each multiple of 16 bytes. */
 const SMALL_BYTES_MAX = 512;
 const SMALL_BLOCK_BYTES = 32_768;
+/** More bytes than this are copied, or taken from the system, in steps. */
+const STEP_BYTES = 1 << 20;
 
 const load = (cell: number) => `i32.const 0 i32.load ${cell}`;
 const store = (cell: number, value: string) => `i32.const 0 ${value} i32.store ${cell}`;
@@ -155,8 +161,28 @@ function meterWork(editor: WasmEditor, tick: number): void {
   const byLength = "local.get 2 i32.const 3 i32.shr_u i32.const 4 i32.add";
   editor.export("countHook", editor.add(Signature.TWO, `i32.const 1 call ${tick}`));
   for (const index of [C.luaS_newlstr, C.memchr]) editor.prepend(index, burn(tick, byLength, true));
-  for (const index of [C.match, C.matchbracketclass, C.luaV_lessthan, C.lua_rawseti])
+  // One step of the matcher may read the rest of its subject, and one comparison a whole string.
+  const byRest = `local.get 0 i32.load ${MATCH_END} local.get 1 i32.sub i32.const 9 i32.shr_u i32.const 4 i32.add`;
+  editor.prepend(C.match, burn(tick, byRest, true));
+  editor.prepend(
+    C.luaV_lessthan,
+    `
+    local.get 1 i32.load ${VALUE_TYPE} i32.const ${LuaType.STRING} i32.eq
+    if ${burn(tick, `local.get 1 i32.load 0 i32.load ${STRING_LENGTH}`, true)} end`,
+  );
+  for (const index of [C.matchbracketclass, C.lua_lessthan, C.lua_rawseti])
     editor.prepend(index, burn(tick, "i32.const 4", true));
+  editor.prepend(
+    C.memcpy,
+    `
+    local.get 2 i32.const ${STEP_BYTES} i32.gt_u
+    if loop
+      local.get 2 i32.const ${STEP_BYTES} i32.sub local.tee 2 local.get 0 i32.add
+      local.get 2 local.get 1 i32.add i32.const ${STEP_BYTES} memory.copy
+      i32.const 0 call ${tick}
+      local.get 2 i32.const ${STEP_BYTES} i32.gt_u br_if 0
+    end end`,
+  );
   // A table that grows, and the collector, may be suspended but not left half done.
   for (const index of [C.newkey, C.l_alloc])
     editor.prepend(index, burn(tick, "i32.const 4", false));
@@ -171,6 +197,7 @@ function addHostCalls(editor: WasmEditor, tick: number): void {
       ${store(Cell.IS_IN_HOST, "i32.const 1")}
       local.get 0 call ${HostImport.call} local.set 1
       ${store(Cell.IS_IN_HOST, "i32.const 0")}
+      ${load(Cell.IS_TICK_DUE)} if i32.const 1 call ${tick} end
       local.get 1 i32.const 0 i32.ge_s if local.get 1 return end
       local.get 1 i32.const ${HostResult.AGAIN} i32.eq if i32.const 1 call ${tick} br 1 end
     end
@@ -212,7 +239,24 @@ function behaveAsInRedis(editor: WasmEditor): void {
   );
 }
 
-function useFreeLists(editor: WasmEditor): void {
+/** Adds touch(block, size), which returns the block. The system's work for 100 MB of new pages would be one step of 50 ms. */
+function addTouch(editor: WasmEditor, tick: number): number {
+  return editor.add(
+    Signature.TWO_TO_INT,
+    `
+    local.get 0 i32.const 0 local.get 1 i32.const ${STEP_BYTES} i32.gt_u select
+    if loop
+      local.get 0 local.get 2 i32.add local.tee 3 local.get 3 i32.load 0 i32.store 0
+      ${burn(tick, "i32.const 500", false)}
+      local.get 2 i32.const 4096 i32.add local.tee 2 local.get 1 i32.lt_u br_if 0
+    end end
+    local.get 0`,
+    2,
+  );
+}
+
+function useFreeLists(editor: WasmEditor, tick: number): void {
+  const touch = addTouch(editor, tick);
   const isLarge = (local: number) => `local.get ${local} i32.const ${SMALL_BYTES_MAX} i32.gt_u`;
   const rounded = (local: number) =>
     `local.get ${local} i32.const 15 i32.add i32.const -16 i32.and`;
@@ -221,7 +265,7 @@ function useFreeLists(editor: WasmEditor): void {
   const allocate = editor.add(
     Signature.ONE_TO_INT,
     `
-    ${isLarge(0)} if local.get 0 call ${C.malloc} return end
+    ${isLarge(0)} if local.get 0 call ${C.malloc} local.get 0 call ${touch} return end
     ${listOf(0)} local.tee 1 i32.load ${Cell.FREE_LISTS} local.tee 2
     if local.get 1 local.get 2 i32.load 0 i32.store ${Cell.FREE_LISTS} local.get 2 return end
     ${load(Cell.SMALL_NEXT)} local.tee 2 ${rounded(0)} i32.add ${load(Cell.SMALL_END)} i32.gt_u
@@ -237,7 +281,7 @@ function useFreeLists(editor: WasmEditor): void {
   editor.replace(
     C.l_alloc,
     `
-    ${isLarge(2)} ${isLarge(3)} i32.and if local.get 1 local.get 3 call ${C.realloc} return end
+    ${isLarge(2)} ${isLarge(3)} i32.and if local.get 1 local.get 3 call ${C.realloc} local.get 3 call ${touch} return end
     local.get 3
     if
       local.get 3 call ${allocate} local.tee 4 i32.eqz if i32.const 0 return end
@@ -265,6 +309,18 @@ function shortenCLibrary(editor: WasmEditor): void {
     C.sprintf,
     `${three} call ${HostImport.formatNumber} i32.const 0 i32.ge_s br_if 0`,
   );
+  editor.prepend(
+    C.memcmp,
+    `
+    block loop
+      local.get 2 i32.const 8 i32.lt_u br_if 1
+      local.get 0 i64.load 0 local.get 1 i64.load 0 i64.ne br_if 1
+      local.get 0 i32.const 8 i32.add local.set 0
+      local.get 1 i32.const 8 i32.add local.set 1
+      local.get 2 i32.const 8 i32.sub local.set 2
+      br 0
+    end end`,
+  );
   // Local 2 is the function's own, and must be 0 again.
   editor.prepend(
     C.luaO_str2d,
@@ -285,7 +341,7 @@ function compileLua(): WebAssembly.Module {
   const tick = addTick(editor);
   useExceptions(editor, tick);
   behaveAsInRedis(editor);
-  useFreeLists(editor);
+  useFreeLists(editor, tick);
   shortenCLibrary(editor);
   meterWork(editor, tick);
   addHostCalls(editor, tick);

@@ -85,8 +85,11 @@ export class ReplyReader {
     while (bytes[end] !== CR) end++;
     this.#at = end + 2;
     if (marker === Marker.SIMPLE) lua.setBytes(wrap(lua, target, names.ok), bytes, start, end);
-    else if (marker === Marker.ERROR) lua.setBytes(wrap(lua, target, names.err), bytes, start, end);
-    else if (marker === Marker.NULL) lua.set(target, LuaType.NIL, 0);
+    else if (marker === Marker.ERROR) {
+      lua.setBytes(wrap(lua, target, names.err), bytes, start, end);
+      // Redis marks the errors of commands so, and scripts can see it.
+      lua.setBoolean(lua.placeField(lua.word(target), names.isCounted), true);
+    } else if (marker === Marker.NULL) lua.set(target, LuaType.NIL, 0);
     else if (marker === Marker.BOOLEAN) lua.setBoolean(target, bytes[start] === TRUE);
     else {
       const number = Number(bytes.toString("latin1", start, end).replace("inf", "Infinity"));

@@ -67,6 +67,7 @@ export class LuaState extends LuaMemory {
     verbatim: this.constant("verbatim_string"),
     format: this.constant("format"),
     string: this.constant("string"),
+    isCounted: this.constant("ignore_error_stats_update"),
     /** The question to lua_getinfo. */
     sourceAndLine: this.constant("Sl"),
   };
@@ -82,6 +83,8 @@ export class LuaState extends LuaMemory {
     this.collect();
     const base = this.word(thread + THREAD_BASE);
     this.count = (this.word(thread + THREAD_TOP) - base) >> 4;
+    // Most functions take time by the length of their first argument.
+    if (this.argumentType(1) === LuaType.STRING) this.burn(this.lengthOf(base) >> 6);
     try {
       return this.#functions[this.word(this.word(base - VALUE_BYTES) + CLOSURE_HOST_ID)]!(this);
     } catch (error) {

@@ -184,8 +184,13 @@ export class BatchHost implements SessionHost {
     for (let i = 0; i < count; i++) {
       const { bytes, starts, ends, count: words } = batch[i]!;
       if (words < 2 || starts[1]! < 0 || bytes !== keys.bytes) continue;
-      keys.starts[keys.count] = starts[1]!;
-      keys.ends[keys.count++] = ends[1]!;
+      // EVALSHA has 7 letters, then 40 digits and the number of its keys.
+      const at =
+        words > 3 && ends[1]! - starts[1]! === 40 && ends[0]! - starts[0]! === 7 && starts[3]! >= 0
+          ? 3
+          : 1;
+      keys.starts[keys.count] = starts[at]!;
+      keys.ends[keys.count++] = ends[at]!;
     }
     this.server.store.warm(keys);
   }

@@ -60,6 +60,8 @@ test.skipIf(Bun.which("redis-server") === null)(
               JSON.stringify({ seed: SEED, program, dkv: dkv![at], redis: redis![at] }),
             );
         }
+        if (count % 50_000 === 0 && count > 0)
+          console.log(`${count} programs, ${differences.length} differences`);
         // redis-server keeps every script.
         await askText(connections[1]!, "SCRIPT", "FLUSH");
       }

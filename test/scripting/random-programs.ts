@@ -40,7 +40,7 @@ const NESTED: Readonly<Record<string, readonly string[]>> = {
     xpcall(function() error(<any>,<count>) end,function(e) return {e} end) | coroutine.resume(coroutine.create(function(x) coroutine.yield(x,<any>) end),<any>)
     (function(x) return function() return x,<any> end end)(<any>)() | loadstring('return ' .. <num>)()
     (function() math.randomseed(<num>) return math.random(),math.random(<small>,<num>) end)()
-    redis.call(<command>) | redis.call(<command>) | pcall(redis.call,<command>)`),
+    redis.call(<command>) | redis.call(<command>) | pcall(redis.call,<command>) | redis.pcall(<command>)`),
   statement: lines(`
     n=<num> | s=<str> | t=<table> | t[<small>]=<str> | t[<str>]=<num> | table.insert(t,<num>) | table.insert(t,<small>,<str>) | table.remove(t,<num>)
     if <any> then <statement> else <statement> end | for i=1,3 do n=n+i <statement> end | repeat local s=<str> <statement> until s

@@ -75,6 +75,7 @@ describe("a script ends with an error, and the next one runs", () => {
       "larger than one log segment",
     ],
     ["local k=('k'):rep(9999) while true do redis.call('del',k) end", "divide its work"],
+    ["while true do redis.call('del','k') end", "more than 250000 writes"],
   ])("%s", async (script, error) => {
     expect(await textOf(script)).toMatch(new RegExp(`^-ERR .*${error}`));
     expect(await evaluate("return redis.call('exists','never1')")).toBe(0);
@@ -92,6 +93,8 @@ describe("SCRIPT KILL ends a script and drops its writes", () => {
     "string.find(('a'):rep(60), ('a?'):rep(60)..'b')",
     "string.find(('a'):rep(4e6), ('a'):rep(2e6)..'b', 1, true)",
     "load(function() return ' ' end)",
+    "local t={('x'):rep(1e6)} while true do cjson.encode(t) end",
+    "string.find(('('):rep(4e6), '%b()')",
     "while true do redis.pcall('get','k') end",
   ])("%s", async (script) => {
     const reply = textOf(`redis.call('set','killed',1) ${script}`);
@@ -150,6 +153,7 @@ describe("a long script", () => {
     for (const text of ["first", "second"])
       expect(await nextValue(subscriber)).toEqual(["message", "news", text]);
     expect(await ask("INFO", "commandstats")).toContain("cmdstat_lpush:calls=2,");
+    expect(await askText(client, "SLOWLOG", "GET")).toContain("news");
     subscriber.close();
   });
 

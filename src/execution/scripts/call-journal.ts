@@ -20,11 +20,14 @@ export interface JournaledCall {
 }
 
 const WORD_BYTES = 4;
+/** A replay is one step, and must end well within the lease of a writer. */
+const CALLS_MAX = 250_000;
 
 export class CallJournal {
   readonly #bytesMax: number;
   #bytes = Buffer.alloc(0);
   #length = 0;
+  #count = 0;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
@@ -34,9 +37,9 @@ export class CallJournal {
     const header = [spec.id, protocol, database, seed, checksum, request.count];
     const end =
       this.#length + (header.length + request.count) * WORD_BYTES + bytesOfRequest(request);
-    if (end > this.#bytesMax)
+    if (end > this.#bytesMax || ++this.#count > CALLS_MAX)
       throw new Refusal(
-        `ERR the commands of the script have more than ${this.#bytesMax} bytes, and nothing was written: divide its work`,
+        `ERR the script has more than ${CALLS_MAX} writes, or more than ${this.#bytesMax} bytes of them, and nothing was written: divide its work`,
       );
     if (end > this.#bytes.length)
       this.#bytes = Buffer.concat([this.#bytes], Math.min(2 * end, this.#bytesMax));

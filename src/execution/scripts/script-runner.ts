@@ -69,6 +69,7 @@ export class ScriptRunner implements Scripting {
       throw run.thrown === TAKES_LONG ? this.#postpone(client, invocation) : run.thrown;
     }
     engine.reply(client.reply, invocation.script);
+    this.engines.dropWorn();
     if (client.reply.length > BYTES_FREE) admitReply(client.context, 1);
     run.account.settle(client.transaction === undefined);
   }

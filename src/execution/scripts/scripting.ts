@@ -8,6 +8,7 @@ import type { FunctionLibraries } from "./function-libraries.ts";
 
 /** A command whose script runs in slices (long-command.ts). */
 export interface LongScript {
+  readonly client: Client;
   readonly invocation: Invocation | undefined;
   readonly elapsedMs: number;
   hold(client: Client, spec: CommandSpec): Promise<void> | string | undefined;

@@ -13,6 +13,8 @@ import type { ScriptHost } from "../script.ts";
 
 /** The longest text of `%.17g`. */
 const NUMBER_BYTES_MAX = 24;
+/** A command may be slow, so a tick comes after eight of them at the latest. */
+const COMMAND_FUEL = 2500;
 const LEVEL_MAX = 3;
 const LOGGED_BYTES_MAX = 1024;
 
@@ -127,6 +129,7 @@ export class RedisLibrary {
   /** `onError` is returned with an error on the stack. */
   #call(onError: number): number {
     if (!this.#readRequest()) return onError;
+    this.#lua.burn(COMMAND_FUEL);
     const host = this.host!;
     const bytes = host.call(this.#request, this.protocol);
     if (bytes === undefined) return HostResult.AGAIN;

@@ -113,6 +113,13 @@ function secondFirst(lua: LuaState): undefined {
   lua.checkNumber(2);
 }
 
+/** This C library leaves the exponent of infinity and NaN unset. */
+function frexp(lua: LuaState): number | undefined {
+  if (Number.isFinite(lua.checkNumber(1))) return undefined;
+  lua.truncate(1);
+  return 1 + lua.pushNumber(0);
+}
+
 /** Called with the results of a pcall that has failed. The error of redis.call, a table, becomes its text. */
 function afterPcall(lua: LuaState): number {
   if (lua.count === 0) throw new LuaFailure("value expected", 1);
@@ -130,6 +137,7 @@ const CHECKS: Readonly<Record<string, Check>> = {
   tonumber,
   unpack,
   "math.fmod": secondFirst,
+  "math.frexp": frexp,
   "math.pow": secondFirst,
   "math.atan2": secondFirst,
   "math.ldexp": secondFirst,

@@ -46,11 +46,12 @@ function sizeOf(option: string): number {
 }
 
 /** The fields of a format one by one, so that the first mistake is the one that is reported. */
-function* fieldsOf(format: string): Generator<Field> {
+function* fieldsOf(format: string, beforeOption?: () => void): Generator<Field> {
   let isBigEndian = false;
   let alignmentMax = 1;
   for (const [option] of format.matchAll(/[iIc!]\d*|[^ ]/g)) {
     const letter = option[0]!;
+    if (!/[iIc]/.test(letter)) beforeOption?.();
     if (letter === "<" || letter === ">") isBigEndian = letter === ">";
     else if (letter === "!") alignmentMax = sizeOf(option);
     else {
@@ -159,12 +160,15 @@ function unpack(lua: LuaState): number {
   const end = start + lua.lengthOf(data);
   const position = lua.has(3) ? toLong(lua.checkNumber(3)) : 1;
   if (position === 0) throw new LuaFailure("offset must be 1 or greater", 3);
-  if (format !== "" && (position < 0 || start + position - 1 > end))
-    throw new LuaFailure(TOO_SHORT, 2);
+  if (position < 0) throw new LuaFailure(TOO_SHORT, 2);
   const argumentCount = lua.count;
   let offset = position - 1;
-  for (const field of fieldsOf(format)) {
+  const checkOffset = () => {
+    if (start + offset > end) throw new LuaFailure(TOO_SHORT, 2);
+  };
+  for (const field of fieldsOf(format, checkOffset)) {
     offset += padding(offset, field);
+    checkOffset();
     const size =
       field.letter === "c" && field.size === 0 ? popLength(lua, argumentCount) : field.size;
     offset += unpackField(lua, { ...field, size }, start + offset, end);
