@@ -22,8 +22,9 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
+import { CommandError } from "../../store/interrupt.ts";
 import { type Fold, SYNC_BYTES_MAX } from "../../store/values.ts";
-import { findForRead } from "./strings.ts";
+import { findAnyForRead } from "./strings.ts";
 
 const BOTH_FORMS = "ERR If you want both the length and indexes, please just use IDX.";
 const TABLE_TOO_LARGE =
@@ -31,6 +32,7 @@ const TABLE_TOO_LARGE =
 const REDIS_CELL_BYTES = 4;
 /** Cells filled per turn of the event loop. This takes about 4 ms. */
 const CELLS_PER_TURN = 1 << 21;
+const NOT_STRINGS = new CommandError("ERR The specified keys must contain string values");
 const NO_BYTES = Buffer.alloc(0);
 
 interface LcsOptions {
@@ -208,18 +210,20 @@ function copyOf(context: CommandContext, index: number): Buffer {
 
 function valueLengthOf(context: CommandContext, index: number): number {
   selectKey(context, index);
-  return findForRead(context) ? context.store.valueLength : 0;
+  if (!findAnyForRead(context)) return 0;
+  if (context.store.collectionContent !== 0) throw NOT_STRINGS;
+  return context.store.valueLength;
 }
 
 function lcs(context: CommandContext): void {
   const { reply, server, client } = context;
   if (!keysFit(context, 1, 3, 1)) return;
+  const lengths = [valueLengthOf(context, 1), valueLengthOf(context, 2)] as const;
   const options = optionsOf(context);
   if (typeof options === "string") {
     reply.error(options);
     return;
   }
-  const lengths = [valueLengthOf(context, 1), valueLengthOf(context, 2)] as const;
   const cells = (lengths[0] + 1) * (lengths[1] + 1);
   if (cells * REDIS_CELL_BYTES > server.config.get("proto-max-bulk-len")) {
     reply.error(TABLE_TOO_LARGE);
