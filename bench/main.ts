@@ -133,7 +133,7 @@ const COMPARE_SIZES = {
 };
 
 const PUBSUB_SIZES = {
-  full: { rounds: 3, seconds: 0.6, pipelines: [1, 16], keyspace: 10_000_000 },
+  full: { rounds: 3, seconds: 0.5, pipelines: [1, 16, 64], keyspace: 10_000_000 },
   quick: { rounds: 1, seconds: 0.6, pipelines: [16], keyspace: 1_000_000 },
   smoke: { rounds: 1, seconds: 0.02, pipelines: [16], keyspace: 10_000 },
 };

@@ -10,7 +10,7 @@ export const PAYLOAD_BYTES = 64;
 const PAYLOAD = "x".repeat(PAYLOAD_BYTES);
 const CHANNEL = "room:0:talk";
 /** Publishers wait while the last subscriber is behind by more bytes than this. */
-const BEHIND_BYTES_MAX = 256 * 1024;
+const BEHIND_BYTES_MAX = 1 << 20;
 
 export interface ChannelShape {
   /** Subscribers of the channel; 0: the connections subscribe and unsubscribe instead of publishing. */

@@ -5,6 +5,8 @@
 import { RedisClient } from "bun";
 import { command, pipeline } from "../client.ts";
 
+/** Connections that load the keys. */
+const LANES = 8;
 const SPREAD_MS = 3_600_000;
 /** A prime: keys are written in another order than they expire. */
 const STRIDE = 15_485_863;
@@ -28,20 +30,21 @@ export async function measureExpiry(
   const startMs = Date.now();
   const timeOf = (rank: number) => startMs + Math.ceil((rank * SPREAD_MS) / keys);
   const rankAt = (ms: number) => Math.ceil(((ms - startMs) * keys) / SPREAD_MS);
-  await command(port, "CONFIG", "SET", "notify-keyspace-events", "Ex");
   const announcedMs = new Map<number, number>();
   const subscriber = new RedisClient(`redis://127.0.0.1:${port}`);
   await subscriber.subscribe("__keyevent@0__:expired", (key) => {
     announcedMs.set(Number(key), Date.now());
   });
-  await pipeline(port, keys, (index) => {
-    const rank = (index * STRIDE) % keys;
-    const time = `$4\r\nPXAT\r\n$13\r\n${timeOf(rank)}\r\n`;
-    return Buffer.from(
-      `*5\r\n$3\r\nSET\r\n$${`${rank}`.length}\r\n${rank}\r\n$5\r\nvalue\r\n${time}`,
-    );
-  });
-  const first = rankAt(Date.now());
+  const load = (_: unknown, lane: number) =>
+    pipeline(port, Math.ceil((keys - lane) / LANES), (index) => {
+      const rank = ((index * LANES + lane) * STRIDE) % keys;
+      const key = `$${`${rank}`.length}\r\n${rank}\r\n`;
+      const time = `$4\r\nPXAT\r\n$13\r\n${timeOf(rank)}\r\n`;
+      return Buffer.from(`*5\r\n$3\r\nSET\r\n${key}$5\r\nvalue\r\n${time}`, "latin1");
+    });
+  await Promise.all(Array.from({ length: LANES }, load));
+  await command(port, "CONFIG", "SET", "notify-keyspace-events", "Ex");
+  const first = rankAt(Date.now() + 1);
   const endMs = Date.now() + seconds * 1000;
   const ranks = Array.from({ length: rankAt(endMs) - first }, (_, index) => first + index);
   while (Date.now() < endMs + PATIENCE_MS && !ranks.every((rank) => announcedMs.has(rank)))

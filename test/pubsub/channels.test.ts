@@ -192,3 +192,21 @@ test("a message that matches thousands of patterns ends their subscriber before 
   expect(Number(count)).toBeLessThan(patterns.length);
   expect(lab.writer.server.context.statistics.outputBufferDisconnections).toBe(1);
 });
+
+test("a client subscribes to 10,000 channels, which all end with its connection", async () => {
+  const subscriber = await lab.connect(lab.writer, `SUBSCRIBE ${numbers(10_000).join(" ")}`);
+  await (await lab.connect(lab.other)).ask("PUBLISH 9999 m");
+  expect(await subscriber.pushes(1)).toEqual(["message 9999 m"]);
+  subscriber.connection.close();
+  await until("the end", () => !lab.other.server.context.keyEvents.peers!.hasListeners);
+});
+
+test("PUBSUB shows the subscriptions of all nodes, except to a cluster client", async () => {
+  for (const node of [lab.writer, lab.other, lab.other]) await lab.connect(node, "SUBSCRIBE c");
+  await lab.connect(lab.other, "SUBSCRIBE c d", "UNSUBSCRIBE c", "PSUBSCRIBE *");
+  const client = await lab.connect(lab.writer);
+  expect(await client.ask("PUBSUB NUMSUB c d")).toBe("c 3 d 1");
+  expect(await client.ask("PUBSUB CHANNELS")).toBe("c d");
+  expect(await client.ask("PUBSUB NUMPAT")).toBe("1");
+  expect(await client.ask("CLUSTER SLOTS", "PUBSUB NUMSUB c d")).toBe("c 1 d 0");
+});

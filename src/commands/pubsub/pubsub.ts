@@ -4,7 +4,7 @@ import { Glob } from "../../base/glob.ts";
 import { FLAG_PUBSUB } from "../../execution/command-table.ts";
 import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { PUBLISHED_BYTES_MAX } from "../../execution/pubsub/broker.ts";
+import { type BrokerPeers, PUBLISHED_BYTES_MAX } from "../../execution/pubsub/broker.ts";
 import type { ChannelKind, TopicKind } from "../../execution/pubsub/topics.ts";
 import { encodeReply, type ReplyWriter } from "../../resp/reply-writer.ts";
 import { LARGE_ARGUMENT_BYTES } from "../../resp/request.ts";
@@ -116,8 +116,20 @@ function publish(kind: ChannelKind): Handler {
   };
 }
 
+/** Returns the other nodes if the client takes this node for the whole cluster. A cluster client asks each node itself. */
+function shownPeers({ server, client }: CommandContext): BrokerPeers | undefined {
+  return server.cluster?.keys.isShownWhole(client) === true ? server.broker.peers : undefined;
+}
+
+function shownNames(context: CommandContext, kind: TopicKind): string[] {
+  const own = context.server.broker.topics.of(kind);
+  const others = [...(shownPeers(context)?.namesOf(kind) ?? [])];
+  return [...own.keys(), ...others.filter((name) => !own.has(name))];
+}
+
 function channels(kind: ChannelKind): Handler {
-  return ({ server, request, reply }) => {
+  return (context) => {
+    const { request, reply } = context;
     if (request.count > 3) {
       const word = echoed(request, 1, ECHOED_BYTES_MAX);
       reply.error(
@@ -126,7 +138,7 @@ function channels(kind: ChannelKind): Handler {
       return;
     }
     const glob = request.count === 3 ? new Glob(request.pieces(2)[0]!) : undefined;
-    const names = [...server.broker.topics.of(kind).keys()].filter(
+    const names = shownNames(context, kind).filter(
       (name) => glob?.matches(Buffer.from(name, "latin1"), 0, name.length) ?? true,
     );
     reply.array(names.length);
@@ -135,18 +147,20 @@ function channels(kind: ChannelKind): Handler {
 }
 
 function countSubscribers(kind: ChannelKind): Handler {
-  return ({ server, request, reply }) => {
+  return (context) => {
+    const { server, request, reply } = context;
+    const peers = shownPeers(context);
     reply.array(2 * (request.count - 2));
     for (let at = 2; at < request.count; at++) {
       const name = request.latin1(at);
       reply.bulkLatin1(name);
-      reply.integer(server.broker.topics.of(kind).get(name)?.listeners.length ?? 0);
+      reply.integer(server.broker.topics.countOf(kind, name) + (peers?.countOf(kind, name) ?? 0));
     }
   };
 }
 
-function countPatterns({ server, reply }: CommandContext): void {
-  reply.integer(server.broker.topics.of("pattern").size);
+function countPatterns(context: CommandContext): void {
+  context.reply.integer(shownNames(context, "pattern").length);
 }
 
 export const PUBSUB_HANDLERS: Handlers = {

@@ -37,8 +37,11 @@ export interface Publication {
 
 /** The other nodes of a cluster (routing/pubsub/message-mesh.ts). */
 export interface BrokerPeers {
-  /** Tells all nodes that a topic has got its first subscriber here, or has lost its last one. */
-  want(kind: TopicKind, name: string, isWanted: boolean): void;
+  /** Tells all nodes that a topic has gained or lost a subscriber here. */
+  want(kind: TopicKind, name: string, hasGained: boolean): void;
+  /** The topics of the other nodes, and the number of their subscribers there. */
+  namesOf(kind: TopicKind): Iterable<string>;
+  countOf(kind: TopicKind, name: string): number;
   /** Whether all nodes that answer know what this node wants. */
   readonly areInformed: boolean;
   /** Calls `done` once they know what it wants now. */
@@ -90,7 +93,8 @@ export class Broker {
     const { size } = names;
     if (names.add(name).size === size) return false;
     subscriber.bytes += name.length + SUBSCRIPTION_BYTES;
-    if (this.topics.add(kind, name, subscriber)) this.peers?.want(kind, name, true);
+    this.topics.add(kind, name, subscriber);
+    this.peers?.want(kind, name, true);
     return true;
   }
 
@@ -98,7 +102,8 @@ export class Broker {
   unsubscribe(subscriber: Subscriber, kind: TopicKind, name: string): boolean {
     if (!subscriber.names.of(kind).delete(name)) return false;
     subscriber.bytes -= name.length + SUBSCRIPTION_BYTES;
-    if (this.topics.remove(kind, name, subscriber)) this.peers?.want(kind, name, false);
+    this.topics.remove(kind, name, subscriber);
+    this.peers?.want(kind, name, false);
     return true;
   }
 

@@ -70,27 +70,27 @@ export class Topics<L> {
     return this.#mapOf(kind);
   }
 
-  /** Returns true if the topic is new. */
-  add(kind: TopicKind, name: string, listener: L): boolean {
+  countOf(kind: TopicKind, name: string): number {
+    return this.#mapOf(kind).get(name)?.listeners.length ?? 0;
+  }
+
+  add(kind: TopicKind, name: string, listener: L): void {
     const topics = this.#mapOf(kind);
     const known = topics.get(name);
     known?.add(listener);
-    if (known !== undefined) return false;
+    if (known !== undefined) return;
     const topic = new Topic(kind, name, listener);
     topics.set(name, topic);
     if (kind === "pattern") this.#addPattern(topic);
-    return true;
   }
 
-  /** Returns true if the topic has lost its last listener. */
-  remove(kind: TopicKind, name: string, listener: L): boolean {
+  remove(kind: TopicKind, name: string, listener: L): void {
     const topics = this.#mapOf(kind);
     const topic = topics.get(name);
     topic?.remove(listener);
-    if (topic === undefined || topic.listeners.length > 0) return false;
+    if (topic === undefined || topic.listeners.length > 0) return;
     topics.delete(name);
     if (kind === "pattern") this.#removePattern(topic);
-    return true;
   }
 
   /** Returns the topics that get a message to `channel`: the channel itself, and then patterns. */

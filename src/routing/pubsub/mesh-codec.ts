@@ -10,8 +10,9 @@
  *   13 + n     b  body
  *
  *   type      from the  number                   name     body
- *   want      listener  index in TOPIC_KINDS     topic
- *   unwant    listener  index in TOPIC_KINDS     topic
+ *   channel   listener  its subscribers, or 0    channel
+ *   pattern   listener  its subscribers, or 0    pattern
+ *   shard     listener  its subscribers, or 0    channel
  *   sync      listener
  *   synced    source
  *   message   source    index in TOPIC_KINDS     channel  payload
@@ -29,8 +30,9 @@ import { copyBytes } from "../../base/bytes.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 
 const ENTRY_TYPES = [
-  "want",
-  "unwant",
+  "channel",
+  "pattern",
+  "shard",
   "sync",
   "synced",
   "message",

@@ -2,7 +2,7 @@
 import type { Link } from "../../cluster/transport/transport.ts";
 import type { Broker, Publication } from "../../execution/pubsub/broker.ts";
 import type { KeyEvents } from "../../execution/pubsub/key-events.ts";
-import { TOPIC_KINDS, TopicNames, Topics } from "../../execution/pubsub/topics.ts";
+import { TOPIC_KINDS, type TopicKind, Topics } from "../../execution/pubsub/topics.ts";
 import type { Tracking } from "../../execution/pubsub/tracking.ts";
 import type { MeshEntry } from "./mesh-codec.ts";
 import type { MeshSender } from "./mesh-sender.ts";
@@ -15,7 +15,12 @@ export interface MeshUsers {
 
 class Listener {
   readonly sender: MeshSender;
-  readonly names = new TopicNames();
+  /** The number of the node's subscribers, by topic. */
+  readonly counts: Readonly<Record<TopicKind, Map<string, number>>> = {
+    channel: new Map(),
+    pattern: new Map(),
+    shard: new Map(),
+  };
   /** Number of the last message that the node was sent. It gets a message once, however many of its topics match. */
   lastMessage = 0;
   /** The node's notify-keyspace-events. */
@@ -42,6 +47,15 @@ export class MeshListeners {
     return !this.#wanted.isEmpty;
   }
 
+  namesOf(kind: TopicKind): Iterable<string> {
+    return this.#wanted.of(kind).keys();
+  }
+
+  countOf(kind: TopicKind, name: string): number {
+    const listeners = this.#wanted.of(kind).get(name)?.listeners ?? [];
+    return listeners.reduce((sum, { counts }) => sum + counts[kind].get(name)!, 0);
+  }
+
   senderOf(link: Link): MeshSender | undefined {
     return this.#listeners.get(link)?.sender;
   }
@@ -56,7 +70,7 @@ export class MeshListeners {
     this.#listeners.delete(link);
     listener.sender.clear();
     for (const kind of TOPIC_KINDS)
-      for (const name of listener.names.of(kind)) this.#wanted.remove(kind, name, listener);
+      for (const name of listener.counts[kind].keys()) this.#wanted.remove(kind, name, listener);
     if (listener.readerId !== undefined) this.#users.tracking.removeNode(listener.readerId);
     if (listener.eventBits !== 0) this.#uniteEvents();
   }
@@ -82,18 +96,14 @@ export class MeshListeners {
     const listener = this.#listeners.get(link);
     if (listener === undefined) return;
     const { tracking } = this.#users;
-    const kind = TOPIC_KINDS[number] ?? "channel";
     switch (type) {
       case "sync":
         listener.sender.add("synced", 0);
         break;
-      case "want":
-        listener.names.of(kind).add(name);
-        this.#wanted.add(kind, name, listener);
-        break;
-      case "unwant":
-        listener.names.of(kind).delete(name);
-        this.#wanted.remove(kind, name, listener);
+      case "channel":
+      case "pattern":
+      case "shard":
+        this.#setCount(listener, type, name, number);
         break;
       case "events":
         listener.eventBits = number;
@@ -112,6 +122,16 @@ export class MeshListeners {
         break;
       default:
         link.close("an entry that only a source sends");
+    }
+  }
+
+  #setCount(listener: Listener, kind: TopicKind, name: string, count: number): void {
+    if (count > 0) {
+      listener.counts[kind].set(name, count);
+      this.#wanted.add(kind, name, listener);
+    } else {
+      listener.counts[kind].delete(name);
+      this.#wanted.remove(kind, name, listener);
     }
   }
 

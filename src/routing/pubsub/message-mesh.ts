@@ -1,7 +1,7 @@
 /**
  * Carries messages between the nodes of a cluster, and only to those that have subscribers for them.
  *
- *     listener ── want, unwant, sync ──► source          over the listener's outgoing link
+ *     listener ─── its topics, sync ───► source          over the listener's outgoing link
  *              ◄───── message, synced ──┘
  *
  * Key events and the invalidations of tracking take the same way (mesh-codec.ts has all entries).
@@ -66,12 +66,20 @@ export class MessageMesh
     port.serve(this);
   }
 
-  want(kind: TopicKind, name: string, isWanted: boolean): void {
-    const number = TOPIC_KINDS.indexOf(kind);
+  want(kind: TopicKind, name: string, hasGained: boolean): void {
+    const count = this.#parts.broker.topics.countOf(kind, name);
     for (const source of this.#sources.values()) {
-      if (isWanted) this.#wish(source, "want", number, name);
-      else source.add("unwant", number, name);
+      if (hasGained) this.#wish(source, kind, count, name);
+      else source.add(kind, count, name);
     }
+  }
+
+  namesOf(kind: TopicKind): Iterable<string> {
+    return this.#listeners.namesOf(kind);
+  }
+
+  countOf(kind: TopicKind, name: string): number {
+    return this.#listeners.countOf(kind, name);
   }
 
   get areInformed(): boolean {
@@ -228,8 +236,9 @@ export class MessageMesh
       const source = new MeshSender(link, this);
       this.#sources.set(link.peer, source);
       this.#rounds.add(source);
-      for (const [number, kind] of TOPIC_KINDS.entries())
-        for (const name of broker.topics.of(kind).keys()) this.#wish(source, "want", number, name);
+      for (const kind of TOPIC_KINDS)
+        for (const { name, listeners } of broker.topics.of(kind).values())
+          this.#wish(source, kind, listeners.length, name);
       for (const prefix of tracking.prefixes.keys()) this.#wish(source, "prefix", 1, prefix);
       if (events.ownBits !== 0) this.#wish(source, "events", events.ownBits, "");
       this.#distrust(source);
