@@ -2,7 +2,7 @@
  * Collections of any size, each part on a server of its own:
  *
  *   commands    commands on all members of large collections, beside the peer
- *   members     one set larger than the memory for it: loaded, read from a cold disk, combined, deleted
+ *   members     one set larger than the memory for it: built, added to, read from a cold disk, copied, deleted
  *   gigabytes   one list larger than a table may be: loaded, read from a cold disk, half of it popped, overwritten
  */
 import { readdirSync } from "node:fs";
@@ -35,6 +35,8 @@ export interface AnySizeOptions extends Omit<ContenderOptions, "rounds" | "secon
 const MIB = 1 << 20;
 const WAIT_MS_MAX = 50;
 const BATCH = 1000;
+/** The largest set is the union of sets of this size: that is faster than adding all its members. */
+const PART_MEMBERS = 10_000;
 const ITEM_BYTES = 1000;
 const PIPELINE = 64;
 const COLD_READS = 20_480;
@@ -79,6 +81,8 @@ class Run {
     // A load slows all writers down to the pace of merges, so the other client only reads then.
     const watched = await watch(this.#server, what, isCommand ? "INCR other" : "GET other", work);
     this.rows.push({ ...watched, isCommand, tableBytes: this.tableBytes });
+    const figures = `${watched.seconds.toFixed(1)} s, wait ${watched.waitMs.toFixed(0)} ms`;
+    this.#progress.show(`${this.#server.name}: ${what}: ${figures}`, true);
     this.#progress.done();
   }
 
@@ -183,15 +187,25 @@ async function commands(run: Run, { members: all }: AnySizeOptions): Promise<voi
 
 async function members(run: Run, options: AnySizeOptions): Promise<void> {
   const count = 10 * options.members;
-  await run.load("SADD set", count, (index) => [member(index)]);
+  const keys = Array.from({ length: Math.ceil(count / PART_MEMBERS) }, (_, part) => `part:${part}`);
+  const wordsOf = (batch: number) => [
+    "SADD",
+    keys[Math.floor((batch * BATCH) / PART_MEMBERS)]!,
+    ...Array.from({ length: BATCH }, (_, at) => member(batch * BATCH + at)),
+  ];
+  await run.repeat(`SADD to ${keys.length} sets`, count / BATCH, wordsOf, `:${BATCH}`);
+  const names = keys.map((key) => Buffer.from(key));
+  await run.command("SUNIONSTORE set", `:${count}\r\n`, ...names);
+  await run.command("UNLINK", `:${keys.length}`, ...names);
+  await run.load("SADD set", count / 50, (index) => [member(count + index)]);
   await run.readCold(count, (index) => ({
     words: ["SISMEMBER", "set", member(index)],
     reply: ":1\r\n",
   }));
   await run.command("SPOP set 100", "*100\r\n");
-  await run.command("SUNIONSTORE union set", `:${count - 100}\r\n`);
+  await run.command("COPY set copy", ":1");
   await run.command("DEL set", ":1");
-  await run.command("PEXPIRE union 100", ":1");
+  await run.command("PEXPIRE copy 100", ":1");
   await run.awaitSpace(0);
 }
 

@@ -5,7 +5,7 @@
  *        0     1  type        RecordType
  *        1     1  flags       RecordFlag bits
  *        2     2  slot        0 … 1023; higher in other databases (database.ts)
- *        4     4  order hash  of the user key (order-hash.ts)
+ *        4     4  order hash  of the user key (order-hash.ts), or of its group of parts (part-groups.ts)
  *        8     4  value length in bytes
  *       12     2  key length in bytes (the user key)
  *       14     2  sub-key length in bytes (0 for the record of the key itself)
@@ -20,7 +20,7 @@
  * below its own (CHUNKED) or below its sequence (VALUE, TOMBSTONE). A value that came with its slot from another replica
  * set has the version that it had there behind these two, u48 LE.
  * A collection is one PACKED record, whose value is a page (store/collections/page.ts), or a PAGED record (store/collections/root.ts)
- * beside CHUNK records, which are its pages: they are hidden as those of a CHUNKED record are.
+ * beside CHUNK records, which are its pages: it hides all other versions below its sequence.
  * The value of a RANGE_DELETION is (first slot u16, end slot u16): it hides all lower sequences in [first, end).
  * SLOT_MOVES is the state of all slots that are on the move (store/slot-moves.ts): key "", sub-key SLOT_MOVES_SUB_KEY,
  * so that logs, tables and checkpoints keep it as they keep everything, and no lookup of a client meets it.

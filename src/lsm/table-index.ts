@@ -8,7 +8,7 @@
  *
  * Hot: locate.
  */
-import { compareBytes } from "../base/bytes.ts";
+import { compareBytes, copyBytes, equalBytes } from "../base/bytes.ts";
 import { CorruptionError } from "../base/errors.ts";
 import { BLOCK_TRAILER_BYTES } from "./block.ts";
 import { type KeyQuery, prefixOf, slotOfPosition } from "./order-key.ts";
@@ -224,28 +224,30 @@ export class TableIndex {
   /** Whether the tie's key is that of the one before. REQUIRES: #tieOffsets are those of the section. */
   #sharesKey(section: Uint8Array, tie: number): boolean {
     if (tie === 0) return false;
-    const [before, at] = [this.#tieOffsets[tie - 1]!, this.#tieOffsets[tie]!];
-    const keyOf = (offset: number) => {
-      const start = offset + TIE_HEADER_BYTES;
-      return section.subarray(start, start + section[offset + 8]! + section[offset + 9]! * 256);
-    };
-    return Buffer.compare(keyOf(before), keyOf(at)) === 0;
+    const before = this.#tieOffsets[tie - 1]!;
+    const at = this.#tieOffsets[tie]!;
+    // Without views: each block of a large collection is a tie, and the event loop opens all tables of a merge at once.
+    if (!equalBytes(section, before + 8, section, at + 8, 2)) return false;
+    const keyBytes = section[at + 8]! + section[at + 9]! * 256;
+    return equalBytes(section, before + TIE_HEADER_BYTES, section, at + TIE_HEADER_BYTES, keyBytes);
   }
 
   /** Copies the entries; #tieOffsets are those of the copies then. */
   #holdTies(section: Uint8Array): void {
     const view = new DataView(section.buffer, section.byteOffset, section.length);
-    const shared = Array.from(this.#tieBlocks, (_, tie) => this.#sharesKey(section, tie));
+    const shared = new Uint8Array(this.#tieBlocks.length);
+    for (let tie = 1; tie < shared.length; tie++)
+      if (this.#sharesKey(section, tie)) shared[tie] = 1;
     let end = 0;
     let keyAt = 0;
     for (let tie = 0; tie < shared.length; tie++) {
       const from = this.#tieOffsets[tie]!;
       const keyBytes = view.getUint16(from + 8, true);
       const subKeyBytes = view.getUint16(from + 10, true);
-      const key = section.subarray(from + TIE_HEADER_BYTES, from + TIE_HEADER_BYTES + keyBytes);
+      const subKeyAt = from + TIE_HEADER_BYTES + keyBytes;
       if (!shared[tie]) {
         keyAt = end;
-        this.#tieBytes.set(key, keyAt);
+        copyBytes(section, from + TIE_HEADER_BYTES, subKeyAt, this.#tieBytes, keyAt);
         end += keyBytes;
       }
       this.#tieOffsets[tie] = end;
@@ -253,8 +255,7 @@ export class TableIndex {
       this.#tieView.setUint32(end + 4, keyAt, true);
       this.#tieView.setUint16(end + 8, keyBytes, true);
       this.#tieView.setUint16(end + 10, subKeyBytes, true);
-      const subKeyAt = from + TIE_HEADER_BYTES + keyBytes;
-      this.#tieBytes.set(section.subarray(subKeyAt, subKeyAt + subKeyBytes), end + HELD_TIE_BYTES);
+      copyBytes(section, subKeyAt, subKeyAt + subKeyBytes, this.#tieBytes, end + HELD_TIE_BYTES);
       end += HELD_TIE_BYTES + subKeyBytes;
     }
   }

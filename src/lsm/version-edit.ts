@@ -6,7 +6,7 @@
  *
  * Invariants of a state:
  * - level 0: newest first by maxSequence; tables of one flush do not overlap, tables of two flushes may;
- * - level ≥ 1: ordered by position, and no two tables share a position (all records of one key in one table);
+ * - level ≥ 1: ordered by position, and no two tables share a position (a key has several only by its far parts);
  * - a record in level n is newer than every record of the same key in level n + 1;
  * - range deletions are committed ones only, ascending by sequence.
  */

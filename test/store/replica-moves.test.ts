@@ -1,10 +1,21 @@
 /** Large values that are moved over several turns, while the node is a replica or stops being the writer. */
+
 import { expect, test } from "bun:test";
 import { ByteBudget } from "../../src/base/byte-budget.ts";
 import { PREPARING, UnitWork } from "../../src/store/interrupt.ts";
+import type { Job } from "../../src/store/large/job.ts";
 import { ReplicatedStore } from "../../src/store/replicated-store.ts";
 import type { Store } from "../../src/store/store.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";
+import {
+  CALLER,
+  COUNT,
+  expectList,
+  KEY as LIST_KEY,
+  openList,
+  runCommand,
+  storeList,
+} from "./large/large-support.ts";
 import { memoryStoreOptions } from "./memory-store.ts";
 
 const MIB = 1024 * 1024;
@@ -132,4 +143,34 @@ test("a large value that is on its way into the log of a store that is closed is
   await Promise.race([isStaged, Bun.sleep(200)]);
   for (let turn = 0; turn < 5; turn++) await store.nextTurn();
   expect(failure).toBeUndefined();
+});
+
+test("a replica shows a staged list from its root on, and a job there reads one version of it", async () => {
+  const writer = await openWriter();
+  const replica = await open();
+  const { store } = replica;
+  await storeList(writer.store, "a");
+  await storeList(writer.store, "b", async () => {
+    await ship(writer, replica);
+    await expectList(store, "a");
+  });
+  function* steps(job: Job) {
+    let tags = "";
+    for (const index of [0, COUNT - 1]) {
+      yield () => {
+        const list = openList(store);
+        list.show(index);
+        tags += String.fromCharCode(list.bytes[list.from]!);
+      };
+      if (job.isInTurns) yield ship(writer, replica);
+    }
+    return tags;
+  }
+  await runCommand(store, () => {
+    expect(store.jobs.run({ sources: [LIST_KEY], size: COUNT, steps }, CALLER)).toBe("bb");
+  });
+  await expectList(store, "b");
+  expect(failure).toBeUndefined();
+  await writer.close();
+  await replica.close();
 });

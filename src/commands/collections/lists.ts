@@ -1,6 +1,5 @@
 /** Lists, without the blocking commands (https://redis.io/docs/latest/commands/?group=list). */
 
-import { equalBytes } from "../../base/bytes.ts";
 import {
   integerArgument,
   isWord,
@@ -12,7 +11,8 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { List } from "../../store/collections/list.ts";
 import { countLookup } from "../strings/strings.ts";
 import { collectionKeysFit, countToPop, reselect, selectCollection } from "./collections.ts";
-import { keepOnly } from "./large-changes.ts";
+import { keepOnly, popVeryMany } from "./large-changes.ts";
+import { findInList, removeFromList } from "./list-search.ts";
 import { replyRange } from "./long-replies.ts";
 import { replyElements } from "./page-replies.ts";
 
@@ -62,9 +62,16 @@ const push =
   };
 
 /** Removes up to `count` elements from one end of the list, and replies them as an array. */
-export const popMany = (context: CommandContext, list: List, end: End, count: number): void => {
+export const popMany = (
+  context: CommandContext,
+  list: List,
+  end: End,
+  count: number,
+  keyIndex = 1,
+): void => {
   const taken = Math.min(count, list.count);
   context.reply.array(taken);
+  if (popVeryMany(context, keyIndex, taken, end === "right")) return;
   for (let i = 0; i < taken; i++)
     replyElement(context, list, end === "left" ? i : list.count - 1 - i);
   if (taken === 0) return;
@@ -186,21 +193,6 @@ const lset = (context: CommandContext): void => {
   reply.ok();
 };
 
-/** Returns whether the element at `position` equals argument `index`. */
-const isElement = (
-  { request }: CommandContext,
-  list: List,
-  position: number,
-  index: number,
-): boolean => {
-  list.show(position);
-  const length = request.ends[index]! - request.starts[index]!;
-  return (
-    list.to - list.from === length &&
-    equalBytes(list.bytes, list.from, request.bytes, request.starts[index]!, length)
-  );
-};
-
 const linsert = (context: CommandContext): void => {
   const { request, reply } = context;
   const isAfter = isWord(request, 2, "after");
@@ -210,9 +202,13 @@ const linsert = (context: CommandContext): void => {
   }
   const list = listOf(context);
   if (list === undefined) return;
-  let position = 0;
-  while (position < list.count && !isElement(context, list, position, 3)) position++;
-  if (position === list.count) {
+  const [position] = findInList(context, list, {
+    argument: 3,
+    rank: 1,
+    countMax: 1,
+    length: list.count,
+  });
+  if (position === undefined) {
     reply.integer(list.exists ? -1 : 0);
     return;
   }
@@ -230,17 +226,13 @@ const lrem = (context: CommandContext): void => {
   }
   const list = listOf(context);
   if (list === undefined) return;
-  const most = count === 0 ? list.count : Math.abs(count);
-  let removed = 0;
-  for (let position = 0; position < list.count && removed < most; ) {
-    const at = count < 0 ? list.count - 1 - position : position;
-    if (isElement(context, list, at, 3)) {
-      list.remove(at, 1);
-      removed++;
-    } else position++;
-  }
-  if (removed > 0) list.save();
-  reply.integer(removed);
+  const query = {
+    argument: 3,
+    rank: count < 0 ? -1 : 1,
+    countMax: Math.abs(count) || list.count,
+    length: list.count,
+  };
+  reply.integer(removeFromList(context, list, query));
 };
 
 interface Search {
@@ -286,11 +278,7 @@ const lpos = (context: CommandContext): void => {
   const { rank, count, lengthMax } = search;
   const steps = lengthMax === 0 ? list.count : Math.min(lengthMax, list.count);
   const most = count === undefined ? 1 : count === 0 ? list.count : count;
-  const found: number[] = [];
-  for (let step = 0, matches = 0; step < steps && found.length < most; step++) {
-    const position = rank > 0 ? step : list.count - 1 - step;
-    if (isElement(context, list, position, 2) && ++matches >= Math.abs(rank)) found.push(position);
-  }
+  const found = findInList(context, list, { argument: 2, rank, countMax: most, length: steps });
   if (count !== undefined) {
     reply.array(found.length);
     for (const position of found) reply.integer(position);
@@ -383,7 +371,7 @@ export const popFromFirst = (context: CommandContext, pop: ManyPop, end: End): b
     if (!list.exists) continue;
     reply.array(2);
     reply.bulk(request.bytes, request.starts[index]!, request.ends[index]!);
-    popMany(context, list, end, pop.count);
+    popMany(context, list, end, pop.count, index);
     return true;
   }
   return false;

@@ -2,13 +2,16 @@
  * Runs the job of a command (store/large/jobs.ts), and makes replies of very many elements. These are encoded some at a time into
  * memory of the budget for large values.
  */
+
 import { SlabWriter } from "../../base/slab-pool.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
+import { bulkOf, ELEMENT_BYTES } from "../../store/large/copy.ts";
 import type { Job, Outlet, Steps } from "../../store/large/job.ts";
 import { type JobPlan, LONG_ELEMENTS } from "../../store/large/jobs.ts";
 
 const STEP_BYTES = 128 * 1024;
+const BULKY_BYTES = 4 << 20;
 
 /** Returns a copy of the key at argument `index`: a job outlives the bytes of its request. */
 export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
@@ -81,11 +84,22 @@ interface Range<T> {
 }
 
 /** Replies elements [from, to) of `elements`, the collection of the key at argument 1. */
-export function replyRange<T>(context: CommandContext, elements: T, range: Range<T>): void {
+export function replyRange<T extends { readonly count: number }>(
+  context: CommandContext,
+  elements: T,
+  range: Range<T>,
+): void {
   const { reply } = context;
   const { from, to, write } = range;
-  if (to - from >= LONG_ELEMENTS) replyLongRange(context, range);
+  if (to - from >= LONG_ELEMENTS || isBulky(context, (to - from) / elements.count))
+    replyLongRange(context, range);
   else for (let index = from; index < to; index++) write(reply, elements, index);
+}
+
+/** Whether that share of the collection at argument 1 has megabytes, however few its elements are. */
+function isBulky({ store, request }: CommandContext, share: number): boolean {
+  store.select(request.bytes, request.starts[1]!, request.ends[1]!);
+  return store.findAny() && bulkOf(store.found) * ELEMENT_BYTES * share >= BULKY_BYTES;
 }
 
 function replyLongRange<T>(context: CommandContext, range: Range<T>): void {
@@ -106,5 +120,7 @@ function replyLongRange<T>(context: CommandContext, range: Range<T>): void {
     yield* job.each({ from, to, open, visit }, long);
     return long;
   }
-  runJob(context, { sources: [key], size: to - from, steps }).appendTo(context.reply);
+  runJob(context, { sources: [key], size: LONG_ELEMENTS + to - from, steps }).appendTo(
+    context.reply,
+  );
 }

@@ -10,7 +10,7 @@ import { NamedBuilder } from "../../store/large/builders.ts";
 import { ELEMENT_BYTES } from "../../store/large/copy.ts";
 import { DistinctNames, type ScoreMerge } from "../../store/large/distinct-names.ts";
 import { type ElementSink, JobElement, KeptElement, Relay } from "../../store/large/element.ts";
-import type { Job, Outlet, Steps } from "../../store/large/job.ts";
+import { type Job, NO_OUTLET, type Steps } from "../../store/large/job.ts";
 import {
   type JobSource,
   openSource,
@@ -29,13 +29,6 @@ export interface Combination {
   readonly weights: readonly number[];
   readonly aggregate: ScoreMerge;
 }
-
-const NOWHERE: Outlet = {
-  isFull: false,
-  *flush() {
-    yield;
-  },
-};
 
 /** Returns the index of the input whose members are looked up in the others. */
 function leadOf({ operation, inputs }: Combination): number {
@@ -164,7 +157,7 @@ export function countIntersection(
   combination: Combination,
   limit: number,
 ) {
-  const sink = new Relay(NOWHERE, () => undefined);
+  const sink = new Relay(NO_OUTLET, () => undefined);
   const steps = (job: Job) => probe(job, combination, sink, limit || Infinity);
   context.reply.integer(runCombination(context, combination, steps));
 }

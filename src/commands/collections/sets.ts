@@ -15,6 +15,7 @@ import {
   selectCollection,
   visitRandom,
 } from "./collections.ts";
+import { popVeryManyAtRandom } from "./large-changes.ts";
 import { replyRange } from "./long-replies.ts";
 import { replyElements } from "./page-replies.ts";
 import { randomNumbers } from "./random.ts";
@@ -159,8 +160,9 @@ const spop = (context: CommandContext): void => {
   }
   const taken = Math.min(count, set.count);
   const random = randomNumbers(context);
+  if (isCounted) reply.set(taken);
+  if (popVeryManyAtRandom(context, taken, random)) return;
   if (isCounted && taken === set.count) {
-    reply.set(taken);
     for (let index = 0; index < taken; index++) {
       set.show(index);
       reply.bulk(set.bytes, set.from, set.to);
@@ -169,7 +171,6 @@ const spop = (context: CommandContext): void => {
     context.store.remove();
     return;
   }
-  if (isCounted) reply.set(taken);
   for (let i = 0; i < taken; i++) {
     set.pick(random);
     reply.bulk(set.bytes, set.from, set.to);

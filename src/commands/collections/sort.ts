@@ -6,6 +6,7 @@
 import { integerAt } from "../../base/integer.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
 import { PageContent } from "../../store/collections/page.ts";
 import { CommandError } from "../../store/interrupt.ts";
 import { ListBuilder } from "../../store/large/builders.ts";
@@ -54,6 +55,7 @@ interface Sorting {
   readonly store: Store;
   readonly source: JobSource;
   readonly options: Options;
+  readonly isInScript: boolean;
 }
 
 /** Takes the values of the result; undefined stands for one that GET has not found. */
@@ -236,8 +238,8 @@ const chosen = (job: Job, sorting: Sorting, sink: ElementSink): Steps => {
   if (options.by === undefined || options.by.includes(STAR))
     return sorted(job, sorting, { from, to }, sink);
   const isSet = source.content === PageContent.SET;
-  if (isSet && options.target !== 0) {
-    // A set has no order of its own, and what is stored must not depend on chance.
+  if (isSet && (options.target !== 0 || sorting.isInScript)) {
+    // A set has no order of its own, and what is stored, or a script sees, must not depend on chance.
     const alphabetic = { ...options, by: undefined, isAlphabetic: true };
     return sorted(job, { ...sorting, options: alphabetic }, { from, to }, sink);
   }
@@ -283,7 +285,7 @@ const run = (context: CommandContext, options: Options): void => {
   const { store, reply } = context;
   const { protocol } = reply;
   const source = sourceAt(context, 1, CONTENTS);
-  const sorting = { store, source, options };
+  const sorting = { store, source, options, isInScript: context.client.transaction === IN_SCRIPT };
   const patterns = [options.by ?? NO_BYTES, ...options.get].filter((each) => each.includes(STAR));
   const plan = {
     sources: [source.key],

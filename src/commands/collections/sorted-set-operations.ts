@@ -15,9 +15,10 @@ import { orderByScore } from "../../store/large/builders.ts";
 import { type JobElement, Relay } from "../../store/large/element.ts";
 import { ElementSorter } from "../../store/large/element-sorter.ts";
 import type { Job } from "../../store/large/job.ts";
-import { collectionKeysFit, doubleArgument, formatDouble } from "./collections.ts";
+import { collectionKeysFit, doubleArgument } from "./collections.ts";
 import { sourceAt } from "./job-sources.ts";
 import { LongReply } from "./long-replies.ts";
+import { replyScore } from "./scores.ts";
 import {
   type Combination,
   combine,
@@ -137,7 +138,7 @@ const replyCombination = (
     const write = ({ bytes, from, to, order }: JobElement): void => {
       if (withScores && protocol === 3) long.writer.array(2);
       long.writer.bulk(bytes, from, to);
-      if (withScores) long.writer.double(formatDouble(order));
+      if (withScores) replyScore(long.writer, order);
       long.count++;
     };
     yield* byScore.drain(new Relay(long, write));

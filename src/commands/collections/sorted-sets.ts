@@ -18,7 +18,7 @@ import {
   reselect,
   selectCollection,
 } from "./collections.ts";
-import { removeMany, storeRange } from "./large-changes.ts";
+import { popVeryMany, removeMany, storeRange } from "./large-changes.ts";
 import { type ManyPop, manyPopArguments } from "./lists.ts";
 import { replyRange } from "./long-replies.ts";
 import { replyElements } from "./page-replies.ts";
@@ -314,6 +314,19 @@ const removePopped = (set: SortedSet, isMax: boolean, taken: number): void => {
   set.save();
 };
 
+const popCounted = (
+  context: CommandContext,
+  set: SortedSet,
+  isMax: boolean,
+  taken: number,
+): void => {
+  const { reply } = context;
+  beginRanks(context, taken, true);
+  if (popVeryMany(context, 1, taken, isMax, reply.protocol === 3)) return;
+  for (const each of poppedRanks(set, isMax, taken)) writeRank(reply, set, each, true);
+  removePopped(set, isMax, taken);
+};
+
 const pop =
   (isMax: boolean): Handler =>
   (context) => {
@@ -331,15 +344,15 @@ const pop =
     const set = sortedSetOf(context);
     if (set === undefined) return;
     const taken = Math.min(wanted, set.count);
-    if (taken === 0) reply.array(0);
-    else if (isCounted) replyRanks(context, set, poppedRanks(set, isMax, taken), true);
-    else {
-      // Without a count, the reply is flat in RESP3, too.
-      set.show(isMax ? set.count - 1 : 0);
-      reply.array(2);
-      reply.bulk(set.bytes, set.from, set.to);
-      replyScore(reply, set.score);
+    if (isCounted || taken === 0) {
+      popCounted(context, set, isMax, taken);
+      return;
     }
+    // Without a count, the reply is flat in RESP3, too.
+    set.show(isMax ? set.count - 1 : 0);
+    reply.array(2);
+    reply.bulk(set.bytes, set.from, set.to);
+    replyScore(reply, set.score);
     removePopped(set, isMax, taken);
   };
 
@@ -358,6 +371,7 @@ export const popFromFirstSortedSet = (
     reply.array(2);
     reply.bulk(request.bytes, request.starts[index]!, request.ends[index]!);
     reply.array(taken);
+    if (popVeryMany(context, index, taken, isMax, true)) return true;
     for (const each of poppedRanks(set, isMax, taken)) {
       set.show(each);
       reply.array(2);

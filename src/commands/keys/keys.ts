@@ -5,10 +5,12 @@
  */
 
 import { equalBytes } from "../../base/bytes.ts";
+import { RecordType } from "../../base/record.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { CommandError } from "../../store/interrupt.ts";
-import { copyCollection } from "../collections/large-changes.ts";
+import { copyPlan } from "../../store/large/copy.ts";
+import { keyAt, runJob } from "../collections/long-replies.ts";
 import { findAnyForRead } from "../strings/strings.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
@@ -55,6 +57,20 @@ const isSameKey = ({ request }: CommandContext, one: number, other: number): boo
   const length = ends[one]! - starts[one]!;
   if (ends[other]! - starts[other]! !== length) return false;
   return equalBytes(bytes, starts[one]!, bytes, starts[other]!, length);
+};
+
+/** Copies the found collection, the key at argument 1, with its expiry to the key at argument `index` in a key space. */
+const copyCollection = (context: CommandContext, index: number, targetSpace: number): void => {
+  const { store } = context;
+  const { type, expiry } = store.found;
+  const target = keyAt(context, index);
+  if (type !== RecordType.PAGED) {
+    store.copyPacked(target, targetSpace);
+    return;
+  }
+  runJob(context, { ...copyPlan(store.found, keyAt(context, 1), target), targetSpace }).save(
+    expiry,
+  );
 };
 
 /**

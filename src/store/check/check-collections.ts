@@ -5,7 +5,9 @@
  * Parts come in any order, so each version has a tally until its root and all its parts have been seen. A tally keeps sums of the
  * hashed pages, and an outline of each ordered one.
  */
+
 import { orderHash } from "../../base/order-hash.ts";
+import { groupOffsetAt, MARKER_NUMBER } from "../../base/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
 import { hasSlot, type SlotRange } from "../../base/slot-ranges.ts";
 import type { RecordView } from "../../lsm/order-key.ts";
@@ -31,8 +33,6 @@ import type { Findings } from "./findings.ts";
 /** Keys of different pages are compared by so many bytes. */
 const PREFIX_BYTES = 24;
 const FREE_BYTES = 4;
-/** The part with this number marks a version that is being staged. */
-const MARKER = 0xffffffff;
 const SHOWN_KEY_BYTES = 80;
 
 interface Entry {
@@ -67,6 +67,12 @@ class Tally {
   root: Root | undefined = undefined;
   key = "";
   parts = 0;
+  /** The order hash of the root. */
+  hash = -1;
+  /** Far parts at the key's own position. Each counts unless its group has it, too (base/part-groups.ts). */
+  readonly #ungrouped = new Map<number, RecordView>();
+  /** Far parts whose groups come before the root. */
+  readonly #early = new Set<number>();
   readonly stream = new StreamTally();
   #problem: string | undefined = undefined;
   #names = 0;
@@ -78,7 +84,19 @@ class Tally {
   #isAscending = true;
   readonly #ordered = new Map<number, Leaf | Entry[]>();
 
+  addFarPart(number: number, record: RecordView): void {
+    if (record.hash !== this.hash) {
+      if (this.root === undefined) this.#early.add(number);
+      this.#ungrouped.delete(number);
+      this.addPart(number, record);
+    } else if (!this.#early.has(number)) {
+      const bytes = Buffer.from(record.bytes.subarray(record.valueStart, record.valueEnd));
+      this.#ungrouped.set(number, { ...record, bytes, valueStart: 0, valueEnd: bytes.length });
+    }
+  }
+
   addPart(number: number, { bytes, valueStart, valueEnd }: RecordView): void {
+    if (valueStart === valueEnd) return;
     this.parts++;
     this.stream.addPart(number, bytes.subarray(valueStart, valueEnd));
     if (number >= STRINGS_BASE || this.root?.content === PageContent.STREAM) return;
@@ -166,6 +184,7 @@ class Tally {
   /** Returns what is wrong with the collection. It may be called once. */
   finish(root: Root): string | undefined {
     const { content, count, first, last } = root;
+    for (const [number, record] of this.#ungrouped) this.addPart(number, record);
     if (this.parts !== partCount(root)) return `${this.parts} pages instead of ${partCount(root)}`;
     if (content === PageContent.STREAM) return this.stream.problem;
     if (this.#problem !== undefined) return this.#problem;
@@ -205,7 +224,7 @@ export class CollectionsCheck {
     if (record.slot !== this.#slot) this.#endSlot();
     this.#slot = record.slot;
     if (type === RecordType.PAGED) this.#addRoot(record);
-    else if (type === RecordType.CHUNK && valueStart < valueEnd) this.#addPart(record);
+    else if (type === RecordType.CHUNK) this.#addPart(record);
     else if (type === RecordType.SLOT_MOVES) {
       const moves = this.#findings.attempt(() =>
         decodeSlotMoves(bytes.subarray(valueStart, valueEnd), this.#directory),
@@ -222,10 +241,11 @@ export class CollectionsCheck {
     return tally;
   }
 
-  #addRoot({ bytes, keyStart, keyEnd, valueStart, valueEnd }: RecordView): void {
+  #addRoot({ bytes, keyStart, keyEnd, valueStart, valueEnd, hash }: RecordView): void {
     const root = decodeRoot(bytes, valueStart);
     const tally = this.#tallyOf(root.version);
     tally.root = root;
+    tally.hash = hash;
     if (root.content === PageContent.STREAM)
       tally.stream.addRoot(bytes.subarray(valueStart, valueEnd));
     tally.key = bufferOf(bytes, keyStart, keyEnd).toString("utf8", 0, SHOWN_KEY_BYTES);
@@ -236,9 +256,10 @@ export class CollectionsCheck {
     const subKey = bufferOf(record.bytes, record.subKeyStart, record.subKeyEnd);
     if (subKey.length !== CHUNK_SUB_KEY_BYTES) return;
     const number = subKey.readUInt32BE(VERSION_BYTES);
-    if (number === MARKER) return;
+    if (number === MARKER_NUMBER) return;
     const tally = this.#tallyOf(subKey.readUIntBE(0, VERSION_BYTES));
-    tally.addPart(number, record);
+    if (groupOffsetAt(subKey, 0, subKey.length) === 0) tally.addPart(number, record);
+    else tally.addFarPart(number, record);
     const { root } = tally;
     if (root !== undefined && tally.parts === partCount(root)) this.#finish(tally, root);
   }

@@ -13,7 +13,7 @@ import { areFew, DistinctNames, type ScoreMerge } from "./distinct-names.ts";
 import { type ElementSink, type JobElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
 import { ElementSorter } from "./element-sorter.ts";
-import type { Job, Outlet, Steps } from "./job.ts";
+import { bothOutlets, type Job, type Steps } from "./job.ts";
 import { HashedWriter, hashedBodyBytes, OrderedWriter } from "./page-writers.ts";
 import { StagedParts } from "./staged-parts.ts";
 
@@ -142,7 +142,7 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
         hashed.add(element);
         byScore.add(orderByScore(element));
       };
-      yield* distinct.drain(new Relay(both(parts, byScore), add));
+      yield* distinct.drain(new Relay(bothOutlets(parts, byScore), add));
       yield* byScore.drain(new Relay(parts, (element) => ordered.addToSortedSet(element)));
       ordered.finish();
     } else yield* distinct.drain(new Relay(parts, (element) => hashed.add(element)));
@@ -177,13 +177,3 @@ export function orderByScore(element: JobElement): JobElement {
   element.score = 0;
   return element;
 }
-
-const both = (one: Outlet, other: Outlet): Outlet => ({
-  get isFull() {
-    return one.isFull || other.isFull;
-  },
-  *flush() {
-    if (one.isFull) yield* one.flush();
-    if (other.isFull) yield* other.flush();
-  },
-});

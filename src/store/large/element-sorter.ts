@@ -7,9 +7,11 @@ import { type ElementSink, JobElement } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
 import type { Job, Steps } from "./job.ts";
 
-/** A run is sorted in one step: some milliseconds. */
 const RUN_ELEMENTS_MAX = 8192;
 const RUN_BYTES_MAX = 1 << 20;
+const SLICE_ELEMENTS = 2048;
+/** Buckets up to this length are sorted by insertion. */
+const SHORT_BUCKET_MAX = 16;
 const MERGED_PER_STEP = 1024;
 /** So many runs are merged at once. More are merged into longer runs first. */
 const RUNS_MAX = 512;
@@ -45,15 +47,23 @@ export class ElementSorter implements ElementSink {
   }
 
   *flush(): Steps {
-    const run = this.#sortRun();
+    const { indexes, ends } = intoBuckets(this.#orders, this.#pending, this.#direction);
+    const compare = (a: number, b: number): number => this.#direction * this.#compare(a, b);
+    for (const [start, end] of sortShortBuckets(indexes, ends, compare)) {
+      // Slices first, so that the step for the whole bucket is short.
+      for (let at = start; at < end; at += SLICE_ELEMENTS) {
+        mergeSort(indexes.subarray(at, Math.min(end, at + SLICE_ELEMENTS)), compare);
+        yield;
+      }
+      if (end - start > SLICE_ELEMENTS) mergeSort(indexes.subarray(start, end), compare);
+    }
+    yield;
+    const run = this.#runOf(indexes);
     this.#runs.push(run);
     yield* run.flush();
   }
 
-  #sortRun(): ElementQueue {
-    const indexes = new Uint32Array(this.#pending);
-    for (let index = 0; index < indexes.length; index++) indexes[index] = index;
-    mergeSort(indexes, (a, b) => this.#direction * this.#compare(a, b));
+  #runOf(indexes: Uint32Array): ElementQueue {
     const run = new ElementQueue(this.#job);
     for (let at = 0; at < indexes.length; at++) {
       this.#one.decode(this.#bytes, this.#offsets[indexes[at]!]!);
@@ -101,17 +111,66 @@ export class ElementSorter implements ElementSink {
   }
 }
 
+/**
+ * Sorts indexes [0, count) into as many buckets, each for an equal range of orders. Hashes, and most scores, leave little to
+ * compare after that. Bucket i ends at ends[i].
+ */
+function intoBuckets(orders: readonly number[], count: number, direction: 1 | -1) {
+  let least = Infinity;
+  let most = -Infinity;
+  for (let index = 0; index < count; index++) {
+    least = Math.min(least, direction * orders[index]!);
+    most = Math.max(most, direction * orders[index]!);
+  }
+  // Without a finite range all come into bucket 0.
+  const scale = (count - 1) / (most - least);
+  const bucketOf = (index: number): number => ((direction * orders[index]! - least) * scale) | 0;
+  const ends = new Uint32Array(count + 1);
+  for (let index = 0; index < count; index++) ends[bucketOf(index) + 1]!++;
+  for (let bucket = 1; bucket <= count; bucket++) ends[bucket]! += ends[bucket - 1]!;
+  const indexes = new Uint32Array(count);
+  for (let index = 0; index < count; index++) indexes[ends[bucketOf(index)]!++] = index;
+  return { indexes, ends };
+}
+
+/** Returns the other buckets. */
+function sortShortBuckets(
+  indexes: Uint32Array,
+  ends: Uint32Array,
+  compare: (a: number, b: number) => number,
+) {
+  const long: [start: number, end: number][] = [];
+  for (let bucket = 0, start = 0; start < indexes.length; start = ends[bucket++]!) {
+    const end = ends[bucket]!;
+    if (end - start > SHORT_BUCKET_MAX) {
+      long.push([start, end]);
+      continue;
+    }
+    for (let next = start + 1; next < end; next++) {
+      const index = indexes[next]!;
+      let at = next;
+      for (; at > start && compare(indexes[at - 1]!, index) > 0; at--)
+        indexes[at] = indexes[at - 1]!;
+      indexes[at] = index;
+    }
+  }
+  return long;
+}
+
 /** Runs by their current elements. */
 class RunHeap {
   readonly #runs: readonly ElementQueue[];
   readonly #direction: 1 | -1;
   /** Indexes of runs. */
   readonly #heap: number[];
+  /** By run: the order of its current element, times the direction. */
+  readonly #orders: Float64Array;
   size: number;
 
   constructor(runs: readonly ElementQueue[], direction: 1 | -1) {
     this.#runs = runs;
     this.#direction = direction;
+    this.#orders = Float64Array.from(runs, (run) => direction * run.current.order);
     this.#heap = runs.map((_, index) => index).sort((a, b) => this.#compare(a, b));
     this.size = runs.length;
   }
@@ -124,6 +183,7 @@ class RunHeap {
   advance(hasMore: boolean): void {
     const heap = this.#heap;
     const run = hasMore ? heap[0]! : heap[--this.size]!;
+    this.#orders[run] = this.#direction * this.#runs[run]!.current.order;
     let at = 0;
     for (let below = 1; below < this.size; below = 2 * at + 1) {
       if (below + 1 < this.size && this.#compare(heap[below + 1]!, heap[below]!) < 0) below++;
@@ -135,6 +195,8 @@ class RunHeap {
   }
 
   #compare(a: number, b: number): number {
+    const difference = this.#orders[a]! - this.#orders[b]!;
+    if (difference) return difference;
     return this.#direction * this.#runs[a]!.current.compare(this.#runs[b]!.current) || a - b;
   }
 }

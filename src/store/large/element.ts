@@ -33,14 +33,15 @@ export class JobElement {
   valueTo = 0;
 
   setName(bytes: Uint8Array, from: number, to: number): this {
-    this.bytes = bytes;
+    // Storing a reference costs a barrier of the collector: bench any-size.
+    if (this.bytes !== bytes) this.bytes = bytes;
     this.from = from;
     this.to = to;
     return this;
   }
 
   setValue(bytes: Uint8Array, from: number, to: number): this {
-    this.valueBytes = bytes;
+    if (this.valueBytes !== bytes) this.valueBytes = bytes;
     this.valueFrom = from;
     this.valueTo = to;
     return this;

@@ -27,6 +27,24 @@ export interface Outlet {
   flush(): Steps;
 }
 
+/** For steps that put nothing out. */
+export const NO_OUTLET: Outlet = {
+  isFull: false,
+  *flush() {
+    yield;
+  },
+};
+
+export const bothOutlets = (one: Outlet, other: Outlet): Outlet => ({
+  get isFull() {
+    return one.isFull || other.isFull;
+  },
+  *flush() {
+    if (one.isFull) yield* one.flush();
+    if (other.isFull) yield* other.flush();
+  },
+});
+
 /** A loop over indexes [from, to). */
 export interface JobLoop<T> {
   readonly from: number;

@@ -160,6 +160,7 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     "SORT a",
     "SORT l BY w:* ALPHA GET # GET w:*0",
     "SORT z BY nothing DESC LIMIT 5 9000",
+    "EVAL return(redis.call('SORT','a','BY','nothing','LIMIT',0,20)) 0",
     "DUMP l",
     "DUMP z",
   ])("%s replies as Redis does", (line) => expectSame(line));
@@ -180,6 +181,10 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     "COPY z out REPLACE; ZREMRANGEBYSCORE out -inf inf",
     "COPY l out REPLACE; LTRIM out 3000 6000",
     "EVAL return{#redis.call('SUNION','a','b'),#redis.call('SORT','l'),redis.call('ZUNIONSTORE','out',2,'z','b')} 0",
+    "COPY l out REPLACE; RPOP out 9000",
+    "COPY l out REPLACE; LMPOP 2 none out LEFT COUNT 9000",
+    "COPY z out REPLACE; ZPOPMAX out 4500; ZMPOP 2 none out MIN COUNT 4500",
+    "SORT l GET # GET x GET x STORE out; LPOS out 11999; LINSERT out AFTER 11998 y; LREM out -1 1; LREM out -9000 ",
     "MULTI; ZUNIONSTORE out 2 z b; PEXPIREAT out 9000000000001; EXEC",
     "MULTI; RPUSH l -1; SORT l STORE out; RPOP l; EXEC",
   ])("%s stores what Redis stores", async (lines) => {
@@ -197,6 +202,22 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     }
     await expectSame("OBJECT ENCODING out");
     await expectSameResult();
+  });
+
+  test("SPOP of very many members divides the set between the reply and the key", async () => {
+    await ask(dkv, "COPY a out REPLACE");
+    const popped = (await ask(dkv, "SPOP out 7000")) as string[];
+    const rest = (await ask(dkv, "SMEMBERS out")) as string[];
+    expect(popped).toHaveLength(7000);
+    expect([...popped, ...rest].sort()).toEqual(
+      ((await ask(redis, "SMEMBERS a")) as string[]).sort(),
+    );
+  });
+
+  test("a reply of a few long elements is refused if it exceeds the budget", async () => {
+    for (let i = 0; i < 100; i++) await ask(dkv, `RPUSH long ${"x".repeat(100 * KIB)}`);
+    expect(await ask(dkv, "LRANGE long 0 -1")).toStartWith("-OOM");
+    await ask(dkv, "DEL long");
   });
 
   test("a result that exceeds a segment after a write of its transaction is refused as a whole", async () => {

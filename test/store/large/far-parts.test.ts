@@ -1,7 +1,10 @@
 /** A collection that lies in several tables: its pages stay for as long as a root names them or may come to, and no longer. */
-import { afterEach, beforeEach, expect, test } from "bun:test";
+
+import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { slotOf } from "../../../src/base/slot.ts";
+import { checkDirectory } from "../../../src/store/check/check-directory.ts";
 import { Refusal } from "../../../src/store/interrupt.ts";
+import { Records } from "../../../src/store/records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import { MOVE, Mover } from "../slot-mover.ts";
@@ -52,6 +55,34 @@ test("tables are cut between the groups of one key, and SCAN meets the key once"
   await settle();
   await expectList(fixture.store, "a");
   await fixture.run((store) => expect(store.scan(0, 10).keys.map(({ key }) => key)).toEqual([KEY]));
+});
+
+test("far parts at the position of their key are read, changed, kept and checked", async () => {
+  // The position is chosen for a near part, and the record gets the true number. A restart indexes it as it is.
+  const { selectPart } = Records.prototype;
+  const ungrouped = spyOn(Records.prototype, "selectPart").mockImplementation(function (
+    this: Records,
+    bytes,
+    start,
+    end,
+  ) {
+    const subKey = Buffer.from(bytes);
+    if (end > start) subKey.writeUInt32BE(subKey.readUInt32BE(end - 4) & 0x7fff, end - 4);
+    selectPart.call(this, subKey, start, end);
+    subKey.set(bytes);
+  });
+  await storeList(fixture.store, "a").finally(() => ungrouped.mockRestore());
+  await fixture.kill();
+  await onKey((store) => {
+    const list = openList(store);
+    list.remove(COUNT - 100, 100);
+    list.save();
+  });
+  await settle();
+  await expectList(fixture.store, "a", COUNT - 100);
+  const { options } = partsOf(fixture.store);
+  await fixture.kill();
+  expect(checkDirectory({ ...options, onProgress: () => undefined }).damage).toEqual([]);
 });
 
 const ENDS: Record<string, (store: Store) => void> = {
@@ -167,8 +198,13 @@ test("a slot moves with a large list and with one that is staged, while the targ
   await settle(target.store);
   await target.kill();
   await expectList(target.store, "a");
-  // This source keeps no log that it has flushed, so the target follows step by step.
-  await storeList(store, "b", undefined, send);
+  // This source keeps no log that it has flushed. So it begins a segment only when the target has everything.
+  await flush(store);
+  let steps = 0;
+  await storeList(store, "b", undefined, async () => {
+    await send();
+    if (++steps % 4 === 0) await flush(store);
+  });
   await store.slots.freeze(MOVE, mover.slots);
   await fixture.run(() => undefined);
   await send(store.log.clockMs);
