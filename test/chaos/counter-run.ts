@@ -1,5 +1,5 @@
 /**
- * Counters and job queues in a cluster of real processes, while writers hand over, processes are paused and slots move.
+ * Counters and job queues in a cluster of real processes, while writers hand over, processes are paused or killed, and slots move.
  * After so many of these, every counter is read through every node, and every queue is audited.
  */
 import { SimRandom } from "../sim/random.ts";
@@ -9,7 +9,7 @@ import { Queues } from "./queues.ts";
 
 export interface CounterRunOptions {
   readonly seed: number;
-  /** Handovers, pauses and moves, together. */
+  /** Handovers, pauses, kills and moves, together. */
   readonly disturbances: number;
   readonly clientsPerNode: number;
   readonly say: (line: string) => void;
@@ -27,7 +27,7 @@ export interface CounterReport {
   readonly seconds: number;
 }
 
-type Disturbance = "handovers" | "pauses" | "moves";
+type Disturbance = "handovers" | "pauses" | "kills" | "moves";
 
 const SETS = 2;
 const NODES_PER_SET = 3;
@@ -37,12 +37,14 @@ const PAUSES_MS = [300, 1300, 2300];
 const CALM_MS_MAX = 300;
 const EFFECT_MS_MAX = 15_000;
 const POLL_MS = 20;
+/** A restart takes seconds, so a short run has no kill. */
+const KILLED_EVERY = 15;
 const SAID_EVERY = 25;
 
 class Disturber {
   readonly #cluster: DkvCluster;
   readonly #random: SimRandom;
-  readonly done = { handovers: 0, pauses: 0, moves: 0 };
+  readonly done = { handovers: 0, pauses: 0, kills: 0, moves: 0 };
 
   constructor(cluster: DkvCluster, random: SimRandom) {
     this.#cluster = cluster;
@@ -50,7 +52,7 @@ class Disturber {
   }
 
   get count(): number {
-    return this.done.handovers + this.done.pauses + this.done.moves;
+    return this.done.handovers + this.done.pauses + this.done.kills + this.done.moves;
   }
 
   /** One after the other, with slots that move meanwhile. */
@@ -64,6 +66,7 @@ class Disturber {
     };
     const roles = async () => {
       while (!isOver()) {
+        if (this.count >= KILLED_EVERY * (this.done.kills + 1)) await this.#killWriter();
         if (await (this.#random.chance(0.5) ? this.#handOver() : this.#pause())) report();
         await Bun.sleep(this.#random.below(CALM_MS_MAX));
       }
@@ -81,6 +84,15 @@ class Disturber {
     });
     if (isDone) this.done.handovers++;
     return isDone;
+  }
+
+  async #killWriter(): Promise<void> {
+    const node = await this.#ownerOf(this.#random.pick(TAGS));
+    if (node === undefined) return;
+    await node.kill();
+    node.launch();
+    await this.#cluster.untilServing();
+    this.done.kills++;
   }
 
   async #pause(): Promise<boolean> {

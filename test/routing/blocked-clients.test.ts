@@ -97,6 +97,19 @@ describe.each(KINDS)("clients that wait, by %s", (kind) => {
       expect(await replies).toEqual([popped(here, `${index}`), "+PONG\r\n"]);
   });
 
+  test("readers and consumers of a stream wait through any node", async () => {
+    const { here } = fixture;
+    await ask(admin, `XADD ${here} 1 f old`, `XGROUP CREATE ${here} streams $`);
+    const reader = await waiting(`XREAD BLOCK 0 COUNT 1 STREAMS ${here} $`, await fixture.named(1));
+    const consume = `XREADGROUP GROUP streams c BLOCK 0 COUNT 1 STREAMS ${here} >`;
+    const consumers = [];
+    for (const set of [1, 0, 1]) consumers.push(await waiting(consume, await fixture.named(set)));
+    await ask(admin, ...[2, 3, 4].map((ms) => `XADD ${here} ${ms} f new`));
+    expect((await reader.replies)[0]).toContain(bulk("2-0"));
+    for (const [index, { replies }] of consumers.entries())
+      expect((await replies)[0]).toContain(bulk(`${index + 2}-0`));
+  });
+
   test("another node answers what is there, mistakes and timeouts", async () => {
     const { there } = fixture;
     const pop = `BLPOP ${there} 0.01`;

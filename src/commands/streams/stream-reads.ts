@@ -56,12 +56,15 @@ class ReadOptions {
   needsAck = true;
   firstKey = 0;
   keyCount = 0;
+  /** For a client that has waited: the IDs that `$` and `+` meant at first, by argument. */
+  resolved: Map<number, string> | undefined = undefined;
 
   parse(request: Request, isGroup: boolean): void {
     this.isGroup = isGroup;
     this.count = this.groupAt = 0;
     this.timeoutMs = NO_WAIT;
     this.needsAck = true;
+    this.resolved = undefined;
     let index = 1;
     while (!isOption(request, index, "streams")) index += this.#parseOption(request, index);
     this.firstKey = index + 1;
@@ -146,7 +149,8 @@ const readAfter = (
   if (isWord(request, idAt, ">")) throw new CommandError(NEW_ENTRIES_WITHOUT_GROUP);
   if (!isRelative(request, idAt)) idArgument(request, idAt, after);
   else if (hasWaited) {
-    const [, text] = server.blockedClients.resolvedOf(client).find(([index]) => index === idAt)!;
+    options.resolved ??= new Map(server.blockedClients.resolvedOf(client));
+    const text = options.resolved.get(idAt) ?? idText(stream.root.lastId);
     parseId(Buffer.from(text, "latin1"), 0, text.length, after);
   } else if (isWord(request, idAt, "+") && stream.entries.last())
     after.set(stream.entries.id).step(-1);

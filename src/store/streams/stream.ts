@@ -157,13 +157,15 @@ export class Stream {
   /** Frees pages turn by turn. Ends early if this node may not write the key; the next use of the stream starts it again. */
   async #sweep(key: Buffer, version: number): Promise<void> {
     const { root } = this;
-    const { space } = this.#records;
+    const { space, unitBytesMax } = this.#records;
+    // Each record has the key.
+    const pageCount = Math.min(SWEEP_PAGES, Math.ceil(unitBytesMax / 4 / key.length));
     for (let hasMore = true; hasMore; ) {
       hasMore = false;
       await this.#host.housekeeping.runAside(space, key, () => {
         this.tryOpen();
         if (root.garbage === 0 || root.version !== version) return;
-        this.pages.collect(SWEEP_PAGES);
+        this.pages.collect(pageCount);
         this.save();
         hasMore = root.garbage !== 0;
       });

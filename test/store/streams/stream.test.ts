@@ -24,7 +24,9 @@ const KEY = Buffer.from("stream");
 const SEED = Number(process.env["DKV_MODEL_SEED"] ?? Date.now() % 2 ** 32);
 
 let fixture: StoreFixture;
+let key: Buffer;
 beforeEach(async () => {
+  key = KEY;
   fixture = await StoreFixture.open();
 });
 afterEach(() => fixture.close());
@@ -32,7 +34,7 @@ afterEach(() => fixture.close());
 async function read<T>(action: (stream: Stream) => T): Promise<T> {
   let result: T | undefined;
   await fixture.run((store) => {
-    store.select(KEY, 0, KEY.length);
+    store.select(key, 0, key.length);
     result = action(store.stream.open());
   });
   return result as T;
@@ -165,4 +167,12 @@ test("dkv check passes free and empty pages, and finds a page that has lost its 
   expect(checked()).not.toContain("the collection");
   await change(({ pages }) => pages.create(ItemPageKind.LEAF));
   expect(checked()).toContain("pages and links that do not match");
+});
+
+test("the pages of a stream with a very long key are freed in units that fit a segment", async () => {
+  key = Buffer.alloc(16_000, "k");
+  for (let step = 0; step < 8; step++) await grow(50);
+  await change(({ entries }) => entries.trim(399));
+  await untilSwept();
+  expect(await read(({ root }) => root.pageBytes)).toBeLessThan(2048);
 });
