@@ -87,6 +87,12 @@ test("a forwarded script whose reply is lost does not run again", async () => {
   expect(await askValue(await fixture.connect(1), "GET", there)).toBe("1");
 });
 
+test("a forwarded script that answers MOVED by itself runs once", async () => {
+  const script = "redis.call('incr',KEYS[1]) return {err='MOVED 1 :0'}";
+  expect(await ask("EVAL", script, "1", fixture.there)).toBe("-ERR MOVED 1 :0");
+  expect(await askValue(client, "GET", fixture.there)).toBe("1");
+});
+
 describe("while a long script runs", () => {
   /** Starts a script that increments `here`, and that ends when the channel of this name has a subscriber. */
   async function start(): Promise<{ reply: Promise<string> }> {
