@@ -48,6 +48,8 @@ import {
 export const COLLECTION_PARTS = ["small", "hot", "large", "quorum"] as const;
 
 const PREPARING_PIPELINE = 64;
+/** How long the merges after loading are waited for. */
+const LOADED_DEADLINE_MS = 30_000;
 /** Commands that add an element, each with the one that pops it. */
 const PAIRS = [
   ["lpush", "rpop"],
@@ -136,6 +138,7 @@ async function measurePlace(
   await Promise.all(
     contenderList(servers).map(({ port }) => loadCollections(port, place, commands, options)),
   );
+  for (const server of contenderList(servers)) await server.settle(LOADED_DEADLINE_MS);
   const pairOf = (command: string) =>
     place === "large" ? undefined : PAIRS.find((pair) => pair.includes(command));
   const cells: Comparison[] = [];

@@ -27,7 +27,8 @@ import { assert } from "../base/assert.ts";
 import { compareBytes, copyBytes, equalBytes, uint48At } from "../base/bytes.ts";
 import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../base/checksum.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { EXPIRY_MAX, RecordFlag } from "../base/record.ts";
+import { partNumberOf } from "../base/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES, EXPIRY_MAX, RecordFlag } from "../base/record.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../base/varint.ts";
 import type { KeyQuery, RecordView } from "./order-key.ts";
 
@@ -405,10 +406,12 @@ export const findInBlock = (
   decodeAt(bytes, base, count, low, into);
   if (matches(query, into)) return true;
   // Several records have this position: parts of one key, or a collision of the order hash.
+  // Parts are numbered without gaps as a rule, so the first step is a guess.
+  const guess = low + partsBetween(into, query);
   high = count;
   low++;
   while (low < high) {
-    const middle = (low + high) >>> 1;
+    const middle = probeOf(guess, low, high);
     let behind = words[column + middle]! > delta;
     if (!behind) {
       decodeAt(bytes, base, count, middle, into);
@@ -421,3 +424,16 @@ export const findInBlock = (
   }
   return false;
 };
+
+/** How far the query's part is behind that of the record, by their numbers; 0 unless both are parts. */
+const partsBetween = (record: RecordView, query: KeyQuery): number =>
+  record.subKeyEnd - record.subKeyStart === CHUNK_SUB_KEY_BYTES &&
+  query.subKeyEnd - query.subKeyStart === CHUNK_SUB_KEY_BYTES
+    ? (partNumberOf(query.subBytes, query.subKeyStart) -
+        partNumberOf(record.bytes, record.subKeyStart)) |
+      0
+    : 0;
+
+/** The guess as long as it lies in [low, high), or else the middle. */
+const probeOf = (guess: number, low: number, high: number): number =>
+  guess >= low && guess < high ? guess : (low + high) >>> 1;

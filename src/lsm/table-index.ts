@@ -10,6 +10,8 @@
  */
 import { compareBytes, copyBytes, equalBytes } from "../base/bytes.ts";
 import { CorruptionError } from "../base/errors.ts";
+import { partNumberOf } from "../base/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES } from "../base/record.ts";
 import { BLOCK_TRAILER_BYTES } from "./block.ts";
 import { type KeyQuery, prefixOf, slotOfPosition } from "./order-key.ts";
 
@@ -18,6 +20,9 @@ const TIE_HEADER_BYTES = 12;
 const HELD_TIE_BYTES = 12;
 /** A block larger than the target holds one record: key and sub-key below 64 KiB each, a value of a chunk. */
 const STORED_BYTES_MAX = 256 * 1024;
+/** So many steps of a search among ties may guess by the numbers of parts, if these are at most so far apart. */
+const GUESSES_MAX = 4;
+const GUESSED_PARTS_MAX = 1 << 20;
 
 export class TableIndex {
   readonly blockCount: number;
@@ -152,13 +157,7 @@ export class TableIndex {
 
   /** Several blocks may hold the query's prefix; `block` is the last of them. */
   #locateTie(query: KeyQuery, block: number): number {
-    let low = 0;
-    let high = this.#tieBlocks.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#compareTie(query, middle) >= 0) low = middle + 1;
-      else high = middle;
-    }
+    const low = this.#countTies(query, block);
     // Ties [0, low) are not behind the query, and the others are.
     const prefix = query.prefix;
     const before = low > 0 ? this.#tieBlocks[low - 1]! : -1;
@@ -166,6 +165,50 @@ export class TableIndex {
     const after = low < this.#tieBlocks.length ? this.#tieBlocks[low]! : -1;
     if (after >= 0 && this.#prefixes[after] === prefix) return after - 1;
     return block;
+  }
+
+  /** Returns the number of ties that are not behind the query. Those behind `block` are. */
+  #countTies(query: KeyQuery, block: number): number {
+    const blocks = this.#tieBlocks;
+    let high = blocks.length;
+    for (let low = Math.max(0, high - (this.blockCount - block)); low < high; ) {
+      const middle = (low + high) >>> 1;
+      if (blocks[middle]! <= block) low = middle + 1;
+      else high = middle;
+    }
+    let low = 0;
+    for (let end = high; low < end; ) {
+      const middle = (low + end) >>> 1;
+      if (this.#prefixes[blocks[middle]!]! < query.prefix) low = middle + 1;
+      else end = middle;
+    }
+    for (let guesses = 0; low < high; ) {
+      const guess = guesses < GUESSES_MAX ? this.#guessTie(query, low, high - 1) : -1;
+      if (guess >= 0) guesses++;
+      const middle = guess < 0 ? (low + high) >>> 1 : guess;
+      if (this.#compareTie(query, middle) >= 0) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /**
+   * Guesses the query's place among the ties [first, last], or returns −1. As a rule they are parts of one key, numbered without
+   * gaps, behind the record of the key itself: `bench collections --parts large`.
+   */
+  #guessTie(query: KeyQuery, first: number, last: number): number {
+    if (query.subKeyEnd - query.subKeyStart !== CHUNK_SUB_KEY_BYTES) return first;
+    const least = this.#partNumberAt(first);
+    const span = this.#partNumberAt(last) - least;
+    if (span <= 0 || span > GUESSED_PARTS_MAX) return -1;
+    const share = (partNumberOf(query.subBytes, query.subKeyStart) - least) / span;
+    return first + ((Math.max(0, Math.min(1, share)) * (last - first)) | 0);
+  }
+
+  #partNumberAt(tie: number): number {
+    const at = this.#tieOffsets[tie]!;
+    const isPart = this.#tieView.getUint16(at + 10, true) === CHUNK_SUB_KEY_BYTES;
+    return isPart ? partNumberOf(this.#tieBytes, at + HELD_TIE_BYTES) : 0;
   }
 
   /** Order of the query and the first record of tie `tie`. */

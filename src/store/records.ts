@@ -180,6 +180,8 @@ export class Records {
 
   /** Takes back everything since beginUnit(). */
   abortUnit(): void {
+    // The next run looks all its pages up again: cold-reads.ts counts its blocks to see whether it gets on.
+    this.#memtable.partsStamp++;
     if (!this.#hasWrites) return;
     // Records that are taken back are in no frame, so no reply may wait for them.
     this.tag = this.#unitTag;

@@ -26,14 +26,14 @@ const TEMPLATES = `
   GEOADD GEO _|NX|XX|CH place+name… ; GEOPOS|GEOHASH GEO name name ; GEODIST GEO name name _|KM|MI
   PFADD LOG1|LOG2 name… ; TYPE|EXISTS|PERSIST|EXPIRETIME key ; OBJECT ENCODING key`;
 
-/** These work on whole collections. */
+/** These work on whole collections. SORT and SDIFFSTORE change encodings in Redis: OBJECT is not asked about their keys. */
 const RARE_TEMPLATES = `
-  HGETALL|HKEYS|HVALS hash ; LRANGE list 0 -1 ; SMEMBERS set ; ZRANGE zset 0 -1 WITHSCORES ; LTRIM list few|index -1|-9|index
-  SINTER|SUNION|SDIFF set set ; SINTERSTORE|SUNIONSTORE|SDIFFSTORE set set set ; SINTERCARD 2 set set _|LIMIT+few
+  HGETALL|HKEYS|HVALS hash ; LRANGE list 0 -1 ; SMEMBERS set|DIFF ; ZRANGE zset 0 -1 WITHSCORES ; LTRIM list few|index -1|-9|index
+  SINTER|SUNION|SDIFF set set ; SINTERSTORE|SUNIONSTORE set set set ; SDIFFSTORE DIFF set set ; SINTERCARD 2 set set _|LIMIT+few
   ZUNION|ZINTER 2 zset zset|set _|WEIGHTS+2+quarter _|AGGREGATE+MIN|AGGREGATE+MAX WITHSCORES ; ZDIFF 2 zset zset _|WITHSCORES
   ZUNIONSTORE|ZINTERSTORE|ZDIFFSTORE zset 2 zset zset|set ; ZINTERCARD 2 zset zset ; ZRANGESTORE zset zset bound bound BYSCORE _|REV
   ZREMRANGEBYRANK zset index index ; ZREMRANGEBYSCORE zset bound bound ; ZREMRANGEBYLEX LEX edge edge
-  SORT|SORT_RO list|set|zset ALPHA _|DESC LIMIT few few ; SORT list|set ALPHA STORE list
+  SORT|SORT_RO list|set|LEX ALPHA _|DESC LIMIT few few ; SORT list|set ALPHA STORE list
   GEOSEARCH GEO FROMLONLAT+place|FROMMEMBER+name BYRADIUS+few|BYBOX+few+few KM _|WITHDIST _|WITHCOORD _|WITHHASH
   GEORADIUS GEO place few KM ; GEORADIUSBYMEMBER GEO name few KM ; GEOSEARCHSTORE zset GEO FROMLONLAT place BYRADIUS few KM
   PFCOUNT LOG1 _|LOG2 ; PFMERGE LOG1 LOG2 ; COPY H0+H1|L0+L1|S0+S1|Z0+Z1 REPLACE ; RENAME H1+H0|L1+L0|S1+S0|Z1+Z0
@@ -49,11 +49,24 @@ const PHASES = [
   { names: 300, repeats: 12, isNumeric: false },
 ];
 
-const parse = (text: string): string[][] =>
+const parseWord = (word: string) => ({
+  isRepeated: word.endsWith("…"),
+  choices: word
+    .replace("…", "")
+    .split("|")
+    .map((choice) => choice.split("+")),
+});
+
+const parse = (text: string) =>
   text
     .trim()
     .split(/\s*[;\n]\s*/)
-    .map((line) => line.split(" "));
+    .map((line) => line.split(" ").map(parseWord));
+
+/** A few are so long that they lie in records of their own. */
+const NAMES = Array.from({ length: PHASES[0]!.names }, (_, number) =>
+  `e${number}`.padEnd(number % 199 === 198 ? number * 2 : (number % 5) * 8, "x"),
+);
 
 export function* collectionCommands(seed: number): Generator<string[], never> {
   const random = new Random(seed);
@@ -62,8 +75,7 @@ export function* collectionCommands(seed: number): Generator<string[], never> {
   let phase = PHASES[0]!;
   const name = (): string => {
     const number = below(phase.names);
-    if (phase.isNumeric) return `${number - 100}`;
-    return `e${number}`.padEnd(number % 199 === 198 ? number * 2 : (number % 5) * 8, "x");
+    return phase.isNumeric ? `${number - 100}` : NAMES[number]!;
   };
   const index = () => below(phase.names) - (phase.names >> 1);
   const score = () =>
@@ -87,11 +99,15 @@ export function* collectionCommands(seed: number): Generator<string[], never> {
     place: () => [`${13 + below(1e5) / 1e5}`, `${52 + below(1e5) / 1e5}`],
     _: () => [],
   };
-  const draw = (word: string): string[] => {
-    const parts = oneOf(word.replace("…", "").split("|")).split("+");
+  const draw = ({ isRepeated, choices }: ReturnType<typeof parseWord>): string[] => {
+    const parts = oneOf(choices);
     const drawn: string[] = [];
-    for (let left = word.endsWith("…") ? below(phase.repeats) : 0; left >= 0; left--)
-      drawn.push(...parts.flatMap((part) => WORDS[part]?.() ?? part));
+    for (let left = isRepeated ? below(phase.repeats) : 0; left >= 0; left--)
+      for (const part of parts) {
+        const words = WORDS[part]?.() ?? part;
+        if (typeof words === "string") drawn.push(words);
+        else drawn.push(...words);
+      }
     return drawn;
   };
   const [common, rare] = [parse(TEMPLATES), parse(RARE_TEMPLATES)];

@@ -2,7 +2,7 @@
  * Collections in dkv and in redis-server 7.0: both get the same random commands, and every reply must be the same bytes, but for the
  * order of hashes and sets and for −0 (docs/differences.md). Then `dkv check` reads the directory.
  *
- * DKV_MODEL_RUNS: batches of 200 commands (default 40). DKV_MODEL_SEED: the seed (default 1).
+ * DKV_MODEL_RUNS: 200 commands each (default 40). DKV_MODEL_SEED: the seed (default 1).
  */
 import { expect, test } from "bun:test";
 import { check } from "../check/check-support.ts";
@@ -11,8 +11,8 @@ import { decodeReply, encodeRequest, RawConnection } from "../support/raw-connec
 import { redisCommand, startServer } from "../support/server-process.ts";
 import { collectionCommands } from "./collections-commands.ts";
 
-const BATCHES = Number(process.env["DKV_MODEL_RUNS"] ?? 40);
-const BATCH_COMMANDS = 200;
+const COMMANDS = 200 * Number(process.env["DKV_MODEL_RUNS"] ?? 40);
+const BATCH_COMMANDS = 1000;
 const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
 const UNORDERED = /^(HGETALL|HKEYS|HVALS|SMEMBERS|SINTER|SUNION|SDIFF|GEOSEARCH|GEORADIUS.*)$/;
@@ -84,9 +84,9 @@ test.skipIf(Bun.which("redis-server") === null)(
         await RawConnection.open(redis.port),
       ];
       const commands = collectionCommands(SEED);
-      for (let batch = 0; batch < BATCHES; batch++) {
+      for (let done = 0; done < COMMANDS; done += BATCH_COMMANDS) {
         const next = Array.from({ length: BATCH_COMMANDS }, () => commands.next().value);
-        expect(await differences(ours, theirs, next), `seed ${SEED}, batch ${batch}`).toEqual([]);
+        expect(await differences(ours, theirs, next), `seed ${SEED}, after ${done}`).toEqual([]);
       }
       await dkv.terminate();
       expect(check(dkv.directory).damage, `seed ${SEED}`).toEqual([]);

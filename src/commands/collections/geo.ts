@@ -50,7 +50,7 @@ const placeArgument = (context: CommandContext, index: number): Place | Problem 
   if (longitude === undefined || latitude === undefined) return new Problem(NOT_A_FLOAT);
   if (Math.abs(longitude) <= LONGITUDE_MAX && Math.abs(latitude) <= LATITUDE_MAX)
     return { longitude, latitude };
-  const shown = `${longitude.toFixed(6)},${latitude.toFixed(6)}`;
+  const shown = `${formatFixed(longitude)},${formatFixed(latitude)}`;
   return new Problem(`ERR invalid longitude,latitude pair ${shown}`);
 };
 
@@ -73,6 +73,13 @@ const geoadd = (context: CommandContext): void => {
   }
   if (problem !== undefined) reply.error(problem.error);
   else addMembers(context, options, members, scores);
+};
+
+/** Formats as printf's %f. toFixed() uses an exponent from 1e21 on. */
+const formatFixed = (value: number): string => {
+  if (!Number.isFinite(value)) return value > 0 ? "inf" : "-inf";
+  if (Object.is(value, -0)) return "-0.000000";
+  return Math.abs(value) < 1e21 ? value.toFixed(6) : `${BigInt(value)}.000000`;
 };
 
 /** Formats a coordinate with up to 17 digits behind the point, without zeros at the end. */

@@ -112,7 +112,9 @@ function memoryUsage(context: CommandContext): void {
   }
   const expiryBytes = store.found.expiry === 0 ? 0 : RECORD_EXPIRY_BYTES;
   const isStream = store.collectionContent === PageContent.STREAM;
-  const valueBytes = isStream ? store.stream.open().byteLength : store.valueLength;
+  const valueBytes = isStream
+    ? store.stream.open().byteLength
+    : store.valueLength + store.collections.pageBytes(store.collectionContent);
   const bytes = RECORD_HEADER_BYTES + expiryBytes + request.byteLength(2) + valueBytes;
   reply.integer(Math.ceil(bytes / 8) * 8 + INDEX_BYTES);
 }

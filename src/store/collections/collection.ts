@@ -14,7 +14,8 @@ import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/recor
 import { RecordView } from "../../lsm/order-key.ts";
 import { CommandError, OLD_NODES } from "../interrupt.ts";
 import type { Records } from "../records.ts";
-import { LongStrings } from "./long-strings.ts";
+import { LongStrings, STRINGS_BASE } from "./long-strings.ts";
+import { ORDERED_BASE } from "./ordered-pages.ts";
 import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent, type PagePlace } from "./page.ts";
 import { type PartRecords, Parts, type PartValue } from "./parts.ts";
 import { newRoot, ROOT_CONTENT_OFFSET, type Root, readRoot, rootBytes, writeRoot } from "./root.ts";
@@ -27,6 +28,7 @@ export const PACKED_BYTES_MAX = 4096;
 const PACKED_BYTES_AGAIN = 1024;
 /** So many elements without long strings are read in well under a millisecond. */
 const SHORT_COUNT_MAX = 128;
+const SAMPLED_PARTS = 16;
 
 /** How large a collection may be before OBJECT ENCODING names the other encoding: Redis's directives. */
 export interface EncodingLimits {
@@ -249,6 +251,27 @@ export abstract class Collection {
   /** Bytes that the strings of such a page have in front of an element. */
   get prefixBytes(): number {
     return 0;
+  }
+
+  /** Bytes of the parts of a large collection. The root knows those of the hashed pages; the others are sampled. */
+  estimatePageBytes(): number {
+    if (this.root === undefined) return 0;
+    const { hashed, ordered, strings } = this.root;
+    return (
+      hashed.bytes +
+      this.#sample(ORDERED_BASE, ordered.given) +
+      this.#sample(STRINGS_BASE, strings.given)
+    );
+  }
+
+  #sample(base: number, count: number): number {
+    const samples = Math.min(count, SAMPLED_PARTS);
+    let bytes = 0;
+    for (let i = 0; i < samples; i++)
+      bytes +=
+        (this.pages.readBytes(base + 1 + Math.floor((i * count) / samples)).length * count) /
+        samples;
+    return Math.round(bytes);
   }
 
   protected placeAt(page: Page, index: number): PagePlace {

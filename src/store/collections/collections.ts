@@ -6,6 +6,7 @@ import { earliestFieldExpiry } from "../../base/record.ts";
 import type { Collection, CollectionParts, EncodingLimits } from "./collection.ts";
 import { Hash } from "./hash.ts";
 import { List } from "./list.ts";
+import { PageContent } from "./page.ts";
 import { MemberSet } from "./set.ts";
 import { SortedSet } from "./sorted-set.ts";
 
@@ -142,6 +143,14 @@ export class Collections {
     if (removed > 0 || !hash.exists) this.#parts.announce("hexpired");
     if (!hash.exists) this.#parts.announce("del");
     return hash.exists && hash.expiredCount > 0;
+  }
+
+  /** Estimates the bytes of the selected key's pages, without the record of the key itself. */
+  pageBytes(content: number): number {
+    if (content === PageContent.LIST) return this.list().estimatePageBytes();
+    if (content === PageContent.SET) return this.set().estimatePageBytes();
+    if (content === PageContent.SORTED_SET) return this.sortedSet().estimatePageBytes();
+    return content === PageContent.HASH ? this.hash().estimatePageBytes() : 0;
   }
 
   #open<T extends Collection>(pool: Pool<T>): T {

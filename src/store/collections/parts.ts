@@ -211,8 +211,6 @@ export class Parts {
     part.page.open(bytes, start);
     if (position !== 0) return part;
     part.copyPage();
-    // A unit that waits for the disk counts the blocks of each run, to see whether it gets on.
-    this.#stamp = -1;
     this.#hasLongPage ||= part.page.bytes.length > KEPT_BYTES_MAX;
     return part;
   }

@@ -47,6 +47,7 @@ test.each([100, 400])("each of a list's %d short elements can become a long one"
   });
   await fixture.run("l", (collections) => {
     const list = collections.list();
+    expect(list.estimatePageBytes()).toBeWithin(count * 700, count * 1500);
     for (let index = 0; index < count; index++) {
       list.show(index);
       expect(long(index).compare(list.bytes, list.from, list.to)).toBe(0);
