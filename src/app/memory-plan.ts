@@ -31,6 +31,8 @@ const CLIENT_SHARE = 0.125;
 const SKETCH_SHARE = 1 / 16;
 /** The event loop passes over all of it once a minute. */
 const SKETCH_BYTES_MAX = 128 * MIB;
+/** Tables are synced in longer steps if no client waits for the log's syncs, which queue behind them. */
+const LONG_SYNC_STEP_BYTES = 8 * MIB;
 const VALUE_SHARE = 0.125;
 /**
  * A value lies in a single table. Table offsets end at 4 GiB, and the table must also have room for the next version of the
@@ -71,6 +73,7 @@ function engineTuning(config: Config, budget: number): Partial<LsmTuning> {
     blockBytes: config.get("engine-block-bytes"),
     filterBitsPerKey: config.get("engine-bloom-bits"),
     compression: config.get("engine-compression"),
+    unsyncedBytesMax: config.get("appendfsync") === "always" ? undefined : LONG_SYNC_STEP_BYTES,
     level0Trigger: config.get("engine-level0-trigger"),
     levelBaseBytes: config.get("engine-level-base-bytes") || DEFAULT_TUNING.levelBaseBytes,
     targetTableBytes: config.get("engine-table-bytes") || DEFAULT_TUNING.targetTableBytes,

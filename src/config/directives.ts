@@ -73,7 +73,7 @@ const NETWORK = {
   }),
   "multiplexing-api": fixed("network", choice("auto", "io_uring", "epoll"), {
     default: "auto",
-    help: "What serves the clients' sockets. `io_uring` needs less CPU, and Linux 6.1; `epoll` is the runtime's event loop; `auto` takes io_uring where the system allows it. INFO shows the choice as multiplexing_api.",
+    help: "What serves the clients' sockets. `io_uring` batches their system calls, and needs Linux 6.1; `epoll` is the runtime's event loop; `auto` takes io_uring where the system allows it. INFO shows the choice as multiplexing_api.",
   }),
   "http-port": fixed("network", integer({ min: 0, max: 65535 }), {
     default: "0",

@@ -14,6 +14,8 @@ export interface LsmTuning {
   readonly blockBytes: number;
   readonly filterBitsPerKey: number;
   readonly compression: Compression;
+  /** See TableOptions. */
+  readonly unsyncedBytesMax: number | undefined;
   /** Files of tables that are open at a time, but for those that are being read. */
   readonly openTablesMax: number;
   /** Filters and indexes in memory (table-memory.ts). */
@@ -51,6 +53,7 @@ export const DEFAULT_TUNING: LsmTuning = {
   blockBytes: 4 * KIB,
   filterBitsPerKey: 10,
   compression: "none",
+  unsyncedBytesMax: undefined,
   openTablesMax: 256,
   tableMemoryBytes: 1024 * MIB,
   cacheBytes: 64 * MIB,

@@ -501,6 +501,7 @@ export class Lsm {
       filterBitsPerKey,
       // Data above the last level is rewritten soon: only there does packing pay.
       compression: level === LEVEL_COUNT - 1 ? compression : "none",
+      unsyncedBytesMax: this.#tuning.unsyncedBytesMax,
       level,
       clockMs: this.#options.clockMs(),
     };

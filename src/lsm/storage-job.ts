@@ -34,6 +34,8 @@ export interface OutputOptions {
   readonly blockBytes: number;
   readonly filterBitsPerKey: number;
   readonly compression: Compression;
+  /** See TableOptions. */
+  readonly unsyncedBytesMax?: number | undefined;
   readonly level: number;
   readonly clockMs: number;
 }

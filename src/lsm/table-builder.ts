@@ -221,7 +221,8 @@ export class TableBuilder {
     this.#file.write(this.#output.subarray(0, this.#outputEnd), this.#fileEnd);
     this.#fileEnd += this.#outputEnd;
     this.#outputEnd = 0;
-    if (this.#fileEnd - this.#syncedEnd < UNSYNCED_BYTES_MAX) return;
+    if (this.#fileEnd - this.#syncedEnd < (this.#options.unsyncedBytesMax ?? UNSYNCED_BYTES_MAX))
+      return;
     this.#file.sync();
     this.#syncedEnd = this.#fileEnd;
   }

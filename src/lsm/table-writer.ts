@@ -113,7 +113,8 @@ export class TableWriter {
     const { directory, blockBytes, filterBitsPerKey, compression, level, clockMs } = this.#options;
     this.#file = this.#fileSystem.open(tablePath(directory, this.#nextId++), "create");
     const options = { blockBytes, filterBitsPerKey, compression, level, createdMs: clockMs };
-    this.#builder = new TableBuilder(this.#file, options);
+    const { unsyncedBytesMax } = this.#options;
+    this.#builder = new TableBuilder(this.#file, { ...options, unsyncedBytesMax });
   }
 
   /** `end`: where the next table begins. */

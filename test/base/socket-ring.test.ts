@@ -9,8 +9,9 @@ import { QUEUED_BYTES_MAX } from "../../src/base/ring/transfers.ts";
 import { whyNoRing } from "../support/io-uring.ts";
 
 const MIB = 1024 * 1024;
-/** Its period divides no buffer's length. */
-const PATTERN = Buffer.alloc(32 * MIB, Buffer.from(Array.from({ length: 251 }, (_, i) => i)));
+/** Its length divides no buffer's length. */
+const PERIOD = Buffer.from(Array.from({ length: 251 }, (_, i) => i));
+const PATTERN = Buffer.alloc(MIB, PERIOD);
 
 async function until(isDone: () => boolean): Promise<void> {
   while (!isDone()) await Bun.sleep(1);
@@ -50,7 +51,7 @@ async function pair() {
 /** Writes PATTERN from `start` on until the socket takes no more; returns where it has stopped. */
 function fill(socket: RingSocket, start: number, pieceBytes: number): number {
   for (let at = start; ; at += pieceBytes) {
-    const taken = socket.write(PATTERN, at, pieceBytes);
+    const taken = socket.write(PATTERN, at % PERIOD.length, pieceBytes);
     if (taken < pieceBytes) return at + taken;
   }
 }
@@ -63,7 +64,7 @@ describe.skipIf(whyNoRing !== "")(`RingSocket${whyNoRing}`, () => {
     socket.end();
     expect(events).toEqual([]);
     expect(socket.write(PATTERN, 0, 1)).toBe(-1);
-    expect((await readAll()).equals(PATTERN.subarray(0, end))).toBe(true);
+    expect((await readAll()).equals(Buffer.alloc(end, PERIOD))).toBe(true);
     expect(events).toEqual(["close"]);
   });
 
@@ -74,24 +75,24 @@ describe.skipIf(whyNoRing !== "")(`RingSocket${whyNoRing}`, () => {
     const received = readAll();
     let end = 0;
     for (const pieceBytes of [3000, 100_000, QUEUED_BYTES_MAX + 1]) {
-      end += socket.write(PATTERN, end, 7);
+      end += socket.write(PATTERN, end % PERIOD.length, 7);
       end = fill(socket, end, pieceBytes);
       await until(() => events.pop() === "drain");
     }
     socket.end();
-    expect((await received).equals(PATTERN.subarray(0, end))).toBe(true);
+    expect((await received).equals(Buffer.alloc(end, PERIOD))).toBe(true);
   });
 
   test("holds one buffer during a pause, and reports the end after all bytes", async () => {
     const { socket, peer, chunks, events } = await pair();
     socket.pause();
-    peer.end(PATTERN.subarray(0, MIB));
+    peer.end(PATTERN);
     await until(() => socket.heldBytes > 0);
     expect(socket.heldBytes).toBeLessThanOrEqual(8192);
     expect(chunks).toEqual([]);
     socket.resume();
     await until(() => events.includes("end"));
-    expect(Buffer.concat(chunks).equals(PATTERN.subarray(0, MIB))).toBe(true);
+    expect(Buffer.concat(chunks).equals(PATTERN)).toBe(true);
     socket.end();
   });
 

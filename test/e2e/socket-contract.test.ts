@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { once } from "node:events";
-import { mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
 import { connect, type NetConnectOpts } from "node:net";
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
@@ -56,12 +56,16 @@ function contract(api: string): void {
   });
 
   test(`${CONNECTIONS} clients are answered together, and leave no descriptor behind`, async () => {
-    const descriptors = () => readdirSync(`/proc/${server.pid}/fd`).length;
+    const folder = `/proc/${server.pid}/fd`;
+    const isSocket = (name: string) =>
+      statSync(join(folder, name), { throwIfNoEntry: false })?.isSocket();
+    const descriptors = () => readdirSync(folder).filter(isSocket).length;
     const before = descriptors();
     const clients: RawConnection[] = [];
     while (clients.length < CONNECTIONS) clients.push(await RawConnection.open(server.port));
     for (const [i, client] of clients.entries()) client.send(Buffer.from(`INCRBY n${i} ${i}\r\n`));
     for (const [i, client] of clients.entries()) expect(await nextValue(client)).toBe(i);
+    expect(descriptors()).toBeGreaterThanOrEqual(CONNECTIONS);
     for (const client of clients) client.close();
     while (descriptors() > before) await Bun.sleep(5);
   });
