@@ -262,6 +262,7 @@ export class BlockedClients {
     // The client has gone, or will: it gets no elements.
     if (client.isClosing) return true;
     wait.servedKey = key;
+    const writtenCount = this.#written.size;
     const reason = run(client);
     wait.servedKey = undefined;
     if (reason === undefined) {
@@ -269,6 +270,9 @@ export class BlockedClients {
       parked.resolve();
       return true;
     }
+    // The unit was taken back, with its removals of expired keys. To serve these keys again would never end.
+    if (this.#written.size > writtenCount)
+      for (const name of [...this.#written].slice(writtenCount)) this.#written.delete(name);
     if (reason === parked.promise) return wait.passesOn;
     this.#wake(wait, reason);
     return false;

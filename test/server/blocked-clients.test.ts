@@ -67,6 +67,17 @@ test("elements of one pipeline go to the clients in the order in which they bega
   for (const [i, client] of clients.entries()) expect(await next(client)).toEqual(["l", `${i}`]);
 });
 
+test("a client waits on when its key has expired and is not removed yet", async () => {
+  await ask(admin, "XADD", "s", "1", "f", "v");
+  const first = await waiting("XREAD", "BLOCK", "0", "STREAMS", "s", "$");
+  const second = await open();
+  await ask(admin, "PEXPIRE", "s", "1");
+  await Bun.sleep(3);
+  expect(await ask(second, "XREAD", "BLOCK", "1", "STREAMS", "s", "$")).toBeNull();
+  await ask(admin, "XADD", "s", "2", "f", "v");
+  expect(await next(first)).toEqual([["s", [["2-0", ["f", "v"]]]]]);
+});
+
 test("a client is served before the next command of the pipeline that has pushed", async () => {
   const client = await waiting("BLPOP", "l", "0");
   const requests = [
