@@ -166,6 +166,8 @@ export class Stream {
         this.tryOpen();
         if (root.garbage === 0 || root.version !== version) return;
         this.pages.collect(pageCount);
+        // Otherwise save() frees the pages of a command, too, and the unit may not fit a segment.
+        this.pages.createdCount = 0;
         this.save();
         hasMore = root.garbage !== 0;
       });

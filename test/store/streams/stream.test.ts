@@ -170,8 +170,8 @@ test("dkv check passes free and empty pages, and finds a page that has lost its 
 });
 
 test("the pages of a stream with a very long key are freed in units that fit a segment", async () => {
-  key = Buffer.alloc(16_000, "k");
-  for (let step = 0; step < 8; step++) await grow(50);
+  key = Buffer.alloc(26_000, "k");
+  for (let step = 0; step < 16; step++) await grow(25);
   await change(({ entries }) => entries.trim(399));
   await untilSwept();
   expect(await read(({ root }) => root.pageBytes)).toBeLessThan(2048);
