@@ -4,8 +4,8 @@ import { OUT_OF_MEMORY, type UnitWork } from "./interrupt.ts";
 
 /** Waits until the memory is free. */
 export async function holdLarge(budget: ByteBudget, work: UnitWork, bytes: number): Promise<void> {
-  // A unit that already holds memory must not wait: the others may wait for that memory.
-  if (work.heldBytes > 0) {
+  // A unit that already holds memory or keys must not wait: the others may wait for these.
+  if (work.heldBytes > 0 || work.hasLocks) {
     forceLarge(budget, work, bytes);
     return;
   }

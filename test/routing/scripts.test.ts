@@ -124,6 +124,18 @@ describe("while a long script runs", () => {
     expect([await reply, await waiting]).toEqual([":1", ":2"]);
   });
 
+  test("it does not wait for memory, which commands that wait for its keys may hold", async () => {
+    const { largeBytes, scripts } = fixture.cluster.writer(0).server.context;
+    await ask("SET", fixture.here, "x".repeat(2_000_000));
+    const script =
+      "repeat until redis.call('pubsub','numsub',KEYS[1])[2]>0 return #redis.call('get',KEYS[1])";
+    const reply = askText(await fixture.connect(), "EVAL", script, "1", fixture.here);
+    await until("the script is long", async () => scripts.long !== undefined);
+    await largeBytes.acquire(largeBytes.capacity);
+    await ask("SUBSCRIBE", fixture.here);
+    expect(await reply.finally(() => largeBytes.release(largeBytes.capacity))).toBe(":2000000");
+  });
+
   test("a new epoch ends it without a write", async () => {
     const { reply } = await start();
     fixture.cluster.elect(0, 0);

@@ -63,6 +63,7 @@ export class LongCommand implements SliceUnit {
     this.#seed = statistics.commands | 0;
     this.#startMs = clock.monotonicMs();
     store.housekeeping.keepsKeys = true;
+    client.work.hasLocks = true;
   }
 
   /** The script that runs in slices now. */
@@ -86,6 +87,7 @@ export class LongCommand implements SliceUnit {
   /** Called when the command has been answered, or never will be. */
   end(): void {
     this.#store.housekeeping.keepsKeys = false;
+    this.client.work.hasLocks = false;
     this.#changed.resolve();
   }
 
