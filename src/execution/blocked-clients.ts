@@ -246,6 +246,11 @@ export class BlockedClients {
     }
   }
 
+  /** Called once a second. The store removes keys by itself, and no command may follow that would serve their clients. */
+  wakeWritten(): void {
+    this.#wakeNext(this.#written);
+  }
+
   /** Runs the commands again whose slot has a new owner: they go on waiting there, or get MOVED. */
   wakeElsewhere(isHere: (slot: number) => boolean): void {
     for (const wait of this.#waits.values()) {

@@ -249,3 +249,10 @@ test("every element is taken once, whoever waits, is unblocked or times out", as
   expect(sorted, `seed ${seed}`).toEqual(sorted.map((_, index) => index));
   expect(await blockedClients()).toBe(0);
 }, 30_000);
+
+test("a consumer of a group learns that its stream has expired, although no command follows", async () => {
+  await ask(admin, "XGROUP", "CREATE", "s", "g", "$", "MKSTREAM");
+  const client = await waiting(..."XREADGROUP GROUP g c BLOCK 0 STREAMS s >".split(" "));
+  await ask(admin, "PEXPIRE", "s", "1");
+  expect(Buffer.from((await client.reply())!).toString()).toStartWith("-UNBLOCKED");
+});
