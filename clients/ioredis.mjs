@@ -110,6 +110,19 @@ function answerNil(commands) {
   }
 }
 
+/** Lists shard channels by dkv's slots. ioredis subscribes to them again, at the owners of these slots, when the map changes. */
+function listByOurSlots(group) {
+  const change = (isAdded) => (names) => {
+    const slot = clientSlotOf(names[0]);
+    if (names.some((name) => clientSlotOf(name) !== slot)) return -1;
+    const others = (group.channels.get(slot) ?? []).filter((name) => !names.includes(name));
+    group.channels.set(slot, isAdded ? [...others, ...names] : others);
+    return group.channels.get(slot).length;
+  };
+  group.addChannels = change(true);
+  group.removeChannels = change(false);
+}
+
 export class Cluster extends StockCluster {
   #isCorked = false;
   /** Of a MULTI … EXEC that ioredis is sending. */
@@ -121,6 +134,7 @@ export class Cluster extends StockCluster {
 
   constructor(startupNodes, options = {}) {
     super(startupNodes, withName(options));
+    if (this.shardedSubscribers) listByOurSlots(this.shardedSubscribers);
   }
 
   duplicate(startupNodes = [], options = {}) {

@@ -66,6 +66,10 @@ function routeByKey(slots) {
   };
   slots.getClientForKey = (key, isReadonly) =>
     slots.nodeClient(nodeOf(clientSlotOf(key), isReadonly));
+  for (const name of ["getShardedPubSubClient", "executeShardedUnsubscribeCommand"]) {
+    const stock = slots[name];
+    slots[name] = (...args) => withOurHash(() => stock.apply(slots, args));
+  }
 }
 
 /**
