@@ -15,6 +15,8 @@ const TEXTS = [
   ...["INFO", "CLUSTER INFO", "CLUSTER NODES", "CLIENT LIST", "CLIENT INFO", "LATENCY DOCTOR"],
   ...["LATENCY GRAPH", "MEMORY DOCTOR", "MEMORY MALLOC-STATS"],
 ];
+/** Commands after which the server keeps sending. */
+const LISTENING = ["monitor", "subscribe", "psubscribe", "ssubscribe"];
 const CLEAR_SCREEN = "\u001b[H\u001b[2J";
 const HELP = `  help <command>        what a command does, and its arguments
   slot <key>            the slot of a key, and who serves it
@@ -72,7 +74,7 @@ export class CliSession {
   }
 
   async #askServer(name: string, words: readonly Buffer[]): Promise<Outcome> {
-    if (name === "monitor") return await this.#monitor(words);
+    if (LISTENING.includes(name)) return await this.#listen(name, words);
     return name === "shutdown" ? await this.#shutDown(words) : await this.#ask(words);
   }
 
@@ -152,17 +154,20 @@ export class CliSession {
     this.#print(this.#options.isFormatted ? terminalReply(reply, isText) : bareReply(reply));
   }
 
-  /** Shows what other clients ask for until Ctrl-C. */
-  async #monitor(words: readonly Buffer[]): Promise<Outcome> {
+  /** Shows messages, or the commands of other clients, until Ctrl-C. */
+  async #listen(name: string, words: readonly Buffer[]): Promise<Outcome> {
+    const reply = await this.#client.request(words);
     const { connection } = this.#client;
-    const reply = await connection.request(words);
     this.#show(reply, words);
     if (errorOf(reply) !== undefined) return "failed";
+    if (reply.toString() === "+QUEUED\r\n") return "done";
     const interrupted = Promise.withResolvers<void>();
     const cancel = this.#environment.onInterrupt(() => interrupted.resolve());
     try {
       await Promise.race([
-        connection.stream((line) => this.#print(bareReply(line))),
+        connection.stream((line) =>
+          name === "monitor" ? this.#print(bareReply(line)) : this.#show(line, words),
+        ),
         interrupted.promise,
       ]);
     } finally {

@@ -31,7 +31,10 @@ export type Words = readonly (string | Uint8Array)[];
 const MAYBE_DONE = "What was asked may or may not have been done.";
 const CONNECT_MS = 3000;
 const MINUS = 0x2d;
+const INVALIDATION = Buffer.from(">2\r\n$10\r\ninvalidate\r\n");
 
+const isInvalidation = (reply: Buffer) =>
+  reply[0] === INVALIDATION[0] && reply.subarray(0, INVALIDATION.length).equals(INVALIDATION);
 const isSocketPath = (host: string) => host.startsWith("/");
 
 export function formatAddress({ host, port }: ServerAddress): string {
@@ -82,6 +85,8 @@ export class RespClient {
   #isGreeted = false;
   /** What comes without having been asked for, after stream(). */
   #stream: ((reply: Buffer) => void) | undefined = undefined;
+  /** Messages that have come behind the last reply. stream() begins with them. */
+  readonly #unasked: Buffer[] = [];
 
   private constructor(address: ServerAddress, options: ClientOptions) {
     this.address = address;
@@ -128,9 +133,10 @@ export class RespClient {
     return Promise.all(waiting.map(({ promise }) => promise));
   }
 
-  /** Hands on whatever comes from now on, until the connection ends (MONITOR). */
+  /** Hands on all that comes behind the last reply, until the connection ends (MONITOR, SUBSCRIBE). */
   stream(onReply: (reply: Buffer) => void): Promise<never> {
     this.#stream = onReply;
+    for (const reply of this.#unasked.splice(0)) onReply(reply);
     const ended = Promise.withResolvers<never>();
     this.#waiting.push(ended as unknown as PromiseWithResolvers<Buffer>);
     return ended.promise;
@@ -215,10 +221,13 @@ export class RespClient {
 
   #onReply(reply: Buffer): void {
     if (this.#stream !== undefined) this.#stream(reply);
-    else this.#waiting.shift()?.resolve(reply);
+    else if (isInvalidation(reply)) return;
+    else if (this.#waiting.length === 0) this.#unasked.push(reply);
+    else this.#waiting.shift()!.resolve(reply);
   }
 
   #send(bytes: Buffer): void {
+    this.#unasked.length = 0;
     this.#unsent.push(bytes);
     if (this.#unsent.length === 1) this.#flush();
   }

@@ -307,3 +307,29 @@ test("on a terminal: a server that went away is asked again at the next command,
     await other.dispose();
   }
 });
+
+test("on a terminal: SUBSCRIBE shows messages until Ctrl-C", async () => {
+  const terminal = new Terminal("/dev/null");
+  try {
+    await terminal.until("> ");
+    terminal.type("subscribe one two\r");
+    await terminal.until('"two"');
+    await runTool(["cli", ...here(), "PUBLISH", "two", "news"]);
+    await terminal.until('3) "news"');
+    terminal.type("\u0003");
+    await terminal.until("> ");
+  } finally {
+    terminal.child.kill("SIGKILL");
+  }
+});
+
+test("an invalidation is not taken for a reply", async () => {
+  const [tracking] = await Promise.all([
+    runTool(
+      ["cli", ...here(), "-3"],
+      "CLIENT TRACKING ON\nSTRLEN cached\nRPUSH go 1\nBLPOP done 0\n",
+    ),
+    runTool(["cli", ...here()], "BLPOP go 0\nBLPOP none 0.05\nSET cached 1\nRPUSH done yes\n"),
+  ]);
+  expect(tracking.stdout).toBe("OK\n0\n1\ndone\nyes\n");
+});
