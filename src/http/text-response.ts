@@ -21,6 +21,7 @@ const STATUS_BY_WORD: Readonly<Record<string, number>> = {
   MISCONF: 507,
   // These requests have certainly not been carried out, so they can be repeated.
   LOADING: 503,
+  BUSY: 503,
   CLUSTERDOWN: 503,
   TRYAGAIN: 503,
   NOREPLICAS: 503,
