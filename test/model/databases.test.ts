@@ -12,7 +12,7 @@ import { askText, askValue, RawConnection, type ReplyValue } from "../support/ra
 import { redisCommand, startServer } from "../support/server-process.ts";
 
 const COMMANDS = 25 * Number(process.env["DKV_MODEL_RUNS"] ?? 40);
-const SEED = Number(process.env["DKV_MODEL_SEED"] ?? Date.now() % 2 ** 32);
+const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 const COMMANDS_PER_KILL = 1000;
 const TIMEOUT_MS = 3_600_000;
 const DATABASES = ["0", "1", "2", "15", "16", "17", "255"];

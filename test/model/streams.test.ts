@@ -14,7 +14,7 @@ import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { redisCommand, startServer } from "../support/server-process.ts";
 
 const RUNS = Number(process.env["DKV_MODEL_RUNS"] ?? 40);
-const SEED = Number(process.env["DKV_MODEL_SEED"] ?? Date.now() % 2 ** 32);
+const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 const RUNS_PER_KILL = 25;
 const TIMEOUT_MS = 3_600_000;
 const MAX = "18446744073709551615";

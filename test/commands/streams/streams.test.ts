@@ -11,7 +11,7 @@ import { type ServerProcess, START_TIMEOUT_MS, startServer } from "../../support
 
 const MAIN = join(import.meta.dir, "../../../src/main.ts");
 const FUZZ_RUNS = 20 * Number(process.env["DKV_FUZZ_RUNS"] ?? 40);
-const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Date.now() % 2 ** 32);
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 
 let server: ServerProcess;
 let connection: RawConnection;

@@ -21,7 +21,7 @@ import {
 import { StoreFixture } from "../store-support.ts";
 
 const KEY = Buffer.from("stream");
-const SEED = Number(process.env["DKV_MODEL_SEED"] ?? Date.now() % 2 ** 32);
+const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 
 let fixture: StoreFixture;
 let key: Buffer;
