@@ -3,12 +3,13 @@
  * the same port. What it says is kept. Every wait has a deadline, since a test that runs out of time takes its
  * children with it and says nothing.
  */
-import { mkdtempSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "./dkv-process.ts";
 import { RawConnection } from "./raw-connection.ts";
 
+const TCP_TABLE = "/proc/net/tcp";
 const MAIN = join(import.meta.dir, "../../src/main.ts");
 const READY_MS_MAX = 60_000;
 const EXIT_MS_MAX = 60_000;
@@ -127,6 +128,10 @@ export class ManagedDkv {
   /** kill -9. */
   async kill(): Promise<void> {
     await this.#end("SIGKILL");
+    // The kernel closes the connections of an io_uring some milliseconds after its process has ended.
+    const port = this.port.toString(16).padStart(4, "0");
+    const established = new RegExp(`^ *\\d+: \\w+:${port} \\S+ 01 `, "im");
+    while (existsSync(TCP_TABLE) && established.test(readFileSync(TCP_TABLE, "latin1"))) await Bun.sleep(2);
   }
 
   /** Kills it and removes its directory. */
