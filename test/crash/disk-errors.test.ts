@@ -86,11 +86,11 @@ describe.skipIf(whyNoTrace !== "")(`a failing disk${whyNoTrace}`, () => {
         const directory = join(parent, `${policy}-${fault}-${file}`.replaceAll(/\W/g, "-"));
         // Made by a healthy run, so that the fault hits the log and not the making of the directory.
         await (await DkvProcess.start({ directory, arguments: ["--appendfsync", policy] })).kill();
-        const only = ["-P", join(directory, file)];
+        const only = ["-P", join(directory, file), "-e", `trace=${fault.split(":")[0]}`];
         const server = new DkvProcess({
           directory,
           arguments: ["--appendfsync", policy],
-          under: ["strace", "-f", "-qq", "-o", "/dev/null", ...only, "-e", `inject=${fault}`],
+          under: ["strace", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", ...only, "-e", `inject=${fault}`],
         });
         try {
           await server.ready();

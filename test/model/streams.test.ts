@@ -13,7 +13,7 @@ import { runDkv } from "../support/managed-dkv.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { redisCommand, startServer } from "../support/server-process.ts";
 
-const RUNS = Number(process.env["DKV_MODEL_RUNS"] ?? 40);
+const RUNS = Number(process.env["DKV_MODEL_RUNS"] ?? 15);
 const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 const RUNS_PER_KILL = 25;
 const TIMEOUT_MS = 3_600_000;

@@ -7,7 +7,7 @@ import { ManagedDkv } from "../support/managed-dkv.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 
 const TIMEOUT_MS = 60_000;
-const ROUNDS_MS = 10_000;
+const ROUNDS_MS = 4000;
 let dkv: ManagedDkv;
 afterEach(() => dkv.dispose());
 

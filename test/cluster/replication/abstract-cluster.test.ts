@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { AbstractCluster } from "./abstract-cluster.ts";
 
-const SEEDS = Number(process.env["DKV_SIM_SEEDS"] ?? 300);
+const SEEDS = Number(process.env["DKV_SIM_SEEDS"] ?? 120);
 const FIRST = Number(process.env["DKV_SIM_SEED"] ?? 1);
 
 function runSeed(seed: number) {

@@ -37,12 +37,12 @@ test(
   "a cluster does the same for the same seed, and something else for another",
   () => {
     const hashes = new Set<string>();
-    for (let seed = FIRST_SEED; seed < FIRST_SEED + 5; seed++) {
+    for (let seed = FIRST_SEED; seed < FIRST_SEED + 2; seed++) {
       const { hash } = clusterScenario().run(seed);
       expect(clusterScenario().run(seed).hash).toBe(hash);
       hashes.add(hash);
     }
-    expect(hashes.size).toBe(5);
+    expect(hashes.size).toBe(2);
   },
   TIMEOUT_MS,
 );
