@@ -47,8 +47,10 @@ export async function makeSample(target: string, removesAll = false): Promise<Sa
     for (let i = 4900; i < 5100; i++) await put(`key:${i}`, 100);
     // The last frame then says that all before it were synced.
     const { log, pipeline } = fixture.store;
-    pipeline.requestSync();
-    while (log.durableIndex < log.writtenIndex) await Bun.sleep(1);
+    while (log.durableIndex < log.writtenIndex) {
+      pipeline.requestSync();
+      await Bun.sleep(1);
+    }
     await remove("large:0");
     await partsOf(fixture.store).segments.countKeys();
     let keys = 0;
