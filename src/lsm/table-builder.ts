@@ -48,8 +48,10 @@ const WRITE_BUFFER_BYTES = 256 * 1024;
 const UNSYNCED_BYTES_MAX = 1024 * 1024;
 const TIE_HEADER_BYTES = 12;
 
+export type TableOutput = Pick<File, "write" | "sync">;
+
 export class TableBuilder {
-  readonly #file: File;
+  readonly #file: TableOutput;
   readonly #options: TableOptions;
   readonly #block: BlockBuilder;
   readonly #statistics = new TableStatistics();
@@ -79,7 +81,7 @@ export class TableBuilder {
   #finished = false;
 
   /** `file` is empty and stays open: the caller closes it. */
-  constructor(file: File, options: TableOptions) {
+  constructor(file: TableOutput, options: TableOptions) {
     assert(options.blockBytes >= BLOCK_BYTES_MIN, "block size is too small");
     assert(options.blockBytes <= BLOCK_BYTES_MAX, "block size is too large");
     assert(options.filterBitsPerKey >= 0, "filter bits per key are negative");

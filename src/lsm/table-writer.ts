@@ -7,15 +7,22 @@
  * Nothing counts until finish() has returned: files and their names are synced then.
  */
 import { spaceOfSlot } from "../base/database.ts";
+import { DiskFullError } from "../base/errors.ts";
 import type { File, FileSystem } from "../base/file-system.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
 import { positionOf, type RecordView } from "./order-key.ts";
 import { ReplacedBytes } from "./replaced-bytes.ts";
 import type { OutputOptions } from "./storage-job.ts";
-import { TableBuilder } from "./table-builder.ts";
+import { TableBuilder, type TableOutput } from "./table-builder.ts";
 import type { TableProperties } from "./table-format.ts";
 import type { TableMeta } from "./version-edit.ts";
 
+/**
+ * Disk space that tables never take, even for a moment: a log that finds the disk full ends the process. It is a little more than
+ * deletions need. Where little is free, it is a share of that, so that deletions still reach the tables.
+ */
+const LOG_ROOM_BYTES = 1088 * 1024;
+const LOG_SHARE = 0.375;
 const TABLE_PATTERN = /^(\d{6,15})\.table$/;
 
 export function tablePath(directory: string, id: number): string {
@@ -37,6 +44,7 @@ export class TableWriter {
   readonly #tables: TableMeta[] = [];
   #nextId: number;
   readonly #endId: number;
+  readonly #spareBytes: number;
   #builder: TableBuilder | undefined = undefined;
   #file: File | undefined = undefined;
   #slot = -1;
@@ -57,6 +65,10 @@ export class TableWriter {
     this.#options = options;
     this.#cleanSequence = cleanSequence;
     this.#slotsPerPartition = SLOT_COUNT / options.partitions;
+    this.#spareBytes = Math.min(
+      LOG_ROOM_BYTES,
+      fileSystem.freeBytes(options.directory) * LOG_SHARE,
+    );
     this.#nextId = options.firstTableId;
     this.#endId = options.firstTableId + options.tableIdCount;
   }
@@ -114,7 +126,18 @@ export class TableWriter {
     this.#file = this.#fileSystem.open(tablePath(directory, this.#nextId++), "create");
     const options = { blockBytes, filterBitsPerKey, compression, level, createdMs: clockMs };
     const { unsyncedBytesMax } = this.#options;
-    this.#builder = new TableBuilder(this.#file, { ...options, unsyncedBytesMax });
+    this.#builder = new TableBuilder(this.#sparing(this.#file), { ...options, unsyncedBytesMax });
+  }
+
+  #sparing(file: File): TableOutput {
+    return {
+      write: (bytes, position) => {
+        if (this.#fileSystem.freeBytes(this.#options.directory) - bytes.length < this.#spareBytes)
+          throw new DiskFullError("no room for a table beside the log", { path: file.path });
+        file.write(bytes, position);
+      },
+      sync: () => file.sync(),
+    };
   }
 
   /** `end`: where the next table begins. */

@@ -94,6 +94,15 @@ describe("Lsm on a full disk", () => {
     expect(fileSystem.openFiles).toBe(0);
   });
 
+  test("a flush does not take the last bytes, which the log needs", async () => {
+    const { lsm, fileSystem, flush, leave } = open();
+    const before = fileSystem.usedBytes;
+    expect(await flush(0, "a")).toBe(true);
+    leave(fileSystem.usedBytes - before + 1000);
+    expect(await flush(KEYS, "b")).toBe(false);
+    await lsm.close();
+  });
+
   test("a flush leaves nothing behind, and the same flush is done when there is room", async () => {
     const { lsm, fileSystem, errors, full, flush, leave } = open();
     leave(1000);
