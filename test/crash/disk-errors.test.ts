@@ -90,7 +90,17 @@ describe.skipIf(whyNoTrace !== "")(`a failing disk${whyNoTrace}`, () => {
         const server = new DkvProcess({
           directory,
           arguments: ["--appendfsync", policy],
-          under: ["strace", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", ...only, "-e", `inject=${fault}`],
+          under: [
+            "strace",
+            "-f",
+            "--seccomp-bpf",
+            "-qq",
+            "-o",
+            "/dev/null",
+            ...only,
+            "-e",
+            `inject=${fault}`,
+          ],
         });
         try {
           await server.ready();

@@ -131,7 +131,8 @@ export class ManagedDkv {
     // The kernel closes the connections of an io_uring some milliseconds after its process has ended.
     const port = this.port.toString(16).padStart(4, "0");
     const established = new RegExp(`^ *\\d+: \\w+:${port} \\S+ 01 `, "im");
-    while (existsSync(TCP_TABLE) && established.test(readFileSync(TCP_TABLE, "latin1"))) await Bun.sleep(2);
+    while (existsSync(TCP_TABLE) && established.test(readFileSync(TCP_TABLE, "latin1")))
+      await Bun.sleep(2);
   }
 
   /** Kills it and removes its directory. */

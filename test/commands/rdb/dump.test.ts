@@ -372,6 +372,9 @@ test.skipIf(!HAS_REDIS)("random values go from server to server and back", async
       expect(await restore(dkv, dumped)).toBe("OK");
       expect(await contents(dkv)).toEqual(await contents(redis));
     }),
-    { numRuns: Number(process.env["DKV_FUZZ_RUNS"] ?? 60), ...(SEED === undefined ? {} : { seed: Number(SEED) }) },
+    {
+      numRuns: Number(process.env["DKV_FUZZ_RUNS"] ?? 60),
+      ...(SEED === undefined ? {} : { seed: Number(SEED) }),
+    },
   );
 });
