@@ -1,4 +1,5 @@
 /** redis-cli, which follows a MOVED with -c only, and redis-benchmark --cluster, which never tries again. */
+import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
 import { runCommand } from "../support/managed-dkv.ts";
 import {
   type Context,
@@ -41,6 +42,20 @@ async function ask(
   return lines;
 }
 
+/**
+ * Tags of both replica sets for one feature alone. A node forwards a slot that it has lately named to this address, so a tag
+ * that another feature has used gets no MOVED.
+ */
+function tagsOf(prefix: string): string[] {
+  const tags: string[] = [];
+  for (let i = 0; tags.length < 8; i++) {
+    const tag = Buffer.from(`${prefix}:${i}`);
+    const set = slotOf(tag, 0, tag.length) < SLOT_COUNT / 2 ? 0 : 1;
+    if (set === tags.length % 2) tags.push(`${tag}`);
+  }
+  return tags;
+}
+
 function runCli({ ports, keys, tags, present }: Context, flags: readonly string[]) {
   const port = ports.at(-1)!;
   const send = (...commands: readonly string[]) => ask(port, flags, commands);
@@ -50,21 +65,21 @@ function runCli({ ports, keys, tags, present }: Context, flags: readonly string[
       equal(await send(...keys.slice(0, 8).map((key) => `GET ${key}`)), keys.slice(0, 8));
     },
     MULTI: async () => {
-      for (const tag of tags) {
+      for (const tag of tagsOf(`${tags[0]}:multi`)) {
         const key = `m{${tag}}`;
         const lines = await send("MULTI", `SET ${key} 1`, `INCR ${key}`, "EXEC");
         equal(lines, ["OK", "QUEUED", "QUEUED", "OK", "2"]);
       }
     },
     WATCH: async () => {
-      for (const tag of tags) {
+      for (const tag of tagsOf(`${tags[0]}:watch`)) {
         const key = `w{${tag}}`;
         const lines = await send(`WATCH ${key}`, `SET ${key} 1`, "MULTI", `SET ${key} 2`, "EXEC");
         equal(lines, ["OK", "OK", "OK", "QUEUED"]);
       }
     },
     "tagged keys": async () => {
-      for (const tag of tags) {
+      for (const tag of tagsOf(`${tags[0]}:several`)) {
         equal(await send(`MSET a{${tag}} 1 b{${tag}} 2`), ["OK"]);
         equal(await send(`MGET b{${tag}} a{${tag}}`), ["2", "1"]);
       }
