@@ -3,7 +3,7 @@
  *
  * What is so in truth is read from the ensemble's documents, past all sessions and followers.
  */
-import { DiskError } from "../../../src/base/errors.ts";
+
 import {
   clusterDocument,
   type ReplicaSetDocument,
@@ -13,6 +13,7 @@ import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-en
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
 import { CLUSTER_PATH, SETS_PATH, setPath } from "../../../src/cluster/coordination/paths.ts";
 import type { NodeLife } from "../../../src/cluster/replication/quorum.ts";
+import { isDiskFault } from "../disk.ts";
 import type { Life, SimProcess } from "../process.ts";
 import type { Simulation } from "../simulation.ts";
 import { ClusterServer, type ServerObserver } from "./cluster-server.ts";
@@ -151,7 +152,7 @@ export class ClusterNodes {
       boot: (life) => this.#boot(life, new TraceLogger(note)),
       onExit: (exited, error) => {
         // The only errors that are the environment's doing; others are bugs.
-        if (!(error instanceof DiskError)) onFailure(error);
+        if (!isDiskFault(error)) onFailure(error);
         this.bootLater(exited, RESTART_MICROS);
       },
     });

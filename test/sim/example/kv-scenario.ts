@@ -3,7 +3,8 @@
  *
  *   safety phase: faults ─► liveness phase: every client gets an answer in time ─► all keys are read ─► checks
  */
-import { DiskError } from "../../../src/base/errors.ts";
+
+import { isDiskFault } from "../disk.ts";
 import { FaultSchedule, standardFaults } from "../faults.ts";
 import { History } from "../history.ts";
 import type { SimProcess } from "../process.ts";
@@ -116,7 +117,7 @@ class KvRun {
       boot: (life) => KvServer.boot(life, { syncPolicy, shape: store, bug }),
       onExit: (process, error) => {
         // The only errors that are the environment's doing; others are bugs.
-        if (!(error instanceof DiskError)) this.#failure ??= error;
+        if (!isDiskFault(error)) this.#failure ??= error;
         this.#restartLater(process);
       },
     });
