@@ -324,6 +324,12 @@ export class CommitPipeline {
       this.#replicator.onDurable(this.#log.writtenIndex);
       return;
     }
+    try {
+      if (this.#policy === "always") this.#log.active.zeroAhead();
+    } catch (error) {
+      this.#fail(error as Error);
+      return;
+    }
     const startMs = this.#effects.clock.monotonicMs();
     const { turns } = this.#effects.clock;
     if (isBlocking) turns?.flush();

@@ -33,7 +33,13 @@ import {
 } from "../wal/frame.ts";
 import { LOG_START, type LogPosition } from "../wal/log.ts";
 import { type Arena, Segment, segmentFileName, segmentNumberOf } from "../wal/segment.ts";
-import { callsDurable, leftOverCount, readSegmentFile, type SegmentFile } from "./segment-file.ts";
+import {
+  callsDurable,
+  isZeroed,
+  leftOverCount,
+  readSegmentFile,
+  type SegmentFile,
+} from "./segment-file.ts";
 
 export interface RecoveryEffects {
   readonly fileSystem: FileSystem;
@@ -68,7 +74,7 @@ export interface Recovered {
   /** Undefined when the log has no frame. */
   readonly epochs: EpochRuns | undefined;
   readonly replayedBytes: number;
-  /** Bytes after the last good frame that were cut off. */
+  /** Bytes after the last good frame that were cut off, unless they were only zeros. */
   readonly cutBytes: number;
 }
 
@@ -341,7 +347,7 @@ class Recovery {
       return;
     }
     if (end < found.size) {
-      this.#cutBytes += found.size - end;
+      if (!isZeroed(segment.arena, end, found.size)) this.#cutBytes += found.size - end;
       segment.file.truncate(end);
     }
     this.#keep(segment, end);

@@ -82,6 +82,11 @@ function firstSequenceOf(
   return undefined;
 }
 
+/** Whether arena[from, end) has only zeros, as the log writes them ahead of its frames. */
+export function isZeroed(arena: ArenaViews, from: number, end: number): boolean {
+  return arena.bytes.subarray(from, end).every((byte) => byte === 0);
+}
+
 /** Offset of the first whole frame in arena[from, end); `end` when there is none. Looks everywhere: slow. */
 export function nextFrame(arena: ArenaViews, from: number, end: number): number {
   assert(from % 8 === 0, "frames start at multiples of 8");

@@ -55,7 +55,7 @@ export class LogFiles {
     for (const segment of [...this.segments]) {
       // A header alone counts: without it recovery would not read on to the segments behind it.
       const end = segment.writtenEnd;
-      if (segment.syncedEnd === end || !segment.isFileOpen) continue;
+      if (!segment.beginSync()) continue;
       if (isBlocking) segment.file.sync();
       else await segment.file.syncAsync();
       segment.syncedEnd = end;
@@ -73,7 +73,7 @@ export class LogFiles {
   /** As sync(), on this thread. */
   syncNow(): void {
     for (const segment of this.segments) {
-      if (segment.syncedEnd < segment.writtenEnd && segment.isFileOpen) segment.file.sync();
+      if (segment.beginSync()) segment.file.sync();
       segment.syncedEnd = segment.writtenEnd;
       segment.isNameDurable = true;
     }

@@ -216,6 +216,7 @@ export class Log {
    */
   roll(arena: Arena): Segment {
     assert(this.#frameRecords === 0, "the log rolls with an open frame");
+    this.#segments.at(-1)?.cutFile();
     const number = this.nextSegmentNumber;
     const path = `${this.#directory}/${segmentFileName(number)}`;
     const file = this.#fileSystem.open(path, "create");
@@ -386,16 +387,11 @@ export class Log {
   #cut(segment: Segment, index: number): void {
     assert(segment.isResident, "a truncation of a segment that is not in memory");
     const { position, offset, records } = endBehind(segment, index);
-    if (offset < segment.writtenEnd) {
-      segment.file.truncate(offset);
-      // Whatever was synced, this is not.
-      segment.syncedEnd = 0;
-    }
+    segment.cutFile(offset);
     segment.forgetMarks(offset);
     segment.recordCount = records;
     segment.lastIndex = index >= segment.firstIndex ? index : 0;
     segment.end = offset;
-    segment.writtenEnd = offset;
     this.#active = segment;
     this.#goOnAt(position);
     this.#openFrame();
@@ -446,8 +442,9 @@ export class Log {
     return target;
   }
 
-  /** As sync(), on this thread; for shutdown and recovery. */
+  /** As sync(), on this thread; for shutdown and recovery. Leaves no zeros behind the last frame. */
   syncNow(): void {
+    this.#active.cutFile();
     this.#files.syncNow();
     this.durableIndex = this.writtenIndex;
   }

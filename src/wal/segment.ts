@@ -3,8 +3,14 @@
  *
  * Arenas come from a fixed pool and are recycled: a SharedArrayBuffer is freed only when the collectors of
  * all threads that saw it agree.
+ *
+ *   file   | header | frames … writtenEnd | zeros … |
+ *
+ * A sync that makes a file longer also has to record its new blocks and size, which doubles its cost. So the active segment's
+ * file can have zeros behind its frames. To recovery they are a torn tail: they must be gone before a later file counts.
  */
 import { assert } from "../base/assert.ts";
+import { DiskFullError } from "../base/errors.ts";
 import type { File } from "../base/file-system.ts";
 import { SEGMENT_HEADER_BYTES } from "./frame.ts";
 import type { LogPosition } from "./log.ts";
@@ -15,6 +21,11 @@ const MARK_BYTES = 16 * 1024;
 const TOUCH_FROM_BYTES = 256 * 1024;
 /** Bytes that are touched at a time, and the least lead over the writes. */
 const TOUCH_BYTES = 2 * 1024 * 1024;
+/** Written ahead at a time, but no more than a sixteenth of the arena. */
+const ZEROS = new Uint8Array(256 * 1024);
+const ZERO_STEPS_MIN = 16;
+/** Zeros double the bytes that are written. That pays if one step serves at least this many syncs. */
+const SYNCS_PER_STEP_MIN = 4;
 
 /** Has another thread take the page faults of `bytes`. */
 export type PageToucher = (bytes: Uint8Array) => void;
@@ -123,6 +134,9 @@ export class Segment {
   end = SEGMENT_HEADER_BYTES;
   writtenEnd = 0;
   syncedEnd = 0;
+  /** True from a truncation of the file until the next sync begins. */
+  #isCut = false;
+  #zeroedEnd = 0;
   /** Index of the last closed frame in it; 0 while it has none. */
   lastIndex = 0;
   /** Records of all its frames. */
@@ -154,6 +168,38 @@ export class Segment {
     this.words = arena.words;
     this.file = file;
     this.isNameDurable = isNameDurable;
+  }
+
+  /** Called before a sync that clients wait for. Writes zeros for the next frames if this sync makes the file longer anyway. */
+  zeroAhead(): void {
+    const { writtenEnd, bytes } = this;
+    const step = Math.min(ZEROS.length, bytes.length / ZERO_STEPS_MIN);
+    const isShort = (writtenEnd - this.syncedEnd) * SYNCS_PER_STEP_MIN <= step;
+    if (writtenEnd < this.#zeroedEnd || !isShort) return;
+    this.#zeroedEnd = Math.min(bytes.length, writtenEnd + step);
+    try {
+      this.file.write(ZEROS.subarray(0, this.#zeroedEnd - writtenEnd), writtenEnd);
+    } catch (error) {
+      // The frames may still fit.
+      if (!(error instanceof DiskFullError)) throw error;
+    }
+  }
+
+  /** Ends the file at `end`, or at its last frame. The next sync makes that durable. */
+  cutFile(end = this.writtenEnd): void {
+    if (end >= Math.max(this.writtenEnd, this.#zeroedEnd)) return;
+    this.file.truncate(end);
+    this.writtenEnd = end;
+    this.syncedEnd = Math.min(this.syncedEnd, end);
+    this.#zeroedEnd = 0;
+    this.#isCut = true;
+  }
+
+  /** Returns true if the file needs a sync, which the caller then has to begin. */
+  beginSync(): boolean {
+    const isNeeded = this.#isCut || this.syncedEnd < this.writtenEnd;
+    this.#isCut = false;
+    return isNeeded && this.isFileOpen;
   }
 
   /** REQUIRES: start >= markFrom. */

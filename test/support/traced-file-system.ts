@@ -153,7 +153,7 @@ export class TracedFileSystem<Stamp> implements FileSystem {
   }
 
   exists(path: string): boolean {
-    return this.#files.has(path);
+    return this.#files.has(path) || this.list(path).length > 0;
   }
 
   list(directory: string): string[] {

@@ -23,6 +23,7 @@ import {
 import { Arena, segmentFileName, segmentNumberOf } from "../../wal/segment.ts";
 import {
   callsDurable,
+  isZeroed,
   leftOverCount,
   nextFrame,
   readSegmentFile,
@@ -230,6 +231,7 @@ class LogCheck {
     let offset = SEGMENT_HEADER_BYTES;
     while (offset < size) {
       const length = frameLengthAt(arena, offset, size);
+      if (length === 0 && rest.length === 0 && isZeroed(arena, offset, size)) break;
       if (length > 0 && this.#chains(segment, offset)) {
         this.#checkFrame(segment, offset, length);
         offset += length;
