@@ -25,11 +25,18 @@ export interface StreamSocket {
 }
 
 export interface SocketEvents {
-  /** Takes ownership of `chunk`. */
-  onData(chunk: Buffer): void;
+  /** Returns true if it keeps `chunk`. Otherwise the socket may use that memory again. */
+  onData(chunk: Buffer): boolean;
   onDrain(): void;
   /** Called when the peer has closed its sending side. It may still read. */
   onEnd(): void;
   /** The last call. It may come within end() or terminate(). */
   onClose(): void;
+}
+
+/** Sees the beginnings of all chunks of a turn before the first of them is handled. */
+export interface InputPreview {
+  /** `bytes` is the same in all calls, and valid until finish() returns. */
+  add(bytes: Uint8Array, start: number, end: number): void;
+  finish(): void;
 }

@@ -8,6 +8,7 @@
  * (https://redis.io/docs/latest/develop/reference/protocol-spec/; error words are those of Redis 7.0's
  * networking.c.) A chunk that holds whole requests is parsed where it lies. Only the tail of an incomplete
  * request is copied, into a buffer that grows as bytes arrive, never to a length that was merely declared.
+ * The next chunk is copied behind it only until that request is complete; its other requests are parsed where they lie.
  *
  * Hot: `next` runs once per command; it allocates nothing and throws nothing.
  */
@@ -43,6 +44,8 @@ const INLINE_BYTES_MAX = 64 * 1024;
 /** Digits of a count or length that cannot overflow a double. */
 const DIGITS_MAX = 15;
 const KEPT_BUFFER_BYTES_MAX = 64 * 1024;
+/** An incomplete request gets at least this many bytes of the next chunk at a time. */
+const STEP_BYTES_MIN = 256;
 
 export const TOO_BIG_REQUEST = "ERR Protocol error: too big request";
 
@@ -70,6 +73,11 @@ export class RequestParser {
   #end = 0;
   /** True while #bytes is this parser's own buffer (an incomplete request was copied). */
   #owned = false;
+  /** The chunk that follows this parser's own buffer, and how much of it has been copied there. */
+  #rest: Buffer | undefined = undefined;
+  #restAt = 0;
+  /** The last buffer of its own, while the chunk behind it is parsed. The end of that chunk may need it again. */
+  #spare: Buffer = NO_BYTES;
   /** Where the current request starts in #bytes. */
   #requestStart = 0;
   /** Arguments still to come; −1 before the request's first line is known. */
@@ -93,7 +101,7 @@ export class RequestParser {
   /** Bytes held for an incomplete request. */
   get bufferedBytes(): number {
     const large = this.#large === undefined ? 0 : this.#large.received;
-    return (this.#owned ? this.#bytes.length : 0) + this.#partial.offsetBytes + large;
+    return (this.#owned ? this.#bytes : this.#spare).length + this.#partial.offsetBytes + large;
   }
 
   /** What it has copied and not given out as requests takes, without large arguments. */
@@ -103,7 +111,7 @@ export class RequestParser {
 
   /** Bytes that it refers to, copied or not. */
   get unreadBytes(): number {
-    return this.#end;
+    return this.#end + (this.#rest?.length ?? 0);
   }
 
   /** How much of the unfinished request is there, by its arguments, in (0, 1]. */
@@ -122,14 +130,22 @@ export class RequestParser {
     return !this.#owned;
   }
 
+  /** Whether requests that next() has not returned yet lie in `chunk`. */
+  holds(chunk: Buffer): boolean {
+    return this.#bytes === chunk || this.#rest === chunk;
+  }
+
   /** So much has come behind the last request that the rest may wait in the client. */
   get isAhead(): boolean {
-    return this.#large !== undefined || this.#end - this.#position > KEPT_BUFFER_BYTES_MAX;
+    const restBytes = this.#rest === undefined ? 0 : this.#rest.length - this.#restAt;
+    return (
+      this.#large !== undefined || this.#end - this.#position + restBytes > KEPT_BUFFER_BYTES_MAX
+    );
   }
 
   /** Whether next() may tell something new, be it what is wrong. */
   get hasUnread(): boolean {
-    return this.#position < this.#end || this.error !== "";
+    return this.#position < this.#end || this.#rest !== undefined || this.error !== "";
   }
 
   /**
@@ -137,20 +153,50 @@ export class RequestParser {
    * next().
    */
   feed(chunk: Buffer): boolean {
-    let start = 0;
-    if (this.#large !== undefined && this.#position === this.#end) {
-      start = this.#large.take(chunk, 0, chunk.length);
-      if (start === chunk.length) return true;
-    }
+    if (this.#rest !== undefined) this.#copyRest(this.#rest.length);
     if (this.#position === this.#end && !this.#owned) {
-      this.#bytes = chunk;
-      this.#position = start;
-      this.#end = chunk.length;
-      this.#requestStart = start;
+      this.#borrow(chunk, 0);
       return false;
     }
-    this.#append(chunk, start);
-    return true;
+    this.#rest = chunk;
+    this.#restAt = 0;
+    const isCopied = !this.#owned || this.#large !== undefined || chunk.length <= this.#stepBytes;
+    if (isCopied) this.#copyRest(chunk.length);
+    return isCopied;
+  }
+
+  #borrow(chunk: Buffer, start: number): void {
+    const isSpare = this.#owned && this.#bytes.length <= KEPT_BUFFER_BYTES_MAX;
+    this.#spare = isSpare ? this.#bytes : NO_BYTES;
+    this.#bytes = chunk;
+    this.#owned = false;
+    this.#rest = undefined;
+    this.#position = start;
+    this.#end = chunk.length;
+    this.#requestStart = start;
+  }
+
+  /** Called between two requests. Goes on in #rest if all unread bytes are copies from there. */
+  #leaveCopy(): void {
+    const unread = this.#end - this.#position;
+    if (this.#rest !== undefined && unread <= this.#restAt)
+      this.#borrow(this.#rest, this.#restAt - unread);
+  }
+
+  /** Bytes that complete the awaited argument, or double what the request has. */
+  get #stepBytes(): number {
+    return Math.max(STEP_BYTES_MIN + this.#bulkBytes, this.#end - this.#requestStart);
+  }
+
+  /** Gives the awaited large argument its bytes of #rest, and copies up to `count` more. */
+  #copyRest(count: number): void {
+    const rest = this.#rest!;
+    let from = this.#restAt;
+    if (this.#large !== undefined && this.#position === this.#end)
+      from += this.#large.take(rest, from, rest.length);
+    this.#restAt = Math.min(rest.length, from + count);
+    if (this.#restAt > from) this.#append(rest, from, this.#restAt);
+    if (this.#restAt === rest.length) this.#rest = undefined;
   }
 
   /** Nothing more will be fed, or asked for: the memory of an unfinished request is given back now. */
@@ -170,6 +216,7 @@ export class RequestParser {
     if (this.#remaining >= 0) {
       request.exchange(this.#partial);
     } else {
+      this.#leaveCopy();
       if (this.#position === this.#end) return this.#suspend(request);
       this.#requestStart = this.#position;
       if (this.#bytes[this.#position] !== ASTERISK) return this.#nextInline(request);
@@ -354,6 +401,7 @@ export class RequestParser {
     if (this.#position === this.#end && this.#remaining < 0) {
       if (this.#owned) freeBuffer(this.#bytes);
       this.#bytes = NO_BYTES;
+      this.#spare = NO_BYTES;
       this.#position = 0;
       this.#end = 0;
       this.#requestStart = 0;
@@ -365,7 +413,9 @@ export class RequestParser {
     if (length + this.#largeBytes > this.#limits.requestBytesMax)
       return this.#fail(TOO_BIG_REQUEST);
     if (!this.#owned) {
-      const copy = Buffer.allocUnsafeSlow(Math.max(1024, length));
+      const bytes = Math.max(1024, length);
+      const copy = this.#spare.length >= bytes ? this.#spare : Buffer.allocUnsafeSlow(bytes);
+      this.#spare = NO_BYTES;
       this.#bytes.copy(copy, 0, start, this.#end);
       this.#bytes = copy;
       this.#owned = true;
@@ -381,15 +431,17 @@ export class RequestParser {
     this.#position -= start;
     this.#end = length;
     this.#requestStart = 0;
-    return ParseStatus.INCOMPLETE;
+    if (this.#rest === undefined) return ParseStatus.INCOMPLETE;
+    this.#copyRest(this.#stepBytes);
+    return this.next(request);
   }
 
-  #append(chunk: Buffer, from: number): void {
-    const added = chunk.length - from;
+  #append(chunk: Buffer, from: number, to: number): void {
+    const added = to - from;
     if (!this.#owned || this.#end + added > this.#bytes.length) {
       // Twice what was there: a request that grows is copied a few times, and a chunk behind a short one is not doubled.
       const held = this.#end - this.#requestStart;
-      const grown = Buffer.allocUnsafeSlow(Math.max(KEPT_BUFFER_BYTES_MAX, 2 * held + added));
+      const grown = Buffer.allocUnsafeSlow(2 * held + added);
       // Offsets of arguments already taken count from #requestStart only after #suspend, where it is 0.
       this.#bytes.copy(grown, 0, this.#requestStart, this.#end);
       // In the middle of a request nobody else uses what it was copied to.
@@ -400,7 +452,7 @@ export class RequestParser {
       this.#bytes = grown;
       this.#owned = true;
     }
-    chunk.copy(this.#bytes, this.#end, from);
+    chunk.copy(this.#bytes, this.#end, from, to);
     this.#end += added;
   }
 

@@ -16,7 +16,7 @@ import type { NodeAuthority } from "../execution/node-authority.ts";
 import type { Broker } from "../execution/pubsub/broker.ts";
 import { Request } from "../resp/request.ts";
 import type { ParserLimits } from "../resp/request-parser.ts";
-import type { KeyBatch } from "../store/records.ts";
+import { KeyBatch } from "../store/key-batch.ts";
 import { ChunkMemory, InflowMemory } from "./inflow.ts";
 import { ReplyMemory } from "./outbox.ts";
 import type { Session } from "./session.ts";
@@ -63,12 +63,7 @@ export class BatchHost implements SessionHost {
   #isWriters = false;
   #unsent: Session[] = [];
   #gated: Session[] = [];
-  readonly #keys: KeyBatch = {
-    bytes: new Uint8Array(0),
-    starts: new Int32Array(BATCH_REQUESTS),
-    ends: new Int32Array(BATCH_REQUESTS),
-    count: 0,
-  };
+  readonly #keys = new KeyBatch();
 
   constructor(options: BatchHostOptions) {
     const { server, dispatcher, authority } = options;
@@ -181,7 +176,7 @@ export class BatchHost implements SessionHost {
     const { batch } = this;
     keys.bytes = batch[0]!.bytes;
     keys.count = 0;
-    for (let i = 0; i < count; i++) {
+    for (let i = 0; i < count && !keys.isFull; i++) {
       const { bytes, starts, ends, count: words } = batch[i]!;
       if (words < 2 || starts[1]! < 0 || bytes !== keys.bytes) continue;
       // EVALSHA has 7 letters, then 40 digits and the number of its keys.
@@ -189,10 +184,9 @@ export class BatchHost implements SessionHost {
         words > 3 && ends[1]! - starts[1]! === 40 && ends[0]! - starts[0]! === 7 && starts[3]! >= 0
           ? 3
           : 1;
-      keys.starts[keys.count] = starts[at]!;
-      keys.ends[keys.count++] = ends[at]!;
+      keys.add(starts[at]!, ends[at]!);
     }
-    this.server.store.warm(keys);
+    this.server.store.warmBatch(keys);
   }
 
   continueLater(session: Session): void {

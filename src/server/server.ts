@@ -39,6 +39,7 @@ import { ConnectionAdmission } from "./admission.ts";
 import { BatchHost } from "./batch-host.ts";
 import { ClientEviction } from "./client-eviction.ts";
 import { ClientLimits } from "./client-limits.ts";
+import { KeyPreview } from "./key-preview.ts";
 import { LocalClient } from "./local-client.ts";
 import { makeMessaging, startMessaging } from "./messaging.ts";
 import { keepAliveMsOf, LOOPBACK, listenOnAll, listenOnSocket, type TcpPlace } from "./network.ts";
@@ -262,7 +263,8 @@ export class Server {
 
   /** Begins to accept connections. Throws StartupError if an address cannot be used. */
   listen(): void {
-    const { config } = this.#options;
+    const { config, ring } = this.#options;
+    if (ring !== undefined) ring.preview = new KeyPreview((keys) => this.#context.store.warm(keys));
     const path = config.get("unixsocket");
     const tcp = { bind: config.get("bind"), port: this.port, directives: "port and bind" };
     if (this.port !== 0)
@@ -346,7 +348,7 @@ export class Server {
       data: undefined,
       socket: {
         open: (socket) => this.#onOpen(socket as Socket<Session>, isLocal),
-        data: (socket, chunk) => this.#onData(socket.data, chunk),
+        data: (socket, chunk) => void this.#onData(socket.data, chunk),
         drain: (socket) => socket.data?.onDrain(),
         end: (socket) => socket.data?.onEnd(),
         close: (socket) => socket.data?.onClose(),
@@ -383,11 +385,12 @@ export class Server {
     this.#clients.add(session);
   }
 
-  #onData(session: Session | undefined, chunk: Buffer): void {
-    if (session === undefined) return;
+  #onData(session: Session | undefined, chunk: Buffer): boolean {
+    if (session === undefined) return false;
     this.#options.onInput?.();
-    session.onData(chunk);
+    const isKept = session.onData(chunk);
     this.#eviction.note(session);
+    return isKept;
   }
 
   #onClosed(session: Session): void {

@@ -9,7 +9,7 @@
  * If the client does not read its replies, the session runs no more commands, and keeps what arrives (inflow.ts).
  */
 
-import { assert } from "../base/assert.ts";
+import { assert, INVARIANTS } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
@@ -82,6 +82,8 @@ export interface SessionHost extends Passed {
 }
 
 const NO_REQUEST = new Request();
+/** Overwrites chunks that the session has let go, so that tests notice code that still reads them. */
+const POISON = 0xa5;
 
 export class Session extends Client implements RunningClient {
   readonly socket: StreamSocket;
@@ -207,12 +209,17 @@ export class Session extends Client implements RunningClient {
     return this.#isTurnDue;
   }
 
-  /** Called with the bytes that have arrived. Takes ownership of `chunk`, which is freed as soon as possible. */
-  onData(chunk: Buffer): void {
-    if (this.isClosing) return;
+  /** Called with the bytes that have arrived. Returns true if it keeps `chunk`; otherwise it may have freed or changed it. */
+  onData(chunk: Buffer): boolean {
+    if (this.isClosing) return false;
     this.#statistics.reads++;
     this.#statistics.netInputBytes += chunk.length;
-    if (!this.inflow.keep(chunk)) this.#take(chunk);
+    if (this.inflow.keep(chunk)) return true;
+    this.#take(chunk);
+    if (this.isParked || this.#isRunning || this.#waiting.length > 0 || this.parser.holds(chunk))
+      return true;
+    if (INVARIANTS && chunk.length > 0) chunk.fill(POISON);
+    return false;
   }
 
   #take(chunk: Buffer): void {

@@ -44,6 +44,7 @@ import type { Log } from "../wal/log.ts";
 import type { CommitPipeline } from "./commit-pipeline.ts";
 import type { KeyUses } from "./eviction/key-uses.ts";
 import { COLD_READ, INDEX_FULL, REMOVAL_FULL, SEGMENT_FULL, tooLarge } from "./interrupt.ts";
+import type { KeyBatch } from "./key-batch.ts";
 import type { KeyCounts } from "./key-counts.ts";
 import { applyRangeDeletion } from "./range-deletion.ts";
 import { RecordChanges } from "./record-changes.ts";
@@ -74,19 +75,12 @@ export const ownQuery = (query: KeyQuery): KeyQuery => {
   return copy;
 };
 
-/** Keys that are about to be looked up: bytes[starts[i], ends[i]). */
-export interface KeyBatch {
-  bytes: Uint8Array;
-  readonly starts: Int32Array;
-  readonly ends: Int32Array;
-  count: number;
-}
-
 export class Records {
-  /** The keys of the last warm(), their hashes, and the first one that select() has not met. */
+  /** The keys of the last warmBatch(), their hashes, and the first one that select() has not met. */
   #warmBytes: Uint8Array = NO_BYTES;
   readonly #warmStarts = new Int32Array(WARMED_MAX);
   readonly #hashes = new Int32Array(WARMED_MAX);
+  readonly #passingHashes = new Int32Array(WARMED_MAX);
   #warmNext = 0;
   #warmCount = 0;
   readonly #log: Log;
@@ -163,6 +157,12 @@ export class Records {
     return this.#hasWrites ? this.#log.unitBytes : 0;
   }
 
+  /** The buffer of the last warmBatch() may hold other keys by now. */
+  beginBatch(): void {
+    this.tag = 0;
+    this.#warmCount = 0;
+  }
+
   beginUnit(): void {
     this.#hasWrites = false;
     this.#unitTag = this.tag;
@@ -213,7 +213,7 @@ export class Records {
     return Buffer.from(bytes.subarray(keyStart, keyEnd));
   }
 
-  /** The order hash, from warm() when it has just been worked out there. */
+  /** The order hash, from warmBatch() when it has just been worked out there. */
   #hashOf(bytes: Uint8Array, start: number, end: number): number {
     const count = bytes === this.#warmBytes ? this.#warmCount : 0;
     // They ascend.
@@ -239,19 +239,20 @@ export class Records {
     return this.query.slot;
   }
 
-  /** Brings what lookups of the i-th request's first key will need into the processor's cache. */
-  warm(keys: KeyBatch): void {
-    const { bytes } = keys;
-    const count = Math.min(keys.count, WARMED_MAX);
-    this.#warmBytes = bytes;
+  /** Brings what lookups of the keys will need into the processor's cache. */
+  warm({ bytes, starts, ends, count }: KeyBatch, hashes = this.#passingHashes): void {
+    for (let i = 0; i < count; i++)
+      hashes[i] = orderHash(bytes, starts[i]!, ends[i]!, this.#seedLow, this.#seedHigh);
+    this.#memtable.warm(hashes, count, hashInSpace(this.space, 0) | 0);
+  }
+
+  /** As warm(), and keeps the hashes for select(). REQUIRES: the keys ascend, and their bytes stay until beginBatch(). */
+  warmBatch(keys: KeyBatch): void {
+    this.#warmBytes = keys.bytes;
     this.#warmNext = 0;
-    this.#warmCount = count;
-    for (let i = 0; i < count; i++) {
-      const start = keys.starts[i]!;
-      this.#warmStarts[i] = start;
-      this.#hashes[i] = orderHash(bytes, start, keys.ends[i]!, this.#seedLow, this.#seedHigh);
-    }
-    this.#memtable.warm(this.#hashes, count, hashInSpace(this.space, 0) | 0);
+    this.#warmCount = keys.count;
+    for (let i = 0; i < keys.count; i++) this.#warmStarts[i] = keys.starts[i]!;
+    this.warm(keys, this.#hashes);
   }
 
   /** A query for a key of its own, which the selection does not change. */

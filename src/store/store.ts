@@ -38,10 +38,11 @@ import {
   SEGMENT_FULL,
   UnitWork,
 } from "./interrupt.ts";
+import type { KeyBatch } from "./key-batch.ts";
 import { Jobs } from "./large/jobs.ts";
 import { forceLarge, holdLarge } from "./large-hold.ts";
 import { PiecesFold } from "./pieces-fold.ts";
-import { type KeyBatch, Records } from "./records.ts";
+import { Records } from "./records.ts";
 import type { ReplicaLog } from "./replica-log.ts";
 import { Rest } from "./rest.ts";
 import { contentOf, KeyScan, type ScanPage } from "./scan.ts";
@@ -282,7 +283,7 @@ export class Store {
 
   /** Starts a batch of units, for which the time is the same. */
   beginBatch(): void {
-    this.#records.tag = 0;
+    this.#records.beginBatch();
     this.nowMs = this.#replica?.clockMs ?? this.#parts.pipeline.time.nowMs();
   }
 
@@ -429,6 +430,11 @@ export class Store {
   /** Fetches the memory that lookups of these keys need, so that they wait less. */
   warm(keys: KeyBatch): void {
     this.#records.warm(keys);
+  }
+
+  /** As warm(), for the requests of the running batch: their lookups then save the hashes, too. */
+  warmBatch(keys: KeyBatch): void {
+    this.#records.warmBatch(keys);
   }
 
   /** Selects the key bytes[start, end) for the calls that follow. Borrows the bytes. Hot. */

@@ -39,7 +39,12 @@ async function pair() {
   const chunks: Buffer[] = [];
   const events: string[] = [];
   socket.start({
-    onData: (chunk) => chunks.push(chunk),
+    onData: (chunk) => {
+      // Keeps every other chunk, and lets the ring use the memory of the rest again.
+      const isKept = chunks.length % 2 === 0;
+      chunks.push(isKept ? chunk : Buffer.from(chunk));
+      return isKept;
+    },
     onDrain: () => events.push("drain"),
     onEnd: () => events.push("end"),
     onClose: () => events.push("close"),

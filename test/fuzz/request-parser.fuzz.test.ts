@@ -13,7 +13,7 @@ const CASES = 20 * Number(process.env["DKV_FUZZ_RUNS"] ?? 300);
 const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
 const TIMEOUT_MS = 3_600_000;
 /** The parser's least buffer; a larger one has twice the room that is needed, and large arguments lie beside it. */
-const SLACK_BYTES = 64 * 1024;
+const SLACK_BYTES = 1024;
 /** Cases that send until they are refused. */
 const FLOODS_MAX = 500;
 /** One case in so many has an argument that is kept in pieces. */
@@ -133,8 +133,8 @@ test(
       const stream = validStream(random);
       const cuts = randomCuts(random, stream.length);
       const { requests, error } = read(chunksOf(stream, cuts), {
-        // What is kept in pieces lies in the chunks.
-        spoils: stream.length < LARGE_ARGUMENT_BYTES,
+        spoils: true,
+        waits: () => random(4) === 0,
       });
       if (error !== undefined || !Bun.deepEquals(requests, oracle(stream))) {
         expect({ cuts, error, requests }).toEqual({
@@ -153,8 +153,7 @@ test(
   () => {
     forEachCase(2, (random, index) => {
       const stream = wildStream(random);
-      const spoils = stream.length < LARGE_ARGUMENT_BYTES;
-      const options = { isTrusted: random(4) !== 0, spoils };
+      const options = { isTrusted: random(4) !== 0, spoils: true };
       const whole = read([stream], options);
       const cuts = randomCuts(random, stream.length);
       const others = [chunksOf(stream, cuts)];

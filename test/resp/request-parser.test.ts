@@ -331,3 +331,18 @@ describe("Request", () => {
     expect(request.latin1(2)).toBe("v");
   });
 });
+
+test("RequestParser parses a chunk where it lies once the request that began before it is complete", () => {
+  const parser = new RequestParser(LIMITS);
+  const request = new Request();
+  const one = Buffer.from(encodeRequest(["SET", "key", "v".repeat(1000)]));
+  const rest = Buffer.concat([one.subarray(10), ...new Array<Buffer>(60).fill(one)]);
+  parser.feed(one.subarray(0, 10));
+  expect(parser.next(request)).toBe(ParseStatus.INCOMPLETE);
+  expect(parser.feed(rest)).toBe(false);
+  expect(parser.next(request)).toBe(ParseStatus.COMPLETE);
+  expect(parser.bufferedBytes).toBeLessThan(3 * one.length);
+  expect(parser.next(request)).toBe(ParseStatus.COMPLETE);
+  expect(request.bytes).toBe(rest);
+  expect(argumentsOf(request)).toEqual(["SET", "key", "v".repeat(1000)]);
+});

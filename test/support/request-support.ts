@@ -12,8 +12,10 @@ const AHEAD = 3;
 export interface ReadOptions {
   readonly limits?: ParserLimits;
   readonly isTrusted?: boolean;
-  /** Chunks are overwritten once their requests are taken: whoever kept a view of one reads garbage. */
+  /** Chunks are overwritten once the parser has let them go. */
   readonly spoils?: boolean;
+  /** Whether the session has to wait, so that the next chunk arrives before it takes more requests. */
+  waits?(): boolean;
 }
 
 export interface ReadResult {
@@ -53,13 +55,14 @@ export function readRequests(chunks: readonly Buffer[], options: ReadOptions = {
   const batch = Array.from({ length: AHEAD }, () => new Request());
   const requests: string[][] = [];
   let bufferedMax = 0;
-  for (const chunk of chunks) {
+  for (const [index, chunk] of chunks.entries()) {
     const own = Buffer.from(chunk);
     parser.feed(own);
-    const status = takeRequests(parser, batch, requests);
+    const waits = index === chunks.length - 1 ? undefined : options.waits;
+    const status = takeRequests(parser, batch, requests, waits);
     bufferedMax = Math.max(bufferedMax, parser.bufferedBytes);
     if (status === ParseStatus.MALFORMED) return { requests, error: parser.error, bufferedMax };
-    if (options.spoils === true && parser.awaitedLarge === undefined) own.fill(0xcc);
+    if (options.spoils === true && !parser.holds(own)) own.fill(0xcc);
   }
   return { requests, error: undefined, bufferedMax };
 }
@@ -69,8 +72,10 @@ function takeRequests(
   parser: RequestParser,
   batch: readonly Request[],
   requests: string[][],
+  waits?: () => boolean,
 ): ParseStatus {
   for (;;) {
+    if (waits?.() === true) return ParseStatus.COMPLETE;
     const most = parser.isBorrowing ? batch.length : 1;
     let status: ParseStatus = ParseStatus.COMPLETE;
     let count = 0;

@@ -92,7 +92,7 @@ export const putAddress = (words: Int32Array, at: number, address: number): void
 };
 
 export class IoUring {
-  /** The completion that next() has taken. */
+  /** The completion of the last next() or peek(). */
   tag = 0;
   result = 0;
   flags = 0;
@@ -207,8 +207,14 @@ export class IoUring {
 
   /** Takes the oldest completion into `tag`, `result` and `flags`. REQUIRES: completedCount > 0. */
   next(): void {
+    this.peek(0);
+    this.#shared[this.#at[Parameter.CQ_HEAD]!]!++;
+  }
+
+  /** Shows a completion in `tag`, `result` and `flags`, and leaves it in the queue. REQUIRES: index < completedCount. */
+  peek(index: number): void {
     const shared = this.#shared;
-    const position = shared[this.#at[Parameter.CQ_HEAD]!]!++ & (this.#completionCount - 1);
+    const position = (this.#word(Parameter.CQ_HEAD) + index) & (this.#completionCount - 1);
     const at = this.#at[Parameter.CQES]! + position * COMPLETION_WORDS;
     this.tag = shared[at]!;
     this.result = shared[at + 2]!;

@@ -13,6 +13,7 @@ import { drainMicrotasks } from "bun:jsc";
 import { SystemClock, type Turns } from "../clock.ts";
 import type { Doorbell } from "./doorbell.ts";
 import { type IoUring, NO_TAG } from "./io-uring.ts";
+import type { ReceiveBuffers } from "./receive-buffers.ts";
 import type { Transfers } from "./transfers.ts";
 
 const PASS_MS = 1;
@@ -29,6 +30,7 @@ const RUNTIME_TAG = -2;
 export interface RingLoopParts {
   readonly ring: IoUring;
   readonly transfers: Transfers;
+  readonly buffers: ReceiveBuffers;
   readonly doorbell: Doorbell;
   onCompletion(descriptor: number, result: number, flags: number): void;
 }
@@ -151,7 +153,9 @@ export class RingLoop extends SystemClock implements Turns {
 
   #complete(): void {
     const ring = this.#ring;
-    for (let left = ring.completedCount; left > 0; left--) {
+    const count = ring.completedCount;
+    this.#parts.buffers.beginTurn(count);
+    for (let left = count; left > 0; left--) {
       ring.next();
       if (ring.tag === RUNTIME_TAG) this.#isRuntimePolled = false;
       else if (ring.tag !== NO_TAG) this.#parts.onCompletion(ring.tag, ring.result, ring.flags);

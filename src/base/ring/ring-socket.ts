@@ -131,8 +131,8 @@ export class RingSocket implements StreamSocket, QueuedSender {
     }
     this.#activePass = loop.countActive(this.#activePass);
     if (chunk === undefined) this.#onNothing(buffers.result, isWanted);
-    else if (isWanted) this.#events!.onData(chunk);
-    else this.#unread = chunk;
+    else if (!isWanted) this.#unread = chunk;
+    else if (!this.#events!.onData(chunk)) buffers.chunks.giveBack();
     this.#receive();
   }
 

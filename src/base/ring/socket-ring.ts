@@ -5,7 +5,7 @@
  * socket. That matters after kill -9: the kernel takes rings apart only after their process has ended.
  */
 import type { Clock } from "../clock.ts";
-import type { StreamSocket } from "../stream-socket.ts";
+import type { InputPreview, StreamSocket } from "../stream-socket.ts";
 import { Doorbell } from "./doorbell.ts";
 import { IoUring } from "./io-uring.ts";
 import { ReceiveBuffers } from "./receive-buffers.ts";
@@ -38,6 +38,7 @@ export class SocketRing {
     const loop = new RingLoop({
       ring,
       transfers,
+      buffers,
       doorbell,
       onCompletion: (descriptor, result, flags) => {
         if (descriptor === watch.descriptor) this.#onWatched();
@@ -55,6 +56,10 @@ export class SocketRing {
   /** The system's clock, with immediates that run at the end of the ring's turn. */
   get clock(): Clock {
     return this.#parts.loop;
+  }
+
+  set preview(preview: InputPreview) {
+    this.#parts.buffers.preview = preview;
   }
 
   /**

@@ -21,6 +21,7 @@ import {
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitReply, BYTES_FREE } from "../../execution/reply-memory.ts";
 import { OUT_OF_MEMORY } from "../../store/interrupt.ts";
+import { KeyBatch } from "../../store/key-batch.ts";
 import { SYNC_BYTES_MAX } from "../../store/values.ts";
 
 /** MGET checks the length of its reply at least after every 16 values. */
@@ -260,13 +261,29 @@ const getex = (context: CommandContext): void => {
   }
 };
 
+const upcoming = new KeyBatch();
+const NO_KEYS = upcoming.bytes;
+
+/** Fetches the memory of the keys first, first + step … together. Returns the index behind the last one that it has taken. */
+const warmKeys = ({ request, store }: CommandContext, first: number, step: number): number => {
+  let index = first;
+  upcoming.count = 0;
+  for (; index < request.count && !upcoming.isFull; index += step)
+    upcoming.add(request.starts[index]!, request.ends[index]!);
+  upcoming.bytes = request.bytes;
+  if (upcoming.count > 1) store.warm(upcoming);
+  upcoming.bytes = NO_KEYS;
+  return index;
+};
+
 const mget = (context: CommandContext): void => {
   const { store, request, reply } = context;
   const count = request.count;
   if (!keysFit(context, 1, count, 1)) return;
   reply.array(count - 1);
   let uncheckedBytes = 0;
-  for (let index = 1; index < count; index++) {
+  for (let index = 1, warmEnd = 1; index < count; index++) {
+    if (index === warmEnd) warmEnd = warmKeys(context, index, 1);
     const pieces = reply.pieces.length;
     store.select(request.bytes, request.starts[index]!, request.ends[index]!);
     const exists = store.findAny();
@@ -293,7 +310,8 @@ const arePairs = (context: CommandContext, command: string): boolean => {
 
 const putPairs = (context: CommandContext): void => {
   const { store, request } = context;
-  for (let index = 1; index < request.count; index += 2) {
+  for (let index = 1, warmEnd = 1; index < request.count; index += 2) {
+    if (index === warmEnd) warmEnd = warmKeys(context, index, 2);
     store.select(request.bytes, request.starts[index]!, request.ends[index]!);
     putArgument(context, index + 1, 0);
   }
