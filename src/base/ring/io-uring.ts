@@ -31,6 +31,7 @@ const SQ_TASKRUN = 4;
 const OFFSET_SQES = 0x10000000;
 
 const OP_POLL_ADD = 6;
+const OP_TIMEOUT = 11;
 const OP_ASYNC_CANCEL = 14;
 const OP_SEND = 26;
 const OP_RECV = 27;
@@ -173,6 +174,13 @@ export class IoUring {
   /** Requests one completion when `descriptor` is readable. */
   poll(tag: number, descriptor: number): void {
     this.#request(OP_POLL_ADD, tag, descriptor, POLLIN);
+  }
+
+  /** Requests one completion after `micros`, less than a second. REQUIRES: no other alarm() or wait() before the submission. */
+  alarm(tag: number, micros: number): void {
+    this.#wait[Wait.NANOSECONDS] = micros * 1000;
+    this.#request(OP_TIMEOUT, tag, -1, 0);
+    this.#setMemory(this.#waitAddress + WAIT_ARGUMENT_BYTES, 1);
   }
 
   /** Makes the request with `tag` complete soon. */

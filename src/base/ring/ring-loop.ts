@@ -24,8 +24,11 @@ const GATHER_DIVISOR = 4;
 const GATHER_COUNT_MAX = 16;
 /** … but no longer than this. */
 const GATHER_MICROS = 50;
+/** Waiting for fewer costs throughput, and saves no CPU. */
+const GATHER_COUNT_MIN = 8;
 
 const RUNTIME_TAG = -2;
+const ALARM_TAG = -3;
 
 export interface RingLoopParts {
   readonly ring: IoUring;
@@ -47,6 +50,7 @@ export class RingLoop extends SystemClock implements Turns {
   #isScheduled = false;
   #isAwake = false;
   #isRuntimePolled = false;
+  #isAlarmSet = false;
   #passNumber = 0;
   #activeCount = 0;
   #gatherCount = 1;
@@ -135,7 +139,7 @@ export class RingLoop extends SystemClock implements Turns {
     }
     if (nowMs - this.#countedSinceMs < PASS_MS) return;
     const share = Math.floor(this.#activeCount / GATHER_DIVISOR);
-    this.#gatherCount = Math.max(1, Math.min(GATHER_COUNT_MAX, share));
+    this.#gatherCount = share < GATHER_COUNT_MIN ? 1 : Math.min(GATHER_COUNT_MAX, share);
     if (this.#activeCount === 0 && this.#afterInput.length === 0) this.#sleep();
     this.#activeCount = 0;
     this.#countedSinceMs = nowMs;
@@ -147,8 +151,16 @@ export class RingLoop extends SystemClock implements Turns {
     if (this.#immediates.length > 0) ring.submit();
     else if (this.#afterInput.length > 0)
       ring.wait(Math.min(GATHER_COUNT_MAX, this.#expectedCount), GATHER_MICROS, GATHER_MICROS);
-    else ring.wait(this.#gatherCount, GATHER_MICROS, WAIT_MICROS);
+    else if (this.#gatherCount > 1) ring.wait(this.#gatherCount, GATHER_MICROS, WAIT_MICROS);
+    else this.#waitForOne();
     ring.fetchBacklog();
+  }
+
+  /** One alarm serves many waits. A short limit on each of them would set the processor's timer twice a command. */
+  #waitForOne(): void {
+    if (!this.#isAlarmSet) this.#ring.alarm(ALARM_TAG, WAIT_MICROS);
+    this.#isAlarmSet = true;
+    this.#ring.submit(1);
   }
 
   #complete(): void {
@@ -158,6 +170,7 @@ export class RingLoop extends SystemClock implements Turns {
     for (let left = count; left > 0; left--) {
       ring.next();
       if (ring.tag === RUNTIME_TAG) this.#isRuntimePolled = false;
+      else if (ring.tag === ALARM_TAG) this.#isAlarmSet = false;
       else if (ring.tag !== NO_TAG) this.#parts.onCompletion(ring.tag, ring.result, ring.flags);
     }
     if (this.#afterInput.length > 0) this.#immediates.push(...this.#afterInput.splice(0));
