@@ -3,10 +3,12 @@
  * it, and on redis-server with the limit as its `maxmemory`. Each server first gets the whole working set, in scrambled order.
  * The other two then serve as many reads as the first did in its time. The second half of the reads counts.
  */
+import { rmSync } from "node:fs";
 import { Redis } from "ioredis";
 import { command, encodeCommand, info, pipeline } from "./client.ts";
 import {
   type ContenderOptions,
+  Progress,
   peerKind,
   type ServerProcess,
   targetKind,
@@ -14,7 +16,7 @@ import {
 } from "./harness.ts";
 import { Random } from "./load/random.ts";
 import { Zipfian } from "./load/zipfian.ts";
-import { diskUsage } from "./process-stats.ts";
+import { diskUsage, memorySample, writtenBytes } from "./process-stats.ts";
 import { atMost, mebibytes, printBudgets, printTable, saveResults } from "./report.ts";
 
 const BATCH = 16;
@@ -64,8 +66,13 @@ async function measure(
   options: EvictionOptions,
   batches?: number,
 ) {
+  const progress = new Progress();
   let diskBytes = 0;
+  let memoryBytes = 0;
+  let stage = "";
   const sampler = setInterval(() => {
+    progress.show(`${name}: ${stage}; the disk's peak is ${mebibytes(diskBytes)}`);
+    memoryBytes = Math.max(memoryBytes, memorySample(server.pid)?.rssBytes ?? 0);
     diskBytes = Math.max(
       diskBytes,
       diskUsage(server.options.directory)
@@ -76,14 +83,21 @@ async function measure(
   const keys = Math.floor(options.workingSetBytes / options.valueBytes);
   const value = Buffer.alloc(options.valueBytes, "v");
   const fillStartMs = performance.now();
-  await pipeline(server.port, keys, (index) =>
-    encodeCommand(["SET", `key:${(BigInt(index) * SCRAMBLE) % BigInt(keys)}`, value]),
-  );
+  await pipeline(server.port, keys, (index) => {
+    if (index % 1000 === 0) stage = `${index} of ${keys} keys written`;
+    return encodeCommand(["SET", `key:${(BigInt(index) * SCRAMBLE) % BigInt(keys)}`, value]);
+  });
   const startMs = performance.now();
-  const { hits, ms, refused } = await readThrough(server.port, options, (done) =>
-    batches === undefined ? performance.now() - startMs > options.seconds * 1000 : done >= batches,
-  );
+  const writtenBefore = writtenBytes(server.pid);
+  const { hits, ms, refused } = await readThrough(server.port, options, (done) => {
+    stage = `${done * BATCH} reads`;
+    const elapsedMs = performance.now() - startMs;
+    return batches === undefined ? elapsedMs > options.seconds * 1000 : done >= batches;
+  });
+  const seconds = (performance.now() - startMs) / 1000;
   clearInterval(sampler);
+  progress.done();
+  const misses = hits.reduce((sum, count) => sum + BATCH - count, 0);
   const counted = hits.slice(hits.length >> 1);
   const times = Float64Array.from(ms.slice(ms.length >> 1)).sort();
   const result = {
@@ -92,11 +106,18 @@ async function measure(
     fillBytesPerSecond: (options.workingSetBytes * 1000) / (startMs - fillStartMs),
     hitPercent: (100 * counted.reduce((sum, count) => sum + count, 0)) / (counted.length * BATCH),
     p99Ms: times[Math.floor(times.length * 0.99)]!,
+    longestMs: times.at(-1)!,
+    readsPerSecond: (hits.length * BATCH) / seconds,
+    /** Bytes that have gone to the disk for each byte of the values that were written back. */
+    amplification:
+      (writtenBytes(server.pid) - writtenBefore) / (Math.max(1, misses) * options.valueBytes),
+    memoryBytes,
     refused,
     evicted: Number((await info(server.port, "stats")).get("evicted_keys")),
     diskBytes,
   };
-  server.killNow();
+  await server.crash();
+  if (!options.keep) rmSync(server.options.directory, { recursive: true });
   return result;
 }
 
@@ -148,15 +169,21 @@ export async function eviction(options: EvictionOptions): Promise<number> {
   }
   printTable(
     `${policy}, ${own.batches * BATCH} reads in batches of ${BATCH}`,
-    ["server", "fill a second", "hits %", "p99 ms", "refused", "evicted", "disk peak"],
+    [
+      ...["server", "fill a second", "reads k/s", "hits %", "p99 ms", "longest ms"],
+      ...["refused", "evicted", "disk peak", "memory peak"],
+    ],
     results.map((each) => [
       each.name,
       mebibytes(each.fillBytesPerSecond),
+      (each.readsPerSecond / 1000).toFixed(1),
       each.hitPercent.toFixed(1),
       each.p99Ms.toFixed(1),
+      each.longestMs.toFixed(0),
       `${each.refused}`,
       `${each.evicted}`,
       mebibytes(each.diskBytes),
+      mebibytes(each.memoryBytes),
     ]),
   );
   await saveResults(

@@ -238,6 +238,8 @@ export class Eviction {
       if (last.phase === "active") segments.flushAll();
       await Promise.all([segments.flush(), this.#pause()]);
     }
+    // A replica cannot end its active segment, but need not wait until a whole group is full.
+    if (this.#store.replica !== undefined && !this.#store.isSuspended) await segments.flush();
     if (!this.#store.isSuspended) await lsm.reclaim({ bytes: GOAL * this.limitBytes, deadShare });
   }
 
