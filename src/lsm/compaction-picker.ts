@@ -18,7 +18,7 @@
  */
 import { pickDead, rewrite } from "./dead-picker.ts";
 import { firstTableFrom } from "./run-iterator.ts";
-import { LEVEL_COUNT, type TableMeta } from "./version-edit.ts";
+import { LEVEL_COUNT, overlaps, type TableMeta } from "./version-edit.ts";
 
 export interface PickerTuning {
   /** Overlapping flushes in level 0 that are worth merging. */
@@ -58,6 +58,7 @@ export type PickReason =
   | "range deletion"
   | "tombstones"
   | "dead records"
+  | "reclaimed"
   | "whole";
 
 export interface CompactionPick {
@@ -85,8 +86,6 @@ const HIDDEN_SHARE = 0.25;
  * is what writers and a store that closes may have to wait for.
  */
 const JOB_TABLES = 16;
-/** Share of all tables that a merge may take while the data is at its limit. */
-const RECLAIMED_SHARE_MAX = 0.1;
 
 export function pick(input: PickerInput): CompactionPick | undefined {
   const base = baseLevel(input.levels, input.tuning);
@@ -271,22 +270,77 @@ function pickGarbage(input: PickerInput, base: number): CompactionPick | undefin
   return undefined;
 }
 
+export interface ReclaimLimits {
+  /** The least dead share of a table that is written anew. */
+  readonly deadShare: number;
+  /** Share of all tables that a merge of several may take. */
+  readonly jobShareMax: number;
+}
+
 /**
- * The job that frees the table with the most dead bytes, if they are `shareMin` of it. Level 0 comes along where it can: that
- * saves writing the table again for its next merge.
+ * The job that frees the table with the most dead bytes, if they are enough. Where it can, that job is the table's
+ * next merge between levels, which would otherwise write the table again.
  */
-export function pickReclaimed(input: PickerInput, shareMin: number): CompactionPick | undefined {
+export function pickReclaimed(
+  input: PickerInput,
+  limits: ReclaimLimits,
+): CompactionPick | undefined {
   const dead = pickDead({ ...input, space: "short" });
   if (dead === undefined) return undefined;
   const table = dead.upper[0]!;
-  if (input.deadBytes(table) < shareMin * table.bytes) return undefined;
+  const share = deadShare(input, [table]);
+  if (share < limits.deadShare) return undefined;
   const base = baseLevel(input.levels, input.tuning);
+  // A round takes many jobs. Meanwhile level 0 must not grow until it slows reads and writers.
+  const isOverdue = level0Depth(input.levels[0]!) >= input.tuning.level0DepthMax;
+  const overdue = isOverdue ? pickLevel0(input, base) : undefined;
+  if (overdue !== undefined && mayReclaim(input, overdue, limits)) return overdue;
+  const deep = pickDeep(input, dead.level, table);
+  const isWorth = deep !== undefined && deadShare(input, inputsOf(deep)) >= share / 2;
+  if (isWorth && mayReclaim(input, deep, limits)) return deep;
   const [above] = dead.newer;
   if (dead.level > base || above === undefined) return dead;
   const group = pickGroup(input, above, base);
-  const tables = [...group.upper, ...group.lower];
-  const isSmall = totalBytes(tables) <= totalBytes(input.levels.flat()) * RECLAIMED_SHARE_MAX;
-  return isSmall && !tables.some(input.isDamaged) ? { ...group, reason: "level0" } : dead;
+  return mayReclaim(input, group, limits) ? { ...group, reason: "level0" } : dead;
+}
+
+const inputsOf = ({ upper, lower }: CompactionPick): TableMeta[] => [...upper, ...lower];
+
+function deadShare(input: PickerInput, tables: readonly TableMeta[]): number {
+  return tables.reduce((sum, table) => sum + input.deadBytes(table), 0) / totalBytes(tables);
+}
+
+function mayReclaim(input: PickerInput, job: CompactionPick, limits: ReclaimLimits): boolean {
+  const tables = inputsOf(job);
+  const isSmall = totalBytes(tables) <= totalBytes(input.levels.flat()) * limits.jobShareMax;
+  return isSmall && ![...tables, ...job.newer].some(input.isDamaged);
+}
+
+/** The merge between two levels below level 0 that takes `table`, and drops what the levels above both have replaced. */
+function pickDeep(
+  { levels }: PickerInput,
+  tableLevel: number,
+  table: TableMeta,
+): CompactionPick | undefined {
+  const level = tableLevel < lastLevel(levels) ? tableLevel : tableLevel - 1;
+  if (level < 1) return undefined;
+  const upper = spanned(levels[level]!, [table]);
+  if (upper.length === 0) return undefined;
+  const lower = spanned(levels[level + 1]!, upper);
+  const tables = [...upper, ...lower];
+  const newer = levels
+    .slice(0, level)
+    .flat()
+    .filter((other) => tables.some((each) => overlaps(other, each)));
+  return {
+    kind: "compact",
+    reason: "reclaimed",
+    level,
+    outputLevel: level + 1,
+    upper,
+    lower,
+    newer,
+  };
 }
 
 /** The group of level 0 that a table belongs to. */

@@ -14,6 +14,7 @@ import {
   pick,
   pickReclaimed,
   pickWhole,
+  type ReclaimLimits,
   type Space,
   totalBytes,
 } from "./compaction-picker.ts";
@@ -59,11 +60,9 @@ export interface CompactorOptions extends DiskRoomOptions {
   onError(error: Error): void;
 }
 
-export interface ReclaimGoal {
+export interface ReclaimGoal extends ReclaimLimits {
   /** Bytes of all tables that are few enough. */
   readonly bytes: number;
-  /** Share of a table that must be dead for it to be written anew. */
-  readonly deadShare: number;
 }
 
 export interface CompactorCounters {
@@ -184,7 +183,7 @@ export class Compactor {
     if (goal === undefined) return undefined;
     const input = this.#pickerInput();
     const isMet = totalBytes(input.levels.flat()) <= goal.bytes;
-    const picked = isMet ? undefined : pickReclaimed(input, goal.deadShare);
+    const picked = isMet ? undefined : pickReclaimed(input, goal);
     if (picked === undefined) goal.done();
     return picked;
   }
@@ -386,7 +385,11 @@ export class Compactor {
       this.#count++;
       this.#bytesRead += result.bytesRead;
       this.#bytesWritten += result.bytesWritten;
-      this.#dead.noteMerge(inputs, result.tables, chosen.reason === "dead records");
+      this.#dead.noteMerge(
+        inputs,
+        result.tables,
+        chosen.reason === "dead records" || chosen.reason === "reclaimed",
+      );
       const applied = await tables.apply((current) => compactionEdit(current, chosen, result));
       if (!applied) {
         // A range deletion took an input away meanwhile.

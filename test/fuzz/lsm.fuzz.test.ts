@@ -42,6 +42,7 @@ type Step =
   | { kind: "flush"; changes: readonly Change[] }
   | { kind: "reopen" }
   | { kind: "compact all" }
+  | { kind: "reclaim" }
   | { kind: "tick"; ms: number; space: Space };
 
 const key = fc.nat(KEYS.length - 1);
@@ -102,6 +103,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
       changes: fc.array(change, { minLength: 1, maxLength: 60, size: "max" }),
     }),
   },
+  { weight: 3, arbitrary: fc.record({ kind: fc.constant("reclaim" as const) }) },
   { weight: 2, arbitrary: fc.record({ kind: fc.constant("reopen" as const) }) },
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("compact all" as const) }) },
   {
@@ -380,6 +382,8 @@ async function play(
       await harness.flush();
     } else if (step.kind === "reopen") {
       await harness.reopen();
+    } else if (step.kind === "reclaim") {
+      await harness.lsm.reclaim({ bytes: 0, deadShare: 0.02, jobShareMax: 1 });
     } else if (step.kind === "tick") {
       harness.clockMs += step.ms;
       harness.lsm.maintain(step.space);

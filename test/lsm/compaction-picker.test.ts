@@ -8,6 +8,7 @@ import {
   type PickerInput,
   pendingBytes,
   pick,
+  pickReclaimed,
   pickWhole,
   type Space,
 } from "../../src/lsm/compaction-picker.ts";
@@ -117,6 +118,8 @@ goldenTests(join(import.meta.dir, "../golden/compaction-picker.txt"), (golden) =
   switch (golden.command) {
     case "pick":
       return describePick(pick(input));
+    case "pick-reclaimed":
+      return describePick(pickReclaimed(input, { deadShare: 0.02, jobShareMax: 0.1 }));
     case "pick-whole":
       return describePick(pickWhole(input));
     case "base-level":

@@ -240,7 +240,8 @@ export class Eviction {
     }
     // A replica cannot end its active segment, but need not wait until a whole group is full.
     if (this.#store.replica !== undefined && !this.#store.isSuspended) await segments.flush();
-    if (!this.#store.isSuspended) await lsm.reclaim({ bytes: GOAL * this.limitBytes, deadShare });
+    const goal = { bytes: GOAL * this.limitBytes, deadShare, jobShareMax: 1 - STOP };
+    if (!this.#store.isSuspended) await lsm.reclaim(goal);
   }
 
   /** Deletes keys of about `bytes`. Returns false if it found none. */
