@@ -1,4 +1,5 @@
 /** deploy/: the manifests and the unit agree with each other and with what dkv has; nodes start with their variables. */
+
 import { afterAll, describe, expect, test } from "bun:test";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
@@ -6,7 +7,8 @@ import { join } from "node:path";
 import { clusterSettings } from "../src/app/cluster-settings.ts";
 import { Config } from "../src/config/config.ts";
 import { until } from "./support/dkv-cluster.ts";
-import { freePort, whyNoZookeeper, Zookeeper } from "./support/zookeeper.ts";
+import { freePort } from "./support/ports.ts";
+import { whyNoZookeeper, Zookeeper } from "./support/zookeeper.ts";
 
 const ROOT = join(import.meta.dirname, "..");
 const KUBERNETES = join(ROOT, "deploy", "kubernetes");

@@ -7,7 +7,8 @@
  * The writer's role moves between dkv's processes: `writer` asks them. All are on loopback of this machine.
  */
 
-import { freePort, whyNoZookeeper, Zookeeper } from "../../test/support/zookeeper.ts";
+import { freePort } from "../../test/support/ports.ts";
+import { whyNoZookeeper, Zookeeper } from "../../test/support/zookeeper.ts";
 import { info } from "../client.ts";
 import {
   type LaunchOptions,

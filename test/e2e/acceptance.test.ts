@@ -2,6 +2,7 @@
  * What a cluster is for, one scenario each, with real processes and a real ZooKeeper: sets form, writes reach their
  * copies, writers and replicas die by kill -9, come back, or are replaced by nodes that know nothing.
  */
+
 import {
   afterAll,
   afterEach,
@@ -27,7 +28,8 @@ import {
   writerOf,
 } from "../support/cluster-view.ts";
 import { askAll, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
-import { freePort, whyNoZookeeper } from "../support/zookeeper.ts";
+import { freePort } from "../support/ports.ts";
+import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
 if (MISSING !== "") console.warn(`skipped: clusters with a real ZooKeeper: ${MISSING}`);

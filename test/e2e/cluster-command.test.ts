@@ -1,10 +1,12 @@
 /** `npm run cluster` as somebody uses it who follows docs/tour.md: a cluster with a ZooKeeper, and one more set for it. */
+
 import { afterEach, expect, setDefaultTimeout, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { askAll } from "../support/dkv-cluster.ts";
-import { FollowedProcess, freePorts } from "../support/followed-process.ts";
+import { FollowedProcess } from "../support/followed-process.ts";
+import { freePorts } from "../support/ports.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const SCRIPT = join(import.meta.dir, "../../scripts/cluster.ts");

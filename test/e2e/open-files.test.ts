@@ -1,9 +1,10 @@
 /** A store with more tables than the process may have open files. */
+
 import { expect, test } from "bun:test";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePorts } from "../support/followed-process.ts";
+import { freePorts } from "../support/ports.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 
 const PORT = freePorts(1);

@@ -1,12 +1,14 @@
 /** The playground as somebody uses it who follows what it prints: a cluster in one process, without anything else. */
+
 import { afterEach, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Cluster } from "ioredis";
 import { askAll, until } from "../support/dkv-cluster.ts";
-import { FollowedProcess, freePorts } from "../support/followed-process.ts";
+import { FollowedProcess } from "../support/followed-process.ts";
 import { runCommand, runDkv } from "../support/managed-dkv.ts";
+import { freePorts } from "../support/ports.ts";
 
 const MAIN = join(import.meta.dir, "../../src/main.ts");
 const READY = "Ctrl-C ends all.\n";

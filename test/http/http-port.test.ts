@@ -1,4 +1,5 @@
 /** The HTTP port, except for values: metrics with the names of redis_exporter, probes, access, and shutting down. */
+
 import {
   afterAll,
   afterEach,
@@ -11,7 +12,7 @@ import {
 import { mkdtempSync, rmSync } from "node:fs";
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePort } from "../support/zookeeper.ts";
+import { freePort } from "../support/ports.ts";
 import { HttpServer, MAIN } from "./http-server.ts";
 
 setDefaultTimeout(60_000);

@@ -1,9 +1,10 @@
 /** dkv with its HTTP port, as a process, for tests. */
+
 import * as net from "node:net";
 import { join } from "node:path";
+import { freePort } from "../support/ports.ts";
 import { decodeReply, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { type ServerProcess, startServer } from "../support/server-process.ts";
-import { freePort } from "../support/zookeeper.ts";
 
 export const MAIN = join(import.meta.dir, "../../src/main.ts");
 

@@ -1,23 +1,27 @@
 /** `npm run cluster`, with one small set: up, a set added, a node killed, Ctrl-C, and up again with what was written. */
+
 import { afterAll, expect, setDefaultTimeout, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ClusterDirectory } from "../../scripts/cluster-directory.ts";
 import { until } from "../support/dkv-cluster.ts";
+import { freePort, freePorts } from "../support/ports.ts";
 import { decodeReply, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { runTool } from "../support/tool.ts";
-import { freePort, whyNoZookeeper } from "../support/zookeeper.ts";
+import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
 if (MISSING !== "") console.warn(`skipped: a cluster by one command: ${MISSING}`);
 
-setDefaultTimeout(180_000);
+// Longer than until() waits, which then shows the output.
+setDefaultTimeout(300_000);
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const directory = mkdtempSync(join(tmpdir(), "dkv-local-cluster-"));
-/** Everything beside it follows from the port, so it stands alone. */
-const port = freePort();
+/** Of ZooKeeper, HTTP and peers. */
+const OFFSETS = [181, 1000, 10_000];
+const port = freePorts(2, OFFSETS);
 let running: Bun.Subprocess | undefined;
 
 afterAll(async () => {
@@ -51,10 +55,10 @@ function runScript(words: readonly string[]): Run {
   return run;
 }
 
-function shows(run: Run, text: string): Promise<void> {
+function shows(run: Run, text: string | RegExp): Promise<void> {
   return until(
     `it shows ${text}`,
-    async () => run.output.includes(text),
+    async () => (typeof text === "string" ? run.output.includes(text) : text.test(run.output)),
     () => run.output,
   );
 }
@@ -89,7 +93,8 @@ test.skipIf(MISSING !== "")(
     expect(set.stdout).toBe("OK\n");
     const added = runScript(["add", "--dir", directory, "--port", `${port}`]);
     await shows(first, `node ${port + 1} is new`);
-    await shows(added, " of 512 slots are theirs");
+    // Fast moves end between two lines of progress.
+    await shows(added, / of 512 slots are theirs|2 replica sets/);
     added.child.kill("SIGTERM");
     await added.child.exited;
     const pids = await Promise.all([0, 1].map((at) => processIdOf(port + at)));
@@ -112,7 +117,7 @@ test.skipIf(MISSING !== "")(
 test.skipIf(MISSING !== "")(
   "Ctrl-C ends npm run cluster before it serves, too, and leaves no process",
   async () => {
-    const own = new ClusterDirectory(join(directory, "unfinished"), freePort());
+    const own = new ClusterDirectory(join(directory, "unfinished"), freePorts(2, OFFSETS));
     const place = ["--dir", own.path, "--port", `${own.firstPort}`];
     const run = runScript([...place, "--sets", "1", "--nodes", "2"]);
     running = run.child;

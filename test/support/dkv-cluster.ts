@@ -2,11 +2,13 @@
  * A cluster of real dkv processes with a real ZooKeeper on loopback, for tests that kill, pause and start them again.
  * stop() ends all that was started, by process, and removes the directories.
  */
+
 import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
+import { freePort } from "./ports.ts";
 import { decodeReply, encodeRequest, RawConnection, type ReplyValue } from "./raw-connection.ts";
-import { freePort, Zookeeper } from "./zookeeper.ts";
+import { Zookeeper } from "./zookeeper.ts";
 
 const MAIN = join(dirname(dirname(import.meta.dirname)), "src", "main.ts");
 const WAIT_MS_MAX = 240_000;

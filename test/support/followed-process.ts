@@ -2,24 +2,6 @@
 import { expect } from "bun:test";
 import { until } from "./dkv-cluster.ts";
 
-function isFree(port: number): boolean {
-  try {
-    Bun.listen({ hostname: "127.0.0.1", port, socket: { data() {} } }).stop(true);
-    return true;
-  } catch {
-    return false;
-  }
-}
-
-/** The first of `count` ports that are free with what lies `offsets` behind each; below those of outgoing connections. */
-export function freePorts(count: number, offsets: readonly number[] = [10_000]): number {
-  for (let port = 11_000 + ((process.pid * 37) % 9000); ; port += count) {
-    const ports = Array.from({ length: count }, (_, index) => port + index);
-    if (ports.every((each) => [0, ...offsets].every((offset) => isFree(each + offset))))
-      return port;
-  }
-}
-
 export class FollowedProcess {
   readonly child: Bun.Subprocess<"pipe", "pipe", "pipe">;
   output = "";

@@ -3,11 +3,13 @@
  * data directory and ports of their own; on loopback unless told otherwise. stop() kills what was started and removes
  * the directory.
  */
+
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import * as net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { missingForZookeeper, zookeeperCommand } from "../../scripts/zookeeper-server.ts";
+import { freePort } from "./ports.ts";
 
 const START_MS_MAX = 60_000;
 const TICK_MS = 200;
@@ -15,27 +17,6 @@ const TICK_MS = 200;
 /** Empty: real servers can be started here. Else what is missing. */
 export function whyNoZookeeper(): string {
   return missingForZookeeper();
-}
-
-/**
- * Below the ports that the system gives to outgoing connections: a client that tries a port of that range while its
- * server is down may, on loopback, end up connected to itself.
- */
-const PORT_MIN = 10_000;
-/** Peer ports, 10,000 above, are below that range as well. */
-const PORT_COUNT = 12_000;
-let nextPort = process.pid * 31;
-
-export function freePort(): number {
-  for (;;) {
-    const port = PORT_MIN + (nextPort++ % PORT_COUNT);
-    try {
-      Bun.listen({ hostname: "127.0.0.1", port, socket: { data() {} } }).stop(true);
-      return port;
-    } catch {
-      // Somebody has it.
-    }
-  }
 }
 
 /** Where a server runs. */

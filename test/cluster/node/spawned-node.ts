@@ -1,7 +1,8 @@
 /** A process with a ClusterNode (node-process.ts), started and killed by a test. */
+
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { freePort } from "../../support/zookeeper.ts";
+import { freePort } from "../../support/ports.ts";
 
 const SCRIPT = join(import.meta.dirname, "node-process.ts");
 const REQUEST_MS_MAX = 2000;

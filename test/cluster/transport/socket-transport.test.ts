@@ -3,8 +3,8 @@ import * as net from "node:net";
 import { StartupError } from "../../../src/base/errors.ts";
 import { PURPOSES } from "../../../src/cluster/transport/transport.ts";
 import type { TransportLimits } from "../../../src/cluster/transport/transport-limits.ts";
+import { freePort } from "../../support/ports.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
-import { freePort } from "../../support/zookeeper.ts";
 import { testTransport } from "./transport-contract.ts";
 import { nodeId, type SocketNode, startNode, until } from "./transport-support.ts";
 
