@@ -76,10 +76,15 @@ export function targetKind(template: string | undefined): ServerKind {
 
 /**
  * redis-server, or a descendant with its flags, by name or path; undefined for "none". Its log is on and snapshots are
- * off; everything else is at its defaults, log rewriting included.
+ * off; everything else is at its defaults, log rewriting included. "epoll" is dkv itself without io_uring.
  */
 export function peerKind(program: string): ServerKind | undefined {
   if (program === "none") return undefined;
+  if (program === "epoll") {
+    const { version, commandLine } = targetKind(undefined);
+    const flags = ["--multiplexing-api", "epoll"];
+    return { name: "epoll", version, commandLine: (o) => [...commandLine(o), ...flags] };
+  }
   const executable = requireProgram(program, "redis-server");
   return {
     name: basename(executable).replace(/-server$/, ""),

@@ -261,7 +261,10 @@ function withCommonOptions(command: Command, maxmemory = "512mb"): Command {
     .option("--out <file>", "where to save the results")
     .option("--assert", "exit with 1 when a budget is missed")
     .addOption(
-      new Option("--peer <program>", "what to compare with, or none").default("redis-server"),
+      new Option(
+        "--peer <program>",
+        "what to compare with; epoll is dkv without io_uring; or none",
+      ).default("redis-server"),
     );
 }
 

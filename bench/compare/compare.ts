@@ -111,7 +111,7 @@ async function report(
       console.log(`\nWARNING: only ${(rate * 100).toFixed(1)} % of reads hit: ${server}`);
     }
   }
-  const budgets = kinds.peer === undefined ? [] : comparisonBudgets(done);
+  const budgets = [undefined, "epoll"].includes(kinds.peer?.name) ? [] : comparisonBudgets(done);
   const missed = budgets.length === 0 ? 0 : printBudgets(budgets);
   const path = await saveResults(
     {
