@@ -20,12 +20,12 @@ const PASS_MS = 1;
 /** The longest wait. The runtime's timers do not end a wait, so they may be this late. */
 const WAIT_MICROS = 1000;
 /** A sleep and a wake cost more than a command. So a turn waits for one in so many of the sockets active in the last pass … */
-const GATHER_DIVISOR = 4;
+const GATHER_DIVISOR = 8;
 const GATHER_COUNT_MAX = 16;
 /** … but no longer than this. */
 const GATHER_MICROS = 50;
 /** Waiting for fewer costs throughput, and saves no CPU. */
-const GATHER_COUNT_MIN = 8;
+const GATHER_COUNT_MIN = 4;
 
 const RUNTIME_TAG = -2;
 const ALARM_TAG = -3;
