@@ -1,7 +1,8 @@
 /**
  * dkv as a cache: zipfian reads of a working set larger than the limit, and a SET after each miss. It runs with the limit, without
  * it, and on redis-server with the limit as its `maxmemory`. Each server first gets the whole working set, in scrambled order.
- * The other two then serve as many reads as the first did in its time. The second half of the reads counts.
+ * The other two then serve as many reads as the first did in its time; the one without a limit, which has nothing to settle,
+ * stops after ten minutes. The second half of the reads counts.
  */
 import { rmSync } from "node:fs";
 import { Redis } from "ioredis";
@@ -22,6 +23,7 @@ import { atMost, mebibytes, printBudgets, printTable, saveResults } from "./repo
 const BATCH = 16;
 const DISK_SAMPLE_MS = 100;
 const HIT_POINTS_BEHIND_MAX = 3;
+const UNLIMITED_SECONDS_MAX = 600;
 /** A prime above any number of keys: multiples of it visit each rank once. */
 const SCRAMBLE = 2_147_483_647n;
 
@@ -64,7 +66,7 @@ async function measure(
   name: string,
   server: ServerProcess,
   options: EvictionOptions,
-  batches?: number,
+  until: { seconds: number; batches: number },
 ) {
   const progress = new Progress();
   let diskBytes = 0;
@@ -92,7 +94,7 @@ async function measure(
   const { hits, ms, refused } = await readThrough(server.port, options, (done) => {
     stage = `${done * BATCH} reads`;
     const elapsedMs = performance.now() - startMs;
-    return batches === undefined ? elapsedMs > options.seconds * 1000 : done >= batches;
+    return elapsedMs > until.seconds * 1000 || done >= until.batches;
   });
   const seconds = (performance.now() - startMs) / 1000;
   clearInterval(sampler);
@@ -137,8 +139,16 @@ export async function eviction(options: EvictionOptions): Promise<number> {
     "max-data",
     `${limitBytes}`,
   );
-  const own = await measure(cache.name, cache, options);
-  const results = [own, await measure("without a limit", await start(), options, own.batches)];
+  const own = await measure(cache.name, cache, options, {
+    seconds: options.seconds,
+    batches: Infinity,
+  });
+  const { batches } = own;
+  const unlimited = await measure("without a limit", await start(), options, {
+    seconds: UNLIMITED_SECONDS_MAX,
+    batches,
+  });
+  const results = [own, unlimited];
   const budgets = [
     atMost("refused writes", own.refused, 0),
     atMost("peak of the disk / max-data", own.diskBytes / limitBytes, 1),
@@ -157,7 +167,7 @@ export async function eviction(options: EvictionOptions): Promise<number> {
       "maxmemory",
       `${limitBytes}`,
     );
-    const other = await measure(peer.name, peer, options, own.batches);
+    const other = await measure(peer.name, peer, options, { seconds: Infinity, batches });
     results.push(other);
     budgets.push(
       atMost(
