@@ -19,7 +19,7 @@ import type { Transfers } from "./transfers.ts";
 const PASS_MS = 1;
 /** The longest wait. The runtime's timers do not end a wait, so they may be this late. */
 const WAIT_MICROS = 1000;
-/** A sleep and a wake cost more than a command. So a turn waits for one in so many of the sockets active in the last pass … */
+/** A sleep and a wake cost more than a command. So a sleep lasts for one in so many of the sockets active in the last pass … */
 const GATHER_DIVISOR = 8;
 const GATHER_COUNT_MAX = 16;
 /** … but no longer than this. */
@@ -151,7 +151,8 @@ export class RingLoop extends SystemClock implements Turns {
     if (this.#immediates.length > 0) ring.submit();
     else if (this.#afterInput.length > 0)
       ring.wait(Math.min(GATHER_COUNT_MAX, this.#expectedCount), GATHER_MICROS, GATHER_MICROS);
-    else if (this.#gatherCount > 1) ring.wait(this.#gatherCount, GATHER_MICROS, WAIT_MICROS);
+    else if (this.#gatherCount > 1 && !ring.hasBacklog)
+      ring.wait(this.#gatherCount, GATHER_MICROS, WAIT_MICROS);
     else this.#waitForOne();
     ring.fetchBacklog();
   }
