@@ -126,6 +126,7 @@ async function measure(
 /** Returns the number of missed budgets. */
 export async function eviction(options: EvictionOptions): Promise<number> {
   const { maxmemory, policy, limitBytes } = options;
+  const redisKind = peerKind(options.peer);
   const workspace = await Workspace.open(options);
   const start = (kind = targetKind(options.target)) =>
     workspace.start(kind, { fsync: "everysec", maxmemory });
@@ -153,9 +154,8 @@ export async function eviction(options: EvictionOptions): Promise<number> {
     atMost("refused writes", own.refused, 0),
     atMost("peak of the disk / max-data", own.diskBytes / limitBytes, 1),
   ];
-  const kind = peerKind(options.peer);
-  if (kind !== undefined) {
-    const peer = await start(kind);
+  if (redisKind !== undefined) {
+    const peer = await start(redisKind);
     await command(
       peer.port,
       "CONFIG",

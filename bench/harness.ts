@@ -74,17 +74,20 @@ export function targetKind(template: string | undefined): ServerKind {
   };
 }
 
+/** dkv from this working tree with `multiplexing-api` set to `api`, which is also its name. */
+export function multiplexedKind(api: string): ServerKind {
+  const { version, commandLine } = targetKind(undefined);
+  return { name: api, version, commandLine: (o) => [...commandLine(o), "--multiplexing-api", api] };
+}
+
 /**
  * redis-server, or a descendant with its flags, by name or path; undefined for "none". Its log is on and snapshots are
- * off; everything else is at its defaults, log rewriting included. "epoll" is dkv itself without io_uring.
+ * off; everything else is at its defaults, log rewriting included.
  */
 export function peerKind(program: string): ServerKind | undefined {
   if (program === "none") return undefined;
-  if (program === "epoll") {
-    const { version, commandLine } = targetKind(undefined);
-    const flags = ["--multiplexing-api", "epoll"];
-    return { name: "epoll", version, commandLine: (o) => [...commandLine(o), ...flags] };
-  }
+  if (program === "epoll")
+    throw new SetupError("only the benchmark compare takes --peer epoll; name a Redis, or none");
   const executable = requireProgram(program, "redis-server");
   return {
     name: basename(executable).replace(/-server$/, ""),

@@ -263,7 +263,7 @@ function withCommonOptions(command: Command, maxmemory = "512mb"): Command {
     .addOption(
       new Option(
         "--peer <program>",
-        "what to compare with; epoll is dkv without io_uring; or none",
+        "what to compare with, or none; compare also takes epoll: dkv without io_uring",
       ).default("redis-server"),
     );
 }

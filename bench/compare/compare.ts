@@ -15,6 +15,7 @@ import { command, encodeCommand, info, pipeline } from "../client.ts";
 import {
   type ContenderOptions,
   type FsyncPolicy,
+  multiplexedKind,
   Progress,
   peerKind,
   requireProgram,
@@ -70,7 +71,8 @@ interface Run {
 /** Runs everything, prints, saves; returns how many budgets were missed. */
 export async function compare(options: CompareOptions): Promise<number> {
   const generator = requireProgram("redis-benchmark", "redis-tools");
-  const kinds = { target: targetKind(options.target), peer: peerKind(options.peer) };
+  const peer = options.peer === "epoll" ? multiplexedKind("epoll") : peerKind(options.peer);
+  const kinds = { target: targetKind(options.target), peer };
   const run: Run = {
     options,
     kinds,

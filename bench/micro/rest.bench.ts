@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { tmpdir } from "node:os";
-import { median, targetKind, Workspace } from "../harness.ts";
+import { median, multiplexedKind, Workspace } from "../harness.ts";
 
 const SETTLE_MS = 2000;
 const REST_SECONDS = 4;
@@ -31,12 +31,11 @@ async function latencyAfterPause(port: number): Promise<number> {
 }
 
 const workspace = await Workspace.open({ parent: tmpdir(), portBase: 27_300, keep: false });
-const dkv = targetKind(undefined);
 for (const api of ["epoll", "io_uring"]) {
-  const server = await workspace.start(
-    { ...dkv, commandLine: (options) => [...dkv.commandLine(options), "--multiplexing-api", api] },
-    { fsync: "always", maxmemory: "512mb" },
-  );
+  const server = await workspace.start(multiplexedKind(api), {
+    fsync: "always",
+    maxmemory: "512mb",
+  });
   const latencyMs = await latencyAfterPause(server.port);
   await Bun.sleep(SETTLE_MS);
   const before = scheduled(server.pid);

@@ -49,6 +49,14 @@ test.skipIf(missing.length > 0)(
   SMOKE_DEADLINE_MS,
 );
 
+test("bench eviction refuses the peer epoll before it measures anything", () => {
+  const bench = Bun.spawnSync([process.execPath, BENCH, "eviction", "--peer", "epoll"], {
+    timeout: 4000,
+  });
+  expect(bench.stderr.toString()).toContain("only the benchmark compare takes --peer epoll");
+  expect(bench.exitCode).toBeGreaterThan(0);
+});
+
 test("parseCsv reads rate and percentiles of the last line", () => {
   const header = '"test","rps","avg_latency_ms","min_latency_ms","p50_latency_ms"';
   const output = `${header}\n"SET","200000.00","0.8","0.1","0.743","1.703","1.839","1.935"\n`;
