@@ -38,6 +38,10 @@ describe.skipIf(MISSING !== "")("a cluster of one set with three nodes and a spa
     // Together, so that none of them replaces another one.
     for (const node of [writer, ...replicas]) node.signal("SIGSTOP");
     for (const node of [writer, ...replicas]) await node.kill();
+    // The writer's last report counts until the spare asks again, and a start can be quicker than that.
+    await until("the spare has missed the writer", async () =>
+      `${await spare.ask("CLUSTER", "INFO")}`.includes("cluster_state:fail"),
+    );
     writer.launch();
 
     await until("the spare is connected to the writer that the documents name", async () =>
