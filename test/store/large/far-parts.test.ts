@@ -37,6 +37,15 @@ async function settle(store = fixture.store): Promise<number> {
   return lsm.info.levels.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
+/** As settle(), with everything merged. It takes two rounds: a merge may be the first to find that a version is hidden. */
+async function settleMerged(): Promise<number> {
+  for (let round = 0; round < 2; round++) {
+    await settle();
+    await partsOf(fixture.store).lsm.compactAll();
+  }
+  return await settle();
+}
+
 const onKey = (action: (store: Store) => void) =>
   fixture.run((store) => {
     store.select(KEY, 0, KEY.length);
@@ -150,9 +159,7 @@ test("staged pages outlast merges, are not seen before their root, and replace t
       await expectList(store, "a", count);
     });
   }
-  await settle();
-  await partsOf(store).lsm.compactAll();
-  expect(await settle()).toBeLessThan(1.5 * LIST_BYTES);
+  expect(await settleMerged()).toBeLessThan(1.5 * LIST_BYTES);
   await fixture.kill();
   await expectList(fixture.store, "b");
 });
@@ -172,13 +179,11 @@ test.each(Object.keys(FAILURES))(
     );
     expect(await staging.catch((error) => error)).toBe(failure);
     const { store } = fixture;
-    const { log, lsm } = partsOf(store);
+    const { log } = partsOf(store);
     const { nextSequence } = log;
     store.housekeeping.maintain();
     while (log.nextSequence === nextSequence) await store.nextTurn();
-    await settle();
-    await lsm.compactAll();
-    expect(await settle()).toBeLessThan(1.5 * LIST_BYTES);
+    expect(await settleMerged()).toBeLessThan(1.5 * LIST_BYTES);
     await expectList(store, "a");
   },
 );
