@@ -47,3 +47,15 @@ export class DiskFullError extends DiskError {
 export class StartupError extends Error {
   override readonly name = "StartupError";
 }
+
+/**
+ * An unexpected error in the store's core, where no unit can take it back. It passes every boundary
+ * (store/boundary.ts) and ends the process; the next start recovers from the log.
+ */
+export class StoreFault extends Error {
+  override readonly name = "StoreFault";
+
+  constructor(cause: unknown) {
+    super(cause instanceof Error ? cause.message : String(cause), { cause });
+  }
+}
