@@ -35,6 +35,9 @@ export const ALL_NAMES: readonly string[] = [
   ...REDIS_ALIASES.keys(),
 ];
 
+/** Has no value that CONFIG GET could show, so `lookUp` does not know it. */
+export const RENAME_COMMAND = "rename-command";
+
 /** Arguments of a directive's default. */
 export function defaultArguments(entry: CatalogueEntry): readonly string[] {
   if (!entry.kind.isList) return [entry.default];
@@ -61,7 +64,7 @@ export function nearestName(name: string): string | undefined {
   const limit = Math.max(2, Math.floor(lower.length / 3));
   let best: string | undefined;
   let bestDistance = limit + 1;
-  for (const candidate of ALL_NAMES) {
+  for (const candidate of [...ALL_NAMES, RENAME_COMMAND]) {
     const steps = distance(lower, candidate);
     if (steps < bestDistance) {
       best = candidate;

@@ -6,12 +6,19 @@
  */
 import { matchesGlob } from "../base/glob.ts";
 import { readTextFile } from "../base/text-file.ts";
-import { ALL_NAMES, type CatalogueEntry, defaultArguments, lookUp } from "./catalogue.ts";
+import {
+  ALL_NAMES,
+  type CatalogueEntry,
+  defaultArguments,
+  lookUp,
+  RENAME_COMMAND,
+} from "./catalogue.ts";
 import type { DirectiveName, DirectiveValues } from "./directives.ts";
 import type { Parsed } from "./kinds.ts";
 import { defaultBudgetBytes, type MachineView, thisMachine } from "./memory-limit.ts";
 import { quoteArgument } from "./quoting.ts";
 import { isOfOtherRelease } from "./redis-directives.ts";
+import { type RenamedCommand, readRenames } from "./renamed-commands.ts";
 import { type Change, replaceFile, rewriteText } from "./rewrite.ts";
 import {
   type Assignment,
@@ -80,6 +87,8 @@ export class Config {
   readonly warnings: readonly string[];
   /** maxmemory, or what was derived for it: the budget of the whole process. */
   readonly memoryBytes: number;
+  /** What `rename-command` gave, in the order in which it applies. The names are not checked against the commands. */
+  readonly renamedCommands: readonly RenamedCommand[];
   readonly #slots = initialSlots();
   /** Invariant: holds the value of every directive in #slots; read by constant name, so a plain object. */
   readonly #values: Record<string, unknown> = {};
@@ -111,7 +120,12 @@ export class Config {
     this.file = options.file;
     const warnings = [...options.warnings];
     const withoutEffect = new Set<string>();
+    const renames: RenamedCommand[] = [];
     for (const assignment of options.assignments) {
+      if (assignment.name.toLowerCase() === RENAME_COMMAND) {
+        renames.push(...readRenames(assignment));
+        continue;
+      }
       if (isOfOtherRelease(assignment.name)) {
         withoutEffect.add(assignment.name.toLowerCase());
         continue;
@@ -122,6 +136,7 @@ export class Config {
     if (withoutEffect.size > 0)
       warnings.push(`directives without effect in dkv: ${[...withoutEffect].join(", ")}`);
     this.warnings = warnings;
+    this.renamedCommands = renames;
     for (const [name, slot] of this.#slots) this.#values[name] = slot.value;
     this.memoryBytes = this.get("maxmemory") || defaultBudgetBytes(options.machine);
   }

@@ -301,7 +301,6 @@ server-cpulist server_cpulist
 
 /** Directives that CONFIG GET never shows, with what to say when a file has one. */
 export const UNSUPPORTED: ReadonlyMap<string, string> = new Map([
-  ["rename-command", "commands cannot be renamed or disabled"],
   ["user", "there are no ACL users; use requirepass"],
   ["loadmodule", "there are no modules"],
 ]);

@@ -10,7 +10,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { StartupError } from "../base/errors.ts";
 import { linesOf, readTextFile, readValueFile } from "../base/text-file.ts";
-import { ALL_NAMES, lookUp, nearestName } from "./catalogue.ts";
+import { ALL_NAMES, lookUp, nearestName, RENAME_COMMAND } from "./catalogue.ts";
 import { quoteArgument, splitArguments } from "./quoting.ts";
 import { UNSUPPORTED } from "./redis-directives.ts";
 
@@ -37,8 +37,11 @@ export function configurationError(place: string, line: string, reason: string):
 /** The line of an assignment as messages may show it: without a secret, however its name was mistyped. */
 export function displayLine(assignment: Assignment): string {
   const { name, args } = assignment;
-  const entry = lookUp(name) ?? lookUp(nearestName(name) ?? "");
-  const shown = entry?.isSecret === true ? args.map(() => "***") : args.map(quoteArgument);
+  const meant = lookUp(name)?.name ?? nearestName(name) ?? "";
+  const isSecret = lookUp(meant)?.isSecret === true;
+  const shown = args.map((argument, index) =>
+    isSecret || (meant === RENAME_COMMAND && index > 0) ? "***" : quoteArgument(argument),
+  );
   return [name, ...shown].join(" ");
 }
 
@@ -135,14 +138,15 @@ function isForeign(variable: string, value: string): boolean {
   return SERVICE_PORT.test(variable) && SERVICE_ADDRESS.test(value);
 }
 
-const VARIABLES = new Map(ALL_NAMES.map((name) => [toVariable(name), name]));
+const VARIABLES = new Map([...ALL_NAMES, RENAME_COMMAND].map((name) => [toVariable(name), name]));
 
 /** The assignment that a variable makes; undefined if its name is no directive's. */
 function assignmentOf(variable: string, value: string): Assignment | undefined {
   const place = `environment variable ${variable}`;
   const direct = VARIABLES.get(variable);
   if (direct !== undefined) {
-    const args = lookUp(direct)?.kind.isList === true ? splitArguments(value) : [value];
+    const isList = direct === RENAME_COMMAND || lookUp(direct)?.kind.isList === true;
+    const args = isList ? splitArguments(value) : [value];
     if (args === undefined) throw configurationError(place, direct, "Unbalanced quotes");
     return { name: direct, args, place, source: "environment" };
   }

@@ -264,7 +264,7 @@ describe("a fatal configuration error", () => {
       "client-output-buffer-limit normal 0 x 0",
       "Error in hard, soft or soft_seconds setting in buffer limit configuration.",
     ],
-    ["rename-command FLUSHALL x", "not supported by dkv: commands cannot be renamed or disabled"],
+    ["loadmodule a.so", "not supported by dkv: there are no modules"],
     ["replicaof localhost 6379", 'not supported by dkv; only "" is accepted'],
     ["tls-cluster yes", 'not supported by dkv; only "no" is accepted'],
     ["write-quorum 33", "argument must be between 1 and 32 inclusive"],
