@@ -69,7 +69,7 @@ export function targetKind(template: string | undefined): ServerKind {
     version: "this working tree",
     commandLine: (o) => [
       ...[process.execPath, entry, "--port", String(o.port), "--dir", o.directory],
-      ...["--appendfsync", o.fsync, "--maxmemory", o.maxmemory],
+      ...["--bind", "127.0.0.1", "--appendfsync", o.fsync, "--maxmemory", o.maxmemory],
     ],
   };
 }
@@ -94,7 +94,7 @@ export function peerKind(program: string): ServerKind | undefined {
     version: Bun.spawnSync([executable, "--version"]).stdout.toString().trim(),
     commandLine: (o) => [
       ...[executable, "--port", String(o.port), "--dir", o.directory, "--save", ""],
-      ...["--appendonly", "yes", "--appendfsync", o.fsync],
+      ...["--bind", "127.0.0.1", "--appendonly", "yes", "--appendfsync", o.fsync],
     ],
   };
 }

@@ -2,7 +2,7 @@
  * Writes src/execution/commands.json, and command-docs.txt and command-help.txt in src/commands/admin, from a running Redis 7.0, in cluster mode
  * because CLUSTER HELP needs it:
  *
- *     redis-server --port 7777 --cluster-enabled yes & bun scripts/extract-commands.ts 7777
+ *     redis-server --bind 127.0.0.1 --port 7777 --cluster-enabled yes & bun scripts/extract-commands.ts 7777
  *
  * PLAIN and CONTAINERS name what dkv answers; everything else that Redis has stays unknown. ADDED holds, in the same
  * form, the commands of Redis 7.2 that clients rely on and 7.0 lacks. All is sorted by name, so a run that changes

@@ -14,7 +14,7 @@ import { type Comparison, type Measurement, verdict } from "../../bench/report.t
 
 const BENCH = join(import.meta.dir, "../../bench/main.ts");
 const REDIS_AS_TARGET =
-  "redis-server --port {port} --dir {dir} --appendonly yes --appendfsync {fsync}";
+  "redis-server --bind 127.0.0.1 --port {port} --dir {dir} --appendonly yes --appendfsync {fsync}";
 const SMOKE_DEADLINE_MS = 60_000;
 
 const missing = ["redis-server", "redis-benchmark"].filter((name) => Bun.which(name) === null);

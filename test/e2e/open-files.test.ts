@@ -18,7 +18,7 @@ test("a store of many tables does not end for want of files", async () => {
     [
       ...["sh", "-c", `ulimit -n ${LIMIT}; exec "$@"`, "sh", process.execPath, MAIN],
       ...["--port", `${PORT}`, "--dir", directory, "--appendfsync", "no", "--maxmemory", "256mb"],
-      ...["--engine-table-bytes", "1mb", "--engine-level-base-bytes", "1mb"],
+      ...["--bind", "127.0.0.1", "--engine-table-bytes", "1mb", "--engine-level-base-bytes", "1mb"],
     ],
     { stdout: "ignore", stderr: "ignore" },
   );

@@ -147,7 +147,9 @@ test(
     const socket = new DatagramSocket(address);
     ended.push(() => socket.close());
     const args = ["--port", `${freePort()}`, "--supervised", "systemd", "--daemonize", "yes"];
-    const { child } = await start(directory, args, { NOTIFY_SOCKET: address });
+    const { child } = await start(directory, [...args, "--bind", "127.0.0.1"], {
+      NOTIFY_SOCKET: address,
+    });
     let message = socket.receive();
     for (; message === undefined && child.exitCode === null; message = socket.receive())
       await Bun.sleep(10);
@@ -168,7 +170,10 @@ test(
     const port = freePort();
     const config = join(directory, "redis.conf");
     const lines = ["daemonize yes", `pidfile ${pidfile}`, `port ${port}`, "maxmemory 256mb"];
-    fs.writeFileSync(config, [...lines, `dir ${join(directory, "data")}`].join("\n"));
+    fs.writeFileSync(
+      config,
+      [...lines, "bind 127.0.0.1", `dir ${join(directory, "data")}`].join("\n"),
+    );
     const first = await runDkv([config]);
     expect(first).toEqual({ exitCode: 0, stdout: "", stderr: "" });
     const pid = Number(fs.readFileSync(pidfile, "utf8"));

@@ -63,6 +63,8 @@ test("a port that another server has is refused, not shared", async () => {
   const server = await HttpServer.start();
   const directory = mkdtempSync(join(tmpdir(), "dkv-http-"));
   const flags = [
+    "--bind",
+    "127.0.0.1",
     "--port",
     `${freePort()}`,
     "--dir",

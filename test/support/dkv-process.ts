@@ -5,6 +5,7 @@
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { RawConnection } from "./raw-connection.ts";
+import { LOOPBACK } from "./server-process.ts";
 
 const START_TIMEOUT_MS = 60_000;
 const MAIN = join(dirname(dirname(import.meta.dirname)), "src", "main.ts");
@@ -39,7 +40,8 @@ export class DkvProcess {
     this.#outputPath = `${options.directory}.log`;
     const output = openSync(this.#outputPath, "w");
     const words = [process.execPath, MAIN, "--port", `${this.port}`, "--dir", options.directory];
-    this.#child = Bun.spawn([...(options.under ?? []), ...words, ...SMALL, ...options.arguments], {
+    const flags = [...LOOPBACK, ...SMALL, ...options.arguments];
+    this.#child = Bun.spawn([...(options.under ?? []), ...words, ...flags], {
       stdout: output,
       stderr: output,
     });

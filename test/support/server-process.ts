@@ -5,6 +5,8 @@ import { join } from "node:path";
 import { RawConnection } from "./raw-connection.ts";
 
 export const START_TIMEOUT_MS = 60_000;
+/** Flags for dkv and redis-server. By default both listen on all addresses. */
+export const LOOPBACK = ["--bind", "127.0.0.1"];
 
 export interface ServerProcess {
   readonly port: number;
@@ -36,13 +38,17 @@ export function redisCommand(port: number, directory: string): string[] {
   return ["redis-server", "--port", `${port}`, "--dir", directory, ...settings];
 }
 
-/** Starts `command(port, directory)` with an empty directory; resolves once it takes connections. */
+/**
+ * Starts `command(port, directory)` with an empty directory; resolves once it takes connections. The server listens on
+ * 127.0.0.1, unless the command has `--bind`.
+ */
 export async function startServer(
   command: (port: number, directory: string) => string[],
 ): Promise<ServerProcess> {
   const directory = mkdtempSync(join(tmpdir(), "dkv-test-"));
   const port = choosePort();
-  const words = command(port, directory);
+  const given = command(port, directory);
+  const words = given.includes("--bind") ? given : [...given, ...LOOPBACK];
   const child = Bun.spawn(words, { stdout: "ignore", stderr: "inherit" });
   const stop = async (): Promise<void> => {
     child.kill("SIGKILL");
