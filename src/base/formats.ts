@@ -1,0 +1,39 @@
+/**
+ * The formats of a directory and its log, and the versions of dkv that read them. A version reads its format and all earlier
+ * ones. A log keeps its format until a record needs a later one (Log.raiseFormat).
+ *
+ * A new format is a row here, and a call of raiseFormat() where its first record is written. cluster/format-gate.ts keeps it
+ * from the nodes of a cluster that are older.
+ */
+
+export interface FormatRow {
+  readonly format: number;
+  /** The first version of dkv that reads the format. */
+  readonly since: string;
+  /** Completes "an older dkv has no …". */
+  readonly brings: string;
+}
+
+/** Ascending. */
+export const FORMATS: readonly FormatRow[] = [
+  { format: 1, since: "0.1.0", brings: "strings" },
+  { format: 2, since: "0.2.0", brings: "hashes, lists and sets" },
+];
+
+/** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
+export function formatOfVersion(version: string, formats = FORMATS): number {
+  const row = formats.findLast(({ since }) => compareVersions(since, version) <= 0);
+  return (row ?? formats[0]!).format;
+}
+
+/** Compares major, minor and patch as numbers. A suffix such as "-rc.1" does not count. */
+function compareVersions(left: string, right: string): number {
+  const others = numbersOf(right);
+  const differences = numbersOf(left).map((number, at) => number - others[at]!);
+  return differences.find((difference) => difference !== 0) ?? 0;
+}
+
+function numbersOf(version: string): number[] {
+  const found = /^(\d+)(?:\.(\d+))?(?:\.(\d+))?/.exec(version);
+  return [1, 2, 3].map((group) => Number(found?.[group] ?? 0));
+}
