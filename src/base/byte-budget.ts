@@ -3,11 +3,14 @@
  * request larger than the whole share gets the share alone.
  */
 
+import { assert } from "./assert.ts";
 import { SlabPool } from "./slab-pool.ts";
 
 const FORCED_FACTOR = 2;
 /** Bytes taken at a time for a value that grows beyond the whole share. */
 const STEP_BYTES = 1 << 20;
+/** One such number would stay in the sum for ever. */
+const NOT_FINITE = "the bytes for a budget are not finite";
 
 interface Waiter {
   readonly bytes: number;
@@ -55,6 +58,7 @@ export class ByteBudget {
    * needs its release(). A holder that has `held` bytes already gets any number more if nothing else is in use.
    */
   acquire(bytes: number, held = 0): Promise<void> | undefined {
+    assert(Number.isFinite(bytes), NOT_FINITE);
     if (this.#waiters.length === 0 && this.#fits(bytes, held)) {
       this.#used += bytes;
       return undefined;
@@ -69,12 +73,14 @@ export class ByteBudget {
    * a command that reads one value and writes or returns another always succeeds.
    */
   tryForce(bytes: number): boolean {
+    assert(Number.isFinite(bytes), NOT_FINITE);
     if (this.#used + bytes > this.forcedMax) return false;
     this.#used += bytes;
     return true;
   }
 
   release(bytes: number): void {
+    assert(Number.isFinite(bytes), NOT_FINITE);
     this.#used -= bytes;
     while (
       this.#waiters.length > 0 &&

@@ -7,6 +7,7 @@
  * page fault for every 4 KiB, more than all that is copied into it.
  */
 
+import { assert } from "../base/assert.ts";
 import { copyFewBytes } from "../base/bytes.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
 
@@ -28,6 +29,7 @@ const LF = 0x0a;
 const ZERO = 0x30;
 /** A marker, a number and CRLF. */
 const HEADER_BYTES_MAX = 24;
+const INTEGER_MAX = 2 ** 63;
 const COLON = 0x3a;
 const DOLLAR = 0x24;
 const ASTERISK = 0x2a;
@@ -112,6 +114,7 @@ export class ReplyWriter {
   }
 
   #grow(count: number): void {
+    assert(Number.isFinite(count), "the length of a reply is not finite");
     // A batch is as long as the one before, most of the time: then nothing is copied from one buffer to the next.
     const needed = Math.max(this.length + count, this.#expected);
     this.#moveTo(
@@ -377,6 +380,7 @@ const safeError = (text: string): string => {
 
 /** Writes an integer in decimal at `at`; returns the position after it. */
 const writeDecimal = (buffer: Buffer, at: number, value: number): number => {
+  assert(Math.abs(value) <= INTEGER_MAX, "a number in a reply is not a 64-bit integer");
   let rest = value;
   let position = at;
   if (rest < 0) {

@@ -23,3 +23,13 @@ test("ByteBudget gives a holder larger than itself everything, alone", async () 
   await next;
   expect(budget.used).toBe(1);
 });
+
+test("ByteBudget refuses bytes that are not finite, and keeps its sum", () => {
+  const budget = new ByteBudget(100);
+  for (const bytes of [Number.NaN, Infinity, -Infinity]) {
+    expect(() => budget.acquire(bytes)).toThrow("not finite");
+    expect(() => budget.tryForce(bytes)).toThrow("not finite");
+    expect(() => budget.release(bytes)).toThrow("not finite");
+  }
+  expect(budget.used).toBe(0);
+});

@@ -186,3 +186,13 @@ describe("ReplyWriter", () => {
     expect(reply.lineAt(0)).toBe(`ERR ${" ".repeat(blanks)}x`);
   });
 });
+
+test("ReplyWriter refuses numbers that no reply can have", () => {
+  const reply = new ReplyWriter();
+  for (const value of [Number.NaN, Infinity, -Infinity, 1e30]) {
+    expect(() => reply.integer(value)).toThrow("64-bit integer");
+    expect(() => reply.array(value)).toThrow("64-bit integer");
+  }
+  expect(() => reply.ensure(Number.NaN)).toThrow("not finite");
+  expect(reply.length).toBe(0);
+});

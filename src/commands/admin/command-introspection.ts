@@ -17,6 +17,7 @@ import {
   type CommandSpec,
   commandNamed,
   FLAG_NAMES,
+  FLAG_NO_MANDATORY_KEYS,
   type KeySpec,
   TOP_LEVEL_COMMANDS,
 } from "../../execution/command-table.ts";
@@ -335,7 +336,7 @@ export function replyCommandKeys(
     const flags = keyFlags(spec, key, request);
     for (const at of keyPlaces(key, request, 2)) found.push({ at, flags });
   }
-  if (found.length === 0) {
+  if (found.length === 0 && !spec.has(FLAG_NO_MANDATORY_KEYS)) {
     reply.error("ERR Invalid arguments specified for command");
     return;
   }

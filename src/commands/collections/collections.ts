@@ -1,6 +1,8 @@
 /** Shared by the commands of all collections: selecting keys, floats, random elements, HSCAN and its relatives. */
 import { Glob } from "../../base/glob.ts";
+import { INT64_MAX } from "../../base/integer.ts";
 import {
+  bigintArgument,
   integerArgument,
   isWord,
   keysFit,
@@ -9,15 +11,20 @@ import {
   selectKey,
 } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
+import { OUT_OF_MEMORY } from "../../store/interrupt.ts";
 import { cursorAt } from "../keys/scan.ts";
-import { distinctBelow } from "./random.ts";
+import { distinctBelow, randomNumbers } from "./random.ts";
 
 export const NOT_A_FLOAT = "ERR value is not a valid float";
 export const NOT_POSITIVE = "ERR value is out of range, must be positive";
 const OUT_OF_RANGE = "ERR value is out of range";
 const INVALID_CURSOR = "ERR invalid cursor";
-const HALF_OF_LONG = 2 ** 62;
+const NOT_SYMMETRIC = `${OUT_OF_RANGE}, value must between ${-INT64_MAX} and ${INT64_MAX}`;
+/** Length of an empty bulk. */
+const BULK_BYTES_MIN = 6;
 const FLOAT_BYTES_MAX = 512;
+/** With a power of two beyond this, no figures make a double. */
+const HEXADECIMAL_POWER_MAX = 4 * FLOAT_BYTES_MAX + 1100;
 /** Powers of ten are exact up to here. */
 const SCALE_MAX = 1e22;
 const MINUS = 0x2d;
@@ -26,7 +33,7 @@ const ZERO = 0x30;
 const NINE = 0x39;
 
 const DECIMAL = /^[+-]?(?:\d+\.?\d*|\.\d+)(?:e[+-]?\d+)?$/i;
-const HEXADECIMAL = /^[+-]?0x[\da-f]+$/i;
+const HEXADECIMAL = /^[+-]?0x(?=\.?[\da-f])([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const INFINITE = /^[+-]?inf(?:inity)?$/i;
 
 /** Elements by index. show() makes one of them current: its name is then [from, to) of `bytes`. */
@@ -44,20 +51,29 @@ export interface RandomElements extends Elements {
   pick(random: () => number): void;
 }
 
-/** Returns how many elements HRANDFIELD or a relative replies: `wanted` different ones, or −wanted that may repeat. */
-export const randomLength = ({ count }: Elements, wanted: number): number => {
+/**
+ * Returns how many elements HRANDFIELD or a relative replies: `wanted` different ones, or −wanted that may repeat. Throws a
+ * Refusal if no reply of so many fits the memory.
+ */
+export const randomLength = (
+  { store }: CommandContext,
+  { count }: Elements,
+  wanted: number,
+): number => {
   if (count === 0) return 0;
+  if (-wanted * BULK_BYTES_MIN > store.largeBytes.forcedMax) throw OUT_OF_MEMORY;
   return wanted < 0 ? -wanted : Math.min(wanted, count);
 };
 
 /** Picks randomLength() elements, and calls `visit` while each is current. */
 export function visitRandom(
+  context: CommandContext,
   elements: RandomElements,
   wanted: number,
-  random: () => number,
   visit: () => void,
 ): void {
-  const length = randomLength(elements, wanted);
+  const random = randomNumbers(context);
+  const length = randomLength(context, elements, wanted);
   if (wanted < 0 || length === 1) {
     for (let i = 0; i < length; i++) {
       elements.pick(random);
@@ -105,9 +121,23 @@ export function collectionKeysFit(context: CommandContext, first: number, end: n
 export function parseDouble(text: string): number | undefined {
   const isNegative = text.startsWith("-");
   if (INFINITE.test(text)) return isNegative ? -Infinity : Infinity;
-  if (HEXADECIMAL.test(text)) return Number(text.replace(/^[+-]/, "")) * (isNegative ? -1 : 1);
-  const value = DECIMAL.test(text) ? Number(text) : Number.NaN;
+  const value = DECIMAL.test(text) ? Number(text) : parseHexadecimal(text) * (isNegative ? -1 : 1);
   return Number.isFinite(value) ? value : undefined;
+}
+
+/** Reads a text like `0x1.8p+1`, without regard to its sign. Returns NaN if it is no such number, or too close to zero. */
+function parseHexadecimal(text: string): number {
+  const match = text.length <= FLOAT_BYTES_MAX ? HEXADECIMAL.exec(text) : null;
+  if (match === null) return Number.NaN;
+  const [, whole, fraction = "", exponent = 0] = match;
+  const figures = BigInt(`0x${whole}${fraction}`);
+  if (figures === 0n) return 0;
+  const power = Number(exponent) - 4 * fraction.length;
+  if (Math.abs(power) > HEXADECIMAL_POWER_MAX) return Number.NaN;
+  // 2^−n is 5^n × 10^−n, so the decimal text is exact, and Number() rounds once.
+  const decimal =
+    power < 0 ? `${figures * 5n ** BigInt(-power)}e${power}` : `${figures << BigInt(power)}`;
+  return Number(decimal) || Number.NaN;
 }
 
 /** Reads bytes[start, end) as strtod() does. Returns NaN if it is not a number, or too large. */
@@ -155,13 +185,21 @@ export function formatDouble(value: number): string {
 const withoutZeros = (text: string): string =>
   text.includes(".") ? text.replace(/\.?0+$/, "") : text;
 
-/** Returns the count of HRANDFIELD or a relative. NaN: it is not valid, and the error has been replied. */
-export function randomCount(context: CommandContext, index: number, isDoubled: boolean): number {
-  const { request, reply } = context;
-  const value = integerArgument(request, index);
-  if (Number.isNaN(value)) reply.error(NOT_AN_INTEGER);
-  else if (isDoubled && Math.abs(value) > HALF_OF_LONG) reply.error(OUT_OF_RANGE);
-  else return value;
+/**
+ * Reads `[count [option]]` of HRANDFIELD or a relative. Returns the count, 1 without one. NaN: the arguments are not valid, and
+ * the error has been replied.
+ */
+export function randomCount({ request, reply }: CommandContext, option = ""): number {
+  if (request.count === 2) return 1;
+  const count = integerArgument(request, 2);
+  const size = Math.abs(count) === Infinity ? bigintArgument(request, 2)! : 0n;
+  const hasOption = request.count > 3;
+  if (Number.isNaN(count)) reply.error(NOT_AN_INTEGER);
+  else if (size < -INT64_MAX) reply.error(NOT_SYMMETRIC);
+  else if (request.count > 4 || (hasOption && !isWord(request, 3, option)))
+    reply.error(SYNTAX_ERROR);
+  else if (hasOption && (size < 0n ? -size : size) > INT64_MAX / 2n) reply.error(OUT_OF_RANGE);
+  else return count;
   return Number.NaN;
 }
 

@@ -27,7 +27,6 @@ const NO_MEMBER = "ERR could not decode requested zset member";
 const NEGATIVE_RADIUS = "ERR radius cannot be negative";
 const NEGATIVE_BOX = "ERR height or width cannot be negative";
 const NO_COUNT = "ERR COUNT must be > 0";
-const NX_AND_XX = "ERR XX and NX options at the same time are not compatible";
 
 /** The error for a wrong argument. A class of its own, since functions here return it in place of what they read. */
 class Problem {
@@ -59,8 +58,8 @@ const geoadd = (context: CommandContext): void => {
   const { options, first } = addOptions(context, ["nx", "xx", "ch"]);
   const words = request.count - first;
   let problem: Problem | undefined;
-  if (words === 0 || words % 3 !== 0) problem = new Problem(SYNTAX_ERROR);
-  else if (options.nx && options.xx) problem = new Problem(NX_AND_XX);
+  if (words === 0 || words % 3 !== 0 || (options.nx && options.xx))
+    problem = new Problem(SYNTAX_ERROR);
   const scores: number[] = [];
   const members: number[] = [];
   for (let index = first; index < request.count && problem === undefined; index += 3) {
@@ -144,6 +143,7 @@ interface Size {
 interface Search {
   size: Size | undefined;
   center: Place | undefined;
+  isFromMember: boolean;
   withDistance: boolean;
   withHash: boolean;
   withPlace: boolean;
@@ -232,18 +232,16 @@ const readStore = (
   return search.target < request.count ? index + 2 : new Problem(SYNTAX_ERROR);
 };
 
-/** Takes the center of GEOSEARCH, which may be given once. Returns `next`, the index behind it. */
+/** Takes the center of GEOSEARCH. Returns `next`, the index behind it. */
 const takeCenter = (search: Search, place: Place | Problem, next: number): number | Problem => {
   if (place instanceof Problem) return place;
-  if (search.center !== undefined) return new Problem(SYNTAX_ERROR);
   search.center = place;
   return next;
 };
 
-/** Takes the size of GEOSEARCH's shape, which may be given once. Returns `next`, the index behind it. */
+/** Takes the size of GEOSEARCH's shape. Returns `next`, the index behind it. */
 const takeSize = (search: Search, size: Size | Problem, next: number): number | Problem => {
   if (size instanceof Problem) return size;
-  if (search.size !== undefined) return new Problem(SYNTAX_ERROR);
   search.size = size;
   return next;
 };
@@ -264,16 +262,19 @@ const readOption = (
   if (form.mayStore && (isOption("store", 0) || isOption("storedist", 0)))
     return readStore(context, form, search, index);
   if (form.center !== undefined) return new Problem(SYNTAX_ERROR);
-  if (isOption("frommember", 1)) {
+  // An option may be repeated, and the last one counts. The two kinds of center exclude each other, as do the two shapes.
+  if (isOption("frommember", 1) && (search.center === undefined || search.isFromMember)) {
+    search.isFromMember = true;
     // If the key does not exist, the reply is empty, whatever the member.
     const place = set.exists ? memberPlace(context, set, index + 1) : { longitude: 0, latitude: 0 };
     return takeCenter(search, place, index + 2);
   }
-  if (isOption("fromlonlat", 2))
+  if (isOption("fromlonlat", 2) && !search.isFromMember)
     return takeCenter(search, placeArgument(context, index + 1), index + 3);
-  if (isOption("byradius", 2))
+  if (isOption("byradius", 2) && search.size?.width === undefined)
     return takeSize(search, radiusArguments(context, index + 1), index + 3);
-  if (isOption("bybox", 3)) return takeSize(search, boxArguments(context, index + 1), index + 4);
+  if (isOption("bybox", 3) && search.size?.radius === undefined)
+    return takeSize(search, boxArguments(context, index + 1), index + 4);
   return new Problem(SYNTAX_ERROR);
 };
 
@@ -372,6 +373,7 @@ const search =
     const options: Search = {
       size: undefined,
       center: undefined,
+      isFromMember: false,
       withDistance: false,
       withHash: false,
       withPlace: false,
@@ -392,6 +394,7 @@ const search =
       reply.error(problem.error);
       return;
     }
+    if (!collectionKeysFit(context, options.target, options.target + 1)) return;
     const { size, center } = options;
     const found =
       set.exists && size !== undefined && center !== undefined

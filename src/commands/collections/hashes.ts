@@ -4,13 +4,7 @@
  * Hot: hget and hset.
  */
 import { exactInteger, INT64_MAX, INT64_MIN } from "../../base/integer.ts";
-import {
-  bigintArgument,
-  integerArgument,
-  isWord,
-  NOT_AN_INTEGER,
-  SYNTAX_ERROR,
-} from "../../execution/arguments.ts";
+import { bigintArgument, integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Hash } from "../../store/collections/hash.ts";
@@ -34,7 +28,6 @@ import {
 } from "./collections.ts";
 import { replyRange } from "./long-replies.ts";
 import { replyElements } from "./page-replies.ts";
-import { randomNumbers } from "./random.ts";
 
 const HASH_NOT_AN_INTEGER = "ERR hash value is not an integer";
 const HASH_NOT_A_FLOAT = "ERR hash value is not a float";
@@ -272,15 +265,8 @@ const hrandfield = (context: CommandContext): void => {
   const { request, reply } = context;
   const isCounted = request.count > 2;
   const withValues = request.count > 3;
-  let count = 1;
-  if (isCounted) {
-    count = randomCount(context, 2, withValues);
-    if (Number.isNaN(count)) return;
-    if (request.count > 4 || (withValues && !isWord(request, 3, "withvalues"))) {
-      reply.error(SYNTAX_ERROR);
-      return;
-    }
-  }
+  const count = randomCount(context, "withvalues");
+  if (Number.isNaN(count)) return;
   const hash = hashForRead(context);
   if (hash === undefined) return;
   if (!isCounted && !hash.exists) {
@@ -288,8 +274,9 @@ const hrandfield = (context: CommandContext): void => {
     return;
   }
   const arePairsNested = withValues && reply.protocol === 3;
-  if (isCounted) reply.array(randomLength(hash, count) * (withValues && !arePairsNested ? 2 : 1));
-  visitRandom(hash, count, randomNumbers(context), () => {
+  if (isCounted)
+    reply.array(randomLength(context, hash, count) * (withValues && !arePairsNested ? 2 : 1));
+  visitRandom(context, hash, count, () => {
     if (arePairsNested) reply.array(2);
     reply.bulk(hash.bytes, hash.from, hash.to);
     if (withValues) replyValue(context, hash);

@@ -129,7 +129,7 @@ const srandmember = (context: CommandContext): void => {
     return;
   }
   const isCounted = request.count === 3;
-  const count = isCounted ? randomCount(context, 2, false) : 1;
+  const count = randomCount(context);
   if (Number.isNaN(count)) return;
   const set = setForRead(context);
   if (set === undefined) return;
@@ -137,8 +137,8 @@ const srandmember = (context: CommandContext): void => {
     reply.nullBulk();
     return;
   }
-  if (isCounted) reply.array(randomLength(set, count));
-  visitRandom(set, count, randomNumbers(context), () => {
+  if (isCounted) reply.array(randomLength(context, set, count));
+  visitRandom(context, set, count, () => {
     reply.bulk(set.bytes, set.from, set.to);
   });
 };

@@ -4,6 +4,7 @@
  */
 
 import { integerAt } from "../../base/integer.ts";
+import { KEY_BYTES_MAX } from "../../base/record.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
@@ -130,6 +131,7 @@ const valueFor = (store: Store, pattern: Buffer, element: Buffer): Buffer | unde
   const hasField = arrow >= 0 && arrow + 2 < pattern.length;
   const end = hasField ? arrow : pattern.length;
   const key = Buffer.concat([pattern.subarray(0, star), element, pattern.subarray(star + 1, end)]);
+  if (key.length > KEY_BYTES_MAX) return undefined;
   store.select(key, 0, key.length);
   if (!store.findAny()) return undefined;
   const content = store.collectionContent;
@@ -232,7 +234,7 @@ class Lookups implements ElementSink {
 /** Passes on the elements that LIMIT chooses, in the order that the options ask for. */
 const chosen = (job: Job, sorting: Sorting, sink: ElementSink): Steps => {
   const { source, options } = sorting;
-  const from = Math.max(0, options.offset);
+  const from = Math.min(source.count, Math.max(0, options.offset));
   const to = options.count < 0 ? source.count : Math.min(source.count, from + options.count);
   // BY with a pattern that names no key means: do not sort.
   if (options.by === undefined || options.by.includes(STAR))

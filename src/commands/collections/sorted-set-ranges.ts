@@ -210,6 +210,8 @@ export const selectedRanks = (set: SortedSet, query: RangeQuery): SelectedRanks 
   const { offset, limit } = query;
   const count = offset < 0 ? 0 : Math.max(0, to - from - offset);
   const taken = limit < 0 ? count : Math.min(count, limit);
+  // The offset may be infinite.
+  if (taken === 0) return { first: 0, count: 0, step: 1 };
   const first = query.isReversed ? to - 1 - offset : from + offset;
   return { first, count: taken, step: query.isReversed ? -1 : 1 };
 };

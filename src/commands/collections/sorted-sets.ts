@@ -14,6 +14,7 @@ import {
   NOT_A_FLOAT,
   NOT_POSITIVE,
   randomCount,
+  randomLength,
   replyScan,
   reselect,
   selectCollection,
@@ -60,17 +61,6 @@ const writeRank = (reply: ReplyWriter, set: SortedSet, rank: number, withScore: 
 
 const beginRanks = ({ reply }: CommandContext, count: number, withScores: boolean): void =>
   reply.array(count * (withScores && reply.protocol === 2 ? 2 : 1));
-
-/** Replies the members of these ranks as an array. */
-export const replyRanks = (
-  context: CommandContext,
-  set: SortedSet,
-  ranks: readonly number[],
-  withScores: boolean,
-): void => {
-  beginRanks(context, ranks.length, withScores);
-  for (const rank of ranks) writeRank(context.reply, set, rank, withScores);
-};
 
 /** Options of ZADD. GEOADD has some of them. */
 export interface AddOptions {
@@ -396,15 +386,8 @@ const zrandmember = (context: CommandContext): void => {
   const { request, reply } = context;
   const isCounted = request.count > 2;
   const withScores = request.count > 3;
-  let wanted = 1;
-  if (isCounted) {
-    wanted = randomCount(context, 2, withScores);
-    if (Number.isNaN(wanted)) return;
-    if (request.count > 4 || (withScores && !isWord(request, 3, "withscores"))) {
-      reply.error(SYNTAX_ERROR);
-      return;
-    }
-  }
+  const wanted = randomCount(context, "withscores");
+  if (Number.isNaN(wanted)) return;
   const set = sortedSetForRead(context);
   if (set === undefined) return;
   if (!set.exists) {
@@ -413,15 +396,11 @@ const zrandmember = (context: CommandContext): void => {
     return;
   }
   const random = randomNumbers(context);
-  const ranks =
-    wanted >= 0
-      ? distinctBelow(set.count, Math.min(wanted, set.count), random)
-      : Array.from({ length: -wanted }, () => Math.floor(random() * set.count));
-  if (isCounted) replyRanks(context, set, ranks, withScores);
-  else {
-    set.show(ranks[0]!);
-    reply.bulk(set.bytes, set.from, set.to);
-  }
+  const length = randomLength(context, set, wanted);
+  const ranks = wanted < 0 ? undefined : distinctBelow(set.count, length, random);
+  if (isCounted) beginRanks(context, length, withScores);
+  for (let i = 0; i < length; i++)
+    writeRank(reply, set, ranks?.[i] ?? Math.floor(random() * set.count), withScores);
 };
 
 const zscan = (context: CommandContext): void => {

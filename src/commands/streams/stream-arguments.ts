@@ -125,11 +125,11 @@ export const boundArgument = (
   return id;
 };
 
-/** Reads an int64. One beyond 2^53 counts as the greatest exact number. */
+/** Reads an int64. One beyond ±2^53 counts as the nearest exact number. */
 export const numberArgument = (request: Request, index: number, error = NOT_AN_INTEGER): number => {
   const value = integerArgument(request, index);
   if (Number.isNaN(value)) throw new CommandError(error);
-  return Math.min(value, Number.MAX_SAFE_INTEGER);
+  return Math.max(Number.MIN_SAFE_INTEGER, Math.min(value, Number.MAX_SAFE_INTEGER));
 };
 
 /** Whether argument `index` is `word`, and another argument follows. */

@@ -14,6 +14,9 @@
  *   01xxxxxx yyyyyyyy   XZERO  xy + 1 registers of 0
  *   1vvvvvxx            VAL    x + 1 registers of v + 1
  */
+
+import { INT64_MIN } from "../../base/integer.ts";
+
 const REGISTER_COUNT = 1 << 14;
 const INDEX_MASK = BigInt(REGISTER_COUNT - 1);
 const HASH_BITS = 50n;
@@ -120,14 +123,14 @@ export class HyperLogLog {
   }
 
   /** The stored estimate; undefined if it is out of date. */
-  get cached(): number | undefined {
+  get cached(): bigint | undefined {
     if ((this.bytes[STALE_BYTE]! & STALE) !== 0) return undefined;
-    return Number(this.bytes.readBigUInt64LE(8));
+    return this.bytes.readBigUInt64LE(8);
   }
 
-  set cached(estimate: number | undefined) {
+  set cached(estimate: bigint | undefined) {
     if (estimate === undefined) this.bytes[STALE_BYTE] = this.bytes[STALE_BYTE]! | STALE;
-    else this.bytes.writeBigUInt64LE(BigInt(estimate), 8);
+    else this.bytes.writeBigUInt64LE(estimate, 8);
   }
 
   /** Returns whether a register has changed, or undefined if the value is damaged. */
@@ -247,14 +250,16 @@ const writeDense = (bytes: Buffer, index: number, value: number): void => {
 };
 
 /** Estimates the number of different elements from the registers (Ertl, https://arxiv.org/abs/1702.01284, algorithm 6). */
-export const estimateOf = (registers: Uint8Array): number => {
+export const estimateOf = (registers: Uint8Array): bigint => {
   const last = Number(HASH_BITS) + 1;
   const histogram = new Array<number>(64).fill(0);
   for (const register of registers) histogram[register]!++;
   let z = REGISTER_COUNT * tau((REGISTER_COUNT - histogram[last]!) / REGISTER_COUNT);
   for (let value = last - 1; value >= 1; value--) z = (z + histogram[value]!) * 0.5;
   z += REGISTER_COUNT * sigma(histogram[0]! / REGISTER_COUNT);
-  return Math.round((ALPHA * REGISTER_COUNT * REGISTER_COUNT) / z);
+  const estimate = Math.round((ALPHA * REGISTER_COUNT * REGISTER_COUNT) / z);
+  // Only registers that a client has written itself get this far. Redis's conversion overflows in the same way.
+  return estimate < 2 ** 63 ? BigInt(estimate) : INT64_MIN;
 };
 
 const tau = (start: number): number => {

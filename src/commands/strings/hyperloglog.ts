@@ -62,7 +62,7 @@ const pfcount = (context: CommandContext): void => {
   const { request, reply } = context;
   if (!collectionKeysFit(context, 1, request.count)) return;
   if (request.count > 2) {
-    reply.integer(estimateOf(mergedRegisters(context, 1, request.count).merged));
+    reply.bigInteger(estimateOf(mergedRegisters(context, 1, request.count).merged));
     return;
   }
   reselect(context, 1);
@@ -75,7 +75,7 @@ const pfcount = (context: CommandContext): void => {
   if (value.cached === undefined && registers === undefined) throw DAMAGED;
   // Redis stores the estimate in the value. dkv does not: PFCOUNT is a read, and writes nothing.
   const estimate = value.cached ?? estimateOf(registers!);
-  reply.integer(estimate);
+  reply.bigInteger(estimate);
 };
 
 const pfmerge = (context: CommandContext): void => {
