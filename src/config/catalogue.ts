@@ -35,8 +35,10 @@ export const ALL_NAMES: readonly string[] = [
   ...REDIS_ALIASES.keys(),
 ];
 
-/** Has no value that CONFIG GET could show, so `lookUp` does not know it. */
+/** These three have no value that CONFIG GET could show, so `lookUp` does not know them. */
+export const INCLUDE = "include";
 export const RENAME_COMMAND = "rename-command";
+export const USER = "user";
 
 /** Arguments of a directive's default. */
 export function defaultArguments(entry: CatalogueEntry): readonly string[] {
@@ -64,7 +66,7 @@ export function nearestName(name: string): string | undefined {
   const limit = Math.max(2, Math.floor(lower.length / 3));
   let best: string | undefined;
   let bestDistance = limit + 1;
-  for (const candidate of [...ALL_NAMES, RENAME_COMMAND]) {
+  for (const candidate of [...ALL_NAMES, INCLUDE, RENAME_COMMAND, USER]) {
     const steps = distance(lower, candidate);
     if (steps < bestDistance) {
       best = candidate;

@@ -12,10 +12,18 @@ import {
   defaultArguments,
   lookUp,
   RENAME_COMMAND,
+  USER,
 } from "./catalogue.ts";
+import { checkPassword, checkRights, hasOtherPassword } from "./default-user.ts";
 import type { DirectiveName, DirectiveValues } from "./directives.ts";
 import type { Parsed } from "./kinds.ts";
-import { defaultBudgetBytes, type MachineView, thisMachine } from "./memory-limit.ts";
+import {
+  BUDGET_BYTES_MIN,
+  BUDGET_RAISED,
+  defaultBudgetBytes,
+  type MachineView,
+  thisMachine,
+} from "./memory-limit.ts";
 import { quoteArgument } from "./quoting.ts";
 import { isOfOtherRelease } from "./redis-directives.ts";
 import { type RenamedCommand, readRenames } from "./renamed-commands.ts";
@@ -97,6 +105,7 @@ export class Config {
   readonly #listeners = new Map<string, Listener<unknown>[]>();
   /** Why directives that can be set elsewhere cannot be set in this process. */
   readonly #frozen = new Map<string, string>();
+  readonly #userLines: Assignment[] = [];
 
   /** Reads all sources. Throws StartupError for whatever is wrong with one of them. */
   static load(sources: ConfigSources): Config {
@@ -122,23 +131,28 @@ export class Config {
     const withoutEffect = new Set<string>();
     const renames: RenamedCommand[] = [];
     for (const assignment of options.assignments) {
-      if (assignment.name.toLowerCase() === RENAME_COMMAND) {
-        renames.push(...readRenames(assignment));
-        continue;
+      const name = assignment.name.toLowerCase();
+      if (name === RENAME_COMMAND) renames.push(...readRenames(assignment));
+      else if (name === USER) this.#userLines.push(assignment);
+      else if (isOfOtherRelease(name, assignment.args)) withoutEffect.add(name);
+      else {
+        const entry = this.#assign(assignment);
+        if (!entry.hasEffect) withoutEffect.add(entry.name);
       }
-      if (isOfOtherRelease(assignment.name)) {
-        withoutEffect.add(assignment.name.toLowerCase());
-        continue;
-      }
-      const entry = this.#assign(assignment);
-      if (!entry.hasEffect) withoutEffect.add(entry.name);
     }
     if (withoutEffect.size > 0)
       warnings.push(`directives without effect in dkv: ${[...withoutEffect].join(", ")}`);
-    this.warnings = warnings;
-    this.renamedCommands = renames;
     for (const [name, slot] of this.#slots) this.#values[name] = slot.value;
-    this.memoryBytes = this.get("maxmemory") || defaultBudgetBytes(options.machine);
+    for (const line of this.#userLines) {
+      checkRights(line, this.getString("acl-pubsub-default")?.toLowerCase() === "allchannels");
+      const warning = checkPassword(line, this.get("requirepass"));
+      if (warning !== undefined) warnings.push(warning);
+    }
+    const wantedBytes = this.get("maxmemory") || defaultBudgetBytes(options.machine);
+    if (wantedBytes < BUDGET_BYTES_MIN) warnings.push(BUDGET_RAISED);
+    this.memoryBytes = Math.max(wantedBytes, BUDGET_BYTES_MIN);
+    this.renamedCommands = renames;
+    this.warnings = warnings;
   }
 
   #assign(assignment: Assignment): CatalogueEntry {
@@ -254,7 +268,16 @@ export class Config {
     } catch (cause) {
       return `ERR Rewriting config file: ${(cause as Error).message}`;
     }
-    return this.#undoneAtNextStart();
+    return this.#undoneAtNextStart() ?? this.#refusedAtNextStart();
+  }
+
+  /** A rewrite removes the `user` lines of the configuration file, but cannot reach the others. */
+  #refusedAtNextStart(): string | undefined {
+    const stale = this.#userLines.find(
+      (line) => line.source !== "file" && hasOtherPassword(line, this.get("requirepass")),
+    );
+    if (stale === undefined) return undefined;
+    return `ERR The config file is written, but the next start fails on the old password in 'user default' (${stale.place}): remove that line`;
   }
 
   #undoneAtNextStart(): string | undefined {

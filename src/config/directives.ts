@@ -16,7 +16,6 @@ import {
   directory,
   fileMode,
   integer,
-  type Kind,
   memory,
   memoryLimit,
   percent,
@@ -33,22 +32,6 @@ const GIB = 1024 * MIB;
 const SECONDS = { min: 0, max: 2 ** 31 - 1 };
 /** For directives with which dkv 0.1.0 started whatever their value. */
 const ANY_INTEGER = { ...UNBOUNDED, min: -UNBOUNDED.max };
-const MEMORY_MIN_MIB = 128;
-
-const MEMORY_PROBLEM = `argument must be 0 or at least ${MEMORY_MIN_MIB}mb`;
-
-function maxmemoryKind(): Kind<number> {
-  const size = memory(UNBOUNDED, true);
-  return {
-    ...size,
-    parse(args, previous) {
-      const parsed = size.parse(args, previous);
-      if ("error" in parsed || parsed.value === 0 || parsed.value >= MEMORY_MIN_MIB * MIB)
-        return parsed;
-      return { error: MEMORY_PROBLEM };
-    },
-  };
-}
 
 const NETWORK = {
   port: fixed("network", integer({ min: 0, max: 65535 }), {
@@ -155,9 +138,9 @@ const ENCODINGS = {
 };
 
 const MEMORY = {
-  maxmemory: fixed("memory", maxmemoryKind(), {
+  maxmemory: fixed("memory", memory(UNBOUNDED, true), {
     default: "0",
-    help: "Memory of the whole process in bytes, not of the data, which may be many times larger. Automatic: 60 % of the container's limit or else of the machine's memory. At least 128mb.",
+    help: "Memory of the whole process in bytes, not of the data, which may be many times larger. Automatic: 60 % of the container's limit or else of the machine's memory. Less than 128mb counts as 128mb.",
   }),
   "maxmemory-policy": settable("memory", choice(...EVICTION_POLICIES), {
     default: "noeviction",

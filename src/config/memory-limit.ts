@@ -18,7 +18,9 @@ const KIB = 1024;
 const MIB = KIB ** 2;
 /** dkv's share: the page cache, which serves tables too, counts towards the same limit. */
 const BUDGET_SHARE = 0.6;
-const BUDGET_BYTES_MIN = 128 * MIB;
+const BUDGET_MIB_MIN = 128;
+export const BUDGET_BYTES_MIN = BUDGET_MIB_MIN * MIB;
+export const BUDGET_RAISED = `maxmemory is below the ${BUDGET_MIB_MIN}mb that dkv needs, and counts as ${BUDGET_MIB_MIN}mb. It bounds the process, not the data: set max-data to bound the data`;
 
 function readFile(file: string): string | undefined {
   try {
@@ -42,7 +44,8 @@ function ancestors(group: string): string[] {
 function limitFiles(groups: string): string[] {
   const files: string[] = [];
   for (const line of groups.split("\n")) {
-    const [hierarchy, controllers, group] = line.split(":");
+    // The path may have colons, as containerd's have.
+    const [, hierarchy, controllers, group] = /^([^:]*):([^:]*):(.*)$/.exec(line) ?? [];
     if (group === undefined || !group.startsWith("/")) continue;
     if (hierarchy === "0") {
       // Above memory.high a process is not killed, but slowed down until it hardly runs.

@@ -223,6 +223,10 @@ tls-key-file-pass
  */
 const OF_OTHER_RELEASES = `
 active-defrag-cycle-us
+aof-load-corrupt-tail-max-size
+array-slice-size
+array-sparse-kmax
+array-sparse-kmin
 availability-zone
 client-default-resp
 cluster-announce-client-ipv4
@@ -232,10 +236,16 @@ cluster-announce-client-tls-port
 cluster-announce-human-nodename
 cluster-blacklist-ttl
 cluster-compatibility-sample-ratio
+cluster-config-save-behavior
 cluster-databases
 cluster-manual-failover-timeout
+cluster-message-gossip-perc
 cluster-ping-interval
+cluster-slot-migration-handoff-max-lag-bytes
 cluster-slot-migration-log-max-len
+cluster-slot-migration-max-archived-tasks
+cluster-slot-migration-sync-buffer-drain-timeout
+cluster-slot-migration-write-pause-timeout
 cluster-slot-stats-enabled
 commandlog-large-reply-max-len
 commandlog-large-request-max-len
@@ -247,10 +257,12 @@ enable-debug-assert
 events-per-io-thread
 extended-redis-compatibility
 gopher-enabled
+hash-seed
 hide-user-data-from-log
 import-mode
 io-threads-always-active
 key-load-delay
+key-memory-histograms
 lazyexpire-nested-arbitrary-keys
 list-max-ziplist-entries
 list-max-ziplist-value
@@ -280,10 +292,16 @@ repl-rdb-channel
 replica-full-sync-buffer-limit
 req-res-logfile
 slot-migration-max-failover-repl-bytes
+slowlog-entry-max-argc
+slowlog-entry-max-string-len
+stream-idmp-duration
+stream-idmp-maxsize
 tcp-keepalive-probes
 tls-auth-clients-user
+tls-auto-reload-interval
 unixsocketgroup
 use-exit-on-panic
+vset-force-single-threaded-execution
 watchdog-period
 `;
 
@@ -301,7 +319,6 @@ server-cpulist server_cpulist
 
 /** Directives that CONFIG GET never shows, with what to say when a file has one. */
 export const UNSUPPORTED: ReadonlyMap<string, string> = new Map([
-  ["user", "there are no ACL users; use requirepass"],
   ["loadmodule", "there are no modules"],
 ]);
 
@@ -322,9 +339,18 @@ export const RENAMED_DIRECTIVES: ReadonlyMap<string, string> = new Map(pairs(NEW
 
 const otherReleases = new Set(pairs(OF_OTHER_RELEASES).map(([name]) => name));
 
-/** Whether another release than Redis 7.0 knows the name, which has no effect here. */
-export function isOfOtherRelease(name: string): boolean {
-  return otherReleases.has(name.toLowerCase());
+/**
+ * Redis 8 comes with four modules, which its packages and charts load by default. They only add commands, so a client that needs
+ * one gets an error. Any other module might check passwords or filter commands, and is refused.
+ */
+const BUNDLED_MODULE = /(^|\/)(redisbloom|redisearch|rejson|redistimeseries)\.so$/;
+const OF_BUNDLED_MODULE = /^(bf|cf|search|ts)-/;
+
+/** Whether the line is for another release than Redis 7.0, and has no effect here. */
+export function isOfOtherRelease(name: string, args: readonly string[]): boolean {
+  const lower = name.toLowerCase();
+  if (lower === "loadmodule") return BUNDLED_MODULE.test(args[0] ?? "");
+  return otherReleases.has(lower) || OF_BUNDLED_MODULE.test(lower);
 }
 
 export interface RedisDirective {

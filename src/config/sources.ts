@@ -10,7 +10,7 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { StartupError } from "../base/errors.ts";
 import { linesOf, readTextFile, readValueFile } from "../base/text-file.ts";
-import { ALL_NAMES, lookUp, nearestName, RENAME_COMMAND } from "./catalogue.ts";
+import { ALL_NAMES, INCLUDE, lookUp, nearestName, RENAME_COMMAND, USER } from "./catalogue.ts";
 import { quoteArgument, splitArguments } from "./quoting.ts";
 import { UNSUPPORTED } from "./redis-directives.ts";
 
@@ -19,7 +19,7 @@ export interface Assignment {
   readonly args: readonly string[];
   /** For messages: `/etc/dkv.conf:12`, `command line`, `environment variable DKV_PORT`. */
   readonly place: string;
-  /** `include`: a file that the configuration file includes. */
+  /** `include`: a file that the configuration file includes. A file that `--include` names counts as `flags`. */
   readonly source: "file" | "include" | "environment" | "flags";
 }
 
@@ -39,8 +39,9 @@ export function displayLine(assignment: Assignment): string {
   const { name, args } = assignment;
   const meant = lookUp(name)?.name ?? nearestName(name) ?? "";
   const isSecret = lookUp(meant)?.isSecret === true;
+  const hasSecretRest = meant === RENAME_COMMAND || meant === USER;
   const shown = args.map((argument, index) =>
-    isSecret || (meant === RENAME_COMMAND && index > 0) ? "***" : quoteArgument(argument),
+    isSecret || (hasSecretRest && index > 0) ? "***" : quoteArgument(argument),
   );
   return [name, ...shown].join(" ");
 }
@@ -57,9 +58,8 @@ function readText(file: string): string {
 
 const MAGIC = /[*?[]/;
 
-/** Files named by an include, relative to the including file; a pattern that matches none includes nothing, as in Redis. */
-function includedFiles(pattern: string, from: string): string[] {
-  const base = from === STDIN ? process.cwd() : path.dirname(from);
+/** Files named by an include, relative to the directory `base`; a pattern that matches none includes nothing, as in Redis. */
+function includedFiles(pattern: string, base: string): string[] {
   const full = path.resolve(base, pattern);
   const parts = full.split(path.sep);
   const firstMagic = parts.findIndex((part) => MAGIC.test(part));
@@ -73,37 +73,44 @@ function includedFiles(pattern: string, from: string): string[] {
     .map((name) => path.join(directory, name));
 }
 
-function readLines(file: string, stack: readonly string[], out: Assignment[]): void {
-  const source = stack.length === 1 ? "file" : "include";
-  linesOf(readText(file)).forEach((raw, index) => {
+/** Returns the assignment itself, or for `include` those of the files that it names. `stack`: the files that are being read. */
+function expand(assignment: Assignment, stack: readonly string[]): Assignment[] {
+  const { name, args, place } = assignment;
+  if (name.toLowerCase() !== INCLUDE) return [assignment];
+  const fail = (reason: string) => configurationError(place, displayLine(assignment), reason);
+  if (args.length === 0) throw fail("wrong number of arguments");
+  const source = assignment.source === "flags" ? "flags" : "include";
+  const from = stack.at(-1);
+  const base = from === undefined || from === STDIN ? process.cwd() : path.dirname(from);
+  return args
+    .flatMap((pattern) => includedFiles(pattern, base))
+    .flatMap((file) => {
+      if (stack.includes(file)) throw fail("a file includes itself");
+      if (stack.length === INCLUDE_DEPTH_MAX) throw fail("includes are nested too deeply");
+      return readLines(file, [...stack, file], source);
+    });
+}
+
+function readLines(
+  file: string,
+  stack: readonly string[],
+  source: Assignment["source"],
+): Assignment[] {
+  return linesOf(readText(file)).flatMap((raw, index) => {
     const line = raw.trim();
-    if (line === "" || line.startsWith("#")) return;
+    if (line === "" || line.startsWith("#")) return [];
     const place = `${file === STDIN ? "standard input" : file}:${index + 1}`;
-    const args = splitArguments(line);
-    if (args === undefined) {
+    const words = splitArguments(line);
+    if (words === undefined) {
       const name = line.split(/\s/, 1)[0]!;
       throw configurationError(place, `${name} …`, "Unbalanced quotes in configuration line");
     }
-    const [name, ...rest] = args;
-    if (name!.toLowerCase() !== "include") {
-      out.push({ name: name!, args: rest, place, source });
-      return;
-    }
-    if (rest.length === 0) throw configurationError(place, line, "wrong number of arguments");
-    for (const included of rest.flatMap((pattern) => includedFiles(pattern, file))) {
-      if (stack.includes(included)) throw configurationError(place, line, "a file includes itself");
-      if (stack.length === INCLUDE_DEPTH_MAX) {
-        throw configurationError(place, line, "includes are nested too deeply");
-      }
-      readLines(included, [...stack, included], out);
-    }
+    return expand({ name: words[0]!, args: words.slice(1), place, source }, stack);
   });
 }
 
 export function readFileSource(file: string): Assignment[] {
-  const out: Assignment[] = [];
-  readLines(file, [file], out);
-  return out;
+  return readLines(file, [file], "file");
 }
 
 const VARIABLE_PREFIX = "DKV_";
@@ -228,7 +235,10 @@ export function readFlags(argv: readonly string[]): FlagSource {
     args = flag.args;
     assignments.push({ ...flag, place: "command line", source: "flags" });
   }
-  return { file: hasFile ? file : undefined, assignments };
+  return {
+    file: hasFile ? file : undefined,
+    assignments: assignments.flatMap((assignment) => expand(assignment, [])),
+  };
 }
 
 /** Why a directive is refused: unknown names come with the nearest known one. */

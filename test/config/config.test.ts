@@ -245,7 +245,6 @@ describe("a fatal configuration error", () => {
     ["port 1 2", "wrong number of arguments"],
     ["maxmemory 12x", "argument must be a memory value"],
     ["maxmemory -1", "argument must be a memory value"],
-    ["maxmemory 1mb", "argument must be 0 or at least 128mb"],
     ["appendfsync sometimes", "argument(s) must be one of the following: everysec, always, no"],
     ["protected-mode maybe", "argument must be 'yes' or 'no'"],
     [

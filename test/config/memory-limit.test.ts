@@ -59,3 +59,16 @@ test("defaultBudgetBytes is 60 % of the limit, at least 128 MiB", () => {
   });
   expect(defaultBudgetBytes(small)).toBe(128 * MIB);
 });
+
+test("memoryLimitBytes finds a group whose path has colons", () => {
+  const group = "/system.slice/kubepods-pod1.slice:cri-containerd:0f3a";
+  const second = machine({
+    "/proc/self/cgroup": `0::${group}\n`,
+    [`/sys/fs/cgroup${group}/memory.max`]: `${2048 * MIB}\n`,
+  });
+  const first = machine({
+    "/proc/self/cgroup": `4:memory:${group}\n`,
+    [`/sys/fs/cgroup/memory${group}/memory.limit_in_bytes`]: `${2048 * MIB}\n`,
+  });
+  expect([second, first].map(memoryLimitBytes)).toEqual([2048 * MIB, 2048 * MIB]);
+});
