@@ -22,7 +22,7 @@
  * A collection is one PACKED record, whose value is a page (store/collections/page.ts), or a PAGED record (store/collections/root.ts)
  * beside CHUNK records, which are its pages: it hides all other versions below its sequence.
  * The value of a RANGE_DELETION is (first slot u16, end slot u16): it hides all lower sequences in [first, end).
- * SLOT_MOVES is the state of all slots that are on the move (store/slot-moves.ts): key "", sub-key SLOT_MOVES_SUB_KEY,
+ * SLOT_MOVES is the state of all slots that are on the move (slot-moves-record.ts): key "", sub-key SLOT_MOVES_SUB_KEY,
  * so that logs, tables and checkpoints keep it as they keep everything, and no lookup of a client meets it.
  */
 import { uint48At } from "./bytes.ts";
@@ -59,6 +59,8 @@ export const CHUNK_SUB_KEY_BYTES = 10;
 export const CHUNKED_VALUE_BYTES = 12;
 /** Of a CHUNKED record that came from another replica set. */
 export const MOVED_CHUNKED_VALUE_BYTES = 18;
+/** The value of a RANGE_DELETION. */
+export const RANGE_VALUE_BYTES = 4;
 /** Shorter than that of any chunk. */
 export const SLOT_MOVES_SUB_KEY = Buffer.from([0]);
 

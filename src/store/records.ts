@@ -6,27 +6,38 @@
  * Expiry and the meaning of values are left to store.ts. `tag` is the highest frame index that the units of a batch have
  * written or read.
  *
+ * A record is checked before anything changes (base/record-form.ts). A key that is too long is a Refusal, and any other malformed
+ * record an AssertionError. abortUnit() takes the unit back after either, and after an error of `onWrite`. An error while log,
+ * memtable and counts are being changed is a StoreFault.
+ *
  * Hot: select, find and append run once per command, on offsets, without allocation.
  */
 
+import { assert } from "../base/assert.ts";
 import { copyBytes, copyFewBytes } from "../base/bytes.ts";
-import { hashInSpace, slotInSpace } from "../base/database.ts";
+import { hashInSpace, STORED_SLOT_COUNT, slotInSpace } from "../base/database.ts";
+import { DiskFullError, StoreFault } from "../base/errors.ts";
 import { type HashSeed, orderHash } from "../base/order-hash.ts";
 import { groupOffsetAt } from "../base/part-groups.ts";
 import {
   alignRecord,
   CHUNK_BYTES,
+  EXPIRY_MAX,
   earliestFieldExpiry,
   expiryAt,
+  KEY_BYTES_MAX,
   keyBytesAt,
   keyStartAt,
+  RANGE_VALUE_BYTES,
   RECORD_EXPIRY_BYTES,
   RECORD_HEADER_BYTES,
   RecordFlag,
   RecordType,
   recordBytesAt,
   subKeyBytesAt,
+  valueBytesAt,
 } from "../base/record.ts";
+import { isSlotRange, isWellFormed, isWellFormedValue } from "../base/record-form.ts";
 import { slotOf } from "../base/slot.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import { type Memtable, WARMED_MAX } from "../lsm/memtable.ts";
@@ -43,7 +54,15 @@ import { COLLECTIONS_FORMAT } from "../wal/frame.ts";
 import type { Log } from "../wal/log.ts";
 import type { CommitPipeline } from "./commit-pipeline.ts";
 import type { KeyUses } from "./eviction/key-uses.ts";
-import { COLD_READ, INDEX_FULL, REMOVAL_FULL, SEGMENT_FULL, tooLarge } from "./interrupt.ts";
+import {
+  COLD_READ,
+  INDEX_FULL,
+  Interrupt,
+  REMOVAL_FULL,
+  Refusal,
+  SEGMENT_FULL,
+  tooLarge,
+} from "./interrupt.ts";
 import type { KeyBatch } from "./key-batch.ts";
 import type { KeyCounts } from "./key-counts.ts";
 import { applyRangeDeletion } from "./range-deletion.ts";
@@ -55,6 +74,7 @@ const NO_SLOT = -1;
 /** A page that is written a second time within a frame gets so much more room: a quarter, and some elements at least. */
 const ROOM_SHIFT = 2;
 const ROOM_BYTES_MIN = 128;
+const LONG_KEY = new Refusal("ERR key is too long");
 
 export interface RecordsParts {
   readonly log: Log;
@@ -74,6 +94,16 @@ export const ownQuery = (query: KeyQuery): KeyQuery => {
   copy.subBytes = Buffer.from(query.subBytes);
   return copy;
 };
+
+/** Whether [start, end) is a range of `bytes`. */
+const isRangeOf = (bytes: Uint8Array, start: number, end: number): boolean =>
+  (start | 0) === start && (end | 0) === end && start >= 0 && start <= end && end <= bytes.length;
+
+/** Returns what to throw for an error in the store's core. */
+const faultOf = (error: unknown): Error =>
+  error instanceof Interrupt || error instanceof Refusal || error instanceof StoreFault
+    ? error
+    : new StoreFault(error);
 
 export class Records {
   /** The keys of the last warmBatch(), their hashes, and the first one that select() has not met. */
@@ -171,11 +201,15 @@ export class Records {
   endUnit(): void {
     if (!this.#hasWrites) return;
     this.#hasWrites = false;
-    // Setting the length is a call into the runtime.
-    if (this.#undo.length > 0) this.#undo.length = 0;
-    this.#counts.endUnit();
-    this.#memtable.sweepForUnit();
-    this.#pipeline.schedule();
+    try {
+      // Setting the length is a call into the runtime.
+      if (this.#undo.length > 0) this.#undo.length = 0;
+      this.#counts.endUnit();
+      this.#memtable.sweepForUnit();
+      this.#pipeline.schedule();
+    } catch (error) {
+      throw faultOf(error);
+    }
   }
 
   /** Takes back everything since beginUnit(). */
@@ -186,11 +220,15 @@ export class Records {
     // Records that are taken back are in no frame, so no reply may wait for them.
     this.tag = this.#unitTag;
     this.#hasWrites = false;
-    while (this.#undo.length > 0) this.#undo.pop()!();
-    this.#changes.undo(this.#log.active.bytes);
-    this.#memtable.undo();
-    this.#log.rollback();
-    this.#counts.undoUnit();
+    try {
+      while (this.#undo.length > 0) this.#undo.pop()!();
+      this.#changes.undo(this.#log.active.bytes);
+      this.#memtable.undo();
+      this.#log.rollback();
+      this.#counts.undoUnit();
+    } catch (error) {
+      throw faultOf(error);
+    }
   }
 
   /** Makes bytes[start, end) the key that find and append mean. Borrows the bytes. */
@@ -394,6 +432,7 @@ export class Records {
   ): number {
     const { number, end: offset } = this.#log.active;
     const length = end - start;
+    assert(length <= CHUNK_BYTES, "a page is longer than a chunk");
     const isGrowing = hasRoom && this.#openOffset(position) !== 0;
     const room = isGrowing ? Math.max(ROOM_BYTES_MIN, length >>> ROOM_SHIFT) : 0;
     this.#write(type, 0, page, start, end, expiry, Math.min(room, CHUNK_BYTES - length));
@@ -410,6 +449,7 @@ export class Records {
     const offset = this.#openOffset(position);
     if (offset === 0) return false;
     const { words, bytes } = this.#log.active;
+    assert(at >= 0 && at + 4 <= valueBytesAt(words, offset), "a word is outside its page");
     const start =
       keyStartAt(words, offset) + keyBytesAt(words, offset) + subKeyBytesAt(words, offset) + at;
     this.#begin();
@@ -451,9 +491,12 @@ export class Records {
     const flags = expiry === 0 ? 0 : RecordFlag.EXPIRES;
     if ((words[word]! & 0xffff) !== (type | (flags << 8))) return false;
     if (expiryAt(words, offset) !== expiry) return false;
+    const keyBytes = keyBytesAt(words, offset);
+    const subKeyBytes = subKeyBytesAt(words, offset);
+    assert(isRangeOf(value, start, end), "a page is no range of its buffer");
+    assert(isWellFormed(type, flags, keyBytes, subKeyBytes, end - start), "a page is malformed");
     const recordBytes = recordBytesAt(words, offset);
-    const valueAt =
-      keyStartAt(words, offset) + keyBytesAt(words, offset) + subKeyBytesAt(words, offset);
+    const valueAt = keyStartAt(words, offset) + keyBytes + subKeyBytes;
     const behind = valueAt + end - start;
     const isSameLength = alignRecord(behind - offset) === recordBytes;
     if (!isSameLength && (!hasRoom || behind > offset + recordBytes)) return false;
@@ -485,8 +528,64 @@ export class Records {
     expiry: number,
     room: number,
   ): void {
+    const query = this.query;
+    const keyBytes = query.keyEnd - query.keyStart;
+    const subKeyBytes = query.subKeyEnd - query.subKeyStart;
+    if (keyBytes > KEY_BYTES_MAX) throw LONG_KEY;
+    assert(isRangeOf(query.bytes, query.keyStart, query.keyEnd), "a key is no range of its buffer");
+    assert(isRangeOf(value, start, end), "a value is no range of its buffer");
+    assert(type !== RecordType.RANGE_DELETION, "a range deletion has no key");
+    assert(flags === 0 || flags === RecordFlag.EXPIRED, "a record has impossible flags");
+    const allFlags = expiry === 0 ? flags : flags | RecordFlag.EXPIRES;
+    assert(
+      isWellFormed(type, allFlags, keyBytes, subKeyBytes, end - start),
+      "a record is malformed",
+    );
+    assert(isWellFormedValue(type, value, start, end), "a record's value is malformed");
+    if (expiry !== 0)
+      assert(
+        Number.isInteger(expiry) && expiry > 0 && expiry <= EXPIRY_MAX,
+        "an impossible expiry",
+      );
+    if (subKeyBytes !== 0)
+      assert(
+        isRangeOf(query.subBytes, query.subKeyStart, query.subKeyEnd),
+        "a sub-key is no range of its buffer",
+      );
     this.#needSlot();
-    if (type >= RecordType.PACKED || this.space !== 0) this.#log.raiseFormat(COLLECTIONS_FORMAT);
+    assert(query.slot < STORED_SLOT_COUNT, "a key is in no key space");
+    if (type >= RecordType.PACKED || this.space !== 0) this.raiseFormat(COLLECTIONS_FORMAT);
+    try {
+      this.#lay(type, allFlags, value, start, end, expiry, room);
+    } catch (error) {
+      throw faultOf(error);
+    }
+    if (subKeyBytes !== 0) return;
+    if (this.onWrite !== undefined) this.onWrite(query.bytes, query.keyStart, query.keyEnd);
+    if (this.uses !== undefined && isLiveType(type)) this.uses.touch(query.hash);
+  }
+
+  /** Announces records of `format`. Throws a Refusal while a node of the cluster would not read them. */
+  raiseFormat(format: number): void {
+    try {
+      this.#log.raiseFormat(format);
+    } catch (error) {
+      // A full disk has changed nothing. Any other failed write or sync is final.
+      throw error instanceof DiskFullError ? error : faultOf(error);
+    }
+  }
+
+  /** Puts a record that #write() has checked into log, memtable and counts. */
+  // biome-ignore lint/complexity/useMaxParams: as append().
+  #lay(
+    type: number,
+    flags: number,
+    value: Uint8Array,
+    start: number,
+    end: number,
+    expiry: number,
+    room: number,
+  ): void {
     const query = this.query;
     const memtable = this.#memtable;
     const keyBytes = query.keyEnd - query.keyStart;
@@ -498,11 +597,10 @@ export class Records {
     const segment = this.#log.active;
     const words = segment.words;
     const word = offset >>> 2;
-    const allFlags = expiry === 0 ? flags : flags | RecordFlag.EXPIRES;
     // The padding is part of the record's bytes, so it is always zero.
     words[(offset + bytes - 8) >>> 2] = 0;
     words[(offset + bytes - 4) >>> 2] = 0;
-    words[word] = type | (allFlags << 8) | (query.slot << 16);
+    words[word] = type | (flags << 8) | (query.slot << 16);
     words[word + 1] = query.hash;
     words[word + 2] = valueBytes;
     words[word + 3] = keyBytes | (subKeyBytes << 16);
@@ -532,7 +630,17 @@ export class Records {
 
   /** Deletes the keys of slots [startSlot, endSlot). */
   appendDeletion(startSlot: number, endSlot: number): void {
-    const bytes = alignRecord(RECORD_HEADER_BYTES + 4);
+    assert(Number.isInteger(startSlot) && Number.isInteger(endSlot), "a slot is not whole");
+    assert(isSlotRange(startSlot, endSlot), "a deletion of impossible slots");
+    try {
+      this.#layDeletion(startSlot, endSlot);
+    } catch (error) {
+      throw faultOf(error);
+    }
+  }
+
+  #layDeletion(startSlot: number, endSlot: number): void {
+    const bytes = alignRecord(RECORD_HEADER_BYTES + RANGE_VALUE_BYTES);
     const offset = this.#reserve(bytes);
     this.#hasDeleted = true;
     const sequence = this.#log.nextSequence - 1;
@@ -540,7 +648,7 @@ export class Records {
     const word = offset >>> 2;
     words.fill(0, word, word + (bytes >>> 2));
     words[word] = RecordType.RANGE_DELETION;
-    words[word + 2] = 4;
+    words[word + 2] = RANGE_VALUE_BYTES;
     words[word + 4] = startSlot | (endSlot << 16);
     this.#memtable.insertUnindexed(offset);
     const parts = { memtable: this.#memtable, counts: this.#counts, lsm: this.#lsm };
@@ -617,8 +725,6 @@ export class Records {
 
   #count(live: number, previous: number): void {
     const query = this.query;
-    if (this.onWrite !== undefined) this.onWrite(query.bytes, query.keyStart, query.keyEnd);
-    if (this.uses !== undefined && live === 1) this.uses.touch(query.hash);
     if (previous !== 0) {
       const delta = live - (isLiveType(this.#memtable.typeAt(previous)) ? 1 : 0);
       if (delta !== 0) this.#counts.add(query.slot, delta);

@@ -8,6 +8,8 @@
  * cut off, and the cut and all that is kept are synced before anything is served. Files before a gap are what is
  * left of a deletion that a crash interrupted, if all that comes before the gap's end is in tables: they go.
  *
+ * A frame that chains, is not in tables and has a malformed record is poisoned: PoisonedFrameError, and none of it is replayed.
+ *
  * What can be read is not always on the disk: after a sync that has failed the system takes pages for written that are
  * not, and the next sync has nothing to do. So frames that are not known to be durable are written again, as they are.
  *
@@ -18,6 +20,7 @@
 import { CorruptionError } from "../base/errors.ts";
 import type { FileSystem } from "../base/file-system.ts";
 import type { HashSeed } from "../base/order-hash.ts";
+import { findMalformed } from "../base/record-form.ts";
 import { type EpochRuns, runsBefore } from "../wal/epoch-runs.ts";
 import {
   type ArenaViews,
@@ -26,6 +29,7 @@ import {
   frameChecksumAt,
   frameLengthAt,
   framePreviousAt,
+  PoisonedFrameError,
   readFrame,
   readSegmentHeader,
   SEGMENT_HEADER_BYTES,
@@ -277,6 +281,7 @@ class Recovery {
           : fields.index === this.#last.index + 1 &&
             framePreviousAt(arena, offset) === this.#lastChecksum;
       if (!chains) return offset;
+      this.#requireWellFormed(segment, offset, length, fields);
       if (isFirst) this.#effects.beginSegment(segment, fields.firstSequence);
       isFirst = false;
       this.#noteFrame(segment, offset, fields);
@@ -286,6 +291,16 @@ class Recovery {
       this.#replayedBytes += length;
       offset += length;
     }
+  }
+
+  #requireWellFormed(segment: Segment, offset: number, length: number, fields: FrameFields): void {
+    // The records of frames that are in tables are not replayed.
+    if (fields.firstSequence < this.#effects.flushedSequence) return;
+    const start = offset + FRAME_HEADER_BYTES;
+    const malformed = findMalformed(segment.bytes, start, offset + length, fields.recordCount);
+    if (malformed === undefined) return;
+    const place = { path: segment.file.path, offset: malformed.offset };
+    throw new PoisonedFrameError(fields.index, malformed.message, place);
   }
 
   #noteFrame(segment: Segment, offset: number, fields: FrameFields): void {

@@ -60,7 +60,7 @@ export class Replay {
     return deletions;
   }
 
-  /** Indexes the records arena[start, end) of one frame. */
+  /** Indexes the records arena[start, end) of one frame. REQUIRES: recovery or verifyFrames() has found them well formed. */
   frame(segment: Segment, start: number, end: number, fields: FrameFields): void {
     // A flush takes whole segments, so tables have all records of a segment or none.
     if (fields.firstSequence < this.#flushedSequence) return;

@@ -9,58 +9,26 @@
  * A slot that is in none of these is served by whoever owns it. Moves leave the record when they are over, and a slot that
  * comes back is no longer one that has left.
  *
- * The record's value is JSON: a list of SlotMove.
+ * The record's value is JSON: a list of SlotMove (base/slot-moves-record.ts).
  */
-import { z } from "zod";
+import type { z } from "zod";
 import { assert } from "../base/assert.ts";
 import { chainChecksum } from "../base/checksum.ts";
 import { CorruptionError } from "../base/errors.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
+import {
+  type frozenSchema,
+  type importingSchema,
+  type leftSchema,
+  parseSlotMoves,
+  type resumePointSchema,
+} from "../base/slot-moves-record.ts";
 import { hasSlot, rangesWhere } from "../base/slot-ranges.ts";
 
-const count = z.int().min(0);
-const slot = count.max(SLOT_COUNT - 1);
-const ranges = z
-  .array(z.strictObject({ start: slot, end: slot }))
-  .min(1)
-  .readonly();
-
-/** Where the source goes on: in its keys by position, or in its log behind a frame and some records of the next one. */
-const resumePoint = z.discriminatedUnion("phase", [
-  z.strictObject({ phase: z.literal("keys"), slot, cursor: count, index: count }),
-  z.strictObject({ phase: z.literal("log"), index: count, skip: count }),
-]);
-
-const frozen = z.strictObject({
-  kind: z.literal("frozen"),
-  id: z.string(),
-  /** Both ends included, as in documents. */
-  slots: ranges,
-});
-
-const importing = z.strictObject({
-  kind: z.literal("importing"),
-  id: z.string(),
-  slots: ranges,
-  /** Pieces that have been written here, and pieceChain() of all of them in order. */
-  pieces: count,
-  chain: z.string(),
-  /** Undefined before the first piece. */
-  resume: resumePoint.optional(),
-  /** Of the source, when everything up to its freeze is here: the log's clock must not be less when the slot opens. */
-  sourceClockMs: count.optional(),
-  /** Versions of chunked values that are not whole yet: what they were at the source, what they are here. */
-  versions: z.array(z.tuple([count, count])),
-});
-
-const left = z.strictObject({ kind: z.literal("left"), id: z.literal("left"), slots: ranges });
-
-const slotMoves = z.array(z.discriminatedUnion("kind", [frozen, importing, left]));
-
-export type ResumePoint = Readonly<z.infer<typeof resumePoint>>;
-export type FrozenSlots = Readonly<z.infer<typeof frozen>>;
-export type ImportingSlots = Readonly<z.infer<typeof importing>>;
-export type SlotMove = FrozenSlots | ImportingSlots | Readonly<z.infer<typeof left>>;
+export type ResumePoint = Readonly<z.infer<typeof resumePointSchema>>;
+export type FrozenSlots = Readonly<z.infer<typeof frozenSchema>>;
+export type ImportingSlots = Readonly<z.infer<typeof importingSchema>>;
+export type SlotMove = FrozenSlots | ImportingSlots | Readonly<z.infer<typeof leftSchema>>;
 
 const NOT_HELD = 0;
 const FROZEN = 1;
@@ -217,15 +185,7 @@ export function encodeSlotMoves(moves: readonly SlotMove[]): Buffer {
 
 /** Throws CorruptionError; `path` is for its message. */
 export function decodeSlotMoves(bytes: Uint8Array, path: string): SlotMove[] {
-  let json: unknown;
-  try {
-    json = JSON.parse(Buffer.from(bytes).toString());
-  } catch (cause) {
-    throw new CorruptionError("the record of moving slots is not JSON", { path, cause });
-  }
-  const result = slotMoves.safeParse(json);
-  if (result.success) return result.data;
-  throw new CorruptionError(`the record of moving slots: ${z.prettifyError(result.error)}`, {
-    path,
-  });
+  const moves = parseSlotMoves(bytes);
+  if (typeof moves === "string") throw new CorruptionError(moves, { path });
+  return moves;
 }

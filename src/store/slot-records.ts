@@ -17,8 +17,8 @@ import {
   slotAt,
   subKeyBytesAt,
   typeAt,
-  valueBytesAt,
 } from "../base/record.ts";
+import { findMalformed } from "../base/record-form.ts";
 import { hasSlot, type SlotRange } from "../base/slot-ranges.ts";
 import type { RecordView } from "../lsm/order-key.ts";
 import { FRAME_HEADER_BYTES, readUint64 } from "../wal/frame.ts";
@@ -26,7 +26,6 @@ import { FRAME_HEADER_BYTES, readUint64 } from "../wal/frame.ts";
 const FRAME_LENGTH_OFFSET = 4;
 const FRAME_INDEX_OFFSET = 32;
 const FRAME_RECORDS_OFFSET = 64;
-const RANGE_BYTES = 4;
 
 /** The bytes of a record that a view shows, `valueBytesMax` of its value at most. */
 export function encodeRecord(view: RecordView, valueBytesMax: number): Buffer {
@@ -74,16 +73,11 @@ function alignedCopy(source: Uint8Array): Buffer {
   return copy;
 }
 
-/** Whether the bytes are whole records of these slots. Data of another node is checked before it is used. */
+/** Whether the bytes are well-formed records of these slots. Data of another node is checked before it is used. */
 export function areRecords({ bytes, words }: RecordBytes, slots: readonly SlotRange[]): boolean {
-  let offset = 0;
-  while (offset < bytes.length) {
-    if (offset + RECORD_HEADER_BYTES > bytes.length) return false;
-    const end = offset + recordBytesAt(words, offset);
-    if (end > bytes.length || end % 8 !== 0) return false;
+  if (findMalformed(bytes, 0, bytes.length, undefined) !== undefined) return false;
+  for (let offset = 0; offset < bytes.length; offset += recordBytesAt(words, offset))
     if (!isOf(words, bytes, offset, slots)) return false;
-    offset = end;
-  }
   return true;
 }
 
@@ -154,7 +148,6 @@ function isOf(
   if (type !== RecordType.RANGE_DELETION) {
     return hasSlot(slots, slotAt(words, offset));
   }
-  if (valueBytesAt(words, offset) !== RANGE_BYTES) return false;
   const [start, end] = deletedRange({ bytes, words }, offset);
   return slots.some((range) => range.start < end && start <= range.end);
 }

@@ -27,15 +27,27 @@
  * All integers are little-endian.
  */
 import { xxh64 } from "../base/checksum.ts";
+import { CorruptionError } from "../base/errors.ts";
+import { FORMATS } from "../base/formats.ts";
 import type { HashSeed } from "../base/order-hash.ts";
 
 export const FRAME_MAGIC = 0x46766b64;
 export const FRAME_HEADER_BYTES = 72;
 /** The highest format of frames, and of directories, that this dkv reads. */
-export const FORMAT_MAX = 2;
+export const FORMAT_MAX = FORMATS.at(-1)!.format;
 /** From this one on there are collections. */
 export const COLLECTIONS_FORMAT = 2;
 export const SEGMENT_HEADER_BYTES = 40;
+
+/** A frame of the log is as it was written, but has a malformed record (base/record-form.ts). `dkv repair` cuts the log there. */
+export class PoisonedFrameError extends CorruptionError {
+  readonly index: number;
+
+  constructor(index: number, problem: string, place: { path: string; offset: number }) {
+    super(`frame ${index} of the log cannot be replayed: ${problem}`, place);
+    this.index = index;
+  }
+}
 
 const TWO_32 = 0x1_0000_0000;
 const SEGMENT_MAGIC = Buffer.from("dkvlog01", "latin1");

@@ -13,8 +13,10 @@
  * oldest first, then the names of new files. A write or sync that fails is final: it is thrown, never retried.
  */
 import { assert } from "../base/assert.ts";
+import { StoreFault } from "../base/errors.ts";
 import type { FileSystem } from "../base/file-system.ts";
 import type { HashSeed } from "../base/order-hash.ts";
+import { findMalformed } from "../base/record-form.ts";
 import { type EpochRun, EpochRuns } from "./epoch-runs.ts";
 import {
   FRAME_HEADER_BYTES,
@@ -159,8 +161,23 @@ export class Log {
     };
   }
 
-  /** What follows has records of this format. */
+  /** The latest format that its records may have. */
+  get format(): number {
+    return this.#format;
+  }
+
+  /** Returns the error for own records of `format`, while another node of the cluster would not read them. */
+  refusalOfFormat: (format: number) => Error | undefined = () => undefined;
+
+  /** The own records that follow have this format. Throws refusalOfFormat(), unless the log has that format already. */
   raiseFormat(format: number): void {
+    if (format <= this.#format) return;
+    const refusal = this.refusalOfFormat(format);
+    if (refusal !== undefined) throw refusal;
+    this.#takeFormat(format);
+  }
+
+  #takeFormat(format: number): void {
     if (format <= this.#format) return;
     this.#onFormat?.(format);
     this.#format = format;
@@ -258,10 +275,16 @@ export class Log {
     return offset;
   }
 
-  /** Seals the open frame, even an empty one; write() takes it to the file. */
+  /** Seals the open frame, even an empty one; write() takes it to the file. Throws StoreFault if a record is malformed. */
   closeFrame(clockMs: number): void {
     const segment = this.#active;
     assert(clockMs >= this.clockMs, "the log's clock goes back");
+    const recordsStart = this.#frameStart + FRAME_HEADER_BYTES;
+    const malformed = findMalformed(segment.bytes, recordsStart, segment.end, this.#frameRecords);
+    if (malformed !== undefined)
+      throw new StoreFault(
+        `frame ${this.openIndex} is malformed, and is neither written nor sent: ${malformed.message}. Start dkv again`,
+      );
     this.clockMs = clockMs;
     if (this.#frameStart >= segment.markFrom) segment.mark(this.openIndex, this.#frameStart);
     this.#previousChecksum = sealFrame(
@@ -340,7 +363,7 @@ export class Log {
 
   #appendFrame(bytes: Buffer, frame: ReceivedFrame, effects: AppendEffects): void {
     const { fields } = frame;
-    this.raiseFormat(fields.format);
+    this.#takeFormat(fields.format);
     const segment = this.#active;
     const start = this.#frameStart;
     bytes.copy(segment.bytes, start, frame.start, frame.end);

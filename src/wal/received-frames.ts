@@ -3,6 +3,7 @@
  * node's own log never holds what its next start would refuse.
  */
 import { xxh64 } from "../base/checksum.ts";
+import { findMalformed } from "../base/record-form.ts";
 import {
   FORMAT_MAX,
   FRAME_HEADER_BYTES,
@@ -17,7 +18,7 @@ import type { Segment } from "./segment.ts";
 
 const TWO_32 = 0x1_0000_0000;
 
-/** Frames of another node are not whole, or do not continue the log. Nothing has changed. */
+/** Frames of another node are not whole, are malformed, or do not continue the log. Nothing has changed. */
 export class BadFrameError extends Error {
   override readonly name = "BadFrameError";
   /** Index that the frame should have. */
@@ -52,7 +53,7 @@ export function verifyFrames(
   while (start < bytes.length) {
     const end = start + wholeLengthAt(bytes, start, frameBytesMax, after.nextIndex);
     const fields = readFields(bytes, start);
-    const problem = problemOf(bytes, start, fields, after);
+    const problem = problemOf(bytes, start, fields, after) ?? poisonOf(bytes, start, end, fields);
     if (problem !== undefined) throw new BadFrameError(after.nextIndex, problem);
     const checksum = bytes.readBigUInt64LE(start + 8);
     frames.push({ start, end, fields, checksum });
@@ -116,6 +117,20 @@ function readFields(bytes: Buffer, start: number): FrameFields {
     recordCount: bytes.readUInt32LE(start + 64),
     format: Math.max(1, bytes.readUInt32LE(start + 68)),
   };
+}
+
+function poisonOf(
+  bytes: Buffer,
+  start: number,
+  end: number,
+  fields: FrameFields,
+): string | undefined {
+  const malformed = findMalformed(bytes, start + FRAME_HEADER_BYTES, end, fields.recordCount);
+  if (malformed === undefined) return undefined;
+  return (
+    `another node has sent it malformed (${malformed.message}). This node has not logged it. ` +
+    "Stop the nodes of this replica set, upgrade them, run 'dkv repair <dir>' for each, and start them: docs/recovery.md"
+  );
 }
 
 function problemOf(

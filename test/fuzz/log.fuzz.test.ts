@@ -10,6 +10,7 @@ import { FRAME_HEADER_BYTES, type FrameFields } from "../../src/wal/frame.ts";
 import { LOG_START, Log } from "../../src/wal/log.ts";
 import { Arena, segmentFileName } from "../../src/wal/segment.ts";
 import { seededRandom } from "../lsm/table-support.ts";
+import { addRecord } from "../support/log-records.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 
 const RUNS = Number(process.env["DKV_FUZZ_RUNS"] ?? 60);
@@ -53,10 +54,12 @@ async function writeLog(random: Random): Promise<Written> {
     const total = sizes.reduce((sum, size) => sum + size, FRAME_HEADER_BYTES * 2);
     if (log.active.end + total > SEGMENT_BYTES) log.roll(new Arena(SEGMENT_BYTES));
     const start = log.active.end;
-    for (const size of sizes) {
-      const offset = log.reserve(size);
-      for (let i = 0; i < size; i++) log.active.bytes[offset + i] = random(256);
-    }
+    for (const size of sizes)
+      addRecord(
+        log,
+        size,
+        Uint8Array.from({ length: size }, () => random(256)),
+      );
     frames.push(Buffer.from(log.active.bytes.subarray(start, log.active.end)).toString("latin1"));
     log.closeFrame(1000 + random(3) + log.clockMs);
     log.write();

@@ -3,6 +3,7 @@ import { CommitPipeline } from "../../src/store/commit-pipeline.ts";
 import { StandaloneReplicator } from "../../src/store/replicator.ts";
 import { LOG_START, Log } from "../../src/wal/log.ts";
 import { Arena } from "../../src/wal/segment.ts";
+import { addRecord } from "../support/log-records.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 
@@ -46,7 +47,7 @@ class Fixture {
 
   /** A turn in which so many clients each write a record. */
   turn(records: number): void {
-    for (let i = 0; i < records; i++) this.log.reserve(RECORD_BYTES);
+    for (let i = 0; i < records; i++) addRecord(this.log, RECORD_BYTES);
     this.pipeline.endTurn();
   }
 

@@ -1,6 +1,6 @@
 /** Removal of expired keys by the store itself, while no client reads or writes them; and of no others. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { EXPIRY_MAX } from "../../src/base/record.ts";
+import { EXPIRY_MAX, RECORD_HEADER_BYTES } from "../../src/base/record.ts";
 import { ExpirySweep } from "../../src/store/expiry-sweep.ts";
 import { partsOf } from "../support/store-parts.ts";
 import { StoreFixture } from "./store-support.ts";
@@ -106,7 +106,10 @@ test("a record that expires later than tables can say has the last time there is
     });
   await fixture.run((store) => {
     store.select(key, 0, key.length);
-    store.put(key, 0, key.length, EXPIRY_MAX + 2);
+    const { bytes, end } = partsOf(store).log.active;
+    store.put(key, 0, key.length, EXPIRY_MAX);
+    // No writer takes such a time, but a log may have it.
+    bytes.writeBigUInt64LE(BigInt(EXPIRY_MAX + 2), end + RECORD_HEADER_BYTES);
   });
   await look();
   const { pipeline, segments, lsm } = partsOf(fixture.store);

@@ -12,6 +12,7 @@ import {
 } from "../../src/wal/frame.ts";
 import { LOG_START, Log } from "../../src/wal/log.ts";
 import { Arena, ArenaPool, segmentFileName, segmentNumberOf } from "../../src/wal/segment.ts";
+import { addRecord } from "../support/log-records.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 
 const SEGMENT_BYTES = 4096;
@@ -73,20 +74,15 @@ describe("Log", () => {
     return { log, fileSystem };
   }
 
-  function append(log: Log, bytes: number, fill: number): void {
-    const offset = log.reserve(bytes);
-    log.active.bytes.fill(fill, offset, offset + bytes);
-  }
-
   test("frames chain, count their records and carry the durable index", async () => {
     const { log } = open();
-    append(log, 16, 1);
-    append(log, 24, 2);
+    addRecord(log, 16, 1);
+    addRecord(log, 24, 2);
     log.closeFrame(10);
     log.write();
     expect(await log.sync()).toBe(1);
     const second = log.openFrameStart;
-    append(log, 8, 3);
+    addRecord(log, 16, 3);
     log.closeFrame(10);
     log.write();
     expect([log.writtenIndex, log.durableIndex, log.nextSequence]).toEqual([2, 1, 4]);
@@ -107,7 +103,7 @@ describe("Log", () => {
   test("the file is byte for byte the arena's used prefix", () => {
     const { log, fileSystem } = open();
     for (let i = 0; i < 5; i++) {
-      append(log, 40, i);
+      addRecord(log, 40, i);
       log.closeFrame(i);
       if (i % 2 === 0) log.write();
     }
@@ -121,11 +117,11 @@ describe("Log", () => {
 
   test("rollback takes back the records since beginUnit, and reserve refuses what does not fit", () => {
     const { log } = open();
-    append(log, 16, 1);
+    addRecord(log, 16, 1);
     log.beginUnit();
     const end = log.active.end;
-    append(log, 16, 2);
-    append(log, 16, 3);
+    addRecord(log, 16, 2);
+    addRecord(log, 16, 3);
     log.rollback();
     expect([log.active.end, log.nextSequence, log.hasOpenRecords]).toEqual([end, 2, true]);
     expect(log.reserve(SEGMENT_BYTES)).toBe(-1);
@@ -135,14 +131,14 @@ describe("Log", () => {
 
   test("deleteBefore keeps the newest durable frame until a later one is durable", async () => {
     const { log, fileSystem } = open();
-    append(log, 16, 1);
+    addRecord(log, 16, 1);
     log.closeFrame(1);
     log.write();
     await log.sync();
     const second = log.roll(new Arena(SEGMENT_BYTES));
     log.deleteBefore(second);
     expect(fileSystem.list("/wal")).toContain(segmentFileName(1));
-    append(log, 16, 2);
+    addRecord(log, 16, 2);
     log.closeFrame(2);
     log.write();
     await log.sync();

@@ -4,6 +4,7 @@ import { FRAME_HEADER_BYTES } from "../../src/wal/frame.ts";
 import { type AppendEffects, LOG_START, Log } from "../../src/wal/log.ts";
 import { BadFrameError } from "../../src/wal/received-frames.ts";
 import { Arena, segmentFileName } from "../../src/wal/segment.ts";
+import { addRecord } from "../support/log-records.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 
 const SEGMENT_BYTES = 4096;
@@ -29,13 +30,11 @@ class Fixture {
 
   /** A frame of this log with one record of so many bytes. */
   write(bytes: number, clockMs = 10): void {
-    let offset = this.log.reserve(bytes);
-    if (offset < 0) {
+    if (addRecord(this.log, bytes, this.log.openIndex) < 0) {
       this.log.write();
       this.log.roll(new Arena(SEGMENT_BYTES));
-      offset = this.log.reserve(bytes);
+      addRecord(this.log, bytes, this.log.openIndex);
     }
-    this.log.active.bytes.fill(this.log.openIndex, offset, offset + bytes);
     this.log.closeFrame(clockMs);
     this.log.write();
   }
@@ -73,7 +72,7 @@ function writer(): Fixture {
   const fixture = new Fixture();
   for (const epoch of [1, 2, 5]) {
     fixture.begin(epoch);
-    for (let i = 0; i < 20; i++) fixture.write(8 * (1 + ((i * 7) % 40)));
+    for (let i = 0; i < 20; i++) fixture.write(8 * (2 + ((i * 7) % 40)));
   }
   return fixture;
 }
@@ -113,7 +112,7 @@ describe("Log.appendFrames", () => {
   test("a segment takes no more records than its index holds", async () => {
     const from = new Fixture();
     from.begin(1);
-    for (let i = 0; i < 50; i++) from.write(8);
+    for (let i = 0; i < 50; i++) from.write(16);
     const to = new Fixture();
     to.append(await from.frames(1));
     expect(to.log.segments.map((segment) => segment.recordCount)).toEqual([40, 10]);
@@ -154,7 +153,7 @@ describe("Log.appendFrames", () => {
     expect(() => to.append(gap)).toThrow("it is frame 4");
     const again = await from.frames(2, 2);
     expect(() => to.append(again)).toThrow("it is frame 2");
-    other.write(8);
+    other.write(16);
     const foreign = await other.frames(3, 3);
     expect(() => to.append(foreign)).toThrow("the frame before it is another one");
   });

@@ -63,6 +63,8 @@ export interface CheckReport {
   /** Of every level that holds tables. */
   readonly levels: readonly LevelReport[];
   readonly log: LogReport;
+  /** The first frame that no start can replay, though it is as it was written. `dkv repair` cuts the log there. */
+  readonly poisonedFrame: number | undefined;
   readonly keys: KeysReport | undefined;
   readonly space: readonly PartReport[];
   readonly readBytes: number;
@@ -114,6 +116,7 @@ class DirectoryCheck {
       manifest: manifest?.report,
       levels: [...this.#levels.values()].sort((a, b) => a.level - b.level),
       log: log.report,
+      poisonedFrame: log.poisonedFrame,
       keys,
       space,
       readBytes: this.#doneBytes,

@@ -7,6 +7,7 @@
  */
 import type { FileSystem } from "../../base/file-system.ts";
 import type { HashSeed } from "../../base/order-hash.ts";
+import { findMalformed } from "../../base/record-form.ts";
 import { Uint32List } from "../../base/uint32-list.ts";
 import type { FlushSource } from "../../lsm/flush.ts";
 import {
@@ -65,6 +66,8 @@ export interface CheckedLog {
   readonly report: LogReport;
   /** Records that are not in tables, oldest first. */
   readonly sources: readonly FlushSource[];
+  /** The first frame that no start can replay, though it is as it was written. */
+  readonly poisonedFrame: number | undefined;
 }
 
 type LoadedSegment = SegmentFile<Arena>;
@@ -96,6 +99,7 @@ class LogCheck {
   #firstIndex = 0;
   #durableIndex = 0;
   #tornBytes = 0;
+  #poisonedFrame: number | undefined = undefined;
 
   constructor(context: LogContext) {
     this.#context = context;
@@ -115,7 +119,11 @@ class LogCheck {
       break;
     }
     if (this.#frames === 0) this.#checkStart(names);
-    return { report: this.#report(all.length), sources: this.#sources };
+    return {
+      report: this.#report(all.length),
+      sources: this.#sources,
+      poisonedFrame: this.#poisonedFrame,
+    };
   }
 
   /** A log without a frame begins with segment 1 (recovery.ts says why). */
@@ -274,15 +282,8 @@ class LogCheck {
     const flushed = this.#context.flushedSequence;
     const isUnflushed = flushed !== undefined && fields.firstSequence >= flushed;
     if (isUnflushed) this.#continueSource(segment, fields.firstSequence);
-    // Another directory's segment has been reported as a whole.
-    const seed = this.#isOwn(segment.header) ? this.#context.seed : undefined;
-    const problem = checkRecords(
-      { arena, seed, recordCount: fields.recordCount },
-      offset + FRAME_HEADER_BYTES,
-      offset + length,
-      isUnflushed ? this.#offsets : undefined,
-    );
-    if (problem !== undefined) this.#findings.addLoss(problem.message, path, problem.offset);
+    const records = { start: offset + FRAME_HEADER_BYTES, end: offset + length };
+    this.#checkRecords(segment, fields, records, isUnflushed);
     this.#frames++;
     this.#records += fields.recordCount;
     if (isUnflushed) this.#unflushedRecords += fields.recordCount;
@@ -290,6 +291,29 @@ class LogCheck {
     this.#last = fields;
     this.#lastChecksum = frameChecksumAt(arena, offset);
     this.#isChainKnown = true;
+  }
+
+  #checkRecords(
+    { arena, path, header }: LoadedSegment,
+    { index, recordCount, format }: FrameFields,
+    { start, end }: { start: number; end: number },
+    isUnflushed: boolean,
+  ): void {
+    const malformed = findMalformed(arena.bytes, start, end, recordCount);
+    if (malformed === undefined) {
+      // Another directory's segment has been reported as a whole.
+      const seed = this.#isOwn(header) ? this.#context.seed : undefined;
+      const into = isUnflushed ? this.#offsets : undefined;
+      const problem = checkRecords({ arena, seed }, start, end, into);
+      if (problem !== undefined) this.#findings.addLoss(problem.message, path, problem.offset);
+    } else if (isUnflushed || this.#context.flushedSequence === undefined) {
+      const message = `frame ${index} cannot be replayed: ${malformed.message}`;
+      this.#findings.addLoss(message, path, malformed.offset);
+      if (isUnflushed && format <= FORMAT_MAX) this.#poisonedFrame ??= index;
+    } else {
+      const message = `frame ${index} is malformed (${malformed.message}), but it is in tables, and no start replays it`;
+      this.#findings.addNote(message, path, malformed.offset);
+    }
   }
 
   #problemsOf(fields: FrameFields): string[] {
@@ -315,10 +339,7 @@ class LogCheck {
     }
     if (fields.clockMs < last.clockMs) problems.push(`the clock of frame ${index} goes back`);
     if (fields.epoch < last.epoch) problems.push(`the epoch of frame ${index} goes back`);
-    // Another writer may know of less.
-    if (fields.durableIndex < last.durableIndex && fields.epoch === last.epoch) {
-      problems.push(`the durable index of frame ${index} goes back`);
-    }
+    // The durable index may go back, also within an epoch: a writer calls durable only what it knows of all members.
     return problems;
   }
 

@@ -1,22 +1,17 @@
-/** The check of one frame's records (base/record.ts): they fill it, are well formed and lie where their keys belong. */
+/** The check of one frame's well-formed records (base/record-form.ts): their pages are whole, and they lie where their keys belong. */
 
-import { hashInSpace, STORED_SLOT_COUNT, slotInSpace, spaceOfSlot } from "../../base/database.ts";
+import { hashInSpace, slotInSpace, spaceOfSlot } from "../../base/database.ts";
 import { type HashSeed, orderHash } from "../../base/order-hash.ts";
 import { isHashOfPart } from "../../base/part-groups.ts";
 import {
-  CHUNK_SUB_KEY_BYTES,
-  CHUNKED_VALUE_BYTES,
   expiryAt,
   flagsAt,
   hashAt,
   keyBytesAt,
   keyStartAt,
-  MOVED_CHUNKED_VALUE_BYTES,
-  RECORD_HEADER_BYTES,
   RecordFlag,
   RecordType,
   recordBytesAt,
-  SLOT_MOVES_SUB_KEY,
   slotAt,
   subKeyBytesAt,
   typeAt,
@@ -28,19 +23,15 @@ import type { ArenaViews } from "../../wal/frame.ts";
 import { pageProblem } from "../collections/page.ts";
 import { isBrokenStreamRecord } from "../streams/stream-check.ts";
 
-const KNOWN_FLAGS = RecordFlag.EXPIRES | RecordFlag.EXPIRED;
-const RANGE_BYTES = 4;
-
 export interface FrameRecords {
   readonly arena: ArenaViews;
   /** Undefined: keys are not checked. */
   readonly seed: HashSeed | undefined;
-  readonly recordCount: number;
 }
 
 /**
  * Checks the records arena[start, end) and gathers their offsets in `into`. The first problem and where it is; the
- * records behind it are not gathered.
+ * records behind it are not gathered. REQUIRES: findMalformed() has passed them.
  */
 export function checkRecords(
   frame: FrameRecords,
@@ -50,17 +41,13 @@ export function checkRecords(
 ): { message: string; offset: number } | undefined {
   const { arena, seed } = frame;
   const words = arena.words;
-  let offset = start;
-  for (let i = 0; i < frame.recordCount; i++) {
-    const fits =
-      offset + RECORD_HEADER_BYTES <= end && offset + recordBytesAt(words, offset) <= end;
-    if (!fits) return { message: `record ${i} of the frame does not fit it`, offset };
+  for (let offset = start, i = 0; offset < end; i++) {
     const problem = problemOf(arena, seed, offset);
     if (problem !== undefined) return { message: `record ${i} of the frame ${problem}`, offset };
     into?.push(offset);
     offset += recordBytesAt(words, offset);
   }
-  return offset === end ? undefined : { message: "a frame's records do not fill it", offset };
+  return undefined;
 }
 
 function problemOf(
@@ -77,15 +64,9 @@ function problemOf(
   for (let at = valueEnd; at < offset + recordBytesAt(words, offset); at++) {
     if (bytes[at] !== 0) return "has padding that is not zero";
   }
-  if (typeAt(words, offset) === RecordType.RANGE_DELETION) {
-    const startSlot = bytes.readUInt16LE(valueEnd - RANGE_BYTES);
-    const endSlot = bytes.readUInt16LE(valueEnd - RANGE_BYTES + 2);
-    const isRange = valueBytesAt(words, offset) === RANGE_BYTES;
-    return isRange && startSlot < endSlot && endSlot <= STORED_SLOT_COUNT
-      ? undefined
-      : "deletes an impossible range";
-  }
-  if (!isWellFormed(words, offset)) return "is malformed";
+  if (typeAt(words, offset) === RecordType.RANGE_DELETION) return undefined;
+  if ((flagsAt(words, offset) & RecordFlag.EXPIRES) !== 0 && expiryAt(words, offset) === 0)
+    return "expires at time 0";
   if (typeAt(words, offset) === RecordType.PACKED) {
     const problem = pageProblem(bytes, valueEnd - valueBytesAt(words, offset), valueEnd);
     if (problem !== undefined) return `has ${problem}`;
@@ -108,24 +89,4 @@ function problemOf(
       keyEnd + subKeyBytesAt(words, offset),
     );
   return isPlaced ? undefined : "is not where this directory's identity puts its key";
-}
-
-function isWellFormed(words: Int32Array, offset: number): boolean {
-  const type = typeAt(words, offset);
-  const flags = flagsAt(words, offset);
-  const subKeyBytes = subKeyBytesAt(words, offset);
-  const valueBytes = valueBytesAt(words, offset);
-  if ((flags & ~KNOWN_FLAGS) !== 0 || slotAt(words, offset) >= STORED_SLOT_COUNT) return false;
-  if ((flags & RecordFlag.EXPIRES) !== 0 && expiryAt(words, offset) === 0) return false;
-  if (type === RecordType.VALUE || type === RecordType.PACKED) return subKeyBytes === 0;
-  if (type === RecordType.TOMBSTONE) return valueBytes === 0;
-  if (type === RecordType.PAGED)
-    return subKeyBytes === 0 && valueBytes >= MOVED_CHUNKED_VALUE_BYTES;
-  if (type === RecordType.CHUNKED) {
-    const isChunked =
-      valueBytes === CHUNKED_VALUE_BYTES || valueBytes === MOVED_CHUNKED_VALUE_BYTES;
-    return subKeyBytes === 0 && isChunked;
-  }
-  if (type === RecordType.SLOT_MOVES) return subKeyBytes === SLOT_MOVES_SUB_KEY.length;
-  return type === RecordType.CHUNK && subKeyBytes === CHUNK_SUB_KEY_BYTES;
 }
