@@ -3,4 +3,6 @@ import { findBun, installNeeds, installPackages, replaceBy } from "./toolchain.m
 
 installPackages({ dev: true });
 installNeeds("test");
+// The nodes inherit it: an unexpected error in a command ends its node, and the campaign sees that.
+process.env.DKV_INVARIANTS ??= "1";
 replaceBy(findBun(), ["test/chaos/main.ts", ...process.argv.slice(2)]);

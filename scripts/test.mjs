@@ -23,6 +23,8 @@ function runTests(bun, args, failures) {
   return new Promise((resolve) => {
     const child = spawn(bun, ["test", TIMEOUT, ...PARALLEL, ...args], {
       cwd: ROOT,
+      // Bun gives the servers that tests start its first environment, not what test/support/setup.ts adds.
+      env: { ...process.env, DKV_INVARIANTS: "1" },
       stdio: ["ignore", "inherit", "pipe"],
     });
     let tail = "";

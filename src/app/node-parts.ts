@@ -1,4 +1,5 @@
 /** The parts of which every kind of node is built. main.ts and playground.ts make them. */
+import { INVARIANTS } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
 import type { FileSystem } from "../base/file-system.ts";
@@ -12,6 +13,7 @@ import type { StoreLogOptions } from "../cluster/member/store-log.ts";
 import type { Config } from "../config/config.ts";
 import type { StorageExecutor } from "../lsm/storage-executor.ts";
 import type { Server, ServerOptions } from "../server/server.ts";
+import { Boundary } from "../store/boundary.ts";
 import type { Store } from "../store/store.ts";
 import { CacheSize } from "./cache-size.ts";
 import { type MemoryPlan, sketchBytesOf } from "./memory-plan.ts";
@@ -61,6 +63,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     clock,
     executor,
     largeBytes,
+    boundary: INVARIANTS ? undefined : new Boundary({ clock, logger: log }),
     onFatal: parts.onFatal,
     ...plan,
     syncPolicy: config.get("appendfsync"),

@@ -1,9 +1,10 @@
 /**
- * Assertions: they state what the program itself guarantees, so a failure is a bug and ends the process.
+ * Assertions: they state what the program itself guarantees, so a failure is a bug. It ends the unit, or in the store's
+ * core the process (store/boundary.ts).
  * What clients, disks or peers may do wrong is never asserted; it is handled.
  */
 
-/** Expensive checks (sorted output, poisoned buffers) run only when DKV_INVARIANTS=1; the tests set it. */
+/** Expensive checks (sorted output, poisoned buffers) run only when DKV_INVARIANTS=1, and every bug is fatal then. The tests set it. */
 export const INVARIANTS: boolean = process.env["DKV_INVARIANTS"] === "1";
 
 export class AssertionError extends Error {

@@ -3,8 +3,8 @@
  *
  *     {"level":"info","time":"2026-01-02T03:04:05.678Z","component":"server","port":6379,"msg":"listening"}
  *
- * Lines are written synchronously, so that the last words before an exit are not lost. Never log values, keys'
- * contents or passwords. An Error goes into the field `error`.
+ * Lines are written synchronously, so that the last words before an exit are not lost. Never log values or
+ * passwords, and a key only where an operator has to delete it. An Error goes into the field `error`.
  */
 import * as fs from "node:fs";
 import pino from "pino";

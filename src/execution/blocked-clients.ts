@@ -356,7 +356,7 @@ export class BlockedClients {
     this.#statistics.beginCall(id, true);
     if (outcome === "timeout") return;
     this.#statistics.failed[id]!++;
-    this.#statistics.countError("UNBLOCKED");
+    this.#statistics.countError(UNBLOCKED);
   }
 
   /** Clients that had to wait for this one go on at once: no other command may come that would serve them. */

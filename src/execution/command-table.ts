@@ -15,8 +15,10 @@
  * Hot: lookup (bench/micro/command-lookup.bench.ts).
  */
 import { assert, unreachable } from "../base/assert.ts";
+import type { Request } from "../resp/request.ts";
 import rawCommands from "./commands.json" with { type: "json" };
 import { OWN_CLUSTER_COMMANDS } from "./own-commands.ts";
+import { actsOnNode, onlyDeletes } from "./own-flags.ts";
 import type { RawCommand, RawKeySpec } from "./raw-command.ts";
 
 /** The flags in the order of Redis's reply. A flag's bit is its index here. */
@@ -88,6 +90,10 @@ export class CommandSpec {
   readonly keyStep: number;
   /** Whether it is a write, or a script that is not read-only. */
   readonly mayWrite: boolean;
+  /** Whether it frees space and writes next to nothing. It gets the last bytes of a full disk. */
+  readonly onlyDeletes: boolean;
+  /** Whether it changes or describes the connection or the node that runs it. A forwarded transaction cannot have it. */
+  readonly actsOnNode: boolean;
   readonly aclCategories: readonly string[];
   readonly tips: readonly string[];
   readonly keySpecs: readonly KeySpec[];
@@ -100,6 +106,8 @@ export class CommandSpec {
     this.arity = raw.arity;
     this.flags = flagSet(words(raw.flags));
     this.mayWrite = this.has(FLAG_WRITE) || ["eval", "evalsha", "fcall"].includes(raw.name);
+    this.onlyDeletes = onlyDeletes(raw.name);
+    this.actsOnNode = actsOnNode(raw.name, this.has(FLAG_ADMIN));
     this.firstKey = raw.keys?.[0] ?? 0;
     this.lastKey = raw.keys?.[1] ?? 0;
     this.keyStep = raw.keys?.[2] ?? 0;
@@ -244,6 +252,14 @@ export const lookupSubcommand = (
   start: number,
   end: number,
 ): CommandSpec | undefined => find(container.id, bytes, start, end);
+
+/** Finds the command or subcommand of a request whose first words are not large. */
+export const commandOf = ({ bytes, starts, ends, count }: Request): CommandSpec | undefined => {
+  const spec = lookup(bytes, starts[0]!, ends[0]!);
+  return spec?.isContainer && count > 1
+    ? lookupSubcommand(spec, bytes, starts[1]!, ends[1]!)
+    : spec;
+};
 
 /** Finds a command by its printed name (`get`, `config|get`), in any case. Not for the hot path: it encodes the string. */
 export const commandNamed = (name: string): CommandSpec | undefined => {

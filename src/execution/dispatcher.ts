@@ -6,16 +6,20 @@
  *                ▲                                                             └─ Interrupt: take back, wait,
  *                └────────────────────────────── run again ◄──────────────────────┘
  *
+ * An unexpected error takes the unit back and is answered (store/boundary.ts). Outside of the unit it ends the connection.
+ *
  * Hot: `execute` runs once per command.
  */
 
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
 import type { Request } from "../resp/request.ts";
-import { COLD_READ, damageRefusal, PREPARING, Refusal } from "../store/interrupt.ts";
+import { INTERNAL_ERROR } from "../store/boundary.ts";
+import { COLD_READ, damageRefusal, PREPARING, type Refusal } from "../store/interrupt.ts";
 import type { Store } from "../store/store.ts";
 import { EFFECTS, isPublishing } from "./command-effects.ts";
 import { placesOfKeys } from "./command-keys.ts";
+import type { CommandNames } from "./command-names.ts";
 import {
   COMMANDS,
   type CommandSpec,
@@ -32,7 +36,9 @@ import {
 import { ElementsMissing } from "./elements-missing.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
 import type { Executor } from "./executor.ts";
+import { refusalWhenFull } from "./full-server.ts";
 import type { Handler, RunningClient, ServerContext } from "./handler.ts";
+import { INTERNAL_ERROR_OUTSIDE, isCoveredByUnit, sourceOf } from "./internal-errors.ts";
 import { feedMonitors } from "./monitor.ts";
 import type { NodeAuthority } from "./node-authority.ts";
 import { subscribedRefusal } from "./pubsub/subscribed-state.ts";
@@ -89,6 +95,7 @@ export class Dispatcher {
   readonly #clock: Clock;
   readonly #statistics: Statistics;
   readonly #executor: Executor;
+  readonly #names: CommandNames;
   readonly #handlers: readonly (Handler | undefined)[];
   /** By command id: whether each call is timed. */
   readonly #isSlow: readonly boolean[];
@@ -109,6 +116,7 @@ export class Dispatcher {
     this.#router = options.server.cluster?.router;
     this.#authority = options.authority;
     this.#executor = options.executor;
+    this.#names = options.server.commandNames;
     this.#handlers = this.#executor.handlers;
     this.#isSlow = COMMANDS.map((spec) => !spec.has(FLAG_FAST) && !FREQUENT.has(spec.name));
   }
@@ -117,7 +125,18 @@ export class Dispatcher {
    * Runs the client's current request. Returns a promise if the request has to wait: call this again once it resolves.
    */
   execute(client: RunningClient): Promise<void> | undefined {
-    const request = client.request;
+    try {
+      return this.#execute(client);
+    } catch (error) {
+      // The reply may be missing or half written, and the command may have run.
+      this.#store.boundary.contain(error, { work: client.lastCommand?.name ?? "request" });
+      client.work.abandon();
+      client.kill();
+      return undefined;
+    }
+  }
+
+  #execute(client: RunningClient): Promise<void> | undefined {
     const reply = client.reply;
     const start = reply.length;
     this.effect = "none";
@@ -126,13 +145,11 @@ export class Dispatcher {
       return this.#giveAnswer(this.#router, client);
     const spec = this.#specOf(client);
     if (spec === undefined) return undefined;
+    const { request } = client;
     const route = this.#router?.route(client, spec);
     if (route !== undefined) return this.#follow(client, spec, route);
-    const { refusal } = this.#store.housekeeping;
-    if (refusal !== undefined && mayWrite(client, spec)) {
-      const reason = onlyFrees(client, spec) ? this.#store.housekeeping.deletionRefusal : refusal;
-      if (reason !== undefined) return this.#reject(client, spec, reason);
-    }
+    if (this.#store.housekeeping.refusal !== undefined && this.#refuseWhenFull(client, spec))
+      return undefined;
     if (client.transaction !== undefined && !UNQUEUED.has(spec.name)) {
       return this.#queue(client, spec);
     }
@@ -157,6 +174,18 @@ export class Dispatcher {
     if (this.#server.clients.monitors.size > 0) this.#feedMonitors(client, spec, request);
     if (client.replyMode.isSilent) client.dropReply(start);
     return undefined;
+  }
+
+  /** Returns true if the command is refused. The writes of a script are checked when it calls them. */
+  #refuseWhenFull(client: RunningClient, spec: CommandSpec): boolean {
+    const specs = spec.name === "exec" ? (client.transaction?.specs ?? []) : [spec];
+    for (const each of specs) {
+      const reason = refusalWhenFull(this.#store.housekeeping, each);
+      if (reason === undefined) continue;
+      this.#reject(client, spec, reason);
+      return true;
+    }
+    return false;
   }
 
   /** The time of a long script includes its slices. */
@@ -199,9 +228,10 @@ export class Dispatcher {
 
   /** Finds and checks the command. Returns undefined if it is refused; the error has then been replied. */
   #specOf(client: RunningClient): CommandSpec | undefined {
+    const isKnown = !this.#names.areChanged || this.#restoreName(client);
     const request = client.request;
     if (request.starts[0]! < 0) request.materialize();
-    let spec = lookup(request.bytes, request.starts[0]!, request.ends[0]!);
+    let spec = isKnown ? lookup(request.bytes, request.starts[0]!, request.ends[0]!) : undefined;
     if (spec?.isContainer && request.count > 1) {
       if (request.starts[1]! < 0) request.materialize();
       const sub = lookupSubcommand(spec, request.bytes, request.starts[1]!, request.ends[1]!);
@@ -216,6 +246,11 @@ export class Dispatcher {
       if (isCrossProtocol(request)) return this.#closeCrossProtocol(client);
       return this.#refuse(client, unknownCommand(client));
     }
+    return this.#check(client, spec);
+  }
+
+  #check(client: RunningClient, spec: CommandSpec): CommandSpec | undefined {
+    const { request } = client;
     if (!spec.acceptsArity(request.count) || this.#handlers[spec.id] === undefined) {
       return this.#reject(client, spec, `ERR wrong number of arguments for '${spec.name}' command`);
     }
@@ -231,6 +266,14 @@ export class Dispatcher {
     }
     const refusal = client.subscriber && subscribedRefusal(client, spec);
     return refusal === undefined ? spec : this.#reject(client, spec, refusal);
+  }
+
+  /** Returns false if the name is unknown after rename-command. Another node has done this for the requests that it forwards. */
+  #restoreName(client: RunningClient): boolean {
+    if (client.routing?.isPeer === true) return true;
+    const request = this.#names.restore(client.request);
+    if (request !== undefined) client.request = request;
+    return request !== undefined;
   }
 
   /** Refuses a command that exists. If it is EXEC, the transaction ends. */
@@ -313,11 +356,11 @@ export class Dispatcher {
    * the next one does not get it.
    */
   #refuse(client: RunningClient, error: string): undefined {
-    client.work.abandon();
     const start = client.reply.length;
     client.transaction?.fail();
-    client.reply.error(error);
-    this.#statistics.countError(client.reply.lineAt(start).split(" ", 1)[0]!);
+    client.reply.error(refusalText(client, error));
+    client.work.abandon();
+    this.#statistics.countError(client.reply.lineAt(start));
     if (client.replyMode.isSilent) client.dropReply(start);
     return undefined;
   }
@@ -389,11 +432,9 @@ export class Dispatcher {
       try {
         this.#executor.call(client, handler, start);
         store.endUnit();
-        if (client.work.replyBytes > 0) settleReply(client.context);
-        client.work.clear();
-        return undefined;
+        break;
       } catch (error) {
-        store.abortUnit();
+        store.abortUnit(error);
         client.database = database;
         this.#server.broker.takeBack();
         client.reply.truncate(start);
@@ -403,25 +444,41 @@ export class Dispatcher {
         if (wait !== undefined) return wait;
       }
     }
+    if (client.work.replyBytes > 0) settleReply(client.context);
+    client.work.clear();
+    return undefined;
   }
 
   /** Answers a command that does not run again after `error`. Returns false for all others. */
   #answerAborted(client: RunningClient, error: unknown): boolean {
-    const refusal = error instanceof CorruptionError ? this.#noteDamage(error) : error;
-    const peerWait = client.routing?.peerWait;
-    if (refusal instanceof Refusal) {
-      // With an open transaction, this command can only be EXEC.
-      if (client.transaction !== undefined) this.#discard(client);
-      client.reply.error(refusal.reply);
-    } else if (error instanceof ElementsMissing && peerWait !== undefined) {
+    if (error instanceof ElementsMissing) {
+      const peerWait = client.routing?.peerWait;
+      if (peerWait === undefined) return false;
       this.effect = "read";
       client.reply.simple(peerWait.onMissing(error));
       followWrites(this.#server);
-    } else {
+    } else if (this.#store.isInterrupt(error)) {
       return false;
+    } else {
+      this.#answerFailed(client, error);
     }
     client.work.abandon();
     return true;
+  }
+
+  #answerFailed(client: RunningClient, error: unknown): void {
+    const refusal =
+      error instanceof CorruptionError
+        ? this.#noteDamage(error)
+        : this.#store.boundary.refusalOf(error, client.work.source ?? sourceOf(client.context));
+    const isInternal = refusal === INTERNAL_ERROR;
+    const isInDoubt = isInternal && !isCoveredByUnit(client);
+    // The error may have passed through Lua.
+    if (isInternal) this.#server.scripts.engines.clear();
+    if (isInDoubt) client.isClosing = true;
+    // An open transaction ends, whether the command was its EXEC or has opened it.
+    if (client.transaction !== undefined) this.#discard(client);
+    client.reply.error(isInDoubt ? INTERNAL_ERROR_OUTSIDE : refusalText(client, refusal.reply));
   }
 
   /** Logs damaged data that a command needs, each place once. Returns the error for the client. */
@@ -441,7 +498,6 @@ export class Dispatcher {
         (missed) => upcomingKeys(client, missed),
         (missed) => upcomingNames(client, missed),
       );
-    if (!this.#store.isInterrupt(interrupt)) throw interrupt;
     return this.#store.resolve(interrupt);
   }
 
@@ -478,25 +534,14 @@ export class Dispatcher {
 
   #countError(spec: CommandSpec, line: string): void {
     this.#statistics.failed[spec.id]!++;
-    this.#statistics.countError(line.split(" ", 1)[0]!);
+    this.#statistics.countError(line);
   }
 }
 
-/** Writes that free space. They are accepted as long as the disk has room for their records. */
-const FREEING: ReadonlySet<string> = new Set([
-  "del",
-  "unlink",
-  "getdel",
-  "xtrim",
-  "flushdb",
-  "flushall",
-]);
-
-/** Whether all writes of the command free space. A script's are checked when it calls them. REQUIRES: mayWrite(). */
-const onlyFrees = (client: RunningClient, spec: CommandSpec): boolean => {
-  if (spec.name !== "exec") return !spec.has(FLAG_WRITE) || FREEING.has(spec.name);
-  return client.transaction!.specs.every((each) => !each.has(FLAG_WRITE) || FREEING.has(each.name));
-};
+const refusalText = ({ work }: RunningClient, error: string): string =>
+  work.isInDoubt
+    ? `UNKNOWN other replica sets may have the change, and then all get it; repeat the command. This node has refused it: ${error}`
+    : error;
 
 /** Whether the command is a write, or an EXEC with a write. */
 const mayWrite = (client: RunningClient, spec: CommandSpec): boolean => {

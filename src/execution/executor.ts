@@ -1,10 +1,25 @@
 /** Runs commands within an open unit of the store: a single command, or those of a transaction or a script. */
 import type { Clock } from "../base/clock.ts";
-import { CommandError, OUT_OF_MEMORY } from "../store/interrupt.ts";
+import { CorruptionError } from "../base/errors.ts";
+import { CommandError, OUT_OF_MEMORY, PREPARING, Refusal } from "../store/interrupt.ts";
 import { bindHandlers } from "./command-table.ts";
+import { ElementsMissing } from "./elements-missing.ts";
 import type { Handler, Handlers, RunningClient } from "./handler.ts";
+import { sourceOf } from "./internal-errors.ts";
 import { admitReply } from "./reply-memory.ts";
 import type { Transaction } from "./transaction.ts";
+
+/** Notes the command for the log, unless `error` is routine. Within EXEC or a script, the innermost command comes first. */
+const noted = (client: RunningClient, error: unknown): unknown => {
+  const { context, work } = client;
+  const isRoutine =
+    error instanceof Refusal ||
+    error instanceof ElementsMissing ||
+    error instanceof CorruptionError ||
+    (context.store.isInterrupt(error) && error !== PREPARING);
+  if (!isRoutine) work.source ??= sourceOf(context);
+  return error;
+};
 
 export class Executor {
   readonly #clock: Clock;
@@ -35,7 +50,7 @@ export class Executor {
     try {
       handler(client.context);
     } catch (error) {
-      if (!(error instanceof CommandError)) throw error;
+      if (!(error instanceof CommandError)) throw noted(client, error);
       client.reply.truncate(start);
       client.reply.error(error.reply);
     }

@@ -19,6 +19,7 @@ import type { BlockedClients } from "./blocked-clients.ts";
 import type { Client } from "./client.ts";
 import type { ClientRegistry } from "./client-registry.ts";
 import type { ClusterContext } from "./cluster-context.ts";
+import type { CommandNames } from "./command-names.ts";
 import type { Broker } from "./pubsub/broker.ts";
 import type { KeyEvents } from "./pubsub/key-events.ts";
 import type { KeyObserver } from "./pubsub/key-observer.ts";
@@ -37,6 +38,7 @@ export interface MonitorLimits {
 
 export interface ServerContext {
   readonly config: Config;
+  readonly commandNames: CommandNames;
   /** Replaced after a node of a cluster has stepped down. */
   store: Store;
   readonly clock: Clock;

@@ -31,18 +31,20 @@ export class EnginePool {
     if (this.#current?.isWorn) this.#current = undefined;
   }
 
-  /** Gives `use` an engine of its own. */
+  /** Gives `use` an engine of its own. If `use` fails, the engine does not come back. */
   async lend(use: (engine: LuaEngine) => Promise<void>): Promise<void> {
     const engine = this.current;
     this.#lent = engine;
     this.#current = this.#spare;
     this.#spare = undefined;
-    await use(engine);
-    if (this.#lent === engine && !engine.isWorn) {
+    try {
+      await use(engine);
+      if (this.#lent !== engine || engine.isWorn) return;
       this.#spare = this.#current;
       this.#current = engine;
+    } finally {
+      this.#lent = undefined;
     }
-    this.#lent = undefined;
   }
 
   forget(source: Buffer): void {

@@ -12,6 +12,7 @@ export const SCRIPT_FLAG_NAMES = [
 
 export const ScriptFlag = {
   NO_WRITES: 1,
+  ALLOW_OOM: 2,
   NO_CLUSTER: 8,
   CROSS_SLOT: 16,
   /** The script has no line `#!lua`, so only running it shows whether it writes. */

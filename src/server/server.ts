@@ -18,6 +18,7 @@ import type { Config } from "../config/config.ts";
 import { BlockedClients } from "../execution/blocked-clients.ts";
 import { ClientRegistry } from "../execution/client-registry.ts";
 import type { ClusterContext } from "../execution/cluster-context.ts";
+import { CommandNames } from "../execution/command-names.ts";
 import { Dispatcher } from "../execution/dispatcher.ts";
 import { Executor } from "../execution/executor.ts";
 import type { ServerContext } from "../execution/handler.ts";
@@ -124,6 +125,7 @@ export class Server {
     this.#limits = new ClientLimits({ config, logger, statistics, valueBytesMax });
     this.#context = {
       config,
+      commandNames: new CommandNames(config.renamedCommands),
       store,
       clock,
       logger,

@@ -69,6 +69,10 @@ export class Databases {
     return this.#spaces[database]!;
   }
 
+  numberOf(space: number): number {
+    return this.#numbers[space]!;
+  }
+
   /** Exchanges the keys of two databases, within the open unit. */
   swap(one: number, other: number): void {
     const { selected } = this;

@@ -55,6 +55,7 @@ export class Housekeeping {
   readonly #parts: StoreParts;
   readonly #store: KeptStore;
   readonly #values: Values;
+  readonly #remover: KeyRemover;
   readonly #expiry: ExpiryRounds;
   readonly eviction: Eviction;
   readonly #diskTimer: Timer;
@@ -63,8 +64,10 @@ export class Housekeeping {
   #isClosing = false;
   readonly #tidying: Tidying;
   #isDiskShort = false;
-  /** The error reply for writes; undefined if they are accepted. */
+  /** The error reply for writes that add data; undefined if they are accepted. Set whenever one of the next two is. */
   refusal: string | undefined = undefined;
+  /** The error reply for all other writes but deletions: pops, removals of elements, new expiries. */
+  changeRefusal: string | undefined = undefined;
   /** The error reply for commands that only delete; undefined if they are accepted. */
   deletionRefusal: string | undefined = undefined;
   /** Writers wait for this while merges are behind; undefined if they need not wait. */
@@ -81,6 +84,7 @@ export class Housekeeping {
     this.#values = values;
     this.#tidying = new Tidying(parts);
     const remover = new KeyRemover(parts, store, () => this.mayExpire);
+    this.#remover = remover;
     this.eviction = new Eviction(parts, store, remover);
     this.#expiry = new ExpiryRounds(parts, store, remover);
     const { clock } = parts.options;
@@ -226,7 +230,10 @@ export class Housekeeping {
   runAside(space: number, key: Buffer, action: () => void): Promise<void> {
     const run = () => (this.mayWrite ? this.#runOn(space, key, action) : Promise.resolve());
     // The caller may be in the middle of a batch.
-    const done = this.#store.nextTurn().then(run);
+    const done = this.#store
+      .nextTurn()
+      .then(run)
+      .catch((error) => this.#remover.contain(error, space, key));
     this.#report(done);
     return done.catch(() => undefined);
   }
@@ -255,6 +262,7 @@ export class Housekeeping {
     const refusal = isStuck ? NO_TABLE_ROOM : isFull ? DISK_FULL : undefined;
     this.deletionRefusal =
       refusal !== undefined && freeBytes < DELETION_ROOM_BYTES ? NO_RECORD_ROOM : undefined;
+    this.changeRefusal = this.deletionRefusal ?? (isStuck ? NO_TABLE_ROOM : undefined);
     this.refusal =
       this.deletionRefusal ?? refusal ?? (this.eviction.isFull ? DATA_FULL : undefined);
   }

@@ -40,6 +40,15 @@ export interface Prepared {
   readonly value: unknown;
 }
 
+/** What was running when an error was thrown, for the log (boundary.ts). */
+export interface ErrorSource {
+  /** The name of a command, or of the store's own work. */
+  readonly work: string;
+  readonly database?: number;
+  /** One character per byte. */
+  readonly key?: string | undefined;
+}
+
 /**
  * The slow work of one unit. prepare() starts it, and the next run of the unit takes the results in the same order. Each
  * session has its own, so that other units can run in between.
@@ -50,6 +59,10 @@ export class UnitWork {
   readonly #unwanted: Prepared[] = [];
   next = 0;
   pending: Promise<Prepared> | undefined = undefined;
+  /** The command that has ended the last run, by an unexpected error or by starting slow work. */
+  source: ErrorSource | undefined = undefined;
+  /** Whether prepared work has had an effect outside this store. No error may then say that the command has not run. */
+  isInDoubt = false;
   /** Bytes taken from the budget for large values, by results and by requests of the owner. The owner releases them. */
   heldBytes = 0;
   /** Whether other commands wait for this unit's keys. They may hold memory meanwhile. */
@@ -91,6 +104,7 @@ export class UnitWork {
   rewind(): void {
     this.#draws = this.#endedDraws;
     this.next = 0;
+    this.source = undefined;
     this.#lookups = 0;
     this.replyBytes = 0;
     this.#keptBytes = this.heldBytes;
@@ -171,6 +185,7 @@ export class UnitWork {
         (value as { abandon?: () => void } | undefined)?.abandon?.();
     }
     this.next = 0;
+    this.isInDoubt = false;
     this.#lookupsSeen = 0;
     this.#endedDraws = this.#draws;
     if (this.coldWaits > 0) this.#forgetWaits();

@@ -7,6 +7,7 @@ import type { FileSystem } from "../base/file-system.ts";
 import type { LsmTuning } from "../lsm/lsm-options.ts";
 import type { StorageExecutor } from "../lsm/storage-executor.ts";
 import type { ArenaPool } from "../wal/segment.ts";
+import type { Boundary } from "./boundary.ts";
 import type { SyncPolicy } from "./commit-pipeline.ts";
 
 export interface EvictionSettings {
@@ -47,6 +48,8 @@ export interface StoreOptions {
   readonly marksFrom?: number;
   /** Set if the node is one of several: the store then opens as a replica. */
   readonly replication?: ReplicationStart;
+  /** Takes the unexpected errors of units. Without it they are fatal. */
+  readonly boundary?: Boundary | undefined;
   /** Called when the log or the tables can no longer be trusted: the process must end. */
   onFatal(error: Error): void;
   /** Called when a flush or merge finds no room on the disk. It is tried again; until then writes may be refused. */

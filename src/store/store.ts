@@ -13,11 +13,13 @@ import { assert } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { latin1Of } from "../base/bytes.ts";
 import { DATABASE_COUNT_MAX, SYSTEM_DATABASE } from "../base/database.ts";
+import { StoreFault } from "../base/errors.ts";
 import { CHUNK_BYTES, RecordType } from "../base/record.ts";
 import type { BlockCache } from "../lsm/block-cache.ts";
 import { isLiveType, RecordView } from "../lsm/order-key.ts";
 import { ColdReadError } from "../lsm/table-iterator.ts";
 import type { Log } from "../wal/log.ts";
+import { Boundary } from "./boundary.ts";
 import { ColdReads } from "./cold-reads.ts";
 import { WRONG_TYPE } from "./collections/collection.ts";
 import { Collections } from "./collections/collections.ts";
@@ -34,7 +36,6 @@ import {
   PREPARING,
   REMOVAL_FULL,
   Refusal,
-  refusalOf,
   SEGMENT_FULL,
   UnitWork,
 } from "./interrupt.ts";
@@ -55,6 +56,9 @@ import { type Fold, SYNC_BYTES_MAX, Values } from "./values.ts";
 const NO_BYTES = Buffer.alloc(0);
 /** Most marks that DBSIZE resolves at once; the Worker resolves more of them. */
 const INLINE_MARKS_MAX = 256;
+
+const faultOf = (error: unknown): StoreFault =>
+  error instanceof StoreFault ? error : new StoreFault(error);
 
 /** The log as other folders see it: how far it is, and its frames. */
 export type LogView = Readonly<
@@ -99,6 +103,7 @@ export class Store {
   /** Work that the store does without being asked. */
   readonly housekeeping: Housekeeping;
   readonly statistics: StoreStatistics;
+  readonly boundary: Boundary;
   /** Slots that move between replica sets. */
   readonly slots: SlotData;
   readonly databases: Databases;
@@ -127,6 +132,7 @@ export class Store {
   constructor(parts: StoreParts) {
     this.#parts = parts;
     this.#replica = parts.replica;
+    this.boundary = parts.options.boundary ?? new Boundary();
     this.#records = new Records(parts);
     this.#values = new Values(this.#records, {
       runUnit: (action) => this.runUnit(action),
@@ -297,19 +303,28 @@ export class Store {
   }
 
   endUnit(): void {
-    this.#records.endUnit();
-    if (this.#cold.hasPins) this.#cold.unpin();
-    if (this.#work.coldWaits > 0) this.#cold.endRun();
-    if (this.#values.moves.areSome) this.#values.moves.endUnit();
+    try {
+      this.#records.endUnit();
+      if (this.#cold.hasPins) this.#cold.unpin();
+      if (this.#work.coldWaits > 0) this.#cold.endRun();
+      if (this.#values.moves.areSome) this.#values.moves.endUnit();
+    } catch (error) {
+      throw faultOf(error);
+    }
   }
 
-  /** Takes back everything since beginUnit(). */
-  abortUnit(): void {
-    if (this.#records.hasWrites) this.stream.pages.forget();
-    this.#records.abortUnit();
-    this.#values.moves.abortUnit();
-    this.#work.takeBack(this.largeBytes);
-    if (this.#work.coldWaits > 0) this.#cold.endRun();
+  /** Takes back everything since beginUnit(). Throws `reason` instead if that is a fault of the core, which cannot be undone. */
+  abortUnit(reason?: unknown): void {
+    if (reason instanceof StoreFault) throw reason;
+    try {
+      if (this.#records.hasWrites) this.stream.pages.forget();
+      this.#records.abortUnit();
+      this.#values.moves.abortUnit();
+      this.#work.takeBack(this.largeBytes);
+      if (this.#work.coldWaits > 0) this.#cold.endRun();
+    } catch (error) {
+      throw faultOf(error);
+    }
   }
 
   /**
@@ -334,7 +349,7 @@ export class Store {
         this.space = space;
         return start();
       })
-      .catch(refusalOf)
+      .catch((error) => this.boundary.refusalOf(error, work.source))
       .then((value) => ({ kind, value }));
     throw PREPARING;
   }
@@ -346,6 +361,14 @@ export class Store {
 
   /** Returns what an interrupted unit waits for; undefined if it can run again now. REQUIRES: the unit was aborted. */
   resolve(interrupt: unknown): Promise<void> | undefined {
+    try {
+      return this.#resolve(interrupt);
+    } catch (error) {
+      throw faultOf(error);
+    }
+  }
+
+  #resolve(interrupt: unknown): Promise<void> | undefined {
     const isFreeing = this.#isFreeing;
     this.#isFreeing = false;
     if (interrupt === INDEX_FULL) {
@@ -416,15 +439,15 @@ export class Store {
       try {
         action();
         this.endUnit();
-        this.#observer?.onOwnUnit(true);
-        return;
+        break;
       } catch (error) {
-        this.abortUnit();
+        this.abortUnit(error);
         this.#observer?.onOwnUnit(false);
         if (!this.isInterrupt(error)) throw error;
         await this.resolve(error);
       }
     }
+    this.#observer?.onOwnUnit(true);
   }
 
   /** Fetches the memory that lookups of these keys need, so that they wait less. */

@@ -12,6 +12,7 @@ import { Transaction } from "../../src/execution/transaction.ts";
 import { ReplyWriter } from "../../src/resp/reply-writer.ts";
 import type { Request } from "../../src/resp/request.ts";
 import type { Session } from "../../src/server/session.ts";
+import { Boundary } from "../../src/store/boundary.ts";
 import type { Housekeeping } from "../../src/store/housekeeping.ts";
 import { UnitWork } from "../../src/store/interrupt.ts";
 import { requestOf } from "../support/request-support.ts";
@@ -19,8 +20,12 @@ import { requestOf } from "../support/request-support.ts";
 const REFUSAL = "MISCONF the disk is full";
 
 class Fixture {
-  readonly housekeeping: Pick<Housekeeping, "refusal" | "deletionRefusal" | "throttled"> = {
+  readonly housekeeping: Pick<
+    Housekeeping,
+    "refusal" | "changeRefusal" | "deletionRefusal" | "throttled"
+  > = {
     refusal: undefined,
+    changeRefusal: undefined,
     deletionRefusal: undefined,
     throttled: undefined,
   };
@@ -41,8 +46,16 @@ class Fixture {
     const clock = { monotonicMicros: () => 0 } as unknown as Clock;
     const server = {
       clock,
-      store: { housekeeping: this.housekeeping, beginUnit() {}, endUnit() {}, abortUnit() {} },
+      store: {
+        housekeeping: this.housekeeping,
+        beginUnit() {},
+        endUnit() {},
+        abortUnit() {},
+        isInterrupt: () => false,
+        boundary: new Boundary(),
+      },
       statistics,
+      commandNames: { areChanged: false },
       clients: { pausedUntilMs: 0, monitors: new Set() },
       latency: { thresholdMs: 0 },
       watchedKeys: { removeAll() {} },
@@ -55,7 +68,7 @@ class Fixture {
     this.#session = {
       reply: new ReplyWriter(),
       isAuthenticated: true,
-      context: { server },
+      context: { server, store: server.store },
       work: new UnitWork(),
       replyMode: new ReplyMode(),
     } as unknown as Session;

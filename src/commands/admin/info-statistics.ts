@@ -56,6 +56,7 @@ export function statisticsFields({
     ["client_output_buffer_limit_disconnections", statistics.outputBufferDisconnections],
     ["acl_access_denied_auth", statistics.authFailures],
     ["pubsub_dropped_messages", broker.droppedMessages],
+    ["internal_errors", store.boundary.count],
   ];
 }
 

@@ -11,6 +11,8 @@ import { monitorLine, sendToMonitors } from "../monitor.ts";
 /** Lines for the log and for monitors beyond this are dropped. */
 const LINES_BYTES_MAX = 1 << 20;
 const LINE_BYTES = 64;
+/** The beginning of an error that is kept. It has the code. */
+const ERROR_BYTES = 40;
 const LOG_LEVELS = ["debug", "debug", "info", "warn"] as const;
 
 export class CallAccount {
@@ -21,6 +23,7 @@ export class CallAccount {
   #idCount = 0;
   #steps: (() => void)[] = [];
   #bytes = 0;
+  #lastError: { readonly error: string; isReplied: boolean } | undefined = undefined;
 
   constructor(server: ServerContext) {
     this.#server = server;
@@ -30,14 +33,28 @@ export class CallAccount {
     while (this.#idCount > 0) this.#calls[this.#ids[--this.#idCount]!] = 0;
     if (this.#bytes > 0) this.#steps = [];
     this.#bytes = 0;
+    this.#lastError = undefined;
   }
 
   count({ id }: CommandSpec): void {
     if (this.#calls[id]!++ === 0) this.#ids[this.#idCount++] = id;
   }
 
-  countError({ id }: CommandSpec, kind: "failed" | "rejected"): void {
-    this.#add(0, () => this.#server.statistics[kind][id]!++);
+  /** `spec` is undefined for an unknown command. */
+  countError(spec: CommandSpec | undefined, kind: "failed" | "rejected", error: string): void {
+    const { statistics } = this.#server;
+    const counted = { error: error.slice(0, ERROR_BYTES), isReplied: false };
+    this.#lastError = counted;
+    this.#add(ERROR_BYTES, () => {
+      if (spec !== undefined) statistics[kind][spec.id]!++;
+      if (!counted.isReplied) statistics.countError(counted.error);
+    });
+  }
+
+  /** Called with the script's reply if that is an error. The dispatcher counts it, so the call that it came from does not. */
+  noteReplied(error: string): void {
+    const last = this.#lastError;
+    if (last !== undefined && error.startsWith(last.error)) last.isReplied = true;
   }
 
   show(request: Request, address: string, database: number): void {

@@ -13,26 +13,17 @@ import { placesOfKeys } from "../command-keys.ts";
 import {
   type CommandSpec,
   FLAG_ADMIN,
-  FLAG_DENYOOM,
   FLAG_MOVABLEKEYS,
   FLAG_NOSCRIPT,
   FLAG_WRITE,
   keysOf,
-  lookup,
-  lookupSubcommand,
 } from "../command-table.ts";
+import { refusalWhenFull } from "../full-server.ts";
 import type { CommandContext } from "../handler.ts";
 
 export const NO_SLOT = -1;
 export const NOT_LOCAL = "ERR Script attempted to access a non local key in a cluster node";
 export const OTHER_SLOT = "ERR Script attempted to access keys that do not hash to the same slot";
-
-export const commandOf = ({ bytes, starts, ends, count }: Request): CommandSpec | undefined => {
-  const spec = lookup(bytes, starts[0]!, ends[0]!);
-  return spec?.isContainer && count > 1
-    ? lookupSubcommand(spec, bytes, starts[1]!, ends[1]!)
-    : spec;
-};
 
 export const keyIndexes = (spec: CommandSpec, request: Request): number[] =>
   spec.has(FLAG_MOVABLEKEYS) ? placesOfKeys(spec, request) : keysOf(spec, request.count);
@@ -40,9 +31,10 @@ export const keyIndexes = (spec: CommandSpec, request: Request): number[] =>
 /** Returns the error for a command that the script may not call, whatever its keys are. */
 export const refusalOfCall = (
   { store }: CommandContext,
-  { isReadOnly }: Invocation,
+  { isReadOnly, script }: Invocation,
   spec: CommandSpec,
   count: number,
+  hasWritten: boolean,
 ): string | undefined => {
   if (!spec.acceptsArity(count))
     return "ERR Wrong number of args calling Redis command from script";
@@ -56,7 +48,8 @@ export const refusalOfCall = (
   if (store.replica !== undefined) return "READONLY You can't write against a read only replica.";
   const { housekeeping } = store;
   if (housekeeping.refusal === undefined) return undefined;
-  const reason = spec.has(FLAG_DENYOOM) ? housekeeping.refusal : housekeeping.deletionRefusal;
+  const ignoresLimit = hasWritten || (script.flags & ScriptFlag.ALLOW_OOM) !== 0;
+  const reason = refusalWhenFull(housekeeping, spec, ignoresLimit);
   // A full disk takes the whole script back: half of it would be worse than none.
   if (reason !== undefined) throw new Refusal(reason);
   return undefined;

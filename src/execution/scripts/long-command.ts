@@ -123,16 +123,27 @@ export class LongCommand implements SliceUnit {
     run.begin(this.client, invocation);
     this.#running = { run, invocation, place };
     await this.#store.nextTurn();
-    await this.#engines.lend(async (engine) => {
-      await engine.runInSlices(invocation, run);
-      if (run.thrown === undefined) run.keepResult(engine);
-      else if (run.thrown === KILLED) run.keepResult(engine, KILLED.reply);
-      else this.#failure = run.thrown;
-    });
+    try {
+      await this.#engines.lend(async (engine) => {
+        await engine.runInSlices(invocation, run);
+        if (run.thrown === undefined) run.keepResult(engine);
+        else if (run.thrown === KILLED) run.keepResult(engine, KILLED.reply);
+        else this.#fail(run.thrown);
+      });
+    } catch (error) {
+      this.#fail(error);
+    }
     this.#recorded.set(place, run);
     this.#running = undefined;
     this.#isBusy = false;
     await this.#store.nextTurn();
+  }
+
+  /** Does not wait for the command's next run: a fault of the core has to end the process before other commands run. */
+  #fail(error: unknown): void {
+    this.#failure = this.#store.isInterrupt(error)
+      ? error
+      : this.#store.boundary.refusalOf(error, this.client.work.source);
   }
 
   /** Answers the client's current script from its recording. Returns false if it has to run as usual. */

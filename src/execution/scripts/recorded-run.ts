@@ -62,7 +62,9 @@ export class RecordedRun extends ScriptRun {
 
   answer(): void {
     const { context } = this.client;
+    const start = context.reply.length;
     context.reply.raw(this.#result);
+    if (context.reply.isErrorAt(start)) this.account.noteReplied(context.reply.lineAt(start));
     admitReply(context, 1);
     // The script has read in earlier turns, which the tag of this batch does not cover.
     context.store.tagNewest();

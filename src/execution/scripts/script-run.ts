@@ -11,13 +11,18 @@ import { Request } from "../../resp/request.ts";
 import { Tick } from "../../scripting/lua-module.ts";
 import type { Invocation, ScriptHost } from "../../scripting/script.ts";
 import { Interrupt } from "../../store/interrupt.ts";
-import { type CommandSpec, commandNamed, FLAG_ADMIN } from "../command-table.ts";
+import {
+  type CommandSpec,
+  commandNamed,
+  commandOf,
+  FLAG_ADMIN,
+  FLAG_WRITE,
+} from "../command-table.ts";
 import type { Executor } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
 import { Transaction } from "../transaction.ts";
 import { CallAccount } from "./call-account.ts";
 import {
-  commandOf,
   NO_SLOT,
   NOT_LOCAL,
   OTHER_SLOT,
@@ -95,6 +100,8 @@ export class ScriptRun implements ScriptHost {
   /** Called before each command while another client's long script runs. Throws if the command has to wait for it. */
   guard: ((spec: CommandSpec, request: Request) => void) | undefined = undefined;
   readonly #msMax: number;
+  /** Whether the script has called a write. It then runs to its end on a full server. */
+  #hasWritten = false;
   /** Set at the first tick, so that a short script never reads the clock. */
   #endMs = 0;
 
@@ -117,27 +124,38 @@ export class ScriptRun implements ScriptHost {
     this.slot = NO_SLOT;
     this.thrown = undefined;
     this.#endMs = 0;
+    this.#hasWritten = false;
     this.account.clear();
     if (this.server.clients.monitors.size > 0)
       this.account.show(invocation.request, client.address, client.database);
   }
 
-  call(request: Request, protocol: 2 | 3): Buffer | undefined {
+  call(given: Request, protocol: 2 | 3): Buffer | undefined {
     if (this.thrown !== undefined) return undefined;
     try {
-      const spec = commandOf(request);
-      if (spec === undefined) return this.#refuse("ERR Unknown Redis command called from script");
+      const request = this.#restoreName(given);
+      const spec = request && commandOf(request);
+      if (request === undefined || spec === undefined)
+        return this.#refuse(undefined, "ERR Unknown Redis command called from script");
       const refusal =
-        refusalOfCall(this.client.context, this.invocation, spec, request.count) ??
-        this.#refusalOfKeys(spec, request);
-      if (refusal !== undefined) {
-        this.account.countError(spec, "rejected");
-        return this.#refuse(refusal);
-      }
+        refusalOfCall(
+          this.client.context,
+          this.invocation,
+          spec,
+          request.count,
+          this.#hasWritten,
+        ) ?? this.#refusalOfKeys(spec, request);
+      if (refusal !== undefined) return this.#refuse(spec, refusal);
       const bytes = this.perform(spec, request, protocol);
       this.seed = (this.seed + 1) | 0;
+      this.#hasWritten ||= spec.has(FLAG_WRITE);
       this.account.count(spec);
-      if (bytes[this.replyStart] === MINUS) this.account.countError(spec, "failed");
+      if (bytes[this.replyStart] === MINUS)
+        this.account.countError(
+          spec,
+          "failed",
+          bytes.toString("latin1", this.replyStart + 1, this.replyEnd - 2),
+        );
       if (this.server.clients.monitors.size > 0 && !spec.has(FLAG_ADMIN))
         this.account.show(request, "lua", this.database);
       return bytes;
@@ -147,8 +165,14 @@ export class ScriptRun implements ScriptHost {
     }
   }
 
-  permits(request: Request): boolean | undefined {
-    return commandOf(request) === undefined ? undefined : true;
+  permits(given: Request): boolean | undefined {
+    const request = this.#restoreName(given);
+    return request === undefined || commandOf(request) === undefined ? undefined : true;
+  }
+
+  #restoreName(request: Request): Request | undefined {
+    const { commandNames } = this.server;
+    return commandNames.areChanged ? commandNames.restore(request) : request;
   }
 
   log(level: number, text: string): void {
@@ -213,7 +237,8 @@ export class ScriptRun implements ScriptHost {
     return bytes;
   }
 
-  #refuse(error: string): Buffer {
+  #refuse(spec: CommandSpec | undefined, error: string): Buffer {
+    this.account.countError(spec, "rejected", error);
     return this.#whole(Buffer.from(`-${error}\r\n`, "latin1"));
   }
 

@@ -68,7 +68,9 @@ export class ScriptRunner implements Scripting {
       this.#noteSetback(client, run.thrown === TAKES_LONG ? RUNS_MAX : 1);
       throw run.thrown === TAKES_LONG ? this.#postpone(client, invocation) : run.thrown;
     }
+    const start = client.reply.length;
     engine.reply(client.reply, invocation.script);
+    if (client.reply.isErrorAt(start)) run.account.noteReplied(client.reply.lineAt(start));
     this.engines.dropWorn();
     if (client.reply.length > BYTES_FREE) admitReply(client.context, 1);
     run.account.settle(client.transaction === undefined);

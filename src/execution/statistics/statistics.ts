@@ -13,6 +13,7 @@ export const SAMPLE_INTERVAL = 16;
 /** The first calls of a command are all timed; after so many, sampling starts. */
 const SAMPLED_FROM_CALLS = 256;
 const ERROR_CODES_MAX = 128;
+const CODE_BYTES_MAX = 31;
 
 export class Statistics {
   readonly calls = new Float64Array(COMMAND_COUNT);
@@ -94,11 +95,13 @@ export class Statistics {
     return this.#histograms[id];
   }
 
-  countError(code: string): void {
+  /** Counts an error reply by its code. As in Redis, that is the first word if a space follows it soon, and else ERR. */
+  countError(line: string): void {
     this.errorReplies++;
-    // Scripts choose their own codes.
-    if (!this.errors.has(code) && (this.errors.size >= ERROR_CODES_MAX || !/^\w{1,32}$/.test(code)))
-      return;
+    const space = line.slice(0, CODE_BYTES_MAX).indexOf(" ");
+    // Scripts choose their own codes, which must not break a line of INFO.
+    const code = space < 0 ? "ERR" : line.slice(0, space).replace(/[^!-~]|[#:]/g, "_");
+    if (!this.errors.has(code) && this.errors.size >= ERROR_CODES_MAX) return;
     this.errors.set(code, (this.errors.get(code) ?? 0) + 1);
   }
 

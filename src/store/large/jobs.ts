@@ -51,6 +51,7 @@ export interface JobsParts extends JobParts {
     readonly replica: unknown;
     readonly housekeeping: {
       readonly refusal: string | undefined;
+      readonly changeRefusal: string | undefined;
       logRoom(bytes: number): Promise<void>;
     };
     prepare<T>(start: () => Promise<T>, kind: string): T;
@@ -65,6 +66,8 @@ interface Attempt<T> {
   readonly move: LargeMove;
   /** All steps see this time, so nothing expires between two of them. */
   readonly nowMs: number;
+  /** Whether the server was full at the start, and let the command run nevertheless. */
+  readonly beganFull: boolean;
   /** Undefined until the last step has run. */
   outcome: { readonly value: T } | CommandError | undefined;
   abandon(): void;
@@ -148,7 +151,8 @@ export class Jobs {
       values.moves.break(move);
       budget.slabs.giveAll(job.slabs);
     };
-    return { name, job, move, nowMs: store.nowMs, outcome: undefined, abandon };
+    const beganFull = store.housekeeping.refusal !== undefined;
+    return { name, job, move, nowMs: store.nowMs, beganFull, outcome: undefined, abandon };
   }
 
   async #runInTurns<T>(attempt: Attempt<T>, plan: JobPlan<T>, caller: JobCaller) {
@@ -193,14 +197,16 @@ export class Jobs {
   }
 
   /** Runs a step within the open unit, unless the attempt is void. Returns the bytes that it has written. */
-  #runStep({ job, move, nowMs }: Attempt<unknown>, step: () => void): number {
+  #runStep({ job, move, nowMs, beganFull }: Attempt<unknown>, step: () => void): number {
     const { records, slotMoves, store, values } = this.#parts;
     if (job.target !== undefined) {
       job.selectTarget();
       const { slot } = records;
       if (slotMoves.isMoving(slot) || slotMoves.hasLeft(slot)) values.moves.break(move);
-      const { refusal } = store.housekeeping;
-      if (refusal !== undefined) throw new Refusal(refusal);
+      const { refusal, changeRefusal } = store.housekeeping;
+      if (changeRefusal !== undefined) throw new Refusal(changeRefusal);
+      // The command runs again, and is refused then if it adds data.
+      if (refusal !== undefined && !beganFull) values.moves.break(move);
     }
     if (move.isBroken) return 0;
     const { keepsExpired, nowMs: batchMs } = store;

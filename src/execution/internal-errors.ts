@@ -1,0 +1,33 @@
+/** What the log and the client learn of an unexpected error in a command (store/boundary.ts). */
+import { latin1Of } from "../base/bytes.ts";
+import type { ErrorSource } from "../store/interrupt.ts";
+import type { Client } from "./client.ts";
+import { EFFECTS } from "./command-effects.ts";
+import { placesOfKeys } from "./command-keys.ts";
+import { type CommandSpec, commandOf, FLAG_PUBSUB } from "./command-table.ts";
+import type { CommandContext } from "./handler.ts";
+
+export const INTERNAL_ERROR_OUTSIDE =
+  "UNKNOWN internal error, the command may have had an effect: the server's log has the cause";
+
+/** Names the running command and a key: the selected one if the request has it, or else its first. */
+export function sourceOf({ request, store, client }: CommandContext): ErrorSource {
+  const spec = commandOf(request)!;
+  const { bytes, starts, ends } = request;
+  const keyAt = (at: number): string => latin1Of(bytes, starts[at]!, ends[at]!);
+  const places = placesOfKeys(spec, request).filter((at) => !request.isLarge(at));
+  const selected = places.length > 1 ? store.selectedKey : undefined;
+  const place = places.find((at) => selected === undefined || keyAt(at) === selected) ?? places[0];
+  const key = place === undefined ? undefined : keyAt(place);
+  return { work: spec.name, database: client.database, key };
+}
+
+/** Whether taking the unit back undoes all that the client's command can do. CONFIG, CLIENT and SUBSCRIBE change more. */
+export function isCoveredByUnit({ lastCommand, transaction }: Client): boolean {
+  const specs = transaction === undefined ? [lastCommand!] : [lastCommand!, ...transaction.specs];
+  return specs.every(isOfData);
+}
+
+function isOfData(spec: CommandSpec): boolean {
+  return EFFECTS[spec.id] !== "none" || (spec.hasKeys && !spec.has(FLAG_PUBSUB));
+}
