@@ -128,6 +128,8 @@ export class Store {
   readonly #rest = new Rest();
   #watcher: WriteWatcher | undefined = undefined;
   #observer: StoreObserver | undefined = undefined;
+  /** True while an action of runAside() runs. */
+  #isAside = false;
 
   constructor(parts: StoreParts) {
     this.#parts = parts;
@@ -139,7 +141,7 @@ export class Store {
       nextTurn: () => this.nextTurn(),
       logRoom: (bytes) => this.housekeeping.logRoom(bytes),
       hookWrites: () => this.#hookWrites(),
-      runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
+      runAside: (space, key, action) => this.runAside(space, key, action),
     });
     this.#cold = new ColdReads(parts.lsm, this.#records, this.#rest);
     this.collections = new Collections({
@@ -149,6 +151,11 @@ export class Store {
       nowMs: () => this.nowMs,
       noteExpired: (expiry) => this.#noteExpired(expiry),
       announce: (event) => this.announce(event),
+      // A long script must find the elements in the same order in each of its runs.
+      runAside: (space, key, action) =>
+        this.runAside(space, key, () => {
+          if (!this.housekeeping.keepsKeys) action();
+        }),
     });
     this.stream = new Stream(this.#records, this);
     this.#scan = new KeyScan(parts, this.#records);
@@ -426,6 +433,23 @@ export class Store {
   /** Runs `action` as a unit outside of any command, in database 0. Repeats it after each interrupt. */
   runUnit(action: () => void): Promise<void> {
     return this.#rest.during(this.#repeatUnit(action));
+  }
+
+  /**
+   * As Housekeeping.runAside(), for an action that changes how the key is stored and nothing that a client can see. Its writes break
+   * no WATCH and invalidate no client's cache, so it must not remove a key that has expired.
+   */
+  runAside(space: number, key: Buffer, action: () => void): Promise<void> {
+    return this.housekeeping.runAside(space, key, () => {
+      const { keepsExpired } = this;
+      this.#isAside = this.keepsExpired = true;
+      try {
+        action();
+      } finally {
+        this.#isAside = false;
+        this.keepsExpired = keepsExpired;
+      }
+    });
   }
 
   async #repeatUnit(action: () => void): Promise<void> {
@@ -790,7 +814,7 @@ export class Store {
   #hookWrites(): void {
     this.#records.onWrite = (bytes, start, end) => {
       this.#values.moves.noteWrite(bytes, start, end, this.space);
-      if (this.space !== SYSTEM_DATABASE) {
+      if (this.space !== SYSTEM_DATABASE && !this.#isAside) {
         this.#watcher?.(bytes, start, end, this.database);
         this.#observer?.onWrite(latin1Of(bytes, start, end));
       }

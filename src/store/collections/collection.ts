@@ -54,6 +54,8 @@ export interface CollectionParts {
   noteExpired(expiry: number): void;
   /** Announces a key event of the selected key. */
   announce(event: "hexpired" | "del"): void;
+  /** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may rearrange the key then. */
+  runAside(space: number, key: Buffer, action: () => void): Promise<void>;
 }
 
 /** Parts of the selected key in the store. */
