@@ -8,7 +8,11 @@ export interface RequestWords {
 }
 
 /** SORT's options with arguments, and how many they have. An argument `store` is not the option STORE. */
-const SORT_OPTIONS: Readonly<Record<string, number>> = { limit: 2, get: 1, by: 1 };
+const SORT_OPTIONS: ReadonlyMap<string, number> = new Map([
+  ["limit", 2],
+  ["get", 1],
+  ["by", 1],
+]);
 
 /**
  * Returns the index of the word `keyword`, or −1 if the request does not have it. The search begins `from` words behind the
@@ -28,10 +32,23 @@ function sortTarget(request: RequestWords, offset: number): number[] {
   let target = -1;
   for (let at = offset + 2; at < request.count; at++) {
     const word = request.latin1(at).toLowerCase();
-    if (word === "store" && at + 1 < request.count) target = at + 1;
-    at += SORT_OPTIONS[word] ?? 0;
+    if (word === "store" && at + 1 < request.count) target = ++at;
+    else at += SORT_OPTIONS.get(word) ?? 0;
   }
   return target < 0 ? [] : [target];
+}
+
+/**
+ * Indexes of the keys of GEORADIUS, whose options begin at `from`. It writes only the key behind the last STORE or STOREDIST,
+ * though its specifications name the first of each.
+ */
+function radiusKeys(request: RequestWords, from: number): number[] {
+  let target = -1;
+  for (let at = from; at + 1 < request.count; at++) {
+    const word = request.latin1(at).toLowerCase();
+    if (word === "store" || word === "storedist") target = ++at;
+  }
+  return target < 0 ? [1] : [1, target];
 }
 
 /** Indexes of the keys of XREAD and XREADGROUP: the first half of the words behind STREAMS. A group may be named "streams". */
@@ -59,7 +76,7 @@ export function keyPlaces(spec: KeySpec, request: RequestWords, offset: number):
   const first = begin === undefined ? keywordAt + 1 : offset + begin;
   if (keynum !== undefined) {
     const text = first < request.count ? request.latin1(first + keynum[0]) : "";
-    const count = /^\d{1,7}$/.test(text) ? Number(text) : 0;
+    const count = /^\d{1,10}$/.test(text) ? Number(text) : 0;
     const start = first + keynum[1];
     if (start + count > request.count) return [];
     const counted: number[] = [];
@@ -75,5 +92,7 @@ export function keyPlaces(spec: KeySpec, request: RequestWords, offset: number):
 /** Indexes of all keys of a request for the command `spec`. */
 export function placesOfKeys(spec: CommandSpec, request: RequestWords): number[] {
   if (spec.keySpecs.length === 1) return keyPlaces(spec.keySpecs[0]!, request, 0);
+  const second = spec.keySpecs[1];
+  if (second?.keyword === "STORE") return radiusKeys(request, second.from!);
   return spec.keySpecs.flatMap((each) => keyPlaces(each, request, 0));
 }

@@ -5,6 +5,7 @@
  */
 
 import { qualifiedKey } from "../../base/database.ts";
+import { keysFit } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { Transaction } from "../../execution/transaction.ts";
 import { findWatched, followWrites, unwatchAll } from "../../execution/watched-keys.ts";
@@ -70,11 +71,13 @@ function hasWatchedChange(
   return client.isWatchBroken;
 }
 
-function watch({ client, server, store, request, reply }: CommandContext): void {
+function watch(context: CommandContext): void {
+  const { client, server, store, request, reply } = context;
   if (client.transaction !== undefined) {
     reply.error("ERR WATCH inside MULTI is not allowed");
     return;
   }
+  if (!keysFit(context, 1, request.count, 1)) return;
   store.uses?.begin(false);
   const keys = Array.from({ length: request.count - 1 }, (_, index) => request.latin1(index + 1));
   for (const key of keys) {
