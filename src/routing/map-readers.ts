@@ -13,6 +13,8 @@ import { askNode, type RoutedNode } from "./forward-unit.ts";
 const CLIENTS_MAX = 4096;
 /** Clients in one message to a new node. */
 const BATCH_CLIENTS = 256;
+/** Only this much of an address or of a library's name counts: clients choose these texts. */
+const TEXT_LENGTH_MAX = 128;
 
 export class MapReaders {
   readonly #all = new Map<string, MapReader>();
@@ -50,8 +52,8 @@ export class MapReaders {
   }
 
   /** Notes a client that has read the map at another node. */
-  learn(reader: MapReader): void {
-    remember(this.#all, reader);
+  learn({ address, library }: MapReader): void {
+    remember(this.#all, { address: shortened(address), library: shortened(library) });
   }
 
   /** Sends readers to a node. Versions without CLUSTER CLIENTS answer with an error, which does no harm. */
@@ -89,7 +91,13 @@ export class MapReaders {
  * A client without a library name is identified by its protocol, so that `redis-cli -3` is not taken for a RESP2 client.
  */
 function readerOf({ address, libraryName, reply }: RoutedClient): MapReader {
-  return { address: hostOf(address), library: libraryName || `RESP${reply.protocol}` };
+  return { address: hostOf(address), library: shortened(libraryName) || `RESP${reply.protocol}` };
+}
+
+/** Copies the beginning of a long text. A slice would keep the whole text in memory. */
+function shortened(text: string): string {
+  if (text.length <= TEXT_LENGTH_MAX) return text;
+  return Buffer.from(text.slice(0, TEXT_LENGTH_MAX), "latin1").toString("latin1");
 }
 
 function keyOf({ address, library }: MapReader): string {
