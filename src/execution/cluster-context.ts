@@ -76,6 +76,8 @@ export interface WholeKeys {
   page(client: Client, position: number, options: readonly Buffer[]): Promise<ClusterPage>;
   count(client: Client): Promise<number>;
   random(client: Client, random: number): Promise<Buffer>;
+  /** The reply to SCRIPT KILL or FUNCTION KILL at all writers. */
+  kill(client: Client, container: "SCRIPT" | "FUNCTION"): Promise<Buffer>;
 }
 
 /** A client that has read the map of slots. Nodes tell each other about them. */

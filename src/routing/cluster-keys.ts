@@ -1,6 +1,6 @@
 /**
  * SCAN, KEYS, DBSIZE and RANDOMKEY over the whole cluster, for clients that use a single node. A client that asks each
- * writer by itself sees only that writer's keys; redirects.ts decides which kind a client is.
+ * writer by itself sees only that writer's keys; redirects.ts decides which kind a client is. SCRIPT KILL reaches as far.
  *
  * All nodes keep keys in the same order, by slot and hash, so one cursor passes through the keys of all nodes:
  *
@@ -23,13 +23,17 @@ import { Refusal } from "../store/interrupt.ts";
 import { POSITIONS } from "../store/scan.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import type { RoutedNode } from "./forward-unit.ts";
-import type { Forwarding } from "./forwarding.ts";
+import { type Forwarding, type ForwardPlan, LostOwners } from "./forwarding.ts";
 import type { Redirects } from "./redirects.ts";
 
 const SLOT_POSITIONS = POSITIONS / SLOT_COUNT;
 
 const MINUS = 0x2d;
+const PLUS = 0x2b;
+/** How often the sets are counted at most, if the slots that they are asked by keep moving. */
+const COUNTS_MAX = 4;
 const DBSIZE = encodeWords("DBSIZE");
+const NOT_BUSY = Buffer.from("-NOTBUSY No scripts in execution right now.\r\n");
 const RANDOMKEY = encodeWords("RANDOMKEY");
 const NOTHING: readonly string[] = ["$-1\r\n", "_\r\n"];
 
@@ -84,7 +88,8 @@ export class ClusterKeys implements WholeKeys {
     await this.#quiet(client);
     const words = [Buffer.from("SCAN"), Buffer.from(String(position)), ...options];
     const slot = slotOfPosition(position);
-    const [cursor, keys] = elementsOf(await this.#ask(client, slot, encodeBuffers(words)));
+    const reply = await this.#ask(client, slot, encodeBuffers(words), new LostOwners());
+    const [cursor, keys] = elementsOf(reply);
     const next = Number(bulkOf(cursor!).toString("latin1"));
     return { next: next >= WHOLE ? next - WHOLE : this.#nextOf(slot, next), keys: keys! };
   }
@@ -109,10 +114,21 @@ export class ClusterKeys implements WholeKeys {
     const order = [...counts.slice(chosen), ...counts.slice(0, chosen)];
     let reply: Buffer = Buffer.from(NOTHING[0]!);
     for (const { slot } of order) {
-      reply = await this.#ask(client, slot, RANDOMKEY);
+      reply = await this.#ask(client, slot, RANDOMKEY, new LostOwners());
       if (!NOTHING.includes(reply.toString("latin1"))) break;
     }
     return reply;
+  }
+
+  /** Sends SCRIPT KILL or FUNCTION KILL to all writers. Returns OK if a script has ended, and else the error. */
+  async kill(client: RoutedClient, container: "SCRIPT" | "FUNCTION"): Promise<Buffer> {
+    await this.#quiet(client);
+    const plan = { bytes: [encodeWords(container, "KILL")], whenRefused: () => NOT_BUSY };
+    const replies = await Promise.all(
+      [...this.#slotsOfSets().values()].map((slot) => this.#send(client, slot, plan)),
+    );
+    const killed = replies.find((reply) => reply[0] === PLUS);
+    return killed ?? replies.find((reply) => !reply.equals(NOT_BUSY)) ?? NOT_BUSY;
   }
 
   #isOwn(slot: number): boolean {
@@ -129,16 +145,29 @@ export class ClusterKeys implements WholeKeys {
     return next === 0 ? end : Math.min(next, end);
   }
 
+  /** By set id, a slot that the set owns. The sets' own lists would not do: right after a move two may have the same slot. */
+  #slotsOfSets(): Map<string, number> {
+    const slots = new Map<string, number>();
+    for (const { set, start } of this.#node.topology.value.runs)
+      if (!slots.has(set.id)) slots.set(set.id, start);
+    return slots;
+  }
+
   /** The number of keys of each replica set, with a slot by which the set can be asked again. */
-  #counts(client: RoutedClient): Promise<{ slot: number; count: number }[]> {
-    const { sets } = this.#node.topology.value;
-    const slots = sets.flatMap((set) => set.slots.slice(0, 1).map(({ start }) => start));
-    return Promise.all(
-      slots.map(async (slot) => {
-        const reply = await this.#ask(client, slot, DBSIZE);
-        return { slot, count: Number(reply.toString("latin1", 1)) };
-      }),
-    );
+  async #counts(client: RoutedClient): Promise<{ slot: number; count: number }[]> {
+    for (let round = 1; ; round++) {
+      const asked = [...this.#slotsOfSets()];
+      const counts = await Promise.all(
+        asked.map(async ([, slot]) => {
+          const reply = await this.#ask(client, slot, DBSIZE);
+          return { slot, count: Number(reply.toString("latin1", 1)) };
+        }),
+      );
+      // A refused question follows its slot. Then one set has been counted twice, and another not at all.
+      const { value } = this.#node.topology;
+      const haveStayed = asked.every(([id, slot]) => value.ownerOf(slot)?.id === id);
+      if (haveStayed || round === COUNTS_MAX) return counts;
+    }
   }
 
   /** Resolves when the client's earlier commands have been answered, so that the result includes their effects. */
@@ -148,23 +177,29 @@ export class ClusterKeys implements WholeKeys {
     while (lanes.size > 0) await lanes.values().next().value!.ended();
   }
 
-  /**
-   * Sends a request to the owner of a slot and returns the reply. REQUIRES: quiet() has resolved; one request at a time for
-   * each slot.
-   */
-  async #ask(client: RoutedClient, slot: number, request: Buffer): Promise<Buffer> {
+  /** Sends a read to the owner of a slot and returns the reply. Throws if that is an error. */
+  async #ask(
+    client: RoutedClient,
+    slot: number,
+    request: Buffer,
+    lostOwners?: LostOwners,
+  ): Promise<Buffer> {
+    const plan = { bytes: [request], whenRefused: undefined, lostOwners };
+    const reply = await this.#send(client, slot, plan);
+    if (reply[0] === MINUS) throw new Refusal(reply.toString("latin1", 1, reply.length - 2));
+    return reply;
+  }
+
+  /** REQUIRES: quiet() has resolved; one request at a time for each slot. */
+  #send(
+    client: RoutedClient,
+    slot: number,
+    own: Pick<ForwardPlan, "bytes" | "whenRefused" | "lostOwners">,
+  ): Promise<Buffer> {
     const set = this.#node.topology.value.ownerOf(slot);
     const plan = { slot, kind: "command", watch: undefined, isWrite: false, requests: 1 } as const;
     assert(!client.routing!.lanes.has(slot), "a question overtakes a command");
-    const reply = await new Promise<Buffer>((finish) => {
-      this.#forwarding.send(
-        client,
-        { ...plan, bytes: [request], whenRefused: undefined, finish },
-        set,
-      );
-    });
-    if (reply[0] === MINUS) throw new Refusal(reply.toString("latin1", 1, reply.length - 2));
-    return reply;
+    return new Promise((finish) => this.#forwarding.send(client, { ...plan, ...own, finish }, set));
   }
 }
 

@@ -154,10 +154,9 @@ export class ClusterRouter implements Router {
   route(client: RoutedClient, spec: CommandSpec): Route | undefined {
     if (spec.has(FLAG_PUBSUB)) return this.#routeChannels(client, spec);
     if (!spec.hasKeys) return this.#routeKeyless(client, spec);
+    if (spec.name === "watch") return this.#routeWatch(client, spec);
     const slot = slotOfKeys(spec, client.request);
     if (slot === NO_SLOT) return undefined;
-    if (spec.name === "watch" && client.transaction === undefined)
-      return this.#routeWatch(client, spec, slot);
     if (slot === SEVERAL_SLOTS) return this.#routeSeveral(client, spec);
     const set = this.#node.topology.value.ownerOf(slot);
     if (set?.writer?.id === this.#node.id) return this.#here(client, slot);
@@ -175,6 +174,7 @@ export class ClusterRouter implements Router {
   forget(client: RoutedClient): void {
     if (client.routing === undefined) return;
     this.unwatch(client);
+    if (client.isClosed) this.forwarding.leave(client);
     client.routing.isReadonly = false;
     this.redirects.forget(client);
   }
@@ -412,7 +412,10 @@ export class ClusterRouter implements Router {
     else client.fill(client.reply.openHole(), answer!);
   }
 
-  #routeWatch(client: RoutedClient, spec: CommandSpec, slot: number): Route | undefined {
+  #routeWatch(client: RoutedClient, spec: CommandSpec): Route | undefined {
+    const slot = slotOfKeys(spec, client.request);
+    // The handler refuses these.
+    if (client.transaction !== undefined || slot === NO_SLOT) return undefined;
     const watched = watchedSlotOf(client);
     if (slot === SEVERAL_SLOTS || (watched !== NO_SLOT && watched !== slot))
       return refuse(() => CROSS_SLOT);

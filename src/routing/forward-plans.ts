@@ -1,11 +1,11 @@
 /** Builds the plans that forwarding.ts sends: for a single command, a WATCH, and a transaction. */
 
 import { isPublishing } from "../execution/command-effects.ts";
-import type { CommandSpec } from "../execution/command-table.ts";
+import { type CommandSpec, FLAG_FAST } from "../execution/command-table.ts";
 import type { Transaction } from "../execution/transaction.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
-import type { ForwardPlan } from "./forwarding.ts";
+import { type ForwardPlan, LostOwners } from "./forwarding.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 import type { ScriptTexts } from "./script-texts.ts";
 
@@ -22,6 +22,10 @@ export function nilOf(protocol: 2 | 3): Buffer {
   return protocol === 3 ? NIL_3 : NIL_2;
 }
 
+function isScript(spec: CommandSpec): boolean {
+  return spec.hasKeys && spec.aclCategories.includes("scripting");
+}
+
 export function commandPlan(
   client: RoutedClient,
   spec: CommandSpec,
@@ -33,6 +37,8 @@ export function commandPlan(
     kind: "command",
     watch: undefined,
     isWrite: spec.mayWrite,
+    hasScript: isScript(spec),
+    lostOwners: spec.mayWrite || spec.has(FLAG_FAST) ? undefined : new LostOwners(),
     bytes: encodeRequest(client.request),
     requests: 1,
     whenRefused: undefined,
@@ -78,6 +84,8 @@ export function transactionPlan(
     kind: "transaction",
     watch: undefined,
     isWrite: specs.some((spec) => spec.mayWrite || isPublishing(spec)),
+    hasScript: specs.some(isScript),
+    lostOwners: specs.every((spec) => spec.has(FLAG_FAST)) ? undefined : new LostOwners(),
     bytes: [MULTI, ...requests.flatMap((request, at) => texts.encode(specs[at]!, request)), EXEC],
     requests: specs.length + 2,
     whenRefused: undefined,

@@ -11,6 +11,9 @@
  *
  * Invariant: a write is sent again, or answered with an error on which clients retry, only if it is certain that no node has
  * appended it. Reads may be repeated. But no unit is sent again if a later write of its lane may have run.
+ *
+ * A read may be the reason why its owner has ended. So a read that is not of constant cost is given up once two writers have
+ * been lost under it. One loss is an ordinary failover.
  */
 
 import { assert } from "../base/assert.ts";
@@ -19,7 +22,7 @@ import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
-import type { Forwarder, ForwardOutcome, ForwardUnit } from "./forward-unit.ts";
+import { askNode, type Forwarder, type ForwardOutcome, type ForwardUnit } from "./forward-unit.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Attempts for a refused unit. The wait for another owner doubles each time; all waits together take 3 s. */
@@ -31,7 +34,12 @@ const UNWATCH = encodeWords("UNWATCH");
 const UNKNOWN_REPLY = Buffer.from(
   "-UNKNOWN the command was sent to the slot's owner and its outcome is not known\r\n",
 );
-const UNKNOWN_CODE = Buffer.from("-UNKNOWN ");
+const TWO_LOSSES_REPLY = Buffer.from(
+  "-UNKNOWN two writers were lost while they had this read, so it is not repeated: look at their logs before you send it again\r\n",
+);
+/** The errors of a command that may have written. The second is for a reply that is too large (peer-forwarding.ts). */
+const AFTER_WRITING = /^-(UNKNOWN |ERR the command has run)/;
+const ERROR_HEAD_BYTES = 32;
 const MINUS = 0x2d;
 export const SLOT_NOT_SERVED = "CLUSTERDOWN Hash slot not served";
 
@@ -45,10 +53,23 @@ export function isSameOwner(a: TopologySet | undefined, b: TopologySet | undefin
 }
 
 /** Returns true if a write with this outcome may be in the owner's log. */
-function mayHaveRun(outcome: ForwardOutcome): boolean {
+function mayHaveRun({ hasScript }: ForwardPlan, outcome: ForwardOutcome): boolean {
   if (outcome.kind !== "reply") return outcome.kind === "unknown";
   const { bytes } = outcome;
-  return bytes[0] !== MINUS || bytes.subarray(0, UNKNOWN_CODE.length).equals(UNKNOWN_CODE);
+  // A script may write, and then answer any error.
+  if (bytes[0] !== MINUS || hasScript === true) return true;
+  return AFTER_WRITING.test(bytes.toString("latin1", 0, ERROR_HEAD_BYTES));
+}
+
+/** The owners that were lost while they had one read. */
+export class LostOwners {
+  #first: TopologySet | undefined = undefined;
+
+  /** Notes that `set` has not answered. Returns true if another owner has not answered before. */
+  add(set: TopologySet): boolean {
+    this.#first ??= set;
+    return !isSameOwner(this.#first, set);
+  }
 }
 
 /** A unit that has not been addressed to a node. */
@@ -60,8 +81,13 @@ export interface ForwardPlan {
   /** The wait of which the unit is an attempt (remote-waits.ts). */
   readonly ticket?: number;
   readonly isWrite: boolean;
+  readonly hasScript?: boolean;
+  /** Undefined for a write, and for a read of constant cost. */
+  readonly lostOwners?: LostOwners | undefined;
   readonly bytes: readonly Buffer[];
   readonly requests: number;
+  /** Makes the plan that takes this one's place when the unit is sent again, perhaps to another node. */
+  readonly again?: () => ForwardPlan;
   /** Makes the reply to a refused unit; undefined if the unit is to be sent again. */
   readonly whenRefused: (() => Buffer) | undefined;
   finish(reply: Buffer): void;
@@ -80,6 +106,7 @@ export class Lane {
   /** Place of the last write that may have run; 0 if there is none. */
   lastWrite = 0;
   attempts = 0;
+  hasScript = false;
   /** The set that owned the slot when the lane was sent. */
   owner: TopologySet | undefined = undefined;
   readonly refused: Unit[] = [];
@@ -102,11 +129,12 @@ export class Lane {
 
 class Unit implements ForwardUnit {
   readonly client: number;
-  readonly plan: ForwardPlan;
+  plan: ForwardPlan;
   readonly protocol: 2 | 3;
   /** Place in the lane, from 1 on. */
   readonly place: number;
-  epoch = 0;
+  /** The set that the unit was last sent to. */
+  set: TopologySet | undefined = undefined;
   isSettled = true;
   readonly #onSettled: (outcome: ForwardOutcome) => void;
 
@@ -122,6 +150,10 @@ class Unit implements ForwardUnit {
     this.plan = plan;
     this.place = place;
     this.#onSettled = (outcome) => onSettled(this, outcome);
+  }
+
+  get epoch(): number {
+    return this.set?.epoch ?? 0;
   }
 
   get slot(): number {
@@ -237,6 +269,7 @@ export class Forwarding {
     }
     const bytes = plan.bytes.reduce((sum, piece) => sum + piece.length, 0);
     lane.bytes += bytes;
+    lane.hasScript ||= plan.hasScript === true;
     client.routing!.forwardedBytes += bytes;
     const of = lane;
     const unit = new Unit(client, plan, ++lane.count, (settled, outcome) => {
@@ -262,6 +295,18 @@ export class Forwarding {
     this.#address(node, new Unwatch(watch, onRefused));
   }
 
+  /** Tells the owners that run scripts of a client that its connection has ended. They end a long script, as this node would. */
+  leave(client: RoutedClient): void {
+    const { clock, forwarder } = this.#parts;
+    for (const { slot, owner, hasScript } of client.routing!.lanes.values()) {
+      const node = owner?.writer;
+      if (!hasScript || node === undefined) continue;
+      const notice = { slot, kind: "unwait", client: client.id, words: ["UNWAIT"] } as const;
+      // After the units of this turn.
+      clock.immediate(() => askNode(forwarder, node, { ...notice, settle: () => undefined }));
+    }
+  }
+
   /** Gives up all replies that are still to come. */
   stop(): void {
     this.#isStopped = true;
@@ -280,7 +325,7 @@ export class Forwarding {
   #put(lane: Lane, unit: Unit, set: TopologySet | undefined): void {
     lane.open++;
     unit.isSettled = false;
-    unit.epoch = set?.epoch ?? 0;
+    unit.set = set;
     this.#planSend();
     const node = set?.writer;
     // Settled at the end of the turn, since more units of the lane may follow in this turn.
@@ -316,11 +361,14 @@ export class Forwarding {
   #onSettled(client: RoutedClient, lane: Lane, unit: Unit, outcome: ForwardOutcome): void {
     const { plan } = unit;
     lane.open--;
-    if (plan.isWrite && mayHaveRun(outcome)) lane.lastWrite = Math.max(lane.lastWrite, unit.place);
+    if (plan.isWrite && mayHaveRun(plan, outcome))
+      lane.lastWrite = Math.max(lane.lastWrite, unit.place);
     if (outcome.kind === "reply") {
       plan.finish(outcome.bytes);
     } else if (outcome.kind === "unknown" && plan.isWrite) {
       plan.finish(UNKNOWN_REPLY);
+    } else if (outcome.kind === "unknown" && plan.lostOwners?.add(unit.set!) === true) {
+      plan.finish(TWO_LOSSES_REPLY);
     } else if (plan.whenRefused !== undefined) {
       plan.finish(plan.whenRefused());
     } else {
@@ -367,6 +415,7 @@ export class Forwarding {
       const set = topology.value.ownerOf(lane.slot);
       this.#enlist(lane);
       for (const unit of lane.refused.splice(0)) {
+        unit.plan = unit.plan.again?.() ?? unit.plan;
         noteQuorum(client, unit.plan, set);
         this.#put(lane, unit, set);
       }

@@ -19,7 +19,7 @@ import { encodeReplacing } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import { commandPlan, nilOf } from "./forward-plans.ts";
 import { askNode, type Forwarder, type ForwardOutcome, type RoutedNode } from "./forward-unit.ts";
-import { type Forwarding, isSameOwner, noWriter } from "./forwarding.ts";
+import { type Forwarding, isSameOwner, LostOwners, noWriter } from "./forwarding.ts";
 import { decodeReady, decodeWaits, FIRST_TICKET, type WaitsReply } from "./wait-messages.ts";
 
 /** Pause after a refused attempt, unless the slot gets a new owner first. */
@@ -52,6 +52,8 @@ class RemoteWait {
   deadline: Timer | undefined = undefined;
   retry: Timer | undefined = undefined;
   refusals = 0;
+  /** Since the last attempt that an owner has answered. */
+  lostOwners = new LostOwners();
   /** The set that the last attempt went to. */
   set: TopologySet | undefined = undefined;
   /** The list of waits that has the stand-in. */
@@ -88,6 +90,7 @@ export class RemoteWaits {
   /** The polls in flight, by link. */
   readonly #polls = new Map<string, Poll>();
   #nextTicket = FIRST_TICKET;
+  #isStopped = false;
 
   constructor(parts: RemoteWaitParts) {
     this.#parts = parts;
@@ -107,17 +110,15 @@ export class RemoteWaits {
     this.#waits.set(wait.ticket, wait);
     if (terms !== undefined) this.#setTerms(wait, terms);
     client.unblock = (outcome) => this.#unblock(wait, outcome);
-    this.#attempt(wait);
-    if (client.hasEnded) wait.ending = "timeout";
+    this.#send(wait);
+    if (client.hasEnded && !this.#isStopped) wait.ending = "timeout";
     return wait.answered.promise;
   }
 
-  /** Disconnects the waiting clients, since this node stops. A client whose attempt is in flight gets its reply first. */
+  /** Disconnects the waiting clients, since this node stops. An attempt in flight is answered first if it finds elements. */
   stop(): void {
-    for (const wait of [...this.#waits.values()]) {
-      if (wait.isInFlight) wait.ending = "timeout";
-      else wait.client.kill();
-    }
+    this.#isStopped = true;
+    for (const wait of [...this.#waits.values()]) if (!wait.isInFlight) wait.client.kill();
   }
 
   #setTerms(wait: RemoteWait, terms: WaitTerms): void {
@@ -130,7 +131,10 @@ export class RemoteWaits {
 
   #attempt(wait: RemoteWait): void {
     wait.isDue = wait.isInFlight;
-    if (wait.isInFlight) return;
+    if (!wait.isInFlight && !this.#isStopped) this.#send(wait);
+  }
+
+  #send(wait: RemoteWait): void {
     const { client, slot, ticket, terms } = wait;
     const { node, forwarding, clock } = this.#parts;
     wait.retry?.cancel();
@@ -141,6 +145,7 @@ export class RemoteWaits {
     const plan = {
       ...commandPlan(client, client.lastCommand!, slot, finish),
       ticket,
+      lostOwners: wait.lostOwners,
       whenRefused: () => Buffer.from(`-${noWriter(slot)}\r\n`),
     };
     if (terms !== undefined && terms.resolved.length > 0)
@@ -160,6 +165,7 @@ export class RemoteWaits {
       return;
     }
     if (wait.ending !== undefined) this.#unblock(wait, wait.ending);
+    else if (this.#isStopped) wait.client.kill();
     else if (wait.isDue) this.#attempt(wait);
   }
 
@@ -170,6 +176,7 @@ export class RemoteWaits {
   }
 
   #onWaits(wait: RemoteWait, { link, timeoutMs, resolved }: WaitsReply): void {
+    wait.lostOwners = new LostOwners();
     if (wait.terms === undefined)
       this.#setTerms(wait, { deadlineMs: deadlineAfter(this.#parts.clock, timeoutMs), resolved });
     const known = this.#polls.get(link);

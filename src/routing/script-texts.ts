@@ -1,6 +1,8 @@
 /**
- * Gives the owner of a script's keys the text that a client has loaded at this node. A forwarded EVALSHA becomes EVAL until the
- * writer of that set and epoch has answered one.
+ * Gives the owner of a script's keys the text that this node has. A forwarded EVALSHA brings the text along until the writer of
+ * that set and epoch has answered one, and whenever it is sent again.
+ *
+ * A script of SCRIPT LOAD is loaded at the owner, too, so that other scripts do not push it out. Any other one is sent as EVAL.
  */
 import type { TopologySet } from "../cluster/topology.ts";
 import type { CommandSpec } from "../execution/command-table.ts";
@@ -9,15 +11,26 @@ import { encodeRequest } from "../resp/request-encoder.ts";
 import type { ForwardPlan } from "./forwarding.ts";
 
 interface KnownScript {
+  readonly name: string;
   readonly source: Buffer;
 }
 
 /** The scripts of this node, by SHA-1. */
 export interface KnownScripts {
   find(bytes: Buffer, start: number, end: number): KnownScript | undefined;
+  isLoaded(script: KnownScript): boolean;
 }
 
 const MINUS = 0x2d;
+const CRLF = Buffer.from("\r\n");
+
+function encodeLoad({ source }: KnownScript): Buffer[] {
+  return [Buffer.from(`*3\r\n$6\r\nSCRIPT\r\n$4\r\nLOAD\r\n$${source.length}\r\n`), source, CRLF];
+}
+
+function withLoad(plan: ForwardPlan, script: KnownScript): ForwardPlan {
+  return { ...plan, bytes: [...encodeLoad(script), ...plan.bytes], requests: plan.requests + 1 };
+}
 
 function encodeWithText(spec: CommandSpec, request: Request, { source }: KnownScript): Buffer[] {
   const name = spec.name.replace("sha", "");
@@ -34,8 +47,9 @@ function encodeWithText(spec: CommandSpec, request: Request, { source }: KnownSc
 
 export class ScriptTexts {
   readonly #scripts: KnownScripts;
-  /** For each script and set, the epoch whose writer has it. */
-  readonly #epochs = new WeakMap<KnownScript, Map<string, number>>();
+  /** For each script and set, the epoch whose writer has it: as loaded, and as evaluated. */
+  readonly #loaded = new WeakMap<KnownScript, Map<string, number>>();
+  readonly #evaluated = new WeakMap<KnownScript, Map<string, number>>();
 
   constructor(scripts: KnownScripts) {
     this.#scripts = scripts;
@@ -56,12 +70,17 @@ export class ScriptTexts {
   ): ForwardPlan {
     const script = this.#scriptOf(spec, request);
     if (script === undefined) return plan;
-    if (set?.writer === undefined) return { ...plan, bytes: encodeWithText(spec, request, script) };
-    const epochs = this.#epochs.get(script) ?? new Map<string, number>();
-    this.#epochs.set(script, epochs);
+    const isLoaded = this.#scripts.isLoaded(script);
+    const withText = (): ForwardPlan =>
+      isLoaded ? withLoad(plan, script) : { ...plan, bytes: encodeWithText(spec, request, script) };
+    if (set?.writer === undefined) return withText();
+    const known = isLoaded ? this.#loaded : this.#evaluated;
+    const epochs = known.get(script) ?? new Map<string, number>();
+    known.set(script, epochs);
     return {
-      ...plan,
-      bytes: epochs.get(set.id) === set.epoch ? plan.bytes : encodeWithText(spec, request, script),
+      ...(epochs.get(set.id) === set.epoch ? plan : withText()),
+      // The request is gone by then, so the text cannot take the place of its SHA-1.
+      again: () => withLoad(plan, script),
       finish(reply) {
         if (reply[0] === MINUS) epochs.delete(set.id);
         else epochs.set(set.id, set.epoch);

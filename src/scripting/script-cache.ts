@@ -75,6 +75,11 @@ export class ScriptCache {
     if (this.#evaluated.delete(name)) this.#loaded.set(name, entry!);
   }
 
+  /** Whether the script is kept as SCRIPT LOAD does. */
+  isLoaded({ name }: Pick<Script, "name">): boolean {
+    return this.#loaded.has(name);
+  }
+
   clear(): void {
     this.#loaded.clear();
     this.#evaluated.clear();

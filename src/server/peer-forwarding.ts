@@ -12,7 +12,7 @@
  * - When a link ends, its PeerLink ends, and with it the watches and sessions of that node's clients.
  */
 
-import type { Clock } from "../base/clock.ts";
+import type { Clock, Timer } from "../base/clock.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import {
   ENTRY_BYTES,
@@ -41,6 +41,11 @@ import type { PeerLink } from "./peer-link.ts";
 
 /** Longer than a slot's owner takes to answer when it has lost its quorum. */
 const TIMEOUT_MS = 30_000;
+/**
+ * Forwarded units are checked this often within the timeout. One that still waits here two checks before its end is dropped, so
+ * that it does not run after its sender has given it up.
+ */
+const CHECKS = 30;
 const PENDING_MAX = 64 * 1024;
 /** A node that stops still answers other nodes' commands for this long. */
 const DRAIN_MS_MAX = 2000;
@@ -65,6 +70,8 @@ export class PeerForwarding implements Forwarder {
   #openLink: (() => PeerLink) | undefined = undefined;
   #isAbandoned = false;
   readonly #clock: Clock;
+  readonly #timeoutMs: number;
+  #checks: Timer | undefined = undefined;
   /** Number of units that are being executed here. */
   #executing = 0;
   #isDraining = false;
@@ -74,6 +81,7 @@ export class PeerForwarding implements Forwarder {
   constructor(options: PeerForwardingOptions) {
     const { transport, clock, timeoutMs = TIMEOUT_MS } = options;
     this.#clock = clock;
+    this.#timeoutMs = timeoutMs;
     this.#unitBytesMax = options.unitBytesMax ?? FORWARD_BYTES_MAX;
     this.#messageBytesMax = options.messageBytesMax ?? FORWARD_MESSAGE_BYTES_MAX;
     this.#forwarder = new TransportForwarder<ForwardUnit>({
@@ -99,6 +107,10 @@ export class PeerForwarding implements Forwarder {
   /** Begins to execute the commands that other nodes forward. Until then they are refused. */
   serve(openLink: () => PeerLink): void {
     this.#openLink = openLink;
+    const intervalMs = this.#timeoutMs / CHECKS;
+    this.#checks ??= this.#clock.every(intervalMs, () => {
+      for (const link of this.#links.values()) link.expire(this.#timeoutMs - 2 * intervalMs);
+    });
   }
 
   /** Refuses new units. Resolves when those under way have been answered, or after DRAIN_MS_MAX. */
@@ -114,6 +126,8 @@ export class PeerForwarding implements Forwarder {
   /** Ends all links' sessions: nothing is executed for other nodes any more. */
   stop(): void {
     this.#openLink = undefined;
+    this.#checks?.cancel();
+    this.#checks = undefined;
     for (const link of this.#links.values()) link.close();
     this.#links.clear();
   }

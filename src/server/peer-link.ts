@@ -9,6 +9,9 @@
  *
  * The link's owner closes it when the connection to the node ends. Units that are not settled then have an unknown outcome,
  * and all watches end.
+ *
+ * A session also ends when its client no longer waits for it: shortly before the other node gives up its oldest unit, so that
+ * this does not run after the client's later commands; and when it runs a long script for a client that has gone.
  */
 import type { StreamSocket } from "../base/stream-socket.ts";
 import { forgetSettings } from "../commands/connection/connection.ts";
@@ -34,6 +37,7 @@ interface PendingUnit {
   /** Number of replies that are still to come. */
   replies: number;
   isRefused: boolean;
+  readonly arrivedMs: number;
 }
 
 /** Takes the place of the socket for a session. */
@@ -81,6 +85,8 @@ class PeerSession {
   #hasTransacted = false;
   isWatching = false;
   isEnded = false;
+  /** The other node has reported that the client's connection has ended. */
+  isClientGone = false;
   /** Its key in PeerLink's map of busy sessions. */
   key = "";
 
@@ -104,7 +110,12 @@ class PeerSession {
     return this.#pending.length === 0 && this.#input.length === 0;
   }
 
-  add(unit: ForwardUnit): void {
+  /** When the oldest unit that is not settled arrived; infinite without one. */
+  get waitsSinceMs(): number {
+    return this.#pending[0]?.arrivedMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  add(unit: ForwardUnit, arrivedMs: number): void {
     // The sender has no other message with units of this client and slot under way. So all refused ones are settled.
     const { refusedSlots } = this.session.routing!;
     const isRefused = refusedSlots.has(unit.slot);
@@ -112,12 +123,13 @@ class PeerSession {
       refusedSlots.delete(unit.slot);
     if (this.isIdle) this.session.reply.protocol = unit.protocol;
     this.#hasTransacted ||= unit.kind === "transaction";
-    this.#pending.push({ unit, replies: unit.requests, isRefused: false });
+    this.#pending.push({ unit, replies: unit.requests, isRefused: false, arrivedMs });
     this.#input.push(...unit.bytes);
   }
 
   /** Prepares the session for another client: resets the settings that a transaction's commands may have changed. */
   renew(): void {
+    this.isClientGone = false;
     if (!this.#hasTransacted) return;
     this.#hasTransacted = false;
     forgetSettings(this.session.context.server, this.session);
@@ -197,14 +209,24 @@ export class PeerLink {
   /** Executes the units of one message. Each is settled when its reply may leave. */
   execute(units: readonly ForwardUnit[]): void {
     const peers = new Set<PeerSession>();
+    const nowMs = this.#parts.server.clock.monotonicMs();
     for (const unit of units) {
       const peer = this.#isClosed ? undefined : this.#admit(unit);
       if (peer === undefined) continue;
       peer.session.routing!.peerWait = this.#waitOf(unit.client, peer.session);
-      peer.add(unit);
+      peer.add(unit, nowMs);
       peers.add(peer);
     }
     for (const peer of peers) peer.run();
+  }
+
+  /** Ends the sessions with a unit that arrived more than `waitMsMax` ago, and long scripts of clients that have gone. */
+  expire(waitMsMax: number): void {
+    const beforeMs = this.#parts.server.clock.monotonicMs() - waitMsMax;
+    for (const peer of [...this.#sessions]) {
+      if (peer.waitsSinceMs < beforeMs) peer.close();
+      else this.#endDesertedScript(peer);
+    }
   }
 
   /** Called when the link takes replies again. */
@@ -223,6 +245,20 @@ export class PeerLink {
     this.#idle.length = 0;
   }
 
+  #noteGone({ kind, client }: ForwardUnit): void {
+    if (kind !== "unwait" || isTicket(client)) return;
+    for (const protocol of [2, 3] as const) {
+      const peer = this.#busy.get(keyOf({ client, protocol }));
+      if (peer === undefined) continue;
+      peer.isClientGone = true;
+      this.#endDesertedScript(peer);
+    }
+  }
+
+  #endDesertedScript(peer: PeerSession): void {
+    if (peer.isClientGone && this.#parts.server.scripts.long?.client === peer.session) peer.close();
+  }
+
   #waitOf(ticket: number, session: Session): PeerWaitView | undefined {
     if (!isTicket(ticket)) return undefined;
     return {
@@ -235,6 +271,7 @@ export class PeerLink {
   /** Returns the session that executes a unit, or undefined if the unit has been settled without one. */
   #admit(unit: ForwardUnit): PeerSession | undefined {
     if (unit.kind === "poll" || unit.kind === "unwait") {
+      this.#noteGone(unit);
       this.#waits[unit.kind](unit);
       return undefined;
     }
@@ -337,6 +374,6 @@ export class PeerLink {
   }
 }
 
-function keyOf(unit: ForwardUnit): string {
+function keyOf(unit: Pick<ForwardUnit, "client" | "protocol">): string {
   return `${unit.client} ${unit.protocol}`;
 }

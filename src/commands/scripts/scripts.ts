@@ -111,9 +111,14 @@ const flush = ({ server, request, reply }: CommandContext): void => {
   reply.ok();
 };
 
-const kill = ({ server, reply }: CommandContext, isFunction: boolean): void => {
+const kill = ({ server, store, client, reply }: CommandContext, isFunction: boolean): void => {
   const { long } = server.scripts;
-  if (long?.invocation === undefined) reply.error("NOTBUSY No scripts in execution right now.");
+  const keys = server.cluster?.keys;
+  // A client that uses only this node cannot reach the node that runs its script.
+  if (long?.invocation === undefined && keys?.isShownWhole(client) === true)
+    reply.raw(store.prepare(() => keys.kill(client, isFunction ? "FUNCTION" : "SCRIPT"), "kill"));
+  else if (long?.invocation === undefined)
+    reply.error("NOTBUSY No scripts in execution right now.");
   else if (long.invocation.script.isFunction !== isFunction)
     reply.error(busyError(long.invocation));
   else {
