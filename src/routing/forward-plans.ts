@@ -3,6 +3,7 @@
 import { isPublishing } from "../execution/command-effects.ts";
 import { type CommandSpec, FLAG_FAST } from "../execution/command-table.ts";
 import type { Transaction } from "../execution/transaction.ts";
+import { elementsOf } from "../resp/reply-splitter.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import { type ForwardPlan, LostOwners } from "./forwarding.ts";
@@ -17,6 +18,7 @@ const OK_REPLY = Buffer.from("+OK\r\n");
 const NIL_2 = Buffer.from("*-1\r\n");
 const NIL_3 = Buffer.from("_\r\n");
 const MINUS = 0x2d;
+const ASTERISK = 0x2a;
 
 export function nilOf(protocol: 2 | 3): Buffer {
   return protocol === 3 ? NIL_3 : NIL_2;
@@ -73,12 +75,16 @@ export function watchPlan(
   };
 }
 
+/** Commands that act on a node or a connection are not sent, since they would act on the wrong one. Each gets an error. */
 export function transactionPlan(
-  { specs, requests }: Transaction,
+  transaction: Transaction,
   slot: number,
   finish: Finish,
   texts: ScriptTexts,
 ): ForwardPlan {
+  const queued = transaction.specs;
+  const specs = queued.filter((spec) => !spec.actsOnNode);
+  const requests = transaction.requests.filter((_, at) => !queued[at]!.actsOnNode);
   return {
     slot,
     kind: "transaction",
@@ -89,8 +95,24 @@ export function transactionPlan(
     bytes: [MULTI, ...requests.flatMap((request, at) => texts.encode(specs[at]!, request)), EXEC],
     requests: specs.length + 2,
     whenRefused: undefined,
-    finish,
+    finish: specs.length === queued.length ? finish : (reply) => finish(withErrors(queued, reply)),
   };
+}
+
+/** Adds the errors of the commands that were not sent to the reply of EXEC, unless that is nil or an error. */
+function withErrors(queued: readonly CommandSpec[], reply: Buffer): Buffer {
+  if (reply[0] !== ASTERISK || reply.equals(NIL_2)) return reply;
+  const replies = elementsOf(reply);
+  let next = 0;
+  const all = queued.map((spec) => (spec.actsOnNode ? notPossible(spec) : replies[next++]!));
+  return Buffer.concat([Buffer.from(`*${all.length}\r\n`), ...all]);
+}
+
+function notPossible({ name }: CommandSpec): Buffer {
+  const words = name.replace("|", " ").toUpperCase();
+  return Buffer.from(
+    `-ERR ${words} is not possible in a transaction on another node: send it outside of MULTI\r\n`,
+  );
 }
 
 /**

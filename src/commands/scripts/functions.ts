@@ -203,7 +203,8 @@ function restore(context: CommandContext): void {
 /** The argument is the JSON of another set's versions. */
 function takeFromOtherSet(context: CommandContext): void {
   const { client, request, reply } = context;
-  if (client.routing?.isPeer !== true)
+  // A transaction is a client's, whichever node has sent it.
+  if (client.routing?.isPeer !== true || client.transaction !== undefined)
     throw new CommandError(
       "ERR only nodes send this command: use FUNCTION LOAD or FUNCTION RESTORE",
     );
