@@ -10,7 +10,6 @@ import type {
   FunctionPeers,
   LibraryVersion,
 } from "../execution/scripts/function-libraries.ts";
-import { refusalOf } from "../store/interrupt.ts";
 import type { Store } from "../store/store.ts";
 import { askNode, type RoutedNode } from "./forward-unit.ts";
 
@@ -48,7 +47,7 @@ export class FunctionSpread implements FunctionPeers {
       .runUnit(() => {
         versions = this.#libraries.read(store);
       })
-      .catch(refusalOf);
+      .catch((error) => store.boundary.refusalOf(error, { work: "functions" }));
     if (versions.length === 0) return;
     const sending = sets.map(async (set) => {
       const sent = this.#sent.get(set.id);

@@ -1,6 +1,6 @@
 /** The reasons why a unit cannot go on, and the results that it gets when it runs again. */
 import type { ByteBudget } from "../base/byte-budget.ts";
-import { CorruptionError } from "../base/errors.ts";
+import type { CorruptionError } from "../base/errors.ts";
 
 /**
  * Why a unit (a command, or a whole EXEC) cannot go on now. Thrown by the store in the middle of a handler: the
@@ -227,13 +227,6 @@ export class Refusal extends Error {
 /** The reply to a command that needs damaged data. Other commands go on. */
 export const damageRefusal = (error: CorruptionError): Refusal =>
   new Refusal(`ERR data on the disk is damaged: ${error.message}. Restore it from a copy`);
-
-/** Returns the refusal that slow work ended with, for the next run of its unit to throw. Rethrows any other error. */
-export const refusalOf = (error: unknown): Refusal => {
-  if (error instanceof Refusal) return error;
-  if (error instanceof CorruptionError) return damageRefusal(error);
-  throw error;
-};
 
 export const OUT_OF_MEMORY = new Refusal(
   "OOM the values of this command need more memory than maxmemory leaves for them",

@@ -94,7 +94,19 @@ export function mergeLibraries(
   );
 }
 
-/** A change within a transaction may yet be taken back, so the other replica sets get it afterwards. */
+/** Runs `action`, and turns its CommandError into a Refusal. */
+function refusing(action: () => void): void {
+  try {
+    action();
+  } catch (error) {
+    throw error instanceof CommandError ? new Refusal(error.reply) : error;
+  }
+}
+
+/**
+ * Once the change has left for other replica sets, they bring it back even if this node refuses it: the client then gets
+ * UNKNOWN. A change within a transaction may yet be taken back, so the other sets get it afterwards.
+ */
 export function changeLibraries(
   context: CommandContext,
   make: (change: LibraryChange) => void,
@@ -106,19 +118,16 @@ export function changeLibraries(
     make(change);
     return change.versions;
   };
+  if (!client.work.isInDoubt && (!hasOtherSets(context) || client.transaction !== undefined)) {
+    mergeLibraries(context, decide());
+    return;
+  }
   const spread = async () => {
-    try {
-      encodeVersions(store, decide());
-    } catch (error) {
-      throw error instanceof CommandError ? new Refusal(error.reply) : error;
-    }
+    refusing(() => encodeVersions(store, decide()));
+    client.work.isInDoubt = true;
     await functions.peers!.send(change.versions);
     return change.versions;
   };
-  mergeLibraries(
-    context,
-    hasOtherSets(context) && client.transaction === undefined
-      ? store.prepare(spread, "functions")
-      : decide(),
-  );
+  const versions = store.prepare(spread, "functions");
+  refusing(() => mergeLibraries(context, versions));
 }
