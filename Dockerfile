@@ -25,5 +25,6 @@ VOLUME /data
 EXPOSE 6379 16379 8080
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
-  CMD ["bun", "-e", "process.env.NO_PROXY = process.env.no_proxy = '*'; process.exit((await fetch(`http://127.0.0.1:${process.env.DKV_HTTP_PORT}/readyz`)).ok ? 0 : 1)"]
-ENTRYPOINT ["bun", "src/main.ts"]
+  CMD ["bun", "--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null", "-e", "process.env.NO_PROXY = process.env.no_proxy = '*'; process.exit((await fetch(`http://127.0.0.1:${process.env.DKV_HTTP_PORT}/readyz`)).ok ? 0 : 1)"]
+# The options keep Bun from loading .env, bunfig.toml and tsconfig.json of the working directory.
+ENTRYPOINT ["bun", "--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null", "src/main.ts"]

@@ -114,7 +114,7 @@ function startZookeeper({ path, zookeeperPort: port }: ClusterDirectory): LocalP
 function startNode(directory: ClusterDirectory, port: number): LocalProcess {
   return new LocalProcess({
     name: `node ${port}`,
-    command: [process.execPath, MAIN, directory.configFile(port)],
+    command: [process.execPath, ...process.execArgv, MAIN, directory.configFile(port)],
     outputFile: directory.logFile(port),
     onLine: (line) => tell(port, line),
   });

@@ -119,7 +119,7 @@ describe("Dockerfile", () => {
   });
 
   test("makes Bun process 1, of a user without rights", () => {
-    expect(dockerfile).toMatch(/^ENTRYPOINT \["bun", "src\/main\.ts"\]$/m);
+    expect(dockerfile).toMatch(/^ENTRYPOINT \["bun", ("--[^"]+", )*"src\/main\.ts"\]$/m);
     expect(dockerfile).toMatch(/^USER 999:999$/m);
   });
 

@@ -46,7 +46,7 @@ async function checkContainer(project: Project): Promise<void> {
   expectThat(lines[0] === "999", "nodes run as uid 999");
   expectThat(lines[1] === "700 999" && lines[2] === "600 999", "nobody else may read their data");
   expectThat(lines[3]!.includes("Read-only file system"), "their root is read-only");
-  expectThat(lines[4]!.trim() === "bun src/main.ts", "process 1 is bun src/main.ts");
+  expectThat(/^bun (--\S+ )*src\/main\.ts$/.test(lines[4]!.trim()), "process 1 is bun src/main.ts");
 }
 
 async function useRedisCli(): Promise<void> {
