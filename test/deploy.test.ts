@@ -19,6 +19,7 @@ interface Container {
   readonly command?: readonly string[];
   readonly env: readonly { readonly name: string; readonly value?: string }[];
   readonly ports: readonly { readonly name: string; readonly containerPort: number }[];
+  readonly lifecycle: { readonly preStop: { readonly sleep: { readonly seconds: number } } };
   readonly resources: { readonly limits: { readonly memory: string } };
   readonly livenessProbe: { readonly httpGet?: { readonly path: string; readonly port: string } };
   readonly readinessProbe: { readonly httpGet?: { readonly path: string; readonly port: string } };
@@ -40,6 +41,7 @@ interface Manifest {
       readonly metadata: { readonly labels: Readonly<Record<string, string>> };
       readonly spec: {
         readonly enableServiceLinks: boolean;
+        readonly terminationGracePeriodSeconds: number;
         readonly containers: readonly Container[];
         readonly volumes?: readonly { readonly name: string }[];
       };
@@ -111,6 +113,12 @@ describe("the manifests", () => {
     expect(nodes.template.spec.enableServiceLinks).toBe(false);
   });
 
+  test("let a node leave its Service before it gets SIGTERM, and then give it 30 s to hand over", () => {
+    const { seconds } = container.lifecycle.preStop.sleep;
+    expect(seconds).toBeGreaterThan(0);
+    expect(nodes.template.spec.terminationGracePeriodSeconds - seconds).toBe(30);
+  });
+
   test("name the same ZooKeeper servers to the nodes and to each other, of the release that docker-compose.yml has", () => {
     const { replicas, template } = find("StatefulSet", "zookeeper");
     const names = Array.from({ length: replicas }, (_, at) => `zookeeper-${at}.zookeeper`);
@@ -134,7 +142,14 @@ function inDirectory(all: Readonly<Record<string, string>>, directory: string) {
 
 describe("the unit", () => {
   const unit = read("deploy/systemd/dkv.service");
-  const [program, main, file, ...flags] = /^ExecStart=(.+)$/m.exec(unit)![1]!.split(" ");
+  const [program, ...words] = /^ExecStart=(.+)$/m.exec(unit)![1]!.split(" ");
+  const [main, file, ...flags] = words.slice(words.findIndex((word) => !word.startsWith("--")));
+
+  test("starts dkv again however often it fails", () => {
+    const [general, service] = unit.split("[Service]");
+    expect(general).toMatch(/^StartLimitIntervalSec=0$/m);
+    expect(service).toMatch(/^Restart=always$/m);
+  });
 
   test("starts dkv with directives that it has, and waits for its word", () => {
     expect([program, main, file]).toEqual([

@@ -1,4 +1,4 @@
-# A cluster of dkv: one replica set of three nodes. docs/kubernetes.md tells how to start and upgrade it.
+# A cluster of dkv: one replica set of three nodes, for Kubernetes 1.34 or newer. docs/kubernetes.md tells how to start and upgrade it.
 
 # Gives each pod a name of its own: dkv-0.dkv-nodes.
 apiVersion: v1
@@ -45,7 +45,8 @@ spec:
   replicas: 3
   # No node is ready before all of the set are there: one after the other, the first would wait for ever.
   podManagementPolicy: Parallel
-  # An upgrade replaces one pod at a time, each when the last has been ready for so long: it catches up meanwhile.
+  # An upgrade replaces one pod at a time, each when the last has been ready for so long.
+  # Before 1.34, Kubernetes ignores this together with Parallel.
   minReadySeconds: 15
   selector: { matchLabels: { app: dkv } }
   template:
@@ -55,8 +56,8 @@ spec:
       # Or a Service's variables, such as DKV_PORT, would be taken for settings.
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # A writer hands over, which takes some seconds at most.
-      terminationGracePeriodSeconds: 30
+      # The time of preStop counts. Then a writer hands over, which takes some seconds at most.
+      terminationGracePeriodSeconds: 35
       securityContext:
         runAsNonRoot: true
         runAsUser: 999
@@ -107,6 +108,9 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 3
             failureThreshold: 2
+          lifecycle:
+            # The Service sends new clients here for a moment after the pod is told to stop.
+            preStop: { sleep: { seconds: 5 } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

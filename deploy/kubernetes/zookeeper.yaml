@@ -80,7 +80,7 @@ spec:
               command:
                 - bash
                 - -c
-                - exec 3<>/dev/tcp/127.0.0.1/2181 && echo srvr >&3 && grep -q ^Mode: <&3
+                - "exec 3<>/dev/tcp/127.0.0.1/2181 && echo srvr >&3 && grep -q ^Mode: <&3"
             periodSeconds: 5
             timeoutSeconds: 5
           livenessProbe:
