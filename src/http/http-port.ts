@@ -18,6 +18,7 @@ import { listenOnAll, type TcpPlace } from "../server/network.ts";
 import type { Server } from "../server/server.ts";
 import { FOREIGN_HOST, isForeign, refuseAccess } from "./access.ts";
 import { clusterView } from "./cluster-view.ts";
+import { KEY_ROUTES, whyAmbiguous } from "./key-paths.ts";
 import { decodeKey, serveKv } from "./kv-interface.ts";
 import { LOADING_TEXT, Metrics } from "./metrics.ts";
 import { whyNotReady } from "./readiness.ts";
@@ -99,6 +100,10 @@ export class HttpPort {
   }
 
   #listenOn(place: TcpPlace): Bun.Server<undefined> {
+    const answer = (request: Request, listener: Bun.Server<undefined>) => {
+      const remote = listener.requestIP(request);
+      return this.#answer(request, { address: remote?.address ?? "", port: remote?.port ?? 0 });
+    };
     return Bun.serve({
       ...place,
       idleTimeout: IDLE_SECONDS,
@@ -106,10 +111,8 @@ export class HttpPort {
       development: false,
       // Otherwise a second server could listen on the same port, and get some of the requests.
       reusePort: false,
-      fetch: (request, listener) => {
-        const remote = listener.requestIP(request);
-        return this.#answer(request, { address: remote?.address ?? "", port: remote?.port ?? 0 });
-      },
+      routes: Object.fromEntries(KEY_ROUTES.map((route) => [route, answer])),
+      fetch: answer,
       error: (error) => this.#failed(error),
     });
   }
@@ -168,6 +171,8 @@ export class HttpPort {
     if (isForeign(config, request.headers)) return textResponse(403, FOREIGN_HOST);
     if (encodedKey.includes("?"))
       return textResponse(400, "ERR the URL has a query: write ? in a key as %3F");
+    const ambiguity = whyAmbiguous(request, encodedKey);
+    if (ambiguity !== undefined) return textResponse(400, ambiguity);
     const key = decodeKey(encodedKey);
     if (key === undefined)
       return textResponse(400, "ERR the percent-encoding of the key is not valid: write % as %25");
