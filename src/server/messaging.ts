@@ -19,10 +19,10 @@ export interface MessagingOptions extends BrokerOptions {
 type Messaging = Pick<ServerContext, "broker" | "keyEvents" | "tracking" | "keyObserver">;
 
 export function makeMessaging(options: MessagingOptions): Messaging {
-  const { config, clients, store } = options;
+  const { config, clients, clock, store } = options;
   const broker = new Broker(options);
   const keyEvents = new KeyEvents(broker);
-  const tracking = new Tracking({ broker, clients, config });
+  const tracking = new Tracking({ broker, clients, clock, config });
   const keyObserver = new KeyObserver({ broker, events: keyEvents, tracking, store });
   return { broker, keyEvents, tracking, keyObserver };
 }

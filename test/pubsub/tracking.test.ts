@@ -83,6 +83,41 @@ test("tracking-table-max-keys invalidates the oldest keys", async () => {
   );
 });
 
+test("a lower tracking-table-max-keys invalidates the surplus without a further read", async () => {
+  const tag = `{${lab.here}}`;
+  const keys = Array.from({ length: 5000 }, (_, index) => `${tag}${index}`);
+  const reader = await cache(lab.writer, ...keys.map((key) => `GET ${key}`));
+  await (await lab.connect(lab.writer)).ask("CONFIG SET tracking-table-max-keys 1");
+  expect(await reader.pushes(4999)).toEqual(keys.slice(0, -1).map((key) => `invalidate ${key}`));
+  expect(await reader.ask("INFO stats")).toContain("tracking_total_keys:1\r\n");
+});
+
+test.each([
+  ["FLUSHALL", false],
+  ["FLUSHDB", false],
+  ["SET KEY changed", false],
+  ["PING", true],
+])("after %s with tracking off, a key from before is still tracked: %p", async (line, isKept) => {
+  const reader = await cache(lab.writer, `GET ${lab.here}`, "CLIENT TRACKING off");
+  await reader.ask(line.replace("KEY", lab.here));
+  expect(lab.writer.server.context.keyObserver.isOn).toBe(isKept);
+  await reader.ask("CLIENT TRACKING on");
+  await (await lab.connect(lab.writer)).ask(`SET ${lab.here} v`);
+  expect(await reader.drain()).toEqual(isKept ? [`invalidate ${lab.here}`] : []);
+});
+
+test.each(["PING", "CLIENT TRACKING off"])(
+  "the table is freed and writes are not followed once the last reader has gone after %s",
+  async (line) => {
+    const { tracking, keyObserver } = lab.writer.server.context;
+    const reader = await cache(lab.writer, `GET ${lab.here}`, line);
+    expect(tracking.table.size).toBe(1);
+    reader.connection.close();
+    await until("the node stops tracking", () => !keyObserver.isOn);
+    expect(tracking.table.size).toBe(0);
+  },
+);
+
 test("REDIRECT sends invalidations to a subscriber in RESP2, and reports when it has gone", async () => {
   const target = await lab.connect(lab.writer);
   const id = await target.ask("CLIENT ID");

@@ -8,6 +8,7 @@
  * A forwarded read enters the tables of both nodes before it runs. Its reply has a place in the client's buffer by then, so an
  * invalidation never overtakes it. In every doubt more is invalidated, never less.
  */
+import type { Clock } from "../../base/clock.ts";
 import type { Config } from "../../config/config.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Client } from "../client.ts";
@@ -22,8 +23,9 @@ import { Tracker, type TrackerOptions } from "./tracker.ts";
 
 /** Share of maxmemory that the table of keys may take. */
 const TABLE_SHARE = 0.05;
-/** Most keys that one new key pushes out of the table, after a limit was lowered. */
+/** Most keys that one new key pushes out of the table, and that leave it in one turn after its limit was lowered. */
 const EVICTED_KEYS_MAX = 100;
+const EVICTED_KEYS_PER_TURN = 2000;
 /** The id of no reader. Clients have positive ids, and nodes negative ones. */
 const NO_READER = 0;
 
@@ -41,6 +43,7 @@ export interface TrackingPeers {
 export interface TrackingParts {
   readonly broker: Broker;
   readonly clients: ClientRegistry;
+  readonly clock: Clock;
   readonly config: Config;
 }
 
@@ -58,20 +61,27 @@ export class Tracking {
   readonly #parts: TrackingParts;
   readonly #clients = new Map<number, Client>();
   readonly #nodes = new Map<number, (keys: InvalidKeys) => void>();
+  /** Connected clients that have turned tracking off. The table may have their ids, which count again when they turn it on. */
+  readonly #formerIds = new Set<number>();
+  #isShrinking = false;
   #lastNodeId = NO_READER;
   /** By frame index. */
   readonly #broadcasts = new Map<number, Broadcast>();
 
   constructor(parts: TrackingParts) {
     this.#parts = parts;
+    parts.config.onChange("tracking-table-max-keys", () => {
+      if (!this.#isShrinking) this.#shrink();
+    });
   }
 
   get clientCount(): number {
     return this.#clients.size;
   }
 
+  /** Whether writes have to be followed. The table is empty otherwise. */
   get isOn(): boolean {
-    return this.#clients.size + this.#nodes.size > 0;
+    return this.#clients.size + this.#nodes.size + this.#formerIds.size > 0;
   }
 
   /** Turns tracking on, or changes its options and adds prefixes. */
@@ -84,16 +94,32 @@ export class Tracking {
       this.addPrefix(client.id, prefix);
     }
     this.#clients.set(client.id, client);
+    this.#formerIds.delete(client.id);
     this.onSwitch();
   }
 
+  /** Also called for every connection that has closed. */
   disable(client: Client): void {
+    if (client.isClosing && this.#formerIds.delete(client.id)) this.#afterReaderLeft();
     if (client.tracker === undefined) return;
     for (const prefix of client.tracker.prefixes) this.removePrefix(client.id, prefix);
     client.tracker = undefined;
     this.#clients.delete(client.id);
     // A transaction may be taken back, and the client then tracks as before.
     if (this.#clients.size === 0 && client.transaction === undefined) this.peers?.followNothing();
+    if (!client.isClosing && this.table.size > 0) this.#formerIds.add(client.id);
+    this.#afterReaderLeft();
+  }
+
+  #afterReaderLeft(): void {
+    if (!this.isOn) this.table = new TrackedKeys();
+    this.onSwitch();
+  }
+
+  /** Stops following writes for former readers once the table has none of their keys. */
+  #afterKeysLeft(): void {
+    if (this.table.size > 0 || this.#formerIds.size === 0) return;
+    this.#formerIds.clear();
     this.onSwitch();
   }
 
@@ -107,7 +133,7 @@ export class Tracking {
   removeNode(id: number): void {
     for (const prefix of [...this.#nodePrefixes.keys()]) this.removePrefix(id, prefix);
     this.#nodes.delete(id);
-    this.onSwitch();
+    this.#afterReaderLeft();
   }
 
   addPrefix(id: number, prefix: string): void {
@@ -126,15 +152,28 @@ export class Tracking {
 
   /** Notes that a reader may cache the key. If the table is full, its oldest keys are invalidated. */
   remember(id: number, key: string): void {
+    // A transaction may have turned tracking off after its read.
+    if (!this.isOn) return;
+    this.table.add(key, id);
+    this.#evict(EVICTED_KEYS_MAX);
+  }
+
+  /** Invalidates up to `countMax` of the oldest keys. Returns true once the table is within its limits. */
+  #evict(countMax: number): boolean {
     const { config } = this.#parts;
     const { table } = this;
     const keysMax = config.get("tracking-table-max-keys") || Number.POSITIVE_INFINITY;
-    table.add(key, id);
-    for (let count = 0; count < EVICTED_KEYS_MAX; count++) {
-      if (table.size <= keysMax && table.bytes <= config.memoryBytes * TABLE_SHARE) return;
+    for (let count = 0; count < countMax; count++) {
+      if (table.size <= keysMax && table.bytes <= config.memoryBytes * TABLE_SHARE) return true;
       const oldest = table.oldest();
       for (const reader of this.#takeReaders(oldest, NO_READER)) this.#tell(reader, [oldest]);
     }
+    return false;
+  }
+
+  #shrink(): void {
+    this.#isShrinking = !this.#evict(EVICTED_KEYS_PER_TURN);
+    if (this.#isShrinking) this.#parts.clock.immediate(() => this.#shrink());
   }
 
   /** Called after a command of a tracking client has run here. A script's own commands say what it has read. */
@@ -188,6 +227,7 @@ export class Tracking {
         this.#tellAfter(tag, this.#takeReaders(key, writerId), [key]);
         if (this.prefixes.size + this.#nodePrefixes.size > 0) this.#broadcast(tag, key, writerId);
       }
+      this.#afterKeysLeft();
     });
   }
 
@@ -212,6 +252,7 @@ export class Tracking {
 
   #takeAll(): number[] {
     this.table = new TrackedKeys();
+    this.#afterKeysLeft();
     return [...this.#clients.keys(), ...this.#nodes.keys()];
   }
 
