@@ -1,6 +1,7 @@
 /**
  * The series that are made from fields of INFO and CLUSTER INFO. Series with the prefix redis_ have the names of redis_exporter,
- * so its dashboards and alerts work. Those that Redis does not have start with dkv_.
+ * so its dashboards and alerts work, even where a name breaks Prometheus's rules. Those that Redis does not have
+ * start with dkv_.
  *
  *     field series [factor]
  */
@@ -164,6 +165,7 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
 `);
 
 export const DKV_COUNTERS: readonly FieldMetric[] = table(`
+  internal_errors                  dkv_internal_errors_total
   pubsub_dropped_messages          dkv_pubsub_dropped_messages_total
   flushes                          dkv_lsm_flushes_total
   flush_bytes_written              dkv_lsm_flush_written_bytes_total
