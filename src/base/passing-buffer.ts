@@ -1,0 +1,27 @@
+/**
+ * Buffers that are garbage soon, but have no owner that could free them: copies of long elements. The memory guard looks only
+ * between turns, and one command can make hundreds of megabytes of them.
+ */
+import { edenGC } from "bun:jsc";
+
+/** So many bytes within one turn are followed by a young collection, which takes one to five milliseconds. */
+const TURN_BYTES_MAX = 16 << 20;
+const COUNTED_BYTES_MIN = 4096;
+
+let turnBytes = 0;
+
+const endTurn = (): void => {
+  turnBytes = 0;
+};
+
+/** As Buffer.allocUnsafe(). */
+export function allocatePassing(bytes: number): Buffer {
+  if (bytes < COUNTED_BYTES_MIN) return Buffer.allocUnsafe(bytes);
+  if (turnBytes === 0) queueMicrotask(endTurn);
+  if (turnBytes > TURN_BYTES_MAX) {
+    edenGC();
+    turnBytes = 0;
+  }
+  turnBytes += bytes;
+  return Buffer.allocUnsafe(bytes);
+}
