@@ -62,3 +62,29 @@ export class SystemClock implements Clock {
     setImmediate(action);
   }
 }
+
+/**
+ * Microseconds since the epoch, each reading later than the one before unless the clock is set back. The wall clock has whole
+ * milliseconds; the monotonic one gives the place within them.
+ */
+export class MicrosecondClock {
+  readonly #clock: Clock;
+  /** The wall clock less the monotonic one, in microseconds. */
+  #offset = 0;
+  #lastMs = 0;
+  #last = 0;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+  }
+
+  read(): number {
+    const wallMs = Math.floor(this.#clock.wallMs());
+    const monotonic = Math.floor(this.#clock.monotonicMicros());
+    const micros = Math.max(wallMs * 1000, Math.min(monotonic + this.#offset, wallMs * 1000 + 999));
+    this.#offset = micros - monotonic;
+    this.#last = wallMs < this.#lastMs ? micros : Math.max(micros, this.#last + 1);
+    this.#lastMs = wallMs;
+    return this.#last;
+  }
+}

@@ -1,6 +1,7 @@
 /** SystemClock against the runtime's own time. */
 import { expect, test } from "bun:test";
-import { SystemClock } from "../../src/base/clock.ts";
+import { MicrosecondClock, SystemClock } from "../../src/base/clock.ts";
+import { SimulatedClock } from "../support/simulated-clock.ts";
 
 const clock = new SystemClock();
 
@@ -38,4 +39,16 @@ test("SystemClock.immediate runs behind the current turn", async () => {
   events.push("turn");
   await new Promise<void>((resolve) => clock.immediate(resolve));
   expect(events).toEqual(["turn", "immediate"]);
+});
+
+test("MicrosecondClock never repeats a time, and follows a clock that is set back", () => {
+  const simulated = new SimulatedClock(5000);
+  const micros = new MicrosecondClock(simulated);
+  expect([micros.read(), micros.read()]).toEqual([5_000_000, 5_000_001]);
+  simulated.advance(0.25);
+  expect(micros.read()).toBe(5_000_250);
+  simulated.advance(2);
+  expect(micros.read()).toBe(5_002_250);
+  simulated.wallMs = () => 1000;
+  expect([micros.read(), micros.read()]).toEqual([1_000_999, 1_001_000]);
 });

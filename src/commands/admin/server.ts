@@ -5,17 +5,22 @@
  * dkv has no snapshots and no file to rewrite: every write is in the log, and compaction runs all the time. SAVE and BGSAVE
  * sync all writes so far, BGREWRITEAOF does nothing. Their replies are those of Redis, because tools wait for these words.
  */
+import { type Clock, MicrosecondClock } from "../../base/clock.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { connectedReplicas, linkState, replicationOffset } from "./info-replication.ts";
 import { whenDurable } from "./server-wait.ts";
 
-function time({ server, reply }: CommandContext): void {
-  const ms = server.clock.wallMs();
+/** Programs use TIME as a unique name, so all clients of a server read the same clock. */
+const microsecondClocks = new WeakMap<Clock, MicrosecondClock>();
+
+function time({ server: { clock }, reply }: CommandContext): void {
+  if (!microsecondClocks.has(clock)) microsecondClocks.set(clock, new MicrosecondClock(clock));
+  const micros = microsecondClocks.get(clock)!.read();
   reply.array(2);
-  reply.bulkString(String(Math.floor(ms / 1000)));
-  reply.bulkString(String(Math.floor(ms % 1000) * 1000));
+  reply.bulkLatin1(String(Math.floor(micros / 1e6)));
+  reply.bulkLatin1(String(micros % 1e6));
 }
 
 function role({ server, store, reply }: CommandContext): void {
