@@ -42,6 +42,16 @@ export interface IntrospectionReply {
   nullBulk(): void;
 }
 
+/** Whether clients may learn of a command: not after `rename-command`. */
+type IsShown = (spec: CommandSpec) => boolean;
+
+const ALL: IsShown = () => true;
+
+function shownNamed(name: string, isShown: IsShown): CommandSpec | undefined {
+  const spec = commandNamed(name);
+  return spec !== undefined && isShown(spec) ? spec : undefined;
+}
+
 type Json = string | number | readonly Json[] | JsonMap;
 interface JsonMap {
   readonly [key: string]: Json;
@@ -162,25 +172,30 @@ function writeInfo(reply: IntrospectionReply, spec: CommandSpec): void {
 }
 
 /** COMMAND */
-export function replyCommand(reply: IntrospectionReply): void {
-  reply.array(TOP_LEVEL_COMMANDS.length);
-  for (const spec of TOP_LEVEL_COMMANDS) replyInfo(reply, spec);
+export function replyCommand(reply: IntrospectionReply, isShown = ALL): void {
+  const specs = TOP_LEVEL_COMMANDS.filter(isShown);
+  reply.array(specs.length);
+  for (const spec of specs) replyInfo(reply, spec);
 }
 
 /** COMMAND COUNT */
-export function replyCommandCount(reply: IntrospectionReply): void {
-  reply.integer(TOP_LEVEL_COMMANDS.length);
+export function replyCommandCount(reply: IntrospectionReply, isShown = ALL): void {
+  reply.integer(TOP_LEVEL_COMMANDS.filter(isShown).length);
 }
 
 /** COMMAND INFO [name …] */
-export function replyCommandInfo(request: RequestWords, reply: IntrospectionReply): void {
+export function replyCommandInfo(
+  request: RequestWords,
+  reply: IntrospectionReply,
+  isShown = ALL,
+): void {
   if (request.count === 2) {
-    replyCommand(reply);
+    replyCommand(reply, isShown);
     return;
   }
   reply.array(request.count - 2);
   for (let at = 2; at < request.count; at++) {
-    const spec = commandNamed(request.latin1(at));
+    const spec = shownNamed(request.latin1(at), isShown);
     if (spec === undefined) reply.nullBulk();
     else replyInfo(reply, spec);
   }
@@ -245,10 +260,14 @@ function replyDocsField(reply: IntrospectionReply, field: string, value: Json): 
 }
 
 /** COMMAND DOCS [name …]: a map, so it has each command once. Unknown names are left out. */
-export function replyCommandDocs(request: RequestWords, reply: IntrospectionReply): void {
-  const specs = new Set<CommandSpec>(request.count === 2 ? TOP_LEVEL_COMMANDS : []);
+export function replyCommandDocs(
+  request: RequestWords,
+  reply: IntrospectionReply,
+  isShown = ALL,
+): void {
+  const specs = new Set<CommandSpec>(request.count === 2 ? TOP_LEVEL_COMMANDS.filter(isShown) : []);
   for (let at = 2; at < request.count; at++) {
-    const spec = commandNamed(request.latin1(at));
+    const spec = shownNamed(request.latin1(at), isShown);
     if (spec !== undefined) specs.add(spec);
   }
   reply.map(specs.size);
@@ -259,8 +278,12 @@ export function replyCommandDocs(request: RequestWords, reply: IntrospectionRepl
 }
 
 /** COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern] */
-export function replyCommandList(request: RequestWords, reply: IntrospectionReply): void {
-  let specs = COMMANDS;
+export function replyCommandList(
+  request: RequestWords,
+  reply: IntrospectionReply,
+  isShown = ALL,
+): void {
+  let specs = COMMANDS.filter(isShown);
   if (request.count !== 2) {
     const isFilter = request.count === 5 && request.latin1(2).toLowerCase() === "filterby";
     const kind = isFilter ? request.latin1(3).toLowerCase() : "";
@@ -316,10 +339,11 @@ export function replyCommandKeys(
   request: RequestWords,
   reply: IntrospectionReply,
   withFlags: boolean,
+  isShown = ALL,
 ): void {
   const spec = commandAt(request, 2);
   const argCount = request.count - 2;
-  if (spec === undefined) {
+  if (spec === undefined || !isShown(spec)) {
     reply.error("ERR Invalid command specified");
     return;
   }
@@ -375,21 +399,28 @@ const helps = COMMANDS.filter(
   (spec) => spec.name.endsWith("|help") && spec.container?.name !== "cluster",
 ).map((spec): [string, Handler] => [spec.name, ({ reply }) => replyHelp(spec.container!, reply)]);
 
+const shownBy =
+  ({ server }: CommandContext): IsShown =>
+  (spec) =>
+    server.commandNames.hasOwnName(spec);
+
 function info(context: CommandContext): void {
-  if (namesFit(context, 2)) replyCommandInfo(context.request, context.reply);
+  if (namesFit(context, 2)) replyCommandInfo(context.request, context.reply, shownBy(context));
 }
 
 function list(context: CommandContext): void {
-  if (namesFit(context, 2)) replyCommandList(context.request, context.reply);
+  if (namesFit(context, 2)) replyCommandList(context.request, context.reply, shownBy(context));
 }
 
 export const COMMAND_INTROSPECTION_HANDLERS: Handlers = {
   ...Object.fromEntries(helps),
-  command: ({ reply }) => replyCommand(reply),
-  "command|count": ({ reply }) => replyCommandCount(reply),
-  "command|docs": ({ request, reply }) => replyCommandDocs(request, reply),
-  "command|getkeys": ({ request, reply }) => replyCommandKeys(request, reply, false),
-  "command|getkeysandflags": ({ request, reply }) => replyCommandKeys(request, reply, true),
+  command: (context) => replyCommand(context.reply, shownBy(context)),
+  "command|count": (context) => replyCommandCount(context.reply, shownBy(context)),
+  "command|docs": (context) => replyCommandDocs(context.request, context.reply, shownBy(context)),
+  "command|getkeys": (context) =>
+    replyCommandKeys(context.request, context.reply, false, shownBy(context)),
+  "command|getkeysandflags": (context) =>
+    replyCommandKeys(context.request, context.reply, true, shownBy(context)),
   "command|info": info,
   "command|list": list,
 };
