@@ -5,12 +5,15 @@ import { SocketRing } from "../base/ring/socket-ring.ts";
 import { RingError } from "../base/ring/system-calls.ts";
 import type { Config } from "../config/config.ts";
 
+const SHORTAGE =
+  "the kernel has no memory for io_uring, and clients wait: free some memory, or set multiplexing-api epoll";
+
 /** Returns undefined if the runtime serves the sockets. Throws StartupError if io_uring is demanded and cannot be used. */
 export function openRing(config: Config, logger: Logger): SocketRing | undefined {
   const wanted = config.get("multiplexing-api");
   if (wanted === "epoll") return undefined;
   try {
-    return new SocketRing();
+    return new SocketRing((reason) => logger.warn({ reason }, SHORTAGE));
   } catch (cause) {
     if (!(cause instanceof RingError)) throw cause;
     if (wanted === "io_uring")

@@ -7,7 +7,7 @@
  * 16 ms. The epoll reports levels, so input that has arrived before arm() rings, too.
  */
 import { readdirSync, readFileSync } from "node:fs";
-import { IoUring, NO_TAG } from "./io-uring.ts";
+import { IoUring, NO_TAG, type ShortageListener } from "./io-uring.ts";
 import { Readiness, SocketWatch } from "./socket-watch.ts";
 import { checked, O_CLOEXEC, RingError, systemCalls } from "./system-calls.ts";
 
@@ -18,13 +18,14 @@ const DESCRIPTORS = "/proc/self/fdinfo";
 export class Doorbell {
   /** The epoll of the runtime's event loop. */
   readonly runtimeDescriptor: number;
-  readonly #ring = new IoUring(1, 2, "at once");
+  readonly #ring: IoUring;
   readonly #watch = new SocketWatch();
   readonly #onRing: () => void;
   #isArmed = false;
 
   /** Throws RingError. */
-  constructor(onRing: () => void) {
+  constructor(onRing: () => void, onShortage?: ShortageListener) {
+    this.#ring = new IoUring(1, 2, "at once", onShortage);
     this.#onRing = onRing;
     const signal = checked("eventfd", systemCalls().eventfd(0, O_NONBLOCK | O_CLOEXEC));
     this.#ring.register(REGISTER_EVENTFD, Int32Array.of(signal));

@@ -11,7 +11,8 @@
  * Hot: once a request.
  */
 import { type Pointer, ptr, toArrayBuffer } from "bun:ffi";
-import { checked, Errno, lastErrno, systemCalls } from "./system-calls.ts";
+import { getSystemErrorName } from "node:util";
+import { checked, Errno, lastErrno, RingError, systemCalls } from "./system-calls.ts";
 
 const SYS_SETUP = 425;
 const SYS_ENTER = 426;
@@ -45,6 +46,8 @@ const PROT_READ_WRITE = 3;
 const MAP_SHARED = 1;
 const MAP_PRIVATE_ANONYMOUS = 0x22;
 
+/** More requests in one call mean many busy clients: they have no order, and each receive that finds nothing costs time. */
+const EAGER_REQUESTS_MAX = 3;
 const REQUEST_WORDS = 16;
 const COMPLETION_WORDS = 4;
 const WORD_RANGE = 2 ** 32;
@@ -68,14 +71,14 @@ const Parameter = {
 const Wait = { MIN_MICROS: 3, TIME_ADDRESS: 4, NANOSECONDS: 8, COUNT: 10 } as const;
 const WAIT_ARGUMENT_BYTES = 24;
 
-/** After these errors io_uring_enter is simply called again. */
-const PASSING: readonly number[] = [
-  Errno.ETIME,
-  Errno.EINTR,
-  Errno.EAGAIN,
-  Errno.EBUSY,
-  Errno.ENOMEM,
-];
+/** After these errors the kernel lacks something, and io_uring_enter is called again after a pause. */
+const SHORTAGES: readonly number[] = [Errno.EAGAIN, Errno.EBUSY, Errno.ENOMEM];
+const SHORTAGE_PAUSE_MS = 1;
+/** A shortage is reported after this many failures in a row. */
+const SHORTAGE_FAILURES = 100;
+
+/** Called once for each shortage that lasts, with the name of its error. No socket is served meanwhile. */
+export type ShortageListener = (error: string) => void;
 
 /** The tag of completions that mean nothing. */
 export const NO_TAG = -1;
@@ -108,13 +111,18 @@ export class IoUring {
   readonly #at: Int32Array;
   readonly #wait = new Int32Array(mapMemory(Wait.COUNT * 4));
   readonly #waitAddress: number = ptr(this.#wait);
+  readonly #onShortage: ShortageListener | undefined;
+  /** Calls of io_uring_enter that have failed in a row. */
+  #failureCount = 0;
 
   /** The counts are powers of two. Throws RingError. */
   constructor(
     requestCount: number,
     completionCount: number,
     work: "deferred" | "at once" = "deferred",
+    onShortage?: ShortageListener,
   ) {
+    this.#onShortage = onShortage;
     const parameters = new Int32Array(new ArrayBuffer(Parameter.COUNT * 4));
     parameters[Parameter.CQ_ENTRIES] = completionCount;
     parameters[Parameter.FLAGS] =
@@ -257,10 +265,34 @@ export class IoUring {
     this.#requests[at + 6] = length;
   }
 
+  /**
+   * Lets the newest receives take at once what has arrived. Their sockets have just been answered and were not watched since,
+   * so their input may be older than the backlog. After a poll it would complete last.
+   */
+  #makeEager(count: number): void {
+    const tail = this.#word(Parameter.SQ_TAIL);
+    for (let back = 1; back <= count; back++)
+      this.#requests[((tail - back) & (this.#requestCount - 1)) * REQUEST_WORDS]! &=
+        ~RECV_POLL_FIRST;
+  }
+
   #enter(count: number, flags: number, argument: number, bytes: number): void {
     const requests = this.unsubmittedCount;
+    if (requests > 0 && requests <= EAGER_REQUESTS_MAX && this.hasBacklog)
+      this.#makeEager(requests);
     const ring = this.#descriptor;
     const result = this.#syscall(SYS_ENTER, ring, requests, count, flags, argument, bytes);
-    if (result < 0 && !PASSING.includes(lastErrno())) checked("io_uring_enter", result);
+    const errno = result < 0 ? lastErrno() : 0;
+    if (result >= 0 || errno === Errno.ETIME || errno === Errno.EINTR) this.#failureCount = 0;
+    else this.#onFailure(errno);
+  }
+
+  /** The runtime may have changed errno before it was read, so only a second failure counts. Throws RingError. */
+  #onFailure(errno: number): void {
+    if (++this.#failureCount === 1) return;
+    const name = getSystemErrorName(-errno);
+    if (!SHORTAGES.includes(errno)) throw new RingError(`io_uring_enter failed with ${name}`);
+    if (this.#failureCount === SHORTAGE_FAILURES) this.#onShortage?.(name);
+    Bun.sleepSync(SHORTAGE_PAUSE_MS);
   }
 }

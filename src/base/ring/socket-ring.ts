@@ -7,7 +7,7 @@
 import type { Clock } from "../clock.ts";
 import type { InputPreview, StreamSocket } from "../stream-socket.ts";
 import { Doorbell } from "./doorbell.ts";
-import { IoUring } from "./io-uring.ts";
+import { IoUring, type ShortageListener } from "./io-uring.ts";
 import { ReceiveBuffers } from "./receive-buffers.ts";
 import { RingLoop } from "./ring-loop.ts";
 import { RingSocket, type RingSocketParts } from "./ring-socket.ts";
@@ -27,13 +27,13 @@ export class SocketRing {
   readonly #sockets: (RingSocket | undefined)[] = [];
 
   /** Throws RingError if the system lacks or forbids something that the ring needs. */
-  constructor() {
-    const ring = new IoUring(REQUEST_COUNT, COMPLETION_COUNT);
+  constructor(onShortage?: ShortageListener) {
+    const ring = new IoUring(REQUEST_COUNT, COMPLETION_COUNT, "deferred", onShortage);
     ring.submit();
-    const transfers = new Transfers();
+    const transfers = new Transfers(onShortage);
     const buffers = new ReceiveBuffers(ring, transfers);
     const watch = new SocketWatch();
-    const doorbell = new Doorbell(() => this.#parts.loop.wake());
+    const doorbell = new Doorbell(() => this.#parts.loop.wake(), onShortage);
     if (!doorbell.add(watch.descriptor)) throw new RingError("epoll_ctl failed");
     const loop = new RingLoop({
       ring,

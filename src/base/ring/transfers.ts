@@ -8,7 +8,7 @@
  */
 import { ptr } from "bun:ffi";
 import { copyBytes } from "../bytes.ts";
-import { IoUring, mapMemory, NO_TAG } from "./io-uring.ts";
+import { IoUring, mapMemory, NO_TAG, type ShortageListener } from "./io-uring.ts";
 
 /** The longest send that is queued. So a socket holds at most this many bytes that the kernel has not taken. */
 export const QUEUED_BYTES_MAX = 4096;
@@ -22,7 +22,7 @@ export interface QueuedSender {
 }
 
 export class Transfers {
-  readonly #ring = new IoUring(QUEUED_MAX, QUEUED_MAX);
+  readonly #ring: IoUring;
   readonly #bytes = Buffer.from(mapMemory(QUEUED_MAX * QUEUED_BYTES_MAX));
   readonly #address: number = ptr(this.#bytes);
   readonly #senders = new Array<QueuedSender | undefined>(QUEUED_MAX).fill(undefined);
@@ -31,6 +31,10 @@ export class Transfers {
   #count = 0;
   /** Sends since the start. */
   sendCount = 0;
+
+  constructor(onShortage?: ShortageListener) {
+    this.#ring = new IoUring(QUEUED_MAX, QUEUED_MAX, "deferred", onShortage);
+  }
 
   /** REQUIRES: length <= QUEUED_BYTES_MAX; `sender` has no queued send. */
   queue(sender: QueuedSender, bytes: Buffer, start: number, length: number): void {
