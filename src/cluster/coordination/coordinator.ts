@@ -19,11 +19,11 @@
  * - A watch fires at most once, after which it must be set again by a read: when what the read saw has changed, and
  *   whenever a change may have been missed, which is at every return of the connection. It may fire without a change.
  *   It says nothing of what changed; several changes may be one notification.
- * - Ephemeral documents end with their session: at the ensemble some time after `expired`, never before it as long as
- *   clocks agree on the length of a second. The next session does not inherit them: whoever wants them creates them
- *   again when `isNew` is reported.
- * - `suspended` becomes `expired` by a deadline on the monotonic clock, counted from when the newest request that the
- *   ensemble answered was sent. It needs no word from the ensemble and is checked whenever `session` is read, so a
+ * - Ephemeral documents end with their session at the ensemble. That is usually after `expired`, but may be while the
+ *   session still shows `connected`, to a server that is cut off from the others. No watch fires there either. The next
+ *   session does not inherit them: their owner creates them again when `isNew` is reported.
+ * - `suspended` becomes `expired` by a deadline on the monotonic clock, counted from when the newest request that a
+ *   server answered was sent. It needs no word from the ensemble and is checked whenever `session` is read, so a
  *   process that slept does not believe in a session that is over. Session loss is a matter of liveness: no
  *   authority over data may rest on it.
  */

@@ -2,9 +2,9 @@
  * The session as its own process sees it: state, the deadline after which it must count as over, and who is told.
  * Both coordinators use it.
  *
- * The ensemble counts a session's time from when it last received something; that was at or after the moment when we
- * sent the newest request that it answered. So a deadline of that moment plus the timeout never comes after the
- * ensemble's own, whatever the network did to requests and answers. The timer only makes the event punctual: `status`
+ * The deadline is the timeout after the newest request that a server has answered was sent. It can come after the
+ * ensemble's own: a ZooKeeper follower answers reads by itself, and reports its sessions only when the leader pings it. Cut
+ * off from the leader, it answers for up to tickTime × syncLimit more. The timer only makes the event punctual: `status`
  * compares clocks, since timers of a process that slept come late.
  */
 import { assert } from "../../base/assert.ts";
