@@ -271,6 +271,7 @@ export class ClusteredNode implements RunningNode {
       member: () => node.member,
       document: () => node.document,
       checkpoints: () => node.checkpoints,
+      isSpare: () => node.isSpare,
     });
   }
 

@@ -20,6 +20,9 @@ export const FORMATS: readonly FormatRow[] = [
   { format: 2, since: "0.2.0", brings: "hashes, lists and sets" },
 ];
 
+/** Libraries of functions are records of this format. */
+export const FUNCTIONS_FORMAT = 2;
+
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
   const row = formats.findLast(({ since }) => compareVersions(since, version) <= 0);

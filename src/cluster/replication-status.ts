@@ -51,6 +51,16 @@ export interface CheckpointStatus {
   readonly receiving: TransferStatus | undefined;
 }
 
+/**
+ * What keeps a node from being a copy that its set can count on.
+ *
+ *     seeking   it has not found its set yet, or is about to join one that lacks a node
+ *     unheard   it has not caught up with a writer since it started
+ *     behind    its log is some seconds behind the writer's
+ *     learner   its set has a place for it, and has not made it a member yet
+ */
+export type Shortfall = "seeking" | "unheard" | "behind" | "learner";
+
 export interface ReplicationStatus {
   /** Empty, as of a spare: the node has no place in a set. */
   readonly setId: string;
@@ -65,6 +75,8 @@ export interface ReplicationStatus {
   readonly writer: WriterLink | undefined;
   /** A checkpoint comes, or takes the log's place. */
   readonly isSyncing: boolean;
+  /** Undefined for a member that is up to date, and for a node that no set needs. */
+  readonly shortfall?: Shortfall | undefined;
   readonly checkpoints: CheckpointStatus;
   readonly commitIndex: number;
   readonly durableIndex: number;

@@ -28,12 +28,12 @@ export interface TopologyNode {
   /** Empty: none. */
   readonly hostname: string;
   readonly health: NodeHealth;
-  /** Its version of dkv takes records of collections for tombstones. */
+  /** Of dkv. Undefined: the same as this node's. */
+  readonly version?: string;
   readonly lacksCollections?: boolean;
 }
 
-/** Knows format 1 only. */
-const VERSION_WITHOUT_COLLECTIONS = "0.1.0";
+const VERSION_WITHOUT_MESSAGES = "0.1.0";
 
 export interface TopologySet {
   readonly id: string;
@@ -71,19 +71,19 @@ export class Topology {
   /** Ascending; slots without an owner are in none. */
   readonly runs: readonly SlotRun[];
   readonly ownedSlots: number;
+  /** The nodes that are in no replica set, those that are gone included. */
+  readonly spares: readonly TopologyNode[];
   /** Index into sets by slot, negative for none. */
   readonly #owners = new Int32Array(SLOT_COUNT).fill(UNOWNED);
-  /** Documents of all nodes, those without a replica set included. */
-  readonly #documents: readonly NodeDocument[];
   readonly #setOfNode = new Map<string, TopologySet>();
 
   constructor(
     version: number,
     sets: readonly TopologySet[],
     past?: TopologyPast,
-    documents: readonly NodeDocument[] = [],
+    spares: readonly TopologyNode[] = [],
   ) {
-    this.#documents = documents;
+    this.spares = spares;
     this.version = version;
     this.sets = sets;
     const before = past === undefined ? undefined : this.#ownersBefore(past);
@@ -111,9 +111,11 @@ export class Topology {
 
   /** Whether the node is known to have a version with publish and subscribe. */
   hasMessages(nodeId: string): boolean {
-    const document = this.#documents.find(({ id }) => id === nodeId);
-    if (document !== undefined) return document.version !== VERSION_WITHOUT_COLLECTIONS;
-    return this.nodes.some((node) => node.id === nodeId && node.lacksCollections !== true);
+    const set = this.setOf(nodeId);
+    const node = (set === undefined ? this.spares : nodesOf(set)).find(({ id }) => id === nodeId);
+    return (
+      node !== undefined && node.version !== VERSION_WITHOUT_MESSAGES && !node.lacksCollections
+    );
   }
 
   /** All nodes of replica sets, by id. */
@@ -163,7 +165,8 @@ export class Topology {
   }
 }
 
-function nodesOf(set: TopologySet): TopologyNode[] {
+/** The writer comes first. */
+export function nodesOf(set: TopologySet): TopologyNode[] {
   return set.writer === undefined ? [...set.replicas] : [set.writer, ...set.replicas];
 }
 
@@ -199,13 +202,18 @@ export function nodesWithAddress(
 export function topologyOf(source: TopologySource): Topology {
   const documents = new Map(source.nodes.map((node) => [node.id, node]));
   const placed = new Set<string>();
-  const sets = [...source.sets].sort((a, b) => (a.id < b.id ? -1 : 1));
-  return new Topology(
-    source.version,
-    sets.map((set) => setOfDocument(set, documents, source.present, placed)),
-    source.past,
-    source.nodes,
-  );
+  const sets = source.sets
+    .toSorted((a, b) => (a.id < b.id ? -1 : 1))
+    .map((set) => setOfDocument(set, documents, source.present, placed));
+  const spares = source.nodes
+    .filter(({ id }) => !placed.has(id))
+    .map((node) => nodeOfDocument(node, source.present.has(node.id) ? "online" : "fail"));
+  return new Topology(source.version, sets, source.past, spares);
+}
+
+function nodeOfDocument(document: NodeDocument, health: NodeHealth): TopologyNode {
+  const { id, host, port, peerPort, hostname, version } = document;
+  return { id, host, port, peerPort, hostname, health, version };
 }
 
 function setOfDocument(
@@ -224,10 +232,7 @@ function setOfDocument(
     if (document === undefined || placed.has(id)) return;
     placed.add(id);
     const here = isLearner ? "loading" : "online";
-    const { host, port, peerPort, hostname, version } = document;
-    const health = present.has(id) ? here : "fail";
-    const lacksCollections = version === VERSION_WITHOUT_COLLECTIONS;
-    const node = { id, host, port, peerPort, hostname, health, lacksCollections } as const;
+    const node = nodeOfDocument(document, present.has(id) ? here : "fail");
     if (id === writerId) writer = node;
     else replicas.push(node);
   };

@@ -13,6 +13,7 @@ import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
 import type { SocketRing } from "../base/ring/socket-ring.ts";
+import { refusalOfFormat } from "../cluster/format-gate.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
 import type { Config } from "../config/config.ts";
 import { BlockedClients } from "../execution/blocked-clients.ts";
@@ -192,12 +193,13 @@ export class Server {
     });
   }
 
-  /** Keeps records of format 2 out of the log while a node of the cluster cannot read them. */
+  /** Keeps the store's log from a later format while a node of the cluster cannot read that. */
   #gateFormat(): void {
     const { store, cluster } = this.#context;
-    store.collections.mayBegin = !cluster!.topology.value.nodes.some(
-      (node) => node.lacksCollections,
-    );
+    const refusalOf = (format: number) => refusalOfFormat(cluster!.topology.value, format);
+    Object.assign(store.log, { refusalOfFormat: refusalOf });
+    const isOld = cluster!.topology.value.nodes.some((node) => node.lacksCollections);
+    store.collections.mayBegin = !isOld && refusalOf(2) === undefined;
   }
 
   #makeMessaging(): ReturnType<typeof makeMessaging> {

@@ -69,6 +69,8 @@ export interface SlotPiece {
   readonly resume: ResumePoint;
   /** Of the last piece: the source's clock when it froze the slots. */
   readonly sourceClockMs?: number | undefined;
+  /** Of the source's log, if the types of the records do not show it. */
+  readonly format?: number | undefined;
 }
 
 export interface SlotDataParts extends SnapshotParts {
@@ -219,6 +221,7 @@ export class SlotData {
   }
 
   #import(move: ImportingSlots, piece: SlotPiece): void {
+    if (piece.format !== undefined) this.#parts.log.raiseFormat(piece.format);
     const versions = new Map(move.versions);
     this.#markedVersion = 0;
     eachRecord(piece.records, (offset) =>

@@ -51,6 +51,11 @@ describe.skipIf(MISSING !== "")("a cluster of one set with three nodes and a spa
       expect(`${await spare.ask("CLUSTER", "INFO")}`).toContain("cluster_state:fail");
       await Bun.sleep(100);
     }
+    await until("the writer's node has waited for its set", async () => {
+      const { status, text } = await readiness(writer);
+      expect(status).toBe(503);
+      return !text.includes("starting");
+    });
     const { status, text } = await readiness(writer);
     expect({ status, text }).toEqual({ status: 503, text: expect.stringContaining("no writer") });
 

@@ -30,6 +30,8 @@ export interface DkvClusterOptions {
   readonly flags?: readonly string[];
   /** Nodes have an HTTP port, too. */
   readonly hasHttp?: boolean;
+  /** A script that nodes load before dkv. */
+  readonly preload?: string;
 }
 
 /** Waits for `isDone`; throws with `what` and what `describe` says when it takes too long. */
@@ -77,6 +79,8 @@ export class ClusterProcess {
   readonly #flags: readonly string[];
   readonly #hasHttp: boolean;
   #child: Bun.Subprocess | undefined = undefined;
+  /** A script that the next process loads before dkv. */
+  preload: string | undefined = undefined;
 
   constructor(directory: string, flags: readonly string[], hasHttp = false) {
     this.directory = directory;
@@ -88,7 +92,8 @@ export class ClusterProcess {
   /** Does not wait until it answers. */
   launch(flags: readonly string[] = []): void {
     const output = openSync(`${this.directory}.log`, "a");
-    const words = [process.execPath, MAIN, "--port", `${this.port}`, "--dir", this.directory];
+    const bun = [process.execPath, ...(this.preload ? ["--preload", this.preload] : [])];
+    const words = [...bun, MAIN, "--port", `${this.port}`, "--dir", this.directory];
     const http = this.#hasHttp ? ["--http-port", `${this.httpPort}`] : [];
     const own = ["--peer-port", `${this.peerPort}`, ...http, ...this.#flags, ...flags];
     this.#child = Bun.spawn([...words, ...own], { stdout: output, stderr: output });
@@ -121,6 +126,12 @@ export class ClusterProcess {
     await this.#child?.exited;
   }
 
+  /** The text of /readyz; empty when the node does not answer. */
+  async readiness(): Promise<string> {
+    const response = await fetch(`http://127.0.0.1:${this.httpPort}/readyz`).catch(() => undefined);
+    return (await response?.text()) ?? "";
+  }
+
   /** One command on a connection of its own; undefined when the node does not answer. */
   async ask(...words: string[]): Promise<ReplyValue | undefined> {
     const [reply] = await this.pipeline([words]);
@@ -137,6 +148,8 @@ export class DkvCluster {
   readonly zookeeper: Zookeeper;
   /** Without those that a test has given up for good. */
   readonly nodes: ClusterProcess[] = [];
+  /** A script that the nodes which are added from now on load before dkv. */
+  preload: string | undefined;
   #added = 0;
   readonly #directory: string;
   readonly #flags: readonly string[];
@@ -144,6 +157,7 @@ export class DkvCluster {
 
   private constructor(zookeeper: Zookeeper, options: DkvClusterOptions) {
     this.zookeeper = zookeeper;
+    this.preload = options.preload;
     this.#hasHttp = options.hasHttp === true;
     this.#directory = mkdtempSync(join(tmpdir(), "dkv-cluster-"));
     const servers = zookeeper.servers.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
@@ -174,6 +188,7 @@ export class DkvCluster {
   add(original?: ClusterProcess): ClusterProcess {
     const name = `${++this.#added}`;
     const node = new ClusterProcess(join(this.#directory, name), this.#flags, this.#hasHttp);
+    node.preload = this.preload;
     this.nodes.push(node);
     if (original !== undefined) cpSync(original.directory, node.directory, { recursive: true });
     node.launch();

@@ -56,6 +56,8 @@ export interface CheckpointSenderOptions {
    * happens once.
    */
   send(to: string, parts: readonly Uint8Array[], release: () => void): boolean;
+  /** Returns true if the node reads the format that the log has now. */
+  maySendTo(node: string): boolean;
   /** 0 means no limit. May change at any time. */
   bytesPerSecond(): number;
   /** Returns a random integer. */
@@ -114,6 +116,7 @@ export class CheckpointSender {
 
   /** Sends `node` a checkpoint, unless a transfer is under way. The core repeats the call, so nothing is queued. */
   offer(node: string): void {
+    if (!this.#options.maySendTo(node)) return;
     const transfer = this.#transfer;
     const nowMs = this.#options.clock.monotonicMs();
     if (transfer !== undefined) {
@@ -186,6 +189,11 @@ export class CheckpointSender {
   }
 
   #sendOffer({ to, id }: Transfer, checkpoint: Checkpoint): void {
+    // The log's format may have risen during the capture, or the node may have been started with another version.
+    if (!this.#options.maySendTo(to)) {
+      this.#end("the node cannot read it");
+      return;
+    }
     const { seed, runs, last, bytes, files } = checkpoint;
     const [manifest, log] = files;
     const epoch = this.#options.member()!.epoch;

@@ -2,6 +2,7 @@
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
+import type { FormatGate } from "../format-gate.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { CheckpointStatus } from "../replication-status.ts";
 import { CHUNK_BYTES, decodeCheckpoint } from "./checkpoint-codec.ts";
@@ -33,6 +34,7 @@ export interface CheckpointsOptions {
   readonly logger: Logger;
   readonly log: CheckpointLog;
   readonly peers: BulkPort;
+  readonly gate: Pick<FormatGate, "maySendTo">;
   readonly pace: CheckpointPace;
   /** Disk space that must stay free. */
   spareDiskBytes(): number;
@@ -54,6 +56,7 @@ export class Checkpoints {
     this.#sender = new CheckpointSender({
       ...common,
       log,
+      maySendTo: (node) => options.gate.maySendTo(node),
       send: (to, parts, release) => peers.sendBulk(to, parts, release),
       bytesPerSecond: () => pace.bytesPerSecond(),
       newId: () => Buffer.from(random(ID_BYTES)).readUIntLE(0, ID_BYTES),

@@ -101,7 +101,7 @@ const nodeSchema = z.strictObject({
   incarnation,
   /** The kernel's boot id: a change without a clean stop means that unsynced data may be gone. */
   bootId: z.uuid(),
-  /** Of dkv, for people. */
+  /** Of dkv. It tells which formats of the log the node reads (base/formats.ts). */
   version: z.string().min(1).max(TEXT_MAX),
 });
 

@@ -66,6 +66,11 @@ export class StoreLog implements ReplicatedLog {
     return this.#replicated.store;
   }
 
+  /** The latest format that the log's records may have. */
+  get format(): number {
+    return this.#replicated.log.format;
+  }
+
   get standing(): LogStanding {
     return this.#replicated.facts;
   }

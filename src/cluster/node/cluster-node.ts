@@ -19,6 +19,7 @@ import { type BulkPort, type CheckpointPace, Checkpoints } from "../checkpoints/
 import type { Coordinator } from "../coordination/coordinator.ts";
 import type { NodeDocument, ReplicaSetDocument } from "../coordination/documents.ts";
 import { CurrentTopology } from "../current-topology.ts";
+import { FormatGate } from "../format-gate.ts";
 import type { Peers } from "../member/frame-shipper.ts";
 import { SetMember, type SetMemberEvents } from "../member/set-member.ts";
 import { StoreLog, type StoreLogOptions } from "../member/store-log.ts";
@@ -105,6 +106,7 @@ export class ClusterNode {
   readonly #joined: JoinedCluster;
   readonly #log: StoreLog;
   readonly #peers: PeerPort;
+  readonly #gate: FormatGate;
   readonly #reader: TopologyReader;
   readonly #predecessors: Predecessors;
   readonly #registration: Registration;
@@ -136,11 +138,14 @@ export class ClusterNode {
     const { coordinator, clock, logger, address, bootId } = options;
     const { nodeId, incarnation } = this.identity;
     this.#peers = options.openPeerPort(this.identity);
+    const logFormat = () => log.format;
+    this.#gate = new FormatGate({ nodeId, topology: this.topology, logger, logFormat });
     this.#checkpoints = new Checkpoints({
       clock,
       logger,
       log,
       peers: this.#peers,
+      gate: this.#gate,
       member: () => this.#member,
       fileSystem: options.fileSystem,
       directory: options.directory,
@@ -249,12 +254,18 @@ export class ClusterNode {
   get moveRequests(): MoveRequests {
     const newId = () => Buffer.from(this.#options.random(MOVE_ID_BYTES)).toString("hex");
     const { coordinator, moves } = this.#options;
-    return new MoveRequests({ coordinator, newId, slotsPerMove: moves.slotsPerMove });
+    const { slotsPerMove } = moves;
+    return new MoveRequests({ coordinator, newId, slotsPerMove, gate: this.#gate });
   }
 
   /** The document of the node's set, as last read. */
   get document(): ReplicaSetDocument | undefined {
     return this.#document;
+  }
+
+  /** True if this node is known to have no part in a replica set, and no set waits for it. */
+  get isSpare(): boolean {
+    return this.#isRetired || (this.#isSeeking && this.#formation.isSpare);
   }
 
   get isRegistered(): boolean {
@@ -363,7 +374,7 @@ export class ClusterNode {
       replication,
       log: this.#log,
       coordinator,
-      peers: this.#peers,
+      peers: this.#gate.guard(this.#peers),
       clock,
       logger,
       newClaimId: () => this.#newNonce(),
@@ -419,6 +430,7 @@ export class ClusterNode {
       pace: moves,
       nodeId: this.identity.nodeId,
       links: this.#peers,
+      gate: this.#gate,
       store: () => this.store,
       noteSets: (sets) => this.#reader.noteSets(sets),
       holdLog: (from) => this.#log.holdFor(from),

@@ -13,8 +13,12 @@
  *
  * A node whose directory has data of a set joins only that set. Its presence document shows this, so no other node puts it
  * elsewhere.
+ *
+ * An older node may get none of a set's data (format-gate.ts), and cannot know that. So it does not count as a learner, and is
+ * put into no further set while the sets with slots read more.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
+import { FORMATS, formatOfVersion } from "../../base/formats.ts";
 import type { Logger } from "../../base/logger.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
 import type { Coordinator, Operation } from "../coordination/coordinator.ts";
@@ -52,6 +56,8 @@ export interface SetShape {
 export interface PresentNode extends NodeLife {
   /** The set whose data the node has; empty if it has none. */
   readonly setId: string;
+  /** The latest format that the node reads. */
+  readonly format: number;
 }
 
 type FormedCluster = Pick<ClusterDocument, "id" | "setsFormed">;
@@ -111,11 +117,33 @@ export function firstSets(
   }));
 }
 
+/** Returns the spares that read as much as every present member of a set with slots. */
 function sparesOf(
   sets: readonly ReplicaSetDocument[],
   present: readonly PresentNode[],
 ): NodeLife[] {
-  return emptyNodes(present.filter(({ nodeId }) => setOf(sets, nodeId) === undefined));
+  const holders = new Set(
+    sets
+      .flatMap(({ members, slots }) => (slots.length > 0 ? members : []))
+      .map(({ nodeId }) => nodeId),
+  );
+  const formats = present.filter(({ nodeId }) => holders.has(nodeId)).map(({ format }) => format);
+  const needed = Math.min(FORMATS.at(-1)!.format, ...formats);
+  return emptyNodes(
+    present.filter(({ nodeId, format }) => format >= needed && setOf(sets, nodeId) === undefined),
+  );
+}
+
+/** Returns the ids of the present nodes, without the learners that read less than the node `ownId`. */
+function usefulNodes(
+  sets: readonly ReplicaSetDocument[],
+  present: readonly PresentNode[],
+  ownId: string,
+): Set<string> {
+  const own = present.find(({ nodeId }) => nodeId === ownId)?.format ?? 0;
+  const learners = new Set(sets.flatMap((set) => set.learners).map(({ nodeId }) => nodeId));
+  const useful = present.filter(({ nodeId, format }) => format >= own || !learners.has(nodeId));
+  return new Set(useful.map(({ nodeId }) => nodeId));
 }
 
 function emptyNodes(present: readonly PresentNode[]): NodeLife[] {
@@ -182,6 +210,7 @@ export class Formation {
   #isLooking = false;
   #isChanged = false;
   #isOver = false;
+  #isSpare = false;
   #hasComplained = false;
   #hasMissedSets = false;
   /** The sets that lack nodes, and since when. */
@@ -191,6 +220,11 @@ export class Formation {
     this.#options = options;
     this.#ticker = options.clock.every(RETRY_MS, () => this.#look());
     this.#look();
+  }
+
+  /** True if the documents, as last read, have no place for this node. */
+  get isSpare(): boolean {
+    return this.#isSpare;
   }
 
   stop(): void {
@@ -226,7 +260,10 @@ export class Formation {
       sets.map(({ document }) => document),
       node.nodeId,
     );
-    if (own !== undefined) return this.#isOpenTo(own.id) ? own.id : undefined;
+    if (own !== undefined) {
+      this.#isSpare = !this.#isOpenTo(own.id);
+      return this.#isSpare ? undefined : own.id;
+    }
     const present = await this.#readPresent();
     if (present === undefined) return this.#seeNothing();
     const mayForm = sets.length === 0 && this.#options.formerSet === "";
@@ -327,9 +364,9 @@ export class Formation {
       if (presence.kind === "missing" || node.kind === "missing") continue;
       if (node.kind !== "ok" || presence.kind !== "ok") return undefined;
       try {
-        const { incarnation } = nodeDocument.parse(paths.node, node.data);
+        const { incarnation, version } = nodeDocument.parse(paths.node, node.data);
         const { setId } = presenceDocument.parse(paths.presence, presence.data);
-        present.push({ nodeId, incarnation, setId });
+        present.push({ nodeId, incarnation, setId, format: formatOfVersion(version) });
       } catch (error) {
         if (!(error instanceof DocumentError)) throw error;
       }
@@ -396,8 +433,9 @@ export class Formation {
   ): Promise<string | undefined> {
     const { coordinator, node, logger } = this.#options;
     const documents = sets.map(({ document }) => document);
-    const presentIds = new Set(present.map(({ nodeId }) => nodeId));
+    const presentIds = usefulNodes(documents, present, node.nodeId);
     const needy = await this.#setToJoin(documents, presentIds);
+    this.#isSpare = needy === undefined;
     if (needy === "wait") return undefined;
     const known = sets.find(({ document }) => document === needy);
     if (known === undefined) return await this.#formNext(sets, present);

@@ -11,8 +11,12 @@ import type {
   ReplicaStatus,
   Replication,
   ReplicationStatus,
+  Shortfall,
   WriterLink,
 } from "../replication-status.ts";
+
+/** Longer than a failover, during which a replica may wait for the last frames. */
+const LAG_MS_MAX = 3000;
 
 export interface ReplicationViewOptions {
   readonly nodeId: string;
@@ -24,6 +28,8 @@ export interface ReplicationViewOptions {
   member(): WatchedMember | undefined;
   document(): ReplicaSetDocument | undefined;
   checkpoints(): CheckpointStatus;
+  /** Returns true if the node is known to have no part in a set, and no set waits for it. */
+  isSpare(): boolean;
 }
 
 export type WatchedMember = Pick<
@@ -66,7 +72,9 @@ export class ReplicationView implements Replication {
     const set = document();
     const coordination = coordinator.session.state;
     const checkpoints = this.#options.checkpoints();
-    if (own === undefined || set === undefined) return { ...SPARE, coordination };
+    const isSpare = this.#options.isSpare();
+    if (own === undefined || set === undefined)
+      return { ...SPARE, coordination, shortfall: isSpare ? undefined : "seeking" };
     const status = own.status();
     const { role, phase, epoch, admission, takeovers } = status;
     const { writeQuorum, replicationFactor, members, learners } = set;
@@ -79,6 +87,7 @@ export class ReplicationView implements Replication {
       admission: own.isServing ? admission : "not-writer",
       writer: this.#writerLink(status),
       isSyncing: !status.isComplete || checkpoints.receiving !== undefined,
+      shortfall: isSpare ? undefined : this.#shortfall(status, set),
       checkpoints,
       commitIndex: status.commit,
       durableIndex: status.durable,
@@ -91,6 +100,15 @@ export class ReplicationView implements Replication {
       coordination,
       takeovers,
     };
+  }
+
+  #shortfall({ isMember, lagMs }: MemberStatus, set: ReplicaSetDocument): Shortfall | undefined {
+    if (lagMs === Number.POSITIVE_INFINITY) return "unheard";
+    if (lagMs > LAG_MS_MAX) return "behind";
+    // A node that was replaced while it was away stays a learner until a member is lost.
+    const isLearner = set.learners.some(({ nodeId }) => nodeId === this.#options.nodeId);
+    const isSurplus = isLearner && set.members.length >= set.replicationFactor;
+    return isMember || isSurplus ? undefined : "learner";
   }
 
   #writerLink(status: MemberStatus): WriterLink | undefined {

@@ -35,6 +35,10 @@ export interface MemberStatus {
   readonly last: number;
   /** False while a checkpoint takes the log's place. */
   readonly isComplete: boolean;
+  /** The document lists this incarnation as a member, so its copy counts. */
+  readonly isMember: boolean;
+  /** How far it is behind its writer (lag.ts). */
+  readonly lagMs: number;
   /** The set's writer, unless it is vacant; when it was last heard, and whether its connection has closed since. */
   readonly writer: string | undefined;
   readonly writerHeardMs: number;

@@ -155,6 +155,8 @@ export class Member {
       ...{ role, phase, epoch, admission: this.admission(nowMs) },
       ...{ commit: log.commit, durable: log.durable, last: log.lastIndex },
       isComplete: log.isComplete,
+      isMember: isListed(document?.members ?? [], this.#context),
+      lagMs: this.#replica.lag.ms(nowMs),
       writer: document?.phase === "ACTIVE" ? (document.writer ?? undefined) : undefined,
       writerHeardMs: this.#suspicion.heardMs,
       isWriterGone: this.#suspicion.isDisconnected,
@@ -402,6 +404,7 @@ export class Member {
     writer.advance(nowMs);
     if (document.phase === "ACTIVE" && writer.phase === "activating") {
       this.#suspicion.onServing();
+      this.#replica.lag.onServing();
       writer.serve();
       if (this.#isHandover) this.#handovers++;
       else this.#failovers++;

@@ -25,6 +25,7 @@ import { assert } from "../../base/assert.ts";
 import type { Context } from "./context.ts";
 import { EpochTable } from "./epoch-table.ts";
 import type { Boot, PersistedPromise } from "./event.ts";
+import { Lag } from "./lag.ts";
 import {
   type Append,
   describeFrames,
@@ -54,6 +55,7 @@ export class Replica {
   #owesSealAnswer = false;
   /** The leader waits to be told where this log stands. */
   #owesStanding = false;
+  readonly lag = new Lag();
 
   constructor(context: Context, boot: Boot, nowMs: number) {
     this.#context = context;
@@ -75,6 +77,7 @@ export class Replica {
     if (!this.#admits(from, message.epoch, message.leaseMs)) return;
     const { log, out } = this.#context;
     this.#sequence = Math.max(this.#sequence, message.sequence);
+    this.lag.onHeard(message.epoch, message.commit, nowMs);
     if (!this.#promise.isPersisted) {
       this.#owesStanding = true;
       return;
@@ -104,6 +107,8 @@ export class Replica {
     this.#round = Math.max(this.#round, message.round);
     this.#durableOnAll = Math.max(this.#durableOnAll, message.durableOnAll);
     log.advanceCommit(Math.min(message.commit, this.#matched));
+    // A writer does not know all that is committed before it has committed in its own epoch.
+    if (log.table.epochAt(log.commit) === message.epoch) this.lag.onCommitted(log.commit, nowMs);
     this.#acknowledge();
   }
 

@@ -7,6 +7,8 @@
 import { copyOf } from "../../base/bytes.ts";
 import type { SlotRange } from "../../base/slot-ranges.ts";
 import { hasNone, slotsOf } from "../../base/slot-ranges.ts";
+import { Refusal, SUSPENDED } from "../../store/interrupt.ts";
+import type { SlotPiece } from "../../store/slot-data.ts";
 import type { ImportingSlots } from "../../store/slot-moves.ts";
 import { areRecords, recordBytesOf } from "../../store/slot-records.ts";
 import type { Store } from "../../store/store.ts";
@@ -42,6 +44,8 @@ export class DestinationMoveDriver {
   #isStopped = false;
   /** A read of the documents is planned. */
   #isLooking = false;
+  /** The last refusal of a piece that was logged. */
+  #refusal = "";
   /** Slots that have been opened in the log, while that is not committed. */
   opening: readonly SlotRange[] = [];
 
@@ -111,21 +115,36 @@ export class DestinationMoveDriver {
     }
   }
 
-  #import({ number, before, resume, sourceClockMs }: PieceMessage, bytes: Uint8Array): void {
+  #import(message: PieceMessage, bytes: Uint8Array): void {
+    const { number, before, resume, sourceClockMs, format } = message;
     const records = recordBytesOf(copyOf(bytes));
-    const { slots, housekeeping } = this.#store;
+    const { housekeeping } = this.#store;
     this.#write(async () => {
       await housekeeping.throttled;
       await housekeeping.logRoom();
       // Refuse the piece if the disk has no room, or if it has records that no reader could use. The source sends it again,
       // but not at once.
-      if (housekeeping.refusal !== undefined || !areRecords(records, this.#slots)) {
-        await new Promise<void>((resolve) => this.#services.clock.after(REFUSED_MS, resolve));
-        return 0;
-      }
-      const piece = { number, before, resume, records, sourceClockMs };
-      return (await slots.importPiece(this.id, piece)) ?? 0;
+      const isUsable = housekeeping.refusal === undefined && areRecords(records, this.#slots);
+      const piece = { number, before, resume, records, sourceClockMs, format };
+      const index = isUsable ? await this.#take(piece) : undefined;
+      if (index !== undefined) return index;
+      await new Promise<void>((resolve) => this.#services.clock.after(REFUSED_MS, resolve));
+      return 0;
     });
+  }
+
+  /** Returns the frame of the piece, or undefined if the store refuses it: for example while a node cannot read its format. */
+  async #take(piece: SlotPiece): Promise<number | undefined> {
+    try {
+      return (await this.#store.slots.importPiece(this.id, piece)) ?? 0;
+    } catch (error) {
+      if (!(error instanceof Refusal) || error === SUSPENDED) throw error;
+      const { reply } = error;
+      if (reply !== this.#refusal)
+        this.#services.logger.warn({ move: this.id }, `slots cannot come here now: ${reply}`);
+      this.#refusal = reply;
+      return undefined;
+    }
   }
 
   async #end(removes: boolean): Promise<number> {

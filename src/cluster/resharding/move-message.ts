@@ -32,6 +32,8 @@ const schema = z.discriminatedUnion("type", [
     resume,
     /** Only in the last piece: the source's clock after it had frozen the slots. */
     sourceClockMs: count.optional(),
+    /** Of the source's log. Left out up to format 2, which the records show by their types: dkv 0.2 refuses the field. */
+    format: count.optional(),
   }),
   z.strictObject({
     type: z.literal("status"),

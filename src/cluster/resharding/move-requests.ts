@@ -5,6 +5,8 @@
  * A move has only a few slots. While they are frozen, only their clients wait, and moved slots are served at once. Slots
  * that are already in a move are left out.
  *
+ * A plan is refused if a destination has a node that could not read the slots. Only a drain passes over such a set.
+ *
  * A draining set gets no slots, unless an operator requests just that: then it stops draining. A move is created only if
  * the documents of both of its sets are unchanged since it was planned, so the move cannot miss that a set has been retired
  * (retired-set.ts). The source's document is written again, unchanged, with the move: so a plan that was made at the same
@@ -26,6 +28,7 @@ import {
   slotMoveDocument,
 } from "../coordination/documents.ts";
 import { idsOf, MOVES_PATH, movePath, SETS_PATH, setPath } from "../coordination/paths.ts";
+import type { FormatGate } from "../format-gate.ts";
 import { retireSet } from "../node/retired-set.ts";
 import { isUndecided } from "./move-view.ts";
 import { type PlannedMove, type PlannedSet, planDrain, planMove, planShares } from "./planner.ts";
@@ -50,6 +53,8 @@ export interface MoveRequestsOptions {
   /** Returns a new id of 40 hexadecimal digits. */
   newId(): string;
   readonly slotsPerMove?: number | undefined;
+  /** Undefined: all nodes read all formats. */
+  readonly gate?: Pick<FormatGate, "whyNoMove">;
 }
 
 interface Seen {
@@ -68,10 +73,12 @@ export class MoveRequests {
   readonly #coordinator: Coordinator;
   readonly #newId: () => string;
   readonly #slotsPerMove: number;
+  readonly #gate: MoveRequestsOptions["gate"];
 
   constructor(options: MoveRequestsOptions) {
     this.#coordinator = options.coordinator;
     this.#slotsPerMove = options.slotsPerMove ?? SLOTS_PER_MOVE;
+    this.#gate = options.gate;
     this.#newId = () => options.newId();
   }
 
@@ -99,10 +106,10 @@ export class MoveRequests {
     const reply = await this.#request([setId], [], async (seen) => {
       if (seen.sets.every(({ document: { id, isDraining } }) => id === setId || isDraining))
         return { problem: LAST_SET };
+      const problem = this.#whyNoTaker(seen, setId);
+      if (problem !== undefined) return { problem };
       const marked = isDry ? seen : await this.#markDraining(seen, setId);
-      return marked === "again"
-        ? marked
-        : await this.#share(marked, new Map([[setId, 0]]), isDry, planDrain);
+      return marked === "again" ? marked : await this.#giveAway(marked, setId, isDry);
     });
     if (!isDry && !("problem" in reply)) await retireSet(this.#coordinator, setId);
     return reply;
@@ -112,8 +119,28 @@ export class MoveRequests {
   async goOnDraining(setId: string): Promise<MoveReply> {
     return await this.#request([setId], [], async (seen) => {
       const { isDraining } = seen.sets.find(({ document }) => document.id === setId)!.document;
-      return isDraining ? await this.#share(seen, new Map(), false, planDrain) : { moves: [] };
+      if (!isDraining) return { moves: [] };
+      const problem = this.#whyNoTaker(seen, setId);
+      return problem === undefined ? await this.#giveAway(seen, setId, false) : { problem };
     });
+  }
+
+  /** Returns a problem if the set has slots, and each set that could take them has to be upgraded first. */
+  #whyNoTaker({ sets }: Seen, setId: string): string | undefined {
+    const documents = sets.map(({ document }) => document);
+    if (documents.find(({ id }) => id === setId)!.slots.length === 0) return undefined;
+    const problems = documents
+      .filter(({ id, isDraining }) => id !== setId && !isDraining)
+      .map(({ id }) => this.#gate?.whyNoMove(setId, id));
+    return problems.includes(undefined) ? undefined : problems[0];
+  }
+
+  /** Plans the moves of a draining set, to the sets that can read its slots. */
+  #giveAway(seen: Seen, setId: string, isDry: boolean): Promise<MoveReply> {
+    const isAble = ({ id, weight }: PlannedSet) =>
+      weight === 0 || this.#gate?.whyNoMove(setId, id) === undefined;
+    const plan = (sets: readonly PlannedSet[]) => planDrain(sets.filter(isAble)) ?? planDrain(sets);
+    return this.#share(seen, new Map([[setId, 0]]), isDry, plan);
   }
 
   /** Runs `attempt` until no document changes under it. The sets in `named` must exist; those in `wanted` stop draining. */
@@ -238,6 +265,10 @@ export class MoveRequests {
     const planned = wanted
       .map((move) => ({ ...move, slots: removeSlots(move.slots, busy) }))
       .filter(({ slots }) => slots.length > 0);
+    for (const { source, destination } of planned) {
+      const problem = this.#gate?.whyNoMove(source, destination);
+      if (problem !== undefined) return { problem };
+    }
     if (isDry) return { moves: planned };
     const versions = new Map(seen.sets.map(({ document, version }) => [document.id, version]));
     const documents = planned.flatMap(({ source, destination, slots }) =>

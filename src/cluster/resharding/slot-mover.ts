@@ -15,6 +15,7 @@ import { hasNone, hasSlot, type SlotRange, slotsOf } from "../../base/slot-range
 import { SUSPENDED } from "../../store/interrupt.ts";
 import type { SlotMoves } from "../../store/slot-moves.ts";
 import type { Store } from "../../store/store.ts";
+import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import { DocumentFolder, type FoundDocument } from "../coordination/document-folder.ts";
 import {
@@ -25,6 +26,7 @@ import {
 } from "../coordination/documents.ts";
 import { MOVES_PATH } from "../coordination/paths.ts";
 import type { CurrentTopology } from "../current-topology.ts";
+import type { FormatGate } from "../format-gate.ts";
 import type { TopologyNode } from "../topology.ts";
 import { DestinationMoveDriver } from "./destination-move-driver.ts";
 import { MoveDocuments } from "./move-documents.ts";
@@ -87,6 +89,7 @@ export interface SlotMoverOptions {
   readonly setId: string;
   readonly topology: CurrentTopology;
   readonly links: MoveLinks;
+  readonly gate: Pick<FormatGate, "logFormat" | "maySendToSet">;
   store(): Store;
   noteSets(sets: readonly FoundDocument<ReplicaSetDocument>[]): void;
   /** Keeps the log from this frame on. Infinity: moves do not need the log. */
@@ -319,11 +322,12 @@ export class SlotMover {
     if (next !== undefined) this.#addSource(term, { ...next, isFrozen: false });
   }
 
-  /** Returns true if the move waits for a destination that may never come back. */
+  /** Returns true if the move waits for a destination that may never come back, or that has to be upgraded. */
   #isStuck(move: SlotMoveDocument | undefined): boolean {
     if (move === undefined || !isUndecided(move)) return false;
     const writer = this.#writerOf(move.destination);
-    return writer === undefined || writer.health === "fail";
+    if (writer === undefined || writer.health === "fail") return true;
+    return !this.#options.gate.maySendToSet(move.destination);
   }
 
   /** Returns true if the move away is running or has ended. */
@@ -394,9 +398,16 @@ export class SlotMover {
   }
 
   #newServices(store: Store, waiters: Waiter[]): MoveServices {
-    const { coordinator, clock, logger, setId, links, pace } = this.#options;
+    const { coordinator, clock, logger, setId, links, gate, pace } = this.#options;
     const send = (to: string | undefined, message: MoveMessage, records?: Uint8Array) => {
       if (to !== undefined) links.sendMove(to, encodeMoveMessage(message), records);
+    };
+    const sendToSet = (id: string, message: MoveMessage, records: Uint8Array | undefined) => {
+      const isPiece = message.type === "piece";
+      if (isPiece && !gate.maySendToSet(id)) return;
+      const format = gate.logFormat;
+      const told = isPiece && format > COLLECTIONS_FORMAT ? { ...message, format } : message;
+      send(this.#writerOf(id)?.id, told, records);
     };
     return {
       clock,
@@ -407,7 +418,7 @@ export class SlotMover {
         bytesPerSecond: () => pace.bytesPerSecond(),
         bytesMax: store.log.unitBytesMax / PIECE_SEGMENT_SHARE,
       }),
-      sendToSet: (id, message, records) => send(this.#writerOf(id)?.id, message, records),
+      sendToSet,
       reply: (peer, message) => send(peer, message),
       committed: (index) => this.#whenCommitted(store, waiters, index),
       noteSets: (sets) => {

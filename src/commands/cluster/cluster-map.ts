@@ -3,7 +3,9 @@
  * slots are covered, and every node shows the same.
  */
 import { CLIENT_SLOT_COUNT } from "../../base/client-slot.ts";
+import { FORMATS } from "../../base/formats.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
+import { nodesBelow } from "../../cluster/format-gate.ts";
 import type { ReplicationStatus } from "../../cluster/replication-status.ts";
 import type { SlotRun, TopologyNode, TopologySet } from "../../cluster/topology.ts";
 import type { ClusterContext } from "../../execution/cluster-context.ts";
@@ -207,5 +209,9 @@ export function clusterInfoText(cluster: ClusterContext): string {
     ["cluster_stats_messages_received", 0],
     ["total_cluster_links_buffer_limit_exceeded", 0],
   ];
+  const older = nodesBelow(topology, FORMATS.at(-1)!.format).map(
+    ({ id, host, port }) => `${id}@${host}:${port}`,
+  );
+  if (older.length > 0) fields.push(["cluster_nodes_to_upgrade", older.join(",")]);
   return fields.map(([name, value]) => `${name}:${value}\r\n`).join("");
 }

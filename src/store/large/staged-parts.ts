@@ -12,7 +12,7 @@ import {
   VERSION_BYTES,
 } from "../../base/record.ts";
 import { RecordView } from "../../lsm/order-key.ts";
-import { OLD_NODES } from "../interrupt.ts";
+import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import type { Records } from "../records.ts";
 import type { Job, Outlet, Steps } from "./job.ts";
 
@@ -86,8 +86,9 @@ export class StagedParts implements Outlet {
   }
 
   #begin(): void {
-    const { records, collections } = this.#job.parts;
-    if (!collections.mayBegin) throw OLD_NODES;
+    const { records } = this.#job.parts;
+    // The parts come before the record whose type shows the format.
+    records.raiseFormat(COLLECTIONS_FORMAT);
     this.#version = records.nextSequence;
     this.#job.selectTarget();
     writeMarker(records, this.#version);
@@ -114,8 +115,7 @@ export class StagedParts implements Outlet {
 
   /** Makes the parts the key's collection. Sets the version in `root`. REQUIRES: all are flushed, and the command's unit is open. */
   publish(root: Buffer, expiry: number): void {
-    const { records, collections } = this.#job.parts;
-    if (!collections.mayBegin) throw OLD_NODES;
+    const { records } = this.#job.parts;
     root.writeUIntLE(this.#version, VERSION_BYTES, VERSION_BYTES);
     // These parts came from no other replica set.
     root.fill(0, 2 * VERSION_BYTES, 3 * VERSION_BYTES);

@@ -69,6 +69,8 @@ class Pair extends CoordinatedWorld {
   written = 10;
   sentBytes = 0;
   isCut = false;
+  /** The receiver cannot read the format of the log. */
+  isOld = false;
   #busyTimes: number;
 
   constructor(change: Change = {}) {
@@ -112,6 +114,7 @@ class Pair extends CoordinatedWorld {
         keepFor: (first) => void this.kept.push(first),
       },
       peers: this.#port(id),
+      gate: { maySendTo: () => !this.isOld },
       pace: { bytesPerSecond: () => this.change.bytesPerSecond ?? 0, chunkBytes: CHUNK_BYTES },
       spareDiskBytes: () => KIB,
       member: () => member,
@@ -178,6 +181,19 @@ test("A checkpoint arrives whole over a network that loses, doubles and reorders
     expect(actual).toEqual(wanted);
   }
   expect(pair.fatal).toEqual([]);
+});
+
+test("A node that cannot read the log's format is offered no checkpoint, even if the format rises during the capture", () => {
+  const pair = new Pair();
+  pair.isOld = true;
+  pair.a.offer(B);
+  expect(pair.a.status.sending).toBeUndefined();
+  pair.isOld = false;
+  pair.a.offer(B);
+  pair.isOld = true;
+  pair.pass(5000);
+  expect([pair.sentBytes, pair.installed, pair.released]).toEqual([0, 0, 1]);
+  expect(pair.a.status.sending).toBeUndefined();
 });
 
 test("Log is kept for the node until it has caught up, tables until it has them", () => {

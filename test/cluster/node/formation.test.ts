@@ -18,10 +18,12 @@ import {
   Formation,
   firstSets,
   type SetShape,
+  setOf,
   setsInNeed,
 } from "../../../src/cluster/node/formation.ts";
 import { Registration } from "../../../src/cluster/node/registration.ts";
 import { MoveRequests } from "../../../src/cluster/resharding/move-requests.ts";
+import { DKV_VERSION } from "../../../src/commands/admin/version.ts";
 import { CoordinatedWorld, SESSION_MS } from "./coordinated-world.ts";
 
 const SEED = Number(process.env["DKV_TEST_SEED"] ?? 1);
@@ -46,7 +48,7 @@ class FormingWorld extends CoordinatedWorld {
     this.createCluster(CLUSTER);
   }
 
-  add(shape: SetShape, formerSet = ""): FormingNode {
+  add(shape: SetShape, formerSet = "", version = DKV_VERSION): FormingNode {
     const coordinator = this.connect();
     const { clock, logger } = this;
     const nodeId = nodeIdOf(this.nodes.length + 1);
@@ -55,7 +57,7 @@ class FormingWorld extends CoordinatedWorld {
       ...{ coordinator, clock, logger },
       node: {
         ...{ format: 1, id: nodeId, host: "h", port: 1, peerPort: 1, hostname: "" },
-        ...{ incarnation: 1, bootId, version: "1" },
+        ...{ incarnation: 1, bootId, version },
       },
       ...{ setId: formerSet, newNonce: () => this.nonce() },
       onRival: () => expect.unreachable(),
@@ -92,7 +94,12 @@ describe("the first sets", () => {
     for (let initialSets = 1; initialSets <= 40; initialSets++) {
       for (const replicationFactor of [1, 2, 3]) {
         const count = initialSets * replicationFactor;
-        const node = (at: number) => ({ nodeId: nodeIdOf(at), incarnation: 1, setId: "" });
+        const node = (at: number) => ({
+          nodeId: nodeIdOf(at),
+          incarnation: 1,
+          setId: "",
+          format: 1,
+        });
         const present = Array.from({ length: count + 1 }, (_, at) => node(count + 1 - at));
         const shape = { initialSets, replicationFactor, writeQuorum: 1 };
         expect(firstSets(CLUSTER, present.slice(2), shape)).toBeUndefined();
@@ -155,6 +162,35 @@ describe("nodes", () => {
     world.until("placed", () => spare.setId !== undefined);
     expect(world.sets[0]!.learners).toEqual([{ nodeId: nodeIdOf(4), incarnation: 1 }]);
     expect(world.sets[0]!.members.length).toBe(3);
+  });
+
+  test("take the place that an older learner cannot fill, and are no spares while they wait for it", () => {
+    const world = new FormingWorld(SEED);
+    for (let at = 0; at < 3; at++) world.add(shape);
+    world.until("placed", () => world.placed === 3);
+    const old = world.add(shape, "", "0.1.0");
+    world.until("a spare", () => old.formation.isSpare);
+    world.nodes[0]!.registration.stop();
+    world.nodes[0]!.coordinator.stall();
+    world.until("placed", () => old.setId !== undefined);
+    const spare = world.add(shape);
+    world.pass(2000);
+    expect([spare.setId, spare.formation.isSpare]).toEqual([undefined, false]);
+    world.until("placed", () => spare.setId !== undefined);
+  });
+
+  test("form no further set with a node that reads less than the sets with slots", () => {
+    const world = new FormingWorld(SEED);
+    for (let at = 0; at < 3; at++) world.add(shape);
+    world.until("placed", () => world.placed === 3);
+    world.formsMoreSets = true;
+    world.add(shape, "", "0.1.0").formation.stop();
+    for (let at = 0; at < 2; at++) world.add(shape);
+    world.pass(10_000);
+    expect(world.sets.length).toBe(1);
+    world.add(shape);
+    world.until("placed", () => world.placed === 6);
+    expect(setOf(world.sets, nodeIdOf(4))).toBeUndefined();
   });
 
   test("find room in a set however many have come and gone before they were members", () => {

@@ -30,7 +30,7 @@ const DOCUMENT: ReplicaSetDocument = {
 
 const WRITER: MemberStatus = {
   ...{ role: "writer", phase: "serving", epoch: 4, admission: "accept" },
-  ...{ commit: 7, durable: 8, last: 9, isComplete: true },
+  ...{ commit: 7, durable: 8, last: 9, isComplete: true, isMember: true, lagMs: 0 },
   ...{ writer: A, writerHeardMs: NEVER, isWriterGone: false },
   peers: [
     { nodeId: B, state: "replicate", matched: 9, durable: 8, lastHeardMs: 9_900 },
@@ -55,7 +55,7 @@ class FakeMember implements WatchedMember {
   }
 }
 
-function viewOf(nodeId: string, isSpare = false, receiving?: TransferStatus) {
+function viewOf(nodeId: string, isSpare = false, receiving?: TransferStatus, document = DOCUMENT) {
   const clock = new SimulatedClock(0);
   clock.advance(10_000 - clock.monotonicMs());
   const member = new FakeMember();
@@ -73,8 +73,9 @@ function viewOf(nodeId: string, isSpare = false, receiving?: TransferStatus) {
     coordinator: { session: { state: "suspended", number: 1, timeoutMs: 4000 } },
     replication: { suspicionMs: 700, lossMs: 5000 },
     member: () => (isSpare ? undefined : member),
-    document: () => (isSpare ? undefined : DOCUMENT),
+    document: () => (isSpare ? undefined : document),
     checkpoints: () => ({ sending: undefined, receiving }),
+    isSpare: () => isSpare,
   });
   return { view, member, clock };
 }
@@ -142,6 +143,26 @@ test("a node without a set is a spare", () => {
   const { view } = viewOf(D, true);
   expect(view.status()).toMatchObject({ role: "spare", setId: "", coordination: "suspended" });
   expect([view.isServing, view.countHolders(0)]).toEqual([false, 0]);
+});
+
+test.each([
+  ["a member that is up to date", B, { isMember: true, lagMs: 2000 }, undefined],
+  ["a member that has just started", B, { isMember: true, lagMs: Infinity }, "unheard"],
+  ["a member that is far behind", B, { isMember: true, lagMs: 4000 }, "behind"],
+  ["a member that is listed in an earlier incarnation", B, { isMember: false }, "learner"],
+  ["a learner that is up to date", C, { isMember: false }, "learner"],
+] as const)("the shortfall of %s", (_, nodeId, standing, shortfall) => {
+  const { view, member } = viewOf(nodeId);
+  member.standing = { ...WRITER, role: "replica", ...standing };
+  expect(view.status().shortfall).toBe(shortfall);
+});
+
+test("a learner that is up to date has no shortfall if its set is complete without it", () => {
+  const { view, member } = viewOf(C, false, undefined, { ...DOCUMENT, replicationFactor: 2 });
+  member.standing = { ...WRITER, role: "replica", isMember: false };
+  expect(view.status().shortfall).toBeUndefined();
+  member.standing = { ...member.standing, lagMs: 4000 };
+  expect(view.status().shortfall).toBe("behind");
 });
 
 test("the member reports progress only while somebody listens", () => {

@@ -357,6 +357,27 @@ test("a replica's status says when its writer was last heard, in this epoch", ()
   expect(member.status(50).isWriterGone).toBe(false);
 });
 
+test("a replica's lag is the time that it takes to commit what its writer has committed", () => {
+  const { member, receive } = start("c");
+  const upTo = (index: number, commit: number) =>
+    append({
+      ...{ previous: { epoch: 2, index: member.lastIndex }, last: index, commit },
+      runs: [{ epoch: 2, first: member.lastIndex + 1 }],
+    });
+  const lagAt = (nowMs: number) => member.status(nowMs).lagMs;
+  // This writer has not committed in its own epoch yet, so its commit index says too little.
+  receive("a", append({ commit: 1 }), 0);
+  receive("a", append({ commit: 50 }), 100);
+  expect(lagAt(100)).toBe(100);
+  receive("a", upTo(20, 50), 200);
+  receive("a", upTo(50, 90), 8000);
+  expect(lagAt(8000)).toBe(7800);
+  receive("a", upTo(90, 90), 9000);
+  expect([lagAt(9000), lagAt(60_000)]).toEqual([0, 0]);
+  receive("a", append({ commit: 200 }), 60_000);
+  expect(lagAt(65_000)).toBe(5000);
+});
+
 test("taking a vacant role counts as a failover, one that was handed over as a handover", () => {
   expect(serving().member.status(10).takeovers).toEqual({ handovers: 0, failovers: 1 });
   const b = start("b", { promise: { epoch: 3, leaseMs: 0 } });

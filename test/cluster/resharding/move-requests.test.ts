@@ -18,6 +18,8 @@ describe("requests for moves", () => {
   let world: CoordinatedWorld;
   let coordinator: MemoryCoordinator;
   let requests: MoveRequests;
+  /** Sets with a node that has to be upgraded. */
+  let old: string[];
 
   beforeEach(() => {
     world = new CoordinatedWorld(1);
@@ -40,8 +42,10 @@ describe("requests for moves", () => {
       world.settled(coordinator.create(setPath(id), data, "durable"));
     }
     let ids = 0;
+    old = [];
     requests = new MoveRequests({
       coordinator,
+      gate: { whyNoMove: (_, to) => (old.includes(to) ? `upgrade ${to}` : undefined) },
       newId: () => (++ids).toString(16).padStart(40, "0"),
     });
   });
@@ -49,6 +53,20 @@ describe("requests for moves", () => {
   const move = (start: number, end: number, to: string, isDry = false) =>
     world.settled(requests.move([{ start, end }], to, isDry));
   const list = () => world.settled(requests.list());
+
+  test("a set that has to be upgraded gets no slots: a drain passes over it, other requests name it", () => {
+    old = [THIRD];
+    const refusal = { problem: `upgrade ${THIRD}` };
+    expect([move(0, 9, THIRD, true), move(0, 9, THIRD)]).toEqual([refusal, refusal]);
+    expect(world.settled(requests.rebalance(new Map(), false))).toEqual(refusal);
+    old = [SECOND, THIRD];
+    expect(world.settled(requests.drain(FIRST, false))).toEqual({ problem: `upgrade ${SECOND}` });
+    expect([list(), world.settled(requests.goOnDraining(FIRST))]).toEqual([[], { moves: [] }]);
+    old = [THIRD];
+    expect(world.settled(requests.drain(FIRST, false))).toEqual({
+      moves: [{ source: FIRST, destination: SECOND, slots: [{ start: 0, end: 499 }] }],
+    });
+  });
 
   test("a dry run answers what would move, and writes nothing", () => {
     const planned = { source: FIRST, destination: SECOND, slots: [{ start: 0, end: 9 }] };

@@ -80,6 +80,7 @@ test("slots that have come and are not open yet do not begin to move on", async 
     ...{ nodeId: OWN, setId: OWN, store: () => store },
     topology: new CurrentTopology(new Topology(1, [setOf(OWN), setOf(THIRD)])),
     links: { sendMove: () => undefined },
+    gate: { logFormat: 1, maySendToSet: () => true },
     ...{ noteSets: () => undefined, holdLog: () => undefined },
     pace: { bytesPerSecond: () => 0, rebalances: () => false },
     onFatal: (error) => {

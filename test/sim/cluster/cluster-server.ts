@@ -178,6 +178,7 @@ export class ClusterServer {
         member: () => node.member,
         document: () => node.document,
         checkpoints: () => node.checkpoints,
+        isSpare: () => node.isSpare,
       }),
       requestHandover: () => undefined,
       takeOver: () => Promise.resolve(undefined),
