@@ -24,6 +24,7 @@ import { DKV_VERSION } from "../commands/admin/version.ts";
 import type { Authority } from "../execution/node-authority.ts";
 import type { RoutedNode } from "../routing/forward-unit.ts";
 import { ServedSets } from "../routing/served-sets.ts";
+import { SlotArrivals } from "../routing/slot-arrivals.ts";
 import { PeerForwarding } from "../server/peer-forwarding.ts";
 import { Server } from "../server/server.ts";
 import type { NodeSettings } from "./cluster-settings.ts";
@@ -63,6 +64,7 @@ export class ClusteredNode implements RunningNode {
   #transport!: WatchedTransport;
   #forwarding!: PeerForwarding;
   #servedSets!: ServedSets;
+  #arrivals!: SlotArrivals;
   #fullDisk!: FullDiskHandover;
   #hasCompared = false;
 
@@ -110,6 +112,7 @@ export class ClusteredNode implements RunningNode {
     this.#fullDisk.stop();
     if (await this.#node.handOver()) await this.#server.sendClientsAway();
     await Promise.all([this.#server.stop(), this.#forwarding.drain()]);
+    this.#arrivals.stop();
     await this.#node.stop();
     this.#forwarding.stop();
     this.#transport.stop();
@@ -165,6 +168,7 @@ export class ClusteredNode implements RunningNode {
       forwarder: this.#forwarding,
       clock,
     });
+    this.#arrivals = this.#slotArrivals();
     this.#server = new Server({
       onInput: () => this.#keeper?.wake(),
       ...serverOptions(this.#parts),
@@ -275,6 +279,20 @@ export class ClusteredNode implements RunningNode {
     });
   }
 
+  #slotArrivals(): SlotArrivals {
+    const node = this.#node;
+    const { clock, config } = this.#parts;
+    return new SlotArrivals({
+      nodeId: node.identity.nodeId,
+      topology: node.topology,
+      forwarder: this.#forwarding,
+      clock,
+      appliedIndex: () => node.store.replica?.appliedIndex ?? node.store.committed,
+      servesStale: () =>
+        node.member?.hearsWriter !== true && config.get("replica-serve-stale-data"),
+    });
+  }
+
   #serverNode(coordinator: Coordinator, replication: ReplicationOptions): RoutedNode {
     const node = this.#node;
     return {
@@ -289,7 +307,7 @@ export class ClusteredNode implements RunningNode {
       forgetNode: (nodeId) => forgetNode(coordinator, nodeId),
       links: () => this.#transport.links(),
       unservedMs: (set) => this.#servedSets.unservedMs(set),
-      isHeld: (slot) => node.mover?.isHeld(slot) === true,
+      isHeld: (slot) => node.mover?.isHeld(slot) === true || this.#arrivals.isAwaited(slot),
       heldSlotsChanged: () => node.mover!.heldSlotsChanged(),
     };
   }
