@@ -20,8 +20,8 @@ import {
 import { freeBuffer } from "../base/slab-pool.ts";
 import { namedVersion } from "../lsm/chunk-filter.ts";
 import { isLiveType, RecordView } from "../lsm/order-key.ts";
-import { Refusal } from "./interrupt.ts";
 import { type FurtherKeys, type LargeMove, LargeMoves } from "./large-moves.ts";
+import { refuseLongKey } from "./long-keys.ts";
 import type { UnnamedValue } from "./orphaned-chunks.ts";
 import type { Records } from "./records.ts";
 
@@ -31,9 +31,6 @@ export const SYNC_BYTES_MAX = 1 << 20;
 const FOLDED_PER_TURN_MAX = 1024;
 /** Unused chunks that one unit empties. With the longest key they fit a segment of any size. */
 const EMPTIED_PER_UNIT = 8;
-/** The index of a table holds the key once for each chunk. */
-const KEY_COPIES_BYTES_MAX = 32 << 20;
-const KEY_TOO_LONG = new Refusal("ERR the key is too long for a value of this length");
 const NO_BYTES = Buffer.alloc(0);
 const TWO_32 = 0x1_0000_0000;
 /** Computes a result from values. It gets their bytes slice by slice, one value after the other. */
@@ -53,6 +50,13 @@ interface Slice {
 interface Place {
   readonly index: number;
   readonly at: number;
+}
+
+/** The chunks that have been staged so far, and the checksum of their pieces. */
+interface StagedChunks {
+  version: number;
+  count: number;
+  checksum: string;
 }
 
 export interface StagedValue {
@@ -206,22 +210,30 @@ export class Values {
     // The work that hides an abandoned value may write the key, which would break this attempt, too.
     await this.#hiding.get(name);
     const move = this.beginMove([key], space);
-    const { version, checksum, count } = await this.#stageOnce(move, key, pieces);
-    // Pieces from the client are the same objects in every run. Copies are new objects, so their checksum is compared.
-    const source = new WeakRef(pieces);
-    const isOf = (others: readonly Uint8Array[]) =>
-      source.deref() === others || others.reduce(chainChecksum, "0") === checksum;
+    const staged: StagedChunks = { version: 0, count: 0, checksum: "0" };
     let isAbandoned = false;
     const abandon = () => {
       if (isAbandoned) return;
       isAbandoned = true;
       this.moves.end(move);
+      const { version, count } = staged;
+      if (count === 0) return;
       const hidden = this.hideStaged({ space, key, version, count }).finally(() => {
         if (this.#hiding.get(name) === hidden) this.#hiding.delete(name);
       });
       this.#hiding.set(name, hidden);
     };
-    return { move, version, isOf, abandon, onBroken: abandon };
+    try {
+      await this.#stageOnce(move, key, pieces, staged);
+    } catch (error) {
+      abandon();
+      throw error;
+    }
+    // Pieces from the client are the same objects in every run. Copies are new objects, so their checksum is compared.
+    const source = new WeakRef(pieces);
+    const isOf = (others: readonly Uint8Array[]) =>
+      source.deref() === others || others.reduce(chainChecksum, "0") === staged.checksum;
+    return { move, version: staged.version, isOf, abandon, onBroken: abandon };
   }
 
   /**
@@ -259,6 +271,26 @@ export class Values {
     fold: T,
   ): Promise<FoldedValues<T>> {
     const move = this.beginMove(keys);
+    const abandon = () => {
+      this.moves.end(move);
+      fold.discard?.();
+    };
+    try {
+      await this.#foldInTurns(move, keys, range, fold);
+    } catch (error) {
+      abandon();
+      throw error;
+    }
+    if (move.isBroken) fold.discard?.();
+    return { move, fold, abandon };
+  }
+
+  async #foldInTurns(
+    move: LargeMove,
+    keys: readonly Buffer[],
+    range: { from: number; to: number },
+    fold: Fold,
+  ): Promise<void> {
     const scratch = Buffer.allocUnsafeSlow(SYNC_BYTES_MAX);
     let place: Place = { index: 0, at: range.from };
     while (place.index < keys.length && !move.isBroken) {
@@ -272,12 +304,6 @@ export class Values {
       await this.#effects.nextTurn();
     }
     freeBuffer(scratch);
-    if (move.isBroken) fold.discard?.();
-    const abandon = () => {
-      this.moves.end(move);
-      fold.discard?.();
-    };
-    return { move, fold, abandon };
   }
 
   /** Does the same at once, with the values that the open unit sees. Selects the last key. */
@@ -305,10 +331,8 @@ export class Values {
     move: LargeMove,
     key: Buffer,
     pieces: readonly Uint8Array[],
-  ): Promise<{ version: number; checksum: string; count: number }> {
-    let version = 0;
-    let checksum = "0";
-    let index = 0;
+    staged: StagedChunks,
+  ): Promise<void> {
     let filled = 0;
     let slice = 0;
     const chunk = Buffer.alloc(CHUNK_BYTES);
@@ -316,10 +340,10 @@ export class Values {
       await this.#effects.runUnit(() => {
         this.#records.space = move.space;
         this.#records.select(key, 0, key.length);
-        if (index === 0) version = this.#records.nextSequence;
-        this.#appendChunk(version, index, chunk, 0, end);
+        if (staged.count === 0) staged.version = this.#records.nextSequence;
+        this.#appendChunk(staged.version, staged.count, chunk, 0, end);
       });
-      index++;
+      staged.count++;
       filled = 0;
       slice += end;
       if (slice < SYNC_BYTES_MAX) return;
@@ -327,18 +351,17 @@ export class Values {
       slice = 0;
     };
     for (const piece of pieces) {
-      checksum = chainChecksum(checksum, piece);
+      staged.checksum = chainChecksum(staged.checksum, piece);
       for (let at = 0; at < piece.length; ) {
         const count = Math.min(CHUNK_BYTES - filled, piece.length - at);
         copyBytes(piece, at, at + count, chunk, filled);
         filled += count;
         at += count;
         if (filled === CHUNK_BYTES) await write(CHUNK_BYTES);
-        if (move.isBroken) return { version, checksum, count: index };
+        if (move.isBroken) return;
       }
     }
     if (filled > 0) await write(filled);
-    return { version, checksum, count: index };
   }
 
   /** What comes from `place` on of bytes [from, to) of the keys' values, as much as `scratch` holds. */
@@ -440,10 +463,6 @@ export class Values {
     this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
   }
 }
-
-const refuseLongKey = (keyBytes: number, valueBytes: number): void => {
-  if ((valueBytes / CHUNK_BYTES) * keyBytes > KEY_COPIES_BYTES_MAX) throw KEY_TOO_LONG;
-};
 
 const writeUint48 = (target: Buffer, at: number, value: number): void => {
   target.writeUIntLE(value, at, 6);

@@ -1,11 +1,12 @@
 /**
  * The check of large hashes, lists, sets and sorted sets: their pages are there and well formed, the counts of root and nodes add
- * up, keys ascend, and hashed and ordered pages hold the same elements.
+ * up, keys ascend, hashed and ordered pages hold the same elements, and each piece belongs to one long string or is free.
  *
  * Parts come in any order, so each version has a tally until its root and all its parts have been seen. A tally keeps sums of the
- * hashed pages, and an outline of each ordered one.
+ * hashed pages, and an outline of each ordered page and each piece.
  */
 
+import { wordAt } from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { groupOffsetAt, MARKER_NUMBER } from "../../base/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
@@ -13,10 +14,17 @@ import { hasSlot, type SlotRange } from "../../base/slot-ranges.ts";
 import type { RecordView } from "../../lsm/order-key.ts";
 import { TIME_BYTES } from "../collections/field-expiries.ts";
 import { hashedPageOf, NAME_BYTES_MAX } from "../collections/hashed-pages.ts";
-import { referredLength, STRINGS_BASE } from "../collections/long-strings.ts";
+import {
+  LINK_BYTES,
+  referredLength,
+  STRINGS_BASE,
+  type StringsState,
+  sweptFrom,
+} from "../collections/long-strings.ts";
 import { childAt, countAt, ENTRY_BYTES, ORDERED_BASE } from "../collections/ordered-pages.ts";
 import {
   fieldExpiryAt,
+  fieldValueAt,
   nameHash,
   Page,
   PageContent,
@@ -63,6 +71,65 @@ function memberPrint(bytes: Uint8Array, start: number, length: number, score: nu
   return orderHash(bytes, start, end, doubleWords[0]! ^ length, doubleWords[1]!);
 }
 
+interface Piece {
+  readonly next: number;
+  readonly bytes: number;
+  /** Where a sweep continues, if the piece is free. */
+  readonly hint: number;
+}
+
+/** The long strings of one collection (collections/long-strings.ts). */
+class PieceTally {
+  readonly #pieces = new Map<number, Piece>();
+  readonly #strings: { readonly first: number; readonly last: number; readonly length: number }[] =
+    [];
+
+  addPiece(number: number, value: Uint8Array): void {
+    const bytes = value.length - LINK_BYTES;
+    if (bytes >= 0)
+      this.#pieces.set(number, { next: wordAt(value, 0), bytes, hint: sweptFrom(number, value) });
+  }
+
+  /** Takes the string that the page has just read, if it is a reference. */
+  addString({ bytes, from, isReference }: Page): void {
+    if (!isReference) return;
+    const [first, last] = [wordAt(bytes, from + 7), wordAt(bytes, from + 11)];
+    this.#strings.push({ first, last, length: referredLength(bytes, from) });
+  }
+
+  /** A piece that is named twice is missing the second time. */
+  #take(number: number): Piece | undefined {
+    const piece = this.#pieces.get(number);
+    this.#pieces.delete(number);
+    return piece;
+  }
+
+  /** Returns what is wrong. It may be called once. */
+  finish({ free }: StringsState): string | undefined {
+    for (const { first, last, length } of this.#strings) {
+      let missing = length;
+      for (let number = first, isLast = false; !isLast; ) {
+        const piece = this.#take(number);
+        if (piece === undefined) return "a long element that lacks a piece";
+        missing -= piece.bytes;
+        isLast = number === last;
+        number = piece.next;
+      }
+      if (missing !== 0) return "a long element whose pieces have another length";
+    }
+    const hints = new Set<number>();
+    for (let number = free; number !== 0; ) {
+      const piece = this.#take(number);
+      if (piece === undefined) return "a free piece that is missing or in use";
+      if (piece.hint !== 0) hints.add(piece.hint);
+      hints.delete(number);
+      number = piece.next;
+    }
+    if (hints.size > 0) return "a piece that is to be emptied and is not free";
+    return this.#pieces.size === 0 ? undefined : "pieces that are neither in use nor free";
+  }
+}
+
 class Tally {
   root: Root | undefined = undefined;
   key = "";
@@ -74,6 +141,7 @@ class Tally {
   /** Far parts whose groups come before the root. */
   readonly #early = new Set<number>();
   readonly stream = new StreamTally();
+  readonly #pieces = new PieceTally();
   #problem: string | undefined = undefined;
   #names = 0;
   #expiring = 0;
@@ -99,6 +167,8 @@ class Tally {
     if (valueStart === valueEnd) return;
     this.parts++;
     this.stream.addPart(number, bytes.subarray(valueStart, valueEnd));
+    if (number >= STRINGS_BASE)
+      this.#pieces.addPiece(number - STRINGS_BASE, bytes.subarray(valueStart, valueEnd));
     if (number >= STRINGS_BASE || this.root?.content === PageContent.STREAM) return;
     if (number >= ORDERED_BASE && valueEnd - valueStart === FREE_BYTES) return;
     if (pageProblem(bytes, valueStart, valueEnd, number < ORDERED_BASE) !== undefined) {
@@ -117,6 +187,11 @@ class Tally {
     const to = page.readString(page.bodyAt(index));
     const { bytes, from, content, isReference } = page;
     this.#names++;
+    this.#pieces.addString(page);
+    if (content === PageContent.HASH) {
+      page.readString(fieldValueAt(bytes, to));
+      this.#pieces.addString(page);
+    }
     if (this.root !== undefined && !isReference) {
       const { seedLow, seedHigh, pageCount } = this.root.hashed;
       const hash = orderHash(bytes, from, to, seedLow, seedHigh);
@@ -147,6 +222,7 @@ class Tally {
   #addLeaf(number: number, page: Page): void {
     const keys = Array.from({ length: page.count }, (_, index) => {
       page.readString(page.bodyAt(index));
+      this.#pieces.addString(page);
       return bufferOf(page.bytes, page.from, page.to);
     });
     for (const [index, key] of keys.entries()) {
@@ -187,6 +263,7 @@ class Tally {
     for (const [number, record] of this.#ungrouped) this.addPart(number, record);
     if (this.parts !== partCount(root)) return `${this.parts} pages instead of ${partCount(root)}`;
     if (content === PageContent.STREAM) return this.stream.problem;
+    this.#problem ??= this.#pieces.finish(root.strings);
     if (this.#problem !== undefined) return this.#problem;
     const isSorted = content === PageContent.SORTED_SET;
     const isList = content === PageContent.LIST;

@@ -13,12 +13,21 @@ import { orderHash } from "../../base/order-hash.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
 import { RecordView } from "../../lsm/order-key.ts";
 import { CommandError, OLD_NODES } from "../interrupt.ts";
+import { optionalParts, refuseMoreParts, SHORT_KEY_BYTES_MAX } from "../long-keys.ts";
 import type { Records } from "../records.ts";
 import { LongStrings, STRINGS_BASE } from "./long-strings.ts";
 import { ORDERED_BASE } from "./ordered-pages.ts";
 import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent, type PagePlace } from "./page.ts";
 import { type PartRecords, Parts, type PartValue } from "./parts.ts";
-import { newRoot, ROOT_CONTENT_OFFSET, type Root, readRoot, rootBytes, writeRoot } from "./root.ts";
+import {
+  newRoot,
+  partCount,
+  ROOT_CONTENT_OFFSET,
+  type Root,
+  readRoot,
+  rootBytes,
+  writeRoot,
+} from "./root.ts";
 
 export const WRONG_TYPE = new CommandError(
   "WRONGTYPE Operation against a key holding the wrong kind of value",
@@ -54,27 +63,26 @@ export interface CollectionParts {
   noteExpired(expiry: number): void;
   /** Announces a key event of the selected key. */
   announce(event: "hexpired" | "del"): void;
-  /** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may rearrange the key then. */
-  runAside(space: number, key: Buffer, action: () => void): Promise<void>;
+  /** Has sweep() called for the selected key in later turns, until it returns false. */
+  startSweep(version: number): void;
 }
 
 /** Parts of the selected key in the store. */
 class StoredParts implements PartRecords {
   readonly #records: Records;
-  readonly #select: () => void;
+  readonly #key: KeyRecord;
   readonly #view = new RecordView();
   readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
   readonly #subKeyView = new DataView(this.#subKey.buffer, this.#subKey.byteOffset);
   readonly #value: PartValue = { bytes: NO_BYTES, start: 0, end: 0, position: 0 };
 
-  /** `select` makes the collection's key the selected one. */
-  constructor(records: Records, select: () => void) {
+  constructor(records: Records, key: KeyRecord) {
     this.#records = records;
-    this.#select = select;
+    this.#key = key;
   }
 
   #selectPart(version: number, number: number): void {
-    this.#select();
+    this.#key.borrow();
     this.#subKeyView.setUint16(0, (version / 2 ** 32) | 0);
     this.#subKeyView.setInt32(2, version | 0);
     this.#subKeyView.setInt32(VERSION_BYTES, number | 0);
@@ -110,6 +118,10 @@ class StoredParts implements PartRecords {
     return this.#records.changeWord(position, at, word);
   }
 
+  optionalCount(wanted: number): number {
+    return optionalParts(wanted, this.#key.length, this.#records.unitBytesMax);
+  }
+
   get stamp(): number {
     return this.#records.partsStamp;
   }
@@ -129,10 +141,16 @@ class KeyRecord {
   expiry = 0;
   /** The earliest expiry of a field that the stored root has. */
   earliestExpiry = 0;
+  /** The parts that the stored root has; counted only if the key is long. */
+  partCount = 0;
 
   constructor(store: CollectionParts) {
     this.#store = store;
     this.#records = store.records;
+  }
+
+  get length(): number {
+    return this.#end - this.#start;
   }
 
   /** Looks the selected key up, and borrows it. */
@@ -226,7 +244,7 @@ export abstract class Collection {
     this.store = store;
     this.#content = content;
     this.#key = key;
-    this.pages = new Parts(new StoredParts(store.records, () => key.borrow()));
+    this.pages = new Parts(new StoredParts(store.records, key));
     this.strings = new LongStrings(this.pages);
   }
 
@@ -327,8 +345,9 @@ export abstract class Collection {
   #openRoot(root: Root): void {
     this.root = root;
     this.#key.earliestExpiry = root.earliestExpiry;
+    if (this.#key.length > SHORT_KEY_BYTES_MAX) this.#key.partCount = partCount(root);
     this.pages.open(root.version);
-    this.strings.state = root.strings;
+    this.strings.open(root.strings);
     this.openLarge(root);
   }
 
@@ -406,7 +425,10 @@ export abstract class Collection {
       root !== undefined &&
       (root.earliestExpiry !== 0 || this.largeBytes >= PACKED_BYTES_AGAIN)
     ) {
+      if (key.length > SHORT_KEY_BYTES_MAX)
+        refuseMoreParts(key.length, key.partCount, partCount(root));
       this.#saveLarge(root);
+      if (this.needsSweep) this.store.startSweep(root.version);
       return;
     }
     if (root === undefined) this.edit();
@@ -429,6 +451,23 @@ export abstract class Collection {
     root.version = records.nextSequence;
     this.pages.save(root.version);
     key.appendRoot(root);
+  }
+
+  /** Whether the changes since open() have left work for sweep(). */
+  protected get needsSweep(): boolean {
+    return this.strings.hasPiecesToEmpty;
+  }
+
+  /** Gives some space of a large collection back, and saves that. Returns false if there was nothing to do. */
+  sweep(): boolean {
+    if (!this.strings.sweep()) return false;
+    this.pages.save(this.root!.version);
+    return true;
+  }
+
+  /** The version of the parts; 0 for a small collection. */
+  get version(): number {
+    return this.root?.version ?? 0;
   }
 
   #becomeSmall(): void {

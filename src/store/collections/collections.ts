@@ -2,11 +2,13 @@
  * The collections that the current command works on. Objects are used again by later commands: what they show is valid until
  * the command ends.
  */
-import { earliestFieldExpiry } from "../../base/record.ts";
+import { earliestFieldExpiry, RecordType } from "../../base/record.ts";
 import type { Collection, CollectionParts, EncodingLimits } from "./collection.ts";
 import { Hash } from "./hash.ts";
+import { KeySweeps, type RunAside } from "./key-sweeps.ts";
 import { List } from "./list.ts";
 import { PageContent } from "./page.ts";
+import { ROOT_CONTENT_OFFSET } from "./root.ts";
 import { MemberSet } from "./set.ts";
 import { SortedSet } from "./sorted-set.ts";
 
@@ -25,6 +27,12 @@ const KEPT_MAX = 8;
 /** A unit removes expired fields until it has written so much. */
 const EXPIRING_BYTES_MAX = 32 * 1024;
 const EXPIRING_FIELDS_MAX = 256;
+
+/** What collections need of the store. */
+export interface CollectionsHost
+  extends Omit<CollectionParts, "mayBegin" | "limits" | "startSweep"> {
+  readonly runAside: RunAside;
+}
 
 /** Objects of one type: as many as a command has needed at once. */
 class Pool<T extends Collection> {
@@ -70,8 +78,14 @@ export class Collections {
   readonly #sets: Pool<MemberSet>;
   readonly #sortedSets: Pool<SortedSet>;
 
-  constructor(given: Omit<CollectionParts, "mayBegin" | "limits">) {
-    const parts = { ...given, limits: this.limits, mayBegin: () => this.mayBegin };
+  constructor(given: CollectionsHost) {
+    const sweeps = new KeySweeps(given.records, given.runAside, (version) => this.#sweep(version));
+    const parts = {
+      ...given,
+      limits: this.limits,
+      mayBegin: () => this.mayBegin,
+      startSweep: (version: number) => sweeps.start(version),
+    };
     this.#parts = parts;
     this.#hashes = new Pool(() => new Hash(parts));
     this.#lists = new Pool(() => new List(parts));
@@ -133,13 +147,14 @@ export class Collections {
     if (earliest === 0 || earliest > this.#parts.nowMs()) return false;
     this.release();
     const hash = this.hash();
-    hash.save();
     let removed = 0;
     for (; hash.exists && hash.expiredCount > 0; removed++) {
       if (removed === EXPIRING_FIELDS_MAX || records.unitBytes > EXPIRING_BYTES_MAX) break;
       hash.removeExpired();
       hash.save();
     }
+    // Not before the removals: with a long key the root alone is more than a unit should write.
+    if (removed === 0) hash.save();
     if (removed > 0 || !hash.exists) this.#parts.announce("hexpired");
     if (!hash.exists) this.#parts.announce("del");
     return hash.exists && hash.expiredCount > 0;
@@ -147,10 +162,23 @@ export class Collections {
 
   /** Estimates the bytes of the selected key's pages, without the record of the key itself. */
   pageBytes(content: number): number {
-    if (content === PageContent.LIST) return this.list().estimatePageBytes();
-    if (content === PageContent.SET) return this.set().estimatePageBytes();
-    if (content === PageContent.SORTED_SET) return this.sortedSet().estimatePageBytes();
-    return content === PageContent.HASH ? this.hash().estimatePageBytes() : 0;
+    return this.#openAs(content)?.estimatePageBytes() ?? 0;
+  }
+
+  /** One step of KeySweeps. */
+  #sweep(version: number): boolean {
+    const { found } = this.#parts;
+    if (!this.#parts.find() || found.type !== RecordType.PAGED) return false;
+    const collection = this.#openAs(found.bytes[found.valueStart + ROOT_CONTENT_OFFSET]!);
+    return collection?.version === version && collection.sweep();
+  }
+
+  /** Returns undefined for a stream. */
+  #openAs(content: number): Collection | undefined {
+    if (content === PageContent.LIST) return this.list();
+    if (content === PageContent.SET) return this.set();
+    if (content === PageContent.SORTED_SET) return this.sortedSet();
+    return content === PageContent.HASH ? this.hash() : undefined;
   }
 
   #open<T extends Collection>(pool: Pool<T>): T {

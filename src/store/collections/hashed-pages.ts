@@ -3,8 +3,12 @@
  * 2^k, or h mod 2^(k−1) if that is not below N, where 2^(k−1) < N ≤ 2^k. Page N is split off its counterpart when the pages have
  * grown, and the last one is joined to its counterpart again when they have shrunk. So any name is one page away.
  *
+ * Removals in the order of a scan leave the other names in neighbouring pages, and joins would pile them up. So the last page is
+ * joined only if the result is short. Until then the table stays sparse: most of its pages are empty. A removal never needs room.
+ *
  * Hot: select, put and remove allocate nothing unless a name is long.
  */
+import { assert } from "../../base/assert.ts";
 import { copyBytes, copyOf, equalBytes } from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { type LongStrings, referredLength } from "./long-strings.ts";
@@ -29,6 +33,15 @@ const LONG_PAGE_BYTES = 1024;
  * gets more with a probability below 10^−14.
  */
 export const NAME_BYTES_MAX = 512;
+/** Longest page that a join makes. */
+const JOINED_BYTES_MAX = 8192;
+/** A removal joins so many pages, since one long element may have stood for two. */
+const REMOVAL_JOINS = 2;
+/** Parts that the joins of one command write at most, and those of one step in the background. */
+const COMMAND_JOIN_PARTS = 1 << 16;
+const SWEEP_JOIN_PARTS = 256;
+/** pick() misses so often, and once more for each page, before it lists the pages that have elements. */
+const MISSES_FREE = 64;
 
 /** What the root of a collection says of its hashed pages. */
 export interface HashedState {
@@ -82,6 +95,14 @@ export class HashedPages {
   #shown = 0;
   #first = 0;
   readonly #place: PagePlace = { page: this.changed, index: 0 };
+  /** True if a removal has left pages that could be joined. */
+  hasPagesToJoin = false;
+  /** The work of the joins since open(), in short parts. */
+  #joinedParts = 0;
+  /** For pick(): its misses since open(), the pages that have elements, and the most elements that one of them has. */
+  #misses = 0;
+  #filled: number[] | undefined = undefined;
+  #fullest = 0;
 
   constructor(parts: Parts, strings: LongStrings, content: PageContent) {
     this.#parts = parts;
@@ -92,19 +113,21 @@ export class HashedPages {
   open(state: HashedState, count: number): void {
     this.state = state;
     this.count = count;
-    this.expiredAt = this.#shown = this.#first = 0;
+    this.expiredAt = this.#shown = this.#first = this.#joinedParts = 0;
+    this.hasPagesToJoin = false;
+    this.#forgetFilled();
   }
 
-  #hashOf(bytes: Uint8Array, start: number, end: number): number {
+  hashOf(bytes: Uint8Array, start: number, end: number): number {
     return orderHash(bytes, start, end, this.state.seedLow, this.state.seedHigh) | 0;
   }
 
   /** The hash of an element's name. */
   hashAt(page: Page, index: number): number {
     page.readString(page.bodyAt(index));
-    if (!page.isReference) return this.#hashOf(page.bytes, page.from, page.to);
+    if (!page.isReference) return this.hashOf(page.bytes, page.from, page.to);
     const name = this.#strings.read(page.bytes, page.from);
-    return this.#hashOf(name, 0, name.length);
+    return this.hashOf(name, 0, name.length);
   }
 
   /** Returns the page of the name bytes[start, end); `index` is its place. Borrows the name. */
@@ -112,7 +135,7 @@ export class HashedPages {
     this.#name = bytes;
     this.#nameStart = start;
     this.#nameEnd = end;
-    this.#hash = this.#hashOf(bytes, start, end);
+    this.#hash = this.hashOf(bytes, start, end);
     this.number = hashedPageOf(this.#hash, this.state.pageCount);
     const page = this.#parts.read(this.number);
     this.index = page.find(bytes, start, end, this.#hash);
@@ -167,6 +190,7 @@ export class HashedPages {
   /** Ends put(). No name is selected then. */
   settle(): void {
     this.#noteLength(this.changed, this.#lengthBefore);
+    this.#forgetFilled();
     const { pageCount, bytes } = this.state;
     if (bytes <= pageCount * PAGE_BYTES) return;
     const elementsMin = bytes > pageCount * LONG_PAGE_BYTES ? 1 : 2;
@@ -187,13 +211,33 @@ export class HashedPages {
     page.remove(this.index, 1);
     this.count--;
     this.#noteLength(page, page.length);
-    const { state } = this;
-    // One long element may have stood for two pages.
-    for (let joins = 0; joins < 2 && state.pageCount > 1; joins++) {
-      if (state.bytes >= state.pageCount * (PAGE_BYTES * 0.4) && 2 * this.count >= state.pageCount)
+    this.#joinSome(REMOVAL_JOINS, COMMAND_JOIN_PARTS);
+  }
+
+  /** Joins as many pages as one unit in the background should. Returns false if there were none. */
+  sweep(): boolean {
+    const before = this.state.pageCount;
+    this.#joinSome(before, SWEEP_JOIN_PARTS);
+    return this.state.pageCount < before;
+  }
+
+  #joinSome(joinsMax: number, partsMax: number): void {
+    for (let joins = 0; this.#isJoinDue(); joins++) {
+      if (joins === joinsMax || this.#joinedParts >= this.#parts.optionalCount(partsMax)) {
+        this.hasPagesToJoin = true;
         return;
+      }
       this.#join();
     }
+  }
+
+  #isJoinDue(): boolean {
+    const { pageCount, bytes } = this.state;
+    if (pageCount === 1) return false;
+    if (bytes >= pageCount * (PAGE_BYTES * 0.4) && 2 * this.count >= pageCount) return false;
+    const last = pageCount - 1;
+    const { length } = this.#parts.read(last);
+    return length + this.#parts.read(hashedPageOf(last, last)).length <= JOINED_BYTES_MAX;
   }
 
   #split(): void {
@@ -215,13 +259,20 @@ export class HashedPages {
 
   #join(): void {
     const last = --this.state.pageCount;
-    const target = this.#parts.change(hashedPageOf(last, last));
     const source = this.#parts.change(last);
-    const before = source.length + target.length;
-    for (let index = 0; index < source.count; index++)
-      appendElement(source, index, target, this.hashAt(source, index));
+    this.state.bytes -= source.length;
+    this.#shown = this.#first = 0;
+    if (source.count > 0) {
+      const target = this.#parts.change(hashedPageOf(last, last));
+      const before = target.length;
+      for (let index = 0; index < source.count; index++)
+        appendElement(source, index, target, this.hashAt(source, index));
+      this.#noteLength(target, before);
+      this.#forgetFilled();
+      this.#joinedParts += Math.ceil(target.length / PAGE_BYTES);
+    }
     this.#parts.writeBytes(last, NO_BYTES);
-    this.#noteLength(target, before);
+    this.#joinedParts++;
   }
 
   /** The first page, empty. */
@@ -232,12 +283,14 @@ export class HashedPages {
   /**
    * Returns a random element, which remove() then means. A random hash chooses a page, and one of as many places as few such
    * pages exceed. If the place is empty, it tries again: so elements of full and of empty pages are equally likely.
+   *
+   * In a sparse table, or among expired fields, nearly all tries miss. The picks of one command then read each page once.
    */
   pick(random: () => number): PagePlace {
     const { pageCount } = this.state;
     const least = this.count / (maskOf(pageCount) + 1);
     const placesOfAll = (least + 1.5 * Math.sqrt(least) + 1) * (maskOf(pageCount) + 1);
-    for (;;) {
+    for (; this.#misses < pageCount + MISSES_FREE; this.#misses++) {
       this.number = hashedPageOf((random() * 2 ** 30) | 0, pageCount);
       const page = this.#parts.read(this.number);
       const places = placesOfAll / (ownMaskOf(this.number, pageCount) + 1);
@@ -245,6 +298,40 @@ export class HashedPages {
       if (this.index < page.count && !this.isExpired(page, this.index))
         return this.#placeAt(page, this.index);
     }
+    return this.#pickInFilled(random);
+  }
+
+  #pickInFilled(random: () => number): PagePlace {
+    const filled = this.#filled ?? this.#listFilled();
+    for (;;) {
+      this.number = filled[(random() * filled.length) | 0]!;
+      // The page has been emptied and joined.
+      if (this.number >= this.state.pageCount) continue;
+      const page = this.#parts.read(this.number);
+      this.index = (random() * this.#fullest) | 0;
+      if (this.index < page.count && !this.isExpired(page, this.index))
+        return this.#placeAt(page, this.index);
+    }
+  }
+
+  #listFilled(): number[] {
+    const filled: number[] = [];
+    this.#fullest = 0;
+    for (let number = 0; number < this.state.pageCount; number++) {
+      const page = this.#parts.read(number);
+      if (this.#liveCount(page) === 0) continue;
+      filled.push(number);
+      this.#fullest = Math.max(this.#fullest, page.count);
+    }
+    assert(filled.length > 0, "a collection has the elements that its root counts");
+    this.#filled = filled;
+    return filled;
+  }
+
+  /** Called when a page gets an element. */
+  #forgetFilled(): void {
+    this.#filled = undefined;
+    this.#misses = 0;
   }
 
   isExpired(page: Page, index: number): boolean {

@@ -5,7 +5,7 @@
  * Hot: allocates nothing unless a name is long.
  */
 import { Collection, type CollectionParts } from "./collection.ts";
-import { HashedPages, type HashedPlace } from "./hashed-pages.ts";
+import { HashedPages, type HashedPlace, reverseBits } from "./hashed-pages.ts";
 import { INLINE_BYTES_MAX } from "./long-strings.ts";
 import {
   NO_BYTES,
@@ -38,6 +38,17 @@ export abstract class NamedCollection extends Collection {
   protected get largeBytes(): number {
     const { hashed, strings } = this.root!;
     return hashed.bytes + strings.given * INLINE_BYTES_MAX;
+  }
+
+  protected override get needsSweep(): boolean {
+    return this.hashed.hasPagesToJoin || super.needsSweep;
+  }
+
+  override sweep(): boolean {
+    if (super.sweep()) return true;
+    if (!this.hashed.sweep()) return false;
+    this.save();
+    return true;
   }
 
   /** Selects the name bytes[start, end), and returns its page. Borrows the name. */
@@ -102,6 +113,12 @@ export abstract class NamedCollection extends Collection {
     }
     const place = this.hashed.pick(random);
     this.showIn(place.page, place.index);
+  }
+
+  /** The cursor at which a scan reaches the shown element; undefined in a small collection, which a scan shows whole. */
+  get scanPosition(): number | undefined {
+    if (this.root === undefined) return undefined;
+    return reverseBits(this.hashed.hashOf(this.bytes, this.from, this.to));
   }
 
   /** Shows the elements of one page to `visit`. Returns the cursor of the next page; 0: it was the last. */

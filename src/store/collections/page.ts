@@ -266,8 +266,9 @@ export class Page {
    * nothing has changed. `hash`: of its name; lists have none.
    */
   insert(index: number, size: number, hash: number): number {
-    if (!this.#hasRoom(size, this.count === this.#places)) return NO_ROOM;
-    if (this.count === this.#places) this.#addPlaces();
+    const morePlaces = this.count === this.#places ? this.#morePlaces(size) : 0;
+    if (!this.#hasRoom(size, morePlaces)) return NO_ROOM;
+    if (morePlaces > 0) this.#addPlaces(morePlaces);
     const { bytes } = this;
     const moved = this.count - index;
     if (hasNames(this.content)) {
@@ -282,12 +283,15 @@ export class Page {
     return this.#append(size);
   }
 
-  /** Gives the element another body of `size` bytes, as insert(); the name must stay. */
+  /** Gives the element another body of `size` bytes, as insert(); the name must stay. One that is no longer always fits. */
   rewrite(index: number, size: number): number {
     const old = this.bodyAt(index);
     const oldSize = bodyEnd(this.bytes, old, this.content) - old;
-    if (size === oldSize) return old;
-    if (!this.#hasRoom(size, false)) return NO_ROOM;
+    if (size <= oldSize) {
+      this.#unusedBytes += oldSize - size;
+      return old;
+    }
+    if (!this.#hasRoom(size, 0)) return NO_ROOM;
     this.#unusedBytes += oldSize;
     writeUint16(this.bytes, this.#offsets + 2 * index, this.#bodyBytes);
     return this.#append(size);
@@ -327,19 +331,22 @@ export class Page {
     writeUint16(bytes, this.#offsets + 2 * to, offset);
   }
 
-  #hasRoom(size: number, needsPlaces: boolean): boolean {
-    const places = needsPlaces ? this.#placeBytes * this.#morePlaces : 0;
+  #hasRoom(size: number, morePlaces: number): boolean {
     const room = Math.min(PAGE_BYTES_MAX, this.bytes.length - this.#start);
-    return this.length + size + places <= room;
+    return this.length + size + this.#placeBytes * morePlaces <= room;
   }
 
   get #placeBytes(): number {
     return hasNames(this.content) ? 3 : 2;
   }
 
-  /** A quarter more, so that a growing page does not move its bodies with each fourth element. */
-  get #morePlaces(): number {
-    return Math.max(PLACES, (this.#places >>> 2) & ~(PLACES - 1));
+  /**
+   * A quarter more, so that a growing page does not move its bodies with each fourth element. A nearly full page gets the fewest:
+   * so all elements of one page fit another.
+   */
+  #morePlaces(size: number): number {
+    const more = Math.max(PLACES, (this.#places >>> 2) & ~(PLACES - 1));
+    return this.length + size + this.#placeBytes * more <= PAGE_BYTES_MAX ? more : PLACES;
   }
 
   #append(size: number): number {
@@ -348,11 +355,11 @@ export class Page {
     return at;
   }
 
-  #addPlaces(): void {
+  #addPlaces(count: number): void {
     const { bytes } = this;
     const offsets = this.#offsets;
     const bodies = this.#bodies;
-    this.#places += this.#morePlaces;
+    this.#places += count;
     this.#layOut();
     copyBytes(bytes, bodies, bodies + this.#bodyBytes, bytes, this.#bodies);
     copyBytes(bytes, offsets, offsets + 2 * this.count, bytes, this.#offsets);

@@ -23,6 +23,8 @@ export interface PartValue {
 export interface PartRecords {
   /** Changes whenever a part of any key is written or taken back, or leaves memory. */
   readonly stamp: number;
+  /** Returns how many of `wanted` short records a unit may write for work that can also be done later. */
+  optionalCount(wanted: number): number;
   /** Value of the record `number` of this version; undefined: there is none. Valid until the next call. */
   read(version: number, number: number): PartValue | undefined;
   write(version: number, number: number, bytes: Uint8Array, start: number, end: number): void;
@@ -32,9 +34,9 @@ export interface PartRecords {
   writeWord(position: number, at: number, word: number): boolean;
 }
 
-/** An element of a page that is as full as a page may be. */
+/** Refuses to add to a page that is as full as a page may be. */
 export const TOO_LONG = new CommandError(
-  "ERR the collection has too many long names for one page: shorten them",
+  "ERR a page of the collection is full: write elements in another order than that of a scan, or write the key again with DUMP and RESTORE",
 );
 
 const MEMORY_BYTES_MIN = 1024;
@@ -181,6 +183,11 @@ export class Parts {
 
   #noteChange(): void {
     this.changes = (this.changes + 1) | 0;
+  }
+
+  /** See PartRecords. */
+  optionalCount(wanted: number): number {
+    return this.#records.optionalCount(wanted);
   }
 
   get hasChanges(): boolean {

@@ -16,6 +16,7 @@ import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/recor
 import { RecordView } from "../../lsm/order-key.ts";
 import { ORDERED_BASE } from "../collections/ordered-pages.ts";
 import { Refusal } from "../interrupt.ts";
+import { refuseMoreParts } from "../long-keys.ts";
 import type { Records } from "../records.ts";
 import { ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
 import { viewOf } from "./keys.ts";
@@ -93,6 +94,13 @@ export class StreamPages {
 
   /** Returns the number of a new, empty page. */
   create(kind: number): number {
+    const { free, given } = this.#root;
+    const { keyStart, keyEnd } = this.#records.query;
+    if (free === 0) refuseMoreParts(keyEnd - keyStart, given, given + 1);
+    return this.#create(kind);
+  }
+
+  #create(kind: number): number {
     const root = this.#root;
     let slot: Slot;
     if (root.free === 0) {
@@ -146,7 +154,7 @@ export class StreamPages {
       this.free(number);
     }
     while (dropped.length > 1) {
-      const number = this.create(ItemPageKind.LEAF);
+      const number = this.#create(ItemPageKind.LEAF);
       const page = this.change(number);
       for (const link of dropped.splice(0, GARBAGE_LINKS_MAX, number)) {
         const at = page.insert(page.count, 0, 1, LINK_BYTES);

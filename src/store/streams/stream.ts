@@ -10,8 +10,10 @@
 import { RecordType } from "../../base/record.ts";
 import type { RecordView } from "../../lsm/order-key.ts";
 import { WRONG_TYPE } from "../collections/collection.ts";
+import { KeySweeps, type RunAside } from "../collections/key-sweeps.ts";
 import { PageContent } from "../collections/page.ts";
 import { OLD_NODES } from "../interrupt.ts";
+import { optionalParts } from "../long-keys.ts";
 import type { Records } from "../records.ts";
 import { contentOf } from "../scan.ts";
 import { StreamEntries } from "./entries.ts";
@@ -22,16 +24,12 @@ import { StreamRoot } from "./stream-root.ts";
 /** Pages that a command frees, beside as many as it has created; and pages that a turn of the background work frees. */
 const COMMAND_PAGES = 32;
 const SWEEP_PAGES = 128;
-/** Streams that are swept at the same time. Others follow when they are used next. */
-const SWEEPS_MAX = 64;
 
 /** What a stream needs of the store. */
 export interface StreamHost {
   readonly found: RecordView;
   readonly collections: { readonly mayBegin: boolean };
-  readonly housekeeping: {
-    runAside(space: number, key: Buffer, action: () => void): Promise<void>;
-  };
+  readonly runAside: RunAside;
   findAny(): boolean;
 }
 
@@ -47,12 +45,16 @@ export class Stream {
   #expiry = 0;
   /** Where the memtable has the root. */
   #position = 0;
-  /** Versions of the streams whose pages are being freed in the background. */
-  readonly #swept = new Set<number>();
+  readonly #sweeps: KeySweeps;
 
   constructor(records: Records, host: StreamHost) {
     this.#records = records;
     this.#host = host;
+    this.#sweeps = new KeySweeps(
+      records,
+      (space, key, action) => host.runAside(space, key, action),
+      (version) => this.#sweep(version),
+    );
     this.pages = new StreamPages(records, this.root);
     this.entries = new StreamEntries(this.root, this.pages);
     this.group = new ConsumerGroup(this.root, this.pages);
@@ -77,7 +79,7 @@ export class Stream {
     this.#position = this.#records.foundPosition;
     this.root.load(found.bytes, found.valueStart, found.valueEnd);
     this.#openTrees();
-    if (this.root.garbage !== 0) this.#startSweep();
+    if (this.root.garbage !== 0) this.#sweeps.start(this.root.version);
     return true;
   }
 
@@ -129,7 +131,7 @@ export class Stream {
     )
       records.appendPage(this.#position, RecordType.PAGED, bytes, 0, end, this.#expiry, true);
     root.isWritten = true;
-    if (root.garbage !== 0) this.#startSweep();
+    if (root.garbage !== 0) this.#sweeps.start(root.version);
   }
 
   #flush(): void {
@@ -144,34 +146,23 @@ export class Stream {
     if (root.count === 0 && root.groupCount === 0) {
       pages.forget();
       root.renew(this.#records.nextSequence);
-    } else pages.collect(COMMAND_PAGES + pages.createdCount);
+    } else pages.collect(this.#optionalCount(COMMAND_PAGES) + pages.createdCount);
   }
 
-  #startSweep(): void {
-    const { version } = this.root;
-    if (this.#swept.has(version) || this.#swept.size === SWEEPS_MAX) return;
-    this.#swept.add(version);
-    void this.#sweep(this.copyKey(), version);
+  #optionalCount(wanted: number): number {
+    const { query, unitBytesMax } = this.#records;
+    return optionalParts(wanted, query.keyEnd - query.keyStart, unitBytesMax);
   }
 
-  /** Frees pages turn by turn. Ends early if this node may not write the key; the next use of the stream starts it again. */
-  async #sweep(key: Buffer, version: number): Promise<void> {
-    const { root } = this;
-    const { space, unitBytesMax } = this.#records;
-    // Each record has the key.
-    const pageCount = Math.min(SWEEP_PAGES, Math.ceil(unitBytesMax / 4 / key.length));
-    for (let hasMore = true; hasMore; ) {
-      hasMore = false;
-      await this.#host.housekeeping.runAside(space, key, () => {
-        this.tryOpen();
-        if (root.garbage === 0 || root.version !== version) return;
-        this.pages.collect(pageCount);
-        // Otherwise save() frees the pages of a command, too, and the unit may not fit a segment.
-        this.pages.createdCount = 0;
-        this.save();
-        hasMore = root.garbage !== 0;
-      });
-    }
-    this.#swept.delete(version);
+  /** One step of KeySweeps: frees some pages of the garbage. */
+  #sweep(version: number): boolean {
+    const { root, pages } = this;
+    this.tryOpen();
+    if (root.garbage === 0 || root.version !== version) return false;
+    pages.collect(this.#optionalCount(SWEEP_PAGES));
+    // Otherwise save() frees the pages of a command, too, and the unit may not fit a segment.
+    pages.createdCount = 0;
+    this.save();
+    return root.garbage !== 0;
   }
 }

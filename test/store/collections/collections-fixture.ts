@@ -8,6 +8,7 @@ import { openStore, partsOf } from "../../support/store-parts.ts";
 import { memoryStoreOptions } from "../memory-store.ts";
 
 const MIB = 1024 * 1024;
+const QUIET_TURNS = 50;
 
 /** The check asks whether directories exist. */
 class CheckableFiles extends MemoryFileSystem {
@@ -50,6 +51,16 @@ export class CollectionsFixture {
   advance(ms: number): Promise<void> {
     this.#clock.advance(ms);
     return this.store.nextTurn();
+  }
+
+  /** Lets turns pass until the background writes no more. */
+  async settle(): Promise<void> {
+    const { log } = partsOf(this.store);
+    for (let quiet = 0; quiet < QUIET_TURNS; ) {
+      const sequence = log.nextSequence;
+      await this.store.nextTurn();
+      quiet = sequence === log.nextSequence ? quiet + 1 : 0;
+    }
   }
 
   async flush(): Promise<void> {

@@ -65,6 +65,49 @@ test.each([4, 300])(
   },
 );
 
+test("a field is swept in time whose expiry is set in the frame that a sweep has just read", async () => {
+  const fixture = await CollectionsFixture.open();
+  const { store } = fixture;
+  const write = (key: string, name: string, expiry: number) => {
+    store.select(Buffer.from(key), 0, key.length);
+    const hash = store.collections.hash();
+    put(hash, name, "value", expiry);
+    hash.save();
+  };
+  await fixture.run("due", () => write("due", "field", fixture.nowMs + 1));
+  // The frame stays open: neither call waits for a turn.
+  void store.runUnit(() => write("h", "late", fixture.nowMs + 3_600_000));
+  void store.runUnit(() => {
+    for (let i = 0; i < 64; i++) write(`other ${i}`, "field", 0);
+  });
+  const sweep = fixture.advance(100);
+  void store.runUnit(() => write("h", "soon", fixture.nowMs + 1000));
+  await sweep;
+  for (let step = 0; step < 20; step++) {
+    await fixture.advance(100);
+    await fixture.settle();
+  }
+  const hash = await fixture.run("h", (collections) => collections.hash());
+  expect([hash.count, hash.expiredCount]).toEqual([1, 0]);
+  expect(await fixture.closeAndCheck()).toEqual([]);
+});
+
+test("the expired fields of a hash with the longest key are removed", async () => {
+  const fixture = await CollectionsFixture.open();
+  const key = "k".repeat(65_535);
+  for (let i = 0; i < 12; i++)
+    await fixture.run(key, (collections) => {
+      const hash = collections.hash();
+      put(hash, `${i}`.padStart(500), "value", i === 0 ? 0 : fixture.nowMs + 50);
+      hash.save();
+    });
+  await fixture.advance(100);
+  const stored = () => fixture.run(key, (collections) => collections.hash().expiredCount);
+  for (let turn = 0; turn < 2000 && (await stored()) > 0; turn++) await fixture.advance(1);
+  expect(await stored()).toBe(0);
+  expect(await fixture.closeAndCheck()).toEqual([]);
+});
+
 test.each(["memory", "the log", "a table"])(
   "expired fields in %s are removed without a read",
   async (place) => {

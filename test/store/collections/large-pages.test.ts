@@ -37,6 +37,10 @@ class MemoryRecords implements PartRecords {
     return 0;
   }
 
+  optionalCount(wanted: number): number {
+    return wanted;
+  }
+
   writeWord(): boolean {
     return false;
   }
