@@ -48,6 +48,11 @@ x-zookeeper: &zookeeper
 
 x-zookeeper-environment: &zookeeper-environment
   ZOO_SERVERS: server.1=zk1:2888:3888;2181 server.2=zk2:2888:3888;2181 server.3=zk3:2888:3888;2181
+  # A server that is cut off from its leader notices it in 2 s, well within a node's session.
+  ZOO_TICK_TIME: 500
+  ZOO_SYNC_LIMIT: 4
+  ZOO_INIT_LIMIT: 40
+  ZOO_CFG_EXTRA: maxSessionTimeout=40000
   ZOO_4LW_COMMANDS_WHITELIST: srvr
   ZOO_ADMINSERVER_ENABLED: "false"
   ZOO_AUTOPURGE_PURGEINTERVAL: 24

@@ -113,6 +113,17 @@ describe("the manifests", () => {
     expect(nodes.template.spec.enableServiceLinks).toBe(false);
   });
 
+  test("let ZooKeeper notice a lost leader in less than half a session, as docker-compose.yml does", () => {
+    const { env } = find("StatefulSet", "zookeeper").template.spec.containers[0]!;
+    const [tickMs, ticks] = ["ZOO_TICK_TIME", "ZOO_SYNC_LIMIT"].map((variable) => {
+      const { value } = env.find(({ name }) => name === variable)!;
+      expect(read("docker-compose.yml")).toContain(`${variable}: ${value}\n`);
+      return Number(value);
+    });
+    const defaults = Config.load({ argv: [], environment: {} });
+    expect(tickMs! * ticks!).toBeLessThan(defaults.get("cluster-zookeeper-session-timeout") / 2);
+  });
+
   test("let a node leave its Service before it gets SIGTERM, and then give it 30 s to hand over", () => {
     const { seconds } = container.lifecycle.preStop.sleep;
     expect(seconds).toBeGreaterThan(0);

@@ -61,8 +61,12 @@ spec:
                 server.1=zookeeper-0.zookeeper:2888:3888;2181
                 server.2=zookeeper-1.zookeeper:2888:3888;2181
                 server.3=zookeeper-2.zookeeper:2888:3888;2181
-            # A server may not find its own name yet when it starts to listen.
-            - { name: ZOO_CFG_EXTRA, value: quorumListenOnAllIPs=true }
+            # A server that is cut off from its leader notices it in 2 s, well within a node's session.
+            - { name: ZOO_TICK_TIME, value: "500" }
+            - { name: ZOO_SYNC_LIMIT, value: "4" }
+            - { name: ZOO_INIT_LIMIT, value: "40" }
+            # All addresses: a server may not find its own name yet when it starts to listen.
+            - { name: ZOO_CFG_EXTRA, value: quorumListenOnAllIPs=true maxSessionTimeout=40000 }
             - { name: ZOO_4LW_COMMANDS_WHITELIST, value: srvr }
             - { name: ZOO_ADMINSERVER_ENABLED, value: "false" }
             - { name: ZOO_AUTOPURGE_PURGEINTERVAL, value: "24" }

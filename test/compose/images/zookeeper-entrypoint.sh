@@ -3,10 +3,10 @@
 set -eu
 umask 0077
 {
-  printf '%s\n' dataDir=/data dataLogDir=/datalog tickTime=2000 initLimit=5 syncLimit=2 maxClientCnxns=60
+  printf '%s\n' dataDir=/data dataLogDir=/datalog "tickTime=$ZOO_TICK_TIME" "initLimit=$ZOO_INIT_LIMIT" "syncLimit=$ZOO_SYNC_LIMIT" maxClientCnxns=60
   printf '%s\n' "autopurge.purgeInterval=$ZOO_AUTOPURGE_PURGEINTERVAL" "admin.enableServer=$ZOO_ADMINSERVER_ENABLED"
   printf '%s\n' "4lw.commands.whitelist=$ZOO_4LW_COMMANDS_WHITELIST"
-  printf '%s\n' $ZOO_SERVERS
+  printf '%s\n' $ZOO_SERVERS $ZOO_CFG_EXTRA
 } >/conf/zoo.cfg
 [ -f /data/myid ] || echo "$ZOO_MY_ID" >/data/myid
 jars=/usr/share/java
