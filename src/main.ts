@@ -4,13 +4,14 @@
  *   bun src/main.ts [config-file] [--directive value …]      the server
  *   bun src/main.ts server [config-file] …                   the same
  *   bun src/main.ts check <dir>                              reads every byte of a data directory and reports
+ *   bun src/main.ts repair <dir>                             cuts the log at a frame that cannot be replayed
  *   bun src/main.ts playground                               a cluster in this process, to try things out
  *   bun src/main.ts cli | cluster | bench …                  tools that talk to servers (src/tools)
  */
 
 import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve as resolvePath } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
 import { clusterSettings } from "./app/cluster-settings.ts";
 import { ClusteredNode } from "./app/clustered-node.ts";
@@ -36,6 +37,7 @@ import { informationFor } from "./config/help.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
 import { WorkerExecutor } from "./lsm/storage-executor.ts";
 import { openTablesMax } from "./server/admission.ts";
+import { PoisonedFrameError } from "./wal/frame.ts";
 
 /** A service manager may signal the whole process group, so one request to stop arrives twice. */
 const SECOND_SIGNAL_AFTER_MS = 500;
@@ -237,6 +239,20 @@ async function check(argv: readonly string[]): Promise<void> {
   });
 }
 
+async function repair(argv: readonly string[]): Promise<void> {
+  const { runRepair } = await import("./app/repair-command.ts");
+  // A reader that has seen enough, as `head` has, changes neither the repair nor its exit status.
+  process.stdout.on("error", () => undefined);
+  process.exitCode = runRepair(argv, {
+    fileSystem: new DiskFileSystem(),
+    stdout: process.stdout,
+    stderr: process.stderr,
+    command: COMMAND,
+    userId: process.geteuid!(),
+    ownerOf: (path) => statSync(path).uid,
+  });
+}
+
 /** It goes with this process, however that ends by itself. */
 function makeTemporaryDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "dkv-playground-"));
@@ -262,6 +278,7 @@ async function playground(argv: readonly string[]): Promise<never> {
 const SUBCOMMANDS: Readonly<Record<string, (argv: readonly string[]) => Promise<void>>> = {
   server: ([, ...argv]) => startServer(argv),
   check: ([, ...argv]) => check(argv),
+  repair: ([, ...argv]) => repair(argv),
   cli: runTool,
   cluster: runTool,
   bench: runTool,
@@ -279,6 +296,18 @@ function main(argv: readonly string[]): Promise<void> {
     );
   }
   return startServer(argv);
+}
+
+/** What to do about a start that has failed, as the end of a sentence. */
+async function adviceFor(error: Error, directory: string): Promise<string> {
+  if (error instanceof PoisonedFrameError) {
+    const { repairCommandLine } = await import("./app/repair-report.ts");
+    const line = repairCommandLine(COMMAND, resolvePath(directory), error.index);
+    return `: frame ${error.index} of the log is poisoned. To see what a repair would give up: ${line}`;
+  }
+  return error instanceof CorruptionError
+    ? `: ${COMMAND} check <dir> lists all damage; what is damaged is not repaired, restore a copy`
+    : "";
 }
 
 async function startServer(argv: readonly string[]): Promise<void> {
@@ -301,10 +330,7 @@ async function startServer(argv: readonly string[]): Promise<void> {
     await serve(config, logger);
   } catch (error) {
     if (!(error instanceof CorruptionError) && !(error instanceof DiskError)) throw error;
-    const advice =
-      error instanceof CorruptionError
-        ? `: ${COMMAND} check <dir> lists all damage; what is damaged is not repaired, restore a copy`
-        : "";
+    const advice = await adviceFor(error, config.get("dir"));
     logger.child("server").error({ error }, `cannot start${advice}`);
     process.exit(EXIT_FAILURE);
   }

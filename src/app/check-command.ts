@@ -12,6 +12,7 @@ import type { FileSystem } from "../base/file-system.ts";
 import { type CheckReport, checkDirectory } from "../store/check/check-directory.ts";
 import { formatForPeople, formatJson, formatLines } from "./check-report.ts";
 import { parseArguments } from "./command-arguments.ts";
+import { repairCommandLine } from "./repair-report.ts";
 
 const EXIT_CLEAN = 0;
 const EXIT_DAMAGED = 1;
@@ -48,7 +49,12 @@ export function runCheck(argv: readonly string[], environment: CheckEnvironment)
     const report = check(parsed.directory, environment);
     const seconds = (clock.monotonicMs() - startMs) / 1000;
     const plain = stdout.isTTY ? formatForPeople : formatLines;
-    stdout.write((parsed.json ? formatJson : plain)(report, seconds));
+    const { directory, poisonedFrame } = report;
+    const repair =
+      poisonedFrame === undefined
+        ? undefined
+        : repairCommandLine(environment.command, directory, poisonedFrame);
+    stdout.write((parsed.json ? formatJson : plain)(report, seconds, repair));
     return report.damageCount === 0 ? EXIT_CLEAN : EXIT_DAMAGED;
   } catch (error) {
     if (!(error instanceof StartupError) && !(error instanceof DiskError)) throw error;

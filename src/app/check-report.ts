@@ -1,4 +1,4 @@
-/** Formats the result of a check: aligned for people, one fact a line for scripts, JSON for programs. */
+/** Formats the result of a check: aligned for people, one fact a line for scripts, JSON for programs. `repair` is the command for a poisoned frame. */
 import type { CheckReport } from "../store/check/check-directory.ts";
 import type { Finding } from "../store/check/findings.ts";
 
@@ -47,7 +47,7 @@ function verdict(report: CheckReport, seconds: number): string {
   return `${found}. Read ${size(report.readBytes)} in ${seconds.toFixed(1)} s (${speed}/s).`;
 }
 
-export function formatForPeople(report: CheckReport, seconds: number): string {
+export function formatForPeople(report: CheckReport, seconds: number, repair?: string): string {
   const { identity, manifest, levels, log, keys, space } = report;
   const facts: [string, string][] = [
     ["directory", report.directory],
@@ -88,8 +88,9 @@ export function formatForPeople(report: CheckReport, seconds: number): string {
   ]);
   return (
     `${head}\n${levels.length > 0 ? `${levelTable}\n` : ""}${spaceTable}` +
-    findingsFor("Notes (the next start deals with these)", report.notes, report.notes.length) +
+    findingsFor("Notes (these need no action)", report.notes, report.notes.length) +
     findingsFor("Damage", report.damage, report.damageCount) +
+    (repair === undefined ? "" : `\nTo see what a repair would give up: ${repair}\n`) +
     `\n${verdict(report, seconds)}\n`
   );
 }
@@ -100,7 +101,7 @@ function line(name: string, values: Record<string, unknown>): string {
 }
 
 /** One fact a line: a name, then key=value. Findings are `damage <file>:<offset>: <message>`. */
-export function formatLines(report: CheckReport, seconds: number): string {
+export function formatLines(report: CheckReport, seconds: number, repair?: string): string {
   const { identity, manifest, log, keys } = report;
   const { missingTables, superfluousFiles, ...facts } = manifest ?? {};
   const finding = (kind: string) => (found: Finding) =>
@@ -118,6 +119,7 @@ export function formatLines(report: CheckReport, seconds: number): string {
     ...report.space.map(({ part, files, bytes }) => line(`space ${part}:`, { files, bytes })),
     ...report.notes.map(finding("note")),
     ...report.damage.map(finding("damage")),
+    repair === undefined ? "" : `repair with: ${repair}\n`,
     line(report.damageCount === 0 ? "clean" : "damaged", {
       damage: report.damageCount,
       readBytes: report.readBytes,
@@ -126,8 +128,8 @@ export function formatLines(report: CheckReport, seconds: number): string {
   ].join("");
 }
 
-export function formatJson(report: CheckReport, seconds: number): string {
+export function formatJson(report: CheckReport, seconds: number, repair?: string): string {
   const outcome = report.damageCount === 0 ? "clean" : "damaged";
-  const shown = { outcome, seconds, ...report };
+  const shown = { outcome, seconds, ...report, repair };
   return `${JSON.stringify(shown, (_, value: unknown) => (value === undefined ? null : value), 2)}\n`;
 }

@@ -27,8 +27,8 @@ import {
 } from "./record.ts";
 import { parseSlotMoves } from "./slot-moves-record.ts";
 
-/** Key and value together. A table's block with such a record still fits the block cache (lsm/block-cache.ts). */
-export const KEY_AND_VALUE_BYTES_MAX = 511 * 1024;
+/** Key and value together. A table with a block of more than 256 KiB does not open (lsm/table-index.ts). */
+export const KEY_AND_VALUE_BYTES_MAX = 255 * 1024;
 /** Replay, flushes and sweeps read the earliest expiry of a field, which has six bytes. */
 const PAGED_VALUE_BYTES_MIN = EARLIEST_EXPIRY_OFFSET + 6;
 const KNOWN_FLAGS = RecordFlag.EXPIRES | RecordFlag.EXPIRED;

@@ -59,6 +59,7 @@ Commands, each with its own --help:
   cluster     status, nodes, slots, watch, move, rebalance, drain, moves, abort, failover, forget
   bench       a quick measure of throughput and latency
   check       reads every byte of a data directory and reports, changing nothing
+  repair      cuts the log at a frame that no start can replay; says first what that gives up
   playground  a cluster in this process, to try things out
 
 Environment:

@@ -112,6 +112,7 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
     position: recovered.position,
     segments: recovered.segments,
     epochs: recovered.epochs,
+    firstSendable: recovered.firstSendable,
     segmentRecordsMax: segmentRecordsMax(segmentBytes),
     onFormat: (format) => raiseFormat(fileSystem, directory, format),
   });

@@ -23,7 +23,6 @@ import type { HashSeed } from "../base/order-hash.ts";
 import { findMalformed } from "../base/record-form.ts";
 import { type EpochRuns, runsBefore } from "../wal/epoch-runs.ts";
 import {
-  type ArenaViews,
   FRAME_HEADER_BYTES,
   type FrameFields,
   frameChecksumAt,
@@ -41,6 +40,7 @@ import {
   callsDurable,
   isZeroed,
   leftOverCount,
+  newViews,
   readSegmentFile,
   type SegmentFile,
 } from "./segment-file.ts";
@@ -80,6 +80,8 @@ export interface Recovered {
   readonly replayedBytes: number;
   /** Bytes after the last good frame that were cut off, unless they were only zeros. */
   readonly cutBytes: number;
+  /** The frame after the last malformed one that is in tables; 0 if there is none. */
+  readonly firstSendable: number;
 }
 
 /** Bytes of the largest log file: arenas must hold it. */
@@ -118,6 +120,7 @@ class Recovery {
   #epochs: EpochRuns | undefined = undefined;
   #replayedBytes = 0;
   #cutBytes = 0;
+  #firstSendable = 0;
 
   constructor(effects: RecoveryEffects) {
     this.#effects = effects;
@@ -153,6 +156,7 @@ class Recovery {
       epochs: this.#epochs,
       replayedBytes: this.#replayedBytes,
       cutBytes: this.#cutBytes,
+      firstSendable: this.#firstSendable,
     };
   }
 
@@ -281,7 +285,7 @@ class Recovery {
           : fields.index === this.#last.index + 1 &&
             framePreviousAt(arena, offset) === this.#lastChecksum;
       if (!chains) return offset;
-      this.#requireWellFormed(segment, offset, length, fields);
+      this.#checkForm(segment, offset, length, fields);
       if (isFirst) this.#effects.beginSegment(segment, fields.firstSequence);
       isFirst = false;
       this.#noteFrame(segment, offset, fields);
@@ -293,12 +297,15 @@ class Recovery {
     }
   }
 
-  #requireWellFormed(segment: Segment, offset: number, length: number, fields: FrameFields): void {
-    // The records of frames that are in tables are not replayed.
-    if (fields.firstSequence < this.#effects.flushedSequence) return;
+  #checkForm(segment: Segment, offset: number, length: number, fields: FrameFields): void {
     const start = offset + FRAME_HEADER_BYTES;
     const malformed = findMalformed(segment.bytes, start, offset + length, fields.recordCount);
     if (malformed === undefined) return;
+    // The records of a frame that is in tables are not replayed.
+    if (fields.firstSequence < this.#effects.flushedSequence) {
+      this.#firstSendable = fields.index + 1;
+      return;
+    }
     const place = { path: segment.file.path, offset: malformed.offset };
     throw new PoisonedFrameError(fields.index, malformed.message, place);
   }
@@ -408,14 +415,4 @@ class Recovery {
       }
     }
   }
-}
-
-/** Memory that is not shared, since shared memory is freed late. */
-function newViews(bytes: number): ArenaViews {
-  const buffer = new ArrayBuffer(bytes);
-  return {
-    bytes: Buffer.from(buffer),
-    words: new Int32Array(buffer),
-    words64: new BigUint64Array(buffer),
-  };
 }

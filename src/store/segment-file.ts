@@ -18,6 +18,9 @@ import {
 } from "../wal/frame.ts";
 import { segmentNumberOf } from "../wal/segment.ts";
 
+/** In a data directory: the log files that `dkv repair` has changed or removed, as they were. No start reads it. */
+export const CUT_DIRECTORY = "wal.cut";
+
 export interface SegmentFile<T extends ArenaViews = ArenaViews> {
   readonly path: string;
   /** By its name. */
@@ -27,6 +30,16 @@ export interface SegmentFile<T extends ArenaViews = ArenaViews> {
   readonly size: number;
   /** Undefined when it is damaged or not whole. */
   readonly header: SegmentHeader | undefined;
+}
+
+/** Memory that is not shared, since shared memory is freed late. */
+export function newViews(bytes: number): ArenaViews {
+  const buffer = new ArrayBuffer(bytes);
+  return {
+    bytes: Buffer.from(buffer),
+    words: new Int32Array(buffer),
+    words64: new BigUint64Array(buffer),
+  };
 }
 
 /** Reads the whole file `name` into memory that `newArena` gives. */

@@ -57,6 +57,8 @@ export interface LogOptions {
   /** What recovery has kept. */
   readonly segments: readonly Segment[];
   readonly epochs?: EpochRuns | undefined;
+  /** Earlier frames count as deleted, since one of them is malformed. A node that lacks them gets a checkpoint. */
+  readonly firstSendable?: number;
   /** Records that a segment takes at most when they come from another node. */
   readonly segmentRecordsMax?: number;
   /** Before the first frame of a higher format: makes the directory say so, durably. */
@@ -83,6 +85,7 @@ export class Log {
   #epoch: number;
   readonly #epochs: EpochRuns;
   readonly #segmentRecordsMax: number;
+  readonly #firstSendable: number;
   readonly #onFormat: ((format: number) => void) | undefined;
   #format: number;
   readonly #reader: LogReader;
@@ -120,6 +123,7 @@ export class Log {
     this.#segments = this.#files.segments;
     this.#reader = new LogReader(this.#segments);
     this.#segmentRecordsMax = options.segmentRecordsMax ?? Number.POSITIVE_INFINITY;
+    this.#firstSendable = options.firstSendable ?? 0;
     const position = options.position;
     this.#format = position.format;
     this.#onFormat = options.onFormat;
@@ -147,7 +151,7 @@ export class Log {
 
   /** Index of the first frame that is not deleted, or will be written. */
   get firstIndex(): number {
-    return this.#segments[0]?.firstIndex ?? this.openIndex;
+    return Math.max(this.#segments[0]?.firstIndex ?? this.openIndex, this.#firstSendable);
   }
 
   get #position(): LogPosition {
@@ -429,6 +433,7 @@ export class Log {
     to: number,
     bytesMax: number,
   ): FrameBytes | Promise<FrameBytes | undefined> | undefined {
+    if (from < this.#firstSendable) return undefined;
     return this.#reader.read(from, Math.min(to, this.writtenIndex), bytesMax);
   }
 
@@ -484,7 +489,7 @@ export class Log {
 
   /** Told when files have been deleted: the first frame that is left, and whether one to be kept has gone. */
   set onDeleted(action: (firstIndex: number, wasToBeKept: boolean) => void) {
-    this.#files.onDeleted = action;
+    this.#files.onDeleted = (_first, wasToBeKept) => action(this.firstIndex, wasToBeKept);
   }
 
   close(): void {

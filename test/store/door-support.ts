@@ -1,11 +1,19 @@
-/** A store in memory whose records the test writes itself, and log files whose frames it changes. */
+/** A store in memory whose records the test writes itself, also those that only dkv 0.2.0 took. */
 
 import { spyOn } from "bun:test";
 import type { FileSystem } from "../../src/base/file-system.ts";
+import {
+  CHUNK_SUB_KEY_BYTES,
+  RECORD_HEADER_BYTES,
+  RecordType,
+  recordBytes,
+} from "../../src/base/record.ts";
+import * as form from "../../src/base/record-form.ts";
 import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
 import { type CheckReport, checkDirectory } from "../../src/store/check/check-directory.ts";
 import { Records } from "../../src/store/records.ts";
 import type { Store } from "../../src/store/store.ts";
+import type { ReplicationStart } from "../../src/store/store-options.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
 import { memoryStoreOptions } from "./memory-store.ts";
@@ -19,13 +27,17 @@ export class Disk extends TracedFileSystem<undefined> {
   }
 }
 
-export async function openOn(fileSystem: FileSystem): Promise<Store> {
+export async function openOn(
+  fileSystem: FileSystem,
+  replication?: ReplicationStart,
+): Promise<Store> {
   const { store } = await openStore({
     ...memoryStoreOptions(),
     fileSystem,
     executor: new InlineExecutor(fileSystem),
     segmentBytes: MIB,
-    segmentPoolBytes: 4 * MIB,
+    segmentPoolBytes: 8 * MIB,
+    ...(replication === undefined ? {} : { replication }),
   });
   return store;
 }
@@ -64,6 +76,49 @@ export function put(
     store.select(name, 0, name.length);
     store.put(bytes, 0, bytes.length, 0);
   });
+}
+
+/**
+ * Writes the keys "first", `key` and "last" in one frame, and returns its index. `key` is longer than 65,535 bytes, and gets
+ * records of `types` as dkv 0.2.0 wrote them: with the high bits of its length in the length of the sub-key.
+ */
+export async function putOverlongKey(
+  store: Store,
+  key: string,
+  types: readonly number[] = [RecordType.PACKED],
+): Promise<number> {
+  const { log, memtable, counts } = partsOf(store);
+  const name = Buffer.from(key);
+  const subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
+  const valueBytes = 72;
+  const putShort = (records: Records, text: string): void => {
+    records.select(Buffer.from(text), 0, text.length);
+    records.append(RecordType.VALUE, 0, name, 0, 1, 0);
+  };
+  const unchecked = spyOn(form, "findMalformed").mockReturnValue(undefined);
+  await inFrame(store, (records) => {
+    putShort(records, "first");
+    records.select(name, 0, name.length);
+    for (const type of types) {
+      const subKeyBytes = type === RecordType.CHUNK ? subKey.length : 0;
+      records.selectPart(subKey, 0, subKeyBytes);
+      const length = recordBytes(0, name.length, subKeyBytes, valueBytes);
+      const offset = log.reserve(length);
+      const { bytes, words } = log.active;
+      bytes.fill(0, offset, offset + length).set(name, offset + RECORD_HEADER_BYTES);
+      const header = [
+        type | (records.slot << 16),
+        records.query.hash,
+        valueBytes,
+        name.length | (subKeyBytes << 16),
+      ];
+      words.set(header, offset >>> 2);
+      memtable.insertUnindexed(offset);
+    }
+    counts.add(records.slot, 1);
+    putShort(records, "last");
+  }).finally(() => unchecked.mockRestore());
+  return log.openIndex - 1;
 }
 
 export async function has(store: Store, key: string | Buffer, database = 0): Promise<boolean> {

@@ -34,7 +34,7 @@ function writeMoves(records: Records, text: string): void {
 
 const BUGS: Record<string, (records: Records) => void> = {
   "a value longer than a chunk": (r) => r.append(VALUE, 0, BYTES, 0, CHUNK_BYTES + 1, 0),
-  "a record that no block cache holds": (r) => r.append(PACKED, 0, BYTES, 0, BYTES.length, 0),
+  "a record that no table holds": (r) => r.append(PACKED, 0, BYTES, 0, 256 * 1024, 0),
   "a negative length": (r) => r.append(VALUE, 0, BYTES, 9, 1, 0),
   "a length that is no number": (r) => r.append(VALUE, 0, BYTES, 0, Number.NaN, 0),
   "a value beyond its buffer": (r) => r.append(VALUE, 0, Buffer.alloc(4), 0, 5, 0),

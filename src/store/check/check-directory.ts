@@ -16,10 +16,11 @@ import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { INSTALLATION, STAGING } from "../checkpoint-staging.ts";
 import { type Identity, readIdentity } from "../identity.ts";
+import { CUT_DIRECTORY } from "../segment-file.ts";
 import { CollectionsCheck } from "./check-collections.ts";
 import { type CheckedLog, checkLog, type LogReport } from "./check-log.ts";
 import { type CheckedManifest, checkManifest, type ManifestReport } from "./check-manifest.ts";
-import { CheckedTable } from "./checked-table.ts";
+import { CheckedTable, isRemnant } from "./checked-table.ts";
 import { type CountedKeys, clientKeys, countKeys } from "./count-keys.ts";
 import { type Finding, Findings } from "./findings.ts";
 import { SortedRun } from "./sorted-run.ts";
@@ -139,7 +140,7 @@ class DirectoryCheck {
       throw new StartupError(`${directory} is about to become a copy of another one: ${remedy}`);
     }
     for (const name of names) {
-      if (ROOT_FILES.has(name) || name === WAL || name === TABLES) continue;
+      if (ROOT_FILES.has(name) || [WAL, TABLES, CUT_DIRECTORY].includes(name)) continue;
       const isOwn = name === `${IDENTITY}.new`;
       const message = isOwn
         ? "superfluous: the directory's creation was interrupted"
@@ -230,7 +231,9 @@ class DirectoryCheck {
       tables: runsOf(state).map((run) => new RunIterator(run, open)),
       rangeDeletions: state?.rangeDeletions ?? [],
       log: log.sources,
-      visit: (record) => collections.add(record),
+      visit: (record) => {
+        if (!isRemnant(record)) collections.add(record);
+      },
     });
     collections.end();
     return counted;
@@ -274,7 +277,10 @@ class DirectoryCheck {
       ({ sequence }) => sequence < state.flushedSequence,
     );
     const counts = countsOf(state);
-    const wrong = counts.findIndex((count, slot) => count !== counted.tables[slot]);
+    const wrong = counts.findIndex((count, slot) => {
+      const surplus = count - counted.tables[slot]!;
+      return surplus < 0 || surplus > (this.#findings.remnants.get(slot) ?? 0);
+    });
     if (isComparable && wrong >= 0) {
       const message = `the manifest counts ${report.keys} keys, the tables hold ${tables} (slot ${wrong}: ${counts[wrong]} and ${counted.tables[wrong]})`;
       const path = `${this.#options.directory}/${TABLES}/${report.file ?? "CURRENT"}`;

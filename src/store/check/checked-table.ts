@@ -13,12 +13,8 @@ import { hashInSpace, slotInSpace, spaceOfSlot } from "../../base/database.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { isHashOfPart } from "../../base/part-groups.ts";
-import {
-  CHUNK_SUB_KEY_BYTES,
-  RecordFlag,
-  RecordType,
-  SLOT_MOVES_SUB_KEY,
-} from "../../base/record.ts";
+import { RecordType } from "../../base/record.ts";
+import { isWellFormed } from "../../base/record-form.ts";
 import { slotOf } from "../../base/slot.ts";
 import { openBlock, readRecord, recordCountAt } from "../../lsm/block.ts";
 import type { RecordIterator } from "../../lsm/iterator.ts";
@@ -41,7 +37,6 @@ import { isBrokenStreamRecord } from "../streams/stream-check.ts";
 import type { TableContext, TableParts } from "./table-parts.ts";
 
 const READ_AHEAD_BYTES = 1 << 20;
-const KNOWN_FLAGS = RecordFlag.EXPIRES | RecordFlag.EXPIRED;
 /** A key and a sub-key. */
 const SCRATCH_BYTES = 2 * 0x1_0000;
 
@@ -60,6 +55,7 @@ export class CheckedTable implements RecordIterator {
   #current = new RecordView();
   #previous = new RecordView();
   #scratch: Uint8Array | undefined = undefined;
+  #remnantPosition = -1;
   #hasPrevious = false;
   readonly #readAhead = new Uint8Array(READ_AHEAD_BYTES);
   /** #readAhead holds the stored blocks [readFirst, readEnd). */
@@ -141,13 +137,8 @@ export class CheckedTable implements RecordIterator {
     if (this.#hasPrevious && spaceOfSlot(this.#previous.slot) !== space) {
       this.#fault("the table holds keys of two databases");
     }
-    if (this.#context.seed !== undefined && !this.#isPlaced(record)) {
-      this.#fault(
-        "a key is not where this directory's identity puts it: another directory's table",
-      );
-    }
+    this.#checkForm(record);
     if (!this.#passesFilter(record)) this.#fault("the filter denies a key");
-    if (!isWellFormed(record)) this.#fault("a record is malformed");
     if (record.subKeyStart === record.subKeyEnd) {
       if (fingerprints !== undefined) {
         const at = this.#fingerprint;
@@ -160,6 +151,28 @@ export class CheckedTable implements RecordIterator {
       this.#fingerprint++;
     }
     this.#statistics.add(record, positionOf(slot, hash));
+  }
+
+  #checkForm(record: RecordView): void {
+    if (this.#context.seed !== undefined && !this.#isPlaced(record)) {
+      if (this.#noteRemnant(record)) return;
+      this.#fault(
+        "a key is not where this directory's identity puts it: another directory's table",
+      );
+    }
+    if (record.type === RecordType.RANGE_DELETION || !hasWellFormedHeader(record))
+      this.#fault("a record is malformed");
+    else if (!hasWholePage(record)) this.#fault("a record has a malformed page");
+  }
+
+  /** Returns true if a misplaced record is a remnant. Its pages may be well formed, and follow it at the same position. */
+  #noteRemnant(record: RecordView): boolean {
+    const position = positionOf(record.slot, record.hash);
+    if (position === this.#remnantPosition) return true;
+    if (!isRemnant(record)) return false;
+    this.#remnantPosition = position;
+    this.#context.findings.addRemnant(record.slot, this.#path, this.#index.offsetOf(this.#block));
+    return true;
   }
 
   #isPlaced({ bytes, keyStart, keyEnd, subKeyStart, subKeyEnd, slot, hash }: RecordView): boolean {
@@ -315,18 +328,24 @@ export class CheckedTable implements RecordIterator {
   }
 }
 
-const isWellFormed = (record: RecordView): boolean => {
-  const subKeyBytes = record.subKeyEnd - record.subKeyStart;
-  if ((record.flags & ~KNOWN_FLAGS) !== 0) return false;
+const hasWellFormedHeader = (record: RecordView): boolean =>
+  isWellFormed(
+    record.type,
+    record.flags,
+    record.keyEnd - record.keyStart,
+    record.subKeyEnd - record.subKeyStart,
+    record.valueEnd - record.valueStart,
+  );
+
+const hasWholePage = (record: RecordView): boolean => {
   const { type, bytes, subKeyEnd, valueStart, valueEnd } = record;
   if (isBrokenStreamRecord(type, bytes, subKeyEnd, valueStart, valueEnd)) return false;
-  if (record.type === RecordType.CHUNK) return subKeyBytes === CHUNK_SUB_KEY_BYTES;
-  if (record.type === RecordType.SLOT_MOVES) return subKeyBytes === SLOT_MOVES_SUB_KEY.length;
-  if (record.type === RecordType.TOMBSTONE) return record.valueStart === record.valueEnd;
-  if (
-    record.type === RecordType.PACKED &&
-    pageProblem(record.bytes, record.valueStart, record.valueEnd)
-  )
-    return false;
-  return subKeyBytes === 0 && isLiveType(record.type);
+  return type !== RecordType.PACKED || pageProblem(bytes, valueStart, valueEnd) === undefined;
 };
+
+/**
+ * Whether a record looks like what dkv 0.2.0 has flushed of a key beyond 65,535 bytes: the high bits of the key's length went
+ * into the length of the sub-key. No command finds such a record.
+ */
+export const isRemnant = (record: RecordView): boolean =>
+  record.subKeyEnd !== record.subKeyStart && !hasWellFormedHeader(record);

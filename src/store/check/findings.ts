@@ -1,6 +1,6 @@
 /**
  * What a check of a data directory has found: damage, which was promised or belongs together and does not, and
- * notes, which the next start puts right by itself.
+ * notes, which need no action: the next start puts most of them right.
  */
 import { CorruptionError, DiskError } from "../../base/errors.ts";
 
@@ -21,6 +21,8 @@ export class Findings {
   damageCount = 0;
   /** False once records are missing: counts then say nothing. */
   isContentWhole = true;
+  /** By slot: keys that the manifest may count, though only a remnant of them is stored (checked-table.ts). */
+  readonly remnants = new Map<number, number>();
 
   addDamage(message: string, path: string, offset?: number): void {
     this.damageCount++;
@@ -35,6 +37,13 @@ export class Findings {
 
   addNote(message: string, path: string, offset?: number): void {
     if (this.notes.length < KEPT_MAX) this.notes.push({ message, path, offset });
+  }
+
+  addRemnant(slot: number, path: string, offset: number): void {
+    this.remnants.set(slot, (this.remnants.get(slot) ?? 0) + 1);
+    const message =
+      "dkv 0.2.0 has stored a key of more than 65,535 bytes here. No command finds it, but DBSIZE may count it until its database is flushed";
+    this.addNote(message, path, offset);
   }
 
   /**
