@@ -1,0 +1,145 @@
+/** Sends the extreme requests of every command to a server, by one route, and checks the server after each command. */
+import { expect } from "bun:test";
+import { COMMANDS, type CommandSpec, FLAG_PUBSUB } from "../../../src/execution/command-table.ts";
+import { askAll } from "../../support/dkv-cluster.ts";
+import { encodeRequest, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
+import { FIRST_KEY, OTHER_KEY, type Word } from "./command-forms.ts";
+import { extremeRequestsOf } from "./extreme-requests.ts";
+import {
+  askEach,
+  copiesOf,
+  isError,
+  SampleValues,
+  type Size,
+  TAG,
+  typesOf,
+  type Words,
+} from "./sample-values.ts";
+
+/** Wraps a request. The last of the results gets the request's reply. */
+export type Route = (words: Words) => Words[];
+
+export const ROUTES = {
+  alone: (words) => [words],
+  "in MULTI": (words) => [["MULTI"], words, ["EXEC"]],
+  "in a script": (words) => [["EVAL", "return redis.pcall(unpack(ARGV))", "0", ...words]],
+} satisfies Record<string, Route>;
+
+/** Values of thousands of elements take minutes. */
+const SIZES: Size[] = process.env["DKV_EXTREME_LARGE"] === "1" ? ["large"] : ["small", "paged"];
+const PIPELINE_REQUESTS = 50;
+const [KEY, OTHER] = [`${TAG}a`, `${TAG}b`];
+
+export interface Target {
+  /** The port that gets the requests, and the ports of all nodes, the writer first. */
+  readonly port: number;
+  readonly ports: readonly number[];
+  /** The end of the servers' logs. */
+  log(): string;
+}
+
+const SPECS = COMMANDS.filter((spec) => spec.isRunnable && spec.name !== "shutdown");
+const isOnKeys = (spec: CommandSpec): boolean => spec.hasKeys && !spec.has(FLAG_PUBSUB);
+
+const shown = (words: Words): string =>
+  words.map((word) => (word.length > 50 ? `<${word.length} bytes>` : `"${word}"`)).join(" ");
+
+export class ExtremeRun {
+  /** The commands with keys of which no request has succeeded. */
+  readonly neverRight: string[] = [];
+  requests = 0;
+  readonly #route: Route;
+  readonly #target: () => Target;
+  #samples!: SampleValues;
+
+  constructor(route: Route, target: () => Target) {
+    this.#route = route;
+    this.#target = target;
+  }
+
+  async runCommandsOnKeys(): Promise<void> {
+    this.#samples = await SampleValues.write(this.#target().ports[0]!, SIZES);
+    for (const spec of SPECS.filter(isOnKeys)) await this.#runOnSamples(spec);
+  }
+
+  /** These delete the samples and change roles. REQUIRES: runCommandsOnKeys() has run. */
+  async runOtherCommands(): Promise<void> {
+    for (const spec of SPECS.filter((each) => !isOnKeys(each))) await this.#runApart(spec);
+  }
+
+  async #runOnSamples(spec: CommandSpec): Promise<void> {
+    const connection = await RawConnection.open(this.#target().port);
+    const requests = extremeRequestsOf(spec);
+    let isRight = false;
+    for (const type of typesOf(spec))
+      for (const size of SIZES) {
+        await askEach(connection, copiesOf(type, size, KEY, OTHER));
+        const copiesFor = (words: readonly Word[]): Words[] => {
+          const has = (key: string) => words.some(({ text }) => text === key);
+          if (!spec.mayWrite || !(has(FIRST_KEY) || has(OTHER_KEY))) return [];
+          return copiesOf(type, size, KEY, has(OTHER_KEY) ? OTHER : undefined);
+        };
+        for (let at = 0; at < requests.length; at += PIPELINE_REQUESTS) {
+          const some = requests.slice(at, at + PIPELINE_REQUESTS);
+          const replies = await this.#ask(connection, some, copiesFor);
+          isRight ||= replies.some((reply) => !isError(reply));
+        }
+      }
+    connection.close();
+    if (!isRight) this.neverRight.push(spec.name);
+    await this.#expectHealthy(spec);
+  }
+
+  async #ask(
+    connection: RawConnection,
+    requests: readonly (readonly Word[])[],
+    copiesFor: (words: readonly Word[]) => Words[],
+  ): Promise<ReplyValue[]> {
+    const texts = requests.map((words) => this.#samples.textsOf(words, KEY, OTHER));
+    const groups = requests.map((words, at) => [...copiesFor(words), ...this.#route(texts[at]!)]);
+    connection.send(Buffer.concat(groups.flat().map(encodeRequest)));
+    const replies: ReplyValue[] = [];
+    for (const [at, group] of groups.entries()) {
+      for (const _ of group) replies[at] = await this.#nextReply(connection, texts.slice(at));
+      this.requests++;
+    }
+    return replies;
+  }
+
+  /** Only the beginning of a reply is decoded: whether it, or its first element, is an error. */
+  async #nextReply(connection: RawConnection, unanswered: readonly Words[]): Promise<ReplyValue> {
+    const reply = await connection.reply().catch(() => undefined);
+    if (reply === undefined) this.#fail(`no reply to one of\n${unanswered.map(shown).join("\n")}`);
+    return Buffer.from(reply.subarray(0, 40))
+      .toString("latin1")
+      .replace(/^\*1\r\n/, "");
+  }
+
+  /** Each request has a connection of its own, since it may change or end that. */
+  async #runApart(spec: CommandSpec): Promise<void> {
+    for (const words of extremeRequestsOf(spec)) {
+      const texts = this.#samples.textsOf(words, KEY, OTHER);
+      const connection = await RawConnection.open(this.#target().port);
+      const all = [...this.#route(texts), ["CLIENT", "UNPAUSE"], ["QUIT"]];
+      connection.send(Buffer.concat(all.map(encodeRequest)));
+      if (!(await connection.closes(30_000))) this.#fail(`no end after ${shown(texts)}`);
+      this.requests++;
+    }
+    await this.#expectHealthy(spec);
+  }
+
+  async #expectHealthy({ name }: CommandSpec): Promise<void> {
+    for (const port of this.#target().ports) {
+      const [info] = await askAll(port, [["INFO", "memory", "dkv", "stats"]]);
+      if (typeof info !== "string") this.#fail(`no answer after ${name}`);
+      const field = (each: string) => Number(new RegExp(`^${each}:(.*)\r`, "m").exec(info)![1]);
+      expect(field("used_memory_rss"), `after ${name}`).toBeLessThan(field("memory_budget"));
+      expect(field("memory_clients"), `after ${name}`).toBeLessThan(field("memory_budget") / 16);
+      expect(field("internal_errors"), `after ${name}`).toBe(0);
+    }
+  }
+
+  #fail(what: string): never {
+    throw new Error(`${what}\n${this.#target().log()}`);
+  }
+}

@@ -1,0 +1,125 @@
+/**
+ * The values that generated requests work on: one of each type in each size. A test copies them to the keys of a request.
+ * Elements are named m1, m2, …; streams have the group g, whose consumer c has read half of the entries.
+ */
+import type { CommandSpec } from "../../../src/execution/command-table.ts";
+import type { ReplyValue } from "../../support/raw-connection.ts";
+import { encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
+import {
+  FIRST_KEY,
+  LIBRARIES,
+  LIBRARY,
+  OTHER_KEY,
+  PAYLOAD,
+  READING_SCRIPT,
+  SCRIPT,
+  type Word,
+} from "./command-forms.ts";
+
+export type Words = readonly string[];
+
+/** Elements of a value: in one record, in pages, and so many that commands become jobs. */
+export const SIZES = { small: 4, paged: 600, large: 4200 } as const;
+export type Size = keyof typeof SIZES;
+
+/** All keys have one slot. */
+export const TAG = "{t}";
+const STRING_ELEMENT = "0123456789".repeat(10);
+
+const numbers = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1);
+
+/** The requests that make a value, by the ACL category of the type's commands. */
+const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> = {
+  string: (key, count) => [["SET", key, count < 10 ? "12" : STRING_ELEMENT.repeat(count)]],
+  hyperloglog: (key, count) => [["PFADD", key, ...numbers(count).map(String)]],
+  hash: (key, count) => [
+    ["HSET", key, ...numbers(count).flatMap((at) => [`m${at}`, `${at}`])],
+    ["HEXPIRE", key, "100000", "FIELDS", "2", "m1", "m2"],
+  ],
+  list: (key, count) => [
+    ["RPUSH", key, ...numbers(count).map((at) => (count < 10 ? `m${at}` : `m${at % 300}`))],
+  ],
+  set: (key, count) => [["SADD", key, ...numbers(count).map((at) => `m${at}`)]],
+  sortedset: (key, count) => [
+    ["ZADD", key, ...numbers(count).flatMap((at) => [`${at}`, `m${at}`])],
+  ],
+  geo: (key, count) => [
+    ["GEOADD", key, ...numbers(count).flatMap((at) => [`${1 + at / 1e5}`, "1", `m${at}`])],
+  ],
+  stream: (key, count) => [
+    ...numbers(count).map((at) => ["XADD", key, `${at}-0`, "m1", `${at}`]),
+    ["XGROUP", "CREATE", key, "g", "0"],
+    ["XREADGROUP", "GROUP", "g", "c", "COUNT", `${count / 2}`, "STREAMS", key, ">"],
+  ],
+};
+
+/** Returns the types that a command works on; all of them if it has no category of a type. */
+export function typesOf({ aclCategories }: CommandSpec): string[] {
+  if (aclCategories.includes("bitmap") || aclCategories.includes("scripting")) return ["string"];
+  const own = aclCategories.filter((category) => category in MAKERS);
+  return own.length > 0 ? own : ["string", "hash", "list", "set", "sortedset", "stream"];
+}
+
+export const sampleKey = (type: string, size: Size): string => `${TAG}sample:${type}:${size}`;
+
+/** Sends requests together. Returns a reply for each; "(closed)" once the server has closed the connection. */
+export async function askEach(
+  connection: RawConnection,
+  requests: readonly Words[],
+): Promise<ReplyValue[]> {
+  connection.send(Buffer.concat(requests.map(encodeRequest)));
+  const replies: ReplyValue[] = [];
+  for (const _ of requests) replies.push(await nextValue(connection));
+  return replies;
+}
+
+export function isError(reply: ReplyValue | undefined): boolean {
+  return typeof reply === "string" && /^-[A-Z]+ /.test(reply);
+}
+
+export class SampleValues {
+  readonly #words: ReadonlyMap<string, string>;
+
+  private constructor(payload: string, libraries: string) {
+    this.#words = new Map([
+      [PAYLOAD, payload],
+      [LIBRARIES, libraries],
+    ]);
+  }
+
+  /** Writes the values, the scripts and the library. Replaces what is there. */
+  static async write(port: number, sizes: readonly Size[]): Promise<SampleValues> {
+    const values = Object.entries(MAKERS).flatMap(([type, make]) =>
+      sizes.flatMap((size) => [
+        ["DEL", sampleKey(type, size)],
+        ...make(sampleKey(type, size), SIZES[size]),
+      ]),
+    );
+    const connection = await RawConnection.open(port);
+    const replies = await askEach(connection, [
+      ...values,
+      ["SCRIPT", "LOAD", SCRIPT],
+      ["SCRIPT", "LOAD", READING_SCRIPT],
+      ["FUNCTION", "LOAD", "REPLACE", LIBRARY],
+      ["DUMP", sampleKey("sortedset", sizes.at(-1)!)],
+      ["FUNCTION", "DUMP"],
+    ]);
+    connection.close();
+    const error = replies.find(isError);
+    if (error !== undefined) throw new Error(`the samples are refused: ${error}`);
+    return new SampleValues(replies.at(-2) as string, replies.at(-1) as string);
+  }
+
+  /** Returns the words of a request for the keys `key` and `otherKey`. */
+  textsOf(words: readonly Word[], key: string, otherKey: string): string[] {
+    const keys: Readonly<Record<string, string>> = { [FIRST_KEY]: key, [OTHER_KEY]: otherKey };
+    return words.map(({ text }) => keys[text] ?? this.#words.get(text) ?? text);
+  }
+}
+
+/** Returns the requests that give `key` a sample. `otherKey` gets one too, but beside a small one it does not exist. */
+export function copiesOf(type: string, size: Size, key: string, otherKey?: string): Words[] {
+  const copy = (target: string) => ["COPY", sampleKey(type, size), target, "REPLACE"];
+  if (otherKey === undefined) return [copy(key)];
+  return [copy(key), size === "small" ? ["DEL", otherKey] : copy(otherKey)];
+}

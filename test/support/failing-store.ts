@@ -1,0 +1,66 @@
+/**
+ * Preloaded into a server, so that a test can make its store throw. The test steers it by ECHO; any other ECHO ends that:
+ *
+ *     ECHO fail:N:before, ECHO fail:N:after   the N-th call of Records in a unit throws, before or after it has done its work
+ *     ECHO poison:KEY                         every lookup of the key's parts throws, until ECHO cure
+ *     ECHO core                               the next insert into the memtable throws
+ *     ECHO handler:NAME, ECHO dispatcher      the next command NAME throws in its handler; the next command after its unit
+ */
+import { COMMAND_HANDLERS } from "../../src/commands/all.ts";
+import { Statistics } from "../../src/execution/statistics/statistics.ts";
+import { Memtable } from "../../src/lsm/memtable.ts";
+import { Records } from "../../src/store/records.ts";
+
+const CALLS = [
+  ...["select", "selectPart", "find", "append", "appendDeletion", "removeExpired"],
+  ...["putPage", "appendPage", "changePage", "changeWord"],
+];
+let order: string[] = [];
+let callsLeft = 0;
+let poisoned: string | undefined;
+let isInUnit = false;
+
+function wrap(object, name: string, around): void {
+  const original = object[name];
+  object[name] = function (...args) {
+    return around(() => original.apply(this, args), this, args);
+  };
+}
+
+function fail(): never {
+  order = [];
+  throw new TypeError("an error that the test has ordered");
+}
+
+for (const name of ["beginUnit", "endUnit", "abortUnit"])
+  wrap(Records.prototype, name, (call) => {
+    isInUnit = name === "beginUnit";
+    return call();
+  });
+
+for (const name of CALLS)
+  wrap(Records.prototype, name, (call, records) => {
+    const { subKeyStart, subKeyEnd } = records.query;
+    const isPart = name === "find" && poisoned !== undefined && subKeyEnd > subKeyStart;
+    if (isPart && `${records.copySelectedKey()}` === poisoned) fail();
+    if (order[0] !== "fail" || !isInUnit || --callsLeft !== 0) return call();
+    if (order[2] === "after") call();
+    fail();
+  });
+
+wrap(Memtable.prototype, "insert", (call) => (order[0] === "core" ? fail() : call()));
+
+wrap(Statistics.prototype, "endCall", (call) => {
+  if (order[0] === "dispatcher" && callsLeft++ > 0) fail();
+  return call();
+});
+
+for (const name of Object.keys(COMMAND_HANDLERS))
+  wrap(COMMAND_HANDLERS, name, (call, _, [{ request }]) => {
+    call();
+    if (order[0] === "handler" && order[1] === name) fail();
+    if (name !== "echo") return;
+    order = request.latin1(1).split(":");
+    callsLeft = Number(order[1] ?? 0);
+    if (order[0] === "poison" || order[0] === "cure") poisoned = order[1];
+  });
