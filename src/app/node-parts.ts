@@ -16,6 +16,7 @@ import type { Server, ServerOptions } from "../server/server.ts";
 import { Boundary } from "../store/boundary.ts";
 import type { Store } from "../store/store.ts";
 import { CacheSize } from "./cache-size.ts";
+import { dataLimitOf } from "./data-limit.ts";
 import { type MemoryPlan, sketchBytesOf } from "./memory-plan.ts";
 
 export interface NodeParts {
@@ -57,6 +58,7 @@ type CommonStoreOptions = Omit<StoreLogOptions, "random" | "replication" | "onCo
 export function storeOptions(parts: NodeParts): CommonStoreOptions {
   const { config, logger, clock, fileSystem, directory, executor, plan, largeBytes } = parts;
   const log = logger.child("server");
+  const limitBytes = dataLimitOf(config, log);
   return {
     fileSystem,
     directory,
@@ -70,7 +72,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     minFreeDiskBytes: () => config.get("min-free-disk"),
     eviction: () => ({
       policy: config.get("maxmemory-policy"),
-      limitBytes: (diskBytes) => config.get("max-data").bytesOf(diskBytes),
+      limitBytes,
       samples: config.get("maxmemory-samples"),
       logFactor: config.get("lfu-log-factor"),
       decayMinutes: config.get("lfu-decay-time"),
