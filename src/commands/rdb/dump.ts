@@ -142,20 +142,26 @@ const dump = (context: CommandContext): void => {
     reply.nullBulk();
     return;
   }
-  if (store.collectionContent === PageContent.STREAM) {
+  const content = store.collectionContent;
+  if (content === PageContent.STREAM) {
     dumpStream(context);
     return;
   }
-  if (hasElements(context)) {
-    dumpElements(context, store.collectionContent);
+  const isByElements = hasElements(context);
+  // All fields of a hash may have expired.
+  if (content === PageContent.HASH && !store.collections.hash().exists) {
+    reply.nullBulk();
     return;
   }
-  const content = store.collectionContent as keyof typeof DUMPS;
+  if (isByElements) {
+    dumpElements(context, content);
+    return;
+  }
   if (content === 0 && store.valueLength > SYNC_BYTES_MAX) {
     dumpLongString(context);
     return;
   }
-  reply.bulkOwn(DUMPS[content](context, store.largeBytes.capacity).finish());
+  reply.bulkOwn(DUMPS[content as keyof typeof DUMPS](context, store.largeBytes.capacity).finish());
   admitReply(context, 1);
 };
 

@@ -27,9 +27,10 @@ export function* readIntset(bytes: Buffer): Generator<Buffer> {
   }
 }
 
-/** REQUIRES: texts of integers, ascending ones. */
+/** REQUIRES: texts of integers, at least one. They may come in any order. */
 export const writeIntset = (elements: Iterable<Buffer>): Buffer => {
   const values = Array.from(elements, (text) => exactInteger(text, 0, text.length)!);
+  values.sort((a, b) => (a < b ? -1 : 1));
   const width = WIDTHS.find((bytes) => fits(values[0]!, bytes) && fits(values.at(-1)!, bytes))!;
   const bytes = Buffer.alloc(HEADER_BYTES + width * values.length);
   bytes.writeUInt32LE(width, 0);

@@ -126,6 +126,9 @@ const SCORES = [
 const pairs = (names: readonly string[], values: readonly string[]): string[] =>
   names.flatMap((name, index) => [name, values[index % values.length]!]);
 
+/** Few enough for a listpack, and too long for one page. */
+const PADDED_NAMES = numbered(120, (index) => `${index}`.padEnd(index % 4 === 0 ? 0 : 64));
+
 /** Each makes the key k. */
 const VALUES: Record<string, string[][]> = {
   ...Object.fromEntries(
@@ -139,6 +142,21 @@ const VALUES: Record<string, string[][]> = {
   "set of integers": [["SADD", "k", "5", "-70000"]],
   "set of long integers": [["SADD", "k", ...NUMBERS]],
   "set of many integers": [["SADD", "k", ...numbered(600, String)]],
+  "set of integers in pages": [
+    ["SADD", "k", ...numbered(300, (index) => `${17e11 + 7919 * index}`)],
+  ],
+  "set of integers in pages, a few of them wide": [
+    ["SADD", "k", ...numbered(480, (index) => `${100_000 - 419 * index}`), ...NUMBERS],
+    ["SADD", "k", "-9223372036854775807", "9223372036854775806", "9007199254740992"],
+  ],
+  "set of integers that has shrunk in its pages": [
+    ["SADD", "k", ...numbered(400, (index) => `${17e11 + index}`), "5", "-70000"],
+    ["SREM", "k", ...numbered(250, (index) => `${17e11 + index}`)],
+  ],
+  "short hash in pages": [["HSET", "k", ...pairs(PADDED_NAMES, [...NUMBERS, "v".repeat(64)])]],
+  "short sorted set in pages": [
+    ["ZADD", "k", ...PADDED_NAMES.flatMap((name, index) => [SCORES[index % SCORES.length]!, name])],
+  ],
   "set of texts": [["SADD", "k", ...TEXTS, ...NUMBERS]],
   "large set": [["SADD", "k", ...numbered(5000, (index) => `member ${index}`)]],
   "short hash": [["HSET", "k", ...pairs([...TEXTS.slice(0, 7), ...NUMBERS], [...NUMBERS, "b"])]],
@@ -195,6 +213,40 @@ test.skipIf(!HAS_REDIS)("redis-server restores what dkv dumps", async () => {
 });
 
 test.skipIf(!HAS_REDIS)(
+  "small encodings that are stored in pages pass the checks of both servers",
+  async () => {
+    await askValue(redis, "CONFIG", "SET", "sanitize-dump-payload", "yes");
+    for (const [name, commands] of Object.entries(VALUES)) {
+      if (!name.includes("pages")) continue;
+      await expectTransfer(dkv, redis, commands);
+      const encoding = name.startsWith("set") ? "intset" : "listpack";
+      for (const server of [dkv, redis])
+        expect([name, await askValue(server, "OBJECT", "ENCODING", "k")]).toEqual([name, encoding]);
+      await expectTransfer(dkv, dkv, commands);
+      expect(await contents(dkv)).toEqual(await contents(redis));
+    }
+    await askValue(redis, "CONFIG", "SET", "sanitize-dump-payload", "no");
+  },
+);
+
+test.skipIf(!HAS_REDIS).each([1, 100])(
+  "DUMP of a hash whose values of %d bytes have all expired is nil before the sweep",
+  async (bytes) => {
+    const commands = [
+      ["DEL", "k"],
+      ["HSETEX", "k", "PX", "50", "FIELDS", "1", "field", "v".repeat(bytes)],
+      ["CLIENT", "PAUSE", "60000", "WRITE"],
+    ];
+    dkv.send(Buffer.concat([["MULTI"], ...commands, ["EXEC"]].map(encodeRequest)));
+    for (let i = 0; i < commands.length + 2; i++) await nextValue(dkv);
+    while ((await askValue(dkv, "HLEN", "k")) !== 0) await Bun.sleep(10);
+    const replies = [await askValue(dkv, "EXISTS", "k"), await askValue(dkv, "DUMP", "k")];
+    await askValue(dkv, "CLIENT", "UNPAUSE");
+    expect(replies).toEqual([1, null]);
+  },
+);
+
+test.skipIf(!HAS_REDIS)(
   "DUMP has the bytes of redis-server without compression, where order is defined",
   async () => {
     await askValue(redis, "CONFIG", "SET", "rdbcompression", "no");
@@ -203,6 +255,7 @@ test.skipIf(!HAS_REDIS)(
       "set of texts",
       "large set",
       "hash with a long value",
+      "short hash in pages",
       "large hash",
     ];
     for (const [name, commands] of Object.entries(VALUES)) {
