@@ -13,6 +13,7 @@ import {
 } from "../../base/record.ts";
 import { RecordView } from "../../lsm/order-key.ts";
 import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
+import { refuseMoreParts } from "../long-keys.ts";
 import type { Records } from "../records.ts";
 import type { Job, Outlet, Steps } from "./job.ts";
 
@@ -48,6 +49,7 @@ export class StagedParts implements Outlet {
   #bytes: Buffer = Buffer.alloc(0);
   readonly #offsets = [0];
   readonly #numbers: number[] = [];
+  #addedCount = 0;
 
   /** REQUIRES: the job has a target. */
   constructor(job: Job) {
@@ -65,6 +67,7 @@ export class StagedParts implements Outlet {
 
   /** Copies bytes[start, end) as the part `number`. */
   add(number: number, bytes: Uint8Array, start: number, end: number): void {
+    refuseMoreParts(this.#job.target!.length, 0, ++this.#addedCount);
     const at = this.#offsets[this.#numbers.length]!;
     const behind = at + end - start;
     if (behind > this.#bytes.length) this.#bytes = this.#job.grow(this.#bytes, behind);
