@@ -5,12 +5,18 @@ import { HashedPages, type HashedState } from "../../../src/store/collections/ha
 import { LongStrings } from "../../../src/store/collections/long-strings.ts";
 import { OrderedPages, type OrderedState } from "../../../src/store/collections/ordered-pages.ts";
 import {
-  type Page,
+  PAGE_BYTES_MAX,
+  Page,
   PageContent,
   stringBytes,
   writeString,
 } from "../../../src/store/collections/page.ts";
-import { type PartRecords, Parts } from "../../../src/store/collections/parts.ts";
+import {
+  insertInto,
+  type PartRecords,
+  Parts,
+  TOO_LONG,
+} from "../../../src/store/collections/parts.ts";
 
 /** Records that are gone from the reader's hands with the next call, as those of a block cache are. */
 class MemoryRecords implements PartRecords {
@@ -154,6 +160,23 @@ describe("HashedPages", () => {
     fc.assert(property, { numRuns: 30 });
   });
 });
+
+test.each([1, 3, 9])(
+  "all elements of %d bytes that fit one page fit another, as in a split",
+  (size) => {
+    const page = new Page();
+    page.begin(PageContent.SET, Buffer.alloc(PAGE_BYTES_MAX), 0);
+    const body = Buffer.alloc(size - 1);
+    expect(() => {
+      for (;;) {
+        const at = insertInto(page, page.count, size, 0);
+        writeString(page.bytes, at, body, 0, body.length);
+      }
+    }).toThrow(TOO_LONG);
+    // No places are left unused that another page might do without.
+    expect(page.count * (size + 3)).toBeGreaterThan(PAGE_BYTES_MAX - 40);
+  },
+);
 
 describe("OrderedPages", () => {
   const open = (hasKeys: boolean) => {
