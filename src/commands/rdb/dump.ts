@@ -11,7 +11,6 @@ import {
   timeArgument,
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { admitReply } from "../../execution/reply-memory.ts";
 import { admitWork } from "../../execution/working-memory.ts";
 import { EncodingFlag, PageContent } from "../../store/collections/page.ts";
 import { CommandError } from "../../store/interrupt.ts";
@@ -162,7 +161,6 @@ const dump = (context: CommandContext): void => {
     return;
   }
   reply.bulkOwn(DUMPS[content as keyof typeof DUMPS](context, store.largeBytes.capacity).finish());
-  admitReply(context, 1);
 };
 
 interface RestoreOptions {

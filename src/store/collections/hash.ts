@@ -8,7 +8,7 @@
 import { copyBytes } from "../../base/bytes.ts";
 import type { CollectionParts } from "./collection.ts";
 import { FieldExpiries, TIME_BYTES } from "./field-expiries.ts";
-import { INLINE_BYTES_MAX } from "./long-strings.ts";
+import { INLINE_BYTES_MAX, referredLength } from "./long-strings.ts";
 import { NamedCollection } from "./named-collection.ts";
 import {
   EncodingFlag,
@@ -37,10 +37,19 @@ export class Hash extends NamedCollection {
   valueTo = 0;
   /** When the shown or selected field expires; 0: never, or there is no such field. */
   expiry = 0;
+  /** While true, a long value is shown by its length alone, until readValue(). open() makes it false. */
+  skipsLongValues = false;
+  /** Where the page refers to the shown value, if that was skipped. */
+  #skippedAt = -1;
   readonly #expiries = new FieldExpiries(this.pages);
 
   constructor(parts: CollectionParts) {
     super(parts, PageContent.HASH);
+  }
+
+  override open(): void {
+    this.skipsLongValues = false;
+    super.open();
   }
 
   protected openLarge(root: Root): void {
@@ -83,10 +92,18 @@ export class Hash extends NamedCollection {
     this.valueTo = page.readString(fieldValueAt(page.bytes, nameEnd));
     this.valueFrom = page.from;
     this.valueBytes = page.bytes;
+    this.#skippedAt = page.isReference ? page.from : -1;
     if (!page.isReference) return;
-    this.valueBytes = this.strings.read(page.bytes, page.from);
     this.valueFrom = 0;
-    this.valueTo = this.valueBytes.length;
+    this.valueTo = referredLength(page.bytes, page.from);
+    if (!this.skipsLongValues) this.readValue();
+  }
+
+  /** Reads the shown value if it was skipped. */
+  readValue(): void {
+    if (this.#skippedAt < 0) return;
+    this.valueBytes = this.strings.read(this.valueBytes, this.#skippedAt);
+    this.#skippedAt = -1;
   }
 
   /** Makes bytes[start, end) the field that the next change means. Returns whether there is one. Borrows the name. */

@@ -20,6 +20,7 @@
  * The second number is only a hint. A reader that ignores it, as dkv 0.2.0 does, loses nothing but the space.
  */
 import { copyBytes, uint48At, wordAt } from "../../base/bytes.ts";
+import { allocatePassing } from "../../base/passing-buffer.ts";
 import { REFERENCE_BYTES } from "./page.ts";
 import type { Parts } from "./parts.ts";
 
@@ -120,7 +121,7 @@ export class LongStrings {
 
   /** The string that a page refers to at bytes[at]. */
   read(bytes: Uint8Array, at: number): Buffer {
-    const text = Buffer.allocUnsafe(referredLength(bytes, at));
+    const text = allocatePassing(referredLength(bytes, at));
     let number = wordAt(bytes, at + 7);
     for (let filled = 0; filled < text.length; ) {
       const record = this.#piece(number);

@@ -9,6 +9,7 @@
  * Hot: only long bodies allocate.
  */
 import { copyFewBytes } from "../../base/bytes.ts";
+import { allocatePassing } from "../../base/passing-buffer.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/varint.ts";
 import { type ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
 import { ItemTree, PAGE_BYTES } from "./item-tree.ts";
@@ -185,7 +186,7 @@ export class StreamEntries {
   }
 
   #readChain(first: number, length: number): Buffer {
-    const body = Buffer.allocUnsafe(length);
+    const body = allocatePassing(length);
     for (let number = first, at = 0; number !== 0; ) {
       const page = this.#pages.read(number);
       at += page.bytes.copy(body, at, page.valueAt(0) + LINK_BYTES, page.end);
