@@ -275,6 +275,7 @@ test("a node that stops answers what it executes for others, and refuses what co
     const executed: ForwardUnit[] = [];
     const link = {
       execute: (units: ForwardUnit[]) => executed.push(...units),
+      expire: () => undefined,
       close: () => undefined,
     };
     owner.serve(() => link as unknown as PeerLink);
