@@ -8,12 +8,17 @@
  * the process, since a client could then end it. Tests make every error fatal, so that campaigns find them.
  */
 import type { Clock } from "../base/clock.ts";
-import { CorruptionError, DiskError, StoreFault } from "../base/errors.ts";
+import { CorruptionError, DiskError, DiskFullError, StoreFault } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { damageRefusal, type ErrorSource, Refusal } from "./interrupt.ts";
 
 export const INTERNAL_ERROR = new Refusal(
   "ERR internal error, nothing was written: the server's log has the cause",
+);
+
+/** The first record of a new format needs a new identity file. Nothing has changed if there is no room for that. */
+const NO_FILE_ROOM = new Refusal(
+  "MISCONF Writes are refused: the disk has no room for another file. Free some space; reads go on.",
 );
 
 /** Limits of the log: lines for one place in the code, and places. They start again after an hour. */
@@ -63,6 +68,7 @@ export class Boundary {
   refusalOf(error: unknown, source?: ErrorSource): Refusal {
     if (error instanceof Refusal) return error;
     if (error instanceof CorruptionError) return damageRefusal(error);
+    if (error instanceof DiskFullError) return NO_FILE_ROOM;
     this.contain(error, source);
     return INTERNAL_ERROR;
   }

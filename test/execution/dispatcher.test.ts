@@ -157,3 +157,13 @@ test("a command that needs damaged data gets an error that names it, and the log
     );
   expect(fixture.logged.length).toBe(1);
 });
+
+test("a disk without room for tables takes deletions, and no other write", () => {
+  const fixture = new Fixture();
+  fixture.housekeeping.refusal = REFUSAL;
+  fixture.run("RPOP", "k");
+  fixture.housekeeping.changeRefusal = REFUSAL;
+  expect(fixture.run("RPOP", "k").reply).toBe(REFUSAL);
+  fixture.run("DEL", "k");
+  expect(fixture.ran).toEqual(["rpop", "del"]);
+});

@@ -98,6 +98,7 @@ test("a flush without room: writes are refused, reads go on, and the writes that
   }
   expect(segments.isDiskFull).toBe(true);
   expect(store.housekeeping.refusal).toStartWith("MISCONF ");
+  expect(store.housekeeping.changeRefusal).toBe(store.housekeeping.refusal);
   expect(full.length).toBe(1);
   expect(get(store, "key-7")).toStartWith("key-7");
   clock.advance(1000);

@@ -3,6 +3,7 @@ import { afterEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { COMMANDS, FLAG_NOSCRIPT, FLAG_PUBSUB } from "../../../src/execution/command-table.ts";
 import { askAll, DkvCluster } from "../../support/dkv-cluster.ts";
 import { DkvProcess } from "../../support/dkv-process.ts";
 import { runTool } from "../../support/tool.ts";
@@ -12,8 +13,9 @@ import { ExtremeRun, ROUTES } from "./extreme-run.ts";
 const TIME_MS = 1_200_000;
 const REQUESTS_MIN = 50_000;
 const LOG_CHARACTERS = 3000;
-/** Scripts cannot call these. */
-const NOT_IN_SCRIPTS = "eval eval_ro evalsha evalsha_ro fcall fcall_ro watch".split(" ");
+const NOT_IN_SCRIPTS = COMMANDS.filter(
+  (spec) => spec.hasKeys && spec.has(FLAG_NOSCRIPT) && !spec.has(FLAG_PUBSUB),
+).map(({ name }) => name);
 const NEEDS_LFU = "object|freq";
 const MISSING = whyNoZookeeper();
 if (MISSING !== "") console.warn(`skipped: extreme arguments through another node: ${MISSING}`);
