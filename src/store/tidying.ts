@@ -4,6 +4,8 @@
  *
  * A merge can drop an old value only if the newer record is in a table, too. So even a few deletions are flushed if they
  * free much. A store at rest ends up with nothing to do.
+ *
+ * It also makes the estimated number of keys exact, as soon as a second has not changed the marks (key-counts.ts).
  */
 import type { Space } from "../lsm/compaction-picker.ts";
 import type { StoreParts } from "./store-parts.ts";
@@ -31,6 +33,9 @@ export class Tidying {
   #surveySeconds = 0;
   /** The next record's sequence at the last survey. */
   #surveyed = 0;
+  /** The number of unresolved marks a second ago. */
+  #marksSeen = 0;
+  #isCounting = false;
 
   constructor(parts: TidyingParts) {
     this.#parts = parts;
@@ -41,6 +46,7 @@ export class Tidying {
     const { nextSequence } = this.#parts.log;
     this.#idleSeconds = nextSequence === this.#sequenceSeen ? this.#idleSeconds + 1 : 0;
     this.#sequenceSeen = nextSequence;
+    this.#count();
     if (isDiskShort) return "short";
     return this.#idleSeconds >= REST_SECONDS ? "resting" : "busy";
   }
@@ -61,6 +67,20 @@ export class Tidying {
       this.#isSurveying = false;
     });
     segments.report(survey);
+  }
+
+  /** Runs on replicas, too, and beside merges and writes that leave no marks. */
+  #count(): void {
+    const { counts, segments } = this.#parts;
+    const { unresolved } = counts;
+    const isStill = unresolved > 0 && unresolved === this.#marksSeen;
+    this.#marksSeen = unresolved;
+    if (!isStill || this.#isCounting || segments.isClosing) return;
+    this.#isCounting = true;
+    const counted = segments.countKeys().then(() => {
+      this.#isCounting = false;
+    });
+    segments.report(counted);
   }
 
   #flushLog(): boolean {

@@ -55,6 +55,27 @@ function tableBytes(store: Store): number {
 
 const value = Buffer.alloc(VALUE_BYTES, "v");
 
+test("the estimate of keys is exact once a second has brought no unresolved write, though known keys are written", async () => {
+  const fileSystem = new MemoryFileSystem();
+  let store = await open(fileSystem);
+  const write = (count: number) => eachKey(store, count, () => store.put(value, 0, 1, 0));
+  await write(50);
+  while (partsOf(store).log.hasOpenRecords) await store.nextTurn();
+  partsOf(store).segments.flushAll();
+  await rest(store);
+  await store.close();
+  store = await open(fileSystem);
+  await write(54);
+  expect(store.databases.approximateSizes()[0]).toBeGreaterThan(54);
+  for (let second = 0; second < 2; second++) {
+    await write(1);
+    store.housekeeping.maintain();
+    for (let turn = 0; turn < 10; turn++) await store.nextTurn();
+  }
+  expect(store.databases.approximateSizes()[0]).toBe(54);
+  await store.close();
+});
+
 for (const [how, change] of [
   ["deleted", (store: Store) => store.remove()],
   ["overwritten with short ones", (store: Store) => store.put(value, 0, 1, 0)],
