@@ -9,7 +9,8 @@
  *
  * The keys of an importing slot are ordinary records under their own slot. Chunks of a large value need another version
  * here, since a version is a sequence of the log that it was begun in (base/record.ts): the first chunk of each gets the
- * sequence that it is written with, and the CHUNKED record keeps what the version was at the source.
+ * sequence that it is written with, and the CHUNKED record keeps what the version was at the source. Until
+ * that record comes, the import's state has the pair. If the source gives the value up, another record of the key ends that.
  */
 
 import { assert } from "../base/assert.ts";
@@ -86,6 +87,8 @@ export class SlotData {
   readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
   /** The last version for which the current piece has written a marker. */
   #markedVersion = 0;
+  /** The key of each version on its way, by the version here. A new writer lacks the earlier ones, which then stay listed. */
+  readonly #stagedKeys = new Map<number, Buffer>();
 
   constructor(parts: SlotDataParts) {
     this.#parts = parts;
@@ -224,6 +227,7 @@ export class SlotData {
     if (piece.format !== undefined) this.#parts.log.raiseFormat(piece.format);
     const versions = new Map(move.versions);
     this.#markedVersion = 0;
+    this.#forgetKeys();
     eachRecord(piece.records, (offset) =>
       this.#importRecord(move, piece.records, offset, versions),
     );
@@ -237,6 +241,21 @@ export class SlotData {
         ...(piece.sourceClockMs === undefined ? {} : { sourceClockMs: piece.sourceClockMs }),
       }),
     );
+  }
+
+  #forgetKeys(): void {
+    const pairs = this.moves.all.flatMap((move) =>
+      move.kind === "importing" ? move.versions : [],
+    );
+    const listed = new Set(pairs.map(([, version]) => version));
+    for (const version of this.#stagedKeys.keys())
+      if (!listed.has(version)) this.#stagedKeys.delete(version);
+  }
+
+  /** Drops the versions of `key` that were below `end` at the source: a record of the key has hidden their chunks there. */
+  #dropVersions(key: Buffer, end: number, versions: Map<number, number>): void {
+    for (const [origin, version] of versions)
+      if (origin < end && this.#stagedKeys.get(version)?.equals(key)) versions.delete(origin);
   }
 
   #importRecord(
@@ -265,10 +284,15 @@ export class SlotData {
       const value = Buffer.from(bytes.subarray(valueStart, valueEnd));
       this.#importInParts(type, value, expiry, versions);
     } else if (type === RecordType.CHUNK) {
-      this.#importChunk(source, { keyEnd, valueStart, valueEnd }, versions);
+      this.#importChunk(source, { keyStart, keyEnd, valueStart, valueEnd }, versions);
     } else {
       records.append(type, flags, bytes, valueStart, valueEnd, expiry);
     }
+    if (type === RecordType.CHUNK || versions.size === 0) return;
+    // A large string hides only older versions; any other record hides all (base/record.ts).
+    const isString = type === RecordType.CHUNKED;
+    const end = isString ? bytes.readUIntLE(valueStart + VERSION_BYTES, VERSION_BYTES) : Infinity;
+    this.#dropVersions(bytes.subarray(keyStart, keyEnd), end, versions);
   }
 
   #removeIn(start: number, end: number): void {
@@ -277,14 +301,17 @@ export class SlotData {
 
   #importChunk(
     { bytes }: RecordBytes,
-    place: { readonly keyEnd: number; readonly valueStart: number; readonly valueEnd: number },
+    place: Readonly<Record<"keyStart" | "keyEnd" | "valueStart" | "valueEnd", number>>,
     versions: Map<number, number>,
   ): void {
     const { records } = this.#parts;
-    const { keyEnd, valueStart, valueEnd } = place;
+    const { keyStart, keyEnd, valueStart, valueEnd } = place;
     const origin = bytes.readUIntBE(keyEnd, VERSION_BYTES);
     const version = this.#versionOf(origin, versions);
-    if (version === records.nextSequence) versions.set(origin, version);
+    if (version === records.nextSequence) {
+      versions.set(origin, version);
+      this.#stagedKeys.set(version, Buffer.from(bytes.subarray(keyStart, keyEnd)));
+    }
     const isFar = groupOffsetAt(bytes, keyEnd, valueStart) !== 0;
     if (isFar && versions.has(origin) && version !== this.#markedVersion) {
       writeMarker(records, version);

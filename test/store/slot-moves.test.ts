@@ -88,7 +88,7 @@ async function write(fixture: StoreFixture, slot: number, random: () => number):
     if (kind === 0 && slot % 2 === 0) {
       store.removeAll();
     } else if (kind < 8) {
-      store.put(Buffer.alloc(pick(60), pick(256)), 0, pick(10) === 0 ? 0 : 1, 0);
+      store.put(Buffer.alloc(1 + pick(60), pick(256)), 0, pick(10) === 0 ? 0 : 1, 0);
     } else if (kind < 11) {
       const bytes = Buffer.alloc(LARGE + pick(LARGE), pick(256));
       store.put(bytes, 0, bytes.length, 0);
@@ -208,6 +208,36 @@ test("a value of which some has been staged before its slot begins to move arriv
     expect(store.find()).toBe(true);
     expect(store.copyValue().equals(value)).toBe(true);
   });
+  await source.close();
+  await target.close();
+});
+
+test("an import forgets the values whose staging was given up, and keeps one that is still staged", async () => {
+  const source = await StoreFixture.open();
+  const target = await StoreFixture.open();
+  const value = Buffer.alloc(700_000, "v");
+  const mover = new Mover(source, target, 7);
+  await target.store.slots.begin(MOVE, mover.slots);
+  await mover.step();
+  const stage = (index: number, work: UnitWork) =>
+    tryUnit(source.store, work, (store) => put(store, keyIn(7, index), value));
+  const kept = new UnitWork();
+  expect(await stage(0, kept)).toBe(false);
+  for (let index = 1; index <= 5; index++) {
+    const work = new UnitWork();
+    expect(await stage(index, work)).toBe(false);
+    await source.run((store) => put(store, keyIn(7, index), Buffer.from("short")));
+    work.abandon();
+    while (await mover.step());
+  }
+  expect(target.store.slots.moves.importing(MOVE)!.versions.length).toBe(1);
+  while (!(await stage(0, kept)));
+  await source.store.slots.freeze(MOVE, mover.slots);
+  const expected = `${Bun.hash(value)} 0`;
+  await source.run(() => undefined);
+  while (await mover.step(source.store.log.clockMs));
+  await target.store.slots.end(MOVE, false);
+  expect((await contentsOf(target)).get(keyIn(7, 0).toString())).toBe(expected);
   await source.close();
   await target.close();
 });
