@@ -34,12 +34,14 @@ export interface ParserLimits {
   bulkError?(bytes: number): string | undefined;
   /** Bytes of one request in all (client-query-buffer-limit). */
   requestBytesMax: number;
+  /** Arguments of one request, as far as the memory allows; undefined: as many as the protocol does. */
+  argumentsMax?: number;
 }
 
 /** As in Redis: what an unauthenticated connection may send (CVE-2021-32675). */
 const UNAUTHENTICATED_ARGUMENTS_MAX = 10;
 const UNAUTHENTICATED_BULK_BYTES_MAX = 16_384;
-const ARGUMENTS_MAX = 1024 * 1024;
+const ARGUMENTS_MAX = 2 ** 31 - 1;
 const INLINE_BYTES_MAX = 64 * 1024;
 /** Digits of a count or length that cannot overflow a double. */
 const DIGITS_MAX = 15;
@@ -48,6 +50,8 @@ const KEPT_BUFFER_BYTES_MAX = 64 * 1024;
 const STEP_BYTES_MIN = 256;
 
 export const TOO_BIG_REQUEST = "ERR Protocol error: too big request";
+/** The beginning of the error for a request beyond argumentsMax. */
+export const TOO_MANY_ARGUMENTS = "ERR Protocol error: invalid multibulk length: ";
 
 const NUL = 0x00;
 const CR = 0x0d;
@@ -84,6 +88,8 @@ export class RequestParser {
   #remaining = -1;
   /** Length of the bulk whose bytes are awaited; −1 before its "$" line is known. */
   #bulkBytes = -1;
+  /** The error for the current request, whose arguments are skipped; empty for a request that is taken. */
+  #refusal = "";
   #large: LargeArgument | undefined = undefined;
   /** Bytes of the current request's large arguments, as declared. */
   #largeBytes = 0;
@@ -185,6 +191,8 @@ export class RequestParser {
 
   /** Bytes that complete the awaited argument, or double what the request has. */
   get #stepBytes(): number {
+    // Skipped arguments do not add up, so steps would stay short.
+    if (this.#refusal !== "") return Number.POSITIVE_INFINITY;
     return Math.max(STEP_BYTES_MIN + this.#bulkBytes, this.#end - this.#requestStart);
   }
 
@@ -214,6 +222,7 @@ export class RequestParser {
     // Who had to wait before the error could be answered asks again; what follows it is no request.
     if (this.error !== "") return ParseStatus.MALFORMED;
     if (this.#remaining >= 0) {
+      if (this.#refusal !== "") return this.#skipArguments(request);
       request.exchange(this.#partial);
     } else {
       this.#leaveCopy();
@@ -240,8 +249,38 @@ export class RequestParser {
       }
       this.#remaining = count;
       this.#largeBytes = 0;
+      if (count > (this.#limits.argumentsMax ?? ARGUMENTS_MAX)) return this.#refuse(request);
     }
     return this.#nextArguments(request);
+  }
+
+  /** The error follows the request's last byte: a client that is still sending would see only a broken connection. */
+  #refuse(request: Request): ParseStatus {
+    this.#refusal = `${TOO_MANY_ARGUMENTS}${this.#remaining} arguments, and maxmemory allows ${this.#limits.argumentsMax}: send several commands`;
+    return this.#skipArguments(request);
+  }
+
+  /** Keeps nothing of the arguments. Here #bulkBytes counts what is left of one, with its CRLF. */
+  #skipArguments(request: Request): ParseStatus {
+    while (this.#remaining > 0 && this.#position < this.#end) {
+      if (this.#bulkBytes < 0) {
+        const isBulk = this.#bytes[this.#position] === DOLLAR;
+        const length = isBulk ? this.#readNumber(this.#position + 1) : NUMBER_INVALID;
+        if (length === NUMBER_INCOMPLETE && this.#end - this.#position <= INLINE_BYTES_MAX) break;
+        if (length < 0) return this.#fail(this.#refusal);
+        this.#position = this.#numberEnd;
+        this.#bulkBytes = length + 2;
+      }
+      const skipped = Math.min(this.#bulkBytes, this.#end - this.#position);
+      this.#position += skipped;
+      this.#bulkBytes -= skipped;
+      if (this.#bulkBytes > 0) break;
+      this.#bulkBytes = -1;
+      this.#remaining--;
+    }
+    if (this.#remaining === 0) return this.#fail(this.#refusal);
+    this.#requestStart = this.#position;
+    return this.#suspend(request);
   }
 
   #nextArguments(request: Request): ParseStatus {

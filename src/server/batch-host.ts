@@ -242,6 +242,11 @@ export class BatchHost implements SessionHost {
   }
 }
 
+/** Memory for a short argument with its offsets. */
+const ARGUMENT_BYTES = 16;
+/** So many arguments are allowed with any maxmemory. */
+const ARGUMENTS_MAX_LEAST = 1024 * 1024;
+
 const parserLimits = (server: ServerContext): ParserLimits => {
   const { config, largeBytes } = server;
   return {
@@ -253,6 +258,7 @@ const parserLimits = (server: ServerContext): ParserLimits => {
       const { valueBytesMax } = server.store;
       return `${VALUE_TOO_LONG}${bytes} bytes, and maxmemory allows ${valueBytesMax} for a value`;
     },
+    argumentsMax: Math.max(ARGUMENTS_MAX_LEAST, Math.floor(largeBytes.capacity / ARGUMENT_BYTES)),
     get requestBytesMax() {
       return Math.min(config.get("client-query-buffer-limit"), largeBytes.forcedMax);
     },

@@ -25,6 +25,7 @@ import {
   ParseStatus,
   RequestParser,
   TOO_BIG_REQUEST,
+  TOO_MANY_ARGUMENTS,
 } from "../resp/request-parser.ts";
 import type { ClientRouting } from "../routing/client-routing.ts";
 import type { Store } from "../store/store.ts";
@@ -390,13 +391,21 @@ export class Session extends Client implements RunningClient {
   #endWith(error: string): void {
     if (error === TOO_BIG_REQUEST) this.#statistics.queryBufferDisconnections++;
     // Log the reason: most clients are still sending, and see a broken connection instead of the reply.
-    if (error.startsWith(VALUE_TOO_LONG)) {
+    const why = this.#excessOf(error);
+    if (why !== undefined) {
       const { id, address } = this;
-      const why = error.slice(VALUE_TOO_LONG.length);
       this.#host.server.logger.warn({ client: id, address }, `client closed: it sends ${why}`);
     }
     this.reply.error(error);
     this.isClosing = true;
+  }
+
+  /** Returns what the client has sent too much of; undefined if `error` is about no limit. */
+  #excessOf(error: string): string | undefined {
+    if (error === TOO_BIG_REQUEST)
+      return `a request of more than ${this.#host.limits.requestBytesMax} bytes, or more than other clients leave of them (client-query-buffer-limit, maxmemory)`;
+    const start = [VALUE_TOO_LONG, TOO_MANY_ARGUMENTS].find((each) => error.startsWith(each));
+    return start && error.slice(start.length);
   }
 
   /** Gives back the memory of large arguments and values if nothing refers to them any more. */

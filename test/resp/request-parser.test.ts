@@ -183,7 +183,23 @@ describe("RequestParser", () => {
     const limits = { bulkBytesMax: 1000, requestBytesMax: 1 << 20 };
     expect(errorOf("*1\r\n$1000\r\n", { limits })).toBeUndefined();
     expect(errorOf("*1\r\n$1001\r\n", { limits })).toBe("ERR Protocol error: invalid bulk length");
-    expect(errorOf("*1048577\r\n")).toBe("ERR Protocol error: invalid multibulk length");
+    expect(errorOf("*2147483647\r\n")).toBeUndefined();
+    expect(errorOf("*2147483648\r\n")).toBe("ERR Protocol error: invalid multibulk length");
+  });
+
+  test("skips a request of too many arguments without keeping it, and then names the limit", () => {
+    const limits = { ...LIMITS, argumentsMax: 3 };
+    const words = ["DEL", "", "\r\n$1\r\n", "k".repeat(2 * LARGE_ARGUMENT_BYTES), "last"];
+    const bytes = Buffer.concat([encodeRequest(["DEL", "a", "b"]), encodeRequest(words)]);
+    const inPieces = Array.from({ length: 200 }, (_, index) => (index + 1) * 10_000);
+    const byBytes = Array.from({ length: 80 }, (_, index) => index + 1);
+    for (const cuts of [inPieces, [...byBytes, ...inPieces, bytes.length - 1]]) {
+      const result = readRequests(chunksOf(bytes, cuts), { limits, spoils: true });
+      expect(result.requests).toEqual([["DEL", "a", "b"]]);
+      expect(result.error).toContain("5 arguments, and maxmemory allows 3");
+      expect(result.bufferedMax).toBeLessThan(200_000);
+    }
+    expect(readRequests([bytes.subarray(0, -1)], { limits }).error).toBeUndefined();
   });
 
   test("refuses a request that is larger than allowed, small and large arguments taken together", () => {
