@@ -53,13 +53,18 @@ export class ByteBudget {
     return this.#waiters.reduce((sum, waiter) => sum + waiter.bytes, 0);
   }
 
+  /** Whether acquire() would take the bytes without a wait. */
+  isFree(bytes: number, held = 0): boolean {
+    return this.#waiters.length === 0 && this.#fits(bytes, held);
+  }
+
   /**
    * Takes `bytes`. Returns undefined if they are free, else a promise that resolves when they are taken. Every acquire()
    * needs its release(). A holder that has `held` bytes already gets any number more if nothing else is in use.
    */
   acquire(bytes: number, held = 0): Promise<void> | undefined {
     assert(Number.isFinite(bytes), NOT_FINITE);
-    if (this.#waiters.length === 0 && this.#fits(bytes, held)) {
+    if (this.isFree(bytes, held)) {
       this.#used += bytes;
       return undefined;
     }

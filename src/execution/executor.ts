@@ -1,12 +1,11 @@
 /** Runs commands within an open unit of the store: a single command, or those of a transaction or a script. */
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { CommandError, OUT_OF_MEMORY, PREPARING, Refusal } from "../store/interrupt.ts";
+import { CommandError, PREPARING, Refusal } from "../store/interrupt.ts";
 import { bindHandlers } from "./command-table.ts";
 import { ElementsMissing } from "./elements-missing.ts";
 import type { Handler, Handlers, RunningClient } from "./handler.ts";
 import { sourceOf } from "./internal-errors.ts";
-import { admitReply } from "./reply-memory.ts";
 import type { Transaction } from "./transaction.ts";
 
 /** Notes the command for the log, unless `error` is routine. Within EXEC or a script, the innermost command comes first. */
@@ -74,9 +73,6 @@ export class Executor {
         const startMicros = this.#clock.monotonicMicros();
         this.call(client, this.handlers[spec.id]!, start);
         const endMicros = this.#clock.monotonicMicros();
-        if (client.reply.pendingBytes > client.context.store.largeBytes.capacity * 2)
-          throw OUT_OF_MEMORY;
-        admitReply(client.context, 1);
         transaction.databases[i] = client.database;
         micros.push(endMicros - startMicros);
         errors.push(client.reply.isErrorAt(start) ? client.reply.lineAt(start) : undefined);

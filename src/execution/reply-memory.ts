@@ -1,103 +1,145 @@
 /**
- * Memory for replies that are long because they hold many values. Like the memory for one large value, it is taken from the
- * budget for large values; this happens in steps while the reply is made.
+ * Memory for long replies, of any command. The reply writer asks for it whenever it needs more, so no handler has to. Like the
+ * memory for one large value, it is taken from the budget for large values.
+ *
+ *     the reply grows ─┬─ the budget has room ─────► taken at once, with room to grow; the rest goes back when the reply is complete
+ *                      ├─ others hold it ──────────► the unit is taken back, waits for its turn, and runs again
+ *                      └─ beyond twice the budget ─► the unit is taken back, and refused with OOM
+ *
+ * A unit waits for at most half of the budget, and takes the rest by force. So a reply that fits the budget never fails, and a
+ * little memory that other clients hold for long does not keep it waiting.
  */
 import type { ByteBudget } from "../base/byte-budget.ts";
-import type { ReplyWriter } from "../resp/reply-writer.ts";
-import { OUT_OF_MEMORY, type UnitWork } from "../store/interrupt.ts";
-import { forceLarge, holdLarge } from "../store/large-hold.ts";
+import type { ReplyGuard, ReplyWriter } from "../resp/reply-writer.ts";
+import { OUT_OF_MEMORY, Postponed, type UnitWork } from "../store/interrupt.ts";
+import { forceLarge } from "../store/large-hold.ts";
+import { FLAG_NOSCRIPT, FLAG_PUBSUB } from "./command-table.ts";
 import type { CommandContext } from "./handler.ts";
 
-/** Each client may have replies of this length without taking memory from the budget. */
-export const BYTES_FREE = 1 << 20;
-/** Size of a step once the reply is longer than the whole budget. */
-const STEP_BYTES = 8 << 20;
-/** Each step runs the whole command again. This limit makes every step add at least a quarter to the reply's memory. */
-const SHARE_MAX = 0.8;
-/** A buffer grows by doubling, to 4 GiB at most. */
+/** Each client may have so much of a reply without taking memory from the budget. */
+const BYTES_FREE = 1 << 20;
+/** A unit takes so many times the length that its reply has reached. Each step copies the reply, and each wait makes it again. */
+const GROWTH_FACTOR = 4;
 const REPLY_BYTES_MAX = 2 ** 31;
 
 /** Whether the unsent replies may have taken memory from the budget. */
 export const isLarge = ({ pieces, buffer }: ReplyWriter): boolean =>
   pieces.length > 0 || buffer.length > BYTES_FREE;
 
-/**
- * Called between the values of a reply, of which `share` is complete. If the reply needs more memory, interrupts the unit
- * until the budget has enough for the likely length of the whole reply.
- */
-export const admitReply = (
-  { server, store, client, reply }: CommandContext,
-  share: number,
-): void => {
-  const { work, transaction } = client;
-  const { pieces, bytes } = lengthOf(reply, work.replyStart);
-  if (bytes > REPLY_BYTES_MAX) throw OUT_OF_MEMORY;
-  const { replyBytes } = work;
-  if (bytes <= Math.max(BYTES_FREE, replyBytes)) return;
-  const done =
-    transaction === undefined
-      ? share
-      : (transaction.micros.length + share) / transaction.specs.length;
-  const step = likelyBytes(server.largeBytes, work, bytes, done) - replyBytes;
-  const hold = () => holdReply(server.largeBytes, work, replyBytes, step).then(() => step);
-  work.replyBytes += store.prepare(hold, "reply");
-  if (pieces === 0) reply.ensure(Math.min(work.replyBytes, REPLY_BYTES_MAX) - bytes);
-};
+/** The guard of one client's replies. */
+export class ReplyBudget implements ReplyGuard {
+  readonly #context: CommandContext;
+  /** Bytes that the current command has waited for. It holds them in all its further runs. */
+  #awaitedBytes = 0;
+  /** False once the current command has turned out to hold other memory, which others may wait for. */
+  #mayWait = true;
+
+  constructor(context: CommandContext) {
+    this.#context = context;
+  }
+
+  admit(bytes: number): number {
+    const { server, client, reply } = this.#context;
+    if (!this.#canInterrupt) return bytes + reply.length;
+    const { work } = client;
+    const budget = server.largeBytes;
+    work.replyBytes ||= this.#awaitedBytes;
+    const length = lengthOf(reply, work.replyStart);
+    const needed = length.all + bytes;
+    if (needed > budget.forcedMax || length.own + bytes > REPLY_BYTES_MAX) throw OUT_OF_MEMORY;
+    const missing = bytes - roomOf(work, length);
+    if (missing > 0) {
+      const mayWait = this.#mayWait && !work.hasLocks && this.#awaitedBytes < this.#awaitedBytesMax;
+      if (mayWait && !budget.isFree(missing, work.heldBytes))
+        throw new Postponed(Promise.resolve().then(() => this.#wait(needed)));
+      const rest = budget.forcedMax - budget.used - missing;
+      // A last small step would copy the whole reply once more.
+      const spare = rest < 2 * GROWTH_FACTOR * needed ? rest : (GROWTH_FACTOR - 1) * needed;
+      const taken = missing + Math.max(0, spare);
+      forceLarge(budget, work, taken);
+      work.replyBytes += taken;
+    }
+    return Math.min(roomOf(work, length), REPLY_BYTES_MAX - length.own);
+  }
+
+  /**
+   * False for messages and for the replies of other nodes, which have limits of their own. Also false for SUBSCRIBE and its
+   * relatives outside of EXEC: no unit takes them back, and they only repeat names that the client has sent.
+   */
+  get #canInterrupt(): boolean {
+    const { work, lastCommand } = this.#context.client;
+    return work.isRunning && !(lastCommand!.has(FLAG_PUBSUB) && lastCommand!.has(FLAG_NOSCRIPT));
+  }
+
+  get #awaitedBytesMax(): number {
+    return Math.floor(this.#context.server.largeBytes.capacity / 2);
+  }
+
+  /**
+   * Waits for the memory of a reply that has reached `needed` bytes. A unit must not wait while it holds memory that others wait
+   * for, so it gives back all that it has, and takes it again with the new bytes. REQUIRES: the unit has been taken back.
+   */
+  async #wait(needed: number): Promise<void> {
+    const { largeBytes: budget } = this.#context.server;
+    const { work } = this.#context.client;
+    work.atEnd(() => this.#forgetWaits());
+    const otherBytes = work.heldBytes - this.#awaitedBytes;
+    this.#mayWait = otherBytes <= BYTES_FREE;
+    if (!this.#mayWait) return;
+    const bytes = Math.min(GROWTH_FACTOR * needed, this.#awaitedBytesMax);
+    budget.release(work.heldBytes);
+    work.heldBytes = 0;
+    await budget.acquire(otherBytes + bytes);
+    work.heldBytes += otherBytes + bytes;
+    this.#awaitedBytes = bytes;
+  }
+
+  #forgetWaits(): void {
+    const { server, client } = this.#context;
+    // The last run has not needed the memory. It may have found no elements, and the client then blocks for any time.
+    if (client.work.replyBytes === 0) giveBack(server.largeBytes, client.work, this.#awaitedBytes);
+    this.#awaitedBytes = 0;
+    this.#mayWait = true;
+  }
+}
 
 /** Called when the reply is complete: gives back the memory that it does not need. */
 export const settleReply = ({ server, client, reply }: CommandContext): void => {
   const { work } = client;
-  const unused = work.replyBytes - lengthOf(reply, work.replyStart).bytes;
+  // The replies to a script's calls may have been far longer than its own.
+  reply.shrink();
+  const unused = Math.min(work.replyBytes, roomOf(work, lengthOf(reply, work.replyStart)));
   if (unused <= 0) return;
   work.replyBytes -= unused;
-  work.heldBytes -= unused;
-  server.largeBytes.release(unused);
+  giveBack(server.largeBytes, work, unused);
 };
 
-const likelyBytes = (budget: ByteBudget, work: UnitWork, bytes: number, share: number): number => {
-  const { capacity } = budget;
-  const stepBytes = bytes < capacity ? 0 : STEP_BYTES;
-  const likely = budget.forecast(bytes, Math.min(share, SHARE_MAX), stepBytes);
-  // The forecast may be far too high. Beyond half of the budget, for which the command can wait, at most double the length.
-  return Math.min(
-    likely,
-    Math.max(2 * bytes, holdsLittle(work, work.replyBytes) ? capacity >> 1 : 0),
-  );
+const giveBack = (budget: ByteBudget, work: UnitWork, bytes: number): void => {
+  work.heldBytes -= bytes;
+  budget.release(bytes);
 };
 
-/** Whether the unit holds little besides the `replyBytes` of its reply, which does not exist while the unit waits. */
-const holdsLittle = ({ heldBytes }: UnitWork, replyBytes: number): boolean =>
-  heldBytes - replyBytes <= BYTES_FREE;
+interface ReplyLength {
+  /** Bytes in the writer's buffer, and in pieces with memory of their own. */
+  readonly own: number;
+  /** Also those of other pieces: copies of large values, results of jobs. The unit may hold memory for them already. */
+  readonly all: number;
+}
 
-/**
- * Takes `bytes` more from the budget. A unit must not wait while it holds memory that others wait for. So if it holds much
- * besides its reply's, it takes the bytes by force. Otherwise it gives back all, waits, and takes it again with the new bytes.
- *
- * It waits for at most half of the budget. It takes the rest by force, which may go up to twice the budget. So a reply that
- * fits the budget never fails, and a little memory that other clients hold for long does not keep it waiting.
- */
-const holdReply = async (
-  budget: ByteBudget,
-  work: UnitWork,
-  replyBytes: number,
-  bytes: number,
-): Promise<void> => {
-  if (!holdsLittle(work, replyBytes)) {
-    forceLarge(budget, work, bytes);
-    return;
+/** Measures the reply that starts at `start`. */
+const lengthOf = ({ length, pieces }: ReplyWriter, start: number): ReplyLength => {
+  let own = length - start;
+  let all = own;
+  for (let i = pieces.length - 1; i >= 0 && pieces[i]!.at > start; i--) {
+    own += pieces[i]!.own?.length ?? 0;
+    all += pieces[i]!.bytes.length;
   }
-  const all = work.heldBytes + bytes;
-  const awaited = Math.min(all, budget.capacity >> 1);
-  budget.release(work.heldBytes);
-  work.heldBytes = 0;
-  await holdLarge(budget, work, awaited);
-  forceLarge(budget, work, all - awaited);
+  return { own, all };
 };
 
-/** Length of the reply that starts at `start`, and the part of it that lies in memory of its own (`pieces`). */
-const lengthOf = (reply: ReplyWriter, start: number) => {
-  let pieces = 0;
-  for (let i = reply.pieces.length - 1; i >= 0 && reply.pieces[i]!.at > start; i--)
-    pieces += reply.pieces[i]!.own?.length ?? 0;
-  return { pieces, bytes: reply.length - start + pieces };
-};
+/** Returns how many bytes the reply may still grow with the memory that the unit holds; negative if it lacks some. */
+const roomOf = ({ replyBytes, heldBytes }: UnitWork, { own, all }: ReplyLength): number =>
+  BYTES_FREE + Math.min(replyBytes - own, heldBytes - all);
+
+/** Does nothing: the reply writer asks for memory itself. */
+export const admitReply = (_context: CommandContext, _share: number): void => {};

@@ -18,6 +18,8 @@ const POOLED_BYTES_MAX = POOLED_BYTES << (POOLED_CLASSES - 1);
 /** Bytes kept of the smallest class, which every connection uses, and of each of the others. */
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 const KEPT_LARGER_BYTES_MAX = 2 * 1024 * 1024;
+/** A longer buffer gets all that the guard admits: memory counts once it is written, and each move holds the reply twice. */
+const DOUBLED_BYTES_MAX = 2 * 1024 * 1024;
 /** Shorter pieces are copied. */
 const PIECE_BYTES_MIN = 16 * 1024;
 /** Up to this length a loop copies a text faster than the runtime does. */
@@ -82,6 +84,15 @@ export const freePiece = ({ own }: Piece): void => {
   if (own !== undefined) freeBuffer(own);
 };
 
+/** Bounds the memory of long replies. */
+export interface ReplyGuard {
+  /**
+   * Called before the current reply takes `bytes` more. Returns how many it may take without asking again, at least `bytes`.
+   * Throws if it may not grow now.
+   */
+  admit(bytes: number): number;
+}
+
 export class ReplyWriter {
   /** 2 or 3 (HELLO). */
   protocol: 2 | 3 = 2;
@@ -94,6 +105,10 @@ export class ReplyWriter {
   openHoles = 0;
   /** Bytes that the last batch had, as far as a pooled buffer holds them. */
   #expected = 0;
+  /** Asked when the buffer grows beyond the pooled ones, and for pieces. */
+  guard: ReplyGuard | undefined = undefined;
+  /** Bytes that the guard has admitted and the writer has not taken yet. */
+  #admitted = 0;
 
   /** Bytes written and not sent, pieces included. */
   get pendingBytes(): number {
@@ -117,11 +132,25 @@ export class ReplyWriter {
     assert(Number.isFinite(count), "the length of a reply is not finite");
     // A batch is as long as the one before, most of the time: then nothing is copied from one buffer to the next.
     const needed = Math.max(this.length + count, this.#expected);
-    this.#moveTo(
-      needed <= POOLED_BYTES_MAX
-        ? takeBuffer(needed)
-        : Buffer.allocUnsafeSlow(Math.max(needed, this.buffer.length * 2)),
-    );
+    if (needed <= POOLED_BYTES_MAX) {
+      this.#moveTo(takeBuffer(needed));
+      return;
+    }
+    this.#take(count);
+    const wanted = needed > DOUBLED_BYTES_MAX ? Infinity : this.buffer.length * 2 - needed;
+    const spare = Math.max(0, Math.min(this.#admitted, wanted));
+    this.#admitted -= spare;
+    this.#moveTo(Buffer.allocUnsafeSlow(needed + spare));
+  }
+
+  #take(bytes: number): void {
+    if (bytes > this.#admitted) this.#admitted = this.guard?.admit(bytes) ?? bytes + this.length;
+    this.#admitted -= bytes;
+  }
+
+  /** Has the guard admit `bytes` beside the reply so far: for a reply of a known least length, or to put one together. */
+  expect(bytes: number): void {
+    if (bytes > POOLED_BYTES_MAX) this.guard?.admit(bytes);
   }
 
   #moveTo(buffer: Buffer): void {
@@ -134,14 +163,21 @@ export class ReplyWriter {
   truncate(length: number): void {
     this.length = length;
     // The command may have to wait before it runs again.
-    if (length === 0) this.#dropBuffer();
-    else if (this.buffer.length > 4 * Math.max(length, POOLED_BYTES_MAX))
-      this.#moveTo(Buffer.allocUnsafeSlow(Math.max(length, POOLED_BYTES_MAX)));
+    this.shrink();
     // A hole at the end belongs to a command before.
     while (this.pieces.length > 0 && this.pieces.at(-1)!.at >= length) {
       if (this.pieces.at(-1)!.hole !== "none") return;
       freePiece(this.pieces.pop()!);
     }
+  }
+
+  /** Gives back a buffer that is far longer than the replies in it. */
+  shrink(): void {
+    const { length } = this;
+    this.#admitted = 0;
+    if (length === 0) this.#dropBuffer();
+    else if (this.buffer.length > 4 * Math.max(length, POOLED_BYTES_MAX))
+      this.#moveTo(Buffer.allocUnsafeSlow(Math.max(length, POOLED_BYTES_MAX)));
   }
 
   #dropBuffer(): void {
@@ -247,6 +283,7 @@ export class ReplyWriter {
       this.bulk(bytes, 0, bytes.length);
       return;
     }
+    this.#take(bytes.length);
     this.#header(DOLLAR, bytes.length);
     this.pieces.push({ at: this.length, bytes, hole: "none", own: bytes });
     this.crlf();
@@ -254,8 +291,14 @@ export class ReplyWriter {
 
   /** Appends encoded bytes: long ones are sent from where they lie. The writer keeps them. */
   rawPiece(encoded: Buffer): void {
-    if (encoded.length < PIECE_BYTES_MIN) this.raw(encoded);
-    else this.pieces.push({ at: this.length, bytes: encoded, hole: "none" });
+    if (encoded.length < PIECE_BYTES_MIN) {
+      this.raw(encoded);
+      return;
+    }
+    this.pieces.push({ at: this.length, bytes: encoded, hole: "none" });
+    this.#admitted -= encoded.length;
+    // The guard finds the piece among the others: its memory may have been counted already.
+    this.#take(0);
   }
 
   bulkString(text: string): void {

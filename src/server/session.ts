@@ -15,7 +15,7 @@ import { freeBuffer } from "../base/slab-pool.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
 import { Client } from "../execution/client.ts";
 import type { CommandContext, RunningClient, ServerContext } from "../execution/handler.ts";
-import { isLarge } from "../execution/reply-memory.ts";
+import { isLarge, ReplyBudget } from "../execution/reply-memory.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
 import { WITHDRAWN, WITHDRAWN_FROM_PEER } from "../execution/withdraw-replies.ts";
 import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
@@ -141,6 +141,7 @@ export class Session extends Client implements RunningClient {
       request: NO_REQUEST,
       reply: this.reply,
     };
+    this.reply.guard = new ReplyBudget(this.context);
   }
 
   get request(): Request {

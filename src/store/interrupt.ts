@@ -58,6 +58,8 @@ export class UnitWork {
   /** Results that no run will take. They are released only when the unit ends: its next run may write the same keys. */
   readonly #unwanted: Prepared[] = [];
   next = 0;
+  /** Whether a run of the unit is under way. */
+  isRunning = false;
   pending: Promise<Prepared> | undefined = undefined;
   /** The command that has ended the last run, by an unexpected error or by starting slow work. */
   source: ErrorSource | undefined = undefined;
@@ -71,7 +73,7 @@ export class UnitWork {
   queuedBytes = 0;
   /** Offset of the command's reply in the reply buffer of the session. */
   replyStart = 0;
-  /** The part of heldBytes that the current run has taken for a reply of many values. */
+  /** The part of heldBytes that the current run has taken for a long reply. */
   replyBytes = 0;
   /** Slabs of the budget that hold results. The owner gives them back. */
   readonly slabs: Buffer[] = [];
@@ -102,6 +104,7 @@ export class UnitWork {
 
   /** Called before each run of the unit. */
   rewind(): void {
+    this.isRunning = true;
     this.#draws = this.#endedDraws;
     this.next = 0;
     this.source = undefined;
@@ -119,6 +122,7 @@ export class UnitWork {
 
   /** Called after a run was aborted. Gives back the memory that the run took; the next run takes it again. */
   takeBack(budget: ByteBudget): void {
+    this.isRunning = false;
     const slabs = this.slabs.splice(this.#keptSlabs);
     // Work that has just been started may read from the slabs. The collector frees them in that case.
     if (this.pending === undefined) budget.slabs.giveAll(slabs);
@@ -178,6 +182,7 @@ export class UnitWork {
 
   /** Called after the unit has ended. Releases the results that it has not used. */
   clear(): void {
+    this.isRunning = false;
     if (this.results.length > 0 || this.#unwanted.length > 0) {
       this.dropRest();
       this.results.length = 0;

@@ -43,6 +43,8 @@ import type { SlotMoves } from "./slot-moves.ts";
 
 /** Cursors are below. */
 export const POSITIONS = SLOT_COUNT * SLOT_POSITIONS;
+/** A page of a scan ends behind the key or element with which it reaches so many bytes. */
+export const SCAN_BYTES_MAX = 512 * 1024;
 const CHAIN_POSITIONS = SLOT_POSITIONS / SLOT_CHAINS;
 /** Records of tables that one page looks at beyond what it returns: tombstones, chunks, overwritten ones. */
 const EXAMINED_MAX = 4096;
@@ -146,6 +148,8 @@ export class KeyScan {
   readonly #view = new RecordView();
   /** Number of table records that the current page has read. */
   #examined = 0;
+  /** Bytes of the keys of the current page. */
+  #keyBytes = 0;
   /** The time at which the current page decides what has expired. */
   #nowMs = 0;
   /** The position up to which tableKeys() has returned all keys. */
@@ -192,7 +196,7 @@ export class KeyScan {
     if (cursor >= limit) return { next: 0, keys };
     const tables = this.#tablesFrom(cursor);
     const unflushed = this.#parts.segments.unflushed;
-    this.#examined = 0;
+    this.#examined = this.#keyBytes = 0;
     this.#nowMs = nowMs;
     let position = cursor;
     while (position < limit) {
@@ -205,6 +209,7 @@ export class KeyScan {
       const candidates = this.#candidatesOf(unflushed, chain, isSettled);
       position = this.#merge(keys, fromTables, candidates, start, room);
       if (position < end || keys.length >= count || this.#examined > EXAMINED_MAX) break;
+      if (this.#keyBytes >= SCAN_BYTES_MAX) break;
     }
     return { next: position < limit ? position : 0, keys };
   }
@@ -377,13 +382,15 @@ export class KeyScan {
       const inTables = fromTables[table]?.position ?? Number.POSITIVE_INFINITY;
       const position = Math.min(inMemory, inTables);
       if (position >= this.#tablesEnd) break;
-      const isFull = keys.length >= full || looked > EXAMINED_MAX;
+      const isFull =
+        keys.length >= full || looked > EXAMINED_MAX || this.#keyBytes >= SCAN_BYTES_MAX;
       if (isFull && position !== previous) {
         next = position;
         break;
       }
       previous = position;
       if (inTables === position) {
+        this.#keyBytes += fromTables[table]!.key.length;
         keys.push(fromTables[table++]!);
       } else {
         looked++;
@@ -413,6 +420,7 @@ export class KeyScan {
     for (let i = keys.length - 1; i >= 0 && keys[i]!.position === position; i--) {
       if (keys[i]!.key.equals(key)) return;
     }
+    this.#keyBytes += key.length;
     keys.push({ key, position, content: contentOf(view) });
   }
 
@@ -423,11 +431,13 @@ export class KeyScan {
       return NO_KEYS;
     const keys: ScannedKey[] = [];
     let previous = -1;
+    let keyBytes = 0;
     for (; tables.isValid(); tables.next()) {
       const view = tables.current;
       const position = positionOf(view.slot, view.hash);
       if (position >= end) break;
-      const isFull = keys.length >= room || this.#examined > EXAMINED_MAX;
+      const isFull =
+        keys.length >= room || this.#examined > EXAMINED_MAX || keyBytes >= SCAN_BYTES_MAX;
       if (isFull && previous >= 0 && position !== previous) {
         this.#tablesEnd = position;
         return keys;
@@ -443,6 +453,7 @@ export class KeyScan {
       if (this.#parts.slotMoves.isImporting(view.slot)) continue;
       if (this.#isNewerInMemory(view)) continue;
       const key = Buffer.from(view.bytes.subarray(view.keyStart, view.keyEnd));
+      keyBytes += key.length;
       keys.push({ key, position, content: contentOf(view) });
     }
     return keys;

@@ -11,7 +11,7 @@ import {
   selectKey,
 } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
-import { OUT_OF_MEMORY } from "../../store/interrupt.ts";
+import { SCAN_BYTES_MAX } from "../../store/scan.ts";
 import { cursorAt } from "../keys/scan.ts";
 import { distinctBelow, randomNumbers } from "./random.ts";
 
@@ -22,6 +22,8 @@ const INVALID_CURSOR = "ERR invalid cursor";
 const NOT_SYMMETRIC = `${OUT_OF_RANGE}, value must between ${-INT64_MAX} and ${INT64_MAX}`;
 /** Length of an empty bulk. */
 const BULK_BYTES_MIN = 6;
+/** Most different elements that are picked one by one. */
+const PICKS_MAX = 16_384;
 const FLOAT_BYTES_MAX = 512;
 /** With a power of two beyond this, no figures make a double. */
 const HEXADECIMAL_POWER_MAX = 4 * FLOAT_BYTES_MAX + 1100;
@@ -56,13 +58,14 @@ export interface RandomElements extends Elements {
  * Refusal if no reply of so many fits the memory.
  */
 export const randomLength = (
-  { store }: CommandContext,
+  { reply }: CommandContext,
   { count }: Elements,
   wanted: number,
 ): number => {
   if (count === 0) return 0;
-  if (-wanted * BULK_BYTES_MIN > store.largeBytes.forcedMax) throw OUT_OF_MEMORY;
-  return wanted < 0 ? -wanted : Math.min(wanted, count);
+  const length = wanted < 0 ? -wanted : Math.min(wanted, count);
+  reply.expect(length * BULK_BYTES_MIN);
+  return length;
 };
 
 /** Picks randomLength() elements, and calls `visit` while each is current. */
@@ -81,9 +84,9 @@ export function visitRandom(
     }
     return;
   }
-  // If most elements are wanted, nearly every pick would hit one that has been taken already.
-  if (length * 3 > elements.count) {
-    for (const index of distinctBelow(elements.count, length, random).sort((a, b) => a - b)) {
+  // If most elements are wanted, nearly every pick would hit one that has been taken already. Many names take much memory.
+  if (length * 3 > elements.count || length > PICKS_MAX) {
+    for (const index of distinctBelow(context, elements.count, length).sort()) {
       elements.show(index);
       visit();
     }
@@ -219,6 +222,8 @@ interface ScanOptions {
 
 const SCAN_COUNT = 10;
 const SCAN_COUNT_MAX = 1000;
+/** Removals can leave long runs of empty pages. */
+const SCAN_PAGES_PER_ELEMENT = 10;
 
 /** Returns the options of HSCAN or a relative, or the error. */
 function scanOptions({ request }: CommandContext): ScanOptions | string {
@@ -243,6 +248,51 @@ function scanOptions({ request }: CommandContext): ScanOptions | string {
 interface ScannedElements extends Elements {
   /** Makes each element of the next page current, and calls `visit`. Returns the cursor behind it, 0 at the end. */
   scan(cursor: number, visit: () => void): number;
+  /** The cursor at which a scan reaches the current element; undefined if one page has all. */
+  readonly scanPosition: number | undefined;
+  /** The current element's value, in a hash. */
+  readonly valueFrom?: number;
+  readonly valueTo?: number;
+}
+
+interface ScannedElement {
+  readonly position: number;
+  readonly bytes: number;
+  isShown: boolean;
+}
+
+/**
+ * Reads the elements of one reply from the cursor `first` on. Returns all that scan() has shown, in its order, and the next
+ * cursor. That lies within the last page if its elements are too long for one reply.
+ */
+function readScanned(elements: ScannedElements, first: number, { count, glob }: ScanOptions) {
+  const scanned: ScannedElement[] = [];
+  let next = first;
+  let readBytes = 0;
+  const visit = (): void => {
+    const { from, to, valueFrom = 0, valueTo = 0, scanPosition: position = first } = elements;
+    const bytes = position < first ? 0 : to - from + valueTo - valueFrom;
+    const isShown = position >= first && (glob?.matches(elements.bytes, from, to) ?? true);
+    scanned.push({ position, bytes, isShown });
+    readBytes += bytes;
+  };
+  let pagesLeft = Math.max(SCAN_COUNT_MAX, count * SCAN_PAGES_PER_ELEMENT);
+  do next = elements.scan(next, visit);
+  while (next !== 0 && scanned.length < count && readBytes < SCAN_BYTES_MAX && --pagesLeft > 0);
+  if (readBytes < SCAN_BYTES_MAX) return { scanned, next };
+  let keptBytes = 0;
+  let last = first;
+  for (const each of scanned.toSorted((a, b) => a.position - b.position)) {
+    // A cursor cannot stand between elements of the same position.
+    if (keptBytes < SCAN_BYTES_MAX || each.position === last) {
+      keptBytes += each.bytes;
+      last = each.position;
+    } else {
+      each.isShown = false;
+      if (next === 0 || each.position < next) next = each.position;
+    }
+  }
+  return { scanned, next };
 }
 
 /** Replies to HSCAN and its relatives. `replyValue` replies the current element's value or score, if it has one. */
@@ -258,28 +308,18 @@ export function replyScan(
     reply.error(options);
     return;
   }
-  const { count, glob } = options;
   const first = cursor < 2 ** 32 ? cursor : 0;
-  // By element: the pattern is matched once, though the elements are passed twice.
-  const isShown: boolean[] = [];
-  let next = first;
-  do {
-    next = elements.scan(next, () => {
-      isShown.push(glob === undefined || glob.matches(elements.bytes, elements.from, elements.to));
-    });
-  } while (next !== 0 && isShown.length < count);
+  const { scanned, next } = readScanned(elements, first, options);
   reply.array(2);
   reply.bulkString(`${next}`);
-  reply.array(isShown.filter(Boolean).length * (replyValue === undefined ? 1 : 2));
-  let at = first;
-  let index = 0;
-  do {
+  reply.array(scanned.filter(({ isShown }) => isShown).length * (replyValue === undefined ? 1 : 2));
+  for (let at = first, index = 0; index < scanned.length; ) {
     at = elements.scan(at, () => {
-      if (!isShown[index++]) return;
+      if (!scanned[index++]!.isShown) return;
       reply.bulk(elements.bytes, elements.from, elements.to);
       replyValue?.();
     });
-  } while (at !== next);
+  }
 }
 
 /** The COUNT of LPOP, RPOP and SPOP, 1 without one; undefined if it is wrong, which has been replied. */

@@ -155,10 +155,14 @@ interface Search {
   storesDistance: boolean;
 }
 
+/** Memory for one Found. */
+const FOUND_BYTES = 64;
+/** A search for the nearest members drops the others whenever it has found so many more. */
+const SURPLUS_MIN = 4096;
+
 interface Found {
-  readonly member: Buffer;
+  readonly rank: number;
   readonly distance: number;
-  readonly score: number;
 }
 
 /** The arguments of one command of the GEOSEARCH and GEORADIUS families. */
@@ -315,7 +319,16 @@ const problemWith = (search: Search, form: SearchForm, name: string): Problem | 
   return undefined;
 };
 
-const find = (set: SortedSet, search: Search, shape: Shape): Found[] => {
+/** Sorts the found members, and keeps as many as the search asks for. */
+const keepWanted = (found: Found[], search: Search): void => {
+  // COUNT without ANY asks for the nearest members, so all have to be sorted.
+  const isSorted = search.order !== "none" || (search.count > 0 && !search.isAny);
+  const sign = search.order === "descending" ? -1 : 1;
+  if (isSorted) found.sort((a, b) => sign * (a.distance - b.distance));
+  if (search.count > 0 && found.length > search.count) found.length = search.count;
+};
+
+const find = ({ reply }: CommandContext, set: SortedSet, search: Search, shape: Shape): Found[] => {
   const found: Found[] = [];
   const most = search.isAny ? search.count : Number.POSITIVE_INFINITY;
   for (const { from, to } of scoresAround(shape)) {
@@ -325,39 +338,57 @@ const find = (set: SortedSet, search: Search, shape: Shape): Found[] => {
       if (set.score >= to) break;
       const distance = distanceWithin(shape, placeOf(set.score));
       if (distance === undefined) continue;
-      const member = Buffer.from(set.bytes.subarray(set.from, set.to));
-      found.push({ member, distance, score: set.score });
+      reply.expect(found.push({ rank, distance }) * FOUND_BYTES);
+      if (search.count > 0 && found.length > 2 * search.count + SURPLUS_MIN)
+        keepWanted(found, search);
     }
   }
-  // COUNT without ANY asks for the nearest members, so all have to be sorted.
-  const isSorted = search.order !== "none" || (search.count > 0 && !search.isAny);
-  const sign = search.order === "descending" ? -1 : 1;
-  if (isSorted) found.sort((a, b) => sign * (a.distance - b.distance));
-  return search.count > 0 ? found.slice(0, search.count) : found;
+  keepWanted(found, search);
+  return found;
 };
 
-const replyFound = (context: CommandContext, found: readonly Found[], search: Search): void => {
+const replyFound = (
+  context: CommandContext,
+  set: SortedSet,
+  found: readonly Found[],
+  search: Search,
+): void => {
   const { reply } = context;
   const { withDistance, withHash, withPlace } = search;
   const unit = search.size?.unit ?? 1;
   const extras = [withDistance, withHash, withPlace].filter(Boolean).length;
   reply.array(found.length);
-  for (const { member, distance, score } of found) {
+  for (const { rank, distance } of found) {
+    set.show(rank);
     if (extras > 0) reply.array(extras + 1);
-    reply.bulkBytes(member);
+    reply.bulk(set.bytes, set.from, set.to);
     if (withDistance) reply.bulkString((distance / unit).toFixed(4));
-    if (withHash) reply.integer(score);
-    if (withPlace) replyPlace(context, placeOf(score));
+    if (withHash) reply.integer(set.score);
+    if (withPlace) replyPlace(context, placeOf(set.score));
   }
 };
 
-const storeFound = (context: CommandContext, found: readonly Found[], search: Search): void => {
+const storeFound = (
+  context: CommandContext,
+  set: SortedSet,
+  found: readonly Found[],
+  search: Search,
+): void => {
   const unit = search.size?.unit ?? 1;
+  let copiedBytes = 0;
+  // The members are copied first, since the target may be the source.
+  const copies = found.map(({ rank, distance }) => {
+    set.show(rank);
+    copiedBytes += set.to - set.from + 3 * FOUND_BYTES;
+    context.reply.expect(copiedBytes);
+    const member = Buffer.from(set.bytes.subarray(set.from, set.to));
+    return { member, score: search.storesDistance ? distance / unit : set.score };
+  });
   reselect(context, search.target);
   const target = context.store.collections.newSortedSet();
-  for (const { member, distance, score } of found) {
+  for (const { member, score } of copies) {
     target.select(member, 0, member.length);
-    target.put(search.storesDistance ? distance / unit : score);
+    target.put(score);
   }
   target.save();
   context.reply.integer(found.length);
@@ -398,10 +429,10 @@ const search =
     const { size, center } = options;
     const found =
       set.exists && size !== undefined && center !== undefined
-        ? find(set, options, { ...size, center })
+        ? find(context, set, options, { ...size, center })
         : [];
-    if (options.target > 0) storeFound(context, found, options);
-    else replyFound(context, found, options);
+    if (options.target > 0) storeFound(context, set, found, options);
+    else replyFound(context, set, found, options);
   };
 
 export const GEO_HANDLERS: Handlers = {

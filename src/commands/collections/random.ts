@@ -1,6 +1,8 @@
 /** Random numbers for commands. A command that runs again after a wait gets the same numbers. */
 import type { CommandContext } from "../../execution/handler.ts";
 
+const MAP_ENTRY_BYTES = 64;
+
 /** Returns a generator of numbers in [0, 1). Each client has a sequence of its own. */
 export function randomNumbers({ server, client }: CommandContext): () => number {
   const { work } = client;
@@ -19,13 +21,20 @@ export function randomNumbers({ server, client }: CommandContext): () => number 
 }
 
 /** Returns `count` different numbers below `limit`, in random order. REQUIRES: count <= limit. */
-export function distinctBelow(limit: number, count: number, random: () => number): number[] {
-  // These are the first `count` steps of a shuffle. The map holds only the numbers that have been moved.
+export function distinctBelow(context: CommandContext, limit: number, count: number): Uint32Array {
+  const random = randomNumbers(context);
+  const allBytes = limit * Uint32Array.BYTES_PER_ELEMENT;
+  const isSparse = count * MAP_ENTRY_BYTES < allBytes;
+  context.reply.expect(isSparse ? count * MAP_ENTRY_BYTES : allBytes);
+  // These are the first `count` steps of a shuffle. The map holds the numbers that have been moved beyond the array.
+  const numbers = new Uint32Array(isSparse ? count : limit).map((_, index) => index);
   const moved = new Map<number, number>();
-  return Array.from({ length: count }, (_, index) => {
+  for (let index = 0; index < count; index++) {
     const at = index + Math.floor(random() * (limit - index));
-    const chosen = moved.get(at) ?? at;
-    moved.set(at, moved.get(index) ?? index);
-    return chosen;
-  });
+    const replaced = numbers[index]!;
+    numbers[index] = numbers[at] ?? moved.get(at) ?? at;
+    if (at < numbers.length) numbers[at] = replaced;
+    else moved.set(at, replaced);
+  }
+  return numbers.subarray(0, count);
 }

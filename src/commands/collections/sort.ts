@@ -194,15 +194,22 @@ function* sorted(
   yield* sorter.drain(new Relay(sink, pass), range.to);
 }
 
-/** Gathers elements, and hands them to a function that looks up other keys and then fills `outlet`. */
+/** Gathers elements, and hands each, once a pattern, to a function that looks up another key and then fills `outlet`. */
 class Lookups implements ElementSink {
   readonly #job: Job;
   readonly #outlet: Outlet;
-  readonly #lookUp: (element: Buffer) => void;
+  readonly #lookUp: (element: Buffer, pattern: number) => void;
+  readonly #patternCount: number;
   readonly #elements: Buffer[] = [];
   #bytes = 0;
 
-  constructor(job: Job, outlet: Outlet, lookUp: (element: Buffer) => void) {
+  constructor(
+    job: Job,
+    outlet: Outlet,
+    lookUp: (element: Buffer, pattern: number) => void,
+    patternCount = 1,
+  ) {
+    this.#patternCount = patternCount;
     this.#job = job;
     this.#outlet = outlet;
     this.#lookUp = lookUp;
@@ -222,10 +229,10 @@ class Lookups implements ElementSink {
     this.#bytes = 0;
     const visit = (_: unknown, index: number): void => {
       this.#job.parts.collections.release();
-      this.#lookUp(elements[index]!);
+      this.#lookUp(elements[Math.floor(index / this.#patternCount)]!, index % this.#patternCount);
     };
     return this.#job.each(
-      { from: 0, to: elements.length, open: () => undefined, visit },
+      { from: 0, to: elements.length * this.#patternCount, open: () => undefined, visit },
       this.#outlet,
     );
   }
@@ -258,10 +265,11 @@ function* values(job: Job, sorting: Sorting, outlet: Outlet, output: Output): St
   yield* job.reserve(source.size * ELEMENT_BYTES);
   if (options.get.length === 0) return yield* chosen(job, sorting, new Relay(outlet, output));
   const shown = new JobElement();
-  const lookups = new Lookups(job, outlet, (element) => {
-    const found = options.get.map((pattern) => valueFor(store, pattern, element));
-    for (const value of found) output(value && shown.setName(value, 0, value.length));
-  });
+  const lookUp = (element: Buffer, pattern: number): void => {
+    const value = valueFor(store, options.get[pattern]!, element);
+    output(value && shown.setName(value, 0, value.length));
+  };
+  const lookups = new Lookups(job, outlet, lookUp, options.get.length);
   yield* chosen(job, sorting, lookups);
   yield* lookups.flush();
 }

@@ -397,7 +397,7 @@ const zrandmember = (context: CommandContext): void => {
   }
   const random = randomNumbers(context);
   const length = randomLength(context, set, wanted);
-  const ranks = wanted < 0 ? undefined : distinctBelow(set.count, length, random);
+  const ranks = wanted < 0 ? undefined : distinctBelow(context, set.count, length);
   if (isCounted) beginRanks(context, length, withScores);
   for (let i = 0; i < length; i++)
     writeRank(reply, set, ranks?.[i] ?? Math.floor(random() * set.count), withScores);

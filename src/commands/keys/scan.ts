@@ -177,7 +177,7 @@ function scanCluster(context: CommandContext, cluster: ClusterContext, position:
   }, `scan ${position}`);
   reply.array(2);
   reply.bulkString(String(page.next === POSITIONS ? 0 : WHOLE + page.next));
-  reply.rawPiece(page.keys);
+  reply.raw(page.keys);
 }
 
 /** Returns the keys of a page that match, and the next cursor. Stops early if matching becomes too expensive. */

@@ -15,7 +15,7 @@ import {
   readStream,
   subcommandGroup,
 } from "./stream-arguments.ts";
-import { admitList, replyEntries, replyEntry, replyId, replyName } from "./stream-replies.ts";
+import { replyEntries, replyEntry, replyId, replyName } from "./stream-replies.ts";
 
 const FULL_COUNT = 10;
 
@@ -42,11 +42,7 @@ function replyEach(
   fields: () => Fields,
 ): void {
   context.reply.array(count);
-  let done = 0;
-  items.each(() => {
-    replyFields(context.reply, { name: items.name, ...fields() });
-    admitList(context, ++done, count);
-  });
+  items.each(() => replyFields(context.reply, { name: items.name, ...fields() }));
 }
 
 function existingStream(context: CommandContext): Stream {
@@ -88,13 +84,12 @@ function replyPending(context: CommandContext, countMax: number, consumer?: Stre
   const count = Math.min(countMax, (consumer ?? group).pendingCount);
   reply.array(count);
   pending.seek(LEAST_ID, consumer);
-  for (let done = 0; done < count; pending.next(consumer)) {
+  for (let done = 0; done < count; done++, pending.next(consumer)) {
     reply.array(consumer === undefined ? 4 : 3);
     replyId(reply, pending.id);
     if (consumer === undefined) replyName(reply, pending.owner);
     reply.integer(pending.deliveredMs);
     reply.integer(pending.deliveries);
-    admitList(context, ++done, count);
   }
 }
 

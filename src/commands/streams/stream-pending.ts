@@ -25,7 +25,7 @@ import {
   quoted,
   readStream,
 } from "./stream-arguments.ts";
-import { admitList, beginList, endList, replyEntry, replyId, replyName } from "./stream-replies.ts";
+import { beginList, endList, replyEntry, replyId, replyName } from "./stream-replies.ts";
 
 const AUTOCLAIM_COUNT = 100;
 /** XAUTOCLAIM looks at so many pending entries for each one that it may claim. */
@@ -67,7 +67,7 @@ const xack = (context: CommandContext): void => {
 
 const replySummary = (context: CommandContext): void => {
   const { reply } = context;
-  const { pending, consumer, pendingCount, consumerCount } = openGroup(context).group;
+  const { pending, consumer, pendingCount } = openGroup(context).group;
   reply.array(4);
   reply.integer(pendingCount);
   if (!pending.seek(LEAST_ID)) {
@@ -86,7 +86,7 @@ const replySummary = (context: CommandContext): void => {
     reply.array(2);
     replyName(reply, consumer.name);
     reply.bulkString(`${consumer.pendingCount}`);
-    admitList(context, ++count, consumerCount);
+    count++;
   });
   endList(reply, list, count);
 };
@@ -117,7 +117,7 @@ const replyPendingRange = (context: CommandContext, first: number, idleMsMin: nu
     replyName(reply, pending.owner);
     reply.integer(idleMs);
     reply.integer(pending.deliveries);
-    admitList(context, ++count, Math.min(countMax, group.pendingCount));
+    count++;
   }
   endList(reply, list, count);
 };
@@ -181,10 +181,9 @@ class Claims {
     const { reply, store } = this.#context;
     const { entries } = store.stream;
     reply.array(this.claimed.length);
-    for (const [index, each] of this.claimed.entries()) {
+    for (const each of this.claimed) {
       if (this.isJustId) replyId(reply, each);
       else if (entries.find(each)) replyEntry(reply, entries);
-      admitList(this.#context, index + 1, this.claimed.length);
     }
   }
 }

@@ -25,15 +25,7 @@ import {
   readStream,
   selectStream,
 } from "./stream-arguments.ts";
-import {
-  admitList,
-  beginList,
-  endList,
-  idText,
-  replyEntries,
-  replyEntry,
-  replyId,
-} from "./stream-replies.ts";
+import { beginList, endList, idText, replyEntries, replyEntry, replyId } from "./stream-replies.ts";
 
 const NO_WAIT = -1;
 /** Most entries for a client that has waited and gave no COUNT. */
@@ -175,7 +167,7 @@ const deliver = (context: CommandContext, { entries, group }: Stream): void => {
     replyEntry(reply, entries);
     group.advance(entries.id);
     if (options.needsAck) group.assign(entries.id, store.nowMs, 1);
-    admitList(context, ++count, Math.min(options.count, entries.count));
+    count++;
   } while (count < options.count && entries.next());
   endList(reply, list, count);
 };
@@ -196,7 +188,7 @@ const redeliver = (context: CommandContext, { entries, group }: Stream): void =>
       replyId(reply, pending.id);
       reply.nullArray();
     }
-    admitList(context, ++count, Math.min(options.count, consumer.pendingCount));
+    count++;
   }
   endList(reply, list, count);
 };

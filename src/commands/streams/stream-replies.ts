@@ -5,7 +5,6 @@
  */
 import { copyBytes } from "../../base/bytes.ts";
 import type { CommandContext } from "../../execution/handler.ts";
-import { admitReply, BYTES_FREE } from "../../execution/reply-memory.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { ELEMENT_BYTES } from "../../store/large/copy.ts";
 import type { Job, Steps } from "../../store/large/job.ts";
@@ -100,11 +99,6 @@ export const endList = (reply: ReplyWriter, start: number, count: number): void 
   for (const piece of reply.pieces) if (piece.at > start) piece.at += added;
 };
 
-/** Called after `done` of at most `total` elements. Takes memory for a long reply from the budget. */
-export const admitList = (context: CommandContext, done: number, total: number): void => {
-  if (context.reply.length > BYTES_FREE) admitReply(context, Math.min(1, done / total));
-};
-
 /** Replies the rest of a long list, over several turns if it is large enough. Returns the number of its entries. */
 const replyRest = (
   context: CommandContext,
@@ -165,8 +159,7 @@ export const replyEntries = (
       break;
     }
     replyEntry(reply, entries);
-    admitList(context, ++count, Math.min(countMax, entries.count));
-    if (count === countMax || !(direction === 1 ? entries.next() : entries.previous())) break;
+    if (++count === countMax || !(direction === 1 ? entries.next() : entries.previous())) break;
   }
   endList(reply, list, count);
 };

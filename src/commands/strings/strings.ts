@@ -19,13 +19,8 @@ import {
   type TimeForm,
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { admitReply, BYTES_FREE } from "../../execution/reply-memory.ts";
-import { OUT_OF_MEMORY } from "../../store/interrupt.ts";
 import { KeyBatch } from "../../store/key-batch.ts";
 import { SYNC_BYTES_MAX } from "../../store/values.ts";
-
-/** MGET checks the length of its reply at least after every 16 values. */
-const CHECK_MASK = 15;
 
 /** The options of SET and GETEX, as bits. */
 const NX = 1;
@@ -281,20 +276,13 @@ const mget = (context: CommandContext): void => {
   const count = request.count;
   if (!keysFit(context, 1, count, 1)) return;
   reply.array(count - 1);
-  let uncheckedBytes = 0;
   for (let index = 1, warmEnd = 1; index < count; index++) {
     if (index === warmEnd) warmEnd = warmKeys(context, index, 1);
-    const pieces = reply.pieces.length;
     store.select(request.bytes, request.starts[index]!, request.ends[index]!);
     const exists = store.findAny();
     countLookup(context, exists);
     if (exists && store.collectionContent === 0) replyFound(context);
     else reply.nullBulk();
-    if (reply.pieces.length > pieces) uncheckedBytes += reply.pieces.at(-1)!.bytes.length;
-    if ((index & CHECK_MASK) !== 0 && uncheckedBytes < BYTES_FREE) continue;
-    uncheckedBytes = 0;
-    if (reply.pendingBytes > store.largeBytes.capacity) throw OUT_OF_MEMORY;
-    admitReply(context, index / (count - 1));
   }
 };
 

@@ -6,7 +6,6 @@ import type { LuaEngine } from "../../scripting/lua-engine.ts";
 import { Refusal } from "../../store/interrupt.ts";
 import { EFFECTS, isPublishing } from "../command-effects.ts";
 import { type CommandSpec, FLAG_WRITE } from "../command-table.ts";
-import { admitReply } from "../reply-memory.ts";
 import { NO_SLOT } from "./call-checks.ts";
 import { CallJournal } from "./call-journal.ts";
 import type { KeyLocks } from "./key-locks.ts";
@@ -65,7 +64,6 @@ export class RecordedRun extends ScriptRun {
     const start = context.reply.length;
     context.reply.raw(this.#result);
     if (context.reply.isErrorAt(start)) this.account.noteReplied(context.reply.lineAt(start));
-    admitReply(context, 1);
     // The script has read in earlier turns, which the tag of this batch does not cover.
     context.store.tagNewest();
     this.account.settle(false);

@@ -15,7 +15,6 @@ import { ScriptCache } from "../../scripting/script-cache.ts";
 import { Postponed } from "../../store/interrupt.ts";
 import type { Executor } from "../executor.ts";
 import type { RunningClient } from "../handler.ts";
-import { admitReply, BYTES_FREE } from "../reply-memory.ts";
 import { FunctionLibraries } from "./function-libraries.ts";
 import { LongCommand, placeInTransaction } from "./long-command.ts";
 import { ScriptRun, TAKES_LONG } from "./script-run.ts";
@@ -72,7 +71,6 @@ export class ScriptRunner implements Scripting {
     engine.reply(client.reply, invocation.script);
     if (client.reply.isErrorAt(start)) run.account.noteReplied(client.reply.lineAt(start));
     this.engines.dropWorn();
-    if (client.reply.length > BYTES_FREE) admitReply(client.context, 1);
     run.account.settle(client.transaction === undefined);
   }
 
