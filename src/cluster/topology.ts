@@ -30,7 +30,6 @@ export interface TopologyNode {
   readonly health: NodeHealth;
   /** Of dkv. Undefined: the same as this node's. */
   readonly version?: string;
-  readonly lacksCollections?: boolean;
 }
 
 const VERSION_WITHOUT_MESSAGES = "0.1.0";
@@ -113,9 +112,7 @@ export class Topology {
   hasMessages(nodeId: string): boolean {
     const set = this.setOf(nodeId);
     const node = (set === undefined ? this.spares : nodesOf(set)).find(({ id }) => id === nodeId);
-    return (
-      node !== undefined && node.version !== VERSION_WITHOUT_MESSAGES && !node.lacksCollections
-    );
+    return node !== undefined && node.version !== VERSION_WITHOUT_MESSAGES;
   }
 
   /** All nodes of replica sets, by id. */

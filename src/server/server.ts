@@ -188,7 +188,6 @@ export class Server {
       const isSameEpoch = epoch === value.setOf(id)?.epoch;
       epoch = value.setOf(id)?.epoch;
       this.#context.blockedClients.wakeElsewhere((slot) => isSameEpoch && isHere(slot));
-      this.#gateFormat();
       this.#functions!.catchUp(this.#context.store).catch(this.#options.onFatal);
     });
   }
@@ -196,10 +195,7 @@ export class Server {
   /** Keeps the store's log from a later format while a node of the cluster cannot read that. */
   #gateFormat(): void {
     const { store, cluster } = this.#context;
-    const refusalOf = (format: number) => refusalOfFormat(cluster!.topology.value, format);
-    Object.assign(store.log, { refusalOfFormat: refusalOf });
-    const isOld = cluster!.topology.value.nodes.some((node) => node.lacksCollections);
-    store.collections.mayBegin = !isOld && refusalOf(2) === undefined;
+    store.log.refusalOfFormat = (format) => refusalOfFormat(cluster!.topology.value, format);
   }
 
   #makeMessaging(): ReturnType<typeof makeMessaging> {

@@ -72,7 +72,8 @@ export type LogView = Readonly<
     | "writtenBytes"
     | "writtenIndex"
   >
->;
+> &
+  Pick<Log, "refusalOfFormat">;
 
 /** Gets the key bytes[start, end) of a write. */
 export type WriteWatcher = (

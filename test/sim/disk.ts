@@ -10,7 +10,7 @@
  * for ever, and later syncs do not bring it back; the cache shows it until power fails, or, by chance, forgets it when the
  * program ends.
  */
-import { DiskError, StartupError } from "../../src/base/errors.ts";
+import { DiskError, StartupError, StoreFault } from "../../src/base/errors.ts";
 import type { File, FileSystem, OpenMode } from "../../src/base/file-system.ts";
 import { CrashStates } from "../support/crash-states.ts";
 import { type TracedFile, TracedFileSystem } from "../support/traced-file-system.ts";
@@ -336,7 +336,7 @@ class MountedFile implements File {
 /** Whether a process has ended because its disk failed, or was too full for a start. */
 export function isDiskFault(error: Error): boolean {
   if (error instanceof StartupError) return error.message.includes("the disk has no room");
-  return error instanceof DiskError;
+  return (error instanceof StoreFault ? error.cause : error) instanceof DiskError;
 }
 
 function errorOf(what: string, path: string): DiskError {

@@ -398,7 +398,7 @@ export class StaticCluster {
           peerPort: port + 10_000,
           hostname: "",
           health: "online",
-          lacksCollections: this.oldNodes.has(id),
+          ...(this.oldNodes.has(id) ? { version: "0.1.0" } : {}),
         }),
       );
       const slots: { start: number; end: number }[] = [];

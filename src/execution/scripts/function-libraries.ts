@@ -10,9 +10,11 @@
  * Replica sets exchange their versions, and the highest stamp wins for each name. A version without code is a deletion. The one
  * with the empty name deletes all older versions (FUNCTION FLUSH).
  */
+
 import { assert } from "../../base/assert.ts";
 import { equalBytes } from "../../base/bytes.ts";
 import { SYSTEM_DATABASE } from "../../base/database.ts";
+import { FUNCTIONS_FORMAT } from "../../base/formats.ts";
 import type { FunctionDescription, Script } from "../../scripting/script.ts";
 import { CommandError } from "../../store/interrupt.ts";
 import type { Store } from "../../store/store.ts";
@@ -35,9 +37,6 @@ export const ALL_LIBRARIES = "";
 export const LIBRARIES_BYTES_MAX = 2 << 20;
 export const TOO_MANY_LIBRARIES = new CommandError(
   `ERR all libraries together may have ${LIBRARIES_BYTES_MAX} bytes: delete some, or use FUNCTION FLUSH`,
-);
-const OLD_NODES = new CommandError(
-  "ERR a node of the cluster runs dkv 0.1.0, which has no functions: upgrade it first",
 );
 const HEAD_KEY = Buffer.from("functions");
 const HEAD_BYTES = 21;
@@ -72,7 +71,10 @@ export function newestVersions(versions: readonly LibraryVersion[]): LibraryVers
 export function encodeVersions(store: Store, versions: readonly LibraryVersion[]): Buffer {
   const text = Buffer.from(JSON.stringify(versions), "latin1");
   if (text.length > LIBRARIES_BYTES_MAX) throw TOO_MANY_LIBRARIES;
-  if (!store.collections.mayBegin) throw OLD_NODES;
+  // Libraries go to every replica set, so it is not enough that this log has their format.
+  const refusal = store.log.refusalOfFormat(FUNCTIONS_FORMAT);
+  if (refusal !== undefined)
+    throw new CommandError(refusal.message.replace(/has no [^:]*/, "has no functions"));
   return text;
 }
 

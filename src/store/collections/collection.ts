@@ -12,7 +12,7 @@
 import { orderHash } from "../../base/order-hash.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
 import { RecordView } from "../../lsm/order-key.ts";
-import { CommandError, OLD_NODES } from "../interrupt.ts";
+import { CommandError } from "../interrupt.ts";
 import { optionalParts, refuseMoreParts, SHORT_KEY_BYTES_MAX } from "../long-keys.ts";
 import type { Records } from "../records.ts";
 import { LongStrings, STRINGS_BASE } from "./long-strings.ts";
@@ -55,8 +55,6 @@ export interface CollectionParts {
   readonly found: RecordView;
   /** Whether the selected key exists, whatever it holds. */
   find(): boolean;
-  /** False while a node of the cluster would not understand their records. */
-  mayBegin(): boolean;
   /** The time of the open unit. */
   nowMs(): number;
   /** Called before a command hides fields that have expired, the last one at `expiry`. */
@@ -419,7 +417,6 @@ export abstract class Collection {
       key.exists = false;
       return;
     }
-    if (!key.exists && !this.store.mayBegin()) throw OLD_NODES;
     key.exists = true;
     if (
       root !== undefined &&

@@ -29,8 +29,7 @@ const EXPIRING_BYTES_MAX = 32 * 1024;
 const EXPIRING_FIELDS_MAX = 256;
 
 /** What collections need of the store. */
-export interface CollectionsHost
-  extends Omit<CollectionParts, "mayBegin" | "limits" | "startSweep"> {
+export interface CollectionsHost extends Omit<CollectionParts, "limits" | "startSweep"> {
   readonly runAside: RunAside;
 }
 
@@ -69,8 +68,6 @@ export class Collections {
     sortedSetBytes: 64,
     setIntegers: 512,
   };
-  /** False while a node of the cluster would not understand their records: there are no new ones then. */
-  mayBegin = true;
   #areUsed = false;
   readonly #parts: CollectionParts;
   readonly #hashes: Pool<Hash>;
@@ -83,7 +80,6 @@ export class Collections {
     const parts = {
       ...given,
       limits: this.limits,
-      mayBegin: () => this.mayBegin,
       startSweep: (version: number) => sweeps.start(version),
     };
     this.#parts = parts;

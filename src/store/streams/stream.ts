@@ -12,7 +12,6 @@ import type { RecordView } from "../../lsm/order-key.ts";
 import { WRONG_TYPE } from "../collections/collection.ts";
 import { KeySweeps, type RunAside } from "../collections/key-sweeps.ts";
 import { PageContent } from "../collections/page.ts";
-import { OLD_NODES } from "../interrupt.ts";
 import { optionalParts } from "../long-keys.ts";
 import type { Records } from "../records.ts";
 import { contentOf } from "../scan.ts";
@@ -28,7 +27,6 @@ const SWEEP_PAGES = 128;
 /** What a stream needs of the store. */
 export interface StreamHost {
   readonly found: RecordView;
-  readonly collections: { readonly mayBegin: boolean };
   readonly runAside: RunAside;
   findAny(): boolean;
 }
@@ -118,7 +116,6 @@ export class Stream {
   save(): void {
     const { root, pages } = this;
     const records = this.#records;
-    if (!this.exists && !this.#host.collections.mayBegin) throw OLD_NODES;
     const storedVersion = this.exists ? root.version : 0;
     if (pages.hasDropped || pages.createdCount > 0) this.#freePages();
     this.#flush();
