@@ -241,9 +241,6 @@ export const tooLarge = (bytes: number): Refusal =>
   new Refusal(
     `ERR the transaction is larger than one log segment: ${bytes} bytes at most (engine-segment-bytes, or more maxmemory)`,
   );
-export const OLD_NODES = new Refusal(
-  "ERR a node of the cluster runs dkv 0.1.0, which has no hashes, lists and sets: upgrade it first",
-);
 
 /** The store runs no units while the node changes its role. Only units outside of commands get this. */
 export const SUSPENDED = new Refusal("TRYAGAIN the node changes its role");
