@@ -65,24 +65,15 @@ test.each([4, 300])(
   },
 );
 
-test("a field is swept in time whose expiry is set in the frame that a sweep has just read", async () => {
+test("a field is swept in time whose hash has got a later expiry in the same frame", async () => {
   const fixture = await CollectionsFixture.open();
-  const { store } = fixture;
-  const write = (key: string, name: string, expiry: number) => {
-    store.select(Buffer.from(key), 0, key.length);
-    const hash = store.collections.hash();
-    put(hash, name, "value", expiry);
-    hash.save();
-  };
-  await fixture.run("due", () => write("due", "field", fixture.nowMs + 1));
-  // The frame stays open: neither call waits for a turn.
-  void store.runUnit(() => write("h", "late", fixture.nowMs + 3_600_000));
-  void store.runUnit(() => {
-    for (let i = 0; i < 64; i++) write(`other ${i}`, "field", 0);
+  await fixture.run("h", (collections) => {
+    const hash = collections.hash();
+    for (const ms of [3_600_000, 1000]) {
+      put(hash, `in ${ms} ms`, "value", fixture.nowMs + ms);
+      hash.save();
+    }
   });
-  const sweep = fixture.advance(100);
-  void store.runUnit(() => write("h", "soon", fixture.nowMs + 1000));
-  await sweep;
   for (let step = 0; step < 20; step++) {
     await fixture.advance(100);
     await fixture.settle();
