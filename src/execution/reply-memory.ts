@@ -140,6 +140,3 @@ const lengthOf = ({ length, pieces }: ReplyWriter, start: number): ReplyLength =
 /** Returns how many bytes the reply may still grow with the memory that the unit holds; negative if it lacks some. */
 const roomOf = ({ replyBytes, heldBytes }: UnitWork, { own, all }: ReplyLength): number =>
   BYTES_FREE + Math.min(replyBytes - own, heldBytes - all);
-
-/** Does nothing: the reply writer asks for memory itself. */
-export const admitReply = (_context: CommandContext, _share: number): void => {};

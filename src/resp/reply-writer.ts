@@ -220,6 +220,8 @@ export class ReplyWriter {
     } else {
       this.buffer.copyWithin(0, count, this.length);
       this.length -= count;
+      // The next command could fill a long buffer without asking the guard.
+      this.shrink();
     }
     for (const piece of this.pieces) piece.at -= count;
   }

@@ -196,3 +196,17 @@ test("ReplyWriter refuses numbers that no reply can have", () => {
   expect(() => reply.ensure(Number.NaN)).toThrow("not finite");
   expect(reply.length).toBe(0);
 });
+
+test("ReplyWriter asks its guard again after most of a long reply has left", () => {
+  const reply = new ReplyWriter();
+  const long = Buffer.alloc(8 << 20);
+  reply.raw(long);
+  reply.consume(long.length - 1);
+  reply.guard = {
+    admit: () => {
+      throw new Error("no room");
+    },
+  };
+  expect(() => reply.raw(long.subarray(1 << 20))).toThrow("no room");
+  expect(reply.length).toBe(1);
+});

@@ -1,5 +1,6 @@
 /** Replies of any command stay within the budget for large values: 32 MB here, and twice that for one reply. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { readFileSync, writeFileSync } from "node:fs";
 import { OUT_OF_MEMORY } from "../../src/store/interrupt.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 import {
@@ -10,6 +11,7 @@ import {
   RawConnection,
 } from "../support/raw-connection.ts";
 
+const MIB = 1 << 20;
 const TIMEOUT_MS = 120_000;
 const OOM = `-${OUT_OF_MEMORY.reply}`;
 const LONG = "v".repeat(500_000);
@@ -141,6 +143,26 @@ test(
     for (const other of others) other.close();
     expect(lengths).toEqual(others.map(() => 24));
     expect(await ask("LLEN", "list")).toBe(COUNT - 6 * 24);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a reply of 300 MB takes no more than its budget and little garbage before it is refused",
+  async () => {
+    const before = await dkv.residentBytes();
+    writeFileSync(`/proc/${dkv.pid}/clear_refs`, "5");
+    expect(await startOf("SRANDMEMBER", "set", "-600")).toBe(OOM);
+    const status = readFileSync(`/proc/${dkv.pid}/status`, "latin1");
+    expect(Number(/VmHWM:\s*(\d+)/.exec(status)![1]) * 1024 - before).toBeLessThan(120 * MIB);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "HRANDFIELD reads no values unless it replies them",
+  async () => {
+    expect(await ask("HRANDFIELD", "hash", "-1000000")).toHaveLength(1_000_000);
   },
   TIMEOUT_MS,
 );

@@ -58,6 +58,7 @@ const writeField = (reply: ReplyWriter, hash: Hash): void => {
 };
 
 const writeValue = (reply: ReplyWriter, hash: Hash): void => {
+  hash.readValue();
   reply.bulk(hash.valueBytes, hash.valueFrom, hash.valueTo);
 };
 
@@ -273,6 +274,7 @@ const hrandfield = (context: CommandContext): void => {
     reply.nullBulk();
     return;
   }
+  hash.skipsLongValues = true;
   const arePairsNested = withValues && reply.protocol === 3;
   if (isCounted)
     reply.array(randomLength(context, hash, count) * (withValues && !arePairsNested ? 2 : 1));
@@ -287,7 +289,9 @@ const hscan = (context: CommandContext): void => {
   const cursor = cursorArgument(context);
   if (cursor === undefined) return;
   const hash = hashForRead(context);
-  if (hash !== undefined) replyScan(context, hash, cursor, () => replyValue(context, hash));
+  if (hash === undefined) return;
+  hash.skipsLongValues = true;
+  replyScan(context, hash, cursor, () => replyValue(context, hash));
 };
 
 export const HASH_HANDLERS: Handlers = {
