@@ -12,6 +12,7 @@ const OLD_KEY_COPIES_BYTES_MAX = 1 << 30;
 export const SHORT_KEY_BYTES_MAX = 2048;
 /** One unit of background work, or the optional work of a command, writes this share of a segment at most. */
 const OPTIONAL_SHARE = 1 / 4;
+const SHORT_PART_BYTES = 256;
 
 export const KEY_TOO_LONG = new Refusal("ERR the key is too long for a value of this length");
 
@@ -30,4 +31,4 @@ export const refuseMoreParts = (keyBytes: number, before: number, after: number)
 
 /** Returns how many short parts a unit may write for work that can also be done later: `wanted`, or fewer with a long key. */
 export const optionalParts = (wanted: number, keyBytes: number, unitBytesMax: number): number =>
-  Math.min(wanted, Math.ceil((unitBytesMax * OPTIONAL_SHARE) / keyBytes));
+  Math.min(wanted, Math.ceil((unitBytesMax * OPTIONAL_SHARE) / (keyBytes + SHORT_PART_BYTES)));

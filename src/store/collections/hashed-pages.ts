@@ -37,7 +37,7 @@ export const NAME_BYTES_MAX = 512;
 const JOINED_BYTES_MAX = 8192;
 /** A removal joins so many pages, since one long element may have stood for two. */
 const REMOVAL_JOINS = 2;
-/** Parts that the joins of one command write at most, and those of one step in the background. */
+/** A command, or a step in the background, joins no more pages once it has changed so many parts. */
 const COMMAND_JOIN_PARTS = 1 << 16;
 const SWEEP_JOIN_PARTS = 256;
 /** pick() misses so often, and once more for each page, before it lists the pages that have elements. */
@@ -97,7 +97,7 @@ export class HashedPages {
   readonly #place: PagePlace = { page: this.changed, index: 0 };
   /** True if a removal has left pages that could be joined. */
   hasPagesToJoin = false;
-  /** The work of the joins since open(), in short parts. */
+  /** The length of the pages that joins have made since open(), in short parts. */
   #joinedParts = 0;
   /** For pick(): its misses since open(), the pages that have elements, and the most elements that one of them has. */
   #misses = 0;
@@ -269,10 +269,9 @@ export class HashedPages {
         appendElement(source, index, target, this.hashAt(source, index));
       this.#noteLength(target, before);
       this.#forgetFilled();
-      this.#joinedParts += Math.ceil(target.length / PAGE_BYTES);
+      this.#joinedParts += Math.floor(target.length / PAGE_BYTES);
     }
     this.#parts.writeBytes(last, NO_BYTES);
-    this.#joinedParts++;
   }
 
   /** The first page, empty. */

@@ -185,9 +185,9 @@ export class Parts {
     this.changes = (this.changes + 1) | 0;
   }
 
-  /** See PartRecords. */
+  /** As that of PartRecords, less the parts that have changed already. It may be negative. */
   optionalCount(wanted: number): number {
-    return this.#records.optionalCount(wanted);
+    return this.#records.optionalCount(wanted) - this.#changedCount;
   }
 
   get hasChanges(): boolean {

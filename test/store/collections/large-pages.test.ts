@@ -109,6 +109,31 @@ describe("HashedPages", () => {
     fc.assert(property, { numRuns: 30 });
   });
 
+  test("a pick passes over a page that has been emptied and joined since the first one", () => {
+    const stored = new MemoryRecords();
+    const parts = new Parts(stored);
+    const pages = new HashedPages(parts, new LongStrings(parts), PageContent.SET);
+    parts.open(1);
+    pages.open({ pageCount: 64, bytes: 64 * 12, seedLow: 5, seedHigh: 9 }, 0);
+    for (let number = 0; number < 64; number++) parts.create(number, PageContent.SET);
+    for (const wanted of [1, 63]) {
+      let number = 0;
+      for (let name = bytesOf(""); pages.number !== wanted; name = bytesOf(`${number++}`))
+        pages.select(name, 0, name.length);
+      addSelected(pages);
+    }
+    // These draws miss until the pages are listed, and then choose the last page twice.
+    const draws = [...Array(2 * 128).fill(0), 0.9, 0, 0.9, 0, 0];
+    const random = () => draws.shift()!;
+    pages.pick(random);
+    expect(pages.number).toBe(63);
+    pages.remove();
+    parts.save(1);
+    stored.records.delete(63);
+    pages.pick(random);
+    expect([pages.number, draws]).toEqual([1, []]);
+  });
+
   test("a scan meets what is there during all of it, while pages split and join", () => {
     // After each page so many names come (or go), of which none is one of those that stay.
     const changes = fc.array(fc.integer({ min: -400, max: 400 }), { minLength: 1, maxLength: 20 });
