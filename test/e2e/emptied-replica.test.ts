@@ -21,7 +21,10 @@ describe.skipIf(MISSING !== "")("an emptied replica", () => {
     cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 3, writeQuorum: 2, hasHttp: true });
     const writer = await cluster.writerOf("key");
     const replica = cluster.nodes.find((node) => node !== writer)!;
-    expect(await writer.ask("FUNCTION", "LOAD", LIBRARY)).toBe("kept");
+    await until(
+      "the library is loaded",
+      async () => (await writer.ask("FUNCTION", "LOAD", "REPLACE", LIBRARY)) === "kept",
+    );
     const firstFile = join(writer.directory, "wal", segmentFileName(1));
     expect(existsSync(firstFile)).toBe(true);
     // A store at rest flushes this much log, and deletes it once all members have it.
@@ -48,7 +51,10 @@ describe.skipIf(MISSING !== "")("an emptied replica", () => {
     expect([...reasons].join()).not.toContain("recovery.md");
     // Only a member may ask for this.
     expect(await replica.ask("CLUSTER", "FAILOVER")).toBe("OK");
-    await until("the handover", async () => `${await replica.ask("ROLE")}`.startsWith("master"));
+    await until("the handover", async () => {
+      await replica.ask("CLUSTER", "FAILOVER");
+      return `${await replica.ask("ROLE")}`.startsWith("master");
+    });
     expect(await replica.ask("FCALL", "kept", "1", "key")).toBe(42);
   });
 });

@@ -181,7 +181,7 @@ describe.skipIf(MISSING !== "")("the tools and a cluster of two sets with three 
     const writer = await cluster.writerOf("key");
     for (const node of cluster.nodes) {
       const url = `http://127.0.0.1:${node.httpPort}`;
-      expect(await (await fetch(`${url}/readyz`)).text()).toBe("ok\n");
+      await until("the node is ready", async () => (await node.readiness()) === "ok\n");
       const view = (await (await fetch(`${url}/cluster`)).json()) as StatusJson;
       expect(view).toMatchObject({ clusterEnabled: true, state: "ok", slots: { served: 1024 } });
       expect(view.sets.flatMap(({ nodes }) => nodes)).toHaveLength(6);

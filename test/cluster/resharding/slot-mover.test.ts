@@ -12,10 +12,16 @@ import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coor
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import { FOLDER_PATHS, movePath, setPath } from "../../../src/cluster/coordination/paths.ts";
 import { CurrentTopology } from "../../../src/cluster/current-topology.ts";
-import { SlotMover } from "../../../src/cluster/resharding/slot-mover.ts";
+import {
+  decodeMoveMessage,
+  encodeMoveMessage,
+  type MoveMessage,
+} from "../../../src/cluster/resharding/move-message.ts";
+import { SlotMover, type SlotMoverOptions } from "../../../src/cluster/resharding/slot-mover.ts";
 import { Topology, type TopologySet } from "../../../src/cluster/topology.ts";
 import { NO_CHAIN } from "../../../src/store/slot-moves.ts";
 import { recordBytesOf } from "../../../src/store/slot-records.ts";
+import type { Store } from "../../../src/store/store.ts";
 import { StoreFixture } from "../../store/store-support.ts";
 
 const [FIRST, OWN, THIRD] = ["1", "2", "3"].map((digit) => digit.repeat(40)) as [
@@ -50,15 +56,11 @@ function moveOf(id: string, state: SlotMoveDocument["state"]): SlotMoveDocument 
   return { format: 1, id, source, destination, slots: SLOTS, state, ...versions };
 }
 
-test("slots that have come and are not open yet do not begin to move on", async () => {
-  const fixture = await StoreFixture.open();
-  const { store } = fixture;
-  await store.slots.begin(COMING, SLOTS);
-  await store.slots.importPiece(COMING, {
-    ...{ number: 0, before: NO_CHAIN, records: recordBytesOf(new Uint8Array(0)) },
-    ...{ resume: { phase: "log", index: 1, skip: 0 }, sourceClockMs: 1 },
-  });
-  await fixture.run(() => undefined);
+async function moverOf(
+  store: Store,
+  moves: string[],
+  more: Partial<SlotMoverOptions> = {},
+): Promise<{ mover: SlotMover; coordinator: MemoryCoordinator }> {
   const clock = new SystemClock();
   const coordinator = new MemoryCoordinator(new MemoryEnsemble(clock), {
     ...{ clock, sessionTimeoutMs: 60_000 },
@@ -71,7 +73,7 @@ test("slots that have come and are not open yet do not begin to move on", async 
     ...{ writeQuorum: 1, replicationFactor: 1, isDraining: false },
   };
   await coordinator.create(setPath(OWN), replicaSetDocument.encode(own), "durable");
-  for (const id of [COMING, LEAVING]) {
+  for (const id of moves) {
     const data = slotMoveDocument.encode(moveOf(id, "FREEZING"));
     await coordinator.create(movePath(id), data, "durable");
   }
@@ -86,7 +88,21 @@ test("slots that have come and are not open yet do not begin to move on", async 
     onFatal: (error) => {
       throw error;
     },
+    ...more,
   });
+  return { mover, coordinator };
+}
+
+test("slots that have come and are not open yet do not begin to move on", async () => {
+  const fixture = await StoreFixture.open();
+  const { store } = fixture;
+  await store.slots.begin(COMING, SLOTS);
+  await store.slots.importPiece(COMING, {
+    ...{ number: 0, before: NO_CHAIN, records: recordBytesOf(new Uint8Array(0)) },
+    ...{ resume: { phase: "log", index: 1, skip: 0 }, sourceClockMs: 1 },
+  });
+  await fixture.run(() => undefined);
+  const { mover, coordinator } = await moverOf(store, [COMING, LEAVING]);
   mover.serve();
   const leaving = () => [...mover.sources].map(({ id }) => id);
   await Bun.sleep(LOOKS_MS);
@@ -99,6 +115,41 @@ test("slots that have come and are not open yet do not begin to move on", async 
   }
   expect(leaving()).toEqual([LEAVING]);
   expect(store.slots.moves.isMoving(5)).toBe(false);
+  mover.stop();
+  await coordinator.close();
+  await fixture.close();
+});
+
+test("a move that has begun sends no piece while its destination is too old, and then names its format", async () => {
+  const fixture = await StoreFixture.open();
+  const sent: MoveMessage[] = [];
+  let isOld = false;
+  const { mover, coordinator } = await moverOf(fixture.store, [LEAVING], {
+    links: { sendMove: (_, head) => void sent.push(decodeMoveMessage(head)!) },
+    gate: { logFormat: 3, maySendToSet: () => !isOld },
+  });
+  const status = {
+    type: "status",
+    move: LEAVING,
+    state: "importing",
+    pieces: 0,
+    chain: NO_CHAIN,
+  } as const;
+  const nextMessage = async () => {
+    while (sent.length === 0) {
+      await Bun.sleep(1);
+      mover.onCommitted();
+    }
+    return sent.shift();
+  };
+  mover.serve();
+  expect(await nextMessage()).toMatchObject({ type: "ask" });
+  isOld = true;
+  mover.receive(THIRD, encodeMoveMessage(status), undefined);
+  expect(await nextMessage()).toMatchObject({ type: "ask" });
+  isOld = false;
+  mover.receive(THIRD, encodeMoveMessage(status), undefined);
+  expect(await nextMessage()).toMatchObject({ type: "piece", format: 3 });
   mover.stop();
   await coordinator.close();
   await fixture.close();
