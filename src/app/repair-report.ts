@@ -6,6 +6,12 @@ import { quoteBytes } from "../tools/reply-text.ts";
 
 export const SHOWN_KEYS_MAX = 20;
 const SHOWN_KEY_BYTES_MAX = 64;
+/** This locale writes 2026-12-26 04:51:16. */
+const TIME_FORMAT = new Intl.DateTimeFormat("sv-SE", {
+  dateStyle: "short",
+  timeStyle: "medium",
+  timeZone: "UTC",
+});
 
 export function shellWord(text: string): string {
   return /^[\w@%+=:,./-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
@@ -39,9 +45,9 @@ export function* formatGivenUp(
   const { keys, lastIndex, unreadableCount, deletionCount } = givenUp;
   const first = plan.cut.fields.index;
   const frames = first === lastIndex ? `frame ${first}` : `frames ${first} to ${lastIndex}`;
-  const [from, to] = [givenUp.fromMs, givenUp.toMs].map((ms) => new Date(ms).toISOString());
+  const [from, to] = [givenUp.fromMs, givenUp.toMs].map((ms) => TIME_FORMAT.format(ms));
   yield `Frame ${plan.poisonedIndex} of the log cannot be replayed: ${plan.problem}.\n`;
-  yield `The cut gives up ${frames}: ${counted(givenUp.recordCount, "record")}, written from ${from} to ${to}.\n`;
+  yield `The cut gives up ${frames}: ${counted(givenUp.recordCount, "record")}, written from ${from} to ${to} UTC.\n`;
   yield "Clients may have been told that these writes succeeded.\n\n";
   yield `Keys that go back to their state before frame ${first}: ${keys.length.toLocaleString("en-US")}\n`;
   const shown = showsAll ? keys : keys.slice(0, SHOWN_KEYS_MAX);

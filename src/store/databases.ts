@@ -18,7 +18,7 @@ import type { LargeMoves } from "./large-moves.ts";
 import type { Records } from "./records.ts";
 import type { StoreParts } from "./store-parts.ts";
 
-const SPACES_KEY = Buffer.from("databases");
+export const SPACES_KEY = Buffer.from("databases");
 
 /** Estimates for INFO. */
 export interface DatabaseSummary {

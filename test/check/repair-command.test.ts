@@ -46,6 +46,7 @@ test("repair gets past the frame that the failed start and check name", () => {
   const listed = run("repair", directory);
   expect(listed).toEqual({ status: 1, text: named });
   expect(listed.text).toMatch(/frames 3 to 4: 2 records.*\(70,000 bytes\)\n {2}db 0 {3}"later"\n/s);
+  expect(listed.text).toMatch(/written from 2026-12-26 04:\d\d:\d\d to .* UTC/);
   expect(snapshot(directory)).toEqual(before);
 
   const lock = DirectoryLock.acquire(directory);

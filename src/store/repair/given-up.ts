@@ -32,11 +32,9 @@ import { TablePool } from "../../lsm/table-pool.ts";
 import { FindStatus } from "../../lsm/table-reader.ts";
 import { level0Runs, overlapsSlots } from "../../lsm/version-edit.ts";
 import { type ArenaViews, FRAME_HEADER_BYTES } from "../../wal/frame.ts";
+import { SPACES_KEY } from "../databases.ts";
 import { deletedRange } from "../slot-records.ts";
 import { type CutPlan, framesOf, type LoggedFrame, type RepairedDirectory } from "./plan-cut.ts";
-
-/** The key that SWAPDB writes (databases.ts). */
-const SPACES_KEY = Buffer.from("databases");
 
 export interface GivenUpKey {
   /** Its number after the repair; SYSTEM_DATABASE for the server's own keys. */
