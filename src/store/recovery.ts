@@ -216,7 +216,8 @@ class Recovery {
     const segmentStart = { ...this.#position(), nextIndex: header?.firstIndex ?? 0 };
     const segment = new Segment({ number, start: segmentStart }, arena, file, true);
     const end = isRight ? this.#replayFrames(segment, size, header.firstIndex) : 0;
-    if (end === size && isRight && this.#continues(segment, rest)) {
+    if (isRight && this.#continues(segment, rest) && this.#isWhole(segment, end, size, rest[0]!)) {
+      if (end < size) file.truncate(end);
       this.#keep(segment, end);
       return true;
     }
@@ -268,6 +269,18 @@ class Recovery {
   /** Whether the next file is the next segment (its own content is judged when it is read). */
   #continues(segment: Segment, rest: string[]): boolean {
     return rest.length > 0 && segmentNumberOf(rest[0]!) === segment.number + 1;
+  }
+
+  /** Whether no frame is missing at `end`. A failed sync may have lost the truncation of the zeros that follow it. */
+  #isWhole(
+    { arena, firstIndex, lastIndex }: Segment,
+    end: number,
+    size: number,
+    next: string,
+  ): boolean {
+    if (end === size) return true;
+    const nextIndex = Math.max(firstIndex, lastIndex + 1);
+    return isZeroed(arena, end, size) && this.#load(next).header?.firstIndex === nextIndex;
   }
 
   /** Replays frames while they chain; returns where the first one that does not starts. */

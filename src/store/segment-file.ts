@@ -90,7 +90,7 @@ function firstSequenceOf(
     if (header === undefined) return undefined;
     if (frameLengthAt(arena, SEGMENT_HEADER_BYTES, size) > 0)
       return readFrame(arena, SEGMENT_HEADER_BYTES).firstSequence;
-    if (size > SEGMENT_HEADER_BYTES) return undefined;
+    if (!isZeroed(arena, SEGMENT_HEADER_BYTES, size)) return undefined;
   }
   return undefined;
 }

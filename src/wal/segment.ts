@@ -7,7 +7,8 @@
  *   file   | header | frames … writtenEnd | zeros … |
  *
  * A sync that makes a file longer also has to record its new blocks and size, which doubles its cost. So the active segment's
- * file can have zeros behind its frames. To recovery they are a torn tail: they must be gone before a later file counts.
+ * file can have zeros behind its frames. They are cut off when the segment ends. Recovery passes over zeros that are left if the
+ * next file begins with the next frame.
  */
 import { assert } from "../base/assert.ts";
 import { DiskFullError } from "../base/errors.ts";

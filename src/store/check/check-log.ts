@@ -239,7 +239,7 @@ class LogCheck {
     let offset = SEGMENT_HEADER_BYTES;
     while (offset < size) {
       const length = frameLengthAt(arena, offset, size);
-      if (length === 0 && rest.length === 0 && isZeroed(arena, offset, size)) break;
+      if (length === 0 && isZeroed(arena, offset, size) && this.#hasAllFrames(segment, rest)) break;
       if (length > 0 && this.#chains(segment, offset)) {
         this.#checkFrame(segment, offset, length);
         offset += length;
@@ -253,6 +253,11 @@ class LogCheck {
       offset = nextFrame(arena, offset, size);
     }
     return true;
+  }
+
+  /** Whether the log ends with the frames that have been read of `segment`, or the next file begins after them. */
+  #hasAllFrames(segment: LoadedSegment, [next]: readonly string[]): boolean {
+    return next === undefined || this.#load(next).header?.firstIndex === this.#missing(segment);
   }
 
   #chains(segment: LoadedSegment, offset: number): boolean {

@@ -27,7 +27,13 @@ import {
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { INSTALLATION } from "../checkpoint-staging.ts";
 import { readIdentity } from "../identity.ts";
-import { leftOverCount, newViews, readSegmentFile, type SegmentFile } from "../segment-file.ts";
+import {
+  isZeroed,
+  leftOverCount,
+  newViews,
+  readSegmentFile,
+  type SegmentFile,
+} from "../segment-file.ts";
 
 /** What a repair reads of a directory before its log. */
 export interface RepairedDirectory {
@@ -101,6 +107,7 @@ export function* framesOf({
     if (header?.number !== number) return;
     for (let start = SEGMENT_HEADER_BYTES; start < size; ) {
       const end = start + frameLengthAt(arena, start, size);
+      if (end === start && isZeroed(arena, start, size)) break;
       if (end === start) return;
       if (previous !== undefined && framePreviousAt(arena, start) !== previous) return;
       previous = frameChecksumAt(arena, start);
