@@ -71,7 +71,7 @@ describe.each([
     for (const spec of writes) {
       const key = sampleKey(typesOf(spec)[0]!, "paged");
       const words = samples.textsOf(formsOf(spec)[0]!.words, key, key);
-      if ((await ask(...ROUTES[route](words))).some(isRefusal)) refused.push(spec.name);
+      if ((await ask(...ROUTES[route]!(words))).some(isRefusal)) refused.push(spec.name);
     }
     expect(refused).toEqual(
       writes.filter((spec) => spec.has(FLAG_DENYOOM)).map(({ name }) => name),

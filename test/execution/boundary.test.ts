@@ -8,7 +8,7 @@ import { askValue, encodeRequest, nextValue, RawConnection } from "../support/ra
 let server: FailingServer;
 afterEach(() => server.stop());
 
-const ask = (...requests: string[][]) => askAll(server.process.port, requests);
+const ask = (...requests: (readonly string[])[]) => askAll(server.process.port, requests);
 const fields = (count: number) => Array.from({ length: count }, (_, at) => `f${at}`);
 const hset = (key: string, count: number) => [
   "HSET",
@@ -111,9 +111,10 @@ test("a blocked client whose command fails is answered, and the element stays", 
   waiter.close();
 });
 
-test.each([[["CLIENT", "SETNAME", "n"]], [["MULTI"], ["CLIENT", "SETNAME", "n"], ["EXEC"]]])(
-  "a command that no unit covers gets no promise, and its connection ends",
-  async (...requests) => {
+test.each([
+  { requests: [["CLIENT", "SETNAME", "n"]] },
+  { requests: [["MULTI"], ["CLIENT", "SETNAME", "n"], ["EXEC"]] },
+])("a command that no unit covers gets no promise, and its connection ends: $requests", async ({ requests }) => {
     server = await new FailingServer().start();
     const replies = await ask(["ECHO", "handler:client|setname"], ...requests, ["PING"]);
     expect(replies.length).toBe(1 + requests.length);

@@ -7,6 +7,7 @@
  *     ECHO handler:NAME, ECHO dispatcher      the next command NAME throws in its handler; the next command after its unit
  */
 import { COMMAND_HANDLERS } from "../../src/commands/all.ts";
+import type { CommandContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import { Memtable } from "../../src/lsm/memtable.ts";
 import { Records } from "../../src/store/records.ts";
@@ -20,11 +21,13 @@ let callsLeft = 0;
 let poisoned: string | undefined;
 let isInUnit = false;
 
-function wrap(object, name: string, around): void {
-  const original = object[name];
-  object[name] = function (...args) {
+type Around<T> = (call: () => unknown, self: T, args: unknown[]) => unknown;
+
+function wrap<T extends object>(object: T, name: string, around: Around<T>): void {
+  const original = Reflect.get(object, name) as (...args: unknown[]) => unknown;
+  Reflect.set(object, name, function (this: T, ...args: unknown[]) {
     return around(() => original.apply(this, args), this, args);
-  };
+  });
 }
 
 function fail(): never {
@@ -45,7 +48,7 @@ for (const name of CALLS)
     if (isPart && `${records.copySelectedKey()}` === poisoned) fail();
     if (order[0] !== "fail" || !isInUnit || --callsLeft !== 0) return call();
     if (order[2] === "after") call();
-    fail();
+    return fail();
   });
 
 wrap(Memtable.prototype, "insert", (call) => (order[0] === "core" ? fail() : call()));
@@ -56,11 +59,11 @@ wrap(Statistics.prototype, "endCall", (call) => {
 });
 
 for (const name of Object.keys(COMMAND_HANDLERS))
-  wrap(COMMAND_HANDLERS, name, (call, _, [{ request }]) => {
+  wrap(COMMAND_HANDLERS, name, (call, _, [context]) => {
     call();
     if (order[0] === "handler" && order[1] === name) fail();
     if (name !== "echo") return;
-    order = request.latin1(1).split(":");
+    order = (context as CommandContext).request.latin1(1).split(":");
     callsLeft = Number(order[1] ?? 0);
     if (order[0] === "poison" || order[0] === "cure") poisoned = order[1];
   });

@@ -45,7 +45,7 @@ test.each(Object.keys(ROUTES))(
       server = await DkvProcess.start(options);
       expect(await askAll(server.port, [["DBSIZE"]])).toEqual(before);
     };
-    const run = new ExtremeRun(ROUTES[name], () => ({
+    const run = new ExtremeRun(ROUTES[name]!, () => ({
       port: server.port,
       ports: [server.port],
       log: () => server.output.slice(-LOG_CHARACTERS),
@@ -64,12 +64,16 @@ test.each(Object.keys(ROUTES))(
 test.skipIf(MISSING !== "")(
   "a replica forwards extreme arguments, and both nodes answer, stay within their memory and start again",
   async () => {
-    const flags = ["--cluster-redirect", "forward", "--appendfsync", "no"];
+    const flags = [
+      ...["--cluster-redirect", "forward", "--appendfsync", "no"],
+      // A busy machine must not cause a failover.
+      ...["--cluster-lease", "5000", "--cluster-quorum-timeout", "25000", "--cluster-zookeeper-session-timeout", "20000"],
+    ];
     const cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 2, writeQuorum: 2, flags });
     cleanUps.push(() => cluster.stop());
     const writer = await cluster.writerOf("k");
     const replica = cluster.nodes.find((node) => node !== writer)!;
-    const run = new ExtremeRun(ROUTES.alone, () => ({
+    const run = new ExtremeRun(ROUTES["alone"]!, () => ({
       port: replica.port,
       ports: [writer.port, replica.port],
       log: () => cluster.nodes.map(({ output }) => output.slice(-LOG_CHARACTERS)).join("\n"),

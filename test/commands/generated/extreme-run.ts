@@ -20,11 +20,11 @@ import {
 /** Wraps a request. The last of the results gets the request's reply. */
 export type Route = (words: Words) => Words[];
 
-export const ROUTES = {
+export const ROUTES: Readonly<Record<string, Route>> = {
   alone: (words) => [words],
   "in MULTI": (words) => [["MULTI"], words, ["EXEC"]],
   "in a script": (words) => [["EVAL", "return redis.pcall(unpack(ARGV))", "0", ...words]],
-} satisfies Record<string, Route>;
+};
 
 /** Values of thousands of elements take minutes. */
 const SIZES: Size[] = process.env["DKV_EXTREME_LARGE"] === "1" ? ["large"] : ["small", "paged"];

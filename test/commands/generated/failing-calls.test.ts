@@ -3,7 +3,7 @@ import { afterEach, expect, test } from "bun:test";
 import { EFFECTS } from "../../../src/execution/command-effects.ts";
 import { COMMANDS, type CommandSpec } from "../../../src/execution/command-table.ts";
 import { FailingServer, INTERNAL_ERROR } from "../../support/failing-server.ts";
-import { RawConnection } from "../../support/raw-connection.ts";
+import { RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
 import { runTool } from "../../support/tool.ts";
 import { formsOf, type Word } from "./command-forms.ts";
 import { ROUTES, type Route } from "./extreme-run.ts";
@@ -51,7 +51,7 @@ interface Trial {
 class FailingRun {
   failures = 0;
   /** Keys on which the last command has failed, and what they held before it. */
-  readonly kept: { keys: string[]; view: unknown[] }[] = [];
+  readonly kept: { keys: string[]; view: ReplyValue[] }[] = [];
   readonly #connection: RawConnection;
   readonly #samples: SampleValues;
   readonly #route: Route;
@@ -119,7 +119,7 @@ test.each([
     server = await new FailingServer().start();
     const connection = await RawConnection.open(server.process.port);
     const write = () => SampleValues.write(server.process.port, sizes);
-    const run = new FailingRun(connection, await write(), ROUTES[route]);
+    const run = new FailingRun(connection, await write(), ROUTES[route]!);
     // Commands without keys come first, since some delete everything.
     for (const spec of SPECS.filter(({ hasKeys }) => !hasKeys))
       for (const trial of trialsOf(spec, sizes.slice(0, 1), 0)) {
