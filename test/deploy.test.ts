@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { clusterSettings } from "../src/app/cluster-settings.ts";
 import { Config } from "../src/config/config.ts";
 import { until } from "./support/dkv-cluster.ts";
+import { decodeManifests } from "./support/kubernetes-decoder.ts";
 import { freePort } from "./support/ports.ts";
 import { whyNoZookeeper, Zookeeper } from "./support/zookeeper.ts";
 
@@ -54,7 +55,7 @@ const { resources } = Bun.YAML.parse(read("deploy/kubernetes/kustomization.yaml"
   resources: string[];
 };
 const manifests = resources.flatMap(
-  (name) => Bun.YAML.parse(fs.readFileSync(join(KUBERNETES, name), "utf8")) as Manifest[],
+  (name) => decodeManifests(fs.readFileSync(join(KUBERNETES, name), "utf8")) as Manifest[],
 );
 const find = (kind: string, name: string) =>
   manifests.find((each) => each.kind === kind && each.metadata.name === name)!.spec;
@@ -65,6 +66,19 @@ const container = nodes.template.spec.containers[0]!;
 const SECRETS = "/run/secrets/dkv";
 const ADDRESS = "DKV_CLUSTER_ANNOUNCE_IP";
 const variables = Object.fromEntries(container.env.map(({ name, value = "" }) => [name, value]));
+
+test.each([
+  ["zookeeper.yaml", /"(exec 3<>.*)"/, "$1", "exec/command/2 must be string"],
+  ["dkv.yaml", '"yes"', "yes", "env/0/value must be string"],
+  ["dkv.yaml", "replicas: 3", 'replicas: "3"', "replicas must be integer"],
+  ["dkv.yaml", "minReadySeconds:", "minReadySecond:", "unknown fields: /spec/minReadySecond"],
+  ["dkv.yaml", "preStop:", "prestop:", "containers/0/lifecycle/prestop"],
+  ["dkv.yaml", "replicas: 3", "replicas: 3\n  replicas: 5", "keys must be unique"],
+  ["dkv.yaml", "policy/v1", "policy/v1beta1", "apiVersion must be"],
+])("decodeManifests refuses %s with %p written as %p", (name, right, wrong, error) => {
+  const text = read("deploy/kubernetes", name).replace(right, wrong);
+  expect(() => decodeManifests(text)).toThrow(error);
+});
 
 describe("the manifests", () => {
   for (const name of SETS) {
