@@ -114,7 +114,9 @@ test("a blocked client whose command fails is answered, and the element stays", 
 test.each([
   { requests: [["CLIENT", "SETNAME", "n"]] },
   { requests: [["MULTI"], ["CLIENT", "SETNAME", "n"], ["EXEC"]] },
-])("a command that no unit covers gets no promise, and its connection ends: $requests", async ({ requests }) => {
+])(
+  "a command that no unit covers gets no promise, and its connection ends: $requests",
+  async ({ requests }) => {
     server = await new FailingServer().start();
     const replies = await ask(["ECHO", "handler:client|setname"], ...requests, ["PING"]);
     expect(replies.length).toBe(1 + requests.length);

@@ -67,7 +67,14 @@ test.skipIf(MISSING !== "")(
     const flags = [
       ...["--cluster-redirect", "forward", "--appendfsync", "no"],
       // A busy machine must not cause a failover.
-      ...["--cluster-lease", "5000", "--cluster-quorum-timeout", "25000", "--cluster-zookeeper-session-timeout", "20000"],
+      ...[
+        "--cluster-lease",
+        "5000",
+        "--cluster-quorum-timeout",
+        "25000",
+        "--cluster-zookeeper-session-timeout",
+        "20000",
+      ],
     ];
     const cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 2, writeQuorum: 2, flags });
     cleanUps.push(() => cluster.stop());
