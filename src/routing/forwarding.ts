@@ -86,8 +86,11 @@ export interface ForwardPlan {
   readonly lostOwners?: LostOwners | undefined;
   readonly bytes: readonly Buffer[];
   readonly requests: number;
-  /** Makes the plan that takes this one's place when the unit is sent again, perhaps to another node. */
-  readonly again?: () => ForwardPlan;
+  /**
+   * Makes the plan that takes this one's place when the unit is sent again, perhaps to another node. `brought` has the names of
+   * the scripts that earlier units of the lane bring along.
+   */
+  readonly again?: (brought: Set<string>) => ForwardPlan;
   /** Makes the reply to a refused unit; undefined if the unit is to be sent again. */
   readonly whenRefused: (() => Buffer) | undefined;
   finish(reply: Buffer): void;
@@ -414,8 +417,9 @@ export class Forwarding {
     const again = (): void => {
       const set = topology.value.ownerOf(lane.slot);
       this.#enlist(lane);
+      const brought = new Set<string>();
       for (const unit of lane.refused.splice(0)) {
-        unit.plan = unit.plan.again?.() ?? unit.plan;
+        unit.plan = unit.plan.again?.(brought) ?? unit.plan;
         noteQuorum(client, unit.plan, set);
         this.#put(lane, unit, set);
       }

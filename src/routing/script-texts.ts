@@ -1,6 +1,6 @@
 /**
  * Gives the owner of a script's keys the text that this node has. A forwarded EVALSHA brings the text along until the writer of
- * that set and epoch has answered one, and whenever it is sent again.
+ * that set and epoch has answered one, and once for each lane that is sent again.
  *
  * A script of SCRIPT LOAD is loaded at the owner, too, so that other scripts do not push it out. Any other one is sent as EVAL.
  */
@@ -30,6 +30,13 @@ function encodeLoad({ source }: KnownScript): Buffer[] {
 
 function withLoad(plan: ForwardPlan, script: KnownScript): ForwardPlan {
   return { ...plan, bytes: [...encodeLoad(script), ...plan.bytes], requests: plan.requests + 1 };
+}
+
+/** The request is gone by now, so the text cannot take the place of its SHA-1. */
+function planAgain(plan: ForwardPlan, script: KnownScript, brought: Set<string>): ForwardPlan {
+  const next = brought.has(script.name) ? plan : withLoad(plan, script);
+  brought.add(script.name);
+  return { ...next, again: (later) => planAgain(plan, script, later) };
 }
 
 function encodeWithText(spec: CommandSpec, request: Request, { source }: KnownScript): Buffer[] {
@@ -79,8 +86,7 @@ export class ScriptTexts {
     known.set(script, epochs);
     return {
       ...(epochs.get(set.id) === set.epoch ? plan : withText()),
-      // The request is gone by then, so the text cannot take the place of its SHA-1.
-      again: () => withLoad(plan, script),
+      again: (brought) => planAgain(plan, script, brought),
       finish(reply) {
         if (reply[0] === MINUS) epochs.delete(set.id);
         else epochs.set(set.id, set.epoch);

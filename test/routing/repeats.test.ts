@@ -1,5 +1,6 @@
 /** Forwarded units that are sent again, and those that may not run any more. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { COMMANDS } from "../../src/execution/command-table.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { askText, askValue, encodeRequest, nextValue } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";
@@ -123,6 +124,24 @@ describe("over links in memory,", () => {
     expect(await askValue(client, "EVALSHA_RO", `${sha}`, "1", fixture.there)).toBe(8);
     links.losses = 1;
     expect(await askValue(client, "EVALSHA_RO", `${sha}`, "1", fixture.there)).toBe(8);
+  });
+
+  test("a pipeline of EVALSHA that is sent again brings each text once", async () => {
+    const { there, cluster } = fixture;
+    const client = await fixture.named();
+    const calls: string[] = [];
+    for (const text of ["return 10", "return 11"])
+      calls.push(`EVALSHA_RO ${await askValue(client, "SCRIPT", "LOAD", text)} 1 ${there}`);
+    await ask(client, ...calls);
+    const { id } = COMMANDS.find(({ name }) => name === "script|load")!;
+    const loads = () =>
+      cluster.nodesOf(1).reduce((sum, { server }) => sum + server.context.statistics.calls[id]!, 0);
+    const before = loads();
+    links.losses = 1;
+    expect((await ask(client, ...calls, ...calls, ...calls)).join("")).toBe(
+      ":10\r\n:11\r\n".repeat(3),
+    );
+    expect(loads() - before).toBe(2);
   });
 
   test("a long script at the owner ends when its client's connection does", async () => {
