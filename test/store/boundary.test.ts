@@ -25,10 +25,10 @@ test("Boundary counts every error, and logs sixteen keys an hour for one place",
     for (let at = 0; at < 100; at++)
       boundary.contain(new Error(`page ${at} is missing`), { work: "hget", key: `k${at}` });
   };
-  failAll();
-  failAll();
-  expect([boundary.count, lines.length]).toEqual([200, 16]);
-  clock.nowMs += 3_600_000;
-  failAll();
-  expect(lines.length).toBe(32);
+  const counts = [0, 1000, 3_600_000].map((nowMs) => {
+    clock.nowMs = nowMs;
+    failAll();
+    return lines.length;
+  });
+  expect([boundary.count, ...counts]).toEqual([300, 16, 16, 32]);
 });

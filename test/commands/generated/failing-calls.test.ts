@@ -84,8 +84,12 @@ class FailingRun {
         ...this.#route(texts),
         ["ECHO", "end"],
       ];
-      const replies = await askEach(this.#connection, [...requests, ...views[pair]!]);
       const where = `${texts.join(" ").slice(0, 200)} on a ${size} ${type}, at call ${call}`;
+      const replies = await askEach(this.#connection, [...requests, ...views[pair]!]).catch(
+        (cause) => {
+          throw new Error(`no reply to ${where}`, { cause });
+        },
+      );
       expect(replies[requests.length - 1], where).toBe("end");
       if (replies[requests.length - 2] !== INTERNAL_ERROR) {
         await askEach(this.#connection, [["DEL", key!, other!]]);

@@ -187,9 +187,9 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "pieces are taken whatever the destination has",
     file: "src/cluster/resharding/destination-move-driver.ts",
-    correct: "const piece = { number, before, resume, records, sourceClockMs };",
+    correct: "const piece = { number, before, resume, records, sourceClockMs, format };",
     wrong:
-      "const piece = { number, before, resume, records: recordBytesOf(bytes.slice(0, 0)), sourceClockMs };",
+      "const piece = { number, before, resume, records: recordBytesOf(bytes.slice(0, 0)), sourceClockMs, format };",
   },
   {
     name: "the id of a set that is gone is given again",
