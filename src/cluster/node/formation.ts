@@ -134,13 +134,13 @@ function sparesOf(
   );
 }
 
-/** Returns the ids of the present nodes, without the learners that read less than the node `ownId`. */
+/** Returns the ids of the present nodes, without the learners that read less than the node `ownId`, which may not be present yet. */
 function usefulNodes(
   sets: readonly ReplicaSetDocument[],
   present: readonly PresentNode[],
   ownId: string,
 ): Set<string> {
-  const own = present.find(({ nodeId }) => nodeId === ownId)?.format ?? 0;
+  const own = present.find(({ nodeId }) => nodeId === ownId)?.format ?? FORMATS.at(-1)!.format;
   const learners = new Set(sets.flatMap((set) => set.learners).map(({ nodeId }) => nodeId));
   const useful = present.filter(({ nodeId, format }) => format >= own || !learners.has(nodeId));
   return new Set(useful.map(({ nodeId }) => nodeId));

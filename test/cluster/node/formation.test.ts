@@ -174,8 +174,13 @@ describe("nodes", () => {
     world.nodes[0]!.coordinator.stall();
     world.until("placed", () => old.setId !== undefined);
     const spare = world.add(shape);
+    // Its first look may come before its own presence.
+    const unregistered = world.add(shape);
+    unregistered.registration.stop();
     world.pass(2000);
-    expect([spare.setId, spare.formation.isSpare]).toEqual([undefined, false]);
+    for (const { setId, formation } of [spare, unregistered])
+      expect([setId, formation.isSpare]).toEqual([undefined, false]);
+    unregistered.formation.stop();
     world.until("placed", () => spare.setId !== undefined);
   });
 
