@@ -26,6 +26,12 @@ function nameOf({ id, host, port }: TopologyNode): string {
   return `node ${id} at ${host}:${port}`;
 }
 
+/** A lost node stays in its set's document, and holds the gate shut, until an operator removes it. */
+function adviceFor({ health }: TopologyNode): string {
+  const forget = health === "fail" ? ", or CLUSTER FORGET it if it is gone for good" : "";
+  return `upgrade it first${forget}`;
+}
+
 /** Returns the nodes that read less than `format`: those of replica sets, and the spares that are present. */
 export function nodesBelow(topology: Topology, format: number, formats = FORMATS): TopologyNode[] {
   const spares = topology.spares.filter(({ health }) => health !== "fail");
@@ -42,7 +48,7 @@ export function refusalOfFormat(
   if (node === undefined) return undefined;
   const { brings } = formats.find((row) => row.format === format)!;
   return new Refusal(
-    `ERR a node of the cluster runs dkv ${node.version}, which has no ${brings}: upgrade it first (${nameOf(node)})`,
+    `ERR a node of the cluster runs dkv ${node.version}, which has no ${brings}: ${adviceFor(node)} (${nameOf(node)})`,
   );
 }
 
@@ -122,7 +128,7 @@ export class FormatGate {
   }
 
   #problemOf(node: TopologyNode, format: number): string {
-    return `${nameOf(node)} runs dkv ${node.version}, which cannot read format ${format}: upgrade it first`;
+    return `${nameOf(node)} runs dkv ${node.version}, which cannot read format ${format}: ${adviceFor(node)}`;
   }
 
   /** The writer comes first. */

@@ -48,6 +48,13 @@ test("a format is refused for an older node of any set, even a failed one, and f
   expect(refusal(4, nodeOf(3, "fail"), nodeOf(2, "fail"))).toContain("no fours");
 });
 
+test("refusals for a node that is gone name the command that removes it", () => {
+  const sets = [setOf("a", [nodeOf(4)]), setOf("b", [nodeOf(3), nodeOf(2, "fail")])];
+  const advice = "upgrade it first, or CLUSTER FORGET it if it is gone for good";
+  expect(refusalOfFormat(new Topology(1, sets), 3, TABLE)?.reply).toContain(advice);
+  expect(gateOf("n4", 3, sets).gate.whyNoMove("a", "b")).toEndWith(advice);
+});
+
 test.each(ALL)(
   "a log of format %d goes to the nodes that read it, and to no unknown one",
   (format) => {
