@@ -29,6 +29,10 @@ export const refuseMoreParts = (keyBytes: number, before: number, after: number)
     throw KEY_TOO_LONG;
 };
 
+/** Returns the `before` of refuseMoreParts() for a copy: as many parts as have the same bytes of keys. A short key passes on none. */
+export const partsUnderOtherKey = (parts: number, keyBytes: number, otherBytes: number): number =>
+  keyBytes <= SHORT_KEY_BYTES_MAX ? 0 : (parts * keyBytes) / otherBytes;
+
 /** Returns how many short parts a unit may write for work that can also be done later: `wanted`, or fewer with a long key. */
 export const optionalParts = (wanted: number, keyBytes: number, unitBytesMax: number): number =>
   Math.min(wanted, Math.ceil((unitBytesMax * OPTIONAL_SHARE) / (keyBytes + SHORT_PART_BYTES)));

@@ -43,16 +43,16 @@ function* ofRanges(job: Job, source: JobSource, ranges: readonly IndexRange[]) {
   return yield* builder.finish();
 }
 
-/** Does that for the key at argument 1. */
-function buildOfRanges(context: CommandContext, source: JobSource, ranges: readonly IndexRange[]) {
+/** The plan to do that for the key at argument 1. */
+function planOfRanges(context: CommandContext, source: JobSource, ranges: readonly IndexRange[]) {
   const size = sizeOf(source, lengthOf(ranges));
   const steps = (job: Job) => ofRanges(job, source, ranges);
-  return runJob(context, { sources: [source.key], target: keyAt(context, 1), size, steps });
+  return { sources: [source.key], target: keyAt(context, 1), size, steps };
 }
 
 /** Replaces the key at argument 1 by a range of the sorted set at argument 2. */
 export function storeRange(context: CommandContext, range: IndexRange): void {
-  buildOfRanges(context, sourceAt(context, 2, CONTENTS), [range]).save(0);
+  runJob(context, planOfRanges(context, sourceAt(context, 2, CONTENTS), [range])).save(0);
 }
 
 /** Returns the collection at argument `index` if it is to be built anew without `removed` of its elements. */
@@ -77,8 +77,10 @@ function rebuiltSource(
  */
 export function keepOnly(context: CommandContext, count: number, kept: readonly IndexRange[]) {
   const source = rebuiltSource(context, 1, count - lengthOf(kept));
-  if (source !== undefined) buildOfRanges(context, source, kept).save(source.expiry);
-  return source !== undefined;
+  if (source === undefined) return false;
+  const plan = { ...planOfRanges(context, source, kept), partsBefore: Infinity };
+  runJob(context, plan).save(source.expiry);
+  return true;
 }
 
 /** Runs a job that writes some elements of the source to the reply, and builds the source anew from the others. */
@@ -96,6 +98,7 @@ function divide(
   const { long, rest } = runJob(context, {
     sources: [],
     target: source.key,
+    partsBefore: Infinity,
     size: source.size,
     steps,
   });

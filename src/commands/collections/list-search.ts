@@ -137,6 +137,7 @@ export function removeFromList(context: CommandContext, list: List, query: ListQ
   const { positions, rest } = runJob(context, {
     sources: [],
     target: source.key,
+    partsBefore: Infinity,
     size: source.size,
     steps,
   });

@@ -4,6 +4,7 @@ import { RecordType } from "../../base/record.ts";
 import type { RecordView } from "../../lsm/order-key.ts";
 import { LEAF_BYTES } from "../collections/ordered-pages.ts";
 import { decodeRoot, partCount, partNumberAt } from "../collections/root.ts";
+import { partsUnderOtherKey } from "../long-keys.ts";
 import type { BuiltCollection } from "./builders.ts";
 import type { JobPlan } from "./jobs.ts";
 import { findPart, StagedParts } from "./staged-parts.ts";
@@ -32,6 +33,7 @@ export function copyPlan(
     sources: [source],
     target,
     size: bulkOf(found),
+    partsBefore: partsUnderOtherKey(partCount(root), source.length, target.length),
     *steps(job) {
       const parts = new StagedParts(job);
       const visit = (_: unknown, index: number): void => {

@@ -56,6 +56,12 @@ export interface JobLoop<T> {
   visit(collection: T, index: number): void;
 }
 
+/** What a job needs of its plan. */
+export interface JobTarget extends FurtherKeys {
+  /** The target may have so many parts again, also beyond the limit for a long key (long-keys.ts). Infinity for a removal. */
+  readonly partsBefore?: number;
+}
+
 export interface JobParts {
   readonly records: Records;
   readonly collections: Collections;
@@ -86,6 +92,7 @@ export class Job {
   /** The key spaces of the sources and of the target. */
   readonly space: number;
   readonly targetSpace: number;
+  readonly partsBefore: number;
   /** False if all steps run within the unit of the command. */
   isInTurns = false;
   /** Whether the job may wait for memory. */
@@ -98,12 +105,17 @@ export class Job {
   reservedBytes = 0;
   #usedBytes = 0;
 
-  constructor(parts: JobParts, work: UnitWork, { target, targetSpace }: FurtherKeys) {
+  constructor(
+    parts: JobParts,
+    work: UnitWork,
+    { target, targetSpace, partsBefore = 0 }: JobTarget,
+  ) {
     this.parts = parts;
     this.#work = work;
     this.target = target;
     this.space = parts.records.space;
     this.targetSpace = targetSpace ?? this.space;
+    this.partsBefore = partsBefore;
   }
 
   /** Selects a key. REQUIRES: a unit is open. */

@@ -9,10 +9,10 @@
  * A job also runs at once if it is small, or if its unit has written: no other unit could see these writes.
  */
 import { CommandError, Refusal, type UnitWork } from "../interrupt.ts";
-import type { FurtherKeys, LargeMove } from "../large-moves.ts";
+import type { LargeMove } from "../large-moves.ts";
 import type { SlotMoves } from "../slot-moves.ts";
 import type { Values } from "../values.ts";
-import { Job, type JobParts, type Steps, TURN_MICROS } from "./job.ts";
+import { Job, type JobParts, type JobTarget, type Steps, TURN_MICROS } from "./job.ts";
 
 /** A job of fewer elements runs at once. */
 export const LONG_ELEMENTS = 4096;
@@ -24,7 +24,7 @@ const TURN_STEPS_MAX = 16;
 const HOLD_MS = 250;
 const KIND = "job";
 
-export interface JobPlan<T> extends FurtherKeys {
+export interface JobPlan<T> extends JobTarget {
   /** The keys that the job reads. */
   readonly sources: readonly Buffer[];
   /** The amount of work, in elements. */

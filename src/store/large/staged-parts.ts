@@ -67,7 +67,7 @@ export class StagedParts implements Outlet {
 
   /** Copies bytes[start, end) as the part `number`. */
   add(number: number, bytes: Uint8Array, start: number, end: number): void {
-    refuseMoreParts(this.#job.target!.length, 0, ++this.#addedCount);
+    refuseMoreParts(this.#job.target!.length, this.#job.partsBefore, ++this.#addedCount);
     const at = this.#offsets[this.#numbers.length]!;
     const behind = at + end - start;
     if (behind > this.#bytes.length) this.#bytes = this.#job.grow(this.#bytes, behind);

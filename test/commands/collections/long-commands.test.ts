@@ -16,6 +16,7 @@ import { Config } from "../../../src/config/config.ts";
 import { InlineExecutor } from "../../../src/lsm/storage-executor.ts";
 import { Server } from "../../../src/server/server.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
+import * as longKeys from "../../../src/store/long-keys.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
 import { freePort } from "../../support/dkv-process.ts";
@@ -267,5 +268,26 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     for (const index of fields) expect(await nextValue(dkv)).toBe(name(mixed(index)));
     expect(waits.mock.calls.length).toBeWithin(1, 6);
     waits.mockRestore();
+  });
+
+  // A collection of dkv 0.2.0 may be beyond that limit.
+  test.each([
+    ["z", "ZREMRANGEBYRANK KEY 0 10000"],
+    ["z", "ZPOPMIN KEY 10000"],
+    ["a", "SPOP KEY 10000"],
+    ["same", "LREM KEY 0 a"],
+    ["z", "COPY KEY OTHER"],
+  ])("the limit for a long key sees no growth of %s in %s", async (source, line) => {
+    const keyBytes = line.startsWith("COPY") ? longKeys.SHORT_KEY_BYTES_MAX + 1 : 8;
+    const [key, other] = ["k".repeat(keyBytes), "o".repeat(keyBytes)];
+    if (source === "same") await fill("RPUSH same", COUNT, (at) => (at % 2 ? "a" : "b".repeat(60)));
+    await ask(dkv, `COPY ${source} ${key}`);
+    const limit = spyOn(longKeys, "refuseMoreParts");
+    await ask(dkv, line.replace("KEY", key).replace("OTHER", other));
+    const calls = [...limit.mock.calls];
+    limit.mockRestore();
+    await ask(dkv, `DEL ${key} ${other}`);
+    expect(calls.length).toBeGreaterThan(0);
+    expect(calls.filter(([, before, after]) => after > before).length).toBe(0);
   });
 });
