@@ -16,8 +16,9 @@ export async function startInBackground(argv: readonly string[]): Promise<number
   const errorPath = join(directory, "errors");
   // A file and no pipe: the server may write there after this process has ended.
   const errors = openSync(errorPath, "w");
-  const program = [...process.execArgv, process.argv[1]!, ...argv];
-  const child = spawn(process.execPath, program, {
+  // The file of `npm run build` has the program inside.
+  const program = Bun.isStandaloneExecutable ? [] : [...process.execArgv, process.argv[1]!];
+  const child = spawn(process.execPath, [...program, ...argv], {
     detached: true,
     stdio: ["ignore", "ignore", errors, "ipc"],
   });

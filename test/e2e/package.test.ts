@@ -1,6 +1,6 @@
 /** dkv as people install it: from the tarball of `npm pack`, from a git URL, and as the one file of `npm run build`. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { cpSync, mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import packageJson from "../../package.json" with { type: "json" };
@@ -104,12 +104,18 @@ describe("the package", () => {
     },
   );
 
-  test("npm run build makes one file that serves without Node, Bun and packages", async () => {
+  test("npm run build makes one file that serves without Node, Bun and packages, also in the background", async () => {
     await run(ROOT, "npm", "run", "build", "--", `--outfile=${join(folder, "alone", "dkv")}`);
     const alone = join(folder, "alone");
     const env = { PATH: "/nowhere", HOME: alone };
     expect(await serve(alone, [join(alone, "dkv")], env)).toBe(0);
     const checked = await runCommand([join(alone, "dkv"), "check", join(alone, "data")]);
     expect(checked).toMatchObject({ exitCode: 0, stdout: expect.stringContaining("total=1\n") });
+
+    const pidfile = join(alone, "pid");
+    const place = ["--bind", "127.0.0.1", "--port", `${freePort()}`, "--pidfile", pidfile];
+    await run(alone, "./dkv", ...place, "--daemonize", "yes");
+    process.kill(Number(readFileSync(pidfile, "utf8")), "SIGTERM");
+    while (existsSync(pidfile)) await Bun.sleep(10);
   });
 });
