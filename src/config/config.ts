@@ -39,6 +39,9 @@ import {
   STDIN,
 } from "./sources.ts";
 
+/** A `user` line without `&*` only starts while this directive is allchannels. */
+const DEFAULT_CHANNELS = "acl-pubsub-default";
+
 export interface ConfigSources {
   /** Arguments behind the program's name. */
   readonly argv: readonly string[];
@@ -143,8 +146,14 @@ export class Config {
     if (withoutEffect.size > 0)
       warnings.push(`directives without effect in dkv: ${[...withoutEffect].join(", ")}`);
     for (const [name, slot] of this.#slots) this.#values[name] = slot.value;
+    const hasAllChannels = this.getString(DEFAULT_CHANNELS)?.toLowerCase() === "allchannels";
     for (const line of this.#userLines) {
-      checkRights(line, this.getString("acl-pubsub-default")?.toLowerCase() === "allchannels");
+      checkRights(line, hasAllChannels);
+      if (hasAllChannels)
+        this.#frozen.set(
+          DEFAULT_CHANNELS,
+          `'user default' (${line.place}) may need it: remove that line`,
+        );
       const warning = checkPassword(line, this.get("requirepass"));
       if (warning !== undefined) warnings.push(warning);
     }

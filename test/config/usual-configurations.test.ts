@@ -150,6 +150,14 @@ describe("a user line", () => {
     expect(load(file).get("requirepass")).toBe("new");
   });
 
+  test("keeps CONFIG SET from taking away the channels that the next start needs for it", () => {
+    const setting = "acl-pubsub-default allchannels";
+    const change = [["acl-pubsub-default", "resetchannels"]] as const;
+    const config = load(writeFile(setting, "user default on nopass ~* +@all"));
+    expect(config.set(change)).toContain("remove that line");
+    expect(load(writeFile(setting)).set(change)).toBeUndefined();
+  });
+
   test("of an included file is named by CONFIG REWRITE when it has the old password", () => {
     const included = writeFile(`user default on ${HASH} ~* &* +@all`);
     const config = load(writeFile("requirepass secret", `include ${included}`));
