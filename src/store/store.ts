@@ -56,6 +56,8 @@ import { type Fold, SYNC_BYTES_MAX, Values } from "./values.ts";
 const NO_BYTES = Buffer.alloc(0);
 /** Most marks that DBSIZE resolves at once; the Worker resolves more of them. */
 const INLINE_MARKS_MAX = 256;
+/** A sweep that a long script holds up tries again after this time. */
+const SCRIPT_WAIT_MS = 100;
 
 const faultOf = (error: unknown): StoreFault =>
   error instanceof StoreFault ? error : new StoreFault(error);
@@ -152,11 +154,7 @@ export class Store {
       nowMs: () => this.nowMs,
       noteExpired: (expiry) => this.#noteExpired(expiry),
       announce: (event) => this.announce(event),
-      // A long script must find the elements in the same order in each of its runs.
-      runAside: (space, key, action) =>
-        this.runAside(space, key, () => {
-          if (!this.housekeeping.keepsKeys) action();
-        }),
+      runAside: (space, key, action) => this.#runBetweenScripts(space, key, action),
     });
     this.stream = new Stream(this.#records, this);
     this.#scan = new KeyScan(parts, this.#records);
@@ -451,6 +449,20 @@ export class Store {
         this.keepsExpired = keepsExpired;
       }
     });
+  }
+
+  /** As runAside(), but waits while a long script runs. That must find the elements in the same order in each of its runs. */
+  async #runBetweenScripts(space: number, key: Buffer, action: () => void): Promise<void> {
+    const { clock } = this.#parts.options;
+    for (;;) {
+      let isHeld = false;
+      await this.runAside(space, key, () => {
+        isHeld = this.housekeeping.keepsKeys;
+        if (!isHeld) action();
+      });
+      if (!isHeld) return;
+      await new Promise<void>((resolve) => clock.after(SCRIPT_WAIT_MS, resolve));
+    }
   }
 
   async #repeatUnit(action: () => void): Promise<void> {
