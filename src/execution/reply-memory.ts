@@ -13,6 +13,7 @@ import type { ByteBudget } from "../base/byte-budget.ts";
 import type { ReplyGuard, ReplyWriter } from "../resp/reply-writer.ts";
 import { OUT_OF_MEMORY, Postponed, type UnitWork } from "../store/interrupt.ts";
 import { forceLarge } from "../store/large-hold.ts";
+import { isPublishing } from "./command-effects.ts";
 import { FLAG_NOSCRIPT, FLAG_PUBSUB } from "./command-table.ts";
 import type { CommandContext } from "./handler.ts";
 
@@ -63,12 +64,13 @@ export class ReplyBudget implements ReplyGuard {
   }
 
   /**
-   * False for messages and for the replies of other nodes, which have limits of their own. Also false for SUBSCRIBE and its
-   * relatives outside of EXEC: no unit takes them back, and they only repeat names that the client has sent.
+   * False for messages and for the replies of other nodes, which have limits of their own. Also false for PUBLISH, SUBSCRIBE
+   * and their relatives outside of EXEC: no unit takes them back. They only reply the client's own messages and names.
    */
   get #canInterrupt(): boolean {
     const { work, lastCommand } = this.#context.client;
-    return work.isRunning && !(lastCommand!.has(FLAG_PUBSUB) && lastCommand!.has(FLAG_NOSCRIPT));
+    if (!work.isRunning || isPublishing(lastCommand!)) return false;
+    return !(lastCommand!.has(FLAG_PUBSUB) && lastCommand!.has(FLAG_NOSCRIPT));
   }
 
   get #awaitedBytesMax(): number {

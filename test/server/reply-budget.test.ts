@@ -183,3 +183,31 @@ test(
   },
   TIMEOUT_MS,
 );
+
+test(
+  "PUBLISH sends its message once, also if the publisher's own copies are long and others hold the budget",
+  async () => {
+    const [publisher, listener, ...holders] = await Promise.all(
+      NAMES.slice(0, 4).map(() => RawConnection.open(dkv.port)),
+    );
+    const channel = "c".repeat(100);
+    const patterns = Array.from(channel, (_, length) => `${channel.slice(0, length)}*`);
+    await askText(publisher!, "HELLO", "3");
+    for (const pattern of patterns) await askText(publisher!, "PSUBSCRIBE", pattern);
+    await askText(listener!, "SUBSCRIBE", channel);
+    for (const holder of holders)
+      holder.send(
+        Buffer.from(`*3\r\n$3\r\nSET\r\n$4\r\nheld\r\n$${20 * MIB}\r\n${"v".repeat(100_000)}`),
+      );
+    await ask("PING");
+    const message = "m".repeat(30_000);
+    publisher!.send(encodeRequest(["PUBLISH", channel, message]));
+    expect(await nextValue(listener!)).toEqual(["message", channel, message]);
+    for (const holder of holders) holder.close();
+    publisher!.send(encodeRequest(["PUBLISH", channel, "last"]));
+    expect(((await nextValue(listener!)) as string[])[2]!.slice(0, 10)).toBe("last");
+    publisher!.close();
+    listener!.close();
+  },
+  TIMEOUT_MS,
+);
