@@ -2,7 +2,7 @@
  * Decides what runs on a full server: at `max-data`, or below `min-free-disk`. Clients, transactions and scripts have one rule,
  * which is Redis's: commands with the flag `denyoom` are refused, and all others run. So workers can empty their queues.
  *
- * Only when the disk has no room even for tables are the other writes refused, too. Deletions get the last bytes.
+ * Only when the disk has a few megabytes left, or no room for tables, are the other writes refused, too. Deletions get the last bytes.
  */
 import type { Housekeeping } from "../store/housekeeping.ts";
 import { type CommandSpec, FLAG_DENYOOM, FLAG_WRITE } from "./command-table.ts";

@@ -23,6 +23,8 @@ import type { Values } from "./values.ts";
 
 /** Free disk space that deletions need. Their records go to the log, and merges then free far more. */
 const DELETION_ROOM_BYTES = 1024 * 1024;
+/** Free disk space that pops and other changes need. They rewrite pages and values, and would take the room of deletions. */
+const CHANGE_ROOM_BYTES = 8 * DELETION_ROOM_BYTES;
 const DISK_FULL =
   "MISCONF Writes are refused: the disk is nearly full (min-free-disk). Delete keys or free some space; reads go on.";
 const NO_TABLE_ROOM =
@@ -262,7 +264,8 @@ export class Housekeeping {
     const refusal = isStuck ? NO_TABLE_ROOM : isFull ? DISK_FULL : undefined;
     this.deletionRefusal =
       refusal !== undefined && freeBytes < DELETION_ROOM_BYTES ? NO_RECORD_ROOM : undefined;
-    this.changeRefusal = this.deletionRefusal ?? (isStuck ? NO_TABLE_ROOM : undefined);
+    this.changeRefusal =
+      this.deletionRefusal ?? (isStuck || freeBytes < CHANGE_ROOM_BYTES ? refusal : undefined);
     this.refusal =
       this.deletionRefusal ?? refusal ?? (this.eviction.isFull ? DATA_FULL : undefined);
   }

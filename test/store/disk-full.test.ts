@@ -36,6 +36,7 @@ async function open(
   clock: SimulatedClock,
   full: Error[],
   segments = SEGMENTS,
+  minFreeMib = 0,
 ) {
   const { files } = executor;
   const { store } = await openStore({
@@ -48,7 +49,7 @@ async function open(
     segmentBytes: 64 * KIB,
     segmentPoolBytes: segments * 64 * KIB,
     tuning: {},
-    minFreeDiskBytes: () => 0,
+    minFreeDiskBytes: () => minFreeMib * KIB * KIB,
     valueBytesMax: 64 * KIB,
     largeBytes: new ByteBudget(1024 * KIB),
     onFatal: (error) => {
@@ -156,5 +157,20 @@ test("what an idle store could not flush is flushed when there is room, however 
   for (let second = 0; second < 10; second++) segments.retry();
   for (let turn = 0; segments.isBusy && turn < 1000; turn++) await store.nextTurn();
   expect(segments.isDiskFull).toBe(false);
+  await store.close();
+});
+
+test("pops and other changes stop before the disk has no room for deletions", async () => {
+  const files = new MemoryFileSystem();
+  const store = await open(new FullExecutor(files), new SimulatedClock(NOW_MS, true), [], 4, 256);
+  const refusedAt = (freeKib: number): boolean[] => {
+    files.capacityBytes = files.usedBytes + freeKib * KIB;
+    store.housekeeping.checkDisk();
+    const { refusal, changeRefusal, deletionRefusal } = store.housekeeping;
+    return [refusal, changeRefusal, deletionRefusal].map((error) => error !== undefined);
+  };
+  expect(refusedAt(100_000)).toEqual([true, false, false]);
+  expect(refusedAt(2000)).toEqual([true, true, false]);
+  expect(refusedAt(1000)).toEqual([true, true, true]);
   await store.close();
 });
