@@ -18,7 +18,7 @@ import { assert, unreachable } from "../base/assert.ts";
 import type { Request } from "../resp/request.ts";
 import rawCommands from "./commands.json" with { type: "json" };
 import { OWN_CLUSTER_COMMANDS } from "./own-commands.ts";
-import { actsOnNode, onlyDeletes } from "./own-flags.ts";
+import { actsOnNode, keepsArguments, onlyDeletes } from "./own-flags.ts";
 import type { RawCommand, RawKeySpec } from "./raw-command.ts";
 
 /** The flags in the order of Redis's reply. A flag's bit is its index here. */
@@ -94,6 +94,8 @@ export class CommandSpec {
   readonly onlyDeletes: boolean;
   /** Whether it changes or describes the connection or the node that runs it. A forwarded transaction cannot have it. */
   readonly actsOnNode: boolean;
+  /** Whether it takes hundreds of bytes for each key or name, which no budget counts. */
+  readonly keepsArguments: boolean;
   readonly aclCategories: readonly string[];
   readonly tips: readonly string[];
   readonly keySpecs: readonly KeySpec[];
@@ -108,6 +110,7 @@ export class CommandSpec {
     this.mayWrite = this.has(FLAG_WRITE) || ["eval", "evalsha", "fcall"].includes(raw.name);
     this.onlyDeletes = onlyDeletes(raw.name);
     this.actsOnNode = actsOnNode(raw.name, this.has(FLAG_ADMIN));
+    this.keepsArguments = keepsArguments(raw.name, this.has(FLAG_BLOCKING));
     this.firstKey = raw.keys?.[0] ?? 0;
     this.lastKey = raw.keys?.[1] ?? 0;
     this.keyStep = raw.keys?.[2] ?? 0;

@@ -86,6 +86,8 @@ const TAKES_LONG: ReadonlySet<string> = new Set([
   "command|getkeys",
   "command|getkeysandflags",
 ]);
+/** For commands that keep their arguments. The limit of the others grows with maxmemory. */
+const KEPT_ARGUMENTS_MAX = 1024 * 1024;
 /** The warning about cross-protocol attacks is logged at most once in this time, as in Redis. */
 const WARNING_MS = 60_000;
 
@@ -257,6 +259,10 @@ export class Dispatcher {
     // These commands process an argument in one go: a very long one would hold up all clients.
     if (request.large.length > 0 && !spec.hasKeys && !TAKES_LONG.has(spec.name)) {
       return this.#reject(client, spec, `ERR an argument of '${spec.name}' is too long`);
+    }
+    if (request.count > KEPT_ARGUMENTS_MAX && spec.keepsArguments) {
+      const error = `ERR '${spec.name}' has at most ${KEPT_ARGUMENTS_MAX} arguments: send several commands`;
+      return this.#reject(client, spec, error);
     }
     if (!client.isAuthenticated && !spec.has(FLAG_NO_AUTH)) {
       return this.#reject(client, spec, NO_AUTH);

@@ -14,6 +14,7 @@ const ON_KEYS = new Set([
   "cluster|getkeysinslot",
 ]);
 const DELETIONS = new Set(["del", "unlink", "getdel", "xtrim", "flushdb", "flushall"]);
+const KEEP_ARGUMENTS = /^(watch|[ps]?subscribe|[sz](union|inter|diff)(store|card)?)$/;
 
 export function actsOnNode(name: string, isAdmin: boolean): boolean {
   if (name.endsWith("|help") || ON_KEYS.has(name)) return false;
@@ -22,4 +23,8 @@ export function actsOnNode(name: string, isAdmin: boolean): boolean {
 
 export function onlyDeletes(name: string): boolean {
   return DELETIONS.has(name);
+}
+
+export function keepsArguments(name: string, isBlocking: boolean): boolean {
+  return isBlocking || KEEP_ARGUMENTS.test(name);
 }

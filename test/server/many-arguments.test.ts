@@ -1,10 +1,11 @@
 /** Requests of millions of arguments. */
 import { expect, test } from "bun:test";
+import { readFileSync, writeFileSync } from "node:fs";
 import { ManagedDkv } from "../support/managed-dkv.ts";
-import { RawConnection } from "../support/raw-connection.ts";
+import { askValue, RawConnection } from "../support/raw-connection.ts";
 
-const existsOf = (count: number): Buffer =>
-  Buffer.from(`*${count + 1}\r\n$6\r\nEXISTS\r\n${"$1\r\nk\r\n".repeat(count)}`);
+const requestOf = (count: number, name = "EXISTS"): Buffer =>
+  Buffer.from(`*${count + 1}\r\n$${name.length}\r\n${name}\r\n${"$1\r\n1\r\n".repeat(count)}`);
 
 test("a request has as many arguments as maxmemory allows, and a client that sends more learns the limit", async () => {
   const dkv = await ManagedDkv.start(["--maxmemory", "256mb"]);
@@ -14,10 +15,37 @@ test("a request has as many arguments as maxmemory allows, and a client that sen
     return Buffer.from((await client.reply()) ?? []).toString();
   };
   try {
-    expect(await answerTo(existsOf(1_100_000))).toBe(":0\r\n");
-    expect(await answerTo(existsOf(3_000_000))).toMatch(
+    expect(await answerTo(requestOf(1_100_000))).toBe(":0\r\n");
+    for (const name of ["watch", "subscribe", "blpop", "sunion"])
+      expect(await answerTo(requestOf(1_100_000, name))).toStartWith(
+        `-ERR '${name}' has at most 1048576 arguments`,
+      );
+    expect(await answerTo(requestOf(3_000_000))).toMatch(
       /3000001 arguments, and maxmemory allows \d{7}:/,
     );
+  } finally {
+    client.close();
+    await dkv.dispose();
+  }
+}, 60_000);
+
+test("a command takes no page of memory for each key that it looks at", async () => {
+  const dkv = await ManagedDkv.start(["--maxmemory", "256mb", "--appendfsync", "no"]);
+  const client = await RawConnection.open(dkv.port);
+  const keys = Array.from({ length: 50_000 }, () => "k");
+  try {
+    for (const words of [
+      ["BLPOP", ...keys, "0.001"],
+      ["LMPOP", `${keys.length}`, ...keys, "LEFT"],
+      ["ZMPOP", `${keys.length}`, ...keys, "MIN"],
+      ["EVAL", `for i = 1, ${keys.length} do redis.call('LPOP', 'k') end`, "0"],
+    ]) {
+      const before = await dkv.residentBytes();
+      writeFileSync(`/proc/${dkv.pid}/clear_refs`, "5");
+      expect(await askValue(client, ...words)).toBeNull();
+      const peakKib = /VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${dkv.pid}/status`, "latin1"))![1];
+      expect(Number(peakKib) * 1024 - before, words[0]).toBeLessThan(120 << 20);
+    }
   } finally {
     client.close();
     await dkv.dispose();

@@ -53,6 +53,7 @@ function timeoutArgument({ request, reply }: CommandContext, index: number): num
 
 /** Whether the key at `index` has elements. Throws WRONG_TYPE. */
 function hasElements(context: CommandContext, kind: Kind, index: number): boolean {
+  context.store.collections.release();
   reselect(context, index);
   return context.store.collections[kind]().exists;
 }

@@ -366,6 +366,7 @@ export const manyPopArguments = (
 export const popFromFirst = (context: CommandContext, pop: ManyPop, end: End): boolean => {
   const { store, request, reply } = context;
   for (let index = pop.first; index < pop.end; index++) {
+    store.collections.release();
     reselect(context, index);
     const list = store.collections.list();
     if (!list.exists) continue;

@@ -354,6 +354,7 @@ export const popFromFirstSortedSet = (
 ): boolean => {
   const { store, request, reply } = context;
   for (let index = first; index < end; index++) {
+    store.collections.release();
     reselect(context, index);
     const set = store.collections.sortedSet();
     if (!set.exists) continue;

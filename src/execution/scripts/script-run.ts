@@ -207,6 +207,7 @@ export class ScriptRun implements ScriptHost {
     reply.protocol = protocol;
     scripts.seed = this.seed;
     if (this.database !== database) this.#select(this.database);
+    this.server.store.collections.release();
     try {
       this.#executor.call(client, this.#executor.handlers[spec.id]!, start);
       this.database = client.database;
