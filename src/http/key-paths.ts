@@ -24,7 +24,9 @@ const count = (text: string, pattern: RegExp): number => text.match(pattern)?.le
 
 /** Returns the error for a request whose key may not be the one that was sent; undefined if nothing shows that. */
 export function whyAmbiguous(request: Request, encodedKey: string): string | undefined {
-  if (REPLACEMENT.test(encodedKey))
+  // Most libraries spell a real U+FFFD this way, and 0.2.0 has stored both kinds of path under that key. So it can be read.
+  const isRead = request.method === "GET" || request.method === "HEAD";
+  if (!isRead && REPLACEMENT.test(encodedKey))
     return "ERR the path has bytes that are not UTF-8, or U+FFFD: percent-encode the bytes, and write U+FFFD in lower case, %ef%bf%bd";
   const { params = {} } = request as Partial<Bun.BunRequest>;
   if (count(Object.values(params).join(""), BACKSLASH) > count(encodedKey, KEPT_BACKSLASH))

@@ -27,7 +27,7 @@ test.each([
   ["a//\xff\xfe", "not UTF-8"],
 ])("the path %j is refused, and changes nothing", async (path, advice) => {
   await server.ask("FLUSHALL");
-  for (const method of ["PUT", "GET", "DELETE"]) {
+  for (const method of advice === "%5C" ? ["PUT", "GET", "DELETE"] : ["PUT", "DELETE"]) {
     const answer = await send(method, path);
     expect(answer).toStartWith("HTTP/1.1 400");
     expect(answer).toContain(advice);
@@ -47,6 +47,11 @@ test.each([
   await server.ask("FLUSHALL");
   expect(await send("PUT", path)).toStartWith("HTTP/1.1 204");
   expect(await server.ask("GET", key)).toBe("x");
+});
+
+test("a key with U+FFFD is read in the spelling of encodeURIComponent", async () => {
+  await server.ask("SET", "\xef\xbf\xbd", "old");
+  expect(await send("GET", encodeURIComponent("\uFFFD"))).toEndWith("old");
 });
 
 test("without a Host the runtime keeps a backslash, but not a byte that is not UTF-8", async () => {
