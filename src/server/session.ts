@@ -362,12 +362,22 @@ export class Session extends Client implements RunningClient {
     try {
       if (!hasWaited || !this.#runRequest()) this.#runCommands();
     } catch (error) {
-      this.#host.onFatal(error as Error);
+      this.#fail(error);
     }
     this.#isRunning = false;
     this.#host.endBatch();
     this.flush(this.#host.batchTag, this.#host.batchRound);
     this.#admitLarge();
+  }
+
+  /** Handles an unexpected error between commands, such as in the parser or in the delivery of messages. */
+  #fail(error: unknown): void {
+    try {
+      this.#host.server.store.boundary.contain(error, { work: "connection" });
+      this.kill();
+    } catch (fatal) {
+      this.#host.onFatal(fatal as Error);
+    }
   }
 
   /** Takes memory for a large request that has begun to arrive. Until there is enough, the socket is not read. */

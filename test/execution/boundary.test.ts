@@ -133,6 +133,14 @@ test("an error after the unit has ended closes only that connection", async () =
   expect(await infoField("internal_errors")).toBe(1);
 });
 
+test("an error in the parser closes only that connection", async () => {
+  server = await new FailingServer().start();
+  const connection = await RawConnection.open(server.process.port);
+  await askValue(connection, "ECHO", "parser");
+  expect(await askValue(connection, "PING")).toBe("(closed)");
+  expect(await infoField("internal_errors")).toBe(1);
+});
+
 test("a sweep passes over a key that fails, and removes the others", async () => {
   server = await new FailingServer().start();
   const expire = (key: string) => ["HPEXPIRE", key, "300", "FIELDS", "1000", ...fields(1000)];

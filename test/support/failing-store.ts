@@ -4,12 +4,14 @@
  *     ECHO fail:N:before, ECHO fail:N:after   the N-th call of Records in a unit throws, before or after it has done its work
  *     ECHO poison:KEY                         every lookup of the key's parts throws, until ECHO cure
  *     ECHO core                               the next insert into the memtable throws
+ *     ECHO parser                             the next call of the parser throws
  *     ECHO handler:NAME, ECHO dispatcher      the next command NAME throws in its handler; the next command after its unit
  */
 import { COMMAND_HANDLERS } from "../../src/commands/all.ts";
 import type { CommandContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import { Memtable } from "../../src/lsm/memtable.ts";
+import { RequestParser } from "../../src/resp/request-parser.ts";
 import { Records } from "../../src/store/records.ts";
 
 const CALLS = [
@@ -52,6 +54,8 @@ for (const name of CALLS)
   });
 
 wrap(Memtable.prototype, "insert", (call) => (order[0] === "core" ? fail() : call()));
+
+wrap(RequestParser.prototype, "next", (call) => (order[0] === "parser" ? fail() : call()));
 
 wrap(Statistics.prototype, "endCall", (call) => {
   if (order[0] === "dispatcher" && callsLeft++ > 0) fail();
