@@ -42,10 +42,13 @@ async function begin(): Promise<{ leading: ClusterProcess; others: ClusterProces
 async function expectOneState(legal: readonly string[]): Promise<void> {
   await cluster.untilServing();
   await untilOffsetsAgree(cluster);
-  const values = await Promise.all(
-    cluster.nodes.map(async (node) => (await readAt(node, ["key"]))[0]),
-  );
-  expect(new Set(values).size).toBe(1);
+  let values: unknown[] = [];
+  // A replica that has just started sends readers to its writer, until that has said how far its log is.
+  await until("every copy answers by itself", async () => {
+    values = await Promise.all(cluster.nodes.map(async (node) => (await readAt(node, ["key"]))[0]));
+    return !values.some((value) => `${value}`.startsWith("-MOVED"));
+  });
+  expect(values).toEqual(values.map(() => values[0]));
   expect(legal).toContain(`${values[0]}`);
   await until("it is written again", async () => {
     const reply = await (await writerOf(cluster)).ask("SET", "key", "newest");

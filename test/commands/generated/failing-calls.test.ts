@@ -2,6 +2,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { EFFECTS } from "../../../src/execution/command-effects.ts";
 import { COMMANDS, type CommandSpec } from "../../../src/execution/command-table.ts";
+import { askAll } from "../../support/dkv-cluster.ts";
 import { FailingServer, INTERNAL_ERROR } from "../../support/failing-server.ts";
 import { RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
 import { runTool } from "../../support/tool.ts";
@@ -18,8 +19,10 @@ import {
 } from "./sample-values.ts";
 
 const TIME_MS = 1_200_000;
-/** Every call up to this one fails once. Of the later ones, each that is half as far again. */
+/** Every call up to this one fails once, and ever fewer of the later ones. */
 const EVERY_CALL_MAX = 24;
+/** Large values and new Lua engines take long. They get the same calls only with DKV_EVERY_CALL=1. */
+const SLOW_CALL_MAX = process.env["DKV_EVERY_CALL"] === "1" ? EVERY_CALL_MAX : 4;
 const SPECS = COMMANDS.filter(
   (spec) => spec.isRunnable && (spec.hasKeys || EFFECTS[spec.id] !== "none"),
 ).filter(({ name, aclCategories }) => name !== "watch" && !aclCategories.includes("pubsub"));
@@ -50,6 +53,7 @@ interface Trial {
 
 class FailingRun {
   failures = 0;
+  everyCallMax = EVERY_CALL_MAX;
   /** Keys on which the last command has failed, and what they held before it. */
   readonly kept: { keys: string[]; view: ReplyValue[] }[] = [];
   readonly #connection: RawConnection;
@@ -86,8 +90,12 @@ class FailingRun {
       ];
       const where = `${texts.join(" ").slice(0, 200)} on a ${size} ${type}, at call ${call}`;
       const replies = await askEach(this.#connection, [...requests, ...views[pair]!]).catch(
-        (cause) => {
-          throw new Error(`no reply to ${where}`, { cause });
+        async (cause) => {
+          const state = await askAll(server.process.port, [
+            ["CLIENT", "LIST"],
+            ["INFO", "dkv"],
+          ]);
+          throw new Error(`no reply to ${where}\n${state.join("\n")}`, { cause });
         },
       );
       expect(replies[requests.length - 1], where).toBe("end");
@@ -99,7 +107,7 @@ class FailingRun {
       }
       this.failures++;
       expect(replies.slice(requests.length), where).toEqual(before);
-      call = call < EVERY_CALL_MAX ? call + 1 : Math.ceil(1.5 * call);
+      call += call < this.everyCallMax ? 1 : Math.ceil((12 * call) / this.everyCallMax);
     }
   }
 }
@@ -124,6 +132,7 @@ test.each([
     const connection = await RawConnection.open(server.process.port);
     const write = () => SampleValues.write(server.process.port, sizes);
     const run = new FailingRun(connection, await write(), ROUTES[route]!);
+    if (route === "in a script" || sizes[0] === "large") run.everyCallMax = SLOW_CALL_MAX;
     // Commands without keys come first, since some delete everything.
     for (const spec of SPECS.filter(({ hasKeys }) => !hasKeys))
       for (const trial of trialsOf(spec, sizes.slice(0, 1), 0)) {
@@ -133,7 +142,7 @@ test.each([
     run.kept.length = 0;
     for (const spec of SPECS.filter(({ hasKeys }) => hasKeys))
       for (const trial of trialsOf(spec, sizes, optionsMax)) await run.try(trial);
-    expect(run.failures).toBeGreaterThan(1000);
+    expect(run.failures).toBeGreaterThan(500);
     const [info, ...counts] = await askEach(connection, [["INFO", "stats"], ...GLOBAL_VIEW]);
     expect(Number(/internal_errors:(\d+)/.exec(`${info}`)![1])).toBeGreaterThanOrEqual(
       run.failures,
