@@ -48,14 +48,14 @@ test("the log names the key of the call in a script, and of a job", async () => 
     hset("h", 5000),
     ["ECHO", "poison:h"],
     ["EVAL", script, "0"],
-    ["COPY", "h", "copy"],
-    ["EXISTS", "other", "copy"],
+    ["HGETALL", "h"],
+    ["EXISTS", "other"],
     ["EVAL", "return 7", "0"],
   );
   expect(replies.slice(2)).toEqual([INTERNAL_ERROR, INTERNAL_ERROR, 0, 7]);
   expect(server.errorLines).toMatchObject([
     { work: "hget", key: "h" },
-    { work: "copy", key: "h" },
+    { work: "hgetall", key: "h" },
   ]);
 });
 
