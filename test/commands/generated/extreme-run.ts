@@ -27,7 +27,8 @@ export const ROUTES: Readonly<Record<string, Route>> = {
 };
 
 /** Values of thousands of elements take minutes. */
-const SIZES: Size[] = process.env["DKV_EXTREME_LARGE"] === "1" ? ["large"] : ["small", "paged"];
+const SIZES: Size[] =
+  process.env["DKV_EXTREME_LARGE"] === "1" ? ["small", "large"] : ["small", "paged"];
 const PIPELINE_REQUESTS = 50;
 /** The block cache fills the budget, and gives way only after garbage has come. So a moment above it is allowed. */
 const PEAK_SHARE_MAX = 1.25;
