@@ -9,7 +9,7 @@
 import type { EventClass } from "../../config/event-classes.ts";
 import type { Store, StoreEvent, StoreObserver } from "../../store/store.ts";
 import type { Client } from "../client.ts";
-import { type CommandSpec, lookup, lookupSubcommand } from "../command-table.ts";
+import { commandOf } from "../command-table.ts";
 import type { Broker } from "./broker.ts";
 import { CommandOutcome, type ObservedCommand } from "./command-outcome.ts";
 import { EVENT_RULES } from "./event-rules.ts";
@@ -58,7 +58,7 @@ export class KeyObserver implements StoreObserver {
   /** Calls `run`, which runs the client's current request. The commands within EXEC or a script come here again. */
   observe(client: Client, command: ObservedCommand, run: () => void): void {
     const { events, tracking } = this.#parts;
-    const spec = specOf(command);
+    const spec = commandOf(command.request)!;
     const rule = events.isHeard ? EVENT_RULES.get(spec.name) : undefined;
     const outcome = rule && new CommandOutcome(command, spec, events);
     const { database } = command.store;
@@ -113,12 +113,4 @@ export class KeyObserver implements StoreObserver {
     this.#written = [];
     return written.length > 1 ? [...new Set(written)] : written;
   }
-}
-
-function specOf({ request }: ObservedCommand): CommandSpec {
-  const { bytes, starts, ends, count } = request;
-  const spec = lookup(bytes, starts[0]!, ends[0]!)!;
-  return spec.isContainer && count > 1
-    ? lookupSubcommand(spec, bytes, starts[1]!, ends[1]!)!
-    : spec;
 }
