@@ -2,7 +2,7 @@
  * Commands of later releases that dkv answers and Redis 7.0 does not have, in the form that extract-commands.ts writes:
  * `info` as COMMAND INFO reports it, `docs` as COMMAND DOCS does.
  */
-import type { RawCommand } from "../src/execution/raw-command.ts";
+import type { RawCommand } from "../src/execution/table/raw-command.ts";
 import { FIELD_EXPIRY_COMMANDS } from "./field-expiry-commands.ts";
 
 type Json = string | number | readonly Json[] | { readonly [key: string]: Json };

@@ -12,8 +12,8 @@ const OUTPUT = join("dist", "dkv");
 /** A server must not change with files that happen to lie in the folder from which it is started. */
 const CLOSED = ["--no-compile-autoload-dotenv", "--no-compile-autoload-bunfig"];
 
-/** The storage thread is a program of its own, which src/lsm/storage-executor.ts starts by a path beside its module. */
-const PROGRAMS = ["--root=src/lsm", "src/main.ts", "src/lsm/storage-worker.ts"];
+/** The storage thread is a program of its own, which src/lsm/worker/storage-executor.ts starts by a path beside its module. */
+const PROGRAMS = ["--root=src/lsm/worker", "src/main.ts", "src/lsm/worker/storage-worker.ts"];
 
 installPackages({ dev: false });
 const options = process.argv.slice(2);

@@ -1,5 +1,5 @@
 /**
- * Writes src/execution/commands.json, and command-docs.txt and command-help.txt in src/commands/admin, from a running Redis 7.0, in cluster mode
+ * Writes src/execution/table/commands.json, and command-docs.txt and command-help.txt in src/commands, from a running Redis 7.0, in cluster mode
  * because CLUSTER HELP needs it:
  *
  *     redis-server --bind 127.0.0.1 --port 7777 --cluster-enabled yes & bun scripts/extract-commands.ts 7777
@@ -9,10 +9,10 @@
  * nothing writes the same files.
  *
  * commands.json, to be formatted by Biome afterwards: one object a command, as COMMAND INFO has it, empty parts left
- * out (src/execution/raw-command.ts). command-docs.txt: one line a command, `name SPACE json`, as COMMAND
+ * out (src/execution/table/raw-command.ts). command-docs.txt: one line a command, `name SPACE json`, as COMMAND
  * DOCS has it. command-help.txt: `[container]` and the lines of its HELP.
  */
-import type { RawCommand, RawKeySpec } from "../src/execution/raw-command.ts";
+import type { RawCommand, RawKeySpec } from "../src/execution/table/raw-command.ts";
 import type { ReplyValue } from "../test/support/raw-connection.ts";
 import { decodeReply, encodeRequest, RawConnection } from "../test/support/raw-connection.ts";
 import { ADDED } from "./added-commands.ts";
@@ -205,10 +205,10 @@ async function main(port: number): Promise<void> {
     docs.set(each.info.name, each.docs);
   }
   const source = `${import.meta.dir}/../src`;
-  await Bun.write(`${source}/commands/admin/command-help.txt`, `${help.join("\n")}\n`);
+  await Bun.write(`${source}/commands/shared/command-help.txt`, `${help.join("\n")}\n`);
   const lines = [...docs].sort(([left], [right]) => (left < right ? -1 : 1));
   await Bun.write(
-    `${source}/execution/commands.json`,
+    `${source}/execution/table/commands.json`,
     `${JSON.stringify(commands.sort(byName), null, 2)}\n`,
   );
   await Bun.write(

@@ -35,7 +35,7 @@ import { ZookeeperCoordinator } from "./cluster/coordination/zookeeper-coordinat
 import { Config } from "./config/config.ts";
 import { informationFor } from "./config/help.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
-import { WorkerExecutor } from "./lsm/storage-executor.ts";
+import { WorkerExecutor } from "./lsm/worker/storage-executor.ts";
 import { openTablesMax } from "./server/admission.ts";
 import { PoisonedFrameError } from "./wal/frame.ts";
 

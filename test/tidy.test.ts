@@ -201,7 +201,7 @@ function importCircles(): string[][] {
   return SOURCES.filter((name) => all.get(name)!.has(name)).map(circleOf);
 }
 
-test("files import each other only within a folder, and not at all in execution and server", () => {
+test("files import each other only within a layer, and not at all in execution and server", () => {
   const folderOf = (name: string) => name.split("/")[1]!;
   const bad = importCircles().filter(
     (circle) =>
@@ -210,10 +210,48 @@ test("files import each other only within a folder, and not at all in execution 
   expect(bad).toEqual([]);
 });
 
+/** The folders of a layer from the lowest to the highest. Folders of one row do not import each other. */
+const FOLDER_ORDER = {
+  lsm: ["keys", "manifest memtable", "table", "versions", "worker", "compaction"],
+  store: [
+    "units log",
+    "records",
+    "collections strings",
+    "jobs keyspace",
+    "streams",
+    "slots directory",
+    "upkeep",
+    "check repair",
+  ],
+  commands: [
+    "shared",
+    "admin cluster collections connection dump keys pubsub scripts streams strings transactions",
+  ],
+};
+/** The files at the top of a layer that its folders may import. */
+const SHARED_FILES = ["tuning.ts", "store-options.ts", "store-parts.ts"];
+
+test.each(Object.entries(FOLDER_ORDER))("a folder of %s imports only lower ones", (layer, rows) => {
+  const rowOf = (folder: string) => rows.findIndex((row) => row.split(" ").includes(folder));
+  const folderOf = (name: string) => name.split("/")[2]!;
+  const inLayer = (name: string) => name.startsWith(`src/${layer}/`);
+  const files = SOURCES.filter((name) => inLayer(name) && !folderOf(name).endsWith(".ts"));
+  expect([...new Set(files.map(folderOf))].sort()).toEqual(rows.join(" ").split(" ").sort());
+  const isAllowed = (from: string, to: string) =>
+    from === to || SHARED_FILES.includes(to) || (rowOf(to) >= 0 && rowOf(to) < rowOf(from));
+  const upward = files.flatMap((name) =>
+    referencesOf(name)
+      .filter((target) => inLayer(target) && !isAllowed(folderOf(name), folderOf(target)))
+      .map((target) => `${name} imports ${target}`),
+  );
+  expect(upward).toEqual([]);
+});
+
 describe("layers", () => {
   const MAY_IMPORT: Record<string, readonly string[]> = {
     base: [],
     resp: ["base"],
+    rdb: ["base"],
     scripting: ["base", "resp"],
     wal: ["base"],
     lsm: ["base"],
@@ -221,11 +259,11 @@ describe("layers", () => {
     cluster: ["base", "store", "wal"],
     execution: ["base", "cluster", "config", "resp", "scripting", "store"],
     routing: ["base", "cluster", "config", "execution", "resp", "store"],
-    commands: ["base", "cluster", "config", "execution", "resp", "scripting", "store"],
+    commands: ["base", "cluster", "config", "execution", "rdb", "resp", "scripting", "store"],
     server: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "store"],
     config: ["base"],
     http: ["base", "cluster", "commands", "config", "execution", "server"],
-    tools: ["base", "config", "resp"],
+    tools: ["base", "config", "rdb", "resp"],
   };
   const layers = Object.keys(MAY_IMPORT);
   let directory: string;

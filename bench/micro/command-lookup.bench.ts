@@ -1,8 +1,8 @@
 /**
- * Nanoseconds to find a command by its request bytes (src/execution/command-table.ts): GET, SET, a long name, a mixed
+ * Nanoseconds to find a command by its request bytes (src/execution/table/command-table.ts): GET, SET, a long name, a mixed
  * stream in either case, a subcommand, and a name nobody knows. `--smoke` runs it small.
  */
-import { lookup, lookupSubcommand } from "../../src/execution/command-table.ts";
+import { lookup, lookupSubcommand } from "../../src/execution/table/command-table.ts";
 
 const smoke = process.argv.includes("--smoke");
 const COUNT = smoke ? 10_000 : 10_000_000;

@@ -13,20 +13,20 @@ import { DiskFileSystem } from "../../src/base/file-system.ts";
 import { orderHash } from "../../src/base/order-hash.ts";
 import { RecordType } from "../../src/base/record.ts";
 import { slotOf } from "../../src/base/slot.ts";
-import { BlockCache } from "../../src/lsm/block-cache.ts";
-import { OpenFiles } from "../../src/lsm/open-files.ts";
 import {
   fingerprintOf,
   type KeyQuery,
   positionOf,
   prefixOf,
   RecordView,
-} from "../../src/lsm/order-key.ts";
-import { ReadPace } from "../../src/lsm/read-pace.ts";
-import { TableBuilder } from "../../src/lsm/table-builder.ts";
-import { DEFAULT_TABLE_OPTIONS } from "../../src/lsm/table-format.ts";
-import { unboundedMemory } from "../../src/lsm/table-memory.ts";
-import { FindStatus, TableReader } from "../../src/lsm/table-reader.ts";
+} from "../../src/lsm/keys/order-key.ts";
+import { BlockCache } from "../../src/lsm/table/block-cache.ts";
+import { OpenFiles } from "../../src/lsm/table/open-files.ts";
+import { ReadPace } from "../../src/lsm/table/read-pace.ts";
+import { TableBuilder } from "../../src/lsm/table/table-builder.ts";
+import { DEFAULT_TABLE_OPTIONS } from "../../src/lsm/table/table-format.ts";
+import { unboundedMemory } from "../../src/lsm/table/table-memory.ts";
+import { FindStatus, TableReader } from "../../src/lsm/table/table-reader.ts";
 
 const smoke = process.argv.includes("--smoke");
 const SIZES = smoke ? [2000] : [20_000, 1_000_000];

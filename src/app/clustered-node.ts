@@ -20,7 +20,7 @@ import { TransportPeers } from "../cluster/node/transport-peers.ts";
 import type { ReplicationOptions } from "../cluster/replication/options.ts";
 import { SocketTransport } from "../cluster/transport/socket-transport.ts";
 import { WatchedTransport } from "../cluster/transport/watched-transport.ts";
-import { DKV_VERSION } from "../commands/admin/version.ts";
+import { DKV_VERSION } from "../commands/shared/version.ts";
 import type { Authority } from "../execution/node-authority.ts";
 import type { RoutedNode } from "../routing/forward-unit.ts";
 import { ServedSets } from "../routing/served-sets.ts";

@@ -10,7 +10,7 @@ import type { Logger } from "../base/logger.ts";
 import type { ClusterNode } from "../cluster/node/cluster-node.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import { askNode, type Forwarder } from "../routing/forward-unit.ts";
-import { DATA_FULL } from "../store/eviction/eviction.ts";
+import { DATA_FULL } from "../store/upkeep/eviction.ts";
 
 /** The disk must be full at two checks in a row: a running merge may free space by itself. */
 const CHECK_MS = 2000;

@@ -8,7 +8,7 @@
  *   clients                    requests being received, replies that wait
  */
 import type { Config } from "../config/config.ts";
-import { DEFAULT_TUNING, type LsmTuning } from "../lsm/lsm-options.ts";
+import { DEFAULT_TUNING, type LsmTuning } from "../lsm/tuning.ts";
 
 export interface MemoryPlan {
   readonly segmentBytes: number;

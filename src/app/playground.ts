@@ -20,7 +20,7 @@ import { MemoryEnsemble } from "../cluster/coordination/memory-ensemble.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../cluster/replication/options.ts";
 import type { Topology, TopologySet } from "../cluster/topology.ts";
 import { Config } from "../config/config.ts";
-import { TurnExecutor } from "../lsm/turn-executor.ts";
+import { TurnExecutor } from "../lsm/worker/turn-executor.ts";
 import type { NodeSettings } from "./cluster-settings.ts";
 import { ClusteredNode } from "./clustered-node.ts";
 import { divideMemory } from "./memory-plan.ts";

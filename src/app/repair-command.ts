@@ -8,10 +8,10 @@ import { Command, InvalidArgumentError } from "commander";
 import { DirectoryLock, requireUnused } from "../base/directory-lock.ts";
 import { CorruptionError, DiskError, StartupError } from "../base/errors.ts";
 import type { FileSystem } from "../base/file-system.ts";
+import { CUT_DIRECTORY } from "../store/log/segment-file.ts";
 import { cutLog } from "../store/repair/cut-log.ts";
 import { listGivenUp } from "../store/repair/given-up.ts";
 import { planCut, readDirectory } from "../store/repair/plan-cut.ts";
-import { CUT_DIRECTORY } from "../store/segment-file.ts";
 import { type Printed, parseArguments } from "./command-arguments.ts";
 import { formatGivenUp, repairCommandLine, SHOWN_KEYS_MAX, shellWord } from "./repair-report.ts";
 

@@ -2,7 +2,7 @@
 
 import { StartupError } from "../base/errors.ts";
 import { MEMBER_FILE } from "../cluster/node/member-file.ts";
-import { InlineExecutor } from "../lsm/storage-executor.ts";
+import { InlineExecutor } from "../lsm/worker/storage-executor.ts";
 import { Server } from "../server/server.ts";
 import { openStore } from "../store/open-store.ts";
 import {

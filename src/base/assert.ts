@@ -1,6 +1,6 @@
 /**
  * Assertions: they state what the program itself guarantees, so a failure is a bug. It ends the unit, or in the store's
- * core the process (store/boundary.ts).
+ * core the process (store/units/boundary.ts).
  * What clients, disks or peers may do wrong is never asserted; it is handled.
  */
 

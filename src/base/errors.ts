@@ -50,7 +50,7 @@ export class StartupError extends Error {
 
 /**
  * An unexpected error in the store's core, where no unit can take it back. It passes every boundary
- * (store/boundary.ts) and ends the process; the next start recovers from the log.
+ * (store/units/boundary.ts) and ends the process; the next start recovers from the log.
  */
 export class StoreFault extends Error {
   override readonly name = "StoreFault";

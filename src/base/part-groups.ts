@@ -6,11 +6,11 @@
  *
  *     order hash of the key + (number >>> 12) × 1,024      modulo 2^32
  *
- * So each group has a prefix of its own (lsm/order-key.ts), and the groups of a key follow each other in the tables. A directory may
+ * So each group has a prefix of its own (lsm/keys/order-key.ts), and the groups of a key follow each other in the tables. A directory may
  * also have a far part at its key's position; it counts if there is none in the group. All this is part of the format.
  *
  * A version whose root is written by a later unit than its first far part has a marker, a part at the key's position. It tells
- * parts that wait for their root from those whose root is gone (lsm/far-parts.ts).
+ * parts that wait for their root from those whose root is gone (lsm/compaction/far-parts.ts).
  *
  * Hot: groupOffsetAt.
  */

@@ -27,7 +27,7 @@ import {
 } from "./record.ts";
 import { parseSlotMoves } from "./slot-moves-record.ts";
 
-/** Key and value together. A table with a block of more than 256 KiB does not open (lsm/table-index.ts). */
+/** Key and value together. A table with a block of more than 256 KiB does not open (lsm/table/table-index.ts). */
 export const KEY_AND_VALUE_BYTES_MAX = 255 * 1024;
 /** Replay, flushes and sweeps read the earliest expiry of a field, which has six bytes. */
 const PAGED_VALUE_BYTES_MIN = EARLIEST_EXPIRY_OFFSET + 6;

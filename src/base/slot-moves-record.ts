@@ -1,4 +1,4 @@
-/** The value of a SLOT_MOVES record: a list of moves as JSON, with no slot in two of them. store/slot-moves.ts says what they mean. */
+/** The value of a SLOT_MOVES record: a list of moves as JSON, with no slot in two of them. store/log/slot-moves.ts says what they mean. */
 import { z } from "zod";
 import { SLOT_COUNT } from "./slot.ts";
 

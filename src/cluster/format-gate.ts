@@ -11,7 +11,7 @@
  */
 import { FORMATS, type FormatRow, formatOfVersion } from "../base/formats.ts";
 import type { Logger } from "../base/logger.ts";
-import { Refusal } from "../store/interrupt.ts";
+import { Refusal } from "../base/reply-errors.ts";
 import type { CurrentTopology } from "./current-topology.ts";
 import type { Peers } from "./member/frame-shipper.ts";
 import { nodesOf, type Topology, type TopologyNode } from "./topology.ts";

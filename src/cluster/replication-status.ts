@@ -103,3 +103,8 @@ export interface Replication {
   /** Calls `listener` whenever countHolders may have grown, until the returned function is called. */
   onProgress(listener: () => void): () => void;
 }
+
+/** Returns the offset of this node. */
+export function replicationOffset(status: ReplicationStatus): number {
+  return status.isServing ? status.lastIndex : status.commitIndex;
+}

@@ -21,13 +21,13 @@ import { SORTED_SET_OPERATION_HANDLERS } from "./collections/sorted-set-operatio
 import { SORTED_SET_HANDLERS } from "./collections/sorted-sets.ts";
 import { CLIENT_HANDLERS } from "./connection/client.ts";
 import { CONNECTION_HANDLERS } from "./connection/connection.ts";
+import { DUMP_HANDLERS } from "./dump/dump.ts";
 import { EXPIRY_HANDLERS } from "./keys/expiry.ts";
 import { KEY_HANDLERS } from "./keys/keys.ts";
 import { KEYSPACE_HANDLERS } from "./keys/keyspace.ts";
 import { OBJECT_HANDLERS } from "./keys/object.ts";
 import { SCAN_HANDLERS } from "./keys/scan.ts";
 import { PUBSUB_HANDLERS } from "./pubsub/pubsub.ts";
-import { DUMP_HANDLERS } from "./rdb/dump.ts";
 import { FUNCTION_HANDLERS } from "./scripts/functions.ts";
 import { SCRIPT_HANDLERS } from "./scripts/scripts.ts";
 import { STREAM_ENTRY_HANDLERS } from "./streams/stream-entries.ts";

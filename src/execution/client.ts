@@ -5,11 +5,11 @@
 
 import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
-import { UnitWork } from "../store/interrupt.ts";
-import type { CommandSpec } from "./command-table.ts";
+import { UnitWork } from "../store/units/interrupt.ts";
 import type { ElementsMissing } from "./elements-missing.ts";
 import type { Subscriber } from "./pubsub/subscriber.ts";
 import type { Tracker } from "./pubsub/tracker.ts";
+import type { CommandSpec } from "./table/command-table.ts";
 import type { Transaction } from "./transaction.ts";
 
 /** How the wait of a blocking command ended. `timeout` and `error` also come from CLIENT UNBLOCK; `role`: the node's changed. */

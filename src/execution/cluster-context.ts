@@ -7,7 +7,7 @@ import type { Replication } from "../cluster/replication-status.ts";
 import type { MoveRequests } from "../cluster/resharding/move-requests.ts";
 import type { MoveProgress } from "../cluster/resharding/slot-mover.ts";
 import type { TopologySet } from "../cluster/topology.ts";
-import { POSITIONS } from "../store/scan.ts";
+import { POSITIONS } from "../store/keyspace/scan.ts";
 import type { Client } from "./client.ts";
 import type { Authority } from "./node-authority.ts";
 import type { Router } from "./router.ts";

@@ -6,33 +6,18 @@
  *                ▲                                                             └─ Interrupt: take back, wait,
  *                └────────────────────────────── run again ◄──────────────────────┘
  *
- * An unexpected error takes the unit back and is answered (store/boundary.ts). Outside of the unit it ends the connection.
+ * An unexpected error takes the unit back and is answered (store/units/boundary.ts). Outside of the unit it ends the connection.
  *
  * Hot: `execute` runs once per command.
  */
 
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
+import type { Refusal } from "../base/reply-errors.ts";
 import type { Request } from "../resp/request.ts";
-import { INTERNAL_ERROR } from "../store/boundary.ts";
-import { COLD_READ, damageRefusal, PREPARING, type Refusal } from "../store/interrupt.ts";
 import type { Store } from "../store/store.ts";
-import { EFFECTS, isPublishing } from "./command-effects.ts";
-import { placesOfKeys } from "./command-keys.ts";
-import type { CommandNames } from "./command-names.ts";
-import {
-  COMMANDS,
-  type CommandSpec,
-  FLAG_ADMIN,
-  FLAG_FAST,
-  FLAG_NO_AUTH,
-  FLAG_NO_MULTI,
-  FLAG_SKIP_MONITOR,
-  FLAG_SKIP_SLOWLOG,
-  FLAG_WRITE,
-  lookup,
-  lookupSubcommand,
-} from "./command-table.ts";
+import { INTERNAL_ERROR } from "../store/units/boundary.ts";
+import { COLD_READ, damageRefusal, PREPARING } from "../store/units/interrupt.ts";
 import { ElementsMissing } from "./elements-missing.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
 import type { Executor } from "./executor.ts";
@@ -46,6 +31,22 @@ import { settleReply } from "./reply-memory.ts";
 import type { Route, Router } from "./router.ts";
 import { slowLogArguments } from "./statistics/slow-log.ts";
 import type { Statistics } from "./statistics/statistics.ts";
+import { EFFECTS, isPublishing } from "./table/command-effects.ts";
+import { placesOfKeys } from "./table/command-keys.ts";
+import type { CommandNames } from "./table/command-names.ts";
+import {
+  COMMANDS,
+  type CommandSpec,
+  FLAG_ADMIN,
+  FLAG_FAST,
+  FLAG_NO_AUTH,
+  FLAG_NO_MULTI,
+  FLAG_SKIP_MONITOR,
+  FLAG_SKIP_SLOWLOG,
+  FLAG_WRITE,
+  lookup,
+  lookupSubcommand,
+} from "./table/command-table.ts";
 import { upcomingKeys } from "./upcoming-keys.ts";
 import { upcomingNames } from "./upcoming-names.ts";
 import { followWrites, unwatchAll } from "./watched-keys.ts";

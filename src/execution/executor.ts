@@ -1,11 +1,12 @@
 /** Runs commands within an open unit of the store: a single command, or those of a transaction or a script. */
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { CommandError, PREPARING, Refusal } from "../store/interrupt.ts";
-import { bindHandlers } from "./command-table.ts";
+import { CommandError, Refusal } from "../base/reply-errors.ts";
+import { PREPARING } from "../store/units/interrupt.ts";
 import { ElementsMissing } from "./elements-missing.ts";
 import type { Handler, Handlers, RunningClient } from "./handler.ts";
 import { sourceOf } from "./internal-errors.ts";
+import { bindHandlers } from "./table/command-table.ts";
 import type { Transaction } from "./transaction.ts";
 
 /** Notes the command for the log, unless `error` is routine. Within EXEC or a script, the innermost command comes first. */

@@ -4,8 +4,8 @@
  *
  * Only when the disk has a few megabytes left, or no room for tables, are the other writes refused, too. Deletions get the last bytes.
  */
-import type { Housekeeping } from "../store/housekeeping.ts";
-import { type CommandSpec, FLAG_DENYOOM, FLAG_WRITE } from "./command-table.ts";
+import type { Housekeeping } from "../store/upkeep/housekeeping.ts";
+import { type CommandSpec, FLAG_DENYOOM, FLAG_WRITE } from "./table/command-table.ts";
 
 type Refusals = Pick<Housekeeping, "refusal" | "changeRefusal" | "deletionRefusal">;
 

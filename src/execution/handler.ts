@@ -19,7 +19,6 @@ import type { BlockedClients } from "./blocked-clients.ts";
 import type { Client } from "./client.ts";
 import type { ClientRegistry } from "./client-registry.ts";
 import type { ClusterContext } from "./cluster-context.ts";
-import type { CommandNames } from "./command-names.ts";
 import type { Broker } from "./pubsub/broker.ts";
 import type { KeyEvents } from "./pubsub/key-events.ts";
 import type { KeyObserver } from "./pubsub/key-observer.ts";
@@ -29,6 +28,7 @@ import type { LatencyMonitor } from "./statistics/latency-monitor.ts";
 import type { MemoryGauge } from "./statistics/memory-gauge.ts";
 import type { SlowLog } from "./statistics/slow-log.ts";
 import type { Statistics } from "./statistics/statistics.ts";
+import type { CommandNames } from "./table/command-names.ts";
 import type { WatchedKeys } from "./watched-keys.ts";
 
 export interface MonitorLimits {

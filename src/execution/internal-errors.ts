@@ -1,11 +1,11 @@
-/** What the log and the client learn of an unexpected error in a command (store/boundary.ts). */
+/** What the log and the client learn of an unexpected error in a command (store/units/boundary.ts). */
 import { latin1Of } from "../base/bytes.ts";
-import type { ErrorSource } from "../store/interrupt.ts";
+import type { ErrorSource } from "../store/units/interrupt.ts";
 import type { Client } from "./client.ts";
-import { EFFECTS } from "./command-effects.ts";
-import { placesOfKeys } from "./command-keys.ts";
-import { type CommandSpec, commandOf, FLAG_PUBSUB } from "./command-table.ts";
 import type { CommandContext } from "./handler.ts";
+import { EFFECTS } from "./table/command-effects.ts";
+import { placesOfKeys } from "./table/command-keys.ts";
+import { type CommandSpec, commandOf, FLAG_PUBSUB } from "./table/command-table.ts";
 
 export const INTERNAL_ERROR_OUTSIDE =
   "UNKNOWN internal error, the command may have had an effect: the server's log has the cause";

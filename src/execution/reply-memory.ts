@@ -10,12 +10,13 @@
  * little memory that other clients hold for long does not keep it waiting.
  */
 import type { ByteBudget } from "../base/byte-budget.ts";
+import { OUT_OF_MEMORY } from "../base/reply-errors.ts";
 import type { ReplyGuard, ReplyWriter } from "../resp/reply-writer.ts";
-import { OUT_OF_MEMORY, Postponed, type UnitWork } from "../store/interrupt.ts";
-import { forceLarge } from "../store/large-hold.ts";
-import { isPublishing } from "./command-effects.ts";
-import { FLAG_NOSCRIPT, FLAG_PUBSUB } from "./command-table.ts";
+import { Postponed, type UnitWork } from "../store/units/interrupt.ts";
+import { forceLarge } from "../store/units/large-hold.ts";
 import type { CommandContext } from "./handler.ts";
+import { isPublishing } from "./table/command-effects.ts";
+import { FLAG_NOSCRIPT, FLAG_PUBSUB } from "./table/command-table.ts";
 
 /** Each client may have so much of a reply without taking memory from the budget. */
 const BYTES_FREE = 1 << 20;

@@ -1,6 +1,6 @@
 /** The interface between the dispatcher and routing in a cluster: where the current request runs. */
 import type { Client } from "./client.ts";
-import type { CommandSpec } from "./command-table.ts";
+import type { CommandSpec } from "./table/command-table.ts";
 
 /**
  * Tells the dispatcher how to handle a command that does not run here now. Choosing a route changes nothing: the dispatcher

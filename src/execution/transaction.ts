@@ -1,8 +1,8 @@
 /** The commands that a client has queued since MULTI. */
 import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Request } from "../resp/request.ts";
-import type { UnitWork } from "../store/interrupt.ts";
-import type { CommandSpec } from "./command-table.ts";
+import type { UnitWork } from "../store/units/interrupt.ts";
+import type { CommandSpec } from "./table/command-table.ts";
 
 /** Memory beyond this comes out of the budget for large values. Nearly all transactions need less. */
 const BYTES_FREE = 64 * 1024;

@@ -4,8 +4,8 @@
  */
 import type { Request } from "../resp/request.ts";
 import type { Client } from "./client.ts";
-import { placesOfKeys } from "./command-keys.ts";
-import { FLAG_MOVABLEKEYS, keysOf, lookup } from "./command-table.ts";
+import { placesOfKeys } from "./table/command-keys.ts";
+import { FLAG_MOVABLEKEYS, keysOf, lookup } from "./table/command-table.ts";
 
 /** Most keys of the waiting command or transaction. The number doubles with each further wait, up to OWN_KEYS_MAX. */
 const OWN_KEYS = 4096;

@@ -1,7 +1,7 @@
 /** Finds the fields or members that a client will look up in a collection next, so that their pages are loaded together. */
 import type { Request } from "../resp/request.ts";
 import type { Client } from "./client.ts";
-import { lookup } from "./command-table.ts";
+import { lookup } from "./table/command-table.ts";
 
 /** The first argument that is a name, and the distance to the next one. */
 function placesOf({ bytes, starts, ends, count }: Request): [first: number, step: number] {

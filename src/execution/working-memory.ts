@@ -2,7 +2,7 @@
  * Working memory of a command that takes several turns. It comes out of the budget for large values, which all clients share,
  * in addition to the memory for arguments, copied values and the reply.
  */
-import { holdLarge } from "../store/large-hold.ts";
+import { holdLarge } from "../store/units/large-hold.ts";
 import type { CommandContext } from "./handler.ts";
 
 /** Interrupts the unit until it holds `bytes`, or the whole budget if that is less. They are given back after the command. */

@@ -2,7 +2,7 @@
 import { SLOT_COUNT } from "../base/slot.ts";
 import type { ReplicationStatus } from "../cluster/replication-status.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
-import { DKV_VERSION } from "../commands/admin/version.ts";
+import { DKV_VERSION } from "../commands/shared/version.ts";
 import type { ClusterContext } from "../execution/cluster-context.ts";
 import type { ServerContext } from "../execution/handler.ts";
 

@@ -1,6 +1,6 @@
 /** The series with labels that Redis does not have: replication, levels of tables, parts of memory. */
 import type { TransferStatus } from "../cluster/replication-status.ts";
-import { DKV_VERSION } from "../commands/admin/version.ts";
+import { DKV_VERSION } from "../commands/shared/version.ts";
 import type { Scrape } from "./scrape.ts";
 import type { Sample, SeriesRegistrar } from "./series.ts";
 

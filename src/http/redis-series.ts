@@ -1,6 +1,7 @@
 /** The series with labels that redis_exporter makes from INFO, SLOWLOG and CONFIG, under the same names. */
-import { COMMANDS } from "../execution/command-table.ts";
+
 import type { ServerContext } from "../execution/handler.ts";
+import { COMMANDS } from "../execution/table/command-table.ts";
 import type { Scrape } from "./scrape.ts";
 import type { Sample, SeriesRegistrar } from "./series.ts";
 

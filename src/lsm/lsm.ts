@@ -11,23 +11,15 @@
 
 import { assert } from "../base/assert.ts";
 import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/database.ts";
-import type { BlockCache } from "./block-cache.ts";
-import type { Space } from "./compaction-picker.ts";
-import { Compactor, type ReclaimGoal } from "./compactor.ts";
-import { runIfRoom } from "./disk-room.ts";
-import { type ExpirySummary, summarizeExpiry } from "./expiry-summary.ts";
-import { FarParts } from "./far-parts.ts";
-import type { FlushSource } from "./flush.ts";
-import type { RecordIterator } from "./iterator.ts";
-import { completeTuning, type LsmOptions, type LsmTuning } from "./lsm-options.ts";
-import type { KeyQuery, RecordView } from "./order-key.ts";
-import { RangeDeletionSet } from "./range-deletion-set.ts";
-import { covers, deletionEdit, hidesAll, uncovered } from "./range-deletions.ts";
-import type { ReadPace } from "./read-pace.ts";
-import type { OutputOptions, StorageResult } from "./storage-job.ts";
-import { FindStatus } from "./table-reader.ts";
-import { TableStore } from "./table-store.ts";
-import { TableSweeps } from "./table-sweeps.ts";
+import type { Space } from "./compaction/compaction-picker.ts";
+import { Compactor, type ReclaimGoal } from "./compaction/compactor.ts";
+import { FarParts } from "./compaction/far-parts.ts";
+import type { RecordIterator } from "./keys/iterator.ts";
+import type { KeyQuery, RecordView } from "./keys/order-key.ts";
+import type { LsmOptions } from "./lsm-options.ts";
+import { type ExpirySummary, summarizeExpiry } from "./manifest/expiry-summary.ts";
+import { RangeDeletionSet } from "./manifest/range-deletion-set.ts";
+import { covers, deletionEdit, hidesAll, uncovered } from "./manifest/range-deletions.ts";
 import {
   countsOf,
   LEVEL_COUNT,
@@ -36,8 +28,18 @@ import {
   type TableMeta,
   type VersionEdit,
   type VersionState,
-} from "./version-edit.ts";
-import { VisibleIterator } from "./visible-iterator.ts";
+} from "./manifest/version-edit.ts";
+import type { FlushSource } from "./memtable/flush-source.ts";
+import type { BlockCache } from "./table/block-cache.ts";
+import type { ReadPace } from "./table/read-pace.ts";
+import { FindStatus } from "./table/table-reader.ts";
+import type { OutputOptions } from "./table/table-writer.ts";
+import { TableSweeps } from "./table-sweeps.ts";
+import { completeTuning, type LsmTuning } from "./tuning.ts";
+import { TableStore } from "./versions/table-store.ts";
+import { VisibleIterator } from "./versions/visible-iterator.ts";
+import { runIfRoom } from "./worker/disk-room.ts";
+import type { StorageResult } from "./worker/storage-job.ts";
 
 /** Table ids that a job may use beyond what its bytes suggest: they may have been compressed to a hundredth. */
 const SPARE_TABLE_IDS = 4096;

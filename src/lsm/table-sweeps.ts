@@ -1,14 +1,15 @@
 /** Has the Worker search the tables for keys to remove: expired ones (sweep-job.ts) and victims of eviction (victim-job.ts). */
 
 import { CorruptionError } from "../base/errors.ts";
-import { totalBytes } from "./compaction-picker.ts";
-import type { FoundKeys } from "./found-keys.ts";
-import type { LsmOptions, LsmTuning } from "./lsm-options.ts";
-import type { VictimSearch, Victims } from "./storage-job.ts";
-import { reviveError } from "./storage-message.ts";
-import type { TableStore } from "./table-store.ts";
-import { tableIdOf } from "./table-writer.ts";
-import type { TableMeta } from "./version-edit.ts";
+import type { FoundKeys } from "./keys/found-keys.ts";
+import type { LsmOptions } from "./lsm-options.ts";
+import type { TableMeta } from "./manifest/version-edit.ts";
+import { totalBytes } from "./manifest/version-edit.ts";
+import { tableIdOf } from "./table/table-writer.ts";
+import type { LsmTuning } from "./tuning.ts";
+import type { TableStore } from "./versions/table-store.ts";
+import type { VictimSearch, Victims } from "./worker/storage-job.ts";
+import { reviveError } from "./worker/storage-message.ts";
 
 /** Memory for timetables, as a share of that for filters and indexes. */
 const MEMORY_SHARE = 0.125;

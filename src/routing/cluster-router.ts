@@ -16,8 +16,9 @@ import { slotOf } from "../base/slot.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
 import type { BlockedClients } from "../execution/blocked-clients.ts";
-import { EFFECTS, isPublishing } from "../execution/command-effects.ts";
-import { placesOfKeys } from "../execution/command-keys.ts";
+import type { Route, Router, RoutingCounts } from "../execution/router.ts";
+import { EFFECTS, isPublishing } from "../execution/table/command-effects.ts";
+import { placesOfKeys } from "../execution/table/command-keys.ts";
 import {
   type CommandSpec,
   FLAG_MOVABLEKEYS,
@@ -25,8 +26,7 @@ import {
   FLAG_READONLY,
   FLAG_WRITE,
   lastKeyOf,
-} from "../execution/command-table.ts";
-import type { Route, Router, RoutingCounts } from "../execution/router.ts";
+} from "../execution/table/command-table.ts";
 import type { Request } from "../resp/request.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import { commandPlan, transactionPlan, watchedPlan, watchPlan } from "./forward-plans.ts";

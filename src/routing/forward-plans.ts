@@ -1,7 +1,7 @@
 /** Builds the plans that forwarding.ts sends: for a single command, a WATCH, and a transaction. */
 
-import { isPublishing } from "../execution/command-effects.ts";
-import { type CommandSpec, FLAG_FAST } from "../execution/command-table.ts";
+import { isPublishing } from "../execution/table/command-effects.ts";
+import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
 import type { Transaction } from "../execution/transaction.ts";
 import { elementsOf } from "../resp/reply-splitter.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";

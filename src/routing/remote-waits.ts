@@ -13,7 +13,7 @@ import type { Clock, Timer } from "../base/clock.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
 import { deadlineAfter, UNBLOCKED, type WaitTerms } from "../execution/blocked-clients.ts";
 import type { UnblockOutcome } from "../execution/client.ts";
-import { type CommandSpec, FLAG_BLOCKING } from "../execution/command-table.ts";
+import { type CommandSpec, FLAG_BLOCKING } from "../execution/table/command-table.ts";
 import type { Request } from "../resp/request.ts";
 import { encodeReplacing } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";

@@ -10,7 +10,7 @@
 
 import { clientSlotOf } from "../base/client-slot.ts";
 import { slotOf } from "../base/slot.ts";
-import { type CommandSpec, FLAG_WRITE, keysOf } from "../execution/command-table.ts";
+import { type CommandSpec, FLAG_WRITE, keysOf } from "../execution/table/command-table.ts";
 import { ReplySplitter } from "../resp/reply-splitter.ts";
 import type { Request } from "../resp/request.ts";
 import { encodeRequest } from "../resp/request-encoder.ts";

@@ -5,7 +5,7 @@
  * A script of SCRIPT LOAD is loaded at the owner, too, so that other scripts do not push it out. Any other one is sent as EVAL.
  */
 import type { TopologySet } from "../cluster/topology.ts";
-import type { CommandSpec } from "../execution/command-table.ts";
+import type { CommandSpec } from "../execution/table/command-table.ts";
 import type { Request } from "../resp/request.ts";
 import { encodeRequest } from "../resp/request-encoder.ts";
 import type { ForwardPlan } from "./forwarding.ts";

@@ -5,7 +5,7 @@
  *     another set's ─► awaited ── ROLE is sent to the writer ─► asked ── the writer's offset is applied here ─► arrived
  *
  * The log does not say which slots a set owns, so after a start all of them are awaited. While a replica's log is within a move,
- * the log itself holds the slot (store/slot-moves.ts).
+ * the log itself holds the slot (store/log/slot-moves.ts).
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import { SLOT_COUNT } from "../base/slot.ts";

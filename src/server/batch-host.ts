@@ -16,7 +16,7 @@ import type { NodeAuthority } from "../execution/node-authority.ts";
 import type { Broker } from "../execution/pubsub/broker.ts";
 import { Request } from "../resp/request.ts";
 import type { ParserLimits } from "../resp/request-parser.ts";
-import { KeyBatch } from "../store/key-batch.ts";
+import { KeyBatch } from "../store/records/key-batch.ts";
 import { ChunkMemory, InflowMemory } from "./inflow.ts";
 import { ReplyMemory } from "./outbox.ts";
 import type { Session } from "./session.ts";

@@ -7,7 +7,7 @@
  * Hot: once a chunk.
  */
 import type { InputPreview } from "../base/stream-socket.ts";
-import { KeyBatch } from "../store/key-batch.ts";
+import { KeyBatch } from "../store/records/key-batch.ts";
 
 const ASTERISK = 0x2a;
 const CR = 0x0d;

@@ -5,7 +5,7 @@
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { LARGE_ARGUMENT_BYTES, type LargeArgument, type Request } from "../resp/request.ts";
 import type { RequestParser } from "../resp/request-parser.ts";
-import type { UnitWork } from "../store/interrupt.ts";
+import type { UnitWork } from "../store/units/interrupt.ts";
 
 export class LargeMemory {
   readonly #budget: ByteBudget;

@@ -16,8 +16,8 @@
 import type { StreamSocket } from "../base/stream-socket.ts";
 import { forgetSettings } from "../commands/connection/connection.ts";
 import type { PeerWaitView } from "../execution/client.ts";
-import { FLAG_WRITE } from "../execution/command-table.ts";
 import type { ServerContext } from "../execution/handler.ts";
+import { FLAG_WRITE } from "../execution/table/command-table.ts";
 import { ReplySplitter } from "../resp/reply-splitter.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
 import { type ForwardUnit, REFUSED, UNKNOWN, UNWATCHED } from "../routing/forward-unit.ts";

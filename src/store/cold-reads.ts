@@ -16,16 +16,16 @@ import { spaceOfSlot } from "../base/database.ts";
 import { CorruptionError } from "../base/errors.ts";
 import { partNumberOf, partVersionOf } from "../base/part-groups.ts";
 import { CHUNK_BYTES, RecordType, VERSION_BYTES } from "../base/record.ts";
+import { type KeyQuery, RecordView } from "../lsm/keys/order-key.ts";
+import { partQuery } from "../lsm/keys/part-query.ts";
 import type { Lsm } from "../lsm/lsm.ts";
-import { type KeyQuery, RecordView } from "../lsm/order-key.ts";
-import { partQuery } from "../lsm/part-query.ts";
-import type { ColdReadError } from "../lsm/table-iterator.ts";
+import type { ColdReadError } from "../lsm/table/table-iterator.ts";
 import { decodeRoot } from "./collections/root.ts";
-import { COLD_READ, type UnitWork } from "./interrupt.ts";
-import { isReadingOn, upcomingPages } from "./large/upcoming-pages.ts";
-import { ownQuery, type Records } from "./records.ts";
-import type { Rest } from "./rest.ts";
-import { SYNC_BYTES_MAX } from "./values.ts";
+import { isReadingOn, upcomingPages } from "./jobs/upcoming-pages.ts";
+import { ownQuery, type Records } from "./records/records.ts";
+import { SYNC_BYTES_MAX } from "./strings/values.ts";
+import { COLD_READ, type UnitWork } from "./units/interrupt.ts";
+import type { Rest } from "./units/rest.ts";
 
 /** Runs without progress after which a unit may read synchronously, and for how long at first. */
 const SETBACKS_MIN = 2;

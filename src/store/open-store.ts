@@ -10,28 +10,28 @@ import type { FileSystem } from "../base/file-system.ts";
 import { type HashSeed, orderHash } from "../base/order-hash.ts";
 import { SLOT_MOVES_SUB_KEY } from "../base/record.ts";
 import { slotOf } from "../base/slot.ts";
+import { emptyQuery, prefixOf, RecordView } from "../lsm/keys/order-key.ts";
 import { Lsm } from "../lsm/lsm.ts";
-import { segmentRecordsMax } from "../lsm/memory-segment.ts";
-import { Memtable } from "../lsm/memtable.ts";
-import { emptyQuery, prefixOf, RecordView } from "../lsm/order-key.ts";
-import { FindStatus } from "../lsm/table-reader.ts";
+import { segmentRecordsMax } from "../lsm/memtable/memory-segment.ts";
+import { Memtable } from "../lsm/memtable/memtable.ts";
+import { FindStatus } from "../lsm/table/table-reader.ts";
 import { Log } from "../wal/log.ts";
 import { type Arena, ArenaPool } from "../wal/segment.ts";
-import { finishInstallation } from "./checkpoint-staging.ts";
-import { CommitPipeline } from "./commit-pipeline.ts";
-import { openIdentity, raiseFormat } from "./identity.ts";
-import { KeyCounts } from "./key-counts.ts";
+import { finishInstallation } from "./directory/checkpoint-staging.ts";
+import { openIdentity, raiseFormat } from "./directory/identity.ts";
+import { CommitPipeline } from "./log/commit-pipeline.ts";
+import { KeyCounts } from "./log/key-counts.ts";
 import {
   largestSegmentBytes,
   logBytes,
   type Recovered,
   type RecoveryEffects,
   recover,
-} from "./recovery.ts";
-import { Replay } from "./replay.ts";
-import { ReplicaLog } from "./replica-log.ts";
-import { Segments } from "./segments.ts";
-import { decodeSlotMoves, SlotMoves } from "./slot-moves.ts";
+} from "./log/recovery.ts";
+import { Replay } from "./log/replay.ts";
+import { ReplicaLog } from "./log/replica-log.ts";
+import { Segments } from "./log/segments.ts";
+import { decodeSlotMoves, SlotMoves } from "./log/slot-moves.ts";
 import { Store } from "./store.ts";
 import type { ReplicationStart, StoreOptions } from "./store-options.ts";
 import type { StoreParts } from "./store-parts.ts";

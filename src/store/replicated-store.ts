@@ -11,14 +11,18 @@
  * install() opens the directory again with a checkpoint in place of log and tables.
  */
 import { assert } from "../base/assert.ts";
-import type { StorageExecutor } from "../lsm/storage-executor.ts";
+import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { EpochRun } from "../wal/epoch-runs.ts";
 import type { Log } from "../wal/log.ts";
-import { type Checkpoint, captureCheckpoint } from "./checkpoint.ts";
-import { type CheckpointStaging, discardStaged, finishInstallation } from "./checkpoint-staging.ts";
+import { type Checkpoint, captureCheckpoint } from "./directory/checkpoint.ts";
+import {
+  type CheckpointStaging,
+  discardStaged,
+  finishInstallation,
+} from "./directory/checkpoint-staging.ts";
+import type { ReplicaLog } from "./log/replica-log.ts";
+import type { Replicator } from "./log/replicator.ts";
 import { type OpenedStore, openStore } from "./open-store.ts";
-import type { ReplicaLog } from "./replica-log.ts";
-import type { Replicator } from "./replicator.ts";
 import type { Store } from "./store.ts";
 import type { ReplicationStart, StoreOptions } from "./store-options.ts";
 

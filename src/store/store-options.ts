@@ -4,11 +4,11 @@ import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
 import type { EvictionPolicy } from "../base/eviction-policy.ts";
 import type { FileSystem } from "../base/file-system.ts";
-import type { LsmTuning } from "../lsm/lsm-options.ts";
-import type { StorageExecutor } from "../lsm/storage-executor.ts";
+import type { LsmTuning } from "../lsm/tuning.ts";
+import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { ArenaPool } from "../wal/segment.ts";
-import type { Boundary } from "./boundary.ts";
-import type { SyncPolicy } from "./commit-pipeline.ts";
+import type { SyncPolicy } from "./log/commit-pipeline.ts";
+import type { Boundary } from "./units/boundary.ts";
 
 export interface EvictionSettings {
   readonly policy: EvictionPolicy;

@@ -1,14 +1,14 @@
 /** The parts of a store. openStore() makes them, and they belong to the store: no other folder uses them. */
 import type { HashSeed } from "../base/order-hash.ts";
 import type { Lsm } from "../lsm/lsm.ts";
-import type { Memtable } from "../lsm/memtable.ts";
+import type { Memtable } from "../lsm/memtable/memtable.ts";
 import type { Log } from "../wal/log.ts";
-import type { CommitPipeline } from "./commit-pipeline.ts";
-import type { KeyCounts } from "./key-counts.ts";
-import type { Replay } from "./replay.ts";
-import type { ReplicaLog } from "./replica-log.ts";
-import type { Segments } from "./segments.ts";
-import type { SlotMoves } from "./slot-moves.ts";
+import type { CommitPipeline } from "./log/commit-pipeline.ts";
+import type { KeyCounts } from "./log/key-counts.ts";
+import type { Replay } from "./log/replay.ts";
+import type { ReplicaLog } from "./log/replica-log.ts";
+import type { Segments } from "./log/segments.ts";
+import type { SlotMoves } from "./log/slot-moves.ts";
 import type { StoreOptions } from "./store-options.ts";
 
 export interface StoreParts {

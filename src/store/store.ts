@@ -15,19 +15,30 @@ import { latin1Of } from "../base/bytes.ts";
 import { DATABASE_COUNT_MAX, SYSTEM_DATABASE } from "../base/database.ts";
 import { StoreFault } from "../base/errors.ts";
 import { CHUNK_BYTES, RecordType } from "../base/record.ts";
-import type { BlockCache } from "../lsm/block-cache.ts";
-import { isLiveType, RecordView } from "../lsm/order-key.ts";
-import { ColdReadError } from "../lsm/table-iterator.ts";
+import { Refusal } from "../base/reply-errors.ts";
+import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
+import type { BlockCache } from "../lsm/table/block-cache.ts";
+import { ColdReadError } from "../lsm/table/table-iterator.ts";
 import type { Log } from "../wal/log.ts";
-import { Boundary } from "./boundary.ts";
 import { ColdReads } from "./cold-reads.ts";
 import { WRONG_TYPE } from "./collections/collection.ts";
 import { Collections } from "./collections/collections.ts";
-import { ROOT_ENCODING_OFFSET } from "./collections/root.ts";
-import type { CommitPipeline } from "./commit-pipeline.ts";
-import { Databases } from "./databases.ts";
-import type { KeyUses } from "./eviction/key-uses.ts";
-import { Housekeeping } from "./housekeeping.ts";
+import { contentOf, ROOT_ENCODING_OFFSET } from "./collections/root.ts";
+import { Jobs } from "./jobs/jobs.ts";
+import { Databases } from "./keyspace/databases.ts";
+import { KeyScan, type ScanPage } from "./keyspace/scan.ts";
+import type { CommitPipeline } from "./log/commit-pipeline.ts";
+import type { ReplicaLog } from "./log/replica-log.ts";
+import type { KeyBatch } from "./records/key-batch.ts";
+import type { KeyUses } from "./records/key-uses.ts";
+import { Records } from "./records/records.ts";
+import { SlotData } from "./slots/slot-data.ts";
+import type { StoreParts } from "./store-parts.ts";
+import { StoreStatistics } from "./store-statistics.ts";
+import { Stream } from "./streams/stream.ts";
+import { PiecesFold } from "./strings/pieces-fold.ts";
+import { type Fold, SYNC_BYTES_MAX, Values } from "./strings/values.ts";
+import { Boundary } from "./units/boundary.ts";
 import {
   COLD_READ,
   INDEX_FULL,
@@ -35,23 +46,12 @@ import {
   Postponed,
   PREPARING,
   REMOVAL_FULL,
-  Refusal,
   SEGMENT_FULL,
   UnitWork,
-} from "./interrupt.ts";
-import type { KeyBatch } from "./key-batch.ts";
-import { Jobs } from "./large/jobs.ts";
-import { forceLarge, holdLarge } from "./large-hold.ts";
-import { PiecesFold } from "./pieces-fold.ts";
-import { Records } from "./records.ts";
-import type { ReplicaLog } from "./replica-log.ts";
-import { Rest } from "./rest.ts";
-import { contentOf, KeyScan, type ScanPage } from "./scan.ts";
-import { SlotData } from "./slot-data.ts";
-import type { StoreParts } from "./store-parts.ts";
-import { StoreStatistics } from "./store-statistics.ts";
-import { Stream } from "./streams/stream.ts";
-import { type Fold, SYNC_BYTES_MAX, Values } from "./values.ts";
+} from "./units/interrupt.ts";
+import { forceLarge, holdLarge } from "./units/large-hold.ts";
+import { Rest } from "./units/rest.ts";
+import { Housekeeping } from "./upkeep/housekeeping.ts";
 
 const NO_BYTES = Buffer.alloc(0);
 /** Most marks that DBSIZE resolves at once; the Worker resolves more of them. */
@@ -158,7 +158,7 @@ export class Store {
     });
     this.stream = new Stream(this.#records, this);
     this.#scan = new KeyScan(parts, this.#records);
-    this.databases = new Databases(parts, this.#records, this.#values.moves);
+    this.databases = new Databases(parts, this.#records, this.#values.guards);
     const { log, slotMoves: moves, options } = parts;
     const { clock, segmentBytes } = options;
     const access = { records: this.#records, values: this.#values, scan: this.#scan };
@@ -205,7 +205,7 @@ export class Store {
     if (log.hasOpenRecords || pipeline.committed !== log.openIndex - 1) return false;
     replica!.follow();
     this.#replica = replica;
-    this.#values.moves.breakAll();
+    this.#values.guards.breakAll();
     return true;
   }
 
@@ -313,7 +313,7 @@ export class Store {
       this.#records.endUnit();
       if (this.#cold.hasPins) this.#cold.unpin();
       if (this.#work.coldWaits > 0) this.#cold.endRun();
-      if (this.#values.moves.areSome) this.#values.moves.endUnit();
+      if (this.#values.guards.areSome) this.#values.guards.endUnit();
     } catch (error) {
       throw faultOf(error);
     }
@@ -325,7 +325,7 @@ export class Store {
     try {
       if (this.#records.hasWrites) this.stream.pages.forget();
       this.#records.abortUnit();
-      this.#values.moves.abortUnit();
+      this.#values.guards.abortUnit();
       this.#work.takeBack(this.largeBytes);
       if (this.#work.coldWaits > 0) this.#cold.endRun();
     } catch (error) {
@@ -600,7 +600,7 @@ export class Store {
     }
     const kind = `fold ${this.space} ${keys.map((key) => key.toString("latin1")).join(" ")}`;
     const start = () => this.#values.fold(keys, range, begin());
-    return this.#values.moves.unbroken(() => this.prepare(start, kind)).fold;
+    return this.#values.guards.unbroken(() => this.prepare(start, kind)).fold;
   }
 
   /** Writes value[start, end) for the selected key. `expiry` is in milliseconds since the epoch; 0 means never. Hot. */
@@ -631,7 +631,7 @@ export class Store {
     const key = this.#records.copySelectedKey();
     const kind = `stage ${this.space} ${key.toString("latin1")}`;
     const stage = () => this.#values.stage(key, pieces);
-    const staged = this.#values.moves.unbroken(
+    const staged = this.#values.guards.unbroken(
       () => this.prepare(stage, kind),
       (earlier) => earlier.isOf(pieces),
     );
@@ -805,7 +805,7 @@ export class Store {
   /** Called after a range deletion whose frame may not be committed and durable yet. */
   noteDeletion(deletion: { sequence: number; index: number }): void {
     this.#records.noteDeletion(deletion);
-    this.#values.moves.breakAll();
+    this.#values.guards.breakAll();
   }
 
   /** Called after a flush. `hadRoom` is false if the disk had no room for its tables. */
@@ -826,7 +826,7 @@ export class Store {
 
   #hookWrites(): void {
     this.#records.onWrite = (bytes, start, end) => {
-      this.#values.moves.noteWrite(bytes, start, end, this.space);
+      this.#values.guards.noteWrite(bytes, start, end, this.space);
       if (this.space !== SYSTEM_DATABASE && !this.#isAside) {
         this.#watcher?.(bytes, start, end, this.database);
         this.#observer?.onWrite(latin1Of(bytes, start, end));
@@ -834,15 +834,15 @@ export class Store {
       if (
         this.#watcher === undefined &&
         this.#observer === undefined &&
-        !this.#values.moves.areSome
+        !this.#values.guards.areSome
       )
         this.#records.onWrite = undefined;
     };
     const { replica } = this.#parts;
     if (replica === undefined) return;
     replica.onApplied = (bytes, start, end) => {
-      this.#values.moves.noteApplied(bytes, start, end);
-      if (!this.#values.moves.areSome) replica.onApplied = undefined;
+      this.#values.guards.noteApplied(bytes, start, end);
+      if (!this.#values.guards.areSome) replica.onApplied = undefined;
     };
   }
 }

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { FORMATS, formatOfVersion } from "../../src/base/formats.ts";
-import { DKV_VERSION } from "../../src/commands/admin/version.ts";
+import { DKV_VERSION } from "../../src/commands/shared/version.ts";
 import { FORMAT_MAX } from "../../src/wal/frame.ts";
 
 const LATER = [...FORMATS, { format: 90, since: "7.10.0", brings: "made-up records" }];

@@ -5,7 +5,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { writeChecksum } from "../../src/base/checksum.ts";
 import { StartupError } from "../../src/base/errors.ts";
-import { decodeFooter, FOOTER_BYTES, type Footer } from "../../src/lsm/table-format.ts";
+import { decodeFooter, FOOTER_BYTES, type Footer } from "../../src/lsm/table/table-format.ts";
 import type { CheckReport } from "../../src/store/check/check-directory.ts";
 import {
   readSegmentHeader,

@@ -4,7 +4,7 @@
  */
 import { expect, test } from "bun:test";
 import { CorruptionError } from "../../src/base/errors.ts";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { frameLengthAt, SEGMENT_HEADER_BYTES } from "../../src/wal/frame.ts";
 import { CrashStates, seededRandom } from "../support/crash-states.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";

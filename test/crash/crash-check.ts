@@ -4,8 +4,8 @@
  *   it opens; it shows some prefix of the history, with every unit that was acknowledged, each whole; DBSIZE and
  *   SCAN agree with it; no file is left over; and it works on: writes, flushes, opens again.
  */
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
-import type { SyncPolicy } from "../../src/store/commit-pipeline.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
 import {

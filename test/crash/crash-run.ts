@@ -5,7 +5,7 @@
  *                                                        └ now and then: a second workload on that state, whose
  *                                                          own crash states (during recovery too) are checked
  */
-import type { SyncPolicy } from "../../src/store/commit-pipeline.ts";
+import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import {
   type CrashState,
   CrashStates,

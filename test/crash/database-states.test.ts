@@ -4,7 +4,7 @@
  */
 import { expect, test } from "bun:test";
 import { SYSTEM_DATABASE } from "../../src/base/database.ts";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { Store } from "../../src/store/store.ts";
 import { SimRandom } from "../sim/random.ts";
 import { memoryStoreOptions } from "../store/memory-store.ts";

@@ -3,7 +3,7 @@
  * them on the disk: a sync alone would have nothing to do, and power would take what was called durable since.
  */
 import { expect, test } from "bun:test";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { CrashStates, seededRandom } from "../support/crash-states.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { TracedFileSystem } from "../support/traced-file-system.ts";

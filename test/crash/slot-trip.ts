@@ -10,9 +10,9 @@
  */
 import { SLOT_COUNT } from "../../src/base/slot.ts";
 import type { SlotRange } from "../../src/base/slot-ranges.ts";
-import type { SlotPiece } from "../../src/store/slot-data.ts";
-import { NO_CHAIN, pieceChain, type ResumePoint } from "../../src/store/slot-moves.ts";
-import { recordBytesOf } from "../../src/store/slot-records.ts";
+import { NO_CHAIN, pieceChain, type ResumePoint } from "../../src/store/log/slot-moves.ts";
+import type { SlotPiece } from "../../src/store/slots/slot-data.ts";
+import { recordBytesOf } from "../../src/store/slots/slot-records.ts";
 import type { Random } from "../support/crash-states.ts";
 import { type Entry, MOVES_KEY } from "./history.ts";
 import { type StoreSession, slotOfKey } from "./store-session.ts";

@@ -4,8 +4,8 @@
  * Everything that can wait (turns, syncs, steps of storage jobs) ends at random moments between units, so that
  * writes go on while syncs, flushes and merges are under way.
  */
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
-import type { SyncPolicy } from "../../src/store/commit-pipeline.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import type { Random } from "../support/crash-states.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { partsOf } from "../support/store-parts.ts";

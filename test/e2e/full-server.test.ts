@@ -5,7 +5,7 @@ import {
   FLAG_DENYOOM,
   FLAG_NOSCRIPT,
   FLAG_WRITE,
-} from "../../src/execution/command-table.ts";
+} from "../../src/execution/table/command-table.ts";
 import { formsOf } from "../commands/generated/command-forms.ts";
 import { ROUTES } from "../commands/generated/extreme-run.ts";
 import { SampleValues, sampleKey, typesOf } from "../commands/generated/sample-values.ts";

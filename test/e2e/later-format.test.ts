@@ -2,7 +2,7 @@
 import { afterEach, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { DKV_VERSION } from "../../src/commands/admin/version.ts";
+import { DKV_VERSION } from "../../src/commands/shared/version.ts";
 import { FORMAT_MAX } from "../../src/wal/frame.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";

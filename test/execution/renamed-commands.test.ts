@@ -1,6 +1,6 @@
 /** `rename-command` and the errors that INFO counts, beside redis-server. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { CommandNames } from "../../src/execution/command-names.ts";
+import { CommandNames } from "../../src/execution/table/command-names.ts";
 import { askAll, DkvCluster } from "../support/dkv-cluster.ts";
 import { redisCommand, type ServerProcess, startServer } from "../support/server-process.ts";
 import { MAIN } from "../support/tool.ts";

@@ -5,7 +5,7 @@
  */
 import { afterAll, expect, test } from "bun:test";
 import { CorruptionError } from "../../src/base/errors.ts";
-import { recover } from "../../src/store/recovery.ts";
+import { recover } from "../../src/store/log/recovery.ts";
 import { FRAME_HEADER_BYTES, type FrameFields } from "../../src/wal/frame.ts";
 import { LOG_START, Log } from "../../src/wal/log.ts";
 import { Arena, segmentFileName } from "../../src/wal/segment.ts";

@@ -8,7 +8,7 @@ import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { RecordType } from "../../src/base/record.ts";
 import { SLOT_COUNT } from "../../src/base/slot.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { ArenaBuilder, keyOf, SEED, valueTextOf } from "../support/arena.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 

@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { CorruptionError } from "../../src/base/errors.ts";
 import { SLOT_COUNT } from "../../src/base/slot.ts";
-import { decodeManifest, encodeManifestRecord } from "../../src/lsm/manifest.ts";
+import { decodeManifest, encodeManifestRecord } from "../../src/lsm/manifest/manifest.ts";
 import {
   applyEdit,
   EMPTY_STATE,
@@ -14,7 +14,7 @@ import {
   type TableMeta,
   type VersionEdit,
   type VersionState,
-} from "../../src/lsm/version-edit.ts";
+} from "../../src/lsm/manifest/version-edit.ts";
 
 function tableOf(id: number): TableMeta {
   return {

@@ -5,9 +5,9 @@
  */
 import { expect, test } from "bun:test";
 import fc from "fast-check";
-import { BAD_FORMAT } from "../../src/commands/rdb/byte-reader.ts";
-import { readValue } from "../../src/commands/rdb/rdb-reader.ts";
-import { length, string, ziplist, zipmap } from "../commands/rdb/old-encodings.ts";
+import { BAD_FORMAT } from "../../src/rdb/byte-reader.ts";
+import { readValue } from "../../src/rdb/rdb-reader.ts";
+import { length, string, ziplist, zipmap } from "../commands/dump/old-encodings.ts";
 
 const RUNS = 100 * Number(process.env["DKV_FUZZ_RUNS"] ?? 40);
 const SEED = process.env["DKV_FUZZ_SEED"];

@@ -4,9 +4,9 @@
  */
 import { expect, test } from "bun:test";
 import { CorruptionError } from "../../src/base/errors.ts";
-import { KeyState } from "../../src/lsm/fingerprint-column.ts";
-import { fingerprintOf, isLiveType, RecordView } from "../../src/lsm/order-key.ts";
-import { FindStatus, type TableReader } from "../../src/lsm/table-reader.ts";
+import { fingerprintOf, isLiveType, RecordView } from "../../src/lsm/keys/order-key.ts";
+import { KeyState } from "../../src/lsm/table/fingerprint-column.ts";
+import { FindStatus, type TableReader } from "../../src/lsm/table/table-reader.ts";
 import {
   buildTable,
   collect,

@@ -4,12 +4,12 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { KEY_BYTES_MAX } from "../../src/base/record.ts";
 import { KEY_TOO_LONG } from "../../src/execution/arguments.ts";
-import { placesOfKeys } from "../../src/execution/command-keys.ts";
+import { placesOfKeys } from "../../src/execution/table/command-keys.ts";
 import {
   commandNamed,
   FLAG_NO_MANDATORY_KEYS,
   FLAG_PUBSUB,
-} from "../../src/execution/command-table.ts";
+} from "../../src/execution/table/command-table.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 import { askText, RawConnection } from "../support/raw-connection.ts";
 import { splitWords } from "./compat-script.ts";

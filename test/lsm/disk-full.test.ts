@@ -3,10 +3,10 @@
 import { describe, expect, test } from "bun:test";
 import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { RecordType } from "../../src/base/record.ts";
+import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import type { Lsm } from "../../src/lsm/lsm.ts";
-import { RecordView } from "../../src/lsm/order-key.ts";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
-import { FindStatus } from "../../src/lsm/table-reader.ts";
+import { FindStatus } from "../../src/lsm/table/table-reader.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { ArenaBuilder, queryOf, valueTextOf } from "../support/arena.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 import { openLsm } from "./lsm-support.ts";

@@ -6,16 +6,16 @@ import { CorruptionError } from "../../src/base/errors.ts";
 import { DiskFileSystem, type FileSystem } from "../../src/base/file-system.ts";
 import { RecordType } from "../../src/base/record.ts";
 import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
-import type { FoundKeys } from "../../src/lsm/found-keys.ts";
+import type { FoundKeys } from "../../src/lsm/keys/found-keys.ts";
+import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";
-import type { LsmTuning } from "../../src/lsm/lsm-options.ts";
-import { RecordView } from "../../src/lsm/order-key.ts";
+import { FindStatus } from "../../src/lsm/table/table-reader.ts";
+import type { LsmTuning } from "../../src/lsm/tuning.ts";
 import {
   InlineExecutor,
   type StorageExecutor,
   WorkerExecutor,
-} from "../../src/lsm/storage-executor.ts";
-import { FindStatus } from "../../src/lsm/table-reader.ts";
+} from "../../src/lsm/worker/storage-executor.ts";
 import { ArenaBuilder, keyOf, queryOf, SEED, valueTextOf } from "../support/arena.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 

@@ -1,24 +1,24 @@
 /** Tables in memory for tests: records as plain objects, a file as a byte array that a test may damage. */
 import type { File, FileSystem } from "../../src/base/file-system.ts";
 import { RecordFlag, RecordType } from "../../src/base/record.ts";
-import { BlockCache } from "../../src/lsm/block-cache.ts";
-import type { RecordIterator } from "../../src/lsm/iterator.ts";
-import { OpenFiles } from "../../src/lsm/open-files.ts";
+import type { RecordIterator } from "../../src/lsm/keys/iterator.ts";
 import {
   compareRecords,
   type KeyQuery,
   positionOf,
   prefixOf,
   RecordView,
-} from "../../src/lsm/order-key.ts";
-import { PATIENT_PACE } from "../../src/lsm/read-pace.ts";
-import { TableBuilder } from "../../src/lsm/table-builder.ts";
+} from "../../src/lsm/keys/order-key.ts";
+import { BlockCache } from "../../src/lsm/table/block-cache.ts";
+import { OpenFiles } from "../../src/lsm/table/open-files.ts";
+import { PATIENT_PACE } from "../../src/lsm/table/read-pace.ts";
+import { TableBuilder } from "../../src/lsm/table/table-builder.ts";
 import {
   DEFAULT_TABLE_OPTIONS,
   type TableOptions,
   type TableProperties,
-} from "../../src/lsm/table-format.ts";
-import { TableReader, type TableReaderOptions } from "../../src/lsm/table-reader.ts";
+} from "../../src/lsm/table/table-format.ts";
+import { TableReader, type TableReaderOptions } from "../../src/lsm/table/table-reader.ts";
 
 export interface PlainRecord {
   type: number;

@@ -1,6 +1,6 @@
 import { expect, spyOn, test } from "bun:test";
-import { COMMANDS, FLAG_WRITE } from "../../src/execution/command-table.ts";
 import { EVENT_RULES } from "../../src/execution/pubsub/event-rules.ts";
+import { COMMANDS, FLAG_WRITE } from "../../src/execution/table/command-table.ts";
 import { askText } from "../support/raw-connection.ts";
 import type { ClusterMember } from "../support/static-cluster.ts";
 import { holdCommits, PubsubFixture, runAt } from "./pubsub-fixture.ts";

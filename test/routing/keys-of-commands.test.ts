@@ -1,7 +1,11 @@
 /** Routing finds every key that a handler writes, whatever options a request repeats and whatever its keys are named. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { placesOfKeys } from "../../src/execution/command-keys.ts";
-import { COMMANDS, commandNamed, FLAG_MOVABLEKEYS } from "../../src/execution/command-table.ts";
+import { placesOfKeys } from "../../src/execution/table/command-keys.ts";
+import {
+  COMMANDS,
+  commandNamed,
+  FLAG_MOVABLEKEYS,
+} from "../../src/execution/table/command-table.ts";
 import { askText, type RawConnection } from "../support/raw-connection.ts";
 import { slotOfKey } from "../support/static-cluster.ts";
 import { ask, RoutingFixture } from "./routing-fixture.ts";

@@ -1,6 +1,10 @@
 /** Commands for a node or a connection, in a transaction that another node runs. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
-import { COMMANDS, type CommandSpec, FLAG_NO_MULTI } from "../../src/execution/command-table.ts";
+import {
+  COMMANDS,
+  type CommandSpec,
+  FLAG_NO_MULTI,
+} from "../../src/execution/table/command-table.ts";
 import { elementsOf } from "../../src/resp/reply-splitter.ts";
 import { encodeWords } from "../../src/resp/request-encoder.ts";
 import type { ForwardOutcome } from "../../src/routing/forward-unit.ts";

@@ -1,6 +1,6 @@
 /** Forwarded units that are sent again, and those that may not run any more. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
-import { COMMANDS } from "../../src/execution/command-table.ts";
+import { COMMANDS } from "../../src/execution/table/command-table.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { askText, askValue, encodeRequest, nextValue } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";

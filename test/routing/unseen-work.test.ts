@@ -1,6 +1,6 @@
 /** The store's own work on a key, and the end of a client, must not change what other clients see. */
 import { afterAll, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
-import { UnitWork } from "../../src/store/interrupt.ts";
+import { UnitWork } from "../../src/store/units/interrupt.ts";
 import { tryUnit } from "../store/slot-mover.ts";
 import { until } from "../support/dkv-cluster.ts";
 import {

@@ -5,13 +5,13 @@ import {
   EntryReader,
   ForwardBatch,
 } from "../../src/cluster/transport/forward-codec.ts";
-import { MemoryNetwork } from "../../src/cluster/transport/memory-transport.ts";
 import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
 import { readUnit, unitLength, writeUnit } from "../../src/routing/unit-codec.ts";
 import { PeerForwarding } from "../../src/server/peer-forwarding.ts";
 import type { PeerLink } from "../../src/server/peer-link.ts";
 import { ask, bulk, RoutingFixture } from "../routing/routing-fixture.ts";
 import { SimRandom } from "../sim/random.ts";
+import { MemoryNetwork } from "../support/memory-transport.ts";
 import { encodeRequest } from "../support/raw-connection.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { SocketLinks } from "../support/socket-links.ts";

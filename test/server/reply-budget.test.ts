@@ -1,7 +1,7 @@
 /** Replies of any command stay within the budget for large values: 32 MB here, and twice that for one reply. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
-import { OUT_OF_MEMORY } from "../../src/store/interrupt.ts";
+import { OUT_OF_MEMORY } from "../../src/base/reply-errors.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 import {
   askText,

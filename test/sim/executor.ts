@@ -3,8 +3,8 @@
  * the Worker would do them. What its reads and syncs take delays its next step, not the event loop.
  */
 import type { FileSystem } from "../../src/base/file-system.ts";
-import { InlineExecutor, type StorageExecutor } from "../../src/lsm/storage-executor.ts";
-import type { StorageJob, StorageResult } from "../../src/lsm/storage-job.ts";
+import { InlineExecutor, type StorageExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { DiskHost } from "./disk.ts";
 import type { Life } from "./process.ts";
 import type { SimEvent } from "./scheduler.ts";

@@ -2,8 +2,9 @@
  * The commands of the string model on production's store, and how a server runs them: as a unit, again after each
  * interrupt.
  */
-import { Refusal, UnitWork } from "../../src/store/interrupt.ts";
+import { Refusal } from "../../src/base/reply-errors.ts";
 import type { Store } from "../../src/store/store.ts";
+import { UnitWork } from "../../src/store/units/interrupt.ts";
 import type { StringCall, StringResult } from "./string-model.ts";
 
 export interface Ran<T> {

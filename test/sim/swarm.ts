@@ -3,7 +3,7 @@
  * many copies there are. Seeds so differ in kind, not only in order: a fault that is always on hides what needs its
  * absence.
  */
-import type { SyncPolicy } from "../../src/store/commit-pipeline.ts";
+import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import type { DiskOptions } from "./disk.ts";
 import {
   FAULT_KINDS,

@@ -1,17 +1,18 @@
 /** Work over several turns, and units that are taken back: what was seen before must not count afterwards. */
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { ByteBudget } from "../../src/base/byte-budget.ts";
-import { Refusal, UnitWork } from "../../src/store/interrupt.ts";
-import { copyPlan } from "../../src/store/large/copy.ts";
-import type { Job, Steps } from "../../src/store/large/job.ts";
-import { LONG_ELEMENTS } from "../../src/store/large/jobs.ts";
-import { LargeMoves } from "../../src/store/large-moves.ts";
-import { Records } from "../../src/store/records.ts";
+import { Refusal } from "../../src/base/reply-errors.ts";
+import { copyPlan } from "../../src/store/jobs/copy.ts";
+import type { Job, Steps } from "../../src/store/jobs/job.ts";
+import { LONG_ELEMENTS } from "../../src/store/jobs/jobs.ts";
+import { Records } from "../../src/store/records/records.ts";
 import type { Store } from "../../src/store/store.ts";
 import type { StoreOptions } from "../../src/store/store-options.ts";
+import { UnitWork } from "../../src/store/units/interrupt.ts";
+import { KeyGuards } from "../../src/store/units/key-guards.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";
 import { append, currentValue } from "../support/stored-streams.ts";
-import { CALLER, runCommand } from "./large/large-support.ts";
+import { CALLER, runCommand } from "./jobs/large-support.ts";
 import { memoryStoreOptions } from "./memory-store.ts";
 import { tryUnit } from "./slot-mover.ts";
 import { MovableClock, sizeOf } from "./store-support.ts";
@@ -137,7 +138,7 @@ test("a volatile key stays if it loses its expiry after it was chosen as a victi
 });
 
 test.each(["append", "find"] as const)(
-  "the move of a large value ends when Records.%s is refused in the middle of it",
+  "the guard of a large value ends when Records.%s is refused in the middle of it",
   async (call) => {
     await open({ valueBytesMax: 4 * MIB, largeBytes: new ByteBudget(16 * MIB) });
     const write = () => {
@@ -150,7 +151,7 @@ test.each(["append", "find"] as const)(
       store.valuePieces();
     };
     if (call === "find") await runCommand(store, write);
-    const begin = spyOn(LargeMoves.prototype, "begin");
+    const begin = spyOn(KeyGuards.prototype, "begin");
     const original = Records.prototype[call] as (...given: unknown[]) => never;
     let count = 0;
     const failing = spyOn(Records.prototype, call).mockImplementation(function (
@@ -161,8 +162,8 @@ test.each(["append", "find"] as const)(
       return original.apply(this, given);
     });
     const error = await runCommand(store, call === "find" ? read : write).catch((each) => each);
-    const moves = begin.mock.contexts[0] as LargeMoves;
+    const guards = begin.mock.contexts[0] as KeyGuards;
     for (const spy of [begin, failing]) spy.mockRestore();
-    expect([error, moves.areSome]).toEqual([REFUSED, false]);
+    expect([error, guards.areSome]).toEqual([REFUSED, false]);
   },
 );

@@ -2,10 +2,10 @@
 import { expect, test } from "bun:test";
 import { ByteBudget } from "../../src/base/byte-budget.ts";
 import { DiskFullError } from "../../src/base/errors.ts";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
-import type { StorageJob, StorageResult } from "../../src/lsm/storage-job.ts";
-import { UnitWork } from "../../src/store/interrupt.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { Store } from "../../src/store/store.ts";
+import { UnitWork } from "../../src/store/units/interrupt.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";

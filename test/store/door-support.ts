@@ -9,9 +9,9 @@ import {
   recordBytes,
 } from "../../src/base/record.ts";
 import * as form from "../../src/base/record-form.ts";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { type CheckReport, checkDirectory } from "../../src/store/check/check-directory.ts";
-import { Records } from "../../src/store/records.ts";
+import { Records } from "../../src/store/records/records.ts";
 import type { Store } from "../../src/store/store.ts";
 import type { ReplicationStart } from "../../src/store/store-options.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";

@@ -10,9 +10,9 @@ import {
   RecordType,
   SLOT_MOVES_SUB_KEY,
 } from "../../src/base/record.ts";
-import { Refusal } from "../../src/store/interrupt.ts";
-import type { Records } from "../../src/store/records.ts";
-import { areRecords, recordBytesOf } from "../../src/store/slot-records.ts";
+import { Refusal } from "../../src/base/reply-errors.ts";
+import type { Records } from "../../src/store/records/records.ts";
+import { areRecords, recordBytesOf } from "../../src/store/slots/slot-records.ts";
 import { sealFrame } from "../../src/wal/frame.ts";
 import { LOG_START } from "../../src/wal/log.ts";
 import { BadFrameError, verifyFrames } from "../../src/wal/received-frames.ts";

@@ -7,8 +7,8 @@
  */
 
 import { comparePositions, EpochTable } from "../../src/cluster/replication/epoch-table.ts";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
-import type { SyncPolicy } from "../../src/store/commit-pipeline.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import { abandon, ReplicatedStore } from "../../src/store/replicated-store.ts";
 import {
   applyUnit,

@@ -1,9 +1,9 @@
 /** Moves a slot between two stores, and runs units as a session does. */
 import { expect } from "bun:test";
-import { PREPARING, type UnitWork } from "../../src/store/interrupt.ts";
-import type { SlotMove } from "../../src/store/slot-moves.ts";
-import { areRecords, filterFrames, recordBytesOf } from "../../src/store/slot-records.ts";
+import type { SlotMove } from "../../src/store/log/slot-moves.ts";
+import { areRecords, filterFrames, recordBytesOf } from "../../src/store/slots/slot-records.ts";
 import type { Store } from "../../src/store/store.ts";
+import { PREPARING, type UnitWork } from "../../src/store/units/interrupt.ts";
 import { partsOf } from "../support/store-parts.ts";
 import type { StoreFixture } from "./store-support.ts";
 

@@ -8,10 +8,10 @@ import { tmpdir } from "node:os";
 import { ByteBudget } from "../../src/base/byte-budget.ts";
 import { SystemClock, type Timer } from "../../src/base/clock.ts";
 import { DiskFileSystem } from "../../src/base/file-system.ts";
-import { InlineExecutor, type StorageExecutor } from "../../src/lsm/storage-executor.ts";
-import type { StorageJob, StorageResult } from "../../src/lsm/storage-job.ts";
-import { PREPARING, UnitWork } from "../../src/store/interrupt.ts";
+import { InlineExecutor, type StorageExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { Store } from "../../src/store/store.ts";
+import { PREPARING, UnitWork } from "../../src/store/units/interrupt.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";
 
 /** The system's clock; its wall time can be moved, and its timers die with the store they were made for. */

@@ -4,8 +4,8 @@
 import { orderHash } from "../../src/base/order-hash.ts";
 import { RECORD_HEADER_BYTES, RecordFlag, RecordType, recordBytes } from "../../src/base/record.ts";
 import { slotOf } from "../../src/base/slot.ts";
-import { type FlushSource, OFFSET_COUNT_UNKNOWN } from "../../src/lsm/flush.ts";
-import { type KeyQuery, prefixOf, type RecordView } from "../../src/lsm/order-key.ts";
+import { type KeyQuery, prefixOf, type RecordView } from "../../src/lsm/keys/order-key.ts";
+import { type FlushSource, OFFSET_COUNT_UNKNOWN } from "../../src/lsm/memtable/flush-source.ts";
 
 export const SEED = { low: 0x1234_5678, high: 0x0bad_cafe };
 

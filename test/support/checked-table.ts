@@ -1,7 +1,7 @@
 /** What the check of a data directory finds in one table of a test, without the rest of the directory. */
 import type { File, FileSystem } from "../../src/base/file-system.ts";
-import type { TableProperties } from "../../src/lsm/table-format.ts";
-import { metaOf } from "../../src/lsm/table-writer.ts";
+import type { TableProperties } from "../../src/lsm/table/table-format.ts";
+import { metaOf } from "../../src/lsm/table/table-writer.ts";
 import { CheckedTable } from "../../src/store/check/checked-table.ts";
 import { type Finding, Findings } from "../../src/store/check/findings.ts";
 import { readTableParts, type TableContext } from "../../src/store/check/table-parts.ts";

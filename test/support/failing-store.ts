@@ -10,9 +10,9 @@
 import { COMMAND_HANDLERS } from "../../src/commands/all.ts";
 import type { CommandContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
-import { Memtable } from "../../src/lsm/memtable.ts";
+import { Memtable } from "../../src/lsm/memtable/memtable.ts";
 import { RequestParser } from "../../src/resp/request-parser.ts";
-import { Records } from "../../src/store/records.ts";
+import { Records } from "../../src/store/records/records.ts";
 
 const CALLS = [
   ...["select", "selectPart", "find", "append", "appendDeletion", "removeExpired"],

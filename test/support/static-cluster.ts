@@ -24,7 +24,7 @@ import { Config } from "../../src/config/config.ts";
 import type { Client } from "../../src/execution/client.ts";
 import type { LinkDescription, MoveControl } from "../../src/execution/cluster-context.ts";
 import type { Authority } from "../../src/execution/node-authority.ts";
-import { InlineExecutor } from "../../src/lsm/storage-executor.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { Forwarder, ForwardUnit } from "../../src/routing/forward-unit.ts";
 import { mayUse, REFUSED, UNKNOWN, UNWATCHED } from "../../src/routing/forward-unit.ts";
 import type { PeerLink } from "../../src/server/peer-link.ts";

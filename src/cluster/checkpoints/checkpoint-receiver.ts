@@ -14,9 +14,9 @@ import type { Clock, Timer } from "../../base/clock.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
-import { CHECKPOINT_LOG, CHECKPOINT_MANIFEST } from "../../store/checkpoint.ts";
-import { CheckpointStaging } from "../../store/checkpoint-staging.ts";
-import { readIdentity } from "../../store/identity.ts";
+import { CHECKPOINT_LOG, CHECKPOINT_MANIFEST } from "../../store/directory/checkpoint.ts";
+import { CheckpointStaging } from "../../store/directory/checkpoint-staging.ts";
+import { readIdentity } from "../../store/directory/identity.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { TransferStatus } from "../replication-status.ts";
 import {

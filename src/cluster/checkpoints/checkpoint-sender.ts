@@ -14,7 +14,7 @@
 import type { Clock, Timer } from "../../base/clock.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { Checkpoint } from "../../store/checkpoint.ts";
+import type { Checkpoint } from "../../store/directory/checkpoint.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { StoreLog } from "../member/store-log.ts";
 import type { TransferStatus } from "../replication-status.ts";

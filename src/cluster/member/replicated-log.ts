@@ -7,7 +7,7 @@
  * Calls that return a promise may wait for an arena, for the disk, or for a store that opens. A disk failure is final. It is
  * reported to the maker of the log, not through this interface.
  */
-import type { CheckpointStaging } from "../../store/checkpoint-staging.ts";
+import type { CheckpointStaging } from "../../store/directory/checkpoint-staging.ts";
 import type { EpochRun } from "../../wal/epoch-runs.ts";
 
 /** A checkpoint that is complete and verified. */

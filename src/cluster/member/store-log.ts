@@ -9,7 +9,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
-import type { Checkpoint } from "../../store/checkpoint.ts";
+import type { Checkpoint } from "../../store/directory/checkpoint.ts";
 import { ReplicatedStore, type ReplicatedStoreOptions } from "../../store/replicated-store.ts";
 import type { Store } from "../../store/store.ts";
 import type {

@@ -18,7 +18,7 @@
 import type { Clock } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
-import { readIdentity } from "../../store/identity.ts";
+import { readIdentity } from "../../store/directory/identity.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import { type ClusterDocument, clusterDocument } from "../coordination/documents.ts";
 import { CLUSTER_PATH, FOLDER_PATHS } from "../coordination/paths.ts";

@@ -5,13 +5,14 @@
  */
 
 import { copyOf } from "../../base/bytes.ts";
+import { Refusal } from "../../base/reply-errors.ts";
 import type { SlotRange } from "../../base/slot-ranges.ts";
 import { hasNone, slotsOf } from "../../base/slot-ranges.ts";
-import { Refusal, SUSPENDED } from "../../store/interrupt.ts";
-import type { SlotPiece } from "../../store/slot-data.ts";
-import type { ImportingSlots } from "../../store/slot-moves.ts";
-import { areRecords, recordBytesOf } from "../../store/slot-records.ts";
+import type { ImportingSlots } from "../../store/log/slot-moves.ts";
+import type { SlotPiece } from "../../store/slots/slot-data.ts";
+import { areRecords, recordBytesOf } from "../../store/slots/slot-records.ts";
 import type { Store } from "../../store/store.ts";
+import { SUSPENDED } from "../../store/units/interrupt.ts";
 import {
   type DestinationAction,
   type DestinationEvent,

@@ -8,7 +8,7 @@
  * The state of the import is in the log and nowhere else. The driver passes it as `importing` with each event, and only when
  * all of it is committed. While something is being written, questions get no answer: the source repeats them.
  */
-import { type ImportingSlots, NO_CHAIN, pieceChain } from "../../store/slot-moves.ts";
+import { type ImportingSlots, NO_CHAIN, pieceChain } from "../../store/log/slot-moves.ts";
 import type { DestinationStatus, PieceMessage } from "./move-message.ts";
 import { decisionOf, type MoveView } from "./move-view.ts";
 

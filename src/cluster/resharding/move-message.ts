@@ -12,7 +12,7 @@
  * source has a new writer. The piece must also lead to the checksum `after`.
  */
 import { z } from "zod";
-import type { ResumePoint } from "../../store/slot-moves.ts";
+import type { ResumePoint } from "../../store/log/slot-moves.ts";
 
 const count = z.int().min(0);
 const resume = z.discriminatedUnion("phase", [

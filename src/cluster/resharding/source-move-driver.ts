@@ -9,9 +9,9 @@
 
 import type { SlotRange } from "../../base/slot-ranges.ts";
 import { slotsOf } from "../../base/slot-ranges.ts";
-import type { ResumePoint } from "../../store/slot-moves.ts";
-import { filterFrames } from "../../store/slot-records.ts";
-import type { SlotSnapshot } from "../../store/slot-snapshot.ts";
+import type { ResumePoint } from "../../store/log/slot-moves.ts";
+import { filterFrames } from "../../store/slots/slot-records.ts";
+import type { SlotSnapshot } from "../../store/slots/slot-snapshot.ts";
 import type { Store } from "../../store/store.ts";
 import type { SeenMove } from "./move-documents.ts";
 import type { DestinationStatus, MoveMessage } from "./move-message.ts";

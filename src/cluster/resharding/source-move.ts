@@ -16,7 +16,7 @@
  * - Keys are deleted only if the documents show that the other set owns the slots.
  * - The document of a flipped move stays until the destination serves; that of an aborted move until nothing is frozen.
  */
-import { NO_CHAIN, pieceChain, type ResumePoint } from "../../store/slot-moves.ts";
+import { NO_CHAIN, pieceChain, type ResumePoint } from "../../store/log/slot-moves.ts";
 import type { AskMessage, DestinationStatus, PieceMessage } from "./move-message.ts";
 import { type Decision, decisionOf, type MoveView } from "./move-view.ts";
 

@@ -2,16 +2,16 @@
  * COMMAND with its subcommands, and the HELP of every container. The replies come from the command table.
  *
  * COMMAND INFO comes from commands.json, which is in memory anyway. Descriptions are kept as text, and parsed when a client asks
- * for them: command-docs.txt has one line a command (`name SPACE json`), command-help.txt one block a container (`[name]` and
- * the lines of its HELP).
+ * for them: command-docs.txt has one line a command (`name SPACE json`).
  *
  * Words of a request are read as latin1, so that keys come back unchanged, whatever their bytes.
  */
 
 import { matchesGlob } from "../../base/glob.ts";
 import { namesFit } from "../../execution/arguments.ts";
-import type { RequestWords } from "../../execution/command-keys.ts";
-import { keyPlaces } from "../../execution/command-keys.ts";
+import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import type { RequestWords } from "../../execution/table/command-keys.ts";
+import { keyPlaces } from "../../execution/table/command-keys.ts";
 import {
   COMMANDS,
   type CommandSpec,
@@ -20,12 +20,11 @@ import {
   FLAG_NO_MANDATORY_KEYS,
   type KeySpec,
   TOP_LEVEL_COMMANDS,
-} from "../../execution/command-table.ts";
-import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { OWN_CLUSTER_DOCS, OWN_CLUSTER_HELP } from "../../execution/own-commands.ts";
+} from "../../execution/table/command-table.ts";
+import { OWN_CLUSTER_DOCS } from "../../execution/table/own-commands.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
+import { replyHelp } from "../shared/help.ts";
 import docsText from "./command-docs.txt" with { type: "text" };
-import helpText from "./command-help.txt" with { type: "text" };
 
 /** The part of ReplyWriter that is needed here. */
 export interface IntrospectionReply {
@@ -370,28 +369,6 @@ export function replyCommandKeys(
     reply.bulkBytes(Buffer.from(request.latin1(at), "latin1"));
     if (withFlags) simpleSet(reply, flags);
   }
-}
-
-let helpBlocks: Map<string, readonly string[]> | undefined;
-
-/** The HELP subcommand of any container. */
-export function replyHelp(container: CommandSpec, reply: IntrospectionReply): void {
-  helpBlocks ??= new Map(
-    helpText
-      .trimEnd()
-      .split(/\n?^\[(?=[a-z]+\]$)/m)
-      .slice(1)
-      .map((block) => {
-        const [name, ...lines] = block.split("\n");
-        return [name!.slice(0, -1), lines];
-      }),
-  );
-  const known = helpBlocks.get(container.name) ?? [];
-  const own = container.name === "cluster" ? OWN_CLUSTER_HELP : [];
-  // The last two lines are about HELP itself.
-  const lines = [...known.slice(0, -2), ...own, ...known.slice(-2)];
-  reply.array(lines.length);
-  for (const line of lines) reply.simple(line);
 }
 
 /** CLUSTER HELP is not here: outside a cluster it is an error (cluster.ts). */

@@ -6,10 +6,10 @@
  */
 
 import type { ServerContext } from "../../execution/handler.ts";
+import { DKV_VERSION } from "../shared/version.ts";
 import { memoryParts } from "./info-memory.ts";
 import { clusterNodeFields } from "./info-replication.ts";
 import { type InfoField, zeros } from "./info-text.ts";
-import { DKV_VERSION } from "./version.ts";
 
 export function persistenceFields({ store, statistics }: ServerContext): InfoField[] {
   const { log } = store.statistics;

@@ -5,6 +5,7 @@
  * failover, so master_replid is always the id of the set. The offset of a writer is its newest frame, that of a replica the
  * newest frame that its readers see. The offset of slaveN is the newest frame that is durable there, as WAIT counts it.
  */
+
 import type {
   CheckpointStatus,
   ReplicaStatus,
@@ -12,6 +13,7 @@ import type {
   TransferStatus,
   WriterLink,
 } from "../../cluster/replication-status.ts";
+import { replicationOffset } from "../../cluster/replication-status.ts";
 import type { ClusterContext } from "../../execution/cluster-context.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import { type InfoField, zeros } from "./info-text.ts";
@@ -21,11 +23,6 @@ const NO_REPLICATION_ID = "0".repeat(40);
 /** Returns the replicas that Redis would count: those that are connected and have an address for clients. */
 export function connectedReplicas(status: ReplicationStatus): ReplicaStatus[] {
   return status.replicas.filter((each) => each.state !== "offline" && each.host !== "");
-}
-
-/** Returns the offset of this node. */
-export function replicationOffset(status: ReplicationStatus): number {
-  return status.isServing ? status.lastIndex : status.commitIndex;
 }
 
 /** Returns the state of a replica's link to its writer, in the words of ROLE. */

@@ -1,7 +1,7 @@
 /** INFO server, clients and cpu. */
 import type { ServerContext } from "../../execution/handler.ts";
+import { DKV_VERSION, REDIS_VERSION } from "../shared/version.ts";
 import { type InfoField, zeros } from "./info-text.ts";
-import { DKV_VERSION, REDIS_VERSION } from "./version.ts";
 
 const SECONDS_PER_DAY = 86_400;
 /** The LRU clock of Redis has 24 bits, and counts seconds. */

@@ -1,7 +1,8 @@
 /** INFO stats, commandstats, errorstats and latencystats. Fields for things that dkv does not have, such as forks, are 0. */
-import { COMMANDS, type CommandSpec } from "../../execution/command-table.ts";
+
 import type { ServerContext } from "../../execution/handler.ts";
 import type { Statistics } from "../../execution/statistics/statistics.ts";
+import { COMMANDS, type CommandSpec } from "../../execution/table/command-table.ts";
 import { type InfoField, zeros } from "./info-text.ts";
 
 function kilobytes(bytes: number): string {

@@ -1,8 +1,9 @@
 /** LATENCY (https://redis.io/docs/latest/commands/?group=server). The events are in latency-monitor.ts. */
-import { COMMANDS, type CommandSpec, commandNamed } from "../../execution/command-table.ts";
+
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { LatencyEvent } from "../../execution/statistics/latency-monitor.ts";
+import { COMMANDS, type CommandSpec, commandNamed } from "../../execution/table/command-table.ts";
 import { sparkline } from "./latency-graph.ts";
 
 function latest({ server, reply }: CommandContext): void {

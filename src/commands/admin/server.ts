@@ -6,10 +6,11 @@
  * sync all writes so far, BGREWRITEAOF does nothing. Their replies are those of Redis, because tools wait for these words.
  */
 import { type Clock, MicrosecondClock } from "../../base/clock.ts";
+import { replicationOffset } from "../../cluster/replication-status.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { connectedReplicas, linkState, replicationOffset } from "./info-replication.ts";
+import { connectedReplicas, linkState } from "./info-replication.ts";
 import { whenDurable } from "./server-wait.ts";
 
 /** Programs use TIME as a unique name, so all clients of a server read the same clock. */

@@ -7,10 +7,10 @@ import { FORMATS } from "../../base/formats.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
 import { nodesBelow } from "../../cluster/format-gate.ts";
 import type { ReplicationStatus } from "../../cluster/replication-status.ts";
+import { replicationOffset } from "../../cluster/replication-status.ts";
 import type { SlotRun, TopologyNode, TopologySet } from "../../cluster/topology.ts";
 import type { ClusterContext } from "../../execution/cluster-context.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import { replicationOffset } from "../admin/info-replication.ts";
 
 const CLIENT_SLOTS = CLIENT_SLOT_COUNT / SLOT_COUNT;
 

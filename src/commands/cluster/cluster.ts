@@ -14,12 +14,12 @@ import {
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
 import type { ClusterContext } from "../../execution/cluster-context.ts";
-import { COMMANDS, commandNamed } from "../../execution/command-table.ts";
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { POSITIONS, type ScanPage } from "../../store/scan.ts";
+import { COMMANDS, commandNamed } from "../../execution/table/command-table.ts";
+import { POSITIONS, type ScanPage } from "../../store/keyspace/scan.ts";
 import type { Store } from "../../store/store.ts";
-import { replyHelp } from "../admin/command-introspection.ts";
+import { replyHelp } from "../shared/help.ts";
 import {
   clusterInfoText,
   nodeLine,

@@ -2,17 +2,19 @@
  * The commands that wait for elements of lists and sorted sets (https://redis.io/docs/latest/commands/blpop/). Each one is
  * its plain form, and waits where that finds nothing (execution/blocked-clients.ts). Within a transaction none waits.
  */
+
+import { formatDouble } from "../../base/double.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import { ElementsMissing } from "../../execution/elements-missing.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { WRONG_TYPE } from "../../store/collections/collection.ts";
+import { collectionKeysFit, reselect } from "../shared/collection-arguments.ts";
 import {
   isFiniteLongDouble,
   LONG_DOUBLE_TEXT_BYTES_MAX,
   type LongDouble,
   parseLongDouble,
-} from "../strings/long-double.ts";
-import { collectionKeysFit, formatDouble, reselect } from "./collections.ts";
+} from "../shared/long-double.ts";
 import {
   type End,
   endArgument,

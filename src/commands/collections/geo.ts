@@ -6,7 +6,12 @@
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import type { SortedSet } from "../../store/collections/sorted-set.ts";
-import { collectionKeysFit, doubleArgument, NOT_A_FLOAT, reselect } from "./collections.ts";
+import {
+  collectionKeysFit,
+  doubleArgument,
+  NOT_A_FLOAT,
+  reselect,
+} from "../shared/collection-arguments.ts";
 import {
   distanceOf,
   distanceWithin,

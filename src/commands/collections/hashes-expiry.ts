@@ -1,4 +1,6 @@
 /** The commands for hash fields that expire (Redis 7.4), and HGETEX, HSETEX and HGETDEL (8.0). Their errors are those of Redis 8.8. */
+
+import { CommandError } from "../../base/reply-errors.ts";
 import {
   EX,
   EXAT,
@@ -14,7 +16,6 @@ import {
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Hash } from "../../store/collections/hash.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import { hasField, hashForRead, hashOf, replyValue, selectField } from "./hashes.ts";
 
 /** Replies for one field. */

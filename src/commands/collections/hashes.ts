@@ -9,15 +9,6 @@ import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Hash } from "../../store/collections/hash.ts";
 import {
-  addLongDoubles,
-  formatLongDouble,
-  isFiniteLongDouble,
-  LONG_DOUBLE_TEXT_BYTES_MAX,
-  parseLongDouble,
-  ZERO_LONG_DOUBLE,
-} from "../strings/long-double.ts";
-import { countLookup } from "../strings/strings.ts";
-import {
   cursorArgument,
   NOT_A_FLOAT,
   randomCount,
@@ -25,9 +16,18 @@ import {
   replyScan,
   selectCollection,
   visitRandom,
-} from "./collections.ts";
-import { replyRange } from "./long-replies.ts";
-import { replyElements } from "./page-replies.ts";
+} from "../shared/collection-arguments.ts";
+import {
+  addLongDoubles,
+  formatLongDouble,
+  isFiniteLongDouble,
+  LONG_DOUBLE_TEXT_BYTES_MAX,
+  parseLongDouble,
+  ZERO_LONG_DOUBLE,
+} from "../shared/long-double.ts";
+import { replyRange } from "../shared/long-replies.ts";
+import { countLookup } from "../shared/lookups.ts";
+import { replyElements } from "../shared/page-replies.ts";
 
 const HASH_NOT_AN_INTEGER = "ERR hash value is not an integer";
 const HASH_NOT_A_FLOAT = "ERR hash value is not a float";

@@ -3,18 +3,18 @@ import { equalBytes } from "../../base/bytes.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { List } from "../../store/collections/list.ts";
 import { PageContent } from "../../store/collections/page.ts";
-import { ListBuilder } from "../../store/large/builders.ts";
-import { type JobElement, Relay } from "../../store/large/element.ts";
-import { type Job, NO_OUTLET, type Steps } from "../../store/large/job.ts";
-import { LONG_ELEMENTS } from "../../store/large/jobs.ts";
+import { ListBuilder } from "../../store/jobs/builders.ts";
+import { type JobElement, Relay } from "../../store/jobs/element.ts";
+import { type Job, NO_OUTLET, type Steps } from "../../store/jobs/job.ts";
+import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import {
   type JobSource,
   openSource,
   readSource,
   type SourceElements,
   sourceAt,
-} from "./job-sources.ts";
-import { keyAt, runJob } from "./long-replies.ts";
+} from "../shared/job-sources.ts";
+import { keyAt, runJob } from "../shared/long-replies.ts";
 
 /** A search looks at so many bytes before it becomes a job. An element counts as ELEMENT_BYTES more than it has. */
 const AT_ONCE_BYTES = 4 << 20;

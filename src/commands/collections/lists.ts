@@ -9,12 +9,17 @@ import {
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { List } from "../../store/collections/list.ts";
-import { countLookup } from "../strings/strings.ts";
-import { collectionKeysFit, countToPop, reselect, selectCollection } from "./collections.ts";
-import { keepOnly, popVeryMany } from "./large-changes.ts";
+import {
+  collectionKeysFit,
+  countToPop,
+  reselect,
+  selectCollection,
+} from "../shared/collection-arguments.ts";
+import { keepOnly, popVeryMany } from "../shared/large-changes.ts";
+import { replyRange } from "../shared/long-replies.ts";
+import { countLookup } from "../shared/lookups.ts";
+import { replyElements } from "../shared/page-replies.ts";
 import { findInList, removeFromList } from "./list-search.ts";
-import { replyRange } from "./long-replies.ts";
-import { replyElements } from "./page-replies.ts";
 
 const NO_SUCH_KEY = "ERR no such key";
 const INDEX_OUT_OF_RANGE = "ERR index out of range";

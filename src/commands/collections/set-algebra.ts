@@ -6,19 +6,19 @@ import type { CommandContext } from "../../execution/handler.ts";
 import { PageContent } from "../../store/collections/page.ts";
 import type { MemberSet } from "../../store/collections/set.ts";
 import { SortedSet } from "../../store/collections/sorted-set.ts";
-import { NamedBuilder } from "../../store/large/builders.ts";
-import { ELEMENT_BYTES } from "../../store/large/copy.ts";
-import { DistinctNames, type ScoreMerge } from "../../store/large/distinct-names.ts";
-import { type ElementSink, JobElement, KeptElement, Relay } from "../../store/large/element.ts";
-import { type Job, NO_OUTLET, type Steps } from "../../store/large/job.ts";
+import { NamedBuilder } from "../../store/jobs/builders.ts";
+import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
+import { DistinctNames, type ScoreMerge } from "../../store/jobs/distinct-names.ts";
+import { type ElementSink, JobElement, KeptElement, Relay } from "../../store/jobs/element.ts";
+import { type Job, NO_OUTLET, type Steps } from "../../store/jobs/job.ts";
 import {
   type JobSource,
   openSource,
   readSource,
   type SourceElements,
   showElement,
-} from "./job-sources.ts";
-import { keyAt, runJob } from "./long-replies.ts";
+} from "../shared/job-sources.ts";
+import { keyAt, runJob } from "../shared/long-replies.ts";
 
 export type SetOperation = "union" | "inter" | "diff";
 

@@ -2,11 +2,11 @@
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { PageContent } from "../../store/collections/page.ts";
-import { type JobElement, Relay } from "../../store/large/element.ts";
-import type { Job } from "../../store/large/job.ts";
-import { collectionKeysFit } from "./collections.ts";
-import { sourceAt } from "./job-sources.ts";
-import { LongReply } from "./long-replies.ts";
+import { type JobElement, Relay } from "../../store/jobs/element.ts";
+import type { Job } from "../../store/jobs/job.ts";
+import { collectionKeysFit } from "../shared/collection-arguments.ts";
+import { sourceAt } from "../shared/job-sources.ts";
+import { LongReply } from "../shared/long-replies.ts";
 import {
   type Combination,
   combine,

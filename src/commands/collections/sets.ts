@@ -3,7 +3,6 @@
 import { SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { MemberSet } from "../../store/collections/set.ts";
-import { countLookup } from "../strings/strings.ts";
 import {
   collectionKeysFit,
   countToPop,
@@ -14,11 +13,12 @@ import {
   reselect,
   selectCollection,
   visitRandom,
-} from "./collections.ts";
-import { popVeryManyAtRandom } from "./large-changes.ts";
-import { replyRange } from "./long-replies.ts";
-import { replyElements } from "./page-replies.ts";
-import { randomNumbers } from "./random.ts";
+} from "../shared/collection-arguments.ts";
+import { popVeryManyAtRandom } from "../shared/large-changes.ts";
+import { replyRange } from "../shared/long-replies.ts";
+import { countLookup } from "../shared/lookups.ts";
+import { replyElements } from "../shared/page-replies.ts";
+import { randomNumbers } from "../shared/random.ts";
 import { SET_OPERATION_HANDLERS } from "./set-operations.ts";
 
 /** Returns the set at argument 1. Undefined: an error has been replied. */

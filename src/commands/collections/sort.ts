@@ -3,20 +3,21 @@
  * themselves or by the values of other keys.
  */
 
+import { parseDouble } from "../../base/double.ts";
 import { integerAt } from "../../base/integer.ts";
 import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
 import { PageContent } from "../../store/collections/page.ts";
-import { CommandError } from "../../store/interrupt.ts";
-import { ListBuilder } from "../../store/large/builders.ts";
-import { ELEMENT_BYTES } from "../../store/large/copy.ts";
-import { type ElementSink, JobElement, Relay } from "../../store/large/element.ts";
-import { ElementSorter } from "../../store/large/element-sorter.ts";
-import type { Job, Outlet, Steps } from "../../store/large/job.ts";
+import { ListBuilder } from "../../store/jobs/builders.ts";
+import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
+import { type ElementSink, JobElement, Relay } from "../../store/jobs/element.ts";
+import { ElementSorter } from "../../store/jobs/element-sorter.ts";
+import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
-import { collectionKeysFit, parseDouble } from "./collections.ts";
+import { collectionKeysFit } from "../shared/collection-arguments.ts";
 import {
   type IndexRange,
   type JobSource,
@@ -25,8 +26,8 @@ import {
   type SourceElements,
   showElement,
   sourceAt,
-} from "./job-sources.ts";
-import { keyAt, LongReply, runJob } from "./long-replies.ts";
+} from "../shared/job-sources.ts";
+import { keyAt, LongReply, runJob } from "../shared/long-replies.ts";
 
 const NOT_NUMBERS = new CommandError("ERR One or more scores can't be converted into double");
 const BY_IN_CLUSTER = "ERR BY option of SORT denied in cluster mode.";

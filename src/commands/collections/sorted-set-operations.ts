@@ -11,14 +11,14 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { PageContent } from "../../store/collections/page.ts";
-import { orderByScore } from "../../store/large/builders.ts";
-import { type JobElement, Relay } from "../../store/large/element.ts";
-import { ElementSorter } from "../../store/large/element-sorter.ts";
-import type { Job } from "../../store/large/job.ts";
-import { collectionKeysFit, doubleArgument } from "./collections.ts";
-import { sourceAt } from "./job-sources.ts";
-import { LongReply } from "./long-replies.ts";
-import { replyScore } from "./scores.ts";
+import { orderByScore } from "../../store/jobs/builders.ts";
+import { type JobElement, Relay } from "../../store/jobs/element.ts";
+import { ElementSorter } from "../../store/jobs/element-sorter.ts";
+import type { Job } from "../../store/jobs/job.ts";
+import { collectionKeysFit, doubleArgument } from "../shared/collection-arguments.ts";
+import { sourceAt } from "../shared/job-sources.ts";
+import { LongReply } from "../shared/long-replies.ts";
+import { replyScore } from "../shared/scores.ts";
 import {
   type Combination,
   combine,

@@ -1,5 +1,6 @@
 /** Reads the ranges of ZRANGE and its relatives (by rank, score or member), and finds the ranks that lie in them. */
 
+import { doubleAt } from "../../base/double.ts";
 import {
   integerArgument,
   isWord,
@@ -8,7 +9,6 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { SortedSet } from "../../store/collections/sorted-set.ts";
-import { doubleAt } from "./collections.ts";
 
 const NOT_A_SCORE = "ERR min or max is not a float";
 const NOT_A_MEMBER = "ERR min or max not valid string range item";

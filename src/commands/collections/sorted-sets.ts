@@ -1,16 +1,15 @@
 /** Commands of one sorted set (https://redis.io/docs/latest/commands/?group=sorted-set). */
 
+import { formatDouble } from "../../base/double.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { EncodingFlag } from "../../store/collections/page.ts";
 import type { SortedSet } from "../../store/collections/sorted-set.ts";
-import { countLookup } from "../strings/strings.ts";
 import {
   collectionKeysFit,
   cursorArgument,
   doubleArgument,
-  formatDouble,
   NOT_A_FLOAT,
   NOT_POSITIVE,
   randomCount,
@@ -18,13 +17,14 @@ import {
   replyScan,
   reselect,
   selectCollection,
-} from "./collections.ts";
-import { popVeryMany, removeMany, storeRange } from "./large-changes.ts";
+} from "../shared/collection-arguments.ts";
+import { popVeryMany, removeMany, storeRange } from "../shared/large-changes.ts";
+import { replyRange } from "../shared/long-replies.ts";
+import { countLookup } from "../shared/lookups.ts";
+import { replyElements } from "../shared/page-replies.ts";
+import { distinctBelow, randomNumbers } from "../shared/random.ts";
+import { replyScore } from "../shared/scores.ts";
 import { type ManyPop, manyPopArguments } from "./lists.ts";
-import { replyRange } from "./long-replies.ts";
-import { replyElements } from "./page-replies.ts";
-import { distinctBelow, randomNumbers } from "./random.ts";
-import { replyScore } from "./scores.ts";
 import {
   type RangeForm,
   type RangeKind,

@@ -1,4 +1,6 @@
 /** CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO (https://redis.io/docs/latest/commands/client-tracking/). */
+
+import { CommandError } from "../../base/reply-errors.ts";
 import {
   integerArgument,
   isWord,
@@ -7,7 +9,6 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Tracker } from "../../execution/pubsub/tracker.ts";
-import { CommandError } from "../../store/interrupt.ts";
 
 const MODES = ["bcast", "optin", "optout"] as const;
 const FLAGS = [...MODES, "noloop"];

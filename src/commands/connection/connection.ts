@@ -11,7 +11,7 @@ import { isRestricted } from "../../execution/pubsub/subscribed-state.ts";
 import { unwatchAll } from "../../execution/watched-keys.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
-import { REDIS_VERSION } from "../admin/version.ts";
+import { REDIS_VERSION } from "../shared/version.ts";
 import { nameProblem } from "./client-name.ts";
 import { isAccepted } from "./passwords.ts";
 

@@ -1,8 +1,8 @@
 /** Reads and checks the number of a database. */
 import { DATABASE_COUNT_MAX } from "../../base/database.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
-import { CommandError } from "../../store/interrupt.ts";
 
 const OUTSIDE_INT = "ERR value is out of range, value must between -2147483648 and 2147483647";
 const NO_SUCH_DATABASE = "ERR DB index is out of range";

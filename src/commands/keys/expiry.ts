@@ -23,7 +23,7 @@ import {
 } from "../../execution/arguments.ts";
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { findAnyForRead } from "../strings/strings.ts";
+import { findAnyForRead } from "../shared/lookups.ts";
 
 const NX = 1;
 const XX = 2;

@@ -6,12 +6,12 @@
 
 import { equalBytes } from "../../base/bytes.ts";
 import { RecordType } from "../../base/record.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { CommandError } from "../../store/interrupt.ts";
-import { copyPlan } from "../../store/large/copy.ts";
-import { keyAt, runJob } from "../collections/long-replies.ts";
-import { findAnyForRead } from "../strings/strings.ts";
+import { copyPlan } from "../../store/jobs/copy.ts";
+import { keyAt, runJob } from "../shared/long-replies.ts";
+import { findAnyForRead } from "../shared/lookups.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
 /** Indexed by PageContent, with strings at 0. */

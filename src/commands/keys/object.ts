@@ -14,12 +14,12 @@ import {
   SYNTAX_ERROR,
   selectKey,
 } from "../../execution/arguments.ts";
-import { commandNamed } from "../../execution/command-table.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { commandNamed } from "../../execution/table/command-table.ts";
 import { EncodingFlag, PageContent } from "../../store/collections/page.ts";
-import { FrequentUses, RecentUses } from "../../store/eviction/key-uses.ts";
-import { replyHelp } from "../admin/command-introspection.ts";
-import { findAnyForRead } from "../strings/strings.ts";
+import { FrequentUses, RecentUses } from "../../store/records/key-uses.ts";
+import { replyHelp } from "../shared/help.ts";
+import { findAnyForRead } from "../shared/lookups.ts";
 
 const NO_LRU =
   "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";

@@ -6,6 +6,7 @@
  */
 import { Glob } from "../../base/glob.ts";
 import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
 import {
   integerArgument,
   isWord,
@@ -17,9 +18,14 @@ import { WHOLE } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { bulkOf, elementsOf } from "../../resp/reply-splitter.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import { OUT_OF_MEMORY, Refusal } from "../../store/interrupt.ts";
-import { holdLarge } from "../../store/large-hold.ts";
-import { POSITIONS, positionsOf, type ScannedKey, type ScanPage } from "../../store/scan.ts";
+import {
+  POSITIONS,
+  positionsOf,
+  type ScannedKey,
+  type ScanPage,
+} from "../../store/keyspace/scan.ts";
+import { holdLarge } from "../../store/units/large-hold.ts";
+import { cursorAt, INVALID_CURSOR } from "../shared/cursor.ts";
 import { typeName } from "./keys.ts";
 import { KeyList } from "./scan-key-list.ts";
 
@@ -35,42 +41,8 @@ const LIST_BYTES_FREE = 1 << 20;
 const STEP_BYTES = 1 << 20;
 /** After this many steps of pattern matching, SCAN ends its page. */
 const MATCH_STEPS_MAX = 1 << 19;
-/** The largest number that strtoul() reads. */
-const UINT64_MAX = 2n ** 64n - 1n;
-const UINT64_DIGITS = 20;
-const INVALID_CURSOR = "ERR invalid cursor";
 /** The asking node reads this as a refusal: this node does not own the slot (peer-link.ts). */
 const NOT_OWN = "MOVED 0 :0";
-
-const BLANKS = [0x20, 0x09, 0x0a, 0x0b, 0x0c, 0x0d];
-const PLUS = 0x2b;
-const MINUS = 0x2d;
-const ZERO = 0x30;
-const NINE = 0x39;
-
-/**
- * Reads bytes[start, end) as a cursor, as strtoul() does: a sign and any number of digits, with nothing behind them but a NUL.
- * Returns −1 if it is not a cursor, and infinity if it is one that no scan can have returned.
- */
-export function cursorAt(bytes: Uint8Array, start: number, end: number): number {
-  if (start < end && BLANKS.includes(bytes[start]!)) return -1;
-  const isNegative = bytes[start] === MINUS && start < end;
-  const first = start < end && (isNegative || bytes[start] === PLUS) ? start + 1 : start;
-  let figures = first;
-  while (figures < end && bytes[figures] === ZERO) figures++;
-  let at = figures;
-  while (at < end && bytes[at]! >= ZERO && bytes[at]! <= NINE) {
-    at++;
-    if (at - figures > UINT64_DIGITS) return -1;
-  }
-  const value = BigInt(Buffer.from(bytes.subarray(figures, at)).toString("latin1"));
-  if (value > UINT64_MAX) return -1;
-  // Without digits, strtoul() does not read the sign either.
-  const stop = at === first ? start : at;
-  if (stop < end && bytes[stop] !== 0) return -1;
-  if (value === 0n) return 0;
-  return isNegative ? Number.POSITIVE_INFINITY : Number(value);
-}
 
 interface ScanOptions {
   count: number;

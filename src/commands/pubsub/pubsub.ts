@@ -1,14 +1,14 @@
 /** SUBSCRIBE, PUBLISH, PUBSUB and their forms for patterns and shards (https://redis.io/docs/latest/commands/?group=pubsub). */
 
 import { Glob } from "../../base/glob.ts";
-import { FLAG_PUBSUB } from "../../execution/command-table.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { type BrokerPeers, PUBLISHED_BYTES_MAX } from "../../execution/pubsub/broker.ts";
 import type { ChannelKind, TopicKind } from "../../execution/pubsub/topics.ts";
+import { FLAG_PUBSUB } from "../../execution/table/command-table.ts";
 import { encodeReply, type ReplyWriter } from "../../resp/reply-writer.ts";
 import { LARGE_ARGUMENT_BYTES } from "../../resp/request.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import { nameArgument } from "./recent-names.ts";
 
 const AT_OTHER_NODE = new CommandError(

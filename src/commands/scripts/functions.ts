@@ -6,6 +6,7 @@
  */
 import { z } from "zod";
 import { matchesGlob } from "../../base/glob.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
@@ -14,13 +15,12 @@ import {
   type LibraryVersion,
   TOO_MANY_LIBRARIES,
 } from "../../execution/scripts/function-libraries.ts";
+import { crc64 } from "../../rdb/crc64.ts";
+import { CHECKSUM_BYTES, FOOTER_BYTES, isFooterRight, RdbReader } from "../../rdb/rdb-reader.ts";
+import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import { SCRIPT_FLAG_NAMES } from "../../scripting/script.ts";
-import { CommandError } from "../../store/interrupt.ts";
-import { crc64 } from "../rdb/crc64.ts";
-import { CHECKSUM_BYTES, FOOTER_BYTES, isFooterRight, RdbReader } from "../rdb/rdb-reader.ts";
-import { footerOf, RdbWriter } from "../rdb/rdb-writer.ts";
 import { changeLibraries, mergeLibraries } from "./library-change.ts";
 import { isFlush } from "./scripts.ts";
 import { nameOfLibrary } from "./shebang.ts";

@@ -1,4 +1,6 @@
 /** One command's change of the libraries: it is checked step by step, then sent to the other replica sets, then written. */
+
+import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import {
   ALL_LIBRARIES,
@@ -7,7 +9,6 @@ import {
   newestVersions,
 } from "../../execution/scripts/function-libraries.ts";
 import type { FunctionDescription } from "../../scripting/script.ts";
-import { CommandError, Refusal } from "../../store/interrupt.ts";
 import { nameOfLibrary } from "./shebang.ts";
 
 export class LibraryChange {

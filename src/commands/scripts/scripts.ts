@@ -3,12 +3,13 @@
  *
  * Hot: EVALSHA and FCALL.
  */
+
+import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { busyError } from "../../execution/scripts/long-command.ts";
 import type { Request } from "../../resp/request.ts";
 import { FIRST_KEY, type Script, ScriptFlag } from "../../scripting/script.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import { flagsOfScript } from "./shebang.ts";
 
 const NO_SCRIPT = "NOSCRIPT No matching script. Please use EVAL.";

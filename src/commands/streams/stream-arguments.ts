@@ -3,7 +3,9 @@
  *
  * Hot: ordinary arguments allocate nothing.
  */
+
 import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import {
   integerArgument,
   isWord,
@@ -14,26 +16,23 @@ import {
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import type { ConsumerGroup, StreamConsumer } from "../../store/streams/groups.ts";
 import {
   GREATEST_ID,
   LEAST_ID,
+  LONG_NAME,
   MS,
   NAME_BYTES_MAX,
   SEQUENCE,
   type StreamId,
 } from "../../store/streams/keys.ts";
 import type { Stream } from "../../store/streams/stream.ts";
-import { countLookup } from "../strings/strings.ts";
+import { countLookup } from "../shared/lookups.ts";
 
 export const BAD_SYNTAX = new CommandError(SYNTAX_ERROR);
 export const NO_SUCH_KEY = new CommandError("ERR no such key");
 export const INVALID_ID = new CommandError(
   "ERR Invalid stream ID specified as stream command argument",
-);
-export const LONG_NAME = new CommandError(
-  `ERR names of groups and consumers have at most ${NAME_BYTES_MAX} bytes: use a shorter one`,
 );
 
 const ID_TEXT_BYTES_MAX = 127;

@@ -3,10 +3,11 @@
  *
  * Hot: XADD allocates nothing. The IDs and options below are reused by each command.
  */
+
+import { CommandError } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import { NODE_ENTRIES } from "../../store/streams/entries.ts";
 import { LEAST_ID, MS, SEQUENCE, StreamId } from "../../store/streams/keys.ts";
 import type { Stream } from "../../store/streams/stream.ts";

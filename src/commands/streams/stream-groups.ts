@@ -1,13 +1,14 @@
 /** XGROUP: creates, moves and deletes groups and their consumers. */
+
+import { CommandError } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
-import { commandNamed } from "../../execution/command-table.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { commandNamed } from "../../execution/table/command-table.ts";
 import type { Request } from "../../resp/request.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import { UNKNOWN } from "../../store/streams/groups.ts";
 import { GREATEST_ID, LEAST_ID, StreamId } from "../../store/streams/keys.ts";
 import type { Stream } from "../../store/streams/stream.ts";
-import { replyHelp } from "../admin/command-introspection.ts";
+import { replyHelp } from "../shared/help.ts";
 import {
   badSubcommand,
   checkName,

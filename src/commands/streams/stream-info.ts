@@ -1,13 +1,13 @@
 /** XINFO: the state of a stream, of its groups and of their consumers. */
 import { isWord } from "../../execution/arguments.ts";
-import { commandNamed } from "../../execution/command-table.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { commandNamed } from "../../execution/table/command-table.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import { type ConsumerGroup, type StreamConsumer, UNKNOWN } from "../../store/streams/groups.ts";
 import { GREATEST_ID, LEAST_ID, NameKey, StreamId } from "../../store/streams/keys.ts";
 import type { Stream } from "../../store/streams/stream.ts";
-import { replyHelp } from "../admin/command-introspection.ts";
+import { replyHelp } from "../shared/help.ts";
 import {
   badSubcommand,
   NO_SUCH_KEY,

@@ -3,10 +3,11 @@
  *
  * Hot: XACK allocates nothing. The IDs below are reused by each command.
  */
+
+import { CommandError } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import { LEAST_ID, StreamId } from "../../store/streams/keys.ts";
 import type { Stream } from "../../store/streams/stream.ts";
 import {

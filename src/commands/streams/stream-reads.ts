@@ -4,12 +4,13 @@
  *
  * Hot: a command that does not wait allocates nothing. The ID and options below are reused by each command.
  */
+
+import { CommandError } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
 import { ElementsMissing } from "../../execution/elements-missing.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
 import type { Request } from "../../resp/request.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import { GREATEST_ID, StreamId } from "../../store/streams/keys.ts";
 import type { Stream } from "../../store/streams/stream.ts";
 import {

@@ -6,11 +6,11 @@
 import { copyBytes } from "../../base/bytes.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import { ELEMENT_BYTES } from "../../store/large/copy.ts";
-import type { Job, Steps } from "../../store/large/job.ts";
+import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
 import type { StreamEntries } from "../../store/streams/entries.ts";
 import { MS, type NameKey, SEQUENCE, type StreamId } from "../../store/streams/keys.ts";
-import { LongReply } from "../collections/long-replies.ts";
+import { LongReply } from "../shared/long-replies.ts";
 
 const DASH = 0x2d;
 const ZERO = 0x30;

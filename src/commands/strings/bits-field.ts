@@ -12,9 +12,9 @@ import {
   selectKey,
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { findForRead } from "../shared/lookups.ts";
+import { tooLong } from "../shared/string-length.ts";
 import { isBitOffset, NOT_AN_OFFSET } from "./bits.ts";
-import { findForRead } from "./strings.ts";
-import { tooLong } from "./strings-ranges.ts";
 
 const NOT_A_TYPE =
   "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.";

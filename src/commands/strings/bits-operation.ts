@@ -6,8 +6,8 @@ import { SLAB_BYTES, type SlabPool } from "../../base/slab-pool.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/values.ts";
-import { findForRead } from "./strings.ts";
+import { type Fold, SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { findForRead } from "../shared/lookups.ts";
 
 const ONE_SOURCE = "ERR BITOP NOT must be called with a single source key.";
 const FIRST_SOURCE = 3;

@@ -17,9 +17,9 @@ import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Store } from "../../store/store.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/values.ts";
-import { findForRead } from "./strings.ts";
-import { tooLong } from "./strings-ranges.ts";
+import { type Fold, SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { findForRead } from "../shared/lookups.ts";
+import { tooLong } from "../shared/string-length.ts";
 
 export const NOT_AN_OFFSET = "ERR bit offset is not an integer or out of range";
 const NOT_A_BIT = "ERR bit is not an integer or out of range";

@@ -1,8 +1,8 @@
 /** PFADD, PFCOUNT and PFMERGE (https://redis.io/docs/latest/commands/?group=hyperloglog). */
 
+import { CommandError } from "../../base/reply-errors.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { CommandError } from "../../store/interrupt.ts";
-import { collectionKeysFit, reselect, selectCollection } from "../collections/collections.ts";
+import { collectionKeysFit, reselect, selectCollection } from "../shared/collection-arguments.ts";
 import { estimateOf, HyperLogLog } from "./hyperloglog-registers.ts";
 
 const NOT_ONE = new CommandError("WRONGTYPE Key is not a valid HyperLogLog string value.");

@@ -21,7 +21,7 @@ import {
   type LongDouble,
   parseLongDouble,
   ZERO_LONG_DOUBLE,
-} from "./long-double.ts";
+} from "../shared/long-double.ts";
 
 const OVERFLOW = "ERR increment or decrement would overflow";
 const DECREMENT_OVERFLOW = "ERR decrement would overflow";

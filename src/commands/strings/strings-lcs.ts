@@ -11,6 +11,8 @@
  * dkv keeps one bit a cell, the direction, and the lengths of one line only. Lines are rows or columns, whichever are
  * shorter. The limit for the table's size is that of Redis. A large table is filled over several turns of the event loop.
  */
+
+import { CommandError } from "../../base/reply-errors.ts";
 import { freeBuffer } from "../../base/slab-pool.ts";
 import {
   integerArgument,
@@ -22,9 +24,8 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
-import { CommandError } from "../../store/interrupt.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/values.ts";
-import { findAnyForRead } from "./strings.ts";
+import { type Fold, SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { findAnyForRead } from "../shared/lookups.ts";
 
 const BOTH_FORMS = "ERR If you want both the length and indexes, please just use IDX.";
 const TABLE_TOO_LARGE =

@@ -5,6 +5,7 @@
  * A part of a large value is read and written without the rest. The whole value is written anew only if the argument is
  * large itself: that can be spread over several turns of the event loop, and a patch in place cannot.
  */
+
 import {
   integerArgument,
   isReversedFromEnd,
@@ -12,25 +13,14 @@ import {
   selectKey,
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { findForRead } from "./strings.ts";
+import { findForRead } from "../shared/lookups.ts";
+import { lengthMax, tooLong } from "../shared/string-length.ts";
 
 const OFFSET_OUT_OF_RANGE = "ERR offset is out of range";
 
 /** Longer ranges are read over several turns of the event loop. */
 const RANGE_BYTES_MAX = 1 << 20;
 const NO_BYTES = Buffer.alloc(0);
-
-/** Returns the length of the longest value in bytes. */
-export function lengthMax({ server, store }: CommandContext): number {
-  return Math.min(server.config.get("proto-max-bulk-len"), store.valueBytesMax);
-}
-
-/** Returns the error for a value longer than lengthMax(). It names the directive that limits the length. */
-export function tooLong({ server, store }: CommandContext, bytes: number): string {
-  const isOwn = bytes <= server.config.get("proto-max-bulk-len");
-  const limit = isOwn ? `${store.valueBytesMax} bytes with this maxmemory` : "proto-max-bulk-len";
-  return `ERR string exceeds maximum allowed size (${limit})`;
-}
 
 /** Writes argument `index` at `offset` of the selected key's value. `exists` is the result of the find() just before. */
 function patchArgument(

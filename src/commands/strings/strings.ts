@@ -19,8 +19,9 @@ import {
   type TimeForm,
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { KeyBatch } from "../../store/key-batch.ts";
-import { SYNC_BYTES_MAX } from "../../store/values.ts";
+import { KeyBatch } from "../../store/records/key-batch.ts";
+import { SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { countLookup, findForRead } from "../shared/lookups.ts";
 
 /** The options of SET and GETEX, as bits. */
 const NX = 1;
@@ -53,27 +54,6 @@ export const replyFound = ({ store, reply }: CommandContext): void => {
   } else {
     reply.bulkPieces(store.valuePieces());
   }
-};
-
-/** Counts a lookup for INFO: once, even if the command runs again after a wait. */
-export const countLookup = ({ server, client }: CommandContext, exists: boolean): void => {
-  if (!client.work.noteLookup()) return;
-  if (exists) server.statistics.keyspaceHits++;
-  else server.statistics.keyspaceMisses++;
-};
-
-/** Returns whether the selected key exists, and counts the lookup. Throws if its value is not a string. */
-export const findForRead = (context: CommandContext): boolean => {
-  const exists = context.store.find();
-  countLookup(context, exists);
-  return exists;
-};
-
-/** Returns whether the selected key exists, with a value of any type, and counts the lookup. */
-export const findAnyForRead = (context: CommandContext): boolean => {
-  const exists = context.store.findAny();
-  countLookup(context, exists);
-  return exists;
 };
 
 /** Replies the selected key's value, or nil. Returns whether the key exists. */

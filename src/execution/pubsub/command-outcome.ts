@@ -4,8 +4,8 @@ import type { EventClass } from "../../config/event-classes.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Store } from "../../store/store.ts";
-import { placesOfKeys } from "../command-keys.ts";
-import type { CommandSpec } from "../command-table.ts";
+import { placesOfKeys } from "../table/command-keys.ts";
+import type { CommandSpec } from "../table/command-table.ts";
 import type { KeyEvents } from "./key-events.ts";
 
 export interface ObservedCommand {

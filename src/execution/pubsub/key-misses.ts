@@ -1,8 +1,8 @@
 /** Finds the keys that a command is about to read in vain, for the event `keymiss`. */
 import { KEY_BYTES_MAX } from "../../base/record.ts";
 import type { Request } from "../../resp/request.ts";
-import { keyPlaces } from "../command-keys.ts";
-import type { CommandSpec } from "../command-table.ts";
+import { keyPlaces } from "../table/command-keys.ts";
+import type { CommandSpec } from "../table/command-table.ts";
 import { hasKey, isScript, lastOption, type ObservedCommand } from "./command-outcome.ts";
 
 /** Redis reports no misses of these commands, though their keys have the flag RO. */

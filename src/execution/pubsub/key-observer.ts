@@ -9,7 +9,7 @@
 import type { EventClass } from "../../config/event-classes.ts";
 import type { Store, StoreEvent, StoreObserver } from "../../store/store.ts";
 import type { Client } from "../client.ts";
-import { commandOf } from "../command-table.ts";
+import { commandOf } from "../table/command-table.ts";
 import type { Broker } from "./broker.ts";
 import { CommandOutcome, type ObservedCommand } from "./command-outcome.ts";
 import { EVENT_RULES } from "./event-rules.ts";

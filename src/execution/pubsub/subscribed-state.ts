@@ -1,6 +1,6 @@
 /** A subscriber cannot tell messages from replies in RESP2. So it may only send the commands whose replies look like messages. */
 import type { Client } from "../client.ts";
-import { COMMANDS, type CommandSpec } from "../command-table.ts";
+import { COMMANDS, type CommandSpec } from "../table/command-table.ts";
 
 /** By command id. */
 const IS_ALLOWED = COMMANDS.map(({ name }) => /^([ps]?(un)?subscribe|ping|quit|reset)$/.test(name));

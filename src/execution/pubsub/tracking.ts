@@ -13,7 +13,7 @@ import type { Config } from "../../config/config.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Client } from "../client.ts";
 import type { ClientRegistry } from "../client-registry.ts";
-import { type CommandSpec, FLAG_READONLY } from "../command-table.ts";
+import { type CommandSpec, FLAG_READONLY } from "../table/command-table.ts";
 import { AffixMap } from "./affix-map.ts";
 import { type Broker, NOTICE_BYTES } from "./broker.ts";
 import { isScript, keysOfRequest } from "./command-outcome.ts";

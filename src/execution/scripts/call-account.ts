@@ -4,9 +4,9 @@
  * Hot: count.
  */
 import type { Request } from "../../resp/request.ts";
-import { COMMAND_COUNT, type CommandSpec } from "../command-table.ts";
 import type { ServerContext } from "../handler.ts";
 import { monitorLine, sendToMonitors } from "../monitor.ts";
+import { COMMAND_COUNT, type CommandSpec } from "../table/command-table.ts";
 
 /** Lines for the log and for monitors beyond this are dropped. */
 const LINES_BYTES_MAX = 1 << 20;

@@ -3,13 +3,16 @@
  *
  * Hot: once for each command that a script calls.
  */
+
+import { Refusal } from "../../base/reply-errors.ts";
 import { slotOf } from "../../base/slot.ts";
 import type { Request } from "../../resp/request.ts";
 import { type Invocation, ScriptFlag } from "../../scripting/script.ts";
-import { Refusal } from "../../store/interrupt.ts";
 import type { ClusterContext } from "../cluster-context.ts";
-import { isPublishing } from "../command-effects.ts";
-import { placesOfKeys } from "../command-keys.ts";
+import { refusalWhenFull } from "../full-server.ts";
+import type { CommandContext } from "../handler.ts";
+import { isPublishing } from "../table/command-effects.ts";
+import { placesOfKeys } from "../table/command-keys.ts";
 import {
   type CommandSpec,
   FLAG_ADMIN,
@@ -17,9 +20,7 @@ import {
   FLAG_NOSCRIPT,
   FLAG_WRITE,
   keysOf,
-} from "../command-table.ts";
-import { refusalWhenFull } from "../full-server.ts";
-import type { CommandContext } from "../handler.ts";
+} from "../table/command-table.ts";
 
 export const NO_SLOT = -1;
 export const NOT_LOCAL = "ERR Script attempted to access a non local key in a cluster node";

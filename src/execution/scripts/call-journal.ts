@@ -5,9 +5,9 @@
  *     count × (length: int32, bytes)
  */
 import { wordAt } from "../../base/bytes.ts";
+import { Refusal } from "../../base/reply-errors.ts";
 import { Request } from "../../resp/request.ts";
-import { Refusal } from "../../store/interrupt.ts";
-import { COMMANDS, type CommandSpec } from "../command-table.ts";
+import { COMMANDS, type CommandSpec } from "../table/command-table.ts";
 import { bytesOfRequest } from "./script-run.ts";
 
 export interface JournaledCall {

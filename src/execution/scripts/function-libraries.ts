@@ -15,8 +15,8 @@ import { assert } from "../../base/assert.ts";
 import { equalBytes } from "../../base/bytes.ts";
 import { SYSTEM_DATABASE } from "../../base/database.ts";
 import { FUNCTIONS_FORMAT } from "../../base/formats.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import type { FunctionDescription, Script } from "../../scripting/script.ts";
-import { CommandError } from "../../store/interrupt.ts";
 import type { Store } from "../../store/store.ts";
 
 /** Texts have one character per byte. */

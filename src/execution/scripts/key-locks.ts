@@ -5,8 +5,8 @@
  */
 import { orderHash } from "../../base/order-hash.ts";
 import type { Request } from "../../resp/request.ts";
-import { EFFECTS } from "../command-effects.ts";
-import { type CommandSpec, FLAG_WRITE } from "../command-table.ts";
+import { EFFECTS } from "../table/command-effects.ts";
+import { type CommandSpec, FLAG_WRITE } from "../table/command-table.ts";
 import { keyIndexes } from "./call-checks.ts";
 
 const BITS = 1 << 22;

@@ -6,13 +6,15 @@
  * So the script takes effect in that last unit, as a whole. All that it has read is still so then, since its keys are locked
  * (key-locks.ts) and the store removes none by itself. Time and random choices are the same in every replay.
  */
+
+import { Refusal } from "../../base/reply-errors.ts";
 import type { Request } from "../../resp/request.ts";
 import type { EnginePool } from "../../scripting/engine-pool.ts";
 import type { Invocation } from "../../scripting/script.ts";
-import { Postponed, Refusal } from "../../store/interrupt.ts";
 import type { Store } from "../../store/store.ts";
-import { type CommandSpec, FLAG_ALLOW_BUSY } from "../command-table.ts";
+import { Postponed } from "../../store/units/interrupt.ts";
 import type { RunningClient } from "../handler.ts";
+import { type CommandSpec, FLAG_ALLOW_BUSY } from "../table/command-table.ts";
 import { servesSlot } from "./call-checks.ts";
 import { KeyLocks } from "./key-locks.ts";
 import { DATA_CHANGED, RecordedRun, type RecordingParts } from "./recorded-run.ts";

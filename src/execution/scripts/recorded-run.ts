@@ -1,11 +1,11 @@
 /** A run of a script that can be repeated without Lua: it keeps the commands that have an effect, and the script's result. */
 import { orderHash } from "../../base/order-hash.ts";
+import { Refusal } from "../../base/reply-errors.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import type { LuaEngine } from "../../scripting/lua-engine.ts";
-import { Refusal } from "../../store/interrupt.ts";
-import { EFFECTS, isPublishing } from "../command-effects.ts";
-import { type CommandSpec, FLAG_WRITE } from "../command-table.ts";
+import { EFFECTS, isPublishing } from "../table/command-effects.ts";
+import { type CommandSpec, FLAG_WRITE } from "../table/command-table.ts";
 import { NO_SLOT } from "./call-checks.ts";
 import { CallJournal } from "./call-journal.ts";
 import type { KeyLocks } from "./key-locks.ts";

@@ -10,16 +10,16 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { Request } from "../../resp/request.ts";
 import { Tick } from "../../scripting/lua-module.ts";
 import type { Invocation, ScriptHost } from "../../scripting/script.ts";
-import { Interrupt } from "../../store/interrupt.ts";
+import { Interrupt } from "../../store/units/interrupt.ts";
+import type { Executor } from "../executor.ts";
+import type { RunningClient, ServerContext } from "../handler.ts";
 import {
   type CommandSpec,
   commandNamed,
   commandOf,
   FLAG_ADMIN,
   FLAG_WRITE,
-} from "../command-table.ts";
-import type { Executor } from "../executor.ts";
-import type { RunningClient, ServerContext } from "../handler.ts";
+} from "../table/command-table.ts";
 import { Transaction } from "../transaction.ts";
 import { CallAccount } from "./call-account.ts";
 import {

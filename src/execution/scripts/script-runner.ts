@@ -12,7 +12,7 @@ import { EnginePool } from "../../scripting/engine-pool.ts";
 import { LuaRandom } from "../../scripting/libraries/random.ts";
 import type { Invocation } from "../../scripting/script.ts";
 import { ScriptCache } from "../../scripting/script-cache.ts";
-import { Postponed } from "../../store/interrupt.ts";
+import { Postponed } from "../../store/units/interrupt.ts";
 import type { Executor } from "../executor.ts";
 import type { RunningClient } from "../handler.ts";
 import { FunctionLibraries } from "./function-libraries.ts";

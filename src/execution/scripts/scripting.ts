@@ -3,7 +3,7 @@ import type { EnginePool } from "../../scripting/engine-pool.ts";
 import type { Invocation } from "../../scripting/script.ts";
 import type { ScriptCache } from "../../scripting/script-cache.ts";
 import type { Client } from "../client.ts";
-import type { CommandSpec } from "../command-table.ts";
+import type { CommandSpec } from "../table/command-table.ts";
 import type { FunctionLibraries } from "./function-libraries.ts";
 
 /** A command whose script runs in slices (long-command.ts). */

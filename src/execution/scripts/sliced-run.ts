@@ -8,8 +8,8 @@
 import type { Request } from "../../resp/request.ts";
 import { Tick } from "../../scripting/lua-module.ts";
 import type { SuspendingHost } from "../../scripting/script.ts";
-import { PREPARING } from "../../store/interrupt.ts";
-import type { CommandSpec } from "../command-table.ts";
+import { PREPARING } from "../../store/units/interrupt.ts";
+import type { CommandSpec } from "../table/command-table.ts";
 import { RecordedRun, type RecordingParts } from "./recorded-run.ts";
 
 const SLICE_MS = 5;

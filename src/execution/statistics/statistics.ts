@@ -5,7 +5,7 @@
  * command is fast and frequent, and counts for the others. Every call is timed if the command is slow or rare, or if a
  * threshold is set that fast commands can reach.
  */
-import { COMMAND_COUNT } from "../command-table.ts";
+import { COMMAND_COUNT } from "../table/command-table.ts";
 import { LatencyHistogram } from "./latency-histogram.ts";
 
 /** A power of two. */

@@ -11,7 +11,7 @@ import { orderHash } from "../../base/order-hash.ts";
 import { groupOffsetAt, MARKER_NUMBER } from "../../base/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
 import { hasSlot, type SlotRange } from "../../base/slot-ranges.ts";
-import type { RecordView } from "../../lsm/order-key.ts";
+import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { TIME_BYTES } from "../collections/field-expiries.ts";
 import { hashedPageOf, NAME_BYTES_MAX } from "../collections/hashed-pages.ts";
 import {
@@ -34,8 +34,8 @@ import {
 } from "../collections/page.ts";
 import { decodeRoot, partCount, type Root } from "../collections/root.ts";
 import { keyScoreAt } from "../collections/sorted-set.ts";
-import { decodeSlotMoves } from "../slot-moves.ts";
-import { StreamTally } from "../streams/stream-check.ts";
+import { decodeSlotMoves } from "../log/slot-moves.ts";
+import { StreamTally } from "./check-stream.ts";
 import type { Findings } from "./findings.ts";
 
 /** Keys of different pages are compared by so many bytes. */

@@ -10,13 +10,18 @@
 import { StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 import type { HashSeed } from "../../base/order-hash.ts";
-import { RunIterator } from "../../lsm/run-iterator.ts";
-import { countsOf, level0Runs, type TableMeta, type VersionState } from "../../lsm/version-edit.ts";
+import {
+  countsOf,
+  level0Runs,
+  type TableMeta,
+  type VersionState,
+} from "../../lsm/manifest/version-edit.ts";
+import { RunIterator } from "../../lsm/versions/run-iterator.ts";
 import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
-import { INSTALLATION, STAGING } from "../checkpoint-staging.ts";
-import { type Identity, readIdentity } from "../identity.ts";
-import { CUT_DIRECTORY } from "../segment-file.ts";
+import { INSTALLATION, STAGING } from "../directory/checkpoint-staging.ts";
+import { type Identity, readIdentity } from "../directory/identity.ts";
+import { CUT_DIRECTORY } from "../log/segment-file.ts";
 import { CollectionsCheck } from "./check-collections.ts";
 import { type CheckedLog, checkLog, type LogReport } from "./check-log.ts";
 import { type CheckedManifest, checkManifest, type ManifestReport } from "./check-manifest.ts";

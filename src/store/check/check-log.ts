@@ -9,7 +9,7 @@ import type { FileSystem } from "../../base/file-system.ts";
 import type { HashSeed } from "../../base/order-hash.ts";
 import { findMalformed } from "../../base/record-form.ts";
 import { Uint32List } from "../../base/uint32-list.ts";
-import type { FlushSource } from "../../lsm/flush.ts";
+import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
 import {
   FORMAT_MAX,
   FRAME_HEADER_BYTES,
@@ -29,7 +29,7 @@ import {
   nextFrame,
   readSegmentFile,
   type SegmentFile,
-} from "../segment-file.ts";
+} from "../log/segment-file.ts";
 import { checkRecords } from "./check-records.ts";
 import type { Findings } from "./findings.ts";
 

@@ -3,9 +3,9 @@
 import { xxh64 } from "../../base/checksum.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
-import { isManifestFile, manifestName, readManifest } from "../../lsm/manifest.ts";
-import { tableIdOf } from "../../lsm/table-writer.ts";
-import { countsOf, EMPTY_STATE, type VersionState } from "../../lsm/version-edit.ts";
+import { isManifestFile, manifestName, readManifest } from "../../lsm/manifest/manifest.ts";
+import { countsOf, EMPTY_STATE, type VersionState } from "../../lsm/manifest/version-edit.ts";
+import { tableIdOf } from "../../lsm/table/table-writer.ts";
 import { clientKeys } from "./count-keys.ts";
 import type { Findings } from "./findings.ts";
 

@@ -21,7 +21,7 @@ import { slotOf } from "../../base/slot.ts";
 import type { Uint32List } from "../../base/uint32-list.ts";
 import type { ArenaViews } from "../../wal/frame.ts";
 import { pageProblem } from "../collections/page.ts";
-import { isBrokenStreamRecord } from "../streams/stream-check.ts";
+import { isBrokenStreamRecord } from "./check-stream.ts";
 
 export interface FrameRecords {
   readonly arena: ArenaViews;

@@ -16,8 +16,7 @@ import { isHashOfPart } from "../../base/part-groups.ts";
 import { RecordType } from "../../base/record.ts";
 import { isWellFormed } from "../../base/record-form.ts";
 import { slotOf } from "../../base/slot.ts";
-import { openBlock, readRecord, recordCountAt } from "../../lsm/block.ts";
-import type { RecordIterator } from "../../lsm/iterator.ts";
+import type { RecordIterator } from "../../lsm/keys/iterator.ts";
 import {
   compareRecords,
   emptyQuery,
@@ -27,13 +26,14 @@ import {
   positionOf,
   prefixOf,
   RecordView,
-} from "../../lsm/order-key.ts";
-import { partFilterHash, type TableProperties } from "../../lsm/table-format.ts";
-import type { TableIndex } from "../../lsm/table-index.ts";
-import { BlockBuffer } from "../../lsm/table-iterator.ts";
-import { TableStatistics } from "../../lsm/table-statistics.ts";
+} from "../../lsm/keys/order-key.ts";
+import { openBlock, readRecord, recordCountAt } from "../../lsm/table/block.ts";
+import { partFilterHash, type TableProperties } from "../../lsm/table/table-format.ts";
+import type { TableIndex } from "../../lsm/table/table-index.ts";
+import { BlockBuffer } from "../../lsm/table/table-iterator.ts";
+import { TableStatistics } from "../../lsm/table/table-statistics.ts";
 import { pageProblem } from "../collections/page.ts";
-import { isBrokenStreamRecord } from "../streams/stream-check.ts";
+import { isBrokenStreamRecord } from "./check-stream.ts";
 import type { TableContext, TableParts } from "./table-parts.ts";
 
 const READ_AHEAD_BYTES = 1 << 20;

@@ -3,12 +3,12 @@
  * side, so that one pass tells what the tables hold as of the last flush and what both hold together.
  */
 import { firstSlotOf, STORED_SLOT_COUNT, SYSTEM_DATABASE } from "../../base/database.ts";
-import type { FlushSource } from "../../lsm/flush.ts";
-import type { RecordIterator } from "../../lsm/iterator.ts";
-import { MergingIterator } from "../../lsm/merging-iterator.ts";
-import { compareRecords, isLiveType, type RecordView } from "../../lsm/order-key.ts";
-import { hiddenBelow } from "../../lsm/range-deletions.ts";
-import type { RangeDeletion } from "../../lsm/version-edit.ts";
+import type { RecordIterator } from "../../lsm/keys/iterator.ts";
+import { MergingIterator } from "../../lsm/keys/merging-iterator.ts";
+import { compareRecords, isLiveType, type RecordView } from "../../lsm/keys/order-key.ts";
+import { hiddenBelow } from "../../lsm/manifest/range-deletions.ts";
+import type { RangeDeletion } from "../../lsm/manifest/version-edit.ts";
+import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
 import { SortedRun } from "./sorted-run.ts";
 
 export interface KeyCountInputs {

@@ -2,11 +2,12 @@
  * The records of log segments as one sorted run: the newest version of every (key, sub-key), 21 bytes a record
  * beside the segments themselves.
  */
-import type { FlushSource } from "../../lsm/flush.ts";
-import { SortedSources } from "../../lsm/flush-sort.ts";
-import type { RecordIterator } from "../../lsm/iterator.ts";
-import { RecordView } from "../../lsm/order-key.ts";
-import type { RangeDeletion } from "../../lsm/version-edit.ts";
+
+import type { RecordIterator } from "../../lsm/keys/iterator.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
+import type { RangeDeletion } from "../../lsm/manifest/version-edit.ts";
+import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
+import { SortedSources } from "../../lsm/worker/flush-sort.ts";
 
 export class SortedRun implements RecordIterator {
   readonly current = new RecordView();

@@ -4,8 +4,9 @@
 import { CorruptionError } from "../../base/errors.ts";
 import type { File, FileSystem } from "../../base/file-system.ts";
 import type { HashSeed } from "../../base/order-hash.ts";
-import { Filter } from "../../lsm/filter.ts";
-import { FingerprintColumn } from "../../lsm/fingerprint-column.ts";
+import type { TableMeta } from "../../lsm/manifest/version-edit.ts";
+import { Filter } from "../../lsm/table/filter.ts";
+import { FingerprintColumn } from "../../lsm/table/fingerprint-column.ts";
 import {
   checkSection,
   decodeFooter,
@@ -14,10 +15,9 @@ import {
   type Footer,
   type TableProperties,
   type TableSection,
-} from "../../lsm/table-format.ts";
-import { TableIndex } from "../../lsm/table-index.ts";
-import { metaOf, tablePath } from "../../lsm/table-writer.ts";
-import type { TableMeta } from "../../lsm/version-edit.ts";
+} from "../../lsm/table/table-format.ts";
+import { TableIndex } from "../../lsm/table/table-index.ts";
+import { metaOf, tablePath } from "../../lsm/table/table-writer.ts";
 import type { Findings } from "./findings.ts";
 
 export interface TableContext {

@@ -11,10 +11,10 @@
  */
 import { orderHash } from "../../base/order-hash.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
-import { RecordView } from "../../lsm/order-key.ts";
-import { CommandError } from "../interrupt.ts";
-import { optionalParts, refuseMoreParts, SHORT_KEY_BYTES_MAX } from "../long-keys.ts";
-import type { Records } from "../records.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
+import { optionalParts, refuseMoreParts, SHORT_KEY_BYTES_MAX } from "../records/long-keys.ts";
+import type { Records } from "../records/records.ts";
 import { LongStrings, STRINGS_BASE } from "./long-strings.ts";
 import { ORDERED_BASE } from "./ordered-pages.ts";
 import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent, type PagePlace } from "./page.ts";

@@ -4,7 +4,7 @@
  * A step learns from the stored key what is left to do. So a sweep may end at any time, for example when the node stops being the
  * writer: a later command on the key starts it again.
  */
-import type { Records } from "../records.ts";
+import type { Records } from "../records/records.ts";
 
 /** Steps that one turn runs at most, each for another key. */
 const TURN_STEPS_MAX = 8;

@@ -7,7 +7,7 @@
  * Hot: a page in the log's memory is read where it lies, and copies of pages use the memory of earlier commands.
  */
 import { copyBytes, wordAt } from "../../base/bytes.ts";
-import { CommandError } from "../interrupt.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import { NO_BYTES, NO_ROOM, PAGE_BYTES_MAX, Page, type PageContent } from "./page.ts";
 
 /** The value of a record: bytes[start, end). */

@@ -24,8 +24,10 @@
  *
  * Hot: readRoot and writeRoot.
  */
+
 import { copyBytes } from "../../base/bytes.ts";
-import { EARLIEST_EXPIRY_OFFSET } from "../../base/record.ts";
+import { EARLIEST_EXPIRY_OFFSET, RecordType } from "../../base/record.ts";
+import type { RecordView } from "../../lsm/keys/order-key.ts";
 import type { HashedState } from "./hashed-pages.ts";
 import { STRINGS_BASE, type StringsState } from "./long-strings.ts";
 import { ORDERED_BASE, type OrderedState } from "./ordered-pages.ts";
@@ -160,3 +162,9 @@ export const encodeRoot = (root: Root): Buffer =>
 
 export const decodeRoot = (source: Uint8Array, start: number): Root =>
   readRoot(source, start, newRoot(PageContent.LIST, 0, 0));
+
+/** PageContent of the collection that a key's record holds; 0: it is a string. */
+export const contentOf = ({ type, bytes, valueStart }: RecordView): number => {
+  if (type === RecordType.PACKED) return bytes[valueStart]!;
+  return type === RecordType.PAGED ? bytes[valueStart + ROOT_CONTENT_OFFSET]! : 0;
+};

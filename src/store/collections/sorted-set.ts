@@ -6,7 +6,7 @@
  * Hot: allocates nothing unless a member is long.
  */
 import { compareBytes, copyFewBytes } from "../../base/bytes.ts";
-import { CommandError } from "../interrupt.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import type { CollectionParts } from "./collection.ts";
 import { NamedCollection } from "./named-collection.ts";
 import { OrderedPages } from "./ordered-pages.ts";

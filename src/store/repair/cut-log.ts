@@ -25,7 +25,7 @@ import {
   recordBytes,
 } from "../../base/record.ts";
 import { FRAME_HEADER_BYTES, framePreviousAt, sealFrame } from "../../wal/frame.ts";
-import { CUT_DIRECTORY, newViews, readSegmentFile } from "../segment-file.ts";
+import { CUT_DIRECTORY, newViews, readSegmentFile } from "../log/segment-file.ts";
 import { type CutPlan, fillerSlotOf } from "./plan-cut.ts";
 
 const DELETION_BYTES = recordBytes(0, 0, 0, RANGE_VALUE_BYTES);

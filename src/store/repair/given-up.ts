@@ -27,13 +27,13 @@ import {
 } from "../../base/record.ts";
 import { findMalformed } from "../../base/record-form.ts";
 import { slotOf } from "../../base/slot.ts";
-import { emptyQuery, prefixOf, RecordView } from "../../lsm/order-key.ts";
-import { TablePool } from "../../lsm/table-pool.ts";
-import { FindStatus } from "../../lsm/table-reader.ts";
-import { level0Runs, overlapsSlots } from "../../lsm/version-edit.ts";
+import { emptyQuery, prefixOf, RecordView } from "../../lsm/keys/order-key.ts";
+import { level0Runs, overlapsSlots } from "../../lsm/manifest/version-edit.ts";
+import { FindStatus } from "../../lsm/table/table-reader.ts";
+import { TablePool } from "../../lsm/worker/table-pool.ts";
 import { type ArenaViews, FRAME_HEADER_BYTES } from "../../wal/frame.ts";
-import { SPACES_KEY } from "../databases.ts";
-import { deletedRange } from "../slot-records.ts";
+import { SPACES_KEY } from "../keyspace/databases.ts";
+import { deletedRange } from "../slots/slot-records.ts";
 import { type CutPlan, framesOf, type LoggedFrame, type RepairedDirectory } from "./plan-cut.ts";
 
 export interface GivenUpKey {

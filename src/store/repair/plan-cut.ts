@@ -13,8 +13,12 @@ import type { FileSystem } from "../../base/file-system.ts";
 import type { HashSeed } from "../../base/order-hash.ts";
 import { findMalformed } from "../../base/record-form.ts";
 import { slotOf } from "../../base/slot.ts";
-import { readManifest } from "../../lsm/manifest.ts";
-import { EMPTY_STATE, type RangeDeletion, type VersionState } from "../../lsm/version-edit.ts";
+import { readManifest } from "../../lsm/manifest/manifest.ts";
+import {
+  EMPTY_STATE,
+  type RangeDeletion,
+  type VersionState,
+} from "../../lsm/manifest/version-edit.ts";
 import {
   FRAME_HEADER_BYTES,
   type FrameFields,
@@ -25,15 +29,15 @@ import {
   SEGMENT_HEADER_BYTES,
 } from "../../wal/frame.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
-import { INSTALLATION } from "../checkpoint-staging.ts";
-import { readIdentity } from "../identity.ts";
+import { INSTALLATION } from "../directory/checkpoint-staging.ts";
+import { readIdentity } from "../directory/identity.ts";
 import {
   isZeroed,
   leftOverCount,
   newViews,
   readSegmentFile,
   type SegmentFile,
-} from "../segment-file.ts";
+} from "../log/segment-file.ts";
 
 /** What a repair reads of a directory before its log. */
 export interface RepairedDirectory {

@@ -3,7 +3,9 @@
  *
  * Hot: keys are reused, and only numbers beyond 2^53 allocate.
  */
+
 import { copyFewBytes } from "../../base/bytes.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 
 export const ID_BYTES = 16;
 /** Offsets of the two numbers of an ID. */
@@ -11,6 +13,9 @@ export const MS = 0;
 export const SEQUENCE = 8;
 /** Longest name of a group or consumer: a page holds several. */
 export const NAME_BYTES_MAX = 2048;
+export const LONG_NAME = new CommandError(
+  `ERR names of groups and consumers have at most ${NAME_BYTES_MAX} bytes: use a shorter one`,
+);
 /** With this bit flipped, signed words compare as unsigned ones do. */
 const SIGN_BIT = 1 << 31;
 const TWO_32 = 0x1_0000_0000;

@@ -13,11 +13,11 @@
 import { assert } from "../../base/assert.ts";
 import { wordAt } from "../../base/bytes.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
-import { RecordView } from "../../lsm/order-key.ts";
+import { Refusal } from "../../base/reply-errors.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
 import { ORDERED_BASE } from "../collections/ordered-pages.ts";
-import { Refusal } from "../interrupt.ts";
-import { refuseMoreParts } from "../long-keys.ts";
-import type { Records } from "../records.ts";
+import { refuseMoreParts } from "../records/long-keys.ts";
+import type { Records } from "../records/records.ts";
 import { ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
 import { viewOf } from "./keys.ts";
 import type { StreamRoot } from "./stream-root.ts";

@@ -8,13 +8,13 @@
  * Hot: allocates nothing.
  */
 import { RecordType } from "../../base/record.ts";
-import type { RecordView } from "../../lsm/order-key.ts";
+import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { WRONG_TYPE } from "../collections/collection.ts";
 import { KeySweeps, type RunAside } from "../collections/key-sweeps.ts";
 import { PageContent } from "../collections/page.ts";
-import { optionalParts } from "../long-keys.ts";
-import type { Records } from "../records.ts";
-import { contentOf } from "../scan.ts";
+import { contentOf } from "../collections/root.ts";
+import { optionalParts } from "../records/long-keys.ts";
+import type { Records } from "../records/records.ts";
 import { StreamEntries } from "./entries.ts";
 import { ConsumerGroup } from "./groups.ts";
 import { StreamPages } from "./stream-pages.ts";

@@ -10,7 +10,7 @@ import {
 import { type BulkPort, Checkpoints } from "../../../src/cluster/checkpoints/checkpoints.ts";
 import type { InstallableCheckpoint } from "../../../src/cluster/member/replicated-log.ts";
 import type { SetMember } from "../../../src/cluster/member/set-member.ts";
-import type { Checkpoint } from "../../../src/store/checkpoint.ts";
+import type { Checkpoint } from "../../../src/store/directory/checkpoint.ts";
 import type { Entry } from "../../crash/history.ts";
 import { World } from "../../store/replicated-nodes.ts";
 import { seededRandom } from "../../support/crash-states.ts";

@@ -23,7 +23,7 @@ import {
 } from "../../../src/cluster/node/formation.ts";
 import { Registration } from "../../../src/cluster/node/registration.ts";
 import { MoveRequests } from "../../../src/cluster/resharding/move-requests.ts";
-import { DKV_VERSION } from "../../../src/commands/admin/version.ts";
+import { DKV_VERSION } from "../../../src/commands/shared/version.ts";
 import { CoordinatedWorld, SESSION_MS } from "./coordinated-world.ts";
 
 const SEED = Number(process.env["DKV_TEST_SEED"] ?? 1);

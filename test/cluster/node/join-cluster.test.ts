@@ -4,7 +4,7 @@ import { StartupError } from "../../../src/base/errors.ts";
 import { clusterDocument } from "../../../src/cluster/coordination/documents.ts";
 import { CLUSTER_PATH } from "../../../src/cluster/coordination/paths.ts";
 import { joinCluster, markAsCopy } from "../../../src/cluster/node/join-cluster.ts";
-import { openIdentity } from "../../../src/store/identity.ts";
+import { openIdentity } from "../../../src/store/directory/identity.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";
 

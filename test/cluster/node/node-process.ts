@@ -10,14 +10,15 @@ import { ByteBudget } from "../../../src/base/byte-budget.ts";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { DiskFileSystem } from "../../../src/base/file-system.ts";
 import { createLogger } from "../../../src/base/logger.ts";
+import { Refusal } from "../../../src/base/reply-errors.ts";
 import { parseZookeeperAddress } from "../../../src/cluster/coordination/zookeeper-address.ts";
 import { ZookeeperCoordinator } from "../../../src/cluster/coordination/zookeeper-coordinator.ts";
 import { ClusterNode } from "../../../src/cluster/node/cluster-node.ts";
 import { TransportPeers } from "../../../src/cluster/node/transport-peers.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";
 import { SocketTransport } from "../../../src/cluster/transport/socket-transport.ts";
-import { InlineExecutor } from "../../../src/lsm/storage-executor.ts";
-import { Refusal, UnitWork } from "../../../src/store/interrupt.ts";
+import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
+import { UnitWork } from "../../../src/store/units/interrupt.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
 
 const MIB = 1024 * 1024;

@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import { TransportPeers } from "../../../src/cluster/node/transport-peers.ts";
 import type { Append, Message } from "../../../src/cluster/replication/message.ts";
-import { MemoryNetwork } from "../../../src/cluster/transport/memory-transport.ts";
 import type { Transport } from "../../../src/cluster/transport/transport.ts";
+import { MemoryNetwork } from "../../support/memory-transport.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";
 
 const A = "a".repeat(40);

@@ -14,7 +14,7 @@ import {
   NO_CHAIN,
   pieceChain,
   type ResumePoint,
-} from "../../../src/store/slot-moves.ts";
+} from "../../../src/store/log/slot-moves.ts";
 
 const ID = "a".repeat(40);
 const RECORDS = Buffer.from("records");

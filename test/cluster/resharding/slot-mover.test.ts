@@ -19,8 +19,8 @@ import {
 } from "../../../src/cluster/resharding/move-message.ts";
 import { SlotMover, type SlotMoverOptions } from "../../../src/cluster/resharding/slot-mover.ts";
 import { Topology, type TopologySet } from "../../../src/cluster/topology.ts";
-import { NO_CHAIN } from "../../../src/store/slot-moves.ts";
-import { recordBytesOf } from "../../../src/store/slot-records.ts";
+import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
+import { recordBytesOf } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { StoreFixture } from "../../store/store-support.ts";
 

@@ -6,7 +6,7 @@ import type { MoveMessage } from "../../../src/cluster/resharding/move-message.t
 import type { MoveServices } from "../../../src/cluster/resharding/move-services.ts";
 import { PiecePace } from "../../../src/cluster/resharding/piece-pace.ts";
 import { SourceMoveDriver } from "../../../src/cluster/resharding/source-move-driver.ts";
-import { NO_CHAIN } from "../../../src/store/slot-moves.ts";
+import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
 import { StoreFixture } from "../../store/store-support.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 

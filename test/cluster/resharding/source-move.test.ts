@@ -5,7 +5,7 @@ import {
   type SourceEvent,
   SourceMove,
 } from "../../../src/cluster/resharding/source-move.ts";
-import { NO_CHAIN, pieceChain, type ResumePoint } from "../../../src/store/slot-moves.ts";
+import { NO_CHAIN, pieceChain, type ResumePoint } from "../../../src/store/log/slot-moves.ts";
 
 const ID = "a".repeat(40);
 const KEYS: ResumePoint = { phase: "keys", slot: 1, cursor: 5, index: 10 };

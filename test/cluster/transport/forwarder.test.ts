@@ -14,9 +14,9 @@ import {
   type IncomingRequest,
 } from "../../../src/cluster/transport/forward-server.ts";
 import { forwardHandlers, TransportForwarder } from "../../../src/cluster/transport/forwarder.ts";
-import { MemoryNetwork } from "../../../src/cluster/transport/memory-transport.ts";
 import type { Link } from "../../../src/cluster/transport/transport.ts";
 import { SimRandom } from "../../sim/random.ts";
+import { MemoryNetwork } from "../../support/memory-transport.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import { nodeId, startNode, until } from "./transport-support.ts";
 

@@ -1,8 +1,5 @@
 import { expect, test } from "bun:test";
-import {
-  MemoryNetwork,
-  type MemoryTransport,
-} from "../../../src/cluster/transport/memory-transport.ts";
+import { MemoryNetwork, type MemoryTransport } from "../../support/memory-transport.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import { testTransport } from "./transport-contract.ts";
 import { nodeId, type RecordingHandlers, record } from "./transport-support.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import { MemoryNetwork } from "../../../src/cluster/transport/memory-transport.ts";
 import { WatchedTransport } from "../../../src/cluster/transport/watched-transport.ts";
+import { MemoryNetwork } from "../../support/memory-transport.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import { nodeId, record } from "./transport-support.ts";
 

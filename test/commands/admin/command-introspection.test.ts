@@ -17,15 +17,15 @@ import {
   replyCommandInfo,
   replyCommandKeys,
   replyCommandList,
-  replyHelp,
 } from "../../../src/commands/admin/command-introspection.ts";
+import { replyHelp } from "../../../src/commands/shared/help.ts";
 import {
   COMMANDS,
   type CommandSpec,
   commandNamed,
   TOP_LEVEL_COMMANDS,
-} from "../../../src/execution/command-table.ts";
-import { OWN_CLUSTER_COMMANDS } from "../../../src/execution/own-commands.ts";
+} from "../../../src/execution/table/command-table.ts";
+import { OWN_CLUSTER_COMMANDS } from "../../../src/execution/table/own-commands.ts";
 import { ReplyWriter } from "../../../src/resp/reply-writer.ts";
 import {
   matches,

@@ -1,6 +1,6 @@
 /** COMMAND on a server with `rename-command`. */
 import { expect, test } from "bun:test";
-import { TOP_LEVEL_COMMANDS } from "../../../src/execution/command-table.ts";
+import { TOP_LEVEL_COMMANDS } from "../../../src/execution/table/command-table.ts";
 import { ManagedDkv } from "../../support/managed-dkv.ts";
 import { askText, askValue, RawConnection } from "../../support/raw-connection.ts";
 

@@ -5,7 +5,7 @@
  *     the shortest request ─► each option and alternative added ─► each of them twice ─► every two of them together
  */
 import docsText from "../../../src/commands/admin/command-docs.txt" with { type: "text" };
-import type { CommandSpec } from "../../../src/execution/command-table.ts";
+import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
 
 export interface Word {
   readonly text: string;

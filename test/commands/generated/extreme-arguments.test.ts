@@ -3,7 +3,11 @@ import { afterEach, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { COMMANDS, FLAG_NOSCRIPT, FLAG_PUBSUB } from "../../../src/execution/command-table.ts";
+import {
+  COMMANDS,
+  FLAG_NOSCRIPT,
+  FLAG_PUBSUB,
+} from "../../../src/execution/table/command-table.ts";
 import { askAll, DkvCluster } from "../../support/dkv-cluster.ts";
 import { DkvProcess } from "../../support/dkv-process.ts";
 import { runTool } from "../../support/tool.ts";

@@ -1,5 +1,5 @@
 /** Turns the valid forms of a command into requests with extreme arguments. */
-import type { CommandSpec } from "../../../src/execution/command-table.ts";
+import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
 import { type Form, formsOf, isAbout, type Word } from "./command-forms.ts";
 import { TAG } from "./sample-values.ts";
 

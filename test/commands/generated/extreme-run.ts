@@ -1,7 +1,11 @@
 /** Sends the extreme requests of every command to a server, by one route, and checks the server after each command. */
 import { expect } from "bun:test";
 import { readFileSync } from "node:fs";
-import { COMMANDS, type CommandSpec, FLAG_PUBSUB } from "../../../src/execution/command-table.ts";
+import {
+  COMMANDS,
+  type CommandSpec,
+  FLAG_PUBSUB,
+} from "../../../src/execution/table/command-table.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
 import { encodeRequest, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
 import { FIRST_KEY, OTHER_KEY, type Word } from "./command-forms.ts";

@@ -1,7 +1,7 @@
 /** An error at the n-th call of the store, for every command that uses it: all is as without the command, also after a kill. */
 import { afterEach, expect, test } from "bun:test";
-import { EFFECTS } from "../../../src/execution/command-effects.ts";
-import { COMMANDS, type CommandSpec } from "../../../src/execution/command-table.ts";
+import { EFFECTS } from "../../../src/execution/table/command-effects.ts";
+import { COMMANDS, type CommandSpec } from "../../../src/execution/table/command-table.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { FailingServer, INTERNAL_ERROR } from "../../support/failing-server.ts";
 import { RawConnection, type ReplyValue } from "../../support/raw-connection.ts";

@@ -2,7 +2,7 @@
  * The values that generated requests work on: one of each type in each size. A test copies them to the keys of a request.
  * Elements are named m1, m2, …; streams have the group g, whose consumer c has read half of the entries.
  */
-import type { CommandSpec } from "../../../src/execution/command-table.ts";
+import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
 import type { ReplyValue } from "../../support/raw-connection.ts";
 import { encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
 import {

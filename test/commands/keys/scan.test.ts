@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
 import { SlabPool } from "../../../src/base/slab-pool.ts";
-import { cursorAt } from "../../../src/commands/keys/scan.ts";
 import { KeyList } from "../../../src/commands/keys/scan-key-list.ts";
+import { cursorAt } from "../../../src/commands/shared/cursor.ts";
 import { ReplyWriter } from "../../../src/resp/reply-writer.ts";
 
 describe("cursorAt reads what strtoul() reads", () => {

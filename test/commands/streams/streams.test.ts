@@ -1,9 +1,9 @@
 /** Stream commands where a golden script would be too long: approximate trimming, limits, long replies, damaged payloads. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { join } from "node:path";
-import { crc64 } from "../../../src/commands/rdb/crc64.ts";
-import { FOOTER_BYTES } from "../../../src/commands/rdb/rdb-reader.ts";
-import { footerOf } from "../../../src/commands/rdb/rdb-writer.ts";
+import { crc64 } from "../../../src/rdb/crc64.ts";
+import { FOOTER_BYTES } from "../../../src/rdb/rdb-reader.ts";
+import { footerOf } from "../../../src/rdb/rdb-writer.ts";
 import { exchange } from "../../chaos/counters.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { askValue, RawConnection } from "../../support/raw-connection.ts";

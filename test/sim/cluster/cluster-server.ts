@@ -24,7 +24,7 @@ import type { Authority } from "../../../src/execution/node-authority.ts";
 import type { Forwarder, RoutedNode } from "../../../src/routing/forward-unit.ts";
 import { PeerForwarding } from "../../../src/server/peer-forwarding.ts";
 import { Server } from "../../../src/server/server.ts";
-import type { SyncPolicy } from "../../../src/store/commit-pipeline.ts";
+import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { openStore } from "../../support/store-parts.ts";
 import { SimExecutor } from "../executor.ts";

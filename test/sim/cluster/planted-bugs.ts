@@ -94,14 +94,14 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "frames are applied before they are committed",
-    file: "src/store/replica-log.ts",
+    file: "src/store/log/replica-log.ts",
     correct: "this.#waiting.push({ segment, start: start + FRAME_HEADER_BYTES, end, fields });",
     wrong: `this.#waiting.push({ segment, start: start + FRAME_HEADER_BYTES, end, fields });
     this.#apply(fields.index);`,
   },
   {
     name: "a failed sync is taken for done, as trying it again would be",
-    file: "src/store/commit-pipeline.ts",
+    file: "src/store/log/commit-pipeline.ts",
     correct: `      (error: Error) => {
         this.#syncing = undefined;
         this.#fail(error);`,
@@ -113,7 +113,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "what is written counts as synced",
-    file: "src/store/commit-pipeline.ts",
+    file: "src/store/log/commit-pipeline.ts",
     correct: `if (this.#policy === "always") this.#gather();`,
     wrong: `this.#replicator.onDurable(this.#log.writtenIndex);
     if (this.#policy === "always") this.#gather();`,
@@ -145,14 +145,14 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "the log of a moving slot is not sent in order",
-    file: "src/store/slot-records.ts",
+    file: "src/store/slots/slot-records.ts",
     correct: "return { records: Buffer.concat(taken), index, skip: 0 };",
     wrong: "return { records: Buffer.concat(taken.reverse()), index, skip: 0 };",
     isRare: true,
   },
   {
     name: "keys lose their expiry when they move",
-    file: "src/store/slot-data.ts",
+    file: "src/store/slots/slot-data.ts",
     correct: "records.append(type, flags, bytes, valueStart, valueEnd, expiry);",
     wrong: "records.append(type, flags, bytes, valueStart, valueEnd, 0);",
     isRare: true,
@@ -166,21 +166,21 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "what was staged of a value before its slot began to move is left out",
-    file: "src/store/slot-data.ts",
+    file: "src/store/slots/slot-data.ts",
     correct: "this.#parts.values.moves.breakSlots(start, end + 1);",
     wrong: "this.#parts.values.moves.breakSlots(end, start);",
     isRare: true,
   },
   {
     name: "a frozen slot is still served",
-    file: "src/store/slot-moves.ts",
+    file: "src/store/log/slot-moves.ts",
     correct: "return this.#held[slot] !== NOT_HELD;",
     wrong: "return this.#held[slot] === IMPORTING;",
     isRare: true,
   },
   {
     name: "a dropped slot that comes back loses what is written then",
-    file: "src/store/range-deletion.ts",
+    file: "src/store/log/range-deletion.ts",
     correct: "lsm.addRangeDeletion(sequence, startSlot, endSlot);",
     wrong: "lsm.addRangeDeletion(sequence + 200, startSlot, endSlot);",
   },

@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { Random } from "../../../bench/load/random.ts";
-import { UnitWork } from "../../../src/store/interrupt.ts";
 import type { Store } from "../../../src/store/store.ts";
+import { UnitWork } from "../../../src/store/units/interrupt.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
 import { memoryStoreOptions } from "../memory-store.ts";

@@ -5,9 +5,9 @@ import type { List } from "../../../src/store/collections/list.ts";
 import { LINK_BYTES } from "../../../src/store/collections/long-strings.ts";
 import { Parts } from "../../../src/store/collections/parts.ts";
 import { decodeRoot, partCount, partNumberAt } from "../../../src/store/collections/root.ts";
-import type { Job, Steps } from "../../../src/store/large/job.ts";
-import { findPart } from "../../../src/store/large/staged-parts.ts";
-import { CALLER } from "../large/large-support.ts";
+import type { Job, Steps } from "../../../src/store/jobs/job.ts";
+import { findPart } from "../../../src/store/jobs/staged-parts.ts";
+import { CALLER } from "../jobs/large-support.ts";
 import { CollectionsFixture } from "./collections-fixture.ts";
 
 /** Pages, and the links of empty pieces. */

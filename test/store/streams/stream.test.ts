@@ -2,10 +2,10 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
 import { dirname } from "node:path";
 import { RecordType } from "../../../src/base/record.ts";
+import { isBrokenStreamRecord } from "../../../src/store/check/check-stream.ts";
 import { ItemPageKind } from "../../../src/store/streams/item-page.ts";
 import { MS } from "../../../src/store/streams/keys.ts";
 import type { Stream } from "../../../src/store/streams/stream.ts";
-import { isBrokenStreamRecord } from "../../../src/store/streams/stream-check.ts";
 import { TAIL_OFFSET } from "../../../src/store/streams/stream-root.ts";
 import { check } from "../../check/check-support.ts";
 import { SimRandom } from "../../sim/random.ts";

@@ -1,0 +1,30 @@
+/** Errors that any layer throws, and that reach the client as an error reply. */
+
+/**
+ * Ends a command with an error reply. Unlike a Refusal, it does not end the transaction in which the command runs.
+ * REQUIRES: the command has written nothing yet.
+ */
+export class CommandError extends Error {
+  override readonly name = "CommandError";
+  readonly reply: string;
+
+  constructor(reply: string) {
+    super(reply);
+    this.reply = reply;
+  }
+}
+
+/** The unit cannot run at all; `reply` is the error for the client. */
+export class Refusal extends Error {
+  override readonly name = "Refusal";
+  readonly reply: string;
+
+  constructor(reply: string) {
+    super(reply);
+    this.reply = reply;
+  }
+}
+
+export const OUT_OF_MEMORY = new Refusal(
+  "OOM the values of this command need more memory than maxmemory leaves for them",
+);

@@ -1,0 +1,166 @@
+/**
+ * Commands that make a collection from ranges of another one, or of itself. A removal of very many elements would change more
+ * pages than one unit can, so it builds the collection anew from the elements that remain.
+ */
+
+import type { CommandContext } from "../../execution/handler.ts";
+import { PageContent } from "../../store/collections/page.ts";
+import { type BuiltCollection, ListBuilder, NamedBuilder } from "../../store/jobs/builders.ts";
+import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
+import { JobElement, Relay } from "../../store/jobs/element.ts";
+import { bothOutlets, type Job, type Steps } from "../../store/jobs/job.ts";
+import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
+import {
+  type IndexRange,
+  type JobSource,
+  openSource,
+  readSource,
+  type SourceElements,
+  showElement,
+  sourceAt,
+} from "./job-sources.ts";
+import { keyAt, LongReply, runJob } from "./long-replies.ts";
+import { replyScore } from "./scores.ts";
+
+const CONTENTS = [PageContent.SET, PageContent.SORTED_SET, PageContent.LIST];
+/** Elements that one unit removes where they lie. A member costs a hashed page of its own. */
+const REMOVED_MEMBERS_MAX = 8192;
+const REMOVED_ITEMS_MAX = 65_536;
+const MEMBER_LOG_BYTES = 512;
+
+const lengthOf = (ranges: readonly IndexRange[]): number =>
+  ranges.reduce((sum, { from, to }) => sum + to - from, 0);
+
+const sizeOf = ({ size, count }: JobSource, length: number): number =>
+  Math.ceil((length * size) / Math.max(1, count));
+
+/** Builds the job's target from ranges of a list or sorted set. */
+function* ofRanges(job: Job, source: JobSource, ranges: readonly IndexRange[]) {
+  const isList = source.content === PageContent.LIST;
+  if (!isList) yield* job.reserve(sizeOf(source, lengthOf(ranges)) * ELEMENT_BYTES);
+  const builder = isList ? new ListBuilder(job) : new NamedBuilder(job, PageContent.SORTED_SET);
+  for (const range of ranges) yield* readSource(job, source, builder, range);
+  return yield* builder.finish();
+}
+
+/** The plan to do that for the key at argument 1. */
+function planOfRanges(context: CommandContext, source: JobSource, ranges: readonly IndexRange[]) {
+  const size = sizeOf(source, lengthOf(ranges));
+  const steps = (job: Job) => ofRanges(job, source, ranges);
+  return { sources: [source.key], target: keyAt(context, 1), size, steps };
+}
+
+/** Replaces the key at argument 1 by a range of the sorted set at argument 2. */
+export function storeRange(context: CommandContext, range: IndexRange): void {
+  runJob(context, planOfRanges(context, sourceAt(context, 2, CONTENTS), [range])).save(0);
+}
+
+/** Returns the collection at argument `index` if it is to be built anew without `removed` of its elements. */
+function rebuiltSource(
+  context: CommandContext,
+  index: number,
+  removed: number,
+): JobSource | undefined {
+  if (removed < LONG_ELEMENTS) return undefined;
+  const { jobs, log } = context.store;
+  const source = sourceAt(context, index, CONTENTS);
+  const isList = source.content === PageContent.LIST;
+  if (source.count - removed <= (isList ? LONG_ELEMENTS : removed)) return source;
+  const membersMax = Math.min(REMOVED_MEMBERS_MAX, log.unitBytesMax / MEMBER_LOG_BYTES);
+  const isTooMuch = removed > (isList ? REMOVED_ITEMS_MAX : membersMax);
+  return isTooMuch && jobs.canTakeTurns ? source : undefined;
+}
+
+/**
+ * Reduces the list or sorted set at argument 1, which has `count` elements, to the ranges `kept`. Returns false, and does nothing,
+ * if the caller should remove the others where they lie.
+ */
+export function keepOnly(context: CommandContext, count: number, kept: readonly IndexRange[]) {
+  const source = rebuiltSource(context, 1, count - lengthOf(kept));
+  if (source === undefined) return false;
+  const plan = { ...planOfRanges(context, source, kept), partsBefore: Infinity };
+  runJob(context, plan).save(source.expiry);
+  return true;
+}
+
+/** Runs a job that writes some elements of the source to the reply, and builds the source anew from the others. */
+function divide(
+  context: CommandContext,
+  source: JobSource,
+  build: (job: Job, long: LongReply) => Steps<BuiltCollection>,
+): void {
+  const { protocol } = context.reply;
+  function* steps(job: Job) {
+    yield* job.reserve(source.size * ELEMENT_BYTES);
+    const long = new LongReply(job, protocol);
+    return { long, rest: yield* build(job, long) };
+  }
+  const { long, rest } = runJob(context, {
+    sources: [],
+    target: source.key,
+    partsBefore: Infinity,
+    size: source.size,
+    steps,
+  });
+  rest.save(source.expiry);
+  long.appendTo(context.reply);
+}
+
+/**
+ * Pops `count` elements from an end of the list or sorted set at argument `index`, and replies them without a header. `isPaired`:
+ * each member is an array with its score. Returns false as keepOnly() does.
+ */
+export function popVeryMany(
+  context: CommandContext,
+  index: number,
+  count: number,
+  isFromEnd: boolean,
+  isPaired = false,
+): boolean {
+  const source = rebuiltSource(context, index, count);
+  if (source === undefined) return false;
+  const element = new JobElement();
+  divide(context, source, function* (job, long) {
+    const visit = (elements: SourceElements, at: number): void => {
+      showElement(elements, isFromEnd ? source.count - 1 - at : at, element);
+      if (isPaired) long.writer.array(2);
+      long.writer.bulk(element.bytes, element.from, element.to);
+      if (source.content === PageContent.SORTED_SET) replyScore(long.writer, element.score);
+    };
+    yield* job.each({ from: 0, to: count, open: () => openSource(job, source), visit }, long);
+    const from = isFromEnd ? 0 : count;
+    return yield* ofRanges(job, source, [{ from, to: from + source.count - count }]);
+  });
+  return true;
+}
+
+/** The same for random members of the set at argument 1. */
+export function popVeryManyAtRandom(context: CommandContext, count: number, random: () => number) {
+  const source = rebuiltSource(context, 1, count);
+  if (source === undefined) return false;
+  divide(context, source, function* (job, long) {
+    const builder = new NamedBuilder(job, PageContent.SET);
+    let unseen = source.count;
+    // Each member is taken with the share of the unseen ones that is still wanted: all subsets are equally likely.
+    const add = (member: JobElement): void => {
+      if (random() * unseen-- >= count - long.count) {
+        builder.add(member);
+        return;
+      }
+      long.writer.bulk(member.bytes, member.from, member.to);
+      long.count++;
+    };
+    yield* readSource(job, source, new Relay(bothOutlets(builder, long), add));
+    return yield* builder.finish();
+  });
+  return true;
+}
+
+/** As keepOnly(), for all elements but those of [from, to). */
+export function removeMany(context: CommandContext, count: number, from: number, to: number) {
+  if (to - from < LONG_ELEMENTS) return false;
+  return keepOnly(context, count, [
+    { from: 0, to: from },
+    { from: to, to: count },
+  ]);
+}

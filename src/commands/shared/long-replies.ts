@@ -1,0 +1,126 @@
+/**
+ * Runs the job of a command (store/jobs/jobs.ts), and makes replies of very many elements. These are encoded some at a time into
+ * memory of the budget for large values.
+ */
+
+import { SlabWriter } from "../../base/slab-pool.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import { ReplyWriter } from "../../resp/reply-writer.ts";
+import { bulkOf, ELEMENT_BYTES } from "../../store/jobs/copy.ts";
+import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
+import { type JobPlan, LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
+
+const STEP_BYTES = 128 * 1024;
+const BULKY_BYTES = 4 << 20;
+
+/** Returns a copy of the key at argument `index`: a job outlives the bytes of its request. */
+export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
+  Buffer.from(request.bytes.subarray(request.starts[index]!, request.ends[index]!));
+
+/** Returns the result of a job for the current command. Collections that the command has opened are not valid afterwards. */
+export function runJob<T>({ store, client, request }: CommandContext, plan: JobPlan<T>): T {
+  const name = (): string => {
+    let hash = 0n;
+    for (let index = 0; index < request.count; index++)
+      for (const piece of request.pieces(index)) hash = Bun.hash.xxHash64(piece, hash);
+    return `${hash}`;
+  };
+  return store.jobs.run(plan, { name, isGone: () => client.isClosed });
+}
+
+/** The elements of a reply, without its header. */
+export class LongReply implements Outlet {
+  readonly #job: Job;
+  readonly #slabs: SlabWriter;
+  /** Takes the next elements. */
+  readonly writer = new ReplyWriter();
+  /** Elements so far. The user of the writer counts them. */
+  count = 0;
+  /** The number of elements in the end, if it is known. */
+  expectedCount = 0;
+
+  constructor(job: Job, protocol: 2 | 3) {
+    this.#job = job;
+    this.#slabs = new SlabWriter(job.parts.budget.slabs, job.slabs);
+    this.writer.protocol = protocol;
+  }
+
+  get isFull(): boolean {
+    return this.writer.length >= STEP_BYTES;
+  }
+
+  *flush(): Steps {
+    const { buffer, length } = this.writer;
+    if (this.#slabs.pieces.length === 0 && this.expectedCount > 0)
+      yield* this.#job.reserve((length * this.expectedCount) / this.count, 1);
+    this.#job.use(length);
+    // A piece is sent before the byte that follows it, so the last byte is never part of one.
+    this.#slabs.write(buffer, 0, length - 1);
+    buffer[0] = buffer[length - 1]!;
+    this.writer.length = 1;
+    yield;
+  }
+
+  /** All bytes so far. */
+  get pieces(): Buffer[] {
+    return [...this.#slabs.pieces, this.writer.buffer.subarray(0, this.writer.length)];
+  }
+
+  appendTo(reply: ReplyWriter): void {
+    for (const piece of this.#slabs.pieces) reply.rawPiece(piece);
+    reply.raw(this.writer.buffer.subarray(0, this.writer.length));
+    // The result of a job in turns is used again if the unit is interrupted.
+    if (!this.#job.isInTurns) this.writer.truncate(0);
+  }
+}
+
+interface Range<T> {
+  readonly from: number;
+  readonly to: number;
+  /** Opens the collection of the selected key. */
+  open(): T;
+  /** Replies the element at `index`. Looks it up before it writes anything. */
+  write(reply: ReplyWriter, elements: T, index: number): void;
+}
+
+/** Replies elements [from, to) of `elements`, the collection of the key at argument 1. */
+export function replyRange<T extends { readonly count: number }>(
+  context: CommandContext,
+  elements: T,
+  range: Range<T>,
+): void {
+  const { reply } = context;
+  const { from, to, write } = range;
+  if (to - from >= LONG_ELEMENTS || isBulky(context, (to - from) / elements.count))
+    replyLongRange(context, range);
+  else for (let index = from; index < to; index++) write(reply, elements, index);
+}
+
+/** Whether that share of the collection at argument 1 has megabytes, however few its elements are. */
+function isBulky({ store, request }: CommandContext, share: number): boolean {
+  store.select(request.bytes, request.starts[1]!, request.ends[1]!);
+  return store.findAny() && bulkOf(store.found) * ELEMENT_BYTES * share >= BULKY_BYTES;
+}
+
+function replyLongRange<T>(context: CommandContext, range: Range<T>): void {
+  const { from, to } = range;
+  const { protocol } = context.reply;
+  const key = keyAt(context, 1);
+  function* steps(job: Job): Steps<LongReply> {
+    const long = new LongReply(job, protocol);
+    long.expectedCount = to - from;
+    const open = (): T => {
+      job.select(key);
+      return range.open();
+    };
+    const visit = (elements: T, index: number): void => {
+      range.write(long.writer, elements, index);
+      long.count++;
+    };
+    yield* job.each({ from, to, open, visit }, long);
+    return long;
+  }
+  runJob(context, { sources: [key], size: LONG_ELEMENTS + to - from, steps }).appendTo(
+    context.reply,
+  );
+}

@@ -1,0 +1,89 @@
+/**
+ * The names of commands on one server, after `rename-command`. The command table is shared by all servers of a process and stays
+ * as it is. A request with a new name gets the original one at once, so transactions, other nodes and MONITOR see only that.
+ */
+import type { RenamedCommand } from "../../config/renamed-commands.ts";
+import { configurationError } from "../../config/sources.ts";
+import { Request } from "../../resp/request.ts";
+import { type CommandSpec, TOP_LEVEL_COMMANDS } from "./command-table.ts";
+
+/** Commands of Redis 7.0 that dkv lacks. Hardened configurations disable them, too. */
+const ABSENT = [
+  ...["acl", "failover", "lolwut", "migrate", "pfdebug", "pfselftest", "psync"],
+  ...["replconf", "replicaof", "restore-asking", "slaveof", "sync"],
+];
+
+export class CommandNames {
+  /** Whether any command is renamed or disabled. Hot: read once per command. */
+  readonly areChanged: boolean;
+  /** By current name, in lower case with one character per byte. Undefined for a command that dkv lacks. */
+  readonly #specs = new Map<string, CommandSpec | undefined>();
+  readonly #nameBytesMax: number;
+  /** Requests that have their original name again. A command that waits is looked up once more. */
+  readonly #restored = new WeakSet<Request>();
+
+  /** Throws StartupError for a command that does not exist, and for a name that is taken. */
+  constructor(renames: readonly RenamedCommand[]) {
+    this.areChanged = renames.length > 0;
+    for (const name of ABSENT) this.#specs.set(name, undefined);
+    for (const spec of TOP_LEVEL_COMMANDS) this.#specs.set(spec.name, spec);
+    for (const rename of renames) this.#rename(rename);
+    this.#nameBytesMax = Math.max(...[...this.#specs.keys()].map((name) => name.length));
+  }
+
+  #rename({ from, to, place }: RenamedCommand): void {
+    // The new name may be meant as a secret.
+    const line = `rename-command ${from} ***`;
+    const [oldName, newName] = [nameOf(Buffer.from(from)), nameOf(Buffer.from(to))];
+    const spec = this.#specs.get(oldName);
+    if (!this.#specs.delete(oldName))
+      throw configurationError(place, line, "No such command in rename-command");
+    if (this.#specs.has(newName))
+      throw configurationError(place, line, "Target command name already exists");
+    if (newName !== "") this.#specs.set(newName, spec);
+  }
+
+  /** Whether the command can be called by its original name. */
+  hasOwnName(spec: CommandSpec): boolean {
+    const top = spec.container ?? spec;
+    return this.#specs.get(top.name) === top;
+  }
+
+  /** Returns the request with the original name of its command: itself, or a copy. Undefined if the name is unknown here. */
+  restore(request: Request): Request | undefined {
+    if (this.#restored.has(request)) return request;
+    if (request.byteLength(0) > this.#nameBytesMax) return undefined;
+    const name = nameOf(request.bytes.subarray(request.starts[0], request.ends[0]));
+    const spec = this.#specs.get(name);
+    if (spec === undefined) return undefined;
+    if (spec.name === name) return request;
+    const copy = withName(request, spec.name);
+    this.#restored.add(copy);
+    return copy;
+  }
+}
+
+/** Only ASCII letters have a case, as in Redis. */
+function nameOf(bytes: Buffer): string {
+  return bytes.toString("latin1").replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+}
+
+/** The copy shares the large arguments. */
+function withName(request: Request, name: string): Request {
+  const copy = new Request();
+  copy.reserve(request.count);
+  copy.count = request.count;
+  copy.large = request.large;
+  const parts: Uint8Array[] = [Buffer.from(name)];
+  let end = name.length;
+  copy.ends[0] = end;
+  for (let index = 1; index < request.count; index++) {
+    copy.starts[index] = request.isLarge(index) ? request.starts[index]! : end;
+    if (request.isLarge(index)) continue;
+    parts.push(request.bytes.subarray(request.starts[index], request.ends[index]));
+    end += request.byteLength(index);
+    copy.ends[index] = end;
+  }
+  copy.bytes = Buffer.concat(parts);
+  return copy;
+}

@@ -1,0 +1,451 @@
+/**
+ * What to compact next: a pure function of the tables and the tuning.
+ *
+ * Levels are leveled with a dynamic base: the last level that holds data is the measure, each level above it is
+ * aimed at a multiplier-th of the one below, and level 0 goes straight to the base level, the first whose aim
+ * reaches levelBaseBytes / multiplier. So the last level holds about 90 % of the data whatever its size.
+ *
+ * In this order:
+ *   1. level 0, one group of overlapping tables (flushes cut at fixed slots, so a group is a part of the key
+ *      space), when it is as deep as the trigger and no less than 1 / LEVEL0_RATIO of what it must rewrite, or
+ *      when it is as deep as the limit;
+ *   2. the level furthest above its aim: the table that rewrites the least below it per byte of its own;
+ *   3. tables of which range deletions hide a good part, or anything once they rest; a last level's tables that still
+ *      hold tombstones;
+ *   4. a table of which newer ones have replaced or deleted much (dead-picker.ts).
+ *
+ * A table weighs what it has replaced in older ones if that is more than its own bytes, so deletions return space early.
+ */
+import { LEVEL_COUNT, overlaps, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
+import { firstTableFrom } from "../versions/run-iterator.ts";
+import { pickDead, rewrite } from "./dead-picker.ts";
+
+export interface PickerTuning {
+  /** Overlapping flushes in level 0 that are worth merging. */
+  readonly level0Trigger: number;
+  /** Overlapping flushes in level 0 that are merged at any price. */
+  readonly level0DepthMax: number;
+  readonly levelBaseBytes: number;
+  readonly levelMultiplier: number;
+  readonly targetTableBytes: number;
+}
+
+/**
+ * What space is worth: writers are busy, which merges must keep up with; nothing has been written for a while; or the disk is
+ * nearly full.
+ */
+export type Space = "busy" | "resting" | "short";
+
+export interface PickerInput {
+  readonly levels: readonly (readonly TableMeta[])[];
+  readonly tuning: PickerTuning;
+  /** Records in the table that committed range deletions hide. */
+  hiddenRecords(table: TableMeta): number;
+  /** No range deletion has come for a while: a table is not written anew for each of many. */
+  readonly areDeletionsResting: boolean;
+  /** Bytes of the table that newer ones have replaced or deleted, about. */
+  deadBytes(table: TableMeta): number;
+  /** Bytes of older tables that this one has replaced or deleted, about. */
+  replacedBytes(table: TableMeta): number;
+  readonly space: Space;
+  /** The table cannot be read as a whole, and takes part in nothing. */
+  isDamaged(table: TableMeta): boolean;
+}
+
+export type PickReason =
+  | "level0"
+  | "size"
+  | "range deletion"
+  | "tombstones"
+  | "dead records"
+  | "reclaimed"
+  | "whole";
+
+export interface CompactionPick {
+  readonly kind: "compact" | "move";
+  readonly reason: PickReason;
+  readonly level: number;
+  readonly outputLevel: number;
+  /** Tables of `level`. */
+  readonly upper: readonly TableMeta[];
+  /** Tables of `outputLevel` that overlap them; empty when both levels are one. */
+  readonly lower: readonly TableMeta[];
+  /** Tables above that take no part: what they have replaced is dropped, and they stay as they are. */
+  readonly newer: readonly TableMeta[];
+}
+
+/** A merge is worth its price when it rewrites at most this many times what it brings down. */
+const LEVEL0_RATIO = 4;
+/**
+ * Share of hidden records from which a table does not wait for range deletions to rest. Slots that move away are deleted
+ * one after the other, and a table holds many.
+ */
+const HIDDEN_SHARE = 0.25;
+/**
+ * Tables' worth of bytes that one job takes of a level, and that a table may span of the level below: some seconds, which
+ * is what writers and a store that closes may have to wait for.
+ */
+const JOB_TABLES = 16;
+
+export function pick(input: PickerInput): CompactionPick | undefined {
+  const base = baseLevel(input.levels, input.tuning);
+  return (
+    pickLevel0(input, base) ??
+    pickBySize(input, base) ??
+    pickGarbage(input, base) ??
+    pickDead(input)
+  );
+}
+
+/** The lowest level that holds tables; 0 when none below level 0 does. */
+export function lastLevel(levels: readonly (readonly TableMeta[])[]): number {
+  for (let level = LEVEL_COUNT - 1; level > 0; level--) if (levels[level]!.length > 0) return level;
+  return 0;
+}
+
+/** Bytes that each level is aimed at; 0 above the base level, Infinity in the last one. */
+export function levelTargets(
+  levels: readonly (readonly TableMeta[])[],
+  tuning: PickerTuning,
+): number[] {
+  const targets = new Array<number>(LEVEL_COUNT).fill(0);
+  let largest = 0;
+  for (let level = 1; level < LEVEL_COUNT; level++) {
+    largest = Math.max(largest, totalBytes(levels[level]!));
+  }
+  let target = largest;
+  targets[LEVEL_COUNT - 1] = Number.POSITIVE_INFINITY;
+  for (let level = LEVEL_COUNT - 2; level > 0 && target > tuning.levelBaseBytes; level--) {
+    target /= tuning.levelMultiplier;
+    targets[level] = target;
+  }
+  return targets;
+}
+
+/** The level that level 0 is merged into: never below a level that holds tables. */
+export function baseLevel(levels: readonly (readonly TableMeta[])[], tuning: PickerTuning): number {
+  const targets = levelTargets(levels, tuning);
+  for (let level = 1; level < LEVEL_COUNT; level++) {
+    if (targets[level]! > 0 || levels[level]!.length > 0) return level;
+  }
+  return LEVEL_COUNT - 1;
+}
+
+/** The largest number of tables of level 0 that share a position. */
+export function level0Depth(tables: readonly TableMeta[]): number {
+  let depth = 0;
+  for (const table of tables) {
+    // The deepest point of a set of intervals is the start of one of them.
+    let here = 0;
+    for (const other of tables) {
+      if (other.minPosition <= table.minPosition && table.minPosition <= other.maxPosition) here++;
+    }
+    depth = Math.max(depth, here);
+  }
+  return depth;
+}
+
+function replacedBytes(input: PickerInput, tables: readonly TableMeta[]): number {
+  let sum = 0;
+  for (const table of tables) sum += input.replacedBytes(table);
+  return sum;
+}
+
+/** The bytes of tables, or what they have replaced if that is more. */
+function weight(input: PickerInput, tables: readonly TableMeta[]): number {
+  return Math.max(totalBytes(tables), replacedBytes(input, tables));
+}
+
+/** A level as groups of tables that overlap directly or through others, in position order. Below level 0 each is one. */
+function overlapGroups(tables: readonly TableMeta[]): TableMeta[][] {
+  const sorted = [...tables].sort((a, b) => a.minPosition - b.minPosition);
+  const groups: TableMeta[][] = [];
+  let end = -1;
+  for (const table of sorted) {
+    if (table.minPosition > end) groups.push([]);
+    groups.at(-1)!.push(table);
+    end = Math.max(end, table.maxPosition);
+  }
+  return groups;
+}
+
+/**
+ * The tables of a run that lie between the first and the last position of `upper`: outputs bridge its gaps. Found by
+ * bisection: this is asked for every table of a level, on the event loop.
+ */
+function spanned(run: readonly TableMeta[], upper: readonly TableMeta[]): TableMeta[] {
+  const start = Math.min(...upper.map((table) => table.minPosition));
+  const end = Math.max(...upper.map((table) => table.maxPosition));
+  const first = firstTableFrom(run, start);
+  let last = first;
+  while (last < run.length && run[last]!.minPosition <= end) last++;
+  return run.slice(first, last);
+}
+
+function pickLevel0(input: PickerInput, base: number): CompactionPick | undefined {
+  const { levels, tuning } = input;
+  let best: { group: TableMeta[]; lower: TableMeta[]; depth: number } | undefined;
+  for (const group of overlapGroups(levels[0]!)) {
+    const depth = level0Depth(group);
+    if (best !== undefined && depth <= best.depth) continue;
+    const lower = spanned(levels[base]!, group);
+    if ([...group, ...lower].some(input.isDamaged)) continue;
+    const isDue =
+      depth >= tuning.level0Trigger && weight(input, group) * LEVEL0_RATIO >= totalBytes(lower);
+    if (isDue || depth >= tuning.level0DepthMax) best = { group, lower, depth };
+  }
+  if (best === undefined) return undefined;
+  const newestFirst = [...best.group].sort((a, b) => b.maxSequence - a.maxSequence);
+  return compaction(input, {
+    reason: "level0",
+    level: 0,
+    outputLevel: base,
+    upper: newestFirst,
+    lower: best.lower,
+  });
+}
+
+function pickBySize(input: PickerInput, base: number): CompactionPick | undefined {
+  const { levels, tuning } = input;
+  const targets = levelTargets(levels, tuning);
+  let level = 0;
+  let score = 1;
+  for (let candidate = base; candidate < LEVEL_COUNT - 1; candidate++) {
+    if (levels[candidate]!.length === 0) continue;
+    const ratio = weight(input, levels[candidate]!) / targets[candidate]!;
+    if (ratio > score) {
+      level = candidate;
+      score = ratio;
+    }
+  }
+  if (level === 0) return undefined;
+  return pickCheapest(input, level, "size");
+}
+
+/** The table of a level whose merge rewrites the least per byte that it brings down. */
+function pickCheapest(
+  input: PickerInput,
+  level: number,
+  reason: PickReason,
+): CompactionPick | undefined {
+  const below = input.levels[level + 1]!;
+  let best: { upper: TableMeta; lower: TableMeta[]; price: number } | undefined;
+  for (const table of input.levels[level]!) {
+    const lower = spanned(below, [table]);
+    if ([table, ...lower].some(input.isDamaged)) continue;
+    const price = totalBytes(lower) / Math.max(1, weight(input, [table]));
+    if (best === undefined || price < best.price) best = { upper: table, lower, price };
+  }
+  if (best === undefined) return undefined;
+  return compaction(input, {
+    reason,
+    level,
+    outputLevel: level + 1,
+    upper: [best.upper],
+    lower: best.lower,
+  });
+}
+
+function pickGarbage(input: PickerInput, base: number): CompactionPick | undefined {
+  const { levels } = input;
+  const last = lastLevel(levels);
+  for (let level = 0; level < LEVEL_COUNT; level++) {
+    for (const table of levels[level]!) {
+      const hidden = input.hiddenRecords(table);
+      const isHidden =
+        hidden > 0 && (input.areDeletionsResting || hidden >= table.recordCount * HIDDEN_SHARE);
+      const isStale = level > 0 && level === last && table.tombstoneCount > 0;
+      if ((!isHidden && !isStale) || input.isDamaged(table)) continue;
+      const reason = isHidden ? "range deletion" : "tombstones";
+      const picked = level === 0 ? pickGroup(input, table, base) : rewrite(level, table, reason);
+      if (![...picked.upper, ...picked.lower].some(input.isDamaged)) return picked;
+    }
+  }
+  return undefined;
+}
+
+export interface ReclaimLimits {
+  /** The least dead share of a table that is written anew. */
+  readonly deadShare: number;
+  /** Share of all tables that a merge of several may take. */
+  readonly jobShareMax: number;
+}
+
+/**
+ * The job that frees the table with the most dead bytes, if they are enough. Where it can, that job is the table's
+ * next merge between levels, which would otherwise write the table again.
+ */
+export function pickReclaimed(
+  input: PickerInput,
+  limits: ReclaimLimits,
+): CompactionPick | undefined {
+  const dead = pickDead({ ...input, space: "short" });
+  if (dead === undefined) return undefined;
+  const table = dead.upper[0]!;
+  const share = deadShare(input, [table]);
+  if (share < limits.deadShare) return undefined;
+  const base = baseLevel(input.levels, input.tuning);
+  // A round takes many jobs. Meanwhile level 0 must not grow until it slows reads and writers.
+  const isOverdue = level0Depth(input.levels[0]!) >= input.tuning.level0DepthMax;
+  const overdue = isOverdue ? pickLevel0(input, base) : undefined;
+  if (overdue !== undefined && mayReclaim(input, overdue, limits)) return overdue;
+  const deep = pickDeep(input, dead.level, table);
+  const isWorth = deep !== undefined && deadShare(input, inputsOf(deep)) >= share / 2;
+  if (isWorth && mayReclaim(input, deep, limits)) return deep;
+  const [above] = dead.newer;
+  if (dead.level > base || above === undefined) return dead;
+  const group = pickGroup(input, above, base);
+  return mayReclaim(input, group, limits) ? { ...group, reason: "level0" } : dead;
+}
+
+const inputsOf = ({ upper, lower }: CompactionPick): TableMeta[] => [...upper, ...lower];
+
+function deadShare(input: PickerInput, tables: readonly TableMeta[]): number {
+  return tables.reduce((sum, table) => sum + input.deadBytes(table), 0) / totalBytes(tables);
+}
+
+function mayReclaim(input: PickerInput, job: CompactionPick, limits: ReclaimLimits): boolean {
+  const tables = inputsOf(job);
+  const isSmall = totalBytes(tables) <= totalBytes(input.levels.flat()) * limits.jobShareMax;
+  return isSmall && ![...tables, ...job.newer].some(input.isDamaged);
+}
+
+/** The merge between two levels below level 0 that takes `table`, and drops what the levels above both have replaced. */
+function pickDeep(
+  { levels }: PickerInput,
+  tableLevel: number,
+  table: TableMeta,
+): CompactionPick | undefined {
+  const level = tableLevel < lastLevel(levels) ? tableLevel : tableLevel - 1;
+  if (level < 1) return undefined;
+  const upper = spanned(levels[level]!, [table]);
+  if (upper.length === 0) return undefined;
+  const lower = spanned(levels[level + 1]!, upper);
+  const tables = [...upper, ...lower];
+  const newer = levels
+    .slice(0, level)
+    .flat()
+    .filter((other) => tables.some((each) => overlaps(other, each)));
+  return {
+    kind: "compact",
+    reason: "reclaimed",
+    level,
+    outputLevel: level + 1,
+    upper,
+    lower,
+    newer,
+  };
+}
+
+/** The group of level 0 that a table belongs to. */
+function pickGroup(input: PickerInput, table: TableMeta, base: number): CompactionPick {
+  const group = overlapGroups(input.levels[0]!).find((tables) => tables.includes(table))!;
+  return {
+    kind: "compact",
+    reason: "range deletion",
+    level: 0,
+    outputLevel: base,
+    upper: group.sort((a, b) => b.maxSequence - a.maxSequence),
+    lower: spanned(input.levels[base]!, group),
+    newer: [],
+  };
+}
+
+/**
+ * Positions at which tables that take the place of `tables` are cut, above a level that holds `below`: a small one that
+ * spans much of it would have to be merged with all of that at once.
+ */
+export function cutsOf(
+  tables: readonly TableMeta[],
+  below: readonly TableMeta[],
+  targetTableBytes: number,
+): number[] {
+  const cuts: number[] = [];
+  let bytes = 0;
+  for (const table of spanned(below, tables)) {
+    if (bytes > 0 && bytes + table.bytes > JOB_TABLES * targetTableBytes) {
+      cuts.push(table.minPosition);
+      bytes = 0;
+    }
+    bytes += table.bytes;
+  }
+  return cuts;
+}
+
+function compaction(
+  input: PickerInput,
+  plan: Omit<CompactionPick, "kind" | "newer">,
+): CompactionPick {
+  // Tombstones with nothing below them would stay for ever if they only moved.
+  const isLast = plan.outputLevel >= lastLevel(input.levels);
+  const { targetTableBytes } = input.tuning;
+  const after = input.levels[plan.outputLevel + 1] ?? [];
+  const movable =
+    plan.lower.length === 0 &&
+    level0Depth(plan.upper) === 1 &&
+    plan.upper.every(
+      (table) =>
+        !(isLast && table.tombstoneCount > 0) &&
+        input.hiddenRecords(table) === 0 &&
+        cutsOf([table], after, targetTableBytes).length === 0,
+    );
+  return { kind: movable ? "move" : "compact", ...plan, newer: [] };
+}
+
+/** The next job that brings all tables into the last level, level by level; undefined when all are in one. */
+export function pickWhole(input: PickerInput): CompactionPick | undefined {
+  const { levels } = input;
+  const last = Math.max(lastLevel(levels), baseLevel(levels, input.tuning));
+  for (let level = 0; level < last; level++) {
+    if (levels[level]!.length === 0) continue;
+    const outputLevel = level === 0 ? baseLevel(levels, input.tuning) : level + 1;
+    const bytesMax = JOB_TABLES * input.tuning.targetTableBytes;
+    const upper = firstWithin(bytesMax, levels[level]!, levels[outputLevel]!);
+    const lower = spanned(levels[outputLevel]!, upper);
+    if ([...upper, ...lower].some(input.isDamaged)) return undefined;
+    return compaction(input, { reason: "whole", level, outputLevel, upper, lower });
+  }
+  return undefined;
+}
+
+/**
+ * The first tables of a level, by position, that make up to `bytesMax` with what they span below: at least one, in level 0
+ * one group.
+ */
+function firstWithin(
+  bytesMax: number,
+  tables: readonly TableMeta[],
+  below: readonly TableMeta[],
+): TableMeta[] {
+  const groups = overlapGroups(tables);
+  let next = firstTableFrom(below, groups[0]![0]!.minPosition);
+  let bytes = 0;
+  let end = -1;
+  for (const group of groups) {
+    const groupEnd = Math.max(...group.map((table) => table.maxPosition));
+    bytes += totalBytes(group);
+    while (next < below.length && below[next]!.minPosition <= groupEnd)
+      bytes += below[next++]!.bytes;
+    if (end !== -1 && bytes > bytesMax) break;
+    end = groupEnd;
+  }
+  return tables.filter((table) => table.maxPosition <= end);
+}
+
+/** Bytes that must be rewritten until every level meets its aim; for back-pressure. */
+export function pendingBytes(
+  levels: readonly (readonly TableMeta[])[],
+  tuning: PickerTuning,
+): number {
+  const targets = levelTargets(levels, tuning);
+  const base = baseLevel(levels, tuning);
+  let pending = 0;
+  if (level0Depth(levels[0]!) >= tuning.level0Trigger) {
+    pending += totalBytes(levels[0]!) + totalBytes(spanned(levels[base]!, levels[0]!));
+  }
+  for (let level = base; level < LEVEL_COUNT - 1; level++) {
+    const excess = totalBytes(levels[level]!) - targets[level]!;
+    if (excess > 0) pending += excess * (1 + tuning.levelMultiplier);
+  }
+  return pending;
+}

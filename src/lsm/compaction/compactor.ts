@@ -1,0 +1,460 @@
+/**
+ * Keeps the levels in shape: one merge or move at a time, chosen by the picker after every change.
+ */
+
+import { assert } from "../../base/assert.ts";
+import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { CorruptionError } from "../../base/errors.ts";
+import { slotOfPosition } from "../keys/order-key.ts";
+import type { RangeDeletionSet } from "../manifest/range-deletion-set.ts";
+import { cleanAfterMerge, mayHide } from "../manifest/range-deletions.ts";
+import {
+  LEVEL_COUNT,
+  level0Runs,
+  overlaps,
+  type RangeDeletion,
+  type TableMeta,
+  totalBytes,
+  type VersionEdit,
+  type VersionState,
+} from "../manifest/version-edit.ts";
+import type { OutputOptions } from "../table/table-writer.ts";
+import { tableIdOf } from "../table/table-writer.ts";
+import type { LsmTuning } from "../tuning.ts";
+import type { TableStore } from "../versions/table-store.ts";
+import { DiskRoom, type DiskRoomOptions, runIfRoom } from "../worker/disk-room.ts";
+import type { StorageResult } from "../worker/storage-job.ts";
+import {
+  type CompactionPick,
+  cutsOf,
+  level0Depth,
+  type PickerInput,
+  pendingBytes,
+  pick,
+  pickReclaimed,
+  pickWhole,
+  type ReclaimLimits,
+  type Space,
+} from "./compaction-picker.ts";
+import { DeadBytes } from "./dead-bytes.ts";
+import { pickDead } from "./dead-picker.ts";
+import type { FarParts } from "./far-parts.ts";
+
+/** Calls of maintain(), each about a second after the one before, without another range deletion until they rest. */
+const RESTING_ROUNDS = 10;
+/**
+ * For tables that are written anew to give space back: all copies of a replica set have the same ones to do at about the same
+ * time. A second for one of them is no long wait for what comes next, or for a store that closes.
+ */
+const GARBAGE_BYTES_PER_SECOND = 32 * 2 ** 20;
+
+const EVERY_SLOT = new Uint8Array(STORED_SLOT_COUNT).fill(1);
+
+const ALWAYS = (): boolean => true;
+
+export interface CompactorOptions extends DiskRoomOptions {
+  readonly tables: TableStore;
+  readonly deletions: RangeDeletionSet;
+  readonly farParts: FarParts;
+  readonly tuning: LsmTuning;
+  outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions;
+  onError(error: Error): void;
+}
+
+export interface ReclaimGoal extends ReclaimLimits {
+  /** Bytes of all tables that are few enough. */
+  readonly bytes: number;
+}
+
+export interface CompactorCounters {
+  readonly isCompacting: boolean;
+  readonly pendingCompactionBytes: number;
+  readonly compactionBytesRead: number;
+  readonly compactionBytesWritten: number;
+  readonly compactionCount: number;
+  readonly level0Depth: number;
+}
+
+export class Compactor {
+  readonly #options: CompactorOptions;
+  readonly #room: DiskRoom;
+  readonly #dead = new DeadBytes();
+  readonly #damaged = new Set<number>();
+  #levels: VersionState["levels"] | undefined = undefined;
+  #space: Space = "busy";
+  #reclaiming: (ReclaimGoal & { readonly done: () => void }) | undefined = undefined;
+  #running: Promise<void> | undefined = undefined;
+  /** Whether merging everything goes on, asked before each job; undefined: nobody wants it. */
+  #goesOn: (() => boolean) | undefined = undefined;
+  /** The newest range deletion that maintain() has seen, and for how many calls there has been no newer one. */
+  #newestDeletion = 0;
+  #restingRounds = 0;
+  #closing = false;
+  #failure: Error | undefined = undefined;
+  #bytesRead = 0;
+  #bytesWritten = 0;
+  #count = 0;
+  #depth = 0;
+  #pendingBytes = 0;
+
+  constructor(options: CompactorOptions) {
+    this.#options = options;
+    this.#room = new DiskRoom(options);
+  }
+
+  get counters(): CompactorCounters {
+    return {
+      isCompacting: this.#running !== undefined,
+      pendingCompactionBytes: this.#pendingBytes,
+      compactionBytesRead: this.#bytesRead,
+      compactionBytesWritten: this.#bytesWritten,
+      compactionCount: this.#count,
+      level0Depth: this.#depth,
+    };
+  }
+
+  get writePressure(): number {
+    const { tuning } = this.#options;
+    const depth =
+      (this.#depth - tuning.level0SlowDepth) / (tuning.level0StopDepth - tuning.level0SlowDepth);
+    const pending =
+      (this.#pendingBytes - tuning.pendingSlowBytes) /
+      (tuning.pendingStopBytes - tuning.pendingSlowBytes);
+    return Math.max(0, Math.min(1, Math.max(depth, pending)));
+  }
+
+  /** Whether a merge is due that the disk has no room for. */
+  get lacksRoom(): boolean {
+    return this.#room.isLacking;
+  }
+
+  /** The clock, or the room on the disk, has changed; `space`: what space is worth from now on. */
+  maintain(space: Space): void {
+    this.#space = space;
+    this.#room.maintain();
+    const newest = newestOf(this.#options.tables.state);
+    this.#restingRounds = newest > this.#newestDeletion ? 0 : this.#restingRounds + 1;
+    this.#newestDeletion = Math.max(newest, this.#newestDeletion);
+    this.schedule();
+  }
+
+  /** The tables, or the clock, have changed: starts what is due unless something runs. */
+  schedule(): void {
+    const { levels } = this.#options.tables.state;
+    this.#readReplaced(levels);
+    this.#depth = level0Depth(levels[0]!);
+    this.#pendingBytes = pendingBytes(levels, this.#options.tuning);
+    if (this.#running !== undefined || this.#closing || this.#failure !== undefined) return;
+    if (this.#next() === undefined && this.#retirable(this.#options.tables.state).length === 0)
+      return;
+    this.#running = this.#loop().finally(() => {
+      this.#running = undefined;
+      // What became due after the loop's last look.
+      this.#again();
+    });
+  }
+
+  /** Resolves when nothing is due; rejects when a job has failed. */
+  async idle(): Promise<void> {
+    this.schedule();
+    while (this.#running !== undefined) await this.#running;
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /**
+   * Merges everything into one level, job by job while `goesOn` says so; what is due anyway is done too. Who asked for
+   * all of it without a condition still gets it.
+   */
+  async compactAll(goesOn = ALWAYS): Promise<void> {
+    if (this.#goesOn !== ALWAYS) this.#goesOn = goesOn;
+    await this.idle();
+    await this.#options.tables.settled();
+  }
+
+  /** Writes the tables with the most dead bytes anew, before all other merges, until the goal is met or none is left. */
+  async reclaim(goal: ReclaimGoal): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#reclaiming = { ...goal, done: resolve };
+    await Promise.race([promise, this.idle()]);
+    this.#reclaiming = undefined;
+  }
+
+  #pickReclaimed(): CompactionPick | undefined {
+    const goal = this.#reclaiming;
+    if (goal === undefined) return undefined;
+    const input = this.#pickerInput();
+    const isMet = totalBytes(input.levels.flat()) <= goal.bytes;
+    const picked = isMet ? undefined : pickReclaimed(input, goal);
+    if (picked === undefined) goal.done();
+    return picked;
+  }
+
+  /** Waits for what runs; starts nothing more. */
+  async close(): Promise<void> {
+    this.#closing = true;
+    while (this.#running !== undefined) await this.#running;
+  }
+
+  #readReplaced(levels: VersionState["levels"]): void {
+    if (this.#levels === levels) return;
+    this.#levels = levels;
+    const { version } = this.#options.tables;
+    this.#dead.update(levels, (table) => version.reader(table).properties.replaced);
+  }
+
+  #again(): void {
+    if (!this.#closing && this.#failure === undefined && this.#next() !== undefined)
+      this.schedule();
+  }
+
+  /** What is due and has room. */
+  #next(): CompactionPick | undefined {
+    const due = this.#pickReclaimed() ?? this.#due();
+    if (due?.kind !== "compact") {
+      this.#room.noteNone();
+      return due;
+    }
+    const isDead = due.reason === "dead records";
+    if (!isDead && this.#room.hasRoom(totalBytes(due.upper) + totalBytes(due.lower))) return due;
+    // What is left of one table may find room, and the next merge has more then.
+    const dead = isDead ? due : pickDead({ ...this.#pickerInput(), space: "short" });
+    if (dead === undefined) return undefined;
+    const table = dead.upper[0]!;
+    return this.#room.hasRoomForRest(table.bytes - this.#deadBytes(table)) ? dead : undefined;
+  }
+
+  #deadBytes(table: TableMeta): number {
+    let sum = this.#dead.of(table);
+    for (const [, , bytes] of this.#options.farParts.deadIn(table)) sum += bytes;
+    return Math.min(table.bytes, sum);
+  }
+
+  /** Whether the table holds nothing but dead far parts. It need not be read then. */
+  #isAllDead(table: TableMeta): boolean {
+    const dead = this.#options.farParts.deadIn(table);
+    return dead.reduce((sum, [, records]) => sum + records, 0) === table.recordCount;
+  }
+
+  async #removeAllDead(): Promise<void> {
+    await this.#options.tables.apply(({ levels }) => {
+      const removed = levels
+        .flat()
+        .filter((table) => this.#isAllDead(table))
+        .map(({ id }) => id);
+      return removed.length === 0 ? undefined : { added: [], removed };
+    });
+  }
+
+  #due(): CompactionPick | undefined {
+    if (this.#goesOn?.() === false) this.#goesOn = undefined;
+    const input = this.#pickerInput();
+    const due = pick(input);
+    if (due !== undefined || this.#goesOn === undefined) return due;
+    const whole = pickWhole(input);
+    if (whole === undefined) this.#goesOn = undefined;
+    return whole;
+  }
+
+  async #loop(): Promise<void> {
+    try {
+      // Lets whoever made the change finish its turn.
+      await Promise.resolve();
+      while (!this.#closing) {
+        await this.#retire();
+        const next = this.#next();
+        if (next === undefined) return;
+        await this.#run(next).catch((error: Error) => this.#putAside(next, error));
+      }
+    } catch (error) {
+      this.#failure = error as Error;
+      this.#options.onError(error as Error);
+    }
+  }
+
+  #run(next: CompactionPick): Promise<void> {
+    if ([...next.upper, ...next.lower].some((table) => this.#isAllDead(table)))
+      return this.#removeAllDead();
+    return next.kind === "move" ? this.#move(next) : this.#compact(next);
+  }
+
+  /** A damaged table takes part in nothing until the next start: what it has can still be read, but for a block. */
+  #putAside(failed: CompactionPick, error: Error): void {
+    if (!(error instanceof CorruptionError) || this.#options.tables.failure !== undefined)
+      throw error;
+    const tables = [...failed.upper, ...failed.lower, ...failed.newer];
+    const id = tableIdOf(error.path.split("/").at(-1)!);
+    assert(
+      tables.some((table) => table.id === id),
+      "a merge is stopped by damage of its own tables",
+    );
+    this.#damaged.add(id!);
+    this.#options.onDamage?.(error);
+  }
+
+  #pickerInput(): PickerInput {
+    const { tables, tuning } = this.#options;
+    const { levels, rangeDeletions } = tables.state;
+    return {
+      levels,
+      tuning,
+      hiddenRecords: (table) => this.#hiddenRecords(table, rangeDeletions),
+      deadBytes: (table) => this.#deadBytes(table),
+      replacedBytes: (table) => this.#dead.replacedBy(table),
+      // A merge of everything frees the rest, too.
+      space: this.#goesOn !== undefined && this.#space === "resting" ? "busy" : this.#space,
+      isDamaged: (table) => this.#damaged.has(table.id),
+      areDeletionsResting: this.#goesOn !== undefined || this.#areDeletionsResting,
+    };
+  }
+
+  get #areDeletionsResting(): boolean {
+    const isNewer = newestOf(this.#options.tables.state) > this.#newestDeletion;
+    return !isNewer && this.#restingRounds >= RESTING_ROUNDS;
+  }
+
+  /** Records in slots of which a range deletion may hide some; what one hides exactly only a merge knows. */
+  #hiddenRecords(table: TableMeta, deletions: readonly RangeDeletion[]): number {
+    let hidden = 0;
+    for (const deletion of deletions) {
+      if (!mayHide(deletion, table)) continue;
+      const { slotRecordCounts } = this.#options.tables.version.reader(table).properties;
+      const firstSlot = slotOfPosition(table.minPosition);
+      for (let slot = deletion.startSlot; slot < deletion.endSlot; slot++) {
+        hidden += slotRecordCounts[slot - firstSlot] ?? 0;
+      }
+    }
+    return hidden;
+  }
+
+  /** Committed range deletions that hide nothing any more and never will. */
+  #retirable(state: VersionState): number[] {
+    return state.rangeDeletions
+      .filter(
+        (deletion) =>
+          // Older records may still come from memory until then.
+          deletion.sequence < state.flushedSequence &&
+          state.levels.flat().every((table) => this.#hiddenRecords(table, [deletion]) === 0),
+      )
+      .map((deletion) => deletion.sequence);
+  }
+
+  async #retire(): Promise<void> {
+    if (this.#retirable(this.#options.tables.state).length === 0) return;
+    await this.#options.tables.apply((state) => {
+      const retired = this.#retirable(state);
+      return retired.length === 0 ? undefined : { added: [], removed: [], retired };
+    });
+  }
+
+  async #move(chosen: CompactionPick): Promise<void> {
+    const removed = chosen.upper.map((table) => table.id);
+    await this.#options.tables.apply((state) =>
+      holdsAll(state, chosen.level, chosen.upper)
+        ? { added: chosen.upper.map((table) => ({ level: chosen.outputLevel, table })), removed }
+        : undefined,
+    );
+  }
+
+  async #compact(chosen: CompactionPick): Promise<void> {
+    const { tables, deletions, farParts, tuning } = this.#options;
+    const { state } = tables;
+    const inputs = [...chosen.upper, ...chosen.lower];
+    const { outputLevel } = chosen;
+    const cuts = cutsOf(inputs, state.levels[outputLevel + 1] ?? [], tuning.targetTableBytes);
+    const options = this.#options.outputOptions(outputLevel, totalBytes(inputs), cuts);
+    const output = { ...options, partitions: 1 };
+    const release = tables.retain([...inputs, ...chosen.newer]);
+    try {
+      const result = await runIfRoom(this.#options, {
+        kind: "compact",
+        runs: runsOf(chosen),
+        newer: level0Runs(chosen.newer),
+        replaced: this.#dead.inherited(inputs, state.levels),
+        below: tablesBelow(state, outputLevel, inputs),
+        rangeDeletions: state.rangeDeletions,
+        deadOwners: inputs.flatMap((table) => farParts.deadIn(table).map(([owner]) => owner)),
+        cleanSequence: cleanAfterMerge(state.rangeDeletions, deletions.pending[0], inputs),
+        // The order of level 0 is that of sequences.
+        keepSequences: outputLevel === 0 ? EVERY_SLOT : deletions.coveredSlots(),
+        output,
+        bytesPerSecond: this.#paceOf(chosen),
+      });
+      if (result === undefined) {
+        this.#room.noteFull();
+        return;
+      }
+      this.#count++;
+      this.#bytesRead += result.bytesRead;
+      this.#bytesWritten += result.bytesWritten;
+      this.#dead.noteMerge(
+        inputs,
+        result.tables,
+        chosen.reason === "dead records" || chosen.reason === "reclaimed",
+      );
+      const applied = await tables.apply((current) => compactionEdit(current, chosen, result));
+      if (!applied) {
+        // A range deletion took an input away meanwhile.
+        tables.discard(result.tables);
+      }
+    } finally {
+      release();
+    }
+  }
+
+  /** Bytes a second; 0: no limit. */
+  #paceOf({ level, outputLevel }: CompactionPick): number {
+    const { compactionBytesPerSecond: limit } = this.#options.tuning;
+    const isUrgent =
+      this.#goesOn !== undefined || this.#reclaiming !== undefined || this.#space === "short";
+    if (isUrgent || level !== outputLevel) return limit;
+    return limit === 0 ? GARBAGE_BYTES_PER_SECOND : Math.min(limit, GARBAGE_BYTES_PER_SECOND);
+  }
+}
+
+/** The sequence of the newest range deletion in force; 0 if there is none. */
+function newestOf({ rangeDeletions }: VersionState): number {
+  return rangeDeletions.at(-1)?.sequence ?? 0;
+}
+
+/** Runs of tables for the merge, newest first. */
+function runsOf(chosen: CompactionPick): (readonly TableMeta[])[] {
+  const upper = chosen.level === 0 ? level0Runs(chosen.upper) : [chosen.upper];
+  return chosen.lower.length === 0 ? upper : [...upper, chosen.lower];
+}
+
+function tablesBelow(
+  state: VersionState,
+  outputLevel: number,
+  inputs: readonly TableMeta[],
+): TableMeta[] {
+  const below: TableMeta[] = [];
+  if (outputLevel === 0) {
+    // A table written anew: those behind it are older.
+    const older = state.levels[0]!.slice(state.levels[0]!.indexOf(inputs[0]!) + 1);
+    below.push(...older.filter((table) => overlaps(inputs[0]!, table)));
+  }
+  for (let level = outputLevel + 1; level < LEVEL_COUNT; level++) {
+    for (const table of state.levels[level]!) {
+      if (inputs.some((input) => overlaps(input, table))) below.push(table);
+    }
+  }
+  return below;
+}
+
+function holdsAll(state: VersionState, level: number, tables: readonly TableMeta[]): boolean {
+  const ids = new Set(state.levels[level]!.map((table) => table.id));
+  return tables.every((table) => ids.has(table.id));
+}
+
+function compactionEdit(
+  state: VersionState,
+  chosen: CompactionPick,
+  result: StorageResult,
+): VersionEdit | undefined {
+  if (!holdsAll(state, chosen.level, chosen.upper)) return undefined;
+  if (!holdsAll(state, chosen.outputLevel, chosen.lower)) return undefined;
+  return {
+    added: result.tables.map((table) => ({ level: chosen.outputLevel, table })),
+    removed: [...chosen.upper, ...chosen.lower].map((table) => table.id),
+  };
+}

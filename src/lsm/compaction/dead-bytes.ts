@@ -1,0 +1,110 @@
+/**
+ * How much of each table newer tables have replaced or deleted: what a merge would give back. An estimate, kept from the
+ * properties of tables (replaced-bytes.ts). What they say of a table that has been merged meanwhile goes to the tables that took its
+ * place. After a restart that part is forgotten, until merges come by.
+ */
+
+import type { TableMeta } from "../manifest/version-edit.ts";
+import { totalBytes } from "../manifest/version-edit.ts";
+import type { ReplacedList, ReplacedPart } from "../table/replaced-bytes.ts";
+
+/** Merged tables of which the successors are known: those that a flush may name which began before the merge ended. */
+const SUCCESSORS_MAX = 4096;
+
+interface Successors {
+  readonly tables: readonly TableMeta[];
+  /** What newer tables had replaced by then is in none of them. */
+  readonly isClean: boolean;
+}
+
+export class DeadBytes {
+  /** By table id. */
+  readonly #dead = new Map<number, number>();
+  /** What each table of the version has replaced; undefined: its writer did not say. */
+  readonly #replaced = new Map<number, ReplacedList | undefined>();
+  readonly #successors = new Map<number, Successors>();
+  /** What replacedBy() has answered for the tables that there are now. */
+  readonly #sums = new Map<number, number>();
+  /** Mean of the last level. */
+  #recordBytes = 0;
+
+  /** Bytes of the table that newer ones have replaced. */
+  of(table: TableMeta): number {
+    return Math.min(table.bytes, this.#dead.get(table.id) ?? 0);
+  }
+
+  /** Bytes of the tables that are there now which this one has replaced. */
+  replacedBy(table: TableMeta): number {
+    const known = this.#sums.get(table.id);
+    if (known !== undefined) return known;
+    const replaced = this.#replaced.get(table.id);
+    let sum = 0;
+    for (const [id, bytes] of replaced ?? []) if (this.#replaced.has(id)) sum += bytes;
+    // An earlier version wrote it: each tombstone stands for a record like the others.
+    if (replaced === undefined) sum = table.tombstoneCount * this.#recordBytes;
+    this.#sums.set(table.id, sum);
+    return sum;
+  }
+
+  /** What the inputs of a merge have replaced in tables that are none of them, by position. */
+  inherited(inputs: readonly TableMeta[], levels: readonly (readonly TableMeta[])[]) {
+    const others = new Map(levels.flat().map((table) => [table.id, table]));
+    for (const { id } of inputs) others.delete(id);
+    const parts: ReplacedPart[] = [];
+    for (const { id } of inputs) {
+      for (const [tableId, bytes] of this.#replaced.get(id) ?? []) {
+        const other = others.get(tableId);
+        if (other !== undefined) parts.push({ tableId, bytes, position: other.minPosition });
+      }
+    }
+    return parts.sort((a, b) => a.position - b.position);
+  }
+
+  /** A merge is about to put `outputs` in the place of `inputs`. */
+  noteMerge(inputs: readonly TableMeta[], outputs: readonly TableMeta[], isClean: boolean): void {
+    for (const { id } of inputs) this.#successors.set(id, { tables: outputs, isClean });
+    while (this.#successors.size > SUCCESSORS_MAX)
+      this.#successors.delete(this.#successors.keys().next().value!);
+  }
+
+  /** The tables are these now; `replacedOf` reads the properties of one. */
+  update(
+    levels: readonly (readonly TableMeta[])[],
+    replacedOf: (table: TableMeta) => ReplacedList | undefined,
+  ): void {
+    const tables = levels.flat();
+    const last = levels.findLast((level) => level.length > 0) ?? [];
+    const records = last.reduce((sum, table) => sum + table.recordCount, 0);
+    this.#recordBytes = totalBytes(last) / Math.max(1, records);
+    this.#sums.clear();
+    const added = tables.filter(({ id }) => !this.#replaced.has(id));
+    const gone = new Set(this.#replaced.keys());
+    for (const { id } of tables) gone.delete(id);
+    // First what merged tables had replaced in one another, so that only what is still true goes on.
+    for (const id of gone) {
+      for (const [older, bytes] of this.#replaced.get(id) ?? []) this.#change(older, -bytes);
+    }
+    for (const table of added) this.#replaced.set(table.id, replacedOf(table));
+    for (const id of gone) {
+      this.#replaced.delete(id);
+      const dead = this.#dead.get(id) ?? 0;
+      this.#dead.delete(id);
+      if (dead > 0 && this.#successors.get(id)?.isClean === false) this.#change(id, dead);
+    }
+    for (const table of added) {
+      for (const [older, bytes] of this.#replaced.get(table.id) ?? []) this.#change(older, bytes);
+    }
+  }
+
+  /** Counts bytes of a table, or of those that took its place. */
+  #change(id: number, bytes: number): void {
+    if (this.#replaced.has(id)) {
+      this.#dead.set(id, Math.max(0, (this.#dead.get(id) ?? 0) + bytes));
+      return;
+    }
+    const successors = this.#successors.get(id);
+    if (successors === undefined || (successors.isClean && bytes < 0)) return;
+    const total = totalBytes(successors.tables);
+    for (const table of successors.tables) this.#change(table.id, (bytes * table.bytes) / total);
+  }
+}

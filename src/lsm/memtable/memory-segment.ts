@@ -1,0 +1,156 @@
+/**
+ * What the memtable keeps per resident segment, beside the arena: its records in order, the chains that scans follow,
+ * and what its records change in the counts (memtable.ts).
+ */
+
+import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { SLOT_COUNT } from "../../base/slot.ts";
+import { deadSetBytes } from "./flush-source.ts";
+
+/** Chains in the order of positions: slot << 6 | top 6 bits of the hash. */
+export const SLOT_CHAINS = 64;
+export const CHAIN_COUNT = STORED_SLOT_COUNT * SLOT_CHAINS;
+/**
+ * Mean record size that a segment's arrays and the buckets are sized for: a segment of smaller records closes early, and
+ * the keys of all segments fill two thirds of the buckets.
+ */
+const RECORD_BYTES_EXPECTED_MIN = 96;
+
+/** Records behind which a segment takes no more units. One unit may have more than that. */
+export function segmentRecordsMax(segmentBytes: number): number {
+  return Math.floor(segmentBytes / RECORD_BYTES_EXPECTED_MIN);
+}
+
+const SAMPLES_MAX = 2048;
+const GOLDEN_RATIO = 0.618_033_988_75;
+
+/**
+ * Visits a sample of the ordinals [start, end), or all if they are few. `weight` is the number that one stands for. The steps are
+ * uneven, since clients often write in a fixed rhythm.
+ */
+export function eachSample(
+  start: number,
+  end: number,
+  visit: (ordinal: number, weight: number) => void,
+): void {
+  const stride = Math.ceil((end - start) / SAMPLES_MAX);
+  for (let from = start, step = 0; from < end; from += stride, step++) {
+    const weight = Math.min(stride, end - from);
+    visit(from + Math.floor(((step * GOLDEN_RATIO) % 1) * weight), weight);
+  }
+}
+
+/** The arena of a segment, as the log provides it. */
+export interface SegmentArena {
+  readonly number: number;
+  readonly shared: SharedArrayBuffer;
+  readonly bytes: Buffer;
+  readonly words: Int32Array;
+}
+
+/** What the memtable keeps per resident segment. Reused with its arena. */
+export class MemorySegment {
+  offsetsShared = new SharedArrayBuffer(0);
+  offsets = new Uint32Array(this.offsetsShared);
+  next = new Uint32Array(0);
+  /** Records that a later one of this group has overwritten: a flush of the whole group passes over them (flush-source.ts). */
+  readonly deadShared: SharedArrayBuffer;
+  readonly dead: Uint8Array;
+  deadCount = 0;
+  /** Segments of one group are flushed together. */
+  group = 0;
+  /** Covers the first key space until widenChains(). */
+  chains = new Uint32Array(SLOT_COUNT * SLOT_CHAINS);
+  arena: SegmentArena | undefined = undefined;
+  recordCount = 0;
+  firstSequence = 0;
+  /** Exact change of the live keys per slot by this segment's records, but for records with a count mark. */
+  readonly knownDeltas: Float64Array;
+  /** Records with a count mark. */
+  unknownCounts = 0;
+  /** Records before this ordinal have had their marks resolved into knownDeltas. */
+  resolvedRecords = 0;
+  /** Records that carry an expiry. */
+  expiringCount = 0;
+  /** The latest expiry of a record, units that were taken back included; 0 without any. */
+  latestExpiry = 0;
+  /** No record that is still to be removed expires before this (store/upkeep/expiry-sweep.ts). */
+  dueMs = Number.POSITIVE_INFINITY;
+  /** It holds a deletion of all keys, or of some slots: 1 for each of them. */
+  hasRangeDeletion = false;
+  readonly deletedSlots: Uint8Array;
+  readonly #recordsMax: number;
+
+  constructor(segmentBytes: number, slotCount: number) {
+    this.#recordsMax = segmentRecordsMax(segmentBytes);
+    this.#resize(this.#recordsMax);
+    this.deadShared = new SharedArrayBuffer(deadSetBytes(segmentBytes));
+    this.dead = new Uint8Array(this.deadShared);
+    this.knownDeltas = new Float64Array(slotCount);
+    this.deletedSlots = new Uint8Array(slotCount);
+  }
+
+  attach(arena: SegmentArena, firstSequence: number, group: number): void {
+    if (this.offsets.length > this.#recordsMax) this.#resize(this.#recordsMax);
+    this.arena = arena;
+    this.group = group;
+    this.deadCount = 0;
+    this.recordCount = 0;
+    this.firstSequence = firstSequence;
+    this.unknownCounts = 0;
+    this.resolvedRecords = 0;
+    this.expiringCount = 0;
+    this.latestExpiry = 0;
+    this.dueMs = Number.POSITIVE_INFINITY;
+    if (this.hasRangeDeletion) this.deletedSlots.fill(0);
+    this.hasRangeDeletion = false;
+    this.chains.fill(0);
+    this.dead.fill(0);
+    this.knownDeltas.fill(0);
+  }
+
+  /** Makes room for the chains of all key spaces. */
+  widenChains(): void {
+    if (this.chains.length === CHAIN_COUNT) return;
+    const chains = new Uint32Array(CHAIN_COUNT);
+    chains.set(this.chains);
+    this.chains = chains;
+  }
+
+  /** The first link of a chain; 0 if it is empty. */
+  headOf(chain: number): number {
+    return chain < this.chains.length ? this.chains[chain]! : 0;
+  }
+
+  noteExpiry(expiry: number): void {
+    this.expiringCount++;
+    this.noteDue(expiry);
+  }
+
+  /** A key or a field expires at this time, unless it is 0. */
+  noteDue(expiry: number): void {
+    if (expiry === 0) return;
+    if (expiry < this.dueMs) this.dueMs = expiry;
+    if (expiry > this.latestExpiry) this.latestExpiry = expiry;
+  }
+
+  get isFull(): boolean {
+    return this.recordCount >= this.#recordsMax;
+  }
+
+  /** The ordinal of one more record. Who reads what there was before keeps the arrays that it has. */
+  add(): number {
+    if (this.recordCount === this.offsets.length) this.#resize(2 * this.recordCount);
+    return this.recordCount++;
+  }
+
+  #resize(records: number): void {
+    const { offsets, next } = this;
+    const kept = Math.min(records, offsets.length);
+    this.offsetsShared = new SharedArrayBuffer(records * 4);
+    this.offsets = new Uint32Array(this.offsetsShared);
+    this.offsets.set(offsets.subarray(0, kept));
+    this.next = new Uint32Array(records);
+    this.next.set(next.subarray(0, kept));
+  }
+}

@@ -1,0 +1,107 @@
+/**
+ * Files of tables, open only as long as there are not too many: a file is opened when it is read, and one that has not been
+ * read for a while is closed. There is a limit for the process, and a store of terabytes has more tables than that.
+ */
+import type { File, FileSystem } from "../../base/file-system.ts";
+
+export class OpenFiles {
+  readonly #fileSystem: FileSystem;
+  filesMax: number;
+  /** In the order in which they are looked at when one must be closed. */
+  readonly #open = new Set<TableFile>();
+  readonly #waiters: (() => void)[] = [];
+
+  constructor(fileSystem: FileSystem, filesMax: number) {
+    this.#fileSystem = fileSystem;
+    this.filesMax = filesMax;
+  }
+
+  /** Opens the file, and closes another one if need be. If all are being read it is one more, for a moment. */
+  open(file: TableFile): File {
+    this.makeRoom();
+    const opened = this.#fileSystem.open(file.path, "read");
+    this.#open.add(file);
+    return opened;
+  }
+
+  /** Resolves when a file has been closed, or can be, so that makeRoom() may be true. */
+  changed(): Promise<void> {
+    return new Promise((resolve) => this.#waiters.push(resolve));
+  }
+
+  /** A file has been closed, or can be. */
+  noteIdle(): void {
+    this.#waiters.shift()?.();
+  }
+
+  forget(file: TableFile): void {
+    this.#open.delete(file);
+    this.noteIdle();
+  }
+
+  /** Whether one more file can be opened. Files that have been read since they were looked at last stay for another round. */
+  makeRoom(): boolean {
+    for (let left = 2 * this.#open.size; left > 0 && this.#open.size >= this.filesMax; left--) {
+      const [file] = this.#open;
+      if (file!.isBusy || file!.wasRead) {
+        file!.wasRead = false;
+        this.#open.delete(file!);
+        this.#open.add(file!);
+      } else file!.close();
+    }
+    return this.#open.size < this.filesMax;
+  }
+}
+
+/** One file, to be read at any time until its table is closed for good. */
+export class TableFile {
+  readonly path: string;
+  readonly #files: OpenFiles;
+  #file: File | undefined = undefined;
+  /** Asynchronous reads that are under way. */
+  #readers = 0;
+  wasRead = false;
+
+  constructor(files: OpenFiles, path: string) {
+    this.#files = files;
+    this.path = path;
+  }
+
+  get isBusy(): boolean {
+    return this.#readers > 0;
+  }
+
+  size(): number {
+    return this.#opened().size();
+  }
+
+  read(into: Uint8Array, position: number): number {
+    return this.#opened().read(into, position);
+  }
+
+  async readAsync(into: Uint8Array, position: number): Promise<number> {
+    while (this.#file === undefined && !this.#files.makeRoom()) await this.#files.changed();
+    const file = this.#opened();
+    this.#readers++;
+    try {
+      return await file.readAsync(into, position);
+    } finally {
+      this.#readers--;
+      if (this.#readers === 0) this.#files.noteIdle();
+    }
+  }
+
+  /** Until it is read again. */
+  close(): void {
+    if (this.#file === undefined) return;
+    this.#file.close();
+    this.#file = undefined;
+    this.#files.forget(this);
+  }
+
+  #opened(): File {
+    this.wasRead = true;
+    this.#file ??= this.#files.open(this);
+    return this.#file;
+  }
+}

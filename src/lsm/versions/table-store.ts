@@ -1,0 +1,283 @@
+/**
+ * The current version and how it changes: one edit at a time is made durable, then installed.
+ *
+ * Invariant: the manifest's state is the current version's, or one edit ahead of it while that edit is synced.
+ * A failed edit is final: what reached the disk is unknown, so every later one fails too.
+ */
+import { assert } from "../../base/assert.ts";
+import { CorruptionError, DiskFullError } from "../../base/errors.ts";
+import type { FileSystem } from "../../base/file-system.ts";
+import {
+  isManifestFile,
+  Manifest,
+  manifestName,
+  readManifest,
+  secureManifest,
+} from "../manifest/manifest.ts";
+import {
+  applyEdit,
+  EMPTY_STATE,
+  type TableMeta,
+  type VersionEdit,
+  type VersionState,
+} from "../manifest/version-edit.ts";
+import { BlockCache } from "../table/block-cache.ts";
+import { OpenFiles } from "../table/open-files.ts";
+import { ReadPace } from "../table/read-pace.ts";
+import { TableMemory } from "../table/table-memory.ts";
+import { TableReader, type TableReaderOptions } from "../table/table-reader.ts";
+import { tableIdOf, tablePath } from "../table/table-writer.ts";
+import type { LsmTuning } from "../tuning.ts";
+import { TableHandle, Version } from "./version.ts";
+
+export interface TableStoreOptions {
+  readonly fileSystem: FileSystem;
+  readonly directory: string;
+  readonly tuning: LsmTuning;
+  nowMicros(): number;
+  onError(error: Error): void;
+  /** Called after each edit, with the new version in place. */
+  onInstalled(): void;
+  /** No job has the table, and none will: its file goes now. */
+  onUnused(tableId: number): void;
+}
+
+export class TableStore {
+  readonly cache: BlockCache;
+  readonly pace: ReadPace;
+  readonly memory: TableMemory;
+  readonly #options: TableStoreOptions;
+  readonly #files: OpenFiles;
+  readonly #manifest: Manifest;
+  #version: Version;
+  #nextTableId: number;
+  /** The last edit in the queue. */
+  #edits: Promise<void> = Promise.resolve();
+  #failure: Error | undefined = undefined;
+  /** Files being removed. */
+  #removals: Promise<void> = Promise.resolve();
+  #closed = false;
+
+  /** Opens the directory: reads the manifest, opens all tables, removes files that no version names. */
+  constructor(options: TableStoreOptions) {
+    this.#options = options;
+    const { fileSystem, directory, tuning } = options;
+    this.#files = new OpenFiles(fileSystem, tuning.openTablesMax);
+    this.cache = new BlockCache(tuning.cacheBytes);
+    this.memory = new TableMemory(tuning.tableMemoryBytes);
+    this.pace = new ReadPace({
+      nowMicros: () => options.nowMicros(),
+      slowReadMicros: tuning.slowReadMicros,
+      forceAsync: tuning.forceAsync,
+    });
+    fileSystem.makeDirectory(directory);
+    const found = readManifest(fileSystem, directory);
+    const state = found?.state ?? EMPTY_STATE;
+    const handles = new Map<number, TableHandle>();
+    for (const table of state.levels.flat()) handles.set(table.id, this.#open(table));
+    this.#version = new Version(state, handles);
+    this.#nextTableId = state.nextTableId;
+    const oldId = found?.id ?? 0;
+    this.#manifest = this.#createManifest(oldId, state, handles);
+    this.#removeStrays(handles, oldId + 1);
+  }
+
+  get version(): Version {
+    return this.#version;
+  }
+
+  get state(): VersionState {
+    return this.#version.state;
+  }
+
+  get failure(): Error | undefined {
+    return this.#failure;
+  }
+
+  /** Reserves `count` consecutive table ids; the first one. */
+  reserveIds(count: number): number {
+    const first = this.#nextTableId;
+    this.#nextTableId += count;
+    return first;
+  }
+
+  /** Keeps tables open and their files in place until the returned function is called. */
+  retain(tables: Iterable<{ readonly id: number }>): () => void {
+    const handles: TableHandle[] = [];
+    for (const table of tables) {
+      const handle = this.#version.handles.get(table.id);
+      assert(handle !== undefined, "a retained table is in the current version");
+      handle.retain();
+      handles.push(handle);
+    }
+    return () => {
+      for (const handle of handles) handle.release();
+    };
+  }
+
+  /**
+   * Makes an edit durable and installs it. `build` sees the state that the edit applies to and may answer
+   * undefined to change nothing. Resolves to whether an edit was made; rejects after a failure.
+   */
+  apply(build: (state: VersionState) => VersionEdit | undefined): Promise<boolean> {
+    const run = this.#edits.then(() => this.#applyNow(build));
+    this.#edits = run.then(
+      () => undefined,
+      (error: Error) => this.#fail(error),
+    );
+    return run;
+  }
+
+  /** Resolves when the edits asked for so far, and removals of files, are done. */
+  async settled(): Promise<void> {
+    await this.#edits;
+    await this.#removals;
+  }
+
+  /** Removes table files that no version will name. */
+  discard(tables: readonly TableMeta[]): void {
+    if (tables.length === 0) return;
+    for (const table of tables) this.#remove(table.id);
+  }
+
+  /** REQUIRES: nothing is retained. */
+  async close(): Promise<void> {
+    await this.settled();
+    this.#closed = true;
+    this.#manifest.close();
+    for (const handle of this.#version.handles.values()) handle.reader.close();
+    // A store that takes this one's place has a cache of its own.
+    this.cache.unpinAll();
+    this.cache.resize(0);
+  }
+
+  async #applyNow(build: (state: VersionState) => VersionEdit | undefined): Promise<boolean> {
+    if (this.#failure !== undefined) throw this.#failure;
+    const before = this.#version;
+    const partial = build(before.state);
+    if (partial === undefined) return false;
+    const edit = { ...partial, nextTableId: this.#nextTableId };
+    const state = applyEdit(before.state, edit);
+    if (typeof state === "string") assert(false, `an edit does not fit: ${state}`);
+    const handles = new Map(before.handles);
+    for (const id of edit.removed) handles.delete(id);
+    for (const { table } of edit.added) {
+      handles.set(table.id, before.handles.get(table.id) ?? this.#open(table));
+    }
+    await this.#manifest.append(edit, state);
+    this.#version = new Version(state, handles);
+    for (const id of edit.removed) if (!handles.has(id)) before.handles.get(id)!.release();
+    this.#options.onInstalled();
+    return true;
+  }
+
+  #fail(error: Error): void {
+    if (this.#failure !== undefined) return;
+    this.#failure = error;
+    this.#options.onError(error);
+  }
+
+  #open(table: TableMeta): TableHandle {
+    const { fileSystem, directory } = this.#options;
+    const path = tablePath(directory, table.id);
+    if (!fileSystem.exists(path)) {
+      throw new CorruptionError("a table that the manifest names is missing", { path });
+    }
+    const reader = openNamedTable(this.#files, path, table, {
+      cache: this.cache,
+      pace: this.pace,
+      memory: this.memory,
+    });
+    return new TableHandle(reader, (handle) => {
+      handle.reader.close();
+      this.#options.onUnused(handle.reader.id);
+      this.#remove(handle.reader.id);
+    });
+  }
+
+  #remove(id: number): void {
+    const { fileSystem, directory } = this.#options;
+    try {
+      fileSystem.remove(tablePath(directory, id));
+    } catch (error) {
+      this.#fail(error as Error);
+      return;
+    }
+    this.#removals = this.#removals.then(async () => {
+      if (this.#closed) return;
+      try {
+        await fileSystem.syncDirectoryAsync(directory);
+      } catch (error) {
+        this.#fail(error as Error);
+      }
+    });
+  }
+
+  /** The manifest after `oldId`. On a full disk it gets the room of what was left behind, perhaps by what has filled it. */
+  #createManifest(
+    oldId: number,
+    state: VersionState,
+    handles: ReadonlyMap<number, TableHandle>,
+  ): Manifest {
+    const { fileSystem, directory, tuning } = this.#options;
+    const options = { id: oldId + 1, state, bytesMax: tuning.manifestBytes };
+    try {
+      return Manifest.create(fileSystem, directory, options);
+    } catch (error) {
+      if (!(error instanceof DiskFullError) || oldId === 0) throw error;
+    }
+    // Tables that the last edit has removed are strays only once that edit cannot be lost.
+    secureManifest(fileSystem, directory, oldId);
+    this.#removeStrays(handles, oldId, true);
+    return Manifest.create(fileSystem, directory, options);
+  }
+
+  /** `atOnce`: their room is needed now, and not when another thread has closed them. */
+  #removeStrays(
+    handles: ReadonlyMap<number, TableHandle>,
+    manifestId: number,
+    atOnce = false,
+  ): void {
+    const { fileSystem, directory } = this.#options;
+    const current = new Set(["CURRENT", manifestName(manifestId)]);
+    let removed = false;
+    for (const name of fileSystem.list(directory)) {
+      const id = tableIdOf(name);
+      const isStray =
+        id !== undefined ? !handles.has(id) : isManifestFile(name) && !current.has(name);
+      if (!isStray) continue;
+      if (atOnce) emptyFile(fileSystem, `${directory}/${name}`);
+      fileSystem.remove(`${directory}/${name}`);
+      removed = true;
+    }
+    if (removed) fileSystem.syncDirectory(directory);
+  }
+}
+
+function emptyFile(fileSystem: FileSystem, path: string): void {
+  const file = fileSystem.open(path, "read-write");
+  file.truncate(0);
+  file.close();
+}
+
+/** The table at `path`, which must be what the manifest says. Throws CorruptionError or DiskError. */
+export function openNamedTable(
+  files: OpenFiles,
+  path: string,
+  table: TableMeta,
+  options: TableReaderOptions,
+): TableReader {
+  const reader = TableReader.open(files, path, table.id, options);
+  const { properties } = reader;
+  if (
+    properties.fileBytes !== table.bytes ||
+    properties.recordCount !== table.recordCount ||
+    properties.minPosition !== table.minPosition ||
+    properties.maxPosition !== table.maxPosition ||
+    properties.maxSequence !== table.maxSequence
+  ) {
+    reader.close();
+    throw new CorruptionError("a table is not the one that the manifest names", { path });
+  }
+  return reader;
+}

@@ -1,0 +1,237 @@
+/**
+ * Decides for many keys in ascending order whether the tables hold them alive: filter first, then the table's
+ * fingerprint column, newest table first; a data block is read only where a range deletion hides some of a
+ * table's records and not others.
+ *
+ * Columns are read when first needed and dropped when the keys have passed their table.
+ */
+import { CorruptionError } from "../../base/errors.ts";
+import {
+  emptyQuery,
+  fingerprintOf,
+  isLiveType,
+  positionOf,
+  prefixOf,
+  RecordView,
+} from "../keys/order-key.ts";
+import { level0Runs, type TableMeta } from "../manifest/version-edit.ts";
+import type { FingerprintColumn } from "../table/fingerprint-column.ts";
+import { KeyState } from "../table/fingerprint-column.ts";
+import type { ReplacedBytes } from "../table/replaced-bytes.ts";
+import { FindStatus, type TableReader } from "../table/table-reader.ts";
+import type { TablePool } from "./table-pool.ts";
+
+/** Of smaller tables records are read: a few keys that were made to share a fingerprint would be many there. */
+const SMALL_TABLE_RECORDS = 256;
+
+export interface CountTables {
+  readonly pool: TablePool;
+  readonly directory: string;
+  readonly levels: readonly (readonly TableMeta[])[];
+  /** Per slot: records of lower sequences are hidden (range-deletions.ts). */
+  readonly hidden: Float64Array;
+}
+
+export class CountResolver {
+  readonly #pool: TablePool;
+  readonly #directory: string;
+  readonly #hidden: Float64Array;
+  /** Runs of ordered tables that do not overlap, newest first. */
+  readonly #runs: RunCursor[] = [];
+  /** Fingerprints of so many tables have been read. */
+  columnsRead = 0;
+  readonly #query = emptyQuery();
+  readonly #found = new RecordView();
+
+  constructor(tables: CountTables) {
+    this.#pool = tables.pool;
+    this.#directory = tables.directory;
+    this.#hidden = tables.hidden;
+    for (const run of [...level0Runs(tables.levels[0]!), ...tables.levels.slice(1)]) {
+      if (run.length > 0) this.#runs.push(new RunCursor(run));
+    }
+  }
+
+  /** Whether a range deletion hides the record. */
+  hides(record: RecordView): boolean {
+    return record.sequence < this.#hidden[record.slot]!;
+  }
+
+  /** False: no table holds any record of the key. REQUIRES: ascending positions over all calls. */
+  mayHold(record: RecordView): boolean {
+    const position = positionOf(record.slot, record.hash);
+    for (let i = 0; i < this.#runs.length; i++) {
+      const table = this.#runs[i]!.at(position);
+      if (
+        table !== undefined &&
+        this.#reader(this.#runs[i]!, table).mayContain(record.slot, record.hash)
+      )
+        return true;
+    }
+    return false;
+  }
+
+  /** Whether the tables hold the record's key alive and not hidden. REQUIRES: as mayHold. */
+  holdsLive(record: RecordView): boolean {
+    const position = positionOf(record.slot, record.hash);
+    let fingerprint = 0;
+    for (let i = 0; i < this.#runs.length; i++) {
+      const run = this.#runs[i]!;
+      const table = run.at(position);
+      if (table === undefined) continue;
+      const reader = this.#reader(run, table);
+      if (!reader.mayContain(record.slot, record.hash)) continue;
+      if (fingerprint === 0) {
+        fingerprint = fingerprintOf(record.bytes, record.keyStart, record.keyEnd);
+        this.#ask(record);
+      }
+      const hidden = this.#hidden[record.slot]!;
+      // Tables below may hold newer records of other keys, so this one being hidden ends nothing.
+      if (table.maxSequence < hidden) continue;
+      const isPartlyHidden = hidden > table.cleanSequence && hidden >= table.minSequence;
+      const isRead = isPartlyHidden || table.recordCount < SMALL_TABLE_RECORDS;
+      const state = isRead
+        ? KeyState.UNSURE
+        : this.#column(run, table).find(this.#query, fingerprint);
+      if (state === KeyState.UNKNOWN) continue;
+      if (state !== KeyState.UNSURE) return state === KeyState.LIVE;
+      const isLive = this.#readsLive(run, table, fingerprint);
+      if (isLive !== undefined) return isLive;
+    }
+    return false;
+  }
+
+  /** What the table's record of the key says; undefined: there is none. */
+  #readsLive(run: RunCursor, table: TableMeta, fingerprint: number): boolean | undefined {
+    try {
+      const status = this.#reader(run, table).find(this.#query, this.#found);
+      if (status !== FindStatus.FOUND) return undefined;
+      return isLiveType(this.#found.type) && !this.hides(this.#found);
+    } catch (error) {
+      if (!(error instanceof CorruptionError)) throw error;
+      // Writes go on where a block is damaged: the fingerprints are nearly always right.
+      const state = this.#column(run, table).find(this.#query, fingerprint);
+      return state === KeyState.UNKNOWN ? undefined : state !== KeyState.DEAD;
+    }
+  }
+
+  /**
+   * Adds to `replaced` what the tables hold of a key whose newest record this is, `weight` times: an estimate by indexes
+   * and fingerprints. `isOther`: asked for a record of a large value whether it replaces the one that is there, and not a
+   * part of it. REQUIRES: as mayHold.
+   */
+  noteReplaced(
+    record: RecordView,
+    replaced: ReplacedBytes,
+    weight: number,
+    isOther?: (older: RecordView) => boolean,
+  ): void {
+    const position = positionOf(record.slot, record.hash);
+    const fingerprint = fingerprintOf(record.bytes, record.keyStart, record.keyEnd);
+    this.#ask(record);
+    let isFound = false;
+    for (const run of this.#runs) {
+      const table = run.at(position);
+      const column = table && this.#columnFor(run, table, record);
+      if (column === undefined) continue;
+      const state = column.find(this.#query, fingerprint);
+      if (state !== KeyState.UNKNOWN) {
+        if (isFound || state === KeyState.DEAD) return;
+        if (isOther !== undefined && !this.#holds(run, table!, isOther)) return;
+        isFound = true;
+      }
+      // Chunks never lie in newer tables than the record that names them, but maybe in older ones.
+      if (!isFound) continue;
+      const bytes = column.bytesOf(this.#query, state === KeyState.LIVE);
+      if (bytes > 0) replaced.add(table!.id, bytes * weight);
+    }
+  }
+
+  /** Adds to `replaced` the newest record that the tables hold of a part, `weight` times. REQUIRES: as mayHold. */
+  noteReplacedPart(record: RecordView, replaced: ReplacedBytes, weight: number): void {
+    const position = positionOf(record.slot, record.hash);
+    this.#ask(record);
+    for (const run of this.#runs) {
+      const table = run.at(position);
+      if (table === undefined || !this.#reader(run, table).mayHold(this.#query)) continue;
+      if (!this.#holds(run, table, () => true)) continue;
+      replaced.add(table.id, (this.#found.valueEnd - this.#found.keyStart) * weight);
+      return;
+    }
+  }
+
+  /** Fingerprints of a table that may hold the record's key, and not as a range deletion hides it: that frees it anyway. */
+  #columnFor(run: RunCursor, table: TableMeta, record: RecordView): FingerprintColumn | undefined {
+    if (!this.#reader(run, table).mayContain(record.slot, record.hash)) return undefined;
+    const hidden = this.#hidden[record.slot]!;
+    if (hidden > table.cleanSequence && hidden >= table.minSequence) return undefined;
+    return this.#column(run, table);
+  }
+
+  /** Whether the table's record of the key that was asked for is such a one. */
+  #holds(run: RunCursor, table: TableMeta, test: (record: RecordView) => boolean): boolean {
+    try {
+      const status = this.#reader(run, table).find(this.#query, this.#found);
+      return status === FindStatus.FOUND && test(this.#found);
+    } catch (error) {
+      // It is an estimate only.
+      if (error instanceof CorruptionError) return false;
+      throw error;
+    }
+  }
+
+  #ask(record: RecordView): void {
+    const query = this.#query;
+    query.bytes = record.bytes;
+    query.keyStart = record.keyStart;
+    query.keyEnd = record.keyEnd;
+    query.subBytes = record.bytes;
+    query.subKeyStart = record.subKeyStart;
+    query.subKeyEnd = record.subKeyEnd;
+    query.slot = record.slot;
+    query.hash = record.hash;
+    query.prefix = prefixOf(record.slot, record.hash);
+  }
+
+  #column(run: RunCursor, table: TableMeta): FingerprintColumn {
+    if (run.column === undefined) {
+      run.column = this.#pool.fingerprints(this.#directory, table);
+      this.columnsRead++;
+    }
+    return run.column;
+  }
+
+  #reader(run: RunCursor, table: TableMeta): TableReader {
+    run.reader ??= this.#pool.reader(this.#directory, table);
+    return run.reader;
+  }
+}
+
+/** The table of a run that spans an ascending position, with what is open of it. */
+class RunCursor {
+  reader: TableReader | undefined = undefined;
+  column: FingerprintColumn | undefined = undefined;
+  readonly #tables: readonly TableMeta[];
+  #index = 0;
+
+  constructor(tables: readonly TableMeta[]) {
+    this.#tables = tables;
+  }
+
+  at(position: number): TableMeta | undefined {
+    const tables = this.#tables;
+    while (this.#index < tables.length && tables[this.#index]!.maxPosition < position) {
+      this.#index++;
+      this.reader = undefined;
+      this.#freeColumn();
+    }
+    const table = tables[this.#index];
+    return table !== undefined && table.minPosition <= position ? table : undefined;
+  }
+
+  /** Columns follow each other faster than the collector would find out: a flush may read those of all tables. */
+  #freeColumn(): void {
+    this.column?.free();
+    this.column = undefined;
+  }
+}

@@ -1,0 +1,123 @@
+/**
+ * Advances storage jobs a step at a time. Short jobs (flush, forget) run one after the other, each before the next step
+ * of a long one. Long ones are merges, and jobs that only read tables (counts, sweeps): they take turns.
+ */
+
+import type { FileSystem } from "../../base/file-system.ts";
+import { runCompaction } from "./compaction-job.ts";
+import { runFlush, runResolve } from "./flush-job.ts";
+import {
+  EMPTY_RESULT,
+  type ForgetJob,
+  type JobSteps,
+  type StorageJob,
+  type StorageResult,
+} from "./storage-job.ts";
+import { runSweep } from "./sweep-job.ts";
+import { TablePool } from "./table-pool.ts";
+import { runVictims } from "./victim-job.ts";
+
+export interface JobOutcome {
+  resolve(result: StorageResult): void;
+  reject(error: Error): void;
+}
+
+interface Task {
+  readonly kind: StorageJob["kind"];
+  readonly steps: JobSteps;
+  readonly outcome: JobOutcome;
+  /** 0: no limit. */
+  readonly bytesPerSecond: number;
+}
+
+export class JobRunner {
+  /** How long the long job should rest after its last step to keep to its rate, in milliseconds. */
+  restMs = 0;
+  readonly #pool: TablePool;
+  readonly #short: Task[] = [];
+  readonly #long: Task[] = [];
+  readonly #counting: Task[] = [];
+  #isCountingNext = false;
+
+  constructor(fileSystem: FileSystem) {
+    this.#pool = new TablePool(fileSystem);
+  }
+
+  get hasShort(): boolean {
+    return this.#short.length > 0;
+  }
+
+  add(job: StorageJob, outcome: JobOutcome): void {
+    const isLong = job.kind === "compact";
+    const bytesPerSecond = isLong ? job.bytesPerSecond : 0;
+    const task = { kind: job.kind, steps: start(job, this.#pool), outcome, bytesPerSecond };
+    if (job.kind === "resolve" || job.kind === "sweep" || job.kind === "victims")
+      this.#counting.push(task);
+    else (isLong ? this.#long : this.#short).push(task);
+  }
+
+  /** Does the next step; false when there is nothing to do. */
+  step(): boolean {
+    this.restMs = 0;
+    const queue = this.#short.length > 0 ? this.#short : this.#nextLong();
+    const task = queue[0];
+    if (task === undefined) return false;
+    try {
+      const step = task.steps.next();
+      if (step.done === true) {
+        queue.shift();
+        task.outcome.resolve(step.value);
+      } else if (task.bytesPerSecond > 0) {
+        this.restMs = (step.value * 1000) / task.bytesPerSecond;
+      }
+    } catch (error) {
+      queue.shift();
+      task.outcome.reject(error as Error);
+    }
+    return true;
+  }
+
+  #nextLong(): Task[] {
+    if (this.#counting.length === 0) return this.#long;
+    // A search for victims keeps the files of all tables, so each merge beside it would take more of a disk that is short.
+    if (this.#counting.some(({ kind }) => kind === "victims")) return this.#counting;
+    // Merges that keep to a rate would have counts rest too.
+    const isAlone = this.#long.length === 0 || this.#long[0]!.bytesPerSecond > 0;
+    this.#isCountingNext = isAlone || !this.#isCountingNext;
+    return this.#isCountingNext ? this.#counting : this.#long;
+  }
+
+  /** What jobs may take, about: files of tables, and memory for filters and indexes. */
+  limit(openTablesMax: number, tableMemoryBytes: number): void {
+    this.#pool.files.filesMax = openTablesMax;
+    this.#pool.memory.bytesMax = tableMemoryBytes;
+  }
+
+  close(): void {
+    this.#pool.close();
+  }
+}
+
+function start(job: StorageJob, pool: TablePool): JobSteps {
+  switch (job.kind) {
+    case "flush":
+      return runFlush(job, pool);
+    case "resolve":
+      return runResolve(job, pool);
+    case "compact":
+      return runCompaction(job, pool);
+    case "sweep":
+      return runSweep(job, pool);
+    case "victims":
+      return runVictims(job, pool);
+    case "forget":
+      return runForget(job, pool);
+  }
+}
+
+// biome-ignore lint/correctness/useYield: a job of one step.
+function* runForget(job: ForgetJob, pool: TablePool): JobSteps {
+  if (job.tableIds === "all") pool.forgetAll();
+  else for (const id of job.tableIds) pool.forget(id);
+  return EMPTY_RESULT;
+}

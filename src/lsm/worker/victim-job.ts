@@ -1,0 +1,170 @@
+/**
+ * The job that finds keys to evict. A sample of all tables gives the rank below which a given share of the keys lies. The job then
+ * reads on from a position, and reports the keys up to that rank. So the victims are among the least used of all databases, and yet
+ * lie close together: few tables have to be written anew to free their space.
+ */
+
+import { firstSlotOf, SYSTEM_DATABASE } from "../../base/database.ts";
+import { RecordType } from "../../base/record.ts";
+import { namedVersion } from "../keys/chunk-filter.ts";
+import { KeyCollector } from "../keys/found-keys.ts";
+import { rankOf, scatter } from "../keys/key-rank.ts";
+import { MergingIterator } from "../keys/merging-iterator.ts";
+import { isLiveType, positionOf, type RecordView } from "../keys/order-key.ts";
+import { hiddenBelow } from "../manifest/range-deletions.ts";
+import { level0Runs, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
+import { bodyBytes } from "../table/block.ts";
+import { parseOwner } from "../table/far-part-list.ts";
+import { RunIterator } from "../versions/run-iterator.ts";
+import { EMPTY_RESULT, type JobSteps, type VictimJob } from "./storage-job.ts";
+import type { TablePool } from "./table-pool.ts";
+
+/** Keys of clients lie before this position. */
+export const VICTIMS_END = positionOf(firstSlotOf(SYSTEM_DATABASE), 0);
+
+/** Places at which the sample is taken, and the most keys and records that it reads at each. */
+const SAMPLE_PLACES = 64;
+const PLACE_KEYS = 16;
+const PLACE_RECORDS = 512;
+const KEYS_MAX = 16_384;
+/** Bytes that are read between two yields, and by one job. */
+const SLICE_BYTES = 1024 * 1024;
+const JOB_BYTES = 256 * SLICE_BYTES;
+const READ_AHEAD_BYTES = 128 * 1024;
+/** What a table needs for a record beside its body: columns, fingerprint and filter. */
+const RECORD_OVERHEAD_BYTES = 12;
+const STAYS = Number.POSITIVE_INFINITY;
+
+export function* runVictims(job: VictimJob, pool: TablePool): JobSteps {
+  const tables = new RankedTables(job, pool);
+  const { from, to, bytesWanted } = job.search;
+  const rankMax = job.search.rankMax ?? (yield* tables.sampleRank());
+  const keys = new KeyCollector(KEYS_MAX);
+  const records = tables.iterator(READ_AHEAD_BYTES);
+  let [bytes, bytesRead, yieldAt, last, next] = [0, 0, SLICE_BYTES, -1, to];
+  let isVictim = false;
+  for (records.seek(from); records.isValid(); records.next()) {
+    const record = records.current;
+    const position = positionOf(record.slot, record.hash);
+    if (position !== last) {
+      if (position >= to || keys.isFull || bytes >= bytesWanted || bytesRead >= JOB_BYTES) {
+        next = Math.min(position, to);
+        break;
+      }
+      last = position;
+      isVictim = false;
+    }
+    if (tables.rank(record) <= rankMax) {
+      keys.add(record);
+      bytes += tables.farBytesOf(record);
+      isVictim = true;
+    }
+    // The parts of a key follow its own record.
+    const recordBytes = bodyBytes(record) + RECORD_OVERHEAD_BYTES;
+    if (isVictim) bytes += recordBytes;
+    bytesRead += recordBytes;
+    if (bytesRead < yieldAt) continue;
+    yieldAt += SLICE_BYTES;
+    yield 0;
+  }
+  return { ...EMPTY_RESULT, victims: { keys: keys.finish(), bytes, next, rankMax } };
+}
+
+class RankedTables {
+  readonly #job: VictimJob;
+  readonly #pool: TablePool;
+  readonly #hidden: Float64Array;
+  /** By version. Read for the first victim that may have far parts. */
+  #farBytes: Map<number, number> | undefined = undefined;
+
+  constructor(job: VictimJob, pool: TablePool) {
+    this.#job = job;
+    this.#pool = pool;
+    this.#hidden = hiddenBelow(job.rangeDeletions);
+  }
+
+  /** Returns STAYS for a record that is not that of a live key. */
+  rank(record: RecordView): number {
+    const isKey =
+      isLiveType(record.type) &&
+      record.sequence >= this.#hidden[record.slot]! &&
+      record.slot < firstSlotOf(SYSTEM_DATABASE);
+    return isKey ? rankOf(this.#job.search.ranking, record) : STAYS;
+  }
+
+  /** Bytes of the key's parts that do not lie behind its record. */
+  farBytesOf(record: RecordView): number {
+    if (record.type !== RecordType.PAGED) return 0;
+    this.#farBytes ??= this.#readFarBytes();
+    return this.#farBytes.get(namedVersion(record)) ?? 0;
+  }
+
+  #readFarBytes(): Map<number, number> {
+    const { levels, directory } = this.#job;
+    const sums = new Map<number, number>();
+    for (const table of levels.flat()) {
+      for (const [owner, , bytes] of this.#pool.reader(directory, table).properties.farParts ??
+        []) {
+        const { version } = parseOwner(owner);
+        sums.set(version, (sums.get(version) ?? 0) + bytes);
+      }
+    }
+    return sums;
+  }
+
+  iterator(readAheadBytes: number): MergingIterator {
+    const { levels, directory } = this.#job;
+    const open = (table: TableMeta) =>
+      this.#pool.reader(directory, table).iterator({ readAheadBytes, useCache: false });
+    return new MergingIterator(
+      [...level0Runs(levels[0]!), ...levels.slice(1)].map((run) => new RunIterator(run, open)),
+    );
+  }
+
+  /** Estimates the rank that the wanted share of the keys does not exceed. */
+  *sampleRank(): Generator<number, number, void> {
+    const records = this.iterator(0);
+    const ranks: number[] = [];
+    for (const position of this.#places()) {
+      const countMax = ranks.length + PLACE_KEYS;
+      records.seek(position);
+      for (
+        let read = 0;
+        read < PLACE_RECORDS && ranks.length < countMax && records.isValid();
+        read++, records.next()
+      ) {
+        const rank = this.rank(records.current);
+        if (rank !== STAYS) ranks.push(rank);
+      }
+      yield 0;
+    }
+    ranks.sort((a, b) => a - b);
+    return ranks[Math.floor(ranks.length * this.#job.search.share)] ?? Number.MAX_VALUE;
+  }
+
+  /** Positions at even distances in bytes, over the tables that may hold victims. */
+  *#places(): Generator<number> {
+    const {
+      levels,
+      directory,
+      search: { ranking },
+    } = this.#job;
+    const tables = levels.flat().filter((table) => !ranking.isVolatile || table.expiringCount > 0);
+    const step = totalBytes(tables) / SAMPLE_PLACES;
+    let at = scatter(0, ranking.salt) * step;
+    for (const table of tables) {
+      for (; at < table.bytes; at += step) {
+        const reader = this.#pool.reader(directory, table);
+        const block = Math.floor((at / table.bytes) * reader.properties.blockCount);
+        let position = table.maxPosition;
+        reader
+          .iterator({ readAheadBytes: 0, useCache: false })
+          .eachInBlock(block, ({ slot, hash }) => {
+            position = Math.min(position, positionOf(slot, hash));
+          });
+        yield position;
+      }
+      at -= table.bytes;
+    }
+  }
+}

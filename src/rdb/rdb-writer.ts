@@ -1,0 +1,180 @@
+/**
+ * Payloads of DUMP, in the format of rdb-reader.ts: the bytes that Redis 7.0 writes with `rdbcompression no`, but for the order of
+ * hashes and sets that Redis keeps as hash tables.
+ */
+
+import { formatDouble } from "../base/double.ts";
+import { integerAt } from "../base/integer.ts";
+import { OUT_OF_MEMORY } from "../base/reply-errors.ts";
+import { textOf } from "./byte-reader.ts";
+import { type Crc64, checksumBytes, crc64 } from "./crc64.ts";
+import { writeIntset } from "./intset.ts";
+import { fits, ListpackWriter } from "./listpack.ts";
+import {
+  ListPart,
+  RDB_VERSION,
+  RdbType,
+  type ScoredMember,
+  StringKind,
+  VERSION_BYTES,
+} from "./rdb-reader.ts";
+
+/** Longer texts are no integers that a string can stand for. */
+const INTEGER_TEXT_BYTES_MAX = 11;
+const INTEGER_BYTES = [1, 2, 4];
+/** A part of a list, as `list-max-listpack-size -2` has it: an element is taken for 8 bytes longer. */
+const LIST_PART_BYTES_MAX = 8192;
+const LIST_ELEMENT_OVERHEAD = 8;
+const BUFFER_BYTES = 256;
+const LENGTH_BYTES_MAX = 9;
+
+/** Integers up to here are written as such, longer ones as doubles are shown. */
+const INTEGER_SCORE_MAX = 2 ** 62;
+
+const scoreText = (score: number): Buffer =>
+  Number.isInteger(score) && Math.abs(score) <= INTEGER_SCORE_MAX
+    ? textOf(BigInt(score))
+    : Buffer.from(formatDouble(score), "latin1");
+
+/** The type and the length that come before the bytes of a long string. */
+export const stringHeader = (length: number): Buffer => {
+  const writer = new RdbWriter(RdbType.STRING, LENGTH_BYTES_MAX + 1);
+  writer.length(length);
+  return writer.bytes;
+};
+
+/** What ends a payload: `crc` is of all before. */
+export const footerOf = (crc: Crc64): Buffer => {
+  const version = Buffer.alloc(VERSION_BYTES);
+  version.writeUInt16LE(RDB_VERSION);
+  return Buffer.concat([version, checksumBytes(crc64(version, crc))]);
+};
+
+/** A payload as it grows. One that would have more than `bytesMax` bytes is refused. */
+export class RdbWriter {
+  readonly #bytesMax: number;
+  #buffer = Buffer.allocUnsafe(BUFFER_BYTES);
+  #length = 0;
+  #listPart: ListpackWriter | undefined = undefined;
+  #listPartCount = 0;
+
+  constructor(type: number, bytesMax: number) {
+    this.#bytesMax = bytesMax;
+    this.byte(type);
+  }
+
+  get bytes(): Buffer {
+    return this.#buffer.subarray(0, this.#length);
+  }
+
+  get byteLength(): number {
+    return this.#length;
+  }
+
+  /** Returns the bytes so far, valid until the next write, and forgets them. */
+  take(): Buffer {
+    const { bytes } = this;
+    this.#length = 0;
+    return bytes;
+  }
+
+  #reserve(count: number): void {
+    const needed = this.#length + count;
+    if (needed <= this.#buffer.length) return;
+    if (needed > this.#bytesMax) throw OUT_OF_MEMORY;
+    const larger = Buffer.allocUnsafeSlow(2 * needed);
+    this.#buffer.copy(larger, 0, 0, this.#length);
+    this.#buffer = larger;
+  }
+
+  byte(value: number): void {
+    this.#reserve(1);
+    this.#buffer[this.#length++] = value;
+  }
+
+  length(value: number): void {
+    this.#reserve(LENGTH_BYTES_MAX);
+    if (value < 0x40) this.byte(value);
+    else if (value < 0x4000) {
+      this.byte(0x40 | (value >>> 8));
+      this.byte(value & 0xff);
+    } else {
+      this.byte(0x80);
+      this.#length = this.#buffer.writeUInt32BE(value, this.#length);
+    }
+  }
+
+  text(text: Buffer): void {
+    this.#reserve(LENGTH_BYTES_MAX + text.length);
+    if (this.#integer(text)) return;
+    this.length(text.length);
+    this.#buffer.set(text, this.#length);
+    this.#length += text.length;
+  }
+
+  /** Writes an integer in the place of its text; false: the text is none that is short enough. */
+  #integer(text: Buffer): boolean {
+    if (text.length > INTEGER_TEXT_BYTES_MAX) return false;
+    const value = integerAt(text, 0, text.length);
+    const kind = INTEGER_BYTES.findIndex((bytes) => fits(value, bytes));
+    if (kind < 0) return false;
+    this.byte(0xc0 | (StringKind.INTEGER_8 + kind));
+    this.#length = this.#buffer.writeIntLE(value, this.#length, INTEGER_BYTES[kind]!);
+    return true;
+  }
+
+  /** `count` elements, or twice as many names and values. */
+  texts(count: number, elements: Iterable<Buffer>): void {
+    this.length(count);
+    for (const element of elements) this.text(element);
+  }
+
+  listpack(elements: Iterable<Buffer>): void {
+    const listpack = new ListpackWriter();
+    for (const element of elements) listpack.add(element);
+    this.text(listpack.finish());
+  }
+
+  intset(elements: Iterable<Buffer>): void {
+    this.text(writeIntset(elements));
+  }
+
+  double(value: number): void {
+    this.#reserve(8);
+    this.#length = this.#buffer.writeDoubleLE(value, this.#length);
+  }
+
+  scoredListpack(elements: Iterable<ScoredMember>): void {
+    const listpack = new ListpackWriter();
+    for (const { member, score } of elements) {
+      listpack.add(member);
+      listpack.add(scoreText(score));
+    }
+    this.text(listpack.finish());
+  }
+
+  /** Adds an element to the current part of a list, or to the next one. */
+  listElement(element: Buffer): void {
+    this.#listPart ??= new ListpackWriter();
+    const part = this.#listPart;
+    const next = part.length + element.length + LIST_ELEMENT_OVERHEAD;
+    if (part.count > 0 && next > LIST_PART_BYTES_MAX) this.endListPart();
+    part.add(element);
+  }
+
+  /** Writes the current part of a list. Returns the number of parts so far. */
+  endListPart(): number {
+    this.length(ListPart.LISTPACK);
+    this.text(this.#listPart!.finish());
+    return ++this.#listPartCount;
+  }
+
+  /** The whole payload. */
+  finish(): Buffer {
+    const end = footerOf(crc64(this.bytes));
+    this.#reserve(end.length);
+    this.#buffer.set(end, this.#length);
+    this.#length += end.length;
+    return this.bytes;
+  }
+}

@@ -1,0 +1,205 @@
+/**
+ * A job is the work of one command on many elements, written as a generator of steps. jobs.ts runs it over several turns, so
+ * that other clients are served in between, or at once within the command's unit. The job's code is the same for both.
+ *
+ *     elements of keys ──each()──► sink ──► … ──► a reply, or staged pages that the command's unit then names in a root
+ *
+ * The generator itself never touches the store: an interrupt would end it. It yields a function instead, which runs as a unit,
+ * and again after each interrupt.
+ */
+
+import type { ByteBudget } from "../../base/byte-budget.ts";
+import type { Clock } from "../../base/clock.ts";
+import type { Collections } from "../collections/collections.ts";
+import type { HashedPlace } from "../collections/hashed-pages.ts";
+import type { Records } from "../records/records.ts";
+import type { UnitWork } from "../units/interrupt.ts";
+import type { FurtherKeys } from "../units/key-guards.ts";
+import { forceLarge, holdLarge } from "../units/large-hold.ts";
+
+/** A function runs as a unit. A promise is awaited. Undefined marks a place where the turn may end. */
+export type JobStep = (() => void) | Promise<void> | undefined;
+export type Steps<T = void> = Generator<JobStep, T, void>;
+
+/** Collects the output of a step, and passes it on between two steps. */
+export interface Outlet {
+  readonly isFull: boolean;
+  flush(): Steps;
+}
+
+/** For steps that put nothing out. */
+export const NO_OUTLET: Outlet = {
+  isFull: false,
+  *flush() {
+    yield;
+  },
+};
+
+export const bothOutlets = (one: Outlet, other: Outlet): Outlet => ({
+  get isFull() {
+    return one.isFull || other.isFull;
+  },
+  *flush() {
+    if (one.isFull) yield* one.flush();
+    if (other.isFull) yield* other.flush();
+  },
+});
+
+/** A loop over indexes [from, to). */
+export interface JobLoop<T> {
+  readonly from: number;
+  /** May be lowered by visit(). */
+  readonly to: number;
+  /** Opens the collection for a step. */
+  open(): T;
+  /** Is called again with the same index after an interrupt. So it looks everything up before it has an effect. */
+  visit(collection: T, index: number): void;
+}
+
+/** What a job needs of its plan. */
+export interface JobTarget extends FurtherKeys {
+  /** The target may have so many parts again, also beyond the limit for a long key (long-keys.ts). Infinity for a removal. */
+  readonly partsBefore?: number;
+}
+
+export interface JobParts {
+  readonly records: Records;
+  readonly collections: Collections;
+  readonly budget: ByteBudget;
+  readonly clock: Clock;
+}
+
+/** A turn of a job ends after this time. */
+export const TURN_MICROS = 2000;
+const STEP_ELEMENTS_MAX = 4096;
+/** Elements between two looks at the clock. Each may read a block from the disk. */
+const TIMED_ELEMENTS = 16;
+/** Memory that a job has without the budget, and the least that it takes from there. */
+const BYTES_FREE = 1 << 20;
+/** Share of the budget that a job waits for at most. */
+const RESERVED_SHARE = 0.5;
+export const BLOCK_BYTES = 16 * 1024;
+const SPARE_BLOCKS_MAX = 64;
+const BUFFER_BYTES_MIN = 512;
+
+const spareBlocks: Buffer[] = [];
+
+export class Job {
+  readonly parts: JobParts;
+  readonly #work: UnitWork;
+  /** The key that gets the result; undefined if the job only reads. */
+  readonly target: Buffer | undefined;
+  /** The key spaces of the sources and of the target. */
+  readonly space: number;
+  readonly targetSpace: number;
+  readonly partsBefore: number;
+  /** False if all steps run within the unit of the command. */
+  isInTurns = false;
+  /** Whether the job may wait for memory. */
+  canWait = false;
+  /** The newest version of parts that the job has written beside the target; 0 if there is none. */
+  stagedVersion = 0;
+  /** Slabs that hold the reply. */
+  readonly slabs: Buffer[] = [];
+  /** Bytes taken from the budget. The owner of the unit's work gives them back. */
+  reservedBytes = 0;
+  #usedBytes = 0;
+
+  constructor(
+    parts: JobParts,
+    work: UnitWork,
+    { target, targetSpace, partsBefore = 0 }: JobTarget,
+  ) {
+    this.parts = parts;
+    this.#work = work;
+    this.target = target;
+    this.space = parts.records.space;
+    this.targetSpace = targetSpace ?? this.space;
+    this.partsBefore = partsBefore;
+  }
+
+  /** Selects a key. REQUIRES: a unit is open. */
+  select(key: Buffer, space = this.space): void {
+    this.parts.records.space = space;
+    this.parts.records.select(key, 0, key.length);
+  }
+
+  selectTarget(): void {
+    this.select(this.target!, this.targetSpace);
+  }
+
+  /** Waits until the memory that the job is likely to need is free. So many jobs at once take turns instead of failing. */
+  *reserve(bytes: number, share = RESERVED_SHARE): Steps {
+    if (!this.canWait || this.#work.heldBytes > 0 || bytes <= BYTES_FREE) return;
+    const { budget } = this.parts;
+    const wanted = Math.ceil(Math.min(bytes, budget.capacity * share));
+    this.reservedBytes += wanted;
+    yield holdLarge(budget, this.#work, wanted);
+  }
+
+  /** Counts memory that the job has allocated, or freed if `bytes` is negative. */
+  use(bytes: number): void {
+    this.#usedBytes += bytes;
+  }
+
+  /** Returns a buffer of at least `bytes` that begins with the content of `buffer`. */
+  grow(buffer: Buffer, bytes: number): Buffer {
+    const larger = Buffer.allocUnsafe(Math.max(bytes, 2 * buffer.length, BUFFER_BYTES_MIN));
+    buffer.copy(larger);
+    this.use(larger.length - buffer.length);
+    return larger;
+  }
+
+  /** Returns memory for elements. Blocks of BLOCK_BYTES are used again: the collector would free them too late. */
+  takeBlock(bytes: number): Buffer {
+    this.use(bytes);
+    if (bytes !== BLOCK_BYTES) return Buffer.allocUnsafe(bytes);
+    return spareBlocks.pop() ?? Buffer.from(new ArrayBuffer(bytes));
+  }
+
+  giveBlock(block: Buffer): void {
+    this.use(-block.length);
+    if (block.length !== BLOCK_BYTES) return;
+    if (spareBlocks.length < SPARE_BLOCKS_MAX) spareBlocks.push(block);
+    else (block.buffer as ArrayBuffer).transfer(0);
+  }
+
+  /** Takes the memory in use from the budget. Throws a Refusal if it is too much. Called between steps. */
+  settleMemory(): void {
+    const missing = this.#usedBytes - BYTES_FREE - this.reservedBytes;
+    if (missing <= 0) return;
+    const bytes = Math.max(missing, BYTES_FREE);
+    forceLarge(this.parts.budget, this.#work, bytes);
+    this.reservedBytes += bytes;
+  }
+
+  /** Whether elements that are not needed now should wait in the store. Only a job that writes can put them there. */
+  get isShortOfMemory(): boolean {
+    const canSpill = this.isInTurns && this.target !== undefined;
+    return canSpill && this.#usedBytes > this.parts.budget.capacity * RESERVED_SHARE;
+  }
+
+  /** Runs a loop in steps that are short in time, and flushes the outlet whenever it is full. */
+  *each<T>(loop: JobLoop<T>, outlet: Outlet): Steps {
+    const { clock } = this.parts;
+    let index = loop.from;
+    let place: HashedPlace | undefined;
+    const step = (): void => {
+      const collection = loop.open();
+      const placed = collection as { place?: HashedPlace } | undefined;
+      if (place !== undefined) placed!.place = place;
+      const end = index + STEP_ELEMENTS_MAX;
+      const endMicros = clock.monotonicMicros() + TURN_MICROS;
+      while (index < end && index < loop.to && !outlet.isFull) {
+        loop.visit(collection, index);
+        if (++index % TIMED_ELEMENTS !== 0) continue;
+        place = placed?.place;
+        if (clock.monotonicMicros() > endMicros) return;
+      }
+    };
+    while (index < loop.to) {
+      yield step;
+      if (outlet.isFull) yield* outlet.flush();
+    }
+  }
+}

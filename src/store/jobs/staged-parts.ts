@@ -1,0 +1,134 @@
+/**
+ * Parts that a job writes beside its target key, under a new version. No reader sees them until a root names that version. If
+ * none does, the next record of the key hides them (lsm/keys/chunk-filter.ts).
+ */
+import { assert } from "../../base/assert.ts";
+import { copyBytes } from "../../base/bytes.ts";
+import { MARKER_NUMBER, MARKER_VALUE } from "../../base/part-groups.ts";
+import {
+  CHUNK_SUB_KEY_BYTES,
+  RECORD_HEADER_BYTES,
+  RecordType,
+  VERSION_BYTES,
+} from "../../base/record.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
+import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
+import { refuseMoreParts } from "../records/long-keys.ts";
+import type { Records } from "../records/records.ts";
+import type { Job, Outlet, Steps } from "./job.ts";
+
+/** Bytes of log that one step writes, about. */
+const STEP_BYTES = 128 * 1024;
+const subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
+const view = new RecordView();
+
+const selectPart = (records: Records, version: number, number: number): void => {
+  subKey.writeUIntBE(version, 0, VERSION_BYTES);
+  subKey.writeUInt32BE(number, VERSION_BYTES);
+  records.selectPart(subKey, 0, CHUNK_SUB_KEY_BYTES);
+};
+
+/** Returns a part of the selected key, valid until the next lookup; undefined if there is none. */
+export function findPart(records: Records, version: number, number: number) {
+  selectPart(records, version, number);
+  return records.find(view) && view.type === RecordType.CHUNK ? view : undefined;
+}
+
+/** Writes the marker of a version of the selected key (base/part-groups.ts). */
+export function writeMarker(records: Records, version: number): void {
+  selectPart(records, version, MARKER_NUMBER);
+  records.append(RecordType.CHUNK, 0, MARKER_VALUE, 0, MARKER_VALUE.length, 0);
+}
+
+export class StagedParts implements Outlet {
+  readonly #job: Job;
+  readonly #overheadBytes: number;
+  /** 0 until the first flush. */
+  #version = 0;
+  /** Parts that are not written yet: part i is bytes[offsets[i], offsets[i + 1]). */
+  #bytes: Buffer = Buffer.alloc(0);
+  readonly #offsets = [0];
+  readonly #numbers: number[] = [];
+  #addedCount = 0;
+
+  /** REQUIRES: the job has a target. */
+  constructor(job: Job) {
+    this.#job = job;
+    this.#overheadBytes = RECORD_HEADER_BYTES + job.target!.length + CHUNK_SUB_KEY_BYTES;
+  }
+
+  get isFull(): boolean {
+    return this.#logBytes(0, this.#numbers.length) >= STEP_BYTES;
+  }
+
+  #logBytes(first: number, end: number): number {
+    return this.#offsets[end]! - this.#offsets[first]! + (end - first) * this.#overheadBytes;
+  }
+
+  /** Copies bytes[start, end) as the part `number`. */
+  add(number: number, bytes: Uint8Array, start: number, end: number): void {
+    refuseMoreParts(this.#job.target!.length, this.#job.partsBefore, ++this.#addedCount);
+    const at = this.#offsets[this.#numbers.length]!;
+    const behind = at + end - start;
+    if (behind > this.#bytes.length) this.#bytes = this.#job.grow(this.#bytes, behind);
+    copyBytes(bytes, start, end, this.#bytes, at);
+    this.#offsets.push(behind);
+    this.#numbers.push(number);
+  }
+
+  *flush(): Steps {
+    if (this.#version === 0) yield () => this.#begin();
+    const count = this.#numbers.length;
+    const bytesMax = Math.min(STEP_BYTES, this.#job.parts.records.unitBytesMax / 4);
+    for (let first = 0, end = 0; first < count; first = end) {
+      while (end < count && this.#logBytes(first, end) < bytesMax) end++;
+      yield () => this.#write(first, end);
+    }
+    this.#numbers.length = 0;
+    this.#offsets.length = 1;
+  }
+
+  #begin(): void {
+    const { records } = this.#job.parts;
+    // The parts come before the record whose type shows the format.
+    records.raiseFormat(COLLECTIONS_FORMAT);
+    this.#version = records.nextSequence;
+    this.#job.selectTarget();
+    writeMarker(records, this.#version);
+    this.#job.stagedVersion = this.#version;
+  }
+
+  #write(first: number, end: number): void {
+    const { records } = this.#job.parts;
+    const offsets = this.#offsets;
+    this.#job.selectTarget();
+    for (let index = first; index < end; index++) {
+      selectPart(records, this.#version, this.#numbers[index]!);
+      records.append(RecordType.CHUNK, 0, this.#bytes, offsets[index]!, offsets[index + 1]!, 0);
+    }
+  }
+
+  /** Copies a part that has been flushed to target[at]. REQUIRES: a unit is open. */
+  read(number: number, target: Buffer, at: number): void {
+    this.#job.selectTarget();
+    const part = findPart(this.#job.parts.records, this.#version, number);
+    assert(part !== undefined, "a staged part stays until its key is written");
+    copyBytes(part.bytes, part.valueStart, part.valueEnd, target, at);
+  }
+
+  /** Makes the parts the key's collection. Sets the version in `root`. REQUIRES: all are flushed, and the command's unit is open. */
+  publish(root: Buffer, expiry: number): void {
+    const { records } = this.#job.parts;
+    root.writeUIntLE(this.#version, VERSION_BYTES, VERSION_BYTES);
+    // These parts came from no other replica set.
+    root.fill(0, 2 * VERSION_BYTES, 3 * VERSION_BYTES);
+    this.#job.selectTarget();
+    records.append(RecordType.PAGED, 0, root, 0, root.length, expiry);
+    // The root hides all other versions of the job.
+    const { stagedVersion } = this.#job;
+    this.#job.stagedVersion = 0;
+    records.addUndo(() => {
+      this.#job.stagedVersion = stagedVersion;
+    });
+  }
+}

@@ -1,0 +1,524 @@
+/**
+ * Keys in (slot, order hash) order, merged from memory and tables, one page at a time.
+ *
+ * A cursor is the position slot * 2^32 + hash at which the next page starts; 0 starts and ends a scan. It holds
+ * no state anywhere, so it stays valid after a restart: a key that exists during the whole scan is returned at
+ * least once, all keys of one position together. No page costs more than a bounded number of records.
+ * Slots count from the first one of the key space.
+ */
+import { endSlotOf, firstSlotOf, STORED_SLOT_COUNT } from "../../base/database.ts";
+import {
+  CHUNK_SUB_KEY_BYTES,
+  hashAt,
+  keyBytesAt,
+  keyStartAt,
+  slotAt,
+  typeAt,
+} from "../../base/record.ts";
+import { SLOT_COUNT } from "../../base/slot.ts";
+import type { RecordIterator } from "../../lsm/keys/iterator.ts";
+import {
+  emptyQuery,
+  isLiveType,
+  type KeyQuery,
+  positionOf,
+  prefixOf,
+  RecordView,
+  SLOT_POSITIONS,
+  slotOfPosition,
+} from "../../lsm/keys/order-key.ts";
+import type { Lsm } from "../../lsm/lsm.ts";
+import { OFFSET_COUNT_UNKNOWN } from "../../lsm/memtable/flush-source.ts";
+import { CHAIN_COUNT, SLOT_CHAINS } from "../../lsm/memtable/memory-segment.ts";
+import type { Memtable } from "../../lsm/memtable/memtable.ts";
+import { ColdReadError } from "../../lsm/table/table-iterator.ts";
+import { FindStatus } from "../../lsm/table/table-reader.ts";
+import { contentOf } from "../collections/root.ts";
+import type { KeyCounts } from "../log/key-counts.ts";
+import type { Resident } from "../log/resident.ts";
+import type { Segments } from "../log/segments.ts";
+import type { SlotMoves } from "../log/slot-moves.ts";
+import { ownQuery } from "../records/records.ts";
+
+/** Cursors are below. */
+export const POSITIONS = SLOT_COUNT * SLOT_POSITIONS;
+/** A page of a scan ends behind the key or element with which it reaches so many bytes. */
+export const SCAN_BYTES_MAX = 512 * 1024;
+const CHAIN_POSITIONS = SLOT_POSITIONS / SLOT_CHAINS;
+/** Records of tables that one page looks at beyond what it returns: tombstones, chunks, overwritten ones. */
+const EXAMINED_MAX = 4096;
+/** Pages without a key after which the search for a random one goes on in another turn. */
+const RANDOM_PAGES_MAX = 8;
+/** Longer than any part's sub-key and made of the highest bytes. */
+const BEHIND_ALL_PARTS = Buffer.alloc(CHUNK_SUB_KEY_BYTES + 1, 0xff);
+/** Shorter chains are sorted anew for each page. */
+const REMEMBERED_MIN = 256;
+/** A candidate's place in its chain: hash below the chain's bits * ORDER_STEP + index; exact below 2^53. */
+const ORDER_STEP = 2 ** 27;
+const ORDER_INITIAL = 64;
+const NO_KEYS: readonly ScannedKey[] = [];
+
+/** Cursors of a key space are below this. */
+export const positionsOf = (space: number): number =>
+  (endSlotOf(space) - firstSlotOf(space)) * SLOT_POSITIONS;
+
+export interface ScannedKey {
+  readonly key: Buffer;
+  readonly position: number;
+  /** PageContent of a collection; 0: a string. */
+  readonly content: number;
+}
+
+export interface ScanPage {
+  /** Cursor of the next page; 0: this was the last one. */
+  readonly next: number;
+  readonly keys: ScannedKey[];
+}
+
+/**
+ * Records of one chain of all unflushed segments: the first of each key in each segment, and older ones. A whole scan
+ * passes tens of thousands of chains, nearly all with a record or two: their arrays are used again.
+ */
+class Candidates {
+  chain = -1;
+  /** Segment number and head of the chain, for each segment that has the chain. */
+  readonly heads: number[] = [];
+  readonly residents: Resident[] = [];
+  readonly offsets: number[] = [];
+  /** The first `offsets.length`, ascending: position within the chain * ORDER_STEP + index into the other two. */
+  order = new Float64Array(ORDER_INITIAL);
+  #resident: Resident | undefined = undefined;
+
+  get count(): number {
+    return this.offsets.length;
+  }
+
+  /** Empties the list, for another chain. */
+  begin(chain: number): void {
+    this.chain = chain;
+    this.residents.length = 0;
+    this.offsets.length = 0;
+  }
+
+  addAll(resident: Resident, memtable: Memtable): void {
+    this.#resident = resident;
+    memtable.eachInChain(resident.memory, this.chain, this.#add);
+  }
+
+  sort(): void {
+    if (this.count > 1) this.order.subarray(0, this.count).sort();
+  }
+
+  readonly #add = (offset: number): void => {
+    const index = this.count;
+    if (index === this.order.length) {
+      const grown = new Float64Array(index * 2);
+      grown.set(this.order);
+      this.order = grown;
+    }
+    const resident = this.#resident!;
+    const place = hashAt(resident.segment.words, offset) % CHAIN_POSITIONS;
+    this.order[index] = place * ORDER_STEP + index;
+    this.residents.push(resident);
+    this.offsets.push(offset);
+  };
+}
+
+export interface ScanParts {
+  readonly lsm: Lsm;
+  readonly memtable: Memtable;
+  readonly counts: KeyCounts;
+  readonly segments: Segments;
+  readonly slotMoves: SlotMoves;
+}
+
+export class KeyScan {
+  /** The latest expiry of all keys that were skipped because they had expired. */
+  latestExpired = 0;
+  readonly #parts: ScanParts;
+  readonly #selection: { readonly space: number };
+  readonly #query = emptyQuery();
+  readonly #view = new RecordView();
+  /** Number of table records that the current page has read. */
+  #examined = 0;
+  /** Bytes of the keys of the current page. */
+  #keyBytes = 0;
+  /** The time at which the current page decides what has expired. */
+  #nowMs = 0;
+  /** The position up to which tableKeys() has returned all keys. */
+  #tablesEnd = 0;
+  #candidates = new Candidates();
+  /** The long chain that was sorted last. The keys of one hash tag form such a chain, and take many pages. */
+  #remembered: Candidates | undefined = undefined;
+
+  readonly #hasLeft = (slot: number): boolean => this.#parts.slotMoves.hasLeft(slot);
+
+  /** All methods work on the key space that `selection` names when they are called. */
+  constructor(parts: ScanParts, selection: { readonly space: number }) {
+    this.#selection = selection;
+    this.#parts = parts;
+  }
+
+  /**
+   * Returns live keys from position `cursor` on: at least `count`, unless the keys or the work allowed for a page end first.
+   *
+   * `isSettled` means that no open unit has written, so the result may be remembered. The scan ends at position `limit`; the
+   * last chain may still return a few keys after it.
+   */
+  page(
+    cursor: number,
+    count: number,
+    nowMs: number,
+    isSettled: boolean,
+    limit = POSITIONS,
+  ): ScanPage {
+    const { space } = this.#selection;
+    if (space === 0) return this.#page(cursor, count, nowMs, isSettled, limit);
+    const base = positionOf(firstSlotOf(space), 0);
+    const end = base + Math.min(limit, positionsOf(space));
+    const { next, keys } = this.#page(base + cursor, count, nowMs, isSettled, end);
+    return {
+      next: next === 0 ? 0 : next - base,
+      keys: keys.map((key) => ({ ...key, position: key.position - base })),
+    };
+  }
+
+  /** As page(), with positions that count from the first slot of all. */
+  #page(cursor: number, count: number, nowMs: number, isSettled: boolean, limit: number): ScanPage {
+    const keys: ScannedKey[] = [];
+    if (cursor >= limit) return { next: 0, keys };
+    const tables = this.#tablesFrom(cursor);
+    const unflushed = this.#parts.segments.unflushed;
+    this.#examined = this.#keyBytes = 0;
+    this.#nowMs = nowMs;
+    let position = cursor;
+    while (position < limit) {
+      const chain = this.#nextChain(unflushed, position, limit, tables);
+      if (chain * CHAIN_POSITIONS >= limit) return { next: 0, keys };
+      const start = Math.max(position, chain * CHAIN_POSITIONS);
+      const end = (chain + 1) * CHAIN_POSITIONS;
+      const room = count - keys.length;
+      const fromTables = this.#tableKeys(tables, end, room);
+      const candidates = this.#candidatesOf(unflushed, chain, isSettled);
+      position = this.#merge(keys, fromTables, candidates, start, room);
+      if (position < end || keys.length >= count || this.#examined > EXAMINED_MAX) break;
+      if (this.#keyBytes >= SCAN_BYTES_MAX) break;
+    }
+    return { next: position < limit ? position : 0, keys };
+  }
+
+  /**
+   * Returns a live key near a random position. If the work allowed for a call ends first, returns no key, and in `next` the
+   * cursor to go on from. A slot is chosen by its number of keys, so that keys with a hash tag are as likely as others.
+   */
+  randomKey(random: number, nowMs: number, isSettled: boolean): { key?: Buffer; next: number } {
+    const start = this.#randomPosition(random);
+    const slotStart = positionOf(slotOfPosition(start), 0);
+    let pages = RANDOM_PAGES_MAX;
+    for (const from of [start, slotStart, 0]) {
+      let cursor = from;
+      do {
+        const page = this.page(cursor, 1, nowMs, isSettled);
+        const found = page.keys[0];
+        // If no key follows in this slot, one before the position will do.
+        const isFar =
+          from === start && from !== 0 && isBehind(found?.position ?? page.next, slotStart);
+        if (isFar) break;
+        if (found !== undefined) return { key: found.key, next: 0 };
+        cursor = page.next;
+        if (--pages === 0) return { next: cursor };
+      } while (cursor !== 0);
+    }
+    return { next: 0 };
+  }
+
+  #randomPosition(random: number): number {
+    const { counts, slotMoves } = this.#parts;
+    const { space } = this.#selection;
+    const [first, end] = [firstSlotOf(space), endSlotOf(space)];
+    // The known count can be negative: a deletion may be counted before the write of the key is resolved.
+    const knownOf = (slot: number) =>
+      slotMoves.isImporting(slot) ? 0 : Math.max(counts.known(slot), 0);
+    let total = 0;
+    for (let slot = first; slot < end; slot++) total += knownOf(slot);
+    let rest = random * total;
+    for (let slot = first; slot < end; slot++) {
+      const known = knownOf(slot);
+      if (rest < known)
+        return positionOf(slot - first, Math.floor((rest / known) * SLOT_POSITIONS));
+      rest -= known;
+    }
+    // No key is known to exist, but there may be some among the unresolved records.
+    return Math.floor(random * positionsOf(space));
+  }
+
+  /**
+   * Counts the keys that unresolved records add, in one slot or in all. `settles` keeps the result in the counts; it must be
+   * false while a unit is open that has written and could still be taken back.
+   */
+  unresolvedKeys(settles: boolean, slot?: number): number {
+    let total = 0;
+    const cold: KeyQuery[] = [];
+    for (const resident of this.#parts.segments.unflushed) {
+      const { memory } = resident;
+      if (memory.unknownCounts === 0) continue;
+      // Tables hold the marked records themselves, and the flush has not told the counts yet.
+      if (memory.firstSequence < this.#parts.lsm.flushedSequence) {
+        throw new ColdReadError(() => this.#parts.segments.flush());
+      }
+      const deltas = new Float64Array(STORED_SLOT_COUNT);
+      for (let at = memory.resolvedRecords; at < memory.recordCount; at++) {
+        const entry = memory.offsets[at]!;
+        if ((entry & OFFSET_COUNT_UNKNOWN) === 0) continue;
+        const offset = entry & ~OFFSET_COUNT_UNKNOWN;
+        const delta = this.#markDelta(resident, offset, cold);
+        deltas[slotAt(resident.segment.words, offset)]! += delta;
+      }
+      if (cold.length > 0) continue;
+      if (settles && this.#parts.segments.maySettle(resident)) {
+        this.#parts.counts.resolve(memory, memory.recordCount, deltas);
+      } else {
+        total += slot === undefined ? this.#sumVisible(deltas) : deltas[slot]!;
+      }
+    }
+    if (cold.length > 0) throw new ColdReadError(() => this.#parts.lsm.prefetch(cold));
+    return total;
+  }
+
+  #sumVisible(deltas: Float64Array): number {
+    const { counts, slotMoves } = this.#parts;
+    return counts.visible(this.#selection.space, slotMoves, deltas);
+  }
+
+  /** What the record at `offset` adds to the number of keys; one that tables must be read for goes to `cold`. */
+  #markDelta(resident: Resident, offset: number, cold: KeyQuery[]): number {
+    const { memtable } = this.#parts;
+    // The keys of its slot were deleted after it was written.
+    if (!memtable.isVisible(memtable.positionOf(resident.segment.number, offset))) return 0;
+    const live = isLiveType(typeAt(resident.segment.words, offset)) ? 1 : 0;
+    this.#queryAt(resident, offset);
+    const status = this.#parts.lsm.find(this.#query, this.#view);
+    if (status === FindStatus.COLD) cold.push(ownQuery(this.#query));
+    return live - (status === FindStatus.FOUND && isLiveType(this.#view.type) ? 1 : 0);
+  }
+
+  #tablesFrom(cursor: number): RecordIterator {
+    const iterator = this.#parts.lsm.iterator(this.#hasLeft);
+    iterator.seek(cursor);
+    return iterator;
+  }
+
+  /** The first chain at or after `position` in which memory or tables have anything; none before `limit`: its chain. */
+  #nextChain(
+    unflushed: readonly Resident[],
+    position: number,
+    limit: number,
+    tables: RecordIterator,
+  ): number {
+    const limitChain = Math.ceil(limit / CHAIN_POSITIONS);
+    const view = tables.isValid() ? tables.current : undefined;
+    const tableChain =
+      view === undefined
+        ? CHAIN_COUNT
+        : Math.floor(positionOf(view.slot, view.hash) / CHAIN_POSITIONS);
+    const end = Math.min(tableChain, limitChain);
+    for (let chain = Math.floor(position / CHAIN_POSITIONS); chain < end; chain++) {
+      for (const { memory } of unflushed) {
+        if (memory.headOf(chain) !== 0) return chain;
+      }
+    }
+    return end;
+  }
+
+  /** Records of one chain of the unflushed segments, sorted by position; valid until the next call. */
+  #candidatesOf(unflushed: readonly Resident[], chain: number, isSettled: boolean): Candidates {
+    const candidates = this.#candidates;
+    const { heads } = candidates;
+    heads.length = 0;
+    for (const { segment, memory } of unflushed) {
+      if (memory.headOf(chain) !== 0) heads.push(segment.number, memory.headOf(chain));
+    }
+    const remembered = this.#remembered;
+    if (remembered?.chain === chain && isSameList(remembered.heads, heads)) return remembered;
+    candidates.begin(chain);
+    for (const resident of unflushed) candidates.addAll(resident, this.#parts.memtable);
+    candidates.sort();
+    // Records are only ever added to a chain, and the newest one is its head: the same heads, the same records.
+    if (isSettled && candidates.count > REMEMBERED_MIN) {
+      this.#remembered = candidates;
+      this.#candidates = new Candidates();
+    }
+    return candidates;
+  }
+
+  /**
+   * Appends up to `room` keys, all of one position or none, of memory and tables; returns where the next ones start.
+   */
+  #merge(
+    keys: ScannedKey[],
+    fromTables: readonly ScannedKey[],
+    candidates: Candidates,
+    start: number,
+    room: number,
+  ): number {
+    const { order, count } = candidates;
+    const base = candidates.chain * CHAIN_POSITIONS;
+    const full = keys.length + room;
+    let at = lowerBound(order, count, (start - base) * ORDER_STEP);
+    let table = 0;
+    let looked = 0;
+    let previous = -1;
+    let next = this.#tablesEnd;
+    for (;;) {
+      const inMemory =
+        at < count ? base + Math.floor(order[at]! / ORDER_STEP) : Number.POSITIVE_INFINITY;
+      const inTables = fromTables[table]?.position ?? Number.POSITIVE_INFINITY;
+      const position = Math.min(inMemory, inTables);
+      if (position >= this.#tablesEnd) break;
+      const isFull =
+        keys.length >= full || looked > EXAMINED_MAX || this.#keyBytes >= SCAN_BYTES_MAX;
+      if (isFull && position !== previous) {
+        next = position;
+        break;
+      }
+      previous = position;
+      if (inTables === position) {
+        this.#keyBytes += fromTables[table]!.key.length;
+        keys.push(fromTables[table++]!);
+      } else {
+        looked++;
+        this.#addIfNewest(keys, candidates, order[at++]! % ORDER_STEP);
+      }
+    }
+    this.#examined += looked;
+    return next;
+  }
+
+  /** Appends the key of a candidate if that is live, and its newest record lies in the candidate's segment. */
+  #addIfNewest(keys: ScannedKey[], candidates: Candidates, index: number): void {
+    const { memtable } = this.#parts;
+    const resident = candidates.residents[index]!;
+    const offset = candidates.offsets[index]!;
+    this.#queryAt(resident, offset);
+    const newest = memtable.find(this.#query, this.#query.hash);
+    // The key is in the chain of each segment that it was written to; the newest one speaks for it.
+    if (newest === 0 || memtable.segmentAt(newest) !== resident.memory) return;
+    const view = this.#view;
+    memtable.view(newest, view);
+    if (!isLiveType(view.type) || this.#hasExpired(view)) return;
+    if (this.#parts.slotMoves.isImporting(view.slot)) return;
+    const position = positionOf(view.slot, view.hash);
+    const key = Buffer.from(view.bytes.subarray(view.keyStart, view.keyEnd));
+    // A deletion of all keys can leave a key twice in a chain.
+    for (let i = keys.length - 1; i >= 0 && keys[i]!.position === position; i--) {
+      if (keys[i]!.key.equals(key)) return;
+    }
+    this.#keyBytes += key.length;
+    keys.push({ key, position, content: contentOf(view) });
+  }
+
+  /** About `room` live keys of tables before position `end`: all up to #tablesEnd. */
+  #tableKeys(tables: RecordIterator, end: number, room: number): readonly ScannedKey[] {
+    this.#tablesEnd = end;
+    if (!tables.isValid() || positionOf(tables.current.slot, tables.current.hash) >= end)
+      return NO_KEYS;
+    const keys: ScannedKey[] = [];
+    let previous = -1;
+    let keyBytes = 0;
+    for (; tables.isValid(); tables.next()) {
+      const view = tables.current;
+      const position = positionOf(view.slot, view.hash);
+      if (position >= end) break;
+      const isFull =
+        keys.length >= room || this.#examined > EXAMINED_MAX || keyBytes >= SCAN_BYTES_MAX;
+      if (isFull && previous >= 0 && position !== previous) {
+        this.#tablesEnd = position;
+        return keys;
+      }
+      previous = position;
+      this.#examined++;
+      if (view.subKeyStart !== view.subKeyEnd) {
+        this.#skipParts(tables);
+        continue;
+      }
+      if (!isLiveType(view.type)) continue;
+      if (this.#hasExpired(view)) continue;
+      if (this.#parts.slotMoves.isImporting(view.slot)) continue;
+      if (this.#isNewerInMemory(view)) continue;
+      const key = Buffer.from(view.bytes.subarray(view.keyStart, view.keyEnd));
+      keyBytes += key.length;
+      keys.push({ key, position, content: contentOf(view) });
+    }
+    return keys;
+  }
+
+  /** The parts of a large value are thousands of blocks: the current record is the last one of them that is read. */
+  #skipParts(tables: RecordIterator): void {
+    const { bytes, keyStart, keyEnd, slot, hash } = tables.current;
+    const query = this.#query;
+    query.bytes = Buffer.from(bytes.subarray(keyStart, keyEnd));
+    query.keyStart = 0;
+    query.keyEnd = query.bytes.length;
+    query.subBytes = BEHIND_ALL_PARTS;
+    query.subKeyStart = 0;
+    query.subKeyEnd = BEHIND_ALL_PARTS.length;
+    query.slot = slot;
+    query.hash = hash;
+    query.prefix = prefixOf(slot, hash);
+    tables.skipTowards?.(query);
+  }
+
+  #hasExpired({ expiry }: RecordView): boolean {
+    if (expiry === 0 || expiry > this.#nowMs) return false;
+    this.latestExpired = Math.max(this.latestExpired, expiry);
+    return true;
+  }
+
+  #isNewerInMemory(view: RecordView): boolean {
+    const { memtable, segments } = this.#parts;
+    const query = this.#query;
+    query.bytes = view.bytes;
+    query.keyStart = view.keyStart;
+    query.keyEnd = view.keyEnd;
+    query.subKeyStart = 0;
+    query.subKeyEnd = 0;
+    query.slot = view.slot;
+    query.hash = view.hash;
+    const newest = memtable.find(query, view.hash);
+    return newest !== 0 && !segments.isFlushed(memtable.segmentAt(newest));
+  }
+
+  #queryAt(resident: Resident, offset: number): void {
+    const { words, bytes } = resident.segment;
+    const query = this.#query;
+    query.bytes = bytes;
+    query.keyStart = keyStartAt(words, offset);
+    query.keyEnd = query.keyStart + keyBytesAt(words, offset);
+    query.subKeyStart = 0;
+    query.subKeyEnd = 0;
+    query.slot = slotAt(words, offset);
+    query.hash = hashAt(words, offset);
+    query.prefix = prefixOf(query.slot, query.hash);
+  }
+}
+
+/** Whether a position, or the end of a scan, lies behind the slot that starts at `slotStart`. */
+function isBehind(position: number, slotStart: number): boolean {
+  return position === 0 || position >= slotStart + SLOT_POSITIONS;
+}
+
+function isSameList(one: readonly number[], other: readonly number[]): boolean {
+  return one.length === other.length && one.every((value, index) => value === other[index]);
+}
+
+/** Index of the first of the `count` ascending values that is at least `value`. */
+function lowerBound(values: Float64Array, count: number, value: number): number {
+  let low = 0;
+  let high = count;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (values[middle]! < value) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

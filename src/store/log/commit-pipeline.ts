@@ -1,0 +1,383 @@
+/**
+ * Makes frames of turns, and committed writes of frames.
+ *
+ *   records of a turn → closeFrame → write → (sync) → committed advances → gated replies leave
+ *
+ * `committed` is the index of the newest frame that the replicator has committed (replicator.ts). One sync runs at a
+ * time, and covers all frames written before it started (group commit). A failed write or sync is fatal: no write is
+ * acknowledged after it.
+ *
+ * Clients that got their replies from one sync write again at once. If the next sync had already begun for other clients,
+ * two groups would take turns, and each would wait for two syncs. So the next sync waits a moment, until as many records
+ * have arrived as the last one committed. A single client does not wait: its next record is already there.
+ *
+ * On the ring that wait is a sleep. And if all clients wait for the sync anyway, the event loop runs it itself: handing it
+ * to another thread and back takes two wake-ups.
+ *
+ *   committed <= log.writtenIndex < log.openIndex
+ */
+import { assert } from "../../base/assert.ts";
+import type { Clock, Timer } from "../../base/clock.ts";
+import type { Log } from "../../wal/log.ts";
+import { LogTime } from "../../wal/log-time.ts";
+import { type Replicator, StandaloneReplicator } from "./replicator.ts";
+
+export type SyncPolicy = "always" | "everysec" | "no";
+
+const SYNC_INTERVAL_MS = 1000;
+const STILL_MS = 500;
+/** A sync stops waiting for more records after this many turns without a new one … */
+const QUIET_TURNS_MAX = 20;
+/** … or after the duration of this many syncs. */
+const GATHER_SYNCS_MAX = 2;
+/** A turn of the ring sleeps, and counts as this many. */
+const RING_TURN_WEIGHT = 10;
+/** After a slower sync, the next one runs on another thread. */
+const BLOCKING_SYNC_MS_MAX = 2;
+
+export interface CommitEffects {
+  readonly clock: Clock;
+  /** Called after `committed`, or the log's durable index, has advanced. */
+  onCommitted(): void;
+  /** Called when a write or sync of the log has failed. Must end the process. */
+  onFatal(error: Error): void;
+}
+
+/** A closed frame of this node's log. */
+export interface PendingFrame {
+  readonly index: number;
+  readonly segment: number;
+  /** Offset of its end in the segment. */
+  readonly end: number;
+  /** Sequence of the record after its last. */
+  readonly nextSequence: number;
+}
+
+export class CommitPipeline {
+  readonly #log: Log;
+  readonly #effects: CommitEffects;
+  #policy: SyncPolicy;
+  #replicator: Replicator = new StandaloneReplicator((index) => this.commit(index));
+  #isReplicated = false;
+  #isTurnScheduled = false;
+  #syncing: Promise<void> | undefined = undefined;
+  #failed = false;
+  readonly #ticker: Timer;
+  /** Closed frames that are not committed, oldest first. */
+  readonly #pending: PendingFrame[] = [];
+  #committedSegment: number;
+  #committedEnd: number;
+  /** Sequence that the next record had when the newest committed frame was closed. */
+  #committedSequence: number;
+  /** The same for the newest written frame. The next sync starts when it reaches #gatherSequence. */
+  #writtenSequence: number;
+  #gatherSequence = 0;
+  /** #writtenSequence at the last turn, and the number of turns since it last grew. */
+  #gatheredSequence = 0;
+  #quietTurns = 0;
+  #isGathering = false;
+  /** Turns.sendCount after the replies of the last sync; −1 if clients were answered during that sync. */
+  #sendCount = -1;
+  /** Index of the newest committed frame. */
+  committed: number;
+  /** True on a replica: another node makes the frames. */
+  isReceiving = false;
+  /** Milliseconds on the monotonic clock at which the last sync ended, and how long it took. */
+  lastSyncMs = 0;
+  lastSyncDurationMs = 0;
+
+  /** The clock for new frames and for expiry. */
+  readonly time: LogTime;
+
+  constructor(log: Log, policy: SyncPolicy, effects: CommitEffects) {
+    this.#log = log;
+    this.time = new LogTime(effects.clock, log);
+    this.#policy = policy;
+    this.#effects = effects;
+    this.committed = log.writtenIndex;
+    this.#committedSegment = log.active.number;
+    this.#committedEnd = log.openFrameStart;
+    this.#committedSequence = log.nextSequence;
+    this.#writtenSequence = log.nextSequence;
+    this.#ticker = effects.clock.every(SYNC_INTERVAL_MS, () => this.#tick());
+  }
+
+  get policy(): SyncPolicy {
+    return this.#policy;
+  }
+
+  set policy(policy: SyncPolicy) {
+    this.#policy = policy;
+    if (policy === "always") this.#startSync();
+    else this.#replicator.onDurable(this.#log.writtenIndex);
+  }
+
+  /** Hands the decision what is committed to a cluster. */
+  set replicator(replicator: Replicator) {
+    this.#replicator = replicator;
+    this.#isReplicated = true;
+  }
+
+  /**
+   * Frames up to this index may go into tables.
+   *
+   * In a cluster the other nodes may commit a frame that this node has not synced. After a power failure the tables must not
+   * be ahead of the log, or the next frame of the writer would not follow it. A node by itself can go on after its tables.
+   */
+  get flushableIndex(): number {
+    const { committed } = this;
+    const needsSync = this.#isReplicated || this.#policy === "always";
+    return needsSync ? Math.min(committed, this.#log.durableIndex) : committed;
+  }
+
+  get isSyncing(): boolean {
+    return this.#syncing !== undefined;
+  }
+
+  /** Whether the record at `offset` of segment `number` lies in a committed frame. Hot. */
+  isCommitted(number: number, offset: number): boolean {
+    if (number !== this.#committedSegment) return number < this.#committedSegment;
+    return offset < this.#committedEnd;
+  }
+
+  /** Ends the turn once all sockets that are ready now have been served. Hot: called for every write. */
+  schedule(): void {
+    if (this.#isTurnScheduled) return;
+    this.#isTurnScheduled = true;
+    this.#effects.clock.immediate(this.#onTurnEnd);
+  }
+
+  readonly #onTurnEnd = (): void => {
+    this.#isTurnScheduled = false;
+    this.endTurn();
+  };
+
+  /** Closes the open frame if it has records, and writes all closed frames. */
+  endTurn(): void {
+    if (this.#failed) return;
+    try {
+      if (this.#log.hasOpenRecords || this.#hasToTellTime) this.closeFrame();
+      this.#log.write();
+      this.#writtenSequence = this.#log.nextSequence;
+    } catch (error) {
+      this.#fail(error as Error);
+      return;
+    }
+    this.#replicator.onWritten(this.#log.writtenIndex);
+    if (this.#policy === "always") this.#gather();
+    else this.#replicator.onDurable(this.#log.writtenIndex);
+  }
+
+  /** Writes frames that another node has made, and syncs them as configured. */
+  writeReceived(): void {
+    if (this.#failed) return;
+    try {
+      this.#log.write();
+    } catch (error) {
+      this.#fail(error as Error);
+      return;
+    }
+    if (this.#policy === "always") this.#startSync();
+    else this.#replicator.onDurable(this.#log.writtenIndex);
+  }
+
+  /** Called when a replica has opened with all frames up to `frame` indexed. */
+  commitApplied(frame: PendingFrame): void {
+    this.isReceiving = true;
+    this.#setCommitted(frame);
+    this.committed = frame.index;
+  }
+
+  /** Called when a replica has indexed all frames up to `frame`, which are committed. */
+  commitReceived(frame: PendingFrame): void {
+    this.commitApplied(frame);
+    this.#effects.onCommitted();
+  }
+
+  /** Called when a replica becomes the writer. `frames` are those that are not committed yet. */
+  beginOwn(frames: readonly PendingFrame[]): void {
+    this.isReceiving = false;
+    this.#pending.push(...frames);
+    this.#writtenSequence = this.#log.nextSequence;
+  }
+
+  /** Resolves when no sync runs. */
+  async settle(): Promise<void> {
+    while (this.#syncing !== undefined) await this.#syncing;
+  }
+
+  /** Stops without closing the open frame. The files stay as they are. */
+  async abandon(): Promise<void> {
+    this.#failed = true;
+    this.#ticker.cancel();
+    await this.settle();
+  }
+
+  /** Closes the open frame. endTurn() or a roll writes it. */
+  closeFrame(): void {
+    const log = this.#log;
+    assert(!this.isReceiving, "a replica that writes");
+    log.closeFrame(this.time.nowMs());
+    this.#pending.push({
+      index: log.openIndex - 1,
+      segment: log.active.number,
+      end: log.openFrameStart,
+      nextSequence: log.nextSequence,
+    });
+  }
+
+  /** Whether the time stands still for replicas, which take it from the log, since no frame was written for a while. */
+  get isTimeStill(): boolean {
+    const { hasOpenRecords, clockMs } = this.#log;
+    return this.#isReplicated && !hasOpenRecords && this.time.nowMs() - clockMs >= STILL_MS;
+  }
+
+  /**
+   * Called when a reply depends on the time `nowMs`. The open frame records that time, even if it gets no records.
+   * REQUIRES: room for a frame.
+   */
+  noteShown(nowMs: number): void {
+    this.time.shownMs = nowMs;
+    this.schedule();
+  }
+
+  get #hasToTellTime(): boolean {
+    return !this.isReceiving && this.time.shownMs > this.#log.clockMs;
+  }
+
+  /** Writes a frame without records, for its time. REQUIRES: isTimeStill, room for a frame. */
+  tellTime(): void {
+    this.closeFrame();
+    this.endTurn();
+  }
+
+  /** Writes the open frame and requests a sync, whatever the policy. */
+  sync(): void {
+    this.endTurn();
+    this.#startSync();
+  }
+
+  /** For shutdown: waits for the current sync, then writes and syncs everything. */
+  async finish(): Promise<void> {
+    this.#ticker.cancel();
+    await this.settle();
+    if (this.#failed) return;
+    if (this.#log.hasOpenRecords) this.closeFrame();
+    this.#log.write();
+    this.#log.syncNow();
+    this.#replicator.onDurable(this.#log.writtenIndex);
+  }
+
+  /** Requests a sync of the written frames, whatever the policy. */
+  requestSync(): void {
+    this.#startSync();
+  }
+
+  #tick(): void {
+    if (this.#policy === "everysec") this.#startSync();
+  }
+
+  /** Starts a sync when as many records have arrived as the last one committed, or after a short wait. */
+  #gather(): void {
+    if (this.#syncing !== undefined || this.#failed) return;
+    if (this.#writtenSequence >= this.#gatherSequence) {
+      this.#startSync(this.#mayBlock);
+    } else if (!this.#isGathering) {
+      this.#quietTurns = 0;
+      this.#gatherOneTurn();
+    }
+  }
+
+  #gatherOneTurn(): void {
+    const { clock } = this.#effects;
+    this.#isGathering = true;
+    const missing = Math.max(1, this.#gatherSequence - this.#writtenSequence);
+    if (clock.turns === undefined) clock.immediate(this.#onGatherTurn);
+    else clock.turns.afterInput(missing, this.#onGatherTurn);
+  }
+
+  /**
+   * Whether the event loop may run the next sync: the disk is fast, and no client was answered since the last one.
+   * Never in a cluster, where the other nodes can commit while this node's disk stalls.
+   */
+  get #mayBlock(): boolean {
+    if (this.#isReplicated || this.lastSyncDurationMs > BLOCKING_SYNC_MS_MAX) return false;
+    return this.#effects.clock.turns?.sendCount === this.#sendCount;
+  }
+
+  readonly #onGatherTurn = (): void => {
+    this.#isGathering = false;
+    if (this.#syncing !== undefined || this.#failed) return;
+    const weight = this.#effects.clock.turns === undefined ? 1 : RING_TURN_WEIGHT;
+    const isQuiet = this.#writtenSequence === this.#gatheredSequence;
+    this.#quietTurns = isQuiet ? this.#quietTurns + weight : 0;
+    this.#gatheredSequence = this.#writtenSequence;
+    const waitedMs = this.#effects.clock.monotonicMs() - this.lastSyncMs;
+    const waitsMs = this.lastSyncDurationMs * GATHER_SYNCS_MAX;
+    if (this.#quietTurns >= QUIET_TURNS_MAX || waitedMs >= waitsMs) this.#startSync(this.#mayBlock);
+    else this.#gatherOneTurn();
+  };
+
+  #startSync(isBlocking = false): void {
+    if (this.#syncing !== undefined || this.#failed) return;
+    if (this.#log.durableIndex === this.#log.writtenIndex) {
+      this.#replicator.onDurable(this.#log.writtenIndex);
+      return;
+    }
+    try {
+      if (this.#policy === "always") this.#log.active.zeroAhead();
+    } catch (error) {
+      this.#fail(error as Error);
+      return;
+    }
+    const startMs = this.#effects.clock.monotonicMs();
+    const { turns } = this.#effects.clock;
+    if (isBlocking) turns?.flush();
+    const sendCount = turns?.sendCount;
+    this.#syncing = this.#log.sync(isBlocking).then(
+      (index) => {
+        this.#syncing = undefined;
+        this.lastSyncMs = this.#effects.clock.monotonicMs();
+        this.lastSyncDurationMs = this.lastSyncMs - startMs;
+        if (this.#policy !== "always") {
+          this.#effects.onCommitted();
+          return;
+        }
+        const sequence = this.#committedSequence;
+        const { committed } = this;
+        const hasReaders = turns === undefined || turns.sendCount !== sendCount;
+        this.#replicator.onDurable(index);
+        if (this.committed === committed) this.#effects.onCommitted();
+        this.#sendCount = hasReaders ? -1 : turns.sendCount;
+        const answered = this.#committedSequence - sequence;
+        this.#gatherSequence = this.#writtenSequence + answered;
+        if (this.#log.writtenIndex > index) this.#gather();
+      },
+      (error: Error) => {
+        this.#syncing = undefined;
+        this.#fail(error);
+      },
+    );
+  }
+
+  /** Called by the replicator: frames up to `index` are committed. */
+  commit(index: number): void {
+    if (index <= this.committed) return;
+    this.committed = index;
+    while (this.#pending.length > 0 && this.#pending[0]!.index <= index) {
+      this.#setCommitted(this.#pending.shift()!);
+    }
+    this.#effects.onCommitted();
+  }
+
+  #setCommitted(frame: PendingFrame): void {
+    this.#committedSegment = frame.segment;
+    this.#committedEnd = frame.end;
+    this.#committedSequence = frame.nextSequence;
+  }
+
+  #fail(error: Error): void {
+    this.#failed = true;
+    this.#effects.onFatal(error);
+  }
+}

@@ -1,0 +1,472 @@
+/**
+ * The life of a segment in memory.
+ *
+ *   active → frozen → flushing → flushed → retired
+ *
+ * The active segment takes records. A frozen segment is full. A flushed segment stays as a cache of recent writes until
+ * its arena is needed.
+ *
+ * Segments form groups. A group is flushed as a whole once all its frames are committed, and only the newest record of
+ * each key is written. A group therefore grows longer while the same keys are written again and again.
+ */
+
+import type { Clock } from "../../base/clock.ts";
+import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import type { Lsm } from "../../lsm/lsm.ts";
+import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
+import { MemorySegment } from "../../lsm/memtable/memory-segment.ts";
+import type { Memtable } from "../../lsm/memtable/memtable.ts";
+import type { Log } from "../../wal/log.ts";
+import type { Arena, ArenaPool, Segment } from "../../wal/segment.ts";
+import type { CommitPipeline } from "./commit-pipeline.ts";
+import { FlushPace } from "./flush-pace.ts";
+import { KeyCounting } from "./key-counting.ts";
+import type { KeyCounts } from "./key-counts.ts";
+import { type Resident, sourceOf } from "./resident.ts";
+
+export interface SegmentsParts {
+  readonly clock: Clock;
+  /** Deletes log files whose records are all in tables. */
+  deleteLogsBefore(segment: Segment): void;
+  readonly counts: KeyCounts;
+  readonly lsm: Lsm;
+  readonly memtable: Memtable;
+  readonly pool: ArenaPool;
+  /** Number of arenas in the pool. */
+  readonly segmentCount: number;
+  onFatal(error: Error): void;
+  /** Called after the pool has grown to `segmentCount` arenas. */
+  onExtended(segmentCount: number): void;
+  /**
+   * Called after a flush: arenas may be free, and counts have settled. `hadRoom` is false if the disk had no room for the
+   * tables; writes are then refused until a flush succeeds.
+   */
+  onFlushed(hadRoom: boolean): void;
+}
+
+/** Segments flushed at once. */
+const FLUSH_SEGMENTS_MAX = 8;
+/** Arenas that a group leaves free besides those that fill during its flush: the active one, and one to be safe. */
+const GROUP_SPARE = 2;
+/** One arena in this many is kept for small writes while large values arrive faster than they are flushed. */
+const RESERVE_DIVISOR = 4;
+/** After a flush that found no room, every fifth call of retry() tries again: about every five seconds. */
+const RETRY_CALLS = 5;
+/** A recovered segment with less free room than this takes no more records. */
+const RESUME_ROOM_BYTES = 64 * 1024;
+
+export class Segments {
+  readonly #parts: SegmentsParts;
+  /** Oldest first; the last one is active. */
+  readonly #residents: Resident[] = [];
+  readonly #spare: MemorySegment[] = [];
+  #log: Log | undefined;
+  #pipeline: CommitPipeline | undefined = undefined;
+  readonly #counting: KeyCounting;
+  #flushing: Promise<void> | undefined = undefined;
+  #isClosing = false;
+  #isDiskFull = false;
+  /** True if a frozen segment is committed and waits only for a sync to be flushed. */
+  #awaitsSync = false;
+  #retryCalls = 0;
+  /** The group of the active segment. */
+  #group = 0;
+  readonly #waiters: (() => void)[] = [];
+  readonly #pace: FlushPace;
+  #failure: Error | undefined = undefined;
+  flushCount = 0;
+  /** How often a unit has waited because flushes were behind. */
+  stallCount = 0;
+
+  constructor(parts: SegmentsParts) {
+    this.#parts = parts;
+    this.#pace = new FlushPace(parts.clock);
+    this.#counting = new KeyCounting(parts, this, (residents) => this.#onCounted(residents));
+    parts.counts.unflushed = () => this.unflushed.map((resident) => resident.memory);
+  }
+
+  /** Called after recovery. From then on only committed segments are flushed. */
+  bind(log: Log, pipeline: CommitPipeline): void {
+    this.#log = log;
+    this.#pipeline = pipeline;
+  }
+
+  /** Segments whose records are not in tables, oldest first. */
+  get unflushed(): Resident[] {
+    return this.#residents.filter((resident) => resident.phase !== "flushed");
+  }
+
+  /** Whether all records of a resident segment are in tables too. */
+  isFlushed(memory: MemorySegment): boolean {
+    for (const resident of this.#residents) {
+      if (resident.memory === memory) return resident.phase === "flushed";
+    }
+    return false;
+  }
+
+  /** Starts no more flushes; resolves when none is in progress. */
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    while (this.#flushing !== undefined || this.#counting.running !== undefined)
+      await (this.#flushing ?? this.#counting.running);
+  }
+
+  /**
+   * Marks recovered segments as flushed if tables hold their records: the last process ended before it deleted their
+   * files. `partlyApplied` is a segment of which no record may have been indexed yet.
+   */
+  markFlushedBefore(sequence: number, partlyApplied?: Segment): void {
+    for (const resident of this.#residents) {
+      const { firstSequence, recordCount } = resident.memory;
+      if (resident.segment === partlyApplied && firstSequence >= sequence) continue;
+      const isEmpty = recordCount === 0 && firstSequence < sequence;
+      if (isEmpty || firstSequence + recordCount <= sequence) resident.phase = "flushed";
+    }
+  }
+
+  /** Whether records can still be appended to this recovered segment. */
+  canResume(segment: Segment): boolean {
+    const last = this.#residents.at(-1);
+    return (
+      last?.segment === segment &&
+      last.phase === "active" &&
+      !last.memory.isFull &&
+      segment.end + RESUME_ROOM_BYTES < segment.bytes.length
+    );
+  }
+
+  get residents(): readonly Resident[] {
+    return this.#residents;
+  }
+
+  /** Whether few arenas are free until the current flush ends. */
+  get isShort(): boolean {
+    if (this.#flushing === undefined || this.#isClosing) return false;
+    const free = this.#freeArenas;
+    return free * RESERVE_DIVISOR < free + this.unflushed.length;
+  }
+
+  get #freeArenas(): number {
+    return this.#parts.pool.freeCount + this.#residents.length - this.unflushed.length;
+  }
+
+  /** Whether the last flush found no room on the disk. Its segments wait for the next try. */
+  get isDiskFull(): boolean {
+    return this.#isDiskFull;
+  }
+
+  get isClosing(): boolean {
+    return this.#isClosing;
+  }
+
+  get isFlushing(): boolean {
+    return this.#flushing !== undefined;
+  }
+
+  /** The flush in progress. */
+  get flushing(): Promise<void> | undefined {
+    return this.#flushing;
+  }
+
+  /** Whether a flush runs, or waits for a sync or for room on the disk. */
+  get isBusy(): boolean {
+    return this.#flushing !== undefined || this.#awaitsSync || this.#isDiskFull;
+  }
+
+  /** Whether the event loop may resolve marks of the segment now: the Worker does not read them. */
+  maySettle(resident: Resident): boolean {
+    return resident.phase !== "flushing" && !this.#counting.reads(resident);
+  }
+
+  /** Counts the keys of each slot exactly, as of some moment during the call. May take long; flushes go on meanwhile. */
+  countKeys(): Promise<Float64Array> {
+    return this.#counting.run();
+  }
+
+  /** Estimates how many bytes of tables a flush of everything would make obsolete. May take as long as countKeys(). */
+  replacedBytes(): Promise<number> {
+    return this.#counting.replacedBytes();
+  }
+
+  #onCounted(residents: readonly Resident[]): void {
+    for (const resident of residents) if (!this.#residents.includes(resident)) this.#free(resident);
+    this.#wake();
+  }
+
+  /** Makes a new or recovered segment the active one. The caller indexes its records. */
+  adopt(segment: Segment, firstSequence: number): MemorySegment {
+    for (const resident of this.#residents) {
+      if (resident.phase === "active") resident.phase = "frozen";
+    }
+    if (this.#isGroupDone()) this.#group++;
+    const memory =
+      this.#spare.pop() ?? new MemorySegment(this.#parts.pool.segmentBytes, STORED_SLOT_COUNT);
+    memory.attach(segment, firstSequence, this.#group);
+    this.#residents.push({ segment, memory, phase: "active" });
+    this.#parts.memtable.activate(memory);
+    return memory;
+  }
+
+  /** Closes the active segment and starts the next. Returns false if no arena can be freed. */
+  roll(): boolean {
+    const arena = this.takeArena();
+    if (arena === undefined) {
+      this.stallCount++;
+      this.maybeFlush();
+      return false;
+    }
+    this.#rollInto(arena);
+    return true;
+  }
+
+  #rollInto(arena: Arena): void {
+    const log = this.#log!;
+    this.adopt(log.roll(arena), log.nextSequence);
+    this.maybeFlush();
+    this.#pace.segmentBegins(this.#freeArenas, this.#parts.segmentCount);
+  }
+
+  /**
+   * Starts the next segment for a unit, or returns what the unit must wait for before it tries again.
+   *
+   * Writers wait while flushes are behind. The removal of an expired key (`isRemoval`) does not, since it may be part of a
+   * read. A unit that deletes (`isFreeing`) gets an extra arena if the disk is full.
+   */
+  next(isRemoval: boolean, isFreeing = false): Promise<void> | undefined {
+    const isHeld = !isRemoval && this.#pace.holds(() => this.#wake());
+    if (!isHeld && this.roll()) return undefined;
+    // On a full disk no arena becomes free until something is deleted.
+    if (isFreeing && this.#isDiskFull && this.arenas.extraCount === 0) {
+      this.#rollInto(this.extend());
+      return undefined;
+    }
+    if (isHeld) this.stallCount++;
+    return this.arenaFreed();
+  }
+
+  /** Takes a free arena, or that of the oldest flushed segment. */
+  takeArena(): Arena | undefined {
+    const arena = this.#parts.pool.take();
+    if (arena !== undefined) return arena;
+    while (this.#residents[0]?.phase === "flushed") {
+      const resident = this.#residents.shift()!;
+      this.#retire(resident);
+      // The pool keeps no arena that it was extended by, so there may still be none.
+      const freed = this.#parts.pool.take();
+      if (freed !== undefined) return freed;
+      // The Worker still counts keys in this arena. Writers do not wait for it and get an extra arena.
+      if (this.#counting.reads(resident)) return this.#parts.pool.extend();
+    }
+    return undefined;
+  }
+
+  /** Returns an arena beyond the configured number. For callers that cannot wait until one is free. */
+  extend(): Arena {
+    const { pool, segmentCount } = this.#parts;
+    const arena = pool.extend();
+    this.#parts.onExtended(segmentCount + pool.extraCount);
+    return arena;
+  }
+
+  /** Takes back the arena of a segment that was never adopted. */
+  giveArena(segment: Segment): void {
+    segment.isResident = false;
+    this.#parts.pool.give(segment.arena);
+    this.#wake();
+  }
+
+  #wake(): void {
+    this.#pace.endPause();
+    for (const resolve of this.#waiters.splice(0)) resolve();
+  }
+
+  get arenas(): ArenaPool {
+    return this.#parts.pool;
+  }
+
+  /** Makes everything that waits for an arena try again now. */
+  letGo(): void {
+    this.#wake();
+  }
+
+  /** Resolves when a flush or a pause of writers has ended, so that next() or roll() can be tried again. */
+  arenaFreed(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#waiters.push(resolve);
+      this.maybeFlush();
+    });
+  }
+
+  /** Bytes of the log whose records are not in tables. */
+  get unflushedBytes(): number {
+    return this.unflushed.reduce((sum, resident) => sum + resident.segment.end, 0);
+  }
+
+  /** Starts a flush of everything written so far, unless one runs already. REQUIRES: this node is the writer. */
+  flushAll(): void {
+    if (this.isBusy || this.#isClosing) return;
+    this.#pipeline!.endTurn();
+    if (this.roll()) this.report(this.flush());
+  }
+
+  /** Ends the process if `work` fails, unless the store is closing. */
+  report(work: Promise<void>): void {
+    work.catch((error: Error) => {
+      if (!this.#isClosing) this.#parts.onFatal(error);
+    });
+  }
+
+  /** Called after the commit index has grown or the log was synced: a flush may have become possible. */
+  onCommitted(): void {
+    const isSynced = this.#awaitsSync && !this.#pipeline!.isSyncing;
+    if (this.#waiters.length > 0 || isSynced) this.maybeFlush();
+  }
+
+  /**
+   * Whether the group of the active segment ends with that segment. The more live records a group has, the longer its flush
+   * takes: about one arena fills per segment of live records. That many arenas must still be free.
+   */
+  #isGroupDone(): boolean {
+    let size = 0;
+    let records = 0;
+    let dead = 0;
+    for (const { memory } of this.#residents) {
+      if (memory.group !== this.#group) continue;
+      size++;
+      records += memory.recordCount;
+      dead += memory.deadCount;
+    }
+    if (size === 0) return false;
+    const live = size * (1 - dead / Math.max(1, records));
+    return size === FLUSH_SEGMENTS_MAX || size + live >= this.#parts.segmentCount - GROUP_SPARE;
+  }
+
+  /** Flushes the oldest group if it is complete and committed. If no arena is free, flushes a part of a group. */
+  maybeFlush(): void {
+    if (!this.#isClosing && !this.#isDiskFull) this.#flushDue();
+  }
+
+  /** Called once a second. Tries a flush again that found no room. */
+  retry(): void {
+    if (!this.#isDiskFull || this.#isClosing || this.#flushing !== undefined) return;
+    if (++this.#retryCalls % RETRY_CALLS === 0) this.report(this.flush());
+  }
+
+  #flushDue(): void {
+    const ready = this.#ready();
+    const isShort = this.#parts.pool.freeCount === 0 && this.#residents[0]?.phase !== "flushed";
+    const complete = ready.filter((resident) => this.#isComplete(resident, ready));
+    if (complete.length > 0) this.report(this.#flush(complete));
+    else if (isShort && ready.length > 0) this.report(this.#flush(ready));
+  }
+
+  /** Whether the resident's whole group is in `ready`, the oldest unflushed segments. */
+  #isComplete(resident: Resident, ready: readonly Resident[]): boolean {
+    const next = this.unflushed[ready.length];
+    return next === undefined || next.memory.group !== resident.memory.group;
+  }
+
+  /** Flushes all segments that are frozen and committed. */
+  flush(): Promise<void> {
+    return this.#flush(undefined);
+  }
+
+  #flush(wanted: readonly Resident[] | undefined): Promise<void> {
+    if (this.#failure !== undefined) return Promise.reject(this.#failure);
+    if (this.#flushing !== undefined) return this.#flushing;
+    const ready = wanted ?? this.#ready();
+    if (ready.length === 0) return Promise.resolve();
+    this.#flushing = this.#run(ready).then(
+      (hadRoom) => this.#finish(hadRoom),
+      (error: Error) => this.#fail(error),
+    );
+    return this.#flushing;
+  }
+
+  /** Also rejects for callers that await the flush; otherwise they would start it again and again. */
+  #fail(error: Error): never {
+    this.#flushing = undefined;
+    this.#failure = error;
+    this.#parts.onFatal(error);
+    this.#isClosing = true;
+    throw error;
+  }
+
+  /** Returns false if the disk had no room for the tables. */
+  async #run(ready: readonly Resident[]): Promise<boolean> {
+    const deltas = new Float64Array(STORED_SLOT_COUNT);
+    const sources = ready.map((resident) => {
+      const source = sourceOf(resident);
+      // A record may be overwritten by one that is not in this flush and could still be lost: then write both.
+      return this.#isComplete(resident, ready) ? source : withoutDead(source);
+    });
+    for (const resident of ready) {
+      resident.phase = "flushing";
+      for (let slot = 0; slot < STORED_SLOT_COUNT; slot++) {
+        deltas[slot]! += resident.memory.knownDeltas[slot]!;
+      }
+    }
+    const before = this.#parts.lsm.baseCounts;
+    this.#pace.flushBegins(ready.length);
+    const hadRoom = await this.#parts.lsm.flush(sources, deltas);
+    this.#pace.flushEnds();
+    for (const resident of ready) resident.phase = hadRoom ? "flushed" : "frozen";
+    if (!hadRoom) return false;
+    const after = this.#parts.lsm.baseCounts;
+    this.#parts.counts.settleFlush(
+      after.map((count, slot) => count - before[slot]! - deltas[slot]!),
+    );
+    const firstKept = this.#residents.find((resident) => resident.phase !== "flushed");
+    if (firstKept !== undefined) this.#parts.deleteLogsBefore(firstKept.segment);
+    this.flushCount++;
+    return true;
+  }
+
+  #finish(hadRoom: boolean): void {
+    this.#flushing = undefined;
+    this.#isDiskFull = !hadRoom;
+    this.#parts.onFlushed(hadRoom);
+    // If the disk had no room, these units wait again or are refused.
+    this.#wake();
+    this.maybeFlush();
+  }
+
+  #ready(): Resident[] {
+    const flushable = this.#pipeline?.flushableIndex ?? Number.POSITIVE_INFINITY;
+    const ready: Resident[] = [];
+    this.#awaitsSync = false;
+    for (const resident of this.#residents) {
+      if (resident.phase === "flushed") continue;
+      if (resident.phase !== "frozen") break;
+      if (resident.segment.lastIndex > flushable) {
+        this.#syncUpTo(resident.segment.lastIndex);
+        break;
+      }
+      if (ready.push(resident) === FLUSH_SEGMENTS_MAX) break;
+    }
+    return ready;
+  }
+
+  /** Requests the sync that a committed segment still needs before its flush. With `appendfsync no` nothing else does. */
+  #syncUpTo(index: number): void {
+    const pipeline = this.#pipeline!;
+    this.#awaitsSync = index <= pipeline.committed;
+    if (this.#awaitsSync) pipeline.requestSync();
+  }
+
+  #retire(resident: Resident): void {
+    this.#parts.memtable.retire(resident.memory);
+    resident.segment.isResident = false;
+    if (!this.#counting.reads(resident)) this.#free(resident);
+  }
+
+  #free(resident: Resident): void {
+    this.#parts.pool.give(resident.segment.arena);
+    resident.memory.arena = undefined;
+    this.#spare.push(resident.memory);
+  }
+}
+
+function withoutDead({ dead: _, ...source }: FlushSource): FlushSource {
+  return source;
+}

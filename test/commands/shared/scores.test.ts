@@ -1,0 +1,50 @@
+import { expect, test } from "bun:test";
+import fc from "fast-check";
+import { doubleAt, parseDouble } from "../../../src/base/double.ts";
+import { replyScore } from "../../../src/commands/shared/scores.ts";
+import { ReplyWriter } from "../../../src/resp/reply-writer.ts";
+
+function shown(score: number): string {
+  const reply = new ReplyWriter();
+  replyScore(reply, score);
+  const text = reply.buffer.toString("latin1", 0, reply.length).split("\r\n")[1]!;
+  reply.truncate(0);
+  return text;
+}
+
+test("doubleAt reads what parseDouble reads", () => {
+  const texts = fc.string({
+    unit: fc.constantFrom(..."000112345678999..-e"),
+    maxLength: 26,
+    size: "max",
+  });
+  const property = fc.property(texts, (text) => {
+    expect(doubleAt(Buffer.from(`-${text}-`), 1, 1 + text.length)).toBe(
+      parseDouble(text) ?? Number.NaN,
+    );
+  });
+  fc.assert(property, { numRuns: 3000 });
+});
+
+test("replyScore writes a text that means the score", () => {
+  const property = fc.property(
+    fc.maxSafeInteger(),
+    fc.nat(20),
+    fc.constantFrom(8, 10),
+    (digits, power, base) => {
+      expect(Number(shown(digits / base ** power))).toBe(digits / base ** power);
+    },
+  );
+  fc.assert(property, { numRuns: 3000 });
+});
+
+test("replyScore rounds the 17th digit to even, as printf does", () => {
+  const scores = [1_700_000_000 + 1 / 256, 1_700_000_000 + 3 / 256, -100.1, 0.1, 2 ** -10];
+  expect(scores.map(shown)).toEqual([
+    "1700000000.0039062",
+    "1700000000.0117188",
+    "-100.09999999999999",
+    "0.10000000000000001",
+    "0.0009765625",
+  ]);
+});

@@ -1,0 +1,138 @@
+import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import type { Resident } from "../../../src/store/log/resident.ts";
+import { partsOf } from "../../support/store-parts.ts";
+import { StoreFixture } from "../store-support.ts";
+
+const KEYS = 200;
+
+let fixture: StoreFixture;
+
+beforeEach(async () => {
+  fixture = await StoreFixture.open();
+});
+
+afterEach(async () => {
+  await fixture.close();
+});
+
+async function putAll(value: string): Promise<void> {
+  const bytes = Buffer.from(value);
+  await fixture.run((store) => {
+    for (let i = 0; i < KEYS; i++) {
+      const key = Buffer.from(`key-${i}`);
+      store.select(key, 0, key.length);
+      store.put(bytes, 0, bytes.length, 0);
+    }
+  });
+}
+
+function roll(): void {
+  const { pipeline, segments } = partsOf(fixture.store);
+  pipeline.endTurn();
+  expect(segments.roll()).toBe(true);
+}
+
+function residents(): readonly Resident[] {
+  return partsOf(fixture.store).segments.residents;
+}
+
+function level0Records(): number {
+  return partsOf(fixture.store).lsm.info.levels[0]!.records;
+}
+
+test("who waits for an arena looks again when counts have been resolved: no flush may be due", async () => {
+  const { segments } = partsOf(fixture.store);
+  const resolution = segments.countKeys();
+  const isFreed = segments.arenaFreed().then(() => true);
+  await resolution;
+  expect(await Promise.race([isFreed, Bun.sleep(1000)])).toBe(true);
+});
+
+test("a flush that fails is the last one, and whoever waits for it learns why", async () => {
+  const { lsm, segments } = partsOf(fixture.store);
+  lsm.flush = () => Promise.reject(new Error("cannot sync"));
+  await putAll("one");
+  roll();
+  await expect(segments.flush()).rejects.toThrow("cannot sync");
+  await expect(segments.flush()).rejects.toThrow("cannot sync");
+  expect(fixture.takeErrors()).toEqual(["cannot sync"]);
+  expect(segments.isFlushing).toBe(false);
+});
+
+test("while a flush is on, writers are held back before arenas run out, and who removes what has expired is not", async () => {
+  const { lsm, pipeline, segments } = partsOf(fixture.store);
+  const { clock } = fixture;
+  let nowMs = clock.monotonicMs();
+  clock.monotonicMs = () => nowMs;
+  const flush = lsm.flush.bind(lsm);
+  lsm.flush = (sources, deltas) => {
+    nowMs += 1000;
+    return flush(sources, deltas);
+  };
+  for (const value of ["one", "two"]) {
+    await putAll(value);
+    roll();
+    await segments.flush();
+  }
+  const isOver = Promise.withResolvers<void>();
+  lsm.flush = (sources, deltas) => isOver.promise.then(() => flush(sources, deltas));
+  await putAll("three");
+  roll();
+  const flushed = segments.flush();
+  let held: Promise<void> | undefined;
+  while (held === undefined) {
+    await putAll("four");
+    pipeline.endTurn();
+    held = segments.next(false);
+  }
+  expect(segments.next(true)).toBeUndefined();
+  isOver.resolve();
+  await held;
+  await flushed;
+});
+
+describe("groups of segments", () => {
+  test("records that another segment of the group has overwritten are marked, and unmarked when the unit is taken back", async () => {
+    await putAll("one");
+    roll();
+    const { store } = fixture;
+    const [first, second] = residents();
+    expect(second!.memory.group).toBe(first!.memory.group);
+    expect(first!.memory.deadCount).toBe(0);
+    await store
+      .runUnit(() => {
+        const key = Buffer.from("key-7");
+        store.select(key, 0, key.length);
+        store.put(key, 0, key.length, 0);
+        expect(first!.memory.deadCount).toBe(1);
+        throw new Error("taken back");
+      })
+      .catch((error: Error) => expect(error.message).toBe("taken back"));
+    expect(first!.memory.deadCount).toBe(0);
+    expect(first!.memory.dead.every((byte) => byte === 0)).toBe(true);
+    await putAll("two");
+    expect(first!.memory.deadCount).toBe(KEYS);
+  });
+
+  test("a group grows while its records are overwritten, and is flushed with the newest of each key only", async () => {
+    let rounds = 0;
+    while (residents().at(-1)!.memory.group === residents()[0]!.memory.group) {
+      await putAll(`round ${rounds++}`);
+      roll();
+    }
+    // Six arenas: without overwritten records a group would have two segments.
+    expect(rounds).toBeGreaterThan(2);
+    await fixture.flush();
+    expect(level0Records()).toBe(KEYS);
+  });
+
+  test("a flush of a part of a group keeps records that have been overwritten behind it", async () => {
+    await putAll("one");
+    roll();
+    await putAll("two");
+    expect(residents()[0]!.memory.deadCount).toBe(KEYS);
+    expect(residents()[1]!.memory.group).toBe(residents()[0]!.memory.group);
+    await fixture.flush();
+    expect(level0Records()).toBe(KEYS);
+  });
+});
