@@ -56,7 +56,8 @@ Usage: ${command} [server] [file | -] [--name value ...] [--name=value ...]
 Commands, each with its own --help:
   server      the server, as without a command
   cli         a client for terminals and scripts: ${command} cli -p 7000 GET key
-  cluster     status, nodes, slots, watch, move, rebalance, drain, moves, abort, failover, forget
+  cluster     shows a cluster: status, nodes, slots, watch, moves
+              changes it: move, rebalance, drain, abort, failover, stop, forget
   bench       a quick measure of throughput and latency
   check       reads every byte of a data directory and reports, changing nothing
   repair      cuts the log at a frame that no start can replay; says first what that gives up
