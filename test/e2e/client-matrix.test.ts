@@ -32,22 +32,33 @@ const DOCS = join(dirname(dirname(import.meta.dirname)), "docs", "clients.md");
 
 setDefaultTimeout(180_000);
 
-/** One table of the page: cells by client and column. */
+/** What the page says of one mode: cells by client and column. */
 type Table = Map<string, Map<string, string>>;
 
-function readTable(page: string, mode: Mode): Table {
+/** The rows below the heading of `mode`, the table's head first. */
+function readRows(page: string, mode: Mode): string[][] {
   const section = page.split(/^### /m).find((each) => each.startsWith(`\`${mode}\``))!;
-  const rows = section
+  return section
     .split("\n")
-    .filter((line) => line.startsWith("| "))
-    .map((line) => line.split("|").slice(1, -1));
-  const [head, ...others] = rows.map((row) => row.map((cell) => cell.trim().replaceAll("`", "")));
-  return new Map(
-    others.map(([name, ...cells]) => [
-      name!,
-      new Map(cells.map((cell, i) => [head![i + 1]!, cell])),
-    ]),
+    .filter((line) => line.startsWith("| ") && !line.startsWith("| ---"))
+    .map((line) => line.split("|").slice(1, -1))
+    .map((row) => row.map((cell) => cell.trim().replaceAll("`", "")));
+}
+
+/** The page has the whole table for auto, and for the other modes what differs from it. */
+function readTable(page: string, mode: Mode): Table {
+  const [head, ...rows] = readRows(page, "auto");
+  const table: Table = new Map(
+    rows.map(([name, ...cells]) => [name!, new Map(cells.map((cell, i) => [head![i + 1]!, cell]))]),
   );
+  if (mode === "auto") return table;
+  for (const [name, columns, result] of readRows(page, mode).slice(1)) {
+    for (const column of columns!.split(", ")) {
+      expect(head).toContain(column);
+      table.get(name!)!.set(column, result!);
+    }
+  }
+  return table;
 }
 
 /** By number: words of which one is in the error. */
