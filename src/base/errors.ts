@@ -58,4 +58,8 @@ export class StoreFault extends Error {
   constructor(cause: unknown) {
     super(cause instanceof Error ? cause.message : String(cause), { cause });
   }
+
+  static of(error: unknown): StoreFault {
+    return error instanceof StoreFault ? error : new StoreFault(error);
+  }
 }

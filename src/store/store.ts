@@ -1,7 +1,7 @@
 /**
  * The store: keys and values with expiry, on top of log, memtable and tables. Nothing else writes data.
  *
- *   select(key) → find() / put(value) / patch(…) / remove()       within beginUnit() … endUnit() or abortUnit()
+ *   select(key) → find() / strings.put(value) / remove()       within beginUnit() … endUnit() or abortUnit()
  *
  * A unit is indivisible: it either ends, or abortUnit() takes back all that it did. If a unit cannot go on now, the
  * store throws an Interrupt (interrupt.ts). resolve() then says what to wait for before the unit runs again.
@@ -12,9 +12,9 @@
 import { assert } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { latin1Of } from "../base/bytes.ts";
-import { DATABASE_COUNT_MAX, SYSTEM_DATABASE } from "../base/database.ts";
+import { SYSTEM_DATABASE } from "../base/database.ts";
 import { StoreFault } from "../base/errors.ts";
-import { CHUNK_BYTES, RecordType } from "../base/record.ts";
+import { RecordType } from "../base/record.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
 import type { BlockCache } from "../lsm/table/block-cache.ts";
@@ -23,10 +23,11 @@ import type { Log } from "../wal/log.ts";
 import { ColdReads } from "./cold-reads.ts";
 import { WRONG_TYPE } from "./collections/collection.ts";
 import { Collections } from "./collections/collections.ts";
-import { contentOf, ROOT_ENCODING_OFFSET } from "./collections/root.ts";
+import { contentOf } from "./collections/root.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import { Databases } from "./keyspace/databases.ts";
-import { KeyScan, type ScanPage } from "./keyspace/scan.ts";
+import { Keyspace } from "./keyspace/keyspace.ts";
+import { KeyScan } from "./keyspace/scan.ts";
 import type { CommitPipeline } from "./log/commit-pipeline.ts";
 import type { ReplicaLog } from "./log/replica-log.ts";
 import type { KeyBatch } from "./records/key-batch.ts";
@@ -36,8 +37,8 @@ import { SlotData } from "./slots/slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { StoreStatistics } from "./store-statistics.ts";
 import { Stream } from "./streams/stream.ts";
-import { PiecesFold } from "./strings/pieces-fold.ts";
-import { type Fold, SYNC_BYTES_MAX, Values } from "./strings/values.ts";
+import { Strings } from "./strings/strings.ts";
+import { Values } from "./strings/values.ts";
 import { Boundary } from "./units/boundary.ts";
 import {
   COLD_READ,
@@ -49,18 +50,10 @@ import {
   SEGMENT_FULL,
   UnitWork,
 } from "./units/interrupt.ts";
-import { forceLarge, holdLarge } from "./units/large-hold.ts";
 import { Rest } from "./units/rest.ts";
 import { Housekeeping } from "./upkeep/housekeeping.ts";
 
 const NO_BYTES = Buffer.alloc(0);
-/** Most marks that DBSIZE resolves at once; the Worker resolves more of them. */
-const INLINE_MARKS_MAX = 256;
-/** A sweep that a long script holds up tries again after this time. */
-const SCRIPT_WAIT_MS = 100;
-
-const faultOf = (error: unknown): StoreFault =>
-  error instanceof StoreFault ? error : new StoreFault(error);
 
 /** The log as other folders see it: how far it is, and its frames. */
 export type LogView = Readonly<
@@ -100,9 +93,6 @@ export class Store {
   readonly #parts: StoreParts;
   readonly #records: Records;
   readonly #values: Values;
-  readonly #scan: KeyScan;
-  /** Longest value that is written within a unit: its chunks with the longest keys fit a segment of any size. */
-  readonly #unitValueBytesMax: number;
   /** Work that the store does without being asked. */
   readonly housekeeping: Housekeeping;
   readonly statistics: StoreStatistics;
@@ -111,10 +101,11 @@ export class Store {
   readonly slots: SlotData;
   readonly databases: Databases;
   #replica: ReplicaLog | undefined;
-  #work = new UnitWork();
-  /** A deletion is being written, or has been interrupted. */
-  #isFreeing = false;
+  /** The slow work of the open unit. */
+  work = new UnitWork();
   readonly #cold: ColdReads;
+  readonly keyspace: Keyspace;
+  readonly strings: Strings;
   /** Hashes, lists, sets and sorted sets. */
   readonly collections: Collections;
   readonly stream: Stream;
@@ -131,8 +122,6 @@ export class Store {
   readonly #rest = new Rest();
   #watcher: WriteWatcher | undefined = undefined;
   #observer: StoreObserver | undefined = undefined;
-  /** True while an action of runAside() runs. */
-  #isAside = false;
 
   constructor(parts: StoreParts) {
     this.#parts = parts;
@@ -144,7 +133,7 @@ export class Store {
       nextTurn: () => this.nextTurn(),
       logRoom: (bytes) => this.housekeeping.logRoom(bytes),
       hookWrites: () => this.#hookWrites(),
-      runAside: (space, key, action) => this.runAside(space, key, action),
+      runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
     });
     this.#cold = new ColdReads(parts.lsm, this.#records, this.#rest);
     this.collections = new Collections({
@@ -152,16 +141,21 @@ export class Store {
       found: this.found,
       find: () => this.findAny(),
       nowMs: () => this.nowMs,
-      noteExpired: (expiry) => this.#noteExpired(expiry),
+      noteExpired: (expiry) => this.keyspace.noteExpired(expiry),
       announce: (event) => this.announce(event),
-      runAside: (space, key, action) => this.#runBetweenScripts(space, key, action),
+      runAside: (space, key, action) => this.housekeeping.runBetweenScripts(space, key, action),
     });
-    this.stream = new Stream(this.#records, this);
-    this.#scan = new KeyScan(parts, this.#records);
+    this.stream = new Stream(this.#records, {
+      found: this.found,
+      findAny: () => this.findAny(),
+      runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
+    });
+    const scan = new KeyScan(parts, this.#records);
+    this.keyspace = new Keyspace(this, parts, this.#records, scan);
     this.databases = new Databases(parts, this.#records, this.#values.guards);
     const { log, slotMoves: moves, options } = parts;
     const { clock, segmentBytes } = options;
-    const access = { records: this.#records, values: this.#values, scan: this.#scan };
+    const access = { records: this.#records, values: this.#values, scan };
     this.slots = new SlotData({ ...access, log, moves, clock, store: this });
     this.jobs = new Jobs({
       records: this.#records,
@@ -170,10 +164,10 @@ export class Store {
       budget: options.largeBytes,
       clock,
       slotMoves: moves,
-      work: () => this.#work,
+      work: () => this.work,
       store: this,
     });
-    this.#unitValueBytesMax = Math.max(CHUNK_BYTES, Math.min(SYNC_BYTES_MAX, segmentBytes >> 2));
+    this.strings = new Strings(this, this.#records, this.#values, segmentBytes);
     this.nowMs = clock.wallMs();
     this.housekeeping = new Housekeeping(parts, this, this.#values);
     this.statistics = new StoreStatistics(parts);
@@ -301,7 +295,7 @@ export class Store {
 
   /** `work` holds the results of prepare() from earlier runs of this unit. */
   beginUnit(work: UnitWork): void {
-    this.#work = work;
+    this.work = work;
     work.rewind();
     if (work.coldWaits > 0) this.#cold.beginRun(work);
     this.collections.release();
@@ -312,10 +306,10 @@ export class Store {
     try {
       this.#records.endUnit();
       if (this.#cold.hasPins) this.#cold.unpin();
-      if (this.#work.coldWaits > 0) this.#cold.endRun();
+      if (this.work.coldWaits > 0) this.#cold.endRun();
       if (this.#values.guards.areSome) this.#values.guards.endUnit();
     } catch (error) {
-      throw faultOf(error);
+      throw StoreFault.of(error);
     }
   }
 
@@ -326,10 +320,10 @@ export class Store {
       if (this.#records.hasWrites) this.stream.pages.forget();
       this.#records.abortUnit();
       this.#values.guards.abortUnit();
-      this.#work.takeBack(this.largeBytes);
-      if (this.#work.coldWaits > 0) this.#cold.endRun();
+      this.work.takeBack(this.largeBytes);
+      if (this.work.coldWaits > 0) this.#cold.endRun();
     } catch (error) {
-      throw faultOf(error);
+      throw StoreFault.of(error);
     }
   }
 
@@ -340,7 +334,7 @@ export class Store {
    * A later run may find other values and ask for other work. `kind` keeps it from getting the wrong result.
    */
   prepare<T>(start: () => Promise<T>, kind = ""): T {
-    const work = this.#work;
+    const work = this.work;
     const prepared = work.results[work.next];
     if (prepared !== undefined && prepared.kind === kind) {
       work.next++;
@@ -370,13 +364,13 @@ export class Store {
     try {
       return this.#resolve(interrupt);
     } catch (error) {
-      throw faultOf(error);
+      throw StoreFault.of(error);
     }
   }
 
   #resolve(interrupt: unknown): Promise<void> | undefined {
-    const isFreeing = this.#isFreeing;
-    this.#isFreeing = false;
+    const isFreeing = this.#records.isFreeing;
+    this.#records.isFreeing = false;
     if (interrupt === INDEX_FULL) {
       this.#parts.memtable.grow();
       return undefined;
@@ -388,7 +382,7 @@ export class Store {
     if (interrupt instanceof Postponed) return interrupt.until;
     if (interrupt === COLD_READ) return this.resolveCold(() => []);
     assert(interrupt instanceof ColdReadError, "an interrupt that the store does not know");
-    return this.#cold.loadBlock(interrupt, this.#work);
+    return this.#cold.loadBlock(interrupt, this.work);
   }
 
   /** Resolves COLD_READ. Loads the key that was missed together with `keysAfter`, the keys that the unit reads next, and the pages of `namesIn`. */
@@ -397,7 +391,7 @@ export class Store {
     namesIn?: (missed: Buffer) => Iterable<Uint8Array>,
   ): Promise<void> {
     const missed = this.#records.copySelectedKey();
-    return this.#cold.loadSelected(keysAfter(missed), this.#work, namesIn?.(missed));
+    return this.#cold.loadSelected(keysAfter(missed), this.work, namesIn?.(missed));
   }
 
   /** Loads the blocks that `keys` will need, all together. */
@@ -432,37 +426,6 @@ export class Store {
   /** Runs `action` as a unit outside of any command, in database 0. Repeats it after each interrupt. */
   runUnit(action: () => void): Promise<void> {
     return this.#rest.during(this.#repeatUnit(action));
-  }
-
-  /**
-   * As Housekeeping.runAside(), for an action that changes how the key is stored and nothing that a client can see. Its writes break
-   * no WATCH and invalidate no client's cache, so it must not remove a key that has expired.
-   */
-  runAside(space: number, key: Buffer, action: () => void): Promise<void> {
-    return this.housekeeping.runAside(space, key, () => {
-      const { keepsExpired } = this;
-      this.#isAside = this.keepsExpired = true;
-      try {
-        action();
-      } finally {
-        this.#isAside = false;
-        this.keepsExpired = keepsExpired;
-      }
-    });
-  }
-
-  /** As runAside(), but waits while a long script runs. That must find the elements in the same order in each of its runs. */
-  async #runBetweenScripts(space: number, key: Buffer, action: () => void): Promise<void> {
-    const { clock } = this.#parts.options;
-    for (;;) {
-      let isHeld = false;
-      await this.runAside(space, key, () => {
-        isHeld = this.housekeeping.keepsKeys;
-        if (!isHeld) action();
-      });
-      if (!isHeld) return;
-      await new Promise<void>((resolve) => clock.after(SCRIPT_WAIT_MS, resolve));
-    }
   }
 
   async #repeatUnit(action: () => void): Promise<void> {
@@ -530,50 +493,6 @@ export class Store {
     return false;
   }
 
-  get valueLength(): number {
-    return this.#values.length(this.found);
-  }
-
-  /** Whether the found value lies in one piece at found.bytes[valueStart, valueEnd). */
-  get isInline(): boolean {
-    return this.found.type === RecordType.VALUE;
-  }
-
-  /** Copies bytes [from, to) of the found value to target at `at`. REQUIRES: to <= valueLength. */
-  readValue(from: number, to: number, target: Buffer, at: number): void {
-    this.#values.read(this.found, { from, to }, target, at);
-  }
-
-  /** Returns a copy of the found value. For values that are known to be small. */
-  copyValue(): Buffer {
-    const bytes = Buffer.allocUnsafe(this.valueLength);
-    this.readValue(0, bytes.length, bytes, 0);
-    return bytes;
-  }
-
-  /**
-   * Returns a copy of the found value, in pieces. A large value is copied over several turns: the unit is interrupted, runs
-   * again, and must then call this in the same state.
-   */
-  valuePieces(): readonly Buffer[] {
-    const length = this.valueLength;
-    if (length <= SYNC_BYTES_MAX) return [this.copyValue()];
-    const { slabs } = this.largeBytes;
-    const key = this.#records.copySelectedKey();
-    this.#admit(length);
-    const fold = this.foldValues([key], { from: 0, to: length }, () => new PiecesFold(slabs));
-    this.#work.own(fold.giveAway(), !this.#records.hasWrites);
-    return fold.pieces;
-  }
-
-  /** Waits until `length` bytes of memory are free for a copy of a large value. */
-  #admit(length: number): void {
-    const work = this.#work;
-    // A unit that has written cannot wait.
-    if (this.#records.hasWrites) forceLarge(this.largeBytes, work, length);
-    else this.prepare(() => holdLarge(this.largeBytes, work, length), `admit ${length}`);
-  }
-
   /**
    * Memory for large values and replies. Its capacity limits a single reply, and all replies together. The owner of a
    * unit's work gives back the bytes that are noted there.
@@ -582,79 +501,9 @@ export class Store {
     return this.#parts.options.largeBytes;
   }
 
-  /**
-   * Passes bytes [from, to) of the keys' values to a fold, slice by slice over several turns, and returns the fold. Starts
-   * again if one of the values is written meanwhile. Selects another key.
-   *
-   * A unit that has written already, as EXEC may, folds within one turn: its own writes are visible to no other unit.
-   */
-  foldValues<T extends Fold>(
-    keys: readonly Buffer[],
-    range: { from: number; to: number },
-    begin: () => T,
-  ): T {
-    if (this.#records.hasWrites) {
-      const fold = begin();
-      this.#values.foldNow(keys, range, fold);
-      return fold;
-    }
-    const kind = `fold ${this.space} ${keys.map((key) => key.toString("latin1")).join(" ")}`;
-    const start = () => this.#values.fold(keys, range, begin());
-    return this.#values.guards.unbroken(() => this.prepare(start, kind)).fold;
-  }
-
-  /** Writes value[start, end) for the selected key. `expiry` is in milliseconds since the epoch; 0 means never. Hot. */
-  put(value: Uint8Array, start: number, end: number, expiry: number): void {
-    const length = end - start;
-    if (this.#fitsUnit(length)) {
-      this.#values.put(value, start, end, expiry);
-      return;
-    }
-    const piece = value.subarray(start, end);
-    // Staging goes on after this call, but a value that is not large is only borrowed for the call.
-    this.putPieces([length <= SYNC_BYTES_MAX ? Buffer.from(piece) : piece], expiry);
-  }
-
-  /** Whether a value is written within the unit. A deletion in the unit would hide a value that was staged before it. */
-  #fitsUnit(length: number): boolean {
-    return length <= this.#unitValueBytesMax || this.#records.hasDeleted;
-  }
-
-  /** Writes a value in pieces for the selected key. A large value is written over several turns before the unit ends. */
-  putPieces(pieces: readonly Uint8Array[], expiry: number): void {
-    const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
-    if (this.#fitsUnit(length)) {
-      const bytes = Buffer.concat(pieces);
-      this.#values.put(bytes, 0, bytes.length, expiry);
-      return;
-    }
-    const key = this.#records.copySelectedKey();
-    const kind = `stage ${this.space} ${key.toString("latin1")}`;
-    const stage = () => this.#values.stage(key, pieces);
-    const staged = this.#values.guards.unbroken(
-      () => this.prepare(stage, kind),
-      (earlier) => earlier.isOf(pieces),
-    );
-    this.#values.putStaged(staged.version, length, expiry);
-  }
-
-  /**
-   * Overwrites the selected key's value from `offset` with source[start, end), zeros in a gap; keeps the expiry.
-   * `exists` is the result of the last find(). Returns the new length.
-   */
-  patch(exists: boolean, offset: number, source: Uint8Array, start: number, end: number): number {
-    return this.#values.patch(exists ? this.found : undefined, offset, source, start, end);
-  }
-
   /** The kind of collection that the found key holds, a PageContent; 0 for a string. */
   get collectionContent(): number {
     return contentOf(this.found);
-  }
-
-  /** EncodingFlag bits of the collection that the found key holds. */
-  get collectionEncoding(): number {
-    const { type, bytes, valueStart } = this.found;
-    return bytes[valueStart + (type === RecordType.PAGED ? ROOT_ENCODING_OFFSET : 1)]!;
   }
 
   /** Copies the found collection, which is one page, with its expiry to a key of a space, and selects both. */
@@ -674,9 +523,9 @@ export class Store {
   /** Deletes the selected key. Returns whether it existed. */
   remove(): boolean {
     if (!this.findAny()) return false;
-    this.#isFreeing = true;
+    this.#records.isFreeing = true;
     this.#records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
-    this.#isFreeing = false;
+    this.#records.isFreeing = false;
     return true;
   }
 
@@ -686,109 +535,6 @@ export class Store {
     this.announce("evicted");
     this.evictedKeys++;
     this.#records.addUndo(() => this.evictedKeys--);
-  }
-
-  /** Deletes the keys of all databases. */
-  removeAll(): void {
-    this.#removeFirstSpace();
-    this.#removeSpaces(1, DATABASE_COUNT_MAX - 1);
-  }
-
-  /** Deletes the keys of the selected database. */
-  removeDatabase(): void {
-    if (this.space === 0) this.#removeFirstSpace();
-    else this.#removeSpaces(this.space, this.space);
-  }
-
-  #removeSpaces(first: number, last: number): void {
-    this.#isFreeing = true;
-    this.databases.clearSpaces(first, last);
-    this.#isFreeing = false;
-  }
-
-  /** Keeps the keys of slots that are being imported: the node that still serves a slot deletes its keys. */
-  #removeFirstSpace(): void {
-    const decide = () => this.prepare(() => this.slots.decided(), "decision");
-    if (this.slots.moves.areSomeMoving) decide();
-    while (this.slots.moves.awaitsDecision) decide();
-    this.#isFreeing = true;
-    this.slots.removeVisible();
-    this.#isFreeing = false;
-  }
-
-  /**
-   * Returns the exact number of keys in one slot, or in the database. Expired keys count until they are removed.
-   *
-   * The number may be from any moment since the unit first ran. With `isOfNow`, for a unit of several commands, it is
-   * from now.
-   */
-  size(slot?: number, isOfNow = false): number {
-    const { counts, segments, slotMoves } = this.#parts;
-    this.#records.tagNewest();
-    if (counts.unresolved > INLINE_MARKS_MAX) {
-      const keys = this.prepare(() => segments.countKeys(), `count ${this.space}`);
-      if (!isOfNow)
-        return slot === undefined ? counts.visible(this.space, slotMoves, keys) : keys[slot]!;
-    }
-    const unsettled = this.#scan.unresolvedKeys(!this.#records.hasWrites, slot);
-    return (
-      (slot === undefined ? counts.visible(this.space, slotMoves) : counts.known(slot)) + unsettled
-    );
-  }
-
-  /** Number of keys in all databases, without a wait. Each record that is not resolved yet counts as a new key. */
-  get approximateSize(): number {
-    return this.databases.approximateSizes().reduce((sum, keys) => sum + keys);
-  }
-
-  /** Returns about `count` keys from `cursor` on. The scan ends at `limit`. REQUIRES: a unit is open. */
-  scan(cursor: number, count: number, limit?: number): ScanPage {
-    this.#records.tagNewest();
-    const page = this.#scan.page(cursor, count, this.nowMs, !this.#records.hasWrites, limit);
-    this.#noteExpired();
-    return page;
-  }
-
-  /** Writes the time to the log if expired keys or fields were skipped: they stay expired if the system clock is set back. */
-  #noteExpired(latest = this.#scan.latestExpired): void {
-    const { log, pipeline } = this.#parts;
-    if (this.#replica !== undefined || latest <= log.clockMs) return;
-    if (this.housekeeping.deletionRefusal !== undefined) return;
-    if (!log.hasRoomForFrame) throw SEGMENT_FULL;
-    pipeline.noteShown(this.nowMs);
-    this.#records.tagAtLeast(log.openIndex);
-  }
-
-  /** Returns a random key; undefined if there is none. `random` is uniform in [0, 1). */
-  randomKey(random: number): Buffer | undefined {
-    this.#records.tagNewest();
-    const { key, next } = this.#scan.randomKey(random, this.nowMs, !this.#records.hasWrites);
-    this.#noteExpired();
-    if (key !== undefined || next === 0) return key;
-    // Rare: tables still hold thousands of deleted or expired keys in a row.
-    for (;;) {
-      const later = this.prepare(() => this.#firstKeyFrom(next), `randomkey ${this.space}`);
-      if (later === undefined) return undefined;
-      this.select(later, 0, later.length);
-      if (this.findAny()) return later;
-    }
-  }
-
-  /** The first key from `cursor` on, or else the first key of all. Searches over several turns. */
-  async #firstKeyFrom(cursor: number): Promise<Buffer | undefined> {
-    const { space } = this;
-    for (const from of [cursor, 0]) {
-      let page: ScanPage = { next: from, keys: [] };
-      do {
-        await this.runUnit(() => {
-          this.space = space;
-          page = this.scan(page.next, 1);
-        });
-        if (page.keys.length > 0) return page.keys[0]!.key;
-        await this.nextTurn();
-      } while (page.next !== 0);
-    }
-    return undefined;
   }
 
   /** Resolves in a later turn of the event loop. */
@@ -827,7 +573,7 @@ export class Store {
   #hookWrites(): void {
     this.#records.onWrite = (bytes, start, end) => {
       this.#values.guards.noteWrite(bytes, start, end, this.space);
-      if (this.space !== SYSTEM_DATABASE && !this.#isAside) {
+      if (this.space !== SYSTEM_DATABASE && !this.housekeeping.isAside) {
         this.#watcher?.(bytes, start, end, this.database);
         this.#observer?.onWrite(latin1Of(bytes, start, end));
       }

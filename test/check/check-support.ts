@@ -25,7 +25,7 @@ export async function makeSample(target: string, removesAll = false): Promise<Sa
       fixture.run((store) => {
         const key = Buffer.from(name);
         store.select(key, 0, key.length);
-        store.put(Buffer.alloc(bytes, name), 0, bytes, expiry);
+        store.strings.put(Buffer.alloc(bytes, name), 0, bytes, expiry);
       });
     const remove = (name: string): Promise<void> =>
       fixture.run((store) => {
@@ -43,7 +43,7 @@ export async function makeSample(target: string, removesAll = false): Promise<Sa
     for (let i = 2000; i < 5000; i += 5) await remove(`key:${i}`);
     await fixture.flush();
     await partsOf(fixture.store).lsm.waitIdle();
-    if (removesAll) await fixture.run((store) => store.removeAll());
+    if (removesAll) await fixture.run((store) => store.keyspace.removeAll());
     for (let i = 4900; i < 5100; i++) await put(`key:${i}`, 100);
     // The last frame then says that all before it were synced.
     const { log, pipeline } = fixture.store;
@@ -55,7 +55,7 @@ export async function makeSample(target: string, removesAll = false): Promise<Sa
     await partsOf(fixture.store).segments.countKeys();
     let keys = 0;
     await fixture.run((store) => {
-      keys = store.size();
+      keys = store.keyspace.size();
     });
     const wal = path.dirname(partsOf(fixture.store).log.segments[0]!.file.path);
     fs.cpSync(path.dirname(wal), target, { recursive: true });

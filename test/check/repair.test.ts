@@ -75,7 +75,7 @@ const asNode = (image: DiskImage): Disk =>
   new Disk(new Map([...image, [`${DIRECTORY}/MEMBER`, new Uint8Array(1)]]));
 
 async function removeAll(store: Store): Promise<void> {
-  await inFrame(store, () => store.removeAll());
+  await inFrame(store, () => store.keyspace.removeAll());
   partsOf(store).log.syncNow();
   store.onCommitted();
   while (partsOf(store).lsm.committedSequence < partsOf(store).log.nextSequence) await Bun.sleep(0);

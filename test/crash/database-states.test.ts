@@ -33,7 +33,7 @@ async function open(fileSystem: TracedFileSystem<number>): Promise<Store> {
 
 function read(store: Store, key: Buffer): string {
   store.select(key, 0, key.length);
-  return `${key}=${store.find() && store.copyValue()}`;
+  return `${key}=${store.find() && store.strings.copy()}`;
 }
 
 async function contentsOf(store: Store): Promise<string> {
@@ -42,8 +42,8 @@ async function contentsOf(store: Store): Promise<string> {
     text = store.inDatabase(SYSTEM_DATABASE, () => read(store, OWN_KEY));
     for (const database of DATABASES) {
       store.database = database;
-      const { keys } = store.scan(0, 1000);
-      expect(store.size()).toBe(keys.length);
+      const { keys } = store.keyspace.scan(0, 1000);
+      expect(store.keyspace.size()).toBe(keys.length);
       text += ` | ${keys.map(({ key }) => read(store, key))}`;
     }
   });
@@ -53,15 +53,15 @@ async function contentsOf(store: Store): Promise<string> {
 function change(store: Store, random: SimRandom): void {
   store.database = random.pick(DATABASES);
   const kind = random.below(30);
-  if (kind === 0) store.removeAll();
-  else if (kind < 3) store.removeDatabase();
+  if (kind === 0) store.keyspace.removeAll();
+  else if (kind < 3) store.keyspace.removeDatabase();
   else if (kind < 7) store.databases.swap(store.database, random.pick(DATABASES));
   else put(store, Buffer.from(`k${random.below(8)}`), `${random.below(1e6)}`);
 }
 
 function put(store: Store, key: Buffer, value: string): void {
   store.select(key, 0, key.length);
-  store.put(Buffer.from(value), 0, value.length, 0);
+  store.strings.put(Buffer.from(value), 0, value.length, 0);
 }
 
 test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(

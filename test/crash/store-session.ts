@@ -162,7 +162,7 @@ export class StoreSession {
     if (value.length % 3 === 1 && value.length <= LIST_BYTES_MAX) this.#putList(key, value, expiry);
     else if (value.length % 3 === 2 && value.length <= LIST_BYTES_MAX)
       this.#putStream(value, expiry);
-    else this.store.put(value, 0, value.length, expiry);
+    else this.store.strings.put(value, 0, value.length, expiry);
     return [key, { digest: digestOf(value), expiry }];
   }
 
@@ -205,11 +205,11 @@ export class StoreSession {
     if (this.store.collectionContent !== 0)
       return { expiry: this.store.found.expiry, bytes: this.#readList() };
     const { expiry } = this.store.found;
-    const bytes = Buffer.alloc(this.store.valueLength);
+    const bytes = Buffer.alloc(this.store.strings.length);
     for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
       this.select(key);
       this.store.find();
-      this.store.readValue(at, Math.min(bytes.length, at + SLICE_BYTES), bytes, at);
+      this.store.strings.read(at, Math.min(bytes.length, at + SLICE_BYTES), bytes, at);
     }
     return { bytes, expiry };
   }
@@ -250,7 +250,7 @@ export class StoreSession {
   async size(): Promise<number> {
     let size = -1;
     await this.run(() => {
-      size = this.store.size();
+      size = this.store.keyspace.size();
       return [];
     });
     return size;
@@ -261,7 +261,7 @@ export class StoreSession {
     let cursor = 0;
     do {
       await this.run(() => {
-        const page = this.store.scan(cursor, 1000);
+        const page = this.store.keyspace.scan(cursor, 1000);
         keys.push(...page.keys.map(({ key }) => key.toString()));
         cursor = page.next;
         return [];

@@ -292,7 +292,7 @@ export class Workload {
       const exists = session.store.findAny();
       if (exists && session.store.collectionContent !== 0)
         return [session.put(key, value, found?.expiry ?? 0)];
-      session.store.patch(exists, offset, patch, 0, patch.length);
+      session.store.strings.patch(exists, offset, patch, 0, patch.length);
       return [[key, { digest: digestOf(value), expiry: found?.expiry ?? 0 }]];
     };
   }

@@ -21,7 +21,7 @@ beforeAll(async () => {
       for (let i = 0; i < KEYS; i++) {
         const key = Buffer.from(`replica:${i}`);
         member.store.select(key, 0, key.length);
-        member.store.put(Buffer.from(`r${i}`), 0, Buffer.from(`r${i}`).length, 0);
+        member.store.strings.put(Buffer.from(`r${i}`), 0, Buffer.from(`r${i}`).length, 0);
       }
     });
   }

@@ -27,7 +27,7 @@ async function openCold(values: ReadonlyMap<string, Buffer>, cacheBytes: number)
     const key = Buffer.from(name);
     await store.runUnit(() => {
       store.select(key, 0, key.length);
-      store.put(value, 0, value.length, 0);
+      store.strings.put(value, 0, value.length, 0);
     });
   }
   store.pipeline.endTurn();
@@ -110,12 +110,12 @@ test("MGET of more than the block cache holds is answered while others read", as
   );
   const words = ["MGET", ...names];
   const other = Buffer.from("another key");
-  const alone = await runsOf(store, words, () => store.copyValue(), 3000);
+  const alone = await runsOf(store, words, () => store.strings.copy(), 3000);
   partsOf(store).lsm.cache.resize(0);
   const beside = await runsOf(
     store,
     words,
-    () => store.copyValue(),
+    () => store.strings.copy(),
     3000,
     () =>
       store.runUnit(() => {

@@ -134,7 +134,7 @@ class Subject {
     // Reading has removed all that had expired.
     let count = -1;
     await this.#run(() => {
-      count = this.#store.size();
+      count = this.#store.keyspace.size();
       return new Map();
     });
     expect(count).toBe(this.#liveNames().length);
@@ -164,7 +164,7 @@ class Subject {
       const value = fillOf(1 + ((from + i * 13) % 900), i & 0xff);
       await this.#run(() => {
         this.#select(name);
-        this.#store.put(value, 0, value.length, 0);
+        this.#store.strings.put(value, 0, value.length, 0);
         return new Map([[name, { value, expiry: 0 }]]);
       });
     }
@@ -172,7 +172,7 @@ class Subject {
 
   async #removeAll(): Promise<void> {
     await this.#run(() => {
-      this.#store.removeAll();
+      this.#store.keyspace.removeAll();
       return "all";
     });
   }
@@ -190,7 +190,7 @@ class Subject {
     let cursor = 0;
     do {
       await this.#run(() => {
-        const page = this.#store.scan(cursor, count);
+        const page = this.#store.keyspace.scan(cursor, count);
         for (const { key: bytes } of page.keys) seen.add(bytes.toString());
         cursor = page.next;
         return new Map();
@@ -214,8 +214,9 @@ class Subject {
     const value = fillOf(this.#lengthOf(one.size), one.seed);
     const at = one.expiry === 0 ? 0 : this.#store.nowMs + one.expiry;
     this.#select(name);
-    if (one.seed % 3 === 0) this.#store.putPieces([value.subarray(0, 7), value.subarray(7)], at);
-    else this.#store.put(value, 0, value.length, at);
+    if (one.seed % 3 === 0)
+      this.#store.strings.putPieces([value.subarray(0, 7), value.subarray(7)], at);
+    else this.#store.strings.put(value, 0, value.length, at);
     changes.set(name, { value, expiry: at });
   }
 
@@ -227,7 +228,7 @@ class Subject {
     this.#select(name);
     const exists = this.#store.find();
     expect(exists).toBe(old !== undefined);
-    const length = this.#store.patch(exists, offset, bytes, 0, bytes.length);
+    const length = this.#store.strings.patch(exists, offset, bytes, 0, bytes.length);
     const value = Buffer.alloc(Math.max(old?.value.length ?? 0, offset + bytes.length));
     old?.value.copy(value);
     bytes.copy(value, offset);
@@ -265,20 +266,20 @@ class Subject {
     if (expected === undefined) return;
     const { value } = expected;
     expect(store.found.expiry).toBe(expected.expiry);
-    expect(store.valueLength).toBe(value.length);
+    expect(store.strings.length).toBe(value.length);
     const start = Math.floor((value.length * Math.min(from, to)) / 1000);
     const end = Math.floor((value.length * Math.max(from, to)) / 1000);
     const isWhole = start === 0 && end === value.length;
     let bytes = Buffer.alloc(end - start, 0xee);
-    if (isWhole && value.length > MIB) bytes = Buffer.concat(store.valuePieces());
-    else store.readValue(start, end, bytes, 0);
+    if (isWhole && value.length > MIB) bytes = Buffer.concat(store.strings.pieces());
+    else store.strings.read(start, end, bytes, 0);
     if (bytes.equals(value.subarray(start, end))) return;
     const at = bytes.findIndex((byte, i) => byte !== value[start + i]);
     throw new Error(`${name} differs from ${this.#describe(expected)} at ${start + at}`);
   }
 
   #size(changes: Changes): void {
-    const size = this.#store.size();
+    const size = this.#store.keyspace.size();
     const all = new Map<string, Entry | undefined>([...this.#model, ...changes]);
     const written = [...all.values()].filter((entry) => entry !== undefined);
     const live = written.filter((entry) => this.#isLive(entry));

@@ -84,7 +84,7 @@ test("a message waits for its client's forwarded write", async () => {
   const subscriber = await lab.connect(lab.writer, "SUBSCRIBE c");
   const commit = holdCommits(lab.other);
   (await lab.connect(lab.writer)).send(`SET ${lab.there} v`, "PUBLISH c m");
-  await until("the write", () => lab.other.store.approximateSize === 1);
+  await until("the write", () => lab.other.store.keyspace.approximateSize === 1);
   expect(await subscriber.drain()).toEqual([]);
   commit();
   expect(await subscriber.pushes(1)).toEqual(["message c m"]);

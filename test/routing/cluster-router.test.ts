@@ -459,7 +459,7 @@ describe.each(KINDS)("over %s:", (kind) => {
       const bytes = Buffer.from(here);
       await replica.store.runUnit(() => {
         replica.store.select(bytes, 0, bytes.length);
-        replica.store.put(Buffer.from("old"), 0, 3, 0);
+        replica.store.strings.put(Buffer.from("old"), 0, 3, 0);
       });
       const connection = await connect(0, 1);
       expect(await ask(connection, `GET ${here}`)).toEqual([movedTo(here)]);

@@ -63,7 +63,7 @@ describe("a WATCH holds", () => {
       const work = new UnitWork();
       const put = () => {
         selectHere();
-        store.putPieces([Buffer.alloc(2 << 20)], 0);
+        store.strings.putPieces([Buffer.alloc(2 << 20)], 0);
       };
       expect(await tryUnit(store, work, put)).toBe(false);
       const { log } = partsOf(store);
@@ -99,7 +99,7 @@ describe("a long script", () => {
     const write = () =>
       store.runUnit(() => {
         selectHere();
-        store.put(Buffer.from("7"), 0, 1, 0);
+        store.strings.put(Buffer.from("7"), 0, 1, 0);
       });
     const reply = await around("local n=redis.call('incr',KEYS[1])", "return n", write);
     expect(reply).toStartWith("-TRYAGAIN");

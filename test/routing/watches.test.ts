@@ -159,7 +159,7 @@ describe.each(KINDS)("over %s:", (kind) => {
     const bytes = Buffer.from(here);
     await replica.store.runUnit(() => {
       replica.store.select(bytes, 0, bytes.length);
-      replica.store.put(Buffer.from("old"), 0, 3, 0);
+      replica.store.strings.put(Buffer.from("old"), 0, 3, 0);
     });
     await ask(await named(), `SET ${here} new`);
     const client = await named(0, 1);

@@ -51,12 +51,12 @@ export function execute(store: Store, key: Buffer, call: StringCall): StringResu
   store.select(key, 0, key.length);
   const put = (text: string, expiry = 0): void => {
     const value = Buffer.from(text);
-    store.put(value, 0, value.length, expiry);
+    store.strings.put(value, 0, value.length, expiry);
   };
   switch (call.kind) {
     case "get":
     case "look":
-      return store.find() ? store.copyValue().toString() : null;
+      return store.find() ? store.strings.copy().toString() : null;
     case "set":
     case "update":
       put(call.value);
@@ -72,14 +72,14 @@ export function execute(store: Store, key: Buffer, call: StringCall): StringResu
     case "del":
       return store.remove();
     case "incr": {
-      const sum = (store.find() ? Number(store.copyValue().toString()) : 0) + call.by;
+      const sum = (store.find() ? Number(store.strings.copy().toString()) : 0) + call.by;
       put(`${sum}`);
       return sum;
     }
     case "append": {
       const exists = store.find();
       const value = Buffer.from(call.value);
-      return store.patch(exists, exists ? store.valueLength : 0, value, 0, value.length);
+      return store.strings.patch(exists, exists ? store.strings.length : 0, value, 0, value.length);
     }
   }
 }

@@ -31,12 +31,12 @@ const select = (key: string) => store.select(Buffer.from(key), 0, key.length);
 
 function put(key: string, value: string, expiry = 0): void {
   select(key);
-  store.put(Buffer.from(value), 0, value.length, expiry);
+  store.strings.put(Buffer.from(value), 0, value.length, expiry);
 }
 
 function get(key: string): string | undefined {
   select(key);
-  return store.find() ? store.copyValue().toString() : undefined;
+  return store.find() ? store.strings.copy().toString() : undefined;
 }
 
 async function takeBack(action: () => void): Promise<void> {
@@ -67,7 +67,7 @@ test("a job runs again if its database is swapped before the command takes the r
     yield () => {
       job.select(Buffer.from("key"));
       store.find();
-      value = store.copyValue().toString();
+      value = store.strings.copy().toString();
     };
     return value;
   }
@@ -143,12 +143,12 @@ test.each(["append", "find"] as const)(
     await open({ valueBytesMax: 4 * MIB, largeBytes: new ByteBudget(16 * MIB) });
     const write = () => {
       select("key");
-      store.putPieces([Buffer.alloc(2 * MIB)], 0);
+      store.strings.putPieces([Buffer.alloc(2 * MIB)], 0);
     };
     const read = () => {
       select("key");
       store.find();
-      store.valuePieces();
+      store.strings.pieces();
     };
     if (call === "find") await runCommand(store, write);
     const begin = spyOn(KeyGuards.prototype, "begin");

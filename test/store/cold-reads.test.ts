@@ -12,7 +12,7 @@ test("size() waits for the blocks that tell whether overwritten keys existed", a
       for (let i = from; i < to; i++) {
         const key = Buffer.from(`key-${i}`);
         store.select(key, 0, key.length);
-        store.put(key, 0, key.length, 0);
+        store.strings.put(key, 0, key.length, 0);
       }
     });
   await put(0, 100);
@@ -27,7 +27,7 @@ test("size() waits for the blocks that tell whether overwritten keys existed", a
   for (; size < 0 && waits < 100; waits++) {
     store.beginBatch();
     try {
-      size = store.size();
+      size = store.keyspace.size();
     } catch (error) {
       store.abortUnit();
       await store.resolve(error);

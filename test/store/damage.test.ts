@@ -22,7 +22,7 @@ for (const forceAsync of [false, true]) {
       for (const key of KEYS) {
         await store.runUnit(() => {
           store.select(key, 0, key.length);
-          store.put(VALUE, 0, VALUE.length, 0);
+          store.strings.put(VALUE, 0, VALUE.length, 0);
         });
       }
       pipeline.endTurn();

@@ -67,7 +67,7 @@ function put(store: Store, name: string, expiry = 0): Promise<void> {
   return store.runUnit(() => {
     const key = Buffer.from(name);
     store.select(key, 0, key.length);
-    store.put(value, 0, value.length, expiry);
+    store.strings.put(value, 0, value.length, expiry);
   });
 }
 
@@ -78,7 +78,7 @@ function get(store: Store, name: string): string | undefined {
   store.beginUnit(new UnitWork());
   const key = Buffer.from(name);
   store.select(key, 0, key.length);
-  if (store.find()) value = store.copyValue().toString();
+  if (store.find()) value = store.strings.copy().toString();
   store.endUnit();
   return value;
 }
@@ -131,7 +131,7 @@ test("keys can be deleted while all of the memory for the log waits for room on 
       store.remove();
     });
   }
-  await store.runUnit(() => store.removeAll());
+  await store.runUnit(() => store.keyspace.removeAll());
   expect(get(store, "key-7")).toBeUndefined();
   executor.isFull = false;
   for (let second = 0; second < 5; second++) store.housekeeping.maintain();

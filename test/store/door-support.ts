@@ -74,7 +74,7 @@ export function put(
   return inFrame(store, () => {
     store.database = database;
     store.select(name, 0, name.length);
-    store.put(bytes, 0, bytes.length, 0);
+    store.strings.put(bytes, 0, bytes.length, 0);
   });
 }
 

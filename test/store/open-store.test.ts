@@ -15,7 +15,7 @@ test("openStore() sums recovery up in numbers: the line that says so is written 
   await store.runUnit(() => {
     const key = Buffer.from("key");
     store.select(key, 0, key.length);
-    store.put(key, 0, key.length, 0);
+    store.strings.put(key, 0, key.length, 0);
   });
   await store.close();
   const again = await open(fileSystem);
@@ -35,9 +35,9 @@ test("a log that is gone is missed, too, when all that was committed is a deleti
   const key = Buffer.from("k");
   await write(() => {
     store.select(key, 0, key.length);
-    store.put(key, 0, key.length, 0);
+    store.strings.put(key, 0, key.length, 0);
   });
-  await write(() => store.removeAll());
+  await write(() => store.keyspace.removeAll());
   await store.close();
   for (const name of fileSystem.list("/data/wal")) fileSystem.remove(`/data/wal/${name}`);
   await expect(open(fileSystem)).rejects.toThrow("the log has no segment");
@@ -58,7 +58,7 @@ async function put(store: Store, value: Buffer): Promise<void> {
     // Of eight bytes: the value begins where a frame may.
     const key = Buffer.from("aligned!");
     store.select(key, 0, key.length);
-    store.put(value, 0, value.length, 0);
+    store.strings.put(value, 0, value.length, 0);
   });
   partsOf(store).pipeline.endTurn();
 }
@@ -111,7 +111,7 @@ test("a deletion of everything gives the space back, also when nothing is ever s
   await segments.flush();
   const tables = () => lsm.info.levels.reduce((sum, level) => sum + level.tables, 0);
   expect(tables()).toBe(1);
-  await store.runUnit(() => store.removeAll());
+  await store.runUnit(() => store.keyspace.removeAll());
   pipeline.endTurn();
   for (let turn = 0; turn < 20; turn++) await store.nextTurn();
   expect(tables()).toBe(0);

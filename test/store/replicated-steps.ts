@@ -37,7 +37,7 @@ function randomUnit(random: Random, nowMs: number): Change {
     return (session) => plan.map(([name, bytes]) => session.put(name, bytes, 0));
   }
   return (session) => {
-    session.store.removeAll();
+    session.store.keyspace.removeAll();
     return "all";
   };
 }

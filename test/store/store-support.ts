@@ -159,7 +159,7 @@ export async function sizeOf(store: Store): Promise<number> {
     store.beginBatch();
     store.beginUnit(work);
     try {
-      const count = store.size();
+      const count = store.keyspace.size();
       store.endUnit();
       return count;
     } catch (error) {

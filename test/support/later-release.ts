@@ -4,18 +4,17 @@
  */
 import packageJson from "../../package.json" with { type: "json" };
 import { FORMATS, type FormatRow } from "../../src/base/formats.ts";
-import type { Log } from "../../src/wal/log.ts";
 
 const format = FORMATS.length + 1;
 packageJson.version = "99.0.0";
 (FORMATS as FormatRow[]).push({ format, since: packageJson.version, brings: "later values" });
 
 // The store reads the table when it is loaded.
-const { Store } = await import("../../src/store/store.ts");
-const { put } = Store.prototype;
-Store.prototype.put = function (...given) {
-  const [value, start, end] = given;
+const { Records } = await import("../../src/store/records/records.ts");
+const { append } = Records.prototype;
+Records.prototype.append = function (...given) {
+  const [, , value, start, end] = given;
   const isLater = Buffer.from(value.subarray(start, end)).toString() === "later";
-  if (isLater) (this.log as Log).raiseFormat(format);
-  return put.apply(this, given);
+  if (isLater) this.raiseFormat(format);
+  return append.apply(this, given);
 };

@@ -70,7 +70,7 @@ function slotArgument({ request, reply }: CommandContext, error: string): number
 function countKeysInSlot(context: CommandContext): void {
   const slot = slotArgument(context, "ERR Invalid slot");
   const isOfNow = context.client.transaction !== undefined;
-  if (slot !== undefined) context.reply.integer(context.store.size(slot, isOfNow));
+  if (slot !== undefined) context.reply.integer(context.store.keyspace.size(slot, isOfNow));
 }
 
 function getKeysInSlot(context: CommandContext): void {
@@ -101,7 +101,7 @@ async function keysOfSlot(store: Store, slot: number, count: number): Promise<Bu
   while (keys.length < count && cursor < end) {
     let page: ScanPage = { next: 0, keys: [] };
     await store.runUnit(() => {
-      page = store.scan(cursor, Math.min(PAGE_KEYS, count - keys.length));
+      page = store.keyspace.scan(cursor, Math.min(PAGE_KEYS, count - keys.length));
     });
     for (const { key, position } of page.keys) if (position < end) keys.push(key);
     if (page.next === 0) break;

@@ -136,7 +136,7 @@ const valueFor = (store: Store, pattern: Buffer, element: Buffer): Buffer | unde
   store.select(key, 0, key.length);
   if (!store.findAny()) return undefined;
   const content = store.collectionContent;
-  if (!hasField) return content === 0 ? store.copyValue() : undefined;
+  if (!hasField) return content === 0 ? store.strings.copy() : undefined;
   if (content !== PageContent.HASH) return undefined;
   const hash = store.collections.hash();
   const field = pattern.subarray(arrow + 2);

@@ -1,4 +1,5 @@
 /** DUMP and RESTORE: a value as bytes that Redis reads and writes, too. */
+import { assert } from "../../base/assert.ts";
 import { EXPIRY_MAX } from "../../base/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
@@ -23,14 +24,15 @@ import {
   type ScoredMember,
 } from "../../rdb/rdb-reader.ts";
 import { footerOf, RdbWriter, stringHeader } from "../../rdb/rdb-writer.ts";
-import { EncodingFlag, PageContent } from "../../store/collections/page.ts";
+import { PageContent } from "../../store/collections/page.ts";
+import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { SYNC_BYTES_MAX } from "../../store/strings/values.ts";
 import { reselect, selectCollection } from "../shared/collection-arguments.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 import { lengthMax, tooLong } from "../shared/string-length.ts";
 import { dumpElements, restoreElements, view } from "./collection-payloads.ts";
 import { dumpStream } from "./stream-dump.ts";
-import { isStreamPayload, restoreStream } from "./stream-restore.ts";
+import { restoreStream } from "./stream-restore.ts";
 
 const BUSY_KEY = "BUSYKEY Target key name already exists.";
 const INVALID_TTL = "ERR Invalid TTL value, must be >= 0";
@@ -89,7 +91,7 @@ const dumpSortedSet = ({ store }: CommandContext, bytesMax: number): RdbWriter =
 
 const dumpString = ({ store }: CommandContext, bytesMax: number): RdbWriter => {
   const writer = new RdbWriter(RdbType.STRING, bytesMax);
-  writer.text(store.copyValue());
+  writer.text(store.strings.copy());
   return writer;
 };
 
@@ -112,55 +114,45 @@ const checksumOf = ({ store, client }: CommandContext, pieces: readonly Uint8Arr
 /** A value that is sent from where it lies. */
 const dumpLongString = (context: CommandContext): void => {
   const { store, reply } = context;
-  const header = stringHeader(store.valueLength);
-  const pieces = [header, ...store.valuePieces()];
+  const header = stringHeader(store.strings.length);
+  const pieces = [header, ...store.strings.pieces()];
   reply.bulkPieces([...pieces, footerOf(checksumOf(context, pieces))]);
 };
 
-/** Whether Redis writes the found value element by element, or in parts, and not as one string. */
-const hasElements = ({ store }: CommandContext): boolean => {
-  const content = store.collectionContent;
-  if (content === PageContent.SET) return store.collectionEncoding !== 0;
-  const isNamed = content === PageContent.HASH || content === PageContent.SORTED_SET;
-  return isNamed
-    ? (store.collectionEncoding & EncodingFlag.LARGE) !== 0
-    : content === PageContent.LIST;
-};
+type WriteWhole = (context: CommandContext, bytesMax: number) => RdbWriter;
 
-const DUMPS = {
-  0: dumpString,
-  [PageContent.SET]: dumpSet,
-  [PageContent.SORTED_SET]: dumpSortedSet,
-  [PageContent.HASH]: dumpHash,
+const replyWhole = (context: CommandContext, write: WriteWhole): void =>
+  context.reply.bulkOwn(write(context, context.store.largeBytes.capacity).finish());
+
+/** Redis writes a collection of the `compact` encoding as one string, and others element by element. */
+const collectionDump =
+  (content: number, compact: string, write: WriteWhole) =>
+  (context: CommandContext): void => {
+    const { store, reply } = context;
+    const isCompact = valueTypeOf(content).encoding(store) === compact;
+    // All fields of a hash may have expired.
+    if (content === PageContent.HASH && !store.collections.hash().exists) reply.nullBulk();
+    else if (isCompact) replyWhole(context, write);
+    else dumpElements(context, content);
+  };
+
+/** Replies the payload of the found value. One row for each of store/keyspace/value-types.ts. */
+const DUMPS: Readonly<Record<number, (context: CommandContext) => void>> = {
+  0: (context) =>
+    context.store.strings.length > SYNC_BYTES_MAX
+      ? dumpLongString(context)
+      : replyWhole(context, dumpString),
+  [PageContent.LIST]: (context) => dumpElements(context, PageContent.LIST),
+  [PageContent.SET]: collectionDump(PageContent.SET, "intset", dumpSet),
+  [PageContent.SORTED_SET]: collectionDump(PageContent.SORTED_SET, "listpack", dumpSortedSet),
+  [PageContent.HASH]: collectionDump(PageContent.HASH, "listpack", dumpHash),
+  [PageContent.STREAM]: dumpStream,
 };
 
 const dump = (context: CommandContext): void => {
   if (!selectKey(context, 1)) return;
-  const { store, reply } = context;
-  if (!findAnyForRead(context)) {
-    reply.nullBulk();
-    return;
-  }
-  const content = store.collectionContent;
-  if (content === PageContent.STREAM) {
-    dumpStream(context);
-    return;
-  }
-  const isByElements = hasElements(context);
-  // All fields of a hash may have expired.
-  if (content === PageContent.HASH && !store.collections.hash().exists) {
-    reply.nullBulk();
-    return;
-  }
-  if (isByElements) {
-    dumpElements(context, content);
-    return;
-  }
-  if (content === 0 && store.valueLength > SYNC_BYTES_MAX) {
-    dumpLongString(context);
-    return;
-  }
-  reply.bulkOwn(DUMPS[content as keyof typeof DUMPS](context, store.largeBytes.capacity).finish());
+  if (findAnyForRead(context)) DUMPS[context.store.collectionContent]!(context);
+  else context.reply.nullBulk();
 };
 
 interface RestoreOptions {
@@ -215,14 +207,23 @@ const admitText = (context: CommandContext, bytes: number): void => {
 };
 
 /** Reads a payload without its footer. The result's save() writes the value for the selected key. */
-const valueOfBody = (context: CommandContext, body: Buffer): { save(expiry: number): void } => {
-  if (isStreamPayload(body))
-    return restoreStream(context, body, (bytes) => checkLength(context, bytes));
-  const isString = body[0] === RdbType.STRING;
-  const value = isString ? readValue(body, (bytes) => admitText(context, bytes)) : undefined;
-  if (value?.type !== "string")
-    return restoreElements(context, body, (bytes) => checkLength(context, bytes));
-  return { save: (expiry) => context.store.put(value.text, 0, value.text.length, expiry) };
+type Restore = (
+  context: CommandContext,
+  body: Buffer,
+  checkLength: (bytes: number) => void,
+) => { save(expiry: number): void };
+
+const restoreString: Restore = (context, body) => {
+  const value = readValue(body, (bytes) => admitText(context, bytes));
+  assert(value.type === "string", "the payload of a string holds a string");
+  return { save: (expiry) => context.store.strings.put(value.text, 0, value.text.length, expiry) };
+};
+
+/** By the first byte of a payload. restoreElements() reads the many forms of collections, and refuses unknown ones. */
+const RESTORES: Readonly<Record<number, Restore>> = {
+  [RdbType.STRING]: restoreString,
+  [RdbType.STREAM]: restoreStream,
+  [RdbType.STREAM_2]: restoreStream,
 };
 
 const restore = (context: CommandContext): void => {
@@ -250,7 +251,8 @@ const restore = (context: CommandContext): void => {
   const time = timeArgument(context, 2, options.isAbsolute ? PXAT : PX);
   const expiry = ttl === 0 ? 0 : Math.min(time, EXPIRY_MAX);
   const body = payload.subarray(0, -FOOTER_BYTES);
-  const value = valueOfBody(context, body);
+  const read = RESTORES[body[0]!] ?? restoreElements;
+  const value = read(context, body, (bytes) => checkLength(context, bytes));
   reselect(context, 1);
   // It may have expired on its way here.
   if (expiry !== 0 && expiry <= store.nowMs) store.remove();

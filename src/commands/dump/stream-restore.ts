@@ -202,9 +202,6 @@ class StreamReader extends RdbReader {
   }
 }
 
-export const isStreamPayload = (payload: Buffer): boolean =>
-  payload[0] === RdbType.STREAM || payload[0] === RdbType.STREAM_2;
-
 /** As restoreElements(), for a stream. */
 export function restoreStream(
   context: CommandContext,

@@ -10,13 +10,10 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { copyPlan } from "../../store/jobs/copy.ts";
+import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { keyAt, runJob } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
-
-/** Indexed by PageContent, with strings at 0. */
-const TYPE_NAMES = ["string", "list", "set", "zset", "hash", "stream"];
-export const typeName = (content: number): string => TYPE_NAMES[content]!;
 
 const NO_SUCH_KEY = "ERR no such key";
 const SAME_KEY = "ERR source and destination objects are the same";
@@ -49,7 +46,7 @@ const type = (context: CommandContext): void => {
   context.store.uses?.begin(false);
   if (!selectKey(context, 1)) return;
   const { store, reply } = context;
-  reply.simple(findAnyForRead(context) ? typeName(store.collectionContent) : "none");
+  reply.simple(findAnyForRead(context) ? valueTypeOf(store.collectionContent).name : "none");
 };
 
 const isSameKey = ({ request }: CommandContext, one: number, other: number): boolean => {
@@ -89,10 +86,10 @@ const copyKey = (context: CommandContext, target: number, database: number): voi
       return;
     }
     const expiry = store.found.expiry;
-    const pieces = store.valuePieces();
+    const pieces = store.strings.pieces();
     store.database = database;
     store.select(bytes, starts[target]!, ends[target]!);
-    store.putPieces(pieces, expiry);
+    store.strings.putPieces(pieces, expiry);
   });
 };
 

@@ -12,7 +12,7 @@ function dbsize({ client, store, server, reply }: CommandContext): void {
   const keys = server.cluster?.keys;
   if (keys?.isShownWhole(client) === true)
     reply.integer(store.prepare(() => keys.count(client), "dbsize"));
-  else reply.integer(store.size(undefined, client.transaction !== undefined));
+  else reply.integer(store.keyspace.size(undefined, client.transaction !== undefined));
 }
 
 function randomkey(context: CommandContext): void {
@@ -23,7 +23,7 @@ function randomkey(context: CommandContext): void {
     reply.raw(store.prepare(() => keys.random(client, random), "randomkey"));
     return;
   }
-  const key = store.randomKey(random);
+  const key = store.keyspace.randomKey(random);
   if (key === undefined) reply.nullBulk();
   else reply.bulkBytes(key);
 }
@@ -39,7 +39,7 @@ function flushdb(context: CommandContext): void {
   const { store, server, reply } = context;
   checkFlushOptions(context);
   breakWatches(server, [store.database]);
-  store.removeDatabase();
+  store.keyspace.removeDatabase();
   server.blockedClients.touchDatabase(store.database);
   reply.ok();
 }
@@ -49,7 +49,7 @@ function flushall(context: CommandContext): void {
   checkFlushOptions(context);
   for (const name of server.watchedKeys.keys())
     if (findWatched(store, name)) server.watchedKeys.breakWatches(name);
-  store.removeAll();
+  store.keyspace.removeAll();
   server.blockedClients.touchAll();
   reply.ok();
 }

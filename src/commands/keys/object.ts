@@ -1,11 +1,9 @@
 /**
  * OBJECT and MEMORY: the encoding and the memory of values.
  *
- * The encoding of a string is computed from the value, as if SET had just written it. Without an eviction policy no use
- * is recorded, and IDLETIME is 0.
+ * Without an eviction policy no use is recorded, and IDLETIME is 0.
  */
 
-import { exactlyIntegerAt } from "../../base/integer.ts";
 import { RECORD_EXPIRY_BYTES, RECORD_HEADER_BYTES } from "../../base/record.ts";
 import {
   integerArgument,
@@ -16,7 +14,7 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { commandNamed } from "../../execution/table/command-table.ts";
-import { EncodingFlag, PageContent } from "../../store/collections/page.ts";
+import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { FrequentUses, RecentUses } from "../../store/records/key-uses.ts";
 import { replyHelp } from "../shared/help.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
@@ -25,22 +23,8 @@ const NO_LRU =
   "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 const NO_LFU =
   "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
-/** Length of the longest 64-bit integer, with its sign. */
-const INTEGER_BYTES_MAX = 20;
-/** Redis keeps values up to this length in one allocation with their header, the encoding "embstr". */
-const EMBEDDED_BYTES_MAX = 44;
 /** Share of the memtable's index per record: a bucket at average load, and the entries for the record. */
 const INDEX_BYTES = 32;
-
-/** Returns the name that Redis 7.0 gives to the encoding of a collection. */
-function encodingName(content: number, encoding: number): string {
-  if (content === PageContent.STREAM) return "stream";
-  if (content === PageContent.LIST) return "quicklist";
-  if (content === PageContent.SET) return encoding === 0 ? "intset" : "hashtable";
-  const isPacked = (encoding & EncodingFlag.LARGE) === 0;
-  if (content === PageContent.HASH) return isPacked ? "listpack" : "hashtable";
-  return isPacked ? "listpack" : "skiplist";
-}
 
 /** Finds the key at argument 2. Returns false if it does not exist: nil has been replied. */
 function findObject(context: CommandContext): boolean {
@@ -54,18 +38,7 @@ function findObject(context: CommandContext): boolean {
 function objectEncoding(context: CommandContext): void {
   if (!findObject(context)) return;
   const { store, reply } = context;
-  if (store.collectionContent !== 0) {
-    reply.bulkString(encodingName(store.collectionContent, store.collectionEncoding));
-    return;
-  }
-  const length = store.valueLength;
-  if (length > EMBEDDED_BYTES_MAX) {
-    reply.bulkString("raw");
-    return;
-  }
-  const value = store.copyValue();
-  const isInteger = length <= INTEGER_BYTES_MAX && exactlyIntegerAt(value, 0, length) !== undefined;
-  reply.bulkString(isInteger ? "int" : "embstr");
+  reply.bulkString(valueTypeOf(store.collectionContent).encoding(store));
 }
 
 function objectRefcount(context: CommandContext): void {
@@ -111,10 +84,7 @@ function memoryUsage(context: CommandContext): void {
     return;
   }
   const expiryBytes = store.found.expiry === 0 ? 0 : RECORD_EXPIRY_BYTES;
-  const isStream = store.collectionContent === PageContent.STREAM;
-  const valueBytes = isStream
-    ? store.stream.open().byteLength
-    : store.valueLength + store.collections.pageBytes(store.collectionContent);
+  const valueBytes = valueTypeOf(store.collectionContent).bytes(store);
   const bytes = RECORD_HEADER_BYTES + expiryBytes + request.byteLength(2) + valueBytes;
   reply.integer(Math.ceil(bytes / 8) * 8 + INDEX_BYTES);
 }
@@ -127,7 +97,7 @@ function memoryStats({ store, server, reply }: CommandContext): void {
       "clients.normal",
       [...server.clients.all()].reduce((sum, one) => sum + one.reply.pendingBytes, 0),
     ],
-    ["keys.count", store.approximateSize],
+    ["keys.count", store.keyspace.approximateSize],
     ["segments", memory.segments],
     ["memtable", memory.memtable],
     ["block-cache", memory.blockCache],

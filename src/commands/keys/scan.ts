@@ -24,9 +24,9 @@ import {
   type ScannedKey,
   type ScanPage,
 } from "../../store/keyspace/scan.ts";
+import { valueTypeOf } from "../../store/keyspace/value-types.ts";
 import { holdLarge } from "../../store/units/large-hold.ts";
 import { cursorAt, INVALID_CURSOR } from "../shared/cursor.ts";
-import { typeName } from "./keys.ts";
 import { KeyList } from "./scan-key-list.ts";
 
 /** Most keys that one SCAN returns. Keys of the same position are never divided, so there can be a few more. */
@@ -102,7 +102,7 @@ function scan(context: CommandContext): void {
   } else if (cluster !== undefined && isWhole(context, cluster, cursor)) {
     scanCluster(context, cluster, Math.max(cursor - WHOLE, 0));
   } else {
-    const page = filter(store.scan(cursor, Math.min(options.count, COUNT_MAX)), options);
+    const page = filter(store.keyspace.scan(cursor, Math.min(options.count, COUNT_MAX)), options);
     replyPage(reply, page.next, page.matching);
   }
 }
@@ -131,7 +131,10 @@ function scanOwnSlots(
     reply.error(NOT_OWN);
     return;
   }
-  const page = filter(store.scan(position, Math.min(options.count, COUNT_MAX), end), options);
+  const page = filter(
+    store.keyspace.scan(position, Math.min(options.count, COUNT_MAX), end),
+    options,
+  );
   replyPage(reply, WHOLE + (page.next === 0 ? end : page.next), page.matching);
 }
 
@@ -158,7 +161,9 @@ function filter(
   { glob, type }: ScanOptions,
 ): { matching: readonly ScannedKey[]; next: number } {
   const keys =
-    type === undefined ? page.keys : page.keys.filter(({ content }) => typeName(content) === type);
+    type === undefined
+      ? page.keys
+      : page.keys.filter(({ content }) => valueTypeOf(content).name === type);
   if (glob === undefined || glob.isEverything) return { matching: keys, next: page.next };
   const matching: ScannedKey[] = [];
   let previous = -1;
@@ -183,7 +188,7 @@ function keys(context: CommandContext): void {
     list = new KeyList(store.largeBytes.slabs, client.work.slabs);
     let cursor = 0;
     do {
-      const page = store.scan(cursor, SLICE_KEYS);
+      const page = store.keyspace.scan(cursor, SLICE_KEYS);
       for (const { key } of page.keys) addIfMatching(list, glob, key);
       if (list.byteLength > store.largeBytes.capacity) throw OUT_OF_MEMORY;
       cursor = page.next;
@@ -209,7 +214,7 @@ function pagesFor({ server, client, store, request }: CommandContext): ReadPage 
       let page: ScanPage = { next: 0, keys: [] };
       await store.runUnit(() => {
         store.space = space;
-        page = store.scan(position, SLICE_KEYS);
+        page = store.keyspace.scan(position, SLICE_KEYS);
       });
       return page;
     };

@@ -164,8 +164,8 @@ function run(context: CommandContext, isReadOnly: boolean): void {
 /** Makes the value at least `length` bytes long. */
 function grow({ store }: CommandContext, length: number): void {
   const exists = store.find();
-  if (exists && store.valueLength >= length) return;
-  store.patch(exists, length - 1, Buffer.alloc(1), 0, 1);
+  if (exists && store.strings.length >= length) return;
+  store.strings.patch(exists, length - 1, Buffer.alloc(1), 0, 1);
 }
 
 /** Reads the bytes that the operations span, runs the operations on this copy, and writes changes back. */
@@ -175,8 +175,8 @@ function runTogether(context: CommandContext, operations: readonly Operation[]):
   const { first, end } = spanOf(operations);
   const window = Buffer.alloc(end - first);
   if (store.find()) {
-    const length = store.valueLength;
-    if (first < length) store.readValue(first, Math.min(end, length), window, 0);
+    const length = store.strings.length;
+    if (first < length) store.strings.read(first, Math.min(end, length), window, 0);
   }
   const before = Buffer.from(window);
   for (const operation of operations) runOne(context, operation, window, first);
@@ -185,7 +185,13 @@ function runTogether(context: CommandContext, operations: readonly Operation[]):
   if (writes.length === 0 || window.equals(before)) return;
   const changed = spanOf(writes);
   // Reading a value in chunks has selected other records, so the key's own has to be found again.
-  store.patch(store.find(), changed.first, window, changed.first - first, changed.end - first);
+  store.strings.patch(
+    store.find(),
+    changed.first,
+    window,
+    changed.first - first,
+    changed.end - first,
+  );
 }
 
 function runOne(

@@ -119,7 +119,7 @@ function bitop(context: CommandContext): void {
   let total = 0;
   for (let index = FIRST_SOURCE; index < request.count; index++) {
     selectKey(context, index);
-    const length = findForRead(context) ? store.valueLength : 0;
+    const length = findForRead(context) ? store.strings.length : 0;
     longest = Math.max(longest, length);
     shortest = Math.min(shortest, length);
     total += length;
@@ -128,7 +128,7 @@ function bitop(context: CommandContext): void {
     longest === 0 ? undefined : combined(context, operation, { longest, shortest, total });
   selectKey(context, 2);
   if (result === undefined) store.remove();
-  else store.putPieces(result, 0);
+  else store.strings.putPieces(result, 0);
   reply.integer(longest);
 }
 
@@ -159,7 +159,7 @@ function combined(
   if (total > SYNC_BYTES_MAX) {
     admitWork(context, longest + SYNC_BYTES_MAX);
     let isOfThisRun = false;
-    const fold = store.foldValues(keys, { from: 0, to }, () => {
+    const fold = store.strings.fold(keys, { from: 0, to }, () => {
       isOfThisRun = true;
       return new OperationFold(operation, longest, store.largeBytes.slabs);
     });
@@ -169,7 +169,7 @@ function combined(
   const fold = new OperationFold(operation, longest);
   for (const key of keys) {
     store.select(key, 0, key.length);
-    if (store.find()) fold.take(store.copyValue().subarray(0, to), 0);
+    if (store.find()) fold.take(store.strings.copy().subarray(0, to), 0);
   }
   return fold.result;
 }

@@ -38,10 +38,10 @@ export function isBitOffset({ server }: CommandContext, offset: number): boolean
   return offset >= 0 && Math.floor(offset / 8) < server.config.get("proto-max-bulk-len");
 }
 
-/** Returns byte `index` of the found value. REQUIRES: index < store.valueLength. */
+/** Returns byte `index` of the found value. REQUIRES: index < store.strings.length. */
 function byteAt(store: Store, index: number): number {
-  if (store.isInline) return store.found.bytes[store.found.valueStart + index]!;
-  store.readValue(index, index + 1, scratch, 0);
+  if (store.strings.isInline) return store.found.bytes[store.found.valueStart + index]!;
+  store.strings.read(index, index + 1, scratch, 0);
   return scratch[0]!;
 }
 
@@ -64,15 +64,15 @@ function setbit(context: CommandContext): void {
   }
   if (!selectKey(context, 1)) return;
   let exists = store.find();
-  const isWithin = exists && index < store.valueLength;
+  const isWithin = exists && index < store.strings.length;
   const old = isWithin ? byteAt(store, index) : 0;
   const shift = 7 - (offset % 8);
   const oldBit = (old >> shift) & 1;
   if (!isWithin || oldBit !== bit) {
     // Reading a value in chunks has selected other records, so the key's own has to be found again.
-    if (exists && !store.isInline) exists = store.find();
+    if (exists && !store.strings.isInline) exists = store.find();
     scratch[0] = bit === 1 ? old | (1 << shift) : old & ~(1 << shift);
-    store.patch(exists, index, scratch, 0, 1);
+    store.strings.patch(exists, index, scratch, 0, 1);
   }
   reply.integer(oldBit);
 }
@@ -86,7 +86,7 @@ function getbit(context: CommandContext): void {
   }
   if (!selectKey(context, 1)) return;
   const index = Math.floor(offset / 8);
-  const isWithin = findForRead(context) && index < store.valueLength;
+  const isWithin = findForRead(context) && index < store.strings.length;
   reply.integer(isWithin ? (byteAt(store, index) >> (7 - (offset % 8))) & 1 : 0);
 }
 
@@ -127,11 +127,11 @@ function foldFound<T extends Fold>(context: CommandContext, range: BitRange, beg
     // The commands of a transaction run one after the other, so only one of them needs this memory at a time.
     if (context.client.transaction === undefined) admitWork(context, SYNC_BYTES_MAX);
     const key = Buffer.from(request.bytes.subarray(request.starts[1]!, request.ends[1]!));
-    return store.foldValues([key], { from, to }, begin);
+    return store.strings.fold([key], { from, to }, begin);
   }
   const fold = begin();
   const bytes = Buffer.allocUnsafeSlow(to - from);
-  store.readValue(from, to, bytes, 0);
+  store.strings.read(from, to, bytes, 0);
   fold.take(bytes, from);
   return fold;
 }
@@ -199,7 +199,7 @@ function bitcount(context: CommandContext): void {
     reply.error(SYNTAX_ERROR);
     return;
   }
-  const range = bitRange(first, last, store.valueLength, isBits);
+  const range = bitRange(first, last, store.strings.length, isBits);
   if (range.from === range.to) reply.integer(0);
   else reply.integer(foldFound(context, range, () => new CountFold(range)).count);
 }
@@ -256,7 +256,7 @@ function bitpos(context: CommandContext): void {
   } else if (Number.isNaN(last)) {
     reply.error(NOT_AN_INTEGER);
   } else {
-    const range = bitRange(first, last, store.valueLength, isBits);
+    const range = bitRange(first, last, store.strings.length, isBits);
     replyPosition(context, range, bit);
   }
 }

@@ -12,13 +12,13 @@ const SPARSE_BYTES_MAX = 3000;
 /** Returns the selected key's value, or undefined if the key does not exist. */
 const currentValue = ({ store }: CommandContext): HyperLogLog | undefined => {
   if (!store.find()) return undefined;
-  const value = HyperLogLog.read(store.copyValue(), SPARSE_BYTES_MAX);
+  const value = HyperLogLog.read(store.strings.copy(), SPARSE_BYTES_MAX);
   if (value === undefined) throw NOT_ONE;
   return value;
 };
 
 const save = ({ store }: CommandContext, { bytes }: HyperLogLog, expiry: number): void => {
-  store.put(bytes, 0, bytes.length, expiry);
+  store.strings.put(bytes, 0, bytes.length, expiry);
 };
 
 const pfadd = (context: CommandContext): void => {

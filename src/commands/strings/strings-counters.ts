@@ -63,7 +63,9 @@ const add = (context: CommandContext, increment: number): void => {
   let expiry = 0;
   if (store.find()) {
     const found = store.found;
-    value = store.isInline ? integerAt(found.bytes, found.valueStart, found.valueEnd) : Number.NaN;
+    value = store.strings.isInline
+      ? integerAt(found.bytes, found.valueStart, found.valueEnd)
+      : Number.NaN;
     if (Number.isNaN(value)) {
       reply.error(NOT_AN_INTEGER);
       return;
@@ -75,7 +77,7 @@ const add = (context: CommandContext, increment: number): void => {
     addExactly(context, value, expiry);
     return;
   }
-  store.put(digits, writeDigits(sum), DIGITS_MAX, expiry);
+  store.strings.put(digits, writeDigits(sum), DIGITS_MAX, expiry);
   reply.integer(sum);
 };
 
@@ -92,7 +94,7 @@ const addExactly = (context: CommandContext, value: number, expiry: number): voi
     return;
   }
   const text = Buffer.from(sum.toString(), "latin1");
-  store.put(text, 0, text.length, expiry);
+  store.strings.put(text, 0, text.length, expiry);
   reply.bigInteger(sum);
 };
 
@@ -139,8 +141,8 @@ const incrbyfloat = (context: CommandContext): void => {
   let expiry = 0;
   if (store.find()) {
     expiry = store.found.expiry;
-    const isShort = store.valueLength <= LONG_DOUBLE_TEXT_BYTES_MAX;
-    value = isShort ? parseLongDouble(store.copyValue().toString("latin1")) : undefined;
+    const isShort = store.strings.length <= LONG_DOUBLE_TEXT_BYTES_MAX;
+    value = isShort ? parseLongDouble(store.strings.copy().toString("latin1")) : undefined;
   }
   const isShort = request.byteLength(2) <= LONG_DOUBLE_TEXT_BYTES_MAX;
   const increment = isShort ? parseLongDouble(request.latin1(2)) : undefined;
@@ -154,7 +156,7 @@ const incrbyfloat = (context: CommandContext): void => {
     return;
   }
   const text = Buffer.from(formatLongDouble(sum), "latin1");
-  store.put(text, 0, text.length, expiry);
+  store.strings.put(text, 0, text.length, expiry);
   reply.bulkBytes(text);
 };
 

@@ -203,17 +203,17 @@ function copyOf(context: CommandContext, index: number): Buffer {
   const { store, request } = context;
   selectKey(context, index);
   if (!store.find()) return NO_BYTES;
-  const length = store.valueLength;
-  if (length <= SYNC_BYTES_MAX) return store.copyValue();
+  const length = store.strings.length;
+  if (length <= SYNC_BYTES_MAX) return store.strings.copy();
   const key = Buffer.from(request.latin1(index), "latin1");
-  return store.foldValues([key], { from: 0, to: length }, () => new CopyFold(length)).bytes;
+  return store.strings.fold([key], { from: 0, to: length }, () => new CopyFold(length)).bytes;
 }
 
 function valueLengthOf(context: CommandContext, index: number): number {
   selectKey(context, index);
   if (!findAnyForRead(context)) return 0;
   if (context.store.collectionContent !== 0) throw NOT_STRINGS;
-  return context.store.valueLength;
+  return context.store.strings.length;
 }
 
 function lcs(context: CommandContext): void {

@@ -32,21 +32,21 @@ function patchArgument(
   const { store, request } = context;
   const start = request.starts[index]!;
   if (start >= 0) {
-    return store.patch(exists, offset, request.bytes, start, request.ends[index]!);
+    return store.strings.patch(exists, offset, request.bytes, start, request.ends[index]!);
   }
   const expiry = exists ? store.found.expiry : 0;
   const pieces = request.pieces(index);
   const end = offset + request.byteLength(index);
   if (!exists && offset === 0) {
-    store.putPieces(pieces, expiry);
+    store.strings.putPieces(pieces, expiry);
     return end;
   }
-  const old = exists ? store.valuePieces() : [];
+  const old = exists ? store.strings.pieces() : [];
   const length = old.reduce((sum, piece) => sum + piece.length, 0);
   const gap = Math.max(0, offset - length);
   const before = slices(old, 0, Math.min(offset, length));
   const after = slices(old, end, length);
-  store.putPieces([...before, ...zeros(gap), ...pieces, ...after], expiry);
+  store.strings.putPieces([...before, ...zeros(gap), ...pieces, ...after], expiry);
   return Math.max(end, length);
 }
 
@@ -77,7 +77,7 @@ function append(context: CommandContext): void {
   if (!selectKey(context, 1)) return;
   const { store, request, reply } = context;
   const exists = store.find();
-  const length = exists ? store.valueLength : 0;
+  const length = exists ? store.strings.length : 0;
   const longer = length + request.byteLength(2);
   if (longer > lengthMax(context)) {
     reply.error(tooLong(context, longer));
@@ -88,7 +88,7 @@ function append(context: CommandContext): void {
 
 function strlen(context: CommandContext): void {
   if (!selectKey(context, 1)) return;
-  context.reply.integer(findForRead(context) ? context.store.valueLength : 0);
+  context.reply.integer(findForRead(context) ? context.store.strings.length : 0);
 }
 
 function setrange(context: CommandContext): void {
@@ -105,7 +105,7 @@ function setrange(context: CommandContext): void {
   if (!selectKey(context, 1)) return;
   const exists = store.find();
   const count = request.byteLength(3);
-  if (count === 0) reply.integer(exists ? store.valueLength : 0);
+  if (count === 0) reply.integer(exists ? store.strings.length : 0);
   else if (offset + count > lengthMax(context)) reply.error(tooLong(context, offset + count));
   else reply.integer(patchArgument(context, 3, offset, exists));
 }
@@ -128,20 +128,20 @@ function getrange(context: CommandContext): void {
 
 /** Replies bytes `first` to `last` of the found value. Negative offsets count from its end. */
 function replyRange({ store, reply }: CommandContext, first: number, last: number): void {
-  const length = store.valueLength;
+  const length = store.strings.length;
   const start = Math.max(0, first < 0 ? length + first : first);
   const end = Math.min(length, Math.max(0, last < 0 ? length + last : last) + 1);
   if (start >= end) {
     reply.bulk(NO_BYTES, 0, 0);
-  } else if (store.isInline) {
+  } else if (store.strings.isInline) {
     const { bytes, valueStart } = store.found;
     reply.bulk(bytes, valueStart + start, valueStart + end);
   } else if (end - start <= RANGE_BYTES_MAX) {
     const bytes = Buffer.allocUnsafe(end - start);
-    store.readValue(start, end, bytes, 0);
+    store.strings.read(start, end, bytes, 0);
     reply.bulkOwn(bytes);
   } else {
-    reply.bulkPieces(slices(store.valuePieces(), start, end));
+    reply.bulkPieces(slices(store.strings.pieces(), start, end));
   }
 }
 

@@ -46,13 +46,13 @@ const GETEX_OPTIONS = PERSIST | TIMES;
 
 /** Replies the found value. */
 export const replyFound = ({ store, reply }: CommandContext): void => {
-  if (store.isInline) {
+  if (store.strings.isInline) {
     const found = store.found;
     reply.bulk(found.bytes, found.valueStart, found.valueEnd);
-  } else if (store.valueLength <= SYNC_BYTES_MAX) {
-    reply.bulkOwn(store.copyValue());
+  } else if (store.strings.length <= SYNC_BYTES_MAX) {
+    reply.bulkOwn(store.strings.copy());
   } else {
-    reply.bulkPieces(store.valuePieces());
+    reply.bulkPieces(store.strings.pieces());
   }
 };
 
@@ -69,8 +69,8 @@ const replyValue = (context: CommandContext): boolean => {
 /** Writes argument `index` as the selected key's value. */
 const putArgument = ({ store, request }: CommandContext, index: number, expiry: number): void => {
   const start = request.starts[index]!;
-  if (start < 0) store.putPieces(request.pieces(index), expiry);
-  else store.put(request.bytes, start, request.ends[index]!, expiry);
+  if (start < 0) store.strings.putPieces(request.pieces(index), expiry);
+  else store.strings.put(request.bytes, start, request.ends[index]!, expiry);
 };
 
 const get = (context: CommandContext): void => {
@@ -222,7 +222,7 @@ const getex = (context: CommandContext): void => {
     expiry = expiryArgument(context, timeIndex, timeFormOf(flags), "getex");
     if (expiry === 0) return;
   }
-  const isInline = store.isInline;
+  const isInline = store.strings.isInline;
   replyFound(context);
   if (flags === 0) return;
   // Reading a value in chunks has selected other records, so the key's own has to be found again.

@@ -107,7 +107,7 @@ export class FunctionLibraries {
     const isSame = exists
       ? equalBytes(found.bytes, found.valueStart, this.#head, 0, HEAD_BYTES)
       : this.#head === NO_HEAD;
-    if (!isSame) this.#parse(store, exists ? store.copyValue() : NO_HEAD);
+    if (!isSame) this.#parse(store, exists ? store.strings.copy() : NO_HEAD);
     store.database = database;
     return this.#versions;
   }
@@ -129,11 +129,16 @@ export class FunctionLibraries {
       for (let index = 0; index < Math.max(count, this.#head.at(-1)!); index++) {
         selectPart(store, index);
         if (index < count)
-          store.put(text, index * PART_BYTES, Math.min(text.length, (index + 1) * PART_BYTES), 0);
+          store.strings.put(
+            text,
+            index * PART_BYTES,
+            Math.min(text.length, (index + 1) * PART_BYTES),
+            0,
+          );
         else store.remove();
       }
       store.select(HEAD_KEY, 0, HEAD_KEY.length);
-      store.put(head, 0, head.length, 0);
+      store.strings.put(head, 0, head.length, 0);
     });
     this.read(store);
   }
@@ -143,7 +148,7 @@ export class FunctionLibraries {
     for (let index = 0; index < head.at(-1)!; index++) {
       selectPart(store, index);
       assert(store.find(), "a part of the libraries is missing");
-      text += store.copyValue().toString("latin1");
+      text += store.strings.copy().toString("latin1");
     }
     this.#head = head;
     this.#versions = text === "" ? [] : JSON.parse(text);

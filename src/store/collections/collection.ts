@@ -10,9 +10,9 @@
  * Hot: open and save allocate nothing, unless the collection changes its form.
  */
 import { orderHash } from "../../base/order-hash.ts";
-import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
+import { RecordType } from "../../base/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { RecordView } from "../../lsm/keys/order-key.ts";
+import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { optionalParts, refuseMoreParts, SHORT_KEY_BYTES_MAX } from "../records/long-keys.ts";
 import type { Records } from "../records/records.ts";
 import { LongStrings, STRINGS_BASE } from "./long-strings.ts";
@@ -65,13 +65,10 @@ export interface CollectionParts {
   startSweep(version: number): void;
 }
 
-/** Parts of the selected key in the store. */
+/** The parts of a collection's key. Selects that key again, since a command may have opened others. */
 class StoredParts implements PartRecords {
   readonly #records: Records;
   readonly #key: KeyRecord;
-  readonly #view = new RecordView();
-  readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
-  readonly #subKeyView = new DataView(this.#subKey.buffer, this.#subKey.byteOffset);
   readonly #value: PartValue = { bytes: NO_BYTES, start: 0, end: 0, position: 0 };
 
   constructor(records: Records, key: KeyRecord) {
@@ -79,18 +76,10 @@ class StoredParts implements PartRecords {
     this.#key = key;
   }
 
-  #selectPart(version: number, number: number): void {
-    this.#key.borrow();
-    this.#subKeyView.setUint16(0, (version / 2 ** 32) | 0);
-    this.#subKeyView.setInt32(2, version | 0);
-    this.#subKeyView.setInt32(VERSION_BYTES, number | 0);
-    this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
-  }
-
   read(version: number, number: number) {
-    this.#selectPart(version, number);
-    const view = this.#view;
-    if (!this.#records.find(view) || view.type !== RecordType.CHUNK) return undefined;
+    this.#key.borrow();
+    const view = this.#records.parts.find(version, number);
+    if (view === undefined) return undefined;
     const value = this.#value;
     value.bytes = view.bytes;
     value.start = view.valueStart;
@@ -100,16 +89,13 @@ class StoredParts implements PartRecords {
   }
 
   write(version: number, number: number, bytes: Uint8Array, start: number, end: number): void {
-    this.#selectPart(version, number);
-    this.#records.append(RecordType.CHUNK, 0, bytes, start, end, 0);
+    this.#key.borrow();
+    this.#records.parts.write(version, number, bytes, start, end);
   }
 
   writePage(version: number, number: number, page: Page, position: number): number {
-    const records = this.#records;
-    if (records.changePage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true))
-      return position;
-    this.#selectPart(version, number);
-    return records.appendPage(position, RecordType.CHUNK, page.bytes, 0, page.length, 0, true);
+    this.#key.borrow();
+    return this.#records.parts.putPageAt(version, number, page.bytes, page.length, position);
   }
 
   writeWord(position: number, at: number, word: number): boolean {
@@ -172,7 +158,7 @@ class KeyRecord {
 
   select(): void {
     this.borrow();
-    this.#records.selectPart(NO_BYTES, 0, 0);
+    this.#records.parts.selectKey();
   }
 
   /** Writes value[0, length), in place if the record lies in the open frame. */

@@ -116,7 +116,7 @@ export class Collections {
     return this.#open(this.#sortedSets);
   }
 
-  /** An empty set that takes the place of whatever the selected key holds. expiry: as in Store.put(). */
+  /** An empty set that takes the place of whatever the selected key holds. expiry: as in Strings.put(). */
   newSet(expiry = 0): MemberSet {
     return this.#replace(this.#sets, expiry);
   }
@@ -154,11 +154,6 @@ export class Collections {
     if (removed > 0 || !hash.exists) this.#parts.announce("hexpired");
     if (!hash.exists) this.#parts.announce("del");
     return hash.exists && hash.expiredCount > 0;
-  }
-
-  /** Estimates the bytes of the selected key's pages, without the record of the key itself. */
-  pageBytes(content: number): number {
-    return this.#openAs(content)?.estimatePageBytes() ?? 0;
   }
 
   /** One step of KeySweeps. */

@@ -19,7 +19,7 @@ import { StagedParts } from "./staged-parts.ts";
 
 export interface BuiltCollection {
   readonly count: number;
-  /** Replaces the target within the command's unit; deletes it if there are no elements. `expiry`: as in Store.put(). */
+  /** Replaces the target within the command's unit; deletes it if there are no elements. `expiry`: as in Strings.put(). */
   save(expiry: number): void;
 }
 

@@ -7,7 +7,7 @@ import { decodeRoot, partCount, partNumberAt } from "../collections/root.ts";
 import { partsUnderOtherKey } from "../records/long-keys.ts";
 import type { BuiltCollection } from "./builders.ts";
 import type { JobPlan } from "./jobs.ts";
-import { findPart, StagedParts } from "./staged-parts.ts";
+import { StagedParts } from "./staged-parts.ts";
 
 /** Reading or writing so many bytes counts as the work for one element. */
 export const ELEMENT_BYTES = 64;
@@ -38,7 +38,7 @@ export function copyPlan(
       const parts = new StagedParts(job);
       const visit = (_: unknown, index: number): void => {
         const number = partNumberAt(root, index);
-        const part = findPart(job.parts.records, root.version, number);
+        const part = job.parts.records.parts.find(root.version, number);
         if (part !== undefined) parts.add(number, part.bytes, part.valueStart, part.valueEnd);
       };
       yield* job.each(

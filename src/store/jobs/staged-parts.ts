@@ -4,41 +4,18 @@
  */
 import { assert } from "../../base/assert.ts";
 import { copyBytes } from "../../base/bytes.ts";
-import { MARKER_NUMBER, MARKER_VALUE } from "../../base/part-groups.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   RECORD_HEADER_BYTES,
   RecordType,
   VERSION_BYTES,
 } from "../../base/record.ts";
-import { RecordView } from "../../lsm/keys/order-key.ts";
 import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import { refuseMoreParts } from "../records/long-keys.ts";
-import type { Records } from "../records/records.ts";
 import type { Job, Outlet, Steps } from "./job.ts";
 
 /** Bytes of log that one step writes, about. */
 const STEP_BYTES = 128 * 1024;
-const subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
-const view = new RecordView();
-
-const selectPart = (records: Records, version: number, number: number): void => {
-  subKey.writeUIntBE(version, 0, VERSION_BYTES);
-  subKey.writeUInt32BE(number, VERSION_BYTES);
-  records.selectPart(subKey, 0, CHUNK_SUB_KEY_BYTES);
-};
-
-/** Returns a part of the selected key, valid until the next lookup; undefined if there is none. */
-export function findPart(records: Records, version: number, number: number) {
-  selectPart(records, version, number);
-  return records.find(view) && view.type === RecordType.CHUNK ? view : undefined;
-}
-
-/** Writes the marker of a version of the selected key (base/part-groups.ts). */
-export function writeMarker(records: Records, version: number): void {
-  selectPart(records, version, MARKER_NUMBER);
-  records.append(RecordType.CHUNK, 0, MARKER_VALUE, 0, MARKER_VALUE.length, 0);
-}
 
 export class StagedParts implements Outlet {
   readonly #job: Job;
@@ -94,7 +71,7 @@ export class StagedParts implements Outlet {
     records.raiseFormat(COLLECTIONS_FORMAT);
     this.#version = records.nextSequence;
     this.#job.selectTarget();
-    writeMarker(records, this.#version);
+    records.parts.writeMarker(this.#version);
     this.#job.stagedVersion = this.#version;
   }
 
@@ -103,15 +80,15 @@ export class StagedParts implements Outlet {
     const offsets = this.#offsets;
     this.#job.selectTarget();
     for (let index = first; index < end; index++) {
-      selectPart(records, this.#version, this.#numbers[index]!);
-      records.append(RecordType.CHUNK, 0, this.#bytes, offsets[index]!, offsets[index + 1]!, 0);
+      const number = this.#numbers[index]!;
+      records.parts.write(this.#version, number, this.#bytes, offsets[index]!, offsets[index + 1]!);
     }
   }
 
   /** Copies a part that has been flushed to target[at]. REQUIRES: a unit is open. */
   read(number: number, target: Buffer, at: number): void {
     this.#job.selectTarget();
-    const part = findPart(this.#job.parts.records, this.#version, number);
+    const part = this.#job.parts.records.parts.find(this.#version, number);
     assert(part !== undefined, "a staged part stays until its key is written");
     copyBytes(part.bytes, part.valueStart, part.valueEnd, target, at);
   }

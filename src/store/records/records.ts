@@ -65,6 +65,7 @@ import {
   tooLarge,
 } from "../units/interrupt.ts";
 import type { KeyBatch } from "./key-batch.ts";
+import { KeyParts } from "./key-parts.ts";
 import type { KeyUses } from "./key-uses.ts";
 import { RecordChanges } from "./record-changes.ts";
 
@@ -101,11 +102,12 @@ const isRangeOf = (bytes: Uint8Array, start: number, end: number): boolean =>
 
 /** Returns what to throw for an error in the store's core. */
 const faultOf = (error: unknown): Error =>
-  error instanceof Interrupt || error instanceof Refusal || error instanceof StoreFault
-    ? error
-    : new StoreFault(error);
+  error instanceof Interrupt || error instanceof Refusal ? error : StoreFault.of(error);
 
 export class Records {
+  readonly parts = new KeyParts(this);
+  /** A deletion is being written, or has been interrupted. It may use the last room on the disk. */
+  isFreeing = false;
   /** The keys of the last warmBatch(), their hashes, and the first one that select() has not met. */
   #warmBytes: Uint8Array = NO_BYTES;
   readonly #warmStarts = new Int32Array(WARMED_MAX);

@@ -17,7 +17,6 @@ import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
 import { groupOffsetAt } from "../../base/part-groups.ts";
 import {
-  CHUNK_SUB_KEY_BYTES,
   expiryAt,
   flagsAt,
   keyBytesAt,
@@ -36,7 +35,6 @@ import { SLOT_COUNT } from "../../base/slot.ts";
 import type { SlotRange } from "../../base/slot-ranges.ts";
 import { isInParts, RecordView } from "../../lsm/keys/order-key.ts";
 import type { Log } from "../../wal/log.ts";
-import { writeMarker } from "../jobs/staged-parts.ts";
 import {
   encodeSlotMoves,
   type ImportingSlots,
@@ -85,7 +83,6 @@ export interface SlotDataParts extends SnapshotParts {
 export class SlotData {
   readonly #parts: SlotDataParts;
   readonly #view = new RecordView();
-  readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
   /** The last version for which the current piece has written a marker. */
   #markedVersion = 0;
   /** The key of each version on its way, by the version here. A new writer lacks the earlier ones, which then stay listed. */
@@ -315,13 +312,11 @@ export class SlotData {
     }
     const isFar = groupOffsetAt(bytes, keyEnd, valueStart) !== 0;
     if (isFar && versions.has(origin) && version !== this.#markedVersion) {
-      writeMarker(records, version);
+      records.parts.writeMarker(version);
       this.#markedVersion = version;
     }
-    bytes.copy(this.#subKey, 0, keyEnd, valueStart);
-    this.#subKey.writeUIntBE(version, 0, VERSION_BYTES);
-    records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
-    records.append(RecordType.CHUNK, 0, bytes, valueStart, valueEnd, 0);
+    const number = bytes.readUInt32BE(keyEnd + VERSION_BYTES);
+    records.parts.write(version, number, bytes, valueStart, valueEnd);
   }
 
   /** A record that names the version of its parts; those of a collection have more behind it. */

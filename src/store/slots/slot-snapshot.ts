@@ -12,7 +12,6 @@ import { CHUNK_BYTES, CHUNKED_VALUE_BYTES, RecordType, VERSION_BYTES } from "../
 import type { SlotRange } from "../../base/slot-ranges.ts";
 import { isInParts, isLiveType, positionOf, RecordView } from "../../lsm/keys/order-key.ts";
 import { decodeRoot, partCount, partNumberAt, type Root } from "../collections/root.ts";
-import { findPart } from "../jobs/staged-parts.ts";
 import type { KeyScan, ScannedKey } from "../keyspace/scan.ts";
 import type { Records } from "../records/records.ts";
 import { encodeRecord } from "./slot-records.ts";
@@ -194,7 +193,7 @@ export class SlotSnapshot {
       records.select(large.key, 0, large.key.length);
       for (; large.nextChunk < large.chunkCount && size < bytesMax; large.nextChunk++) {
         const { root, version, nextChunk } = large;
-        const part = findPart(records, version, root ? partNumberAt(root, nextChunk) : nextChunk);
+        const part = records.parts.find(version, root ? partNumberAt(root, nextChunk) : nextChunk);
         if (part !== undefined) found.push(encodeRecord(part, Number.POSITIVE_INFINITY));
         // The key may have been deleted, and millions of its pages be gone.
         size += part === undefined ? MISSING_BYTES : found.at(-1)!.length;

@@ -12,14 +12,11 @@
  */
 import { assert } from "../../base/assert.ts";
 import { wordAt } from "../../base/bytes.ts";
-import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
 import { Refusal } from "../../base/reply-errors.ts";
-import { RecordView } from "../../lsm/keys/order-key.ts";
 import { ORDERED_BASE } from "../collections/ordered-pages.ts";
 import { refuseMoreParts } from "../records/long-keys.ts";
 import type { Records } from "../records/records.ts";
 import { ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
-import { viewOf } from "./keys.ts";
 import type { StreamRoot } from "./stream-root.ts";
 
 const SLOT_COUNT = 256;
@@ -27,7 +24,6 @@ const SLOT_COUNT = 256;
 const VALID_USES = 64;
 const HINT_MASK = 4095;
 const GARBAGE_LINKS_MAX = 200;
-const TWO_32 = 0x1_0000_0000;
 const PAGES_MAX = 2 ** 30 - 1;
 const TOO_MANY_PAGES = new Refusal("ERR the stream has reached its limit of 2^30 pages: trim it");
 
@@ -44,9 +40,6 @@ class Slot {
 export class StreamPages {
   readonly #records: Records;
   readonly #root: StreamRoot;
-  readonly #found = new RecordView();
-  readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
-  readonly #subKeyView = viewOf(this.#subKey);
   readonly #slots: Slot[] = [];
   #slotsUsed = 0;
   /** By the low bits of a page's number: the slot where it probably is. */
@@ -167,7 +160,7 @@ export class StreamPages {
   /** Writes the changed pages, and selects the key itself again. The caller writes the root next. */
   flush(): void {
     this.#writeChanged();
-    this.#records.selectPart(this.#subKey, 0, 0);
+    this.#records.parts.selectKey();
     const root = this.#root;
     root.changes = (root.changes + 1) | 0;
     this.#version = root.version;
@@ -198,9 +191,8 @@ export class StreamPages {
       return this.#slots[index]!;
     }
     const slot = this.#takeSlot();
-    const found = this.#found;
-    this.#select(number);
-    assert(this.#records.find(found), "a stream has each page that it links to");
+    const found = this.#records.parts.find(this.#root.version, ORDERED_BASE + number);
+    assert(found !== undefined, "a stream has each page that it links to");
     slot.page.load(found.bytes, found.valueStart, found.valueEnd);
     this.#assign(slot, number);
     slot.isFree = isFree;
@@ -243,16 +235,13 @@ export class StreamPages {
     const bytes = isFree ? 0 : page.end;
     this.#root.pageBytes += bytes - slot.countedBytes;
     slot.countedBytes = bytes;
-    this.#select(slot.number);
-    this.#records.putPage(RecordType.CHUNK, page.bytes, 0, isFree ? LINK_BYTES : bytes, 0, !isFree);
-  }
-
-  #select(number: number): void {
-    const { version } = this.#root;
-    const view = this.#subKeyView;
-    view.setUint16(0, Math.floor(version / TWO_32));
-    view.setUint32(2, version >>> 0);
-    view.setUint32(VERSION_BYTES, ORDERED_BASE + number);
-    this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
+    const length = isFree ? LINK_BYTES : bytes;
+    this.#records.parts.putPage(
+      this.#root.version,
+      ORDERED_BASE + slot.number,
+      page.bytes,
+      length,
+      !isFree,
+    );
   }
 }

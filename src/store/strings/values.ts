@@ -11,12 +11,7 @@ import { assert } from "../../base/assert.ts";
 import { copyBytes, uint48At } from "../../base/bytes.ts";
 import { chainChecksum } from "../../base/checksum.ts";
 import { qualifiedKey } from "../../base/database.ts";
-import {
-  CHUNK_BYTES,
-  CHUNK_SUB_KEY_BYTES,
-  CHUNKED_VALUE_BYTES,
-  RecordType,
-} from "../../base/record.ts";
+import { CHUNK_BYTES, CHUNKED_VALUE_BYTES, RecordType } from "../../base/record.ts";
 import { freeBuffer } from "../../base/slab-pool.ts";
 import { namedVersion } from "../../lsm/keys/chunk-filter.ts";
 import { isLiveType, RecordView } from "../../lsm/keys/order-key.ts";
@@ -91,8 +86,6 @@ export interface ValueEffects {
 export class Values {
   readonly #records: Records;
   readonly #effects: ValueEffects;
-  readonly #part = new RecordView();
-  readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
   readonly #meta = Buffer.alloc(CHUNKED_VALUE_BYTES);
   readonly #chunk = Buffer.alloc(CHUNK_BYTES);
   /** By key: the work that hides chunks of abandoned values. */
@@ -130,7 +123,7 @@ export class Values {
     refuseLongKey(keyEnd - keyStart, length);
     writeUint48(this.#meta, 0, length);
     writeUint48(this.#meta, 6, version);
-    this.#records.selectPart(NO_BYTES, 0, 0);
+    this.#records.parts.selectKey();
     this.#records.append(RecordType.CHUNKED, 0, this.#meta, 0, CHUNKED_VALUE_BYTES, expiry);
   }
 
@@ -149,7 +142,7 @@ export class Values {
       this.#readChunk({ version, index }, { from: start, to: end }, target, at + position - from);
       position += end - start;
     }
-    this.#records.selectPart(NO_BYTES, 0, 0);
+    this.#records.parts.selectKey();
   }
 
   /**
@@ -261,7 +254,7 @@ export class Values {
 
   #emptyChunks(version: number, start: number, end: number): void {
     for (let index = start; index < end; index++) this.#appendChunk(version, index, NO_BYTES, 0, 0);
-    this.#records.selectPart(NO_BYTES, 0, 0);
+    this.#records.parts.selectKey();
   }
 
   /** Passes bytes [from, to) of the keys' values to a fold, over several turns. */
@@ -417,9 +410,9 @@ export class Values {
   /** Fills the scratch chunk with the stored bytes, then zeros. Returns the stored length. */
   #loadChunk(version: number, index: number): number {
     this.#chunk.fill(0);
-    this.#selectChunk(version, index);
-    if (!this.#findChunk()) return 0;
-    const { bytes, valueStart, valueEnd } = this.#part;
+    const part = this.#records.parts.find(version, index);
+    if (part === undefined) return 0;
+    const { bytes, valueStart, valueEnd } = part;
     copyBytes(bytes, valueStart, valueEnd, this.#chunk, 0);
     return valueEnd - valueStart;
   }
@@ -431,18 +424,14 @@ export class Values {
     at: number,
   ): void {
     const { from, to } = range;
-    this.#selectChunk(chunk.version, chunk.index);
+    const part = this.#records.parts.find(chunk.version, chunk.index);
     let stored = 0;
-    if (this.#findChunk()) {
-      const { bytes, valueStart, valueEnd } = this.#part;
+    if (part !== undefined) {
+      const { bytes, valueStart, valueEnd } = part;
       stored = Math.max(0, Math.min(to, valueEnd - valueStart) - from);
       if (stored > 0) copyBytes(bytes, valueStart + from, valueStart + from + stored, target, at);
     }
     target.fill(0, at + stored, at + to - from);
-  }
-
-  #findChunk(): boolean {
-    return this.#records.find(this.#part) && this.#part.type === RecordType.CHUNK;
   }
 
   #appendChunk(
@@ -452,15 +441,8 @@ export class Values {
     start: number,
     end: number,
   ): void {
-    this.#selectChunk(version, index);
-    this.#records.append(RecordType.CHUNK, 0, bytes, start, end, 0);
-  }
-
-  #selectChunk(version: number, index: number): void {
     assert(index < TWO_32, "a chunk number has 32 bits");
-    this.#subKey.writeUIntBE(version, 0, 6);
-    this.#subKey.writeUInt32BE(index, 6);
-    this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
+    this.#records.parts.write(version, index, bytes, start, end);
   }
 }
 

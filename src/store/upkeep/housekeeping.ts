@@ -41,19 +41,23 @@ const THROTTLE_MS_MAX = 50;
 const LARGE_PRESSURE = 4;
 const LARGE_WAIT_MS_MAX = 50;
 const SWEEP_INTERVAL_MS = 100;
+/** A sweep that a long script holds up tries again after this time. */
+const SCRIPT_WAIT_MS = 100;
 
 /** What housekeeping asks of the store. */
 interface KeptStore extends RemovingStore, EvictingStore {
   /** Undefined if this node is the writer. */
   readonly replica: unknown;
   readonly isSuspended: boolean;
-  readonly keepsExpired: boolean;
+  keepsExpired: boolean;
   readonly selectedSlot: number;
 }
 
 export class Housekeeping {
   /** Set while a long script runs: no key is removed unless a command does it. */
   keepsKeys = false;
+  /** True while an action of runAside() runs. */
+  isAside = false;
   readonly #parts: StoreParts;
   readonly #store: KeptStore;
   readonly #values: Values;
@@ -222,13 +226,41 @@ export class Housekeeping {
       // Keys of a moving slot stay as they are.
       const { slotMoves } = this.#parts;
       const slot = this.#store.selectedSlot;
-      if (!slotMoves.isMoving(slot) && !slotMoves.hasLeft(slot)) action();
+      if (!slotMoves.isMoving(slot) && !slotMoves.hasLeft(slot)) this.#hide(action);
     });
     this.#removals.add(removal);
     await removal.finally(() => this.#removals.delete(removal));
   }
 
-  /** Runs `action`, which writes the key, outside of any command. Does nothing if this node may not write. */
+  #hide(action: () => void): void {
+    const { keepsExpired } = this.#store;
+    this.isAside = this.#store.keepsExpired = true;
+    try {
+      action();
+    } finally {
+      this.isAside = false;
+      this.#store.keepsExpired = keepsExpired;
+    }
+  }
+
+  /** As runAside(), but waits while a long script runs. That must find the elements in the same order in each of its runs. */
+  async runBetweenScripts(space: number, key: Buffer, action: () => void): Promise<void> {
+    const { clock } = this.#parts.options;
+    for (;;) {
+      let isHeld = false;
+      await this.runAside(space, key, () => {
+        isHeld = this.keepsKeys;
+        if (!isHeld) action();
+      });
+      if (!isHeld) return;
+      await new Promise<void>((resolve) => clock.after(SCRIPT_WAIT_MS, resolve));
+    }
+  }
+
+  /**
+   * Runs `action` outside of any command, if this node may write. It changes how the key is stored, and nothing that a client can
+   * see. Its writes break no WATCH and invalidate no client's cache, so it must not remove a key that has expired.
+   */
   runAside(space: number, key: Buffer, action: () => void): Promise<void> {
     const run = () => (this.mayWrite ? this.#runOn(space, key, action) : Promise.resolve());
     // The caller may be in the middle of a batch.

@@ -71,7 +71,7 @@ async function write(log: StoreLog, at: number): Promise<void> {
   const value = Buffer.alloc(VALUE_BYTES, key);
   await store.runUnit(() => {
     store.select(key, 0, key.length);
-    store.put(value, 0, value.length, 0);
+    store.strings.put(value, 0, value.length, 0);
   });
   log.closeFrame();
   log.commit(log.standing.last);
@@ -93,7 +93,7 @@ test("a writer that steps down calls durable only what its own disk has synced",
   const { store } = log;
   await store.runUnit(() => {
     store.select(Buffer.from("k"), 0, 1);
-    store.put(Buffer.from("v"), 0, 1, 0);
+    store.strings.put(Buffer.from("v"), 0, 1, 0);
   });
   log.closeFrame();
   // Two others have it, and one of them takes over.
@@ -197,7 +197,7 @@ test("a writer that writes nothing tells replicas the time, as long as keys have
   const key = Buffer.from("session");
   await store.runUnit(() => {
     store.select(key, 0, key.length);
-    store.put(key, 0, key.length, START_MS + 5000);
+    store.strings.put(key, 0, key.length, START_MS + 5000);
   });
   await pass(9);
   expect(times.splice(0)).toEqual([3000, 4000, 5000, 5000, 5000, 5000, 5000, 5000, 5000]);
@@ -206,7 +206,7 @@ test("a writer that writes nothing tells replicas the time, as long as keys have
     for (let at = 0; at < 2000; at++) {
       const other = Buffer.from(`${at}`);
       store.select(other, 0, other.length);
-      store.put(other, 0, other.length, at === 1 ? START_MS + 1e9 : 0);
+      store.strings.put(other, 0, other.length, at === 1 ? START_MS + 1e9 : 0);
     }
   });
   await pass(4000);

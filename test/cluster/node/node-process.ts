@@ -119,8 +119,8 @@ async function run(key: Buffer, value: Buffer | undefined): Promise<Ran> {
       try {
         let found: string | undefined;
         store.select(key, 0, key.length);
-        if (value !== undefined) store.put(value, 0, value.length, 0);
-        else if (store.find()) found = store.copyValue().toString();
+        if (value !== undefined) store.strings.put(value, 0, value.length, 0);
+        else if (store.find()) found = store.strings.copy().toString();
         store.endUnit();
         return { tag: store.tag, found };
       } catch (error) {

@@ -275,11 +275,11 @@ export class ClusterServer {
 
   /** What this node's readers see, whatever its role. */
   async contents(): Promise<NodeContents> {
-    const size = await this.#look((store) => store.size());
+    const size = await this.#look((store) => store.keyspace.size());
     const entries = new Map<string, { value: string; expiry: number }>();
     let cursor = 0;
     do {
-      const page = await this.#look((store) => store.scan(cursor, PAGE_KEYS));
+      const page = await this.#look((store) => store.keyspace.scan(cursor, PAGE_KEYS));
       for (const { key } of page.keys) {
         const found = await this.#look((store) => {
           store.select(key, 0, key.length);
@@ -287,7 +287,7 @@ export class ClusterServer {
           const { bytes, valueStart, valueEnd, expiry } = store.found;
           // The page or the root of a collection.
           const record = Buffer.from(bytes.subarray(valueStart, valueEnd));
-          const value = store.collectionContent === 0 ? store.copyValue() : record;
+          const value = store.collectionContent === 0 ? store.strings.copy() : record;
           return { value: value.toString("latin1"), expiry };
         });
         if (found !== undefined) entries.set(key.toString(), found);

@@ -95,7 +95,7 @@ function read(store: Store): Contents {
 async function size(store: Store): Promise<number> {
   let keys = 0;
   await run(store, () => {
-    keys = store.size();
+    keys = store.keyspace.size();
   });
   return keys;
 }

@@ -6,7 +6,6 @@ import { LINK_BYTES } from "../../../src/store/collections/long-strings.ts";
 import { Parts } from "../../../src/store/collections/parts.ts";
 import { decodeRoot, partCount, partNumberAt } from "../../../src/store/collections/root.ts";
 import type { Job, Steps } from "../../../src/store/jobs/job.ts";
-import { findPart } from "../../../src/store/jobs/staged-parts.ts";
 import { CALLER } from "../jobs/large-support.ts";
 import { CollectionsFixture } from "./collections-fixture.ts";
 
@@ -40,7 +39,7 @@ async function stored(key = "l"): Promise<{ bytes: number; pieces: number }> {
   let bytes = 0;
   function* steps({ parts }: Job): Steps {
     for (let index = 0; index < partCount(root); index++) {
-      const part = findPart(parts.records, root.version, partNumberAt(root, index))!;
+      const part = parts.records.parts.find(root.version, partNumberAt(root, index))!;
       bytes += part.valueEnd - part.valueStart;
       yield;
     }

@@ -145,7 +145,7 @@ test("A store whose place a checkpoint takes leaves nothing behind, though table
 test("A version that lacks what a later deletion has taken is flushed before it is a checkpoint", async () => {
   const world = await worldWithTables(2);
   await world.write((session) => {
-    session.store.removeAll();
+    session.store.keyspace.removeAll();
     return "all";
   });
   await world.converge();

@@ -63,7 +63,9 @@ test("tables are cut between the groups of one key, and SCAN meets the key once"
   await fixture.kill();
   await settle();
   await expectList(fixture.store, "a");
-  await fixture.run((store) => expect(store.scan(0, 10).keys.map(({ key }) => key)).toEqual([KEY]));
+  await fixture.run((store) =>
+    expect(store.keyspace.scan(0, 10).keys.map(({ key }) => key)).toEqual([KEY]),
+  );
 });
 
 test("far parts at the position of their key are read, changed, kept and checked", async () => {
@@ -96,7 +98,7 @@ test("far parts at the position of their key are read, changed, kept and checked
 
 const ENDS: Record<string, (store: Store) => void> = {
   DEL: (store) => store.remove(),
-  SET: (store) => store.put(KEY, 0, 1, 0),
+  SET: (store) => store.strings.put(KEY, 0, 1, 0),
   expiry: (store) => {
     store.findAny();
     store.setExpiry(1);

@@ -25,7 +25,7 @@ test("DBSIZE within a transaction takes no more memory than the block cache may 
       const key = Buffer.from(`key-${i}`);
       await store.runUnit(() => {
         store.select(key, 0, key.length);
-        store.put(value, 0, value.length, 0);
+        store.strings.put(value, 0, value.length, 0);
       });
     }
   };
@@ -46,7 +46,7 @@ test("DBSIZE within a transaction takes no more memory than the block cache may 
     store.beginBatch();
     store.beginUnit(work);
     try {
-      size = store.size(undefined, true);
+      size = store.keyspace.size(undefined, true);
       store.endUnit();
     } catch (error) {
       store.abortUnit();

@@ -24,7 +24,7 @@ test("writes go on while DBSIZE is being worked out", async () => {
       const key = Buffer.from(`key-${next}`);
       await store.runUnit(() => {
         store.select(key, 0, key.length);
-        store.put(Buffer.alloc(100), 0, 100, 0);
+        store.strings.put(Buffer.alloc(100), 0, 100, 0);
       });
     }
   };
@@ -35,7 +35,7 @@ test("writes go on while DBSIZE is being worked out", async () => {
   const work = new UnitWork();
   store.beginBatch();
   store.beginUnit(work);
-  expect(() => store.size()).toThrow(PREPARING);
+  expect(() => store.keyspace.size()).toThrow(PREPARING);
   store.abortUnit();
   const finished = work.finish();
   await Bun.sleep(1);
@@ -44,7 +44,7 @@ test("writes go on while DBSIZE is being worked out", async () => {
   held.resolve();
   await finished;
   store.beginUnit(work);
-  expect(store.size()).toBe(sizeThen);
+  expect(store.keyspace.size()).toBe(sizeThen);
   store.endUnit();
   await store.close();
 });

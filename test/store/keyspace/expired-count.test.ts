@@ -17,7 +17,7 @@ test("one key that expires is counted once, however often its reader has to run"
   await store.runUnit(() => {
     for (const key of keys) {
       store.select(key, 0, key.length);
-      store.put(key, 0, key.length, 0);
+      store.strings.put(key, 0, key.length, 0);
     }
   });
   store.pipeline.endTurn();
@@ -33,7 +33,7 @@ test("one key that expires is counted once, however often its reader has to run"
   const short = Buffer.from("short");
   await reader.runUnit(() => {
     reader.select(short, 0, short.length);
-    reader.put(short, 0, short.length, clock.wallMs() + 10);
+    reader.strings.put(short, 0, short.length, clock.wallMs() + 10);
   });
   // Less than the interval of the sweep.
   clock.advance(50);

@@ -18,11 +18,11 @@ test("a key that SCAN no longer shows does not come back when the clock is set r
   const key = Buffer.from("session");
   await store.runUnit(() => {
     store.select(key, 0, key.length);
-    store.put(key, 0, key.length, clock.wallMs() + 60_000);
+    store.strings.put(key, 0, key.length, clock.wallMs() + 60_000);
     for (let i = 0; i < 20; i++) {
       const other = Buffer.from(`other-${i}`);
       store.select(other, 0, other.length);
-      store.put(other, 0, other.length, clock.wallMs() + 1e9);
+      store.strings.put(other, 0, other.length, clock.wallMs() + 1e9);
     }
   });
   // In a table, where no sweep finds it before the scan does.
@@ -32,7 +32,7 @@ test("a key that SCAN no longer shows does not come back when the clock is set r
   const isShown = async () => {
     let shown = false;
     await store.runUnit(() => {
-      shown = store.scan(0, 1000).keys.some((scanned) => scanned.key.equals(key));
+      shown = store.keyspace.scan(0, 1000).keys.some((scanned) => scanned.key.equals(key));
     });
     return shown;
   };

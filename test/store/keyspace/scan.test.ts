@@ -25,7 +25,7 @@ const PADDING = Buffer.alloc(200, "x");
 function set(store: Store, key: string, expiry = 0, value: Buffer = PADDING): void {
   const bytes = Buffer.from(key);
   store.select(bytes, 0, bytes.length);
-  store.put(value, 0, value.length, expiry);
+  store.strings.put(value, 0, value.length, expiry);
 }
 
 function remove(store: Store, key: string): boolean {
@@ -59,7 +59,7 @@ async function flushAll(opened: StoreFixture): Promise<void> {
 async function page(opened: StoreFixture, cursor: number, count: number) {
   let found: { next: number; keys: readonly { readonly key: Buffer }[] } = { next: 0, keys: [] };
   await opened.store.runUnit(() => {
-    found = opened.store.scan(cursor, count);
+    found = opened.store.keyspace.scan(cursor, count);
   });
   return { next: found.next, keys: found.keys.map(({ key }) => key.toString()) };
 }
@@ -87,7 +87,7 @@ function sorted(keys: Iterable<string>): string[] {
   return [...keys].sort();
 }
 
-describe("Store.scan", () => {
+describe("Keyspace.scan", () => {
   test("returns each key once when nothing changes, from memory and tables", async () => {
     const opened = await open();
     const keys = names("k:", 9000);
@@ -148,7 +148,7 @@ describe("Store.scan", () => {
     const keys = names("k:", 4000);
     await setAll(opened, keys);
     const first = await page(opened, 0, 100);
-    await opened.run((store) => store.removeAll());
+    await opened.run((store) => store.keyspace.removeAll());
     expect(await scan(opened, 10, undefined, first.next)).toEqual([]);
     const again = keys.slice(0, 300);
     // Twice in one segment's chain: before and after the deletion.
@@ -197,7 +197,7 @@ describe("Store.scan", () => {
     store.beginBatch();
     store.beginUnit(new UnitWork());
     set(store, "{tag}own");
-    const within = store.scan(0, 10_000).keys.map(({ key }) => key.toString());
+    const within = store.keyspace.scan(0, 10_000).keys.map(({ key }) => key.toString());
     store.abortUnit();
     expect(sorted(within)).toEqual(sorted([...keys, "{tag}own"]));
     store.beginUnit(new UnitWork());
@@ -217,7 +217,7 @@ describe("Store.scan", () => {
   });
 });
 
-describe("Store.randomKey", () => {
+describe("Keyspace.randomKey", () => {
   test("reaches every key of one slot", async () => {
     const opened = await open();
     const keys = names("{tag}", 20);
@@ -225,7 +225,7 @@ describe("Store.randomKey", () => {
     const seen = new Set<string>();
     for (let i = 0; i < 4000; i++) {
       await opened.store.runUnit(() => {
-        seen.add(opened.store.randomKey((i + 0.5) / 4000)!.toString());
+        seen.add(opened.store.keyspace.randomKey((i + 0.5) / 4000)!.toString());
       });
     }
     expect(sorted(seen)).toEqual(sorted([...keys, "other"]));
@@ -235,11 +235,12 @@ describe("Store.randomKey", () => {
     const opened = await open();
     await setAll(opened, names("key:", 50));
     await flushAll(opened);
-    await opened.run((store) => store.removeAll());
+    await opened.run((store) => store.keyspace.removeAll());
     await setAll(opened, ["new"]);
     await opened.run((store) => remove(store, "new"));
     await opened.store.runUnit(() => {
-      for (const random of [0, 0.5, 0.999]) expect(opened.store.randomKey(random)).toBeUndefined();
+      for (const random of [0, 0.5, 0.999])
+        expect(opened.store.keyspace.randomKey(random)).toBeUndefined();
     });
   });
 });
@@ -291,7 +292,7 @@ async function randomUnit(
 /** Perhaps a deletion of all keys, a kill, a flush, or some time. */
 async function randomEvent(opened: StoreFixture, model: Model, event: number): Promise<void> {
   if (event < 3) {
-    await opened.run((store) => store.removeAll());
+    await opened.run((store) => store.keyspace.removeAll());
     model.keys.clear();
   } else if (event < 6) {
     await opened.kill();
@@ -345,11 +346,11 @@ describe("Store.size", () => {
     store.beginUnit(new UnitWork());
     for (let i = 0; i < 100; i++) set(store, `k:${i}`);
     for (let i = 0; i < 10; i++) set(store, `new:${i}`);
-    expect(store.size()).toBe(5010);
-    store.removeAll();
-    expect(store.size()).toBe(0);
+    expect(store.keyspace.size()).toBe(5010);
+    store.keyspace.removeAll();
+    expect(store.keyspace.size()).toBe(0);
     set(store, "k:1");
-    expect(store.size()).toBe(1);
+    expect(store.keyspace.size()).toBe(1);
     store.abortUnit();
     expect(await sizeOf(opened.store)).toBe(5000);
   });

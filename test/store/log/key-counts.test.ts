@@ -8,7 +8,7 @@ function put(store: Store, from: number, to: number): Promise<void> {
     for (let i = from; i < to; i++) {
       const key = Buffer.from(`key-${i}`);
       store.select(key, 0, key.length);
-      store.put(key, 0, key.length, 0);
+      store.strings.put(key, 0, key.length, 0);
     }
   });
 }
@@ -24,7 +24,7 @@ test("marks that size() settles while the storage thread resolves them count onc
   const { store } = await openStore(memoryStoreOptions());
   const { counts, lsm, segments } = partsOf(store);
   const sizes: number[] = [];
-  const measure = () => store.runUnit(() => sizes.push(store.size()));
+  const measure = () => store.runUnit(() => sizes.push(store.keyspace.size()));
   await put(store, 0, 100);
   await flush(store);
   await put(store, 100, 150);

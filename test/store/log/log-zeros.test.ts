@@ -22,7 +22,7 @@ async function put(store: Store, name: string, valueBytes = 10): Promise<void> {
   const key = Buffer.from(name);
   await store.runUnit(() => {
     store.select(key, 0, key.length);
-    store.put(Buffer.alloc(valueBytes, name), 0, valueBytes, 0);
+    store.strings.put(Buffer.alloc(valueBytes, name), 0, valueBytes, 0);
   });
   const { pipeline } = partsOf(store);
   pipeline.sync();

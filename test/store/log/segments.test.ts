@@ -21,7 +21,7 @@ async function putAll(value: string): Promise<void> {
     for (let i = 0; i < KEYS; i++) {
       const key = Buffer.from(`key-${i}`);
       store.select(key, 0, key.length);
-      store.put(bytes, 0, bytes.length, 0);
+      store.strings.put(bytes, 0, bytes.length, 0);
     }
   });
 }
@@ -103,7 +103,7 @@ describe("groups of segments", () => {
       .runUnit(() => {
         const key = Buffer.from("key-7");
         store.select(key, 0, key.length);
-        store.put(key, 0, key.length, 0);
+        store.strings.put(key, 0, key.length, 0);
         expect(first!.memory.deadCount).toBe(1);
         throw new Error("taken back");
       })

@@ -50,7 +50,7 @@ test("DBSIZE is exact for keys that share a fingerprint", async () => {
       if (!isWanted(i)) continue;
       await store.runUnit(() => {
         store.select(keys[i]!, 0, 8);
-        store.put(keys[i]!, 0, 8, 0);
+        store.strings.put(keys[i]!, 0, 8, 0);
       });
     }
   };
@@ -87,7 +87,7 @@ test("DBSIZE is exact for keys that share a fingerprint", async () => {
   let cursor = 0;
   do {
     await store.runUnit(() => {
-      const page = store.scan(cursor, 1000);
+      const page = store.keyspace.scan(cursor, 1000);
       scanned += page.keys.length;
       cursor = page.next;
     });

@@ -19,7 +19,7 @@ function put(store: Store, from: number, to: number): Promise<void> {
     for (let index = from; index < to; index++) {
       const key = Buffer.from(`k${index}`);
       store.select(key, 0, key.length);
-      store.put(key, 0, 0, 0);
+      store.strings.put(key, 0, 0, 0);
     }
   });
 }

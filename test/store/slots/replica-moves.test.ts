@@ -78,7 +78,7 @@ async function unit(store: Store, action: () => void, onTurn?: () => unknown): P
 const put = (store: Store, byte: number, length: number): Promise<void> =>
   unit(store, () => {
     store.select(KEY, 0, KEY.length);
-    store.putPieces([Buffer.alloc(length, byte)], 0);
+    store.strings.putPieces([Buffer.alloc(length, byte)], 0);
   });
 
 async function ship(from: ReplicatedStore, to: ReplicatedStore): Promise<void> {
@@ -104,7 +104,7 @@ test("a replica's reader of a large value sees one version of it, whatever is ap
     () => {
       store.select(KEY, 0, KEY.length);
       expect(store.find()).toBe(true);
-      value = Buffer.concat(store.valuePieces());
+      value = Buffer.concat(store.strings.pieces());
     },
     () => ship(writer, replica),
   );

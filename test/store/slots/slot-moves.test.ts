@@ -25,7 +25,7 @@ function keyIn(slot: number, index: number): Buffer {
 
 function put(store: Store, key: Buffer, value: Uint8Array, expiry = 0): void {
   store.select(key, 0, key.length);
-  store.put(value, 0, value.length, expiry);
+  store.strings.put(value, 0, value.length, expiry);
 }
 
 /** Every key that can be seen, with its value and expiry. */
@@ -35,7 +35,7 @@ async function contentsOf({ store }: StoreFixture): Promise<Map<string, string>>
   do {
     let keys: Buffer[] = [];
     await store.runUnit(() => {
-      const page = store.scan(cursor, 100);
+      const page = store.keyspace.scan(cursor, 100);
       keys = page.keys.map(({ key }) => key);
       cursor = page.next;
     });
@@ -44,7 +44,7 @@ async function contentsOf({ store }: StoreFixture): Promise<Map<string, string>>
         store.select(key, 0, key.length);
         if (!store.find()) return;
         const { expiry } = store.found;
-        contents.set(key.toString(), `${Bun.hash(store.copyValue())} ${expiry}`);
+        contents.set(key.toString(), `${Bun.hash(store.strings.copy())} ${expiry}`);
       });
     }
   } while (cursor !== 0);
@@ -54,7 +54,7 @@ async function contentsOf({ store }: StoreFixture): Promise<Map<string, string>>
 async function sizeOf({ store }: StoreFixture, slot?: number): Promise<number> {
   let size = 0;
   await store.runUnit(() => {
-    size = store.size(slot);
+    size = store.keyspace.size(slot);
   });
   return size;
 }
@@ -86,15 +86,15 @@ async function write(fixture: StoreFixture, slot: number, random: () => number):
     store.select(key, 0, key.length);
     const kind = pick(20);
     if (kind === 0 && slot % 2 === 0) {
-      store.removeAll();
+      store.keyspace.removeAll();
     } else if (kind < 8) {
-      store.put(Buffer.alloc(1 + pick(60), pick(256)), 0, pick(10) === 0 ? 0 : 1, 0);
+      store.strings.put(Buffer.alloc(1 + pick(60), pick(256)), 0, pick(10) === 0 ? 0 : 1, 0);
     } else if (kind < 11) {
       const bytes = Buffer.alloc(LARGE + pick(LARGE), pick(256));
-      store.put(bytes, 0, bytes.length, 0);
+      store.strings.put(bytes, 0, bytes.length, 0);
     } else if (kind < 15) {
       const bytes = Buffer.alloc(1 + pick(100), pick(256));
-      store.patch(store.find(), pick(2 * LARGE), bytes, 0, bytes.length);
+      store.strings.patch(store.find(), pick(2 * LARGE), bytes, 0, bytes.length);
     } else if (kind < 17) {
       if (store.find()) store.setExpiry(pick(2) === 0 ? 0 : store.nowMs + 1_000_000 + pick(1000));
     } else if (kind < 19) {
@@ -206,7 +206,7 @@ test("a value of which some has been staged before its slot begins to move arriv
   await target.run((store) => {
     store.select(key, 0, key.length);
     expect(store.find()).toBe(true);
-    expect(store.copyValue().equals(value)).toBe(true);
+    expect(store.strings.copy().equals(value)).toBe(true);
   });
   await source.close();
   await target.close();
@@ -247,7 +247,7 @@ test("a deletion of all keys waits for slots that may open any moment", async ()
   const { store } = fixture;
   await store.slots.begin(MOVE, [{ start: 7, end: 7 }]);
   const work = new UnitWork();
-  const deletes = () => tryUnit(store, work, () => store.removeAll());
+  const deletes = () => tryUnit(store, work, () => store.keyspace.removeAll());
   const isDone = deletes();
   let hasWaited = false;
   void isDone.then(() => {
@@ -272,7 +272,7 @@ test("a deletion of all keys does not wait for a slot whose keys go on coming", 
   await store.slots.begin(MOVE, [{ start: 7, end: 7 }]);
   const looks = setInterval(() => store.slots.moves.letGo(), 50);
   const work = new UnitWork();
-  while (!(await tryUnit(store, work, () => store.removeAll())));
+  while (!(await tryUnit(store, work, () => store.keyspace.removeAll())));
   clearInterval(looks);
   expect(store.slots.moves.importing(MOVE)).toBeDefined();
   await fixture.close();

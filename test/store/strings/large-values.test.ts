@@ -56,7 +56,7 @@ test(
     for (const key of KEYS) {
       await unit(() => {
         store.select(key, 0, key.length);
-        store.putPieces([Buffer.alloc(2 * MIB, key[0]!)], 0);
+        store.strings.putPieces([Buffer.alloc(2 * MIB, key[0]!)], 0);
       });
     }
     const readAll = () =>
@@ -64,7 +64,7 @@ test(
         for (const key of KEYS) {
           store.select(key, 0, key.length);
           expect(store.find()).toBe(true);
-          const bytes = Buffer.concat(store.valuePieces());
+          const bytes = Buffer.concat(store.strings.pieces());
           expect(bytes.equals(Buffer.alloc(2 * MIB, key[0]!))).toBe(true);
         }
       });
@@ -88,7 +88,7 @@ test("a value of any length and key fits segments of the least size, and is not 
         borrowed.fill(length % 251);
         store.select(key, 0, key.length);
         try {
-          store.put(borrowed, 0, length, 0);
+          store.strings.put(borrowed, 0, length, 0);
         } finally {
           if (length <= MIB) borrowed.fill(0xcc);
         }
@@ -96,7 +96,7 @@ test("a value of any length and key fits segments of the least size, and is not 
       let read: Uint8Array = borrowed;
       await unit(() => {
         store.select(key, 0, key.length);
-        if (store.find()) read = store.copyValue();
+        if (store.find()) read = store.strings.copy();
       });
       expect(Buffer.compare(read, Buffer.alloc(length, length % 251))).toBe(0);
     }
@@ -121,7 +121,7 @@ function begin(store: Store, work: UnitWork, action: () => void): boolean {
 
 const put = (store: Store, key: Buffer, value: Buffer) => () => {
   store.select(key, 0, key.length);
-  store.putPieces([value], 0);
+  store.strings.putPieces([value], 0);
 };
 
 test("a write of the key while its large value is staged is seen, whatever was written in the turn before", async () => {
@@ -145,14 +145,14 @@ const copyAfterWrite = (store: Store, from: Buffer, to: Buffer) => () => {
   put(store, KEYS[2]!, Buffer.from("written"))();
   store.select(from, 0, from.length);
   expect(store.find()).toBe(true);
-  const pieces = store.valuePieces();
+  const pieces = store.strings.pieces();
   store.select(to, 0, to.length);
-  store.putPieces(pieces, 0);
+  store.strings.putPieces(pieces, 0);
 };
 
 function valueAt(store: Store, key: Buffer): Buffer {
   store.select(key, 0, key.length);
-  return store.find() ? store.copyValue() : Buffer.alloc(0);
+  return store.find() ? store.strings.copy() : Buffer.alloc(0);
 }
 
 test("a copy made in a transaction is staged as it was, whoever takes memory meanwhile", async () => {
@@ -184,7 +184,7 @@ test.each([
     const copy = unit(copyAfterWrite(store, from, to));
     await store.runUnit(() => {
       store.select(from, 0, from.length);
-      store.patch(store.find(), length - 1, Buffer.from("new"), 0, 3);
+      store.strings.patch(store.find(), length - 1, Buffer.from("new"), 0, 3);
     });
     await copy;
     await unit(() => expect(valueAt(store, to).equals(valueAt(store, from))).toBe(true));
@@ -214,10 +214,10 @@ test("writes are not followed for a large value whose client has gone", async ()
   expect(begin(store, work, put(store, KEYS[0]!, Buffer.alloc(2 * MIB, "a")))).toBe(false);
   const prepared = await work.pending!;
   work.results.push(prepared);
-  const { move } = prepared.value as { move: { isBroken: boolean } };
+  const { guard } = prepared.value as { guard: { isBroken: boolean } };
   work.abandon();
   expect(begin(store, new UnitWork(), put(store, KEYS[0]!, Buffer.from("b")))).toBe(true);
-  expect(move.isBroken).toBe(false);
+  expect(guard.isBroken).toBe(false);
   await store.close();
 });
 
@@ -227,12 +227,12 @@ test("writes are not followed for a large value that the unit has not used in th
   expect(begin(store, work, put(store, KEYS[0]!, Buffer.alloc(2 * MIB, "a")))).toBe(false);
   const prepared = await work.pending!;
   work.results.push(prepared);
-  const { move } = prepared.value as { move: { isBroken: boolean } };
+  const { guard } = prepared.value as { guard: { isBroken: boolean } };
   // As a transaction whose watch was broken meanwhile.
   expect(begin(store, work, () => undefined)).toBe(true);
   work.clear();
   expect(begin(store, new UnitWork(), put(store, KEYS[0]!, Buffer.from("b")))).toBe(true);
-  expect(move.isBroken).toBe(false);
+  expect(guard.isBroken).toBe(false);
   await store.close();
 });
 
@@ -311,9 +311,9 @@ test("what was staged for a unit that never runs is emptied under the longest ke
 const copy = (store: Store, from: Buffer, to: Buffer) => () => {
   store.select(from, 0, from.length);
   expect(store.find()).toBe(true);
-  const pieces = store.valuePieces();
+  const pieces = store.strings.pieces();
   store.select(to, 0, to.length);
-  store.putPieces(pieces, 0);
+  store.strings.putPieces(pieces, 0);
 };
 
 test.each([
@@ -339,7 +339,7 @@ test.each([
   if (isOther) {
     await store.runUnit(() => {
       store.select(from, 0, from.length);
-      store.patch(store.find(), value.length, Buffer.from("more"), 0, 4);
+      store.strings.patch(store.find(), value.length, Buffer.from("more"), 0, 4);
     });
     expect(begin(store, work, copy(store, from, to))).toBe(false);
     await work.finish();

@@ -42,11 +42,11 @@ test("a large value that is written while others change the old one fits a table
   const key = Buffer.from("bitmap");
   const set = () => {
     store.select(key, 0, key.length);
-    store.putPieces(pieces, 0);
+    store.strings.putPieces(pieces, 0);
   };
   const setbit = () => {
     store.select(key, 0, key.length);
-    store.patch(store.find(), 0, Buffer.from("b"), 0, 1);
+    store.strings.patch(store.find(), 0, Buffer.from("b"), 0, 1);
   };
   const pieces = [Buffer.alloc(VALUE_BYTES_MAX, "a")];
   const first = new UnitWork();

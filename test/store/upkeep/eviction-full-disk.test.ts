@@ -35,7 +35,7 @@ test("a full disk refuses no write of a cache, and the cache stays nearly full",
     const key = Buffer.from(`key-${index}`);
     await store.runUnit(() => {
       store.select(key, 0, key.length);
-      store.put(VALUE, 0, VALUE.length, 0);
+      store.strings.put(VALUE, 0, VALUE.length, 0);
     });
     await store.nextTurn();
   }

@@ -23,7 +23,7 @@ async function putExpiring(): Promise<void> {
     for (let i = 0; i < KEYS; i++) {
       const key = Buffer.from(`key-${i}`);
       store.select(key, 0, key.length);
-      store.put(key, 0, key.length, expiry);
+      store.strings.put(key, 0, key.length, expiry);
     }
   });
 }
@@ -31,7 +31,7 @@ async function putExpiring(): Promise<void> {
 async function size(): Promise<number> {
   let keys = -1;
   await fixture.run((store) => {
-    keys = store.size();
+    keys = store.keyspace.size();
   });
   return keys;
 }
@@ -107,7 +107,7 @@ test("a record that expires later than tables can say has the last time there is
   await fixture.run((store) => {
     store.select(key, 0, key.length);
     const { bytes, end } = partsOf(store).log.active;
-    store.put(key, 0, key.length, EXPIRY_MAX);
+    store.strings.put(key, 0, key.length, EXPIRY_MAX);
     // No writer takes such a time, but a log may have it.
     bytes.writeBigUInt64LE(BigInt(EXPIRY_MAX + 2), end + RECORD_HEADER_BYTES);
   });
@@ -142,7 +142,7 @@ test.each(["memory", "tables"])(
         [Buffer.from("later"), HOUR_MS],
       ] as const) {
         store.select(name, 0, name.length);
-        store.put(name, 0, name.length, store.nowMs + leftMs);
+        store.strings.put(name, 0, name.length, store.nowMs + leftMs);
       }
     });
     await putExpiring();

@@ -31,7 +31,7 @@ function press(pressure: number): void {
 async function put(value: Buffer): Promise<void> {
   await fixture.run((store) => {
     store.select(Buffer.from("key"), 0, 3);
-    store.put(value, 0, value.length, 0);
+    store.strings.put(value, 0, value.length, 0);
   });
 }
 

@@ -58,7 +58,7 @@ const value = Buffer.alloc(VALUE_BYTES, "v");
 test("the estimate of keys is exact once a second has brought no unresolved write, though known keys are written", async () => {
   const fileSystem = new MemoryFileSystem();
   let store = await open(fileSystem);
-  const write = (count: number) => eachKey(store, count, () => store.put(value, 0, 1, 0));
+  const write = (count: number) => eachKey(store, count, () => store.strings.put(value, 0, 1, 0));
   await write(50);
   while (partsOf(store).log.hasOpenRecords) await store.nextTurn();
   partsOf(store).segments.flushAll();
@@ -78,13 +78,13 @@ test("the estimate of keys is exact once a second has brought no unresolved writ
 
 for (const [how, change] of [
   ["deleted", (store: Store) => store.remove()],
-  ["overwritten with short ones", (store: Store) => store.put(value, 0, 1, 0)],
+  ["overwritten with short ones", (store: Store) => store.strings.put(value, 0, 1, 0)],
   ["given an expiry that has passed", (store: Store) => store.find() && store.setExpiry(1)],
 ] as const) {
   test(`large values that are ${how} give their space back, and then the store rests`, async () => {
     const fileSystem = new MemoryFileSystem();
     let store = await open(fileSystem);
-    await eachKey(store, VALUES, () => store.put(value, 0, VALUE_BYTES, 0));
+    await eachKey(store, VALUES, () => store.strings.put(value, 0, VALUE_BYTES, 0));
     await rest(store);
     expect(tableBytes(store)).toBeGreaterThan(VALUES * VALUE_BYTES);
     await eachKey(store, VALUES - 10, () => change(store));
@@ -100,10 +100,10 @@ for (const [how, change] of [
 
 test("deletions that are flushed along with as many new bytes give space back, too", async () => {
   const store = await open();
-  await eachKey(store, VALUES, () => store.put(value, 0, VALUE_BYTES, 0));
+  await eachKey(store, VALUES, () => store.strings.put(value, 0, VALUE_BYTES, 0));
   await rest(store);
   await eachKey(store, VALUES, () => store.remove());
-  await eachKey(store, VALUES, () => store.put(value, 0, VALUE_BYTES, 0));
+  await eachKey(store, VALUES, () => store.strings.put(value, 0, VALUE_BYTES, 0));
   await rest(store);
   expect(tableBytes(store)).toBeLessThan(1.2 * VALUES * VALUE_BYTES);
   expect(await rest(store)).toBe(0);
@@ -114,7 +114,7 @@ test("a store whose disk is nearly full takes writes again when half of its valu
   const fileSystem = new MemoryFileSystem();
   const store = await open(fileSystem, 5 * MIB);
   const { housekeeping } = store;
-  await eachKey(store, VALUES, () => store.put(value, 0, VALUE_BYTES, 0));
+  await eachKey(store, VALUES, () => store.strings.put(value, 0, VALUE_BYTES, 0));
   await rest(store);
   // A merge of everything would find no room.
   fileSystem.capacityBytes = fileSystem.usedBytes + 4 * MIB;
@@ -143,7 +143,7 @@ test("a store at rest merges everything until the next write", async () => {
   const put = () =>
     fixture.run((store) => {
       store.select(value, 0, 1);
-      store.put(value, 0, 1, 0);
+      store.strings.put(value, 0, 1, 0);
     });
   await put();
   new Tidying(partsOf(fixture.store)).tidy("resting");
