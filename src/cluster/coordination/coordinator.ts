@@ -14,7 +14,7 @@
  * - Operations of one Coordinator take effect in the order of the calls.
  * - Outcomes are values. `ok` and `conflict`: known. `unavailable`: known to have had no effect. `unknown`: the
  *   connection ended between request and reply; the operation took effect once or not at all. Since a session begins
- *   only when the one before has ended, a fresh read that succeeds afterwards decides which, for good (settleWrite).
+ *   only when the one before has ended, a fresh read that succeeds afterwards decides which, for good.
  *   Nothing is ever sent twice.
  * - A watch fires at most once, after which it must be set again by a read: when what the read saw has changed, and
  *   whenever a change may have been missed, which is at every return of the connection. It may fire without a change.

@@ -180,7 +180,6 @@ export type NodeDocument = z.infer<typeof nodeSchema>;
 export type PresenceDocument = z.infer<typeof presenceSchema>;
 export type SessionDocument = z.infer<typeof sessionSchema>;
 export type ReplicaSetDocument = z.infer<typeof replicaSetSchema>;
-export type ReplicaSetMember = z.infer<typeof member>;
 export type SlotMoveDocument = z.infer<typeof slotMoveSchema>;
 
 export interface DocumentCodec<T> {

@@ -21,8 +21,8 @@ import type { FileSystem } from "../../base/file-system.ts";
 import { readIdentity } from "../../store/directory/identity.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import { type ClusterDocument, clusterDocument } from "../coordination/documents.ts";
+import { ensurePath } from "../coordination/ensure-path.ts";
 import { CLUSTER_PATH, FOLDER_PATHS } from "../coordination/paths.ts";
-import { ensurePath } from "../coordination/settle-write.ts";
 import { MemberFile, type StartConditions } from "./member-file.ts";
 
 const COPY_FILE = "COPY";

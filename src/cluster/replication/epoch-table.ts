@@ -24,7 +24,6 @@ export interface Position {
   readonly index: number;
 }
 
-export const LOG_ORIGIN: Position = { epoch: 0, index: 0 };
 /** What a peer's table may have: an epoch each second for half a day. */
 export const EPOCH_RUNS_MAX = 65_536;
 

@@ -34,7 +34,6 @@ export type Purpose = (typeof PURPOSES)[number];
 export const MESSAGE_PARTS_MAX = 64;
 /** Sum of a message's parts: what a frame of the log and a large message of replication need. */
 export const MESSAGE_BYTES_MAX = 66 * 1024 * 1024;
-export const CHANNEL_MAX = 255;
 
 export interface Address {
   readonly host: string;

@@ -43,10 +43,6 @@ export class JobRunner {
     this.#pool = new TablePool(fileSystem);
   }
 
-  get hasShort(): boolean {
-    return this.#short.length > 0;
-  }
-
   add(job: StorageJob, outcome: JobOutcome): void {
     const isLong = job.kind === "compact";
     const bytesPerSecond = isLong ? job.bytesPerSecond : 0;

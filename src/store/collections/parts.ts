@@ -190,10 +190,6 @@ export class Parts {
     return this.#records.optionalCount(wanted) - this.#changedCount;
   }
 
-  get hasChanges(): boolean {
-    return this.#changedCount > 0;
-  }
-
   /** The page `number`, until the next call. Other keys may be looked up meanwhile. */
   read(number: number): Page {
     return (this.#known(number) ?? this.#load(number)).page;

@@ -5,7 +5,7 @@ import {
   type Coordinator,
   DOCUMENT_BYTES_MAX,
 } from "../../../src/cluster/coordination/coordinator.ts";
-import { ensurePath } from "../../../src/cluster/coordination/settle-write.ts";
+import { ensurePath } from "../../../src/cluster/coordination/ensure-path.ts";
 import { bytes, type ContractContext, text } from "./contract-context.ts";
 
 export function describeDocuments(context: ContractContext): void {

@@ -3,10 +3,10 @@ import { describe, expect, test } from "bun:test";
 import type { Coordinator } from "../../../src/cluster/coordination/coordinator.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
-import { settleWrite } from "../../../src/cluster/coordination/settle-write.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import type { Harness } from "./contract-context.ts";
 import { describeContract } from "./coordinator-contract.ts";
+import { settleWrite } from "./settle-write.ts";
 
 const STEP_MS = 5;
 const STEPS_MAX = 20_000;

@@ -1,7 +1,7 @@
 /** The contract of a Coordinator, second part: connections that break, outcomes that stay open, sessions that end. */
 import { expect } from "bun:test";
-import { settleWrite } from "../../../src/cluster/coordination/settle-write.ts";
 import { bytes, type ContractContext, eventsOf, SHORT_MS, text } from "./contract-context.ts";
+import { settleWrite } from "./settle-write.ts";
 
 export function describeSessions(context: ContractContext): void {
   context.test(

@@ -1,14 +1,9 @@
-/**
- * What callers do with a Coordinator beyond single operations: find out how a write of unknown outcome ended, and
- * make sure that parents exist.
- */
-import {
-  type Coordinator,
-  type Document,
-  parentOf,
-  type Unavailable,
-  type WriteOutcome,
-} from "./coordinator.ts";
+/** Finds out how a write of unknown outcome ended. The tests use it to show that a Coordinator's contract allows this. */
+import type {
+  Coordinator,
+  Document,
+  Unavailable,
+} from "../../../src/cluster/coordination/coordinator.ts";
 
 /**
  * `applied`: the document carries the caller's mark. `superseded`: others wrote it since, so whether the write was
@@ -39,17 +34,4 @@ export async function settleWrite(
   // The one write after `version` is somebody else's; or there were more, or the document is another one.
   const kind = read.version === version + 1 ? "not applied" : "superseded";
   return { kind, document: read };
-}
-
-/** Creates `path` and what is missing above it, durable and empty; `ok` also when all of it was there. */
-export async function ensurePath(coordinator: Coordinator, path: string): Promise<WriteOutcome> {
-  const outcome = await coordinator.create(path, new Uint8Array(0), "durable");
-  if (outcome.kind !== "conflict") return outcome;
-  if (outcome.cause === "exists") return { kind: "ok", version: 0 };
-  const above = await ensurePath(coordinator, parentOf(path));
-  if (above.kind !== "ok") return above;
-  const again = await coordinator.create(path, new Uint8Array(0), "durable");
-  // Somebody else may have made it meanwhile.
-  const exists = again.kind === "conflict" && again.cause === "exists";
-  return exists ? { kind: "ok", version: 0 } : again;
 }
