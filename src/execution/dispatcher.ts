@@ -18,6 +18,7 @@ import type { Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
 import { INTERNAL_ERROR } from "../store/units/boundary.ts";
 import { COLD_READ, damageRefusal, PREPARING } from "../store/units/interrupt.ts";
+import { NO_AUTH } from "./access/authentication.ts";
 import { ElementsMissing } from "./elements-missing.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
 import type { Executor } from "./executor.ts";
@@ -52,7 +53,6 @@ import { upcomingNames } from "./upcoming-names.ts";
 import { followWrites, unwatchAll } from "./watched-keys.ts";
 import type { Effect } from "./withdraw-replies.ts";
 
-const NO_AUTH = "NOAUTH Authentication required.";
 const NOT_IN_MULTI = "ERR Command not allowed inside a transaction";
 const TOO_MUCH_QUEUED = "OOM the transaction needs more memory than maxmemory leaves for it";
 /** Commands that run at once inside MULTI instead of being queued. */

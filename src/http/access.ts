@@ -3,8 +3,15 @@
  * `default` or an empty one. If no password is set, protected mode refuses requests from other machines.
  */
 
-import { isAccepted } from "../commands/connection/passwords.ts";
 import type { Config } from "../config/config.ts";
+import {
+  DEFAULT_USER,
+  hasPassword,
+  isAccepted,
+  isProtected,
+  NO_AUTH,
+  WRONG_PASSWORD,
+} from "../execution/access/authentication.ts";
 import { isLoopback, PROTECTED_MODE_REPLY } from "../server/network.ts";
 import { textResponse } from "./text-response.ts";
 
@@ -23,18 +30,18 @@ export const FOREIGN_HOST =
  * This matters only if protected mode is the sole protection.
  */
 export function isForeign(config: Config, headers: Headers): boolean {
-  if (config.get("requirepass") !== "" || !config.get("protected-mode")) return false;
+  if (!isProtected(config)) return false;
   const host = headers.get("host");
   return host !== null && !LOCAL_HOST.test(host);
 }
 
-function isAuthorized(header: string | null, required: string): boolean {
+function isAuthorized(config: Config, header: string | null): boolean {
   const match = BASIC.exec(header ?? "");
   if (match === null) return false;
   const text = Buffer.from(match[1]!, "base64").toString();
   const colon = text.indexOf(":");
   if (colon < 0) return false;
-  return isAccepted(text.slice(0, colon) || "default", text.slice(colon + 1), required);
+  return isAccepted(config, text.slice(0, colon) || DEFAULT_USER, text.slice(colon + 1));
 }
 
 /** Returns the response that refuses the request, or undefined if access is allowed. */
@@ -43,16 +50,9 @@ export function refuseAccess(
   headers: Headers,
   remoteAddress: string,
 ): Response | undefined {
-  const required = config.get("requirepass");
-  if (required === "") {
-    const isOpen = !config.get("protected-mode") || isLoopback(remoteAddress);
-    return isOpen ? undefined : textResponse(403, PROTECTED);
-  }
+  if (isProtected(config) && !isLoopback(remoteAddress)) return textResponse(403, PROTECTED);
+  if (!hasPassword(config)) return undefined;
   const header = headers.get("authorization");
-  if (isAuthorized(header, required)) return undefined;
-  const reason =
-    header === null
-      ? "NOAUTH Authentication required."
-      : "WRONGPASS invalid username-password pair or user is disabled.";
-  return textResponse(401, reason, CHALLENGE);
+  if (isAuthorized(config, header)) return undefined;
+  return textResponse(401, header === null ? NO_AUTH : WRONG_PASSWORD, CHALLENGE);
 }

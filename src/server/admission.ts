@@ -5,6 +5,7 @@
 import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
 import type { Config } from "../config/config.ts";
+import { isProtected } from "../execution/access/authentication.ts";
 import type { ClientRegistry } from "../execution/client-registry.ts";
 import { isLoopback, PROTECTED_MODE_REPLY } from "./network.ts";
 
@@ -50,8 +51,7 @@ export class ConnectionAdmission {
   /** The error for a refused client; undefined if it may connect. */
   refusalOf(remoteAddress: string): Buffer | undefined {
     const { config, clients } = this.#options;
-    const isOpen = !config.get("protected-mode") || config.get("requirepass") !== "";
-    if (!isOpen && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
+    if (isProtected(config) && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
     const most = Math.min(config.get("maxclients"), this.#clientsMax);
     return clients.count >= most ? MAX_CLIENTS_REPLY : undefined;
   }

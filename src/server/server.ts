@@ -16,6 +16,7 @@ import type { SocketRing } from "../base/ring/socket-ring.ts";
 import { refusalOfFormat } from "../cluster/format-gate.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
 import type { Config } from "../config/config.ts";
+import { followPassword, resetAuthentication } from "../execution/access/authentication.ts";
 import { BlockedClients } from "../execution/blocked-clients.ts";
 import { ClientRegistry } from "../execution/client-registry.ts";
 import type { ClusterContext } from "../execution/cluster-context.ts";
@@ -374,7 +375,7 @@ export class Server {
     if (keepAliveMs > 0) socket.setKeepAlive(true, keepAliveMs);
     const adopted = this.#options.ring?.adopt(socket);
     const session = new Session(this.#nextId++, adopted ?? socket, this.#host);
-    session.isAuthenticated = config.get("requirepass") === "";
+    resetAuthentication(config, session);
     if (adopted === undefined) socket.data = session;
     adopted?.start({
       onData: (chunk) => this.#onData(session, chunk),
@@ -434,16 +435,7 @@ export class Server {
     ] as const) {
       config.onChange(name, apply);
     }
-    /** Clients that have given no password, and are only authenticated because none is set. */
-    const admitted = new WeakSet<Session>();
-    config.onChange("requirepass", (password) => {
-      for (const session of this.#clients.all()) {
-        if (admitted.delete(session)) session.isAuthenticated = false;
-        if (password !== "" || session.isAuthenticated) continue;
-        admitted.add(session);
-        session.isAuthenticated = true;
-      }
-    });
+    followPassword(config, this.#clients);
     for (const name of ["maxmemory-policy", "max-data", "lfu-log-factor"] as const)
       config.onChange(name, () => this.#context.store.housekeeping.checkLimits());
     config.onChange("appendfsync", (policy) => {

@@ -3,6 +3,13 @@
  * (https://redis.io/docs/latest/commands/?group=connection).
  */
 
+import {
+  DEFAULT_USER,
+  hasPassword,
+  isAccepted,
+  resetAuthentication,
+  WRONG_PASSWORD,
+} from "../../execution/access/authentication.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import { echoed } from "../../execution/error-text.ts";
@@ -13,11 +20,9 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import { REDIS_VERSION } from "../shared/version.ts";
 import { nameProblem } from "./client-name.ts";
-import { isAccepted } from "./passwords.ts";
 
 const NO_PASSWORD =
   "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?";
-const WRONG_PASSWORD = "WRONGPASS invalid username-password pair or user is disabled.";
 const HELLO_NO_AUTH =
   "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
 
@@ -54,11 +59,11 @@ function auth(context: CommandContext): void {
     reply.error(SYNTAX_ERROR);
     return;
   }
-  if (request.count === 2 && server.config.get("requirepass") === "") {
+  if (request.count === 2 && !hasPassword(server.config)) {
     reply.error(NO_PASSWORD);
     return;
   }
-  const user = request.count === 3 ? request.latin1(1) : "default";
+  const user = request.count === 3 ? request.latin1(1) : DEFAULT_USER;
   if (authenticate(context, user, request.count - 1)) reply.ok();
 }
 
@@ -66,7 +71,7 @@ function auth(context: CommandContext): void {
 function authenticate(context: CommandContext, user: string, index: number): boolean {
   const { server, client, request, reply } = context;
   const password = Buffer.from(request.latin1(index), "latin1");
-  if (isAccepted(user, password, server.config.get("requirepass"))) {
+  if (isAccepted(server.config, user, password)) {
     client.isAuthenticated = true;
     return true;
   }
@@ -156,7 +161,7 @@ export function forgetSettings(server: ServerContext, client: Client): void {
 
 function reset({ server, client, reply }: CommandContext): void {
   forgetSettings(server, client);
-  client.isAuthenticated = server.config.get("requirepass") === "";
+  resetAuthentication(server.config, client);
   reply.simple("RESET");
 }
 
