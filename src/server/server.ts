@@ -1,14 +1,12 @@
 /**
- * The RESP server. It accepts connections, keeps their sessions, sends replies once their frames are committed, and stops
- * without losing replies.
+ * The RESP server. It builds its parts, keeps the sessions, sends replies once their frames are committed, and stops without
+ * losing replies.
  *
- *   listen → Session per connection → Dispatcher → Store;   Store.committed grows → gated sessions send
+ *   Listeners → Session per connection → Dispatcher → Store;   Store.committed grows → gated sessions send
  */
 
-import type { Socket, SocketListener, UnixSocketOptions } from "bun";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock, Timer } from "../base/clock.ts";
-import { StartupError } from "../base/errors.ts";
 import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
@@ -16,7 +14,6 @@ import type { SocketRing } from "../base/ring/socket-ring.ts";
 import { refusalOfFormat } from "../cluster/format-gate.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
 import type { Config } from "../config/config.ts";
-import { followPassword, resetAuthentication } from "../execution/access/authentication.ts";
 import { BlockedClients } from "../execution/blocked-clients.ts";
 import { ClientRegistry } from "../execution/client-registry.ts";
 import type { ClusterContext } from "../execution/cluster-context.ts";
@@ -36,18 +33,18 @@ import { ClusterRouter } from "../routing/cluster-router.ts";
 import { clientsGone } from "../routing/departure.ts";
 import type { ForwardUnit, RoutedNode } from "../routing/forward-unit.ts";
 import { FunctionSpread } from "../routing/function-spread.ts";
-import { ENCODING_DIRECTIVES } from "../store/collections/collections.ts";
 import type { Store } from "../store/store.ts";
 import { ConnectionAdmission } from "./admission.ts";
 import { BatchHost } from "./batch-host.ts";
 import { ClientEviction } from "./client-eviction.ts";
 import { ClientLimits } from "./client-limits.ts";
 import { KeyPreview } from "./key-preview.ts";
+import { Listeners } from "./listeners.ts";
 import { LocalClient } from "./local-client.ts";
 import { makeMessaging, startMessaging } from "./messaging.ts";
-import { keepAliveMsOf, LOOPBACK, listenOnAll, listenOnSocket, type TcpPlace } from "./network.ts";
 import { PeerLink } from "./peer-link.ts";
 import { Session } from "./session.ts";
+import { applyEncodingLimits, followSettings } from "./settings.ts";
 import { StalledClients } from "./stalled-clients.ts";
 import { TroubleLog } from "./trouble-log.ts";
 
@@ -87,10 +84,9 @@ export class Server {
   readonly #authority: NodeAuthority | undefined;
   /** All sessions, also those of other nodes' clients and of HTTP clients. */
   readonly #sessions = new Set<Session>();
-  readonly #listeners: SocketListener<Session | undefined>[] = [];
+  readonly #listeners: Listeners;
   readonly #stalled: StalledClients;
   readonly #eviction: ClientEviction;
-  readonly #admission: ConnectionAdmission;
   readonly #troubles: TroubleLog;
   readonly #ticker: Timer;
   readonly #functions: FunctionSpread | undefined;
@@ -163,7 +159,7 @@ export class Server {
       onClosed: (session) => this.#onClosed(session),
       onFatal: options.onFatal,
     });
-    this.#followConfig();
+    followSettings(this.#context, this.#dispatcher);
     startMessaging(this.#context, node, this.#router?.redirects);
     this.#clients.onPause = (isPaused) => {
       this.#context.store.keepsExpired = isPaused;
@@ -174,7 +170,7 @@ export class Server {
     const clients = this.#clients;
     this.#eviction = new ClientEviction({ config, clients, statistics, logger });
     this.#troubles = new TroubleLog(logger);
-    this.#admission = new ConnectionAdmission({ config, clients, host: options.host, logger });
+    this.#listeners = this.#makeListeners();
     this.#ticker = clock.every(TICK_MS, () => this.#tick());
   }
 
@@ -197,6 +193,20 @@ export class Server {
   #gateFormat(): void {
     const { store, cluster } = this.#context;
     store.log.refusalOfFormat = (format) => refusalOfFormat(cluster!.topology.value, format);
+  }
+
+  #makeListeners(): Listeners {
+    const { config, host, logger, ring, listen = Bun.listen } = this.#options;
+    const clients = this.#clients;
+    return new Listeners({
+      config,
+      admission: new ConnectionAdmission({ config, clients, host, logger }),
+      clients,
+      statistics: this.#context.statistics,
+      ring,
+      listen,
+      onData: (session, chunk) => this.#onData(session, chunk),
+    });
   }
 
   #makeMessaging(): ReturnType<typeof makeMessaging> {
@@ -251,7 +261,7 @@ export class Server {
   /** Runs commands on `store` from now on. */
   resume(store: Store): void {
     this.#context.store = store;
-    this.#applyEncodingLimits();
+    applyEncodingLimits(this.#options.config, store);
     store.keepsExpired = this.#clients.pausedUntilMs !== 0;
     this.#gateFormat();
     followWrites(this.#context);
@@ -264,17 +274,9 @@ export class Server {
 
   /** Begins to accept connections. Throws StartupError if an address cannot be used. */
   listen(): void {
-    const { config, ring } = this.#options;
+    const { ring } = this.#options;
     if (ring !== undefined) ring.preview = new KeyPreview((keys) => this.#context.store.warm(keys));
-    const path = config.get("unixsocket");
-    const tcp = { bind: config.get("bind"), port: this.port, directives: "port and bind" };
-    if (this.port !== 0)
-      this.#listeners.push(...listenOnAll(tcp, (place) => this.#listenOn(place)));
-    const mode = config.get("unixsocketperm");
-    if (path !== "")
-      this.#listeners.push(listenOnSocket(path, mode, (unix) => this.#listenOn({ unix })));
-    if (this.#listeners.length === 0 && config.get("http-port") === 0)
-      throw new StartupError("there is nowhere to listen: set port and bind, or unixsocket");
+    this.#listeners.listen((socket) => new Session(this.#nextId++, socket, this.#host));
   }
 
   /** Opens a PeerLink for the units that another node forwards over one link. REQUIRES: a node of a cluster. */
@@ -317,7 +319,7 @@ export class Server {
   async stop(): Promise<void> {
     if (this.#isStopping) return;
     this.#isStopping = true;
-    for (const listener of this.#listeners) listener.stop();
+    this.#listeners.stop();
     this.#context.broker.deliveries.sendAll();
     this.#ticker.cancel();
     this.#authority?.stop();
@@ -341,53 +343,7 @@ export class Server {
     this.#loopback?.close();
   }
 
-  #listenOn(place: TcpPlace | { unix: string }): SocketListener<Session | undefined> {
-    const isLocal = "unix" in place;
-    const options: Omit<UnixSocketOptions<Session | undefined>, "unix"> = {
-      // A client may close its sending side and still read its replies.
-      allowHalfOpen: true,
-      data: undefined,
-      socket: {
-        open: (socket) => this.#onOpen(socket as Socket<Session>, isLocal),
-        data: (socket, chunk) => void this.#onData(socket.data, chunk),
-        drain: (socket) => socket.data?.onDrain(),
-        end: (socket) => socket.data?.onEnd(),
-        close: (socket) => socket.data?.onClose(),
-        error: () => undefined,
-      },
-    };
-    const listen = this.#options.listen ?? Bun.listen;
-    return isLocal ? listen({ ...options, ...place }) : listen({ ...options, ...place });
-  }
-
-  #onOpen(socket: Socket<Session>, isLocal: boolean): void {
-    const { config } = this.#options;
-    const { statistics } = this.#context;
-    statistics.connections++;
-    const refusal = this.#admission.refusalOf(isLocal ? LOOPBACK : socket.remoteAddress);
-    if (refusal !== undefined || this.#isStopping) {
-      statistics.rejectedConnections++;
-      socket.end(refusal);
-      return;
-    }
-    socket.setNoDelay(true);
-    const keepAliveMs = keepAliveMsOf(config.get("tcp-keepalive"));
-    if (keepAliveMs > 0) socket.setKeepAlive(true, keepAliveMs);
-    const adopted = this.#options.ring?.adopt(socket);
-    const session = new Session(this.#nextId++, adopted ?? socket, this.#host);
-    resetAuthentication(config, session);
-    if (adopted === undefined) socket.data = session;
-    adopted?.start({
-      onData: (chunk) => this.#onData(session, chunk),
-      onDrain: () => session.onDrain(),
-      onEnd: () => session.onEnd(),
-      onClose: () => session.onClose(),
-    });
-    this.#clients.add(session);
-  }
-
-  #onData(session: Session | undefined, chunk: Buffer): boolean {
-    if (session === undefined) return false;
+  #onData(session: Session, chunk: Buffer): boolean {
     this.#options.onInput?.();
     const isKept = session.onData(chunk);
     this.#eviction.note(session);
@@ -405,42 +361,6 @@ export class Server {
     this.#context.broker.forget(session);
     this.#context.tracking.disable(session);
     this.#context.watchedKeys.removeAll(session);
-  }
-
-  #applyEncodingLimits(): void {
-    const { limits } = this.#context.store.collections;
-    for (const [name, limit] of ENCODING_DIRECTIVES) limits[limit] = this.#options.config.get(name);
-  }
-
-  #followConfig(): void {
-    const { config } = this.#options;
-    this.#applyEncodingLimits();
-    for (const [name] of ENCODING_DIRECTIVES)
-      config.onChange(name, () => this.#applyEncodingLimits());
-    const apply = () => {
-      this.#dispatcher.slowLogMicros = config.get("slowlog-log-slower-than");
-      const threshold = this.#dispatcher.slowLogMicros;
-      this.#context.statistics.timesAll =
-        (threshold >= 0 && threshold < 1000) || config.get("latency-monitor-threshold") > 0;
-      this.#context.latency.thresholdMs = config.get("latency-monitor-threshold");
-      this.#context.slowLog.trim(config.get("slowlog-max-len"));
-      this.#context.statistics.tracksLatency = config.get("latency-tracking");
-    };
-    apply();
-    for (const name of [
-      "slowlog-log-slower-than",
-      "slowlog-max-len",
-      "latency-monitor-threshold",
-      "latency-tracking",
-    ] as const) {
-      config.onChange(name, apply);
-    }
-    followPassword(config, this.#clients);
-    for (const name of ["maxmemory-policy", "max-data", "lfu-log-factor"] as const)
-      config.onChange(name, () => this.#context.store.housekeeping.checkLimits());
-    config.onChange("appendfsync", (policy) => {
-      this.#context.store.pipeline.policy = policy;
-    });
   }
 
   #tick(): void {
