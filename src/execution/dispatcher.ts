@@ -32,11 +32,9 @@ import { settleReply } from "./reply-memory.ts";
 import type { Route, Router } from "./router.ts";
 import { slowLogArguments } from "./statistics/slow-log.ts";
 import type { Statistics } from "./statistics/statistics.ts";
-import { EFFECTS, isPublishing } from "./table/command-effects.ts";
 import { placesOfKeys } from "./table/command-keys.ts";
 import type { CommandNames } from "./table/command-names.ts";
 import {
-  COMMANDS,
   type CommandSpec,
   FLAG_ADMIN,
   FLAG_FAST,
@@ -55,20 +53,6 @@ import type { Effect } from "./withdraw-replies.ts";
 
 const NOT_IN_MULTI = "ERR Command not allowed inside a transaction";
 const TOO_MUCH_QUEUED = "OOM the transaction needs more memory than maxmemory leaves for it";
-/** Commands that run at once inside MULTI instead of being queued. */
-const UNQUEUED = new Set(["exec", "discard", "multi", "watch", "quit", "reset"]);
-
-/** Commands without the flag `fast` that are too frequent for each call to be timed. */
-const FREQUENT = new Set([
-  "set",
-  "setex",
-  "psetex",
-  "del",
-  "ping",
-  "echo",
-  "subscribe",
-  "unsubscribe",
-]);
 
 export interface DispatcherOptions {
   readonly server: ServerContext;
@@ -77,16 +61,6 @@ export interface DispatcherOptions {
   readonly authority?: NodeAuthority | undefined;
 }
 
-/** Commands without keys that may have arguments of any length. */
-const TAKES_LONG: ReadonlySet<string> = new Set([
-  "echo",
-  "ping",
-  "publish",
-  "cluster|functions",
-  "function|restore",
-  "command|getkeys",
-  "command|getkeysandflags",
-]);
 /** For commands that keep their arguments. The limit of the others grows with maxmemory. */
 const KEPT_ARGUMENTS_MAX = 1024 * 1024;
 /** The warning about cross-protocol attacks is logged at most once in this time, as in Redis. */
@@ -100,8 +74,6 @@ export class Dispatcher {
   readonly #executor: Executor;
   readonly #names: CommandNames;
   readonly #handlers: readonly (Handler | undefined)[];
-  /** By command id: whether each call is timed. */
-  readonly #isSlow: readonly boolean[];
   /** Undefined: not a node of a cluster, and every command runs here. */
   readonly #router: Router | undefined;
   readonly #authority: NodeAuthority | undefined;
@@ -121,7 +93,6 @@ export class Dispatcher {
     this.#executor = options.executor;
     this.#names = options.server.commandNames;
     this.#handlers = this.#executor.handlers;
-    this.#isSlow = COMMANDS.map((spec) => !spec.has(FLAG_FAST) && !FREQUENT.has(spec.name));
   }
 
   /**
@@ -153,14 +124,13 @@ export class Dispatcher {
     if (route !== undefined) return this.#follow(client, spec, route);
     if (this.#store.housekeeping.refusal !== undefined && this.#refuseWhenFull(client, spec))
       return undefined;
-    if (client.transaction !== undefined && !UNQUEUED.has(spec.name)) {
+    if (client.transaction !== undefined && !spec.isUnqueued) {
       return this.#queue(client, spec);
     }
     const held = this.#hold(client, spec);
     if (held !== undefined)
       return typeof held === "string" ? this.#reject(client, spec, held) : held;
-    const isSlow = this.#isSlow[spec.id]!;
-    const isTimed = this.#statistics.beginCall(spec.id, isSlow);
+    const isTimed = this.#statistics.beginCall(spec.id, spec.isSlow);
     const startMicros = isTimed ? this.#startMicros(client) : 0;
     const wait = this.#runUnit(client, this.#handlers[spec.id]!, start);
     if (wait !== undefined) {
@@ -208,7 +178,7 @@ export class Dispatcher {
     for (let i = 0; i < specs.length; i++) {
       const spec = specs[i]!;
       const error = errors[i];
-      if (this.#statistics.beginCall(spec.id, this.#isSlow[spec.id]!)) {
+      if (this.#statistics.beginCall(spec.id, spec.isSlow)) {
         this.#endTimed(client, spec, requests[i]!, micros[i]!);
       }
       if (error !== undefined) this.#countError(spec, error);
@@ -258,7 +228,7 @@ export class Dispatcher {
       return this.#reject(client, spec, `ERR wrong number of arguments for '${spec.name}' command`);
     }
     // These commands process an argument in one go: a very long one would hold up all clients.
-    if (request.large.length > 0 && !spec.hasKeys && !TAKES_LONG.has(spec.name)) {
+    if (request.large.length > 0 && !spec.takesLongArguments) {
       return this.#reject(client, spec, `ERR an argument of '${spec.name}' is too long`);
     }
     if (request.count > KEPT_ARGUMENTS_MAX && spec.keepsArguments) {
@@ -413,15 +383,15 @@ export class Dispatcher {
       placesOfKeys(spec, client.request).length === 0
     )
       return "read";
-    return EFFECTS[spec.id]!;
+    return spec.effect;
   }
 
   /** Returns a promise if CLIENT PAUSE holds the command back. */
   #pause(client: RunningClient, spec: CommandSpec): Promise<void> | undefined {
     const clients = this.#server.clients;
     if (clients.pausedUntilMs === 0) return undefined;
-    if (spec.name.startsWith("client|") || client.isClosing) return undefined;
-    const isHeld = clients.pausesReads || mayWrite(client, spec) || isPublishing(spec);
+    if (spec.ignoresPause || client.isClosing) return undefined;
+    const isHeld = clients.pausesReads || mayWrite(client, spec) || spec.isPublishing;
     return isHeld ? clients.unpaused(client) : undefined;
   }
 
@@ -519,7 +489,7 @@ export class Dispatcher {
   }
 
   #endTimed(client: RunningClient, spec: CommandSpec, request: Request, micros: number): void {
-    this.#statistics.endCall(spec.id, this.#isSlow[spec.id]!, micros);
+    this.#statistics.endCall(spec.id, spec.isSlow, micros);
     const { config, latency, slowLog } = this.#server;
     if (latency.thresholdMs > 0 && micros >= latency.thresholdMs * 1000) {
       const event = spec.has(FLAG_FAST) ? "fast-command" : "command";

@@ -3,7 +3,6 @@ import { latin1Of } from "../base/bytes.ts";
 import type { ErrorSource } from "../store/units/interrupt.ts";
 import type { Client } from "./client.ts";
 import type { CommandContext } from "./handler.ts";
-import { EFFECTS } from "./table/command-effects.ts";
 import { placesOfKeys } from "./table/command-keys.ts";
 import { type CommandSpec, commandOf, FLAG_PUBSUB } from "./table/command-table.ts";
 
@@ -29,5 +28,5 @@ export function isCoveredByUnit({ lastCommand, transaction }: Client): boolean {
 }
 
 function isOfData(spec: CommandSpec): boolean {
-  return EFFECTS[spec.id] !== "none" || (spec.hasKeys && !spec.has(FLAG_PUBSUB));
+  return spec.effect !== "none" || (spec.hasKeys && !spec.has(FLAG_PUBSUB));
 }

@@ -15,7 +15,6 @@ import type { ReplyGuard, ReplyWriter } from "../resp/reply-writer.ts";
 import { Postponed, type UnitWork } from "../store/units/interrupt.ts";
 import { forceLarge } from "../store/units/large-hold.ts";
 import type { CommandContext } from "./handler.ts";
-import { isPublishing } from "./table/command-effects.ts";
 import { FLAG_NOSCRIPT, FLAG_PUBSUB } from "./table/command-table.ts";
 
 /** Each client may have so much of a reply without taking memory from the budget. */
@@ -70,7 +69,7 @@ export class ReplyBudget implements ReplyGuard {
    */
   get #canInterrupt(): boolean {
     const { work, lastCommand } = this.#context.client;
-    if (!work.isRunning || isPublishing(lastCommand!)) return false;
+    if (!work.isRunning || lastCommand!.isPublishing) return false;
     return !(lastCommand!.has(FLAG_PUBSUB) && lastCommand!.has(FLAG_NOSCRIPT));
   }
 

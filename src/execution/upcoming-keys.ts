@@ -4,8 +4,8 @@
  */
 import type { Request } from "../resp/request.ts";
 import type { Client } from "./client.ts";
-import { placesOfKeys } from "./table/command-keys.ts";
-import { FLAG_MOVABLEKEYS, keysOf, lookup } from "./table/command-table.ts";
+import { keyIndexes } from "./table/command-keys.ts";
+import { lookup } from "./table/command-table.ts";
 
 /** Most keys of the waiting command or transaction. The number doubles with each further wait, up to OWN_KEYS_MAX. */
 const OWN_KEYS = 4096;
@@ -51,10 +51,7 @@ function addKeys(request: Request, keys: Buffer[], keysMax: number, from: number
   if (request.count < 2 || request.starts[0]! < 0) return;
   const spec = lookup(request.bytes, request.starts[0]!, request.ends[0]!);
   if (spec === undefined || !spec.acceptsArity(request.count)) return;
-  const places = spec.has(FLAG_MOVABLEKEYS)
-    ? placesOfKeys(spec, request)
-    : keysOf(spec, request.count);
-  for (const at of places) {
+  for (const at of keyIndexes(spec, request)) {
     if (keys.length >= keysMax) return;
     if (at < from || request.starts[at]! < 0) continue;
     keys.push(Buffer.from(request.bytes.subarray(request.starts[at]!, request.ends[at]!)));

@@ -5,20 +5,11 @@ import { lookup } from "./table/command-table.ts";
 
 /** The first argument that is a name, and the distance to the next one. */
 function placesOf({ bytes, starts, ends, count }: Request): [first: number, step: number] {
-  switch (lookup(bytes, starts[0]!, ends[0]!)?.name) {
-    case "hset":
-    case "hmset":
-    case "hsetnx":
-    case "hincrby":
-    case "hincrbyfloat":
-      return [2, 2];
-    case "zadd":
-    case "zincrby":
-      // The last argument is a member, however many options there are.
-      return [3 - (count % 2), 2];
-    default:
-      return [2, 1];
-  }
+  const spec = lookup(bytes, starts[0]!, ends[0]!);
+  if (spec?.hasFieldValuePairs) return [2, 2];
+  // The last argument is a member, however many options there are.
+  if (spec?.hasScoreMemberPairs) return [3 - (count % 2), 2];
+  return [2, 1];
 }
 
 /** Yields names from the current command or transaction, and from the next commands. Some may be no names. Borrows them. */

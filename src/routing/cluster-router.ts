@@ -17,7 +17,6 @@ import type { TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
 import type { BlockedClients } from "../execution/blocked-clients.ts";
 import type { Route, Router, RoutingCounts } from "../execution/router.ts";
-import { EFFECTS, isPublishing } from "../execution/table/command-effects.ts";
 import { placesOfKeys } from "../execution/table/command-keys.ts";
 import {
   type CommandSpec,
@@ -217,13 +216,13 @@ export class ClusterRouter implements Router {
     const set = slot === NO_SLOT ? undefined : topology.value.ownerOf(slot);
     if (set !== undefined && set !== topology.value.setOf(id))
       return this.#moved(client, slot, set);
-    const isSent = isPublishing(spec) && client.transaction === undefined;
+    const isSent = spec.isPublishing && client.transaction === undefined;
     return isSent ? this.#afterAllForwarded(client) : undefined;
   }
 
   #routeKeyless(client: RoutedClient, spec: CommandSpec): Route | undefined {
     if (spec.name === "exec") return this.#routeExec(client);
-    if (EFFECTS[spec.id] === "none") return undefined;
+    if (spec.effect === "none") return undefined;
     if (spec.has(FLAG_WRITE) && !this.#isWriter) return refuse(() => READ_ONLY);
     return client.transaction === undefined ? this.#afterAllForwarded(client) : undefined;
   }
@@ -485,7 +484,7 @@ export class ClusterRouter implements Router {
     let isOfNode = false;
     for (const [index, spec] of transaction.specs.entries()) {
       if (!spec.hasKeys || spec.has(FLAG_PUBSUB)) {
-        isOfNode ||= EFFECTS[spec.id] !== "none" || isPublishing(spec);
+        isOfNode ||= spec.effect !== "none" || spec.isPublishing;
         continue;
       }
       const each = slotOfKeys(spec, transaction.requests[index]!);

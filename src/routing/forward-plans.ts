@@ -1,6 +1,5 @@
 /** Builds the plans that forwarding.ts sends: for a single command, a WATCH, and a transaction. */
 
-import { isPublishing } from "../execution/table/command-effects.ts";
 import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
 import type { Transaction } from "../execution/transaction.ts";
 import { elementsOf } from "../resp/reply-splitter.ts";
@@ -24,10 +23,6 @@ export function nilOf(protocol: 2 | 3): Buffer {
   return protocol === 3 ? NIL_3 : NIL_2;
 }
 
-function isScript(spec: CommandSpec): boolean {
-  return spec.hasKeys && spec.aclCategories.includes("scripting");
-}
-
 export function commandPlan(
   client: RoutedClient,
   spec: CommandSpec,
@@ -39,7 +34,7 @@ export function commandPlan(
     kind: "command",
     watch: undefined,
     isWrite: spec.mayWrite,
-    hasScript: isScript(spec),
+    hasScript: spec.isScript,
     lostOwners: spec.mayWrite || spec.has(FLAG_FAST) ? undefined : new LostOwners(),
     bytes: encodeRequest(client.request),
     requests: 1,
@@ -89,8 +84,8 @@ export function transactionPlan(
     slot,
     kind: "transaction",
     watch: undefined,
-    isWrite: specs.some((spec) => spec.mayWrite || isPublishing(spec)),
-    hasScript: specs.some(isScript),
+    isWrite: specs.some((spec) => spec.mayWrite || spec.isPublishing),
+    hasScript: specs.some((spec) => spec.isScript),
     lostOwners: specs.every((spec) => spec.has(FLAG_FAST)) ? undefined : new LostOwners(),
     bytes: [MULTI, ...requests.flatMap((request, at) => texts.encode(specs[at]!, request)), EXEC],
     requests: specs.length + 2,

@@ -33,7 +33,7 @@ const ERROR_CODE_BYTES = 12;
 /** Returns true if the request waits when it finds no elements. */
 export function mayWait(spec: CommandSpec, request: Request): boolean {
   if (!spec.has(FLAG_BLOCKING)) return false;
-  if (!spec.name.startsWith("xread")) return true;
+  if (!spec.waitsOnlyWithBlock) return true;
   for (let at = 1; at < request.count && !request.isLarge(at); at++) {
     const word = request.latin1(at).toLowerCase();
     if (word === "block" || word === "streams") return word === "block";

@@ -95,9 +95,7 @@ export class ScriptTexts {
     };
   }
 
-  #scriptOf({ name }: CommandSpec, { bytes, starts, ends }: Request): KnownScript | undefined {
-    return name === "evalsha" || name === "evalsha_ro"
-      ? this.#scripts.find(bytes, starts[1]!, ends[1]!)
-      : undefined;
+  #scriptOf(spec: CommandSpec, { bytes, starts, ends }: Request): KnownScript | undefined {
+    return spec.namesScriptBySha ? this.#scripts.find(bytes, starts[1]!, ends[1]!) : undefined;
   }
 }

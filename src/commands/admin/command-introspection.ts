@@ -21,7 +21,7 @@ import {
   type KeySpec,
   TOP_LEVEL_COMMANDS,
 } from "../../execution/table/command-table.ts";
-import { OWN_CLUSTER_DOCS } from "../../execution/table/own-commands.ts";
+import { withOwnDocs } from "../../execution/table/own-commands.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import { replyHelp } from "../shared/help.ts";
 import docsText from "./command-docs.txt" with { type: "text" };
@@ -214,11 +214,9 @@ function docsOf(spec: CommandSpec): JsonMap {
       }),
   );
   const container = spec.container?.name ?? spec.name;
-  const docs = JSON.parse(docsLines.get(container) ?? "{}") as JsonMap;
-  const own = container === "cluster" ? OWN_CLUSTER_DOCS : {};
-  const subcommands = { ...(docs["subcommands"] as JsonMap | undefined), ...own };
-  if (spec.container !== undefined) return subcommands[spec.name] as JsonMap;
-  return docs["subcommands"] === undefined ? docs : { ...docs, subcommands };
+  const docs = withOwnDocs(container, JSON.parse(docsLines.get(container) ?? "{}")) as JsonMap;
+  if (spec.container === undefined) return docs;
+  return (docs["subcommands"] as JsonMap)[spec.name] as JsonMap;
 }
 
 function replyDocs(reply: IntrospectionReply, docs: JsonMap): void {
@@ -372,9 +370,9 @@ export function replyCommandKeys(
 }
 
 /** CLUSTER HELP is not here: outside a cluster it is an error (cluster.ts). */
-const helps = COMMANDS.filter(
-  (spec) => spec.name.endsWith("|help") && spec.container?.name !== "cluster",
-).map((spec): [string, Handler] => [spec.name, ({ reply }) => replyHelp(spec.container!, reply)]);
+const helps = COMMANDS.filter((spec) => spec.name.endsWith("|help") && !spec.isOfCluster).map(
+  (spec): [string, Handler] => [spec.name, ({ reply }) => replyHelp(spec.container!, reply)],
+);
 
 const shownBy =
   ({ server }: CommandContext): IsShown =>

@@ -291,7 +291,7 @@ const ANSWERED: Readonly<Record<string, ClusterHandler>> = {
   asking: ({ reply }) => reply.ok(),
 };
 
-const subcommands = COMMANDS.filter((spec) => spec.container?.name === "cluster");
+const subcommands = COMMANDS.filter((spec) => spec.isOfCluster);
 
 export const CLUSTER_HANDLERS: Handlers = Object.fromEntries([
   ...subcommands.map(({ name }) => [name, inCluster(byHand(name.slice("cluster|".length)))]),

@@ -1,6 +1,6 @@
 /** The HELP of every container. command-help.txt has one block a container: `[name]`, then the lines of its HELP. */
 import type { CommandSpec } from "../../execution/table/command-table.ts";
-import { OWN_CLUSTER_HELP } from "../../execution/table/own-commands.ts";
+import { ownHelp } from "../../execution/table/own-commands.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import helpText from "./command-help.txt" with { type: "text" };
 
@@ -22,9 +22,8 @@ export function replyHelp(
       }),
   );
   const known = helpBlocks.get(container.name) ?? [];
-  const own = container.name === "cluster" ? OWN_CLUSTER_HELP : [];
   // The last two lines are about HELP itself.
-  const lines = [...known.slice(0, -2), ...own, ...known.slice(-2)];
+  const lines = [...known.slice(0, -2), ...ownHelp(container.name), ...known.slice(-2)];
   reply.array(lines.length);
   for (const line of lines) reply.simple(line);
 }

@@ -28,10 +28,6 @@ export function lastOption(request: Request, first: number, words: readonly stri
   return -1;
 }
 
-export function isScript(spec: CommandSpec): boolean {
-  return spec.aclCategories.includes("scripting");
-}
-
 export function hasKey(store: Store, key: string): boolean {
   store.select(Buffer.from(key, "latin1"), 0, key.length);
   return store.findAny();

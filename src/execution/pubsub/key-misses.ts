@@ -3,21 +3,16 @@ import { KEY_BYTES_MAX } from "../../base/record.ts";
 import type { Request } from "../../resp/request.ts";
 import { keyPlaces } from "../table/command-keys.ts";
 import type { CommandSpec } from "../table/command-table.ts";
-import { hasKey, isScript, lastOption, type ObservedCommand } from "./command-outcome.ts";
+import { hasKey, lastOption, type ObservedCommand } from "./command-outcome.ts";
 
-/** Redis reports no misses of these commands, though their keys have the flag RO. */
-const QUIET = /^(watch|object\|.*|memory\|.*)$/;
-/** Redis reports misses of these commands, though their keys lack the flag. */
-const READING = /^(getdel|getex|getset|pfcount|pfmerge|xreadgroup|xclaim|xautoclaim|xack)$/;
-
-function readsAllKeys({ name }: CommandSpec, request: Request): boolean {
+function readsAllKeys({ name, reportsAllMisses }: CommandSpec, request: Request): boolean {
   if (name === "set") return lastOption(request, 3, ["get"]) > 0;
   if (name === "bitfield") return lastOption(request, 2, ["set", "incrby"]) < 0;
-  return READING.test(name);
+  return reportsAllMisses;
 }
 
 export function missedKeys({ store, request }: ObservedCommand, spec: CommandSpec): string[] {
-  if (QUIET.test(spec.name) || isScript(spec)) return [];
+  if (spec.hidesMisses) return [];
   return spec.keySpecs
     .filter(({ flags }) => flags.includes("RO") || readsAllKeys(spec, request))
     .flatMap((keySpec) => keyPlaces(keySpec, request, 0))

@@ -23,8 +23,6 @@ const STORE_EVENTS: Readonly<Record<StoreEvent, EventClass>> = {
   hexpired: "h",
   del: "g",
 };
-/** Commands that change all keys without writing each. */
-const FLUSHES: ReadonlySet<string> = new Set(["flushall", "flushdb", "swapdb"]);
 
 export interface KeyObserverParts {
   readonly broker: Broker;
@@ -75,7 +73,7 @@ export class KeyObserver implements StoreObserver {
     tracking.stageWrites(written, client);
     if (client.tracker !== undefined) tracking.stageRead(client, spec, command.request);
     if (command.reply.isErrorAt(start)) return;
-    if (FLUSHES.has(spec.name)) tracking.stageFlush();
+    if (spec.changesAllKeys) tracking.stageFlush();
     if (outcome === undefined) return;
     outcome.written = written;
     rule!(outcome);

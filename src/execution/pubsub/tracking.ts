@@ -16,7 +16,7 @@ import type { ClientRegistry } from "../client-registry.ts";
 import { type CommandSpec, FLAG_READONLY } from "../table/command-table.ts";
 import { AffixMap } from "./affix-map.ts";
 import { type Broker, NOTICE_BYTES } from "./broker.ts";
-import { isScript, keysOfRequest } from "./command-outcome.ts";
+import { keysOfRequest } from "./command-outcome.ts";
 import { type InvalidKeys, sendInvalidation } from "./invalidations.ts";
 import { TrackedKeys } from "./tracked-keys.ts";
 import { Tracker, type TrackerOptions } from "./tracker.ts";
@@ -179,7 +179,7 @@ export class Tracking {
   /** Called after a command of a tracking client has run here. A script's own commands say what it has read. */
   stageRead({ id, tracker }: Client, spec: CommandSpec, request: Request): void {
     const isRemembered = tracker!.isCaching && tracker!.options.mode !== "bcast";
-    if (!isRemembered || !spec.has(FLAG_READONLY) || isScript(spec)) return;
+    if (!isRemembered || !spec.has(FLAG_READONLY) || spec.isScript) return;
     const keys = keysOfRequest(spec, request);
     this.#parts.broker.stage(() => {
       for (const key of keys) this.remember(id, key);
@@ -192,7 +192,7 @@ export class Tracking {
     const { specs, requests } = client.transaction ?? { specs: [spec], requests: [client.request] };
     const keys = requests.flatMap((request, index) => {
       const each = specs[index]!;
-      const isRead = each.has(FLAG_READONLY) || isScript(each);
+      const isRead = each.has(FLAG_READONLY) || each.isScript;
       return isRead && tracker.isCaching ? keysOfRequest(each, request) : [];
     });
     tracker.forwardedKeys = keys;
@@ -215,7 +215,7 @@ export class Tracking {
 
   /** Called after each command of a tracking client. */
   endCommand({ tracker, transaction, lastCommand }: Client): void {
-    if (transaction === undefined && lastCommand?.container?.name !== "client")
+    if (transaction === undefined && lastCommand?.keepsCachingChoice !== true)
       tracker!.hasException = false;
   }
 

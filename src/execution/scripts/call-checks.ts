@@ -11,23 +11,18 @@ import { type Invocation, ScriptFlag } from "../../scripting/script.ts";
 import type { ClusterContext } from "../cluster-context.ts";
 import { refusalWhenFull } from "../full-server.ts";
 import type { CommandContext } from "../handler.ts";
-import { isPublishing } from "../table/command-effects.ts";
-import { placesOfKeys } from "../table/command-keys.ts";
+import { keyIndexes } from "../table/command-keys.ts";
 import {
   type CommandSpec,
   FLAG_ADMIN,
   FLAG_MOVABLEKEYS,
   FLAG_NOSCRIPT,
   FLAG_WRITE,
-  keysOf,
 } from "../table/command-table.ts";
 
 export const NO_SLOT = -1;
 export const NOT_LOCAL = "ERR Script attempted to access a non local key in a cluster node";
 export const OTHER_SLOT = "ERR Script attempted to access keys that do not hash to the same slot";
-
-export const keyIndexes = (spec: CommandSpec, request: Request): number[] =>
-  spec.has(FLAG_MOVABLEKEYS) ? placesOfKeys(spec, request) : keysOf(spec, request.count);
 
 /** Returns the error for a command that the script may not call, whatever its keys are. */
 export const refusalOfCall = (
@@ -40,10 +35,10 @@ export const refusalOfCall = (
   if (!spec.acceptsArity(count))
     return "ERR Wrong number of args calling Redis command from script";
   // The commands that change a cluster cannot be taken back, and a script may run again.
-  if (spec.has(FLAG_NOSCRIPT) || (spec.has(FLAG_ADMIN) && spec.container?.name === "cluster"))
+  if (spec.has(FLAG_NOSCRIPT) || (spec.has(FLAG_ADMIN) && spec.isOfCluster))
     return "ERR This Redis command is not allowed from script";
   const isWrite = spec.has(FLAG_WRITE);
-  if (isReadOnly && (isWrite || isPublishing(spec) || spec.name === "pfcount"))
+  if (isReadOnly && (isWrite || spec.mayReplicate))
     return "ERR Write commands are not allowed from read-only scripts.";
   if (!isWrite) return undefined;
   if (store.replica !== undefined) return "READONLY You can't write against a read only replica.";

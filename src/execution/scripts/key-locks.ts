@@ -5,9 +5,8 @@
  */
 import { orderHash } from "../../base/order-hash.ts";
 import type { Request } from "../../resp/request.ts";
-import { EFFECTS } from "../table/command-effects.ts";
+import { keyIndexes } from "../table/command-keys.ts";
 import { type CommandSpec, FLAG_WRITE } from "../table/command-table.ts";
-import { keyIndexes } from "./call-checks.ts";
 
 const BITS = 1 << 22;
 
@@ -20,7 +19,7 @@ function bitsOf(spec: CommandSpec, request: Request): number[] {
 
 /** Whether the command uses keys that its arguments do not name. */
 function usesAnyKey(spec: CommandSpec): boolean {
-  return spec.hasKeys ? spec.name.startsWith("sort") : EFFECTS[spec.id] !== "none";
+  return spec.hasKeys ? spec.readsKeysByPattern : spec.effect !== "none";
 }
 
 export class KeyLocks {
@@ -29,7 +28,7 @@ export class KeyLocks {
   #hasAll = false;
 
   add(spec: CommandSpec, request: Request): void {
-    this.#isEmpty &&= EFFECTS[spec.id] === "none";
+    this.#isEmpty &&= spec.effect === "none";
     this.#hasAll ||= usesAnyKey(spec);
     for (const bit of bitsOf(spec, request)) this.#bits[bit >> 3]! |= 1 << (bit & 7);
   }

@@ -100,7 +100,7 @@ export class LongCommand implements SliceUnit {
   /** Returns a promise if the client's command has to wait, the text of the error if it may not run, and else undefined. */
   hold(client: RunningClient, spec: CommandSpec): Promise<void> | string | undefined {
     // Nodes go on talking to each other.
-    if (client === this.client || spec.container?.name === "cluster") return undefined;
+    if (client === this.client || spec.isOfCluster) return undefined;
     const { locks, server } = this.#parts;
     if (this.#isBusy && !spec.has(FLAG_ALLOW_BUSY) && !server.blockedClients.isWaiting(client))
       return busyError(this.invocation!);

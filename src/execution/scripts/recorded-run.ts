@@ -4,7 +4,6 @@ import { Refusal } from "../../base/reply-errors.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import type { LuaEngine } from "../../scripting/lua-engine.ts";
-import { EFFECTS, isPublishing } from "../table/command-effects.ts";
 import { type CommandSpec, FLAG_WRITE } from "../table/command-table.ts";
 import { NO_SLOT } from "./call-checks.ts";
 import { CallJournal } from "./call-journal.ts";
@@ -79,9 +78,9 @@ export class RecordedRun extends ScriptRun {
     // Reads of a tracking client have to be in the last unit, to be remembered.
     const isChecked =
       (server.store.replica !== undefined || client.tracker !== undefined) &&
-      EFFECTS[spec.id] !== "none";
+      spec.effect !== "none";
     // Results of slow work are found by their order, so a command that has taken one must take it again.
-    if (spec.has(FLAG_WRITE) || isPublishing(spec) || isChecked || client.work.next !== prepared)
+    if (spec.has(FLAG_WRITE) || spec.isPublishing || isChecked || client.work.next !== prepared)
       this.#journal.add({
         spec,
         protocol,
@@ -94,7 +93,7 @@ export class RecordedRun extends ScriptRun {
   }
 
   #checksum(spec: CommandSpec, bytes: Buffer): number {
-    return spec.hasKeys && !isPublishing(spec)
+    return spec.hasKeys && !spec.isPublishing
       ? orderHash(bytes, this.replyStart, this.replyEnd, 0, 0) | 0
       : 0;
   }

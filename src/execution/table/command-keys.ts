@@ -1,5 +1,5 @@
 /** Finds the keys of a request. In some commands their places depend on the options (ZUNION, LMPOP, GEORADIUS, SORT). */
-import type { CommandSpec, KeySpec } from "./command-table.ts";
+import { type CommandSpec, FLAG_MOVABLEKEYS, type KeySpec, keysOf } from "./command-table.ts";
 
 /** The part of a request that is needed to find its keys. */
 export interface RequestWords {
@@ -96,3 +96,7 @@ export function placesOfKeys(spec: CommandSpec, request: RequestWords): number[]
   if (second?.keyword === "STORE") return radiusKeys(request, second.from!);
   return spec.keySpecs.flatMap((each) => keyPlaces(each, request, 0));
 }
+
+/** Indexes of the keys of a request; faster than placesOfKeys if their places are fixed. REQUIRES: spec.acceptsArity(request.count). */
+export const keyIndexes = (spec: CommandSpec, request: RequestWords): number[] =>
+  spec.has(FLAG_MOVABLEKEYS) ? placesOfKeys(spec, request) : keysOf(spec, request.count);

@@ -1,6 +1,7 @@
 /**
  * The properties of each command: arity, flags, key positions, categories. The data comes from commands.json, which holds
- * the COMMAND INFO of Redis 7.0 for the commands that dkv answers (7.2 for the few newer ones).
+ * the COMMAND INFO of Redis 7.0 for the commands that dkv answers (7.2 for the few newer ones). own-commands.ts adds dkv's own
+ * commands, and own-flags.ts the facts that Redis's flags do not tell.
  *
  * A lookup works on the bytes of the request and builds no string. All names lie in one array, in lower case;
  * a second array of the same length holds 0x20 under letters and 0 under the rest, so that `(byte | mask) === name`
@@ -16,9 +17,10 @@
  */
 import { assert, unreachable } from "../../base/assert.ts";
 import type { Request } from "../../resp/request.ts";
+import type { Effect } from "../withdraw-replies.ts";
 import rawCommands from "./commands.json" with { type: "json" };
-import { OWN_CLUSTER_COMMANDS } from "./own-commands.ts";
-import { actsOnNode, keepsArguments, onlyDeletes } from "./own-flags.ts";
+import { withOwnCommands } from "./own-commands.ts";
+import * as own from "./own-flags.ts";
 import type { RawCommand, RawKeySpec } from "./raw-command.ts";
 
 /** The flags in the order of Redis's reply. A flag's bit is its index here. */
@@ -96,27 +98,85 @@ export class CommandSpec {
   readonly actsOnNode: boolean;
   /** Whether it takes hundreds of bytes for each key or name, which no budget counts. */
   readonly keepsArguments: boolean;
+  /** Whether it runs at once inside MULTI. */
+  readonly isUnqueued: boolean;
+  /** Whether a subscriber may send it in RESP2. */
+  readonly runsWhileSubscribed: boolean;
+  /** Whether it runs during CLIENT PAUSE. */
+  readonly ignoresPause: boolean;
+  /** Whether its arguments may have any length. All commands with keys take such arguments. */
+  readonly takesLongArguments: boolean;
+  /** Whether each call is timed. Calls of the other commands are sampled. */
+  readonly isSlow: boolean;
+  /** Whether it changes all keys of a database without writing each. */
+  readonly changesAllKeys: boolean;
+  /** Whether it has keys, and reads others that its arguments do not name. */
+  readonly readsKeysByPattern: boolean;
+  /** Whether fields and values alternate after its key. */
+  readonly hasFieldValuePairs: boolean;
+  /** Whether it ends with scores and members, which alternate. */
+  readonly hasScoreMemberPairs: boolean;
+  /** Whether it sends a message to a channel. */
+  readonly isPublishing: boolean;
+  /** Whether CLIENT CACHING still applies to the command after it. */
+  readonly keepsCachingChoice: boolean;
+  /** Whether it causes no `keymiss` event, though its keys have the flag RO. */
+  readonly hidesMisses: boolean;
+  /** Whether it causes `keymiss` events for keys without the flag RO, too. */
+  readonly reportsAllMisses: boolean;
+  /** Whether it runs a script or a function. */
+  readonly isScript: boolean;
+  /** Whether a read-only script may not call it, though it is no write. */
+  readonly mayReplicate: boolean;
+  /** Whether its first argument is the SHA-1 of a script. */
+  readonly namesScriptBySha: boolean;
+  /** Whether it is a subcommand of CLUSTER. Nodes send these to each other. */
+  readonly isOfCluster: boolean;
+  /** Whether it is a blocking command that waits only if it has the option BLOCK. */
+  readonly waitsOnlyWithBlock: boolean;
+  /** What its reply reveals. EXEC is a read here; the dispatcher counts one with a write as a write. */
+  readonly effect: Effect;
   readonly aclCategories: readonly string[];
   readonly tips: readonly string[];
   readonly keySpecs: readonly KeySpec[];
 
   constructor(raw: RawCommand, container: CommandSpec | undefined, into: CommandSpec[]) {
+    const { name } = raw;
     this.id = into.length;
     into.push(this);
-    this.name = raw.name;
+    this.name = name;
     this.container = container;
     this.arity = raw.arity;
     this.flags = flagSet(words(raw.flags));
-    this.mayWrite = this.has(FLAG_WRITE) || ["eval", "evalsha", "fcall"].includes(raw.name);
-    this.onlyDeletes = onlyDeletes(raw.name);
-    this.actsOnNode = actsOnNode(raw.name, this.has(FLAG_ADMIN));
-    this.keepsArguments = keepsArguments(raw.name, this.has(FLAG_BLOCKING));
     this.firstKey = raw.keys?.[0] ?? 0;
     this.lastKey = raw.keys?.[1] ?? 0;
     this.keyStep = raw.keys?.[2] ?? 0;
     this.aclCategories = words(raw.acl);
     this.tips = raw.tips ?? [];
     this.keySpecs = (raw.keySpecs ?? []).map(toKeySpec);
+    this.mayWrite = this.has(FLAG_WRITE) || own.isWritingScript(name);
+    this.onlyDeletes = own.onlyDeletes(name);
+    this.actsOnNode = own.actsOnNode(name, this.has(FLAG_ADMIN));
+    this.keepsArguments = this.has(FLAG_BLOCKING) || own.keepsArguments(name);
+    this.isScript = this.hasKeys && this.aclCategories.includes("scripting");
+    this.isUnqueued = own.isUnqueued(name);
+    this.runsWhileSubscribed = own.runsWhileSubscribed(name);
+    this.ignoresPause = own.ignoresPause(name);
+    this.takesLongArguments = this.hasKeys || own.takesLongArguments(name);
+    this.isSlow = !this.has(FLAG_FAST) && !own.isFrequent(name);
+    this.changesAllKeys = own.changesAllKeys(name);
+    this.readsKeysByPattern = own.readsKeysByPattern(name);
+    this.hasFieldValuePairs = own.hasFieldValuePairs(name);
+    this.hasScoreMemberPairs = own.hasScoreMemberPairs(name);
+    this.isPublishing = own.isPublishing(name);
+    this.keepsCachingChoice = own.keepsCachingChoice(name);
+    this.hidesMisses = this.isScript || own.hidesMisses(name);
+    this.reportsAllMisses = own.reportsAllMisses(name);
+    this.mayReplicate = own.mayReplicate(name);
+    this.namesScriptBySha = own.namesScriptBySha(name);
+    this.isOfCluster = own.isOfCluster(name);
+    this.waitsOnlyWithBlock = own.waitsOnlyWithBlock(name);
+    this.effect = effectOf(this);
     this.subcommands = (raw.subcommands ?? []).map((each) => new CommandSpec(each, this, into));
   }
 
@@ -160,15 +220,18 @@ const flagSet = (names: readonly string[]): number => {
 
 const toKeySpec = (raw: RawKeySpec): KeySpec => ({ ...raw, flags: words(raw.flags) });
 
-const withOwn = (cluster: RawCommand): RawCommand => ({
-  ...cluster,
-  subcommands: [...cluster.subcommands!, ...OWN_CLUSTER_COMMANDS],
-});
+const effectOf = (spec: CommandSpec): Effect => {
+  if (spec.mayWrite) return "write";
+  // Shard channels count as keys, but hold no data.
+  if (spec.has(FLAG_PUBSUB)) return "none";
+  const isRead = spec.firstKey > 0 || spec.has(FLAG_READONLY) || own.isUnflaggedRead(spec.name);
+  return isRead ? "read" : "none";
+};
 
 const build = (): CommandSpec[] => {
   const specs: CommandSpec[] = [];
-  for (const raw of rawCommands as readonly RawCommand[])
-    new CommandSpec(raw.name === "cluster" ? withOwn(raw) : raw, undefined, specs);
+  for (const raw of withOwnCommands(rawCommands as readonly RawCommand[]))
+    new CommandSpec(raw, undefined, specs);
   return specs;
 };
 

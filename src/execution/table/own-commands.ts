@@ -1,7 +1,20 @@
-/** Commands that only dkv has, in the same forms as Redis's in commands.json, command-docs.txt and command-help.txt. */
+/**
+ * Commands that only dkv has, in the same forms as Redis's in commands.json, command-docs.txt and command-help.txt.
+ * Each is a top-level command, or a subcommand of Redis's container or of an own one.
+ */
+import { assert } from "../../base/assert.ts";
 import type { RawCommand } from "./raw-command.ts";
 
-interface OwnCommand {
+export interface OwnCommand {
+  /** As COMMAND INFO has it. A subcommand is an entry of its own, named `container|name`. */
+  readonly info: Omit<RawCommand, "subcommands">;
+  /** As COMMAND DOCS has it. */
+  readonly docs: Readonly<Record<"summary" | "since" | "group" | "complexity", string>>;
+  /** Lines for the container's HELP. */
+  readonly help: readonly string[];
+}
+
+interface ClusterSubcommand {
   readonly name: string;
   readonly arity: number;
   readonly summary: string;
@@ -11,7 +24,7 @@ interface OwnCommand {
 }
 
 /** Subcommands of CLUSTER (commands/cluster/cluster-moves.ts). */
-const OF_CLUSTER: readonly OwnCommand[] = [
+const OF_CLUSTER: readonly ClusterSubcommand[] = [
   {
     name: "abort",
     arity: 3,
@@ -57,29 +70,56 @@ const OF_CLUSTER: readonly OwnCommand[] = [
   },
 ];
 
-export const OWN_CLUSTER_COMMANDS: readonly RawCommand[] = OF_CLUSTER.map(
-  ({ name, arity, isWrite }) => ({
-    name: `cluster|${name}`,
-    arity,
-    flags: isWrite ? "write admin" : "admin stale no_async_loading",
-    acl: "admin slow dangerous",
-  }),
-);
-
-/** By printed name. */
-export const OWN_CLUSTER_DOCS = Object.fromEntries(
-  OF_CLUSTER.map(({ name, summary }) => [
-    `cluster|${name}`,
-    {
+export const OWN_COMMANDS: readonly OwnCommand[] = OF_CLUSTER.map(
+  ({ name, arity, words, summary, isWrite }) => ({
+    info: {
+      name: `cluster|${name}`,
+      arity,
+      flags: isWrite ? "write admin" : "admin stale no_async_loading",
+      acl: "admin slow dangerous",
+    },
+    docs: {
       summary,
       since: "0.1.0",
       group: "cluster",
       complexity: "O(N) where N is the number of slots",
     },
-  ]),
+    help: [words, `    ${summary}`],
+  }),
 );
 
-export const OWN_CLUSTER_HELP: readonly string[] = OF_CLUSTER.flatMap(({ words, summary }) => [
-  words,
-  `    ${summary}`,
-]);
+function subcommandsOf(container: string, own: readonly OwnCommand[]): OwnCommand[] {
+  return own.filter(({ info }) => info.name.startsWith(`${container}|`));
+}
+
+/** Returns Redis's top-level commands followed by dkv's, each with dkv's subcommands after Redis's. */
+export function withOwnCommands(ofRedis: readonly RawCommand[], own = OWN_COMMANDS): RawCommand[] {
+  const infos = own.map(({ info }) => info);
+  const all: RawCommand[] = [...ofRedis, ...infos.filter(({ name }) => !name.includes("|"))];
+  const names = new Set(all.map(({ name }) => name));
+  assert(names.size === all.length, "an own command has the name of another command");
+  for (const { name } of infos)
+    assert(names.has(name.split("|")[0]!), "an own subcommand has no container");
+  return all.map((command) => {
+    const added = subcommandsOf(command.name, own).map(({ info }) => info);
+    return { ...command, subcommands: [...(command.subcommands ?? []), ...added] };
+  });
+}
+
+/** Returns the COMMAND DOCS of a top-level command with those of dkv's subcommands. `ofRedis` is empty for an own command. */
+export function withOwnDocs(
+  name: string,
+  ofRedis: { readonly subcommands?: object },
+  own = OWN_COMMANDS,
+): object {
+  const all = { ...ofRedis, ...own.find(({ info }) => info.name === name)?.docs };
+  const added = subcommandsOf(name, own).map(({ info, docs }) => [info.name, docs]);
+  if (added.length === 0) return all;
+  return { ...all, subcommands: { ...ofRedis.subcommands, ...Object.fromEntries(added) } };
+}
+
+/** Returns dkv's lines for a container's HELP. Those of an own container come before those of its subcommands. */
+export function ownHelp(container: string, own = OWN_COMMANDS): string[] {
+  const itself = own.filter(({ info }) => info.name === container);
+  return [...itself, ...subcommandsOf(container, own)].flatMap(({ help }) => help);
+}

@@ -1,30 +1,65 @@
-/** Facts about commands that Redis's flags do not tell. CommandSpec has them; COMMAND INFO does not show them. */
+/**
+ * Facts about commands that Redis's flags do not tell. CommandSpec has them, and says what each means; COMMAND INFO does not
+ * show them. A fact that several commands share is listed here, and nowhere else.
+ */
 
-/** A container's name stands for all its subcommands. */
-const ON_NODE = new Set([
-  ...["client", "memory", "cluster", "asking", "auth", "hello", "readonly", "readwrite"],
-  ...["info", "role", "lastsave", "flushall", "flushdb", "swapdb"],
-  ...["script|debug", "script|exists", "script|flush", "script|kill"],
-  ...["function|kill", "function|stats"],
-]);
-const ON_KEYS = new Set([
-  "memory|usage",
-  "cluster|keyslot",
-  "cluster|countkeysinslot",
-  "cluster|getkeysinslot",
-]);
-const DELETIONS = new Set(["del", "unlink", "getdel", "xtrim", "flushdb", "flushall"]);
-const KEEP_ARGUMENTS = /^(watch|[ps]?subscribe|[sz](union|inter|diff)(store|card)?)$/;
+/** Returns a test for the printed names in `text`. `client|*` stands for all subcommands of CLIENT. */
+function among(text: string): (name: string) => boolean {
+  const names = new Set(text.split(/\s+/));
+  return (name) => names.has(name) || names.has(name.replace(/\|.*/, "|*"));
+}
+
+// Checks before the handler.
+export const isUnqueued = among("exec discard multi watch quit reset");
+export const runsWhileSubscribed =
+  among(`subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe
+  ping quit reset`);
+export const ignoresPause = among("client|*");
+export const takesLongArguments = among(`echo ping publish cluster|functions function|restore
+  command|getkeys command|getkeysandflags`);
+/** Blocking commands do, too. */
+export const keepsArguments = among(`watch subscribe psubscribe ssubscribe
+  sunion sunionstore sinter sinterstore sintercard sdiff sdiffstore
+  zunion zunionstore zinter zinterstore zintercard zdiff zdiffstore`);
+/** These lack the flag `fast`, but are too frequent for each call to be timed. */
+export const isFrequent = among("set setex psetex del ping echo subscribe unsubscribe");
+
+// Data.
+export const isWritingScript = among("eval evalsha fcall");
+/** These show data, although neither their keys nor their flags say so. */
+export const isUnflaggedRead = among(`exec cluster|countkeysinslot cluster|getkeysinslot
+  function|dump function|list function|stats`);
+export const onlyDeletes = among("del unlink getdel xtrim flushdb flushall");
+export const changesAllKeys = among("flushall flushdb swapdb");
+export const readsKeysByPattern = among("sort sort_ro");
+export const hasFieldValuePairs = among("hset hmset hsetnx hincrby hincrbyfloat");
+export const hasScoreMemberPairs = among("zadd zincrby");
+
+// Messages.
+export const isPublishing = among("publish spublish");
+export const keepsCachingChoice = among("client|*");
+export const hidesMisses = among("watch object|* memory|*");
+export const reportsAllMisses = among(
+  "getdel getex getset pfcount pfmerge xreadgroup xclaim xautoclaim xack",
+);
+
+// Scripts.
+/** Redis gives these `may_replicate`, a flag that its COMMAND INFO hides. */
+export const mayReplicate = among("publish spublish pfcount");
+export const namesScriptBySha = among("evalsha evalsha_ro");
+
+// The cluster.
+export const isOfCluster = among("cluster|*");
+export const waitsOnlyWithBlock = among("xread xreadgroup");
+const isOnNode =
+  among(`client client|* memory memory|* cluster cluster|* asking auth hello readonly readwrite
+  info role lastsave flushall flushdb swapdb
+  script|debug script|exists script|flush script|kill function|kill function|stats`);
+const isOnKeys = among(
+  "memory|usage cluster|keyslot cluster|countkeysinslot cluster|getkeysinslot",
+);
 
 export function actsOnNode(name: string, isAdmin: boolean): boolean {
-  if (name.endsWith("|help") || ON_KEYS.has(name)) return false;
-  return isAdmin || ON_NODE.has(name) || ON_NODE.has(name.split("|", 1)[0]!);
-}
-
-export function onlyDeletes(name: string): boolean {
-  return DELETIONS.has(name);
-}
-
-export function keepsArguments(name: string, isBlocking: boolean): boolean {
-  return isBlocking || KEEP_ARGUMENTS.test(name);
+  if (name.endsWith("|help") || isOnKeys(name)) return false;
+  return isAdmin || isOnNode(name);
 }

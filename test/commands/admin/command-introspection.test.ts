@@ -25,7 +25,7 @@ import {
   commandNamed,
   TOP_LEVEL_COMMANDS,
 } from "../../../src/execution/table/command-table.ts";
-import { OWN_CLUSTER_COMMANDS } from "../../../src/execution/table/own-commands.ts";
+import { OWN_COMMANDS } from "../../../src/execution/table/own-commands.ts";
 import { ReplyWriter } from "../../../src/resp/reply-writer.ts";
 import {
   matches,
@@ -49,7 +49,7 @@ const GOLDEN = join(import.meta.dir, "../../golden/command-digests.txt");
 const SCRIPTS = join(import.meta.dir, "../../golden/compat");
 /** Commands of later releases than Redis 7.0. */
 const NEWER_OF_REDIS = ADDED.map(({ info }) => info.name);
-const NEWER = [...NEWER_OF_REDIS, ...OWN_CLUSTER_COMMANDS.map(({ name }) => name)];
+const NEWER = [...NEWER_OF_REDIS, ...OWN_COMMANDS.map(({ info }) => info.name)];
 const PROTOCOLS = [2, 3] as const;
 const VARIANTS = [
   ["INFO", 2],

@@ -1,6 +1,5 @@
 /** An error at the n-th call of the store, for every command that uses it: all is as without the command, also after a kill. */
 import { afterEach, expect, test } from "bun:test";
-import { EFFECTS } from "../../../src/execution/table/command-effects.ts";
 import { COMMANDS, type CommandSpec } from "../../../src/execution/table/command-table.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { FailingServer, INTERNAL_ERROR } from "../../support/failing-server.ts";
@@ -24,7 +23,7 @@ const EVERY_CALL_MAX = 24;
 /** Large values and new Lua engines take long. They get the same calls only with DKV_EVERY_CALL=1. */
 const SLOW_CALL_MAX = process.env["DKV_EVERY_CALL"] === "1" ? EVERY_CALL_MAX : 4;
 const SPECS = COMMANDS.filter(
-  (spec) => spec.isRunnable && (spec.hasKeys || EFFECTS[spec.id] !== "none"),
+  (spec) => spec.isRunnable && (spec.hasKeys || spec.effect !== "none"),
 ).filter(({ name, aclCategories }) => name !== "watch" && !aclCategories.includes("pubsub"));
 
 let server: FailingServer;
