@@ -12,6 +12,9 @@ const OUTPUT = join("dist", "dkv");
 /** A server must not change with files that happen to lie in the folder from which it is started. */
 const CLOSED = ["--no-compile-autoload-dotenv", "--no-compile-autoload-bunfig"];
 
+/** With bytecode a start takes a third of the time. Top-level await needs the module format. */
+const BYTECODE = ["--bytecode", "--format=esm"];
+
 /** The storage thread is a program of its own, which src/lsm/worker/storage-executor.ts starts by a path beside its module. */
 const PROGRAMS = ["--root=src/lsm/worker", "src/main.ts", "src/lsm/worker/storage-worker.ts"];
 
@@ -19,7 +22,7 @@ installPackages({ dev: false });
 const options = process.argv.slice(2);
 const given = options.findLast((option) => option.startsWith("--outfile="));
 const output = given?.slice("--outfile=".length) ?? OUTPUT;
-const args = ["build", "--compile", ...CLOSED, `--outfile=${output}`, ...options];
+const args = ["build", "--compile", ...CLOSED, ...BYTECODE, `--outfile=${output}`, ...options];
 const { status } = spawnSync(findBun(), [...args, ...PROGRAMS], {
   cwd: ROOT,
   stdio: ["ignore", 2, 2],

@@ -6,7 +6,8 @@
  * failed`, a check counting as one. The exit code is 0 only if nothing failed and at least one test ran. With CI=true a
  * program that tests need and that cannot be installed is a failure.
  */
-import { spawn } from "node:child_process";
+import { spawn, spawnSync } from "node:child_process";
+import { join } from "node:path";
 import { StringDecoder } from "node:string_decoder";
 import { runChecks } from "./checks.mjs";
 import { Failures } from "./failures.mjs";
@@ -18,13 +19,25 @@ const TIMEOUT = "--timeout=60000";
 /** Most of the time is spent waiting: three files at a time are what keeps two cores busy. */
 const PARALLEL = ["--parallel=3"];
 
+/** Builds the dkv that tests start (test/support/dkv-program.ts) and returns its path. Exits if the build fails. */
+function buildProgram() {
+  const program = join(ROOT, "dist", "test", "dkv");
+  const words = [join(ROOT, "scripts", "build.mjs"), `--outfile=${program}`, "--sourcemap"];
+  const { status, stderr } = spawnSync(process.execPath, words, { encoding: "utf8" });
+  if (status === 0) return program;
+  say(`${stderr}dkv: no test ran, because npm run build fails`);
+  process.stdout.write("0 passed, 1 failed\n");
+  process.exit(1);
+}
+
 /** Runs bun test, shows what it prints, and reads its summary (` 12 pass`, ` 1 fail`). */
 function runTests(bun, args, failures) {
+  const program = process.env.DKV_TEST_PROGRAM ?? buildProgram();
   return new Promise((resolve) => {
     const child = spawn(bun, ["test", TIMEOUT, ...PARALLEL, ...args], {
       cwd: ROOT,
       // Bun gives the servers that tests start its first environment, not what test/support/setup.ts adds.
-      env: { ...process.env, DKV_INVARIANTS: "1" },
+      env: { ...process.env, DKV_INVARIANTS: "1", DKV_TEST_PROGRAM: program },
       stdio: ["ignore", "inherit", "pipe"],
     });
     let tail = "";

@@ -3,12 +3,12 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { CLIENT_SLOT_COUNT } from "../../src/base/client-slot.ts";
 import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { setsSeenBy } from "./cluster-view.ts";
 import { LabProcess } from "./lab-process.ts";
 import { LabZookeeper } from "./lab-zookeeper.ts";
 import type { LabNode, Target, TargetOptions } from "./target.ts";
 
-const MAIN = join(import.meta.dirname, "..", "..", "src", "main.ts");
 const PORT = 7000;
 const PEER_PORT = 17_000;
 const SESSION_MS = 3000;
@@ -70,7 +70,7 @@ export class DkvTarget implements Target {
       "cluster-move-rate": MOVE_RATE,
     };
     const words = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, value]);
-    const program = [process.execPath, MAIN, ...words, ...SMALL];
+    const program = [...DKV, ...words, ...SMALL];
     node.process.start([...network.under(node.host), ...under, ...program]);
   }
 

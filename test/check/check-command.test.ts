@@ -7,9 +7,8 @@ import { runCheck, type Terminal } from "../../src/app/check-command.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import { DirectoryLock } from "../../src/base/directory-lock.ts";
 import { DiskFileSystem } from "../../src/base/file-system.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { flip, makeSample, type Sample, snapshot } from "./check-support.ts";
-
-const MAIN = path.join(import.meta.dirname, "../../src/main.ts");
 
 let root: string;
 let sample: Sample;
@@ -21,7 +20,7 @@ beforeAll(async () => {
 afterAll(() => fs.rmSync(root, { recursive: true }));
 
 function run(...argv: string[]) {
-  const child = Bun.spawnSync([process.execPath, MAIN, "check", ...argv], { cwd: root });
+  const child = Bun.spawnSync([...DKV, "check", ...argv], { cwd: root });
   return {
     status: child.exitCode,
     output: child.stdout.toString(),

@@ -4,9 +4,9 @@ import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
 import { DirectoryLock } from "../../src/base/directory-lock.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { snapshot } from "./check-support.ts";
 
-const MAIN = path.join(import.meta.dirname, "../../src/main.ts");
 /** The files after SET kept yes, GEOADD places 13 38 a, GEORADIUS … STORE with a key of 70,000 bytes, and SET later no. */
 const FILES: Record<string, string> = JSON.parse(
   fs.readFileSync(path.join(import.meta.dirname, "poisoned-directory.json"), "utf8"),
@@ -17,7 +17,7 @@ afterAll(() => fs.rmSync(root, { recursive: true }));
 
 function run(...argv: string[]) {
   const env = { ...process.env, DKV_COMMAND: "dkv" };
-  const child = Bun.spawnSync([process.execPath, MAIN, ...argv], { env, timeout: 60_000 });
+  const child = Bun.spawnSync([...DKV, ...argv], { env, timeout: 60_000 });
   return { status: child.exitCode, text: `${child.stdout}${child.stderr}` };
 }
 

@@ -28,21 +28,21 @@ test.skipIf(MISSING !== "")(
     const port = freePorts(2, [181, 1000, 10_000]);
     const place = ["--dir", directory, "--port", `${port}`];
     const size = ["--sets", "1", "--nodes", "1"];
-    cluster = new FollowedProcess([SCRIPT, ...place, ...size]);
+    cluster = new FollowedProcess([process.execPath, SCRIPT, ...place, ...size]);
     await cluster.says("cluster ok: 1024 of 1024 slots served, 1 replica set, 1 node");
-    const second = new FollowedProcess([SCRIPT, ...place, ...size]);
+    const second = new FollowedProcess([process.execPath, SCRIPT, ...place, ...size]);
     expect(await second.exited()).toBe(1);
     expect(second.output).toContain(`Port ${port} is in use: does this cluster run already?`);
     const keys = Array.from({ length: 100 }, (_, at) => `key:${at}`);
     const writes = keys.map((key) => ["SET", key, key]);
     expect(await askAll(port, writes)).toEqual(keys.map(() => "OK"));
-    const add = new FollowedProcess([SCRIPT, ...place, ...size, "add"]);
+    const add = new FollowedProcess([process.execPath, SCRIPT, ...place, ...size, "add"]);
     expect(await add.exited()).toBe(0);
     expect(add.output).toContain(`1 more node: port ${port + 1}`);
     expect(add.output).toContain("cluster ok: 1024 of 1024 slots served, 2 replica sets, 2 nodes");
     expect(add.output).toContain("0-511");
     expect(await cluster.end("SIGINT")).toBe(0);
-    cluster = new FollowedProcess([SCRIPT, ...place, ...size]);
+    cluster = new FollowedProcess([process.execPath, SCRIPT, ...place, ...size]);
     await cluster.says("cluster ok: 1024 of 1024 slots served, 2 replica sets, 2 nodes");
     const reads = keys.map((key) => ["GET", key]);
     expect(await askAll(port + 1, [["HELLO", "3"], ...reads]).then((all) => all.slice(1))).toEqual(

@@ -10,8 +10,8 @@ import { formsOf } from "../commands/generated/command-forms.ts";
 import { ROUTES } from "../commands/generated/extreme-run.ts";
 import { SampleValues, sampleKey, typesOf } from "../commands/generated/sample-values.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { type ServerProcess, startServer } from "../support/server-process.ts";
-import { MAIN } from "../support/tool.ts";
 
 const ELEMENTS = Array.from({ length: 30_000 }, (_, at) => `${at}`);
 
@@ -26,7 +26,7 @@ describe.each([
 
   beforeAll(async () => {
     server = await startServer((port, directory) => [
-      ...[process.execPath, MAIN, "--port", `${port}`, "--dir", directory, "--maxmemory", "256mb"],
+      ...[...DKV, "--port", `${port}`, "--dir", directory, "--maxmemory", "256mb"],
     ]);
     samples = await SampleValues.write(server.port, ["paged"]);
     await ask(

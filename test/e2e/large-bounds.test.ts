@@ -3,13 +3,12 @@
  * leave nothing behind, so that the next client gets all of the share.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { join } from "node:path";
 import { encodeCommand } from "../../bench/client.ts";
 import { type Reply, Skimmer } from "../../bench/noisy/replies.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { type ServerProcess, startServer } from "../support/server-process.ts";
 
 const MIB = 1024 * 1024;
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 /** The share for large values is 24 MiB: one of these fits it twice. */
 const VALUE = Buffer.alloc(11 * MIB, "large");
 const KEYS = Array.from({ length: 8 }, (_, i) => `large:${i}`);
@@ -20,7 +19,7 @@ let server: ServerProcess;
 
 beforeAll(async () => {
   server = await startServer((port, directory) => [
-    ...[process.execPath, MAIN, "--port", `${port}`, "--dir", directory],
+    ...[...DKV, "--port", `${port}`, "--dir", directory],
     ...["--maxmemory", "192mb", "--appendfsync", "no", "--loglevel", "warning"],
   ]);
   const connection = await Skimmer.open(server.port);

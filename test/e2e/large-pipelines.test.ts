@@ -3,20 +3,19 @@
  * used again as soon as a request is done, so whatever was given back too early shows as another connection's bytes.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { join } from "node:path";
 import { encodeCommand } from "../../bench/client.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { type ServerProcess, startServer } from "../support/server-process.ts";
 
 const MIB = 1024 * 1024;
 const CONNECTIONS = 6;
 const ROUNDS = 4;
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 
 let server: ServerProcess;
 
 beforeAll(async () => {
   server = await startServer((port, directory) => [
-    ...[process.execPath, MAIN, "--port", `${port}`, "--dir", directory],
+    ...[...DKV, "--port", `${port}`, "--dir", directory],
     ...["--maxmemory", "256mb", "--appendfsync", "no", "--loglevel", "warning"],
   ]);
 });

@@ -3,12 +3,11 @@
 import { expect, test } from "bun:test";
 import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { DKV } from "../support/dkv-program.ts";
 import { freePorts } from "../support/ports.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 
 const PORT = freePorts(1);
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 const LIMIT = 300;
 const KEYS = 250_000;
 
@@ -16,7 +15,7 @@ test("a store of many tables does not end for want of files", async () => {
   const directory = mkdtempSync(`${tmpdir()}/dkv-files-`);
   const child = Bun.spawn(
     [
-      ...["sh", "-c", `ulimit -n ${LIMIT}; exec "$@"`, "sh", process.execPath, MAIN],
+      ...["sh", "-c", `ulimit -n ${LIMIT}; exec "$@"`, "sh", ...DKV],
       ...["--port", `${PORT}`, "--dir", directory, "--appendfsync", "no", "--maxmemory", "256mb"],
       ...["--bind", "127.0.0.1", "--engine-table-bytes", "1mb", "--engine-level-base-bytes", "1mb"],
     ],

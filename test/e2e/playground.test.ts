@@ -6,18 +6,18 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Cluster } from "ioredis";
 import { askAll, until } from "../support/dkv-cluster.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { FollowedProcess } from "../support/followed-process.ts";
 import { runCommand, runDkv } from "../support/managed-dkv.ts";
 import { freePorts } from "../support/ports.ts";
 
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 const READY = "Ctrl-C ends all.\n";
 
 setDefaultTimeout(120_000);
 
 class PlaygroundProcess extends FollowedProcess {
   constructor(args: readonly string[]) {
-    super([MAIN, "playground", ...args]);
+    super([...DKV, "playground", ...args]);
   }
 
   /** Writer and replicas of the first slots, as printed at the start. */
@@ -150,7 +150,7 @@ describe("playground", () => {
     const port = freePorts(3);
     const other = Bun.listen({ hostname: "127.0.0.1", port: port + 1, socket: { data() {} } });
     const temporary = mkdtempSync(join(tmpdir(), "dkv-test-"));
-    const command = [process.execPath, MAIN, "playground", "--port", `${port}`, "--sets", "1"];
+    const command = [...DKV, "playground", "--port", `${port}`, "--sets", "1"];
     try {
       const result = await runCommand(["env", `TMPDIR=${temporary}`, ...command]);
       expect(result.exitCode).toBe(1);

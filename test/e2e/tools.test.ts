@@ -2,7 +2,8 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { version } from "../../package.json" with { type: "json" };
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
-import { MAIN, runTool } from "../support/tool.ts";
+import { DKV } from "../support/dkv-program.ts";
+import { runTool } from "../support/tool.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -124,7 +125,7 @@ describe.skipIf(MISSING !== "")("the tools and a cluster of two sets with three 
   });
 
   test("a reader that has seen enough ends a tool, and that is no error", async () => {
-    const watch = [process.execPath, MAIN, "cluster", "watch", "-n", "10"];
+    const watch = [...DKV, "cluster", "watch", "-n", "10"];
     watch.push(...portOf(cluster.nodes[0]!));
     const child = Bun.spawn(["sh", "-c", '"$@" | head -n 1', "sh", ...watch], {
       ...{ stdout: "pipe", stderr: "pipe", timeout: 20_000, killSignal: "SIGKILL" },

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { DKV } from "../support/dkv-program.ts";
 import { RawConnection } from "../support/raw-connection.ts";
 import { startServer } from "../support/server-process.ts";
 
@@ -7,8 +8,7 @@ const KEYS = 4200;
 
 test("a write that is refused after it has begun is answered although nobody else writes", async () => {
   const server = await startServer((port, directory) => [
-    process.execPath,
-    "src/main.ts",
+    ...DKV,
     ...["--port", `${port}`, "--dir", directory, "--maxmemory", "128mb"],
   ]);
   try {

@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { CommandNames } from "../../src/execution/table/command-names.ts";
 import { askAll, DkvCluster } from "../support/dkv-cluster.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { redisCommand, type ServerProcess, startServer } from "../support/server-process.ts";
-import { MAIN } from "../support/tool.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const RENAMES = [
@@ -39,8 +39,7 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
 
   beforeAll(async () => {
     const dkv = (port: number, directory: string) => [
-      process.execPath,
-      MAIN,
+      ...DKV,
       "--port",
       `${port}`,
       "--dir",

@@ -12,6 +12,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { DKV } from "../support/dkv-program.ts";
 import {
   redisCommand,
   type ServerProcess,
@@ -25,16 +26,13 @@ const USES_REDIS = REWRITES || process.env["DKV_COMPAT_TARGET"] === "redis";
 const IS_REDIS_8 =
   USES_REDIS && Bun.spawnSync(["redis-server", "--version"]).stdout.includes(" v=8.");
 const FOLDER = join(import.meta.dir, "compat");
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 const SECTION_TIMEOUT_MS = 60_000;
 
 let server: ServerProcess | undefined;
 
 async function start(): Promise<void> {
   server = await startServer((port, directory) =>
-    USES_REDIS
-      ? redisCommand(port, directory)
-      : [process.execPath, MAIN, "--port", `${port}`, "--dir", directory],
+    USES_REDIS ? redisCommand(port, directory) : [...DKV, "--port", `${port}`, "--dir", directory],
   );
 }
 

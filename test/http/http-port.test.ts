@@ -12,8 +12,9 @@ import {
 import { mkdtempSync, rmSync } from "node:fs";
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
+import { DKV } from "../support/dkv-program.ts";
 import { freePort } from "../support/ports.ts";
-import { HttpServer, MAIN } from "./http-server.ts";
+import { HttpServer } from "./http-server.ts";
 
 setDefaultTimeout(60_000);
 
@@ -72,7 +73,7 @@ test("a port that another server has is refused, not shared", async () => {
     "--http-port",
     `${server.httpPort}`,
   ];
-  const second = Bun.spawn([process.execPath, MAIN, ...flags], {
+  const second = Bun.spawn([...DKV, ...flags], {
     stdout: "ignore",
     stderr: "pipe",
   });

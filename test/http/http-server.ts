@@ -1,12 +1,10 @@
 /** dkv with its HTTP port, as a process, for tests. */
 
 import * as net from "node:net";
-import { join } from "node:path";
+import { DKV } from "../support/dkv-program.ts";
 import { freePort } from "../support/ports.ts";
 import { decodeReply, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { type ServerProcess, startServer } from "../support/server-process.ts";
-
-export const MAIN = join(import.meta.dir, "../../src/main.ts");
 
 export class HttpServer {
   readonly httpPort: number;
@@ -20,7 +18,7 @@ export class HttpServer {
   static async start(...flags: string[]): Promise<HttpServer> {
     const httpPort = freePort();
     const server = await startServer((port, directory) => [
-      ...[process.execPath, MAIN, "--port", `${port}`, "--dir", directory, "--bind", "127.0.0.1"],
+      ...[...DKV, "--port", `${port}`, "--dir", directory, "--bind", "127.0.0.1"],
       ...["--http-port", `${httpPort}`, "--maxmemory", "256mb", "--loglevel", "warning"],
       ...flags,
     ]);

@@ -3,8 +3,8 @@
  * DKV_MODEL_RUNS: the length (default 40). DKV_MODEL_SEED: the seed; a failure prints its own.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { join } from "node:path";
 import { SimRandom } from "../sim/random.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { redisCommand, type ServerProcess, startServer } from "../support/server-process.ts";
 import { PushClient } from "./push-client.ts";
@@ -18,7 +18,6 @@ import {
   WRITES,
 } from "./random-requests.ts";
 
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 const RUNS = Number(process.env["DKV_MODEL_RUNS"] ?? 40);
 const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
@@ -102,8 +101,7 @@ async function listen(port: number, classes: string, next: () => string[]) {
 describe.skipIf(Bun.which("redis-server") === null)("as redis-server, dkv sends", () => {
   beforeAll(async () => {
     const dkv = (port: number, dir: string) => [
-      process.execPath,
-      MAIN,
+      ...DKV,
       "--port",
       `${port}`,
       "--dir",

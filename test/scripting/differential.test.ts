@@ -4,9 +4,9 @@
  */
 import { expect, test } from "bun:test";
 import { SimRandom } from "../sim/random.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { askText, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { redisCommand, startServer } from "../support/server-process.ts";
-import { MAIN } from "../support/tool.ts";
 import { randomProgram } from "./random-programs.ts";
 
 const PROGRAMS = Number(process.env["DKV_LUA_PROGRAMS"] ?? 5000);
@@ -32,7 +32,7 @@ test.skipIf(Bun.which("redis-server") === null)(
   "dkv answers random Lua programs as redis-server does",
   async () => {
     const servers = await Promise.all([
-      startServer((port, dir) => [process.execPath, MAIN, "--port", `${port}`, "--dir", dir]),
+      startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir]),
       startServer(redisCommand),
     ]);
     try {

@@ -47,7 +47,8 @@ test("a program that is missing and cannot be installed fails the run with CI=tr
   symlinkSync(NODE, join(path, "node"));
   const run = (variables: Record<string, string>) =>
     Bun.spawnSync([NODE, join(ROOT, "scripts/test.mjs"), "test/base/checksum.test.ts"], {
-      env: { PATH: path, ...variables },
+      // The empty name keeps it from replacing the program that other tests are running.
+      env: { PATH: path, DKV_TEST_PROGRAM: "", ...variables },
     });
   const ci = run({ CI: "true" });
   expect(ci.exitCode).toBe(1);

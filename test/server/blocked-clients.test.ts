@@ -1,7 +1,7 @@
 /** Clients that wait for elements, over sockets, with the server as a process. What they are answered: golden/compat/blocking.txt. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
-import { join } from "node:path";
 import { SimRandom } from "../sim/random.ts";
+import { DKV } from "../support/dkv-program.ts";
 import {
   askValue as ask,
   encodeRequest,
@@ -10,8 +10,6 @@ import {
   type ReplyValue,
 } from "../support/raw-connection.ts";
 import { type ServerProcess, START_TIMEOUT_MS, startServer } from "../support/server-process.ts";
-
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 
 let server: ServerProcess;
 let admin: RawConnection;
@@ -43,7 +41,7 @@ async function waiting(...words: string[]): Promise<RawConnection> {
 
 beforeAll(async () => {
   server = await startServer((port, directory) => [
-    ...[process.execPath, MAIN, "--port", `${port}`, "--dir", directory, "--loglevel", "nothing"],
+    ...[...DKV, "--port", `${port}`, "--dir", directory, "--loglevel", "nothing"],
     ...["--maxmemory", "512mb"],
   ]);
 }, START_TIMEOUT_MS + 1000);
@@ -148,7 +146,7 @@ test("a timeout ends the wait in time, while elements come to other keys", async
 
 test("a server that stops does not wait for them", async () => {
   const other = await startServer((port, directory) => [
-    ...[process.execPath, MAIN, "--port", `${port}`, "--dir", directory, "--loglevel", "nothing"],
+    ...[...DKV, "--port", `${port}`, "--dir", directory, "--loglevel", "nothing"],
     ...["--maxmemory", "256mb"],
   ]);
   const client = await RawConnection.open(other.port);

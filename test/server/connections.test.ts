@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { connect } from "node:net";
-import { join } from "node:path";
+import { DKV } from "../support/dkv-program.ts";
 import {
   askValue as ask,
   encodeRequest,
@@ -13,8 +13,6 @@ import {
   type ReplyValue,
 } from "../support/raw-connection.ts";
 import { type ServerProcess, START_TIMEOUT_MS, startServer } from "../support/server-process.ts";
-
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 
 let server: ServerProcess;
 const opened: RawConnection[] = [];
@@ -33,7 +31,7 @@ async function fieldOf(asker: RawConnection, id: ReplyValue, name: string): Prom
 
 beforeAll(async () => {
   server = await startServer((port, directory) => [
-    ...[process.execPath, MAIN, "--port", `${port}`, "--dir", directory, "--loglevel", "nothing"],
+    ...[...DKV, "--port", `${port}`, "--dir", directory, "--loglevel", "nothing"],
     ...["--maxmemory", "512mb"],
   ]);
 }, START_TIMEOUT_MS + 1000);
@@ -46,7 +44,7 @@ beforeEach(() => {
 
 test("more clients than the system has files for are refused, and the server goes on", async () => {
   const few = await startServer((port, directory) => [
-    ...["sh", "-c", 'ulimit -n 100 && exec "$@"', "sh", process.execPath, MAIN],
+    ...["sh", "-c", 'ulimit -n 100 && exec "$@"', "sh", ...DKV],
     ...["--port", `${port}`, "--dir", directory, "--loglevel", "nothing", "--maxmemory", "256mb"],
   ]);
   const clients = await Promise.all(

@@ -4,8 +4,9 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DkvProcess } from "../support/dkv-process.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { START_TIMEOUT_MS, startServer } from "../support/server-process.ts";
-import { MAIN, runTool } from "../support/tool.ts";
+import { runTool } from "../support/tool.ts";
 
 async function boundAddresses(port: number): Promise<string> {
   return (await runTool(["cli", "-p", `${port}`, "CONFIG", "GET", "bind"])).stdout;
@@ -16,7 +17,7 @@ test(
   async () => {
     const home = mkdtempSync(join(tmpdir(), "dkv-loopback-"));
     const [started, dkv] = await Promise.all([
-      startServer((port, dir) => [process.execPath, MAIN, "--port", `${port}`, "--dir", dir]),
+      startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir]),
       DkvProcess.start({ directory: join(home, "data"), arguments: [] }),
     ]);
     try {

@@ -5,12 +5,12 @@
 
 import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { join } from "node:path";
+import { dkvWith } from "./dkv-program.ts";
 import { freePort } from "./ports.ts";
 import { decodeReply, encodeRequest, RawConnection, type ReplyValue } from "./raw-connection.ts";
 import { Zookeeper } from "./zookeeper.ts";
 
-const MAIN = join(dirname(dirname(import.meta.dirname)), "src", "main.ts");
 const WAIT_MS_MAX = 240_000;
 const POLL_MS = 20;
 const DEFAULT_FLAGS = [
@@ -92,8 +92,7 @@ export class ClusterProcess {
   /** Does not wait until it answers. */
   launch(flags: readonly string[] = []): void {
     const output = openSync(`${this.directory}.log`, "a");
-    const bun = [process.execPath, ...(this.preload ? ["--preload", this.preload] : [])];
-    const words = [...bun, MAIN, "--port", `${this.port}`, "--dir", this.directory];
+    const words = [...dkvWith(this.preload), "--port", `${this.port}`, "--dir", this.directory];
     const http = this.#hasHttp ? ["--http-port", `${this.httpPort}`] : [];
     const own = ["--peer-port", `${this.peerPort}`, ...http, ...this.#flags, ...flags];
     this.#child = Bun.spawn([...words, ...own], { stdout: output, stderr: output });

@@ -3,12 +3,11 @@
  * segments, so that a second of writes goes through flushes and merges.
  */
 import { closeSync, openSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { dkvWith } from "./dkv-program.ts";
 import { RawConnection } from "./raw-connection.ts";
 import { LOOPBACK } from "./server-process.ts";
 
 const START_TIMEOUT_MS = 60_000;
-const MAIN = join(dirname(dirname(import.meta.dirname)), "src", "main.ts");
 const SMALL = [
   ...["--maxmemory", "256mb", "--engine-segment-bytes", "1mb"],
   ...["--engine-segment-pool-percent", "2", "--engine-table-bytes", "1mb"],
@@ -20,6 +19,8 @@ export interface DkvOptions {
   readonly arguments: readonly string[];
   /** Program and arguments that dkv is started by, such as strace. */
   readonly under?: readonly string[];
+  /** A script that is loaded before dkv. */
+  readonly preload?: string;
 }
 
 /** A port that is free now. */
@@ -39,7 +40,8 @@ export class DkvProcess {
     this.port = freePort();
     this.#outputPath = `${options.directory}.log`;
     const output = openSync(this.#outputPath, "w");
-    const words = [process.execPath, MAIN, "--port", `${this.port}`, "--dir", options.directory];
+    const place = ["--port", `${this.port}`, "--dir", options.directory];
+    const words = [...dkvWith(options.preload), ...place];
     const flags = [...LOOPBACK, ...SMALL, ...options.arguments];
     this.#child = Bun.spawn([...(options.under ?? []), ...words, ...flags], {
       stdout: output,

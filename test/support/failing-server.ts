@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DkvProcess } from "./dkv-process.ts";
 
-const PRELOAD = `BUN_OPTIONS=--preload=${join(import.meta.dirname, "failing-store.ts")}`;
+const PRELOAD = join(import.meta.dirname, "failing-store.ts");
 
 export const INTERNAL_ERROR =
   "-ERR internal error, nothing was written: the server's log has the cause";
@@ -20,7 +20,8 @@ export class FailingServer {
     this.process = await DkvProcess.start({
       directory: this.directory,
       arguments: ["--appendfsync", "no", ...flags],
-      under: ["env", `DKV_INVARIANTS=${isStrict ? 1 : 0}`, PRELOAD],
+      under: ["env", `DKV_INVARIANTS=${isStrict ? 1 : 0}`],
+      preload: PRELOAD,
     });
     return this;
   }

@@ -9,7 +9,7 @@ export class FollowedProcess {
 
   constructor(command: readonly string[]) {
     const pipes = { stdin: "pipe", stdout: "pipe", stderr: "pipe" } as const;
-    this.child = Bun.spawn([process.execPath, ...command], pipes);
+    this.child = Bun.spawn([...command], pipes);
     this.#read = this.#readAll();
   }
 

@@ -7,10 +7,10 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "./dkv-process.ts";
+import { DKV } from "./dkv-program.ts";
 import { RawConnection } from "./raw-connection.ts";
 
 const TCP_TABLE = "/proc/net/tcp";
-const MAIN = join(import.meta.dir, "../../src/main.ts");
 const READY_MS_MAX = 60_000;
 const EXIT_MS_MAX = 60_000;
 const POLL_MS = 20;
@@ -57,7 +57,7 @@ export async function runCommand(
 
 /** Runs dkv with arguments that make it end by itself. */
 export function runDkv(args: readonly string[]): Promise<RunResult> {
-  return runCommand([process.execPath, MAIN, ...args]);
+  return runCommand([...DKV, ...args]);
 }
 
 export class ManagedDkv {
@@ -88,7 +88,7 @@ export class ManagedDkv {
   /** Starts it again. REQUIRES: it has ended. */
   async restart(): Promise<void> {
     const words = ["--bind", "127.0.0.1", "--port", `${this.port}`, "--dir", this.directory];
-    const child = Bun.spawn([process.execPath, MAIN, ...words, ...this.#args], {
+    const child = Bun.spawn([...DKV, ...words, ...this.#args], {
       stdin: "ignore",
       stdout: "pipe",
       stderr: "pipe",

@@ -1,8 +1,6 @@
 /** Tools as processes: what they print, and how they end. */
-import { join } from "node:path";
+import { DKV } from "./dkv-program.ts";
 
-const ROOT = join(import.meta.dirname, "..", "..");
-export const MAIN = join(ROOT, "src", "main.ts");
 const TOOL_MS_MAX = 60_000;
 
 export interface ToolResult {
@@ -13,7 +11,7 @@ export interface ToolResult {
 
 /** Runs `dkv <words>` to its end, with `input` on its standard input. Nothing is a terminal. */
 export async function runTool(words: readonly string[], input: string | Uint8Array = "") {
-  const child = Bun.spawn([process.execPath, MAIN, ...words], {
+  const child = Bun.spawn([...DKV, ...words], {
     stdin: Buffer.from(input),
     stdout: "pipe",
     stderr: "pipe",

@@ -4,8 +4,9 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "../support/dkv-process.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
-import { MAIN, runTool } from "../support/tool.ts";
+import { runTool } from "../support/tool.ts";
 
 setDefaultTimeout(60_000);
 
@@ -69,7 +70,7 @@ describe("one-shot", () => {
   test("values go through as bytes, from standard input and to standard output", async () => {
     const value = Uint8Array.from({ length: 4096 }, (_, at) => at % 256);
     expect((await runTool(["cli", ...here(), "-x", "SET", "bytes"], value)).stdout).toBe("OK\n");
-    const child = Bun.spawnSync([process.execPath, MAIN, "cli", ...here(), "GET", "bytes"]);
+    const child = Bun.spawnSync([...DKV, "cli", ...here(), "GET", "bytes"]);
     expect(new Uint8Array(child.stdout)).toEqual(Uint8Array.from([...value, 10]));
   });
 
@@ -97,7 +98,7 @@ describe("one-shot", () => {
   test("output of any length is whole, however slowly it is read", async () => {
     const value = Buffer.alloc(3_000_000, "x");
     await runTool(["cli", ...here(), "-x", "SET", "long"], value);
-    const get = [process.execPath, MAIN, "cli", ...here(), "GET", "long"];
+    const get = [...DKV, "cli", ...here(), "GET", "long"];
     const child = Bun.spawnSync(["sh", "-c", '"$@" | (sleep 1; wc -c)', "sh", ...get]);
     expect(Number(child.stdout)).toBe(value.length + 1);
   });
@@ -199,7 +200,7 @@ class Terminal {
     const onData = (_terminal: unknown, bytes: Uint8Array) => {
       this.#text += Buffer.from(bytes).toString();
     };
-    this.child = Bun.spawn([process.execPath, MAIN, "cli", ...words], {
+    this.child = Bun.spawn([...DKV, "cli", ...words], {
       env: { ...process.env, DKV_CLI_HISTORY: historyFile, TERM: "xterm" },
       terminal: { cols: 100, rows: 30, data: onData },
     });

@@ -4,7 +4,8 @@ import type { TCPSocketListener } from "bun";
 import { SystemClock } from "../../src/base/clock.ts";
 import { ClusterCamera } from "../../src/tools/cluster-picture.ts";
 import { RespClient } from "../../src/tools/resp-client.ts";
-import { MAIN, runTool } from "../support/tool.ts";
+import { DKV } from "../support/dkv-program.ts";
+import { runTool } from "../support/tool.ts";
 
 const clock = new SystemClock();
 let listener: TCPSocketListener;
@@ -62,7 +63,7 @@ test("a tool ends when it has said that nobody answers, not when the system give
 }, 90_000);
 
 test("Ctrl-C ends `cluster watch` between two pictures", async () => {
-  const watch = [process.execPath, MAIN, "cluster", "watch", "-i", "3600", "-p", "1"];
+  const watch = [...DKV, "cluster", "watch", "-i", "3600", "-p", "1"];
   const child = Bun.spawn(watch, { stdout: "pipe", timeout: 30_000, killSignal: "SIGKILL" });
   await child.stdout.getReader().read();
   child.kill("SIGINT");

@@ -4,11 +4,10 @@
  * and of the exporter's usual alerts.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { join } from "node:path";
+import { DKV } from "../../support/dkv-program.ts";
 import { decodeReply, encodeRequest, RawConnection } from "../../support/raw-connection.ts";
 import { type ServerProcess, START_TIMEOUT_MS, startServer } from "../../support/server-process.ts";
 
-const MAIN = join(import.meta.dir, "../../../src/main.ts");
 const MAXMEMORY = 512 * 1024 * 1024;
 
 /** What the exporter makes of INFO ALL: series by name, labels in braces. */
@@ -86,7 +85,7 @@ async function info(...sections: string[]) {
 
 beforeAll(async () => {
   server = await startServer((port, directory) => [
-    ...[process.execPath, MAIN, "--port", `${port}`, "--dir", directory],
+    ...[...DKV, "--port", `${port}`, "--dir", directory],
     ...["--maxmemory", `${MAXMEMORY}`],
   ]);
   connection = await RawConnection.open(server.port);

@@ -1,7 +1,7 @@
 /** DUMP and RESTORE between dkv and redis-server 7.0, in both directions and in every encoding. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { join } from "node:path";
 import fc from "fast-check";
+import { DKV } from "../../support/dkv-program.ts";
 import {
   askValue,
   encodeRequest,
@@ -13,7 +13,6 @@ import { redisCommand, type ServerProcess, startServer } from "../../support/ser
 import { length, payload, string, ziplist, zipmap } from "./old-encodings.ts";
 
 const HAS_REDIS = Bun.which("redis-server") !== null;
-const MAIN = join(import.meta.dir, "../../../src/main.ts");
 const START_MS = 60_000;
 const SEED = process.env["DKV_FUZZ_SEED"];
 
@@ -24,7 +23,7 @@ let redis: RawConnection;
 beforeAll(async () => {
   if (!HAS_REDIS) return;
   servers = await Promise.all([
-    startServer((port, dir) => [process.execPath, MAIN, "--port", `${port}`, "--dir", dir]),
+    startServer((port, dir) => [...DKV, "--port", `${port}`, "--dir", dir]),
     startServer(redisCommand),
   ]);
   dkv = await RawConnection.open(servers[0]!.port);

@@ -1,15 +1,14 @@
 /** Stream commands where a golden script would be too long: approximate trimming, limits, long replies, damaged payloads. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { join } from "node:path";
 import { crc64 } from "../../../src/rdb/crc64.ts";
 import { FOOTER_BYTES } from "../../../src/rdb/rdb-reader.ts";
 import { footerOf } from "../../../src/rdb/rdb-writer.ts";
 import { exchange } from "../../chaos/counters.ts";
 import { SimRandom } from "../../sim/random.ts";
+import { DKV } from "../../support/dkv-program.ts";
 import { askValue, RawConnection } from "../../support/raw-connection.ts";
 import { type ServerProcess, START_TIMEOUT_MS, startServer } from "../../support/server-process.ts";
 
-const MAIN = join(import.meta.dir, "../../../src/main.ts");
 const FUZZ_RUNS = 20 * Number(process.env["DKV_FUZZ_RUNS"] ?? 40);
 const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 
@@ -17,8 +16,7 @@ let server: ServerProcess;
 let connection: RawConnection;
 beforeAll(async () => {
   server = await startServer((port, dir) => [
-    process.execPath,
-    MAIN,
+    ...DKV,
     "--port",
     `${port}`,
     "--dir",
