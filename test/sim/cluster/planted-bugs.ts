@@ -167,8 +167,8 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "what was staged of a value before its slot began to move is left out",
     file: "src/store/slots/slot-data.ts",
-    correct: "this.#parts.values.moves.breakSlots(start, end + 1);",
-    wrong: "this.#parts.values.moves.breakSlots(end, start);",
+    correct: "this.#parts.values.guards.breakSlots(start, end + 1);",
+    wrong: "this.#parts.values.guards.breakSlots(end, start);",
     isRare: true,
   },
   {
