@@ -146,6 +146,8 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   write_pressure                   dkv_lsm_write_pressure
   unresolved_counts                dkv_lsm_unresolved_counts
   writes_refused                   dkv_writes_refused
+  data_bytes                       dkv_data_bytes
+  data_limit_bytes                 dkv_data_limit_bytes
   log_segments                     dkv_log_segments
   log_bytes                        dkv_log_bytes
   log_last_fsync_usec              dkv_log_last_fsync_seconds   1e-6

@@ -124,6 +124,17 @@ describe("GET /metrics", () => {
     expect(info).toContain('redis_mode="standalone"');
   });
 
+  test("has the size of the data and its limit, which follows max-data", async () => {
+    await server.ask("SET", "sized", "1");
+    await server.ask("CONFIG", "SET", "max-data", "1gb");
+    const series = parseMetrics(await server.text("/metrics"));
+    const info = String(await server.ask("INFO", "dkv"));
+    await server.ask("CONFIG", "SET", "max-data", "0");
+    expect(series.get("dkv_data_bytes")).toBeGreaterThan(0);
+    expect(info).toContain(`\ndata_bytes:${series.get("dkv_data_bytes")}\r`);
+    expect(series.get("dkv_data_limit_bytes")).toBe(2 ** 30);
+  });
+
   test("counters grow from scrape to scrape, by what has happened", async () => {
     const read = async () => parseMetrics(await server.text("/metrics"));
     const before = await read();
