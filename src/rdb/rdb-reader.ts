@@ -8,7 +8,7 @@
  *     2  set: count, members         11  set: intset              17  sorted set: listpack
  *     3  sorted set, scores as text  12  sorted set: ziplist      18  list: number of parts, for each 1 and an element,
  *     4  hash: count, fields         13  hash: ziplist                or 2 and a listpack
- *     5  sorted set, scores as doubles                            15, 19  stream (streams/stream-payload.ts)
+ *     5  sorted set, scores as doubles                            15, 19  stream (commands/dump/stream-payload.ts)
  *
  * What is packed into one string is a string here, too. A count, or the length of a string, is
  *
