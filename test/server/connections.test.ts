@@ -271,6 +271,16 @@ describe("MONITOR", () => {
   }, 20_000);
 });
 
+test("CONFIG SET appendfsync decides whether the next reply waits for a sync", async () => {
+  const client = await open();
+  const isSyncedWith = async (policy: string) => {
+    await ask(client, "CONFIG", "SET", "appendfsync", policy);
+    await ask(client, "SET", "k", policy);
+    return String(await ask(client, "INFO", "persistence")).includes("since_last_save:0\r");
+  };
+  expect([await isSyncedWith("no"), await isSyncedWith("always")]).toEqual([false, true]);
+});
+
 describe("SLOWLOG", () => {
   test("keeps commands of EXEC and no passwords", async () => {
     const client = await open();

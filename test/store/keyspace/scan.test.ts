@@ -317,7 +317,7 @@ async function removeExpired(opened: StoreFixture, model: Model): Promise<void> 
   }
 }
 
-describe("Store.size", () => {
+describe("Keyspace.size", () => {
   test("is exact when flushed keys are overwritten blindly and deleted", async () => {
     const opened = await open();
     const keys = names("k:", 6000);

@@ -155,6 +155,19 @@ function valueAt(store: Store, key: Buffer): Buffer {
   return store.find() ? store.strings.copy() : Buffer.alloc(0);
 }
 
+test("a large value that follows FLUSHALL in its unit is not hidden by that deletion", async () => {
+  const { store, unit } = await open(4 * MIB, new ByteBudget(16 * MIB));
+  const [key, other] = KEYS as [Buffer, Buffer];
+  const value = Buffer.alloc(2 * MIB, "a");
+  await unit(put(store, other, Buffer.from("deleted")));
+  await unit(() => {
+    store.keyspace.removeAll();
+    put(store, key, value)();
+  });
+  await unit(() => expect(valueAt(store, key).equals(value)).toBe(true));
+  await store.close();
+});
+
 test("a copy made in a transaction is staged as it was, whoever takes memory meanwhile", async () => {
   const largeBytes = new ByteBudget(16 * MIB);
   const { store, unit } = await open(4 * MIB, largeBytes);

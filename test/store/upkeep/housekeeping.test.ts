@@ -44,6 +44,22 @@ async function delayAt(pressure: number): Promise<number> {
   return delays.reduce((sum, delay) => sum + delay, 0);
 }
 
+test("Housekeeping.runAside hides its writes from watchers and keeps expired keys, only while it runs", async () => {
+  const { store } = fixture;
+  const key = Buffer.from("key");
+  await put(key);
+  let writes = 0;
+  store.watcher = () => writes++;
+  let keptExpired = false;
+  await store.housekeeping.runAside(0, key, () => {
+    keptExpired = store.keepsExpired;
+    store.strings.put(key, 0, key.length, 0);
+  });
+  expect({ keptExpired, writes }).toEqual({ keptExpired: true, writes: 0 });
+  await put(key);
+  expect({ keepsExpired: store.keepsExpired, writes }).toEqual({ keepsExpired: false, writes: 1 });
+});
+
 describe("writers that tables cannot follow", () => {
   test("are held back the longer, the more they have written and the greater the pressure", async () => {
     expect(await delayAt(0)).toBe(0);
