@@ -6,6 +6,7 @@ import { afterEach, describe, expect, test } from "bun:test";
 import type { Store } from "../../../src/store/store.ts";
 import { UnitWork } from "../../../src/store/units/interrupt.ts";
 import { partsOf } from "../../support/store-parts.ts";
+import { tryUnit } from "../slot-mover.ts";
 import { StoreFixture, sizeOf } from "../store-support.ts";
 
 let fixture: StoreFixture | undefined;
@@ -229,6 +230,40 @@ describe("Keyspace.randomKey", () => {
       });
     }
     expect(sorted(seen)).toEqual(sorted([...keys, "other"]));
+  });
+
+  test("stays in its database when it searches over several turns, after 40,000 expired keys", async () => {
+    const opened = await open();
+    const { store } = opened;
+    store.housekeeping.keepsKeys = true;
+    const inSecond = (action: () => void) => opened.run(() => store.inDatabase(1, action));
+    const expiry = store.nowMs + 600_000;
+    for (let batch = 0; batch < 8; batch++) {
+      await inSecond(() => {
+        for (const key of names(`${batch}:`, 5000)) set(store, key, expiry, Buffer.alloc(0));
+      });
+    }
+    let last = "";
+    let cursor = 0;
+    do {
+      await inSecond(() => {
+        const { next, keys } = store.keyspace.scan(cursor, 4000);
+        last = keys.at(-1)?.key.toString() ?? last;
+        cursor = next;
+      });
+    } while (cursor !== 0);
+    await inSecond(() => set(store, last));
+    opened.clock.shiftMs = 1_200_000;
+    let runs = 0;
+    let key: Buffer | undefined;
+    const work = new UnitWork();
+    const pick = () => {
+      runs++;
+      key = store.inDatabase(1, () => store.keyspace.randomKey(0));
+    };
+    while (!(await tryUnit(store, work, pick)));
+    expect(runs).toBeGreaterThan(1);
+    expect(key?.toString()).toBe(last);
   });
 
   test("finds none where less than none is known: a new key has gone, and tables may have had it", async () => {

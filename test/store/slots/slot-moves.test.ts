@@ -266,6 +266,24 @@ test("a deletion of all keys waits for slots that may open any moment", async ()
   await fixture.close();
 });
 
+test("a deletion of all keys waits again for a slot that was frozen after its first wait", async () => {
+  const fixture = await StoreFixture.open();
+  const { store } = fixture;
+  const slots = [{ start: 7, end: 7 }];
+  const work = new UnitWork();
+  const deletes = () => tryUnit(store, work, () => store.keyspace.removeAll());
+  await store.slots.freeze(MOVE, slots);
+  const first = deletes();
+  await store.slots.end(MOVE, false);
+  expect(await first).toBe(false);
+  await store.slots.freeze(MOVE, slots);
+  const second = deletes();
+  await store.slots.end(MOVE, false);
+  expect(await second).toBe(false);
+  expect(await deletes()).toBe(true);
+  await fixture.close();
+});
+
 test("a deletion of all keys does not wait for a slot whose keys go on coming", async () => {
   const fixture = await StoreFixture.open();
   const { store } = fixture;
