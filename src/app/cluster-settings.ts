@@ -114,7 +114,13 @@ function shapeOf(config: Config): SetShape {
       `write-quorum ${writeQuorum} is more than replication-factor ${replicationFactor}: no write could be answered`,
     );
   }
-  return { initialSets: config.get("cluster-initial-sets"), replicationFactor, writeQuorum };
+  const mode = config.get("cluster-mode");
+  const initialSets = config.get("cluster-initial-sets");
+  if (mode === "plain" && initialSets > 1)
+    throw new StartupError(
+      `a plain cluster has one replica set, not ${initialSets}: remove cluster-initial-sets, or set cluster-mode sharded`,
+    );
+  return { mode, initialSets, replicationFactor, writeQuorum };
 }
 
 /** Heartbeats renew the lease, so several of them must fit into it. */

@@ -1,12 +1,28 @@
 /** The newest topology that a node has seen. Who waits for a change is told of each one, whatever has changed. */
 import type { Topology } from "./topology.ts";
 
+/** sharded: clients see Redis Cluster. plain: one replica set has all keys and databases, and clients see one Redis. */
+export type ClusterMode = "sharded" | "plain";
+
 export class CurrentTopology {
   #value: Topology;
+  #mode: ClusterMode;
   readonly #listeners = new Set<() => void>();
 
-  constructor(value: Topology) {
+  constructor(value: Topology, mode: ClusterMode = "sharded") {
     this.#value = value;
+    this.#mode = mode;
+  }
+
+  /** Hot. */
+  get isPlain(): boolean {
+    return this.#mode === "plain";
+  }
+
+  setMode(mode: ClusterMode): void {
+    if (mode === this.#mode) return;
+    this.#mode = mode;
+    this.#tell();
   }
 
   get value(): Topology {
@@ -17,6 +33,10 @@ export class CurrentTopology {
   update(topology: Topology): void {
     if (topology.version <= this.#value.version) return;
     this.#value = topology;
+    this.#tell();
+  }
+
+  #tell(): void {
     for (const listener of [...this.#listeners]) listener();
   }
 

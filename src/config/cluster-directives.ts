@@ -78,6 +78,14 @@ export const CLUSTER = {
     default: "1",
     help: "Replica sets among which the slots are divided when the cluster is made.",
   }),
+  "cluster-mode": fixed("cluster", choice("sharded", "plain"), {
+    default: "sharded",
+    help: "The mode in which a new cluster begins. `sharded`: clients see Redis Cluster, and slots are divided among replica sets. `plain`: one replica set has all keys and databases, and each node looks like a Redis by itself.",
+  }),
+  "cluster-write-in-doubt": settable("cluster", choice("auto", "error", "close"), {
+    default: "auto",
+    help: "What a client gets for a write whose outcome is not known, as when its writer fails. `error`: the reply UNKNOWN. `close`: its connection ends after the earlier replies, as it would with Redis; a library that sends the command again may then write twice. `auto`: `close` in a plain cluster, `error` in a sharded one.",
+  }),
   "cluster-redirect": settable("cluster", choice("auto", "moved", "forward"), {
     default: "auto",
     help: "What happens to a command whose slot another node owns. `forward`: that node executes it, and this one relays the reply. `moved`: the client is told to go there. `auto`: clients that named their library (HELLO 3, CLIENT SETINFO LIB-NAME) are forwarded, others get MOVED once per slot and address and are then forwarded for a second; a library name with crc32 in it always gets MOVED.",

@@ -163,6 +163,8 @@ export abstract class Client {
   abstract sendMessages(): void;
   /** Puts another node's reply into the place that `hole` has kept for it. Takes ownership of `encoded`. */
   abstract fill(hole: Piece, encoded: Buffer): void;
+  /** Ends the connection in place of the reply that `hole` is kept for. Earlier replies are sent first. */
+  abstract endAt(hole: Piece): void;
   /** Answers the command that waits. Later commands run once its wait has ended. */
   abstract answerParked(write: (reply: ReplyWriter) => void): void;
   /** Closes the connection; the client still receives the bytes that the socket has taken. */

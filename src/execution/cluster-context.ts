@@ -99,3 +99,12 @@ export interface ClusterContext extends NodeView {
   readonly mapReaders: MapReaderList;
   readonly keys: WholeKeys;
 }
+
+/** Returns the cluster if clients see it as one: undefined on a server by itself, and in a plain cluster. */
+export function shardedCluster({
+  cluster,
+}: {
+  readonly cluster: ClusterContext | undefined;
+}): ClusterContext | undefined {
+  return cluster?.topology.isPlain === false ? cluster : undefined;
+}

@@ -2,6 +2,9 @@
 import type { Client } from "./client.ts";
 import type { CommandSpec } from "./table/command-table.ts";
 
+/** In a plain cluster all keys are routed as this slot. */
+export const PLAIN_SLOT = 0;
+
 /**
  * Tells the dispatcher how to handle a command that does not run here now. Choosing a route changes nothing: the dispatcher
  * asks again after every wait, and may get another one. The effects are in the route's function, which is called once.

@@ -9,14 +9,17 @@
  *                                                     └────► forwarded (forwarding.ts)
  *
  * A command never overtakes an earlier one of the same client and slot that is in flight.
+ *
+ * In a plain cluster all keys count as PLAIN_SLOT, and so does every other command that shows or changes data. A client then has one
+ * lane, which keeps the order of all its commands. Why not the keys' own slots: `SET a` and `MSET a b` could pass each other after a refusal.
  */
 
 import type { Clock } from "../base/clock.ts";
 import { slotOf } from "../base/slot.ts";
-import type { TopologySet } from "../cluster/topology.ts";
+import type { SlotRun, TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
 import type { BlockedClients } from "../execution/blocked-clients.ts";
-import type { Route, Router, RoutingCounts } from "../execution/router.ts";
+import { PLAIN_SLOT, type Route, type Router, type RoutingCounts } from "../execution/router.ts";
 import { placesOfKeys } from "../execution/table/command-keys.ts";
 import {
   type CommandSpec,
@@ -26,9 +29,17 @@ import {
   FLAG_WRITE,
   lastKeyOf,
 } from "../execution/table/command-table.ts";
+import type { Piece } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
-import { commandPlan, transactionPlan, watchedPlan, watchPlan } from "./forward-plans.ts";
+import {
+  commandPlan,
+  selectedBy,
+  selectionsOf,
+  transactionPlan,
+  watchedPlan,
+  watchPlan,
+} from "./forward-plans.ts";
 import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
 import { Forwarding, type ForwardPlan, SLOT_NOT_SERVED } from "./forwarding.ts";
 import { MapReaders } from "./map-readers.ts";
@@ -37,6 +48,7 @@ import { mayWait, RemoteWaits } from "./remote-waits.ts";
 import { RemoteWatch } from "./remote-watch.ts";
 import { scatter } from "./scatter.ts";
 import { type KnownScripts, ScriptTexts } from "./script-texts.ts";
+import { endsInDoubt, isInDoubt } from "./write-in-doubt.ts";
 
 export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
 const READ_ONLY = "READONLY You can't write against a read only replica.";
@@ -80,6 +92,11 @@ function slotOfKeys(spec: CommandSpec, request: Request): number {
   return slot;
 }
 
+/** Returns true if the writer of a plain cluster has to run the command. */
+function needsWriter(spec: CommandSpec): boolean {
+  return spec.effect !== "none" || spec.waitsForCopies;
+}
+
 function hasLarge(request: Request): boolean {
   return request.large.length > 0;
 }
@@ -99,9 +116,10 @@ function refusePeer(routing: ClientRouting, slot: number): Route {
 /**
  * Returns the slot of the keys under WATCH. All of them have one slot, and are watched either here or at one other node.
  */
-function watchedSlotOf({ routing, watchedKeys }: RoutedClient): number {
+function watchedSlotOf({ routing, watchedKeys }: RoutedClient, isPlain: boolean): number {
   if (routing?.watch !== undefined) return routing.watch.slot;
   if (watchedKeys.size === 0) return NO_SLOT;
+  if (isPlain) return PLAIN_SLOT;
   const [key] = watchedKeys;
   const bytes = Buffer.from(key!, "latin1");
   return slotOf(bytes, 0, bytes.length);
@@ -133,7 +151,12 @@ export class ClusterRouter implements Router {
       },
       abandon: () => node.forwarder.abandon(),
     };
-    this.forwarding = new Forwarding({ clock, topology: node.topology, forwarder });
+    this.forwarding = new Forwarding({
+      clock,
+      topology: node.topology,
+      forwarder,
+      endsInDoubt: (client) => endsInDoubt(config, node.topology, client),
+    });
     this.waits = new RemoteWaits({ node, clock, forwarder, forwarding: this.forwarding });
     this.#blockedClients = parts.blockedClients;
     this.mapReaders = new MapReaders(node);
@@ -154,20 +177,50 @@ export class ClusterRouter implements Router {
     if (spec.has(FLAG_PUBSUB)) return this.#routeChannels(client, spec);
     if (!spec.hasKeys) return this.#routeKeyless(client, spec);
     if (spec.name === "watch") return this.#routeWatch(client, spec);
-    const slot = slotOfKeys(spec, client.request);
-    if (slot === NO_SLOT) return undefined;
+    const slot = this.#isPlain ? PLAIN_SLOT : slotOfKeys(spec, client.request);
+    if (slot === NO_SLOT) return spec.isScript ? this.#routeKeylessScript(client, spec) : undefined;
     if (slot === SEVERAL_SLOTS) return this.#routeSeveral(client, spec);
+    return this.#routeSlot(client, spec, slot);
+  }
+
+  get #isPlain(): boolean {
+    return this.#node.topology.isPlain;
+  }
+
+  #routeSlot(client: RoutedClient, spec: CommandSpec, slot: number): Route | undefined {
     const set = this.#node.topology.value.ownerOf(slot);
     if (set?.writer?.id === this.#node.id) return this.#here(client, slot);
     if (client.transaction === undefined && mayWait(spec, client.request))
       return this.#miss(client, slot, set, false) ?? this.#waitElsewhere(client, slot);
     if (this.#isReplicaRead(client, slot, set, spec.has(FLAG_READONLY))) return undefined;
-    return (
-      this.#miss(client, slot, set) ??
-      this.#forward(client, set, (finish) =>
-        this.#texts.complete(commandPlan(client, spec, slot, finish), spec, client.request, set),
-      )
+    return this.#miss(client, slot, set) ?? this.#forwardCommand(client, spec, slot, set);
+  }
+
+  #forwardCommand(
+    client: RoutedClient,
+    spec: CommandSpec,
+    slot: number,
+    set: TopologySet | undefined,
+  ): Route {
+    return this.#forward(client, set, (finish) =>
+      this.#texts.complete(commandPlan(client, spec, slot, finish), spec, client.request, set),
     );
+  }
+
+  /** A script that declares no key may use any. If one set has them all, its writer runs the script. */
+  #routeKeylessScript(client: RoutedClient, spec: CommandSpec): Route | undefined {
+    const { runs } = this.#node.topology.value;
+    const { routing, transaction } = client;
+    if (runs.length !== 1 || transaction !== undefined) return undefined;
+    const [{ start, set }] = runs as [SlotRun];
+    if (set.writer?.id === this.#node.id) return undefined;
+    if (routing?.isPeer === true) return refusePeer(routing, start);
+    const staysHere = routing?.isReadonly === true || this.redirects.always(client);
+    if (staysHere || set.writer === undefined) return undefined;
+    // Later commands must not pass it either, whatever their slots: so the client is parked.
+    const makePlan = (finish: ForwardPlan["finish"]) =>
+      this.#texts.complete(commandPlan(client, spec, start, finish), spec, client.request, set);
+    return this.#afterAllForwarded(client) ?? this.#forward(client, set, makePlan, true);
   }
 
   forget(client: RoutedClient): void {
@@ -195,7 +248,7 @@ export class ClusterRouter implements Router {
 
   hasWatched(client: RoutedClient): void {
     if (client.routing === undefined || client.routing.watchedElsewhere.size === 0) return;
-    client.routing.watchedElsewhere.delete(watchedSlotOf(client));
+    client.routing.watchedElsewhere.delete(watchedSlotOf(client, this.#isPlain));
   }
 
   #routingOf(client: RoutedClient): ClientRouting {
@@ -222,6 +275,7 @@ export class ClusterRouter implements Router {
 
   #routeKeyless(client: RoutedClient, spec: CommandSpec): Route | undefined {
     if (spec.name === "exec") return this.#routeExec(client);
+    if (this.#isPlain && needsWriter(spec)) return this.#routeSlot(client, spec, PLAIN_SLOT);
     if (spec.effect === "none") return undefined;
     if (spec.has(FLAG_WRITE) && !this.#isWriter) return refuse(() => READ_ONLY);
     return client.transaction === undefined ? this.#afterAllForwarded(client) : undefined;
@@ -312,6 +366,7 @@ export class ClusterRouter implements Router {
    * has read none.
    */
   get #holdsUnowned(): boolean {
+    if (this.#isPlain) return true;
     const { version, ownedSlots } = this.#node.topology.value;
     const isTransient = version === 0 || ownedSlots > 0;
     return isTransient && this.#config.get("cluster-redirect") !== "moved";
@@ -366,25 +421,25 @@ export class ClusterRouter implements Router {
     client: RoutedClient,
     set: TopologySet | undefined,
     makePlan: (finish: ForwardPlan["finish"]) => ForwardPlan,
-    isLarge = hasLarge(client.request),
+    isParked = hasLarge(client.request),
   ): Route {
-    return this.#answerLater(client, isLarge, (finish) =>
+    return this.#answerLater(client, isParked, (finish) =>
       this.forwarding.send(client, makePlan(finish), set),
     );
   }
 
   /**
-   * Reserves a place for the reply, which comes later. A client with large arguments is parked until then, since they are
-   * sent from the memory where they lie.
+   * Reserves a place for the reply, which comes later. With `isParked` the client waits until then. Large arguments need that,
+   * since they are sent from the memory where they are stored.
    */
   #answerLater(
     client: RoutedClient,
-    isLarge: boolean,
+    isParked: boolean,
     send: (finish: (reply: Buffer) => void) => void,
   ): Route {
     const settle = (): Promise<void> | undefined => {
       const routing = this.#routingOf(client);
-      if (isLarge) {
+      if (isParked) {
         return new Promise((resolve) => {
           send((reply) => {
             routing.answer = reply;
@@ -398,7 +453,7 @@ export class ClusterRouter implements Router {
         return undefined;
       }
       const hole = client.reply.openHole();
-      send((reply) => client.fill(hole, reply));
+      send((reply) => this.#fill(client, hole, reply));
       return undefined;
     };
     return { kind: "settle", settle };
@@ -408,14 +463,20 @@ export class ClusterRouter implements Router {
     const { answer } = client.routing!;
     client.routing!.answer = undefined;
     if (client.replyMode.isSilent) client.dropReply(client.reply.length);
-    else client.fill(client.reply.openHole(), answer!);
+    else this.#fill(client, client.reply.openHole(), answer!);
+  }
+
+  #fill(client: RoutedClient, hole: Piece, reply: Buffer): void {
+    if (isInDoubt(reply) && endsInDoubt(this.#config, this.#node.topology, client))
+      client.endAt(hole);
+    else client.fill(hole, reply);
   }
 
   #routeWatch(client: RoutedClient, spec: CommandSpec): Route | undefined {
-    const slot = slotOfKeys(spec, client.request);
+    const slot = this.#isPlain ? PLAIN_SLOT : slotOfKeys(spec, client.request);
     // The handler refuses these.
     if (client.transaction !== undefined || slot === NO_SLOT) return undefined;
-    const watched = watchedSlotOf(client);
+    const watched = watchedSlotOf(client, this.#isPlain);
     if (slot === SEVERAL_SLOTS || (watched !== NO_SLOT && watched !== slot))
       return refuse(() => CROSS_SLOT);
     const { id, topology } = this.#node;
@@ -479,11 +540,12 @@ export class ClusterRouter implements Router {
   #routeExec(client: RoutedClient): Route | undefined {
     const { transaction } = client;
     if (transaction === undefined || transaction.isDirty) return undefined;
-    const watched = watchedSlotOf(client);
+    const watched = watchedSlotOf(client, this.#isPlain);
     let slot = NO_SLOT;
     let isOfNode = false;
     for (const [index, spec] of transaction.specs.entries()) {
-      if (!spec.hasKeys || spec.has(FLAG_PUBSUB)) {
+      if (this.#isPlain && needsWriter(spec)) slot = PLAIN_SLOT;
+      if (this.#isPlain || !spec.hasKeys || spec.has(FLAG_PUBSUB)) {
         isOfNode ||= spec.effect !== "none" || spec.isPublishing;
         continue;
       }
@@ -507,9 +569,11 @@ export class ClusterRouter implements Router {
     const watch = routing?.watch;
     if (watch !== undefined && !watch.isAt(set)) return VOID;
     if (set?.writer?.id === id) return this.#here(client, slot);
-    const transaction = client.transaction!;
-    const { specs, requests } = transaction;
-    const isRead = specs.every((spec) => !spec.hasKeys || spec.has(FLAG_READONLY));
+    const { specs } = client.transaction!;
+    const isPlain = this.#isPlain;
+    const isRead = specs.every(
+      (spec) => !(isPlain ? needsWriter(spec) : spec.hasKeys) || spec.has(FLAG_READONLY),
+    );
     const watches = watch !== undefined || client.watchedKeys.size > 0;
     if (!watches && this.#isReplicaRead(client, slot, set, isRead)) return undefined;
     if (routing?.isPeer === true) return refusePeer(routing, slot);
@@ -518,14 +582,29 @@ export class ClusterRouter implements Router {
     if (set === undefined && !this.#holdsUnowned) return refuse(() => SLOT_NOT_SERVED);
     if (set !== undefined && this.redirects.alwaysOf(client, set))
       return this.#moved(client, slot, set);
-    const makePlan = (finish: ForwardPlan["finish"]): ForwardPlan => {
+    return this.#forwardTransaction(client, slot, set);
+  }
+
+  #forwardTransaction(client: RoutedClient, slot: number, set: TopologySet | undefined): Route {
+    const transaction = client.transaction!;
+    const watch = client.routing?.watch;
+    const isPlain = this.#isPlain;
+    // A SELECT changes only the session at the writer. The client is parked until it has the same database here.
+    const selections = isPlain ? selectionsOf(transaction) : [];
+    const makePlan = (answer: ForwardPlan["finish"]): ForwardPlan => {
       client.transaction = undefined;
       client.routing!.watch = undefined;
-      const plan = transactionPlan(transaction, slot, finish, this.#texts);
+      const finish = (reply: Buffer): void => {
+        if (selections.length > 0)
+          client.database = selectedBy(selections, reply) ?? client.database;
+        answer(reply);
+      };
+      const plan = transactionPlan(transaction, slot, finish, this.#texts, isPlain);
       if (watch === undefined) return plan;
       const unwatch = () => this.forwarding.unwatch(client, watch);
       return watchedPlan(plan, watch, client.reply.protocol, unwatch);
     };
-    return this.#forward(client, set, makePlan, requests.some(hasLarge));
+    const isParked = selections.length > 0 || transaction.requests.some(hasLarge);
+    return this.#forward(client, set, makePlan, isParked);
   }
 }

@@ -1,5 +1,6 @@
 /** Builds the plans that forwarding.ts sends: for a single command, a WATCH, and a transaction. */
 
+import { integerArgument } from "../execution/arguments.ts";
 import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
 import type { Transaction } from "../execution/transaction.ts";
 import { elementsOf } from "../resp/reply-splitter.ts";
@@ -70,16 +71,21 @@ export function watchPlan(
   };
 }
 
-/** Commands that act on a node or a connection are not sent, since they would act on the wrong one. Each gets an error. */
+/**
+ * Commands that would act on the wrong connection are not sent, and each gets an error. In a sharded cluster the same holds for
+ * commands that act on a node. In a plain one the writer is the node that clients mean.
+ */
 export function transactionPlan(
   transaction: Transaction,
   slot: number,
   finish: Finish,
   texts: ScriptTexts,
+  isPlain: boolean,
 ): ForwardPlan {
   const queued = transaction.specs;
-  const specs = queued.filter((spec) => !spec.actsOnNode);
-  const requests = transaction.requests.filter((_, at) => !queued[at]!.actsOnNode);
+  const stays = queued.map((spec) => (isPlain ? spec.actsOnConnection : spec.actsOnNode));
+  const specs = queued.filter((_, at) => !stays[at]);
+  const requests = transaction.requests.filter((_, at) => !stays[at]);
   return {
     slot,
     kind: "transaction",
@@ -90,16 +96,42 @@ export function transactionPlan(
     bytes: [MULTI, ...requests.flatMap((request, at) => texts.encode(specs[at]!, request)), EXEC],
     requests: specs.length + 2,
     whenRefused: undefined,
-    finish: specs.length === queued.length ? finish : (reply) => finish(withErrors(queued, reply)),
+    finish:
+      specs.length === queued.length ? finish : (reply) => finish(withErrors(queued, stays, reply)),
   };
 }
 
-/** Adds the errors of the commands that were not sent to the reply of EXEC, unless that is nil or an error. */
-function withErrors(queued: readonly CommandSpec[], reply: Buffer): Buffer {
-  if (reply[0] !== ASTERISK || reply.equals(NIL_2)) return reply;
+/** Returns true if the reply of EXEC is neither nil nor an error. */
+function hasRun(reply: Buffer): boolean {
+  return reply[0] === ASTERISK && !reply.equals(NIL_2);
+}
+
+/** Returns the SELECTs of a transaction: the place and the database of each. */
+export function selectionsOf({ specs, requests }: Transaction): [number, number][] {
+  return specs.flatMap((spec, at): [number, number][] =>
+    spec.name === "select" ? [[at, integerArgument(requests[at]!, 1)]] : [],
+  );
+}
+
+/** Returns the database of the last SELECT that has succeeded, by the reply of EXEC; undefined if none has. */
+export function selectedBy(
+  selections: readonly [number, number][],
+  reply: Buffer,
+): number | undefined {
+  const replies = hasRun(reply) ? elementsOf(reply) : [];
+  return selections.findLast(([at]) => replies[at]?.equals(OK_REPLY))?.[1];
+}
+
+/** Adds the errors of the commands that were not sent to the reply of EXEC. */
+function withErrors(
+  queued: readonly CommandSpec[],
+  stays: readonly boolean[],
+  reply: Buffer,
+): Buffer {
+  if (!hasRun(reply)) return reply;
   const replies = elementsOf(reply);
   let next = 0;
-  const all = queued.map((spec) => (spec.actsOnNode ? notPossible(spec) : replies[next++]!));
+  const all = queued.map((spec, at) => (stays[at] ? notPossible(spec) : replies[next++]!));
   return Buffer.concat([Buffer.from(`*${all.length}\r\n`), ...all]);
 }
 

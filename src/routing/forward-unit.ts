@@ -37,6 +37,8 @@ export interface ForwardUnit {
    */
   readonly client: number;
   readonly slot: number;
+  /** The client's database if the sender's cluster is plain; `slot` is then PLAIN_SLOT. */
+  readonly database?: number | undefined;
   /** Epoch of the replica set, as the sender knows it. */
   readonly epoch: number;
   readonly kind: "command" | "transaction" | "watch" | "unwatch" | "poll" | "unwait";

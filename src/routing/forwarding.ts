@@ -7,7 +7,7 @@
  *                  └── lane settled: refused units again, in order, to the new owner ────┘
  *
  * A lane keeps the order of one client's commands for one slot. No command joins a lane that has been sent: later commands
- * wait until the lane has ended.
+ * wait until the lane has ended. In a plain cluster all keys count as one slot, and a lane has one database.
  *
  * Invariant: a write is sent again, or answered with an error on which clients retry, only if it is certain that no node has
  * appended it. Reads may be repeated. But no unit is sent again if a later write of its lane may have run.
@@ -24,6 +24,7 @@ import { encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import { askNode, type Forwarder, type ForwardOutcome, type ForwardUnit } from "./forward-unit.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
+import { isInDoubt, UNKNOWN_REPLY } from "./write-in-doubt.ts";
 
 /** Attempts for a refused unit. The wait for another owner doubles each time; all waits together take 3 s. */
 const ATTEMPTS_MAX = 6;
@@ -31,9 +32,6 @@ const FIRST_WAIT_MS = 50;
 
 const UNWATCH = encodeWords("UNWATCH");
 
-const UNKNOWN_REPLY = Buffer.from(
-  "-UNKNOWN the command was sent to the slot's owner and its outcome is not known\r\n",
-);
 const TWO_LOSSES_REPLY = Buffer.from(
   "-UNKNOWN two writers were lost while they had this read, so it is not repeated: look at their logs before you send it again\r\n",
 );
@@ -43,8 +41,8 @@ const ERROR_HEAD_BYTES = 32;
 const MINUS = 0x2d;
 export const SLOT_NOT_SERVED = "CLUSTERDOWN Hash slot not served";
 
-export function noWriter(slot: number): string {
-  return `TRYAGAIN Slot ${slot} has no writer at the moment`;
+export function noWriter(slot: number, { isPlain }: CurrentTopology): string {
+  return `TRYAGAIN ${isPlain ? "The replica set" : `Slot ${slot}`} has no writer at the moment`;
 }
 
 /** Returns true if both show the same set with the same writer in the same epoch. */
@@ -100,6 +98,8 @@ export interface ForwardPlan {
 export class Lane {
   readonly slot: number;
   readonly protocol: 2 | 3;
+  /** Undefined in a sharded cluster. */
+  readonly database: number | undefined;
   isSent = false;
   /** The number of units that have not been settled. */
   open = 0;
@@ -110,13 +110,16 @@ export class Lane {
   lastWrite = 0;
   attempts = 0;
   hasScript = false;
+  /** Whether a write of the lane has an unknown outcome. */
+  isInDoubt = false;
   /** The set that owned the slot when the lane was sent. */
   owner: TopologySet | undefined = undefined;
   readonly refused: Unit[] = [];
   readonly #waiters: (() => void)[] = [];
 
-  constructor(slot: number, protocol: 2 | 3) {
+  constructor(slot: number, protocol: 2 | 3, database: number | undefined) {
     this.slot = slot;
+    this.database = database;
     this.protocol = protocol;
   }
 
@@ -134,6 +137,7 @@ class Unit implements ForwardUnit {
   readonly client: number;
   plan: ForwardPlan;
   readonly protocol: 2 | 3;
+  readonly database: number | undefined;
   /** Place in the lane, from 1 on. */
   readonly place: number;
   /** The set that the unit was last sent to. */
@@ -144,14 +148,15 @@ class Unit implements ForwardUnit {
   constructor(
     client: RoutedClient,
     plan: ForwardPlan,
-    place: number,
+    lane: Lane,
     onSettled: (unit: Unit, o: ForwardOutcome) => void,
   ) {
     const watch = plan.watch ?? client.routing!.watch;
     this.client = plan.ticket ?? (watch?.slot === plan.slot ? watch.number : client.id);
     this.protocol = client.reply.protocol;
     this.plan = plan;
-    this.place = place;
+    this.database = lane.database;
+    this.place = ++lane.count;
     this.#onSettled = (outcome) => onSettled(this, outcome);
   }
 
@@ -226,6 +231,8 @@ export interface ForwardingParts {
   readonly clock: Clock;
   readonly topology: CurrentTopology;
   readonly forwarder: Forwarder;
+  /** Whether a write in doubt ends the client's connection (write-in-doubt.ts). */
+  endsInDoubt(client: RoutedClient): boolean;
 }
 
 export class Forwarding {
@@ -251,7 +258,9 @@ export class Forwarding {
   blocker(client: RoutedClient, slot: number, isForwarded: boolean): Lane | undefined {
     const lane = client.routing?.lanes.get(slot);
     if (lane === undefined) return undefined;
-    const isOpen = !lane.isSent && lane.protocol === client.reply.protocol;
+    const isAlike =
+      lane.protocol === client.reply.protocol && (lane.database ?? 0) === client.database;
+    const isOpen = !lane.isSent && isAlike;
     // All units of a lane go to one node: another node would not wait for the earlier units.
     if (isForwarded && isOpen && !this.#hasNewOwner(lane)) return undefined;
     return lane;
@@ -266,7 +275,8 @@ export class Forwarding {
     noteQuorum(client, plan, set);
     let lane = lanes.get(plan.slot);
     if (lane === undefined) {
-      lane = new Lane(plan.slot, client.reply.protocol);
+      const database = this.#parts.topology.isPlain ? client.database : undefined;
+      lane = new Lane(plan.slot, client.reply.protocol, database);
       lanes.set(plan.slot, lane);
       this.#enlist(lane);
     }
@@ -275,7 +285,7 @@ export class Forwarding {
     lane.hasScript ||= plan.hasScript === true;
     client.routing!.forwardedBytes += bytes;
     const of = lane;
-    const unit = new Unit(client, plan, ++lane.count, (settled, outcome) => {
+    const unit = new Unit(client, plan, lane, (settled, outcome) => {
       this.#onSettled(client, of, settled, outcome);
     });
     this.#put(lane, unit, set);
@@ -367,8 +377,10 @@ export class Forwarding {
     if (plan.isWrite && mayHaveRun(plan, outcome))
       lane.lastWrite = Math.max(lane.lastWrite, unit.place);
     if (outcome.kind === "reply") {
+      lane.isInDoubt ||= isInDoubt(outcome.bytes);
       plan.finish(outcome.bytes);
     } else if (outcome.kind === "unknown" && plan.isWrite) {
+      lane.isInDoubt = true;
       plan.finish(UNKNOWN_REPLY);
     } else if (outcome.kind === "unknown" && plan.lostOwners?.add(unit.set!) === true) {
       plan.finish(TWO_LOSSES_REPLY);
@@ -379,20 +391,23 @@ export class Forwarding {
       lane.refused.push(unit);
     }
     if (lane.open > 0) return;
-    if (lane.refused.length > 0) this.#answerOvertaken(lane);
+    if (lane.refused.length > 0) this.#answerOvertaken(client, lane);
     if (lane.refused.length > 0) this.#sendAgain(client, lane);
     else this.#endLane(client, lane);
   }
 
   /**
    * Answers refused units that stand before a write that may have run. If such a unit were sent again, a read would see
-   * that later write.
+   * that later write. If the connection ends for a write in doubt, it ends at the first refused unit, and none is sent again.
    */
-  #answerOvertaken(lane: Lane): void {
+  #answerOvertaken(client: RoutedClient, lane: Lane): void {
+    const { topology, endsInDoubt } = this.#parts;
+    const ends = endsInDoubt(client);
     // Sorted, since a unit that did not fit the message was refused before the units that were sent.
     for (const unit of lane.refused.splice(0).sort((a, b) => a.place - b.place)) {
-      if (unit.place > lane.lastWrite) lane.refused.push(unit);
-      else unit.plan.finish(Buffer.from(`-${noWriter(lane.slot)}\r\n`));
+      if (unit.place > lane.lastWrite && !(ends && lane.isInDoubt)) lane.refused.push(unit);
+      else if (ends) unit.plan.finish(UNKNOWN_REPLY);
+      else unit.plan.finish(Buffer.from(`-${noWriter(lane.slot, topology)}\r\n`));
     }
   }
 
@@ -441,8 +456,9 @@ export class Forwarding {
   }
 
   #giveUp(client: RoutedClient, lane: Lane): void {
-    const isOwned = this.#parts.topology.value.ownerOf(lane.slot) !== undefined;
-    const error = isOwned ? noWriter(lane.slot) : SLOT_NOT_SERVED;
+    const { topology } = this.#parts;
+    const isOwned = topology.isPlain || topology.value.ownerOf(lane.slot) !== undefined;
+    const error = isOwned ? noWriter(lane.slot, topology) : SLOT_NOT_SERVED;
     for (const unit of lane.refused.splice(0)) unit.plan.finish(Buffer.from(`-${error}\r\n`));
     this.#endLane(client, lane);
   }

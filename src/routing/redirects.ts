@@ -1,5 +1,5 @@
 /**
- * Decides whether a client that misses a slot gets `MOVED` or has its command forwarded. With `cluster-redirect forward` or
+ * Decides whether a client that misses a slot gets `MOVED` or has its command forwarded. A plain cluster always forwards. With `cluster-redirect forward` or
  * `moved` it is always the same. With `auto` it depends on what is known about the client:
  *
  *     library with crc32 in its name     routes by dkv's slots: always MOVED
@@ -81,7 +81,7 @@ export class Redirects {
 
   /** Returns true if a client that has missed a slot of `set` gets MOVED, false if its command is forwarded. */
   applies(client: RoutedClient, slot: number, set: TopologySet): boolean {
-    if (client.routing?.kind === "local") return false;
+    if (client.routing?.kind === "local" || this.#node.topology.isPlain) return false;
     if (this.alwaysOf(client, set)) return true;
     // With CLIENT REPLY OFF the client would not see the MOVED.
     if (client.replyMode.isSilent) return false;
@@ -99,6 +99,7 @@ export class Redirects {
 
   /** Returns true if the client's commands are never forwarded. */
   always(client: RoutedClient): boolean {
+    if (this.#node.topology.isPlain) return false;
     const mode = this.#config.get("cluster-redirect");
     return mode === "moved" || (mode === "auto" && client.libraryName.includes("crc32"));
   }
@@ -121,7 +122,7 @@ export class Redirects {
   /** Returns the error that names the owner of a slot, and notes that the client gets it. */
   moved(client: RoutedClient, slot: number, set: TopologySet): string {
     if (client.routing?.isPeer === true) return `MOVED ${slot} :0`;
-    if (set.writer === undefined) return noWriter(slot);
+    if (set.writer === undefined) return noWriter(slot, this.#node.topology);
     this.#count++;
     const { id, host, port } = set.writer;
     // As in Redis, an IPv6 address has no brackets: clients cut at the last colon and would take brackets for a part of the
@@ -134,6 +135,7 @@ export class Redirects {
 
   /** Returns true if the client uses this node only. Then this node shows it the keys of the whole cluster. */
   isServedAlone(client: RoutedClient): boolean {
+    if (this.#node.topology.isPlain) return client.routing?.isPeer !== true;
     if (!this.#reliesOnForwards(client)) return false;
     return client.routing?.ignoresMap === true || !this.#mapReaders.has(client);
   }

@@ -32,7 +32,7 @@ const ERROR_CODE_BYTES = 12;
 
 /** Returns true if the request waits when it finds no elements. */
 export function mayWait(spec: CommandSpec, request: Request): boolean {
-  if (!spec.has(FLAG_BLOCKING)) return false;
+  if (!spec.has(FLAG_BLOCKING) || spec.waitsForCopies) return false;
   if (!spec.waitsOnlyWithBlock) return true;
   for (let at = 1; at < request.count && !request.isLarge(at); at++) {
     const word = request.latin1(at).toLowerCase();
@@ -146,7 +146,7 @@ export class RemoteWaits {
       ...commandPlan(client, client.lastCommand!, slot, finish),
       ticket,
       lostOwners: wait.lostOwners,
-      whenRefused: () => Buffer.from(`-${noWriter(slot)}\r\n`),
+      whenRefused: () => Buffer.from(`-${noWriter(slot, node.topology)}\r\n`),
     };
     if (terms !== undefined && terms.resolved.length > 0)
       plan.bytes = [encodeReplacing(client.request, new Map(terms.resolved))];

@@ -16,6 +16,7 @@ import type { Request } from "../resp/request.ts";
 import { encodeRequest } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import type { ForwardPlan } from "./forwarding.ts";
+import { PARTLY_WRITTEN } from "./write-in-doubt.ts";
 
 type Gather = (parts: readonly Part[], replies: readonly Buffer[]) => Buffer;
 
@@ -98,10 +99,7 @@ function errorOf(replies: readonly Buffer[], isWrite: boolean): Buffer | undefin
   const first = errors.find((error) => error.toString("latin1", 0, 9) === "-UNKNOWN ") ?? errors[0];
   if (first === undefined || !isWrite || errors.length === replies.length) return first;
   const text = first.toString("latin1", 1, first.length - 2);
-  return Buffer.from(
-    `-UNKNOWN some of the keys were written, others were not: ${text}\r\n`,
-    "latin1",
-  );
+  return Buffer.from(`${PARTLY_WRITTEN}${text}\r\n`, "latin1");
 }
 
 function gatherCounts(_parts: readonly Part[], replies: readonly Buffer[]): Buffer {

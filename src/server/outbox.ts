@@ -7,7 +7,7 @@
  * A reply that will come from another node keeps its place by a hole in the buffer. Replies behind an open hole wait.
  *
  * On a node of a cluster each reply is marked with what it reveals. So waiting replies can be withdrawn if their frames may
- * never be committed.
+ * never be committed. If the connection is to end instead, a hole that stays open holds them back.
  *
  * Invariant: gateEnds, gateTags and gateRounds ascend. Replies behind the last gate wait for it.
  */
@@ -84,6 +84,8 @@ export class Outbox {
   newestTag = 0;
   /** Estimated length of another node's reply. */
   #expectedBytes = EXPECTED_BYTES;
+  /** Holes that stay open: the connection ends at the first of them. */
+  #ends: Set<Piece> | undefined = undefined;
 
   constructor(socket: StreamSocket, statistics: Statistics, memory: ReplyMemory) {
     this.#socket = socket;
@@ -205,6 +207,35 @@ export class Outbox {
     withdraw(this.reply, from, marks, withdrawal);
     this.#clearGates();
     this.#tagged = this.reply.length;
+  }
+
+  /** Sends nothing from an open hole on. */
+  endAt(hole: Piece): void {
+    this.#ends ??= new Set();
+    this.#ends.add(hole);
+  }
+
+  /** Sends nothing from the first reply on that waits. Returns false if none waits. REQUIRES: all replies are tagged. */
+  endAtGate(passed: Passed): boolean {
+    this.#readyBytes(passed);
+    if (!this.isGated) return false;
+    const { pieces } = this.reply;
+    const hole: Piece = { at: this.#passed, bytes: Buffer.alloc(0), hole: "open" };
+    pieces.splice(pieces.findLastIndex(({ at }) => at <= hole.at) + 1, 0, hole);
+    this.reply.openHoles++;
+    this.endAt(hole);
+    this.#clearGates();
+    return true;
+  }
+
+  get hasEnd(): boolean {
+    return this.#ends !== undefined;
+  }
+
+  /** Whether all replies before the place of endAt() have been sent. */
+  get isAtEnd(): boolean {
+    const first = this.reply.pieces[0];
+    return first?.at === 0 && this.#ends?.has(first) === true;
   }
 
   /** Sends all replies that may leave. The socket may call this again during a write; the outer call then sends the rest. */

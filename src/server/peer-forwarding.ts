@@ -273,6 +273,7 @@ export class PeerForwarding implements Forwarder {
 class IncomingUnit implements ForwardUnit {
   readonly client: number;
   readonly slot: number;
+  readonly database: number | undefined;
   readonly epoch: number;
   readonly kind: ForwardUnit["kind"];
   readonly isWatched: boolean;
@@ -288,6 +289,7 @@ class IncomingUnit implements ForwardUnit {
   ) {
     this.client = unit.client;
     this.slot = unit.slot;
+    this.database = unit.database;
     this.epoch = unit.epoch;
     this.kind = unit.kind;
     this.isWatched = unit.isWatched;

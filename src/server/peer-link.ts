@@ -83,6 +83,8 @@ class PeerSession {
   readonly #onIdle: (peer: PeerSession) => void;
   #input: Buffer[] = [];
   #hasTransacted = false;
+  /** The database of the units that are not settled. */
+  #database = 0;
   isWatching = false;
   isEnded = false;
   /** The other node has reported that the client's connection has ended. */
@@ -115,13 +117,21 @@ class PeerSession {
     return this.#pending[0]?.arrivedMs ?? Number.POSITIVE_INFINITY;
   }
 
+  /** Whether the unit would run in its database. A lane has one, so only units that the sender has given up are in the way. */
+  accepts({ kind, database = 0 }: ForwardUnit): boolean {
+    return this.isIdle || database === this.#database || kind === "unwatch";
+  }
+
   add(unit: ForwardUnit, arrivedMs: number): void {
     // The sender has no other message with units of this client and slot under way. So all refused ones are settled.
     const { refusedSlots } = this.session.routing!;
     const isRefused = refusedSlots.has(unit.slot);
     if (isRefused && !this.#pending.some((each) => each.unit.slot === unit.slot))
       refusedSlots.delete(unit.slot);
-    if (this.isIdle) this.session.reply.protocol = unit.protocol;
+    if (this.isIdle) {
+      this.session.reply.protocol = unit.protocol;
+      this.#database = this.session.database = unit.database ?? 0;
+    }
     this.#hasTransacted ||= unit.kind === "transaction";
     this.#pending.push({ unit, replies: unit.requests, isRefused: false, arrivedMs });
     this.#input.push(...unit.bytes);
@@ -213,6 +223,10 @@ export class PeerLink {
     for (const unit of units) {
       const peer = this.#isClosed ? undefined : this.#admit(unit);
       if (peer === undefined) continue;
+      if (!peer.accepts(unit)) {
+        unit.settle(REFUSED);
+        continue;
+      }
       peer.session.routing!.peerWait = this.#waitOf(unit.client, peer.session);
       peer.add(unit, nowMs);
       peers.add(peer);
@@ -281,9 +295,11 @@ export class PeerLink {
       if (watch?.peer === undefined) unit.settle({ kind: "reply", bytes: OK });
       return this.#releaseWatch(unit.client);
     }
-    const set = this.#parts.server.cluster!.topology.value.ownerOf(unit.slot);
+    const { topology } = this.#parts.server.cluster!;
+    const set = topology.value.ownerOf(unit.slot);
+    const isOfOtherMode = unit.database !== undefined && !topology.isPlain;
     // If the sender knows a newer epoch than this node, it may also know a newer writer.
-    if (set === undefined || unit.epoch > set.epoch) {
+    if (set === undefined || unit.epoch > set.epoch || isOfOtherMode) {
       unit.settle(REFUSED);
       return undefined;
     }

@@ -311,6 +311,7 @@ export class Server {
 
   /** Moves clients to other nodes before stop(), after this node has handed over its writer role (routing/departure.ts). */
   async sendClientsAway(): Promise<void> {
+    if (this.#context.cluster!.topology.isPlain) return;
     this.#router!.redirects.isLeaving = true;
     await clientsGone(this.#context.cluster!, this.#options.clock);
   }

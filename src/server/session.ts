@@ -28,6 +28,7 @@ import {
   TOO_MANY_ARGUMENTS,
 } from "../resp/request-parser.ts";
 import type { ClientRouting } from "../routing/client-routing.ts";
+import { endsInDoubt } from "../routing/write-in-doubt.ts";
 import type { Store } from "../store/store.ts";
 import { type ChunkMemory, Inflow, type InflowMemory } from "./inflow.ts";
 import { LargeMemory } from "./large-memory.ts";
@@ -295,7 +296,10 @@ export class Session extends Client implements RunningClient {
   withdraw(): void {
     assert(!this.#isRunning, "replies withdrawn from a session that runs");
     const isPeer = this.routing?.isPeer === true;
-    this.outbox.withdraw(isPeer ? WITHDRAWN_FROM_PEER : WITHDRAWN, this.#host);
+    const { config, cluster } = this.#host.server;
+    if (cluster === undefined || !endsInDoubt(config, cluster.topology, this))
+      this.outbox.withdraw(isPeer ? WITHDRAWN_FROM_PEER : WITHDRAWN, this.#host);
+    else if (this.outbox.endAtGate(this.#host)) this.isClosing = true;
     this.release();
   }
 
@@ -320,6 +324,13 @@ export class Session extends Client implements RunningClient {
     this.outbox.fill(hole, encoded);
     // Only the first reply can leave now. The others wait for the one before them.
     if (!this.#isRunning && this.reply.pieces[0] === hole) this.#host.sendSoon(this);
+  }
+
+  endAt(hole: Piece): void {
+    if (this.#isClosed) return;
+    this.isClosing = true;
+    this.outbox.endAt(hole);
+    if (!this.#isRunning) this.#host.sendSoon(this);
   }
 
   answerParked(write: (reply: ReplyWriter) => void): void {
@@ -550,7 +561,8 @@ export class Session extends Client implements RunningClient {
 
   #unpark(): void {
     this.isParked = false;
-    if (this.#isClosed) {
+    // No command runs after one in doubt: what a connection has done is a prefix of what it has sent.
+    if (this.#isClosed || this.outbox.hasEnd) {
       this.work.abandon();
       this.#releaseLarge();
       return;
@@ -577,7 +589,8 @@ export class Session extends Client implements RunningClient {
     if (this.#isClosed) return;
     this.outbox.send(this.#host);
     this.#releaseLarge();
-    if (this.outbox.isEmpty && this.isClosing && !this.isParked) this.socket.end();
+    if (this.isClosing && (this.outbox.isAtEnd || (this.outbox.isEmpty && !this.isParked)))
+      this.socket.end();
   }
 
   /** Whether the session can go on with commands that have waited for replies to leave. */

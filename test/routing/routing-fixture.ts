@@ -58,6 +58,14 @@ export class RoutingFixture {
     return fixture;
   }
 
+  /** A plain cluster of three nodes. */
+  static async plain(kind: Kind): Promise<RoutingFixture> {
+    const links = kind === "sockets" ? new SocketLinks() : new MemoryLinks();
+    const cluster = await StaticCluster.start({ sets: [3], links, mode: "plain" });
+    if (kind === "memory, with waits") cluster.delayCommands();
+    return new RoutingFixture(cluster);
+  }
+
   /** Before each test. */
   renew(): void {
     const { cluster } = this;
@@ -69,7 +77,7 @@ export class RoutingFixture {
     this.redirect("auto");
     const prefix = `t${this.#serial++}:`;
     this.here = cluster.keyOf(0, 0, prefix);
-    this.there = cluster.keyOf(1, 0, prefix);
+    if (cluster.nodesOf(1).length > 0) this.there = cluster.keyOf(1, 0, prefix);
   }
 
   async connect(set = 0, node = 0): Promise<RawConnection> {

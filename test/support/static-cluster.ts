@@ -12,7 +12,7 @@ import { SystemHost } from "../../src/base/host.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { SystemProcessMemory } from "../../src/base/process-memory.ts";
 import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
-import { CurrentTopology } from "../../src/cluster/current-topology.ts";
+import { type ClusterMode, CurrentTopology } from "../../src/cluster/current-topology.ts";
 import type { Admission } from "../../src/cluster/replication/member.ts";
 import type {
   ReplicaStatus,
@@ -210,12 +210,12 @@ export class MemoryLinks implements ClusterLinks {
     for (const unit of units) if (!mayUse(link, unit)) unit.settle(UNWATCHED);
     const carried = units.filter((unit) => mayUse(link, unit));
     const copies = carried.map((unit): ForwardUnit => {
-      const { client, slot, epoch, kind, isWatched, protocol, requests } = unit;
+      const { client, slot, database, epoch, kind, isWatched, protocol, requests } = unit;
       const bytes = [Buffer.concat(unit.bytes)];
       const settle: ForwardUnit["settle"] = (outcome) =>
         setImmediate(() => unit.settle(mode === "lose-reply" ? UNKNOWN : outcome));
       return {
-        ...{ client, slot, epoch, kind, isWatched, watch: undefined },
+        ...{ client, slot, database, epoch, kind, isWatched, watch: undefined },
         ...{ protocol, requests, bytes, settle },
       };
     });
@@ -263,6 +263,7 @@ export interface StaticClusterOptions {
   /** Nodes of each set; the first is the writer. */
   readonly sets: readonly number[];
   readonly redirect?: string;
+  readonly mode?: ClusterMode;
   /** In memory by default. */
   readonly links?: ClusterLinks;
   /** Index of the owning set by slot; by default equal runs. */
@@ -457,7 +458,7 @@ export class StaticCluster {
       onCommitted: () => server?.onCommitted(),
       onRecovering: () => undefined,
     });
-    const topology = new CurrentTopology(new Topology(0, []));
+    const topology = new CurrentTopology(new Topology(0, []), options.mode);
     const member: ClusterMember = {
       id,
       port,

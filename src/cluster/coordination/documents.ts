@@ -82,6 +82,8 @@ const clusterSchema = z.strictObject({
   hashSeed: z.strictObject({ low: uint32, high: uint32 }),
   /** Of every log in the cluster, so that each node has room for the frames of any other; missing: of the node's choice. */
   segmentBytes: count.optional(),
+  /** Missing: sharded. So a node that does not know plain clusters refuses only those. */
+  mode: z.literal("plain").optional(),
   createdMs: count,
   /** Replica sets that were ever formed, so that no id is given twice; 0: the first ones are still to be formed. */
   setsFormed: count,

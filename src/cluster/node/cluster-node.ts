@@ -135,6 +135,7 @@ export class ClusterNode {
     this.#options = options;
     this.#joined = joined;
     this.#log = log;
+    this.topology.setMode(joined.mode);
     const { coordinator, clock, logger, address, bootId } = options;
     const { nodeId, incarnation } = this.identity;
     this.#peers = options.openPeerPort(this.identity);
@@ -198,6 +199,7 @@ export class ClusterNode {
       clock,
       random,
       conditions: { bootId, isExposed },
+      mode: options.shape.mode,
       isSingle: options.shape.replicationFactor === 1 && options.shape.initialSets === 1,
       segmentBytes: options.store.segmentBytes,
       // A store has at least three segments, so the pool may exceed its share by half, which is bearable.

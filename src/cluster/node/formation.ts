@@ -17,6 +17,7 @@
  * An older node may get none of a set's data (format-gate.ts), and cannot know that. So it does not count as a learner, and is
  * put into no further set while the sets with slots read more.
  */
+
 import type { Clock, Timer } from "../../base/clock.ts";
 import { FORMATS, formatOfVersion } from "../../base/formats.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -41,11 +42,14 @@ import {
   SETS_PATH,
   setPath,
 } from "../coordination/paths.ts";
+import type { ClusterMode } from "../current-topology.ts";
 import { LEARNERS_MAX } from "../replication/membership.ts";
 import type { NodeLife } from "../replication/quorum.ts";
 import { countSets, fateOfSet, readCluster, setIdOf } from "./retired-set.ts";
 
 export interface SetShape {
+  /** The mode of a new cluster; sharded by default. */
+  readonly mode?: ClusterMode;
   /** The number of sets that are formed first. */
   readonly initialSets: number;
   readonly replicationFactor: number;

@@ -15,6 +15,7 @@
  * directory (registration.ts). Otherwise a service manager that restarts processes would one day put this copy in the
  * other's place.
  */
+
 import type { Clock } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
@@ -23,6 +24,7 @@ import type { Coordinator } from "../coordination/coordinator.ts";
 import { type ClusterDocument, clusterDocument } from "../coordination/documents.ts";
 import { ensurePath } from "../coordination/ensure-path.ts";
 import { CLUSTER_PATH, FOLDER_PATHS } from "../coordination/paths.ts";
+import type { ClusterMode } from "../current-topology.ts";
 import { MemberFile, type StartConditions } from "./member-file.ts";
 
 const COPY_FILE = "COPY";
@@ -37,6 +39,8 @@ export interface JoinOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly conditions: StartConditions;
+  /** The mode of the cluster if this node creates it; sharded by default. */
+  readonly mode?: ClusterMode | undefined;
   /** True if the cluster begins with a single set of one node. */
   readonly isSingle: boolean;
   /** The size of segments that this node would choose, and the largest for which it has memory. */
@@ -47,6 +51,7 @@ export interface JoinOptions {
 
 export interface JoinedCluster {
   readonly clusterId: string;
+  readonly mode: ClusterMode;
   readonly file: MemberFile;
   readonly segmentBytes: number;
   /** The random bytes for a new directory (StoreOptions.random). */
@@ -82,7 +87,13 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   storeRandom.set(random(DIRECTORY_ID_BYTES));
   storeRandom.writeUInt32LE(cluster.hashSeed.low, DIRECTORY_ID_BYTES);
   storeRandom.writeUInt32LE(cluster.hashSeed.high, DIRECTORY_ID_BYTES + 4);
-  return { clusterId: cluster.id, file, segmentBytes, storeRandom };
+  return {
+    clusterId: cluster.id,
+    mode: cluster.mode ?? "sharded",
+    file,
+    segmentBytes,
+    storeRandom,
+  };
 }
 
 /** Marks the directory durably, so that it is not started again. Returns the error for the operator. */
@@ -161,6 +172,7 @@ async function makeCluster(options: JoinOptions, seed: Seed | undefined): Promis
     id: hex(random(ID_BYTES)),
     hashSeed: seed ?? { low: words.getUint32(0, true), high: words.getUint32(4, true) },
     segmentBytes,
+    ...(options.mode === "plain" ? { mode: options.mode } : {}),
     createdMs: clock.wallMs(),
     setsFormed: 0,
     setsRetired: 0,

@@ -15,6 +15,7 @@ import type {
 } from "../../cluster/replication-status.ts";
 import { replicationOffset } from "../../cluster/replication-status.ts";
 import type { ClusterContext } from "../../execution/cluster-context.ts";
+import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import { type InfoField, zeros } from "./info-text.ts";
 
@@ -118,8 +119,8 @@ export function replicationFields({ cluster, runId, store }: ServerContext): Inf
   ];
 }
 
-export function clusterFields({ cluster }: ServerContext): InfoField[] {
-  return [["cluster_enabled", cluster === undefined ? 0 : 1]];
+export function clusterFields(server: ServerContext): InfoField[] {
+  return [["cluster_enabled", shardedCluster(server) === undefined ? 0 : 1]];
 }
 
 /** One line a replica, with its lag in frames and the time since it was heard. Replicas that are offline are included. */

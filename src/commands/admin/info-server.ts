@@ -1,4 +1,5 @@
 /** INFO server, clients and cpu. */
+import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import { DKV_VERSION, REDIS_VERSION } from "../shared/version.ts";
 import { type InfoField, zeros } from "./info-text.ts";
@@ -23,7 +24,7 @@ export function serverFields({
     ["redis_git_sha1", "00000000"],
     ["redis_git_dirty", 0],
     ["redis_build_id", `dkv-${DKV_VERSION}`],
-    ["redis_mode", cluster === undefined ? "standalone" : "cluster"],
+    ["redis_mode", shardedCluster({ cluster }) === undefined ? "standalone" : "cluster"],
     ["os", host.system],
     ["arch_bits", 64],
     ["monotonic_clock", "POSIX clock_gettime"],

@@ -9,12 +9,16 @@
  *
  * If this node has forwarded writes of the client to other replica sets, the count has an upper limit. Such a write is committed
  * before its reply, so Q − 1 replicas have it, where Q is the write quorum of that set. This node knows of no more, so the
- * limit is the smallest Q − 1. A server that is not in a cluster counts no replicas.
+ * limit is the smallest Q − 1. That is also the reply of a replica. A server that is not in a cluster counts no replicas.
+ *
+ * In a plain cluster the writer runs both commands. For a client whose writes were forwarded it looks at its newest frame.
  */
+
 import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import { UNBLOCKED } from "../../execution/blocked-clients.ts";
 import type { Client, UnblockOutcome } from "../../execution/client.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
+import { PLAIN_SLOT } from "../../execution/router.ts";
 
 const ROLE_CHANGED =
   "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
@@ -66,9 +70,23 @@ function isReplica({ cluster }: ServerContext): boolean {
   return cluster?.replication.isServing === false;
 }
 
+function isPlain({ cluster }: ServerContext): boolean {
+  return cluster?.topology.isPlain === true;
+}
+
+/** Returns the number of replicas that have all forwarded writes of the client; infinite if that limits nothing. */
+function forwardedCopies(server: ServerContext, { routing }: Client): number {
+  return routing === undefined || isPlain(server)
+    ? Number.POSITIVE_INFINITY
+    : routing.forwardedQuorum - 1;
+}
+
 /** Returns the newest frame that the client's commands depend on. It may be gone after a step-down, hence the minimum. */
-function clientFrame({ store, client }: CommandContext): number {
-  return Math.min(Math.max(client.outbox.newestTag, store.tag), store.log.newestIndex);
+function clientFrame({ server, store, client: { outbox, routing } }: CommandContext): number {
+  const isForwarded =
+    routing !== undefined && (routing.isPeer || Number.isFinite(routing.forwardedQuorum));
+  if (isForwarded && isPlain(server)) return store.log.newestIndex;
+  return Math.min(Math.max(outbox.newestTag, store.tag), store.log.newestIndex);
 }
 
 function holdersOf({ cluster, config }: ServerContext, { index, isOnDisk }: Goal): number {
@@ -86,7 +104,7 @@ function isMet(server: ServerContext, goal: Goal): boolean {
 /** Returns the numbers of copies to reply. */
 function reached(server: ServerContext, client: Client, goal: Goal): Omit<Blocked, "outcome"> {
   const holders = holdersOf(server, goal);
-  const known = (client.routing?.forwardedQuorum ?? Number.POSITIVE_INFINITY) - 1;
+  const known = forwardedCopies(server, client);
   return { local: isDurable(server, goal.index) ? 1 : 0, replicas: Math.min(holders, known) };
 }
 
@@ -127,6 +145,11 @@ function waitFor(context: CommandContext, timeoutMs: number, goal: Goal, atRepli
   const blocked = isAtOnce ? undefined : block(context, timeoutMs, goal);
   const outcome = blocked?.outcome ?? "refused";
   if (outcome === "ready" || outcome === "timeout") return blocked;
+  if (outcome !== "error" && client.routing?.isPeer === true && client.transaction === undefined) {
+    // The other node sends the command to the next writer.
+    reply.error(`MOVED ${PLAIN_SLOT} :0`);
+    return undefined;
+  }
   // If a writer becomes a replica, Redis disconnects the clients that are blocked there.
   if (outcome === "role") client.isClosing = true;
   const errors = { error: UNBLOCKED, role: ROLE_CHANGED, refused: atReplica };
@@ -146,6 +169,15 @@ function wait(context: CommandContext): void {
   const problem = Number.isNaN(replicas) ? NOT_AN_INTEGER : timeoutProblem(timeoutMs);
   if (problem !== undefined) {
     reply.error(problem);
+    return;
+  }
+  const copies = forwardedCopies(context.server, context.client);
+  if (
+    isReplica(context.server) &&
+    Number.isFinite(copies) &&
+    !context.client.work.hasPrepared("")
+  ) {
+    reply.integer(copies);
     return;
   }
   const goal = { index: clientFrame(context), local: 0, replicas, isOnDisk: false };

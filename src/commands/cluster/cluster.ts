@@ -3,7 +3,8 @@
  * (https://redis.io/docs/latest/commands/?group=cluster).
  *
  * Slots in arguments and replies are those of dkv, 0 … 1023, except in the maps (cluster-map.ts). A server that is not in a
- * cluster replies the errors of Redis. Commands that change the topology by hand in Redis are refused: dkv decides it itself.
+ * cluster replies the errors of Redis. So does a plain cluster, to the commands by which clients look for a cluster.
+ * Commands that change the topology by hand in Redis are refused: dkv decides it itself.
  */
 import { SLOT_COUNT, slotOf } from "../../base/slot.ts";
 import type { TopologyNode } from "../../cluster/topology.ts";
@@ -39,10 +40,11 @@ const NO_HAND =
 
 type ClusterHandler = (context: CommandContext, cluster: ClusterContext) => void;
 
-function inCluster(handler: ClusterHandler): Handler {
+function inCluster(name: string, handler: ClusterHandler): Handler {
+  const { showsSharding } = commandNamed(name)!;
   return (context) => {
     const { cluster } = context.server;
-    if (cluster === undefined)
+    if (cluster === undefined || (showsSharding && cluster.topology.isPlain))
       context.reply.error("ERR This instance has cluster support disabled");
     else handler(context, cluster);
   };
@@ -294,6 +296,6 @@ const ANSWERED: Readonly<Record<string, ClusterHandler>> = {
 const subcommands = COMMANDS.filter((spec) => spec.isOfCluster);
 
 export const CLUSTER_HANDLERS: Handlers = Object.fromEntries([
-  ...subcommands.map(({ name }) => [name, inCluster(byHand(name.slice("cluster|".length)))]),
-  ...Object.entries(ANSWERED).map(([name, handler]) => [name, inCluster(handler)]),
+  ...subcommands.map(({ name }) => [name, inCluster(name, byHand(name.slice("cluster|".length)))]),
+  ...Object.entries(ANSWERED).map(([name, handler]) => [name, inCluster(name, handler)]),
 ]) as Handlers;

@@ -8,6 +8,7 @@ import { integerAt } from "../../base/integer.ts";
 import { KEY_BYTES_MAX } from "../../base/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
 import { PageContent } from "../../store/collections/page.ts";
@@ -91,7 +92,7 @@ const readOption = (
   const values = request.count - index - 1;
   if (values >= 2 && isWord(request, index, "limit")) return readLimit(context, options, index);
   if (values === 0) return SYNTAX_ERROR;
-  const isInCluster = server.cluster !== undefined;
+  const isInCluster = shardedCluster(server) !== undefined;
   if (mayStore && isWord(request, index, "store")) {
     options.target = index + 1;
   } else if (isWord(request, index, "by")) {

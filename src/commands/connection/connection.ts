@@ -12,6 +12,7 @@ import {
 } from "../../execution/access/authentication.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
+import { shardedCluster } from "../../execution/cluster-context.ts";
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
 import { isRestricted } from "../../execution/pubsub/subscribed-state.ts";
@@ -137,7 +138,7 @@ function replyServer(server: ServerContext, reply: ReplyWriter, clientId: number
   reply.bulkString("id");
   reply.integer(clientId);
   reply.bulkString("mode");
-  reply.bulkString(server.cluster === undefined ? "standalone" : "cluster");
+  reply.bulkString(shardedCluster(server) === undefined ? "standalone" : "cluster");
   reply.bulkString("role");
   reply.bulkString(server.cluster?.replication.isServing === false ? "replica" : "master");
   reply.bulkString("modules");

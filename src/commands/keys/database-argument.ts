@@ -1,7 +1,9 @@
 /** Reads and checks the number of a database. */
+
 import { DATABASE_COUNT_MAX } from "../../base/database.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
+import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 
 const OUTSIDE_INT = "ERR value is out of range, value must between -2147483648 and 2147483647";
@@ -27,8 +29,8 @@ export function requireDatabase({ server }: CommandContext, database: number): v
   if (database >= DATABASE_COUNT_MAX) throw new CommandError(BEYOND_LIMIT);
 }
 
-/** Ends the command with an error on a node of a cluster. */
+/** Ends the command with an error in a sharded cluster. */
 export function refuseInCluster({ server }: CommandContext, action: string): void {
-  if (server.cluster !== undefined)
+  if (shardedCluster(server) !== undefined)
     throw new CommandError(`ERR ${action} is not allowed in cluster mode`);
 }

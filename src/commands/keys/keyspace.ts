@@ -3,13 +3,14 @@
 import { databaseOfQualified } from "../../base/database.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
 import { findWatched } from "../../execution/watched-keys.ts";
 import { randomNumbers } from "../shared/random.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
 function dbsize({ client, store, server, reply }: CommandContext): void {
-  const keys = server.cluster?.keys;
+  const keys = shardedCluster(server)?.keys;
   if (keys?.isShownWhole(client) === true)
     reply.integer(store.prepare(() => keys.count(client), "dbsize"));
   else reply.integer(store.keyspace.size(undefined, client.transaction !== undefined));
@@ -18,7 +19,7 @@ function dbsize({ client, store, server, reply }: CommandContext): void {
 function randomkey(context: CommandContext): void {
   const { store, reply, server, client } = context;
   const random = randomNumbers(context)();
-  const keys = server.cluster?.keys;
+  const keys = shardedCluster(server)?.keys;
   if (keys?.isShownWhole(client) === true) {
     reply.raw(store.prepare(() => keys.random(client, random), "randomkey"));
     return;

@@ -4,6 +4,7 @@
  * The pages of SCAN have an upper bound, whatever COUNT asks for. KEYS reads page after page, and lets the event loop turn
  * after each slice of time. In a transaction it reads all keys in one go, so that no other command runs in between.
  */
+
 import { Glob } from "../../base/glob.ts";
 import { KEY_BYTES_MAX } from "../../base/record.ts";
 import { OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
@@ -14,7 +15,7 @@ import {
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
 import type { ClusterContext } from "../../execution/cluster-context.ts";
-import { WHOLE } from "../../execution/cluster-context.ts";
+import { shardedCluster, WHOLE } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { bulkOf, elementsOf } from "../../resp/reply-splitter.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
@@ -95,7 +96,7 @@ function scan(context: CommandContext): void {
     reply.error(options);
     return;
   }
-  const { cluster } = context.server;
+  const cluster = shardedCluster(context.server);
   const { routing, transaction } = context.client;
   if (cluster !== undefined && routing?.isPeer === true && transaction === undefined) {
     scanOwnSlots(context, cluster, cursor, options);
@@ -207,7 +208,7 @@ type ReadPage = (position: number) => Promise<KeyPage>;
 
 /** Returns the function that reads pages for KEYS: of the whole cluster, or of this node. */
 function pagesFor({ server, client, store, request }: CommandContext): ReadPage {
-  const { cluster } = server;
+  const cluster = shardedCluster(server);
   if (cluster?.keys.isListedWhole(client) !== true) {
     const { space } = store;
     return async (position) => {

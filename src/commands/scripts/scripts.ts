@@ -6,6 +6,7 @@
 
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, NOT_AN_INTEGER } from "../../execution/arguments.ts";
+import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { busyError } from "../../execution/scripts/long-command.ts";
 import type { Request } from "../../resp/request.ts";
@@ -51,7 +52,7 @@ const run = (
   const start = reply.length;
   const declaresWrites = (flags & (ScriptFlag.UNDECLARED | ScriptFlag.NO_WRITES)) === 0;
   const isReadOnly = isReadCommand || (flags & ScriptFlag.NO_WRITES) !== 0;
-  if ((flags & ScriptFlag.NO_CLUSTER) !== 0 && server.cluster !== undefined)
+  if ((flags & ScriptFlag.NO_CLUSTER) !== 0 && shardedCluster(server) !== undefined)
     reply.error("ERR Can not run script on cluster, 'no-cluster' flag is set.");
   else if (declaresWrites && store.replica !== undefined)
     reply.error("READONLY Can not run script with write flag on readonly replica");

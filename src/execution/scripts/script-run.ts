@@ -6,6 +6,7 @@
  *
  * Hot: one object serves all short scripts.
  */
+
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { Request } from "../../resp/request.ts";
 import { Tick } from "../../scripting/lua-module.ts";
@@ -13,6 +14,7 @@ import type { Invocation, ScriptHost } from "../../scripting/script.ts";
 import { Interrupt } from "../../store/units/interrupt.ts";
 import type { Executor } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
+import { PLAIN_SLOT } from "../router.ts";
 import {
   type CommandSpec,
   commandNamed,
@@ -246,7 +248,7 @@ export class ScriptRun implements ScriptHost {
   #refusalOfKeys(spec: CommandSpec, request: Request): string | undefined {
     const { cluster } = this.server;
     if (cluster === undefined) return undefined;
-    const slot = slotOfCall(spec, request);
+    const slot = cluster.topology.isPlain && spec.hasKeys ? PLAIN_SLOT : slotOfCall(spec, request);
     if (slot === NO_SLOT || slot === this.slot) return undefined;
     if (slot === undefined || !servesSlot(this.client.context, cluster, slot)) return NOT_LOCAL;
     if (this.slot !== NO_SLOT && staysInSlot(this.invocation)) return OTHER_SLOT;

@@ -94,7 +94,7 @@ export class CommandSpec {
   readonly mayWrite: boolean;
   /** Whether it frees space and writes next to nothing. It gets the last bytes of a full disk. */
   readonly onlyDeletes: boolean;
-  /** Whether it changes or describes the connection or the node that runs it. A forwarded transaction cannot have it. */
+  /** Whether it changes or describes the connection or the node that runs it. A sharded cluster does not forward it. */
   readonly actsOnNode: boolean;
   /** Whether it takes hundreds of bytes for each key or name, which no budget counts. */
   readonly keepsArguments: boolean;
@@ -134,6 +134,12 @@ export class CommandSpec {
   readonly isOfCluster: boolean;
   /** Whether it is a blocking command that waits only if it has the option BLOCK. */
   readonly waitsOnlyWithBlock: boolean;
+  /** Whether it waits until replicas have the client's writes. */
+  readonly waitsForCopies: boolean;
+  /** Whether a plain cluster refuses it, as a Redis without a cluster does. */
+  readonly showsSharding: boolean;
+  /** Whether it changes or describes the connection that sends it. */
+  readonly actsOnConnection: boolean;
   /** What its reply reveals. EXEC is a read here; the dispatcher counts one with a write as a write. */
   readonly effect: Effect;
   readonly aclCategories: readonly string[];
@@ -176,6 +182,9 @@ export class CommandSpec {
     this.namesScriptBySha = own.namesScriptBySha(name);
     this.isOfCluster = own.isOfCluster(name);
     this.waitsOnlyWithBlock = own.waitsOnlyWithBlock(name);
+    this.waitsForCopies = own.waitsForCopies(name);
+    this.showsSharding = own.showsSharding(name);
+    this.actsOnConnection = own.actsOnConnection(name);
     this.effect = effectOf(this);
     this.subcommands = (raw.subcommands ?? []).map((each) => new CommandSpec(each, this, into));
   }

@@ -51,6 +51,11 @@ export const namesScriptBySha = among("evalsha evalsha_ro");
 // The cluster.
 export const isOfCluster = among("cluster|*");
 export const waitsOnlyWithBlock = among("xread xreadgroup");
+export const waitsForCopies = among("wait waitaof");
+export const showsSharding =
+  among(`asking cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
+  cluster|countkeysinslot cluster|getkeysinslot cluster|replicas cluster|slaves cluster|myshardid`);
+export const actsOnConnection = among("client|* asking auth hello readonly readwrite monitor");
 const isOnNode =
   among(`client client|* memory memory|* cluster cluster|* asking auth hello readonly readwrite
   info role lastsave flushall flushdb swapdb

@@ -1,0 +1,279 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { until } from "../support/dkv-cluster.ts";
+import { encodeRequest } from "../support/raw-connection.ts";
+import { ask, bulk, KINDS, RoutingFixture, testTogether } from "./routing-fixture.ts";
+
+const OK = "+OK\r\n";
+const QUEUED = "+QUEUED\r\n";
+const NIL = "$-1\r\n";
+const CLOSED = "(closed)";
+const array = (...elements: string[]) => `*${elements.length}\r\n${elements.join("")}`;
+
+describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
+  let fixture: RoutingFixture;
+  const writer = () => fixture.connect(0, 0);
+  const replica = () => fixture.connect(0, 1);
+  const writerId = () => fixture.cluster.nodesOf(0)[0]!.id;
+  const setDoubt = (value: string) => {
+    for (const { config } of fixture.cluster.members)
+      config.set([["cluster-write-in-doubt", value]]);
+  };
+  beforeAll(async () => {
+    fixture = await RoutingFixture.plain(kind);
+  });
+  afterAll(() => fixture.cluster.stop());
+  beforeEach(async () => {
+    fixture.renew();
+    fixture.cluster.elect(0, 0);
+    setDoubt("auto");
+    expect(await ask(await writer(), "FLUSHALL")).toEqual([OK]);
+  });
+
+  describe.each([
+    ["the writer", writer],
+    ["a replica", replica],
+  ])("at %s", (_, connect) => {
+    test("INFO, HELLO and CLUSTER show a server without a cluster", async () => {
+      const replies = await ask(
+        await connect(),
+        "INFO",
+        "HELLO 2",
+        "CLUSTER SLOTS",
+        "CLUSTER INFO",
+      );
+      expect(replies[0]).toMatch(/redis_mode:standalone\r\n[\s\S]*cluster_enabled:0/);
+      expect(replies[1]).toContain(bulk("standalone"));
+      expect(replies.slice(2)).toEqual(
+        Array(2).fill("-ERR This instance has cluster support disabled\r\n"),
+      );
+    });
+
+    test("commands, transactions and scripts have any keys, whatever cluster-redirect says", async () => {
+      fixture.redirect("moved");
+      const script = "#!lua flags=no-cluster\nreturn redis.call('incr','a')+redis.call('incr','b')";
+      const client = await connect();
+      expect(
+        await ask(client, "MSET a 1 b 2", "WATCH a b", "MULTI", "RENAME a c", "INCR b", "EXEC"),
+      ).toEqual([...[OK, OK, OK, QUEUED, QUEUED], array(OK, ":3\r\n")]);
+      client.send(encodeRequest(["EVAL", script, "0"]));
+      expect(`${Buffer.from((await client.reply())!)}`).toBe(":5\r\n");
+      expect(
+        await ask(
+          client,
+          "RPUSH l a b",
+          "SET w_a 2",
+          "SET w_b 1",
+          "SORT l BY w_*",
+          "BLMOVE l m LEFT LEFT 1",
+        ),
+      ).toEqual([":2\r\n", OK, OK, array(bulk("b"), bulk("a")), bulk("a")]);
+    });
+
+    test("each command of a pipeline runs in the database that was selected before it", async () => {
+      const sets = [
+        "SET k zero",
+        "SELECT 1",
+        "SET k one",
+        "SELECT 2",
+        "SET k two",
+        "FLUSHDB",
+        "SELECT 1",
+        "COPY k k DB 3",
+      ];
+      await ask(await connect(), ...sets);
+      const reads = [
+        "GET k",
+        "SELECT 1",
+        "KEYS *",
+        "GET k",
+        "SELECT 2",
+        "DBSIZE",
+        "SELECT 3",
+        "SCAN 0",
+      ];
+      const expected = [
+        bulk("zero"),
+        OK,
+        array(bulk("k")),
+        bulk("one"),
+        OK,
+        ":0\r\n",
+        OK,
+        array(bulk("0"), array(bulk("k"))),
+      ];
+      expect(await ask(await connect(), ...reads)).toEqual(expected);
+      expect(await ask(await writer(), ...reads)).toEqual(expected);
+    });
+
+    test("SELECT in a transaction applies to later commands if it has run, and to no other client", async () => {
+      const client = await connect();
+      await ask(client, "MULTI", "SELECT 1", "SET a 1", "SELECT 99", "EXEC", "SET b 1");
+      await ask(await connect(), "SET c 1");
+      await ask(client, "WATCH a", "SET a 2", "MULTI", "SELECT 2", "SET x 1", "EXEC", "SET d 1");
+      expect(await ask(await writer(), "KEYS *", "SELECT 1", "EXISTS a b d")).toEqual([
+        array(bulk("c")),
+        OK,
+        ":3\r\n",
+      ]);
+    });
+
+    test("a transaction with only commands for all keys runs at the writer", async () => {
+      const replies = await ask(
+        await connect(),
+        "SET a 1",
+        "MULTI",
+        "DBSIZE",
+        "FLUSHALL",
+        "DBSIZE",
+        "EXEC",
+      );
+      expect(replies.at(-1)).toBe(array(":1\r\n", OK, ":0\r\n"));
+    });
+
+    test("a watch belongs to its database", async () => {
+      const [client, other] = [await connect(), await writer()];
+      const exec = async () => (await ask(client, "MULTI", "GET x", "EXEC"))[2];
+      await ask(client, "SELECT 1", "WATCH a", "SELECT 2");
+      await ask(other, "SET a 1", "SELECT 2", "SET a 1");
+      expect(await exec()).toBe(array(NIL));
+      await ask(client, "SELECT 1", "WATCH a", "SELECT 2");
+      await ask(other, "SELECT 1", "SET a 1");
+      expect(await exec()).toBe("*-1\r\n");
+    });
+
+    test("a waiting client gets only elements of its database", async () => {
+      const waiting = ask(await connect(), "SELECT 1", "BRPOP high low 0");
+      const { blockedClients } = fixture.cluster.writer(0).server.context;
+      await until("the wait", () => Promise.resolve(blockedClients.count > 0));
+      await ask(await writer(), "RPUSH low wrong", "SELECT 1", "RPUSH low right");
+      expect(await waiting).toEqual([OK, array(bulk("low"), bulk("right"))]);
+    });
+
+    test("WAIT counts the replicas that have the client's write", async () => {
+      const { replication } = fixture.cluster.writer(0);
+      const slow = fixture.cluster.nodesOf(0)[2]!.id;
+      const client = await connect();
+      replication.acknowledge(slow, fixture.cluster.writer(0).store.log.writtenIndex);
+      expect(await ask(client, "SET a 1")).toEqual([OK]);
+      expect(await ask(client, "WAIT 2 20")).toEqual([":1\r\n"]);
+      replication.durable.clear();
+      expect(await ask(client, "WAIT 2 0")).toEqual([":2\r\n"]);
+    });
+  });
+
+  test("after READONLY a replica reads by itself, and still forwards writes", async () => {
+    const client = await replica();
+    await ask(client, "READONLY", "SET a 1");
+    // Nothing is replicated here.
+    expect(await ask(client, "GET a", "DBSIZE")).toEqual([NIL, ":0\r\n"]);
+    await ask(client, "MULTI", "FLUSHDB", "EXEC");
+    expect(await ask(await writer(), "DBSIZE")).toEqual([":0\r\n"]);
+  });
+
+  test("a refused pipeline over many keys and databases keeps its order at the next writer", async () => {
+    const { cluster } = fixture;
+    cluster.links.modes.set(writerId(), "refuse");
+    const replies = ask(
+      await replica(),
+      "SELECT 4",
+      "SET a 1",
+      "MSET a 2 b 2",
+      "APPEND b 3",
+      "MGET a b",
+      "FLUSHALL",
+    );
+    await until("a frame", () => Promise.resolve(cluster.links.frames.length > 0));
+    cluster.elect(0, 2);
+    expect(await replies).toEqual([OK, OK, OK, ":2\r\n", array(bulk("2"), bulk("23")), OK]);
+  });
+
+  test("without a writer a command gets TRYAGAIN in the end", async () => {
+    fixture.cluster.clock.speed = 100;
+    fixture.cluster.elect(0, -1);
+    expect(await ask(await replica(), "DBSIZE")).toEqual([
+      "-TRYAGAIN The replica set has no writer at the moment\r\n",
+    ]);
+  });
+
+  test("a writer that has become sharded refuses the units of a node that is still plain", async () => {
+    const { topology } = fixture.cluster.writer(0);
+    fixture.cluster.clock.speed = 100;
+    topology.setMode("sharded");
+    const replies = await ask(await replica(), "SELECT 1", "SET a 1");
+    topology.setMode("plain");
+    expect(replies[1]).toStartWith("-TRYAGAIN");
+  });
+
+  describe("a write in doubt", () => {
+    test("ends the connection after the earlier replies, and no later command runs", async () => {
+      const { links } = fixture.cluster;
+      links.modes.set(writerId(), "lose-reply");
+      const replies = await ask(await replica(), "PING", "INCR a", "SELECT 1", "INCR b");
+      expect(replies).toEqual(["+PONG\r\n", CLOSED, CLOSED, CLOSED]);
+      links.modes.clear();
+      expect(await ask(await replica(), "SELECT 1", "EXISTS b")).toEqual([OK, ":0\r\n"]);
+    });
+
+    testTogether(kind)("ends it at a read before the write, which cannot be repeated", async () => {
+      fixture.cluster.links.modes.set(writerId(), "lose-reply");
+      expect(await ask(await replica(), "GET a", "INCR a")).toEqual([CLOSED, CLOSED]);
+    });
+
+    test("ends it for a blocking command, too", async () => {
+      fixture.cluster.links.modes.set(writerId(), "lose-reply");
+      expect(await ask(await replica(), "BRPOP q 1")).toEqual([CLOSED]);
+    });
+
+    test("gets UNKNOWN with cluster-write-in-doubt error", async () => {
+      setDoubt("error");
+      fixture.cluster.links.modes.set(writerId(), "lose-reply");
+      const replies = await ask(await replica(), "INCR a", "PING");
+      expect(replies).toEqual([expect.stringMatching(/^-UNKNOWN /), "+PONG\r\n"]);
+    });
+
+    test("is not what a script's own error says", async () => {
+      const client = await replica();
+      client.send(encodeRequest(["EVAL", "return redis.error_reply('UNKNOWN user')", "0"]));
+      expect(`${Buffer.from((await client.reply())!)}`).toBe("-UNKNOWN user\r\n");
+    });
+
+    test("ends the connection at a writer that loses its role before the reply is sure", async () => {
+      const { authority, server, store } = fixture.cluster.writer(0);
+      const client = await writer();
+      authority.isLeaseValid = false;
+      const replies = ask(client, "GET a", "INCR a");
+      await until("a round", () => Promise.resolve(authority.rounds.length > 0));
+      await server.suspend();
+      authority.isLeaseValid = true;
+      server.resume(store);
+      for (const end of authority.rounds.splice(0)) end(true);
+      expect(await replies).toEqual([CLOSED, CLOSED]);
+    });
+  });
+});
+
+describe("a sharded cluster of one set", () => {
+  let fixture: RoutingFixture;
+  beforeAll(async () => {
+    fixture = await RoutingFixture.of("memory", [2]);
+  });
+  afterAll(() => fixture.cluster.stop());
+  beforeEach(() => fixture.renew());
+
+  test("a replica answers WAIT after a forwarded write", async () => {
+    expect(await ask(await fixture.named(0, 1), "SET a 1", "WAIT 1 1000")).toEqual([OK, ":1\r\n"]);
+  });
+
+  test("the writer runs a script without keys that a replica gets, in the client's order", async () => {
+    const script = "EVAL return(redis.call('incr','counter')) 0";
+    const replies = await ask(await fixture.named(0, 1), "SET counter 5", script, "GET counter");
+    expect(replies).toEqual([OK, ":6\r\n", bulk("6")]);
+  });
+
+  test("cluster-write-in-doubt close ends the connection", async () => {
+    const [writer, replica] = fixture.cluster.members;
+    replica!.config.set([["cluster-write-in-doubt", "close"]]);
+    fixture.cluster.links.modes.set(writer!.id, "lose-reply");
+    expect(await ask(await fixture.named(0, 1), "INCR a")).toEqual([CLOSED]);
+  });
+});
