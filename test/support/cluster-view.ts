@@ -19,7 +19,7 @@ export const range = (count: number) => Array.from({ length: count }, (_, index)
 
 /** CLUSTER SLOTS as `node` answers, in slots, ascending. */
 export async function slotsAt(node: ClusterProcess): Promise<SlotsEntry[]> {
-  const reply = await node.ask("CLUSTER", "SLOTS");
+  const reply = await node.askMap("SLOTS");
   const entries = reply as [number, number, ...[string, number, string][]][];
   return entries
     .map(([start, end, ...nodes]) => ({
@@ -40,7 +40,7 @@ export async function writerOf(cluster: DkvCluster): Promise<ClusterProcess> {
   let found: ClusterProcess | undefined;
   await until("one of the nodes that run is the writer", async () => {
     for (const node of cluster.nodes.filter(({ isRunning }) => isRunning)) {
-      const [role, info] = [await node.ask("ROLE"), await node.ask("CLUSTER", "INFO")];
+      const [role, info] = [await node.ask("ROLE"), await node.askMap("INFO")];
       // It must know of itself, too.
       const isServed = `${info}`.includes("cluster_state:ok");
       if (Array.isArray(role) && role[0] === "master" && isServed) found = node;
@@ -113,9 +113,7 @@ export async function setAll(
 /** What stays of a node through restarts. */
 export async function identityOf(node: ClusterProcess): Promise<unknown> {
   const id = await node.ask("CLUSTER", "MYID");
-  const line = `${await node.ask("CLUSTER", "NODES")}`
-    .split("\n")
-    .find((each) => each.includes("myself"))!;
+  const line = `${await node.askMap("NODES")}`.split("\n").find((each) => each.includes("myself"))!;
   const [, address, flags] = line.split(" ");
   const slots = (await slotsAt(node)).filter(({ writerId }) => writerId === id);
   const factor = await field(node, "dkv", "cluster_replication_factor");

@@ -6,6 +6,7 @@
 import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { slotOf } from "../../src/base/slot.ts";
 import { dkvWith } from "./dkv-program.ts";
 import { freePort } from "./ports.ts";
 import { decodeReply, encodeRequest, RawConnection, type ReplyValue } from "./raw-connection.ts";
@@ -137,6 +138,13 @@ export class ClusterProcess {
     return reply;
   }
 
+  /** CLUSTER INFO and the like, also of a plain cluster. Older nodes have no CLUSTER SHOW. */
+  async askMap(name: "INFO" | "NODES" | "SHARDS" | "SLOTS"): Promise<ReplyValue | undefined> {
+    const reply = await this.ask("CLUSTER", name);
+    const isRefused = reply === "-ERR This instance has cluster support disabled";
+    return isRefused ? await this.ask("CLUSTER", "SHOW", name) : reply;
+  }
+
   /** Commands on one connection, sent together. Fewer replies than commands: the node does not answer. */
   async pipeline(commands: readonly (readonly string[])[]): Promise<ReplyValue[]> {
     return await askAll(this.port, commands);
@@ -198,7 +206,7 @@ export class DkvCluster {
   async untilServing(): Promise<void> {
     const serves = async (node: ClusterProcess): Promise<boolean> => {
       if (!node.isRunning) return true;
-      const info = await node.ask("CLUSTER", "INFO");
+      const info = await node.askMap("INFO");
       return typeof info === "string" && info.includes("cluster_state:ok");
     };
     await until(
@@ -210,10 +218,11 @@ export class DkvCluster {
 
   /** The running node that is the writer of `key`'s slot, as any of them says. */
   async writerOf(key: string): Promise<ClusterProcess> {
+    const bytes = Buffer.from(key);
+    const slot = slotOf(bytes, 0, bytes.length);
     for (const node of this.nodes.filter(({ isRunning }) => isRunning)) {
-      const slot = await node.ask("CLUSTER", "KEYSLOT", key);
-      const slots = await node.ask("CLUSTER", "SLOTS");
-      if (typeof slot !== "number" || !Array.isArray(slots)) continue;
+      const slots = await node.askMap("SLOTS");
+      if (!Array.isArray(slots)) continue;
       for (const entry of slots as [number, number, [string, number]][]) {
         const found = this.nodes.find(({ port }) => port === entry[2][1]);
         if (slot * 16 >= entry[0] && slot * 16 <= entry[1] && found !== undefined) return found;

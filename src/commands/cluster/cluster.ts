@@ -3,7 +3,8 @@
  * (https://redis.io/docs/latest/commands/?group=cluster).
  *
  * Slots in arguments and replies are those of dkv, 0 … 1023, except in the maps (cluster-map.ts). A server that is not in a
- * cluster replies the errors of Redis. So does a plain cluster, to the commands by which clients look for a cluster.
+ * cluster replies the errors of Redis. So does a plain cluster, to the commands by which clients look for a cluster;
+ * tools use CLUSTER SHOW there.
  * Commands that change the topology by hand in Redis are refused: dkv decides it itself.
  */
 import { SLOT_COUNT, slotOf } from "../../base/slot.ts";
@@ -217,6 +218,21 @@ function links({ reply }: CommandContext, cluster: ClusterContext): void {
   }
 }
 
+/** The replies that describe the whole cluster, by subcommand. */
+const MAPS = {
+  info: ({ reply }, cluster) => reply.verbatim(clusterInfoText(cluster)),
+  nodes: ({ server, reply }, cluster) =>
+    reply.verbatim(nodesText(nodesView(cluster, server.clock.wallMs()))),
+  shards: ({ reply }, cluster) => replyShards(cluster, reply),
+  slots: ({ reply }, cluster) => replySlots(cluster, reply),
+} satisfies Record<string, ClusterHandler>;
+
+function show(context: CommandContext, cluster: ClusterContext): void {
+  const found = Object.entries(MAPS).find(([name]) => isWord(context.request, 2, name));
+  if (found === undefined) context.reply.error(SYNTAX_ERROR);
+  else found[1](context, cluster);
+}
+
 /** Notes that the client reads the map. Such a client knows all writers, and can follow redirects. */
 function showsMap(handler: ClusterHandler): ClusterHandler {
   return (context, cluster) => {
@@ -270,23 +286,22 @@ const ANSWERED: Readonly<Record<string, ClusterHandler>> = {
   "cluster|forget": forget,
   "cluster|getkeysinslot": getKeysInSlot,
   "cluster|help": ({ reply }) => replyHelp(commandNamed("cluster")!, reply),
-  "cluster|info": ({ reply }, cluster) => reply.verbatim(clusterInfoText(cluster)),
+  "cluster|info": MAPS.info,
   "cluster|keyslot": keySlot,
   "cluster|links": links,
   "cluster|move": move,
   "cluster|moves": moves,
   "cluster|myid": ({ reply }, cluster) => reply.bulkString(cluster.id),
   "cluster|myshardid": myShardId,
-  "cluster|nodes": showsMap(({ server, reply }, cluster) =>
-    reply.verbatim(nodesText(nodesView(cluster, server.clock.wallMs()))),
-  ),
+  "cluster|nodes": showsMap(MAPS.nodes),
   "cluster|rebalance": rebalance,
   "cluster|replicas": replicas,
   // Every document of the cluster is durable as soon as it is written.
   "cluster|saveconfig": ({ reply }) => reply.ok(),
-  "cluster|shards": showsMap(({ reply }, cluster) => replyShards(cluster, reply)),
+  "cluster|shards": showsMap(MAPS.shards),
+  "cluster|show": show,
   "cluster|slaves": replicas,
-  "cluster|slots": showsMap(({ reply }, cluster) => replySlots(cluster, reply)),
+  "cluster|slots": showsMap(MAPS.slots),
   readonly,
   readwrite,
   // ASKING has no effect: also while a slot moves, it has exactly one owner.

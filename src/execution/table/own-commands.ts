@@ -21,9 +21,12 @@ interface ClusterSubcommand {
   /** The line that CLUSTER HELP shows. */
   readonly words: string;
   readonly isWrite?: boolean;
+  /** True if it shows only what Redis shows to every user. */
+  readonly isPublic?: boolean;
+  readonly since?: string;
 }
 
-/** Subcommands of CLUSTER (commands/cluster/cluster-moves.ts). */
+/** Subcommands of CLUSTER (commands/cluster). */
 const OF_CLUSTER: readonly ClusterSubcommand[] = [
   {
     name: "abort",
@@ -68,19 +71,27 @@ const OF_CLUSTER: readonly ClusterSubcommand[] = [
     words: "REBALANCE [WEIGHT <set-id> <weight>] ... [DRYRUN]",
     summary: "Give each replica set its share of the slots, with the fewest moves.",
   },
+  {
+    name: "show",
+    arity: 3,
+    words: "SHOW INFO|NODES|SHARDS|SLOTS",
+    summary: "Return what that subcommand returns in a sharded cluster, also in a plain one.",
+    isPublic: true,
+    since: "0.3.0",
+  },
 ];
 
 export const OWN_COMMANDS: readonly OwnCommand[] = OF_CLUSTER.map(
-  ({ name, arity, words, summary, isWrite }) => ({
+  ({ name, arity, words, summary, isWrite, isPublic, since = "0.1.0" }) => ({
     info: {
       name: `cluster|${name}`,
       arity,
-      flags: isWrite ? "write admin" : "admin stale no_async_loading",
-      acl: "admin slow dangerous",
+      flags: isWrite ? "write admin" : isPublic ? "stale" : "admin stale no_async_loading",
+      acl: isPublic ? "slow" : "admin slow dangerous",
     },
     docs: {
       summary,
-      since: "0.1.0",
+      since,
       group: "cluster",
       complexity: "O(N) where N is the number of slots",
     },
