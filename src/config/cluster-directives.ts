@@ -9,6 +9,8 @@ const SETS_MAX = 1024;
 const HOST = /^[A-Za-z0-9_.:-]{1,255}$/;
 const SECRET_CHARACTERS_MIN = 16;
 const CREDENTIALS = /^[^:\s]+:\S+$/;
+/** Events of Sentinel are words between spaces, and its INFO has fields between commas. */
+const MASTER_NAME = /^[A-Za-z0-9_.:@/-]{1,255}$/;
 
 /** What the documents of a cluster can hold as the address of a node. */
 function host(label: string): Kind<string> {
@@ -44,6 +46,18 @@ function credentials(): Kind<string> {
       const parsed = kind.parse(args, previous);
       if ("error" in parsed || parsed.value === "" || CREDENTIALS.test(parsed.value)) return parsed;
       return { error: "argument must be user:password" };
+    },
+  };
+}
+
+function masterName(): Kind<string> {
+  const kind = text("name");
+  return {
+    ...kind,
+    parse(args, previous) {
+      const parsed = kind.parse(args, previous);
+      if ("error" in parsed || MASTER_NAME.test(parsed.value)) return parsed;
+      return { error: "argument must be 1 to 255 letters, digits or characters of _.:@/-" };
     },
   };
 }
@@ -146,5 +160,22 @@ export const CLUSTER = {
   "cluster-announce-peer-port": fixed("cluster", integer(PORT, "integer, 0 = automatic"), {
     default: "0",
     help: "Port that nodes are told. Automatic: peer-port.",
+  }),
+  "cluster-announce-sentinel-port": fixed("cluster", integer(PORT, "integer, 0 = automatic"), {
+    default: "0",
+    help: "Sentinel port that clients are told. Automatic: sentinel-port.",
+  }),
+  "sentinel-port": fixed("cluster", integer(PORT), {
+    default: "0",
+    help: "TCP port on which this node answers as Redis Sentinel does, and names the writer of a plain cluster; usually 26379. 0: none.",
+  }),
+  "sentinel-master-name": fixed("cluster", masterName(), {
+    default: "mymaster",
+    help: "Name by which clients ask the Sentinel port for the writer; all nodes need the same.",
+  }),
+  "sentinel-password": fixed("cluster", text(), {
+    default: "",
+    isSecret: true,
+    help: "Password of the Sentinel port, where requirepass does not apply. Empty: none, and in protected mode that port serves only clients of the same machine.",
   }),
 };
