@@ -14,6 +14,8 @@ declare const self: Worker;
 
 /** Share of the budget for filters and indexes of tables in this thread. */
 const TABLE_MEMORY_SHARE = 0.1;
+/** A full collection takes longer than the flush of a small segment, so jobs that follow each other share one. */
+const COLLECTION_INTERVAL_MS = 1000;
 
 const clock = new SystemClock();
 const memory = new SystemProcessMemory();
@@ -22,9 +24,24 @@ let guard: MemoryGuard | undefined;
 let pumping = false;
 let resting: Timer | undefined;
 let closing = false;
+let collectedAtMs = Number.NEGATIVE_INFINITY;
+let collection: Timer | undefined;
 
 function send(response: WorkerResponse): void {
   self.postMessage(response);
+}
+
+/** A job's arrays are garbage when it ends, and this thread may rest for long. */
+function collectSoon(): void {
+  collection?.cancel();
+  const waitMs = collectedAtMs + COLLECTION_INTERVAL_MS - clock.monotonicMs();
+  if (waitMs > 0) {
+    guard?.look();
+    collection = clock.after(waitMs, collectSoon);
+    return;
+  }
+  memory.collect();
+  collectedAtMs = clock.monotonicMs();
 }
 
 function pump(): void {
@@ -36,9 +53,9 @@ function pump(): void {
     return;
   }
   pumping = false;
-  // A job's arrays are garbage now, and this thread may rest for long.
-  memory.collect();
+  collectSoon();
   if (!closing) return;
+  collection?.cancel();
   runner.close();
   send({ kind: "closed" });
 }
