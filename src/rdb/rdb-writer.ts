@@ -116,6 +116,7 @@ export class RdbWriter {
   #integer(text: Buffer): boolean {
     if (text.length > INTEGER_TEXT_BYTES_MAX) return false;
     const value = integerAt(text, 0, text.length);
+    if (Number.isNaN(value)) return false;
     const kind = INTEGER_BYTES.findIndex((bytes) => fits(value, bytes));
     if (kind < 0) return false;
     this.byte(0xc0 | (StringKind.INTEGER_8 + kind));
