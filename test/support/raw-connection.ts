@@ -134,8 +134,9 @@ export class RawConnection {
 
   /** Sends all of `bytes`, as fast as the server takes them. */
   send(bytes: Uint8Array): void {
-    this.#unsent = Buffer.concat([this.#unsent, bytes]);
-    this.#flush();
+    const written = this.#unsent.length === 0 ? (this.#socket?.write(bytes) ?? 0) : 0;
+    this.#unsent = Buffer.concat([this.#unsent, bytes.subarray(Math.max(0, written))]);
+    if (this.#unsent.length > 0) this.#flush();
   }
 
   #flush(): void {

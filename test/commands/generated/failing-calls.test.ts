@@ -18,6 +18,7 @@ import {
 } from "./sample-values.ts";
 
 const TIME_MS = 1_200_000;
+const LOG_CHARACTERS = 3000;
 /** Every call up to this one fails once, and ever fewer of the later ones. */
 const EVERY_CALL_MAX = 24;
 /** Large values and new Lua engines take long. They get the same calls only with DKV_EVERY_CALL=1. */
@@ -75,8 +76,9 @@ class FailingRun {
     const pairs = [0, 1].map((pair) => [`${name}:a${pair}`, `${name}:b${pair}`]);
     const copies = pairs.map(([key, other]) => copiesOf(type, size, key!, other));
     const views = pairs.map((keys) => [...keys.flatMap(viewOf), ...GLOBAL_VIEW]);
-    await askEach(this.#connection, copies.flat());
-    const before = await askEach(this.#connection, views[0]!);
+    const start = `the requests before ${spec.name} on a ${size} ${type}`;
+    await this.#ask(copies.flat(), start);
+    const before = await this.#ask(views[0]!, start);
     for (let attempt = 0, call = 1; ; attempt++) {
       const pair = attempt % 2;
       const [key, other] = pairs[pair]!;
@@ -88,18 +90,10 @@ class FailingRun {
         ["ECHO", "end"],
       ];
       const where = `${texts.join(" ").slice(0, 200)} on a ${size} ${type}, at call ${call}`;
-      const replies = await askEach(this.#connection, [...requests, ...views[pair]!]).catch(
-        async (cause) => {
-          const state = await askAll(server.process.port, [
-            ["CLIENT", "LIST"],
-            ["INFO", "dkv"],
-          ]);
-          throw new Error(`no reply to ${where}\n${state.join("\n")}`, { cause });
-        },
-      );
+      const replies = await this.#ask([...requests, ...views[pair]!], where);
       expect(replies[requests.length - 1], where).toBe("end");
       if (replies[requests.length - 2] !== INTERNAL_ERROR) {
-        await askEach(this.#connection, [["DEL", key!, other!]]);
+        await this.#ask([["DEL", key!, other!]], `DEL after ${where}`);
         if (spec.mayWrite && attempt > 0)
           this.kept.push({ keys: pairs[1 - pair]!, view: before.slice(0, -GLOBAL_VIEW.length) });
         return;
@@ -107,6 +101,20 @@ class FailingRun {
       this.failures++;
       expect(replies.slice(requests.length), where).toEqual(before);
       call += call < this.everyCallMax ? 1 : Math.ceil((12 * call) / this.everyCallMax);
+    }
+  }
+
+  /** Throws with the server's state if a reply does not come. */
+  async #ask(requests: readonly Words[], what: string): Promise<ReplyValue[]> {
+    try {
+      return await askEach(this.#connection, requests);
+    } catch (cause) {
+      const state = await askAll(server.process.port, [
+        ["CLIENT", "LIST"],
+        ["INFO", "dkv"],
+      ]);
+      const log = server.process.output.slice(-LOG_CHARACTERS);
+      throw new Error(`no reply to ${what}\n${state.join("\n")}\n${log}`, { cause });
     }
   }
 }

@@ -4,7 +4,7 @@
  */
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
 import type { ReplyValue } from "../../support/raw-connection.ts";
-import { encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
+import { askValue, encodeRequest, nextValue, RawConnection } from "../../support/raw-connection.ts";
 import {
   FIRST_KEY,
   LIBRARIES,
@@ -87,15 +87,16 @@ export class SampleValues {
     ]);
   }
 
-  /** Writes the values, the scripts and the library. Replaces what is there. */
+  /** Writes the values, the scripts and the library. Values that exist are kept: no request changes a sample in place. */
   static async write(port: number, sizes: readonly Size[]): Promise<SampleValues> {
-    const values = Object.entries(MAKERS).flatMap(([type, make]) =>
-      sizes.flatMap((size) => [
-        ["DEL", sampleKey(type, size)],
-        ...make(sampleKey(type, size), SIZES[size]),
-      ]),
-    );
     const connection = await RawConnection.open(port);
+    const values: Words[] = [];
+    for (const [type, make] of Object.entries(MAKERS))
+      for (const size of sizes) {
+        const key = sampleKey(type, size);
+        if ((await askValue(connection, "EXISTS", key)) !== 1)
+          values.push(...make(key, SIZES[size]));
+      }
     const replies = await askEach(connection, [
       ...values,
       ["SCRIPT", "LOAD", SCRIPT],
