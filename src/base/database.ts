@@ -2,7 +2,7 @@
  * Where the keys of databases lie. A key space is a range of slots; database n uses space n until SWAPDB exchanges two.
  *
  *   space       slots each   from slot
- *   0                1,024           0   the only one that clients of a cluster see
+ *   0                1,024           0   the only one that clients of a sharded cluster see
  *   1 … 15              32       1,024
  *   16 … 255             2       1,504
  *   256                 32       1,984   the server's own keys, which no client can select

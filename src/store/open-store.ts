@@ -10,7 +10,7 @@ import type { FileSystem } from "../base/file-system.ts";
 import { type HashSeed, orderHash } from "../base/order-hash.ts";
 import { SLOT_MOVES_SUB_KEY } from "../base/record.ts";
 import { slotOf } from "../base/slot.ts";
-import { emptyQuery, prefixOf, RecordView } from "../lsm/keys/order-key.ts";
+import { emptyQuery, type KeyQuery, prefixOf, RecordView } from "../lsm/keys/order-key.ts";
 import { Lsm } from "../lsm/lsm.ts";
 import { segmentRecordsMax } from "../lsm/memtable/memory-segment.ts";
 import { Memtable } from "../lsm/memtable/memtable.ts";
@@ -20,6 +20,7 @@ import { type Arena, ArenaPool } from "../wal/segment.ts";
 import { finishInstallation } from "./directory/checkpoint-staging.ts";
 import { openIdentity, raiseFormat } from "./directory/identity.ts";
 import { CommitPipeline } from "./log/commit-pipeline.ts";
+import { DatabaseSpaces, spacesQuery } from "./log/database-spaces.ts";
 import { KeyCounts } from "./log/key-counts.ts";
 import {
   largestSegmentBytes,
@@ -88,7 +89,8 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
     onExtended: (count) => memtable.allow(bucketsFor(segmentBytes, count)),
     onFlushed: (hadRoom) => store?.onFlushed(hadRoom),
   });
-  const data = { lsm, memtable, counts, seed, slotMoves: await slotMovesOf(lsm, seed) };
+  const slotMoves = await slotMovesOf(lsm, seed);
+  const data = { lsm, memtable, counts, seed, slotMoves, spaces: await spacesOf(lsm, seed) };
   const replay = new Replay(data);
   const deletions: number[] = [];
   const replica =
@@ -135,7 +137,6 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   replica?.bind(pipeline, options.replication!.retainBytesMax);
   const parts = { ...data, replay, log, pipeline, segments, options, replica };
   store = new Store(parts);
-  if (replica === undefined) await store.runUnit(() => store.databases.load());
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
 }
 
@@ -148,14 +149,32 @@ async function slotMovesOf(lsm: Lsm, seed: HashSeed): Promise<SlotMoves> {
   query.prefix = prefixOf(query.slot, query.hash);
   query.subBytes = SLOT_MOVES_SUB_KEY;
   query.subKeyEnd = SLOT_MOVES_SUB_KEY.length;
-  await lsm.prefetch([query]);
-  const view = new RecordView();
-  const isThere = lsm.find(query, view) === FindStatus.FOUND;
-  lsm.unpin();
-  if (!isThere) return moves;
-  const value = view.bytes.subarray(view.valueStart, view.valueEnd);
-  moves.set(decodeSlotMoves(value, "tables"));
+  const value = await valueInTables(lsm, query);
+  if (value !== undefined) moves.set(decodeSlotMoves(value, "tables"));
   return moves;
+}
+
+/** The spaces of the databases as tables have them; the log may have later swaps. */
+async function spacesOf(lsm: Lsm, seed: HashSeed): Promise<DatabaseSpaces> {
+  const spaces = new DatabaseSpaces();
+  const value = await valueInTables(lsm, spacesQuery(seed));
+  if (value !== undefined) spaces.set(value, 0);
+  return spaces;
+}
+
+async function valueInTables(lsm: Lsm, query: KeyQuery): Promise<Buffer | undefined> {
+  const view = new RecordView();
+  let status: FindStatus;
+  do {
+    await lsm.prefetch([query]);
+    status = lsm.find(query, view);
+  } while (status === FindStatus.COLD);
+  const isFound = status === FindStatus.FOUND;
+  const value = isFound
+    ? Buffer.from(view.bytes.subarray(view.valueStart, view.valueEnd))
+    : undefined;
+  lsm.unpin();
+  return value;
 }
 
 /** Numbers alone: what was recovered has the arenas in it. */

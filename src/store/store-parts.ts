@@ -4,6 +4,7 @@ import type { Lsm } from "../lsm/lsm.ts";
 import type { Memtable } from "../lsm/memtable/memtable.ts";
 import type { Log } from "../wal/log.ts";
 import type { CommitPipeline } from "./log/commit-pipeline.ts";
+import type { DatabaseSpaces } from "./log/database-spaces.ts";
 import type { KeyCounts } from "./log/key-counts.ts";
 import type { Replay } from "./log/replay.ts";
 import type { ReplicaLog } from "./log/replica-log.ts";
@@ -19,6 +20,7 @@ export interface StoreParts {
   readonly counts: KeyCounts;
   readonly segments: Segments;
   readonly slotMoves: SlotMoves;
+  readonly spaces: DatabaseSpaces;
   readonly replay: Replay;
   readonly seed: HashSeed;
   readonly options: StoreOptions;

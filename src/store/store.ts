@@ -12,7 +12,7 @@
 import { assert } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { latin1Of } from "../base/bytes.ts";
-import { SYSTEM_DATABASE } from "../base/database.ts";
+import { SYSTEM_DATABASE, spaceOfSlot } from "../base/database.ts";
 import { StoreFault } from "../base/errors.ts";
 import { RecordType } from "../base/record.ts";
 import { Refusal } from "../base/reply-errors.ts";
@@ -586,8 +586,8 @@ export class Store {
     };
     const { replica } = this.#parts;
     if (replica === undefined) return;
-    replica.onApplied = (bytes, start, end) => {
-      this.#values.guards.noteApplied(bytes, start, end);
+    replica.onApplied = ({ bytes, keyStart, keyEnd, slot }) => {
+      this.#values.guards.noteApplied(bytes, keyStart, keyEnd, spaceOfSlot(slot));
       if (!this.#values.guards.areSome) replica.onApplied = undefined;
     };
   }

@@ -1,24 +1,17 @@
-/**
- * The databases of a store: which key space each number means (base/database.ts), and operations on whole databases.
- *
- * SWAPDB writes one record: the key "databases" of the system database. Byte n of its value is the space of database n.
- */
+/** The databases of a store: the selected one, and operations on whole databases. */
 import {
   DATABASE_COUNT_MAX,
   endSlotOf,
   firstSlotOf,
-  SPACE_COUNT,
   SYSTEM_DATABASE,
 } from "../../base/database.ts";
 import { RecordType } from "../../base/record.ts";
-import { RecordView } from "../../lsm/keys/order-key.ts";
 import { overlapsSlots } from "../../lsm/manifest/version-edit.ts";
+import { type DatabaseSpaces, SPACES_KEY } from "../log/database-spaces.ts";
 import type { Records } from "../records/records.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { KeyGuards } from "../units/key-guards.ts";
 import { estimateExpiring } from "./expiry-estimate.ts";
-
-export const SPACES_KEY = Buffer.from("databases");
 
 /** Estimates for INFO. */
 export interface DatabaseSummary {
@@ -32,65 +25,45 @@ export class Databases {
   readonly #parts: StoreParts;
   readonly #records: Records;
   readonly #guards: KeyGuards;
-  /** The space of each database, and the database of each space. */
-  readonly #spaces = Uint16Array.from({ length: SPACE_COUNT }, (_, index) => index);
-  readonly #numbers = this.#spaces.slice();
-  /** Frame index of the last swap. Every later reply depends on it. */
-  #swapIndex = 0;
+  readonly #spaces: DatabaseSpaces;
 
   constructor(parts: StoreParts, records: Records, guards: KeyGuards) {
     this.#parts = parts;
     this.#records = records;
     this.#guards = guards;
-  }
-
-  /** Reads the result of earlier swaps. REQUIRES: a unit is open. */
-  load(): void {
-    const view = new RecordView();
-    this.#selectSpacesKey();
-    if (this.#records.find(view)) {
-      const spaces = view.bytes.subarray(view.valueStart, view.valueEnd);
-      for (const [database, space] of spaces.entries()) this.#assign(database, space);
-    }
-    this.select(0);
+    this.#spaces = parts.spaces;
   }
 
   get selected(): number {
-    return this.#numbers[this.#records.space]!;
+    return this.#spaces.numberOf(this.#records.space);
   }
 
   /** Hot. */
   select(database: number): void {
-    this.#records.space = this.#spaces[database]!;
-    this.#records.tagAtLeast(this.#swapIndex);
+    this.#records.space = this.#spaces.spaceOf(database);
+    this.#records.tagAtLeast(this.#spaces.swapIndex);
   }
 
   spaceOf(database: number): number {
-    return this.#spaces[database]!;
+    return this.#spaces.spaceOf(database);
   }
 
   numberOf(space: number): number {
-    return this.#numbers[space]!;
+    return this.#spaces.numberOf(space);
   }
 
   /** Exchanges the keys of two databases, within the open unit. */
   swap(one: number, other: number): void {
     const { selected } = this;
-    const [oneSpace, otherSpace] = [this.spaceOf(one), this.spaceOf(other)];
-    const value = Buffer.from(this.#spaces.subarray(0, DATABASE_COUNT_MAX));
-    value[one] = otherSpace;
-    value[other] = oneSpace;
-    this.#selectSpacesKey();
+    const { value: before, swapIndex } = this.#spaces;
+    const value = Buffer.from(before);
+    value[one] = before[other]!;
+    value[other] = before[one]!;
+    this.#records.space = SYSTEM_DATABASE;
+    this.#records.select(SPACES_KEY, 0, SPACES_KEY.length);
     this.#records.append(RecordType.VALUE, 0, value, 0, value.length, 0);
-    const swapIndex = this.#swapIndex;
-    this.#swapIndex = this.#parts.log.openIndex;
-    this.#assign(one, otherSpace);
-    this.#assign(other, oneSpace);
-    this.#records.addUndo(() => {
-      this.#swapIndex = swapIndex;
-      this.#assign(one, oneSpace);
-      this.#assign(other, otherSpace);
-    });
+    this.#spaces.set(value, this.#parts.log.openIndex);
+    this.#records.addUndo(() => this.#spaces.set(before, swapIndex));
     this.select(selected);
   }
 
@@ -110,7 +83,7 @@ export class Databases {
   approximateSizes(): number[] {
     const { counts, slotMoves } = this.#parts;
     const unresolved = counts.estimateUnresolved();
-    return Array.from(this.#spaces.subarray(0, DATABASE_COUNT_MAX), (space) =>
+    return Array.from(this.#spaces.value, (space) =>
       Math.max(0, counts.visible(space, slotMoves) + unresolved[space]!),
     );
   }
@@ -119,7 +92,7 @@ export class Databases {
   async inUse(): Promise<number[]> {
     const { counts, segments, slotMoves } = this.#parts;
     const keys = await segments.countKeys();
-    return [...this.#spaces.subarray(0, DATABASE_COUNT_MAX).keys()].filter(
+    return [...Array(DATABASE_COUNT_MAX).keys()].filter(
       (database) => counts.visible(this.spaceOf(database), slotMoves, keys) > 0,
     );
   }
@@ -138,15 +111,5 @@ export class Databases {
         averageLeftMs: count === 0 ? 0 : Math.round(expiring.leftMs[space]! / count),
       };
     });
-  }
-
-  #assign(database: number, space: number): void {
-    this.#spaces[database] = space;
-    this.#numbers[space] = database;
-  }
-
-  #selectSpacesKey(): void {
-    this.#records.space = SYSTEM_DATABASE;
-    this.#records.select(SPACES_KEY, 0, SPACES_KEY.length);
   }
 }

@@ -14,11 +14,18 @@ import {
   typeAt,
   valueBytesAt,
 } from "../../base/record.ts";
-import { emptyQuery, indexHashOf, isLiveType, prefixOf } from "../../lsm/keys/order-key.ts";
+import {
+  emptyQuery,
+  indexHashOf,
+  isLiveType,
+  type KeyQuery,
+  prefixOf,
+} from "../../lsm/keys/order-key.ts";
 import type { Lsm } from "../../lsm/lsm.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import type { FrameFields } from "../../wal/frame.ts";
 import { type Segment, segmentFileName } from "../../wal/segment.ts";
+import { type DatabaseSpaces, isSpacesKey } from "./database-spaces.ts";
 import type { KeyCounts } from "./key-counts.ts";
 import { OrphanedChunks } from "./orphaned-chunks.ts";
 import { applyRangeDeletion } from "./range-deletion.ts";
@@ -32,6 +39,7 @@ export interface ReplayParts {
   readonly counts: KeyCounts;
   readonly seed: HashSeed;
   readonly slotMoves: SlotMoves;
+  readonly spaces: DatabaseSpaces;
 }
 
 export class Replay {
@@ -42,8 +50,8 @@ export class Replay {
   records = 0;
   /** Chunks of large values that were never completed. */
   readonly orphans = new OrphanedChunks();
-  /** Called with the key of each record; undefined if no move needs it. */
-  onKey: ((bytes: Uint8Array, start: number, end: number) => void) | undefined = undefined;
+  /** Called with the key of each record, which is borrowed; undefined if no key is guarded. */
+  onKey: ((key: KeyQuery) => void) | undefined = undefined;
   #deletions: number[] = [];
 
   constructor(parts: ReplayParts) {
@@ -71,7 +79,7 @@ export class Replay {
     memtable.begin();
     let offset = start;
     for (let i = 0; i < fields.recordCount; i++) {
-      this.#record(segment, offset, fields.firstSequence + i);
+      this.#record(segment, offset, fields.firstSequence + i, fields.index);
       offset += recordBytesAt(segment.words, offset);
       if (memtable.isCrowded) memtable.grow();
     }
@@ -81,7 +89,7 @@ export class Replay {
     this.records += fields.recordCount;
   }
 
-  #record(segment: Segment, offset: number, sequence: number): void {
+  #record(segment: Segment, offset: number, sequence: number, frameIndex: number): void {
     const { memtable, counts, lsm } = this.#parts;
     const words = segment.words;
     const type = typeAt(words, offset);
@@ -117,7 +125,11 @@ export class Replay {
     if (type === RecordType.CHUNK) this.orphans.noteChunk(query, valueBytesAt(words, offset));
     if (isPart) return;
     this.orphans.noteKey(query, type, query.subKeyEnd);
-    this.onKey?.(segment.bytes, keyStart, keyEnd);
+    if (isSpacesKey(query)) {
+      const value = segment.bytes.subarray(keyEnd, keyEnd + valueBytesAt(words, offset));
+      this.#parts.spaces.set(value, frameIndex);
+    }
+    this.onKey?.(query);
     const live = isLiveType(type) ? 1 : 0;
     if (previous !== 0) {
       const delta = live - (isLiveType(memtable.typeAt(previous)) ? 1 : 0);

@@ -4,7 +4,6 @@ import {
   qualifiedKey,
   STORED_SLOT_COUNT,
   SYSTEM_DATABASE,
-  slotInSpace,
   spaceOfSlot,
 } from "../../base/database.ts";
 import { type HashSeed, orderHash } from "../../base/order-hash.ts";
@@ -26,13 +25,12 @@ import {
   valueBytesAt,
 } from "../../base/record.ts";
 import { findMalformed } from "../../base/record-form.ts";
-import { slotOf } from "../../base/slot.ts";
-import { emptyQuery, prefixOf, RecordView } from "../../lsm/keys/order-key.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
 import { level0Runs, overlapsSlots } from "../../lsm/manifest/version-edit.ts";
 import { FindStatus } from "../../lsm/table/table-reader.ts";
 import { TablePool } from "../../lsm/worker/table-pool.ts";
 import { type ArenaViews, FRAME_HEADER_BYTES } from "../../wal/frame.ts";
-import { SPACES_KEY } from "../keyspace/databases.ts";
+import { SPACES_KEY, spacesQuery } from "../log/database-spaces.ts";
 import { deletedRange } from "../slots/slot-records.ts";
 import { type CutPlan, framesOf, type LoggedFrame, type RepairedDirectory } from "./plan-cut.ts";
 
@@ -189,15 +187,7 @@ function spacesInTables({
   seed,
   tables,
 }: RepairedDirectory): Uint8Array | undefined {
-  const query = emptyQuery();
-  query.bytes = SPACES_KEY;
-  query.keyEnd = SPACES_KEY.length;
-  query.hash = hashInSpace(
-    SYSTEM_DATABASE,
-    orderHash(SPACES_KEY, 0, query.keyEnd, seed.low, seed.high),
-  );
-  query.slot = slotInSpace(SYSTEM_DATABASE, slotOf(SPACES_KEY, 0, query.keyEnd));
-  query.prefix = prefixOf(query.slot, query.hash);
+  const query = spacesQuery(seed);
   const view = new RecordView();
   const pool = new TablePool(fileSystem);
   try {

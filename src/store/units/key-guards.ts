@@ -7,7 +7,6 @@ import {
   databaseOfQualified,
   keyOfQualified,
   qualifiedKey,
-  SYSTEM_DATABASE,
   slotInSpace,
 } from "../../base/database.ts";
 import { Refusal } from "../../base/reply-errors.ts";
@@ -148,12 +147,10 @@ export class KeyGuards {
   }
 
   /** A replica has applied a write of a key: it is there at once. */
-  noteApplied(bytes: Uint8Array, start: number, end: number): void {
+  noteApplied(bytes: Uint8Array, start: number, end: number, space: number): void {
     if (!this.areSome) return;
-    const key = Buffer.from(bytes.subarray(start, end)).toString("latin1");
-    // A cluster has these two spaces.
-    for (const space of [0, SYSTEM_DATABASE])
-      for (const guard of this.#byKey.get(qualifiedKey(space, key)) ?? []) this.break(guard);
+    const name = qualifiedKey(space, Buffer.from(bytes.subarray(start, end)).toString("latin1"));
+    for (const guard of this.#guardsOf(name)) this.break(guard);
   }
 
   /** The keys of slots [startSlot, endSlot) were deleted: their guards are broken, unless the unit is aborted. */
