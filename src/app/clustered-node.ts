@@ -176,6 +176,7 @@ export class ClusteredNode implements RunningNode {
       cluster: this.#serverNode(coordinator, replication),
     });
     this.#forwarding.serve(() => this.#server.peerLink());
+    if (this.topology.isPlain) await this.#server.joined();
     this.#server.listen();
   }
 

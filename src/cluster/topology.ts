@@ -120,6 +120,12 @@ export class Topology {
     return this.sets.flatMap(nodesOf).sort((a, b) => (a.id < b.id ? -1 : 1));
   }
 
+  /** The nodes that are not known to have failed, spares included, without the node `nodeId`. */
+  othersThan(nodeId: string): TopologyNode[] {
+    const all = [...this.nodes, ...this.spares];
+    return all.filter(({ id, health }) => id !== nodeId && health !== "fail");
+  }
+
   /** Highest epoch of all sets. */
   get epoch(): number {
     return this.sets.reduce((highest, set) => Math.max(highest, set.epoch), 0);

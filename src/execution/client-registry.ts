@@ -5,9 +5,20 @@ import type { Client } from "./client.ts";
 /** Timers cannot be set for much longer than this. */
 const PAUSE_CHECK_MS_MAX = 24 * 3600 * 1000;
 
+/** The other nodes of a cluster. In a plain one MONITOR shows the commands of all nodes. */
+export interface MonitorPeers {
+  /** Tells all nodes whether this node has a monitor. */
+  wantLines(isWanted: boolean): void;
+  /** Sends a line to the nodes that have a monitor. */
+  show(line: Buffer): void;
+}
+
 export class ClientRegistry<C extends Client = Client> {
   readonly #clients = new Map<number, C>();
   readonly #monitors = new Set<C>();
+  peers: MonitorPeers | undefined = undefined;
+  /** Whether another node wants this node's lines. */
+  isMonitoredElsewhere = false;
   /** End of CLIENT PAUSE on the monotonic clock; 0: not paused. */
   pausedUntilMs = 0;
   /** Whether CLIENT PAUSE holds back reads too. */
@@ -22,6 +33,11 @@ export class ClientRegistry<C extends Client = Client> {
 
   get monitors(): ReadonlySet<C> {
     return this.#monitors;
+  }
+
+  /** Hot. */
+  get isMonitored(): boolean {
+    return this.#monitors.size > 0 || this.isMonitoredElsewhere;
   }
 
   /** All clients, the oldest connection first. */
@@ -41,15 +57,16 @@ export class ClientRegistry<C extends Client = Client> {
     this.#paused.get(client)?.();
     this.#paused.delete(client);
     this.#clients.delete(client.id);
-    this.#monitors.delete(client);
+    this.removeMonitor(client);
   }
 
   addMonitor(client: C): void {
     this.#monitors.add(client);
+    this.peers?.wantLines(true);
   }
 
   removeMonitor(client: C): void {
-    this.#monitors.delete(client);
+    if (this.#monitors.delete(client) && this.#monitors.size === 0) this.peers?.wantLines(false);
   }
 
   /** Called when a pause begins or ends. */

@@ -10,6 +10,7 @@ import type { TopologySet } from "../cluster/topology.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
 import type { Client } from "./client.ts";
 import type { Authority } from "./node-authority.ts";
+import type { OtherNodes, SharedScripts } from "./other-nodes.ts";
 import type { Router } from "./router.ts";
 
 /** A connection to or from another node, as CLUSTER LINKS shows it. */
@@ -98,6 +99,8 @@ export interface ClusterContext extends NodeView {
   readonly router: Router;
   readonly mapReaders: MapReaderList;
   readonly keys: WholeKeys;
+  readonly others: OtherNodes;
+  readonly shared: SharedScripts;
 }
 
 /** Returns the cluster if clients see it as one: undefined on a server by itself, and in a plain cluster. */

@@ -144,7 +144,7 @@ export class Dispatcher {
       this.#endTimed(client, spec, request, micros);
     }
     if (reply.isErrorAt(start)) this.#countError(spec, reply.lineAt(start));
-    if (this.#server.clients.monitors.size > 0) this.#feedMonitors(client, spec, request);
+    if (this.#server.clients.isMonitored) this.#feedMonitors(client, spec, request);
     if (client.replyMode.isSilent) client.dropReply(start);
     return undefined;
   }
@@ -182,7 +182,7 @@ export class Dispatcher {
         this.#endTimed(client, spec, requests[i]!, micros[i]!);
       }
       if (error !== undefined) this.#countError(spec, error);
-      if (this.#server.clients.monitors.size > 0)
+      if (this.#server.clients.isMonitored)
         this.#feedMonitors(client, spec, requests[i]!, databases[i]);
     }
   }
@@ -482,7 +482,7 @@ export class Dispatcher {
   #block(client: RunningClient, missing: ElementsMissing): Promise<void> {
     const { clients, blockedClients } = this.#server;
     client.work.abandon();
-    if (clients.monitors.size > 0) this.#feedMonitors(client, client.lastCommand!, client.request);
+    if (clients.isMonitored) this.#feedMonitors(client, client.lastCommand!, client.request);
     const wait = blockedClients.wait(client, missing);
     followWrites(this.#server);
     return wait;

@@ -36,6 +36,14 @@ export function monitorLine(
 }
 
 export function sendToMonitors(
+  server: Pick<ServerContext, "clients" | "limits">,
+  encoded: Buffer,
+): void {
+  server.clients.peers?.show(encoded);
+  sendToOwnMonitors(server, encoded);
+}
+
+export function sendToOwnMonitors(
   { clients, limits }: Pick<ServerContext, "clients" | "limits">,
   encoded: Buffer,
 ): void {

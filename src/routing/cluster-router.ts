@@ -23,6 +23,7 @@ import { PLAIN_SLOT, type Route, type Router, type RoutingCounts } from "../exec
 import { placesOfKeys } from "../execution/table/command-keys.ts";
 import {
   type CommandSpec,
+  FLAG_ADMIN,
   FLAG_MOVABLEKEYS,
   FLAG_PUBSUB,
   FLAG_READONLY,
@@ -94,7 +95,7 @@ function slotOfKeys(spec: CommandSpec, request: Request): number {
 
 /** Returns true if the writer of a plain cluster has to run the command. */
 function needsWriter(spec: CommandSpec): boolean {
-  return spec.effect !== "none" || spec.waitsForCopies;
+  return spec.effect !== "none" || spec.waitsForCopies || spec.usesScriptCache;
 }
 
 function hasLarge(request: Request): boolean {
@@ -142,7 +143,7 @@ export class ClusterRouter implements Router {
     this.#node = parts.node;
     this.#config = parts.config;
     this.#clock = parts.clock;
-    this.#texts = new ScriptTexts(parts.scripts);
+    this.#texts = new ScriptTexts(parts.scripts, parts.node.topology);
     const { clock, config, node, executeHere } = parts;
     const forwarder: Forwarder = {
       forward(to, units) {
@@ -276,7 +277,8 @@ export class ClusterRouter implements Router {
   #routeKeyless(client: RoutedClient, spec: CommandSpec): Route | undefined {
     if (spec.name === "exec") return this.#routeExec(client);
     if (this.#isPlain && needsWriter(spec)) return this.#routeSlot(client, spec, PLAIN_SLOT);
-    if (spec.effect === "none") return undefined;
+    // In a plain cluster CONFIG SET, CLIENT PAUSE and their like reach the writer, and must not overtake forwarded commands.
+    if (spec.effect === "none" && !(this.#isPlain && spec.has(FLAG_ADMIN))) return undefined;
     if (spec.has(FLAG_WRITE) && !this.#isWriter) return refuse(() => READ_ONLY);
     return client.transaction === undefined ? this.#afterAllForwarded(client) : undefined;
   }

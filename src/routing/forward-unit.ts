@@ -70,7 +70,7 @@ export interface RoutedNode extends NodeView {
 }
 
 /** Client ids begin at 1. */
-const NO_CLIENT = 0;
+export const NO_CLIENT = 0;
 
 /** Sends a command of this node's own to another node. `slot`: one of the other node's set. */
 export function askNode(

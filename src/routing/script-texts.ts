@@ -3,7 +3,10 @@
  * that set and epoch has answered one, and once for each lane that is sent again.
  *
  * A script of SCRIPT LOAD is loaded at the owner, too, so that other scripts do not push it out. Any other one is sent as EVAL.
+ *
+ * In a plain cluster no text goes along: the writer has all scripts (pubsub/shared-state.ts), and its SCRIPT FLUSH has to count.
  */
+import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { CommandSpec } from "../execution/table/command-table.ts";
 import type { Request } from "../resp/request.ts";
@@ -54,11 +57,13 @@ function encodeWithText(spec: CommandSpec, request: Request, { source }: KnownSc
 
 export class ScriptTexts {
   readonly #scripts: KnownScripts;
+  readonly #topology: CurrentTopology;
   /** For each script and set, the epoch whose writer has it: as loaded, and as evaluated. */
   readonly #loaded = new WeakMap<KnownScript, Map<string, number>>();
   readonly #evaluated = new WeakMap<KnownScript, Map<string, number>>();
 
-  constructor(scripts: KnownScripts) {
+  constructor(scripts: KnownScripts, topology: CurrentTopology) {
+    this.#topology = topology;
     this.#scripts = scripts;
   }
 
@@ -96,6 +101,7 @@ export class ScriptTexts {
   }
 
   #scriptOf(spec: CommandSpec, { bytes, starts, ends }: Request): KnownScript | undefined {
-    return spec.namesScriptBySha ? this.#scripts.find(bytes, starts[1]!, ends[1]!) : undefined;
+    if (!spec.namesScriptBySha || this.#topology.isPlain) return undefined;
+    return this.#scripts.find(bytes, starts[1]!, ends[1]!);
   }
 }

@@ -57,6 +57,11 @@ export class ScriptCache {
     return entry.script;
   }
 
+  /** All scripts; of each kind the oldest comes first. */
+  all(): Script[] {
+    return [...this.#loaded.values(), ...this.#evaluated.values()].map(({ script }) => script);
+  }
+
   /** Adds a script as EVAL does. REQUIRES: it is not there. */
   add(script: Script): void {
     this.bytes += script.source.length + SCRIPT_BYTES;

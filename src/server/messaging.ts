@@ -2,6 +2,7 @@
 import type { Config } from "../config/config.ts";
 import type { ClientRegistry } from "../execution/client-registry.ts";
 import type { ServerContext } from "../execution/handler.ts";
+import { sendToOwnMonitors } from "../execution/monitor.ts";
 import { Broker, type BrokerOptions } from "../execution/pubsub/broker.ts";
 import { KeyEvents } from "../execution/pubsub/key-events.ts";
 import { KeyObserver } from "../execution/pubsub/key-observer.ts";
@@ -9,6 +10,7 @@ import { Tracking } from "../execution/pubsub/tracking.ts";
 import type { RoutedNode } from "../routing/forward-unit.ts";
 import { MessageMesh } from "../routing/pubsub/message-mesh.ts";
 import { endMovedShards } from "../routing/pubsub/moved-shards.ts";
+import type { SharedState } from "../routing/pubsub/shared-state.ts";
 import type { Redirects } from "../routing/redirects.ts";
 
 export interface MessagingOptions extends BrokerOptions {
@@ -27,18 +29,24 @@ export function makeMessaging(options: MessagingOptions): Messaging {
   return { broker, keyEvents, tracking, keyObserver };
 }
 
-/** Applies the configuration, and connects a node of a cluster with the others. */
+/** Applies the configuration, and connects a node of a cluster with the others. Returns the mesh if there is one. */
 export function startMessaging(
-  { config, clock, broker, keyEvents: events, tracking }: ServerContext,
+  server: ServerContext,
   node: RoutedNode | undefined,
   redirects: Redirects | undefined,
-): void {
+  shared: SharedState | undefined,
+): MessageMesh | undefined {
+  const { config, clock, clients, broker, keyEvents: events, tracking } = server;
   events.ownBits = config.get("notify-keyspace-events");
   config.onChange("notify-keyspace-events", (bits) => {
     events.ownBits = bits;
   });
   const port = node?.forwarder.meshPort;
-  if (node === undefined || port === undefined) return;
-  new MessageMesh({ node, port, clock, broker, events, tracking }).start();
+  if (node === undefined || port === undefined) return undefined;
+  const users = { broker, events, tracking, clients, shared: shared! };
+  const show = (line: Buffer) => sendToOwnMonitors(server, line);
+  const mesh = new MessageMesh({ ...users, node, port, clock, show });
+  mesh.start();
   node.topology.onChange(() => endMovedShards(broker, node, redirects!));
+  return mesh;
 }

@@ -21,6 +21,7 @@ import { Dispatcher } from "../execution/dispatcher.ts";
 import { Executor } from "../execution/executor.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { NodeAuthority } from "../execution/node-authority.ts";
+import type { KeyEvents } from "../execution/pubsub/key-events.ts";
 import { ScriptRunner } from "../execution/scripts/script-runner.ts";
 import { LatencyMonitor } from "../execution/statistics/latency-monitor.ts";
 import { MemoryGauge } from "../execution/statistics/memory-gauge.ts";
@@ -33,6 +34,9 @@ import { ClusterRouter } from "../routing/cluster-router.ts";
 import { clientsGone } from "../routing/departure.ts";
 import type { ForwardUnit, RoutedNode } from "../routing/forward-unit.ts";
 import { FunctionSpread } from "../routing/function-spread.ts";
+import { NodeQuestions } from "../routing/node-questions.ts";
+import type { MessageMesh } from "../routing/pubsub/message-mesh.ts";
+import { SharedState } from "../routing/pubsub/shared-state.ts";
 import type { Store } from "../store/store.ts";
 import { ConnectionAdmission } from "./admission.ts";
 import { BatchHost } from "./batch-host.ts";
@@ -72,6 +76,8 @@ export interface ServerOptions {
 const TICK_MS = 1000;
 const DRAIN_MS_MAX = 5000;
 const DRAIN_POLL_MS = 5;
+/** Digits of the run id that make the first client id in a plain cluster. Ids stay below FIRST_TICKET (wait-messages.ts). */
+const ID_DIGITS = 12;
 
 export class Server {
   readonly #options: ServerOptions;
@@ -91,6 +97,7 @@ export class Server {
   readonly #ticker: Timer;
   readonly #functions: FunctionSpread | undefined;
   readonly #router: ClusterRouter | undefined;
+  readonly #mesh: MessageMesh | undefined;
   /** Executes units that routing sends to this node itself. */
   #loopback: PeerLink | undefined = undefined;
   #nextId = 1;
@@ -102,10 +109,7 @@ export class Server {
     const statistics = new Statistics(clock.wallMs());
     const { valueBytesMax } = store;
     const node = options.cluster;
-    const executeHere = (units: readonly ForwardUnit[]) => {
-      this.#loopback ??= this.peerLink();
-      this.#loopback.execute(units);
-    };
+    const executeHere = (units: readonly ForwardUnit[]) => this.#executeHere(units);
     const blockedClients = new BlockedClients(clock, statistics);
     const executor = new Executor(clock, COMMAND_HANDLERS);
     const scripts = new ScriptRunner(executor, clock, config.memoryBytes);
@@ -121,6 +125,8 @@ export class Server {
         scripts: scripts.cache,
       });
     this.#limits = new ClientLimits({ config, logger, statistics, valueBytesMax });
+    const messaging = this.#makeMessaging();
+    const shared = node && this.#makeSharedState(node, messaging.keyEvents, scripts);
     this.#context = {
       config,
       commandNames: new CommandNames(config.renamedCommands),
@@ -137,8 +143,8 @@ export class Server {
       memory: new MemoryGauge(options.processMemory),
       watchedKeys: new WatchedKeys(),
       blockedClients,
-      ...this.#makeMessaging(),
-      cluster: node && clusterContext(node, this.#router!),
+      ...messaging,
+      cluster: node && clusterContext(node, this.#router!, shared!, clock),
       scripts,
       runId: options.runId,
       startedMs: clock.monotonicMs(),
@@ -160,7 +166,7 @@ export class Server {
       onFatal: options.onFatal,
     });
     followSettings(this.#context, this.#dispatcher);
-    startMessaging(this.#context, node, this.#router?.redirects);
+    this.#mesh = startMessaging(this.#context, node, this.#router?.redirects, shared);
     this.#clients.onPause = (isPaused) => {
       this.#context.store.keepsExpired = isPaused;
     };
@@ -172,6 +178,11 @@ export class Server {
     this.#troubles = new TroubleLog(logger);
     this.#listeners = this.#makeListeners();
     this.#ticker = clock.every(TICK_MS, () => this.#tick());
+  }
+
+  #executeHere(units: readonly ForwardUnit[]): void {
+    this.#loopback ??= this.peerLink();
+    this.#loopback.execute(units);
   }
 
   #followTopology({ id, topology }: RoutedNode): void {
@@ -220,6 +231,15 @@ export class Server {
         this.#eviction.note(client as Session);
       },
     });
+  }
+
+  #makeSharedState(
+    { topology }: RoutedNode,
+    events: KeyEvents,
+    scripts: ScriptRunner,
+  ): SharedState {
+    const { clock, config } = this.#options;
+    return new SharedState({ topology, clock, config, events, scripts });
   }
 
   #makeAuthority(node: RoutedNode): NodeAuthority {
@@ -272,11 +292,23 @@ export class Server {
     this.#authority!.resume();
   }
 
+  /** In a plain cluster each run of a node counts from a random start, so that an id names one client among all nodes. */
+  #newClientId(): number {
+    const { cluster, runId } = this.#options;
+    if (cluster?.topology.isPlain !== true) return this.#nextId++;
+    return Number.parseInt(runId.slice(0, ID_DIGITS), 16) + this.#nextId++;
+  }
+
+  /** Resolves when this node of a plain cluster is ready to look like one server with the others. Called before listen(). */
+  async joined(): Promise<void> {
+    await this.#mesh?.joined();
+  }
+
   /** Begins to accept connections. Throws StartupError if an address cannot be used. */
   listen(): void {
     const { ring } = this.#options;
     if (ring !== undefined) ring.preview = new KeyPreview((keys) => this.#context.store.warm(keys));
-    this.#listeners.listen((socket) => new Session(this.#nextId++, socket, this.#host));
+    this.#listeners.listen((socket) => new Session(this.#newClientId(), socket, this.#host));
   }
 
   /** Opens a PeerLink for the units that another node forwards over one link. REQUIRES: a node of a cluster. */
@@ -291,7 +323,7 @@ export class Server {
   /** Opens a client within this process. The caller has authenticated its user, and closes it. */
   localClient(remoteAddress: string, remotePort: number, onClose: () => void): LocalClient {
     return new LocalClient({
-      id: this.#nextId++,
+      id: this.#newClientId(),
       host: this.#host,
       remoteAddress,
       remotePort,
@@ -384,7 +416,12 @@ export class Server {
   }
 }
 
-function clusterContext(node: RoutedNode, router: ClusterRouter): ClusterContext {
+function clusterContext(
+  node: RoutedNode,
+  router: ClusterRouter,
+  shared: SharedState,
+  clock: Clock,
+): ClusterContext {
   return {
     id: node.id,
     topology: node.topology,
@@ -401,5 +438,7 @@ function clusterContext(node: RoutedNode, router: ClusterRouter): ClusterContext
     router,
     mapReaders: router.mapReaders,
     keys: new ClusterKeys(node, router),
+    others: new NodeQuestions(node, clock),
+    shared,
   };
 }

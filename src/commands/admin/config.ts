@@ -29,7 +29,7 @@ function get(context: CommandContext): void {
   }
 }
 
-function set({ server, request, reply }: CommandContext): void {
+function set({ server, client, request, reply }: CommandContext): void {
   if (request.count % 2 !== 0) {
     reply.error(SYNTAX_ERROR);
     return;
@@ -42,6 +42,8 @@ function set({ server, request, reply }: CommandContext): void {
     pairs.push([request.latin1(at), isText ? value : undefined]);
   }
   const error = server.config.set(pairs);
+  // The other nodes take over notify-keyspace-events (routing/pubsub/shared-state.ts).
+  server.broker.holdReplyIfPlain(client);
   if (error === undefined) reply.ok();
   else reply.error(error);
 }

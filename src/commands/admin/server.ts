@@ -110,6 +110,7 @@ function monitor({ server, client, reply }: CommandContext): void {
   }
   client.isMonitor = true;
   server.clients.addMonitor(client);
+  server.broker.holdReplyIfPlain(client);
   reply.ok();
 }
 

@@ -5,6 +5,8 @@ import type { Client } from "../../execution/client.ts";
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
+import { encodeWords } from "../../resp/request-encoder.ts";
+import { countAtOtherNodes } from "./all-clients.ts";
 
 /** Time that a killed client has left to get its last reply. A write is committed or has failed by then. */
 const LEAVE_MS_MAX = 5000;
@@ -98,7 +100,11 @@ export function clientKill(context: CommandContext): void {
   if (request.count === 3) {
     filter.address = request.latin1(2);
     filter.skipsSelf = false;
-    if (killMatching(context, filter) > 0) reply.ok();
+    const elsewhere = countAtOtherNodes(
+      context,
+      encodeWords("CLIENT", "KILL", "ADDR", request.text(2)),
+    );
+    if (elsewhere + killMatching(context, filter) > 0) reply.ok();
     else reply.error("ERR No such client");
     return;
   }
@@ -108,5 +114,6 @@ export function clientKill(context: CommandContext): void {
     reply.error(error);
     return;
   }
-  reply.integer(killMatching(context, filter));
+  const elsewhere = countAtOtherNodes(context);
+  reply.integer(elsewhere + killMatching(context, filter));
 }

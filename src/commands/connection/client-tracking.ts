@@ -9,6 +9,9 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Tracker } from "../../execution/pubsub/tracker.ts";
+import { bulkOf } from "../../resp/reply-splitter.ts";
+import { encodeWords } from "../../resp/request-encoder.ts";
+import { askOtherNodes } from "./all-clients.ts";
 
 const MODES = ["bcast", "optin", "optout"] as const;
 const FLAGS = [...MODES, "noloop"];
@@ -23,22 +26,37 @@ interface GivenOptions {
   readonly flags: Set<string>;
   readonly prefixes: string[];
   redirect: number;
+  redirectNode: string | undefined;
 }
 
 function refuseIf(isWrong: boolean, error: string): void {
   if (isWrong) throw new CommandError(error);
 }
 
-function readOptions({ server, request }: CommandContext): GivenOptions {
-  const given: GivenOptions = { flags: new Set(), prefixes: [], redirect: 0 };
+/** Returns the id of the other node that has client `id`; undefined if this node has it. Throws if none has. */
+function nodeOfClient(context: CommandContext, id: number): string | undefined {
+  if (context.server.clients.get(id) !== undefined) return undefined;
+  const answers = askOtherNodes(context, encodeWords("CLIENT", "LIST", "ID", String(id)));
+  const found = answers.find(({ reply }) => bulkOf(reply).length > 0);
+  refuseIf(found === undefined, "ERR The client ID you want redirect to does not exist");
+  return found!.nodeId;
+}
+
+function readOptions(context: CommandContext): GivenOptions {
+  const { request } = context;
+  const given: GivenOptions = {
+    flags: new Set(),
+    prefixes: [],
+    redirect: 0,
+    redirectNode: undefined,
+  };
   for (let at = 3; at < request.count; at++) {
     const hasMore = at + 1 < request.count;
     if (hasMore && isWord(request, at, "redirect")) {
       refuseIf(given.redirect !== 0, "ERR A client can only redirect to a single other client");
       given.redirect = integerArgument(request, ++at);
       refuseIf(Number.isNaN(given.redirect), NOT_AN_INTEGER);
-      const isGone = server.clients.get(given.redirect) === undefined;
-      refuseIf(isGone, "ERR The client ID you want redirect to does not exist");
+      given.redirectNode = nodeOfClient(context, given.redirect);
     } else if (hasMore && isWord(request, at, "prefix")) {
       given.prefixes.push(request.latin1(++at));
     } else {
@@ -115,12 +133,13 @@ function tracking(context: CommandContext): void {
   const given = readOptions(context);
   keepForUndo(context);
   if (isWord(request, 2, "on")) {
-    const { flags, prefixes, redirect } = given;
+    const { flags, prefixes, redirect, redirectNode } = given;
     checkMode(given, client.tracker);
     checkPrefixes(prefixes, prefixesOf(client.tracker));
     const mode = MODES.find((each) => flags.has(each)) ?? "default";
     if (mode === "bcast" && prefixes.length === 0) prefixes.push("");
-    server.tracking.enable(client, { mode, redirect, skipsOwn: flags.has("noloop") }, prefixes);
+    const options = { mode, redirect, redirectNode, skipsOwn: flags.has("noloop") } as const;
+    server.tracking.enable(client, options, prefixes);
     server.broker.holdReply(client);
   } else {
     refuseIf(!isWord(request, 2, "off"), SYNTAX_ERROR);

@@ -12,6 +12,8 @@ import {
 import type { Client } from "../../execution/client.ts";
 import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import { bulkOf } from "../../resp/reply-splitter.ts";
+import { askOtherNodes, countAtOtherNodes } from "./all-clients.ts";
 import { clientKill, clientTypeOf, hasType } from "./client-kill.ts";
 import { clientLine } from "./client-line.ts";
 import { nameProblem } from "./client-name.ts";
@@ -65,19 +67,23 @@ function info(context: CommandContext): void {
   context.reply.verbatim(lines(context, [context.client]));
 }
 
+/** Replies with the lines of `own`, and with those that the other nodes have for the request. */
+function replyList(context: CommandContext, own: Iterable<Client>): void {
+  const others = askOtherNodes(context).map(({ reply }) => bulkOf(reply).toString());
+  context.reply.verbatim(lines(context, own) + others.join(""));
+}
+
 function list(context: CommandContext): void {
   const { server, request, reply } = context;
   if (request.count === 2) {
-    reply.verbatim(lines(context, server.clients.all()));
+    replyList(context, server.clients.all());
   } else if (request.count === 4 && isWord(request, 2, "type")) {
     const type = clientTypeOf(request, 3);
     if (type === undefined) reply.error(`ERR Unknown client type '${echoed(request, 3)}'`);
     else
-      reply.verbatim(
-        lines(
-          context,
-          [...server.clients.all()].filter((each) => hasType(each, type)),
-        ),
+      replyList(
+        context,
+        [...server.clients.all()].filter((each) => hasType(each, type)),
       );
   } else if (request.count > 3 && isWord(request, 2, "id")) {
     const clients = new Set<Client>();
@@ -90,7 +96,7 @@ function list(context: CommandContext): void {
       const client = server.clients.get(wanted);
       if (client !== undefined) clients.add(client);
     }
-    reply.verbatim(lines(context, clients));
+    replyList(context, clients);
   } else {
     reply.error(SYNTAX_ERROR);
   }
@@ -117,14 +123,16 @@ function pause(context: CommandContext): void {
   if (Number.isNaN(durationMs)) reply.error("ERR timeout is not an integer or out of range");
   else if (durationMs < 0) reply.error("ERR timeout is negative");
   else {
+    askOtherNodes(context);
     server.clients.pause(server.clock, durationMs, !isWriteOnly);
     reply.ok();
   }
 }
 
-function unpause({ server, reply }: CommandContext): void {
-  server.clients.unpause();
-  reply.ok();
+function unpause(context: CommandContext): void {
+  askOtherNodes(context);
+  context.server.clients.unpause();
+  context.reply.ok();
 }
 
 function replyMode({ client, request, reply }: CommandContext): void {
@@ -174,7 +182,12 @@ function unblock(context: CommandContext): void {
     reply.error(NOT_AN_INTEGER);
     return;
   }
-  const end = server.clients.get(wanted)?.unblock;
+  const target = server.clients.get(wanted);
+  if (target === undefined) {
+    reply.integer(countAtOtherNodes(context));
+    return;
+  }
+  const end = target.unblock;
   end?.(isError ? "error" : "timeout");
   reply.integer(end === undefined ? 0 : 1);
 }

@@ -40,6 +40,7 @@ class SubscriptionCommand {
     if (request.large.length > 0) throw LONG_CHANNEL;
     const names = server.broker.subscriberOf(client).names.of(this.#kind);
     if (this.#isBeginning) this.#prepare(context);
+    else server.broker.holdReplyIfPlain(client);
     for (let at = 1; at < request.count; at++) this.#change(context, nameArgument(request, at));
     if (request.count > 1) return;
     if (names.size === 0) this.#confirm(context, undefined);
@@ -118,7 +119,10 @@ function publish(kind: ChannelKind): Handler {
 
 /** Returns the other nodes if the client takes this node for the whole cluster. A cluster client asks each node itself. */
 function shownPeers({ server, client }: CommandContext): BrokerPeers | undefined {
-  return server.cluster?.keys.isShownWhole(client) === true ? server.broker.peers : undefined;
+  const { peers } = server.broker;
+  return peers?.isPlain === true || server.cluster?.keys.isShownWhole(client) === true
+    ? peers
+    : undefined;
 }
 
 function shownNames(context: CommandContext, kind: TopicKind): string[] {

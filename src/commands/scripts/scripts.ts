@@ -25,8 +25,9 @@ const keyCountOf = (request: Request, notInteger: string): number => {
   return count | 0;
 };
 
-/** Returns the script whose text is argument `index`, and compiles it if it is new. */
-const scriptOf = ({ server, request }: CommandContext, index: number): Script => {
+/** Returns the script of an EVAL or of a SCRIPT LOAD, and compiles it if it is new. */
+const scriptOf = ({ server, request }: CommandContext, isLoad: boolean): Script => {
+  const index = isLoad ? 2 : 1;
   if (request.isLarge(index))
     throw new CommandError("ERR the script is longer than 1 MiB: pass its data as arguments");
   const { cache, engines } = server.scripts;
@@ -39,6 +40,7 @@ const scriptOf = ({ server, request }: CommandContext, index: number): Script =>
   const compiled = engines.current.compile(source, false);
   if (typeof compiled === "string") throw new CommandError(compiled);
   cache.add(script);
+  if (!isLoad) server.cluster?.shared.shareScript(script);
   return script;
 };
 
@@ -68,7 +70,7 @@ const run = (
 
 const evaluate = (context: CommandContext, isReadCommand: boolean): void => {
   const keyCount = keyCountOf(context.request, NOT_AN_INTEGER);
-  run(context, scriptOf(context, 1), keyCount, isReadCommand);
+  run(context, scriptOf(context, false), keyCount, isReadCommand);
 };
 
 const evaluateSha = (context: CommandContext, isReadCommand: boolean): void => {
@@ -89,9 +91,12 @@ const callFunction = (context: CommandContext, isReadCommand: boolean): void => 
 };
 
 const load = (context: CommandContext): void => {
-  const script = scriptOf(context, 2);
-  context.server.scripts.cache.keep(script);
-  context.reply.bulkString(script.name);
+  const { server, client, reply } = context;
+  const script = scriptOf(context, true);
+  server.scripts.cache.keep(script);
+  server.cluster?.shared.shareScript(script);
+  server.broker.holdReplyIfPlain(client);
+  reply.bulkString(script.name);
 };
 
 const exists = ({ server, request, reply }: CommandContext): void => {
@@ -106,10 +111,12 @@ export const isFlush = (request: Request): boolean =>
   request.count === 2 ||
   (request.count === 3 && (isWord(request, 2, "sync") || isWord(request, 2, "async")));
 
-const flush = ({ server, request, reply }: CommandContext): void => {
+const flush = ({ server, client, request, reply }: CommandContext): void => {
   if (!isFlush(request)) throw new CommandError("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
   server.scripts.cache.clear();
   server.scripts.engines.clear();
+  server.cluster?.shared.shareFlush();
+  server.broker.holdReplyIfPlain(client);
   reply.ok();
 };
 

@@ -37,16 +37,21 @@ export interface Publication {
 
 /** The other nodes of a cluster (routing/pubsub/message-mesh.ts). */
 export interface BrokerPeers {
+  /** Whether the cluster is plain, so that clients see its nodes as one server. */
+  readonly isPlain: boolean;
   /** Tells all nodes that a topic has gained or lost a subscriber here. */
   want(kind: TopicKind, name: string, hasGained: boolean): void;
   /** The topics of the other nodes, and the number of their subscribers there. */
   namesOf(kind: TopicKind): Iterable<string>;
   countOf(kind: TopicKind, name: string): number;
+  /** The number of subscriptions at the other nodes that get a message to `channel`. */
+  countMatching(kind: ChannelKind, channel: string): number;
   /** Whether all nodes that answer know what this node wants. */
   readonly areInformed: boolean;
   /** Calls `done` once they know what it wants now. */
   whenInformed(done: () => void): void;
-  publish(message: Publication): void;
+  /** Returns what countMatching() would. */
+  publish(message: Publication): number;
   /** Resolves when the links take more messages; undefined if they do now. */
   readonly congestion: Promise<void> | undefined;
   /** Sends now what would be sent at the end of the turn. */
@@ -128,6 +133,11 @@ export class Broker {
     });
   }
 
+  /** Calls holdReply() in a plain cluster, where the client's next command may come through another node. */
+  holdReplyIfPlain(client: Client): void {
+    if (this.peers?.isPlain === true) this.holdReply(client);
+  }
+
   /** Resolves when publishers may go on; undefined if they may now. */
   get congestion(): Promise<void> | undefined {
     if (this.#queue.bytes <= QUEUED_BYTES_MAX) return this.peers?.congestion;
@@ -136,8 +146,8 @@ export class Broker {
   }
 
   /**
-   * Publishes a message of the running command, and returns the number of its subscribers at this node. `isAlone`: the unit
-   * has no other command, so it is not taken back.
+   * Publishes a message of the running command, and returns the number of its subscribers: at this node, or in a plain
+   * cluster at all nodes. `isAlone`: the unit has no other command, so it is not taken back.
    */
   publish(client: Client, message: Publication, isAlone: boolean): number {
     const isShort = message.end - message.start < SHARED_BYTES_MIN;
@@ -162,9 +172,10 @@ export class Broker {
     };
     this.stagedBytes += notice.bytes;
     this.stage((tag) => this.sendAfter(tag, notice));
+    const elsewhere = this.peers?.isPlain === true ? this.peers.countMatching(kind, channel) : 0;
     return this.topics
       .matching(kind, channel)
-      .reduce((sum, each) => sum + each.listeners.length, 0);
+      .reduce((sum, each) => sum + each.listeners.length, elsewhere);
   }
 
   /**
@@ -278,8 +289,10 @@ export class Broker {
   }
 
   #send(message: Publication): number {
-    this.peers?.publish(message);
-    return this.deliver(message);
+    const { peers } = this;
+    if (peers === undefined) return this.deliver(message);
+    const elsewhere = peers.publish(message);
+    return this.deliver(message) + (peers.isPlain ? elsewhere : 0);
   }
 
   /** The newest frame that the client's commands have written to or read, and whose commit they wait for. */

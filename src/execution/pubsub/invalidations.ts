@@ -6,22 +6,49 @@ import type { Broker } from "./broker.ts";
 /** Keys, or all keys. */
 export type InvalidKeys = readonly string[] | "all";
 
+interface Recipients {
+  readonly broker: Broker;
+  readonly clients: ClientRegistry;
+}
+
 export function sendInvalidation(
-  { broker, clients }: { readonly broker: Broker; readonly clients: ClientRegistry },
+  { broker, clients }: Recipients,
   client: Client,
   keys: InvalidKeys,
 ): void {
   const { redirect } = client.tracker!.options;
   const target = redirect === 0 ? client : clients.get(redirect);
-  if (target === undefined) {
-    reportBrokenRedirect(broker, client);
-    return;
-  }
+  if (target === undefined) reportBrokenRedirect(broker, client);
+  else if (redirect !== 0 || target.reply.protocol === 3) deliver(broker, target, keys);
+}
+
+/** Encodes keys for another node: an array in RESP, or no bytes for all keys. */
+export function encodeKeys(keys: InvalidKeys): Buffer {
+  if (keys === "all") return Buffer.alloc(0);
+  const bulks = keys.map((key) => `$${key.length}\r\n${key}\r\n`);
+  return Buffer.from(`*${keys.length}\r\n${bulks.join("")}`, "latin1");
+}
+
+/** Gives client `id` the keys that another node has encoded. Returns false if there is no such client. */
+export function deliverRedirected(
+  { broker, clients }: Recipients,
+  id: number,
+  encoded: Buffer,
+): boolean {
+  const target = clients.get(id);
+  if (target === undefined) return false;
+  deliver(broker, target, encoded.length === 0 ? "all" : encoded);
+  broker.deliveries.sendIfFull();
+  return true;
+}
+
+function deliver(broker: Broker, target: Client, keys: InvalidKeys | Buffer): void {
   const isPush = target.reply.protocol === 3;
-  if (!isPush && (redirect === 0 || !target.isSubscribed)) return;
+  if (!isPush && !target.isSubscribed) return;
   const writer = broker.deliveries.begin();
   writer.raw(isPush ? PUSH_HEAD : MESSAGE_HEAD);
   if (keys === "all") writer.raw(isPush ? NULL_3 : NULL_2);
+  else if (Buffer.isBuffer(keys)) writer.raw(keys);
   else {
     writer.array(keys.length);
     for (const key of keys) writer.bulkLatin1(key);
@@ -34,7 +61,7 @@ const MESSAGE_HEAD = Buffer.from("*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invali
 const NULL_2 = Buffer.from("$-1\r\n");
 const NULL_3 = Buffer.from("_\r\n");
 
-function reportBrokenRedirect(broker: Broker, client: Client): void {
+export function reportBrokenRedirect(broker: Broker, client: Client): void {
   client.tracker!.isRedirectBroken = true;
   if (client.reply.protocol === 2) return;
   const writer = broker.deliveries.begin();

@@ -31,6 +31,7 @@ export class KeyEvents {
   readonly #broker: Broker;
   #ownBits = 0;
   #peerBits = 0;
+  #isUnified = false;
 
   constructor(broker: Broker) {
     this.#broker = broker;
@@ -49,7 +50,14 @@ export class KeyEvents {
 
   /** The union of the other nodes' settings. */
   set peerBits(bits: number) {
-    this.#peerBits = bits;
+    if (!this.#isUnified) this.#peerBits = bits;
+    this.onSwitch();
+  }
+
+  /** From now on all nodes have this node's setting. Their own reports of it may come late, and are ignored. */
+  unify(): void {
+    this.#isUnified = true;
+    this.#peerBits = 0;
     this.onSwitch();
   }
 
@@ -90,7 +98,9 @@ export class KeyEvents {
   #publish(bits: number, channel: string, payload: string): void {
     const bytes = Buffer.from(payload, "latin1");
     const message: Publication = { kind: "channel", channel, bytes, start: 0, end: bytes.length };
-    this.peers?.publish(message, bits);
-    if ((this.#ownBits & bits) === bits) this.#broker.deliver(message);
+    const isWantedHere = (this.#ownBits & bits) === bits;
+    if (!this.#isUnified) this.peers?.publish(message, bits);
+    else if (isWantedHere) this.peers?.publish(message, 0);
+    if (isWantedHere) this.#broker.deliver(message);
   }
 }

@@ -6,6 +6,8 @@ export interface TrackerOptions {
   readonly skipsOwn: boolean;
   /** Id of the client that gets the invalidations; 0: this one. */
   readonly redirect: number;
+  /** Id of the node that has that client; undefined if it is this node. */
+  readonly redirectNode: string | undefined;
 }
 
 export class Tracker {

@@ -17,7 +17,12 @@ import { type CommandSpec, FLAG_READONLY } from "../table/command-table.ts";
 import { AffixMap } from "./affix-map.ts";
 import { type Broker, NOTICE_BYTES } from "./broker.ts";
 import { keysOfRequest } from "./command-outcome.ts";
-import { type InvalidKeys, sendInvalidation } from "./invalidations.ts";
+import {
+  encodeKeys,
+  type InvalidKeys,
+  reportBrokenRedirect,
+  sendInvalidation,
+} from "./invalidations.ts";
 import { TrackedKeys } from "./tracked-keys.ts";
 import { Tracker, type TrackerOptions } from "./tracker.ts";
 
@@ -38,6 +43,8 @@ export interface TrackingPeers {
   /** Tells all nodes that no client tracks here any more. */
   followNothing(): void;
   wantPrefix(prefix: string, isWanted: boolean): void;
+  /** Sends encoded keys to client `id` of another node. Returns false if that is not possible now. */
+  redirect(nodeId: string, id: number, keys: Buffer): boolean;
 }
 
 export interface TrackingParts {
@@ -250,6 +257,21 @@ export class Tracking {
       for (const id of readers) this.#tell(id, [key]);
   }
 
+  /** Called when another node has got an invalidation for a client that it no longer has. */
+  onTargetGone(id: number): void {
+    for (const client of this.#clients.values())
+      if (client.tracker!.options.redirect === id) reportBrokenRedirect(this.#parts.broker, client);
+  }
+
+  /** Ends the clients that redirect to a node, because invalidations may not reach it. A lost connection voids a cache. */
+  endRedirectsTo(nodeId: string): void {
+    for (const client of this.#clients.values()) {
+      if (client.tracker!.options.redirectNode !== nodeId || client.isClosing) continue;
+      client.isClosing = true;
+      this.#parts.clock.immediate(() => client.isClosed || client.kill());
+    }
+  }
+
   #takeAll(): number[] {
     this.table = new TrackedKeys();
     this.#afterKeysLeft();
@@ -307,7 +329,13 @@ export class Tracking {
 
   #tell(id: number, keys: InvalidKeys): void {
     const client = this.#clients.get(id);
-    if (client === undefined) this.#nodes.get(id)?.(keys);
-    else sendInvalidation(this.#parts, client, keys);
+    if (client === undefined) {
+      this.#nodes.get(id)?.(keys);
+      return;
+    }
+    const { redirect, redirectNode } = client.tracker!.options;
+    if (redirectNode === undefined) sendInvalidation(this.#parts, client, keys);
+    else if (this.peers?.redirect(redirectNode, redirect, encodeKeys(keys)) !== true)
+      this.endRedirectsTo(redirectNode);
   }
 }

@@ -128,7 +128,7 @@ export class ScriptRun implements ScriptHost {
     this.#endMs = 0;
     this.#hasWritten = false;
     this.account.clear();
-    if (this.server.clients.monitors.size > 0)
+    if (this.server.clients.isMonitored)
       this.account.show(invocation.request, client.address, client.database);
   }
 
@@ -158,7 +158,7 @@ export class ScriptRun implements ScriptHost {
           "failed",
           bytes.toString("latin1", this.replyStart + 1, this.replyEnd - 2),
         );
-      if (this.server.clients.monitors.size > 0 && !spec.has(FLAG_ADMIN))
+      if (this.server.clients.isMonitored && !spec.has(FLAG_ADMIN))
         this.account.show(request, "lua", this.database);
       return bytes;
     } catch (error) {

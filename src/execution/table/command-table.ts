@@ -130,6 +130,8 @@ export class CommandSpec {
   readonly mayReplicate: boolean;
   /** Whether its first argument is the SHA-1 of a script. */
   readonly namesScriptBySha: boolean;
+  /** Whether it shows or changes the cache of scripts, and runs no script. */
+  readonly usesScriptCache: boolean;
   /** Whether it is a subcommand of CLUSTER. Nodes send these to each other. */
   readonly isOfCluster: boolean;
   /** Whether it is a blocking command that waits only if it has the option BLOCK. */
@@ -180,6 +182,7 @@ export class CommandSpec {
     this.reportsAllMisses = own.reportsAllMisses(name);
     this.mayReplicate = own.mayReplicate(name);
     this.namesScriptBySha = own.namesScriptBySha(name);
+    this.usesScriptCache = own.usesScriptCache(name);
     this.isOfCluster = own.isOfCluster(name);
     this.waitsOnlyWithBlock = own.waitsOnlyWithBlock(name);
     this.waitsForCopies = own.waitsForCopies(name);

@@ -46,6 +46,7 @@ export const reportsAllMisses = among(
 // Scripts.
 /** Redis gives these `may_replicate`, a flag that its COMMAND INFO hides. */
 export const mayReplicate = among("publish spublish pfcount");
+export const usesScriptCache = among("script|load script|exists script|flush");
 export const namesScriptBySha = among("evalsha evalsha_ro");
 
 // The cluster.

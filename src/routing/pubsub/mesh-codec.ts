@@ -24,6 +24,16 @@
  *   changed   source                             key
  *   flushed   source                                                any key may have changed
  *
+ * Only the nodes of a plain cluster send these (shared-state.ts explains stamps):
+ *
+ *   setting   listener                           stamp    notify-keyspace-events
+ *   script    listener  2 * flags, + 1 if loaded stamp    text
+ *   unscript  listener                           stamp              SCRIPT FLUSH
+ *   monitor   listener  1 wanted, 0 no longer                       a client has sent MONITOR
+ *   line      source                                      line of MONITOR
+ *   redirect  listener                           id       keys      an invalidation for the source's client; see invalidations.ts
+ *   gone      source                             id                 it has no such client
+ *
  * All integers are little-endian. A reader skips entries of a type that it does not know.
  */
 import { copyBytes } from "../../base/bytes.ts";
@@ -43,6 +53,13 @@ const ENTRY_TYPES = [
   "untrack",
   "changed",
   "flushed",
+  "setting",
+  "script",
+  "unscript",
+  "monitor",
+  "line",
+  "redirect",
+  "gone",
 ] as const;
 export type MeshEntryType = (typeof ENTRY_TYPES)[number];
 
@@ -61,7 +78,11 @@ export interface MeshEntry extends MeshBody {
   readonly name: string;
 }
 
-export const NO_BODY: MeshBody = { bytes: Buffer.alloc(0), start: 0, end: 0 };
+export function bodyOf(bytes: Buffer): MeshBody {
+  return { bytes, start: 0, end: bytes.length };
+}
+
+export const NO_BODY = bodyOf(Buffer.alloc(0));
 
 export function writeEntry(
   target: ReplyWriter,

@@ -1,16 +1,26 @@
 /** This node as a source: what the other nodes want of it, and the messages, events and invalidations for them. */
 import type { Link } from "../../cluster/transport/transport.ts";
+import type { ClientRegistry } from "../../execution/client-registry.ts";
 import type { Broker, Publication } from "../../execution/pubsub/broker.ts";
+import { deliverRedirected } from "../../execution/pubsub/invalidations.ts";
 import type { KeyEvents } from "../../execution/pubsub/key-events.ts";
-import { TOPIC_KINDS, type TopicKind, Topics } from "../../execution/pubsub/topics.ts";
+import {
+  type ChannelKind,
+  TOPIC_KINDS,
+  type TopicKind,
+  Topics,
+} from "../../execution/pubsub/topics.ts";
 import type { Tracking } from "../../execution/pubsub/tracking.ts";
-import type { MeshEntry } from "./mesh-codec.ts";
+import { bodyOf, type MeshEntry } from "./mesh-codec.ts";
 import type { MeshSender } from "./mesh-sender.ts";
+import type { SharedState } from "./shared-state.ts";
 
 export interface MeshUsers {
   readonly broker: Broker;
   readonly events: KeyEvents;
   readonly tracking: Tracking;
+  readonly clients: ClientRegistry;
+  readonly shared: SharedState;
 }
 
 class Listener {
@@ -27,6 +37,10 @@ class Listener {
   eventBits = 0;
   /** Its id in Tracking, once it has a tracking client. */
   readerId: number | undefined = undefined;
+  /** Whether a client of the node has sent MONITOR. */
+  isMonitoring = false;
+  /** Whether the node has told all that it wanted when the link began. */
+  hasGreeted = false;
 
   constructor(sender: MeshSender) {
     this.sender = sender;
@@ -56,6 +70,21 @@ export class MeshListeners {
     return listeners.reduce((sum, { counts }) => sum + counts[kind].get(name)!, 0);
   }
 
+  countMatching(kind: ChannelKind, channel: string): number {
+    const topics = this.#wanted.matching(kind, channel);
+    return topics.reduce((sum, topic) => sum + this.countOf(topic.kind, topic.name), 0);
+  }
+
+  hasGreeted(nodeId: string): boolean {
+    return [...this.#listeners].some(([{ peer }, { hasGreeted }]) => peer === nodeId && hasGreeted);
+  }
+
+  /** Sends a line of MONITOR to the nodes that want it. */
+  show(line: Buffer): void {
+    for (const { sender, isMonitoring } of this.#listeners.values())
+      if (isMonitoring && !sender.isOverrun) sender.add("line", 0, "", bodyOf(line));
+  }
+
   senderOf(link: Link): MeshSender | undefined {
     return this.#listeners.get(link)?.sender;
   }
@@ -73,16 +102,22 @@ export class MeshListeners {
       for (const name of listener.counts[kind].keys()) this.#wanted.remove(kind, name, listener);
     if (listener.readerId !== undefined) this.#users.tracking.removeNode(listener.readerId);
     if (listener.eventBits !== 0) this.#uniteEvents();
+    if (listener.isMonitoring) this.#uniteMonitors();
   }
 
-  /** `eventBits`: the message is a key event, for nodes with these bits in their setting; 0 for other messages. */
-  publish(message: Publication, eventBits: number): void {
-    if (this.#wanted.isEmpty) return;
+  /**
+   * Returns the number of subscriptions that match. `eventBits`: the message is a key event, for nodes with these bits in their
+   * setting; 0 for other messages.
+   */
+  publish(message: Publication, eventBits: number): number {
+    if (this.#wanted.isEmpty) return 0;
+    let count = 0;
     const { kind, channel } = message;
     const type = eventBits === 0 ? "message" : "event";
     this.#messages++;
     for (const topic of this.#wanted.matching(kind, channel)) {
       for (const listener of topic.listeners) {
+        count += listener.counts[topic.kind].get(topic.name)!;
         const isWanted = (listener.eventBits & eventBits) === eventBits;
         if (!isWanted || listener.lastMessage === this.#messages) continue;
         listener.lastMessage = this.#messages;
@@ -90,14 +125,17 @@ export class MeshListeners {
         else listener.sender.add(type, TOPIC_KINDS.indexOf(kind), channel, message);
       }
     }
+    return count;
   }
 
-  onEntry(link: Link, { type, number, name }: MeshEntry): void {
+  onEntry(link: Link, entry: MeshEntry): void {
+    const { type, number, name, bytes, start, end } = entry;
     const listener = this.#listeners.get(link);
     if (listener === undefined) return;
     const { tracking } = this.#users;
     switch (type) {
       case "sync":
+        listener.hasGreeted = true;
         listener.sender.add("synced", 0);
         break;
       case "channel":
@@ -120,6 +158,19 @@ export class MeshListeners {
         if (listener.readerId !== undefined) tracking.removeNode(listener.readerId);
         listener.readerId = undefined;
         break;
+      case "setting":
+      case "script":
+      case "unscript":
+        this.#users.shared.adopt(entry);
+        break;
+      case "monitor":
+        listener.isMonitoring = number === 1;
+        this.#uniteMonitors();
+        break;
+      case "redirect":
+        if (!deliverRedirected(this.#users, Number(name), bytes.subarray(start, end)))
+          listener.sender.add("gone", 0, name);
+        break;
       default:
         link.close("an entry that only a source sends");
     }
@@ -138,6 +189,11 @@ export class MeshListeners {
   #uniteEvents(): void {
     const listeners = [...this.#listeners.values()];
     this.#users.events.peerBits = listeners.reduce((bits, each) => bits | each.eventBits, 0);
+  }
+
+  #uniteMonitors(): void {
+    const listeners = [...this.#listeners.values()];
+    this.#users.clients.isMonitoredElsewhere = listeners.some((each) => each.isMonitoring);
   }
 
   #readerIdOf(listener: Listener): number {

@@ -4,7 +4,8 @@
  *     listener ─── its topics, sync ───► source          over the listener's outgoing link
  *              ◄───── message, synced ──┘
  *
- * Key events and the invalidations of tracking take the same way (mesh-codec.ts has all entries).
+ * Key events and the invalidations of tracking take the same way (mesh-codec.ts has all entries). So do, in a plain
+ * cluster, the lines of MONITOR and the state that all nodes share (shared-state.ts).
  *
  * Every node is a listener of all others, and a source for all others. A message goes from the node where it was published
  * straight to each listener, over one link, and is never sent again. So it arrives at most once, and in order.
@@ -16,25 +17,38 @@ import type { Clock } from "../../base/clock.ts";
 import { slotOf } from "../../base/slot.ts";
 import type { Topology } from "../../cluster/topology.ts";
 import type { Link } from "../../cluster/transport/transport.ts";
+import type { MonitorPeers } from "../../execution/client-registry.ts";
 import type { NodeView } from "../../execution/cluster-context.ts";
 import type { BrokerPeers, Publication } from "../../execution/pubsub/broker.ts";
 import type { EventPeers } from "../../execution/pubsub/key-events.ts";
-import { TOPIC_KINDS, type TopicKind } from "../../execution/pubsub/topics.ts";
+import { type ChannelKind, TOPIC_KINDS, type TopicKind } from "../../execution/pubsub/topics.ts";
 import type { TrackingPeers } from "../../execution/pubsub/tracking.ts";
-import { type MeshEntry, type MeshEntryType, readEntries } from "./mesh-codec.ts";
+import {
+  bodyOf,
+  type MeshBody,
+  type MeshEntry,
+  type MeshEntryType,
+  readEntries,
+} from "./mesh-codec.ts";
 import { MeshListeners, type MeshUsers } from "./mesh-listeners.ts";
 import type { MeshHandlers, MeshPort } from "./mesh-port.ts";
 import { MeshSender, type MeshSenderHost } from "./mesh-sender.ts";
 import { SyncRounds } from "./sync-rounds.ts";
 
+/** A node of a plain cluster waits this long at its start for the links to the others. They try again at least each second. */
+const JOIN_MS_MAX = 2500;
+const JOIN_POLL_MS = 10;
+
 export interface MessageMeshParts extends MeshUsers {
   readonly node: Pick<NodeView, "id" | "topology">;
   readonly port: MeshPort;
   readonly clock: Clock;
+  /** Gives this node's monitors a line of another node. */
+  show(line: Buffer): void;
 }
 
 export class MessageMesh
-  implements BrokerPeers, EventPeers, TrackingPeers, MeshHandlers, MeshSenderHost
+  implements BrokerPeers, EventPeers, TrackingPeers, MonitorPeers, MeshHandlers, MeshSenderHost
 {
   readonly clock: Clock;
   readonly #parts: MessageMeshParts;
@@ -58,7 +72,12 @@ export class MessageMesh
   }
 
   start(): void {
-    const { broker, events, tracking, node, port } = this.#parts;
+    const { broker, events, tracking, clients, shared, node, port } = this.#parts;
+    clients.peers = this;
+    shared.tellAll = (type, number, name, body) => {
+      for (const source of this.#sources.values())
+        if (type !== "script" || !source.isOverrun) this.#wish(source, type, number, name, body);
+    };
     broker.peers = this;
     events.peers = this;
     tracking.peers = this;
@@ -66,10 +85,31 @@ export class MessageMesh
     port.serve(this);
   }
 
+  /**
+   * Resolves when this node and the others that run know each other's subscriptions and shared state, or after JOIN_MS_MAX.
+   * A client that came earlier could miss messages, or publish to too few.
+   */
+  async joined(): Promise<void> {
+    const endMs = this.clock.monotonicMs() + JOIN_MS_MAX;
+    while (!this.#hasJoined && this.clock.monotonicMs() < endMs)
+      await new Promise<void>((resolve) => this.clock.after(JOIN_POLL_MS, resolve));
+  }
+
+  get #hasJoined(): boolean {
+    const { id, topology } = this.#parts.node;
+    const isLinked = (node: { readonly id: string }) =>
+      this.#sources.has(node.id) && this.#listeners.hasGreeted(node.id);
+    return topology.value.version > 0 && topology.value.othersThan(id).every(isLinked);
+  }
+
+  get isPlain(): boolean {
+    return this.#parts.node.topology.isPlain;
+  }
+
   want(kind: TopicKind, name: string, hasGained: boolean): void {
     const count = this.#parts.broker.topics.countOf(kind, name);
     for (const source of this.#sources.values()) {
-      if (hasGained) this.#wish(source, kind, count, name);
+      if (hasGained || this.isPlain) this.#wish(source, kind, count, name);
       else source.add(kind, count, name);
     }
   }
@@ -80,6 +120,10 @@ export class MessageMesh
 
   countOf(kind: TopicKind, name: string): number {
     return this.#listeners.countOf(kind, name);
+  }
+
+  countMatching(kind: ChannelKind, channel: string): number {
+    return this.#listeners.countMatching(kind, channel);
   }
 
   get areInformed(): boolean {
@@ -94,8 +138,25 @@ export class MessageMesh
     return this.#listeners.hasTopics;
   }
 
-  publish(message: Publication, eventBits = 0): void {
-    this.#listeners.publish(message, eventBits);
+  publish(message: Publication, eventBits = 0): number {
+    return this.#listeners.publish(message, eventBits);
+  }
+
+  wantLines(isWanted: boolean): void {
+    if (!this.isPlain) return;
+    for (const source of this.#sources.values())
+      this.#wish(source, "monitor", Number(isWanted), "");
+  }
+
+  show(line: Buffer): void {
+    this.#listeners.show(line);
+  }
+
+  redirect(nodeId: string, id: number, keys: Buffer): boolean {
+    const source = this.#sources.get(nodeId);
+    if (source === undefined || source.isOverrun) return false;
+    source.add("redirect", 0, String(id), bodyOf(keys));
+    return true;
   }
 
   wantEvents(bits: number): void {
@@ -189,10 +250,14 @@ export class MessageMesh
     if (type === "synced") this.#rounds.onConfirmed(source);
     else if (type === "changed") tracking.onChangeElsewhere(name);
     else if (type === "flushed") tracking.onChangeElsewhere();
+    else if (type === "gone") tracking.onTargetGone(Number(name));
+    else if (type === "line") this.#parts.show(Buffer.from(bytes.subarray(start, end)));
     else if (type === "message" || type === "event") {
       const topology = node.topology.value;
       const isOfOtherSet =
-        type === "event" && topology.setOf(source.link.peer) !== topology.setOf(node.id);
+        type === "event" &&
+        !this.isPlain &&
+        topology.setOf(source.link.peer) !== topology.setOf(node.id);
       const kind = TOPIC_KINDS[number] === "shard" ? "shard" : "channel";
       broker.deliver({ kind, channel: name, bytes, start, end }, isOfOtherSet);
     }
@@ -241,19 +306,33 @@ export class MessageMesh
           this.#wish(source, kind, listeners.length, name);
       for (const prefix of tracking.prefixes.keys()) this.#wish(source, "prefix", 1, prefix);
       if (events.ownBits !== 0) this.#wish(source, "events", events.ownBits, "");
+      if (this.isPlain) this.#greet(source);
       this.#distrust(source);
     }
+  }
+
+  #greet(source: MeshSender): void {
+    const { clients, shared } = this.#parts;
+    if (clients.monitors.size > 0) this.#wish(source, "monitor", 1, "");
+    shared.greet((type, number, name, body) => this.#wish(source, type, number, name, body));
   }
 
   #dropSource(source: MeshSender): void {
     this.#sources.delete(source.link.peer);
     this.#rounds.remove(source);
     source.clear();
+    this.#parts.tracking.endRedirectsTo(source.link.peer);
     this.#distrust(source);
   }
 
-  #wish(source: MeshSender, type: MeshEntryType, number: number, name: string): void {
-    source.add(type, number, name);
+  #wish(
+    source: MeshSender,
+    type: MeshEntryType,
+    number: number,
+    name: string,
+    body?: MeshBody,
+  ): void {
+    source.add(type, number, name, body);
     this.#rounds.noteWish();
   }
 }

@@ -1,0 +1,22 @@
+/** What commands need so that the nodes of a plain cluster look like one server. In a sharded cluster each node stands for itself. */
+import type { Script } from "../scripting/script.ts";
+
+export interface NodeAnswer {
+  readonly nodeId: string;
+  /** In RESP2. */
+  readonly reply: Buffer;
+}
+
+/** Implemented by routing/node-questions.ts. */
+export interface OtherNodes {
+  /** Has the other nodes run an encoded request. Returns the replies of those that answer in time; throws one that is an error. */
+  ask(request: readonly Buffer[]): Promise<NodeAnswer[]>;
+}
+
+/** Implemented by routing/pubsub/shared-state.ts. Broker.holdReply() waits until the other nodes have a change. */
+export interface SharedScripts {
+  /** Called after a script has entered this node's cache, or is now kept as SCRIPT LOAD does. */
+  shareScript(script: Script): void;
+  /** Called after SCRIPT FLUSH. */
+  shareFlush(): void;
+}

@@ -1,0 +1,52 @@
+/** Sends a request to all other nodes, for the commands that concern the clients of a whole plain cluster. */
+import type { Clock } from "../base/clock.ts";
+import { Refusal } from "../base/reply-errors.ts";
+import type { TopologyNode } from "../cluster/topology.ts";
+import type { NodeAnswer, OtherNodes } from "../execution/other-nodes.ts";
+import { PLAIN_SLOT } from "../execution/router.ts";
+import { NO_CLIENT, type RoutedNode } from "./forward-unit.ts";
+
+/** The longest time for which a silent node holds up a command. */
+const ANSWER_MS_MAX = 2000;
+const MINUS = 0x2d;
+
+export class NodeQuestions implements OtherNodes {
+  readonly #node: RoutedNode;
+  readonly #clock: Clock;
+
+  constructor(node: RoutedNode, clock: Clock) {
+    this.#node = node;
+    this.#clock = clock;
+  }
+
+  async ask(request: readonly Buffer[]): Promise<NodeAnswer[]> {
+    const others = this.#node.topology.value.othersThan(this.#node.id);
+    const answers = (await Promise.all(others.map((to) => this.#askOne(to, request)))).flat();
+    const error = answers.find(({ reply }) => reply[0] === MINUS)?.reply;
+    if (error !== undefined) throw new Refusal(error.toString("latin1", 1, error.length - 2));
+    return answers;
+  }
+
+  #askOne(to: TopologyNode, request: readonly Buffer[]): Promise<NodeAnswer[]> {
+    return new Promise((resolve) => {
+      const timer = this.#clock.after(ANSWER_MS_MAX, () => resolve([]));
+      this.#node.forwarder.forward(to, [
+        {
+          client: NO_CLIENT,
+          slot: PLAIN_SLOT,
+          epoch: 0,
+          kind: "command",
+          protocol: 2,
+          isWatched: false,
+          watch: undefined,
+          bytes: request,
+          requests: 1,
+          settle(outcome) {
+            timer.cancel();
+            resolve(outcome.kind === "reply" ? [{ nodeId: to.id, reply: outcome.bytes }] : []);
+          },
+        },
+      ]);
+    });
+  }
+}
