@@ -1,6 +1,7 @@
 /**
  * Publishes key events (https://redis.io/docs/latest/develop/pubsub/keyspace-notifications/) once their frame is committed.
  * In a cluster the setting of the subscriber's node counts, so a writer makes the events that any node asks for.
+ * In a plain cluster all nodes have the same setting after a CONFIG SET.
  */
 import { type EventClass, eventBit } from "../../config/event-classes.ts";
 import { type Broker, NOTICE_BYTES, type Publication } from "./broker.ts";
