@@ -152,12 +152,13 @@ export class BlockedClients {
   /** Queues a client of another node. `onTurn` is called when its command should run again. */
   addStandIn(
     { keys, passesOn, group }: ElementsMissing,
+    database: number,
     isWrite: boolean,
     onTurn: () => void,
   ): StandIn {
     const standIn: StandIn = {
       client: undefined,
-      keys: new Set(keys),
+      keys: new Set(keys.map((key) => qualifiedKey(database, key))),
       passesOn,
       group,
       isAwake: false,

@@ -278,7 +278,12 @@ export class PeerLink {
     return {
       hasWaited: this.#waits.has(ticket),
       onMissing: (missing) =>
-        this.#waits.onMissing(ticket, missing, session.lastCommand!.has(FLAG_WRITE)),
+        this.#waits.onMissing(
+          ticket,
+          missing,
+          session.database,
+          session.lastCommand!.has(FLAG_WRITE),
+        ),
     };
   }
 

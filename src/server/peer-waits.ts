@@ -45,11 +45,13 @@ export class PeerWaits {
   }
 
   /** Called when an attempt has found no elements. Keeps the client's place, and returns the text of the reply. */
-  onMissing(ticket: number, missing: ElementsMissing, isWrite: boolean): string {
+  onMissing(ticket: number, missing: ElementsMissing, database: number, isWrite: boolean): string {
     const { blockedClients } = this.#server;
     const known = this.#waits.get(ticket);
     if (known === undefined) {
-      const standIn = blockedClients.addStandIn(missing, isWrite, () => this.#onTurn(ticket));
+      const standIn = blockedClients.addStandIn(missing, database, isWrite, () =>
+        this.#onTurn(ticket),
+      );
       this.#waits.set(ticket, { standIn, turn: undefined });
     } else {
       known.turn?.cancel();

@@ -149,6 +149,21 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
       expect(await waiting).toEqual([OK, array(bulk("low"), bulk("right"))]);
     });
 
+    test("a write in its database wakes a waiting client, and it holds up no client of another one", async () => {
+      const { blockedClients } = fixture.cluster.writer(0).server.context;
+      const waitIn = async (database: number, count: number) => {
+        const replies = ask(await connect(), `SELECT ${database}`, "BLPOP l 5");
+        await until("the wait", () => Promise.resolve(blockedClients.count === count));
+        return { replies };
+      };
+      await until("earlier waits end", () => Promise.resolve(blockedClients.count === 0));
+      const [one, zero] = [await waitIn(1, 1), await waitIn(0, 2)];
+      await ask(await writer(), "RPUSH l zero");
+      expect(await zero.replies).toEqual([OK, array(bulk("l"), bulk("zero"))]);
+      await ask(await writer(), "SELECT 1", "RPUSH l one");
+      expect(await one.replies).toEqual([OK, array(bulk("l"), bulk("one"))]);
+    });
+
     test("WAIT counts the replicas that have the client's write", async () => {
       const { replication } = fixture.cluster.writer(0);
       const slow = fixture.cluster.nodesOf(0)[2]!.id;
