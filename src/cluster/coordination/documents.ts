@@ -138,6 +138,8 @@ const replicaSetSchema = z
     members: z.array(member).max(NODES_PER_SET_MAX),
     /** Q, the writer included. */
     writeQuorum: z.int().min(1).max(NODES_PER_SET_MAX),
+    /** The Q that a set grows to which began with one member. Only in a plain cluster, and only until it is reached. */
+    targetQuorum: z.int().max(NODES_PER_SET_MAX).optional(),
     /** N, the writer included. */
     replicationFactor: z.int().min(1).max(NODES_PER_SET_MAX),
     learners: z.array(member).max(NODES_PER_SET_MAX),
@@ -153,6 +155,9 @@ const replicaSetSchema = z
     if (all.size !== set.members.length + set.learners.length) refuse("members", "a node twice");
     if (set.writeQuorum > set.replicationFactor)
       refuse("writeQuorum", "more than there are copies");
+    const { targetQuorum: target } = set;
+    if (target !== undefined && (target <= set.writeQuorum || target > set.replicationFactor))
+      refuse("targetQuorum", "not above the write quorum, or more than there are copies");
     if (set.members.length < set.writeQuorum) refuse("members", "fewer than the write quorum");
     if (set.writer !== null && !members.has(set.writer)) refuse("writer", "not a member");
     if (set.writer === null && set.phase === "ACTIVE") refuse("writer", "none, but ACTIVE");

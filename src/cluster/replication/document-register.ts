@@ -30,6 +30,8 @@ export interface SetState extends Membership {
   readonly claim: string | null;
   /** N, the writer included. */
   readonly replicationFactor: number;
+  /** The write quorum that a set grows to which began with one member; undefined once it has it (membership.ts). */
+  readonly targetQuorum?: number | undefined;
   /** Nodes that get the log and may become members. */
   readonly learners: readonly NodeLife[];
 }

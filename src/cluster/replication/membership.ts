@@ -4,6 +4,7 @@
  *   replace   a lost member by a learner            also by a writer that has not yet its quorum (it claimed with
  *                                                   |M| − Q + 1 seals and cannot commit until Q acknowledge)
  *   drop      a lost member, while |M| > Q          so that the rest commits, and can fail over, without it
+ *   raise     Q by one, while Q < |M|               only in a set that began with one member, up to its target quorum
  *   join      a learner, while |M| < N
  *
  * A member is lost when it has acknowledged nothing for lossMs, when its node came back as another incarnation, or
@@ -14,6 +15,8 @@
  *   replace   holds when the learner durably has all of it: one holder at most leaves, one comes
  *   join      always holds
  *   drop      must be shown: Q of the others have acknowledged all of it in this epoch
+ *   raise     must be shown: Q + 1 members have. The writer commits by Q + 1 already while a raise is due; under steady
+ *             writes the last of them might never catch up otherwise
  * "All of it" is the commit index once the writer has committed in its own epoch; before, nobody knows how much of its
  * log is committed, so it is the whole log.
  */
@@ -62,9 +65,24 @@ export function nextMembership(view: MembershipView): SetState | undefined {
     const dropped = lost.find((each) => holdsWithout(view, each));
     if (dropped !== undefined) return changed(view, dropped, undefined);
   }
+  const raised = withRaisedQuorum(document);
+  if (raised !== undefined && countHolders(view, raised.members) >= raised.writeQuorum)
+    return raised;
   const mayGrow = lost.length === 0 && document.members.length < document.replicationFactor;
   const joining = mayGrow ? candidates(view, view.joinsAt)[0] : undefined;
   return joining === undefined ? undefined : changed(view, undefined, joining);
+}
+
+/** Returns the document with the next write quorum; undefined unless a raise is due. */
+export function withRaisedQuorum(document: SetState): SetState | undefined {
+  const { members, targetQuorum } = document;
+  if (targetQuorum === undefined || members.length <= document.writeQuorum) return undefined;
+  const writeQuorum = document.writeQuorum + 1;
+  return {
+    ...document,
+    writeQuorum,
+    targetQuorum: writeQuorum < targetQuorum ? targetQuorum : undefined,
+  };
 }
 
 /** The lost member's own node in its new life, or else a node that is no member yet. */
@@ -105,12 +123,16 @@ function candidates(view: MembershipView, needed: number): NodeLife[] {
 /** Whether Q members other than `lost` durably hold what may be committed. */
 function holdsWithout(view: MembershipView, lost: NodeLife): boolean {
   const { members, writeQuorum } = view.document;
-  const holders = members.filter((member) => {
+  const others = members.filter((member) => !isSameMember(member, lost));
+  return countHolders(view, others) >= writeQuorum;
+}
+
+/** Counts those of `members` that durably hold what may be committed. */
+function countHolders(view: MembershipView, members: readonly NodeLife[]): number {
+  return members.filter((member) => {
     const state = view.stateOf(member.nodeId);
-    const isCounted = !isSameMember(member, lost) && state.incarnation === member.incarnation;
-    return isCounted && state.durable >= view.required;
-  });
-  return holders.length >= writeQuorum;
+    return state.incarnation === member.incarnation && state.durable >= view.required;
+  }).length;
 }
 
 /** The document when `leaves` has become a learner and `joins` a member. */

@@ -23,7 +23,12 @@ import { assert } from "../../base/assert.ts";
 import type { Context } from "./context.ts";
 import type { SetState } from "./document-register.ts";
 import type { PeerStatus } from "./member-status.ts";
-import { type MembershipView, type NodeState, nextMembership } from "./membership.ts";
+import {
+  type MembershipView,
+  type NodeState,
+  nextMembership,
+  withRaisedQuorum,
+} from "./membership.ts";
 import { type Append, type AppendAck, type AppendReject, describeFrames } from "./message.ts";
 import { Progress } from "./progress.ts";
 import { isListed, jointlyReached, type Membership, type NodeLife } from "./quorum.ts";
@@ -241,7 +246,11 @@ export class Writer {
 
   #commit(): void {
     const { log } = this.#context;
-    const index = jointlyReached(this.#memberships(), (member) => this.#durableOf(member));
+    const memberships = this.#memberships();
+    // The members that a raise of the quorum waits for must be able to catch up (membership.ts).
+    const raised = this.#phase === "serving" ? withRaisedQuorum(this.#document()) : undefined;
+    if (raised !== undefined) memberships.push(raised);
+    const index = jointlyReached(memberships, (member) => this.#durableOf(member));
     if (index < this.#startIndex || index <= log.commit) return;
     assert(log.table.epochAt(index) === this.epoch, "a commit by counting copies of an old epoch");
     log.advanceCommit(index);

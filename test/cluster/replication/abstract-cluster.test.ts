@@ -1,12 +1,13 @@
 import { expect, test } from "bun:test";
+import { Member } from "../../../src/cluster/replication/member.ts";
 import { AbstractCluster } from "./abstract-cluster.ts";
 
 const SEEDS = Number(process.env["DKV_SIM_SEEDS"] ?? 120);
 const FIRST = Number(process.env["DKV_SIM_SEED"] ?? 1);
 
-function runSeed(seed: number) {
+function runSeed(seed: number, isGrowing = false) {
   try {
-    return new AbstractCluster(seed).run();
+    return new AbstractCluster(seed, Member, isGrowing).run();
   } catch (error) {
     throw new Error(`DKV_SIM_SEED=${seed} DKV_SIM_SEEDS=1 shows it again`, { cause: error });
   }
@@ -24,6 +25,14 @@ test(
     }
     expect(acknowledged).toBeGreaterThan(SEEDS);
     expect(epochs).toBeGreaterThanOrEqual(SEEDS);
+  },
+  24 * 3600 * 1000,
+);
+
+test(
+  "a set that begins with one member keeps the invariants and reaches its target quorum",
+  () => {
+    for (let seed = FIRST; seed < FIRST + SEEDS / 3; seed++) runSeed(seed, true);
   },
   24 * 3600 * 1000,
 );

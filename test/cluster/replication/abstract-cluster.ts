@@ -7,6 +7,8 @@
  *   2. Liveness  faults stop, nodes start again; within a bound a writer must serve, commit a new frame, and every
  *                member must know it to be committed
  *
+ * A set that grows begins with one member and a write quorum of 1. It is live only with its target quorum.
+ *
  * Invariants are checked after every step (abstract-checker.ts).
  */
 import type { Action } from "../../../src/cluster/replication/action.ts";
@@ -110,12 +112,14 @@ export class AbstractCluster {
   /** Set to see every action. */
   onTrace: ((time: number, nodeId: string, action: Action) => void) | undefined;
 
-  constructor(seed: number, memberClass: MemberClass = Member) {
+  constructor(seed: number, memberClass: MemberClass = Member, isGrowing = false) {
     this.random = new Random(seed);
     this.#memberClass = memberClass;
     this.#mix = pickMix(this.random);
-    const count = this.random.integer(1, 5);
-    const writeQuorum = this.random.integer(1, count);
+    if (isGrowing) this.#mix = { ...this.#mix, learnerEveryMs: this.random.between(300, 6000) };
+    const least = isGrowing ? 2 : 1;
+    const count = this.random.integer(least, 5);
+    const writeQuorum = this.random.integer(least, count);
     const spares = this.random.integer(0, 2);
     for (let i = 0; i < count + spares; i++)
       this.nodes.push(new AbstractNode(this, String.fromCharCode(97 + i)));
@@ -128,6 +132,7 @@ export class AbstractCluster {
       claim: null,
       members,
       writeQuorum,
+      ...(isGrowing && { members: members.slice(0, 1), writeQuorum: 1, targetQuorum: writeQuorum }),
       replicationFactor: count,
       learners: [],
     });
@@ -402,11 +407,14 @@ export class AbstractCluster {
       if (node.member === undefined) node.start();
     }
     for (const node of this.nodes) this.#tellLinks(node, true);
+    if (this.coordinator.document.targetQuorum !== undefined)
+      for (const _ of this.nodes) this.#addLearner();
   }
 
   /** A writer serves, and all of M know a frame committed that came after the faults. */
   #isLive(goal: number): boolean {
-    const { members, phase, writer } = this.coordinator.document;
+    const { members, phase, writer, targetQuorum } = this.coordinator.document;
+    if (targetQuorum !== undefined) return false;
     if (phase !== "ACTIVE" || this.#node(writer!).member?.isServing !== true) return false;
     return members.every(({ nodeId, incarnation }) => {
       const node = this.#node(nodeId);

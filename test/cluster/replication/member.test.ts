@@ -483,3 +483,21 @@ test("who has given its role away does not take it back at once, though it could
   expect(claims([...handedOver, ...early])).toEqual([]);
   expect(claims(a.step({ type: "tick" }, 21 + suspicionMs))).toHaveLength(1);
 });
+
+test("a writer whose set is due a higher quorum commits by it already, so that the new member catches up", () => {
+  const [first, second] = DOCUMENT.members;
+  const document = { ...DOCUMENT, members: [first!], writeQuorum: 1, targetQuorum: 2 };
+  const a = start("a", { promise: { epoch: 3, leaseMs: 0 } });
+  const writeOf = (actions: readonly Action[]) => actions.find((each) => each.type === "write-document");
+  const claim = writeOf(a.step({ type: "document", document, version: 8 }, 0))!;
+  a.step({ type: "document-written", request: claim.request, result: "ok", version: 9 }, 2);
+  a.step({ type: "promise-persisted", promise: { epoch: 4, leaseMs: 0 } }, 3);
+  const active = writeOf(a.step({ type: "durable", index: 5, generation: 0 }, 5))!;
+  a.step({ type: "document-written", request: active.request, result: "ok", version: 10 }, 6);
+  const joined = { ...active.document, members: [first!, second!] };
+  a.step({ type: "document", document: joined, version: 11 }, 7);
+  a.step({ type: "appended", index: 6 }, 8);
+  expect(writeOf(a.step({ type: "durable", index: 6, generation: 0 }, 250))).toBeUndefined();
+  expect(a.member.commitIndex).toBe(5);
+  expect(writeOf(a.receive("b", ack(5), 260))!.document.writeQuorum).toBe(2);
+});

@@ -103,3 +103,18 @@ test("nodes that are gone for good do not fill the document: of many learners th
   expect(namesOf(next)).toBe("a1 b1");
   expect(next!.learners.map(({ nodeId }) => nodeId).join("")).toBe("defghijklmnopqrc");
 });
+
+test("a set that grows raises its quorum once one more member holds what is committed", () => {
+  const growing = (members: string, learners: string, b: NodeState, targetQuorum = 2) => {
+    const base = view(members, learners, { a: at(110), b });
+    return nextMembership({
+      ...base,
+      document: { ...base.document, writeQuorum: 1, targetQuorum },
+    });
+  };
+  expect(growing("a", "b", at(100))).toMatchObject({ writeQuorum: 1, learners: [] });
+  expect(growing("ab", "", at(99))).toBeUndefined();
+  expect(growing("ab", "", at(100))).toMatchObject({ writeQuorum: 2, targetQuorum: undefined });
+  expect(growing("ab", "", at(100), 3)).toMatchObject({ writeQuorum: 2, targetQuorum: 3 });
+  expect(namesOf(growing("ab", "", at(100, silent)))).toBe("a1");
+});

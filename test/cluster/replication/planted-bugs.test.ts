@@ -9,10 +9,10 @@ const SEEDS_SHORT = 500;
 const RARE = new Set(PLANTED_BUGS.filter((bug) => bug.isRare === true).map((bug) => bug.name));
 
 /** The first seed whose run shows the bug. */
-function seedsNeeded(member: MemberClass, max: number): number | undefined {
+function seedsNeeded(member: MemberClass, max: number, isGrowing = false): number | undefined {
   for (let seed = 1; seed <= max; seed++) {
     try {
-      new AbstractCluster(seed, member).run();
+      new AbstractCluster(seed, member, isGrowing).run();
     } catch {
       return seed;
     }
@@ -25,7 +25,7 @@ for (const bug of PLANTED_BUGS) {
   test(`the simulation finds: ${bug.name}${isLeftOut ? " (planted, run by DKV_PLANTED_SEEDS=2000)" : ""}`, async () => {
     const member = await loadWithBug(bug);
     if (isLeftOut) return;
-    const seeds = seedsNeeded(member, Math.max(SEEDS_MAX, SEEDS_SHORT));
+    const seeds = seedsNeeded(member, Math.max(SEEDS_MAX, SEEDS_SHORT), bug.isOfGrowth);
     expect(seeds).toBeDefined();
   }, 600_000);
 }

@@ -18,6 +18,8 @@ export interface PlantedBug {
   readonly wrong: string;
   /** Takes a rare history: more than 500 seeds, fewer than 2,000. */
   readonly isRare?: true;
+  /** Shows only in a set that begins with one member. */
+  readonly isOfGrowth?: true;
 }
 
 export const PLANTED_BUGS: readonly PlantedBug[] = [
@@ -168,6 +170,13 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
     file: "writer.ts",
     correct: "const isConfirmed = (each: { round: number }) => each.round <= round;",
     wrong: "const isConfirmed = (each: { round: number }) => each.round <= round + 1;",
+  },
+  {
+    isOfGrowth: true,
+    name: "the quorum is raised before enough members hold what is committed",
+    file: "membership.ts",
+    correct: "countHolders(view, raised.members) >= raised.writeQuorum",
+    wrong: "true",
   },
   {
     name: "a claim of unknown outcome is taken for won",
