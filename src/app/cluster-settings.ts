@@ -19,7 +19,7 @@ const ANY_HOST = "0.0.0.0";
 const ANY_IPV6 = "::";
 const SECRET_BYTES_MIN = 16;
 /** A message carries a whole frame, and a frame may fill a segment. */
-const SEGMENT_BYTES_MAX = 64 * 1024 * 1024;
+export const SEGMENT_BYTES_MAX = 64 * 1024 * 1024;
 
 /** The settings that do not depend on the coordinator. */
 export interface NodeSettings {

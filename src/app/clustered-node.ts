@@ -36,7 +36,7 @@ import {
   serverOptions,
   storeOptions,
 } from "./node-parts.ts";
-import { refuseOtherDatabases } from "./standalone-node.ts";
+import { readFounderLog, refuseOtherDatabases } from "./standalone-node.ts";
 
 const NO_SECRET =
   "no cluster-secret: any process that reaches the peer port is accepted as a node of the cluster";
@@ -46,6 +46,8 @@ const NO_SECRET =
 const FIXED_POLICY = "a running node of a cluster keeps its appendfsync: restart it to change that";
 const OTHER_SHAPE =
   "its replica set was formed with other values of replication-factor and write-quorum, and keeps them";
+const GROWING =
+  "its replica set began with one directory and has not reached its write quorum: an answered write can be lost with that directory. Start the other nodes with empty directories";
 /** The log kept for nodes that are behind, as a multiple of the segments in memory. */
 const RETAINED_POOLS = 4;
 
@@ -67,6 +69,7 @@ export class ClusteredNode implements RunningNode {
   #arrivals!: SlotArrivals;
   #fullDisk!: FullDiskHandover;
   #hasCompared = false;
+  #isGrowing = false;
 
   private constructor(parts: NodeParts) {
     this.#parts = parts;
@@ -82,7 +85,6 @@ export class ClusteredNode implements RunningNode {
     settings: NodeSettings,
     coordinator: Coordinator,
   ): Promise<ClusteredNode> {
-    await refuseOtherDatabases(parts);
     const node = new ClusteredNode(parts);
     await node.#start(settings, coordinator);
     return node;
@@ -121,6 +123,9 @@ export class ClusteredNode implements RunningNode {
   async #start(settings: NodeSettings, coordinator: Coordinator): Promise<void> {
     const { clock, config, fileSystem, directory, host, plan, random, onFatal } = this.#parts;
     const { shape, replication, announced } = settings;
+    const isPlain = shape.mode === "plain";
+    if (!isPlain) await refuseOtherDatabases(this.#parts);
+    const founderLog = isPlain ? await readFounderLog(this.#parts) : undefined;
     this.#parts.config.freeze("appendfsync", FIXED_POLICY);
     this.#warnOf(settings);
     if (settings.secret.length === 0)
@@ -132,6 +137,7 @@ export class ClusteredNode implements RunningNode {
       clock,
       random,
       shape,
+      founderLog,
       replication,
       logger: this.#log,
       store: { ...storeOptions(this.#parts), onCommitted: () => this.#server?.onCommitted() },
@@ -150,7 +156,11 @@ export class ClusteredNode implements RunningNode {
         onResume: () => undefined,
         onStepDown: () => this.#server.suspend(),
         onFollow: () => this.#adoptStore(),
-        onDocument: (document) => this.#compareShape(shape, document),
+        onDocument: (document) => {
+          const { replicationFactor, writeQuorum, targetQuorum = writeQuorum } = document;
+          this.#compareShape(shape, { replicationFactor, writeQuorum: targetQuorum });
+          this.#noteGrowth(writeQuorum, targetQuorum);
+        },
         onFatal,
       },
     });
@@ -204,6 +214,15 @@ export class ClusteredNode implements RunningNode {
     if (isSame || this.#hasCompared) return;
     this.#hasCompared = true;
     this.#log.warn({ configured: copiesOf(configured), formed: copiesOf(formed) }, OTHER_SHAPE);
+  }
+
+  /** Logs that a set has less than its write quorum since it began with one directory, and when that ends. */
+  #noteGrowth(writeQuorum: number, targetQuorum: number): void {
+    const isGrowing = writeQuorum < targetQuorum;
+    if (isGrowing === this.#isGrowing) return;
+    this.#isGrowing = isGrowing;
+    if (isGrowing) this.#log.warn({ writeQuorum, targetQuorum }, GROWING);
+    else this.#log.info({ writeQuorum }, "its replica set has reached its write quorum");
   }
 
   #openPeerPort(

@@ -193,12 +193,18 @@ export class DkvCluster {
 
   /** One more node, started; with a copy of another one's directory it is that node once more. */
   add(original?: ClusterProcess): ClusterProcess {
+    const node = this.prepare();
+    if (original !== undefined) cpSync(original.directory, node.directory, { recursive: true });
+    node.launch();
+    return node;
+  }
+
+  /** One more node, with an empty directory, that is not started yet. */
+  prepare(): ClusterProcess {
     const name = `${++this.#added}`;
     const node = new ClusterProcess(join(this.#directory, name), this.#flags, this.#hasHttp);
     node.preload = this.preload;
     this.nodes.push(node);
-    if (original !== undefined) cpSync(original.directory, node.directory, { recursive: true });
-    node.launch();
     return node;
   }
 

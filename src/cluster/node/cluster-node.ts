@@ -32,6 +32,7 @@ import { type MoveLinks, type MovePace, SlotMover } from "../resharding/slot-mov
 import { Topology } from "../topology.ts";
 import type { Address } from "../transport/transport.ts";
 import { Formation, type SetShape, setOf } from "./formation.ts";
+import type { FounderLog } from "./founder.ts";
 import { type JoinedCluster, joinCluster, markAsCopy } from "./join-cluster.ts";
 import { Predecessors } from "./predecessors.ts";
 import { Registration } from "./registration.ts";
@@ -89,6 +90,8 @@ export interface ClusterNodeOptions {
   /** The most bytes of log that are kept for other nodes. */
   readonly retainBytesMax: number;
   readonly shape: SetShape;
+  /** Set if the directory has served alone and is to begin a plain cluster. */
+  readonly founderLog?: FounderLog | undefined;
   readonly replication: ReplicationOptions;
   /** The address and version that this node announces. */
   readonly address: Pick<NodeDocument, "host" | "port" | "peerPort" | "hostname" | "version">;
@@ -199,8 +202,8 @@ export class ClusterNode {
       clock,
       random,
       conditions: { bootId, isExposed },
-      mode: options.shape.mode,
-      isSingle: options.shape.replicationFactor === 1 && options.shape.initialSets === 1,
+      shape: options.shape,
+      founderLog: options.founderLog,
       segmentBytes: options.store.segmentBytes,
       // A store has at least three segments, so the pool may exceed its share by half, which is bearable.
       segmentBytesMax: Math.max(options.store.segmentBytes, options.store.segmentPoolBytes / 2),

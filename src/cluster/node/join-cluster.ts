@@ -6,8 +6,10 @@
  *     missing          │   –    │ yes  │ create the cluster, with the directory's order hash
  *     missing          │  yes   │      │ refuse: this is the wrong coordinator
  *     exists           │   –    │  –   │ a new node
- *     exists           │   –    │ yes  │ refuse, unless the cluster was created from this directory
+ *     exists           │   –    │ yes  │ refuse, unless the cluster is sharded and was created from this directory
  *     exists           │  yes   │      │ the same node as before, if it is of this cluster
+ *
+ * Data begins a sharded cluster only as its single node. A plain cluster grows from it (founder.ts).
  *
  * All directories of a cluster have the same order hash, so that tables can be copied between them unchanged.
  *
@@ -25,6 +27,8 @@ import { type ClusterDocument, clusterDocument } from "../coordination/documents
 import { ensurePath } from "../coordination/ensure-path.ts";
 import { CLUSTER_PATH, FOLDER_PATHS } from "../coordination/paths.ts";
 import type { ClusterMode } from "../current-topology.ts";
+import type { SetShape } from "./formation.ts";
+import { type Founder, type FounderLog, foundSet, lateFounderError } from "./founder.ts";
 import { MemberFile, type StartConditions } from "./member-file.ts";
 
 const COPY_FILE = "COPY";
@@ -39,10 +43,10 @@ export interface JoinOptions {
   readonly directory: string;
   readonly clock: Clock;
   readonly conditions: StartConditions;
-  /** The mode of the cluster if this node creates it; sharded by default. */
-  readonly mode?: ClusterMode | undefined;
-  /** True if the cluster begins with a single set of one node. */
-  readonly isSingle: boolean;
+  /** The shape of the cluster if this node creates it. */
+  readonly shape: SetShape;
+  /** Set if the directory has served alone and is to begin a plain cluster. */
+  readonly founderLog?: FounderLog | undefined;
   /** The size of segments that this node would choose, and the largest for which it has memory. */
   readonly segmentBytes: number;
   readonly segmentBytesMax: number;
@@ -64,23 +68,21 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   if (fileSystem.exists(`${directory}/${COPY_FILE}`)) throw copyError(directory);
   const stored = MemberFile.open(fileSystem, directory);
   const seed = seedOf(options);
-  if (stored === undefined && seed !== undefined && !options.isSingle)
-    throw new StartupError(
-      `${directory} holds data of a node by itself: it can only begin a cluster of one set with replication-factor 1`,
-    );
-  const cluster = await findCluster(options, stored, seed);
-  if (stored === undefined && seed !== undefined && !isSameSeed(seed, cluster.hashSeed))
+  const hasOwnData = stored === undefined && seed !== undefined;
+  const founder = hasOwnData ? founderOf(options) : undefined;
+  const cluster = await findCluster(options, { stored, seed, founder });
+  const isPlain = founder !== undefined || cluster.mode === "plain";
+  if (hasOwnData && isPlain && cluster.id !== founder?.clusterId) throw lateFounderError(directory);
+  if (hasOwnData && !isSameSeed(seed, cluster.hashSeed))
     throw new StartupError(`${directory} holds data that is not of this cluster`);
   if (stored !== undefined && stored.state.clusterId !== cluster.id)
     throw new StartupError(
       `${directory} belongs to cluster ${stored.state.clusterId}, not to ${cluster.id}`,
     );
   const { segmentBytes = options.segmentBytes } = cluster;
-  if (segmentBytes > options.segmentBytesMax)
-    throw new StartupError(
-      `the cluster's logs have segments of ${segmentBytes} bytes, and this node has memory for ${options.segmentBytesMax}: give it more maxmemory`,
-    );
-  const ids = { nodeId: hex(random(ID_BYTES)), clusterId: cluster.id, bootId: conditions.bootId };
+  requireMemory(options, segmentBytes);
+  const nodeId = founder?.nodeId ?? hex(random(ID_BYTES));
+  const ids = { nodeId, clusterId: cluster.id, bootId: conditions.bootId };
   const file = stored ?? MemberFile.create(fileSystem, directory, ids);
   file.begin(conditions);
   const storeRandom = Buffer.alloc(DIRECTORY_ID_BYTES + SEED_BYTES);
@@ -94,6 +96,26 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
     segmentBytes,
     storeRandom,
   };
+}
+
+/** Returns undefined if the directory's data begins a sharded cluster. Throws StartupError if it can begin none. */
+function founderOf(options: JoinOptions): Founder | undefined {
+  const { directory, founderLog, shape, random } = options;
+  if (founderLog !== undefined) {
+    requireMemory(options, founderLog.segmentBytes);
+    return { ...founderLog, nodeId: hex(random(ID_BYTES)), clusterId: hex(random(ID_BYTES)) };
+  }
+  if (shape.replicationFactor === 1 && shape.initialSets === 1) return undefined;
+  throw new StartupError(
+    `${directory} holds data of a node by itself: it can only begin a cluster with cluster-mode plain, or one of one set with replication-factor 1`,
+  );
+}
+
+function requireMemory({ segmentBytesMax }: JoinOptions, segmentBytes: number): void {
+  if (segmentBytes <= segmentBytesMax) return;
+  throw new StartupError(
+    `the cluster's logs have segments of ${segmentBytes} bytes, and this node has memory for ${segmentBytesMax}: give it more maxmemory`,
+  );
 }
 
 /** Marks the directory durably, so that it is not started again. Returns the error for the operator. */
@@ -113,6 +135,13 @@ function copyError(directory: string): StartupError {
 
 type Seed = ClusterDocument["hashSeed"];
 
+/** What a directory has before it joins. */
+interface Contents {
+  readonly stored: MemberFile | undefined;
+  readonly seed: Seed | undefined;
+  readonly founder: Founder | undefined;
+}
+
 /** Returns the order hash of the directory; undefined if it is new. */
 function seedOf({ fileSystem, directory }: JoinOptions): Seed | undefined {
   if (!fileSystem.exists(`${directory}/IDENTITY`)) return undefined;
@@ -129,11 +158,8 @@ function hex(bytes: Uint8Array): string {
 }
 
 /** Reads the cluster's document, or creates it. */
-async function findCluster(
-  options: JoinOptions,
-  stored: MemberFile | undefined,
-  seed: Seed | undefined,
-): Promise<ClusterDocument> {
+async function findCluster(options: JoinOptions, contents: Contents): Promise<ClusterDocument> {
+  const { stored } = contents;
   const { coordinator, clock } = options;
   for (;;) {
     const read = await coordinator.read(CLUSTER_PATH, { fresh: true });
@@ -144,7 +170,7 @@ async function findCluster(
         throw new StartupError(
           `the coordinator does not know cluster ${stored.state.clusterId}: is it the right one?`,
         );
-      if (await makeCluster(options, seed)) continue;
+      if (await makeCluster(options, contents)) continue;
     }
     await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
   }
@@ -158,8 +184,8 @@ function refuseDenied(outcome: { readonly kind: string; readonly reason?: string
 }
 
 /** Returns false if the coordinator cannot do it now. */
-async function makeCluster(options: JoinOptions, seed: Seed | undefined): Promise<boolean> {
-  const { coordinator, clock, random, segmentBytes } = options;
+async function makeCluster(options: JoinOptions, { seed, founder }: Contents): Promise<boolean> {
+  const { coordinator, clock, random, shape } = options;
   for (const path of FOLDER_PATHS) {
     const outcome = await ensurePath(coordinator, path);
     refuseDenied(outcome);
@@ -169,15 +195,20 @@ async function makeCluster(options: JoinOptions, seed: Seed | undefined): Promis
   const data = clusterDocument.encode({
     format: 1,
     slotCount: 1024,
-    id: hex(random(ID_BYTES)),
+    id: founder?.clusterId ?? hex(random(ID_BYTES)),
     hashSeed: seed ?? { low: words.getUint32(0, true), high: words.getUint32(4, true) },
-    segmentBytes,
-    ...(options.mode === "plain" ? { mode: options.mode } : {}),
+    segmentBytes: founder?.segmentBytes ?? options.segmentBytes,
+    ...(shape.mode === "plain" ? { mode: shape.mode } : {}),
     createdMs: clock.wallMs(),
-    setsFormed: 0,
+    setsFormed: founder === undefined ? 0 : 1,
     setsRetired: 0,
   });
-  const outcome = await coordinator.create(CLUSTER_PATH, data, "durable");
+  const outcome = await (founder === undefined
+    ? coordinator.create(CLUSTER_PATH, data, "durable")
+    : coordinator.multi([
+        { kind: "create", path: CLUSTER_PATH, data, lifetime: "durable" },
+        foundSet(founder, shape),
+      ]));
   refuseDenied(outcome);
   return outcome.kind === "ok" || outcome.kind === "conflict";
 }

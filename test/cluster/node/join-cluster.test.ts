@@ -1,9 +1,14 @@
 /** Which directory may take part in which cluster, and as which node. */
 import { describe, expect, test } from "bun:test";
 import { StartupError } from "../../../src/base/errors.ts";
-import { clusterDocument } from "../../../src/cluster/coordination/documents.ts";
-import { CLUSTER_PATH } from "../../../src/cluster/coordination/paths.ts";
+import {
+  clusterDocument,
+  replicaSetDocument,
+} from "../../../src/cluster/coordination/documents.ts";
+import { CLUSTER_PATH, setPath } from "../../../src/cluster/coordination/paths.ts";
 import { joinCluster, markAsCopy } from "../../../src/cluster/node/join-cluster.ts";
+import { MEMBER_FILE } from "../../../src/cluster/node/member-file.ts";
+import { setIdOf } from "../../../src/cluster/node/retired-set.ts";
 import { openIdentity } from "../../../src/store/directory/identity.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";
@@ -25,7 +30,7 @@ function join(
   return joinCluster({
     ...segments,
     ...{ coordinator, fileSystem, directory: DIRECTORY, clock },
-    isSingle: replicationFactor === 1,
+    shape: { initialSets: 1, replicationFactor, writeQuorum: 1 },
     conditions: { bootId: BOOT_ID, isExposed: false },
     random: (count) => world.random.bytes(count),
   });
@@ -113,6 +118,69 @@ describe("a directory with data of a node by itself", () => {
   });
 });
 
+describe("the founder of a plain cluster", () => {
+  const LATE = "has to be the first node that starts";
+
+  function found(
+    world: CoordinatedWorld,
+    fileSystem: MemoryFileSystem,
+    founderLog = { epoch: 0, segmentBytes: 4 << 20 },
+    coordinator = world.connect(),
+  ) {
+    return joinCluster({
+      ...SEGMENTS,
+      ...{ coordinator, fileSystem, directory: DIRECTORY, clock: world.clock, founderLog },
+      shape: { mode: "plain", initialSets: 1, replicationFactor: 3, writeQuorum: 2 },
+      conditions: { bootId: BOOT_ID, isExposed: false },
+      random: (count) => world.random.bytes(count),
+    });
+  }
+
+  test("is the only member of a set that exists as soon as the cluster does", () => {
+    const world = new CoordinatedWorld(SEED);
+    const joining = found(world, standalone(), { epoch: 7, segmentBytes: 8 << 20 });
+    world.until("the cluster", () => world.ensemble.view.get(CLUSTER_PATH) !== undefined);
+    expect(clusterIn(world)).toMatchObject({ setsFormed: 1, segmentBytes: 8 << 20 });
+    const path = setPath(setIdOf(clusterIn(world).id, 0));
+    const set = replicaSetDocument.parse(path, world.ensemble.view.get(path)!.data);
+    expect(set).toMatchObject({ epoch: 7, writeQuorum: 1, targetQuorum: 2, replicationFactor: 3 });
+    const { nodeId, incarnation } = world.settled(joining).file.state;
+    expect(set.members).toEqual([{ nodeId, incarnation }]);
+  });
+
+  test("knows its cluster though the outcome of the creation is unknown", () => {
+    const world = new CoordinatedWorld(SEED);
+    const coordinator = world.connect();
+    const multi = coordinator.multi.bind(coordinator);
+    coordinator.multi = (operations) => multi(operations).then(() => ({ kind: "unknown" }));
+    const joined = world.settled(found(world, standalone(), undefined, coordinator));
+    expect(joined.clusterId).toBe(clusterIn(world).id);
+  });
+
+  test("is refused after an empty node, and can still serve alone", () => {
+    const world = new CoordinatedWorld(SEED);
+    world.settled(join(world, new MemoryFileSystem(), 3));
+    const fileSystem = standalone();
+    expect(() => world.settled(found(world, fileSystem))).toThrow(LATE);
+    expect(fileSystem.exists(`${DIRECTORY}/${MEMBER_FILE}`)).toBe(false);
+  });
+
+  test("is one of several copies that start together, and no later copy joins", () => {
+    const world = new CoordinatedWorld(SEED);
+    const copies = Array.from({ length: 3 }, () => found(world, standalone()));
+    const outcomes = world.settled(Promise.allSettled(copies)).map(({ status }) => status);
+    expect(outcomes.toSorted()).toEqual(["fulfilled", "rejected", "rejected"]);
+    expect(() => world.settled(join(world, standalone(), 1))).toThrow(LATE);
+  });
+
+  test("creates nothing if it lacks the memory for its own segments", () => {
+    const world = new CoordinatedWorld(SEED);
+    const joining = found(world, standalone(), { epoch: 0, segmentBytes: 16 << 20 });
+    expect(() => world.settled(joining)).toThrow("give it more maxmemory");
+    expect(world.ensemble.view.get(CLUSTER_PATH)).toBeUndefined();
+  });
+});
+
 test("a directory of one cluster does not join another, nor make one", () => {
   const world = new CoordinatedWorld(SEED);
   const other = new CoordinatedWorld(SEED + 1);
@@ -143,7 +211,8 @@ test("what cannot be reached now is waited for", () => {
   const joining = joinCluster({
     ...SEGMENTS,
     ...{ coordinator, fileSystem: new MemoryFileSystem(), directory: DIRECTORY, clock },
-    ...{ isSingle: true, conditions: { bootId: BOOT_ID, isExposed: false } },
+    shape: { initialSets: 1, replicationFactor: 1, writeQuorum: 1 },
+    conditions: { bootId: BOOT_ID, isExposed: false },
     random: (count) => world.random.bytes(count),
   });
   let isJoined = false;
