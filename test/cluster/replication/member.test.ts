@@ -488,7 +488,8 @@ test("a writer whose set is due a higher quorum commits by it already, so that t
   const [first, second] = DOCUMENT.members;
   const document = { ...DOCUMENT, members: [first!], writeQuorum: 1, targetQuorum: 2 };
   const a = start("a", { promise: { epoch: 3, leaseMs: 0 } });
-  const writeOf = (actions: readonly Action[]) => actions.find((each) => each.type === "write-document");
+  const writeOf = (actions: readonly Action[]) =>
+    actions.find((each) => each.type === "write-document");
   const claim = writeOf(a.step({ type: "document", document, version: 8 }, 0))!;
   a.step({ type: "document-written", request: claim.request, result: "ok", version: 9 }, 2);
   a.step({ type: "promise-persisted", promise: { epoch: 4, leaseMs: 0 } }, 3);
