@@ -56,6 +56,10 @@ function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
   if (!config.get("cluster-enabled")) {
     if (config.get("zookeeper") !== "")
       parts.logger.child("server").warn({}, "zookeeper has no effect without cluster-enabled yes");
+    if (config.get("sentinel-port") !== 0)
+      parts.logger
+        .child("server")
+        .warn({}, "sentinel-port has no effect without cluster-enabled yes");
     return startStandalone(parts);
   }
   const { clock, logger, host } = parts;

@@ -263,6 +263,7 @@ describe("layers", () => {
     server: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "store"],
     config: ["base"],
     http: ["base", "cluster", "commands", "config", "execution", "server"],
+    sentinel: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "server"],
     tools: ["base", "config", "rdb", "resp"],
   };
   const layers = Object.keys(MAY_IMPORT);

@@ -86,6 +86,12 @@ export function clusterSettings(config: Config, surroundings: Surroundings): Clu
   };
 }
 
+/** Returns the Sentinel port that clients are told; undefined if this node has none. */
+export function announcedSentinelPort(config: Config): number | undefined {
+  const port = config.get("sentinel-port");
+  return port === 0 ? undefined : config.get("cluster-announce-sentinel-port") || port;
+}
+
 /**
  * Returns the hosts on which the server listens for clients. Hosts that may be unavailable are left out, unless there are
  * no others. `::` is available if the machine has an IPv6 address.

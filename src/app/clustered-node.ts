@@ -25,9 +25,10 @@ import type { Authority } from "../execution/node-authority.ts";
 import type { RoutedNode } from "../routing/forward-unit.ts";
 import { ServedSets } from "../routing/served-sets.ts";
 import { SlotArrivals } from "../routing/slot-arrivals.ts";
+import { NodeSentinel } from "../sentinel/node-sentinel.ts";
 import { PeerForwarding } from "../server/peer-forwarding.ts";
 import { Server } from "../server/server.ts";
-import type { NodeSettings } from "./cluster-settings.ts";
+import { announcedSentinelPort, type NodeSettings } from "./cluster-settings.ts";
 import { FullDiskHandover } from "./full-disk.ts";
 import {
   BudgetKeeper,
@@ -68,6 +69,8 @@ export class ClusteredNode implements RunningNode {
   #servedSets!: ServedSets;
   #arrivals!: SlotArrivals;
   #fullDisk!: FullDiskHandover;
+  /** Undefined without a sentinel-port. */
+  #sentinel: NodeSentinel | undefined = undefined;
   #hasCompared = false;
   #isGrowing = false;
 
@@ -109,6 +112,7 @@ export class ClusteredNode implements RunningNode {
 
   /** Hands over the writer role if this node has it, answers the commands that are running, and stops. */
   async stop(): Promise<void> {
+    this.#sentinel?.stop();
     this.#keeper.stop();
     this.#servedSets.stop();
     this.#fullDisk.stop();
@@ -143,6 +147,7 @@ export class ClusteredNode implements RunningNode {
       store: { ...storeOptions(this.#parts), onCommitted: () => this.#server?.onCommitted() },
       retainBytesMax: plan.segmentPoolBytes * RETAINED_POOLS,
       address: { ...announced, version: DKV_VERSION },
+      sentinelPort: announcedSentinelPort(config),
       bootId: host.bootId,
       checkpoints: { bytesPerSecond: () => config.get("cluster-checkpoint-rate") },
       moves: {
@@ -151,10 +156,10 @@ export class ClusteredNode implements RunningNode {
       },
       openPeerPort: (identity) => this.#openPeerPort(identity, settings),
       events: {
-        onServe: (epoch) => this.#log.info({ epoch }, "the writer of its replica set"),
+        onServe: (epoch) => this.#onServe(epoch),
         onPause: () => undefined,
         onResume: () => undefined,
-        onStepDown: () => this.#server.suspend(),
+        onStepDown: () => this.#onStepDown(),
         onFollow: () => this.#adoptStore(),
         onDocument: (document) => {
           const { replicationFactor, writeQuorum, targetQuorum = writeQuorum } = document;
@@ -179,15 +184,41 @@ export class ClusteredNode implements RunningNode {
       clock,
     });
     this.#arrivals = this.#slotArrivals();
+    await this.#serve(coordinator, this.#serverNode(coordinator, replication));
+  }
+
+  /** Opens the ports for clients. */
+  async #serve(coordinator: Coordinator, node: RoutedNode): Promise<void> {
+    const { config, clock, logger } = this.#parts;
     this.#server = new Server({
       onInput: () => this.#keeper?.wake(),
       ...serverOptions(this.#parts),
       store: this.#node.store,
-      cluster: this.#serverNode(coordinator, replication),
+      cluster: node,
     });
     this.#forwarding.serve(() => this.#server.peerLink());
     if (this.topology.isPlain) await this.#server.joined();
     this.#server.listen();
+    if (config.get("sentinel-port") === 0) return;
+    this.#sentinel = new NodeSentinel({
+      config,
+      clock,
+      logger: logger.child("sentinel"),
+      coordinator,
+      node,
+      server: this.#server,
+      isLinked: (nodeId) => this.#transport.link(nodeId, "forward") !== undefined,
+    });
+  }
+
+  #onServe(epoch: number): void {
+    this.#log.info({ epoch }, "the writer of its replica set");
+    this.#sentinel?.onServe();
+  }
+
+  #onStepDown(): Promise<void> {
+    this.#sentinel?.onStepDown();
+    return this.#server.suspend();
   }
 
   /** Logs which failures the configured number of copies does not cover. */

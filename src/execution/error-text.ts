@@ -22,7 +22,7 @@ export function isCrossProtocol(request: Request): boolean {
   return isWord(request, 0, "post") || isWord(request, 0, "host:");
 }
 
-export function unknownCommand(client: Client): string {
+export function unknownCommand(client: Pick<Client, "request">): string {
   const request = client.request;
   const name = echoed(request, 0, ECHOED_BYTES_MAX);
   let args = "";
@@ -32,7 +32,7 @@ export function unknownCommand(client: Client): string {
   return `ERR unknown command '${name}', with args beginning with: ${args}`;
 }
 
-export function unknownSubcommand(client: Client): string {
+export function unknownSubcommand(client: Pick<Client, "request">): string {
   const name = echoed(client.request, 0, ECHOED_BYTES_MAX).toUpperCase();
   return `ERR unknown subcommand '${echoed(client.request, 1, ECHOED_BYTES_MAX)}'. Try ${name} HELP.`;
 }

@@ -6,6 +6,7 @@ export const REDACTED = "(redacted)";
 const HELLO_WORDS_MAX = 6;
 const SECRET_DIRECTIVES = new Set([
   "requirepass",
+  "sentinel-password",
   "masterauth",
   "masteruser",
   "tls-key-file-pass",

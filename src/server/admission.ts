@@ -14,7 +14,7 @@ const OWN_FILES_MIN = 1024;
 /** Share of these files for tables, for each of the two threads that read tables. */
 const TABLE_SHARE = 0.4;
 const TABLE_FILES_MAX = 16_384;
-const MAX_CLIENTS_REPLY = Buffer.from("-ERR max number of clients reached\r\n");
+export const MAX_CLIENTS_REPLY: Buffer = Buffer.from("-ERR max number of clients reached\r\n");
 
 /** Number of files that clients can never use: a quarter of the limit, if `maxclients` leaves that many. */
 const ownFiles = (openFilesMax: number, config: Config): number => {
@@ -38,6 +38,8 @@ export interface AdmissionOptions {
 export class ConnectionAdmission {
   readonly #options: AdmissionOptions;
   readonly #clientsMax: number;
+  /** Files for clients that the connections of another port have taken. */
+  #takenFiles = 0;
 
   constructor(options: AdmissionOptions) {
     this.#options = options;
@@ -52,8 +54,19 @@ export class ConnectionAdmission {
   refusalOf(remoteAddress: string): Buffer | undefined {
     const { config, clients } = this.#options;
     if (isProtected(config) && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
-    const most = Math.min(config.get("maxclients"), this.#clientsMax);
+    const most = Math.min(config.get("maxclients"), this.#clientsMax - this.#takenFiles);
     return clients.count >= most ? MAX_CLIENTS_REPLY : undefined;
+  }
+
+  /** Takes one of the files for clients, for a connection to another port. Returns false if none is left. */
+  takeFile(): boolean {
+    const isLeft = this.#options.clients.count + this.#takenFiles < this.#clientsMax;
+    if (isLeft) this.#takenFiles++;
+    return isLeft;
+  }
+
+  returnFile(): void {
+    this.#takenFiles--;
   }
 
   #compare(wanted: number): void {

@@ -90,6 +90,7 @@ export class Server {
   readonly #authority: NodeAuthority | undefined;
   /** All sessions, also those of other nodes' clients and of HTTP clients. */
   readonly #sessions = new Set<Session>();
+  readonly admission: ConnectionAdmission;
   readonly #listeners: Listeners;
   readonly #stalled: StalledClients;
   readonly #eviction: ClientEviction;
@@ -176,6 +177,7 @@ export class Server {
     const clients = this.#clients;
     this.#eviction = new ClientEviction({ config, clients, statistics, logger });
     this.#troubles = new TroubleLog(logger);
+    this.admission = new ConnectionAdmission({ config, clients, host: options.host, logger });
     this.#listeners = this.#makeListeners();
     this.#ticker = clock.every(TICK_MS, () => this.#tick());
   }
@@ -207,11 +209,11 @@ export class Server {
   }
 
   #makeListeners(): Listeners {
-    const { config, host, logger, ring, listen = Bun.listen } = this.#options;
+    const { config, ring, listen = Bun.listen } = this.#options;
     const clients = this.#clients;
     return new Listeners({
       config,
-      admission: new ConnectionAdmission({ config, clients, host, logger }),
+      admission: this.admission,
       clients,
       statistics: this.#context.statistics,
       ring,
@@ -257,6 +259,11 @@ export class Server {
 
   get context(): ServerContext {
     return this.#context;
+  }
+
+  /** The connections to the port and to the Unix socket. */
+  get clientSessions(): Iterable<Session> {
+    return this.#clients.all();
   }
 
   /**

@@ -31,6 +31,8 @@ export interface DkvClusterOptions {
   readonly flags?: readonly string[];
   /** Nodes have an HTTP port, too. */
   readonly hasHttp?: boolean;
+  /** Nodes have a Sentinel port, too. */
+  readonly hasSentinel?: boolean;
   /** A script that nodes load before dkv. */
   readonly preload?: string;
 }
@@ -76,12 +78,15 @@ export class ClusterProcess {
   readonly port = freePort();
   readonly peerPort = freePort();
   readonly httpPort = freePort();
+  readonly sentinelPort = freePort();
   readonly directory: string;
   readonly #flags: readonly string[];
   readonly #hasHttp: boolean;
   #child: Bun.Subprocess | undefined = undefined;
   /** A script that the next process loads before dkv. */
   preload: string | undefined = undefined;
+  /** Whether the next process opens `sentinelPort`. */
+  hasSentinel = false;
 
   constructor(directory: string, flags: readonly string[], hasHttp = false) {
     this.directory = directory;
@@ -95,7 +100,8 @@ export class ClusterProcess {
     const output = openSync(`${this.directory}.log`, "a");
     const words = [...dkvWith(this.preload), "--port", `${this.port}`, "--dir", this.directory];
     const http = this.#hasHttp ? ["--http-port", `${this.httpPort}`] : [];
-    const own = ["--peer-port", `${this.peerPort}`, ...http, ...this.#flags, ...flags];
+    const sentinel = this.hasSentinel ? ["--sentinel-port", `${this.sentinelPort}`] : [];
+    const own = ["--peer-port", `${this.peerPort}`, ...http, ...sentinel, ...this.#flags, ...flags];
     this.#child = Bun.spawn([...words, ...own], { stdout: output, stderr: output });
     closeSync(output);
   }
@@ -161,11 +167,13 @@ export class DkvCluster {
   readonly #directory: string;
   readonly #flags: readonly string[];
   readonly #hasHttp: boolean;
+  readonly #hasSentinel: boolean;
 
   private constructor(zookeeper: Zookeeper, options: DkvClusterOptions) {
     this.zookeeper = zookeeper;
     this.preload = options.preload;
     this.#hasHttp = options.hasHttp === true;
+    this.#hasSentinel = options.hasSentinel === true;
     this.#directory = mkdtempSync(join(tmpdir(), "dkv-cluster-"));
     const servers = zookeeper.servers.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
     this.#flags = [
@@ -204,6 +212,7 @@ export class DkvCluster {
     const name = `${++this.#added}`;
     const node = new ClusterProcess(join(this.#directory, name), this.#flags, this.#hasHttp);
     node.preload = this.preload;
+    node.hasSentinel = this.#hasSentinel;
     this.nodes.push(node);
     return node;
   }

@@ -23,6 +23,8 @@ export interface FolderOptions<T> {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly folder: string;
+  /** Follows the id in the names of the documents; by default nothing does. */
+  readonly suffix?: string;
   /** Undefined: the names alone are of interest. */
   readonly codec: DocumentCodec<T> | undefined;
   /** Between a change and reading it, so that those of others are read with it. */
@@ -156,14 +158,14 @@ export class DocumentFolder<T> {
   }
 
   async #list(): Promise<boolean> {
-    const { coordinator, folder, codec } = this.#options;
+    const { coordinator, folder, suffix = "", codec } = this.#options;
     this.#isListed = true;
     const listed = await coordinator.list(folder, { onChange: this.#onFolder });
     if (listed.kind === "unavailable") {
       this.#isListed = false;
       return false;
     }
-    const ids = new Set(idsOf(listed.kind === "ok" ? listed.names : []));
+    const ids = new Set(idsOf(listed.kind === "ok" ? listed.names : [], suffix));
     for (const [id, entry] of this.#entries) {
       if (ids.has(id)) continue;
       this.#entries.delete(id);
@@ -173,7 +175,7 @@ export class DocumentFolder<T> {
     }
     for (const id of ids) {
       if (this.#entries.has(id)) continue;
-      const entry = new Entry<T>(`${folder}/${id}`, this.#onEntry);
+      const entry = new Entry<T>(`${folder}/${id}${suffix}`, this.#onEntry);
       this.#entries.set(id, entry);
       if (codec === undefined) this.#isNew = true;
       else this.#changed.add(entry);

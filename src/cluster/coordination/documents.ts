@@ -123,6 +123,13 @@ const sessionSchema = z.strictObject({
   timeoutMs: count,
 });
 
+const sentinelSchema = z.strictObject({
+  format,
+  nodeId: id,
+  /** The Sentinel port that clients are told, at the host of the node's document. */
+  port,
+});
+
 const member = z.strictObject({ nodeId: id, incarnation });
 
 const replicaSetSchema = z
@@ -186,6 +193,7 @@ export type ClusterDocument = z.infer<typeof clusterSchema>;
 export type NodeDocument = z.infer<typeof nodeSchema>;
 export type PresenceDocument = z.infer<typeof presenceSchema>;
 export type SessionDocument = z.infer<typeof sessionSchema>;
+export type SentinelDocument = z.infer<typeof sentinelSchema>;
 export type ReplicaSetDocument = z.infer<typeof replicaSetSchema>;
 export type SlotMoveDocument = z.infer<typeof slotMoveSchema>;
 
@@ -199,6 +207,7 @@ export const clusterDocument: DocumentCodec<ClusterDocument> = codec(clusterSche
 export const nodeDocument: DocumentCodec<NodeDocument> = codec(nodeSchema);
 export const presenceDocument: DocumentCodec<PresenceDocument> = codec(presenceSchema);
 export const sessionDocument: DocumentCodec<SessionDocument> = codec(sessionSchema);
+export const sentinelDocument: DocumentCodec<SentinelDocument> = codec(sentinelSchema);
 export const replicaSetDocument: DocumentCodec<ReplicaSetDocument> = codec(replicaSetSchema);
 export const slotMoveDocument: DocumentCodec<SlotMoveDocument> = codec(slotMoveSchema);
 

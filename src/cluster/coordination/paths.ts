@@ -5,6 +5,7 @@
  *     /nodes/<node id>      node document: durable, what the node says of itself
  *     /presence/<node id>   node presence: ephemeral, ends with the node's session
  *     /presence/<node id>.session   how long that session lasts without a word; ephemeral as well
+ *     /presence/<node id>.sentinel  the node's Sentinel port, if it has one; ephemeral as well
  *     /sets/<set id>        replica-set document: who holds the data, who writes; gone when it is retired
  *     /moves/<move id>      slot-move document: one running move
  *
@@ -19,6 +20,7 @@ export const NODES_PATH = "/nodes";
 export const PRESENCE_PATH = "/presence";
 export const SETS_PATH = "/sets";
 export const MOVES_PATH = "/moves";
+export const SENTINEL_SUFFIX = ".sentinel";
 
 /** The folders that the first node makes (ensurePath). */
 export const FOLDER_PATHS: readonly string[] = [NODES_PATH, PRESENCE_PATH, SETS_PATH, MOVES_PATH];
@@ -39,6 +41,11 @@ export function sessionPath(nodeId: string): string {
   return `${presencePath(nodeId)}.session`;
 }
 
+/** Passed over in the same way. As a field of the node's document, the port would make that unreadable for older nodes. */
+export function sentinelPath(nodeId: string): string {
+  return `${presencePath(nodeId)}${SENTINEL_SUFFIX}`;
+}
+
 export function setPath(setId: string): string {
   return below(SETS_PATH, setId);
 }
@@ -48,8 +55,11 @@ export function movePath(moveId: string): string {
 }
 
 /** Children that are no ids were put there by somebody else: they are not looked at. */
-export function idsOf(names: readonly string[]): string[] {
-  return names.filter((name) => ID.test(name));
+export function idsOf(names: readonly string[], suffix = ""): string[] {
+  const stems = names.filter((name) => name.endsWith(suffix));
+  return stems
+    .map((name) => name.slice(0, name.length - suffix.length))
+    .filter((id) => ID.test(id));
 }
 
 function below(folder: string, id: string): string {

@@ -95,6 +95,8 @@ export interface ClusterNodeOptions {
   readonly replication: ReplicationOptions;
   /** The address and version that this node announces. */
   readonly address: Pick<NodeDocument, "host" | "port" | "peerPort" | "hostname" | "version">;
+  /** The Sentinel port that this node announces; undefined if it has none. */
+  readonly sentinelPort?: number | undefined;
   /** The kernel's boot id, which changes when the machine restarts. */
   readonly bootId: string;
   readonly events: Omit<SetMemberEvents, "onCheckpointNeeded" | "onDocumentMissing">;
@@ -183,6 +185,7 @@ export class ClusterNode {
       clock,
       logger,
       node,
+      sentinelPort: options.sentinelPort,
       setId: joined.file.state.setId,
       newNonce: () => this.#newNonce(),
       onRival: () => options.events.onFatal(markAsCopy(options.fileSystem, options.directory)),

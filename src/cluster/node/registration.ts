@@ -25,15 +25,16 @@
  */
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { Coordinator, Subscription } from "../coordination/coordinator.ts";
+import type { Coordinator, Operation, Subscription } from "../coordination/coordinator.ts";
 import {
   DocumentError,
   type NodeDocument,
   nodeDocument,
   presenceDocument,
+  sentinelDocument,
   sessionDocument,
 } from "../coordination/documents.ts";
-import { nodePath, presencePath, sessionPath } from "../coordination/paths.ts";
+import { nodePath, presencePath, sentinelPath, sessionPath } from "../coordination/paths.ts";
 
 const RETRY_MS = 500;
 /** A presence may be a leftover for this many timeouts: an ensemble ends a session up to half a timeout late. */
@@ -48,6 +49,8 @@ export interface RegistrationOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly node: NodeDocument;
+  /** Announced with the presence; undefined if the node has none. */
+  readonly sentinelPort?: number | undefined;
   /** The set whose data the directory has when the process starts; empty if there is none. */
   readonly setId: string;
   /** Returns 32 new hexadecimal digits. */
@@ -165,12 +168,20 @@ export class Registration {
         lifetime: "ephemeral" as const,
         data: sessionDocument.encode({ format: 1, timeoutMs: coordinator.session.timeoutMs }),
       },
+      ...this.#sentinelCreation(),
     ]);
     if (outcome.kind !== "ok" && !(await this.#rewrite(path, data))) return false;
     this.#presentIn = number;
     this.#toldSetId = setId;
     if (setId === this.#setId) for (const resolve of this.#onTold.splice(0)) resolve();
     return true;
+  }
+
+  #sentinelCreation(): Operation[] {
+    const { node, sentinelPort: port } = this.#options;
+    if (port === undefined) return [];
+    const data = sentinelDocument.encode({ format: 1, nodeId: node.id, port });
+    return [{ kind: "create", path: sentinelPath(node.id), data, lifetime: "ephemeral" }];
   }
 
   /** Updates the presence if this session made it. The presence of another session is removed when that session ends. */

@@ -5,8 +5,10 @@
 
 import {
   DEFAULT_USER,
+  HELLO_NO_AUTH,
   hasPassword,
   isAccepted,
+  NO_PASSWORD,
   resetAuthentication,
   WRONG_PASSWORD,
 } from "../../execution/access/authentication.ts";
@@ -21,11 +23,6 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import { REDIS_VERSION } from "../shared/version.ts";
 import { nameProblem } from "./client-name.ts";
-
-const NO_PASSWORD =
-  "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?";
-const HELLO_NO_AUTH =
-  "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
 
 /** Replies argument `index` as a bulk string. A large argument is sent without a copy. */
 function replyArgument(reply: ReplyWriter, request: Request, index: number): void {

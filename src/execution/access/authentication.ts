@@ -11,6 +11,10 @@ import type { ClientRegistry } from "../client-registry.ts";
 export const DEFAULT_USER = "default";
 export const NO_AUTH = "NOAUTH Authentication required.";
 export const WRONG_PASSWORD = "WRONGPASS invalid username-password pair or user is disabled.";
+export const NO_PASSWORD =
+  "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?";
+export const HELLO_NO_AUTH =
+  "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time";
 
 export function hasPassword(config: Config): boolean {
   return config.get("requirepass") !== "";
@@ -23,8 +27,16 @@ export function isProtected(config: Config): boolean {
 
 /** Returns true if the password is right. While none is set, any password is accepted. */
 export function isAccepted(config: Config, user: string, password: string | Uint8Array): boolean {
+  return isPasswordAccepted(config.get("requirepass"), user, password);
+}
+
+/** The same for a port that has a password of its own. */
+export function isPasswordAccepted(
+  required: string,
+  user: string,
+  password: string | Uint8Array,
+): boolean {
   if (user !== DEFAULT_USER) return false;
-  const required = config.get("requirepass");
   return required === "" || timingSafeEqual(digest(password), digest(required));
 }
 
