@@ -118,6 +118,8 @@ export function dkvFields(server: ServerContext): InfoField[] {
     ["memory_block_cache", memory.blockCache],
     ["memory_tables", memory.tables],
     ["memory_clients", memory.clients],
+    ["memory_large_values", server.largeBytes.used],
+    ["memory_large_values_waiting", server.largeBytes.waiting],
     ["memory_heap", server.memory.read().heapUsedBytes],
     ["block_cache_hits", cache.hits],
     ["block_cache_misses", cache.misses],

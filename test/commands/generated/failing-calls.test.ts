@@ -150,7 +150,8 @@ test.each([
     for (const spec of SPECS.filter(({ hasKeys }) => hasKeys))
       for (const trial of trialsOf(spec, sizes, optionsMax)) await run.try(trial);
     expect(run.failures).toBeGreaterThan(500);
-    const [info, ...counts] = await askEach(connection, [["INFO", "stats"], ...GLOBAL_VIEW]);
+    const [info, ...counts] = await askEach(connection, [["INFO", "all"], ...GLOBAL_VIEW]);
+    expect(info).toContain("memory_large_values:0\r\n");
     expect(Number(/internal_errors:(\d+)/.exec(`${info}`)![1])).toBeGreaterThanOrEqual(
       run.failures,
     );
