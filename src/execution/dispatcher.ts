@@ -286,11 +286,31 @@ export class Dispatcher {
         return this.#redirect(client, spec, route.error());
       case "settle": {
         if (client.tracker !== undefined) this.#server.tracking.stageForwardedRead(client, spec);
-        const wait = route.settle();
+        const isPlain = this.#server.cluster!.topology.isPlain;
+        const wait = isPlain ? this.#settleCounted(client, spec, route.settle) : route.settle();
         if (wait === undefined) client.work.abandon();
         return wait;
       }
     }
+  }
+
+  /**
+   * Forwards a command, and counts it with the time that this node has spent on it. A node of a plain cluster stands for the whole
+   * server, so its statistics show all commands of its clients.
+   */
+  #settleCounted(
+    client: RunningClient,
+    spec: CommandSpec,
+    settle: () => Promise<void> | undefined,
+  ): Promise<void> | undefined {
+    const statistics = this.#statistics;
+    if (client.transaction !== undefined)
+      for (const { id, isSlow } of client.transaction.specs) statistics.beginCall(id, isSlow);
+    if (!statistics.beginCall(spec.id, spec.isSlow)) return settle();
+    const startMicros = this.#clock.monotonicMicros();
+    const wait = settle();
+    statistics.endCall(spec.id, spec.isSlow, this.#clock.monotonicMicros() - startMicros);
+    return wait;
   }
 
   /** Answers nil to an EXEC whose watched keys may have changed at another node. */

@@ -291,6 +291,15 @@ describe("clients of a plain cluster", () => {
     await client.ask("CLIENT UNPAUSE");
   });
 
+  test("a replica counts and times the commands that it forwards", async () => {
+    const client = await connect(1);
+    await client.ask("CONFIG RESETSTAT", "SET k 1", "SET k 2", "MULTI", "SET k 3", "GET k", "EXEC");
+    const info = await client.ask("INFO commandstats");
+    expect(info).toMatch(/cmdstat_set:calls=3,usec=[1-9]/);
+    expect(info).toMatch(/cmdstat_get:calls=1,/);
+    expect(info).toMatch(/cmdstat_exec:calls=1,/);
+  });
+
   test.each(NODES)("MONITOR at node %d shows each command of all nodes once", async (node) => {
     const clients = await Promise.all(NODES.map((at) => connect(at)));
     const monitor = await connect(node);
