@@ -1,5 +1,5 @@
 /** A plain cluster behind a load balancer: each connection of a program is at another node. */
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { until } from "../support/dkv-cluster.ts";
 import { encodeRequest } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";
@@ -298,6 +298,22 @@ describe("clients of a plain cluster", () => {
     expect(info).toMatch(/cmdstat_set:calls=3,usec=[1-9]/);
     expect(info).toMatch(/cmdstat_get:calls=1,/);
     expect(info).toMatch(/cmdstat_exec:calls=1,/);
+  });
+
+  test("a replica shows its keyspace once it knows that its frames are committed, or soon after", async () => {
+    const { replication } = cluster.members[1]!;
+    const client = await connect(1);
+    replication.override = { commitIndex: 4, lastIndex: 5 };
+    expect(await client.ask("INFO keyspace")).toContain("# Keyspace");
+    const nowMs = cluster.clock.monotonicMs();
+    const stopped = spyOn(cluster.clock, "monotonicMs").mockReturnValue(nowMs);
+    const shown = client.ask("INFO keyspace");
+    expect(await (await connect(1)).ask("INFO")).toContain("role:slave");
+    expect(Bun.peek.status(shown)).toBe("pending");
+    replication.override = { commitIndex: 5, lastIndex: 6 };
+    expect(await shown).toContain("# Keyspace");
+    replication.override = {};
+    stopped.mockRestore();
   });
 
   test.each(NODES)("MONITOR at node %d shows each command of all nodes once", async (node) => {

@@ -47,10 +47,34 @@ function isWanted(section: Section, words: ReadonlySet<string>): boolean {
   return section.isDefault && (words.size === 0 || words.has("default"));
 }
 
-function info({ server, request, reply }: CommandContext): void {
+/** A replica hears of the last commit with the next heartbeat, within 100 ms. */
+const CATCH_UP_MS_MAX = 250;
+const CATCH_UP_POLL_MS = 5;
+
+/**
+ * Lets a replica of a plain cluster apply the frames that it has, before it counts its keys. Their writes may have been answered
+ * through this very node.
+ */
+function catchUp({ server: { cluster, clock }, store, client }: CommandContext): void {
+  if (cluster?.topology.isPlain !== true || client.lastCommand?.name !== "info") return;
+  const { replication } = cluster;
+  const { commitIndex, lastIndex } = replication.status();
+  const isBehind = !replication.isServing && replication.hearsWriter && commitIndex < lastIndex;
+  if (!isBehind) return;
+  store.prepare(async () => {
+    const endMs = clock.monotonicMs() + CATCH_UP_MS_MAX;
+    while (replication.status().commitIndex < lastIndex && clock.monotonicMs() < endMs)
+      await new Promise<void>((resolve) => clock.after(CATCH_UP_POLL_MS, resolve));
+  }, "info");
+}
+
+function info(context: CommandContext): void {
+  const { server, request, reply } = context;
   const words = new Set<string>();
   for (let at = 1; at < request.count; at++) words.add(request.latin1(at).toLowerCase());
   const sections = SECTIONS.filter((section) => isWanted(section, words));
+  // Libraries send INFO without arguments on each new connection, which should not wait.
+  if (words.size > 0 && sections.some(({ fields }) => fields === keyspaceFields)) catchUp(context);
   const texts = sections.map((section) => sectionText(section.head, section.fields(server)));
   reply.verbatim(texts.join("\r\n"));
 }
