@@ -356,6 +356,7 @@ export class ClusteredNode implements RunningNode {
       requestHandover: () => this.#requestHandover(coordinator),
       takeOver: (without) => this.#takeOver(coordinator, without),
       forgetNode: (nodeId) => forgetNode(coordinator, nodeId),
+      changeMode: (mode) => node.changeMode(mode),
       links: () => this.#transport.links(),
       unservedMs: (set) => this.#servedSets.unservedMs(set),
       isHeld: (slot) => node.mover?.isHeld(slot) === true || this.#arrivals.isAwaited(slot),

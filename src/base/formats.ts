@@ -29,6 +29,11 @@ export function formatOfVersion(version: string, formats = FORMATS): number {
   return (row ?? formats[0]!).format;
 }
 
+/** Returns true if `version` of dkv can be a node of a plain cluster. */
+export function knowsPlainMode(version: string): boolean {
+  return compareVersions(version, "0.3.0") >= 0;
+}
+
 /** Compares major, minor and patch as numbers. A suffix such as "-rc.1" does not count. */
 function compareVersions(left: string, right: string): number {
   const others = numbersOf(right);

@@ -19,6 +19,10 @@ export class CurrentTopology {
     return this.#mode === "plain";
   }
 
+  get mode(): ClusterMode {
+    return this.#mode;
+  }
+
   setMode(mode: ClusterMode): void {
     if (mode === this.#mode) return;
     this.#mode = mode;

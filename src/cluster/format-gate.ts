@@ -7,9 +7,11 @@
  *                                     its writer never hears it: it becomes no member, and a member is dropped
  *     moves of slots                  wait while a node of the destination reads less than the source's log
  *
+ * A node without the plain mode refuses a plain cluster when it starts. If it has started just before a change, it gets no frames.
+ *
  * A log that has a format goes on with it, so an old node that joins later stops no client.
  */
-import { FORMATS, type FormatRow, formatOfVersion } from "../base/formats.ts";
+import { FORMATS, type FormatRow, formatOfVersion, knowsPlainMode } from "../base/formats.ts";
 import type { Logger } from "../base/logger.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import type { CurrentTopology } from "./current-topology.ts";
@@ -61,11 +63,17 @@ export interface FormatGateOptions {
   readonly formats?: readonly FormatRow[];
 }
 
+interface Reader {
+  readonly node: TopologyNode;
+  readonly format: number;
+  readonly knowsMode: boolean;
+}
+
 export class FormatGate {
   readonly #options: FormatGateOptions;
   readonly #formats: readonly FormatRow[];
   /** The nodes of the newest topology, and the format that each reads, by id. */
-  #readers = new Map<string, { readonly node: TopologyNode; readonly format: number }>();
+  #readers = new Map<string, Reader>();
   /** The last warning about each node, by id. */
   readonly #warnings = new Map<string, string>();
 
@@ -85,8 +93,11 @@ export class FormatGate {
     const { logFormat } = this;
     const reader = this.#readers.get(nodeId);
     if (reader === undefined) return logFormat === this.#formats[0]!.format;
-    if (reader.format >= logFormat) return true;
-    const problem = this.#problemOf(reader.node, logFormat);
+    const { node } = reader;
+    if (reader.format >= logFormat && reader.knowsMode) return true;
+    const problem = reader.knowsMode
+      ? this.#problemOf(node, logFormat)
+      : `${nameOf(node)} runs dkv ${node.version}, which has no plain mode: ${adviceFor(node)}`;
     if (this.#warnings.get(nodeId) !== problem)
       this.#options.logger.warn({ node: nodeId }, `a node gets no data from here: ${problem}`);
     this.#warnings.set(nodeId, problem);
@@ -138,11 +149,14 @@ export class FormatGate {
   }
 
   #follow(): void {
-    const { nodes, spares } = this.#options.topology.value;
+    const { value, isPlain } = this.#options.topology;
+    const { nodes, spares } = value;
+    const knowsMode = ({ version }: TopologyNode) =>
+      !isPlain || version === undefined || knowsPlainMode(version);
     this.#readers = new Map(
       [...nodes, ...spares].map((node) => [
         node.id,
-        { node, format: formatOf(node, this.#formats) },
+        { node, format: formatOf(node, this.#formats), knowsMode: knowsMode(node) },
       ]),
     );
     for (const id of this.#warnings.keys()) if (!this.#readers.has(id)) this.#warnings.delete(id);

@@ -118,6 +118,8 @@ export abstract class Client {
   unblock: ((outcome: UnblockOutcome) => void) | undefined = undefined;
   /** When the client's write began to wait until the node accepts writes, on the monotonic clock; 0: none waits. */
   heldSinceMs = 0;
+  /** What the current command has used, in a plain cluster (statistics/sharding-obstacles.ts). */
+  footprint = 0;
   /** Whether the client has closed its sending side. */
   hasEnded = false;
   /** Whether the connection closes once all replies have been sent. No more commands run. */

@@ -2,7 +2,7 @@
  * What commands can see of the cluster on a server that is a node of one. The program that runs the node supplies NodeView;
  * the server adds the router and what belongs to it.
  */
-import type { CurrentTopology } from "../cluster/current-topology.ts";
+import type { ClusterMode, CurrentTopology } from "../cluster/current-topology.ts";
 import type { Replication } from "../cluster/replication-status.ts";
 import type { MoveRequests } from "../cluster/resharding/move-requests.ts";
 import type { MoveProgress } from "../cluster/resharding/slot-mover.ts";
@@ -46,6 +46,8 @@ export interface NodeView {
   takeOver(without: readonly string[]): Promise<string | undefined>;
   /** CLUSTER FORGET: removes a node that is gone for good. Returns the text of the error if that is not possible. */
   forgetNode(nodeId: string): Promise<string | undefined>;
+  /** CLUSTER MODE: changes the mode of the whole cluster. Returns the text of the error if that is not possible. */
+  changeMode(mode: ClusterMode): Promise<string | undefined>;
   links(): readonly LinkDescription[];
   /** Milliseconds since the set's writer last reported that it serves: 0 if it serves now, infinite if it never has. */
   unservedMs(set: TopologySet): number;

@@ -14,6 +14,7 @@
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
 import type { Refusal } from "../base/reply-errors.ts";
+import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
 import { INTERNAL_ERROR } from "../store/units/boundary.ts";
@@ -30,6 +31,7 @@ import type { NodeAuthority } from "./node-authority.ts";
 import { subscribedRefusal } from "./pubsub/subscribed-state.ts";
 import { settleReply } from "./reply-memory.ts";
 import type { Route, Router } from "./router.ts";
+import { countObstacle, noteCommand } from "./statistics/sharding-obstacles.ts";
 import { slowLogArguments } from "./statistics/slow-log.ts";
 import type { Statistics } from "./statistics/statistics.ts";
 import { placesOfKeys } from "./table/command-keys.ts";
@@ -76,6 +78,7 @@ export class Dispatcher {
   readonly #handlers: readonly (Handler | undefined)[];
   /** Undefined: not a node of a cluster, and every command runs here. */
   readonly #router: Router | undefined;
+  readonly #topology: CurrentTopology | undefined;
   readonly #authority: NodeAuthority | undefined;
   slowLogMicros = 10_000;
   /** What the reply to the last command reveals. */
@@ -89,6 +92,7 @@ export class Dispatcher {
     this.#clock = options.server.clock;
     this.#statistics = options.server.statistics;
     this.#router = options.server.cluster?.router;
+    this.#topology = options.server.cluster?.topology;
     this.#authority = options.authority;
     this.#executor = options.executor;
     this.#names = options.server.commandNames;
@@ -132,12 +136,15 @@ export class Dispatcher {
       return typeof held === "string" ? this.#reject(client, spec, held) : held;
     const isTimed = this.#statistics.beginCall(spec.id, spec.isSlow);
     const startMicros = isTimed ? this.#startMicros(client) : 0;
+    const isPlain = this.#topology?.isPlain === true;
+    if (isPlain) noteCommand(this.#server, client, spec);
     const wait = this.#runUnit(client, this.#handlers[spec.id]!, start);
     if (wait !== undefined) {
       this.#statistics.calls[spec.id]!--;
       this.#statistics.commands--;
       return wait;
     }
+    if (isPlain) countObstacle(this.#server, client, spec);
     if (this.#executor.ran !== undefined) this.#accountTransaction(client);
     if (isTimed) {
       const micros = this.#clock.monotonicMicros() - startMicros;
@@ -503,6 +510,7 @@ export class Dispatcher {
     const { clients, blockedClients } = this.#server;
     client.work.abandon();
     if (clients.isMonitored) this.#feedMonitors(client, client.lastCommand!, client.request);
+    if (this.#topology?.isPlain === true) countObstacle(this.#server, client, client.lastCommand!);
     const wait = blockedClients.wait(client, missing);
     followWrites(this.#server);
     return wait;

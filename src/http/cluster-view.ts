@@ -68,6 +68,7 @@ function topologyView(cluster: ClusterContext) {
     .reduce((sum, run) => sum + run.end - run.start + 1, 0);
   return {
     state: served === SLOT_COUNT ? "ok" : "fail",
+    mode: cluster.topology.mode,
     epoch: topology.epoch,
     slots: { total: SLOT_COUNT, assigned: topology.ownedSlots, served },
     sets: topology.sets.map((set) => setView(set, cluster.id, status)),

@@ -58,6 +58,13 @@ function ofReplicas(read: (lastIndex: number, durable: number, heardMsAgo: numbe
 }
 
 function registerReplication({ gauge }: SeriesRegistrar): void {
+  gauge(
+    "dkv_cluster_mode_info",
+    "Mode of the cluster, as a label.",
+    ["mode"],
+    ({ context: { cluster } }) =>
+      cluster === undefined ? [] : [{ labels: { mode: cluster.topology.mode }, value: 1 }],
+  );
   const labels = ["node", "set", "role", "phase", "writes"];
   gauge(
     "dkv_replication_info",

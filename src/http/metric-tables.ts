@@ -186,4 +186,6 @@ export const DKV_COUNTERS: readonly FieldMetric[] = table(`
   cluster_forwards                 dkv_cluster_forwards_total
   cluster_forwards_refused         dkv_cluster_forwards_refused_total
   cluster_scattered_commands       dkv_cluster_scattered_commands_total
+  cluster_cross_slot_commands      dkv_cluster_cross_slot_commands_total
+  cluster_other_database_commands  dkv_cluster_other_database_commands_total
 `);

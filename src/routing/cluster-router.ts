@@ -20,16 +20,14 @@ import type { SlotRun, TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
 import type { BlockedClients } from "../execution/blocked-clients.ts";
 import { PLAIN_SLOT, type Route, type Router, type RoutingCounts } from "../execution/router.ts";
-import { placesOfKeys } from "../execution/table/command-keys.ts";
 import {
   type CommandSpec,
   FLAG_ADMIN,
-  FLAG_MOVABLEKEYS,
   FLAG_PUBSUB,
   FLAG_READONLY,
   FLAG_WRITE,
-  lastKeyOf,
 } from "../execution/table/command-table.ts";
+import { NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../execution/table/key-slots.ts";
 import type { Piece } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
@@ -53,9 +51,6 @@ import { endsInDoubt, isInDoubt } from "./write-in-doubt.ts";
 
 export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
 const READ_ONLY = "READONLY You can't write against a read only replica.";
-/** The command has no key, or a key that is too large for any command. */
-const NO_SLOT = -1;
-const SEVERAL_SLOTS = -2;
 
 const VOID: Route = { kind: "void" };
 
@@ -67,30 +62,6 @@ export interface RouterParts {
   readonly blockedClients: BlockedClients;
   /** Executes units whose slot this node owns: parts of scattered commands, and units that were refused elsewhere. */
   executeHere(units: readonly ForwardUnit[]): void;
-}
-
-/** Returns the common slot of the arguments at these places. */
-function slotOfPlaces(places: readonly number[], request: Request): number {
-  const slots = places
-    .filter((at) => request.starts[at]! >= 0)
-    .map((at) => slotOf(request.bytes, request.starts[at]!, request.ends[at]!));
-  const [first = NO_SLOT] = slots;
-  return slots.every((slot) => slot === first) ? first : SEVERAL_SLOTS;
-}
-
-/** Returns the common slot of all keys of a request. Hot. */
-function slotOfKeys(spec: CommandSpec, request: Request): number {
-  if (spec.has(FLAG_MOVABLEKEYS)) return slotOfPlaces(placesOfKeys(spec, request), request);
-  const last = Math.min(lastKeyOf(spec, request.count), request.count - 1);
-  let slot = NO_SLOT;
-  for (let at = spec.firstKey; at <= last; at += spec.keyStep) {
-    const start = request.starts[at]!;
-    if (start < 0) return NO_SLOT;
-    const each = slotOf(request.bytes, start, request.ends[at]!);
-    if (slot !== each && slot !== NO_SLOT) return SEVERAL_SLOTS;
-    slot = each;
-  }
-  return slot;
 }
 
 /** Returns true if the writer of a plain cluster has to run the command. */

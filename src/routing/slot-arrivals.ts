@@ -11,6 +11,7 @@ import type { Clock, Timer } from "../base/clock.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologySet } from "../cluster/topology.ts";
+import { PLAIN_SLOT } from "../execution/router.ts";
 import { askNode, type Forwarder } from "./forward-unit.ts";
 import { isSameOwner } from "./forwarding.ts";
 
@@ -84,7 +85,19 @@ export class SlotArrivals {
       else if (states[slot] === ELSEWHERE) states[slot] = AWAITED;
       if (owner !== undefined && set !== undefined && owner !== set) this.#wasElsewhere[slot] = 1;
     }
+    if (topology.isPlain) this.#awaitAllAsOne();
     this.#advance();
+  }
+
+  /** A plain node asks only for PLAIN_SLOT. So that waits for the slots that have arrived just before the change of the mode. */
+  #awaitAllAsOne(): void {
+    const states = this.#states;
+    const isLacking = states.some(
+      (state, slot) => slot !== PLAIN_SLOT && state >= AWAITED && this.#wasElsewhere[slot] === 1,
+    );
+    if (!isLacking || states[PLAIN_SLOT] === ELSEWHERE) return;
+    states[PLAIN_SLOT] = AWAITED;
+    this.#wasElsewhere[PLAIN_SLOT] = 1;
   }
 
   #advance(): void {

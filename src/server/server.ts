@@ -189,8 +189,11 @@ export class Server {
 
   #followTopology({ id, topology }: RoutedNode): void {
     let epoch = topology.value.setOf(id)?.epoch;
+    let { mode } = topology;
     this.#gateFormat();
     topology.onChange(() => {
+      if (topology.mode !== mode) this.#closeForMode();
+      mode = topology.mode;
       const { value } = topology;
       const isHere = (slot: number) => value.ownerOf(slot)?.writer?.id === id;
       // Break watches now, not at EXEC: the slot may be back by then, with other data.
@@ -200,6 +203,18 @@ export class Server {
       this.#context.blockedClients.wakeElsewhere((slot) => isSameEpoch && isHere(slot));
       this.#functions!.catchUp(this.#context.store).catch(this.#options.onFatal);
     });
+  }
+
+  /**
+   * Ends all sessions, since their databases, watches and lanes are those of the other mode. A waiting command must not run: it
+   * could write to another database than its own. Only a client that has asked for the change gets its reply.
+   */
+  #closeForMode(): void {
+    for (const session of [...this.#sessions]) {
+      if (session.isParked && session.lastCommand?.name === "cluster|mode")
+        session.closeAfterReplies();
+      else session.kill();
+    }
   }
 
   /** Keeps the store's log from a later format while a node of the cluster cannot read that. */
@@ -438,6 +453,7 @@ function clusterContext(
     requestHandover: () => node.requestHandover(),
     takeOver: (without) => node.takeOver(without),
     forgetNode: (nodeId) => node.forgetNode(nodeId),
+    changeMode: (mode) => node.changeMode(mode),
     links: () => node.links(),
     unservedMs: (set) => node.unservedMs(set),
     isHeld: (slot) => node.isHeld(slot),

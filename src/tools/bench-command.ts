@@ -8,6 +8,7 @@ import {
   type SlotPlaces,
   WORKLOADS,
 } from "./bench-load.ts";
+import { askMap } from "./cluster-map.ts";
 import {
   addConnectionOptions,
   addressesOf,
@@ -112,7 +113,7 @@ async function findWriters(
   environment: ToolEnvironment,
 ): Promise<{ route: SlotPlaces; writers: readonly ServerAddress[] }> {
   const client = await openAny(addressesOf(flags), clientOptions(flags, environment));
-  const slots = decodeReply(await client.request(["CLUSTER", "SLOTS"]));
+  const slots = decodeReply(await askMap((words) => client.request(words), "SLOTS"));
   client.close();
   if (slots instanceof Error || !Array.isArray(slots))
     return { route: { nodeOf: () => 0 }, writers: [client.address] };

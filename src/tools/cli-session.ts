@@ -13,7 +13,7 @@ import { ToolError } from "./tool-error.ts";
 /** Commands whose reply is text for people: printed as it is. */
 const TEXTS = [
   ...["INFO", "CLUSTER INFO", "CLUSTER NODES", "CLIENT LIST", "CLIENT INFO", "LATENCY DOCTOR"],
-  ...["LATENCY GRAPH", "MEMORY DOCTOR", "MEMORY MALLOC-STATS"],
+  ...["LATENCY GRAPH", "MEMORY DOCTOR", "MEMORY MALLOC-STATS", "CLUSTER SHOW"],
 ];
 /** Commands after which the server keeps sending. */
 const LISTENING = ["monitor", "subscribe", "psubscribe", "ssubscribe"];

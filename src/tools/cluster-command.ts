@@ -9,6 +9,7 @@ import {
   integerArgument,
 } from "./connection-options.ts";
 import type { ToolEnvironment } from "./environment.ts";
+import { addModeCommand } from "./mode-command.ts";
 import { addMoveCommands } from "./move-commands.ts";
 import { failOver, forget, stop } from "./operator-actions.ts";
 import { type Style, styleFor } from "./text-table.ts";
@@ -40,11 +41,13 @@ Examples:
   ${command} cluster status -p 7000 --json | jq '.sets[].nodes[] | select(.role == "writer")'
   ${command} cluster watch -p 7000
   ${command} cluster failover -p 7000 127.0.0.1:7001
+  ${command} cluster mode -p 7000
   ${command} cluster rebalance -p 7000 --dry-run`,
     );
   addViews(cluster, environment, keep);
   addWatch(cluster, environment);
   addActions(cluster, environment, keep);
+  addModeCommand(cluster, environment);
   addMoveCommands(cluster, environment, keep);
   return cluster;
 }

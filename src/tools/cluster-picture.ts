@@ -7,6 +7,7 @@
  */
 import { SLOT_COUNT } from "../base/slot.ts";
 import { type SlotRange, slotCount } from "../base/slot-ranges.ts";
+import { askMap } from "./cluster-map.ts";
 import { addressesOf, type ConnectionFlags, clientOptions } from "./connection-options.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import { infoFields, listOf, mapOf, type ReplyValue, textOf } from "./reply-value.ts";
@@ -104,9 +105,10 @@ export class ClusterCamera implements ClusterView {
   }
 
   async #takeBy(guide: RespClient): Promise<ClusterPicture> {
-    const shards = listOf(await guide.request(["CLUSTER", "SHARDS"], GUIDE_MS));
-    const nodesText = textOf(await guide.request(["CLUSTER", "NODES"], GUIDE_MS));
-    const info = textOf(await guide.request(["CLUSTER", "INFO"], GUIDE_MS));
+    const ask = (words: Words) => guide.request(words, GUIDE_MS);
+    const shards = listOf(await askMap(ask, "SHARDS"));
+    const nodesText = textOf(await askMap(ask, "NODES"));
+    const info = textOf(await askMap(ask, "INFO"));
     const clusterInfo = infoFields(info);
     const epochs = epochsOf(nodesText);
     const sets = await Promise.all(shards.map((shard) => this.#set(shard, epochs)));
@@ -220,6 +222,15 @@ function epochsOf(text: string): ReadonlyMap<string, number> {
       const words = line.split(" ");
       return [words[0]!, Number(words[6])];
     }),
+  );
+}
+
+/** Returns the mode that the first node to answer shows; writers come first. Older nodes show none. */
+export function modeOf(picture: ClusterPicture): string {
+  return (
+    allNodes(picture)
+      .find(({ isReachable }) => isReachable)
+      ?.info.get("cluster_mode") ?? "sharded"
   );
 }
 

@@ -5,6 +5,7 @@ import { shortId, writerOf } from "./cluster-names.ts";
 import {
   allNodes,
   type ClusterPicture,
+  modeOf,
   type NodePicture,
   type SetPicture,
 } from "./cluster-picture.ts";
@@ -31,7 +32,8 @@ function shown(value: number | undefined, format: (value: number) => string): st
 
 function keysOf({ info, isReachable }: NodePicture): number | undefined {
   if (!isReachable) return undefined;
-  return Number(/keys=(\d+)/.exec(info.get("db0") ?? "")?.[1] ?? 0);
+  const databases = [...info].filter(([name]) => /^db\d+$/.test(name));
+  return databases.reduce((sum, [, text]) => sum + Number(/keys=(\d+)/.exec(text)?.[1] ?? 0), 0);
 }
 
 function healthText(node: NodePicture, style: Style): string {
@@ -57,7 +59,8 @@ export function headline(picture: ClusterPicture, style: Style): string {
   const missing = nodes.filter(({ health, isReachable }) => health === "fail" || !isReachable);
   const state = isOk ? style.good("ok") : style.bad("fail");
   const gone = missing.length === 0 ? "" : style.bad(`, ${missing.length} of them missing`);
-  return `cluster ${state}: ${slotsServed} of ${SLOT_COUNT} slots served, ${sets.length} replica set${sets.length === 1 ? "" : "s"}, ${nodes.length} node${nodes.length === 1 ? "" : "s"}${gone}, epoch ${epoch}`;
+  const mode = modeOf(picture) === "plain" ? ", plain mode" : "";
+  return `cluster ${state}: ${slotsServed} of ${SLOT_COUNT} slots served, ${sets.length} replica set${sets.length === 1 ? "" : "s"}, ${nodes.length} node${nodes.length === 1 ? "" : "s"}${gone}, epoch ${epoch}${mode}`;
 }
 
 /** Every set with its nodes, and what they do now. */
@@ -131,6 +134,7 @@ export function slotsTable({ sets }: ClusterPicture, style: Style): string {
 export function pictureJson(picture: ClusterPicture) {
   return {
     state: picture.isOk ? "ok" : "fail",
+    mode: modeOf(picture),
     epoch: picture.epoch,
     slots: { total: SLOT_COUNT, served: picture.slotsServed },
     sets: picture.sets.map(({ id, epoch, slots, isDraining, nodes }) => ({

@@ -1,5 +1,6 @@
 /** `slot <key>`: where a key lies. */
 import { SLOT_COUNT, slotOf } from "../base/slot.ts";
+import { askMap } from "./cluster-map.ts";
 import type { FollowingClient } from "./following-client.ts";
 import { decodeReply, type ReplyValue } from "./reply-value.ts";
 import { formatAddress } from "./resp-client.ts";
@@ -29,7 +30,7 @@ function ownerOf(slot: number, slots: ReplyValue): OwnedBy | undefined {
 
 export async function slotReport(client: FollowingClient, key: Uint8Array): Promise<string> {
   const slot = slotOf(key, 0, key.length);
-  const reply = decodeReply(await client.lookUp(["CLUSTER", "SLOTS"]));
+  const reply = decodeReply(await askMap((words) => client.lookUp(words), "SLOTS"));
   const where = `slot ${slot} of ${SLOT_COUNT}`;
   if (reply instanceof Error) return where;
   const owner = ownerOf(slot, reply);

@@ -89,6 +89,16 @@ test("an older node gets no appends, hears that frames cannot be fetched, and ge
   expect(sent).toEqual([[append, 8]]);
 });
 
+test("a node without the plain mode gets no log of a plain cluster", () => {
+  const { gate, topology, lines } = gateOf("n3", 1, [
+    setOf("a", [nodeOf(3), nodeOf(2), nodeOf(4)]),
+  ]);
+  expect(gate.maySendTo("n2")).toBe(true);
+  topology.setMode("plain");
+  expect([gate.maySendTo("n2"), gate.maySendTo("n4")]).toEqual([false, true]);
+  expect(lines).toEqual([expect.stringContaining("runs dkv 0.2.0, which has no plain mode")]);
+});
+
 test("a move is judged by the source's log at its nodes, and by its writer's version elsewhere", () => {
   const sets = [setOf("a", [nodeOf(3)]), setOf("b", [nodeOf(4), nodeOf(2)])];
   const problem = "node n2 at h:2 runs dkv 0.2.0, which cannot read format 3: upgrade it first";

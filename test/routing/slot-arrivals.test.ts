@@ -89,3 +89,15 @@ test("a replica that may serve stale data shows the slots that its set had at it
   servesStale = true;
   expect([arrivals.isAwaited(OWN), arrivals.isAwaited(COMING)]).toEqual([false, true]);
 });
+
+test("a replica that becomes plain awaits slot 0 until all slots have arrived", async () => {
+  applied = 10;
+  await untilShown(OWN);
+  setOffset(0, 20);
+  cluster.move([COMING], 0);
+  cluster.nodesOf(0)[2]!.topology.setMode("plain");
+  await afterSomeLooks();
+  expect(arrivals.isAwaited(OWN)).toBe(true);
+  applied = 20;
+  await untilShown(OWN);
+});

@@ -493,6 +493,10 @@ export class StaticCluster {
         },
         takeOver: (without) => Promise.resolve(this.takeOver(without)),
         forgetNode: () => Promise.resolve(undefined),
+        changeMode: (mode) => {
+          for (const each of this.members) each.topology.setMode(mode);
+          return Promise.resolve(undefined);
+        },
         links: () => this.#linksOf(id),
         unservedMs: ({ writer }) =>
           writer === undefined || this.unlinked.has(writer.id) ? Number.POSITIVE_INFINITY : 0,

@@ -14,10 +14,13 @@
 import { z } from "zod";
 import { assert } from "../../base/assert.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
+import type { ClusterMode } from "../current-topology.ts";
 import { DOCUMENT_BYTES_MAX } from "./coordinator.ts";
 import { ID } from "./paths.ts";
 
 export const DOCUMENT_FORMAT = 1;
+/** The format of a plain cluster's document. An older node refuses it with the words that a newer dkv has written it. */
+const PLAIN_FORMAT = 2;
 /** Members, learners: far more than any replication factor in use, so that documents stay small. */
 const NODES_PER_SET_MAX = 32;
 const TEXT_MAX = 255;
@@ -73,23 +76,28 @@ const slotRanges = z
     }
   });
 
-const clusterSchema = z.strictObject({
-  format,
-  id,
-  /** Fixed: keys are routed by it. */
-  slotCount: z.literal(SLOT_COUNT),
-  /** The order hash of every directory in the cluster, so that tables can be sent as they are. */
-  hashSeed: z.strictObject({ low: uint32, high: uint32 }),
-  /** Of every log in the cluster, so that each node has room for the frames of any other; missing: of the node's choice. */
-  segmentBytes: count.optional(),
-  /** Missing: sharded. So a node that does not know plain clusters refuses only those. */
-  mode: z.literal("plain").optional(),
-  createdMs: count,
-  /** Replica sets that were ever formed, so that no id is given twice; 0: the first ones are still to be formed. */
-  setsFormed: count,
-  /** As many of them have been retired: the others must have a document, or documents have been lost. */
-  setsRetired: count,
-});
+const clusterSchema = z
+  .strictObject({
+    format: z.literal([DOCUMENT_FORMAT, PLAIN_FORMAT]),
+    id,
+    /** Fixed: keys are routed by it. */
+    slotCount: z.literal(SLOT_COUNT),
+    /** The order hash of every directory in the cluster, so that tables can be sent as they are. */
+    hashSeed: z.strictObject({ low: uint32, high: uint32 }),
+    /** Of every log in the cluster, so that each node has room for the frames of any other; missing: of the node's choice. */
+    segmentBytes: count.optional(),
+    /** Missing: sharded. So a node that does not know plain clusters refuses only those. */
+    mode: z.literal("plain").optional(),
+    createdMs: count,
+    /** Replica sets that were ever formed, so that no id is given twice; 0: the first ones are still to be formed. */
+    setsFormed: count,
+    /** As many of them have been retired: the others must have a document, or documents have been lost. */
+    setsRetired: count,
+  })
+  .refine(({ format, mode }) => (format === PLAIN_FORMAT) === (mode === "plain"), {
+    message: "goes with format 2",
+    path: ["mode"],
+  });
 
 const nodeSchema = z.strictObject({
   format,
@@ -203,7 +211,7 @@ export interface DocumentCodec<T> {
   parse(path: string, data: Uint8Array): T;
 }
 
-export const clusterDocument: DocumentCodec<ClusterDocument> = codec(clusterSchema);
+export const clusterDocument: DocumentCodec<ClusterDocument> = codec(clusterSchema, PLAIN_FORMAT);
 export const nodeDocument: DocumentCodec<NodeDocument> = codec(nodeSchema);
 export const presenceDocument: DocumentCodec<PresenceDocument> = codec(presenceSchema);
 export const sessionDocument: DocumentCodec<SessionDocument> = codec(sessionSchema);
@@ -211,7 +219,20 @@ export const sentinelDocument: DocumentCodec<SentinelDocument> = codec(sentinelS
 export const replicaSetDocument: DocumentCodec<ReplicaSetDocument> = codec(replicaSetSchema);
 export const slotMoveDocument: DocumentCodec<SlotMoveDocument> = codec(slotMoveSchema);
 
-function codec<T>(schema: z.ZodType<T>): DocumentCodec<T> {
+export function modeOf({ mode }: ClusterDocument): ClusterMode {
+  return mode ?? "sharded";
+}
+
+export function withMode(
+  { mode: _, ...rest }: ClusterDocument,
+  mode: ClusterMode,
+): ClusterDocument {
+  return mode === "plain"
+    ? { ...rest, format: PLAIN_FORMAT, mode }
+    : { ...rest, format: DOCUMENT_FORMAT };
+}
+
+function codec<T>(schema: z.ZodType<T>, formatMax = DOCUMENT_FORMAT): DocumentCodec<T> {
   /** By their text, oldest first: several parts of a node read each change of a document. */
   const recent = new Map<string, T>();
   return {
@@ -226,7 +247,7 @@ function codec<T>(schema: z.ZodType<T>): DocumentCodec<T> {
       const known = recent.get(text);
       if (known !== undefined) return known;
       const value = parseJson(path, text);
-      checkFormat(path, value);
+      checkFormat(path, value, formatMax);
       const result = schema.safeParse(value);
       if (result.success) {
         if (recent.size === RECENT_MAX) recent.delete(recent.keys().next().value!);
@@ -264,12 +285,12 @@ function parseJson(path: string, text: string): unknown {
 }
 
 /** Before the fields: a newer format explains itself better than the first field that is strange. */
-function checkFormat(path: string, value: unknown): void {
+function checkFormat(path: string, value: unknown, formatMax: number): void {
   if (typeof value !== "object" || value === null || Array.isArray(value))
     throw new DocumentError("not a JSON object", { path });
   const found = Object.hasOwn(value, "format") ? (value as { format: unknown }).format : undefined;
-  if (typeof found === "number" && found > DOCUMENT_FORMAT) {
-    const problem = `format ${found} is of a newer version of dkv; this one reads up to ${DOCUMENT_FORMAT}`;
+  if (typeof found === "number" && found > formatMax) {
+    const problem = `format ${found} is of a newer version of dkv; this one reads up to ${formatMax}`;
     throw new DocumentError(problem, { path, field: "format" });
   }
 }

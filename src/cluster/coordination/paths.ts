@@ -1,11 +1,12 @@
 /**
  * Where the documents of a cluster are, below its chroot:
  *
- *     /cluster              cluster document: made once; what changes is how many sets it has had
+ *     /cluster              cluster document: made once; what changes is its mode, and how many sets it has had
  *     /nodes/<node id>      node document: durable, what the node says of itself
  *     /presence/<node id>   node presence: ephemeral, ends with the node's session
  *     /presence/<node id>.session   how long that session lasts without a word; ephemeral as well
  *     /presence/<node id>.sentinel  the node's Sentinel port, if it has one; ephemeral as well
+ *     /presence/<node id>.plain     empty: the node acts in the plain mode; ephemeral as well
  *     /sets/<set id>        replica-set document: who holds the data, who writes; gone when it is retired
  *     /moves/<move id>      slot-move document: one running move
  *
@@ -21,6 +22,7 @@ export const PRESENCE_PATH = "/presence";
 export const SETS_PATH = "/sets";
 export const MOVES_PATH = "/moves";
 export const SENTINEL_SUFFIX = ".sentinel";
+const PLAIN_MARK = ".plain";
 
 /** The folders that the first node makes (ensurePath). */
 export const FOLDER_PATHS: readonly string[] = [NODES_PATH, PRESENCE_PATH, SETS_PATH, MOVES_PATH];
@@ -44,6 +46,15 @@ export function sessionPath(nodeId: string): string {
 /** Passed over in the same way. As a field of the node's document, the port would make that unreadable for older nodes. */
 export function sentinelPath(nodeId: string): string {
   return `${presencePath(nodeId)}${SENTINEL_SUFFIX}`;
+}
+
+export function plainMarkPath(nodeId: string): string {
+  return `${presencePath(nodeId)}${PLAIN_MARK}`;
+}
+
+/** `names`: the children of PRESENCE_PATH. */
+export function hasPlainMark(names: readonly string[]): boolean {
+  return names.some((name) => name.endsWith(PLAIN_MARK));
 }
 
 export function setPath(setId: string): string {

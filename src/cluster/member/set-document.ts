@@ -16,6 +16,8 @@ import {
 import { setPath } from "../coordination/paths.ts";
 import type { DocumentWriteResult } from "../replication/event.ts";
 
+export type MemberCoordinator = Pick<Coordinator, "session" | "read" | "write">;
+
 export interface SetDocumentEvents {
   onDocument(document: ReplicaSetDocument, version: number): void;
   onMissing(): void;
@@ -23,7 +25,7 @@ export interface SetDocumentEvents {
 }
 
 export class SetDocument {
-  readonly #coordinator: Coordinator;
+  readonly #coordinator: MemberCoordinator;
   readonly #path: string;
   readonly #logger: Logger;
   readonly #events: SetDocumentEvents;
@@ -33,7 +35,12 @@ export class SetDocument {
   /** The last error about a document that cannot be parsed, so that it is logged only once. */
   #complaint = "";
 
-  constructor(coordinator: Coordinator, setId: string, logger: Logger, events: SetDocumentEvents) {
+  constructor(
+    coordinator: MemberCoordinator,
+    setId: string,
+    logger: Logger,
+    events: SetDocumentEvents,
+  ) {
     this.#coordinator = coordinator;
     this.#path = setPath(setId);
     this.#logger = logger;

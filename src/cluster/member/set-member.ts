@@ -18,7 +18,6 @@ import { assert } from "../../base/assert.ts";
 import { copyOf } from "../../base/bytes.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { Coordinator } from "../coordination/coordinator.ts";
 import type { ReplicaSetDocument } from "../coordination/documents.ts";
 import type { Action } from "../replication/action.ts";
 import type { Position } from "../replication/epoch-table.ts";
@@ -30,7 +29,7 @@ import type { ReplicationOptions } from "../replication/options.ts";
 import { FrameList, hasFrames } from "./frame-list.ts";
 import { FrameShipper, type Peers } from "./frame-shipper.ts";
 import type { InstallableCheckpoint, ReplicatedLog } from "./replicated-log.ts";
-import { SetDocument } from "./set-document.ts";
+import { type MemberCoordinator, SetDocument } from "./set-document.ts";
 import { WorkQueue } from "./work-queue.ts";
 
 const TICKS_PER_HEARTBEAT = 4;
@@ -66,7 +65,7 @@ export interface SetMemberOptions {
   readonly promise: PersistedPromise;
   readonly replication: ReplicationOptions;
   readonly log: ReplicatedLog;
-  readonly coordinator: Coordinator;
+  readonly coordinator: MemberCoordinator;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;

@@ -18,7 +18,7 @@ import type { Store } from "../../store/store.ts";
 import { type BulkPort, type CheckpointPace, Checkpoints } from "../checkpoints/checkpoints.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import type { NodeDocument, ReplicaSetDocument } from "../coordination/documents.ts";
-import { CurrentTopology } from "../current-topology.ts";
+import { type ClusterMode, CurrentTopology } from "../current-topology.ts";
 import { FormatGate } from "../format-gate.ts";
 import type { Peers } from "../member/frame-shipper.ts";
 import { SetMember, type SetMemberEvents } from "../member/set-member.ts";
@@ -34,6 +34,8 @@ import type { Address } from "../transport/transport.ts";
 import { Formation, type SetShape, setOf } from "./formation.ts";
 import type { FounderLog } from "./founder.ts";
 import { type JoinedCluster, joinCluster, markAsCopy } from "./join-cluster.ts";
+import { ModeChange } from "./mode-change.ts";
+import { ModeFollower } from "./mode-follower.ts";
 import { Predecessors } from "./predecessors.ts";
 import { Registration } from "./registration.ts";
 import { fateOfSet } from "./retired-set.ts";
@@ -115,6 +117,8 @@ export class ClusterNode {
   readonly #reader: TopologyReader;
   readonly #predecessors: Predecessors;
   readonly #registration: Registration;
+  readonly #modeFollower: ModeFollower;
+  readonly #modeChange: ModeChange;
   #formation: Formation;
   #isSeeking = true;
   /** The owners of all slots, as far as this node knows. Its version is 0 until all documents have been read. */
@@ -191,6 +195,15 @@ export class ClusterNode {
       onRival: () => options.events.onFatal(markAsCopy(options.fileSystem, options.directory)),
     });
     void this.#registration.admitted.then(() => this.#showPeers());
+    const parts = { coordinator, clock, nodeId, topology: this.topology };
+    const configured = options.shape.mode ?? "sharded";
+    this.#modeFollower = new ModeFollower({
+      ...parts,
+      logger,
+      clusterId: joined.clusterId,
+      configured,
+    });
+    this.#modeChange = new ModeChange({ ...parts, follower: this.#modeFollower });
     this.#formation = this.#seekSet();
   }
 
@@ -301,11 +314,18 @@ export class ClusterNode {
     return isDone;
   }
 
+  /** Changes the mode of the whole cluster. Returns undefined if it has that mode now, otherwise an error reply. */
+  changeMode(mode: ClusterMode): Promise<string | undefined> {
+    return this.#modeChange.change(mode);
+  }
+
   /** Stops the node and syncs everything. REQUIRES: nothing runs on the store. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#registration.stop();
     this.#predecessors.stop();
+    this.#modeFollower.stop();
+    this.#modeChange.stop();
     this.#formation.stop();
     this.#mover?.stop();
     this.#balance?.stop();
@@ -349,6 +369,7 @@ export class ClusterNode {
       clusterId,
       node: { nodeId, incarnation },
       formerSet: this.formerSetId,
+      isPlain: () => this.topology.isPlain,
       formsMoreSets: () => moves.rebalances(),
       onSet: (setId) => {
         this.#isSeeking = false;
@@ -369,7 +390,7 @@ export class ClusterNode {
 
   #join(setId: string): void {
     if (this.#isStopped) return;
-    const { coordinator, clock, logger, replication, events } = this.#options;
+    const { clock, logger, replication, events } = this.#options;
     const { file } = this.#joined;
     const { nodeId, incarnation, promise } = file.state;
     const mover = this.#newMover(setId);
@@ -381,7 +402,7 @@ export class ClusterNode {
       promise,
       replication,
       log: this.#log,
-      coordinator,
+      coordinator: this.#modeFollower.guard(),
       peers: this.#gate.guard(this.#peers),
       clock,
       logger,
@@ -390,6 +411,7 @@ export class ClusterNode {
       events: {
         ...events,
         onServe: (epoch) => {
+          this.#modeChange.serve({ setId, epoch, store: this.store });
           this.#reader.setServing(epoch);
           mover.serve();
           balance.serve();
@@ -407,6 +429,7 @@ export class ClusterNode {
           this.#endHandover(true);
           mover.stop();
           balance.stop();
+          this.#modeChange.stop();
           this.#reader.setServing(undefined);
           return this.#leaveStore();
         },

@@ -11,6 +11,8 @@
  * the same multi. So two nodes that form sets at the same time cannot both succeed, the id of a retired set is never used
  * again, and sets are not formed a second time if their documents are lost.
  *
+ * A plain cluster has one set. After a change to sharded, a second one waits until every node has seen that (mode-follower.ts).
+ *
  * A node whose directory has data of a set joins only that set. Its presence document shows this, so no other node puts it
  * elsewhere.
  *
@@ -35,6 +37,7 @@ import {
 } from "../coordination/documents.ts";
 import {
   CLUSTER_PATH,
+  hasPlainMark,
   idsOf,
   nodePath,
   PRESENCE_PATH,
@@ -190,6 +193,8 @@ export interface FormationOptions {
   readonly shape: SetShape;
   /** The set whose data the node has; empty if it has none. The node joins no other set. */
   readonly formerSet: string;
+  /** Returns true if this node is in the plain mode. That only saves reads: the cluster's document decides. */
+  isPlain?(): boolean;
   /** Returns true if spares may form one more set. */
   formsMoreSets(): boolean;
   /** Called once, with the node's set. */
@@ -380,10 +385,12 @@ export class Formation {
 
   async #form(present: readonly PresentNode[]): Promise<string | undefined> {
     const { clusterId, shape, logger, node } = this.#options;
-    const sets = firstSets(clusterId, present, shape);
+    const isPlain = this.#options.isPlain?.() === true;
+    const sets = firstSets(clusterId, present, isPlain ? { ...shape, initialSets: 1 } : shape);
     if (sets === undefined) return undefined;
     const cluster = await this.#readCluster([]);
     if (cluster?.document.setsFormed !== 0) return undefined;
+    if (sets.length > 1 && !(await this.#isSharded(cluster.document))) return undefined;
     if (!(await this.#create(cluster, sets))) return undefined;
     logger.info({ sets: sets.length, nodes: present.length }, "formed the cluster's replica sets");
     return setOf(sets, node.nodeId)?.id;
@@ -406,6 +413,13 @@ export class Formation {
     this.#isChanged = isNew;
     if (listed.kind === "ok" && !isNew) this.#missSets({ sets: sets.length, expected: count });
     return undefined;
+  }
+
+  /** Returns true if the document is of a sharded cluster, and no node is still plain. No mark appears while that document stays. */
+  async #isSharded({ mode }: ClusterDocument): Promise<boolean> {
+    if (mode === "plain") return false;
+    const listed = await this.#options.coordinator.list(PRESENCE_PATH);
+    return listed.kind === "ok" && !hasPlainMark(listed.names);
   }
 
   /** Creates the sets and returns true if that succeeded. `also`: further conditions of the multi. */
@@ -470,11 +484,12 @@ export class Formation {
     present: readonly PresentNode[],
   ): Promise<string | undefined> {
     const { shape, logger, node, formerSet, formsMoreSets } = this.#options;
-    if (!formsMoreSets() || formerSet !== "") return undefined;
+    if (!formsMoreSets() || formerSet !== "" || this.#options.isPlain?.() === true)
+      return undefined;
     const documents = sets.map(({ document }) => document);
     if (sparesOf(documents, present).length < shape.replicationFactor) return undefined;
     const cluster = await this.#readCluster(sets);
-    if (cluster === undefined) return undefined;
+    if (cluster === undefined || !(await this.#isSharded(cluster.document))) return undefined;
     const set = nextSet(cluster.document, documents, present, shape);
     if (set === undefined) return undefined;
     const unchanged = sets.map(({ document, version }) => ({

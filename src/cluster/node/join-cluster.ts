@@ -23,7 +23,12 @@ import { StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 import { readIdentity } from "../../store/directory/identity.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
-import { type ClusterDocument, clusterDocument } from "../coordination/documents.ts";
+import {
+  type ClusterDocument,
+  clusterDocument,
+  modeOf,
+  withMode,
+} from "../coordination/documents.ts";
 import { ensurePath } from "../coordination/ensure-path.ts";
 import { CLUSTER_PATH, FOLDER_PATHS } from "../coordination/paths.ts";
 import type { ClusterMode } from "../current-topology.ts";
@@ -91,7 +96,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   storeRandom.writeUInt32LE(cluster.hashSeed.high, DIRECTORY_ID_BYTES + 4);
   return {
     clusterId: cluster.id,
-    mode: cluster.mode ?? "sharded",
+    mode: modeOf(cluster),
     file,
     segmentBytes,
     storeRandom,
@@ -192,17 +197,17 @@ async function makeCluster(options: JoinOptions, { seed, founder }: Contents): P
     if (outcome.kind !== "ok") return false;
   }
   const words = new DataView(Uint8Array.from(random(SEED_BYTES)).buffer);
-  const data = clusterDocument.encode({
+  const document: ClusterDocument = {
     format: 1,
     slotCount: 1024,
     id: founder?.clusterId ?? hex(random(ID_BYTES)),
     hashSeed: seed ?? { low: words.getUint32(0, true), high: words.getUint32(4, true) },
     segmentBytes: founder?.segmentBytes ?? options.segmentBytes,
-    ...(shape.mode === "plain" ? { mode: shape.mode } : {}),
     createdMs: clock.wallMs(),
     setsFormed: founder === undefined ? 0 : 1,
     setsRetired: 0,
-  });
+  };
+  const data = clusterDocument.encode(withMode(document, shape.mode ?? "sharded"));
   const outcome = await (founder === undefined
     ? coordinator.create(CLUSTER_PATH, data, "durable")
     : coordinator.multi([

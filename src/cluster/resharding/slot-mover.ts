@@ -202,11 +202,12 @@ export class SlotMover {
 
   /**
    * Returns true if the slot must be neither read nor written here now, even if this node is its owner: it is being given
-   * away, has not been opened yet, or has left. A replica answers by its own log. Hot.
+   * away, has not been opened yet, or has left. A replica answers by its own log. A plain replica asks for one slot and means all. Hot.
    */
   isHeld(slot: number): boolean {
     const { moves } = (this.#term?.store ?? this.#options.store()).slots;
     if (moves.isIdle && this.#destinations.size === 0) return false;
+    if (this.#term === undefined && this.#options.topology.isPlain) return true;
     return moves.isHeld(slot) || this.#isOpening(slot);
   }
 

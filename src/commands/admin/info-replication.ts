@@ -194,15 +194,18 @@ function moveFields({ moves }: ClusterContext): InfoField[] {
 }
 
 /** Returns the cluster's part of INFO dkv. */
-export function clusterNodeFields({ cluster }: ServerContext): InfoField[] {
+export function clusterNodeFields({ cluster, statistics }: ServerContext): InfoField[] {
   if (cluster === undefined) return [];
   const { redirects, forwards, refusals, scatters } = cluster.router.counts;
   return [
+    ["cluster_mode", cluster.topology.mode],
     ...standingFields(cluster),
     ...moveFields(cluster),
     ["cluster_redirects", redirects],
     ["cluster_forwards", forwards],
     ["cluster_forwards_refused", refusals],
     ["cluster_scattered_commands", scatters],
+    ["cluster_cross_slot_commands", statistics.crossSlotCommands],
+    ["cluster_other_database_commands", statistics.otherDatabaseCommands],
   ];
 }

@@ -36,6 +36,9 @@ const SLOT_POSITIONS = POSITIONS / SLOT_COUNT;
 /** Number of keys read per turn of the event loop. */
 const PAGE_KEYS = 256;
 const NODE_ID = /^[0-9a-f]{40}$/;
+const MODES = ["plain", "sharded"] as const;
+const NO_MOVES =
+  "ERR a plain cluster has one replica set and moves no slots: make it sharded first, with `dkv cluster mode sharded`";
 const NO_HAND =
   "the topology is not changed by hand: nodes that start with cluster-enabled yes join by themselves, and slots are divided among the replica sets";
 
@@ -198,6 +201,27 @@ function forget({ store, request, reply }: CommandContext, cluster: ClusterConte
   else reply.error(problem);
 }
 
+function mode({ store, request, reply }: CommandContext, cluster: ClusterContext): void {
+  if (request.count === 2) {
+    reply.bulkString(cluster.topology.mode);
+    return;
+  }
+  const wanted = MODES.find((each) => request.count === 3 && isWord(request, 2, each));
+  const problem =
+    wanted === undefined
+      ? SYNTAX_ERROR
+      : store.prepare(() => cluster.changeMode(wanted), `mode ${wanted}`);
+  if (problem === undefined) reply.ok();
+  else reply.error(problem);
+}
+
+function whenSharded(handler: ClusterHandler): ClusterHandler {
+  return (context, cluster) => {
+    if (cluster.topology.isPlain) context.reply.error(NO_MOVES);
+    else handler(context, cluster);
+  };
+}
+
 function links({ reply }: CommandContext, cluster: ClusterContext): void {
   const all = cluster.links();
   reply.array(all.length);
@@ -281,7 +305,7 @@ const ANSWERED: Readonly<Record<string, ClusterHandler>> = {
   "cluster|clients": clients,
   "cluster|count-failure-reports": countFailureReports,
   "cluster|countkeysinslot": countKeysInSlot,
-  "cluster|drain": drain,
+  "cluster|drain": whenSharded(drain),
   "cluster|failover": failover,
   "cluster|forget": forget,
   "cluster|getkeysinslot": getKeysInSlot,
@@ -289,12 +313,13 @@ const ANSWERED: Readonly<Record<string, ClusterHandler>> = {
   "cluster|info": MAPS.info,
   "cluster|keyslot": keySlot,
   "cluster|links": links,
-  "cluster|move": move,
+  "cluster|mode": mode,
+  "cluster|move": whenSharded(move),
   "cluster|moves": moves,
   "cluster|myid": ({ reply }, cluster) => reply.bulkString(cluster.id),
   "cluster|myshardid": myShardId,
   "cluster|nodes": showsMap(MAPS.nodes),
-  "cluster|rebalance": rebalance,
+  "cluster|rebalance": whenSharded(rebalance),
   "cluster|replicas": replicas,
   // Every document of the cluster is durable as soon as it is written.
   "cluster|saveconfig": ({ reply }) => reply.ok(),

@@ -11,6 +11,7 @@ import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
+import { noteSeveralSlots } from "../../execution/statistics/sharding-obstacles.ts";
 import { PageContent } from "../../store/collections/page.ts";
 import { ListBuilder } from "../../store/jobs/builders.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
@@ -121,6 +122,7 @@ const optionsOf = (context: CommandContext, mayStore: boolean): Options | string
     if (typeof next === "string") return next;
     index = next;
   }
+  if (options.get.length > 0 || options.by?.includes(STAR)) noteSeveralSlots(context.client);
   return options;
 };
 

@@ -5,6 +5,7 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext } from "../../execution/handler.ts";
+import { noteOtherDatabase } from "../../execution/statistics/sharding-obstacles.ts";
 
 const OUTSIDE_INT = "ERR value is out of range, value must between -2147483648 and 2147483647";
 const NO_SUCH_DATABASE = "ERR DB index is out of range";
@@ -30,7 +31,8 @@ export function requireDatabase({ server }: CommandContext, database: number): v
 }
 
 /** Ends the command with an error in a sharded cluster. */
-export function refuseInCluster({ server }: CommandContext, action: string): void {
+export function refuseInCluster({ server, client }: CommandContext, action: string): void {
   if (shardedCluster(server) !== undefined)
     throw new CommandError(`ERR ${action} is not allowed in cluster mode`);
+  noteOtherDatabase(client);
 }

@@ -9,6 +9,7 @@ import { integerArgument, isWord, NOT_AN_INTEGER } from "../../execution/argumen
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { busyError } from "../../execution/scripts/long-command.ts";
+import { noteSeveralSlots } from "../../execution/statistics/sharding-obstacles.ts";
 import type { Request } from "../../resp/request.ts";
 import { FIRST_KEY, type Script, ScriptFlag } from "../../scripting/script.ts";
 import { flagsOfScript } from "./shebang.ts";
@@ -54,7 +55,9 @@ const run = (
   const start = reply.length;
   const declaresWrites = (flags & (ScriptFlag.UNDECLARED | ScriptFlag.NO_WRITES)) === 0;
   const isReadOnly = isReadCommand || (flags & ScriptFlag.NO_WRITES) !== 0;
-  if ((flags & ScriptFlag.NO_CLUSTER) !== 0 && shardedCluster(server) !== undefined)
+  const isNoCluster = (flags & ScriptFlag.NO_CLUSTER) !== 0;
+  if (isNoCluster) noteSeveralSlots(client);
+  if (isNoCluster && shardedCluster(server) !== undefined)
     reply.error("ERR Can not run script on cluster, 'no-cluster' flag is set.");
   else if (declaresWrites && store.replica !== undefined)
     reply.error("READONLY Can not run script with write flag on readonly replica");

@@ -15,6 +15,7 @@ import { Interrupt } from "../../store/units/interrupt.ts";
 import type { Executor } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
 import { PLAIN_SLOT } from "../router.ts";
+import { noteKeys } from "../statistics/sharding-obstacles.ts";
 import {
   type CommandSpec,
   commandNamed,
@@ -248,6 +249,7 @@ export class ScriptRun implements ScriptHost {
   #refusalOfKeys(spec: CommandSpec, request: Request): string | undefined {
     const { cluster } = this.server;
     if (cluster === undefined) return undefined;
+    if (cluster.topology.isPlain) noteKeys(this.client, spec, request);
     const slot = cluster.topology.isPlain && spec.hasKeys ? PLAIN_SLOT : slotOfCall(spec, request);
     if (slot === NO_SLOT || slot === this.slot) return undefined;
     if (slot === undefined || !servesSlot(this.client.context, cluster, slot)) return NOT_LOCAL;

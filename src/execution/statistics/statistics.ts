@@ -40,6 +40,9 @@ export class Statistics {
   keyspaceMisses = 0;
   expiredKeys = 0;
   errorReplies = 0;
+  /** Commands of a plain cluster that a sharded one would refuse (sharding-obstacles.ts). */
+  crossSlotCommands = 0;
+  otherDatabaseCommands = 0;
   /** Calls of AUTH and HELLO with a wrong password. */
   authFailures = 0;
   /** Clients disconnected because their buffers exceeded a limit. */
@@ -121,6 +124,8 @@ export class Statistics {
     this.#histograms.fill(undefined);
     this.errors.clear();
     this.commands = 0;
+    this.crossSlotCommands = 0;
+    this.otherDatabaseCommands = 0;
     this.connections = 0;
     this.rejectedConnections = 0;
     this.netInputBytes = 0;

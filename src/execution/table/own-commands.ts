@@ -20,9 +20,7 @@ interface ClusterSubcommand {
   readonly summary: string;
   /** The line that CLUSTER HELP shows. */
   readonly words: string;
-  readonly isWrite?: boolean;
-  /** True if it shows only what Redis shows to every user. */
-  readonly isPublic?: boolean;
+  readonly flags?: string;
   readonly since?: string;
 }
 
@@ -51,7 +49,15 @@ const OF_CLUSTER: readonly ClusterSubcommand[] = [
     arity: 3,
     words: "FUNCTIONS <libraries>",
     summary: "Take the function libraries of another replica set; only nodes send this.",
-    isWrite: true,
+    flags: "write admin",
+  },
+  {
+    name: "mode",
+    arity: -2,
+    words: "MODE [PLAIN|SHARDED]",
+    summary: "Return the mode of the cluster, or change it; every node then closes its clients.",
+    flags: "admin stale no_async_loading no_multi",
+    since: "0.3.0",
   },
   {
     name: "move",
@@ -76,18 +82,18 @@ const OF_CLUSTER: readonly ClusterSubcommand[] = [
     arity: 3,
     words: "SHOW INFO|NODES|SHARDS|SLOTS",
     summary: "Return what that subcommand returns in a sharded cluster, also in a plain one.",
-    isPublic: true,
+    flags: "stale",
     since: "0.3.0",
   },
 ];
 
 export const OWN_COMMANDS: readonly OwnCommand[] = OF_CLUSTER.map(
-  ({ name, arity, words, summary, isWrite, isPublic, since = "0.1.0" }) => ({
+  ({ name, arity, words, summary, flags = "admin stale no_async_loading", since = "0.1.0" }) => ({
     info: {
       name: `cluster|${name}`,
       arity,
-      flags: isWrite ? "write admin" : isPublic ? "stale" : "admin stale no_async_loading",
-      acl: isPublic ? "slow" : "admin slow dangerous",
+      flags,
+      acl: flags.includes("admin") ? "admin slow dangerous" : "slow",
     },
     docs: {
       summary,

@@ -6,6 +6,7 @@ import {
   SYSTEM_DATABASE,
 } from "../../base/database.ts";
 import { RecordType } from "../../base/record.ts";
+import type { Refusal } from "../../base/reply-errors.ts";
 import { overlapsSlots } from "../../lsm/manifest/version-edit.ts";
 import { type DatabaseSpaces, SPACES_KEY } from "../log/database-spaces.ts";
 import type { Records } from "../records/records.ts";
@@ -52,8 +53,14 @@ export class Databases {
     return this.#spaces.numberOf(space);
   }
 
+  /** From now on `refusal` is asked before a swap, and before a key is written outside of the first space. Deletions are always allowed. */
+  guardOthers(refusal: () => Refusal | undefined): void {
+    this.#records.refusalOfOtherSpaces = refusal;
+  }
+
   /** Exchanges the keys of two databases, within the open unit. */
   swap(one: number, other: number): void {
+    this.#records.checkOtherSpaces();
     const { selected } = this;
     const { value: before, swapIndex } = this.#spaces;
     const value = Buffer.from(before);

@@ -15,7 +15,12 @@
 
 import { assert } from "../../base/assert.ts";
 import { copyBytes, copyFewBytes } from "../../base/bytes.ts";
-import { hashInSpace, STORED_SLOT_COUNT, slotInSpace } from "../../base/database.ts";
+import {
+  hashInSpace,
+  STORED_SLOT_COUNT,
+  SYSTEM_DATABASE,
+  slotInSpace,
+} from "../../base/database.ts";
 import { DiskFullError, StoreFault } from "../../base/errors.ts";
 import { type HashSeed, orderHash } from "../../base/order-hash.ts";
 import { groupOffsetAt } from "../../base/part-groups.ts";
@@ -108,6 +113,8 @@ export class Records {
   readonly parts = new KeyParts(this);
   /** A deletion is being written, or has been interrupted. It may use the last room on the disk. */
   isFreeing = false;
+  /** See Databases.guardOthers(). */
+  refusalOfOtherSpaces: (() => Refusal | undefined) | undefined = undefined;
   /** The keys of the last warmBatch(), their hashes, and the first one that select() has not met. */
   #warmBytes: Uint8Array = NO_BYTES;
   readonly #warmStarts = new Int32Array(WARMED_MAX);
@@ -557,6 +564,8 @@ export class Records {
     this.#needSlot();
     assert(query.slot < STORED_SLOT_COUNT, "a key is in no key space");
     if (type >= RecordType.PACKED || this.space !== 0) this.raiseFormat(COLLECTIONS_FORMAT);
+    if (this.space !== 0 && this.space !== SYSTEM_DATABASE && subKeyBytes === 0 && isLiveType(type))
+      this.checkOtherSpaces();
     try {
       this.#lay(type, allFlags, value, start, end, expiry, room);
     } catch (error) {
@@ -565,6 +574,12 @@ export class Records {
     if (subKeyBytes !== 0) return;
     if (this.onWrite !== undefined) this.onWrite(query.bytes, query.keyStart, query.keyEnd);
     if (this.uses !== undefined && isLiveType(type)) this.uses.touch(query.hash);
+  }
+
+  /** Throws a Refusal while only the first space may get keys. */
+  checkOtherSpaces(): void {
+    const refusal = this.refusalOfOtherSpaces?.();
+    if (refusal !== undefined) throw refusal;
   }
 
   /** Announces records of `format`. Throws a Refusal while a node of the cluster would not read them. */

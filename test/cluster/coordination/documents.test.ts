@@ -114,9 +114,10 @@ describe.each(ALL)("%s", (_name, codec, sample) => {
   });
 
   test("parse says that a newer format is newer", () => {
-    const error = errorOf(codec, bytes({ ...sample, format: 2, unheard: "of" }));
+    const format = Object.is(codec, clusterDocument) ? 3 : 2;
+    const error = errorOf(codec, bytes({ ...sample, format, unheard: "of" }));
     expect(error.field).toBe("format");
-    expect(error.message).toContain("format 2 is of a newer version of dkv");
+    expect(error.message).toContain(`format ${format} is of a newer version of dkv`);
   });
 
   test("parse answers any bytes with a DocumentError", () => {

@@ -5,11 +5,13 @@ import {
   presenceDocument,
   type ReplicaSetDocument,
   replicaSetDocument,
+  withMode,
 } from "../../../src/cluster/coordination/documents.ts";
 import type { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
 import {
   CLUSTER_PATH,
+  plainMarkPath,
   presencePath,
   SETS_PATH,
   setPath,
@@ -247,6 +249,29 @@ describe("nodes", () => {
     expect(second).toMatchObject({ slots: [], phase: "RECOVERING", replicationFactor: 3 });
     const members = world.sets.flatMap((set) => set.members.map(({ nodeId }) => nodeId));
     expect(new Set(members).size).toBe(6);
+  });
+
+  test("of a plain cluster form one set, and a second one only when it is sharded and no node is plain", () => {
+    const world = new FormingWorld(SEED);
+    const operator = world.connect();
+    const setMode = (mode: "plain" | "sharded") => {
+      const { data, version } = world.ensemble.view.get(CLUSTER_PATH)!;
+      const document = withMode(clusterDocument.parse(CLUSTER_PATH, data), mode);
+      world.settled(operator.write(CLUSTER_PATH, clusterDocument.encode(document), version));
+    };
+    world.pass(1000);
+    setMode("plain");
+    world.formsMoreSets = true;
+    for (let at = 0; at < 6; at++) world.add(at < 5 ? { ...shape, initialSets: 2 } : shape);
+    world.pass(10_000);
+    expect(world.sets.length).toBe(1);
+    const mark = plainMarkPath(nodeIdOf(1));
+    world.settled(operator.create(mark, new Uint8Array(0), "ephemeral"));
+    setMode("sharded");
+    world.pass(5000);
+    expect(world.sets.length).toBe(1);
+    world.settled(operator.remove(mark, 0));
+    world.until("placed", () => world.placed === 6);
   });
 
   test("with the data of a set that is gone are put into no other one, and ids are not given again", () => {

@@ -120,6 +120,19 @@ test("slots that have come and are not open yet do not begin to move on", async 
   await fixture.close();
 });
 
+test("a replica that is still plain holds every slot once its log has a move", async () => {
+  const fixture = await StoreFixture.open();
+  const topology = new CurrentTopology(new Topology(1, [setOf(OWN)]), "plain");
+  const { mover, coordinator } = await moverOf(fixture.store, [], { topology });
+  expect(mover.isHeld(0)).toBe(false);
+  await fixture.store.slots.begin(COMING, SLOTS);
+  expect(mover.isHeld(0)).toBe(true);
+  topology.setMode("sharded");
+  expect([mover.isHeld(0), mover.isHeld(5)]).toEqual([false, true]);
+  await coordinator.close();
+  await fixture.close();
+});
+
 test("a move that has begun sends no piece while its destination is too old, and then names its format", async () => {
   const fixture = await StoreFixture.open();
   const sent: MoveMessage[] = [];

@@ -183,6 +183,7 @@ export class ClusterServer {
       requestHandover: () => undefined,
       takeOver: () => Promise.resolve(undefined),
       forgetNode: () => Promise.resolve(undefined),
+      changeMode: (mode) => node.changeMode(mode),
       links: () => [],
       isHeld: (slot) => {
         const isHeld = node.mover?.isHeld(slot) === true;

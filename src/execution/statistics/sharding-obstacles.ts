@@ -1,0 +1,83 @@
+/**
+ * Counts the commands that a plain cluster runs and a sharded one would refuse, so that an operator knows before a change.
+ *
+ *     noteCommand ──► the command runs; its handler and its scripts note more ──► countObstacle
+ *
+ * `Client.footprint` collects what a command uses, with all commands of its transaction and its scripts. A command may run several
+ * times; noting a thing twice changes nothing, and only one run counts.
+ *
+ * Hot, but only in a plain cluster. The key of a command with one key is not hashed.
+ */
+import { keyOfQualified } from "../../base/database.ts";
+import { slotOf } from "../../base/slot.ts";
+import type { Request } from "../../resp/request.ts";
+import type { Client } from "../client.ts";
+import type { ServerContext } from "../handler.ts";
+import { type CommandSpec, FLAG_MOVABLEKEYS, FLAG_PUBSUB } from "../table/command-table.ts";
+import { NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../table/key-slots.ts";
+
+/** A footprint is a slot, NO_SLOT, SEVERAL_SLOTS or this. */
+const OTHER_DATABASE = -3;
+
+export const noteOtherDatabase = (client: Client): void => {
+  client.footprint = OTHER_DATABASE;
+};
+
+export const noteSeveralSlots = (client: Client): void => {
+  if (client.footprint !== OTHER_DATABASE) client.footprint = SEVERAL_SLOTS;
+};
+
+const noteSlot = (client: Client, slot: number): void => {
+  if (client.footprint === NO_SLOT) client.footprint = slot;
+  else if (slot !== NO_SLOT && slot !== client.footprint) noteSeveralSlots(client);
+};
+
+export const noteKeys = (client: Client, spec: CommandSpec, request: Request): void => {
+  if (client.footprint < NO_SLOT || !spec.hasKeys || spec.has(FLAG_PUBSUB)) return;
+  noteSlot(client, slotOfKeys(spec, request));
+};
+
+const noteTransaction = (client: Client): void => {
+  const { transaction, watchedKeys } = client;
+  if (transaction === undefined) return;
+  const { specs, requests } = transaction;
+  for (let i = 0; i < specs.length; i++) noteKeys(client, specs[i]!, requests[i]!);
+  if (watchedKeys.size === 0) return;
+  for (const name of watchedKeys) {
+    const key = Buffer.from(keyOfQualified(name), "latin1");
+    noteSlot(client, slotOf(key, 0, key.length));
+  }
+};
+
+/** Called before each run of the client's current command. */
+export const noteCommand = (
+  { scripts }: ServerContext,
+  client: Client,
+  spec: CommandSpec,
+): void => {
+  // The calls of a long script have been noted in its slices.
+  if (scripts.long?.client === client) return;
+  const { request } = client;
+  client.footprint = client.database === 0 ? NO_SLOT : OTHER_DATABASE;
+  if (spec.isUnqueued) {
+    if (spec.name === "exec") noteTransaction(client);
+    return;
+  }
+  const hasOneKey = spec.firstKey === spec.lastKey || request.count <= spec.firstKey + spec.keyStep;
+  if (!hasOneKey || spec.has(FLAG_MOVABLEKEYS)) noteKeys(client, spec, request);
+};
+
+/** Called when the command has been answered, and before it waits for elements. */
+export const countObstacle = (
+  { statistics, blockedClients }: ServerContext,
+  client: Client,
+  spec: CommandSpec,
+): void => {
+  if (client.footprint >= NO_SLOT || spec.effect === "none") return;
+  // WATCH counts with its EXEC.
+  if (spec.name === "watch") return;
+  // A blocking command has counted when it began to wait.
+  if (blockedClients.isWaiting(client) || client.routing?.peerWait?.hasWaited === true) return;
+  if (client.footprint === SEVERAL_SLOTS) statistics.crossSlotCommands++;
+  else statistics.otherDatabaseCommands++;
+};

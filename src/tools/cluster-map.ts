@@ -1,0 +1,15 @@
+/** Asks a node for the map of its cluster, in either mode. */
+import { errorOf, type Words } from "./resp-client.ts";
+
+export type MapName = "INFO" | "NODES" | "SHARDS" | "SLOTS";
+
+/** Returns the reply to CLUSTER `name`. A plain cluster refuses that and has CLUSTER SHOW, which older nodes lack. */
+export async function askMap(
+  ask: (words: Words) => Promise<Buffer>,
+  name: MapName,
+): Promise<Buffer> {
+  const reply = await ask(["CLUSTER", name]);
+  if (errorOf(reply)?.includes("cluster support disabled") !== true) return reply;
+  const shown = await ask(["CLUSTER", "SHOW", name]);
+  return errorOf(shown) === undefined ? shown : reply;
+}
