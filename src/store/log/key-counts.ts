@@ -28,6 +28,9 @@ interface MarkState {
   readonly resolvedRecords: number;
 }
 
+/** Up to so many marks of a segment are counted one by one. A sample would miss a single mark, or count it several times. */
+const COUNTED_MARKS_MAX = 2048;
+
 const NOTHING_TO_UNDO = (): void => undefined;
 
 export class KeyCounts {
@@ -73,7 +76,7 @@ export class KeyCounts {
     return count;
   }
 
-  /** Unresolved marks by key space. If several spaces are in use, this extrapolates from a sample of each segment. */
+  /** Unresolved marks by key space. If several spaces are in use, this extrapolates from a sample of a segment with many marks. */
   estimateUnresolved(): Float64Array {
     const memtable = this.#memtable;
     const marks = new Float64Array(SPACE_COUNT);
@@ -86,7 +89,7 @@ export class KeyCounts {
       unknownCounts,
     } of this.unflushed()) {
       if (unknownCounts === 0) continue;
-      eachSample(resolvedRecords, recordCount, (ordinal, weight) => {
+      const visit = (ordinal: number, weight: number): void => {
         const offset = offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
         if (
           offset === offsets[ordinal] ||
@@ -97,7 +100,11 @@ export class KeyCounts {
         marks[spaceOfSlot(slotAt(words, offset))]! += isLiveType(typeAt(words, offset))
           ? weight
           : -weight;
-      });
+      };
+      if (unknownCounts > COUNTED_MARKS_MAX) eachSample(resolvedRecords, recordCount, visit);
+      else
+        for (let ordinal = resolvedRecords; ordinal < recordCount; ordinal++)
+          if ((offsets[ordinal]! & OFFSET_COUNT_UNKNOWN) !== 0) visit(ordinal, 1);
     }
     return marks;
   }

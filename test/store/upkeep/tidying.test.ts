@@ -76,6 +76,28 @@ test("the estimate of keys is exact once a second has brought no unresolved writ
   await store.close();
 });
 
+test("the estimate of keys counts each of a few new keys once, among many records of another database", async () => {
+  const store = await open();
+  const put = () => store.strings.put(value, 0, 1, 0);
+  await eachKey(store, 1, put);
+  while (partsOf(store).log.hasOpenRecords) await store.nextTurn();
+  partsOf(store).segments.flushAll();
+  await rest(store);
+  const other = Buffer.from("other");
+  await store.runUnit(() =>
+    store.inDatabase(1, () => {
+      store.select(other, 0, other.length);
+      for (let i = 0; i < 10_000; i++) put();
+    }),
+  );
+  for (let count = 2; count < 8; count++) {
+    await eachKey(store, count, put);
+    expect(partsOf(store).counts.unresolved).toBeGreaterThan(0);
+    expect(store.databases.approximateSizes().slice(0, 2)).toEqual([count, 1]);
+  }
+  await store.close();
+});
+
 for (const [how, change] of [
   ["deleted", (store: Store) => store.remove()],
   ["overwritten with short ones", (store: Store) => store.strings.put(value, 0, 1, 0)],
