@@ -187,7 +187,8 @@ function info({ service, request, reply }: SentinelContext): void {
   const sections = Object.entries(INFO_SECTIONS)
     .filter(([title]) => isAll || asked.has(title.toLowerCase()))
     .map(([title, linesOf]) => `# ${title}\r\n${linesOf(service).join("\r\n")}\r\n`);
-  reply.verbatim(sections.join("\r\n"));
+  // A sentinel of Redis sends no verbatim string, unlike its other servers.
+  reply.bulkString(sections.join("\r\n"));
 }
 
 export const CONNECTION_COMMANDS: SentinelCommands = {

@@ -287,6 +287,7 @@ describe("SLOWLOG", () => {
     await ask(client, "CONFIG", "SET", "slowlog-log-slower-than", "0");
     await ask(client, "SLOWLOG", "RESET");
     await ask(client, "CONFIG", "SET", "masterauth", "hush");
+    await ask(client, "CONFIG", "SET", "sentinel-password", "hush");
     await ask(client, "MULTI");
     await ask(client, "SET", "k", "v");
     await ask(client, "EXEC");

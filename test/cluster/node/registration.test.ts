@@ -4,8 +4,14 @@ import {
   type NodeDocument,
   nodeDocument,
   presenceDocument,
+  sentinelDocument,
 } from "../../../src/cluster/coordination/documents.ts";
-import { nodePath, presencePath } from "../../../src/cluster/coordination/paths.ts";
+import {
+  idsOf,
+  nodePath,
+  presencePath,
+  sentinelPath,
+} from "../../../src/cluster/coordination/paths.ts";
 import { forgetNode } from "../../../src/cluster/node/forget-node.ts";
 import { Registration } from "../../../src/cluster/node/registration.ts";
 import { CoordinatedWorld, SESSION_MS } from "./coordinated-world.ts";
@@ -20,14 +26,19 @@ const NODE: NodeDocument = {
 function start(seed = SEED) {
   const world = new CoordinatedWorld(seed);
   world.makeFolders();
-  const register = (node: NodeDocument, setId = "", sessionTimeoutMs = SESSION_MS) => {
+  const register = (
+    node: NodeDocument,
+    setId = "",
+    sessionTimeoutMs = SESSION_MS,
+    sentinelPort?: number,
+  ) => {
     const coordinator = world.connect(sessionTimeoutMs);
     const { clock, logger } = world;
     const registered = {
       coordinator,
       rivals: 0,
       registration: new Registration({
-        ...{ coordinator, clock, logger, node, setId },
+        ...{ coordinator, clock, logger, node, setId, sentinelPort },
         newNonce: () => world.nonce(),
         onRival: () => registered.rivals++,
       }),
@@ -48,6 +59,20 @@ test("a node says where it is, and that it is there", () => {
   world.until("registered", () => registration.isRegistered);
   expect(node()).toEqual(NODE);
   expect(presence()).toMatchObject({ nodeId: ID, incarnation: 2, setId: "" });
+});
+
+test("a Sentinel port comes and goes with the presence, where older nodes do not look", () => {
+  const { world, register, node } = start();
+  const { coordinator, registration } = register(NODE, "", SESSION_MS, 26_379);
+  const path = sentinelPath(ID);
+  const found = () => world.ensemble.view.get(path);
+  world.until("registered", () => registration.isRegistered);
+  expect(sentinelDocument.parse(path, found()!.data).port).toBe(26_379);
+  expect(node()).toEqual(NODE);
+  expect(idsOf([path.split("/").at(-1)!])).toEqual([]);
+  coordinator.expire();
+  world.until("gone", () => found() === undefined);
+  world.until("back", () => found() !== undefined);
 });
 
 test("a session that is over takes the presence along, and the next one brings it back", () => {
