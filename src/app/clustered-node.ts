@@ -142,6 +142,10 @@ export class ClusteredNode implements RunningNode {
       random,
       shape,
       founderLog,
+      databases: {
+        configured: config.get("databases"),
+        onRaised: (count) => config.adopt("databases", count),
+      },
       replication,
       logger: this.#log,
       store: { ...storeOptions(this.#parts), onCommitted: () => this.#server?.onCommitted() },

@@ -232,6 +232,12 @@ export class Config {
     return undefined;
   }
 
+  /** Takes the value that the cluster has decided for a fixed directive. CONFIG GET shows it; CONFIG REWRITE does not write it. */
+  adopt<Name extends DirectiveName>(name: Name, value: DirectiveValues[Name]): void {
+    this.#slots.get(name)!.value = value;
+    this.#values[name] = value;
+  }
+
   /** From now on CONFIG SET refuses the directive, and says why. */
   freeze(name: DirectiveName, reason: string): void {
     this.#frozen.set(name, reason);

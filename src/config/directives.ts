@@ -106,7 +106,7 @@ const DATA = {
   }),
   databases: fixed("data", integer(ANY_INTEGER), {
     default: "16",
-    help: "Number of databases that SELECT can choose from. More than 256 count as 256, fewer than 1 as 1. A cluster has database 0 only.",
+    help: "Number of databases that SELECT can choose from. More than 256 count as 256, fewer than 1 as 1. A plain cluster has the largest number that any of its nodes was started with; a sharded one has database 0 only.",
   }),
   "min-free-disk": settable("data", memory(UNBOUNDED), {
     default: "256mb",

@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { askAll, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { DkvProcess } from "../support/dkv-process.ts";
-import { dkvWith } from "../support/dkv-program.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -128,9 +128,19 @@ step("all databases and a later swap survive a kill of the first node", async ()
 
 step("they survive a kill of all nodes, whose directories pass `dkv check`", async () => {
   for (const node of cluster!.nodes) await node.kill();
-  const check = Bun.spawnSync([...dkvWith(undefined), "check", cluster!.nodes[1]!.directory]);
-  expect({ code: check.exitCode, text: `${check.stdout}` }).toMatchObject({ code: 0 });
-  for (const node of cluster!.nodes) node.launch();
+  for (const { directory } of cluster!.nodes.slice(0, 2)) {
+    const check = Bun.spawnSync([...DKV, "check", directory]);
+    expect(check.exitCode, `${check.stdout}`).toBe(0);
+  }
+  for (const node of cluster!.nodes) node.launch(node === founder ? ["--databases", "32"] : []);
   await cluster!.untilServing();
   await untilAllShow();
+});
+
+step("every node has the 32 databases that one of them was started with", async () => {
+  for (const node of cluster!.nodes) {
+    await until("database 31", async () => (await node.ask("SELECT", "31")) === "OK");
+    expect(await node.ask("SELECT", "32")).toBe("-ERR DB index is out of range");
+    expect(await node.ask("CONFIG", "GET", "databases")).toEqual(["databases", "32"]);
+  }
 });

@@ -13,6 +13,7 @@
 
 import { z } from "zod";
 import { assert } from "../../base/assert.ts";
+import { DATABASE_COUNT_MAX } from "../../base/database.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
 import type { ClusterMode } from "../current-topology.ts";
 import { DOCUMENT_BYTES_MAX } from "./coordinator.ts";
@@ -88,6 +89,8 @@ const clusterSchema = z
     segmentBytes: count.optional(),
     /** Missing: sharded. So a node that does not know plain clusters refuses only those. */
     mode: z.literal("plain").optional(),
+    /** The number of databases at every node of a plain cluster; missing until a node has written its own. */
+    databases: z.int().min(1).max(DATABASE_COUNT_MAX).optional(),
     createdMs: count,
     /** Replica sets that were ever formed, so that no id is given twice; 0: the first ones are still to be formed. */
     setsFormed: count,
@@ -224,11 +227,11 @@ export function modeOf({ mode }: ClusterDocument): ClusterMode {
 }
 
 export function withMode(
-  { mode: _, ...rest }: ClusterDocument,
+  { mode: _, databases, ...rest }: ClusterDocument,
   mode: ClusterMode,
 ): ClusterDocument {
   return mode === "plain"
-    ? { ...rest, format: PLAIN_FORMAT, mode }
+    ? { ...rest, format: PLAIN_FORMAT, mode, ...(databases !== undefined && { databases }) }
     : { ...rest, format: DOCUMENT_FORMAT };
 }
 

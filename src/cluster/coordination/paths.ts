@@ -1,7 +1,7 @@
 /**
  * Where the documents of a cluster are, below its chroot:
  *
- *     /cluster              cluster document: made once; what changes is its mode, and how many sets it has had
+ *     /cluster              cluster document: made once; what changes is its mode, its number of databases, and how many sets it has had
  *     /nodes/<node id>      node document: durable, what the node says of itself
  *     /presence/<node id>   node presence: ephemeral, ends with the node's session
  *     /presence/<node id>.session   how long that session lasts without a word; ephemeral as well

@@ -31,6 +31,7 @@ import { SetBalance } from "../resharding/set-balance.ts";
 import { type MoveLinks, type MovePace, SlotMover } from "../resharding/slot-mover.ts";
 import { Topology } from "../topology.ts";
 import type { Address } from "../transport/transport.ts";
+import { DatabaseCount, type DatabaseSetting } from "./database-count.ts";
 import { Formation, type SetShape, setOf } from "./formation.ts";
 import type { FounderLog } from "./founder.ts";
 import { type JoinedCluster, joinCluster, markAsCopy } from "./join-cluster.ts";
@@ -95,6 +96,8 @@ export interface ClusterNodeOptions {
   /** Set if the directory has served alone and is to begin a plain cluster. */
   readonly founderLog?: FounderLog | undefined;
   readonly replication: ReplicationOptions;
+  /** Undefined for a node without that directive. */
+  readonly databases?: DatabaseSetting;
   /** The address and version that this node announces. */
   readonly address: Pick<NodeDocument, "host" | "port" | "peerPort" | "hostname" | "version">;
   /** The Sentinel port that this node announces; undefined if it has none. */
@@ -118,6 +121,7 @@ export class ClusterNode {
   readonly #predecessors: Predecessors;
   readonly #registration: Registration;
   readonly #modeFollower: ModeFollower;
+  readonly #databaseCount: DatabaseCount | undefined;
   readonly #modeChange: ModeChange;
   #formation: Formation;
   #isSeeking = true;
@@ -197,11 +201,15 @@ export class ClusterNode {
     void this.#registration.admitted.then(() => this.#showPeers());
     const parts = { coordinator, clock, nodeId, topology: this.topology };
     const configured = options.shape.mode ?? "sharded";
+    this.#databaseCount =
+      options.databases &&
+      new DatabaseCount({ coordinator, clock, logger, ...options.databases }, joined.databases);
     this.#modeFollower = new ModeFollower({
       ...parts,
       logger,
       clusterId: joined.clusterId,
       configured,
+      onDocument: (known) => this.#databaseCount?.take(known),
     });
     this.#modeChange = new ModeChange({ ...parts, follower: this.#modeFollower });
     this.#formation = this.#seekSet();
@@ -325,6 +333,7 @@ export class ClusterNode {
     this.#registration.stop();
     this.#predecessors.stop();
     this.#modeFollower.stop();
+    this.#databaseCount?.stop();
     this.#modeChange.stop();
     this.#formation.stop();
     this.#mover?.stop();

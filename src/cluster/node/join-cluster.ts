@@ -61,6 +61,8 @@ export interface JoinOptions {
 export interface JoinedCluster {
   readonly clusterId: string;
   readonly mode: ClusterMode;
+  /** The number of databases; undefined if the cluster's document has none. */
+  readonly databases: number | undefined;
   readonly file: MemberFile;
   readonly segmentBytes: number;
   /** The random bytes for a new directory (StoreOptions.random). */
@@ -97,6 +99,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   return {
     clusterId: cluster.id,
     mode: modeOf(cluster),
+    databases: cluster.databases,
     file,
     segmentBytes,
     storeRandom,

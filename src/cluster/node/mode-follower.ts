@@ -13,7 +13,13 @@
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Coordinator, Document, Subscription } from "../coordination/coordinator.ts";
-import { clusterDocument, DocumentError, modeOf } from "../coordination/documents.ts";
+import type { FoundDocument } from "../coordination/document-folder.ts";
+import {
+  type ClusterDocument,
+  clusterDocument,
+  DocumentError,
+  modeOf,
+} from "../coordination/documents.ts";
 import { CLUSTER_PATH, plainMarkPath } from "../coordination/paths.ts";
 import type { ClusterMode, CurrentTopology } from "../current-topology.ts";
 import type { MemberCoordinator } from "../member/set-document.ts";
@@ -33,6 +39,8 @@ export interface ModeFollowerOptions {
   readonly topology: CurrentTopology;
   /** The value of cluster-mode. */
   readonly configured: ClusterMode;
+  /** Called with each new version of the cluster's document. */
+  onDocument?(known: FoundDocument<ClusterDocument>): void;
 }
 
 export class ModeFollower {
@@ -125,8 +133,10 @@ export class ModeFollower {
     this.#known = read;
     try {
       const document = clusterDocument.parse(CLUSTER_PATH, read.data);
+      if (document.id !== clusterId) return;
+      this.#options.onDocument?.({ document, version: read.version });
       const mode = modeOf(document);
-      if (document.id !== clusterId || mode === topology.mode) return;
+      if (mode === topology.mode) return;
       logger.info({ mode }, "the cluster has changed its mode: this node closes its clients");
       topology.setMode(mode);
       this.#compare();
