@@ -6,17 +6,25 @@
  *     <dir>/7000.conf         of each node, so that one that was killed can be started again by hand
  *     <dir>/7000/  7000.log   its data, its log
  */
-import { readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 /** Of the first node's port. */
 const ZOOKEEPER_OFFSET = 181;
 const HTTP_OFFSET = 1000;
 
+/** The directives that no two nodes can share. */
+const OWN_LINE = /^(port|dir|http-port|sentinel-port) /;
+
+export type Mode = "sharded" | "plain";
+
 export interface ClusterShape {
+  readonly mode: Mode;
   readonly sets: number;
   /** Of each set. */
   readonly nodes: number;
+  /** The Sentinel port of the first node, or 0 for none. The other nodes have the next ports. */
+  readonly sentinelPort: number;
   readonly maxmemory: string;
   /** host:port[,host:port…] */
   readonly zookeeper: string;
@@ -62,11 +70,20 @@ export class ClusterDirectory {
     return Number(/^replication-factor (\d+)$/m.exec(text)![1]);
   }
 
-  write(port: number, { sets, nodes, maxmemory, zookeeper }: ClusterShape): void {
+  /** Returns the mode of the last run here; undefined if there was none. */
+  mode(): Mode | undefined {
+    const file = this.configFile(this.firstPort);
+    if (!existsSync(file)) return undefined;
+    return /^cluster-mode plain$/m.test(readFileSync(file, "utf8")) ? "plain" : "sharded";
+  }
+
+  write(port: number, shape: ClusterShape): void {
+    const { mode, sets, nodes, sentinelPort, maxmemory, zookeeper } = shape;
     const lines = [
       ...this.#ownLines(port),
+      ...(sentinelPort === 0 ? [] : [`sentinel-port ${sentinelPort + port - this.firstPort}`]),
       ...["bind 127.0.0.1", `maxmemory ${maxmemory}`],
-      ...["cluster-enabled yes", `zookeeper ${zookeeper}/dkv`],
+      ...["cluster-enabled yes", `cluster-mode ${mode}`, `zookeeper ${zookeeper}/dkv`],
       ...[`cluster-initial-sets ${sets}`, `replication-factor ${nodes}`],
       ...[`write-quorum ${Math.floor(nodes / 2) + 1}`, "cluster-auto-rebalance yes"],
       ...["cluster-secret of-one-machine-only", "cluster-zookeeper-session-timeout 4000", ""],
@@ -78,7 +95,7 @@ export class ClusterDirectory {
   add(count: number): number[] {
     const last = this.ports().at(-1)!;
     const text = readFileSync(this.configFile(this.firstPort), "utf8");
-    const shared = text.split("\n").slice(this.#ownLines(this.firstPort).length);
+    const shared = text.split("\n").filter((line) => !OWN_LINE.test(line));
     const ports = Array.from({ length: count }, (_, at) => last + 1 + at);
     for (const port of ports) this.#writeLines(port, [...this.#ownLines(port), ...shared]);
     return ports;

@@ -1,13 +1,14 @@
 /**
  * `npm run cluster`: a whole cluster on this machine by one command, to try things out: a ZooKeeper server and
  * two replica sets of three nodes, until Ctrl-C. Data stays, so the next run goes on with it.
+ * With `--mode plain` it is one replica set that looks like one Redis, and each node has a Sentinel port.
  *
  * `npm run cluster -- add`, meanwhile: one more replica set. It only writes the configuration of its nodes; the run
  * starts what is configured (cluster-directory.ts), and ends it.
  */
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { Command } from "commander";
+import { Command, Option } from "commander";
 import { SystemClock } from "../src/base/clock.ts";
 import { SLOT_COUNT } from "../src/base/slot.ts";
 import { allNodes, ClusterCamera, type ClusterPicture } from "../src/tools/cluster-picture.ts";
@@ -15,7 +16,7 @@ import { headline, statusTable } from "../src/tools/cluster-report.ts";
 import { integerArgument } from "../src/tools/connection-options.ts";
 import { styleFor } from "../src/tools/text-table.ts";
 import { ToolError } from "../src/tools/tool-error.ts";
-import { ClusterDirectory } from "./cluster-directory.ts";
+import { ClusterDirectory, type ClusterShape, type Mode } from "./cluster-directory.ts";
 import { LocalProcess } from "./local-process.ts";
 import { missingForZookeeper, zookeeperCommand } from "./zookeeper-server.ts";
 
@@ -27,11 +28,18 @@ const POLL_MS = 200;
 const PROGRESS_MS = 2000;
 /** Nodes' own limit for what is in flight, and then some. */
 const STOP_MS_MAX = 15_000;
+const DIRECTORIES = { sharded: "data/cluster", plain: "data/plain" };
+const SHARDED_SETS = 2;
+/** As from Redis's 6379 to Sentinel's 26379. */
+const SENTINEL_OFFSET = 20_000;
+const PORT_MAX = 65_535;
 
 interface Flags {
-  readonly dir: string;
+  readonly mode?: Mode;
+  readonly dir?: string;
   readonly port: number;
-  readonly sets: number;
+  readonly sentinelPort?: number;
+  readonly sets?: number;
   readonly nodes: number;
   readonly spares: number;
   readonly maxmemory: string;
@@ -43,18 +51,37 @@ const program = new Command("npm run cluster --")
     "A cluster on this machine: ZooKeeper, and replica sets of dkv nodes. Ctrl-C ends it.",
   )
   .action(runCluster)
-  .option("--dir <dir>", "data, logs and configuration", "data/cluster")
+  .addOption(
+    new Option(
+      "--mode <mode>",
+      "sharded looks like Redis Cluster; plain is one replica set that looks like one Redis, and like Sentinel. " +
+        "Default: as in the last run in --dir, else sharded",
+    ).choices(["sharded", "plain"]),
+  )
+  .option(
+    "--dir <dir>",
+    `data, logs and configuration (default: ${DIRECTORIES.sharded}; with --mode plain ${DIRECTORIES.plain})`,
+  )
   .option(
     "--port <port>",
-    "of the first node; the others follow it",
+    "of the first node; the others follow it. HTTP is 1000 above each, peers 10000, ZooKeeper 181 above the first",
     integerArgument(1, 50_000),
     7000,
   )
-  .option("--sets <count>", "replica sets", integerArgument(1, 16), 2)
+  .option(
+    "--sentinel-port <port>",
+    `in plain mode, Sentinel port of the first node; the others follow it; 0 for none (default: ${SENTINEL_OFFSET} above --port)`,
+    integerArgument(0, PORT_MAX),
+  )
+  .option(
+    "--sets <count>",
+    `replica sets (default: ${SHARDED_SETS}; a plain cluster has 1)`,
+    integerArgument(1, 16),
+  )
   .option("--nodes <count>", "nodes of each set", integerArgument(1, 7), 3)
   .option(
     "--spares <count>",
-    "nodes beyond those; as many as a set has form one more",
+    "nodes beyond those; in sharded mode, as many as a set has form one more",
     integerArgument(0, 16),
     0,
   )
@@ -62,13 +89,16 @@ const program = new Command("npm run cluster --")
   .option("--zookeeper <servers>", "host:port[,host:port…] that run already, instead of an own one")
   .addHelpText(
     "after",
-    "\nExamples:\n  npm run cluster\n  npm run cluster -- --dir /tmp/cluster --port 7100 --sets 3\n" +
+    "\nIn a terminal, Enter starts again what was killed.\n\nExit status: 0 stopped, 1 wrong arguments, or it cannot start.\n" +
+      "\nExamples:\n  npm run cluster\n  npm run cluster -- --mode plain\n  npm run cluster -- --dir /tmp/cluster --port 7100 --sets 3\n" +
       "Then, in another terminal:\n  redis-cli -c -p 7000\n  bin/dkv cluster watch -p 7000\n" +
       "  npm run cluster -- add\n",
   );
 program
   .command("add")
-  .description("one more replica set for the cluster that runs; it takes its share of the slots")
+  .description(
+    "one more replica set for the sharded cluster that runs; it takes its share of the slots",
+  )
   .action(addSet);
 
 const style = styleFor(process.stdout, process.env);
@@ -174,13 +204,26 @@ async function picturedWhen(
   }
 }
 
-function advise({ path, firstPort: port, httpPort }: ClusterDirectory): void {
+function sayHowToConnect(directory: ClusterDirectory, sentinelPort: number): void {
+  const { firstPort } = directory;
+  say(`Connect as to one Redis, at any node: redis://127.0.0.1:${firstPort}`);
+  if (sentinelPort === 0) return;
+  const sentinels = directory.ports().map((port) => `127.0.0.1:${sentinelPort + port - firstPort}`);
+  say(`Or by Sentinel, with the name mymaster: ${sentinels.join(" ")}`);
+}
+
+/** The running cluster decides, since `dkv cluster mode` may have changed it. */
+function isPlain(picture: ClusterPicture): boolean {
+  return allNodes(picture).some(({ info }) => info.get("redis_mode") === "standalone");
+}
+
+function advise({ path, firstPort: port, httpPort }: ClusterDirectory, canGrow: boolean): void {
   const lines = [
-    [`redis-cli -c -p ${port}`, "a client"],
+    [`redis-cli ${canGrow ? "-c " : ""}-p ${port}`, "a client"],
     [`bin/dkv cli -p ${port}`, "another one, with completion"],
     [`bin/dkv cluster watch -p ${port}`, "a live view"],
     [`curl localhost:${httpPort}/metrics`, "Prometheus; also /cluster, /readyz, /kv/<key>"],
-    [`npm run cluster -s -- add${clusterFlags()}`, "one more replica set"],
+    ...(canGrow ? [[`npm run cluster -s -- add${clusterFlags()}`, "one more replica set"]] : []),
   ];
   const width = Math.max(...lines.map(([command]) => command!.length));
   say("In another terminal:");
@@ -190,9 +233,13 @@ function advise({ path, firstPort: port, httpPort }: ClusterDirectory): void {
 
 /** Flags that name the cluster that this run is about, if any are needed. */
 function clusterFlags(): string {
-  const { dir, port } = program.opts<Flags>();
-  const isDefault = (name: string) => program.getOptionValueSource(name) === "default";
-  return (isDefault("dir") ? "" : ` --dir ${dir}`) + (isDefault("port") ? "" : ` --port ${port}`);
+  const {
+    mode,
+    dir = mode === "plain" ? DIRECTORIES.plain : undefined,
+    port,
+  } = program.opts<Flags>();
+  const isDefaultPort = program.getOptionValueSource("port") === "default";
+  return (dir === undefined ? "" : ` --dir ${dir}`) + (isDefaultPort ? "" : ` --port ${port}`);
 }
 
 function startFlags(): string {
@@ -244,8 +291,33 @@ function watchForMore(directory: ClusterDirectory): void {
 }
 
 function openDirectory(): ClusterDirectory {
-  const { dir, port } = program.opts<Flags>();
+  const { mode = "sharded", dir = DIRECTORIES[mode], port } = program.opts<Flags>();
   return new ClusterDirectory(resolve(dir), port);
+}
+
+/** Fills in the defaults of the mode. Ends the process if the flags contradict each other or the directory. */
+function shapeOf(flags: Flags, directory: ClusterDirectory): ClusterShape {
+  const mode = flags.mode ?? directory.mode() ?? "sharded";
+  const sets = flags.sets ?? (mode === "plain" ? 1 : SHARDED_SETS);
+  const sentinelPort = flags.sentinelPort ?? (mode === "plain" ? flags.port + SENTINEL_OFFSET : 0);
+  if (mode === "plain" && directory.mode() === "sharded")
+    fail(`${near(directory.path)} has a sharded cluster: choose another --dir`);
+  if (mode === "plain" && sets > 1) fail("A plain cluster has one replica set: remove --sets");
+  if (mode === "sharded" && sentinelPort !== 0)
+    fail("Sentinel names the writer of a plain cluster: add --mode plain");
+  if (sentinelPort + flags.nodes + flags.spares - 1 > PORT_MAX)
+    fail(
+      `There are too few Sentinel ports from ${sentinelPort} on: choose a lower --sentinel-port`,
+    );
+  const servers = flags.zookeeper ?? `127.0.0.1:${directory.zookeeperPort}`;
+  return {
+    mode,
+    sets,
+    nodes: flags.nodes,
+    sentinelPort,
+    maxmemory: flags.maxmemory,
+    zookeeper: servers,
+  };
 }
 
 function cameraOn({ firstPort: port }: ClusterDirectory): ClusterCamera {
@@ -277,13 +349,12 @@ async function refuseIfRunning({ firstPort, zookeeperPort }: ClusterDirectory): 
 async function runCluster(): Promise<void> {
   const flags = program.opts<Flags>();
   const directory = openDirectory();
+  const shape = shapeOf(flags, directory);
   await refuseIfRunning(directory);
   mkdirSync(directory.path, { recursive: true });
-  const servers = flags.zookeeper ?? `127.0.0.1:${directory.zookeeperPort}`;
-  const count = flags.sets * flags.nodes + flags.spares;
+  const count = shape.sets * flags.nodes + flags.spares;
   const ports = new Set(Array.from({ length: count }, (_, at) => flags.port + at));
-  for (const port of ports.union(new Set(directory.ports())))
-    directory.write(port, { ...flags, zookeeper: servers });
+  for (const port of ports.union(new Set(directory.ports()))) directory.write(port, shape);
   const stop = () => {
     if (!isStopping) void stopAll().then(() => process.exit(0));
   };
@@ -291,11 +362,13 @@ async function runCluster(): Promise<void> {
   if (flags.zookeeper === undefined) zookeeper = startZookeeper(directory);
   const started = startNodes(directory);
   const last = directory.ports().at(-1);
-  say(`ZooKeeper at ${servers}; ${started.length} nodes at ports ${flags.port} to ${last}`);
+  say(`ZooKeeper at ${shape.zookeeper}; ${started.length} nodes at ports ${flags.port} to ${last}`);
   const camera = cameraOn(directory);
   try {
-    say(overview(await picturedWhen(camera, READY_MS_MAX, ({ isOk }) => isOk)));
-    advise(directory);
+    const picture = await picturedWhen(camera, READY_MS_MAX, ({ isOk }) => isOk);
+    say(overview(picture));
+    if (isPlain(picture)) sayHowToConnect(directory, shape.sentinelPort);
+    advise(directory, !isPlain(picture));
     watchZookeeper();
     watchForEnds(started);
     watchForMore(directory);
@@ -321,7 +394,12 @@ function slotsOfSet({ sets }: ClusterPicture, ports: ReadonlySet<number>): numbe
 /** New nodes take the places of those that are gone before they form a set. */
 async function refuseUnlessWhole(camera: ClusterCamera): Promise<void> {
   try {
-    const gone = allNodes(await camera.take()).filter(({ isReachable }) => !isReachable);
+    const picture = await camera.take();
+    if (isPlain(picture))
+      fail(
+        `A plain cluster has one replica set. Make it sharded first: bin/dkv cluster mode sharded -p ${program.opts<Flags>().port}`,
+      );
+    const gone = allNodes(picture).filter(({ isReachable }) => !isReachable);
     if (gone.length === 0) return;
     const ports = gone.map(({ port }) => port).join(", ");
     fail(

@@ -54,6 +54,12 @@ export interface Surroundings {
 export function clusterSettings(config: Config, surroundings: Surroundings): ClusterSettings {
   if (config.get("zookeeper") === "")
     throw new StartupError("cluster-enabled yes needs zookeeper host:port[,host:port…][/path]");
+  const settings = nodeSettings(config, surroundings);
+  return { ...settings, zookeeper: parseZookeeperAddress(config.get("zookeeper")) };
+}
+
+/** Throws StartupError. */
+export function nodeSettings(config: Config, surroundings: Surroundings): NodeSettings {
   const port = config.get("port");
   const peerPort = config.get("peer-port") || port + PEER_PORT_OFFSET;
   if (config.get("engine-segment-bytes") > SEGMENT_BYTES_MAX)
@@ -71,7 +77,6 @@ export function clusterSettings(config: Config, surroundings: Surroundings): Clu
   const hosts = hostsOf(config, surroundings.addresses);
   const [peerHost, ...otherPeerHosts] = hosts.filter((host) => !isCovered(host, hosts));
   return {
-    zookeeper: parseZookeeperAddress(config.get("zookeeper")),
     shape: shapeOf(config),
     replication: { ...DEFAULT_REPLICATION_OPTIONS, ...leaseOf(config) },
     secret: secretOf(config, surroundings),

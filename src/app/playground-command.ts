@@ -4,7 +4,7 @@
  *   0 stopped    1 cannot start, or cannot go on    2 wrong arguments
  */
 import { styleText } from "node:util";
-import { Command, InvalidArgumentError } from "commander";
+import { Command, InvalidArgumentError, Option } from "commander";
 import { StartupError } from "../base/errors.ts";
 import type { SlotRange } from "../base/slot-ranges.ts";
 import type { Topology, TopologySet } from "../cluster/topology.ts";
@@ -14,13 +14,16 @@ import {
   Playground,
   type PlaygroundParts,
   type PlaygroundShape,
+  sentinelPortOf,
   writeQuorumOf,
 } from "./playground.ts";
 
 const EXIT_STOPPED = 0;
 const EXIT_FAILED = 1;
 const EXIT_USAGE = 2;
-const DEFAULTS: PlaygroundShape = { port: 7000, sets: 2, nodesPerSet: 3 };
+const DEFAULTS = { port: 7000, sets: 2, nodesPerSet: 3 };
+/** As from Redis's 6379 to Sentinel's 26379. */
+const SENTINEL_PORT_OFFSET = 20_000;
 const PORT_MAX = 65_535;
 /** More nodes than this are slow in one process. */
 const NODES_MAX = 24;
@@ -47,6 +50,17 @@ interface PlaygroundArguments extends PlaygroundShape {
   /** Undefined for a temporary directory. */
   readonly directory: string | undefined;
 }
+
+interface Flags {
+  readonly mode: PlaygroundShape["mode"];
+  readonly port: number;
+  readonly sets?: number;
+  readonly nodes: number;
+  readonly sentinelPort?: number;
+  readonly dir?: string;
+}
+
+type Suggestion = [command: string, what: string];
 
 /** Runs the command with the arguments after its name. Resolves with the exit status when all nodes have stopped. */
 export async function runPlayground(
@@ -120,7 +134,11 @@ class Run {
   }
 
   #onWriter(set: TopologySet): void {
-    if (!this.#isStopping) this.#say(`${slotsOf(set)}: ${set.writer!.port} is the writer now`);
+    if (!this.#isStopping) this.#say(`${this.#nameOf(set)}: ${set.writer!.port} is the writer now`);
+  }
+
+  #nameOf(set: TopologySet): string {
+    return this.#shape.mode === "plain" ? "all keys" : slotsOf(set);
   }
 
   #onNodeStopped(port: number): void {
@@ -139,16 +157,18 @@ class Run {
   }
 
   #greet(topology: Topology): void {
-    const { sets, nodesPerSet } = this.#shape;
+    const { mode, sets, nodesPerSet } = this.#shape;
     const quorum = writeQuorumOf(this.#shape);
     const bold = (text: string) => this.#styled("bold", text);
     const faint = (text: string) => this.#styled("dim", text);
     const ordered = topology.sets.toSorted((a, b) => firstSlot(a) - firstSlot(b));
     const rows = ordered.map((set) => {
       const replicas = set.replicas.map(({ port }) => `${port}`).join(" ");
-      return `  ${slotsOf(set).padEnd(16)} writer ${bold(`${set.writer!.port}`)}   replicas ${replicas}`;
+      return `  ${this.#nameOf(set).padEnd(16)} writer ${bold(`${set.writer!.port}`)}   replicas ${replicas}`;
     });
-    const suggested = suggestions(ordered, this.#shape);
+    const isPlain = mode === "plain";
+    const suggested = (isPlain ? plainSuggestions : shardedSuggestions)(ordered, this.#shape);
+    const cluster = isPlain ? "a plain cluster" : `${sets} replica sets`;
     const width = Math.max(...suggested.map(([command]) => command.length));
     const tries = suggested.map(
       ([command, what]) => `  ${bold(command.padEnd(width))}   ${faint(what)}`,
@@ -156,10 +176,11 @@ class Run {
     const kept = this.#shape.directory === undefined ? ", removed at the end" : "";
     this.#environment.stdout.write(
       [
-        `${bold("dkv playground")}: ${sets} replica sets of ${nodesPerSet} nodes; ${quorum} hold a write before it is answered.`,
+        `${bold("dkv playground")}: ${cluster} of ${nodesPerSet} nodes; ${quorum} hold a write before it is answered.`,
         `Files and logs are in ${this.#directory}${kept}.`,
         "",
         ...rows,
+        ...(isPlain ? ["", ...waysToConnect(this.#playground.ports, this.#shape)] : []),
         "",
         "Try, in another terminal:",
         "",
@@ -191,32 +212,50 @@ function slotsOf({ slots }: TopologySet): string {
   return `slots ${ranges.join(" ")}`;
 }
 
+function waysToConnect(ports: readonly number[], shape: PlaygroundShape): string[] {
+  const byAddress = `Connect as to one Redis, at any node: redis://127.0.0.1:${shape.port}`;
+  if (shape.sentinelPort === 0) return [byAddress];
+  const sentinels = ports.map((port) => `127.0.0.1:${sentinelPortOf(shape, port)}`);
+  return [byAddress, `Or by Sentinel, with the name mymaster: ${sentinels.join(" ")}`];
+}
+
+function failoverSuggestions(set: TopologySet, shape: PlaygroundShape): Suggestion[] {
+  const replica = set.replicas[0]?.port;
+  if (replica === undefined) return [];
+  return [
+    [`redis-cli -p ${replica} cluster failover`, `${replica} becomes the writer of its set`],
+    [`redis-cli -p ${set.writer!.port} info replication`, "roles, and how far the replicas are"],
+    [
+      `redis-cli -p ${replica} shutdown`,
+      `stops it; its set goes on with ${writeQuorumOf(shape)} nodes`,
+    ],
+  ];
+}
+
 /** Commands that work as they are printed, with what each one shows. */
-function suggestions(
-  sets: readonly TopologySet[],
-  shape: PlaygroundShape,
-): [command: string, what: string][] {
+function plainSuggestions([set]: readonly TopologySet[], shape: PlaygroundShape): Suggestion[] {
+  const { port, nodesPerSet, sentinelPort } = shape;
+  const bySentinel: Suggestion = [
+    `redis-cli -p ${sentinelPort} sentinel get-master-addr-by-name mymaster`,
+    "the writer's address",
+  ];
+  return [
+    [`redis-cli -p ${port} -n 1 mset a 1 b 2`, "any keys in one command, in any database"],
+    [`redis-cli -p ${port + nodesPerSet - 1} -n 1 mget a b`, "every node answers"],
+    ...(sentinelPort === 0 ? [] : [bySentinel]),
+    ...failoverSuggestions(set!, shape),
+  ];
+}
+
+/** Like plainSuggestions(). */
+function shardedSuggestions(sets: readonly TopologySet[], shape: PlaygroundShape): Suggestion[] {
   const { port } = shape;
-  const [first] = sets;
-  const writer = first!.writer!.port;
-  const replica = first!.replicas[0]?.port;
   const last = sets.at(-1)!.writer!.port;
-  const ofReplicas: [string, string][] =
-    replica === undefined
-      ? []
-      : [
-          [`redis-cli -p ${replica} cluster failover`, `${replica} becomes the writer of its set`],
-          [`redis-cli -p ${writer} info replication`, "roles, and how far the replicas are"],
-          [
-            `redis-cli -p ${replica} shutdown`,
-            `stops it; its set goes on with ${writeQuorumOf(shape)} nodes`,
-          ],
-        ];
   return [
     [`redis-cli -c -p ${port} set greeting hello`, "the client goes where the key belongs"],
     [`redis-cli -3 -p ${last} get greeting`, "with RESP3 every node answers for every key"],
     [`redis-cli -p ${port} cluster nodes`, "all nodes, with their roles and slots"],
-    ...ofReplicas,
+    ...failoverSuggestions(sets[0]!, shape),
   ];
 }
 
@@ -238,6 +277,14 @@ function parse(
       "A cluster to try things out: replica sets of real nodes in one process, with files and ports of " +
         "their own. It needs neither ZooKeeper nor anything else, and serves this machine only.",
     )
+    .addOption(
+      new Option(
+        "--mode <mode>",
+        "sharded looks like Redis Cluster; plain is one replica set that looks like one Redis, and like Sentinel",
+      )
+        .choices(["sharded", "plain"])
+        .default("sharded"),
+    )
     .option(
       "--port <port>",
       "port of the first node; the others have the next ones, and each one more for its peers, 10000 above",
@@ -246,9 +293,8 @@ function parse(
     )
     .option(
       "--sets <count>",
-      "replica sets, a writer each",
+      `replica sets, a writer each (default: ${DEFAULTS.sets}; a plain cluster has 1)`,
       wholeNumber(1, NODES_MAX),
-      DEFAULTS.sets,
     )
     .option(
       "--nodes <count>",
@@ -256,30 +302,48 @@ function parse(
       wholeNumber(1, NODES_MAX),
       DEFAULTS.nodesPerSet,
     )
+    .option(
+      "--sentinel-port <port>",
+      `in plain mode, Sentinel port of the first node; the others have the next ones; 0 for none (default: ${SENTINEL_PORT_OFFSET} above --port)`,
+      wholeNumber(0, PORT_MAX),
+    )
     .option("--dir <dir>", "an empty directory for files and logs, kept (default: a temporary one)")
     .addHelpText(
       "after",
       "\nWhile it runs, Enter starts nodes again that were shut down (redis-cli -p 7000 shutdown), and Ctrl-C ends all.\n" +
         `\nExit status: ${EXIT_STOPPED} stopped, ${EXIT_FAILED} cannot start or go on, ${EXIT_USAGE} wrong arguments.\n` +
-        `\nExamples:\n  ${command} playground\n  ${command} playground --port 8000 --sets 1 --nodes 5`,
+        `\nExamples:\n  ${command} playground\n  ${command} playground --mode plain\n  ${command} playground --port 8000 --sets 1 --nodes 5`,
     );
   const outcome = parseArguments(program, argv, { stdout, stderr });
   if (outcome !== "parsed") return outcome === "help" ? EXIT_STOPPED : EXIT_USAGE;
-  const { port, sets, nodes, dir } = program.opts<{
-    port: number;
-    sets: number;
-    nodes: number;
-    dir?: string;
-  }>();
-  const problem = shapeProblem({ port, sets, nodesPerSet: nodes });
-  if (problem === undefined) return { port, sets, nodesPerSet: nodes, directory: dir };
+  const parsed = withDefaults(program.opts<Flags>());
+  const problem = shapeProblem(parsed);
+  if (problem === undefined) return parsed;
   stderr.write(`error: ${problem}\n`);
   return EXIT_USAGE;
 }
 
-function shapeProblem({ port, sets, nodesPerSet }: PlaygroundShape): string | undefined {
+function withDefaults({ mode, port, sets, nodes, sentinelPort, dir }: Flags): PlaygroundArguments {
+  const isPlain = mode === "plain";
+  return {
+    mode,
+    port,
+    sets: sets ?? (isPlain ? 1 : DEFAULTS.sets),
+    nodesPerSet: nodes,
+    sentinelPort: sentinelPort ?? (isPlain ? port + SENTINEL_PORT_OFFSET : 0),
+    directory: dir,
+  };
+}
+
+function shapeProblem(shape: PlaygroundShape): string | undefined {
+  const { mode, port, sets, nodesPerSet, sentinelPort } = shape;
+  if (mode === "plain" && sets > 1) return "a plain cluster has one replica set: remove --sets";
+  if (mode === "sharded" && sentinelPort !== 0)
+    return "Sentinel names the writer of a plain cluster: add --mode plain";
   const count = sets * nodesPerSet;
   if (count > NODES_MAX) return `${count} nodes in one process are too many: at most ${NODES_MAX}`;
   if (port + count - 1 + PEER_PORT_OFFSET > PORT_MAX) return `no ${count} ports from ${port} on`;
+  if (sentinelPort + count - 1 > PORT_MAX)
+    return `no ${count} Sentinel ports from ${sentinelPort} on: choose a lower --sentinel-port`;
   return undefined;
 }

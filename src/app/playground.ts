@@ -15,13 +15,13 @@ import type { FileSystem } from "../base/file-system.ts";
 import type { Host } from "../base/host.ts";
 import { createLogger } from "../base/logger.ts";
 import type { MemoryReading, ProcessMemory } from "../base/process-memory.ts";
+import { readTextFile } from "../base/text-file.ts";
 import { MemoryCoordinator } from "../cluster/coordination/memory-coordinator.ts";
 import { MemoryEnsemble } from "../cluster/coordination/memory-ensemble.ts";
-import { DEFAULT_REPLICATION_OPTIONS } from "../cluster/replication/options.ts";
 import type { Topology, TopologySet } from "../cluster/topology.ts";
 import { Config } from "../config/config.ts";
 import { TurnExecutor } from "../lsm/worker/turn-executor.ts";
-import type { NodeSettings } from "./cluster-settings.ts";
+import { nodeSettings } from "./cluster-settings.ts";
 import { ClusteredNode } from "./clustered-node.ts";
 import { divideMemory } from "./memory-plan.ts";
 import type { NodeParts } from "./node-parts.ts";
@@ -30,15 +30,20 @@ export const PEER_PORT_OFFSET = 10_000;
 const HOST = "127.0.0.1";
 const NODE_MEMORY = "128mb";
 const SESSION_TIMEOUT_MS = 4000;
+/** Longer than the default, since all nodes share one thread. */
+const LEASE_MS = 1000;
 const SECRET_BYTES = 16;
 const START_MS_MAX = 30_000;
 const POLL_MS = 20;
 
 export interface PlaygroundShape {
+  readonly mode: "sharded" | "plain";
   /** The port of the first node. The other nodes have the next ports. */
   readonly port: number;
   readonly sets: number;
   readonly nodesPerSet: number;
+  /** The Sentinel port of the first node, or 0 for none. The other nodes have the next ports. */
+  readonly sentinelPort: number;
 }
 
 export interface PlaygroundParts {
@@ -94,6 +99,11 @@ export function writeQuorumOf({ nodesPerSet }: PlaygroundShape): number {
   return Math.floor(nodesPerSet / 2) + 1;
 }
 
+/** Returns the Sentinel port of the node at `port`, or 0 if it has none. */
+export function sentinelPortOf(shape: PlaygroundShape, port: number): number {
+  return shape.sentinelPort === 0 ? 0 : shape.sentinelPort + port - shape.port;
+}
+
 export class Playground {
   readonly #shape: PlaygroundShape;
   readonly #directory: string;
@@ -101,7 +111,7 @@ export class Playground {
   readonly #events: PlaygroundEvents;
   readonly #ensemble: MemoryEnsemble;
   readonly #memory: ProcessMemory;
-  readonly #secret: Uint8Array;
+  readonly #secret: string;
   /** The running nodes by port. */
   readonly #nodes = new Map<number, ClusteredNode>();
   readonly #stopping = new Map<number, Promise<void>>();
@@ -120,7 +130,7 @@ export class Playground {
     this.#events = events;
     this.#ensemble = new MemoryEnsemble(parts.clock);
     this.#memory = new ShareOfMemory(parts.processMemory, this.ports.length);
-    this.#secret = parts.random(SECRET_BYTES);
+    this.#secret = Buffer.from(parts.random(SECRET_BYTES)).toString("hex");
   }
 
   get ports(): number[] {
@@ -193,7 +203,8 @@ export class Playground {
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
     });
     const parts = this.#partsOf(port, directory);
-    this.#nodes.set(port, await ClusteredNode.start(parts, this.#settingsOf(port), coordinator));
+    const settings = nodeSettings(parts.config, { addresses: [], readText: readTextFile });
+    this.#nodes.set(port, await ClusteredNode.start(parts, settings, coordinator));
   }
 
   #partsOf(port: number, directory: string): NodeParts {
@@ -203,6 +214,9 @@ export class Playground {
         ...["--port", `${port}`, "--dir", directory, "--bind", HOST, "--maxmemory", NODE_MEMORY],
         ...["--logfile", `${directory}.log`, "--cluster-enabled", "yes"],
         ...["--peer-port", `${port + PEER_PORT_OFFSET}`],
+        ...["--cluster-mode", this.#shape.mode, "--cluster-secret", this.#secret],
+        ...["--sentinel-port", `${sentinelPortOf(this.#shape, port)}`],
+        ...["--cluster-lease", `${LEASE_MS}`],
         ...["--cluster-initial-sets", `${this.#shape.sets}`],
         ...["--replication-factor", `${this.#shape.nodesPerSet}`],
         ...["--write-quorum", `${writeQuorumOf(this.#shape)}`],
@@ -226,23 +240,6 @@ export class Playground {
       largeBytes: new ByteBudget(plan.clientBytes),
       processMemory: this.#memory,
       onShutdown: () => this.#shutDown(port),
-    };
-  }
-
-  #settingsOf(port: number): NodeSettings {
-    const { sets, nodesPerSet } = this.#shape;
-    const peerPort = port + PEER_PORT_OFFSET;
-    return {
-      shape: {
-        initialSets: sets,
-        replicationFactor: nodesPerSet,
-        writeQuorum: writeQuorumOf(this.#shape),
-      },
-      replication: DEFAULT_REPLICATION_OPTIONS,
-      secret: this.#secret,
-      peerAddress: { host: HOST, port: peerPort },
-      otherPeerHosts: [],
-      announced: { host: HOST, port, peerPort, hostname: "" },
     };
   }
 

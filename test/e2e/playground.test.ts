@@ -127,6 +127,32 @@ test.skipIf(Bun.which("redis-cli") === null)(
   },
 );
 
+test.skipIf(Bun.which("redis-cli") === null)(
+  "playground --mode plain: the addresses and commands that it prints work, also after a failover",
+  async () => {
+    const port = freePorts(6);
+    const ports = ["--port", `${port}`, "--sentinel-port", `${port + 3}`];
+    const playground = await start("--mode", "plain", ...ports);
+    const [, writer, replica] = /all keys +writer (\d+) +replicas (\d+)/.exec(playground.output)!;
+    const sentinels = [3, 4, 5].map((at) => `127.0.0.1:${port + at}`);
+    expect(playground.output).toContain(`mymaster: ${sentinels.join(" ")}\n`);
+    const answers: string[] = [];
+    for (const [, command] of playground.output.matchAll(/^ {2}(redis-cli .+?) {3}/gm)) {
+      const { stdout } = await runCommand(["timeout", "20", ...command!.split(" ")]);
+      answers.push(stdout.trim());
+      if (command!.endsWith("failover")) await playground.says(`${replica} is the writer now`);
+    }
+    expect(answers.slice(0, 4)).toEqual(["OK", "1\n2", `127.0.0.1\n${writer}`, "OK"]);
+    await playground.says(`${replica} has stopped`);
+    const reads = [
+      ["SELECT", "1"],
+      ["MGET", "a", "b"],
+    ];
+    expect(await askAll(Number(writer), reads)).toEqual(["OK", ["1", "2"]]);
+    expect(await playground.end("SIGTERM")).toBe(0);
+  },
+);
+
 describe("playground", () => {
   test("keeps the files of --dir, and begins in no directory that has some", async () => {
     const directory = mkdtempSync(join(tmpdir(), "dkv-test-"));
@@ -167,6 +193,10 @@ describe("playground", () => {
     [["--nodes", "0"], "--nodes"],
     [["--sets", "9"], "27 nodes in one process are too many"],
     [["--port", "55535"], "no 6 ports from 55535 on"],
+    [["--mode", "both"], "sharded, plain"],
+    [["--mode", "plain", "--sets", "2"], "one replica set: remove --sets"],
+    [["--mode", "plain", "--port", "50000"], "choose a lower --sentinel-port"],
+    [["--sentinel-port", "26379"], "add --mode plain"],
     [["everything"], "too many arguments"],
   ])("%j: says what is wrong, and ends with status 2", async (args, problem) => {
     const { exitCode, stderr } = await runDkv(["playground", ...args]);
@@ -177,7 +207,17 @@ describe("playground", () => {
   test("--help has every option, its default and examples", async () => {
     const { exitCode, stdout } = await runDkv(["playground", "--help"]);
     expect(exitCode).toBe(0);
-    for (const word of ["--port", "7000", "--sets", "--nodes", "--dir", "Exit status", "Examples"])
+    for (const word of [
+      "--port",
+      "7000",
+      "--sets",
+      "--nodes",
+      "--dir",
+      "--mode",
+      "--sentinel-port",
+      "Exit status",
+      "Examples",
+    ])
       expect(stdout).toContain(word);
   });
 });

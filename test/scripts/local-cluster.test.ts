@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { ClusterDirectory } from "../../scripts/cluster-directory.ts";
-import { until } from "../support/dkv-cluster.ts";
+import { askAll, until } from "../support/dkv-cluster.ts";
 import { freePort, freePorts } from "../support/ports.ts";
 import { decodeReply, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { runTool } from "../support/tool.ts";
@@ -129,6 +129,45 @@ test.skipIf(MISSING !== "")(
     expect(run.output).toEndWith("everything is synced\n");
     for (const port of [own.firstPort, own.firstPort + 1, own.zookeeperPort])
       await expect(RawConnection.open(port)).rejects.toThrow();
+  },
+);
+
+test.skipIf(MISSING !== "")(
+  "npm run cluster -- --mode plain serves at the addresses that it prints, and gets no second set",
+  async () => {
+    const first = freePorts(2, OFFSETS);
+    const own = new ClusterDirectory(join(directory, "plain"), first);
+    const place = ["--dir", own.path, "--port", `${first}`];
+    const run = runScript([
+      ...place,
+      "--mode",
+      "plain",
+      "--nodes",
+      "1",
+      "--sentinel-port",
+      `${first + 1}`,
+    ]);
+    running = run.child;
+    await shows(run, "Ctrl-C ends all of it");
+    expect(run.output).toContain(`redis://127.0.0.1:${first}\n`);
+    expect(run.output).toContain(`mymaster: 127.0.0.1:${first + 1}\n`);
+    expect(
+      await askAll(first, [
+        ["SELECT", "1"],
+        ["MSET", "a", "1", "b", "2"],
+      ]),
+    ).toEqual(["OK", "OK"]);
+    const [writer] = await askAll(first + 1, [["SENTINEL", "get-master-addr-by-name", "mymaster"]]);
+    expect(writer).toEqual(["127.0.0.1", `${first}`]);
+    const added = runScript(["add", ...place]);
+    expect(await added.child.exited).toBe(1);
+    await shows(added, "Make it sharded first");
+    run.child.kill("SIGINT");
+    expect(await run.child.exited).toBe(0);
+    // The directory remembers its mode.
+    const again = runScript([...place, "--sets", "2"]);
+    expect(await again.child.exited).toBe(1);
+    await shows(again, "A plain cluster has one replica set");
   },
 );
 
