@@ -3,6 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
+import { clusterSettings } from "../src/app/cluster-settings.ts";
 import { Config } from "../src/config/config.ts";
 import { parseWriters } from "./compose/cluster-view.ts";
 
@@ -18,16 +19,19 @@ interface Service {
   readonly environment: Readonly<Record<string, string | number>>;
   readonly ports?: readonly string[];
   readonly profiles?: readonly string[];
-  readonly networks: { readonly cluster: { readonly ipv4_address: string } };
+  readonly networks: Readonly<Record<string, { readonly ipv4_address: string }>>;
   readonly volumes: readonly string[];
   readonly read_only?: boolean;
 }
 
-const compose = Bun.YAML.parse(read("docker-compose.yml")) as {
+interface ComposeFile {
   readonly services: Readonly<Record<string, Service>>;
   readonly volumes: Readonly<Record<string, unknown>>;
   readonly secrets: Readonly<Record<string, { readonly file: string }>>;
-};
+  readonly networks: Readonly<Record<string, unknown>>;
+}
+
+const compose = Bun.YAML.parse(read("docker-compose.yml")) as ComposeFile;
 const services = Object.entries(compose.services);
 const nodes = services.filter(([name]) => name.startsWith("dkv"));
 
@@ -56,7 +60,9 @@ describe("docker-compose.yml", () => {
       ]);
       expect(volumes).toEqual([`${name}:/data`]);
     }
-    const addresses = nodes.map(([, { networks }]) => withDefaults(networks.cluster.ipv4_address));
+    const addresses = nodes.map(([, { networks }]) =>
+      withDefaults(networks["cluster"]!.ipv4_address),
+    );
     expect(new Set(addresses).size).toBe(nodes.length);
     for (const volume of services.flatMap(([, each]) => each.volumes))
       expect(Object.keys(compose.volumes)).toContain(volume.split(":")[0]!);
@@ -82,14 +88,17 @@ describe("docker-compose.yml", () => {
       expect(withDefaults(`${environment["DKV_CLUSTER_AUTO_REBALANCE"]}`)).toBe("yes");
   });
 
-  test("says at its top what may be set, and docs/docker.md too", () => {
-    const text = read("docker-compose.yml");
-    const names = new Set([...text.matchAll(/\$\{(\w+):-/g)].map(([, name]) => name!));
-    const head = text.slice(0, text.indexOf("\nx-"));
-    const page = read("docs/docker.md");
-    expect([...names].filter((name) => !head.includes(`#     ${name} `))).toEqual([]);
-    expect([...names].filter((name) => !page.includes(`| \`${name}\` |`))).toEqual([]);
-  });
+  test.each(["docker-compose.yml", "docker-compose.plain.yml"])(
+    "%s says at its top what may be set, and docs/docker.md too",
+    (file) => {
+      const text = read(file);
+      const names = new Set([...text.matchAll(/\$\{(\w+):-/g)].map(([, name]) => name!));
+      const head = text.slice(0, text.indexOf("\nx-"));
+      const page = read("docs/docker.md");
+      expect([...names].filter((name) => !head.includes(`#     ${name} `))).toEqual([]);
+      expect([...names].filter((name) => !page.includes(`| \`${name}\` |`))).toEqual([]);
+    },
+  );
 
   test("sets only directives that there are, and names files of secrets that are there", () => {
     const files = Object.values(compose.secrets).map(({ file }) => withDefaults(file));
@@ -104,6 +113,65 @@ describe("docker-compose.yml", () => {
       expect(Config.load({ argv: [], environment: others }).warnings).toEqual([]);
       expect(read_only).toBe(true);
     }
+  });
+});
+
+describe("docker-compose.plain.yml", () => {
+  const plain = Bun.YAML.parse(read("docker-compose.plain.yml")) as ComposeFile;
+  const plainNodes = ["node0", "node1", "node2"].map((name) => plain.services[name]!);
+  const haproxy = plain.services["haproxy"]!;
+
+  test("has the ZooKeeper servers of docker-compose.yml, and nodes that are confined like its nodes", () => {
+    const renamed = (service: Service) =>
+      JSON.parse(
+        JSON.stringify(service)
+          .replace(/zk(\d)/g, "zookeeper$1")
+          .replace(/dkv(\d)/g, "node$1"),
+      );
+    for (const at of [0, 1, 2]) {
+      const zookeeper = renamed(compose.services[`zk${at + 1}`]!);
+      expect(plain.services[`zookeeper${at + 1}`]).toEqual({ ...zookeeper, networks: ["plain"] });
+      const { environment, networks } = plainNodes[at]!;
+      const node = renamed(compose.services[`dkv${at}`]!);
+      expect(plainNodes[at]).toEqual({ ...node, environment, networks, ports: undefined });
+    }
+  });
+
+  test("shares no service, volume or network with docker-compose.yml, and declares its volumes", () => {
+    for (const part of ["services", "volumes", "networks"] as const)
+      expect(Object.keys(plain[part]).filter((name) => name in compose[part])).toEqual([]);
+    const mounted = Object.values(plain.services).flatMap(({ volumes }) => volumes);
+    const sources = mounted.map((volume) => volume.split(":")[0]!);
+    expect(sources.filter((name) => !(name in plain.volumes))).toEqual(["./docker/haproxy.cfg"]);
+    expect(plain.secrets).toEqual(compose.secrets);
+  });
+
+  test("gives its nodes the settings of a plain cluster with three copies and a Sentinel port", () => {
+    for (const { environment } of plainNodes) {
+      const variables = Object.entries(environment).map(([name, value]) => [
+        name,
+        `${value}`
+          .replace("/run/secrets/password", join(ROOT, "docker/no-password"))
+          .replace("/run/secrets/cluster-secret", "docker/cluster-secret"),
+      ]);
+      const config = Config.load({ argv: [], environment: Object.fromEntries(variables) });
+      expect(config.warnings).toEqual([]);
+      expect(config.get("sentinel-port")).toBe(26379);
+      const { shape } = clusterSettings(config, { addresses: ["172.28.71.10"], readText: read });
+      expect(shape).toMatchObject({ mode: "plain", replicationFactor: 3, writeQuorum: 2 });
+    }
+  });
+
+  test("publishes HAProxy alone, and gives it the variables that haproxy.cfg reads", () => {
+    const published = Object.values(plain.services).flatMap(({ ports = [] }) => ports);
+    expect(published.map(withDefaults)).toEqual(["127.0.0.1:6379:6379"]);
+    expect(haproxy.image).toMatch(/^haproxy:\d+\.\d+\.\d+$/);
+    expect(haproxy.logging).toEqual(plainNodes[0]!.logging);
+    const addresses = plainNodes.map(({ networks }) => `${networks["plain"]!.ipv4_address}:6379`);
+    expect(new Set(addresses).size).toBe(3);
+    expect([0, 1, 2].map((at) => haproxy.environment[`NODE_${at}`])).toEqual(addresses);
+    const used = [...read("docker/haproxy.cfg").matchAll(/\$\{(\w+)\}/g)].map(([, name]) => name);
+    expect(new Set(used)).toEqual(new Set([...Object.keys(haproxy.environment), "PASSWORD"]));
   });
 });
 

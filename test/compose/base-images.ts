@@ -1,7 +1,7 @@
 /**
- * The images that Dockerfile and docker-compose.yml are based on. They are pulled; where no image registry is reached they
- * are made here under the same names: Debian by debootstrap, Node and npm from this machine, ZooKeeper from Debian's
- * packages, which are older than the release that the file names.
+ * The images that Dockerfile and the compose files are based on. They are pulled; where no image registry is reached they
+ * are made here under the same names: Debian by debootstrap, Node and npm from this machine, ZooKeeper and HAProxy from
+ * Debian's packages, which are older than the releases that the files name.
  */
 import {
   cpSync,
@@ -26,12 +26,15 @@ export interface BaseImages {
   readonly debian: string;
   readonly node: string;
   readonly zookeeper: string;
+  readonly haproxy: string;
 }
 
 /** Names as the files at the repository's top have them. */
 export function baseImagesOf(root: string): BaseImages {
   const dockerfile = readFileSync(join(root, "Dockerfile"), "utf8");
-  const compose = readFileSync(join(root, "docker-compose.yml"), "utf8");
+  const compose = ["docker-compose.yml", "docker-compose.plain.yml"]
+    .map((name) => readFileSync(join(root, name), "utf8"))
+    .join("");
   const names = [...dockerfile.matchAll(/^FROM (\S+)/gm)].map(([, name]) => name!);
   const find = (from: readonly string[], prefix: string): string => {
     const name = from.find((each) => each.startsWith(prefix));
@@ -43,6 +46,7 @@ export function baseImagesOf(root: string): BaseImages {
     debian: find(names, "debian:"),
     node: find(names, "node:"),
     zookeeper: find(services, "zookeeper:"),
+    haproxy: find(services, "haproxy:"),
   };
 }
 
@@ -58,10 +62,11 @@ export class BaseImageMaker {
   }
 
   async provide(): Promise<void> {
-    const { debian, node, zookeeper } = this.#images;
+    const { debian, node, zookeeper, haproxy } = this.#images;
     await this.#provide(debian, () => this.#makeDebian(debian));
     await this.#provide(node, () => this.#makeNode(node));
-    await this.#provide(zookeeper, () => this.#makeZookeeper(zookeeper));
+    await this.#provide(zookeeper, () => this.#makeFrom("zookeeper.Dockerfile", zookeeper));
+    await this.#provide(haproxy, () => this.#makeFrom("haproxy.Dockerfile", haproxy));
   }
 
   async #provide(name: string, make: () => Promise<void>): Promise<void> {
@@ -104,8 +109,8 @@ export class BaseImageMaker {
     });
   }
 
-  async #makeZookeeper(name: string): Promise<void> {
-    const file = join(IMAGES, "zookeeper.Dockerfile");
+  async #makeFrom(dockerfile: string, name: string): Promise<void> {
+    const file = join(IMAGES, dockerfile);
     await this.#engine.docker([...BUILD, "-t", name, "-f", file, IMAGES]);
   }
 

@@ -2,8 +2,9 @@
  * `npm run test:compose [-- --keep]`: docker-compose.yml for real. Provides an engine and base images, brings the cluster
  * up, uses it from the machine by redis-cli and ioredis, kills a writer's container, stops another one, adds a third set,
  * which takes its share, stops all of it and brings it up again on the same volumes, drains the third set, and does
- * without it: every key that was answered is there each time. Exits with 0 when that is so, with 1 when it is not, and
- * with 2 when it cannot run here. What it has made goes, but the images; `--keep` leaves the volumes, too.
+ * without it: every key that was answered is there each time. Then docker-compose.plain.yml: plain-cluster.ts.
+ * Exits with 0 when that is so, with 1 when it is not, and with 2 when it cannot run here.
+ * What it has made goes, but the images; `--keep` leaves the volumes, too.
  */
 import { join } from "node:path";
 import { parseArgs } from "node:util";
@@ -11,6 +12,7 @@ import { BaseImageMaker, baseImagesOf } from "./base-images.ts";
 import { cli, FIRST_PORT, serviceOf, until, writers, writerWithReplicas } from "./cluster-view.ts";
 import { Engine } from "./engine.ts";
 import { Load, WRITERS } from "./load.ts";
+import { checkPlainCluster, PLAIN_PORT } from "./plain-cluster.ts";
 import { Project } from "./project.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
@@ -196,10 +198,22 @@ async function runProject(engine: Engine): Promise<void> {
   }
 }
 
+async function runPlainProject(engine: Engine): Promise<void> {
+  const project = new Project(engine, ROOT, "docker-compose.plain.yml");
+  await project.remove(true);
+  try {
+    await project.up();
+    say("the plain cluster is healthy");
+    await checkPlainCluster(project, expectThat);
+  } finally {
+    await project.remove(!flags.keep);
+  }
+}
+
 /** The address of this machine that somebody else listens on already, of those that nodes are published at. */
 function takenAddress(): string | undefined {
   const ports = Array.from({ length: NODES + MORE_NODES }, (_, at) => FIRST_PORT + at);
-  for (const port of ports.flatMap((each) => [each, PEER_PORT_OFFSET + each])) {
+  for (const port of [PLAIN_PORT, ...ports.flatMap((each) => [each, PEER_PORT_OFFSET + each])]) {
     try {
       Bun.listen({ hostname: BIND, port, socket: { data: () => undefined } }).stop(true);
     } catch {
@@ -213,7 +227,9 @@ let engine: Engine;
 try {
   const taken = takenAddress();
   if (taken !== undefined)
-    throw new Error(`somebody else listens at ${taken}. Other ports: CLUSTER_PORTS=710`);
+    throw new Error(
+      `somebody else listens at ${taken}. Other ports: CLUSTER_PORTS=710 PLAIN_PORT=6380`,
+    );
   engine = await Engine.find(join(ROOT, "data", "compose-engine"));
 } catch (error) {
   process.stderr.write(`test:compose cannot run here: ${(error as Error).message}\n`);
@@ -222,6 +238,7 @@ try {
 let status = 0;
 try {
   await runProject(engine);
+  await runPlainProject(engine);
   say("all of it is so");
 } catch (error) {
   say(`${(error as Error).message}`);

@@ -1,4 +1,4 @@
-/** The cluster of docker-compose.yml as a project of its own name, so that it meets nobody else's containers and volumes. */
+/** The cluster of a compose file as a project of its own name, so that it meets nobody else's containers and volumes. */
 import type { Engine } from "./engine.ts";
 
 const PROJECT = "dkv-compose-test";
@@ -8,10 +8,12 @@ const POLL_MS = 300;
 export class Project {
   readonly #engine: Engine;
   readonly #root: string;
+  readonly #file: string;
 
-  constructor(engine: Engine, root: string) {
+  constructor(engine: Engine, root: string, file = "docker-compose.yml") {
     this.#engine = engine;
     this.#root = root;
+    this.#file = file;
   }
 
   /** Resolves when all of it is healthy. */
@@ -73,7 +75,7 @@ export class Project {
   }
 
   #compose(words: readonly string[]): Promise<string> {
-    return this.#engine.compose(["-p", PROJECT, ...words], { cwd: this.#root });
+    return this.#engine.compose(["-p", PROJECT, "-f", this.#file, ...words], { cwd: this.#root });
   }
 }
 
