@@ -1,0 +1,284 @@
+/**
+ * `npm run workers`: Sidekiq, Celery and BullMQ work at one address while the writer of a plain cluster is killed, and hands over.
+ *
+ *     producer, worker ── WireTap ── HAProxy with docker/haproxy.cfg ── three nodes ── ZooKeeper
+ *
+ * The queues run at the same time, each in a database of its own. verdict.ts explains the jobs that did not run exactly once.
+ */
+import { mkdtempSync, openSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { Command } from "commander";
+import { integerArgument } from "../../src/tools/connection-options.ts";
+import { askAll, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import { freePort } from "../support/ports.ts";
+import { Packages } from "./packages.ts";
+import { queueKinds, RunningQueue } from "./queues.ts";
+import { ListHistory, storedJobs } from "./stored-jobs.ts";
+import { explain, FAULTS_OF_DKV } from "./verdict.ts";
+import { WireTap } from "./wire-tap.ts";
+
+const ROOT = join(import.meta.dirname, "..", "..");
+const POLL_MS = 200;
+/** The least time between two faults. */
+const CALM_MS = 2000;
+/** BullMQ returns a job to its queue after two checks of 30 s each. */
+const DRAIN_MS_MAX = 100_000;
+
+const flags = new Command("npm run workers --")
+  .description(
+    "Sidekiq, Celery and BullMQ behind HAProxy, through kills and handovers of the writer. Needs Debian, and root for the first run.",
+  )
+  .option("--kills <count>", "kills of the writer", integerArgument(0, 1000), 5)
+  .option("--handovers <count>", "planned handovers", integerArgument(0, 1000), 5)
+  .option("--pause <ms>", "pause of each producer between two jobs", integerArgument(0, 1000), 20)
+  .option("--packages <dir>", "where HAProxy and the queues are installed", "data/workers")
+  .option("--install", "install them, and end")
+  .option("--keep", "keep the programs' logs and notes of a run that passes, too")
+  .addHelpText(
+    "after",
+    "\nExit status: 0 if dkv lost and repeated no job and no worker exited, else 1.",
+  )
+  .parse()
+  .opts<{
+    kills: number;
+    handovers: number;
+    pause: number;
+    packages: string;
+    install?: true;
+    keep?: true;
+  }>();
+
+const beginMs = performance.now();
+
+function say(line: string): void {
+  console.log(`${((performance.now() - beginMs) / 1000).toFixed(1).padStart(6)} s  ${line}`);
+}
+
+function counted(counts: Iterable<readonly [string, number]>): string {
+  return [...counts].map(([what, count]) => `${count} ${what}`).join(", ") || "none";
+}
+
+function tally(words: readonly string[]): [string, number][] {
+  return [...Map.groupBy(words, (word) => word)].map(([word, all]) => [word, all.length]);
+}
+
+class Campaign {
+  readonly #cluster: DkvCluster;
+  readonly #port = freePort();
+  readonly #queues = new Map<RunningQueue, WireTap>();
+  readonly #history: ListHistory;
+  readonly #packages: Packages;
+  readonly #directory: string;
+  #haproxy: Bun.Subprocess | undefined;
+
+  constructor(cluster: DkvCluster, packages: Packages, directory: string) {
+    this.#cluster = cluster;
+    this.#packages = packages;
+    this.#directory = directory;
+    this.#history = new ListHistory(queueKinds(packages).flatMap(({ list }) => list ?? []));
+  }
+
+  /** Returns true if the campaign has passed. */
+  async run(): Promise<boolean> {
+    await this.#startHaproxy();
+    this.#startQueues();
+    await this.#untilAllWork();
+    for (let round = 1; round <= Math.max(flags.kills, flags.handovers); round++) {
+      if (round <= flags.kills) await this.#kill(round);
+      if (round <= flags.handovers) await this.#handOver(round);
+    }
+    await this.#drain();
+    this.#history.read((await this.#writer()).directory);
+    let hasPassed = true;
+    for (const [queue, tap] of this.#queues)
+      hasPassed = (await this.#report(queue, tap)) && hasPassed;
+    return hasPassed;
+  }
+
+  async stop(): Promise<void> {
+    for (const [queue, tap] of this.#queues) {
+      await queue.kill();
+      tap.close();
+    }
+    this.#haproxy?.kill("SIGKILL");
+    await this.#cluster.stop();
+  }
+
+  async #startHaproxy(): Promise<void> {
+    const nodes = this.#cluster.nodes.map(({ port }, at) => [`NODE_${at}`, `127.0.0.1:${port}`]);
+    const output = openSync(join(this.#directory, "haproxy.log"), "a");
+    const config = join(ROOT, "docker", "haproxy.cfg");
+    this.#haproxy = Bun.spawn([this.#packages.haproxy, "-db", "-f", config], {
+      env: {
+        ...this.#packages.environment(),
+        ...Object.fromEntries(nodes),
+        LISTEN: `127.0.0.1:${this.#port}`,
+        PASSWORD: "",
+      },
+      stdout: output,
+      stderr: output,
+    });
+    await this.#untilAddressLeadsTo(await this.#writer());
+  }
+
+  #startQueues(): void {
+    for (const kind of queueKinds(this.#packages)) {
+      const tap = new WireTap(this.#port);
+      const queue = new RunningQueue(kind, this.#directory, {
+        ...this.#packages.environment(),
+        QUEUE_URL: `redis://127.0.0.1:${tap.port}/${kind.database}`,
+        QUEUE_PAUSE_MS: `${flags.pause}`,
+      });
+      this.#queues.set(queue, tap);
+    }
+  }
+
+  /** Returns the writer as soon as it has both replicas. Throws if a node has ended by itself. */
+  async #writer(): Promise<ClusterProcess> {
+    let writer: ClusterProcess | undefined;
+    await until("a writer has two replicas", async () => {
+      for (const node of this.#cluster.nodes) {
+        if (!node.isRunning) throw new Error(`a node has ended:\n${node.output.slice(-2000)}`);
+        const info = `${await node.ask("INFO", "replication")}`;
+        if (info.match(/state=online/g)?.length === 2) writer = node;
+      }
+      await Bun.sleep(POLL_MS);
+      return writer !== undefined;
+    });
+    return writer!;
+  }
+
+  async #untilAddressLeadsTo(node: ClusterProcess): Promise<void> {
+    await until("HAProxy sends new connections to the writer", async () => {
+      const asked = Array.from({ length: 3 }, () => askAll(this.#port, [["INFO", "server"]]));
+      return (await Promise.all(asked)).every((info) =>
+        `${info}`.includes(`tcp_port:${node.port}\r`),
+      );
+    });
+  }
+
+  /** Waits until each queue has run a job that was enqueued after this call. */
+  async #untilAllWork(): Promise<void> {
+    const queues = [...this.#queues.keys()];
+    const before = queues.map((queue) => queue.notes().answered.length);
+    const works = (queue: RunningQueue, at: number) => {
+      queue.supervise();
+      if (!queue.isProducing) throw new Error(`the producer of ${queue.kind.name} has ended`);
+      const { answered, runs } = queue.notes();
+      return answered.slice(before[at]! + 1).some((job) => runs.has(job));
+    };
+    await until(
+      "all queues work",
+      async () => {
+        await Bun.sleep(POLL_MS);
+        return queues.map(works).every(Boolean);
+      },
+      () => `not ${queues.filter((queue, at) => !works(queue, at)).map(({ kind }) => kind.name)}`,
+    );
+  }
+
+  async #kill(round: number): Promise<void> {
+    const writer = await this.#calmWriter();
+    await writer.kill();
+    say(`kill ${round}: the writer at ${writer.port} is dead`);
+    await this.#untilAllWork();
+    say("all queues work again");
+    writer.launch();
+  }
+
+  async #handOver(round: number): Promise<void> {
+    const writer = await this.#calmWriter();
+    const next = this.#cluster.nodes.filter((node) => node !== writer)[round % 2]!;
+    const reply = await next.ask("CLUSTER", "FAILOVER");
+    if (reply !== "OK") throw new Error(`CLUSTER FAILOVER has answered ${reply}`);
+    await until("the handover is done", async () => (await this.#writer()) === next);
+    say(`handover ${round}: from ${writer.port} to ${next.port}`);
+    await this.#untilAllWork();
+  }
+
+  /** Returns the writer after a time without faults, with its log read. */
+  async #calmWriter(): Promise<ClusterProcess> {
+    const writer = await this.#writer();
+    await this.#untilAddressLeadsTo(writer);
+    this.#history.read(writer.directory);
+    await Bun.sleep(CALM_MS);
+    return writer;
+  }
+
+  /** Stops the producers, and waits for the jobs that are still stored and have not run. */
+  async #drain(): Promise<void> {
+    const queues = [...this.#queues.keys()];
+    for (const queue of queues) queue.stopProducing();
+    await until("the producers end", async () => !queues.some(({ isProducing }) => isProducing));
+    say("the producers have ended");
+    const deadline = performance.now() + DRAIN_MS_MAX;
+    for (const queue of queues) {
+      do await Bun.sleep(CALM_MS);
+      while ((await this.#hasWaitingJobs(queue)) && performance.now() < deadline);
+    }
+    await Bun.sleep(CALM_MS);
+  }
+
+  async #hasWaitingJobs(queue: RunningQueue): Promise<boolean> {
+    queue.supervise();
+    const stored = await storedJobs(this.#port, queue.kind.database);
+    return stored.difference(queue.notes().runs).size > 0;
+  }
+
+  /** Prints what became of a queue's jobs. Returns true if dkv has no fault in it and no worker has exited. */
+  async #report(queue: RunningQueue, tap: WireTap): Promise<boolean> {
+    const { name, list, database } = queue.kind;
+    queue.supervise();
+    const notes = queue.notes();
+    const findings = explain({
+      notes,
+      wire: tap,
+      stored: await storedJobs(this.#port, database),
+      isPopping: list !== undefined,
+      removalOf: (job) => (list === undefined ? undefined : this.#history.removalOf(list, job)),
+    });
+    const lines = [
+      `jobs enqueued and answered: ${notes.answered.length}`,
+      `errors raised to the producer: ${counted(tally(notes.failures))}`,
+      `error replies: ${counted(tap.errors)}`,
+      `BRPOP without a reply: ${tap.unansweredPops.length}`,
+      `not run exactly once: ${counted(tally(findings.map(({ reason }) => reason)))}`,
+      ...findings.map(({ job, reason, detail }) => `  ${job} ${reason} (${detail})`),
+      `workers that exited: ${queue.exits.length}`,
+      ...queue.exits,
+    ];
+    console.log(`\n${name}\n${lines.map((line) => `  ${line}`).join("\n")}`);
+    return (
+      queue.exits.length === 0 && !findings.some(({ reason }) => FAULTS_OF_DKV.includes(reason))
+    );
+  }
+}
+
+const packages = new Packages(resolve(flags.packages));
+await packages.install(say);
+if (flags.install) process.exit(0);
+
+const directory = mkdtempSync(join(tmpdir(), "dkv-workers-"));
+const cluster = await DkvCluster.start({
+  sets: 1,
+  nodesPerSet: 3,
+  writeQuorum: 2,
+  flags: ["--cluster-mode", "plain"],
+});
+const campaign = new Campaign(cluster, packages, directory);
+const interrupted = new Promise<never>((_, reject) => {
+  for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => reject(new Error(signal)));
+});
+let hasPassed = false;
+try {
+  hasPassed = await Promise.race([campaign.run(), interrupted]);
+} catch (error) {
+  say((error as Error).message);
+} finally {
+  await campaign.stop();
+}
+console.log(hasPassed ? "\npassed" : "\nFAILED");
+if (hasPassed && !flags.keep) rmSync(directory, { recursive: true });
+else console.log(`The programs' logs and notes are in ${directory}.`);
+process.exit(hasPassed ? 0 : 1);

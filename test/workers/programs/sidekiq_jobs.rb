@@ -1,0 +1,26 @@
+# Sidekiq with its defaults. Its process loads this file as the worker; run by Ruby, the file is the producer. See queues.ts.
+require "sidekiq"
+
+Sidekiq.configure_server { |config| config.redis = { url: ENV.fetch("QUEUE_URL") } }
+Sidekiq.configure_client { |config| config.redis = { url: ENV.fetch("QUEUE_URL") } }
+
+def note(line) = File.write(ENV.fetch("QUEUE_NOTES"), "#{line}\n", mode: "a")
+
+class NoteJob
+  include Sidekiq::Job
+  def perform(job) = note("ran #{job}")
+end
+
+if $PROGRAM_NAME == __FILE__
+  number = 0
+  until File.exist?(ENV.fetch("QUEUE_STOP"))
+    job = format("job-%07d", number += 1)
+    begin
+      NoteJob.perform_async(job)
+      note("answered #{job}")
+    rescue StandardError => error
+      note("failed #{job} #{error.class}")
+    end
+    sleep(Float(ENV.fetch("QUEUE_PAUSE_MS")) / 1000)
+  end
+end

@@ -1,0 +1,89 @@
+/**
+ * A proxy between one queue's programs and HAProxy. It changes no byte, and records what became of each job on the wire.
+ */
+import { connect, createServer, type Server, type Socket } from "node:net";
+import { freePort } from "../support/ports.ts";
+import { replyEnd } from "../support/raw-connection.ts";
+
+const COMMAND_NAME = /^\*\d+\r\n\$\d+\r\n(\w+)/;
+/** Commands by which the three queues enqueue a job, or put one back. */
+const PUSHES = new Set(["LPUSH", "RPUSH", "EVAL", "EVALSHA"]);
+
+/** A BRPOP whose connection ended before its reply. Times are milliseconds since the epoch. */
+export interface UnansweredPop {
+  readonly sentMs: number;
+  readonly endedMs: number;
+}
+
+export interface Wire {
+  /** How often each job was sent in a push. */
+  readonly pushes: ReadonlyMap<string, number>;
+  /** How often each job was in a reply. */
+  readonly deliveries: ReadonlyMap<string, number>;
+  readonly unansweredPops: readonly UnansweredPop[];
+}
+
+/** Returns the names of the jobs that occur in `bytes`. */
+export function jobsIn(bytes: Buffer): Set<string> {
+  return new Set(bytes.toString("latin1").match(/job-\d{7}/g));
+}
+
+function count(counts: Map<string, number>, message: Buffer): void {
+  for (const job of jobsIn(message)) counts.set(job, (counts.get(job) ?? 0) + 1);
+}
+
+/** Calls `onMessage` with each whole request or reply that `socket` receives. */
+function readMessages(socket: Socket, onMessage: (message: Buffer) => void): void {
+  let unread = Buffer.alloc(0);
+  socket.on("data", (chunk: Buffer) => {
+    unread = Buffer.concat([unread, chunk]);
+    for (let end = replyEnd(unread, 0); end > 0; end = replyEnd(unread, 0)) {
+      onMessage(unread.subarray(0, end));
+      unread = unread.subarray(end);
+    }
+  });
+}
+
+export class WireTap implements Wire {
+  readonly port = freePort();
+  readonly pushes = new Map<string, number>();
+  readonly deliveries = new Map<string, number>();
+  readonly unansweredPops: UnansweredPop[] = [];
+  /** The error replies by their beginning. */
+  readonly errors = new Map<string, number>();
+  readonly #server: Server;
+
+  constructor(targetPort: number) {
+    this.#server = createServer({ noDelay: true }, (client) => {
+      this.#relay(client, connect({ host: "127.0.0.1", port: targetPort, noDelay: true }));
+    });
+    this.#server.listen(this.port, "127.0.0.1");
+  }
+
+  close(): void {
+    this.#server.close();
+  }
+
+  #relay(client: Socket, server: Socket): void {
+    const waiting: { name: string; sentMs: number }[] = [];
+    readMessages(client, (request) => {
+      const name = COMMAND_NAME.exec(request.toString("latin1"))?.[1]?.toUpperCase() ?? "";
+      waiting.push({ name, sentMs: Date.now() });
+      if (PUSHES.has(name)) count(this.pushes, request);
+    });
+    readMessages(server, (reply) => {
+      // Celery's events and heartbeats are messages to subscribers, which answer no request.
+      if (waiting.shift() === undefined) return;
+      count(this.deliveries, reply);
+      const error = /^-([^\r]+)/.exec(reply.toString("latin1", 0, 60))?.[1];
+      if (error !== undefined) this.errors.set(error, (this.errors.get(error) ?? 0) + 1);
+    });
+    client.pipe(server).pipe(client);
+    client.on("error", () => server.destroy());
+    server.on("error", () => client.destroy());
+    server.on("close", () => {
+      for (const { name, sentMs } of waiting)
+        if (name === "BRPOP") this.unansweredPops.push({ sentMs, endedMs: Date.now() });
+    });
+  }
+}
