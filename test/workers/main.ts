@@ -22,7 +22,9 @@ const ROOT = join(import.meta.dirname, "..", "..");
 const POLL_MS = 200;
 /** The least time between two faults. */
 const CALM_MS = 2000;
-/** BullMQ returns a job to its queue after two checks of 30 s each. */
+/** More jobs than a worker can have fetched before a fault. */
+const JOBS_OF_PROGRESS = 50;
+/** The longest wait for the next job at the end. BullMQ returns a job to its queue after two checks of 30 s each. */
 const DRAIN_MS_MAX = 100_000;
 
 const flags = new Command("npm run workers --")
@@ -31,7 +33,7 @@ const flags = new Command("npm run workers --")
   )
   .option("--kills <count>", "kills of the writer", integerArgument(0, 1000), 5)
   .option("--handovers <count>", "planned handovers", integerArgument(0, 1000), 5)
-  .option("--pause <ms>", "pause of each producer between two jobs", integerArgument(0, 1000), 20)
+  .option("--pause <ms>", "pause of each producer between two jobs", integerArgument(0, 1000), 30)
   .option("--packages <dir>", "where HAProxy and the queues are installed", "data/workers")
   .option("--install", "install them, and end")
   .option("--keep", "keep the programs' logs and notes of a run that passes, too")
@@ -158,15 +160,16 @@ class Campaign {
     });
   }
 
-  /** Waits until each queue has run a job that was enqueued after this call. */
+  /** Waits until each queue has enqueued and run some more jobs. */
   async #untilAllWork(): Promise<void> {
     const queues = [...this.#queues.keys()];
-    const before = queues.map((queue) => queue.notes().answered.length);
+    const before = queues.map((queue) => queue.notes());
     const works = (queue: RunningQueue, at: number) => {
       queue.supervise();
       if (!queue.isProducing) throw new Error(`the producer of ${queue.kind.name} has ended`);
       const { answered, runs } = queue.notes();
-      return answered.slice(before[at]! + 1).some((job) => runs.has(job));
+      const enqueued = answered.length - before[at]!.answered.length;
+      return Math.min(enqueued, runs.size - before[at]!.runs.size) >= JOBS_OF_PROGRESS;
     };
     await until(
       "all queues work",
@@ -212,10 +215,13 @@ class Campaign {
     for (const queue of queues) queue.stopProducing();
     await until("the producers end", async () => !queues.some(({ isProducing }) => isProducing));
     say("the producers have ended");
-    const deadline = performance.now() + DRAIN_MS_MAX;
     for (const queue of queues) {
-      do await Bun.sleep(CALM_MS);
-      while ((await this.#hasWaitingJobs(queue)) && performance.now() < deadline);
+      let deadline = performance.now() + DRAIN_MS_MAX;
+      do {
+        const before = queue.notes().runs.size;
+        await Bun.sleep(CALM_MS);
+        if (queue.notes().runs.size > before) deadline = performance.now() + DRAIN_MS_MAX;
+      } while ((await this.#hasWaitingJobs(queue)) && performance.now() < deadline);
     }
     await Bun.sleep(CALM_MS);
   }

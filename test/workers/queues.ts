@@ -91,9 +91,9 @@ export class RunningQueue {
     const failures: string[] = [];
     const runs = new Map<string, number>();
     for (const line of readFileSync(`${this.#files}.notes`, "utf8").split("\n")) {
-      const [what, job = "", error = ""] = line.split(" ");
+      const [what, job = "", ...error] = line.split(" ");
       if (what === "answered") answered.push(job);
-      if (what === "failed") failures.push(error);
+      if (what === "failed") failures.push(error.join(" "));
       if (what === "ran") runs.set(job, (runs.get(job) ?? 0) + 1);
     }
     return { answered, failures, runs };

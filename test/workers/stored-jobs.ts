@@ -36,12 +36,12 @@ interface ListRecord extends Removal {
 export async function storedJobs(port: number, db: number): Promise<Set<string>> {
   const redis = new Redis({ host: "127.0.0.1", port, db });
   try {
-    const values: string[] = [];
-    for (const key of await redis.keys("*")) {
+    const read = async (key: string): Promise<string[]> => {
       const type = await redis.type(key);
-      if (type === "list") values.push((await redis.lrange(key, 0, -1)).join());
-      if (type === "hash") values.push((await redis.hvals(key)).join());
-    }
+      if (type === "list") return await redis.lrange(key, 0, -1);
+      return type === "hash" ? await redis.hvals(key) : [];
+    };
+    const values = await Promise.all((await redis.keys("*")).map(read));
     return jobsIn(Buffer.from(values.join()));
   } finally {
     redis.disconnect();

@@ -26,7 +26,7 @@ if (process.argv[2] === "work") {
       await queue.add("note", job);
       note(`answered ${job}`);
     } catch (error) {
-      note(`failed ${job} ${error.name}`);
+      note(`failed ${job} ${error.message}`);
     }
     await sleep(Number(QUEUE_PAUSE_MS));
   }
