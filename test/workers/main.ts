@@ -5,7 +5,7 @@
  *
  * The queues run at the same time, each in a database of its own. verdict.ts explains the jobs that did not run exactly once.
  */
-import { mkdtempSync, openSync, rmSync } from "node:fs";
+import { mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { Command } from "commander";
@@ -22,6 +22,8 @@ const ROOT = join(import.meta.dirname, "..", "..");
 const POLL_MS = 200;
 /** The least time between two faults. */
 const CALM_MS = 2000;
+/** A handover may be given up, as on a machine that stalls. It is asked for again after this time. */
+const HANDOVER_MS_MAX = 20_000;
 /** More jobs than a worker can have fetched before a fault. */
 const JOBS_OF_PROGRESS = 50;
 /** The longest wait for the next job at the end. BullMQ returns a job to its queue after two checks of 30 s each. */
@@ -36,7 +38,7 @@ const flags = new Command("npm run workers --")
   .option("--pause <ms>", "pause of each producer between two jobs", integerArgument(0, 1000), 30)
   .option("--packages <dir>", "where HAProxy and the queues are installed", "data/workers")
   .option("--install", "install them, and end")
-  .option("--keep", "keep the programs' logs and notes of a run that passes, too")
+  .option("--keep", "keep the logs and notes of a run that passes, too")
   .addHelpText(
     "after",
     "\nExit status: 0 if dkv lost and repeated no job and no worker exited, else 1.",
@@ -104,6 +106,8 @@ class Campaign {
       tap.close();
     }
     this.#haproxy?.kill("SIGKILL");
+    for (const { port, output } of this.#cluster.nodes)
+      writeFileSync(join(this.#directory, `node-${port}.log`), output);
     await this.#cluster.stop();
   }
 
@@ -193,9 +197,16 @@ class Campaign {
   async #handOver(round: number): Promise<void> {
     const writer = await this.#calmWriter();
     const next = this.#cluster.nodes.filter((node) => node !== writer)[round % 2]!;
-    const reply = await next.ask("CLUSTER", "FAILOVER");
-    if (reply !== "OK") throw new Error(`CLUSTER FAILOVER has answered ${reply}`);
-    await until("the handover is done", async () => (await this.#writer()) === next);
+    let askAgainMs = 0;
+    await until("the handover is done", async () => {
+      if ((await this.#writer()) === next) return true;
+      if (performance.now() < askAgainMs) return false;
+      const reply = await next.ask("CLUSTER", "FAILOVER");
+      if (askAgainMs > 0 || reply !== "OK")
+        say(`CLUSTER FAILOVER ${askAgainMs > 0 ? "again" : "refused"}: ${reply}`);
+      askAgainMs = performance.now() + HANDOVER_MS_MAX;
+      return false;
+    });
     say(`handover ${round}: from ${writer.port} to ${next.port}`);
     await this.#untilAllWork();
   }
@@ -270,7 +281,7 @@ const cluster = await DkvCluster.start({
   sets: 1,
   nodesPerSet: 3,
   writeQuorum: 2,
-  flags: ["--cluster-mode", "plain"],
+  flags: ["--cluster-mode", "plain", "--cluster-zookeeper-session-timeout", "10000"],
 });
 const campaign = new Campaign(cluster, packages, directory);
 const interrupted = new Promise<never>((_, reject) => {
@@ -286,5 +297,5 @@ try {
 }
 console.log(hasPassed ? "\npassed" : "\nFAILED");
 if (hasPassed && !flags.keep) rmSync(directory, { recursive: true });
-else console.log(`The programs' logs and notes are in ${directory}.`);
+else console.log(`The logs and notes are in ${directory}.`);
 process.exit(hasPassed ? 0 : 1);
