@@ -130,6 +130,14 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
       expect(replies.at(-1)).toBe(array(":1\r\n", OK, ":0\r\n"));
     });
 
+    test("EXEC discards a transaction in which a command was refused", async () => {
+      const replies = await ask(await connect(), "MULTI", "SET a 1", "NOSUCH", "EXEC", "GET a");
+      expect(replies.slice(3)).toEqual([
+        "-EXECABORT Transaction discarded because of previous errors.\r\n",
+        NIL,
+      ]);
+    });
+
     test("a watch belongs to its database", async () => {
       const [client, other] = [await connect(), await writer()];
       const exec = async () => (await ask(client, "MULTI", "GET x", "EXEC"))[2];

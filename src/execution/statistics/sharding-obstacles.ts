@@ -39,7 +39,8 @@ export const noteKeys = (client: Client, spec: CommandSpec, request: Request): v
 
 const noteTransaction = (client: Client): void => {
   const { transaction, watchedKeys } = client;
-  if (transaction === undefined) return;
+  // After a refused command the requests are gone, and none of them runs.
+  if (transaction === undefined || transaction.isDirty) return;
   const { specs, requests } = transaction;
   for (let i = 0; i < specs.length; i++) noteKeys(client, specs[i]!, requests[i]!);
   if (watchedKeys.size === 0) return;
