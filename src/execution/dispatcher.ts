@@ -68,6 +68,10 @@ const KEPT_ARGUMENTS_MAX = 1024 * 1024;
 /** The warning about cross-protocol attacks is logged at most once in this time, as in Redis. */
 const WARNING_MS = 60_000;
 
+/** Returns true for the ROLE by which each other node checks a writer every second (routing/served-sets.ts). */
+const isProbe = (client: RunningClient, spec: CommandSpec): boolean =>
+  client.routing?.isPeer === true && spec.name === "role";
+
 export class Dispatcher {
   readonly #server: ServerContext;
   #store: Store;
@@ -200,7 +204,7 @@ export class Dispatcher {
     request: Request,
     database = client.database,
   ): void {
-    if (spec.has(FLAG_SKIP_MONITOR | FLAG_ADMIN)) return;
+    if (spec.has(FLAG_SKIP_MONITOR | FLAG_ADMIN) || isProbe(client, spec)) return;
     // Shown when it began to wait.
     if (this.#server.blockedClients.isWaiting(client)) return;
     feedMonitors(this.#server, { address: client.address, database }, request, this.#store.nowMs);
@@ -401,7 +405,11 @@ export class Dispatcher {
   }
 
   #effectOf(client: RunningClient, spec: CommandSpec): Effect {
-    if (spec.name === "exec") return mayWrite(client, spec) ? "write" : "read";
+    if (spec.name === "exec") {
+      // A transaction with an error is not forwarded: the replica discards it, with the error of a writer.
+      const isDiscarded = client.transaction?.isDirty === true && this.#store.replica !== undefined;
+      return mayWrite(client, spec) && !isDiscarded ? "write" : "read";
+    }
     // A script without keys runs on a replica, too, which refuses its writes.
     if (
       spec.mayWrite &&
@@ -525,6 +533,7 @@ export class Dispatcher {
     }
     const threshold = this.slowLogMicros;
     if (threshold < 0 || micros < threshold || spec.has(FLAG_SKIP_SLOWLOG)) return;
+    if (isProbe(client, spec)) return;
     slowLog.add(
       {
         time: Math.floor(this.#clock.wallMs() / 1000),

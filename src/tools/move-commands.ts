@@ -3,7 +3,7 @@
 import type { Command } from "commander";
 import { rangeText, slotsOf } from "../base/slot-ranges.ts";
 import { findSet } from "./cluster-names.ts";
-import { type ClusterPicture, modeOf, withCamera } from "./cluster-picture.ts";
+import { type ClusterPicture, withCamera } from "./cluster-picture.ts";
 import { addConnectionOptions, type ConnectionFlags } from "./connection-options.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import {
@@ -72,11 +72,6 @@ async function runRequest(
   };
   return await withCamera(flags, environment, async (camera) => {
     const picture = await camera.take();
-    if (modeOf(picture) === "plain")
-      throw new ToolError("a plain cluster has one replica set and moves no slots", {
-        hint: "Make it sharded first: `cluster mode --help`.",
-        exitCode: EXIT_FAILED,
-      });
     const request = requestOf(picture);
     return await new MoveRun(camera, environment, { request, options }).run(picture);
   });
