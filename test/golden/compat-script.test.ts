@@ -54,7 +54,10 @@ describe("run", () => {
   afterAll(() => server?.stop(true));
 
   function play(lines: string[], keepsOverrides: boolean): Promise<string[]> {
-    return run({ title: "t", lines }, server!.port, keepsOverrides);
+    return run(
+      { title: "t", lines },
+      { ports: [server!.port], isExempt: (_, isOverride) => isOverride && keepsOverrides },
+    );
   }
 
   test("returns the same text when every reply is as expected", async () => {

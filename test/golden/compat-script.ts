@@ -143,18 +143,19 @@ export function sortReply(reply: Uint8Array): Uint8Array {
 const SCAN_CALLS_MAX = 10_000;
 
 class Player {
-  readonly #port: number;
+  readonly #ports: readonly number[];
   readonly #connections = new Map<string, RawConnection>();
   #current = "a";
 
-  constructor(port: number) {
-    this.#port = port;
+  constructor(ports: readonly number[]) {
+    this.#ports = ports;
   }
 
   async connection(): Promise<RawConnection> {
     const known = this.#connections.get(this.#current);
     if (known !== undefined) return known;
-    const opened = await RawConnection.open(this.#port);
+    const port = this.#ports[this.#connections.size % this.#ports.length]!;
+    const opened = await RawConnection.open(port);
     this.#connections.set(this.#current, opened);
     return opened;
   }
@@ -206,13 +207,17 @@ class Player {
   }
 }
 
-/** `keepsOverrides`: the server is Redis, whose replies to overridden requests are not looked at. */
-export async function run(
-  section: Section,
-  port: number,
-  keepsOverrides: boolean,
-): Promise<string[]> {
-  const player = new Player(port);
+export interface Stage {
+  /** Connections take them in turn. */
+  readonly ports: readonly number[];
+  /** Returns true if the reply to this line is not compared. */
+  isExempt(line: string, isOverride: boolean): boolean;
+  /** Called after each line that is not an expectation. */
+  afterLine?(line: string): Promise<void>;
+}
+
+export async function run(section: Section, stage: Stage): Promise<string[]> {
+  const player = new Player(stage.ports);
   const out: string[] = [];
   try {
     await player.ask(["FLUSHALL"]);
@@ -222,6 +227,7 @@ export async function run(
       const exchange = EXCHANGE.exec(line);
       if (exchange === null) {
         await player.direct(line);
+        await stage.afterLine?.(line);
         continue;
       }
       const isOverride = section.lines[at]?.startsWith("!override ") === true;
@@ -229,7 +235,8 @@ export async function run(
       const expected: string[] = [];
       while (section.lines[at]?.startsWith("<") === true) expected.push(section.lines[at++]!);
       const reply = render(await player.exchange(exchange[1]!, exchange[2] ?? ""));
-      const keeps = (isOverride && keepsOverrides) || matches(expected, reply);
+      await stage.afterLine?.(line);
+      const keeps = stage.isExempt(line, isOverride) || matches(expected, reply);
       out.push(...(keeps ? expected : reply.map((each) => (each === "" ? "<" : `< ${each}`))));
     }
   } finally {

@@ -48,7 +48,10 @@ function playFile(name: string): void {
         async () => {
           let lines = section.lines;
           try {
-            lines = await run(section, server!.port, USES_REDIS);
+            lines = await run(section, {
+              ports: [server!.port],
+              isExempt: (_, isOverride) => isOverride && USES_REDIS,
+            });
           } finally {
             played.push(...lines);
           }
