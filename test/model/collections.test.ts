@@ -1,166 +1,29 @@
-/**
- * Collections in dkv and in redis-server 7.0: both get the same random commands, and every reply must be the same bytes, but for the
- * order of hashes and sets and for −0 (docs/differences.md). Then `dkv check` reads the directory.
- *
- * DKV_MODEL_RUNS: 200 commands each, and a round in the order of scans for each 100 (default 40).
- * DKV_MODEL_SEED: the seed (default 1).
- */
+/** The model of collections against a server by itself. Then `dkv check` reads the directory. */
 import { expect, test } from "bun:test";
-import { Random } from "../../bench/load/random.ts";
-import { TOO_LONG } from "../../src/store/collections/parts.ts";
 import { check } from "../check/check-support.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
-import { askValue, decodeReply, encodeRequest, RawConnection } from "../support/raw-connection.ts";
-import { redisCommand, startServer } from "../support/server-process.ts";
-import { collectionCommands } from "./collections-commands.ts";
-import { inCommands, runOf, SCANNED_TYPES, type ScannedType } from "./scan-order-commands.ts";
+import { compareCollections, compareInScanOrder, SEED } from "./collections-model.ts";
+import { HAS_REDIS, MODEL_MS_MAX } from "./subject.ts";
 
-const HAS_REDIS = Bun.which("redis-server") !== null;
-const RUNS = Number(process.env["DKV_MODEL_RUNS"] ?? 40);
-const COMMANDS = 200 * RUNS;
-const SCAN_ROUNDS = Math.ceil(RUNS / 100);
-const SCANNED_NAMES = 6000;
-const BATCH_COMMANDS = 1000;
-const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
-const TIMEOUT_MS = 3_600_000;
-const UNORDERED = /^(HGETALL|HKEYS|HVALS|SMEMBERS|SINTER|SUNION|SDIFF|GEOSEARCH|GEORADIUS.*)$/;
-const GROWING_IN_SCAN_ORDER = /^(HSET H|SADD S|ZADD Z)$/;
-/** Commands that choose at random, and the command that has Redis confirm dkv's choice. */
-const CONFIRMED_BY: Record<string, string> = {
-  SPOP: "SREM",
-  SRANDMEMBER: "SMISMEMBER",
-  HRANDFIELD: "HEXISTS",
-  ZRANDMEMBER: "ZRANK",
-};
-
-async function askAll(connection: RawConnection, commands: string[][]): Promise<Buffer[]> {
-  connection.send(Buffer.concat(commands.map(encodeRequest)));
-  const replies: Buffer[] = [];
-  while (replies.length < commands.length) replies.push(Buffer.from((await connection.reply())!));
-  return replies;
-}
-
-const elementsOf = (reply: Buffer): unknown[] => [decodeReply(reply, 0)[0] ?? []].flat();
-
-function forRedis(words: string[], reply: Buffer): string[] {
-  // Redis 7.0 has no fields that expire.
-  if (words[0] === "HPEXPIRE") return ["HDEL", words[1]!, ...words.slice(5)];
-  // A full page may refuse to grow, and nothing has changed then.
-  if (
-    GROWING_IN_SCAN_ORDER.test(`${words[0]} ${words[1]}`) &&
-    `${reply}` === `-${TOO_LONG.reply}\r\n`
-  )
-    return ["PING"];
-  const command = CONFIRMED_BY[words[0]!];
-  const chosen = command === undefined ? [] : elementsOf(reply).map(String);
-  return chosen.length === 0 ? words : [command!, words[1]!, ...chosen];
-}
-
-function isConfirmed(words: string[], reply: Buffer, ours: Buffer): boolean {
-  const values = elementsOf(reply);
-  if (words[0] === "PING") return true;
-  if (words[0] === "HDEL")
-    return values[0] === elementsOf(ours).filter((each) => each === 1 || each === 2).length;
-  if (words[0] === "ZRANK") return values.length === 1;
-  return values.reduce((sum: number, each) => sum + Number(each), 0) === words.length - 2;
-}
-
-function comparable(command: string, reply: Buffer): string {
-  if (!UNORDERED.test(command))
-    return reply.toString("latin1").replaceAll("$2\r\n-0\r\n", "$$1\r\n0\r\n");
-  const all = elementsOf(reply).map(String);
-  const isValue = (index: number) => command === "HGETALL" && index % 2 === 1;
-  return all
-    .map((each, index) => (isValue(index) ? `${all[index - 1]}=${each}` : each))
-    .sort()
-    .join("\n");
-}
-
-/** Runs a batch on both servers, and returns the commands whose replies differ. */
-async function differences(dkv: RawConnection, redis: RawConnection, commands: string[][]) {
-  const ours = await askAll(dkv, commands);
-  const asked = commands.map((words, at) => forRedis(words, ours[at]!));
-  const theirs = await askAll(redis, asked);
-  return commands.flatMap((words, at) => {
-    const [our, their] = [ours[at]!, theirs[at]!];
-    const isSame =
-      asked[at] === words
-        ? our.equals(their) || comparable(words[0]!, our) === comparable(words[0]!, their)
-        : isConfirmed(asked[at]!, their, our);
-    return isSame ? [] : [JSON.stringify({ at, words, dkv: `${our}`, redis: `${their}` })];
-  });
-}
-
-/** Runs `action` with connections to both servers. Then `dkv check` reads the directory. */
-async function withServers(action: (dkv: RawConnection, redis: RawConnection) => Promise<void>) {
-  const [dkv, redis] = await Promise.all([
-    ManagedDkv.start(["--maxmemory", "256mb", "--appendfsync", "no"]),
-    startServer(redisCommand),
-  ]);
+async function withServer(action: (port: number) => Promise<void>): Promise<void> {
+  const dkv = await ManagedDkv.start(["--maxmemory", "256mb", "--appendfsync", "no"]);
   try {
-    await action(await RawConnection.open(dkv.port), await RawConnection.open(redis.port));
+    await action(dkv.port);
     await dkv.terminate();
     expect(check(dkv.directory).damage, `seed ${SEED}`).toEqual([]);
   } finally {
-    await Promise.all([dkv.dispose(), redis.stop()]);
+    await dkv.dispose();
   }
 }
 
 test.skipIf(!HAS_REDIS)(
   "dkv answers random commands on collections as redis-server does",
-  () =>
-    withServers(async (dkv, redis) => {
-      const commands = collectionCommands(SEED);
-      for (let done = 0; done < COMMANDS; done += BATCH_COMMANDS) {
-        const next = Array.from({ length: BATCH_COMMANDS }, () => commands.next().value);
-        expect(await differences(dkv, redis, next), `seed ${SEED}, after ${done}`).toEqual([]);
-      }
-    }),
-  TIMEOUT_MS,
+  () => withServer(compareCollections),
+  MODEL_MS_MAX,
 );
-
-async function scannedNames(server: RawConnection, { scan, key }: ScannedType): Promise<string[]> {
-  const names: string[] = [];
-  let cursor = "0";
-  do {
-    const page = (await askValue(server, scan, key, cursor, "COUNT", "500")) as [string, string[]];
-    cursor = page[0];
-    names.push(...page[1].filter((_, index) => scan === "SSCAN" || index % 2 === 0));
-  } while (cursor !== "0");
-  return names;
-}
-
-/** Fills a collection, and changes it in runs. Its order stays while it is large; a new one is scanned in each round. */
-async function scanRound(
-  dkv: RawConnection,
-  redis: RawConnection,
-  type: ScannedType,
-  random: Random,
-) {
-  const expectSame = async (commands: string[][]) =>
-    expect(await differences(dkv, redis, commands), `seed ${SEED}`).toEqual([]);
-  const names = Array.from({ length: SCANNED_NAMES }, (_, index) =>
-    `${index}`.padEnd(index % 199 === 0 ? 600 : type.nameBytes),
-  );
-  await expectSame([["DEL", type.key], ...inCommands(names, (some) => type.add(some, 1000))]);
-  const order = await scannedNames(dkv, type);
-  for (let step = 0; step < 3; step++) {
-    await expectSame(runOf(type, order, step, random));
-    // Fields get a millisecond to live.
-    await Bun.sleep(5);
-    await expectSame([...type.reads]);
-    const [ours, theirs] = [await scannedNames(dkv, type), await scannedNames(redis, type)];
-    expect(new Set(ours), `seed ${SEED}`).toEqual(new Set(theirs));
-  }
-}
 
 test.skipIf(!HAS_REDIS)(
   "dkv answers as redis-server does while collections change in the order of their scan",
-  () =>
-    withServers(async (dkv, redis) => {
-      const random = new Random(SEED);
-      for (let round = 0; round < SCAN_ROUNDS; round++)
-        for (const type of SCANNED_TYPES) await scanRound(dkv, redis, type, random);
-    }),
-  TIMEOUT_MS,
+  () => withServer(compareInScanOrder),
+  MODEL_MS_MAX,
 );
