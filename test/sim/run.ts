@@ -8,7 +8,11 @@ import { kvScenario } from "./example/kv-scenario.ts";
 import { type Scenario, type SeedReport, SimulationError } from "./scenario.ts";
 import { figuresOf, Summary, type SummaryFigures } from "./summary.ts";
 
-const SCENARIOS: readonly Scenario[] = [kvScenario(), clusterScenario()];
+const SCENARIOS: readonly Scenario[] = [
+  kvScenario(),
+  clusterScenario(),
+  clusterScenario(undefined, "plain"),
+];
 const TWICE_EVERY = 100;
 const PROGRESS_MS = 500;
 /** In a file, where each is a line. */
@@ -16,7 +20,7 @@ const PROGRESS_LINE_MS = 60_000;
 
 const values = new Command("npm run sim --")
   .description("Simulates seed after seed and checks each; one in a hundred twice.")
-  .option("--scenario <name>", SCENARIOS.map(({ name }) => name).join(" or "), "store")
+  .option("--scenario <name>", SCENARIOS.map(({ name }) => name).join(", "), "store")
   .option("--seeds <n>", "how many, from --seed on", "1000")
   .option("--seed <n>", "the first", "1")
   .option("--jobs <n>", "processes, each with every n-th seed", "1")

@@ -6,6 +6,7 @@
  *
  * No command removes a job, so the final state shows every one that was lost, doubled, torn or delivered twice.
  */
+import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import type { ReplyValue } from "./raw-connection.ts";
 
 type Command = readonly string[];
@@ -15,19 +16,21 @@ export type AddOutcome = "done" | "refused" | "unknown";
 const JOB_BYTES = 150;
 
 export class JobQueue {
-  /** The hash tag of its keys. */
+  /** The hash tag of its keys. In a plain cluster it is only a part of their names, so that their slots differ. */
   readonly tag: string;
+  readonly #suffix: string;
   readonly #added = new Map<string, AddOutcome>();
   readonly delivered: string[] = [];
   /** Takes that have no known outcome. */
   unknownTakes = 0;
 
-  constructor(tag: string) {
+  constructor(tag: string, mode: ClusterMode = "sharded") {
     this.tag = tag;
+    this.#suffix = mode === "plain" ? `:${tag}` : `{${tag}}`;
   }
 
   key(name: "waiting" | "taken" | "data" | "ids" | "order"): string {
-    return `${name}{${this.tag}}`;
+    return name + this.#suffix;
   }
 
   /** Adds a job by `send`, which says what EXEC has answered. */

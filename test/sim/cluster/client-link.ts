@@ -3,6 +3,8 @@
  *
  * What comes back is told as clients have to take it: done, refused (it certainly had no effect and may be sent again), or
  * unknown. An error that no client should ever see is a failure of the simulation.
+ *
+ * It follows its database by the replies, as a library does, and sends SELECT only to change it.
  */
 
 import { ReplySplitter } from "../../../src/resp/reply-splitter.ts";
@@ -31,11 +33,13 @@ export interface LinkKind {
   readonly isNamed: boolean;
   /** It has read the map of slots, so it is told of new writers even so. */
   readonly hasMap: boolean;
+  /** Errors that the mode of its cluster rules out. */
+  readonly neverTold: RegExp | undefined;
 }
 
 const UNKNOWN: Reply = { outcome: "unknown", value: null, movedTo: undefined, node: undefined };
 const REFUSALS =
-  /^-(MOVED|TRYAGAIN|CLUSTERDOWN|NOREPLICAS|MISCONF|CROSSSLOT|EXECABORT|OOM|READONLY) /;
+  /^-(MOVED|TRYAGAIN|CLUSTERDOWN|NOREPLICAS|MISCONF|CROSSSLOT|EXECABORT|OOM|READONLY|ERR the transaction is larger than) /;
 
 export class ClientLink {
   readonly server: string;
@@ -45,6 +49,8 @@ export class ClientLink {
   readonly #kind: LinkKind;
   /** Replies to what it has said of itself. */
   #ignored = 0;
+  /** Undefined after a SELECT whose outcome is not known. */
+  #database: number | undefined = 0;
   #answer: Answer | undefined = undefined;
   /** As of the last whole answer. */
   #forwards = 0;
@@ -96,8 +102,32 @@ export class ClientLink {
     this.#connection.abort();
   }
 
-  /** Sends all at once; a reply for each, "unknown" for those that do not come in time. One caller at a time. */
-  async ask(commands: readonly Command[]): Promise<Reply[]> {
+  /**
+   * Sends all at once; a reply for each, "unknown" for those that do not come in time. One caller at a time. The commands
+   * begin in `database`; by default in the one that the connection has.
+   */
+  async ask(commands: readonly Command[], database = this.#database): Promise<Reply[]> {
+    const first = database === this.#database ? [] : [["SELECT", `${database}`]];
+    const all = [...first, ...commands];
+    const replies = await this.#exchange(all);
+    this.#followSelects(all, replies);
+    return replies.slice(first.length);
+  }
+
+  #followSelects(commands: readonly Command[], replies: readonly Reply[]): void {
+    let queued: number | undefined;
+    for (const [at, [name, argument]] of commands.entries()) {
+      const { outcome, value } = replies[at]!;
+      if (name === "SELECT" && value === "QUEUED") queued = Number(argument);
+      else if (name === "SELECT") this.#database = value === "OK" ? Number(argument) : undefined;
+      if (name !== "EXEC" || queued === undefined) continue;
+      if (Array.isArray(value)) this.#database = queued;
+      else if (outcome === "unknown") this.#database = undefined;
+      queued = undefined;
+    }
+  }
+
+  async #exchange(commands: readonly Command[]): Promise<Reply[]> {
     this.#replies = [];
     this.#wanted = commands.length;
     await new Promise<void>((resolve) => {
@@ -148,6 +178,7 @@ export class ClientLink {
     if (!isError) {
       return { outcome: "done", value, movedTo: undefined, node: isOwn ? node : undefined };
     }
+    if (this.#kind.neverTold?.test(value)) throw new Error(`${this.server} answers ${value}`);
     if (value.startsWith("-UNKNOWN ")) return UNKNOWN;
     if (!REFUSALS.test(value)) throw new Error(`${this.server} answers ${value}`);
     const movedTo = /^-MOVED \d+ (.+):\d+$/.exec(value)?.[1];

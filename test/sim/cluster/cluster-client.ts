@@ -14,10 +14,15 @@
  *   pair                                       two keys that are written and read together, in transactions
  *   (job-queue.ts)                             collections, and commands that wait for elements
  *   (own-keys.ts)                              long pipelines
+ *   (own-databases.ts)                         long pipelines over many keys and databases; in a plain cluster only
+ *
+ * In a plain cluster the history calls a key `name@database`. Each name is used in all shared databases, so a command in a
+ * wrong one disturbs two histories. The keys of a pair, of the queue and of one watch have different slots there.
  */
 import { slotOf } from "../../../src/base/slot.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
+import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import type { JobQueue } from "../../support/job-queue.ts";
 import type { ReplyValue } from "../../support/raw-connection.ts";
 import type { Asked, History } from "../history.ts";
@@ -25,8 +30,10 @@ import type { Life } from "../process.ts";
 import type { SimRandom } from "../random.ts";
 import type { StringCall, StringResult } from "../string-model.ts";
 import { ClientLink, type Command, type Reply } from "./client-link.ts";
+import { SHARED_DATABASES } from "./cluster-protocol.ts";
 import type { ClientMix, ClientWay } from "./cluster-swarm.ts";
-import { OwnKeys } from "./own-keys.ts";
+import { OwnDatabases } from "./own-databases.ts";
+import { OwnKeys, type Pipeline } from "./own-keys.ts";
 import { commandOf, resultOf } from "./string-requests.ts";
 import { TopologyReader } from "./topology-reader.ts";
 
@@ -37,6 +44,8 @@ export interface ClientOptions {
   readonly queue: JobQueue;
   readonly mix: ClientMix;
   readonly way: ClientWay;
+  readonly mode: ClusterMode;
+  readonly endsInDoubt: boolean;
   readonly ensemble: MemoryEnsemble;
   readonly areReadsStale: boolean;
   /** False: the client has done enough. */
@@ -45,10 +54,18 @@ export interface ClientOptions {
   onAnswer(): void;
   /** A key of its own is in use. */
   onKey(name: string): void;
+  /** Counts an event for the report. */
+  count(what: string): void;
 }
 
 const KINDS = ["register", "claim", "counter", "list", "expiring", "watched", "pair"] as const;
 type Kind = (typeof KINDS)[number];
+
+/** Data that one client alone uses. */
+interface Own {
+  pipeline(length: number): Pipeline;
+  readAll(): Pipeline;
+}
 
 const RETRY_MS = 50;
 const READ_SHARE = 0.35;
@@ -57,6 +74,7 @@ const SESSION_MS = 4000;
 const STAGED_BYTES = 64 * 1024 + 1;
 const STAGED_BYTES_MAX = 256 * 1024;
 const PIPELINE_SHARE = 0.05;
+const DATABASES_SHARE = 0.15;
 const PIPELINE_MAX = 100;
 const QUEUE_SHARE = 0.1;
 const TAKE_MS_MAX = 1000;
@@ -69,6 +87,9 @@ const UPDATE_REST_MS = 200;
 const SECOND_WATCH_SHARE = 0.3;
 const MULTI: Command = ["MULTI"];
 const EXEC: Command = ["EXEC"];
+const NEVER_IF_PLAIN = /^-(MOVED|CROSSSLOT|CLUSTERDOWN|READONLY) /;
+/** A read that has lost two writers is still answered UNKNOWN. */
+const NEVER_IF_ENDING = new RegExp(`${NEVER_IF_PLAIN.source}|^-UNKNOWN (?!two writers)`);
 
 function kindOf(key: string): Kind {
   return key.slice(0, key.indexOf("-")) as Kind;
@@ -78,9 +99,19 @@ function slotOfKey(key: string): number {
   return slotOf(Buffer.from(key), 0, Buffer.byteLength(key));
 }
 
-/** Two keys in the slot of `key`. */
-function pairOf(key: string): readonly [string, string] {
-  return [`{${key}}a`, `{${key}}b`];
+/** Returns the key as commands name it. */
+function nameOf(key: string): string {
+  return key.split("@")[0]!;
+}
+
+function databaseOf(key: string): number {
+  return Number(key.split("@")[1] ?? 0);
+}
+
+/** Returns another one of the shared databases. */
+function nextDatabase(key: string): number {
+  const at = SHARED_DATABASES.indexOf(databaseOf(key));
+  return SHARED_DATABASES[(at + 1) % SHARED_DATABASES.length]!;
 }
 
 export class ClusterClient {
@@ -91,6 +122,9 @@ export class ClusterClient {
   /** By server; those that have said READONLY apart. */
   readonly #links = new Map<string, ClientLink>();
   readonly #ownKeys: OwnKeys;
+  /** Undefined in a sharded cluster, and if reads may be stale. */
+  readonly #ownDatabases: OwnDatabases | undefined = undefined;
+  readonly #isPlain: boolean;
   /** Who was named as the writer of a slot. */
   readonly #named = new Map<number, string>();
   #lastValue = 0;
@@ -102,6 +136,9 @@ export class ClusterClient {
     const { id, mix, areReadsStale, onKey } = options;
     const { valueBytes } = mix;
     this.#ownKeys = new OwnKeys({ id, random: life.random, valueBytes, areReadsStale, onKey });
+    this.#isPlain = options.mode === "plain";
+    if (this.#isPlain && !areReadsStale)
+      this.#ownDatabases = new OwnDatabases(id, life.random, options.count);
     if (options.way !== "documents") return;
     const coordinator = new MemoryCoordinator(options.ensemble, {
       clock: life.clock,
@@ -118,7 +155,10 @@ export class ClusterClient {
     while (this.#options.goesOn()) {
       await this.#think();
       const isReadonly = random.chance(mix.replicaShare);
-      if (random.chance(PIPELINE_SHARE)) await this.#pipeline(random.magnitude(2, PIPELINE_MAX));
+      if (this.#ownDatabases !== undefined && random.chance(DATABASES_SHARE))
+        await this.#pipeline(this.#ownDatabases, random.magnitude(2, PIPELINE_MAX));
+      else if (random.chance(PIPELINE_SHARE))
+        await this.#pipeline(this.#ownKeys, random.magnitude(2, PIPELINE_MAX));
       else if (random.chance(MGET_SHARE)) await this.#readSeveral(isReadonly);
       else if (random.chance(PAUSE_SHARE)) await this.#pauseOthers();
       else if (random.chance(QUEUE_SHARE)) await this.#useQueue();
@@ -126,7 +166,8 @@ export class ClusterClient {
         await this.#update(this.#chooseKey("watched"), isReadonly);
       else await this.#useKey(this.#chooseKey(random.pick(KINDS)), isReadonly);
     }
-    await this.#readOwn();
+    await this.#readOwn(this.#ownKeys);
+    if (this.#ownDatabases !== undefined) await this.#readOwn(this.#ownDatabases);
   }
 
   async #useKey(key: string, isReadonly: boolean): Promise<void> {
@@ -161,7 +202,8 @@ export class ClusterClient {
     const slot = slotOfKey(this.#options.queue.tag);
     const link = await this.#connect(slot, false);
     if (link === undefined) return undefined;
-    const reply = (await link.ask(commands)).at(-1)!;
+    const database = this.#isPlain ? SHARED_DATABASES[1] : 0;
+    const reply = (await link.ask(commands, database)).at(-1)!;
     if (reply.outcome !== "done") await this.#retryLater(slot, link, reply);
     return reply;
   }
@@ -174,15 +216,35 @@ export class ClusterClient {
     const asked = this.#options.history.begin(this.#options.id, key, call);
     const isPair = kindOf(key) === "pair";
     const saysReadonly = isPair && isReadonly && this.#random.chance(0.5);
-    const commands = isPair ? pairCommands(key, call, saysReadonly) : [commandOf(key, call)];
-    const reply = (await link.ask(commands)).at(-1)!;
+    const commands = isPair
+      ? this.#pairCommands(key, call, saysReadonly)
+      : [commandOf(nameOf(key), call)];
+    const reply = (await link.ask(commands, databaseOf(key))).at(-1)!;
     const isDone = reply.outcome === "done";
     if (!isDone) this.#note(asked, reply);
     else if (kindOf(key) === "pair")
-      this.#answer(asked, reply, pairResult(key, call, reply.value), isReadonly);
+      this.#answer(asked, reply, this.#pairResult(key, call, reply.value), isReadonly);
     else this.#answer(asked, reply, resultOf(call, reply.value), isReadonly);
     if (!isDone) await this.#retryLater(slot, link, reply);
     return isDone;
+  }
+
+  /** `saysReadonly`: within the transaction once more, where it is the owner's session that hears it. */
+  #pairCommands(key: string, call: StringCall, saysReadonly: boolean): Command[] {
+    const first: Command[] = saysReadonly ? [MULTI, ["READONLY"]] : [MULTI];
+    if (!this.#isPlain)
+      return [...first, commandOf(`{${key}}a`, call), commandOf(`{${key}}b`, call), EXEC];
+    const select = ["SELECT", `${nextDatabase(key)}`];
+    const name = nameOf(key);
+    return [MULTI, commandOf(`${name}a`, call), select, commandOf(`${name}b`, call), EXEC];
+  }
+
+  /** Both keys were written by the same transaction. */
+  #pairResult(key: string, call: StringCall, value: ReplyValue): StringResult {
+    if (!Array.isArray(value)) throw new Error(`${key}: EXEC without WATCH answers ${value}`);
+    const [one, other] = [value.at(this.#isPlain ? 0 : -2), value.at(-1)];
+    if (one !== other) throw new Error(`${key}: a transaction shows ${one} beside ${other}`);
+    return resultOf(call, one);
   }
 
   /** What depends on what was read must not be written when that has changed. */
@@ -202,7 +264,7 @@ export class ClusterClient {
     isReadonly: boolean,
   ): Promise<string | null | undefined> {
     const { history, id } = this.#options;
-    const [watched] = await link.ask([["WATCH", key]]);
+    const [watched] = await link.ask([["WATCH", nameOf(key)]], databaseOf(key));
     if (watched!.outcome !== "done") {
       await this.#retryLater(slotOfKey(key), link, watched!);
       return undefined;
@@ -210,7 +272,7 @@ export class ClusterClient {
     await this.#maybeThink();
     if (!link.isOpen) return undefined;
     const asked = history.begin(id, key, { kind: "get" });
-    const [read] = await link.ask([["GET", key]]);
+    const [read] = await link.ask([["GET", nameOf(key)]]);
     if (read!.outcome !== "done") {
       this.#note(asked, read!);
       return undefined;
@@ -222,13 +284,15 @@ export class ClusterClient {
     return value;
   }
 
-  /** The same key, or another one of its slot: neither ends the first watch. False: it has failed. */
+  /** The same key, or another one of its slot; in a plain cluster, in another database: neither ends the first watch. False: it has failed. */
   async #watchMore(link: ClientLink, key: string): Promise<boolean> {
     if (!this.#random.chance(SECOND_WATCH_SHARE)) return true;
     await this.#pause(this.#random.exponential(UPDATE_REST_MS));
     if (!link.isOpen) return false;
-    const other = this.#random.chance(0.5) ? key : `{${key}}other`;
-    const [watched] = await link.ask([["WATCH", other]]);
+    const isSame = this.#random.chance(0.5);
+    const [watched] = this.#isPlain
+      ? await link.ask([["WATCH", isSame ? nameOf(key) : "other"]], nextDatabase(key))
+      : await link.ask([["WATCH", isSame ? key : `{${key}}other`]]);
     return watched!.outcome === "done";
   }
 
@@ -238,7 +302,12 @@ export class ClusterClient {
     const { history, id, onAnswer } = this.#options;
     const value = this.#nextValue();
     const asked = history.begin(id, key, { kind: "update", from, value });
-    const last = (await link.ask([MULTI, ["SET", key, value], EXEC])).at(-1)!;
+    const write = ["SET", nameOf(key), value];
+    const replies =
+      this.#isPlain && this.#random.chance(0.5)
+        ? await link.ask([MULTI, ["SELECT", `${databaseOf(key)}`], write, EXEC])
+        : await link.ask([MULTI, write, EXEC], databaseOf(key));
+    const last = replies.at(-1)!;
     if (last.outcome !== "done") {
       this.#note(asked, last);
       await this.#retryLater(slotOfKey(key), link, last);
@@ -253,23 +322,28 @@ export class ClusterClient {
   async #readSeveral(isReadonly: boolean): Promise<void> {
     const { history, id } = this.#options;
     const kinds = KINDS.filter((kind) => kind !== "pair");
-    const keys = Array.from({ length: MGET_KEYS }, () => this.#chooseKey(this.#random.pick(kinds)));
+    const database = this.#chooseDatabase();
+    const keys = Array.from({ length: MGET_KEYS }, () =>
+      this.#chooseKey(this.#random.pick(kinds), database),
+    );
     const slot = slotOfKey(keys[0]!);
     const link = await this.#connect(slot, isReadonly);
     if (link === undefined) return;
     const asked = keys.map((key) => history.begin(id, key, { kind: "get" }));
-    const [reply] = await link.ask([["MGET", ...keys]]);
+    const [reply] = await link.ask([["MGET", ...keys.map(nameOf)]], database);
     for (const [index, each] of asked.entries()) {
       if (reply!.outcome !== "done") this.#note(each, reply!);
       else this.#answer(each, reply!, (reply!.value as (string | null)[])[index]!, isReadonly);
     }
   }
 
-  async #pipeline(length: number): Promise<void> {
+  async #pipeline(own: Own, length: number): Promise<void> {
     const link = await this.#connect(undefined, false);
     if (link === undefined) return;
-    const { commands, check } = this.#ownKeys.pipeline(length);
-    check(await link.ask(commands));
+    const { commands, check } = own.pipeline(length);
+    const replies = await link.ask(commands, 0);
+    if (this.#isPlain && !link.isOpen) this.#options.count("pipelines cut short");
+    check(replies);
   }
 
   /** All commands at a node wait, after it has been decided where they run; by then that may be elsewhere. */
@@ -281,13 +355,13 @@ export class ClusterClient {
   }
 
   /** What is left of its own keys is there. */
-  async #readOwn(): Promise<void> {
+  async #readOwn(own: Own): Promise<void> {
     for (;;) {
-      const { commands, check } = this.#ownKeys.readAll();
+      const { commands, check } = own.readAll();
       if (commands.length === 0) return;
       const link = await this.#connect(undefined, false);
       if (link === undefined) continue;
-      const replies = await link.ask(commands);
+      const replies = await link.ask(commands, 0);
       check(replies);
       if (replies.every(({ outcome }) => outcome === "done")) return;
       await this.#pause(this.#random.exponential(RETRY_MS));
@@ -318,7 +392,9 @@ export class ClusterClient {
     if (open?.isOpen === true) return open;
     const hasMap = way === "documents";
     const isNamed = way === "forwarding" || (hasMap && this.#options.id % 2 === 1);
-    const kind = { isReadonly, isNamed, hasMap };
+    const plainNever = this.#options.endsInDoubt ? NEVER_IF_ENDING : NEVER_IF_PLAIN;
+    const neverTold = this.#isPlain ? plainNever : undefined;
+    const kind = { isReadonly, isNamed, hasMap: hasMap && !this.#isPlain, neverTold };
     const link = new ClientLink(this.#life, server, kind, mix.timeoutMs);
     this.#links.set(place, link);
     if (await link.open()) return link;
@@ -347,10 +423,15 @@ export class ClusterClient {
     return new Promise((resolve) => this.#life.clock.after(ms, resolve));
   }
 
-  #chooseKey(kind: Kind): string {
+  #chooseDatabase(): number {
+    return this.#isPlain ? this.#random.pick(SHARED_DATABASES) : 0;
+  }
+
+  #chooseKey(kind: Kind, database = this.#chooseDatabase()): string {
     const { keyMs, keysPerKind } = this.#options.mix;
     const round = Math.floor(this.#life.nowMicros() / 1000 / keyMs);
-    return `${kind}-${this.#random.below(keysPerKind)}-${round}`;
+    const name = `${kind}-${this.#random.below(keysPerKind)}-${round}`;
+    return this.#isPlain ? `${name}@${database}` : name;
   }
 
   #chooseLength(): number {
@@ -384,18 +465,4 @@ export class ClusterClient {
         return { kind: "set", value };
     }
   }
-}
-
-/** `saysReadonly`: within the transaction once more, where it is the owner's session that hears it. */
-function pairCommands(key: string, call: StringCall, saysReadonly: boolean): Command[] {
-  const first: Command[] = saysReadonly ? [MULTI, ["READONLY"]] : [MULTI];
-  return [...first, ...pairOf(key).map((each) => commandOf(each, call)), EXEC];
-}
-
-/** Both keys were written by the same transaction. */
-function pairResult(key: string, call: StringCall, value: ReplyValue): StringResult {
-  if (!Array.isArray(value)) throw new Error(`${key}: EXEC without WATCH answers ${value}`);
-  const [one, other] = value.slice(-2) as [ReplyValue, ReplyValue];
-  if (one !== other) throw new Error(`${key}: a transaction shows ${one} beside ${other}`);
-  return resultOf(call, one);
 }

@@ -166,7 +166,8 @@ export class ClusterNodes {
     this.servers.delete(life.name);
     const server = await ClusterServer.boot(life, {
       ...{ ensemble, syncPolicy, storeShape, replication, logger },
-      shape: { initialSets, replicationFactor, writeQuorum },
+      endsInDoubt: swarm.endsInDoubt,
+      shape: { mode: swarm.mode, initialSets, replicationFactor, writeQuorum },
       bootId: bootIdOf(life.process),
       ...{ retainBytesMax: swarm.retainBytesMax, forwardMs: swarm.forwardMs, observer },
       ...{ rebalances: swarm.rebalances, slotsPerMove: swarm.slotsPerMove },

@@ -2,15 +2,17 @@
  * Clusters of production's core, shell and store keep their promises in every seed, whatever fails; and the same seed
  * does the same thing.
  *
- * DKV_TEST_SIM_SEEDS: seeds of the clean run. DKV_TEST_SIM_SEED: the first of them.
+ * DKV_TEST_SIM_SEEDS: seeds of the clean run; the plain mode gets an eighth as many. DKV_TEST_SIM_SEED: the first of them.
  */
 import { describe, expect, test } from "bun:test";
 import { clusterScenario } from "./cluster-scenario.ts";
 import type { AnyFaultKind } from "./cluster-swarm.ts";
 
 const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 30);
+const PLAIN_SEEDS = Math.ceil(SEEDS / 8);
 /** Few seeds bring a node so far behind that it needs a checkpoint: some of the first ones from here do. */
 const FIRST_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 31);
+const FIRST_PLAIN_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 9);
 const TIMEOUT_MS = 24 * 3_600_000;
 
 test(
@@ -43,6 +45,22 @@ test(
       hashes.add(hash);
     }
     expect(hashes.size).toBe(2);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  `a plain cluster does so in several databases, with any keys in a transaction, ${PLAIN_SEEDS} seeds`,
+  () => {
+    const scenario = clusterScenario(undefined, "plain");
+    const reports = Array.from({ length: PLAIN_SEEDS }, (_, at) =>
+      scenario.run(FIRST_PLAIN_SEED + at),
+    );
+    const sumOf = (name: string) =>
+      reports.reduce((sum, { counts }) => sum + (counts?.get(name) ?? 0), 0);
+    expect(sumOf("writers")).toBeGreaterThan(PLAIN_SEEDS);
+    for (const name of ["pipelines cut short", "databases swapped", "replica reads"])
+      expect(sumOf(name), name).toBeGreaterThan(0);
   },
   TIMEOUT_MS,
 );

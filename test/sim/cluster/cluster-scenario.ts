@@ -1,10 +1,12 @@
 /**
  * The scenario "cluster": replica sets of production's nodes (core, shell, store) with spares, a coordinator, some
  * clients, faults; then no faults, and everything must work, be there, and be the same on every node of a set.
+ * The scenario "plain" does the same to one set in the plain mode.
  *
  *   safety phase: faults ─► liveness phase: every client is served in time ─► all keys are read ─► nodes agree ─► checks
  */
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
+import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import { JobQueue } from "../../support/job-queue.ts";
 import { FaultSchedule, standardFaults } from "../faults.ts";
 import { History } from "../history.ts";
@@ -22,6 +24,7 @@ import {
   type ClientWay,
   type ClusterSwarm,
   chooseClusterSwarm,
+  choosePlainSwarm,
   describeSwarm,
 } from "./cluster-swarm.ts";
 
@@ -31,10 +34,10 @@ const LIVENESS_MICROS = 120 * SECOND;
 const READER = 0;
 
 /** `theme`: all seeds are of one kind of fault. */
-export function clusterScenario(theme?: AnyFaultKind): Scenario {
+export function clusterScenario(theme?: AnyFaultKind, mode: ClusterMode = "sharded"): Scenario {
   return {
-    name: "cluster",
-    run: (seed, options) => new ClusterRun(seed, theme, options ?? {}).run(),
+    name: mode === "plain" ? "plain" : "cluster",
+    run: (seed, options) => new ClusterRun(seed, theme, mode, options ?? {}).run(),
   };
 }
 
@@ -50,7 +53,9 @@ class ClusterRun {
   readonly #faults: FaultSchedule;
   /** Keys that one client alone uses. */
   readonly #ownKeys: string[] = [];
-  readonly #queue = new JobQueue("jobs");
+  readonly #queue: JobQueue;
+  /** Events at the clients of a plain cluster, for the report. */
+  readonly #events = new Map<string, number>();
   #goesOn = true;
   #clientsLeft = 0;
   /** Clients that have been served since the faults stopped. */
@@ -58,10 +63,17 @@ class ClusterRun {
   #isLivenessPhase = false;
   #failure: Error | undefined = undefined;
 
-  constructor(seed: number, theme: AnyFaultKind | undefined, options: SeedOptions) {
+  constructor(
+    seed: number,
+    theme: AnyFaultKind | undefined,
+    mode: ClusterMode,
+    options: SeedOptions,
+  ) {
     this.#seed = seed;
     this.#random = new SimRandom(seed);
-    const swarm = chooseClusterSwarm(this.#random.fork("swarm"), theme);
+    this.#queue = new JobQueue("jobs", mode);
+    const chooseSwarm = mode === "plain" ? choosePlainSwarm : chooseClusterSwarm;
+    const swarm = chooseSwarm(this.#random.fork("swarm"), theme);
     this.#swarm = swarm;
     this.#world = new Simulation(this.#random.fork("world"), swarm, options.show);
     const { scheduler, network } = this.#world;
@@ -115,6 +127,7 @@ class ClusterRun {
         ["slots moved", this.#nodes.movedSlots],
         ["sets formed later", this.#nodes.setCounts.formed],
         ["sets retired", this.#nodes.setCounts.retired],
+        ...this.#events,
       ]),
     };
   }
@@ -135,6 +148,8 @@ class ClusterRun {
     const { areClocksWild, areClocksRight } = this.#swarm;
     this.#history.check({ areClocksRight, ...(areClocksWild ? { trustedReader: READER } : {}) });
     this.#compareNodes();
+    if (this.#swarm.mode === "plain" && this.#nodes.sets.length > 1)
+      throw new Error("a plain cluster has formed a second set");
   }
 
   get #isSettled(): boolean {
@@ -218,7 +233,10 @@ class ClusterRun {
         const client = new ClusterClient(life, {
           ...{ id, servers: this.#nodes.names, history: this.#history, mix: this.#swarm.clients },
           ...{ way, ensemble: this.#ensemble, areReadsStale: this.#swarm.areClocksWild },
+          mode: this.#swarm.mode,
+          endsInDoubt: this.#swarm.endsInDoubt,
           queue: this.#queue,
+          count: (what) => this.#events.set(what, (this.#events.get(what) ?? 0) + 1),
           onKey: (name) => this.#ownKeys.push(name),
           goesOn: () => this.#goesOn,
           onAnswer: () => {

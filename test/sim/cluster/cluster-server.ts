@@ -32,6 +32,7 @@ import type { Life } from "../process.ts";
 import { runUnit } from "../string-commands.ts";
 import type { StoreShape } from "../swarm.ts";
 import { listenOn } from "./client-port.ts";
+import { DATABASE_COUNT } from "./cluster-protocol.ts";
 import { ForwardTransport } from "./forward-transport.ts";
 import { SIM_MEMORY, simHost } from "./sim-host.ts";
 import { SimPeerPort } from "./sim-peer-port.ts";
@@ -51,6 +52,7 @@ export interface ServerOptions {
   readonly ensemble: MemoryEnsemble;
   readonly syncPolicy: SyncPolicy;
   readonly shape: SetShape;
+  readonly endsInDoubt: boolean;
   readonly storeShape: StoreShape;
   readonly replication: ReplicationOptions;
   readonly retainBytesMax: number;
@@ -67,11 +69,11 @@ export interface ServerOptions {
 
 /** What all readers of a node see. */
 export interface NodeContents {
-  /** Key → value and expiry. */
+  /** Database and key → value and expiry. */
   readonly entries: ReadonlyMap<string, { readonly value: string; readonly expiry: number }>;
   /** What has expired by then is not among them. */
   readonly nowMs: number;
-  /** As DBSIZE answers. */
+  /** As DBSIZE answers, summed over the databases. */
   readonly size: number;
   /** Its time is the log's, then. */
   readonly isReplica: boolean;
@@ -146,13 +148,20 @@ export class ClusterServer {
     this.#server = new Server({
       ...{ clock, logger, host: simHost(bootId), processMemory: SIM_MEMORY, runId: RUN_ID },
       ...{ largeBytes: this.#largeBytes, store: this.store, cluster: this.#serverNode() },
-      config: Config.load({ argv: ARGUMENTS, environment: {} }),
+      config: Config.load({ argv: this.#arguments(), environment: {} }),
       listen: listenOn({ life, forwardsOf: (session) => this.#forwards.get(session) ?? 0 }),
       onShutdown: () => undefined,
       onFatal: (error) => life.exit(error),
     });
     this.#forwarding.serve(() => this.#server!.peerLink());
     this.#server.listen();
+  }
+
+  #arguments(): string[] {
+    const { shape, endsInDoubt } = this.#options;
+    if (shape.mode !== "plain") return ARGUMENTS;
+    const doubt = endsInDoubt ? "auto" : "error";
+    return [...ARGUMENTS, "--databases", `${DATABASE_COUNT}`, "--cluster-write-in-doubt", doubt];
   }
 
   #openPeerPort(nodeId: string): SimPeerPort {
@@ -276,13 +285,26 @@ export class ClusterServer {
 
   /** What this node's readers see, whatever its role. */
   async contents(): Promise<NodeContents> {
-    const size = await this.#look((store) => store.keyspace.size());
     const entries = new Map<string, { value: string; expiry: number }>();
+    const databases = this.#options.shape.mode === "plain" ? DATABASE_COUNT : 1;
+    let size = 0;
+    for (let database = 0; database < databases; database++) {
+      size += await this.#look(database, (store) => store.keyspace.size());
+      await this.#addEntries(database, entries);
+    }
+    const { nowMs, replica } = this.store;
+    return { entries, size, nowMs, isReplica: replica !== undefined };
+  }
+
+  async #addEntries(
+    database: number,
+    entries: Map<string, { value: string; expiry: number }>,
+  ): Promise<void> {
     let cursor = 0;
     do {
-      const page = await this.#look((store) => store.keyspace.scan(cursor, PAGE_KEYS));
+      const page = await this.#look(database, (store) => store.keyspace.scan(cursor, PAGE_KEYS));
       for (const { key } of page.keys) {
-        const found = await this.#look((store) => {
+        const found = await this.#look(database, (store) => {
           store.select(key, 0, key.length);
           if (!store.findAny()) return undefined;
           const { bytes, valueStart, valueEnd, expiry } = store.found;
@@ -291,17 +313,19 @@ export class ClusterServer {
           const value = store.collectionContent === 0 ? store.strings.copy() : record;
           return { value: value.toString("latin1"), expiry };
         });
-        if (found !== undefined) entries.set(key.toString(), found);
+        if (found !== undefined)
+          entries.set(database === 0 ? `${key}` : `${key}@${database}`, found);
       }
       cursor = page.next;
     } while (cursor !== 0);
-    const { nowMs, replica } = this.store;
-    return { entries, size, nowMs, isReplica: replica !== undefined };
   }
 
-  async #look<T>(action: (store: Store) => T): Promise<T> {
+  async #look<T>(database: number, action: (store: Store) => T): Promise<T> {
     const { store } = this;
-    const ran = await runUnit(store, () => action(store));
+    const ran = await runUnit(store, () => {
+      store.databases.select(database);
+      return action(store);
+    });
     if (ran === "refused") throw new Error("a read that cannot be done");
     return ran.result;
   }

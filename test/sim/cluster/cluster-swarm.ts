@@ -6,10 +6,13 @@
  *   theme    the others: one kind alone, again and again, each time for seconds. What needs one fault undisturbed (a
  *            writer that is cut off with its clients) is rare in a mix
  *
+ * A seed of the scenario "plain" is that of "cluster" with one set in the plain mode, whose clients use several databases.
+ *
  * Clocks: within the bound that leases cover everything is promised. Beyond it ("wild") reads may be stale; no
  * acknowledged write may be lost even then.
  */
 
+import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import {
   DEFAULT_REPLICATION_OPTIONS,
   type ReplicationOptions,
@@ -48,6 +51,9 @@ export interface ClientMix {
 }
 
 export interface ClusterSwarm extends Swarm {
+  readonly mode: ClusterMode;
+  /** A write in doubt ends its connection; else it is answered UNKNOWN. */
+  readonly endsInDoubt: boolean;
   readonly initialSets: number;
   readonly spares: number;
   readonly clusterWeights: Partial<Record<ClusterFaultKind, number>>;
@@ -91,6 +97,8 @@ const DRAIN_SHARE = 0.3;
 const STAGED_SHARE = 0.3;
 const STAGED_TIMEOUT_MS = 1000;
 const PATIENT_MS = 10_000;
+/** Of the plain seeds. */
+const ENDS_IN_DOUBT_SHARE = 0.75;
 const WILD_SHARE = 0.05;
 const WILD_RATE_ERROR = 0.4;
 
@@ -106,6 +114,8 @@ export function chooseClusterSwarm(random: SimRandom, theme?: AnyFaultKind): Clu
   const swarm: ClusterSwarm = {
     ...base,
     ...(areClocksWild ? { clockRateError: 0, rateErrorMax: WILD_RATE_ERROR } : {}),
+    mode: "sharded",
+    endsInDoubt: false,
     initialSets,
     spares: Math.min(room, random.pick([0, 0, 1, 2])),
     clusterWeights: chooseWeights(random, base),
@@ -126,6 +136,20 @@ export function chooseClusterSwarm(random: SimRandom, theme?: AnyFaultKind): Clu
   const retained = random.chance(0.5) ? changing : withLittleLog(changing, random);
   const staging = withStagedValues(retained, random.fork("staged"));
   return { ...staging, areClocksRight: areRight(staging) };
+}
+
+/** Spares may be enough for a second set, which must not form. */
+export function choosePlainSwarm(random: SimRandom, theme?: AnyFaultKind): ClusterSwarm {
+  const swarm = chooseClusterSwarm(random, theme);
+  return {
+    ...swarm,
+    mode: "plain",
+    endsInDoubt: random.chance(ENDS_IN_DOUBT_SHARE),
+    initialSets: 1,
+    moveMs: undefined,
+    drainMs: undefined,
+    clients: { ...swarm.clients, keysPerKind: 1 },
+  };
 }
 
 function withStagedValues(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm {
@@ -237,5 +261,7 @@ export function describeSwarm(swarm: ClusterSwarm): string {
   const sets = `${initialSets} sets of N ${replicationFactor}, Q ${writeQuorum}, ${spares} spares`;
   const growth = rebalances ? ", growing" : "";
   const drains = swarm.drainMs === undefined ? "" : ", drained";
-  return `${sets}${growth}${drains}, appendfsync ${syncPolicy}${clocks}; faults: ${faults || "none"}`;
+  const doubt = swarm.endsInDoubt ? "close" : "error";
+  const mode = swarm.mode === "plain" ? `plain, cluster-write-in-doubt ${doubt}, ` : "";
+  return `${mode}${sets}${growth}${drains}, appendfsync ${syncPolicy}${clocks}; faults: ${faults || "none"}`;
 }

@@ -18,11 +18,12 @@ interface PlantedModule {
 /** The first seed whose run shows the bug. */
 async function seedsNeeded(bug: ClusterBug, max: number): Promise<number | undefined> {
   const planted = await importWithBug(bug, "test/sim/cluster/cluster-scenario.ts");
-  const scenario = (planted as PlantedModule).clusterScenario(bug.theme);
+  const scenario = (planted as PlantedModule).clusterScenario(bug.theme, bug.mode);
   for (let seed = 1; seed <= max; seed++) {
     try {
       scenario.run(seed);
-    } catch {
+    } catch (error) {
+      if (bug.shownBy !== undefined && !bug.shownBy.test(`${error}`)) continue;
       return seed;
     }
   }

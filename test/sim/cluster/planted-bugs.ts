@@ -2,11 +2,15 @@
  * Bugs that the scenario "cluster" must find, beyond those of the core alone, which the abstract cluster looks for
  * (test/cluster/replication/planted-bugs.ts). `theme`: where it is looked for.
  */
+import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import type { SourceBug } from "../planted-source.ts";
 import type { AnyFaultKind } from "./cluster-swarm.ts";
 
 export interface ClusterBug extends SourceBug {
   readonly theme?: AnyFaultKind;
+  readonly mode?: ClusterMode;
+  /** The complaint of the check that has to find it; by default any. */
+  readonly shownBy?: RegExp;
   /** Takes more than the seeds of an ordinary test. */
   readonly isRare?: true;
 }
@@ -196,6 +200,48 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
     file: "src/cluster/node/formation.ts",
     correct: "id: setIdOf(id, setsFormed),",
     wrong: "id: setIdOf(id, sets.length + 0 * setsFormed),",
+    isRare: true,
+  },
+  {
+    name: "a command after SELECT joins the lane of the database before",
+    file: "src/routing/forwarding.ts",
+    correct: " && (lane.database ?? 0) === client.database",
+    wrong: "",
+    mode: "plain",
+    shownBy: /own databases/,
+  },
+  {
+    name: "a SELECT in a forwarded transaction is forgotten after EXEC",
+    file: "src/routing/forward-plans.ts",
+    correct: "replies[at]?.equals(OK_REPLY))?.[1];",
+    wrong: "replies[at]?.equals(NIL_3))?.[1];",
+    mode: "plain",
+    isRare: true,
+  },
+  {
+    name: "the refused commands of a pipeline are sent again in another order",
+    file: "src/routing/forwarding.ts",
+    correct: "sort((a, b) => a.place - b.place)",
+    wrong: "sort((a, b) => b.place - a.place)",
+    mode: "plain",
+    theme: "handover",
+    shownBy: /own databases|alone uses/,
+  },
+  {
+    name: "a forwarded transaction writes its second half into the database of the first",
+    file: "src/routing/forward-plans.ts",
+    correct: "texts.encode(specs[at]!, request)",
+    wrong: `specs[at]!.name === "select" ? encodeWords("UNWATCH") : texts.encode(specs[at]!, request)`,
+    mode: "plain",
+    shownBy: /own databases|a transaction shows/,
+  },
+  {
+    name: "a forwarded write in doubt is sent again",
+    file: "src/routing/forwarding.ts",
+    correct: `outcome.kind === "unknown" && plan.isWrite`,
+    wrong: `outcome.kind === "unknown" && (lane.lastWrite = 0) > 0`,
+    mode: "plain",
+    theme: "reset",
     isRare: true,
   },
 ];
