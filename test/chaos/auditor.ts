@@ -10,13 +10,18 @@ import type { Lab } from "./lab.ts";
 import type { OperationRecord } from "./operation-record.ts";
 import { sharedMicros } from "./shared-clock.ts";
 import type { LabNode } from "./target.ts";
-import { resultOf } from "./workload.ts";
+import { databaseOf, resultOf } from "./workload.ts";
 
 const READ = { kind: "get" } as const;
 const BATCH = 100;
 const REPLY_MS_MAX = 5000;
 const READ_MS_MAX = 30_000;
 const EQUAL_MS_MAX = 15_000;
+
+interface PlacedKey {
+  readonly key: string;
+  readonly database: number;
+}
 
 interface Reading {
   readonly records: readonly OperationRecord[];
@@ -61,7 +66,7 @@ export class Auditor {
     for (const [index, own] of this.#bySet(keys).entries()) {
       const { writer, replicas, expected } = await this.#atWriter(index, own);
       for (const replica of replicas) {
-        const complaint = await untilEqual(replica, own, expected);
+        const complaint = await untilEqual(replica, this.#place(own), expected);
         if (complaint !== undefined) complaints.push(`${complaint} at writer ${writer.host}`);
       }
     }
@@ -74,12 +79,17 @@ export class Auditor {
     for (;;) {
       const { writer, replicas } = await this.#lab.membersOf(this.#lab.sets[index]!);
       try {
-        return { writer, replicas, expected: await readAt(writer, keys, "READWRITE") };
+        return { writer, replicas, expected: await readAt(writer, this.#place(keys), "READWRITE") };
       } catch (error) {
         if (performance.now() > deadline) throw error;
         await Bun.sleep(100);
       }
     }
+  }
+
+  #place(keys: readonly string[]): PlacedKey[] {
+    const isPlain = this.#lab.target.mode === "plain";
+    return keys.map((key) => ({ key, database: isPlain ? databaseOf(key) : 0 }));
   }
 
   #bySet(keys: readonly string[]): string[][] {
@@ -114,7 +124,7 @@ export class Auditor {
   async #readBatch(set: number, keys: readonly string[]): Promise<OperationRecord[]> {
     const { writer } = await this.#lab.membersOf(this.#lab.sets[set]!);
     const callMicros = sharedMicros();
-    const values = await answersAt(writer, keys, "READWRITE");
+    const values = await answersAt(writer, this.#place(keys), "READWRITE");
     const returnMicros = sharedMicros();
     return keys.flatMap((key, index): OperationRecord[] => {
       const value = values[index]!;
@@ -133,7 +143,7 @@ function isError(value: ReplyValue): boolean {
 /** Throws unless every reply is a value. */
 async function readAt(
   node: LabNode,
-  keys: readonly string[],
+  keys: readonly PlacedKey[],
   mode: "READWRITE" | "READONLY",
 ): Promise<ReplyValue[]> {
   const values = await answersAt(node, keys, mode);
@@ -144,16 +154,23 @@ async function readAt(
 
 async function answersAt(
   node: LabNode,
-  keys: readonly string[],
+  keys: readonly PlacedKey[],
   mode: "READWRITE" | "READONLY",
 ): Promise<ReplyValue[]> {
   const socket = await RespSocket.open(node.address, REPLY_MS_MAX);
   try {
     await socket.call([mode]);
     const values: ReplyValue[] = [];
+    let selected = 0;
+    const read = async ({ key, database }: PlacedKey): Promise<ReplyValue> => {
+      const selection = database === selected ? "OK" : socket.call(["SELECT", `${database}`]);
+      selected = database;
+      const [outcome, value] = await Promise.all([selection, socket.call(["GET", key])]);
+      return outcome === "OK" ? value : outcome;
+    };
     for (let from = 0; from < keys.length; from += BATCH) {
       const batch = keys.slice(from, from + BATCH);
-      values.push(...(await Promise.all(batch.map((key) => socket.call(["GET", key])))));
+      values.push(...(await Promise.all(batch.map(read))));
     }
     return values;
   } finally {
@@ -163,7 +180,7 @@ async function answersAt(
 
 async function untilEqual(
   replica: LabNode,
-  keys: readonly string[],
+  keys: readonly PlacedKey[],
   expected: readonly ReplyValue[],
 ): Promise<string | undefined> {
   const deadline = performance.now() + EQUAL_MS_MAX;
@@ -174,7 +191,7 @@ async function untilEqual(
       const at = values.findIndex((value, index) => value !== expected[index]);
       if (at < 0) return undefined;
       const [has, wants] = [values[at], expected[at]].map((value) => JSON.stringify(value));
-      complaint = `${keys[at]} is ${has} at replica ${replica.host} and ${wants}`;
+      complaint = `${keys[at]!.key} is ${has} at replica ${replica.host} and ${wants}`;
     } catch (error) {
       complaint = `replica ${replica.host} does not answer: ${error}; so its keys are unlike those`;
     }

@@ -6,6 +6,7 @@
  * The seed chooses faults, their victims and lengths and what clients do; the timing is the machine's.
  */
 
+import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { SimRandom } from "../sim/random.ts";
 import { Auditor } from "./auditor.ts";
 import { Availability } from "./availability.ts";
@@ -27,11 +28,14 @@ import { RedisTarget } from "./redis-target.ts";
 import { sharedMicros } from "./shared-clock.ts";
 import { type Interruption, SlotMoves } from "./slot-moves.ts";
 import type { TargetName } from "./target.ts";
+import { type TransactionCounts, Transactions } from "./transactions.ts";
 import { judge, type Verdict } from "./verdict.ts";
 import { generationOf, TAGS } from "./workload.ts";
 
 export interface CampaignOptions {
   readonly target: TargetName;
+  /** plain: clients use several databases, and transactions over many keys (transactions.ts). */
+  readonly mode: ClusterMode;
   readonly seed: number;
   readonly minutes: number;
   /** So many moves of slots under way are interrupted, and then it ends, whatever the time. */
@@ -71,6 +75,8 @@ export interface CampaignResult {
   readonly failovers: number;
   /** Undefined: slots stayed where they were. */
   readonly moves: MovesResult | undefined;
+  /** Undefined in a sharded cluster. */
+  readonly transactions: TransactionCounts | undefined;
   readonly availability: Availability;
   /** The cluster did not do what it must, apart from what clients saw. */
   readonly failures: readonly string[];
@@ -146,7 +152,12 @@ export class Campaign {
     await this.#untilBusy();
     if (this.#options.hasMessages) this.#messages = new Messages(this.#lab.target.nodes);
     await this.#messages?.catchUp();
+    const transactions =
+      this.#options.mode === "plain"
+        ? new Transactions(this.#lab.target.nodes, this.#random.fork("transactions"))
+        : undefined;
     await this.#torment();
+    this.#failures.push(...((await transactions?.finish()) ?? []));
     await this.#endMessages();
     await Bun.sleep(this.#random.between(...CALM_MS));
     await this.#endMoves();
@@ -162,6 +173,7 @@ export class Campaign {
       faults: this.#faults,
       failovers: monitor.count,
       moves: this.#lab.moves,
+      transactions: transactions?.counts,
       availability: this.#availability,
       failures: this.#failures,
       seconds: this.#elapsed(),
@@ -183,9 +195,9 @@ export class Campaign {
   }
 
   #startClients(): LabClients {
-    const { rate, seed } = this.#options;
+    const { rate, seed, mode } = this.#options;
     const plan = {
-      ...{ seed, rate, timeoutMs: CLIENT_TIMEOUT_MS },
+      ...{ seed, mode, rate, timeoutMs: CLIENT_TIMEOUT_MS },
       ...{ startMicros: sharedMicros(), generationMs: GENERATION_MS },
       nodes: this.#lab.target.nodes.map(({ address }) => address),
       tagSets: this.#lab.moves === undefined ? this.#tagSets() : [ALL_TAGS],

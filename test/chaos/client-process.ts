@@ -2,12 +2,14 @@
  * A process with stock clients on one host of the lab. Its only argument is a ClientPlan in JSON; it prints an
  * OperationRecord a line, and ends by itself once a line comes in and all operations have ended.
  */
+import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { SimRandom } from "../sim/random.ts";
 import type { ReplyValue } from "../support/raw-connection.ts";
 import type { ClientKind, ClientOptions, ClusterClient } from "./clients/cluster-client.ts";
 import { IoredisClient } from "./clients/ioredis-client.ts";
 import { NodeRedisClient } from "./clients/node-redis-client.ts";
 import { isRefusal } from "./clients/outcome.ts";
+import { PlainClient } from "./clients/plain-client.ts";
 import { RawClient } from "./clients/raw-client.ts";
 import type { Address } from "./clients/resp-socket.ts";
 import type { OperationRecord } from "./operation-record.ts";
@@ -24,6 +26,7 @@ export interface ClientShare {
 
 export interface ClientPlan {
   readonly seed: number;
+  readonly mode: ClusterMode;
   readonly nodes: readonly Address[];
   readonly clients: readonly ClientShare[];
   /** Number of the first lane; every lane of a campaign has its own. */
@@ -94,11 +97,10 @@ class SharedClient {
   #make(): ClusterClient {
     const { nodes, timeoutMs } = plan;
     const shuffled = this.#random.shuffle(nodes);
-    return new CLIENTS[this.#kind]({
-      nodes: shuffled,
-      timeoutMs,
-      random: () => this.#random.unit(),
-    });
+    const options = { nodes: shuffled, timeoutMs, random: () => this.#random.unit() };
+    return plan.mode === "plain"
+      ? new PlainClient(this.#kind, options)
+      : new CLIENTS[this.#kind](options);
   }
 }
 

@@ -44,7 +44,8 @@ export function rolesOf(target: Target): Promise<NodeRole[]> {
 
 /** The sets that have slots, as `node` sees them, in an order that stays when slots move. Throws when it does not answer. */
 export async function setsSeenBy(node: LabNode, target: Target): Promise<ReplicaSet[]> {
-  const reply = await command(node, "CLUSTER", "SLOTS");
+  const question = target.mode === "plain" ? ["SHOW", "SLOTS"] : ["SLOTS"];
+  const reply = await command(node, "CLUSTER", ...question);
   if (!Array.isArray(reply)) throw new Error(`CLUSTER SLOTS answered ${JSON.stringify(reply)}`);
   const entries = reply as [number, number, ...[string, number][]][];
   const parts = entries

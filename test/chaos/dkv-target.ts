@@ -3,6 +3,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { CLIENT_SLOT_COUNT } from "../../src/base/client-slot.ts";
 import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { setsSeenBy } from "./cluster-view.ts";
 import { LabProcess } from "./lab-process.ts";
@@ -23,6 +24,7 @@ const SMALL = [
 
 export class DkvTarget implements Target {
   readonly name = "dkv";
+  readonly mode: ClusterMode;
   readonly nodes: readonly LabNode[];
   readonly coordination: LabZookeeper;
   readonly replicationPort = PEER_PORT;
@@ -30,6 +32,7 @@ export class DkvTarget implements Target {
 
   constructor(options: TargetOptions) {
     this.#options = options;
+    this.mode = options.mode;
     const { network, directory, coordinators } = options;
     this.coordination = new LabZookeeper(network, directory, coordinators);
     this.nodes = options.hosts.map((host) => {
@@ -58,6 +61,7 @@ export class DkvTarget implements Target {
       "protected-mode": "no",
       dir: node.directory,
       "cluster-enabled": "yes",
+      "cluster-mode": this.mode,
       zookeeper: this.coordination.address,
       "peer-port": `${PEER_PORT}`,
       "replication-factor": `${nodesPerSet}`,

@@ -7,6 +7,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Command, Option } from "commander";
+import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { Campaign, type CampaignOptions, faultsFor } from "./campaign.ts";
 import { runCounters } from "./counter-run.ts";
@@ -29,8 +30,13 @@ const values = new Command("npm run chaos --")
     "instead: counters by WATCH and EXEC, and job queues, during n handovers, pauses and moves",
   )
   .option("--target <name>", TARGETS.join(" or "), "dkv")
+  .addOption(
+    new Option("--mode <name>", "plain: one set, several databases, transactions over many keys")
+      .choices(["sharded", "plain"])
+      .default("sharded"),
+  )
   .option("--seed <n>", "of the choice of faults and commands", `${Date.now() % 1_000_000}`)
-  .option("--sets <n>", "replica sets", "3")
+  .option("--sets <n>", "replica sets (default: 3; plain: 1)")
   .option("--nodes <n>", "of each set, its writer included (default: 3; redis: 2)")
   .option("--quorum <n>", "write quorum", "2")
   .option("--zookeepers <n>", "1 or 3", "3")
@@ -51,7 +57,8 @@ const values = new Command("npm run chaos --")
     readonly counters?: string;
     readonly target: string;
     readonly seed: string;
-    readonly sets: string;
+    readonly mode: ClusterMode;
+    readonly sets?: string;
     readonly nodes?: string;
     readonly quorum: string;
     readonly zookeepers: string;
@@ -97,7 +104,8 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     seed: Number(values.seed),
     minutes: Number(values.minutes),
     moves,
-    sets: Number(values.sets),
+    mode: values.mode,
+    sets: Number(values.sets ?? (values.mode === "plain" ? 1 : 3)),
     nodesPerSet: Number(values.nodes ?? (target === "dkv" ? 3 : 2)),
     writeQuorum: Number(values.quorum),
     coordinators: values.zookeepers === "1" ? 1 : 3,
@@ -166,6 +174,9 @@ async function countDuring(disturbances: number): Promise<number> {
 }
 
 async function run(): Promise<number> {
+  const isOfSets = (values.moves ?? values.counters) !== undefined || (values.sets ?? "1") !== "1";
+  if (values.mode === "plain" && (isOfSets || values.target !== "dkv"))
+    refuse("--mode plain is one set of dkv: leave out --sets, --moves, --counters and --target");
   if (values.counters !== undefined) return await countDuring(Number(values.counters));
   const target = targetOf(values.target);
   return values.isolated ? await runInside(target, values.directory!) : await runOutside(target);

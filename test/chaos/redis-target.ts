@@ -16,6 +16,7 @@ const FORM_MS_MAX = 60_000;
 
 export class RedisTarget implements Target {
   readonly name = "redis";
+  readonly mode = "sharded";
   readonly nodes: readonly LabNode[];
   readonly coordination = undefined;
   /** A replica is a client of its writer. */

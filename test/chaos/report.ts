@@ -2,6 +2,7 @@
 import Table from "cli-table3";
 import { msOf, type Outage } from "./availability.ts";
 import type { CampaignOptions, CampaignResult, FaultRun, MovesResult } from "./campaign.ts";
+import type { TransactionCounts } from "./transactions.ts";
 
 export interface Report {
   readonly target: string;
@@ -18,6 +19,8 @@ export interface Report {
   readonly failovers: number;
   /** Undefined: slots stayed where they were. */
   readonly moves: MovesSummary | undefined;
+  /** Undefined in a sharded cluster. */
+  readonly transactions: TransactionCounts | undefined;
   readonly outages: number;
   readonly outageMsMax: number;
   readonly outageMsSum: number;
@@ -62,6 +65,7 @@ export function summarize(options: CampaignOptions, result: CampaignResult): Rep
     faults: summarizeFaults(result),
     failovers,
     moves: result.moves === undefined ? undefined : summarizeMoves(result.moves),
+    transactions: result.transactions,
     outages: outages.length,
     outageMsMax: longestOf(outages),
     outageMsSum: Math.round(outages.reduce((sum, outage) => sum + msOf(outage), 0)),
@@ -133,6 +137,7 @@ export function textOf(report: Report): string {
     ["  acknowledged", report.acknowledged],
     ["  refused", report.refused],
     ["  outcome unknown", report.unknown],
+    ...rowsOfTransactions(report.transactions),
     ["failovers", report.failovers],
     [
       `outages of a ${report.moves === undefined ? "set" : "slot"} (≥ 1 s without an answered write)`,
@@ -162,6 +167,17 @@ export function textOf(report: Report): string {
     tableOf(["fault", "times", "writes lost", "longest outage, ms", "whole again, ms"], faults),
     tableOf(["what clients were told", "times"], errors),
   ].join("\n");
+}
+
+function rowsOfTransactions(counts: TransactionCounts | undefined): [string, number][] {
+  if (counts === undefined) return [];
+  return [
+    ["transfers done", counts.done],
+    ["  not done", counts.refused],
+    ["  outcome unknown", counts.unknown],
+    ["sums of all accounts", counts.sums],
+    ["jobs delivered by BLMOVE", counts.jobs],
+  ];
 }
 
 function textOfMoves({ count, interrupted, byKind }: MovesSummary): string {

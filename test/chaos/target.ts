@@ -2,6 +2,7 @@
  * What a campaign torments: a cluster of replica sets on hosts of the lab. A target knows how its processes are
  * started and joined; faults, workload and checks are the same for all targets.
  */
+import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import type { Address } from "./clients/resp-socket.ts";
 import type { LabNetwork } from "./lab-network.ts";
 import type { LabProcess } from "./lab-process.ts";
@@ -35,6 +36,7 @@ export interface TargetOptions {
   readonly directory: string;
   /** Of the nodes: nodesPerSet for each set. */
   readonly hosts: readonly string[];
+  readonly mode: ClusterMode;
   readonly sets: number;
   readonly nodesPerSet: number;
   readonly writeQuorum: number;
@@ -43,6 +45,7 @@ export interface TargetOptions {
 
 export interface Target {
   readonly name: TargetName;
+  readonly mode: ClusterMode;
   readonly nodes: readonly LabNode[];
   readonly coordination: Coordination | undefined;
   /** Connections to this port carry what nodes replicate. */

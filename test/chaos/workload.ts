@@ -12,6 +12,8 @@ import type { StringCall, StringResult } from "../sim/string-model.ts";
 import type { ReplyValue } from "../support/raw-connection.ts";
 
 export const TAGS = 24;
+/** Of a plain cluster. */
+export const DATABASES = [0, 1, 15];
 export const KINDS = ["register", "claim", "counter", "list"] as const;
 export type Kind = (typeof KINDS)[number];
 
@@ -38,6 +40,11 @@ function keyOf(kind: number, generation: number, number: number): string {
 
 export function tagOf(key: string): number {
   return Number(/\{t(\d+)\}/.exec(key)![1]);
+}
+
+/** Returns the database of a key in a plain cluster. */
+export function databaseOf(key: string): number {
+  return DATABASES[tagOf(key) % DATABASES.length]!;
 }
 
 export function generationOf(key: string): number {
