@@ -111,7 +111,7 @@ export class SentinelView {
     return { nodeId: id, host, port, isDown };
   }
 
-  /** A failed node of the set stays in the list with its last port. A failed spare may be gone for good. */
+  /** A node of the set that is down stays in the list with its last port. A failed spare may be gone for good. */
   #sentinelsAmong(
     nodes: readonly TopologyNode[],
     spares: readonly TopologyNode[],
@@ -119,10 +119,10 @@ export class SentinelView {
     const { nodeId, sentinelPortOf } = this.#options;
     const known = this.#monitored?.sentinels ?? [];
     return [...nodes, ...spares.filter(({ health }) => health !== "fail")].flatMap((node) => {
-      const last =
-        node.health === "fail" ? known.find((each) => each.nodeId === node.id) : undefined;
+      const instance = this.#instanceOf(node);
+      const last = instance.isDown ? known.find((each) => each.nodeId === node.id) : undefined;
       const port = sentinelPortOf(node.id) ?? last?.port;
-      return port === undefined || node.id === nodeId ? [] : [{ ...this.#instanceOf(node), port }];
+      return port === undefined || node.id === nodeId ? [] : [{ ...instance, port }];
     });
   }
 }

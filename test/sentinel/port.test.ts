@@ -63,8 +63,12 @@ describe("the view", () => {
     const sentinel = `sentinel ${B.id} 127.0.0.1 26379 @ mymaster 127.0.0.1 7001`;
     fixture.sentinelPorts.set(B.id, 26_379);
     expect(fixture.look()).toEqual([`+sentinel ${sentinel}`]);
+    // The end of the node's session may reach the ports before it reaches the topology.
+    fixture.unlinked.add(B.id);
     fixture.sentinelPorts.clear();
-    expect(fixture.show(A, [{ ...B, health: "fail" }, C])).toContain(`+sdown ${sentinel}`);
+    expect(fixture.look()).toContain(`+sdown ${sentinel}`);
+    fixture.unlinked.clear();
+    expect(fixture.show(A, [{ ...B, health: "fail" }, C])).toEqual([]);
     fixture.show(A, [B, C]);
     expect(fixture.view.refresh()!.sentinels).toEqual([]);
   });
