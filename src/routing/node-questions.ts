@@ -34,6 +34,8 @@ export class NodeQuestions implements OtherNodes {
         {
           client: NO_CLIENT,
           slot: PLAIN_SLOT,
+          // A node that has become sharded refuses a unit with a database.
+          database: 0,
           epoch: 0,
           kind: "command",
           protocol: 2,

@@ -192,7 +192,7 @@ export class Server {
     let { mode } = topology;
     this.#gateFormat();
     topology.onChange(() => {
-      if (topology.mode !== mode) this.#closeForMode();
+      if (topology.mode !== mode) this.#closeForMode(topology.isPlain);
       mode = topology.mode;
       const { value } = topology;
       const isHere = (slot: number) => value.ownerOf(slot)?.writer?.id === id;
@@ -209,12 +209,14 @@ export class Server {
    * Ends all sessions, since their databases, watches and lanes are those of the other mode. A waiting command must not run: it
    * could write to another database than its own. Only a client that has asked for the change gets its reply.
    */
-  #closeForMode(): void {
+  #closeForMode(isPlain: boolean): void {
     for (const session of [...this.#sessions]) {
       if (session.isParked && session.lastCommand?.name === "cluster|mode")
         session.closeAfterReplies();
       else session.kill();
     }
+    // The pause was one of all nodes, and CLIENT UNPAUSE now reaches only one.
+    if (!isPlain) this.#clients.unpause();
   }
 
   /** Keeps the store's log from a later format while a node of the cluster cannot read that. */

@@ -18,6 +18,9 @@ const counts = () =>
     return [crossSlotCommands, otherDatabaseCommands];
   });
 
+const pausedNodes = () =>
+  [0, 1, 2].filter((at) => fixture.cluster.members[at]!.server.context.clients.pausedUntilMs > 0);
+
 beforeAll(async () => {
   fixture = await RoutingFixture.plain("memory, with waits");
 });
@@ -77,7 +80,7 @@ describe.each([
     );
   });
 
-  test("is closed by a change, and its waiting command does not run", async () => {
+  test("is closed by a change, which ends a pause without running its waiting command", async () => {
     const [idle, paused, operator] = [await connect(), await connect(), await writer()];
     await ask(idle, "WATCH a");
     await ask(paused, "SELECT 1");
@@ -86,7 +89,7 @@ describe.each([
     await ask(idle, "GET a");
     expect(await ask(operator, "CLUSTER MODE SHARDED", "PING")).toEqual([OK, CLOSED]);
     expect([await waiting, await ask(idle, "PING")]).toEqual([[CLOSED], [CLOSED]]);
-    for (const node of [0, 1, 2]) await ask(await fixture.connect(0, node), "CLIENT UNPAUSE");
+    expect(pausedNodes()).toEqual([]);
     expect(await ask(await writer(), "CLUSTER MODE", "DBSIZE", "MGET a b")).toEqual([
       bulk("sharded"),
       ":0\r\n",
@@ -96,6 +99,15 @@ describe.each([
     await ask(await writer(), "CLUSTER MODE PLAIN");
     expect(await ask(await connect(), "SELECT 1", "DBSIZE")).toEqual([OK, ":0\r\n"]);
   });
+});
+
+test("a node that has not seen the change to sharded pauses no node that has", async () => {
+  fixture.cluster.members[2]!.topology.setMode("sharded");
+  const client = await replica();
+  expect(await ask(client, "CLIENT PAUSE 60000 WRITE")).toEqual([OK]);
+  const paused = pausedNodes();
+  await ask(client, "CLIENT UNPAUSE");
+  expect(paused).toEqual([0, 1]);
 });
 
 test("a plain cluster refuses moves in words, and shows its map to CLUSTER SHOW", async () => {
