@@ -1,17 +1,20 @@
 /**
  * Several databases on three replicated stores, against a model: writes, FLUSHDB, FLUSHALL and SWAPDB, while replicas lag, are
- * killed or get checkpoints, and writers change. DKV_DATABASE_SEEDS sets how many worlds are played, DKV_DATABASE_SEED the first.
+ * killed, lose power or get checkpoints, and writers change. DKV_DATABASE_SEEDS sets how many worlds are played, DKV_DATABASE_SEED the first.
  */
 import { expect, test } from "bun:test";
 import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
 import type { Store } from "../../../src/store/store.ts";
-import { seededRandom } from "../../support/crash-states.ts";
+import { CrashStates, seededRandom } from "../../support/crash-states.ts";
 import { partsOf } from "../../support/store-parts.ts";
-import { type Node, settle, World } from "../replicated-nodes.ts";
+import { type DiskImage, TracedFileSystem } from "../../support/traced-file-system.ts";
+import { Node, settle, World, type WorldOptions } from "../replicated-nodes.ts";
 
 const SEEDS = Number(process.env["DKV_DATABASE_SEEDS"] ?? 3);
 const FIRST_SEED = Number(process.env["DKV_DATABASE_SEED"] ?? 1);
 const STEPS = 200;
+/** About how many moments of each world lose power. */
+const POWER_FAILURES = 30;
 const DATABASES = [0, 1, 2, 17, 255];
 /** Clients may use the name of SWAPDB's record. */
 const KEYS = ["a", "b", "c", "databases"];
@@ -21,19 +24,50 @@ type Contents = Record<number, Record<string, string>>;
 
 const noKeys = (): Contents => Object.fromEntries(DATABASES.map((database) => [database, {}]));
 
+/** The contents after each unit of the writer's log. */
+type History = { index: number; contents: Contents }[];
+
+/** What is known when a disk changes. */
+interface Moment {
+  readonly history: History;
+  /** The last committed frame that the node has durably. */
+  readonly kept: number;
+}
+
+function optionsOf(seed: number): WorldOptions {
+  return {
+    random: seededRandom(seed),
+    policy: "always",
+    segmentBytes: 128 * 1024,
+    segmentCounts: [3, 3, 3],
+  };
+}
+
 class DatabaseWorld extends World {
-  /** The contents after each unit of the writer's log. */
-  #history = [{ index: 0, contents: noKeys() }];
+  #history: History = [{ index: 0, contents: noKeys() }];
+  /** The disk of the last node. Only the last steps kill that node, since a kill ends the trace. */
+  readonly disk = new TracedFileSystem<Moment>(new Map(), () => this.#moment());
 
   static async open(seed: number): Promise<DatabaseWorld> {
-    const world = new DatabaseWorld({
-      random: seededRandom(seed),
-      policy: "always",
-      segmentBytes: 128 * 1024,
-      segmentCounts: [3, 3, 3],
-    });
+    const world = new DatabaseWorld(optionsOf(seed));
+    world.nodes[2]!.fileSystem = world.disk;
     await world.open();
     return world;
+  }
+
+  /** Opens a disk that a power failure has left, and checks it before and after the node learns what is committed. */
+  async checkAfterPowerFailure(image: DiskImage, { history, kept }: Moment): Promise<void> {
+    const node = new Node("C", optionsOf(0), this.clock, 3);
+    node.fileSystem = new TracedFileSystem<unknown>(image, () => undefined);
+    await node.open();
+    expect(node.last).toBeGreaterThanOrEqual(kept);
+    await this.check(node, history);
+    const { replica } = node.replicated;
+    if (kept > replica.appliedIndex) replica.commit(kept);
+    await settle();
+    expect(replica.appliedIndex).toBeGreaterThanOrEqual(kept);
+    await this.check(node, history);
+    await node.replicated.close();
   }
 
   put(database: number, key: string, value: string): Promise<void> {
@@ -73,10 +107,10 @@ class DatabaseWorld extends World {
   }
 
   /** Compares values, DBSIZE and the databases in use with the model, as of the frame that the node has applied. */
-  async check(node: Node): Promise<void> {
+  async check(node: Node, history = this.#history): Promise<void> {
     const { session } = node;
     const applied = session.store.replica?.appliedIndex ?? Number.POSITIVE_INFINITY;
-    const { contents } = this.#history.findLast(({ index }) => index <= applied)!;
+    const { contents } = history.findLast(({ index }) => index <= applied)!;
     for (const database of DATABASES) {
       const shown: Record<string, string> = {};
       let size = 0;
@@ -128,6 +162,13 @@ class DatabaseWorld extends World {
     await this.catchUp();
   }
 
+  #moment(): Moment {
+    if (this.writer === undefined) return { history: [...this.#history], kept: 0 };
+    const { table, durable, committed } = this.stampOf(this.nodes[2]!);
+    const kept = Math.min(durable, committed, table.commonPrefix(this.writer.table));
+    return { history: [...this.#history], kept };
+  }
+
   async #change(database: number, change: (store: Store, contents: Contents) => void) {
     let next = this.#history.at(-1)!;
     await this.write(({ store }) => {
@@ -154,13 +195,32 @@ async function step(world: DatabaseWorld): Promise<unknown> {
   if (chance < 0.9) return await world.check(world.any(world.nodes));
   if (chance < 0.92) return await world.writer.session.flush();
   if (chance < 0.93) return await partsOf(replica.session.store).lsm.compactAll();
-  if (chance < 0.95) return await replica.kill();
+  if (chance < 0.95)
+    return await (replica === world.nodes[2] ? world.replicas[0]! : replica).kill();
   if (chance < 0.97) return await world.installCheckpoint(replica);
   return await world.elect(world.successor());
 }
 
+/** Checks the states in which a power failure may have left the traced disk, at random moments. */
+async function failPower(world: DatabaseWorld): Promise<void> {
+  const { trace } = world.disk;
+  const states = new CrashStates(world.disk);
+  let checked = 0;
+  for (const [at, { stamp, change }] of trace.entries()) {
+    if (world.random() < POWER_FAILURES / trace.length) {
+      const { name, image } = states.choose(world.random);
+      await world.checkAfterPowerFailure(image, stamp).catch((cause: Error) => {
+        throw new Error(`change ${at} of ${trace.length}, ${name}: ${cause.message}`, { cause });
+      });
+      checked++;
+    }
+    states.add(change);
+  }
+  expect(checked).toBeGreaterThan(POWER_FAILURES / 4);
+}
+
 for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
-  test(`Every node shows each database as of its applied frame (DKV_DATABASE_SEED=${seed})`, async () => {
+  test(`Every node shows each database as of its applied frame, also after a power failure (DKV_DATABASE_SEED=${seed})`, async () => {
     const world = await DatabaseWorld.open(seed);
     for (let i = 0; i < STEPS; i++) await step(world);
     await world.catchUp();
@@ -170,6 +230,7 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
     await world.catchUp();
     for (const node of world.nodes) await world.check(node);
     await world.close();
+    await failPower(world);
   });
 }
 
