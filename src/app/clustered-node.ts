@@ -37,7 +37,7 @@ import {
   serverOptions,
   storeOptions,
 } from "./node-parts.ts";
-import { readFounderLog, refuseOtherDatabases } from "./standalone-node.ts";
+import { inspectOwnData } from "./own-data.ts";
 
 const NO_SECRET =
   "no cluster-secret: any process that reaches the peer port is accepted as a node of the cluster";
@@ -127,9 +127,7 @@ export class ClusteredNode implements RunningNode {
   async #start(settings: NodeSettings, coordinator: Coordinator): Promise<void> {
     const { clock, config, fileSystem, directory, host, plan, random, onFatal } = this.#parts;
     const { shape, replication, announced } = settings;
-    const isPlain = shape.mode === "plain";
-    if (!isPlain) await refuseOtherDatabases(this.#parts);
-    const founderLog = isPlain ? await readFounderLog(this.#parts) : undefined;
+    const founderLog = await inspectOwnData(storeOptions(this.#parts), shape.mode ?? "sharded");
     this.#parts.config.freeze("appendfsync", FIXED_POLICY);
     this.#warnOf(settings);
     if (settings.secret.length === 0)

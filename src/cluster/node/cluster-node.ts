@@ -93,7 +93,7 @@ export interface ClusterNodeOptions {
   /** The most bytes of log that are kept for other nodes. */
   readonly retainBytesMax: number;
   readonly shape: SetShape;
-  /** Set if the directory has served alone and is to begin a plain cluster. */
+  /** Set if the directory is a founder (founder.ts). */
   readonly founderLog?: FounderLog | undefined;
   readonly replication: ReplicationOptions;
   /** Undefined for a node without that directive. */

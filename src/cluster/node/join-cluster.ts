@@ -6,7 +6,7 @@
  *     missing          │   –    │ yes  │ create the cluster, with the directory's order hash
  *     missing          │  yes   │      │ refuse: this is the wrong coordinator
  *     exists           │   –    │  –   │ a new node
- *     exists           │   –    │ yes  │ refuse, unless the cluster is sharded and was created from this directory
+ *     exists           │   –    │ yes  │ refuse, unless a start of this directory has created the cluster
  *     exists           │  yes   │      │ the same node as before, if it is of this cluster
  *
  * Data begins a sharded cluster only as its single node. A plain cluster grows from it (founder.ts).
@@ -33,7 +33,16 @@ import { ensurePath } from "../coordination/ensure-path.ts";
 import { CLUSTER_PATH, FOLDER_PATHS } from "../coordination/paths.ts";
 import type { ClusterMode } from "../current-topology.ts";
 import type { SetShape } from "./formation.ts";
-import { type Founder, type FounderLog, foundSet, lateFounderError } from "./founder.ts";
+import {
+  type Founder,
+  type FounderLog,
+  foundSet,
+  isAwaited,
+  lateFounderError,
+  readFounderNote,
+  removeFounderNote,
+  writeFounderNote,
+} from "./founder.ts";
 import { MemberFile, type StartConditions } from "./member-file.ts";
 
 const COPY_FILE = "COPY";
@@ -50,7 +59,7 @@ export interface JoinOptions {
   readonly conditions: StartConditions;
   /** The shape of the cluster if this node creates it. */
   readonly shape: SetShape;
-  /** Set if the directory has served alone and is to begin a plain cluster. */
+  /** Set if the directory is a founder (founder.ts). */
   readonly founderLog?: FounderLog | undefined;
   /** The size of segments that this node would choose, and the largest for which it has memory. */
   readonly segmentBytes: number;
@@ -78,8 +87,8 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   const hasOwnData = stored === undefined && seed !== undefined;
   const founder = hasOwnData ? founderOf(options) : undefined;
   const cluster = await findCluster(options, { stored, seed, founder });
-  const isPlain = founder !== undefined || cluster.mode === "plain";
-  if (hasOwnData && isPlain && cluster.id !== founder?.clusterId) throw lateFounderError(directory);
+  if (founder !== undefined) await requireAwaited(options, founder, cluster);
+  else if (hasOwnData && cluster.mode === "plain") throw lateFounderError(directory);
   if (hasOwnData && !isSameSeed(seed, cluster.hashSeed))
     throw new StartupError(`${directory} holds data that is not of this cluster`);
   if (stored !== undefined && stored.state.clusterId !== cluster.id)
@@ -92,6 +101,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   const ids = { nodeId, clusterId: cluster.id, bootId: conditions.bootId };
   const file = stored ?? MemberFile.create(fileSystem, directory, ids);
   file.begin(conditions);
+  removeFounderNote(fileSystem, directory);
   const storeRandom = Buffer.alloc(DIRECTORY_ID_BYTES + SEED_BYTES);
   storeRandom.set(random(DIRECTORY_ID_BYTES));
   storeRandom.writeUInt32LE(cluster.hashSeed.low, DIRECTORY_ID_BYTES);
@@ -106,17 +116,38 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   };
 }
 
-/** Returns undefined if the directory's data begins a sharded cluster. Throws StartupError if it can begin none. */
+/** Returns undefined if the directory's data begins a cluster without being a founder. Throws StartupError if it can begin none. */
 function founderOf(options: JoinOptions): Founder | undefined {
-  const { directory, founderLog, shape, random } = options;
-  if (founderLog !== undefined) {
-    requireMemory(options, founderLog.segmentBytes);
-    return { ...founderLog, nodeId: hex(random(ID_BYTES)), clusterId: hex(random(ID_BYTES)) };
+  const { fileSystem, directory, founderLog, shape, random } = options;
+  const isSingle = shape.replicationFactor === 1 && shape.initialSets === 1;
+  if (shape.mode !== "plain" && !isSingle)
+    throw new StartupError(
+      `${directory} holds data of a node by itself: it can only begin a cluster with cluster-mode plain, or one of one set with replication-factor 1`,
+    );
+  if (founderLog === undefined) return undefined;
+  requireMemory(options, founderLog.segmentBytes);
+  const ids = readFounderNote(fileSystem, directory) ?? {
+    nodeId: hex(random(ID_BYTES)),
+    clusterId: hex(random(ID_BYTES)),
+  };
+  return { ...founderLog, ...ids };
+}
+
+/** Throws StartupError unless the cluster waits for this founder. */
+async function requireAwaited(
+  { coordinator, clock, fileSystem, directory }: JoinOptions,
+  founder: Founder,
+  cluster: ClusterDocument,
+): Promise<void> {
+  for (;;) {
+    const outcome = await isAwaited(coordinator, founder, cluster);
+    if (outcome === true) return;
+    if (outcome === false) break;
+    await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
   }
-  if (shape.replicationFactor === 1 && shape.initialSets === 1) return undefined;
-  throw new StartupError(
-    `${directory} holds data of a node by itself: it can only begin a cluster with cluster-mode plain, or one of one set with replication-factor 1`,
-  );
+  // Copies that are made from now on must not share the ids.
+  removeFounderNote(fileSystem, directory);
+  throw lateFounderError(directory);
 }
 
 function requireMemory({ segmentBytesMax }: JoinOptions, segmentBytes: number): void {
@@ -211,6 +242,7 @@ async function makeCluster(options: JoinOptions, { seed, founder }: Contents): P
     setsRetired: 0,
   };
   const data = clusterDocument.encode(withMode(document, shape.mode ?? "sharded"));
+  if (founder !== undefined) writeFounderNote(options.fileSystem, options.directory, founder);
   const outcome = await (founder === undefined
     ? coordinator.create(CLUSTER_PATH, data, "durable")
     : coordinator.multi([

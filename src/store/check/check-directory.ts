@@ -80,7 +80,7 @@ export interface CheckReport {
 }
 
 const IDENTITY = "IDENTITY";
-const ROOT_FILES = new Set([IDENTITY, "LOCK", "LOCK.pid", "MEMBER", "COPY", STAGING]);
+const ROOT_FILES = new Set([IDENTITY, "LOCK", "LOCK.pid", "MEMBER", "FOUNDER", "COPY", STAGING]);
 const WAL = "wal";
 const TABLES = "tables";
 

@@ -50,6 +50,11 @@ function clusterIn(world: CoordinatedWorld) {
   return clusterDocument.parse(CLUSTER_PATH, world.ensemble.view.get(CLUSTER_PATH)!.data);
 }
 
+function firstSetIn(world: CoordinatedWorld) {
+  const path = setPath(setIdOf(clusterIn(world).id, 0));
+  return replicaSetDocument.parse(path, world.ensemble.view.get(path)!.data);
+}
+
 describe("an empty directory", () => {
   test("has the log segments of its cluster, whose frames it will get, or not enough memory", () => {
     const world = new CoordinatedWorld(SEED);
@@ -141,8 +146,7 @@ describe("the founder of a plain cluster", () => {
     const joining = found(world, standalone(), { epoch: 7, segmentBytes: 8 << 20 });
     world.until("the cluster", () => world.ensemble.view.get(CLUSTER_PATH) !== undefined);
     expect(clusterIn(world)).toMatchObject({ setsFormed: 1, segmentBytes: 8 << 20 });
-    const path = setPath(setIdOf(clusterIn(world).id, 0));
-    const set = replicaSetDocument.parse(path, world.ensemble.view.get(path)!.data);
+    const set = firstSetIn(world);
     expect(set).toMatchObject({ epoch: 7, writeQuorum: 1, targetQuorum: 2, replicationFactor: 3 });
     const { nodeId, incarnation } = world.settled(joining).file.state;
     expect(set.members).toEqual([{ nodeId, incarnation }]);
@@ -155,6 +159,49 @@ describe("the founder of a plain cluster", () => {
     coordinator.multi = (operations) => multi(operations).then(() => ({ kind: "unknown" }));
     const joined = world.settled(found(world, standalone(), undefined, coordinator));
     expect(joined.clusterId).toBe(clusterIn(world).id);
+  });
+
+  /** Returns a directory whose process has ended right after it created the cluster. */
+  function interrupted(world: CoordinatedWorld): MemoryFileSystem {
+    const fileSystem = standalone();
+    const coordinator = world.connect();
+    const multi = coordinator.multi.bind(coordinator);
+    coordinator.multi = (operations) => multi(operations).then(() => new Promise(() => undefined));
+    void found(world, fileSystem, undefined, coordinator);
+    world.until("the cluster", () => world.ensemble.view.get(CLUSTER_PATH) !== undefined);
+    return fileSystem;
+  }
+
+  test("continues after a crash that has left the cluster without its first node", () => {
+    const world = new CoordinatedWorld(SEED);
+    const fileSystem = interrupted(world);
+    expect(() => world.settled(found(world, standalone()))).toThrow(LATE);
+    const { nodeId, incarnation } = world.settled(found(world, fileSystem)).file.state;
+    expect(firstSetIn(world).members).toEqual([{ nodeId, incarnation }]);
+    expect(fileSystem.list(DIRECTORY).toSorted()).toEqual(["IDENTITY", MEMBER_FILE]);
+  });
+
+  test("does not continue once a copy of it has, or with larger segments than the cluster's", () => {
+    const world = new CoordinatedWorld(SEED);
+    const fileSystem = interrupted(world);
+    const set = firstSetIn(world);
+    const writer = set.members[0]!.nodeId;
+    const data = replicaSetDocument.encode({ ...set, epoch: 1, writer, claim: world.nonce() });
+    const copy = world.connect();
+    world.until("a session", () => copy.session.state === "connected");
+    expect(world.settled(copy.write(setPath(set.id), data, 0)).kind).toBe("ok");
+    expect(() => world.settled(found(world, fileSystem))).toThrow(LATE);
+    expect(fileSystem.list(DIRECTORY)).toEqual(["IDENTITY"]);
+    const other = new CoordinatedWorld(SEED);
+    const grown = { epoch: 0, segmentBytes: 8 << 20 };
+    expect(() => other.settled(found(other, interrupted(other), grown))).toThrow(LATE);
+  });
+
+  test("begins again if a crash has torn its note", () => {
+    const world = new CoordinatedWorld(SEED);
+    const fileSystem = standalone();
+    fileSystem.open(`${DIRECTORY}/FOUNDER`, "create").write(Buffer.from("0123"), 0);
+    expect(world.settled(found(world, fileSystem)).clusterId).toBe(clusterIn(world).id);
   });
 
   test("is refused after an empty node, and can still serve alone", () => {
