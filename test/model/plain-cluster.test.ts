@@ -14,6 +14,7 @@ import { HAS_REDIS, MODEL_MS_MAX, modelRuns, type Subject } from "./subject.ts";
 
 const USUAL_RUNS = 10;
 const RUNS = modelRuns(USUAL_RUNS);
+const IS_CAMPAIGN = RUNS > USUAL_RUNS;
 const START_MS_MAX = 150_000;
 const why = HAS_REDIS ? whyNoZookeeper() : "there is no redis-server to compare with";
 if (why !== "") console.warn(`skipped: the models through a replica: ${why}`);
@@ -27,7 +28,7 @@ describe.skipIf(why !== "")("a replica of a plain cluster answers as redis-serve
     crash: () => cluster.failOver(),
   };
   beforeAll(async () => {
-    cluster = await PlainCluster.start([...DATABASE_FLAGS, ...STREAM_FLAGS]);
+    cluster = await PlainCluster.start([...DATABASE_FLAGS, ...STREAM_FLAGS], IS_CAMPAIGN);
   }, START_MS_MAX);
   afterAll(() => cluster?.stop());
   beforeEach(async () => expect(await cluster.replica.ask("FLUSHALL")).toBe("OK"));
@@ -38,7 +39,7 @@ describe.skipIf(why !== "")("a replica of a plain cluster answers as redis-serve
   test("collections", () => compareCollections(replica.port, RUNS, ["CONFIG"]), MODEL_MS_MAX);
   test("databases, also after a failover", () => compareDatabases(replica, RUNS), MODEL_MS_MAX);
   // Its smallest round writes tens of megabytes to three nodes.
-  if (RUNS > USUAL_RUNS)
+  if (IS_CAMPAIGN)
     test(
       "collections in the order of their scan",
       () => compareInScanOrder(replica.port),

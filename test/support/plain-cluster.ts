@@ -1,10 +1,11 @@
 /** A plain cluster of three real processes, for tests that otherwise talk to a server by itself. */
+import { join } from "node:path";
 import { type ClusterProcess, DkvCluster, until } from "./dkv-cluster.ts";
 
 const NODES = 3;
 const FLAGS = [
   ...["--cluster-mode", "plain", "--appendfsync", "no", "--loglevel", "notice"],
-  // These outlast the stalls of a busy machine: no connection ends in doubt unless a test kills a node.
+  // These outlast the stalls of a busy machine.
   ...["--cluster-zookeeper-session-timeout", "10000", "--cluster-quorum-timeout", "30000"],
 ];
 
@@ -22,12 +23,14 @@ export class PlainCluster {
     this.#cluster = cluster;
   }
 
-  static async start(flags: readonly string[] = []): Promise<PlainCluster> {
+  /** `isPatient`: see patient-members.ts. The nodes then start from the source, which takes longer. */
+  static async start(flags: readonly string[] = [], isPatient = false): Promise<PlainCluster> {
     const cluster = await DkvCluster.start({
       sets: 1,
       nodesPerSet: NODES,
       writeQuorum: 2,
       flags: [...FLAGS, ...flags],
+      ...(isPatient ? { preload: join(import.meta.dirname, "patient-members.ts") } : {}),
     });
     const plain = new PlainCluster(cluster);
     await plain.#untilWhole().catch(async (error) => {
