@@ -456,6 +456,8 @@ export class Dispatcher {
         if (wait !== undefined) return wait;
       }
     }
+    // Another node names the database of each unit. A SELECT in one must not reach those that are queued behind it.
+    if (client.database !== database && client.routing?.isPeer === true) client.database = database;
     if (client.work.replyBytes > 0) settleReply(client.context);
     client.work.clear();
     return undefined;

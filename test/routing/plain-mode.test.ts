@@ -210,6 +210,23 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
     expect(await replies).toEqual([OK, OK, OK, ":2\r\n", array(bulk("2"), bulk("23")), OK]);
   });
 
+  test("SELECT in a transaction that its sender has given up does not change the database of the next unit", async () => {
+    const link = fixture.cluster.writer(0).server.peerLink();
+    const send = (kind: "command" | "transaction", ...requests: string[]) =>
+      new Promise((settle) => {
+        const bytes = requests.map((each) => Buffer.from(encodeRequest(each.split(" "))));
+        const place = { client: 1, slot: 0, database: 0, epoch: 0, protocol: 2 } as const;
+        const unwatched = { isWatched: false, watch: undefined };
+        link.execute([{ ...place, ...unwatched, kind, bytes, requests: bytes.length, settle }]);
+      });
+    await Promise.all([
+      send("transaction", "MULTI", "SELECT 1", "SET other 1", "EXEC"),
+      send("command", "SET k zero"),
+    ]);
+    link.close();
+    expect(await ask(await writer(), "GET k")).toEqual([bulk("zero")]);
+  });
+
   test("without a writer a command gets TRYAGAIN in the end", async () => {
     fixture.cluster.clock.speed = 100;
     fixture.cluster.elect(0, -1);
