@@ -28,7 +28,7 @@ beforeAll(async () => {
 afterAll(() => cluster?.stop());
 
 async function infoOf(node: ClusterProcess, field: string): Promise<string | undefined> {
-  return new RegExp(`${field}:(.*)\r`).exec(`${await node.ask("INFO", "everything")}`)?.[1];
+  return new RegExp(`${field}:(.*)\r`).exec(`${await node.ask("INFO", "dkv", "keyspace")}`)?.[1];
 }
 
 async function increment(node: ClusterProcess): Promise<void> {
@@ -128,9 +128,12 @@ step("all databases and a later swap survive a kill of the first node", async ()
 
 step("they survive a kill of all nodes, whose directories pass `dkv check`", async () => {
   for (const node of cluster!.nodes) await node.kill();
-  for (const { directory } of cluster!.nodes.slice(0, 2)) {
-    const check = Bun.spawnSync([...DKV, "check", directory]);
-    expect(check.exitCode, `${check.stdout}`).toBe(0);
+  const checks = cluster!.nodes
+    .slice(0, 2)
+    .map(({ directory }) => Bun.spawn([...DKV, "check", directory]));
+  for (const check of checks) {
+    const report = await check.stdout.text();
+    expect(await check.exited, report).toBe(0);
   }
   for (const node of cluster!.nodes) node.launch(node === founder ? ["--databases", "32"] : []);
   await cluster!.untilServing();

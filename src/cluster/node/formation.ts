@@ -184,6 +184,11 @@ export function setsInNeed(
   return needy.toSorted((a, b) => Number(a.isDraining) - Number(b.isDraining));
 }
 
+/** Returns true if the set would lack a node even with all of its nodes present, as one that grows from a founder does. */
+function hasVacancy({ members, learners, replicationFactor }: ReplicaSetDocument): boolean {
+  return members.length + learners.length < replicationFactor;
+}
+
 export interface FormationOptions {
   readonly coordinator: Coordinator;
   readonly clock: Clock;
@@ -193,7 +198,7 @@ export interface FormationOptions {
   readonly shape: SetShape;
   /** The set whose data the node has; empty if it has none. The node joins no other set. */
   readonly formerSet: string;
-  /** Returns true if this node is in the plain mode. That only saves reads: the cluster's document decides. */
+  /** Returns true if this node is in the plain mode. That only saves reads and waits: the cluster's document decides. */
   isPlain?(): boolean;
   /** Returns true if spares may form one more set. */
   formsMoreSets(): boolean;
@@ -295,7 +300,10 @@ export class Formation {
       const nowMs = clock.monotonicMs();
       const since = (id: string) => this.#lacking.get(id) ?? nowMs;
       this.#lacking = new Map(needy.map(({ id }) => [id, since(id)]));
-      const found = needy.find(({ id }) => nowMs - since(id) >= LACK_MS);
+      const isPlain = this.#options.isPlain?.() === true;
+      const found = needy.find(
+        (set) => nowMs - since(set.id) >= LACK_MS || (isPlain && hasVacancy(set)),
+      );
       return found ?? (needy.length > 0 ? "wait" : undefined);
     }
     const former = sets.find(({ id }) => id === formerSet);

@@ -43,6 +43,7 @@ interface FormingNode {
 class FormingWorld extends CoordinatedWorld {
   readonly nodes: FormingNode[] = [];
   formsMoreSets = false;
+  isPlain = false;
 
   constructor(seed: number) {
     super(seed);
@@ -67,6 +68,7 @@ class FormingWorld extends CoordinatedWorld {
     const formation = new Formation({
       ...{ coordinator, clock, logger, clusterId: CLUSTER, shape, formerSet },
       node: { nodeId, incarnation: 1 },
+      isPlain: () => this.isPlain,
       formsMoreSets: () => this.formsMoreSets,
       onSet: (setId) => {
         expect(node.setId).toBeUndefined();
@@ -272,6 +274,26 @@ describe("nodes", () => {
     expect(world.sets.length).toBe(1);
     world.settled(operator.remove(mark, 0));
     world.until("placed", () => world.placed === 6);
+  });
+
+  test("fill the vacant places of a plain set at once, and wait for that of an absent node", () => {
+    const world = new FormingWorld(SEED);
+    world.isPlain = true;
+    const founder = world.add({ initialSets: 1, replicationFactor: 1, writeQuorum: 1 });
+    world.until("placed", () => world.placed === 1);
+    const growing = { ...world.sets[0]!, replicationFactor: 3, targetQuorum: 2 };
+    const data = replicaSetDocument.encode(growing);
+    const path = setPath(growing.id);
+    const { version } = world.ensemble.view.get(path)!;
+    expect(world.settled(founder.coordinator.write(path, data, version)).kind).toBe("ok");
+    for (let at = 0; at < 3; at++) world.add(shape);
+    world.pass(2000);
+    expect(world.placed).toBe(3);
+    founder.registration.stop();
+    world.settled(founder.coordinator.close());
+    world.pass(3000);
+    expect(world.placed).toBe(3);
+    world.until("placed", () => world.placed === 4);
   });
 
   test("with the data of a set that is gone are put into no other one, and ids are not given again", () => {
