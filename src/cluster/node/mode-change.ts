@@ -57,6 +57,10 @@ const IN_DOUBT =
 const CLOSED = new Refusal(
   "ERR the cluster is changing to the sharded mode, which has database 0 only: use that",
 );
+/** No change leaves a cluster so; a coordinator that was put back to older data does. */
+const SWAPPED = new Refusal(
+  "ERR the cluster is sharded, but its database 0 has been swapped in the plain mode: send CLUSTER MODE PLAIN",
+);
 
 /** The part of the writer's store that a change looks at. */
 export interface CountedStore {
@@ -100,9 +104,11 @@ export class ModeChange {
   serve(term: WriterTerm): void {
     this.#term = term;
     // Work that has begun in the plain mode may write after the change.
-    term.store.databases.guardOthers(() =>
-      this.#isClosed || !this.#options.topology.isPlain ? CLOSED : undefined,
-    );
+    const { databases } = term.store;
+    databases.guardOthers(() => {
+      if (this.#options.topology.isPlain) return this.#isClosed ? CLOSED : undefined;
+      return databases.numberOf(0) === 0 ? CLOSED : SWAPPED;
+    });
   }
 
   /** Called when this node is no longer the writer. */

@@ -247,6 +247,16 @@ describe("the change to sharded", () => {
     expect([world.mode, world.store.isClosed]).toEqual(["sharded", true]);
   });
 
+  test("that older documents have made says how a swapped database 0 takes writes again", () => {
+    const world = new ModeWorld("plain");
+    const { store } = world;
+    expect(world.change("sharded")).toBeUndefined();
+    expect(store.refusal()?.reply).toContain("has database 0 only");
+    store.first = 4;
+    expect(store.refusal()?.reply).toEndWith("send CLUSTER MODE PLAIN");
+    expect([world.change("plain"), store.isClosed]).toEqual([undefined, false]);
+  });
+
   test("is refused at a replica, and at a writer that steps down during the count", () => {
     const world = new ModeWorld("plain");
     expect(world.change("sharded", world.replica)).toContain("no writer");
