@@ -131,9 +131,8 @@ class Campaign {
   #startQueues(): void {
     for (const kind of queueKinds(this.#packages)) {
       const tap = new WireTap(this.#port);
-      const queue = new RunningQueue(kind, this.#directory, {
+      const queue = new RunningQueue(kind, tap.ports, this.#directory, {
         ...this.#packages.environment(),
-        QUEUE_URL: `redis://127.0.0.1:${tap.port}/${kind.database}`,
         QUEUE_PAUSE_MS: `${flags.pause}`,
       });
       this.#queues.set(queue, tap);
@@ -240,7 +239,7 @@ class Campaign {
   async #hasWaitingJobs(queue: RunningQueue): Promise<boolean> {
     queue.supervise();
     const stored = await storedJobs(this.#port, queue.kind.database);
-    return stored.difference(queue.notes().runs).size > 0;
+    return new Set(stored.keys()).difference(queue.notes().runs).size > 0;
   }
 
   /** Prints what became of a queue's jobs. Returns true if dkv has no fault in it and no worker has exited. */

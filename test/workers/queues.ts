@@ -59,17 +59,27 @@ export function queueKinds({ sidekiq, python }: Packages): QueueKind[] {
   ];
 }
 
+/** The ports at which the two programs reach the one address. */
+type Ports = Readonly<Record<"producer" | "worker", number>>;
+
 export class RunningQueue {
   readonly kind: QueueKind;
   /** The status and last output of each worker that has exited by itself. */
   readonly exits: string[] = [];
+  readonly #ports: Ports;
   readonly #files: string;
   readonly #environment: Record<string, string | undefined>;
   readonly #producer: Bun.Subprocess;
   #worker: Bun.Subprocess;
 
-  constructor(kind: QueueKind, directory: string, environment: Record<string, string>) {
+  constructor(
+    kind: QueueKind,
+    ports: Ports,
+    directory: string,
+    environment: Record<string, string>,
+  ) {
     this.kind = kind;
+    this.#ports = ports;
     this.#files = join(directory, kind.name);
     this.#environment = {
       ...process.env,
@@ -123,7 +133,10 @@ export class RunningQueue {
     const output = openSync(`${this.#files}.${role}.log`, "a");
     const child = Bun.spawn([...this.kind[role]], {
       cwd: PROGRAMS,
-      env: this.#environment,
+      env: {
+        ...this.#environment,
+        QUEUE_URL: `redis://127.0.0.1:${this.#ports[role]}/${this.kind.database}`,
+      },
       stdout: output,
       stderr: output,
       detached: true,

@@ -32,8 +32,8 @@ interface ListRecord extends Removal {
   readonly jobs: ReadonlySet<string>;
 }
 
-/** Returns the jobs in the lists and hashes of a database: those that wait, and those that a queue keeps until they are done. */
-export async function storedJobs(port: number, db: number): Promise<Set<string>> {
+/** Returns the key of each job in the lists and hashes of a database: those that wait, and those that a queue keeps until they are done. */
+export async function storedJobs(port: number, db: number): Promise<Map<string, string>> {
   const redis = new Redis({ host: "127.0.0.1", port, db });
   try {
     const read = async (key: string): Promise<string[]> => {
@@ -41,8 +41,9 @@ export async function storedJobs(port: number, db: number): Promise<Set<string>>
       if (type === "list") return await redis.lrange(key, 0, -1);
       return type === "hash" ? await redis.hvals(key) : [];
     };
-    const values = await Promise.all((await redis.keys("*")).map(read));
-    return jobsIn(Buffer.from(values.join()));
+    const keys = await redis.keys("*");
+    const jobs = (await Promise.all(keys.map(read))).map((all) => jobsIn(Buffer.from(all.join())));
+    return new Map(keys.flatMap((key, at) => [...jobs[at]!].map((job) => [job, key] as const)));
   } finally {
     redis.disconnect();
   }

@@ -4,6 +4,7 @@ import { type Evidence, explain, type Reason } from "./verdict.ts";
 interface Story {
   readonly runs?: number;
   readonly pushes?: number;
+  readonly returns?: number;
   readonly deliveries?: number;
   readonly isStored?: boolean;
   readonly isPopping?: boolean;
@@ -18,10 +19,11 @@ function evidenceOf(story: Story, jobs = ["a"]): Evidence {
     notes: { answered: jobs, failures: [], runs: each(runs) },
     wire: {
       pushes: each(pushes),
+      returns: each(story.returns ?? 0),
       deliveries: each(deliveries),
       unansweredPops: [{ sentMs: 1000, endedMs: 2000 }],
     },
-    stored: new Set(isStored ? jobs : []),
+    stored: new Map(isStored ? jobs.map((job) => [job, "unacked"]) : []),
     isPopping,
     removalOf: () => (removedMs === undefined ? undefined : { index: 7, clockMs: removedMs }),
   };
@@ -31,7 +33,9 @@ const reasonsOf = (evidence: Evidence) => explain(evidence).map(({ reason }) => 
 
 test.each<[Story, Reason[]]>([
   [{ runs: 1, deliveries: 1 }, []],
-  [{ runs: 2, pushes: 2, deliveries: 2 }, ["twice: pushed again"]],
+  [{ runs: 2, pushes: 2, deliveries: 2 }, ["twice: sent again by the producer"]],
+  [{ runs: 2, returns: 1, deliveries: 2 }, ["twice: put back by the worker"]],
+  [{ returns: 1, deliveries: 1 }, ["not run: lost by dkv"]],
   [{ runs: 2, deliveries: 2, isPopping: false }, ["twice: delivered again"]],
   [{ runs: 2, deliveries: 2 }, ["twice: unexplained"]],
   [{ isStored: true }, ["not run: still stored"]],

@@ -13,7 +13,8 @@ import type { Wire } from "./wire-tap.ts";
 const CLOCK_SLACK_MS = 100;
 
 export type Reason =
-  | "twice: pushed again"
+  | "twice: sent again by the producer"
+  | "twice: put back by the worker"
   | "twice: delivered again"
   | "twice: unexplained"
   | "not run: still stored"
@@ -26,7 +27,8 @@ export const FAULTS_OF_DKV: readonly Reason[] = ["twice: unexplained", "not run:
 export interface Evidence {
   readonly notes: Notes;
   readonly wire: Wire;
-  readonly stored: ReadonlySet<string>;
+  /** The key of each job that dkv still has. */
+  readonly stored: ReadonlyMap<string, string>;
   /** True if the worker pops jobs, so that each push can be delivered only once. */
   readonly isPopping: boolean;
   removalOf(job: string): Removal | undefined;
@@ -42,21 +44,22 @@ export function explain(evidence: Evidence): Finding[] {
   const { notes, wire, stored, isPopping } = evidence;
   const pops = new Set(wire.unansweredPops);
   const pushes = (job: string) => wire.pushes.get(job) ?? 0;
+  const returns = (job: string) => wire.returns.get(job) ?? 0;
   const deliveries = (job: string) => wire.deliveries.get(job) ?? 0;
   const finding = (job: string, reason: Reason, more = ""): Finding => ({
     job,
     reason,
-    detail: `${pushes(job)} pushes, ${deliveries(job)} deliveries${more}`,
+    detail: `sent ${pushes(job)}, put back ${returns(job)}, delivered ${deliveries(job)}${more}`,
   });
   const explainRepeat = (job: string, runs: number): Finding => {
-    if (pushes(job) >= runs) return finding(job, "twice: pushed again");
+    if (pushes(job) >= runs) return finding(job, "twice: sent again by the producer");
+    if (pushes(job) + returns(job) >= runs) return finding(job, "twice: put back by the worker");
     const isRedelivered = !isPopping && deliveries(job) >= runs;
     return finding(job, isRedelivered ? "twice: delivered again" : "twice: unexplained");
   };
   const explainAbsence = (job: string): Finding => {
-    if (stored.has(job)) return finding(job, "not run: still stored");
-    if (deliveries(job) >= Math.max(1, pushes(job)))
-      return finding(job, "not run: dropped by the worker");
+    if (stored.has(job)) return finding(job, "not run: still stored", `, in ${stored.get(job)}`);
+    if (deliveries(job) > returns(job)) return finding(job, "not run: dropped by the worker");
     const removal = evidence.removalOf(job);
     if (removal === undefined) return finding(job, "not run: lost by dkv", ", no pop in the log");
     const { index, clockMs } = removal;

@@ -8,6 +8,8 @@ import { replyEnd } from "../support/raw-connection.ts";
 const COMMAND_NAME = /^\*\d+\r\n\$\d+\r\n(\w+)/;
 /** Commands by which the three queues enqueue a job, or put one back. */
 const PUSHES = new Set(["LPUSH", "RPUSH", "EVAL", "EVALSHA"]);
+/** Commands by which they fetch one. */
+const FETCHES = new Set(["BRPOP", "EVAL", "EVALSHA"]);
 
 /** A BRPOP whose connection ended before its reply. Times are milliseconds since the epoch. */
 export interface UnansweredPop {
@@ -16,9 +18,11 @@ export interface UnansweredPop {
 }
 
 export interface Wire {
-  /** How often each job was sent in a push. */
+  /** How often the producer has sent each job. */
   readonly pushes: ReadonlyMap<string, number>;
-  /** How often each job was in a reply. */
+  /** How often the worker has sent each job back to its queue. */
+  readonly returns: ReadonlyMap<string, number>;
+  /** How often a pop or a script has given each job to the worker. */
   readonly deliveries: ReadonlyMap<string, number>;
   readonly unansweredPops: readonly UnansweredPop[];
 }
@@ -45,36 +49,43 @@ function readMessages(socket: Socket, onMessage: (message: Buffer) => void): voi
 }
 
 export class WireTap implements Wire {
-  readonly port = freePort();
+  readonly ports = { producer: freePort(), worker: freePort() };
   readonly pushes = new Map<string, number>();
+  readonly returns = new Map<string, number>();
   readonly deliveries = new Map<string, number>();
   readonly unansweredPops: UnansweredPop[] = [];
   /** The error replies by their beginning. */
   readonly errors = new Map<string, number>();
-  readonly #server: Server;
+  readonly #servers: Server[];
 
   constructor(targetPort: number) {
-    this.#server = createServer({ noDelay: true }, (client) => {
-      this.#relay(client, connect({ host: "127.0.0.1", port: targetPort, noDelay: true }));
-    });
-    this.#server.listen(this.port, "127.0.0.1");
+    const listen = (port: number, pushes: Map<string, number>) =>
+      createServer({ noDelay: true }, (client) => {
+        const server = connect({ host: "127.0.0.1", port: targetPort, noDelay: true });
+        this.#relay(client, server, pushes);
+      }).listen(port, "127.0.0.1");
+    this.#servers = [
+      listen(this.ports.producer, this.pushes),
+      listen(this.ports.worker, this.returns),
+    ];
   }
 
   close(): void {
-    this.#server.close();
+    for (const server of this.#servers) server.close();
   }
 
-  #relay(client: Socket, server: Socket): void {
+  #relay(client: Socket, server: Socket, pushes: Map<string, number>): void {
     const waiting: { name: string; sentMs: number }[] = [];
     readMessages(client, (request) => {
       const name = COMMAND_NAME.exec(request.toString("latin1"))?.[1]?.toUpperCase() ?? "";
       waiting.push({ name, sentMs: Date.now() });
-      if (PUSHES.has(name)) count(this.pushes, request);
+      if (PUSHES.has(name)) count(pushes, request);
     });
     readMessages(server, (reply) => {
       // Celery's events and heartbeats are messages to subscribers, which answer no request.
-      if (waiting.shift() === undefined) return;
-      count(this.deliveries, reply);
+      const request = waiting.shift();
+      if (request === undefined) return;
+      if (FETCHES.has(request.name)) count(this.deliveries, reply);
       const error = /^-([^\r]+)/.exec(reply.toString("latin1", 0, 60))?.[1];
       if (error !== undefined) this.errors.set(error, (this.errors.get(error) ?? 0) + 1);
     });
