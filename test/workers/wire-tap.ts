@@ -10,6 +10,7 @@ const COMMAND_NAME = /^\*\d+\r\n\$\d+\r\n(\w+)/;
 const PUSHES = new Set(["LPUSH", "RPUSH", "EVAL", "EVALSHA"]);
 /** Commands by which they fetch one. */
 const FETCHES = new Set(["BRPOP", "EVAL", "EVALSHA"]);
+const NIL = /^(\*-1|_)\r\n/;
 
 /** A BRPOP whose connection ended before its reply. Times are milliseconds since the epoch. */
 export interface UnansweredPop {
@@ -18,7 +19,7 @@ export interface UnansweredPop {
 }
 
 export interface Wire {
-  /** How often the producer has sent each job. */
+  /** How often the producer has sent each job. A transaction that EXEC answers with nil does not count. */
   readonly pushes: ReadonlyMap<string, number>;
   /** How often the worker has sent each job back to its queue. */
   readonly returns: ReadonlyMap<string, number>;
@@ -32,8 +33,8 @@ export function jobsIn(bytes: Buffer): Set<string> {
   return new Set(bytes.toString("latin1").match(/job-\d{7}/g));
 }
 
-function count(counts: Map<string, number>, message: Buffer): void {
-  for (const job of jobsIn(message)) counts.set(job, (counts.get(job) ?? 0) + 1);
+function count(counts: Map<string, number>, message: Buffer, step = 1): void {
+  for (const job of jobsIn(message)) counts.set(job, (counts.get(job) ?? 0) + step);
 }
 
 /** Calls `onMessage` with each whole request or reply that `socket` receives. */
@@ -75,16 +76,23 @@ export class WireTap implements Wire {
   }
 
   #relay(client: Socket, server: Socket, pushes: Map<string, number>): void {
-    const waiting: { name: string; sentMs: number }[] = [];
+    const waiting: { name: string; sentMs: number; queued: Buffer[] }[] = [];
+    /** The pushes since the last MULTI. */
+    let queued: Buffer[] = [];
     readMessages(client, (request) => {
       const name = COMMAND_NAME.exec(request.toString("latin1"))?.[1]?.toUpperCase() ?? "";
-      waiting.push({ name, sentMs: Date.now() });
-      if (PUSHES.has(name)) count(pushes, request);
+      if (name === "MULTI") queued = [];
+      waiting.push({ name, sentMs: Date.now(), queued });
+      if (!PUSHES.has(name)) return;
+      count(pushes, request);
+      queued.push(request);
     });
     readMessages(server, (reply) => {
       // Celery's events and heartbeats are messages to subscribers, which answer no request.
       const request = waiting.shift();
       if (request === undefined) return;
+      if (request.name === "EXEC" && NIL.test(reply.toString("latin1", 0, 5)))
+        for (const push of request.queued) count(pushes, push, -1);
       if (FETCHES.has(request.name)) count(this.deliveries, reply);
       const error = /^-([^\r]+)/.exec(reply.toString("latin1", 0, 60))?.[1];
       if (error !== undefined) this.errors.set(error, (this.errors.get(error) ?? 0) + 1);
