@@ -226,6 +226,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
     mode: "plain",
     theme: "handover",
     shownBy: /own databases|alone uses/,
+    isRare: true,
   },
   {
     name: "a forwarded transaction writes its second half into the database of the first",
