@@ -23,7 +23,9 @@ interface Silence {
 function mayClose(session: Session): boolean {
   const { parser, routing } = session;
   const hasCommand = session.isHeldBack || parser.hasUnread || parser.bufferedBytes > 0;
-  const isBusy = hasCommand || !session.inflow.isEmpty || !session.outbox.isEmpty;
+  // After CLIENT REPLY OFF a forwarded command has no place in the outbox.
+  const isForwarding = routing !== undefined && routing.lanes.size > 0;
+  const isBusy = hasCommand || isForwarding || !session.inflow.isEmpty || !session.outbox.isEmpty;
   const isWatching = session.watchedKeys.size > 0 || routing?.watch !== undefined;
   const isInTransaction = session.transaction !== undefined || isWatching || session.isWatchBroken;
   const isListening = session.isSubscribed || session.isMonitor || session.tracker !== undefined;

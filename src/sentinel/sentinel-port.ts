@@ -141,7 +141,7 @@ export class SentinelPort {
     }
     this.#options.logger.warn(
       { clients: largestFirst.length - this.#sessions.size, bytesMax: HELD_BYTES_MAX },
-      "clients closed: their unfinished requests, unread replies and subscriptions took all memory of the Sentinel port",
+      "clients closed: their unfinished requests, unread replies, names and subscriptions took all memory of the Sentinel port",
     );
   }
 

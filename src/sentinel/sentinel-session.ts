@@ -21,6 +21,7 @@ const REQUEST_LIMITS = { bulkBytesMax: 64 * 1024, requestBytesMax: 128 * 1024 };
 const TURN_COMMANDS = 32;
 /** A closing connection is cut after this time: its client may neither read nor close. */
 const CLOSING_MS_MAX = 5000;
+const NO_BYTES = Buffer.alloc(0);
 
 export interface SentinelSessionHost {
   readonly service: SentinelService;
@@ -61,10 +62,11 @@ export class SentinelSession implements SentinelClient {
     this.#context = { service, client: this, request: new Request(), reply: this.#reply };
   }
 
-  /** Memory for input, unsent replies and subscriptions. */
+  /** Memory for input, unsent replies, the name and subscriptions. */
   get heldBytes(): number {
     const input = Math.max(this.#parser.bufferedBytes, this.#parser.unreadBytes);
-    return input + this.#reply.buffer.length + subscriptionBytes(this);
+    const kept = this.#context.request.offsetBytes + this.name.length + subscriptionBytes(this);
+    return input + this.#reply.buffer.length + kept;
   }
 
   /** Keeps `chunk`. */
@@ -134,6 +136,8 @@ export class SentinelSession implements SentinelClient {
       const status = this.#parser.next(request);
       if (status === ParseStatus.MALFORMED) this.#reply.error(this.#parser.error);
       if (status !== ParseStatus.COMPLETE) {
+        // The request would keep its last chunk alive.
+        request.bytes = NO_BYTES;
         this.isClosing = status === ParseStatus.MALFORMED || this.#hasEnded;
         return;
       }

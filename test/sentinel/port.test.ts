@@ -1,4 +1,5 @@
 /** What the Sentinel port does beyond Redis's replies: its view of the topology, its refusals and its bounds. */
+import { heapStats } from "bun:jsc";
 import { afterEach, describe, expect, spyOn, test } from "bun:test";
 import { connect } from "node:net";
 import { askAll, until } from "../support/dkv-cluster.ts";
@@ -194,6 +195,21 @@ describe("the port", () => {
     fixture.show(B, [A, C]);
     expect(await nextValue(other)).toContain("+switch-master");
     silent.terminate();
+  });
+
+  test("keeps nothing of a request that has run", async () => {
+    start();
+    const word = "a".repeat(30_000);
+    const connections: RawConnection[] = [];
+    while (connections.length < 100) connections.push(await RawConnection.open(fixture.port));
+    const heapBytes = (): number => {
+      Bun.gc(true);
+      return heapStats().heapSize;
+    };
+    const before = heapBytes();
+    for (const connection of connections) await askValue(connection, "INFO", word, word);
+    expect(heapBytes() - before).toBeLessThan(2 * MIB);
+    await untilClients(connections.length);
   });
 
   test("bounds the unfinished requests of all clients together", async () => {
