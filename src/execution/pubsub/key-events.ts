@@ -51,14 +51,13 @@ export class KeyEvents {
 
   /** The union of the other nodes' settings. */
   set peerBits(bits: number) {
-    if (!this.#isUnified) this.#peerBits = bits;
+    this.#peerBits = bits;
     this.onSwitch();
   }
 
-  /** From now on all nodes have this node's setting. Their own reports of it may come late, and are ignored. */
-  unify(): void {
-    this.#isUnified = true;
-    this.#peerBits = 0;
+  /** Whether all nodes have this node's setting. Their own reports of it may come late, and are ignored then. */
+  set isUnified(isUnified: boolean) {
+    this.#isUnified = isUnified;
     this.onSwitch();
   }
 
@@ -87,7 +86,8 @@ export class KeyEvents {
   }
 
   #has(anyOf: number): boolean {
-    return ((this.#ownBits | this.#peerBits) & anyOf) !== 0;
+    const bits = this.#isUnified ? this.#ownBits : this.#ownBits | this.#peerBits;
+    return (bits & anyOf) !== 0;
   }
 
   #send({ eventClass, name, key, database }: KeyEvent): void {

@@ -62,12 +62,14 @@ export class MessageMesh
   readonly #congested = new Set<MeshSender>();
   #room: PromiseWithResolvers<void> | undefined = undefined;
   #writers: string;
+  #wasPlain: boolean;
 
   constructor(parts: MessageMeshParts) {
     this.#parts = parts;
     this.clock = parts.clock;
     this.#listeners = new MeshListeners(parts);
     this.#writers = writersOf(parts.node.topology.value);
+    this.#wasPlain = this.isPlain;
     this.#rounds = new SyncRounds(parts.clock);
   }
 
@@ -276,7 +278,18 @@ export class MessageMesh
     const writers = writersOf(node.topology.value);
     if (writers !== this.#writers) tracking.flush();
     this.#writers = writers;
+    if (this.isPlain !== this.#wasPlain) this.#onMode();
     this.#askNewSources();
+  }
+
+  /** Links outlive a change of the mode. The monitors of this node end with it. */
+  #onMode(): void {
+    this.#wasPlain = this.isPlain;
+    if (!this.isPlain) this.#parts.shared.end();
+    for (const source of this.#sources.values()) {
+      if (this.isPlain) this.#greet(source);
+      else this.#wish(source, "monitor", 0, "");
+    }
   }
 
   /** Empties the caches of this node's clients if the source is a writer: changes there may go unreported. */

@@ -52,6 +52,12 @@ export class SharedState implements SharedScripts {
     this.tellAll("unscript", 0, String(this.#flushStamp));
   }
 
+  /** Called when the cluster has become sharded: each node has a setting of its own again. */
+  end(): void {
+    this.#settingStamp = 0;
+    this.#parts.events.isUnified = false;
+  }
+
   /** Tells one node of the whole state. */
   greet(tell: Tell): void {
     if (this.#settingStamp > 0) this.#tellSetting(tell);
@@ -99,7 +105,7 @@ export class SharedState implements SharedScripts {
 
   #onSetting(): void {
     if (!this.#parts.topology.isPlain) return;
-    this.#parts.events.unify();
+    this.#parts.events.isUnified = true;
     if (this.#isAdopting) return;
     this.#settingStamp = this.#stampAfter(this.#settingStamp);
     this.#tellSetting(this.tellAll);
