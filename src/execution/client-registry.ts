@@ -5,6 +5,14 @@ import type { Client } from "./client.ts";
 /** Timers cannot be set for much longer than this. */
 const PAUSE_CHECK_MS_MAX = 24 * 3600 * 1000;
 
+/**
+ * Returns the id from which a run of a node counts in a plain cluster, so that an id names one client among all nodes. It has 46
+ * random bits: ids stay below FIRST_TICKET (routing/wait-messages.ts), and within the 14 digits that Lua prints of a number.
+ */
+export function firstClientId(runId: string): number {
+  return Math.floor(Number.parseInt(runId.slice(0, 12), 16) / 4);
+}
+
 /** The other nodes of a cluster. In a plain one MONITOR shows the commands of all nodes. */
 export interface MonitorPeers {
   /** Tells all nodes whether this node has a monitor. */

@@ -68,6 +68,8 @@ export interface RoutingView {
   readonly forwardedQuorum: number;
   /** Set while a peer runs an attempt of a command that may wait. */
   readonly peerWait: PeerWaitView | undefined;
+  /** True while a peer runs commands of the other node itself, not those of a client. */
+  readonly isNodeAsking: boolean;
 }
 
 export interface PeerWaitView {

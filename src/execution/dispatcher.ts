@@ -296,8 +296,11 @@ export class Dispatcher {
       case "refuse":
         return this.#redirect(client, spec, route.error());
       case "settle": {
-        if (client.tracker !== undefined) this.#server.tracking.stageForwardedRead(client, spec);
         const isPlain = this.#server.cluster!.topology.isPlain;
+        // All nodes are paused. At the writer the command would be given up after some time, as a write in doubt.
+        const paused = isPlain ? this.#pause(client, spec) : undefined;
+        if (paused !== undefined) return paused;
+        if (client.tracker !== undefined) this.#server.tracking.stageForwardedRead(client, spec);
         const wait = isPlain ? this.#settleCounted(client, spec, route.settle) : route.settle();
         if (wait === undefined) client.work.abandon();
         return wait;
@@ -426,6 +429,8 @@ export class Dispatcher {
     const clients = this.#server.clients;
     if (clients.pausedUntilMs === 0) return undefined;
     if (spec.ignoresPause || client.isClosing) return undefined;
+    // A node's questions share one session. Its CLIENT UNPAUSE would wait for one that is held.
+    if (client.routing?.isNodeAsking === true && this.#topology!.isPlain) return undefined;
     const isHeld = clients.pausesReads || mayWrite(client, spec) || spec.isPublishing;
     return isHeld ? clients.unpaused(client) : undefined;
   }

@@ -64,6 +64,7 @@ export class ClientRouting implements RoutingView {
   /** The reply to the current request, if the client was parked until it came. */
   answer: Buffer | undefined = undefined;
   peerWait: PeerWaitView | undefined = undefined;
+  isNodeAsking = false;
 
   constructor(kind: ConnectionKind = "client") {
     this.kind = kind;

@@ -20,7 +20,13 @@ import type { ServerContext } from "../execution/handler.ts";
 import { FLAG_WRITE } from "../execution/table/command-table.ts";
 import { ReplySplitter } from "../resp/reply-splitter.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
-import { type ForwardUnit, REFUSED, UNKNOWN, UNWATCHED } from "../routing/forward-unit.ts";
+import {
+  type ForwardUnit,
+  NO_CLIENT,
+  REFUSED,
+  UNKNOWN,
+  UNWATCHED,
+} from "../routing/forward-unit.ts";
 import { isTicket } from "../routing/wait-messages.ts";
 import { PeerWaits } from "./peer-waits.ts";
 import type { SessionHost } from "./session.ts";
@@ -228,6 +234,7 @@ export class PeerLink {
         continue;
       }
       peer.session.routing!.peerWait = this.#waitOf(unit.client, peer.session);
+      peer.session.routing!.isNodeAsking = unit.client === NO_CLIENT;
       peer.add(unit, nowMs);
       peers.add(peer);
     }

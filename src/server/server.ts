@@ -15,7 +15,7 @@ import { refusalOfFormat } from "../cluster/format-gate.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
 import type { Config } from "../config/config.ts";
 import { BlockedClients } from "../execution/blocked-clients.ts";
-import { ClientRegistry } from "../execution/client-registry.ts";
+import { ClientRegistry, firstClientId } from "../execution/client-registry.ts";
 import type { ClusterContext } from "../execution/cluster-context.ts";
 import { Dispatcher } from "../execution/dispatcher.ts";
 import { Executor } from "../execution/executor.ts";
@@ -76,8 +76,6 @@ export interface ServerOptions {
 const TICK_MS = 1000;
 const DRAIN_MS_MAX = 5000;
 const DRAIN_POLL_MS = 5;
-/** Digits of the run id that make the first client id in a plain cluster. Ids stay below FIRST_TICKET (wait-messages.ts). */
-const ID_DIGITS = 12;
 
 export class Server {
   readonly #options: ServerOptions;
@@ -316,11 +314,9 @@ export class Server {
     this.#authority!.resume();
   }
 
-  /** In a plain cluster each run of a node counts from a random start, so that an id names one client among all nodes. */
   #newClientId(): number {
     const { cluster, runId } = this.#options;
-    if (cluster?.topology.isPlain !== true) return this.#nextId++;
-    return Number.parseInt(runId.slice(0, ID_DIGITS), 16) + this.#nextId++;
+    return (cluster?.topology.isPlain === true ? firstClientId(runId) : 0) + this.#nextId++;
   }
 
   /** Resolves when this node of a plain cluster is ready to look like one server with the others. Called before listen(). */

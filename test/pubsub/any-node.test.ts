@@ -1,5 +1,8 @@
 /** A plain cluster behind a load balancer: each connection of a program is at another node. */
 import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "bun:test";
+import type { ClusterMode } from "../../src/cluster/current-topology.ts";
+import { firstClientId } from "../../src/execution/client-registry.ts";
+import { encodeWords } from "../../src/resp/request-encoder.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { encodeRequest } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";
@@ -50,6 +53,7 @@ beforeAll(async () => {
   await allJoined();
 });
 afterEach(async () => {
+  for (const node of NODES) contextOf(node).clients.unpause();
   cluster.elect(0, 0);
   await allJoined();
   await (await connect(0)).ask("FLUSHALL", "SCRIPT FLUSH", `CONFIG SET ${EVENTS} `);
@@ -291,6 +295,47 @@ describe("clients of a plain cluster", () => {
     await client.ask("CLIENT UNPAUSE");
   });
 
+  test("CLIENT PAUSE holds no question of a node, which CLIENT UNPAUSE would have to wait for", async () => {
+    const client = await connect(1);
+    await client.ask("CLIENT PAUSE 20000");
+    const answers = contextOf(1).cluster!.others.ask([encodeWords("ROLE")]);
+    await client.ask("CLIENT UNPAUSE");
+    expect(NODES.map((node) => contextOf(node).clients.pausedUntilMs)).toEqual([0, 0, 0]);
+    expect(await answers).toHaveLength(2);
+  });
+
+  test("CLIENT PAUSE holds a write at its client's node, where no time limit ends it", async () => {
+    const [admin, [client, id]] = [await connect(0), await named(1, "w")];
+    await admin.ask("CLIENT PAUSE 20000 WRITE");
+    const { clients, cluster: node } = contextOf(1);
+    const { forwards } = node!.router.counts;
+    const written = client.ask("SET k v");
+    await until("the write has arrived", async () =>
+      (await admin.ask(`CLIENT LIST ID ${id}`)).includes("cmd=set"),
+    );
+    const held = [clients.isBlocked(clients.get(Number(id))!), node!.router.counts.forwards];
+    await admin.ask("CLIENT UNPAUSE");
+    expect(held).toEqual([true, forwards]);
+    expect(await written).toBe("OK");
+  });
+
+  test("a transaction that asks the nodes several times is not held by its own pause, and counts all kills", async () => {
+    const admin = await connect(0);
+    for (const node of NODES) await connect(node);
+    const requests = ["CLIENT PAUSE 600000", "CLIENT KILL TYPE normal", "CLIENT KILL TYPE pubsub"];
+    expect(await admin.ask("MULTI", ...requests, "CLIENT UNPAUSE", "EXEC")).toBe("OK 3 0 OK");
+    expect(contextOf(0).clients.pausedUntilMs).toBe(0);
+    const own = `CLIENT KILL ID ${await admin.ask("CLIENT ID")} SKIPME no`;
+    expect(await admin.ask("MULTI", own, "CLIENT KILL TYPE pubsub", "EXEC")).toBe("1 0");
+    expect(await admin.reply()).toBe("(closed)");
+  });
+
+  test("a client id keeps its digits as a number of Lua", async () => {
+    const id = `${firstClientId("f".repeat(40)) + 10 ** 12}`;
+    const client = await connect(1);
+    expect(await client.ask(`EVAL return(tostring(tonumber(ARGV[1]))) 0 ${id}`)).toBe(id);
+  });
+
   test("a replica counts and times the commands that it forwards", async () => {
     const client = await connect(1);
     await client.ask("CONFIG RESETSTAT", "SET k 1", "SET k 2", "MULTI", "SET k 3", "GET k", "EXEC");
@@ -347,7 +392,8 @@ describe("clients of a plain cluster", () => {
       await named(to, "t"),
       await connect(2),
     ];
-    expect(await reader.ask("CLIENT TRACKING on REDIRECT 1")).toContain("does not exist");
+    for (const unknown of ["1", "9223372036854775807"])
+      expect(await reader.ask(`CLIENT TRACKING on REDIRECT ${unknown}`)).toContain("not exist");
     expect(await reader.ask(`CLIENT TRACKING on REDIRECT ${id}`, "GET k", "CLIENT GETREDIR")).toBe(
       id,
     );
@@ -369,5 +415,37 @@ describe("clients of a plain cluster", () => {
     const [reader, [, id]] = [await connect(1), await named(2, "t")];
     await reader.ask(`CLIENT TRACKING on REDIRECT ${id}`);
     await withoutLastNode(async () => expect(await reader.reply()).toBe("(closed)"));
+  });
+});
+
+describe("a change of the mode", () => {
+  function changeTo(mode: ClusterMode): void {
+    for (const { topology } of cluster.members) topology.setMode(mode);
+  }
+  afterEach(() => changeTo("plain"));
+
+  test("to sharded ends the lines of MONITOR between the nodes", async () => {
+    await (await connect(1)).ask("MONITOR");
+    changeTo("sharded");
+    await until("no node is monitored", async () =>
+      NODES.every((node) => !contextOf(node).clients.isMonitored),
+    );
+  });
+
+  test("to sharded lets the subscriber's node choose its key events again", async () => {
+    await (await connect(1)).ask(`CONFIG SET ${EVENTS} El`);
+    changeTo("sharded");
+    await (await connect(1)).ask(`CONFIG SET ${EVENTS} E$`);
+    const subscriber = await connect(1, "PSUBSCRIBE __keyevent*");
+    await (await connect(0)).ask("SET k v", "RPUSH l a");
+    expect(await subscriber.pushes(1)).toEqual(["pmessage __keyevent* __keyevent@0__:set k"]);
+  });
+
+  test("to plain gives the writer the scripts of the other nodes", async () => {
+    changeTo("sharded");
+    const sha = await (await connect(1)).ask("SCRIPT LOAD return(8)");
+    changeTo("plain");
+    await until("the writer has it", async () => contextOf(0).scripts.cache.get(sha) !== undefined);
+    expect(await askEach(`EVALSHA ${sha} 0`)).toEqual(thrice("8"));
   });
 });

@@ -88,6 +88,22 @@ function killMatching({ server, client }: CommandContext, filter: Filter): numbe
   return killed;
 }
 
+/** Ends the clients of all nodes that match, and returns their number. `question` is for the other nodes. */
+function killEverywhere(context: CommandContext, filter: Filter, question?: Buffer): number {
+  const { server, client, store } = context;
+  const elsewhere = countAtOtherNodes(context, question);
+  if (client.transaction === undefined || server.cluster?.topology.isPlain !== true)
+    return elsewhere + killMatching(context, filter);
+  // The transaction runs again after each question, when the clients are gone. A prepared result keeps their number.
+  const others = store.prepare(
+    () => Promise.resolve(killMatching(context, { ...filter, skipsSelf: true })),
+    "kill",
+  );
+  const isSelf = !filter.skipsSelf && matches(client, filter);
+  if (isSelf) server.broker.stage(() => (client.isClosing = true));
+  return elsewhere + others + Number(isSelf);
+}
+
 export function clientKill(context: CommandContext): void {
   const { request, reply } = context;
   const filter: Filter = {
@@ -100,11 +116,8 @@ export function clientKill(context: CommandContext): void {
   if (request.count === 3) {
     filter.address = request.latin1(2);
     filter.skipsSelf = false;
-    const elsewhere = countAtOtherNodes(
-      context,
-      encodeWords("CLIENT", "KILL", "ADDR", request.text(2)),
-    );
-    if (elsewhere + killMatching(context, filter) > 0) reply.ok();
+    const question = encodeWords("CLIENT", "KILL", "ADDR", request.text(2));
+    if (killEverywhere(context, filter, question) > 0) reply.ok();
     else reply.error("ERR No such client");
     return;
   }
@@ -114,6 +127,5 @@ export function clientKill(context: CommandContext): void {
     reply.error(error);
     return;
   }
-  const elsewhere = countAtOtherNodes(context);
-  reply.integer(elsewhere + killMatching(context, filter));
+  reply.integer(killEverywhere(context, filter));
 }

@@ -36,7 +36,8 @@ function refuseIf(isWrong: boolean, error: string): void {
 /** Returns the id of the other node that has client `id`; undefined if this node has it. Throws if none has. */
 function nodeOfClient(context: CommandContext, id: number): string | undefined {
   if (context.server.clients.get(id) !== undefined) return undefined;
-  const answers = askOtherNodes(context, encodeWords("CLIENT", "LIST", "ID", String(id)));
+  const question = encodeWords("CLIENT", "LIST", "ID", String(id));
+  const answers = Number.isSafeInteger(id) ? askOtherNodes(context, question) : [];
   const found = answers.find(({ reply }) => bulkOf(reply).length > 0);
   refuseIf(found === undefined, "ERR The client ID you want redirect to does not exist");
   return found!.nodeId;

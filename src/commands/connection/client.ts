@@ -124,15 +124,17 @@ function pause(context: CommandContext): void {
   else if (durationMs < 0) reply.error("ERR timeout is negative");
   else {
     askOtherNodes(context);
-    server.clients.pause(server.clock, durationMs, !isWriteOnly);
+    // A transaction may have to run again, and its own pause would hold it back.
+    server.broker.stage(() => server.clients.pause(server.clock, durationMs, !isWriteOnly));
     reply.ok();
   }
 }
 
 function unpause(context: CommandContext): void {
+  const { server, reply } = context;
   askOtherNodes(context);
-  context.server.clients.unpause();
-  context.reply.ok();
+  server.broker.stage(() => server.clients.unpause());
+  reply.ok();
 }
 
 function replyMode({ client, request, reply }: CommandContext): void {
