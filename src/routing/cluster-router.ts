@@ -28,7 +28,7 @@ import {
   FLAG_WRITE,
 } from "../execution/table/command-table.ts";
 import { NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../execution/table/key-slots.ts";
-import type { Piece } from "../resp/reply-writer.ts";
+import type { Transaction } from "../execution/transaction.ts";
 import type { Request } from "../resp/request.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import {
@@ -53,6 +53,7 @@ export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot
 const READ_ONLY = "READONLY You can't write against a read only replica.";
 
 const VOID: Route = { kind: "void" };
+const NO_REPLY = Buffer.alloc(0);
 
 export interface RouterParts {
   readonly node: RoutedNode;
@@ -95,6 +96,21 @@ function watchedSlotOf({ routing, watchedKeys }: RoutedClient, isPlain: boolean)
   const [key] = watchedKeys;
   const bytes = Buffer.from(key!, "latin1");
   return slotOf(bytes, 0, bytes.length);
+}
+
+function hasSlot(spec: CommandSpec): boolean {
+  return spec.hasKeys && !spec.has(FLAG_PUBSUB);
+}
+
+/** Returns the slot of the queued commands, NO_SLOT or SEVERAL_SLOTS. */
+function slotOfTransaction({ specs, requests }: Transaction, isPlain: boolean): number {
+  if (isPlain) return specs.some(needsWriter) ? PLAIN_SLOT : NO_SLOT;
+  let slot = NO_SLOT;
+  for (const [index, spec] of specs.entries()) {
+    const each = hasSlot(spec) ? slotOfKeys(spec, requests[index]!) : NO_SLOT;
+    if (each !== NO_SLOT) slot = slot === NO_SLOT || slot === each ? each : SEVERAL_SLOTS;
+  }
+  return slot;
 }
 
 export class ClusterRouter implements Router {
@@ -420,13 +436,7 @@ export class ClusterRouter implements Router {
           });
         });
       }
-      if (client.replyMode.isSilent) {
-        client.dropReply(client.reply.length);
-        send(() => undefined);
-        return undefined;
-      }
-      const hole = client.reply.openHole();
-      send((reply) => this.#fill(client, hole, reply));
+      send(this.#keepPlace(client));
       return undefined;
     };
     return { kind: "settle", settle };
@@ -435,14 +445,22 @@ export class ClusterRouter implements Router {
   giveAnswer(client: RoutedClient): void {
     const { answer } = client.routing!;
     client.routing!.answer = undefined;
-    if (client.replyMode.isSilent) client.dropReply(client.reply.length);
-    else this.#fill(client, client.reply.openHole(), answer!);
+    this.#keepPlace(client)(answer!);
   }
 
-  #fill(client: RoutedClient, hole: Piece, reply: Buffer): void {
-    if (isInDoubt(reply) && endsInDoubt(this.#config, this.#node.topology, client))
-      client.endAt(hole);
-    else client.fill(hole, reply);
+  /**
+   * Keeps the place of the current command's reply, and returns the function that fills it. A command under CLIENT REPLY OFF
+   * has a place, too: a later reply tells the client that the command has run.
+   */
+  #keepPlace(client: RoutedClient): (reply: Buffer) => void {
+    const { isSilent } = client.replyMode;
+    if (isSilent) client.dropReply(client.reply.length);
+    const hole = client.reply.openHole();
+    return (reply) => {
+      if (isInDoubt(reply) && endsInDoubt(this.#config, this.#node.topology, client))
+        client.endAt(hole);
+      else client.fill(hole, isSilent ? NO_REPLY : reply);
+    };
   }
 
   #routeWatch(client: RoutedClient, spec: CommandSpec): Route | undefined {
@@ -514,21 +532,13 @@ export class ClusterRouter implements Router {
     const { transaction } = client;
     if (transaction === undefined || transaction.isDirty) return undefined;
     const watched = watchedSlotOf(client, this.#isPlain);
-    let slot = NO_SLOT;
-    let isOfNode = false;
-    for (const [index, spec] of transaction.specs.entries()) {
-      if (this.#isPlain && needsWriter(spec)) slot = PLAIN_SLOT;
-      if (this.#isPlain || !spec.hasKeys || spec.has(FLAG_PUBSUB)) {
-        isOfNode ||= spec.effect !== "none" || spec.isPublishing;
-        continue;
-      }
-      const each = slotOfKeys(spec, transaction.requests[index]!);
-      if (each === NO_SLOT) continue;
-      slot = slot === NO_SLOT || slot === each ? each : SEVERAL_SLOTS;
-    }
+    let slot = slotOfTransaction(transaction, this.#isPlain);
     if (slot === NO_SLOT) slot = watched;
     if (slot === SEVERAL_SLOTS || (watched !== NO_SLOT && watched !== slot))
       return refuse(() => CROSS_SLOT);
+    const isOfNode = transaction.specs.some(
+      (spec) => (this.#isPlain || !hasSlot(spec)) && (spec.effect !== "none" || spec.isPublishing),
+    );
     const route = isOfNode ? this.#afterAllForwarded(client) : undefined;
     return route ?? (slot === NO_SLOT ? undefined : this.#placeTransaction(client, slot));
   }
@@ -569,7 +579,8 @@ export class ClusterRouter implements Router {
       client.routing!.watch = undefined;
       const finish = (reply: Buffer): void => {
         if (selections.length > 0)
-          client.database = selectedBy(selections, reply) ?? client.database;
+          client.database =
+            selectedBy(selections, reply, this.#config.get("databases")) ?? client.database;
         answer(reply);
       };
       const plan = transactionPlan(transaction, slot, finish, this.#texts, isPlain);

@@ -1,5 +1,6 @@
 /** Builds the plans that forwarding.ts sends: for a single command, a WATCH, and a transaction. */
 
+import { DATABASE_COUNT_MAX } from "../base/database.ts";
 import { integerArgument } from "../execution/arguments.ts";
 import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
 import type { Transaction } from "../execution/transaction.ts";
@@ -17,6 +18,8 @@ const EXEC = encodeWords("EXEC");
 const OK_REPLY = Buffer.from("+OK\r\n");
 const NIL_2 = Buffer.from("*-1\r\n");
 const NIL_3 = Buffer.from("_\r\n");
+/** Begins the error that takes the place of a reply that is too large (peer-forwarding.ts). */
+const TOO_LARGE = Buffer.from("-ERR the command has run");
 const MINUS = 0x2d;
 const ASTERISK = 0x2a;
 
@@ -113,11 +116,18 @@ export function selectionsOf({ specs, requests }: Transaction): [number, number]
   );
 }
 
-/** Returns the database of the last SELECT that has succeeded, by the reply of EXEC; undefined if none has. */
+/**
+ * Returns the database of the last SELECT that has succeeded, by the reply of EXEC; undefined if none has. If that reply was too
+ * large to forward, the number of `databases` decides.
+ */
 export function selectedBy(
   selections: readonly [number, number][],
   reply: Buffer,
+  databases: number,
 ): number | undefined {
+  const count = Math.min(databases, DATABASE_COUNT_MAX);
+  if (reply.subarray(0, TOO_LARGE.length).equals(TOO_LARGE))
+    return selections.findLast(([, database]) => database >= 0 && database < count)?.[1];
   const replies = hasRun(reply) ? elementsOf(reply) : [];
   return selections.findLast(([at]) => replies[at]?.equals(OK_REPLY))?.[1];
 }

@@ -27,7 +27,7 @@ const RETRY_MS = 200;
 /** A command that no owner has accepted yet gets TRYAGAIN after this many refusals: 3 s, as other commands do. */
 const REFUSALS_MAX = 15;
 /** Errors which say that the command has not run, and may succeed later. */
-const TRANSIENT = /^-(TRYAGAIN|NOREPLICAS) /;
+const TRANSIENT = /^-(TRYAGAIN|NOREPLICAS|BUSY) /;
 const ERROR_CODE_BYTES = 12;
 
 /** Returns true if the request waits when it finds no elements. */

@@ -326,9 +326,11 @@ export class Outbox {
   }
 
   #writePiece(piece: Piece): void {
-    const written = Math.max(0, this.#socket.write(piece.bytes, 0, piece.bytes.length));
-    this.#count(written);
-    this.isBlocked = written < piece.bytes.length;
+    const { length } = piece.bytes;
+    // The hole of a command under CLIENT REPLY OFF is filled with no bytes.
+    const written = length === 0 ? 0 : Math.max(0, this.#socket.write(piece.bytes, 0, length));
+    if (length > 0) this.#count(written);
+    this.isBlocked = written < length;
     if (this.isBlocked) {
       piece.bytes = piece.bytes.subarray(written);
       return;

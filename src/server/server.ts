@@ -294,7 +294,7 @@ export class Server {
     this.#context.tracking.flush();
     const isQuiet = this.#context.store.suspend();
     for (const session of [...this.#sessions]) {
-      if (session.outbox.isGated) session.withdraw();
+      session.giveUpUncommitted();
       session.unblockForRole();
     }
     await isQuiet;

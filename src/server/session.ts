@@ -116,6 +116,8 @@ export class Session extends Client implements RunningClient {
   routing: ClientRouting | undefined = undefined;
   /** Whether a change of the node's role has ended a blocking command that is still to be answered. */
   #isUnblocked = false;
+  /** Highest tag of the batches that had no reply to hold back, as under CLIENT REPLY OFF. */
+  #silentTag = 0;
   /** Memory of the client when ClientEviction last counted it. */
   takenBytes = 0;
   readonly #statistics: Statistics;
@@ -296,11 +298,23 @@ export class Session extends Client implements RunningClient {
   withdraw(): void {
     assert(!this.#isRunning, "replies withdrawn from a session that runs");
     const isPeer = this.routing?.isPeer === true;
-    const { config, cluster } = this.#host.server;
-    if (cluster === undefined || !endsInDoubt(config, cluster.topology, this))
+    if (!this.#endsInDoubt)
       this.outbox.withdraw(isPeer ? WITHDRAWN_FROM_PEER : WITHDRAWN, this.#host);
     else if (this.outbox.endAtGate(this.#host)) this.isClosing = true;
     this.release();
+  }
+
+  /** Called when the frames that are not committed may never be, since the node's role changes. */
+  giveUpUncommitted(): void {
+    if (this.outbox.isGated) this.withdraw();
+    else if (this.#silentTag > this.#host.committed && this.#endsInDoubt)
+      this.endAt(this.reply.openHole());
+    this.#silentTag = 0;
+  }
+
+  get #endsInDoubt(): boolean {
+    const { config, cluster } = this.#host.server;
+    return cluster !== undefined && endsInDoubt(config, cluster.topology, this);
   }
 
   /** Ends the wait of WAIT and its like because the node's role changes. Waits for elements go on. */
@@ -576,6 +590,7 @@ export class Session extends Client implements RunningClient {
   flush(tag: number, round: number): void {
     const outbox = this.outbox;
     if (outbox.isEmpty) {
+      this.#silentTag = Math.max(this.#silentTag, tag);
       this.#releaseLarge();
       if (this.isClosing && !this.isParked && !this.#isClosed) this.socket.end();
       return;

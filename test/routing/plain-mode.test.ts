@@ -1,6 +1,8 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { until } from "../support/dkv-cluster.ts";
-import { encodeRequest } from "../support/raw-connection.ts";
+import { askText, encodeRequest, RawConnection } from "../support/raw-connection.ts";
+import { SocketLinks } from "../support/socket-links.ts";
+import { StaticCluster } from "../support/static-cluster.ts";
 import { ask, bulk, KINDS, RoutingFixture, testTogether } from "./routing-fixture.ts";
 
 const OK = "+OK\r\n";
@@ -8,6 +10,11 @@ const QUEUED = "+QUEUED\r\n";
 const NIL = "$-1\r\n";
 const CLOSED = "(closed)";
 const array = (...elements: string[]) => `*${elements.length}\r\n${elements.join("")}`;
+
+function sendSilently(client: RawConnection, ...words: string[]): void {
+  const requests = [["CLIENT", "REPLY", "OFF"], words];
+  client.send(Buffer.concat(requests.map((each) => encodeRequest(each))));
+}
 
 describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
   let fixture: RoutingFixture;
@@ -227,6 +234,37 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
     expect(await ask(await writer(), "GET k")).toEqual([bulk("zero")]);
   });
 
+  test("a reply after CLIENT REPLY OFF says that the silent commands before it have run", async () => {
+    const { authority } = fixture.cluster.writer(0);
+    const client = await replica();
+    authority.admission = "paused";
+    sendSilently(client, "SET", "a", "1");
+    const seen = ask(client, "CLIENT REPLY ON").then(async () => ask(await writer(), "GET a"));
+    await Bun.sleep(30);
+    authority.admission = "accept";
+    expect(await seen).toEqual([bulk("1")]);
+  });
+
+  test("a waiting client gets no BUSY when its replica asks again over a new link", async () => {
+    const { scripts, blockedClients, config, statistics } =
+      fixture.cluster.writer(0).server.context;
+    config.set([["busy-reply-threshold", "1"]]);
+    const waiting = ask(await replica(), "BLPOP q 0");
+    await until("the wait", () => Promise.resolve(blockedClients.count > 0));
+    (await writer()).send(encodeRequest(["EVAL", "while true do end", "0"]));
+    const admin = await writer();
+    await until("BUSY", async () => (await askText(admin, "GET", "q")).startsWith("-BUSY"));
+    const rejected = () => statistics.rejected.reduce((sum, each) => sum + each, 0);
+    const before = rejected();
+    fixture.cluster.links.breakLinks(writerId());
+    await until("the attempt", () => Promise.resolve(rejected() > before));
+    await ask(admin, "SCRIPT KILL");
+    await until("the script's end", () => Promise.resolve(scripts.long === undefined));
+    config.set([["busy-reply-threshold", "5000"]]);
+    await ask(admin, "RPUSH q job");
+    expect(await waiting).toEqual([array(bulk("q"), bulk("job"))]);
+  });
+
   test("without a writer a command gets TRYAGAIN in the end", async () => {
     fixture.cluster.clock.speed = 100;
     fixture.cluster.elect(0, -1);
@@ -264,6 +302,28 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
       expect(await ask(await replica(), "BRPOP q 1")).toEqual([CLOSED]);
     });
 
+    test("ends it for a write without a reply, too", async () => {
+      fixture.cluster.links.modes.set(writerId(), "lose-request");
+      const client = await replica();
+      sendSilently(client, "INCR", "a");
+      expect(await ask(client, "CLIENT REPLY ON")).toEqual([CLOSED]);
+    });
+
+    test("ends it at a writer that loses its role before a write without a reply is committed", async () => {
+      const { server, store } = fixture.cluster.writer(0);
+      const [silent, answered] = [await writer(), await writer()];
+      await ask(answered, "SET b 1");
+      const { committed } = store;
+      Object.defineProperty(store, "committed", { value: committed, configurable: true });
+      sendSilently(silent, "INCR", "a");
+      await until("the write", () => Promise.resolve(store.log.newestIndex > committed));
+      await server.suspend();
+      Reflect.deleteProperty(store, "committed");
+      server.resume(store);
+      expect(await ask(silent, "CLIENT REPLY ON")).toEqual([CLOSED]);
+      expect(await ask(answered, "PING")).toEqual(["+PONG\r\n"]);
+    });
+
     test("gets UNKNOWN with cluster-write-in-doubt error", async () => {
       setDoubt("error");
       fixture.cluster.links.modes.set(writerId(), "lose-reply");
@@ -290,6 +350,21 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
       expect(await replies).toEqual([CLOSED, CLOSED]);
     });
   });
+});
+
+test("SELECT in a transaction applies although the reply of EXEC is too large to forward", async () => {
+  const links = new SocketLinks({ unitBytesMax: 1000 });
+  const cluster = await StaticCluster.start({ sets: [2], links, mode: "plain" });
+  const client = await RawConnection.open(cluster.nodesOf(0)[1]!.port);
+  try {
+    const queued = ["SELECT 1", "SETRANGE a 2000 x", "GET a", "SELECT 99", "SELECT x"];
+    const replies = await ask(client, "MULTI", ...queued, "EXEC", "STRLEN a");
+    expect(replies.at(-2)).toStartWith("-ERR the command has run");
+    expect(replies.at(-1)).toBe(":2001\r\n");
+  } finally {
+    client.close();
+    await cluster.stop();
+  }
 });
 
 describe("a sharded cluster of one set", () => {
