@@ -11,12 +11,7 @@ import { join, relative, resolve } from "node:path";
 import { Command, Option } from "commander";
 import { SystemClock } from "../src/base/clock.ts";
 import { SLOT_COUNT } from "../src/base/slot.ts";
-import {
-  allNodes,
-  ClusterCamera,
-  type ClusterPicture,
-  modeOf,
-} from "../src/tools/cluster-picture.ts";
+import { allNodes, ClusterCamera, type ClusterPicture } from "../src/tools/cluster-picture.ts";
 import { headline, statusTable } from "../src/tools/cluster-report.ts";
 import { integerArgument } from "../src/tools/connection-options.ts";
 import { styleFor } from "../src/tools/text-table.ts";
@@ -219,7 +214,7 @@ function sayHowToConnect(directory: ClusterDirectory, sentinelPort: number): voi
 
 /** The running cluster decides, since `dkv cluster mode` may have changed it. */
 function isPlain(picture: ClusterPicture): boolean {
-  return modeOf(picture) === "plain";
+  return picture.mode === "plain";
 }
 
 function advise({ path, firstPort: port, httpPort }: ClusterDirectory, canGrow: boolean): void {

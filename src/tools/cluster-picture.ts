@@ -42,6 +42,7 @@ export interface SetPicture {
 
 export interface ClusterPicture {
   readonly isOk: boolean;
+  readonly mode: "plain" | "sharded";
   readonly epoch: number;
   readonly slotsServed: number;
   readonly sets: readonly SetPicture[];
@@ -110,11 +111,14 @@ export class ClusterCamera implements ClusterView {
     const nodesText = textOf(await askMap(ask, "NODES"));
     const info = textOf(await askMap(ask, "INFO"));
     const clusterInfo = infoFields(info);
+    // The guide may be the only node that can be reached from here. Older nodes show no mode, and INFO may be refused.
+    const isPlain = (await ask(["INFO", "dkv"])).includes("cluster_mode:plain");
     const epochs = epochsOf(nodesText);
     const sets = await Promise.all(shards.map((shard) => this.#set(shard, epochs)));
     const slotsServed = sets.filter(isServed).reduce((sum, set) => sum + slotCount(set.slots), 0);
     return {
       isOk: slotsServed === SLOT_COUNT && clusterInfo.get("cluster_state") === "ok",
+      mode: isPlain ? "plain" : "sharded",
       epoch: Number(clusterInfo.get("cluster_current_epoch")),
       slotsServed,
       sets: sets.toSorted((a, b) => firstSlot(a) - firstSlot(b)),
@@ -222,15 +226,6 @@ function epochsOf(text: string): ReadonlyMap<string, number> {
       const words = line.split(" ");
       return [words[0]!, Number(words[6])];
     }),
-  );
-}
-
-/** Returns the mode that the first node to answer shows; writers come first. Older nodes show none. */
-export function modeOf(picture: ClusterPicture): string {
-  return (
-    allNodes(picture)
-      .find(({ isReachable }) => isReachable)
-      ?.info.get("cluster_mode") ?? "sharded"
   );
 }
 

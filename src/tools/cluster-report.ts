@@ -5,7 +5,6 @@ import { shortId, writerOf } from "./cluster-names.ts";
 import {
   allNodes,
   type ClusterPicture,
-  modeOf,
   type NodePicture,
   type SetPicture,
 } from "./cluster-picture.ts";
@@ -59,7 +58,7 @@ export function headline(picture: ClusterPicture, style: Style): string {
   const missing = nodes.filter(({ health, isReachable }) => health === "fail" || !isReachable);
   const state = isOk ? style.good("ok") : style.bad("fail");
   const gone = missing.length === 0 ? "" : style.bad(`, ${missing.length} of them missing`);
-  const mode = modeOf(picture) === "plain" ? ", plain mode" : "";
+  const mode = picture.mode === "plain" ? ", plain mode" : "";
   return `cluster ${state}: ${slotsServed} of ${SLOT_COUNT} slots served, ${sets.length} replica set${sets.length === 1 ? "" : "s"}, ${nodes.length} node${nodes.length === 1 ? "" : "s"}${gone}, epoch ${epoch}${mode}`;
 }
 
@@ -134,7 +133,7 @@ export function slotsTable({ sets }: ClusterPicture, style: Style): string {
 export function pictureJson(picture: ClusterPicture) {
   return {
     state: picture.isOk ? "ok" : "fail",
-    mode: modeOf(picture),
+    mode: picture.mode,
     epoch: picture.epoch,
     slots: { total: SLOT_COUNT, served: picture.slotsServed },
     sets: picture.sets.map(({ id, epoch, slots, isDraining, nodes }) => ({

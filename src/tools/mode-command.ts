@@ -5,7 +5,6 @@ import {
   allNodes,
   type ClusterCamera,
   type ClusterPicture,
-  modeOf,
   withCamera,
 } from "./cluster-picture.ts";
 import { addConnectionOptions, type ConnectionFlags } from "./connection-options.ts";
@@ -44,21 +43,15 @@ Examples:
     await withCamera(flags, environment, async (camera) => {
       const picture = await camera.take();
       const obstacles = obstaclesOf(picture);
-      const current = await modeAt(camera, picture);
+      const current = picture.mode;
       if (wanted !== undefined && wanted !== current) {
-        if (wanted === "sharded" && flags.force !== true) refuseObstacles(obstacles);
+        if (wanted === "sharded" && flags.force !== true) refuseObstacles(picture, obstacles);
         await change(camera, picture, wanted);
       }
       const json = JSON.stringify({ mode: wanted ?? current, ...obstacles }, null, 2);
-      stdout.write(`${flags.json === true ? json : report(current, wanted, obstacles)}\n`);
+      stdout.write(`${flags.json === true ? json : report(picture, wanted, obstacles)}\n`);
     });
   });
-}
-
-/** A cluster without a set has no picture of its nodes. Older nodes do not know the command. */
-async function modeAt(camera: ClusterCamera, picture: ClusterPicture): Promise<string> {
-  if (picture.sets.length > 0) return modeOf(picture);
-  return (await camera.ask(["CLUSTER", "MODE"])).includes("\r\nplain\r\n") ? "plain" : "sharded";
 }
 
 interface Obstacles {
@@ -80,7 +73,19 @@ function obstaclesText({ crossSlotCommands, otherDatabaseCommands }: Obstacles):
   return `commands that a sharded cluster would refuse: ${crossSlotCommands} with keys of several slots, ${otherDatabaseCommands} with another database than 0`;
 }
 
-function refuseObstacles(obstacles: Obstacles): void {
+/** Returns undefined if the counts include those of the writer, or if there is no set yet. */
+function whyUncounted({ sets: [set] }: ClusterPicture): string | undefined {
+  if (set === undefined || writerOf(set)?.isReachable === true) return undefined;
+  return "the writer did not answer, so its counts are missing";
+}
+
+function refuseObstacles(picture: ClusterPicture, obstacles: Obstacles): void {
+  const uncounted = whyUncounted(picture);
+  if (uncounted !== undefined)
+    throw new ToolError(uncounted, {
+      hint: "Run this where the addresses of `cluster status` can be reached. Or use --force.",
+      exitCode: EXIT_FAILED,
+    });
   if (obstacles.crossSlotCommands + obstacles.otherDatabaseCommands === 0) return;
   throw new ToolError(`clients have sent ${obstaclesText(obstacles)}`, {
     hint: "Change the clients, send CONFIG RESETSTAT to each node, and look again with `cluster mode`. Or use --force.",
@@ -109,9 +114,10 @@ async function change(camera: ClusterCamera, picture: ClusterPicture, mode: stri
     throw new ToolError(`the cluster answers: ${error}`, { exitCode: EXIT_FAILED });
 }
 
-function report(before: string, wanted: string | undefined, obstacles: Obstacles): string {
-  if (wanted === undefined)
-    return before === "plain" ? `plain\n${obstaclesText(obstacles)}` : before;
+function report(picture: ClusterPicture, wanted: string | undefined, obstacles: Obstacles): string {
+  const before = picture.mode;
+  const counts = whyUncounted(picture) ?? obstaclesText(obstacles);
+  if (wanted === undefined) return before === "plain" ? `plain\n${counts}` : before;
   if (wanted === before) return `the cluster is ${wanted} already`;
   return `the cluster is ${wanted} now: its nodes close their clients`;
 }

@@ -72,6 +72,11 @@ async function runRequest(
   };
   return await withCamera(flags, environment, async (camera) => {
     const picture = await camera.take();
+    if (picture.mode === "plain")
+      throw new ToolError("a plain cluster has one replica set and moves no slots", {
+        hint: "Make it sharded first: `cluster mode --help`.",
+        exitCode: EXIT_FAILED,
+      });
     const request = requestOf(picture);
     return await new MoveRun(camera, environment, { request, options }).run(picture);
   });

@@ -12,7 +12,13 @@ function pictureOf(isDraining: boolean): ClusterPicture {
     ...{ health: "online", isReachable: true, lagFrames: undefined, info: new Map() },
   };
   const set = { id: "9907ca53".padEnd(40, "0"), epoch: 1, slots: [{ start: 3, end: 9 }] };
-  return { isOk: true, epoch: 1, slotsServed: 1024, sets: [{ ...set, isDraining, nodes: [node] }] };
+  return {
+    isOk: true,
+    mode: "sharded",
+    epoch: 1,
+    slotsServed: 1024,
+    sets: [{ ...set, isDraining, nodes: [node] }],
+  };
 }
 
 test("a set that drains is shown so, in tables and to programs", () => {

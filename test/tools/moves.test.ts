@@ -32,7 +32,7 @@ function setOf(id: string, slots: string, info: Record<string, string> = {}): Se
 }
 
 function pictureOf(...sets: SetPicture[]): ClusterPicture {
-  return { isOk: true, epoch: 1, slotsServed: 1024, sets };
+  return { isOk: true, mode: "sharded", epoch: 1, slotsServed: 1024, sets };
 }
 
 /** As INFO dkv says it. */
