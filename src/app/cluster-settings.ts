@@ -78,7 +78,7 @@ export function nodeSettings(config: Config, surroundings: Surroundings): NodeSe
   const [peerHost, ...otherPeerHosts] = hosts.filter((host) => !isCovered(host, hosts));
   return {
     shape: shapeOf(config),
-    replication: { ...DEFAULT_REPLICATION_OPTIONS, ...leaseOf(config) },
+    replication: { ...DEFAULT_REPLICATION_OPTIONS, ...leaseOf(config), ...patienceOf(config) },
     secret: secretOf(config, surroundings),
     peerAddress: { host: peerHost!, port: peerPort },
     otherPeerHosts,
@@ -139,6 +139,12 @@ function leaseOf(config: Config): Pick<ReplicationOptions, "leaseMs" | "heartbea
   const leaseMs = config.get("cluster-lease");
   const heartbeatMs = Math.min(DEFAULT_REPLICATION_OPTIONS.heartbeatMs, Math.ceil(leaseMs / 5));
   return { leaseMs, heartbeatMs };
+}
+
+/** A silent replica is given up later than a silent writer, since its successor has to copy all data. */
+function patienceOf(config: Config): Pick<ReplicationOptions, "suspicionMs" | "lossMs"> {
+  const suspicionMs = config.get("cluster-writer-timeout");
+  return { suspicionMs, lossMs: Math.max(DEFAULT_REPLICATION_OPTIONS.lossMs, 3 * suspicionMs) };
 }
 
 function secretOf(config: Config, { readText }: Surroundings): Uint8Array {

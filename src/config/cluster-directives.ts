@@ -108,6 +108,10 @@ export const CLUSTER = {
     default: "500",
     help: "Milliseconds for which replicas let their writer serve reads without asking them. A failover waits at least so long.",
   }),
+  "cluster-writer-timeout": fixed("cluster", integer({ min: 200, max: 60_000 }), {
+    default: "700",
+    help: "Milliseconds of silence after which replicas replace their writer, as down-after-milliseconds of Sentinel. A writer whose process has ended is replaced without that wait. Raise it on all nodes if busy machines or a slow network cause failovers.",
+  }),
   "read-mode": settable("cluster", choice("lease", "quorum"), {
     default: "lease",
     help: "How a writer makes sure that its reads are the newest. `lease`: replicas have promised it for a while. `quorum`: it asks them each time, so that not even a clock that runs wrong makes a read stale.",

@@ -64,6 +64,12 @@ describe("clusterSettings", () => {
     expect(() => settingsOf(both)).toThrow("both set");
   });
 
+  test("cluster-writer-timeout makes members wait longer for their writer, and the writer for them", () => {
+    expect(settingsOf(ZOOKEEPER).replication).toMatchObject({ suspicionMs: 700, lossMs: 5000 });
+    const { replication } = settingsOf([...ZOOKEEPER, "--cluster-writer-timeout", "4000"]);
+    expect(replication).toMatchObject({ suspicionMs: 4000, lossMs: 12_000 });
+  });
+
   test("a short lease is renewed more often than by default", () => {
     const { replication } = settingsOf([...ZOOKEEPER, "--cluster-lease", "50"]);
     expect(replication).toMatchObject({ leaseMs: 50, heartbeatMs: 10 });

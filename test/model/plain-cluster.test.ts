@@ -28,7 +28,7 @@ describe.skipIf(why !== "")("a replica of a plain cluster answers as redis-serve
     crash: () => cluster.failOver(),
   };
   beforeAll(async () => {
-    cluster = await PlainCluster.start([...DATABASE_FLAGS, ...STREAM_FLAGS], IS_CAMPAIGN);
+    cluster = await PlainCluster.start([...DATABASE_FLAGS, ...STREAM_FLAGS]);
   }, START_MS_MAX);
   afterAll(() => cluster?.stop());
   beforeEach(async () => expect(await cluster.replica.ask("FLUSHALL")).toBe("OK"));

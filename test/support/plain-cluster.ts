@@ -1,5 +1,3 @@
-/** A plain cluster of three real processes, for tests that otherwise talk to a server by itself. */
-import { join } from "node:path";
 import { type ClusterProcess, DkvCluster, until } from "./dkv-cluster.ts";
 
 const NODES = 3;
@@ -7,6 +5,7 @@ const FLAGS = [
   ...["--cluster-mode", "plain", "--appendfsync", "no", "--loglevel", "notice"],
   // These outlast the stalls of a busy machine.
   ...["--cluster-zookeeper-session-timeout", "10000", "--cluster-quorum-timeout", "30000"],
+  ...["--cluster-writer-timeout", "10000"],
 ];
 
 async function roleOf(node: ClusterProcess): Promise<readonly unknown[]> {
@@ -23,14 +22,12 @@ export class PlainCluster {
     this.#cluster = cluster;
   }
 
-  /** `isPatient`: see patient-members.ts. The nodes then start from the source, which takes longer. */
-  static async start(flags: readonly string[] = [], isPatient = false): Promise<PlainCluster> {
+  static async start(flags: readonly string[] = []): Promise<PlainCluster> {
     const cluster = await DkvCluster.start({
       sets: 1,
       nodesPerSet: NODES,
       writeQuorum: 2,
       flags: [...FLAGS, ...flags],
-      ...(isPatient ? { preload: join(import.meta.dirname, "patient-members.ts") } : {}),
     });
     const plain = new PlainCluster(cluster);
     await plain.#untilWhole().catch(async (error) => {
