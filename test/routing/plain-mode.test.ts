@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { askText, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";
@@ -234,6 +235,31 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
     expect(await ask(await writer(), "GET k")).toEqual([bulk("zero")]);
   });
 
+  test("a unit is refused while its client's session has a unit of another database", async () => {
+    const link = fixture.cluster.writer(0).server.peerLink();
+    const settled: string[] = [];
+    const unitIn = (database: number): ForwardUnit => ({
+      ...{ client: 1, slot: 0, database, epoch: 0, protocol: 2, kind: "command" },
+      ...{ isWatched: false, watch: undefined, requests: 1 },
+      bytes: [Buffer.from(encodeRequest(["INCR", "a"]))],
+      settle: ({ kind }) => void settled.push(`${database} ${kind}`),
+    });
+    link.execute([unitIn(1), unitIn(2)]);
+    await until("both outcomes", () => Promise.resolve(settled.length === 2));
+    link.close();
+    expect(settled).toEqual(["2 refused", "1 reply"]);
+  });
+
+  test("a forwarded WAIT is sent again while the writer does not serve", async () => {
+    const { links } = fixture.cluster;
+    const { replication } = fixture.cluster.writer(0);
+    replication.override = { isServing: false };
+    const replies = ask(await replica(), "WAIT 2 0");
+    await Promise.race([replies, until("a repeat", async () => links.frames.length > 1)]);
+    replication.override = {};
+    expect(await replies).toEqual([":2\r\n"]);
+  });
+
   test("a reply after CLIENT REPLY OFF says that the silent commands before it have run", async () => {
     const { authority } = fixture.cluster.writer(0);
     const client = await replica();
@@ -295,6 +321,40 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
     testTogether(kind)("ends it at a read before the write, which cannot be repeated", async () => {
       fixture.cluster.links.modes.set(writerId(), "lose-reply");
       expect(await ask(await replica(), "GET a", "INCR a")).toEqual([CLOSED, CLOSED]);
+    });
+
+    testTogether(kind)("keeps the commands after it from being sent again", async () => {
+      const { links, clock } = fixture.cluster;
+      clock.speed = 100;
+      links.modes.set(writerId(), "lose-request");
+      expect(await ask(await replica(), "INCR a", "GET a")).toEqual([CLOSED, CLOSED]);
+      await Bun.sleep(20);
+      expect(links.frames).toHaveLength(1);
+    });
+
+    test("ends it at a replica if the writer withdraws the reply", async () => {
+      const { authority, server, store } = fixture.cluster.writer(0);
+      authority.isLeaseValid = false;
+      const replies = ask(await replica(), "INCR a");
+      await until("a round", () => Promise.resolve(authority.rounds.length > 0));
+      await server.suspend();
+      authority.isLeaseValid = true;
+      server.resume(store);
+      for (const end of authority.rounds.splice(0)) end(true);
+      expect(await replies).toEqual([CLOSED]);
+    });
+
+    test("gets UNKNOWN at the HTTP port", async () => {
+      fixture.cluster.links.modes.set(writerId(), "lose-reply");
+      const client = fixture.cluster.members[1]!.server.localClient(
+        "127.0.0.1",
+        1,
+        () => undefined,
+      );
+      await client.send(Buffer.from(encodeRequest(["INCR", "a"])));
+      const reply = await client.read();
+      client.close();
+      expect(`${reply}`).toStartWith("-UNKNOWN ");
     });
 
     test("ends it for a blocking command, too", async () => {
@@ -383,6 +443,8 @@ describe("a sharded cluster of one set", () => {
     const script = "EVAL return(redis.call('incr','counter')) 0";
     const replies = await ask(await fixture.named(0, 1), "SET counter 5", script, "GET counter");
     expect(replies).toEqual([OK, ":6\r\n", bulk("6")]);
+    // Units of one message could pass each other after a refusal.
+    expect(fixture.cluster.links.frames.map(({ units }) => units)).toEqual([1, 1, 1]);
   });
 
   test("cluster-write-in-doubt close ends the connection", async () => {

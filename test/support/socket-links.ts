@@ -64,7 +64,7 @@ export class SocketLinks implements ClusterLinks {
           const mute = units.map((unit): typeof unit => ({
             ...{ client: unit.client, slot: unit.slot, epoch: unit.epoch, kind: unit.kind },
             ...{ isWatched: unit.isWatched, watch: unit.watch, protocol: unit.protocol },
-            ...{ bytes: unit.bytes, requests: unit.requests },
+            ...{ bytes: unit.bytes, requests: unit.requests, database: unit.database },
             settle: () => unit.settle(UNKNOWN),
           }));
           forwarding.forward(node, mute);
