@@ -1,3 +1,4 @@
+/** A plain cluster of three real processes, for tests that otherwise talk to a server by itself. */
 import { type ClusterProcess, DkvCluster, until } from "./dkv-cluster.ts";
 
 const NODES = 3;
