@@ -10,11 +10,13 @@ import { NO_CLIENT, type RoutedNode } from "./forward-unit.ts";
 const ANSWER_MS_MAX = 2000;
 const MINUS = 0x2d;
 
+type AskingNode = Pick<RoutedNode, "id" | "topology" | "forwarder">;
+
 export class NodeQuestions implements OtherNodes {
-  readonly #node: RoutedNode;
+  readonly #node: AskingNode;
   readonly #clock: Clock;
 
-  constructor(node: RoutedNode, clock: Clock) {
+  constructor(node: AskingNode, clock: Clock) {
     this.#node = node;
     this.#clock = clock;
   }

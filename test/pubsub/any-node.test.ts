@@ -3,8 +3,10 @@ import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "b
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { firstClientId } from "../../src/execution/client-registry.ts";
 import { encodeWords } from "../../src/resp/request-encoder.ts";
+import { NodeQuestions } from "../../src/routing/node-questions.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { encodeRequest } from "../support/raw-connection.ts";
+import { SimulatedClock } from "../support/simulated-clock.ts";
 import { SocketLinks } from "../support/socket-links.ts";
 import { StaticCluster } from "../support/static-cluster.ts";
 import { PushClient } from "./push-client.ts";
@@ -254,6 +256,15 @@ describe("clients of a plain cluster", () => {
     expect(namesIn(list)).toEqual(["n0", "n1"]);
   });
 
+  test("a question ends without the nodes that are silent for 2 s", async () => {
+    const clock = new SimulatedClock(0);
+    const { id, topology } = cluster.members[0]!;
+    const forwarder = { forward: () => undefined, abandon: () => undefined };
+    const answers = new NodeQuestions({ id, topology, forwarder }, clock).ask([]);
+    clock.advance(2000);
+    expect(await answers).toEqual([]);
+  });
+
   test("CLIENT KILL ends clients of other nodes, by id, address and type", async () => {
     const [[admin], [first, id], [second]] = [
       await named(0, "a"),
@@ -373,6 +384,13 @@ describe("clients of a plain cluster", () => {
     }
   });
 
+  test("the nodes make lines for a monitor only while they have a link to its node", async () => {
+    await (await connect(2)).ask("MONITOR");
+    const isMonitored = async () => contextOf(0).clients.isMonitored;
+    await withoutLastNode(() => until("it makes no lines", async () => !(await isMonitored())));
+    await until("it makes lines", isMonitored);
+  });
+
   test("a client of a replica is told of changes in its database, and of FLUSHDB", async () => {
     const [reader, user] = [await connect(1), await connect(2)];
     await reader.ask("SELECT 5", "CLIENT TRACKING on", "MGET a b");
@@ -430,6 +448,13 @@ describe("a change of the mode", () => {
     await until("no node is monitored", async () =>
       NODES.every((node) => !contextOf(node).clients.isMonitored),
     );
+  });
+
+  test("to sharded leaves a new monitor with the commands of its own node", async () => {
+    changeTo("sharded");
+    await (await connect(1)).ask("MONITOR");
+    await connect(1, "SUBSCRIBE after-the-wish");
+    expect(NODES.map((node) => contextOf(node).clients.isMonitored)).toEqual([false, true, false]);
   });
 
   test("to sharded lets the subscriber's node choose its key events again", async () => {

@@ -170,6 +170,19 @@ describe("the port", () => {
     expect(await nextValue(endless)).toBe("-ERR Protocol error: too big request");
   });
 
+  test("runs a long pipeline over several turns", async () => {
+    start();
+    const looks = spyOn(fixture.view, "refresh");
+    const inFirstTurn = new Promise<number>((resolve) => {
+      looks.mockImplementationOnce(() => void setImmediate(() => resolve(looks.mock.calls.length)));
+    });
+    const connection = await RawConnection.open(fixture.port);
+    connection.send(Buffer.from("ROLE\r\n".repeat(200)));
+    for (let left = 200; left > 0; left--)
+      expect(await nextValue(connection)).toContain("sentinel");
+    expect(await inFirstTurn).toBeLessThan(100);
+  });
+
   test("waits for a client that reads late, and answers all that it sent before its end", async () => {
     start();
     const count = 300;
