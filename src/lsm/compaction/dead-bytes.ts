@@ -81,30 +81,43 @@ export class DeadBytes {
     const gone = new Set(this.#replaced.keys());
     for (const { id } of tables) gone.delete(id);
     // First what merged tables had replaced in one another, so that only what is still true goes on.
-    for (const id of gone) {
-      for (const [older, bytes] of this.#replaced.get(id) ?? []) this.#change(older, -bytes);
-    }
+    this.#change(this.#replacedIn([...gone]), -1);
     for (const table of added) this.#replaced.set(table.id, replacedOf(table));
+    const changes = this.#replacedIn(added.map(({ id }) => id));
     for (const id of gone) {
       this.#replaced.delete(id);
       const dead = this.#dead.get(id) ?? 0;
       this.#dead.delete(id);
-      if (dead > 0 && this.#successors.get(id)?.isClean === false) this.#change(id, dead);
+      if (dead > 0 && this.#successors.get(id)?.isClean === false) add(changes, id, dead);
     }
-    for (const table of added) {
-      for (const [older, bytes] of this.#replaced.get(table.id) ?? []) this.#change(older, bytes);
-    }
+    this.#change(changes, 1);
   }
 
-  /** Counts bytes of a table, or of those that took its place. */
-  #change(id: number, bytes: number): void {
-    if (this.#replaced.has(id)) {
-      this.#dead.set(id, Math.max(0, (this.#dead.get(id) ?? 0) + bytes));
-      return;
-    }
-    const successors = this.#successors.get(id);
-    if (successors === undefined || (successors.isClean && bytes < 0)) return;
-    const total = totalBytes(successors.tables);
-    for (const table of successors.tables) this.#change(table.id, (bytes * table.bytes) / total);
+  /** Returns the bytes that these tables have replaced, by the id of the older table. */
+  #replacedIn(ids: readonly number[]): Map<number, number> {
+    const sums = new Map<number, number>();
+    for (const id of ids)
+      for (const [older, bytes] of this.#replaced.get(id) ?? []) add(sums, older, bytes);
+    return sums;
   }
+
+  /**
+   * Adds or subtracts bytes of tables, or of those that took their place. Merges are visited once each, oldest first: the paths
+   * from an old table to today's multiply with every merge.
+   */
+  #change(changes: Map<number, number>, sign: 1 | -1): void {
+    for (const [id, { tables, isClean }] of this.#successors) {
+      const bytes = changes.get(id);
+      if (bytes === undefined || this.#replaced.has(id) || (isClean && sign < 0)) continue;
+      const total = totalBytes(tables);
+      for (const table of tables) add(changes, table.id, (bytes * table.bytes) / total);
+    }
+    for (const [id, bytes] of changes)
+      if (this.#replaced.has(id))
+        this.#dead.set(id, Math.max(0, (this.#dead.get(id) ?? 0) + sign * bytes));
+  }
+}
+
+function add(sums: Map<number, number>, id: number, bytes: number): void {
+  sums.set(id, (sums.get(id) ?? 0) + bytes);
 }
