@@ -18,10 +18,13 @@ export interface FormatRow {
 export const FORMATS: readonly FormatRow[] = [
   { format: 1, since: "0.1.0", brings: "strings" },
   { format: 2, since: "0.2.0", brings: "hashes, lists and sets" },
+  { format: 3, since: "0.3.0", brings: "long members, continued pages and wide units" },
 ];
 
 /** Libraries of functions are records of this format. */
 export const FUNCTIONS_FORMAT = 2;
+/** Long members of sorted sets, hashed pages that continue in others, and frames beyond a segment need this format. */
+export const ANY_SIZE_FORMAT = 3;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
