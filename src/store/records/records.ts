@@ -582,6 +582,17 @@ export class Records {
     if (refusal !== undefined) throw refusal;
   }
 
+  /**
+   * Returns true if the log has `format`. If records of it are needed, raises the log first, unless a node of the cluster would not
+   * read them.
+   */
+  useFormat(format: number, isNeeded: boolean): boolean {
+    if (this.#log.format >= format) return true;
+    if (!isNeeded || this.#log.refusalOfFormat(format) !== undefined) return false;
+    this.raiseFormat(format);
+    return true;
+  }
+
   /** Announces records of `format`. Throws a Refusal while a node of the cluster would not read them. */
   raiseFormat(format: number): void {
     try {
