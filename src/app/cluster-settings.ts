@@ -4,6 +4,7 @@ import {
   parseZookeeperAddress,
   type ZookeeperAddress,
 } from "../cluster/coordination/zookeeper-address.ts";
+import { FRAME_BYTES_MAX } from "../cluster/member/frame-shipper.ts";
 import type { SetShape } from "../cluster/node/formation.ts";
 import {
   DEFAULT_REPLICATION_OPTIONS,
@@ -18,8 +19,6 @@ const PORT_MAX = 65_535;
 const ANY_HOST = "0.0.0.0";
 const ANY_IPV6 = "::";
 const SECRET_BYTES_MIN = 16;
-/** A message carries a whole frame, and a frame may fill a segment. */
-export const SEGMENT_BYTES_MAX = 64 * 1024 * 1024;
 
 /** The settings that do not depend on the coordinator. */
 export interface NodeSettings {
@@ -62,7 +61,7 @@ export function clusterSettings(config: Config, surroundings: Surroundings): Clu
 export function nodeSettings(config: Config, surroundings: Surroundings): NodeSettings {
   const port = config.get("port");
   const peerPort = config.get("peer-port") || port + PEER_PORT_OFFSET;
-  if (config.get("engine-segment-bytes") > SEGMENT_BYTES_MAX)
+  if (config.get("engine-segment-bytes") > FRAME_BYTES_MAX)
     throw new StartupError(
       "in a cluster engine-segment-bytes is at most 64mb, the size of one message",
     );

@@ -3,6 +3,7 @@
  *
  *   runtime, heaps, thread     a fixed part, and a little per byte
  *   segments                   arenas of the log with their index arrays
+ *   one wide unit              for a moment; block cache and flushed segments make room for it
  *   block cache                blocks of tables
  *   filters and indexes        grow with the data up to their share; the Worker has its own, up to half as much
  *   clients                    requests being received, replies that wait
@@ -13,6 +14,7 @@ import { DEFAULT_TUNING, type LsmTuning } from "../lsm/tuning.ts";
 export interface MemoryPlan {
   readonly segmentBytes: number;
   readonly segmentPoolBytes: number;
+  readonly unitBytesMax: number;
   readonly valueBytesMax: number;
   readonly clientBytes: number;
   readonly tuning: Partial<LsmTuning>;
@@ -33,6 +35,9 @@ const SKETCH_SHARE = 1 / 16;
 const SKETCH_BYTES_MAX = 128 * MIB;
 /** Tables are synced in longer steps if no client waits for the log's syncs, which queue behind them. */
 const LONG_SYNC_STEP_BYTES = 8 * MIB;
+const UNIT_SHARE = 0.25;
+/** Offsets in an arena have 31 bits. */
+const UNIT_BYTES_MAX = 1024 * MIB;
 const VALUE_SHARE = 0.125;
 /**
  * A value lies in a single table. Table offsets end at 4 GiB, and the table must also have room for the next version of the
@@ -54,6 +59,7 @@ export function divideMemory(
   return {
     segmentBytes: 2 ** Math.floor(Math.log2(segmentBytes)),
     segmentPoolBytes,
+    unitBytesMax: Math.min(UNIT_BYTES_MAX, Math.floor(budget * UNIT_SHARE)),
     valueBytesMax: Math.min(VALUE_BYTES_MAX, Math.floor(budget * VALUE_SHARE)),
     clientBytes: Math.floor(budget * CLIENT_SHARE),
     tuning: { ...engineTuning(config, budget), openTablesMax },

@@ -1,13 +1,14 @@
 /** Checks whether a directory that has served alone can begin a cluster. */
 import { StartupError } from "../base/errors.ts";
+import { ANY_SIZE_FORMAT } from "../base/formats.ts";
 import type { ClusterMode } from "../cluster/current-topology.ts";
+import { FRAME_BYTES_MAX } from "../cluster/member/frame-shipper.ts";
 import type { FounderLog } from "../cluster/node/founder.ts";
 import { MEMBER_FILE } from "../cluster/node/member-file.ts";
 import { InlineExecutor } from "../lsm/worker/storage-executor.ts";
 import { openStore } from "../store/open-store.ts";
 import type { Store } from "../store/store.ts";
 import type { StoreOptions } from "../store/store-options.ts";
-import { SEGMENT_BYTES_MAX } from "./cluster-settings.ts";
 
 /** Only a new directory needs random bytes. */
 const NO_RANDOM = new Uint8Array(0);
@@ -32,11 +33,19 @@ export async function inspectOwnData(
   });
   try {
     if (mode === "sharded") await refuseOtherDatabases(store, directory);
-    const { segmentBytes } = parts.segments.arenas;
+    const fileBytes = Math.max(...parts.log.segments.map(({ writtenEnd }) => writtenEnd));
+    const hasWideFrames = parts.log.format >= ANY_SIZE_FORMAT;
+    if (hasWideFrames && fileBytes > FRAME_BYTES_MAX)
+      throw new StartupError(
+        `${directory} has a log file of ${fileBytes} bytes, and a cluster takes at most 64mb. Start it with cluster-enabled no, and stop it when that file in wal/ has gone`,
+      );
+    // An older node takes no frame that is longer than the cluster's segments.
+    const neededBytes = hasWideFrames ? 0 : 2 ** Math.ceil(Math.log2(fileBytes));
+    const segmentBytes = Math.max(options.segmentBytes, neededBytes);
     const epoch = parts.log.epochRuns.at(-1)?.epoch ?? 0;
     // A log without epochs fits the set that formation.ts makes.
     if (mode === "sharded" && epoch === 0) return undefined;
-    if (segmentBytes > SEGMENT_BYTES_MAX)
+    if (segmentBytes > FRAME_BYTES_MAX)
       throw new StartupError(
         `${directory} has log segments of ${segmentBytes} bytes, and a cluster takes at most 64mb. ${COPY_KEYS}`,
       );

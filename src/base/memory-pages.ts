@@ -1,6 +1,6 @@
 /**
- * Has the system supply pages of memory before their first use, so that another thread does not wait for page faults.
- * The content stays as it is, even if that thread writes meanwhile. Needs Linux 5.14, and does nothing elsewhere.
+ * Has the system supply pages of memory before their first use, so that another thread does not wait for page faults, and
+ * gives pages back without a wait for the collectors. Needs Linux, and does nothing elsewhere.
  */
 import { FFIType, ptr } from "bun:ffi";
 import { loadFunctions } from "./c-library.ts";
@@ -11,6 +11,7 @@ export interface PageRange {
   readonly end: number;
 }
 
+const MADV_DONTNEED = 4;
 const MADV_POPULATE_WRITE = 23;
 /** A multiple of every page size. Other threads cannot map memory during a step. */
 const STEP_BYTES = 64 * 1024;
@@ -26,7 +27,16 @@ export function pagesOf(bytes: Uint8Array): PageRange {
   return { start, end: start + bytes.length };
 }
 
-/** Harmless if the memory has been freed since pagesOf(). */
+/** Gives the memory of `bytes` back to the system. Their content is unspecified afterwards. */
+export function releasePages(bytes: Uint8Array): void {
+  if (process.platform !== "linux" || bytes.length < 2 * STEP_BYTES) return;
+  library ??= load();
+  const { start, end } = pagesOf(bytes);
+  const first = Math.ceil(start / STEP_BYTES) * STEP_BYTES;
+  library.madvise(first, Math.floor(end / STEP_BYTES) * STEP_BYTES - first, MADV_DONTNEED);
+}
+
+/** Keeps the content, even if another thread writes meanwhile. Harmless if the memory has been freed. Needs Linux 5.14. */
 export function touchPages({ start, end }: PageRange): void {
   if (process.platform !== "linux") return;
   library ??= load();

@@ -22,17 +22,12 @@ import { openIdentity, raiseFormat } from "./directory/identity.ts";
 import { CommitPipeline } from "./log/commit-pipeline.ts";
 import { DatabaseSpaces, spacesQuery } from "./log/database-spaces.ts";
 import { KeyCounts } from "./log/key-counts.ts";
-import {
-  largestSegmentBytes,
-  logBytes,
-  type Recovered,
-  type RecoveryEffects,
-  recover,
-} from "./log/recovery.ts";
+import { logBytes, type Recovered, type RecoveryEffects, recover } from "./log/recovery.ts";
 import { Replay } from "./log/replay.ts";
 import { ReplicaLog } from "./log/replica-log.ts";
 import { Segments } from "./log/segments.ts";
 import { decodeSlotMoves, SlotMoves } from "./log/slot-moves.ts";
+import { WideUnits } from "./log/wide-units.ts";
 import { Store } from "./store.ts";
 import type { ReplicationStart, StoreOptions } from "./store-options.ts";
 import type { StoreParts } from "./store-parts.ts";
@@ -79,13 +74,16 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   });
   const memory = makeMemory(options, walDirectory, lsm.baseCounts);
   const { segmentBytes, segmentCount, pool, memtable, counts } = memory;
+  const ownCacheBytes = lsm.cache.capacityBytes;
   const segments = new Segments({
     deleteLogsBefore: (segment) => {
       log?.deleteBefore(segment);
       pipeline?.requestSync();
     },
     ...{ clock, counts, lsm, memtable, pool, segmentCount },
+    wideBytes: segmentBytes + Math.ceil(options.unitBytesMax ?? 0),
     onFatal: (error) => options.onFatal(error),
+    onWide: () => lsm.cache.resize(ownCacheBytes),
     onExtended: (count) => memtable.allow(bucketsFor(segmentBytes, count)),
     onFlushed: (hadRoom) => store?.onFlushed(hadRoom),
   });
@@ -104,7 +102,7 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
     durableIndex: options.replication?.durableIndex ?? 0,
     // In a cluster a node flushes only records that its log has synced.
     durableSequence: options.replication === undefined ? 0 : lsm.flushedSequence,
-    takeArena: () => takeArena(segments, lsm, replica),
+    takeArena: (bytes) => takeArena(segments, lsm, replica, bytes),
     giveArena: (arena) => pool.give(arena),
     ...recoveryTarget({ segments, lsm, replay }, replica, options.replication),
     onProgress: (done, total) => options.onRecovering(done, total),
@@ -135,7 +133,8 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   });
   segments.bind(log, pipeline);
   replica?.bind(pipeline, options.replication!.retainBytesMax);
-  const parts = { ...data, replay, log, pipeline, segments, options, replica };
+  const wideUnits = new WideUnits(log, segments, options);
+  const parts = { ...data, replay, log, pipeline, segments, wideUnits, options, replica };
   store = new Store(parts);
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
 }
@@ -183,10 +182,7 @@ function summaryOf({ replayedBytes, cutBytes }: Recovered, records: number): Rec
 }
 
 function makeMemory(options: StoreOptions, walDirectory: string, baseCounts: Float64Array) {
-  const segmentBytes = Math.max(
-    options.segmentBytes,
-    powerOfTwo(largestSegmentBytes(options.fileSystem, walDirectory)),
-  );
+  const { segmentBytes } = options;
   const segmentCount = Math.max(SEGMENTS_MIN, Math.floor(options.segmentPoolBytes / segmentBytes));
   const { arenas, executor } = options;
   const touch = executor.touch?.bind(executor);
@@ -275,11 +271,12 @@ async function takeArena(
   segments: Segments,
   lsm: Lsm,
   replica: ReplicaLog | undefined,
+  bytes = 0,
 ): Promise<Arena> {
   for (;;) {
     // More files than arenas may be left of what is in tables: they need no flush.
     segments.markFlushedBefore(lsm.flushedSequence, replica?.partlyApplied);
-    const arena = segments.takeArena();
+    const arena = segments.takeArena(bytes);
     if (arena !== undefined) return arena;
     const { flushCount } = segments;
     await segments.flush();
@@ -289,7 +286,9 @@ async function takeArena(
       );
     }
     // All arenas wait for somebody to say that their frames are committed.
-    if (replica !== undefined && segments.flushCount === flushCount) return segments.extend();
+    // A wide one may also be the active one, which no flush takes.
+    const mayWait = replica !== undefined || bytes > segments.arenas.segmentBytes;
+    if (mayWait && segments.flushCount === flushCount) return segments.extend(bytes);
   }
 }
 

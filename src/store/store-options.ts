@@ -33,6 +33,8 @@ export interface StoreOptions {
   readonly segmentBytes: number;
   /** Memory for segments. The store keeps at least three segments, whatever their size. */
   readonly segmentPoolBytes: number;
+  /** Most bytes that one unit may write, if that is more than a segment (log/wide-units.ts). */
+  readonly unitBytesMax?: number;
   readonly tuning: Partial<LsmTuning>;
   /** Free disk space below which writes are refused. */
   readonly minFreeDiskBytes: () => number;

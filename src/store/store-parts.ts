@@ -10,6 +10,7 @@ import type { Replay } from "./log/replay.ts";
 import type { ReplicaLog } from "./log/replica-log.ts";
 import type { Segments } from "./log/segments.ts";
 import type { SlotMoves } from "./log/slot-moves.ts";
+import type { WideUnits } from "./log/wide-units.ts";
 import type { StoreOptions } from "./store-options.ts";
 
 export interface StoreParts {
@@ -19,6 +20,7 @@ export interface StoreParts {
   readonly pipeline: CommitPipeline;
   readonly counts: KeyCounts;
   readonly segments: Segments;
+  readonly wideUnits: WideUnits;
   readonly slotMoves: SlotMoves;
   readonly spaces: DatabaseSpaces;
   readonly replay: Replay;

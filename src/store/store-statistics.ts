@@ -31,7 +31,8 @@ export class StoreStatistics {
     let segmentBytes = 0;
     let indexBytes = 0;
     for (const { segment, memory } of segments.residents) {
-      segmentBytes += segment.bytes.length;
+      const { arena, end } = segment;
+      segmentBytes += arena.isWide ? Math.max(arena.segmentBytes, end) : arena.segmentBytes;
       indexBytes += memory.offsets.byteLength + memory.next.byteLength + memory.dead.byteLength;
       indexBytes += memory.chains.byteLength + memory.knownDeltas.byteLength;
     }

@@ -42,12 +42,12 @@ import { Values } from "./strings/values.ts";
 import { Boundary } from "./units/boundary.ts";
 import {
   COLD_READ,
-  INDEX_FULL,
   Interrupt,
   Postponed,
   PREPARING,
   REMOVAL_FULL,
   SEGMENT_FULL,
+  SEGMENT_NARROW,
   UnitWork,
 } from "./units/interrupt.ts";
 import { Rest } from "./units/rest.ts";
@@ -221,6 +221,16 @@ export class Store {
     return this.#parts.lsm.cache;
   }
 
+  /** Bytes that the open unit has written. */
+  get unitBytes(): number {
+    return this.#records.unitBytes;
+  }
+
+  /** Most bytes that one unit can write now. */
+  get unitBytesMax(): number {
+    return this.#parts.wideUnits.bytesMax;
+  }
+
   /** Longest value in bytes. */
   get valueBytesMax(): number {
     return this.#parts.options.valueBytesMax;
@@ -371,10 +381,7 @@ export class Store {
   #resolve(interrupt: unknown): Promise<void> | undefined {
     const isFreeing = this.#records.isFreeing;
     this.#records.isFreeing = false;
-    if (interrupt === INDEX_FULL) {
-      this.#parts.memtable.grow();
-      return undefined;
-    }
+    if (interrupt === SEGMENT_NARROW) return this.#parts.segments.nextWide();
     if (interrupt === SEGMENT_FULL || interrupt === REMOVAL_FULL) {
       this.#parts.pipeline.endTurn();
       return this.#parts.segments.next(interrupt === REMOVAL_FULL, isFreeing);

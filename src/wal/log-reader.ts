@@ -84,6 +84,14 @@ function lengthAt(arena: ArenaViews, at: number, end: number): number {
   return at + length > end ? 0 : length;
 }
 
+/** Returns where the frame after `skipped` others ends, as far as the headers in arena[0, end) tell. */
+function announcedEnd(arena: ArenaViews, end: number, skipped: number): number {
+  let at = 0;
+  for (let i = 0; i <= skipped && at + FRAME_HEADER_BYTES <= end; i++)
+    at += arena.words[(at >>> 2) + 1]! >>> 0;
+  return at;
+}
+
 async function readFile(
   segment: Segment,
   from: number,
@@ -95,12 +103,13 @@ async function readFile(
   const rest = segment.writtenEnd - mark.offset;
   segment.beginRead();
   try {
-    // A frame may be as long as a segment.
-    for (let size = Math.max(bytesMax, FILE_READ_BYTES_MIN); ; size *= 4) {
+    for (let size = Math.max(bytesMax, FILE_READ_BYTES_MIN); ; ) {
       const views = newViews(Math.min(size, rest));
       const read = await segment.file.readAsync(views.bytes, mark.offset);
       const frames = framesIn(views, 0, read, wanted);
       if (frames !== undefined || size >= rest) return frames;
+      // The frame may be as long as a wide segment.
+      size = Math.max(2 * size, announcedEnd(views, read, from - mark.index));
     }
   } finally {
     segment.endRead();

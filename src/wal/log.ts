@@ -67,8 +67,8 @@ export interface LogOptions {
 
 /** Whom received frames are given to. */
 export interface AppendEffects {
-  /** An arena for the next segment; undefined when there is none now. */
-  nextArena(): Arena | undefined;
+  /** An arena of at least `bytes` for the next segment; undefined when there is none now. */
+  nextArena(bytes: number): Arena | undefined;
   onSegment(segment: Segment): void;
   /** The frame at segment.bytes[start, end). */
   onFrame(segment: Segment, start: number, end: number, fields: FrameFields): void;
@@ -94,6 +94,8 @@ export class Log {
   #frameRecords = 0;
   #unitStart = 0;
   #unitRecords = 0;
+  /** reserve() gives out the active segment up to this offset. */
+  #roomEnd = 0;
   /** Bytes written to log files since the start, for statistics. */
   writtenBytes = 0;
   syncCount = 0;
@@ -216,9 +218,9 @@ export class Log {
     return this.#frameStart;
   }
 
-  /** Most bytes of records that one unit can have. */
+  /** Most bytes of records that one unit can have in an ordinary segment. */
   get unitBytesMax(): number {
-    return this.#active.bytes.length - SEGMENT_HEADER_BYTES - FRAME_HEADER_BYTES;
+    return this.#active.arena.segmentBytes - SEGMENT_HEADER_BYTES - FRAME_HEADER_BYTES;
   }
 
   /** Offset at which the records of the open unit begin in the active segment. */
@@ -229,6 +231,23 @@ export class Log {
   /** Bytes of records in the open unit. */
   get unitBytes(): number {
     return this.#active.end - this.#unitStart;
+  }
+
+  /** Number of records in the open unit. */
+  get unitRecords(): number {
+    return this.#frameRecords - this.#unitRecords;
+  }
+
+  /** Whether extendRoom() may be called: the open unit is the first of a frame that begins within a wide segment. */
+  get canExtendRoom(): boolean {
+    return this.#active.arena.isWide && this.#unitRecords === 0 && this.hasRoomForFrame;
+  }
+
+  /** Lets the open unit have `bytes` more, beyond the size of a segment. No later unit gets room there. */
+  extendRoom(bytes: number): void {
+    assert(this.canExtendRoom, "room beyond a segment for a unit that may have none");
+    this.#roomEnd = this.#active.end + bytes;
+    assert(this.#roomEnd <= this.#active.bytes.length, "room beyond the arena");
   }
 
   /**
@@ -264,6 +283,11 @@ export class Log {
   /** Drops the records reserved since beginUnit(). */
   rollback(): void {
     this.nextSequence -= this.#frameRecords - this.#unitRecords;
+    const { arena, end } = this.#active;
+    if (end > arena.segmentBytes && this.#unitStart <= arena.segmentBytes) {
+      arena.release(arena.segmentBytes);
+      this.#roomEnd = arena.segmentBytes;
+    }
     this.#active.end = this.#unitStart;
     this.#frameRecords = this.#unitRecords;
   }
@@ -272,7 +296,7 @@ export class Log {
   reserve(bytes: number): number {
     const segment = this.#active;
     const offset = segment.end;
-    if (offset + bytes > segment.bytes.length) return -1;
+    if (offset + bytes > this.#roomEnd) return -1;
     segment.end = offset + bytes;
     this.#frameRecords++;
     this.nextSequence++;
@@ -319,7 +343,7 @@ export class Log {
   appendEpochStart(epoch: number, clockMs: number, effects: AppendEffects): boolean {
     assert(this.#frameRecords === 0, "an epoch starts within a frame");
     assert(epoch > this.#epoch || this.openIndex === 1, "an epoch that is not a later one");
-    if (!this.hasRoomForFrame && !this.#rollFor(effects)) return false;
+    if (!this.hasRoomForFrame && !this.#rollFor(effects, FRAME_HEADER_BYTES)) return false;
     const start = this.#frameStart;
     this.#epoch = epoch;
     this.#epochs.note(epoch, this.openIndex);
@@ -336,13 +360,10 @@ export class Log {
    */
   appendFrames(bytes: Buffer, effects: AppendEffects): number {
     assert(this.#frameRecords === 0, "frames arrive within a frame");
-    const frames = verifyFrames(
-      bytes,
-      this.#position,
-      this.#active.bytes.length - SEGMENT_HEADER_BYTES,
-    );
+    const frames = verifyFrames(bytes, this.#position);
     for (const frame of frames) {
-      if (!this.#fits(frame) && !this.#rollFor(effects)) return frame.start;
+      if (!this.#fits(frame) && !this.#rollFor(effects, frame.end - frame.start))
+        return frame.start;
       this.#appendFrame(bytes, frame, effects);
     }
     return bytes.length;
@@ -354,11 +375,11 @@ export class Log {
     if (fields.firstSequence !== this.nextSequence) return false;
     const records = segment.recordCount + fields.recordCount;
     if (segment.recordCount > 0 && records > this.#segmentRecordsMax) return false;
-    return this.#frameStart + end - start <= segment.bytes.length;
+    return this.hasRoomForFrame && this.#frameStart + end - start <= segment.bytes.length;
   }
 
-  #rollFor(effects: AppendEffects): boolean {
-    const arena = effects.nextArena();
+  #rollFor(effects: AppendEffects, frameBytes: number): boolean {
+    const arena = effects.nextArena(SEGMENT_HEADER_BYTES + frameBytes);
     if (arena === undefined) return false;
     this.write();
     effects.onSegment(this.roll(arena));
@@ -437,9 +458,9 @@ export class Log {
     return this.#reader.read(from, Math.min(to, this.writtenIndex), bytesMax);
   }
 
-  /** True when a frame header still fits; otherwise the caller rolls before anything else. */
+  /** True when the open frame's header lies within the size of a segment; otherwise the caller rolls before anything else. */
   get hasRoomForFrame(): boolean {
-    return this.#active.end <= this.#active.bytes.length;
+    return this.#frameStart + FRAME_HEADER_BYTES <= this.#active.arena.segmentBytes;
   }
 
   /** Writes all closed frames to the active segment's file. */
@@ -503,6 +524,7 @@ export class Log {
   #openFrame(): void {
     this.#frameStart = this.#active.end;
     this.#frameRecords = 0;
+    this.#roomEnd = this.#active.arena.segmentBytes;
     this.#active.end += FRAME_HEADER_BYTES;
     this.beginUnit();
   }

@@ -40,18 +40,14 @@ export interface ReceivedFrame {
 
 /**
  * The frames that fill `bytes`, which need not be aligned. Throws BadFrameError unless they continue a log that ends at
- * `position`. `frameBytesMax`: what fits in a segment of this node.
+ * `position`.
  */
-export function verifyFrames(
-  bytes: Buffer,
-  position: LogPosition,
-  frameBytesMax: number,
-): ReceivedFrame[] {
+export function verifyFrames(bytes: Buffer, position: LogPosition): ReceivedFrame[] {
   const frames: ReceivedFrame[] = [];
   let after = position;
   let start = 0;
   while (start < bytes.length) {
-    const end = start + wholeLengthAt(bytes, start, frameBytesMax, after.nextIndex);
+    const end = start + wholeLengthAt(bytes, start, after.nextIndex);
     const fields = readFields(bytes, start);
     const problem = problemOf(bytes, start, fields, after) ?? poisonOf(bytes, start, end, fields);
     if (problem !== undefined) throw new BadFrameError(after.nextIndex, problem);
@@ -93,13 +89,12 @@ export function endBehind(
   return { position, offset, records };
 }
 
-function wholeLengthAt(bytes: Buffer, start: number, lengthMax: number, index: number): number {
+function wholeLengthAt(bytes: Buffer, start: number, index: number): number {
   if (bytes.length - start < FRAME_HEADER_BYTES || bytes.readUInt32LE(start) !== FRAME_MAGIC)
     throw new BadFrameError(index, "there is no frame");
   const length = bytes.readUInt32LE(start + 4);
   if (length < FRAME_HEADER_BYTES || length % 8 !== 0 || start + length > bytes.length)
     throw new BadFrameError(index, "it is not whole");
-  if (length > lengthMax) throw new BadFrameError(index, "it is larger than a segment");
   if (xxh64(bytes.subarray(start + 16, start + length)) !== bytes.readBigUInt64LE(start + 8))
     throw new BadFrameError(index, "its checksum is wrong");
   return length;

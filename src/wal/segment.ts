@@ -4,6 +4,11 @@
  * Arenas come from a fixed pool and are recycled: a SharedArrayBuffer is freed only when the collectors of
  * all threads that saw it agree.
  *
+ * A wide arena is for a frame that is longer than a segment. Only the pages that are used take memory.
+ *
+ *   arena  | header | frames begin here … | only the last frame's records … |
+ *                                         └ segmentBytes
+ *
  *   file   | header | frames … writtenEnd | zeros … |
  *
  * A sync that makes a file longer also has to record its new blocks and size, which doubles its cost. So the active segment's
@@ -13,6 +18,7 @@
 import { assert } from "../base/assert.ts";
 import { DiskFullError } from "../base/errors.ts";
 import type { File } from "../base/file-system.ts";
+import { releasePages } from "../base/memory-pages.ts";
 import { SEGMENT_HEADER_BYTES } from "./frame.ts";
 import type { LogPosition } from "./log.ts";
 
@@ -27,6 +33,8 @@ const ZEROS = new Uint8Array(256 * 1024);
 const ZERO_STEPS_MIN = 16;
 /** Zeros double the bytes that are written. That pays if one step serves at least this many syncs. */
 const SYNCS_PER_STEP_MIN = 4;
+/** The size of a wide arena is a multiple of this. */
+const WIDE_STEP = 4096;
 
 /** Has another thread take the page faults of `bytes`. */
 export type PageToucher = (bytes: Uint8Array) => void;
@@ -36,12 +44,17 @@ export class Arena {
   readonly bytes: Buffer;
   readonly words: Int32Array;
   readonly words64: BigUint64Array;
+  /** The size of an ordinary arena. */
+  readonly segmentBytes: number;
+  readonly isWide: boolean;
   readonly #touch: PageToucher | undefined;
   #touchedEnd = 0;
 
-  constructor(segmentBytes: number, touch?: PageToucher) {
+  constructor(segmentBytes: number, touch?: PageToucher, bytes = segmentBytes) {
+    this.segmentBytes = segmentBytes;
+    this.isWide = bytes > segmentBytes;
     this.#touch = touch;
-    this.shared = new SharedArrayBuffer(segmentBytes);
+    this.shared = new SharedArrayBuffer(bytes);
     this.bytes = Buffer.from(this.shared);
     this.words = new Int32Array(this.shared);
     this.words64 = new BigUint64Array(this.shared);
@@ -54,6 +67,12 @@ export class Arena {
     this.#touchedEnd = usedBytes + 2 * TOUCH_BYTES;
     if (start < this.bytes.length) this.#touch?.(this.bytes.subarray(start, this.#touchedEnd));
   }
+
+  /** Gives the memory from `offset` on back to the system. Its content is unspecified afterwards. */
+  release(offset = 0): void {
+    releasePages(this.bytes.subarray(offset));
+    this.#touchedEnd = Math.min(this.#touchedEnd, offset);
+  }
 }
 
 export class ArenaPool {
@@ -64,6 +83,9 @@ export class ArenaPool {
   #unmade: number;
   /** Arenas that there are beyond `count`. */
   #extra = 0;
+  /** The wide arenas in use, and one that is not. They count nowhere else. */
+  readonly #wide = new Set<Arena>();
+  #spareWide: Arena | undefined = undefined;
   readonly #touch: PageToucher | undefined;
 
   constructor(segmentBytes: number, count: number, touch?: PageToucher) {
@@ -85,8 +107,27 @@ export class ArenaPool {
     return this.#make();
   }
 
+  get hasWideInUse(): boolean {
+    return this.#wide.size > 0;
+  }
+
+  /** Returns a wide arena of at least `bytes`. The free arenas give up their memory for it. */
+  takeWide(bytes: number): Arena {
+    assert(bytes > this.segmentBytes, "a wide arena that is no longer than a segment");
+    for (const free of this.#free) free.release();
+    const spare = this.#spareWide;
+    this.#spareWide = undefined;
+    const arena =
+      spare !== undefined && spare.bytes.length >= bytes
+        ? spare
+        : new Arena(this.segmentBytes, undefined, Math.ceil(bytes / WIDE_STEP) * WIDE_STEP);
+    this.#wide.add(arena);
+    return arena;
+  }
+
   /** Takes all arenas back, for another log. REQUIRES: nobody uses one any more. */
   reclaim(): void {
+    for (const arena of this.#wide) this.give(arena);
     this.#free.splice(0, this.#free.length, ...[...this.#made].slice(this.#extra));
     for (const arena of [...this.#made].slice(0, this.#extra)) this.#made.delete(arena);
     this.#extra = 0;
@@ -109,6 +150,11 @@ export class ArenaPool {
   }
 
   give(arena: Arena): void {
+    if (this.#wide.delete(arena)) {
+      arena.release();
+      this.#spareWide = arena;
+      return;
+    }
     assert(arena.bytes.length === this.segmentBytes, "an arena of another pool");
     if (this.#extra === 0) {
       this.#free.push(arena);
@@ -173,11 +219,12 @@ export class Segment {
 
   /** Called before a sync that clients wait for. Writes zeros for the next frames if this sync makes the file longer anyway. */
   zeroAhead(): void {
-    const { writtenEnd, bytes } = this;
-    const step = Math.min(ZEROS.length, bytes.length / ZERO_STEPS_MIN);
+    const { writtenEnd } = this;
+    const { segmentBytes } = this.arena;
+    const step = Math.min(ZEROS.length, segmentBytes / ZERO_STEPS_MIN);
     const isShort = (writtenEnd - this.syncedEnd) * SYNCS_PER_STEP_MIN <= step;
-    if (writtenEnd < this.#zeroedEnd || !isShort) return;
-    this.#zeroedEnd = Math.min(bytes.length, writtenEnd + step);
+    if (writtenEnd < this.#zeroedEnd || writtenEnd >= segmentBytes || !isShort) return;
+    this.#zeroedEnd = Math.min(segmentBytes, writtenEnd + step);
     try {
       this.file.write(ZEROS.subarray(0, this.#zeroedEnd - writtenEnd), writtenEnd);
     } catch (error) {

@@ -206,7 +206,7 @@ describe.each(Object.keys(POISONS))("a record with %s", (name) => {
     const receive = () => {
       sealFrame(arena, 0, 104, 0n, fields);
       const unaligned = Buffer.concat([Buffer.alloc(3), arena.bytes]).subarray(3);
-      return verifyFrames(unaligned, LOG_START, 4096);
+      return verifyFrames(unaligned, LOG_START);
     };
     const isPiece = () => areRecords(recordBytesOf(record), [{ start: 0, end: 0xffff }]);
     expect([receive().length, isPiece()]).toEqual([1, true]);

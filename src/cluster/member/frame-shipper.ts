@@ -12,8 +12,18 @@ import { type FrameMessage, type Message, partOf } from "../replication/message.
 import type { ReplicatedLog, WholeFrames } from "./replicated-log.ts";
 
 /** The most bytes of frames in one message, unless a single frame is longer. */
-const SHIPPED_BYTES_MAX = 1024 * 1024;
+export const SHIPPED_BYTES_MAX = 1024 * 1024;
+/** A message carries a whole frame, so no segment and no unit of a cluster is longer than this. */
+export const FRAME_BYTES_MAX = 64 * 1024 * 1024;
 const NO_FRAMES = new Uint8Array(0);
+
+/**
+ * Returns the limit of a unit in a cluster, given that of a node by itself. A frame is in memory twice while it is shipped: in
+ * its arena, and in a message.
+ */
+export function unitBytesMaxOf(aloneBytes: number, segmentBytes: number): number {
+  return Math.min(FRAME_BYTES_MAX, aloneBytes, Math.floor(aloneBytes / 2) + segmentBytes);
+}
 
 export interface Peers {
   /**

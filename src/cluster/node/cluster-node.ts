@@ -21,6 +21,7 @@ import type { NodeDocument, ReplicaSetDocument } from "../coordination/documents
 import { type ClusterMode, CurrentTopology } from "../current-topology.ts";
 import { FormatGate } from "../format-gate.ts";
 import type { Peers } from "../member/frame-shipper.ts";
+import { unitBytesMaxOf } from "../member/frame-shipper.ts";
 import { SetMember, type SetMemberEvents } from "../member/set-member.ts";
 import { StoreLog, type StoreLogOptions } from "../member/store-log.ts";
 import type { ReplicationOptions } from "../replication/options.ts";
@@ -245,6 +246,7 @@ export class ClusterNode {
       clock,
       random: joined.storeRandom,
       segmentBytes: joined.segmentBytes,
+      unitBytesMax: unitBytesMaxOf(options.store.unitBytesMax ?? 0, joined.segmentBytes),
       marksFrom: joined.file.state.marksFrom ?? Number.POSITIVE_INFINITY,
       replication: { commitIndex: 0, retainBytesMax: options.retainBytesMax },
     });

@@ -11,6 +11,8 @@
  */
 import { copyOf } from "../../base/bytes.ts";
 import type { Logger } from "../../base/logger.ts";
+import { FRAME_HEADER_BYTES } from "../../wal/frame.ts";
+import { SHIPPED_BYTES_MAX } from "../member/frame-shipper.ts";
 import type { Message } from "../replication/message.ts";
 import { decodeMessage, encodeMessage } from "../replication/message-codec.ts";
 import type {
@@ -43,6 +45,7 @@ export class TransportPeers implements PeerPort {
   readonly #ofAll: readonly Purpose[];
   /** Undefined until start(); messages are lost until then. */
   #receiver: PeerReceiver | undefined = undefined;
+  #longCopy: WeakRef<Uint8Array> | undefined = undefined;
 
   /** REQUIRES: a transport that has no links yet. */
   constructor(transport: Transport, logger: Logger, others: OtherPurposes) {
@@ -71,7 +74,19 @@ export class TransportPeers implements PeerPort {
     // Messages without frames may be lost, since the core repeats them.
     if (frames === undefined) return this.#transport.send(to, "control", CHANNEL, [head]);
     // Copied, since the arena may be reused before the frames are sent.
-    return this.#transport.send(to, "replication", CHANNEL, [head, copyOf(frames)]);
+    return this.#transport.send(to, "replication", CHANNEL, [head, this.#copyOf(frames)]);
+  }
+
+  /** Returns the same copy of a long frame for all replicas, and for each attempt. A header's checksum tells frames apart. */
+  #copyOf(frames: Uint8Array): Uint8Array {
+    if (frames.length <= SHIPPED_BYTES_MAX) return copyOf(frames);
+    const last = this.#longCopy?.deref();
+    const headerOf = (frame: Uint8Array) => frame.subarray(0, FRAME_HEADER_BYTES);
+    if (last?.length === frames.length && Buffer.compare(headerOf(last), headerOf(frames)) === 0)
+      return last;
+    const copy = copyOf(frames);
+    this.#longCopy = new WeakRef(copy);
+    return copy;
   }
 
   sendBulk(to: string, parts: readonly Uint8Array[], release: () => void): boolean {

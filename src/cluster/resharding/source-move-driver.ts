@@ -10,9 +10,10 @@
 import type { SlotRange } from "../../base/slot-ranges.ts";
 import { slotsOf } from "../../base/slot-ranges.ts";
 import type { ResumePoint } from "../../store/log/slot-moves.ts";
-import { filterFrames } from "../../store/slots/slot-records.ts";
+import { type FilteredFrames, filterFrames } from "../../store/slots/slot-records.ts";
 import type { SlotSnapshot } from "../../store/slots/slot-snapshot.ts";
 import type { Store } from "../../store/store.ts";
+import type { FrameBytes } from "../../wal/log-reader.ts";
 import type { SeenMove } from "./move-documents.ts";
 import type { DestinationStatus, MoveMessage } from "./move-message.ts";
 import type { MoveServices } from "./move-services.ts";
@@ -46,6 +47,12 @@ export interface SourceMoveDriverOptions {
   readonly isFrozen: boolean;
 }
 
+/** The frame after `index`, within which the last piece has ended. */
+interface BegunFrame extends Omit<FilteredFrames, "records"> {
+  /** The frame, if it was read from its file. The bytes of an arena are only borrowed. */
+  readonly frames: FrameBytes | undefined;
+}
+
 export class SourceMoveDriver {
   readonly id: string;
   readonly slots: readonly SlotRange[];
@@ -55,6 +62,7 @@ export class SourceMoveDriver {
   readonly #services: MoveServices;
   readonly #machine: SourceMove;
   #snapshot: SlotSnapshot | undefined = undefined;
+  #begunFrame: BegunFrame | undefined = undefined;
   /** The log must be kept from this frame on. */
   #neededFrom: number;
   #work: Promise<void> = Promise.resolve();
@@ -327,10 +335,8 @@ export class SourceMoveDriver {
     // Frozen slots are sent in as few pieces as possible.
     const bytesMax = until === undefined ? this.#services.pace.bytes : this.#services.pace.bytesMax;
     for (let round = 0; index < end && records.length === 0 && round < LOG_ROUNDS_MAX; round++) {
-      const { log } = this.#store;
-      const frames = await log.readFrames(index + 1, end, LOG_BYTES_MAX);
-      if (frames === undefined) return undefined;
-      const found = filterFrames(frames.bytes, { index, skip }, this.slots, bytesMax);
+      const found = await this.#filterLog({ index, skip }, end, bytesMax);
+      if (found === undefined) return undefined;
       ({ index, skip, records } = found);
       if (round > 0) await this.#store.nextTurn();
     }
@@ -340,6 +346,26 @@ export class SourceMoveDriver {
       isCaughtUp: index >= end && records.length <= caughtUpBytes,
       isLast: until !== undefined && index >= until,
     };
+  }
+
+  /** Returns the slots' records after `place`; undefined if the log no longer has them. A long frame is read and walked once. */
+  async #filterLog(place: { index: number; skip: number }, end: number, bytesMax: number) {
+    const begun = this.#begunFrame?.index === place.index ? this.#begunFrame : undefined;
+    const reading =
+      begun?.frames ?? this.#store.log.readFrames(place.index + 1, end, LOG_BYTES_MAX);
+    const isOwn = reading instanceof Promise || begun?.frames !== undefined;
+    const frames = reading instanceof Promise ? await reading : reading;
+    if (frames === undefined) return undefined;
+    const offset = begun?.skip === place.skip ? begun.offset : 0;
+    const found = filterFrames(frames.bytes, { ...place, offset }, this.slots, bytesMax);
+    this.#begunFrame = {
+      index: found.index,
+      skip: found.skip,
+      offset: found.offset,
+      frames:
+        isOwn && found.index === place.index && frames.last === frames.first ? frames : undefined,
+    };
+    return found;
   }
 }
 

@@ -23,10 +23,12 @@ import { keyAt, LongReply, runJob } from "./long-replies.ts";
 import { replyScore } from "./scores.ts";
 
 const CONTENTS = [PageContent.SET, PageContent.SORTED_SET, PageContent.LIST];
-/** Elements that one unit removes where they lie. A member costs a hashed page of its own. */
-const REMOVED_MEMBERS_MAX = 8192;
-const REMOVED_ITEMS_MAX = 65_536;
-const MEMBER_LOG_BYTES = 512;
+/** Elements that one unit removes where they lie: other clients wait meanwhile. */
+const REMOVED_MAX = 65_536;
+/** The removal of a member writes a hashed page, which has about this size at most. */
+const HASHED_PAGE_BYTES = 8192;
+/** Share of a unit's limit that the estimate of a removal may take. */
+const REMOVAL_SHARE = 0.75;
 
 const lengthOf = (ranges: readonly IndexRange[]): number =>
   ranges.reduce((sum, { from, to }) => sum + to - from, 0);
@@ -62,12 +64,14 @@ function rebuiltSource(
   removed: number,
 ): JobSource | undefined {
   if (removed < LONG_ELEMENTS) return undefined;
-  const { jobs, log } = context.store;
+  const { jobs, unitBytesMax } = context.store;
   const source = sourceAt(context, index, CONTENTS);
   const isList = source.content === PageContent.LIST;
   if (source.count - removed <= (isList ? LONG_ELEMENTS : removed)) return source;
-  const membersMax = Math.min(REMOVED_MEMBERS_MAX, log.unitBytesMax / MEMBER_LOG_BYTES);
-  const isTooMuch = removed > (isList ? REMOVED_ITEMS_MAX : membersMax);
+  const writtenBytes = isList
+    ? 0
+    : Math.min(source.size * ELEMENT_BYTES, removed * HASHED_PAGE_BYTES);
+  const isTooMuch = removed > REMOVED_MAX || writtenBytes > unitBytesMax * REMOVAL_SHARE;
   return isTooMuch && jobs.canTakeTurns ? source : undefined;
 }
 

@@ -159,6 +159,12 @@ const open = (context: CommandContext, keyAt: number, hasWaited: boolean): Strea
   return stream;
 };
 
+/** Whether XREADGROUP without COUNT leaves further new entries for the next call. */
+const hasWrittenEnough = ({ store, client }: CommandContext): boolean =>
+  options.count === Number.POSITIVE_INFINITY &&
+  client.transaction === undefined &&
+  store.unitBytes > store.log.unitBytesMax / 2;
+
 /** Delivers entries from the position on to the group's consumer. */
 const deliver = (context: CommandContext, { entries, group }: Stream): void => {
   const { reply, store } = context;
@@ -169,7 +175,7 @@ const deliver = (context: CommandContext, { entries, group }: Stream): void => {
     group.advance(entries.id);
     if (options.needsAck) group.assign(entries.id, store.nowMs, 1);
     count++;
-  } while (count < options.count && entries.next());
+  } while (count < options.count && !hasWrittenEnough(context) && entries.next());
   endList(reply, list, count);
 };
 

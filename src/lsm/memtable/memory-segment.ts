@@ -4,6 +4,7 @@
  */
 
 import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { releasePages } from "../../base/memory-pages.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
 import { deadSetBytes } from "./flush-source.ts";
 
@@ -54,14 +55,16 @@ export class MemorySegment {
   offsets = new Uint32Array(this.offsetsShared);
   next = new Uint32Array(0);
   /** Records that a later one of this group has overwritten: a flush of the whole group passes over them (flush-source.ts). */
-  readonly deadShared: SharedArrayBuffer;
-  readonly dead: Uint8Array;
+  deadShared = new SharedArrayBuffer(0);
+  dead = new Uint8Array(this.deadShared);
   deadCount = 0;
   /** Segments of one group are flushed together. */
   group = 0;
   /** Covers the first key space until widenChains(). */
   chains = new Uint32Array(SLOT_COUNT * SLOT_CHAINS);
   arena: SegmentArena | undefined = undefined;
+  /** The position of the arena's first byte (memtable.ts). */
+  base = 0;
   recordCount = 0;
   firstSequence = 0;
   /** Exact change of the live keys per slot by this segment's records, but for records with a count mark. */
@@ -84,14 +87,14 @@ export class MemorySegment {
   constructor(segmentBytes: number, slotCount: number) {
     this.#recordsMax = segmentRecordsMax(segmentBytes);
     this.#resize(this.#recordsMax);
-    this.deadShared = new SharedArrayBuffer(deadSetBytes(segmentBytes));
-    this.dead = new Uint8Array(this.deadShared);
     this.knownDeltas = new Float64Array(slotCount);
     this.deletedSlots = new Uint8Array(slotCount);
   }
 
   attach(arena: SegmentArena, firstSequence: number, group: number): void {
-    if (this.offsets.length > this.#recordsMax) this.#resize(this.#recordsMax);
+    const deadBytes = deadSetBytes(arena.bytes.length);
+    if (this.dead.length === deadBytes) this.dead.fill(0);
+    else this.#replaceDead(deadBytes);
     this.arena = arena;
     this.group = group;
     this.deadCount = 0;
@@ -105,8 +108,28 @@ export class MemorySegment {
     if (this.hasRangeDeletion) this.deletedSlots.fill(0);
     this.hasRangeDeletion = false;
     this.chains.fill(0);
-    this.dead.fill(0);
     this.knownDeltas.fill(0);
+  }
+
+  /** Gives back what a unit of many records has added. REQUIRES: no thread reads the segment any more. */
+  detach(): void {
+    this.arena = undefined;
+    if (this.offsets.length === this.#recordsMax) return;
+    const { offsetsShared, next } = this;
+    this.#resize(this.#recordsMax);
+    releasePages(new Uint8Array(offsetsShared));
+    releasePages(new Uint8Array(next.buffer));
+  }
+
+  #replaceDead(bytes: number): void {
+    releasePages(this.dead);
+    this.deadShared = new SharedArrayBuffer(bytes);
+    this.dead = new Uint8Array(this.deadShared);
+  }
+
+  /** The position of the record at `offset` of the arena. */
+  positionOf(offset: number): number {
+    return (this.base + (offset >>> 3)) >>> 0;
   }
 
   /** Makes room for the chains of all key spaces. */

@@ -5,7 +5,10 @@
  * hold data that is not yet, or no longer only, in memory:
  *
  *   bucket = [ index hash i32 | position u32 ]       position 0: empty
- *   position = (segment number << segment shift | arena offset >> 3) mod 2^32
+ *   position = base of the segment + (arena offset >> 3)
+ *
+ * The 2^32 positions are divided into places of one segment's size. Segments take them in turn, a wide one several. No segment
+ * crosses the wrap, so no record has position 0.
  *
  * A position whose segment is no longer resident, or that lies before `floor` (a deletion of all keys) or before the
  * floor of its slot (a deletion of slots), is stale: lookups pass over it, inserts reuse it, and `sweep` removes it long
@@ -42,6 +45,8 @@ const CHAIN_SLOT_SHIFT = 6;
 /** `next` of a record that is in no chain. Links are ordinal + 1, 0 ends a chain. */
 const NOT_CHAINED = 0xffffffff;
 const UNDO_INITIAL = 64;
+/** An undo log with more entries goes with the segment of the unit that needed it. */
+const UNDO_KEPT = 1 << 16;
 const BUCKETS_INITIAL = 1 << 15;
 /** Each step moves at most a few hundred thousand entries, some milliseconds; so the last step is a long one. */
 const GROWTH_FACTOR = 4;
@@ -60,15 +65,29 @@ const SECOND_LINE_WORD = 16;
 const THIRD_LINE_WORD = 24;
 /** Share of the buckets that may be used before no more keys are taken. */
 const LOAD_MAX = 0.8;
+/** Share of LOAD_MAX that a table at its largest may hold after it has lost its stale entries. Beyond that it doubles. */
+const CLEANED_SHARE = 0.9;
+
+const offsetIn = (segment: MemorySegment, position: number): number =>
+  (position - segment.base) << 3;
+
+/** The table as it was when the open unit first outgrew it. */
+interface OutgrownTable {
+  readonly buckets: Int32Array;
+  readonly usedBuckets: number;
+  readonly undoCount: number;
+}
 
 export class Memtable {
   readonly #segmentShift: number;
   #bucketCountMax: number;
   #buckets: Int32Array;
   #mask: number;
-  /** Per segment number mod #placeCount: the resident segment, or undefined. As long as it was ever needed. */
+  /** Per place: the resident segment, or undefined. As long as it was ever needed. */
   readonly #resident: (MemorySegment | undefined)[] = [];
   readonly #placeCount: number;
+  /** Places that wide segments have taken or skipped beyond one each. */
+  #extraPlaces = 0;
   #usedBuckets = 0;
   #floor = 0;
   #hasFloor = false;
@@ -78,12 +97,10 @@ export class Memtable {
   #undo = new Int32Array(UNDO_INITIAL * 3);
   #undoCount = 0;
   #unitFirstRecord = 0;
-  /** Records of the unit that was taken back last, if none has begun since. */
-  #undoneRecords = 0;
+  #outgrown: OutgrownTable | undefined = undefined;
   #unitUnknownCounts = 0;
   #unitExpiring = 0;
   #active: MemorySegment | undefined = undefined;
-  #activePlace = 0;
   readonly #warmPositions = new Int32Array(WARMED_MAX);
   /** Keeps the reads of warm() from being optimised away. */
   warmed = 0;
@@ -116,7 +133,7 @@ export class Memtable {
     return this.#buckets.byteLength;
   }
 
-  /** True when insert() would make probe runs too long: the caller calls grow() outside any unit. */
+  /** True when insert() would make probe runs too long: the caller calls grow() or growInUnit(). */
   get isCrowded(): boolean {
     const load = this.#mask + 1 === this.#bucketCountMax ? LOAD_MAX : LOAD_GROWTH;
     return this.#usedBuckets > (this.#mask + 1) * load;
@@ -139,11 +156,20 @@ export class Memtable {
     let count = this.#mask + 1;
     count = count >= GROWN_IN_STEPS_MAX ? this.#bucketCountMax : count * GROWTH_FACTOR;
     this.#resize(Math.min(count, this.#bucketCountMax));
-    // One unit may have more keys than what is left: it comes again.
-    while (this.#usedBuckets + this.#undoneRecords > (this.#mask + 1) * LOAD_MAX) {
+    while (this.#usedBuckets > (this.#mask + 1) * LOAD_MAX * CLEANED_SHARE) {
       this.#bucketCountMax *= 2;
       this.#resize(this.#bucketCountMax);
     }
+  }
+
+  /** As grow(), within a unit. undo() returns to the present table, since the new one lacks what the unit has hidden. */
+  growInUnit(): void {
+    this.#outgrown ??= {
+      buckets: this.#buckets,
+      usedBuckets: this.#usedBuckets,
+      undoCount: this.#undoCount,
+    };
+    this.grow();
   }
 
   #resize(count: number): void {
@@ -152,7 +178,6 @@ export class Memtable {
     this.#mask = count - 1;
     this.#usedBuckets = 0;
     this.#sweepBucket = 0;
-    this.#undoCount = 0;
     for (let at = 0; at < old.length; at += 2) {
       const position = old[at + 1]!;
       if (position === 0 || !this.isVisible(position)) continue;
@@ -166,31 +191,35 @@ export class Memtable {
 
   /** Makes `segment` the one that insert() writes to. */
   activate(segment: MemorySegment): void {
-    this.#sweep(Math.ceil(((this.#mask + 1) * SWEEPS_PER_TURN) / this.#placeCount));
-    const place = this.#placeOf(segment.arena!.number);
-    while (this.#resident.length <= place) this.#resident.push(undefined);
-    assert(this.#resident[place] === undefined, "two resident segments share a position range");
-    this.#resident[place] = segment;
+    const { number, bytes } = segment.arena!;
+    const span = Math.ceil(bytes.length / 2 ** (this.#segmentShift + 3));
+    const next = (number + this.#extraPlaces) % this.#placeCount;
+    const skipped = next + span > this.#placeCount ? this.#placeCount - next : 0;
+    const first = (next + skipped) % this.#placeCount;
+    this.#extraPlaces += skipped + span - 1;
+    const turns = (skipped + span) / this.#placeCount;
+    this.#sweep(Math.ceil((this.#mask + 1) * SWEEPS_PER_TURN * turns));
+    while (this.#resident.length < first + span) this.#resident.push(undefined);
+    for (let place = first; place < first + span; place++) {
+      assert(this.#resident[place] === undefined, "two resident segments share a position range");
+      this.#resident[place] = segment;
+    }
+    segment.base = first << this.#segmentShift;
     this.#active = segment;
-    this.#activePlace = place;
+    if (this.#undo.length > UNDO_KEPT * 3) this.#undo = new Int32Array(UNDO_INITIAL * 3);
     this.begin();
   }
 
-  /** Forgets a segment: its keys are found in tables from now on. */
+  /** Forgets a segment: its keys are found in tables from now on. REQUIRES: no open unit. */
   retire(segment: MemorySegment): void {
-    const place = this.#placeOf(segment.arena!.number);
-    assert(this.#resident[place] === segment, "the retired segment is not resident");
-    this.#resident[place] = undefined;
+    assert(this.segmentAt(segment.base) === segment, "the retired segment is not resident");
     this.partsStamp++;
     // Positions are compared within half of their range: a floor must not outlive what it hides.
-    const isThere = (floor: number) => floor >>> this.#segmentShift === place;
+    const isThere = (floor: number) => this.segmentAt(floor) === segment;
     if (this.#hasFloor && isThere(this.#floor)) this.#hasFloor = false;
     this.#slotFloors.drop(isThere);
-  }
-
-  /** Position of the record at arena offset `offset` of segment `number`. */
-  positionOf(number: number, offset: number): number {
-    return ((this.#placeOf(number) << this.#segmentShift) | (offset >>> 3)) >>> 0;
+    let place = segment.base >>> this.#segmentShift;
+    while (this.#resident[place] === segment) this.#resident[place++] = undefined;
   }
 
   /** Whether slots [startSlot, endSlot) hold all records. */
@@ -218,7 +247,7 @@ export class Memtable {
   /** Starts a unit: what is inserted from here on can be undone by undo(). */
   begin(): void {
     this.#undoCount = 0;
-    this.#undoneRecords = 0;
+    this.#outgrown = undefined;
     const active = this.#active!;
     this.#unitFirstRecord = active.recordCount;
     this.#unitUnknownCounts = active.unknownCounts;
@@ -251,7 +280,7 @@ export class Memtable {
       const position = positions[i]!;
       const segment = this.#resident[position >>> this.#segmentShift];
       if (segment === undefined) continue;
-      const word = this.offsetAt(position) >>> 2;
+      const word = offsetIn(segment, position) >>> 2;
       const { words } = segment.arena!;
       touched ^= words[word]! ^ words[word + SECOND_LINE_WORD]! ^ words[word + THIRD_LINE_WORD]!;
     }
@@ -265,13 +294,14 @@ export class Memtable {
 
   /** Arena offset of a position. */
   offsetAt(position: number): number {
-    return (position & ((1 << this.#segmentShift) - 1)) * 8;
+    return offsetIn(this.segmentAt(position), position);
   }
 
   /** Fills `view` from the record at `position`, except for the fingerprint and the sequence. */
   view(position: number, view: RecordView): void {
-    const arena = this.#resident[position >>> this.#segmentShift]!.arena!;
-    const offset = (position & ((1 << this.#segmentShift) - 1)) * 8;
+    const segment = this.segmentAt(position);
+    const arena = segment.arena!;
+    const offset = offsetIn(segment, position);
     const words = arena.words;
     const keyStart = keyStartAt(words, offset);
     const keyEnd = keyStart + keyBytesAt(words, offset);
@@ -292,8 +322,8 @@ export class Memtable {
 
   /** Type of the record at `position`, without filling a view. */
   typeAt(position: number): number {
-    const arena = this.#resident[position >>> this.#segmentShift]!.arena!;
-    return typeAt(arena.words, (position & ((1 << this.#segmentShift) - 1)) * 8);
+    const segment = this.segmentAt(position);
+    return typeAt(segment.arena!.words, offsetIn(segment, position));
   }
 
   /**
@@ -302,8 +332,7 @@ export class Memtable {
    */
   insert(query: KeyQuery, indexHash: number, offset: number): number {
     const active = this.#active!;
-    const place = this.#activePlace;
-    const position = (place << this.#segmentShift) | (offset >>> 3);
+    const position = (active.base + (offset >>> 3)) | 0;
     const ordinal = active.add();
     active.offsets[ordinal] = offset;
     if (query.slot >= SLOT_COUNT) {
@@ -318,10 +347,10 @@ export class Memtable {
       if (this.#buckets[bucket * 2 + 1] === 0) this.#usedBuckets++;
     } else {
       previous = this.#buckets[bucket * 2 + 1]! >>> 0;
-      isFirstInSegment = previous >>> this.#segmentShift !== place;
       const older = this.segmentAt(previous);
+      isFirstInSegment = older !== active;
       if (older.group === active.group) {
-        markDead(older.dead, this.offsetAt(previous));
+        markDead(older.dead, offsetIn(older, previous));
         older.deadCount++;
       }
     }
@@ -357,6 +386,7 @@ export class Memtable {
   /** Takes back every insert() since begin(). */
   undo(): void {
     this.partsStamp++;
+    if (this.#outgrown !== undefined) this.#returnTo(this.#outgrown);
     const buckets = this.#buckets;
     const undo = this.#undo;
     for (let entry = this.#undoCount - 1; entry >= 0; entry--) {
@@ -377,11 +407,22 @@ export class Memtable {
       active.chains[(slotAt(words, offset) << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT)] =
         next;
     }
-    this.#undoneRecords = active.recordCount - this.#unitFirstRecord;
     active.recordCount = this.#unitFirstRecord;
     active.unknownCounts = this.#unitUnknownCounts;
     active.expiringCount = this.#unitExpiring;
     this.#undoCount = 0;
+  }
+
+  /** Drops the tables that the unit has grown into, and with them its inserts there. */
+  #returnTo({ buckets, usedBuckets, undoCount }: OutgrownTable): void {
+    for (; this.#undoCount > undoCount; this.#undoCount--) {
+      const previous = this.#undo[this.#undoCount * 3 - 1]!;
+      if (previous !== 0) this.#revive(previous >>> 0);
+    }
+    this.#buckets = buckets;
+    this.#mask = buckets.length / 2 - 1;
+    this.#usedBuckets = usedBuckets;
+    this.#outgrown = undefined;
   }
 
   /**
@@ -398,7 +439,8 @@ export class Memtable {
 
   /** Removes stale buckets, as many as the unit that has ended may have made. */
   sweepForUnit(): void {
-    this.#sweep(SWEPT_PER_RECORD * (this.#active!.recordCount - this.#unitFirstRecord));
+    const records = this.#active!.recordCount - this.#unitFirstRecord;
+    this.#sweep(Math.min(SWEPT_PER_RECORD * records, this.#mask + 1));
   }
 
   /**
@@ -414,10 +456,6 @@ export class Memtable {
       if (position !== 0 && !this.isVisible(position)) this.#removeBucket(bucket);
       else this.#sweepBucket = (bucket + 1) & this.#mask;
     }
-  }
-
-  #placeOf(segmentNumber: number): number {
-    return segmentNumber % this.#placeCount;
   }
 
   /** Whether the segment at `position` is resident, and no deletion hides its record. */
@@ -459,7 +497,7 @@ export class Memtable {
     if (this.#hasFloor && ((position - this.#floor) | 0) < 0) return false;
     if (!this.#slotFloors.isEmpty && this.#isBelowSlotFloor(segment, position)) return false;
     const arena = segment.arena!;
-    const offset = (position & ((1 << this.#segmentShift) - 1)) * 8;
+    const offset = offsetIn(segment, position);
     const words = arena.words;
     const keyBytes = query.keyEnd - query.keyStart;
     const subKeyBytes = query.subKeyEnd - query.subKeyStart;

@@ -133,7 +133,8 @@ export async function captureCheckpoint(
 
 interface FoundFrame {
   readonly fields: FrameFields;
-  readonly bytes: Uint8Array;
+  /** Room for a segment's header, then the frame. That may be a wide one, so it is copied once only. */
+  readonly file: ArenaViews;
 }
 
 /**
@@ -157,16 +158,14 @@ async function readOne(log: Log, index: number): Promise<FoundFrame | undefined>
   const reading = log.readFrames(index, index, 1);
   const frames = reading instanceof Promise ? await reading : reading;
   if (frames === undefined) return undefined;
-  const views = newViews(frames.bytes.length);
-  views.bytes.set(frames.bytes);
-  return { fields: readFrame(views, 0), bytes: views.bytes };
+  const file = newViews(SEGMENT_HEADER_BYTES + frames.bytes.length);
+  file.bytes.set(frames.bytes, SEGMENT_HEADER_BYTES);
+  return { fields: readFrame(file, SEGMENT_HEADER_BYTES), file };
 }
 
-function segmentOf({ fields, bytes }: FoundFrame, seed: HashSeed): Uint8Array {
-  const views = newViews(SEGMENT_HEADER_BYTES + bytes.length);
-  writeSegmentHeader(views, { number: CHECKPOINT_SEGMENT, seed, firstIndex: fields.index });
-  views.bytes.set(bytes, SEGMENT_HEADER_BYTES);
-  return views.bytes;
+function segmentOf({ fields, file }: FoundFrame, seed: HashSeed): Uint8Array {
+  writeSegmentHeader(file, { number: CHECKPOINT_SEGMENT, seed, firstIndex: fields.index });
+  return file.bytes;
 }
 
 async function readTable(

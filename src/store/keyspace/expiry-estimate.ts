@@ -58,7 +58,7 @@ function sampleSegment(
     query.slot = slotAt(words, offset);
     query.hash = hashAt(words, offset);
     const newest = memtable.find(query, query.hash);
-    if (newest !== memtable.positionOf(segment.number, offset)) return;
+    if (newest !== memory.positionOf(offset)) return;
     const space = spaceOfSlot(query.slot);
     into.keys[space]! += weight;
     into.leftMs[space]! += weight * Math.max(0, expiry - nowMs);

@@ -294,7 +294,7 @@ export class KeyScan {
   #markDelta(resident: Resident, offset: number, cold: KeyQuery[]): number {
     const { memtable } = this.#parts;
     // The keys of its slot were deleted after it was written.
-    if (!memtable.isVisible(memtable.positionOf(resident.segment.number, offset))) return 0;
+    if (!memtable.isVisible(resident.memory.positionOf(offset))) return 0;
     const live = isLiveType(typeAt(resident.segment.words, offset)) ? 1 : 0;
     this.#queryAt(resident, offset);
     const status = this.#parts.lsm.find(this.#query, this.#view);

@@ -245,7 +245,7 @@ export class CommitPipeline {
     return !this.isReceiving && this.time.shownMs > this.#log.clockMs;
   }
 
-  /** Writes a frame without records, for its time. REQUIRES: isTimeStill, room for a frame. */
+  /** Writes a frame without records, for its time. REQUIRES: no open records, room for a frame. */
   tellTime(): void {
     this.closeFrame();
     this.endTurn();

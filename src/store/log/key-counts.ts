@@ -81,21 +81,12 @@ export class KeyCounts {
     const memtable = this.#memtable;
     const marks = new Float64Array(SPACE_COUNT);
     if (!memtable.hasOtherSpaces) return marks.fill(this.unresolved, 0, 1);
-    for (const {
-      arena,
-      offsets,
-      recordCount,
-      resolvedRecords,
-      unknownCounts,
-    } of this.unflushed()) {
+    for (const segment of this.unflushed()) {
+      const { arena, offsets, recordCount, resolvedRecords, unknownCounts } = segment;
       if (unknownCounts === 0) continue;
       const visit = (ordinal: number, weight: number): void => {
         const offset = offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
-        if (
-          offset === offsets[ordinal] ||
-          !memtable.isVisible(memtable.positionOf(arena!.number, offset))
-        )
-          return;
+        if (offset === offsets[ordinal] || !memtable.isVisible(segment.positionOf(offset))) return;
         const { words } = arena!;
         marks[spaceOfSlot(slotAt(words, offset))]! += isLiveType(typeAt(words, offset))
           ? weight

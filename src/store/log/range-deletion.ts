@@ -21,15 +21,11 @@ export interface DeletionRecord {
   readonly endSlot: number;
 }
 
-/** Applies the RANGE_DELETION record at `offset` of a segment. Returns what takes it back. */
-export function applyRangeDeletion(
-  parts: RangeDeletionParts,
-  segmentNumber: number,
-  record: DeletionRecord,
-): () => void {
+/** Applies the RANGE_DELETION record at `offset` of the active segment. Returns what takes it back. */
+export function applyRangeDeletion(parts: RangeDeletionParts, record: DeletionRecord): () => void {
   const { memtable, counts, lsm } = parts;
   const { offset, sequence, startSlot, endSlot } = record;
-  const position = memtable.positionOf(segmentNumber, offset);
+  const position = memtable.active.positionOf(offset);
   const unhide = memtable.isWithin(startSlot, endSlot)
     ? memtable.hideBefore(position)
     : memtable.hideSlotsBefore(startSlot, endSlot, position);

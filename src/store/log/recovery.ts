@@ -62,8 +62,8 @@ export interface RecoveryEffects {
   readonly durableIndex: number;
   /** As durableIndex: records before it are. */
   readonly durableSequence: number;
-  /** An arena for the next segment; may wait for a flush. */
-  takeArena(): Promise<Arena>;
+  /** An arena of at least `bytes` for the next segment; may wait for a flush. */
+  takeArena(bytes: number): Promise<Arena>;
   giveArena(arena: Arena): void;
   /** The segment's records follow, in frames. */
   beginSegment(segment: Segment, firstSequence: number): void;
@@ -82,11 +82,6 @@ export interface Recovered {
   readonly cutBytes: number;
   /** The frame after the last malformed one that is in tables; 0 if there is none. */
   readonly firstSendable: number;
-}
-
-/** Bytes of the largest log file: arenas must hold it. */
-export function largestSegmentBytes(fileSystem: FileSystem, directory: string): number {
-  return Math.max(0, ...logSizes(fileSystem, directory));
 }
 
 /** Bytes of all log files. */
@@ -202,7 +197,7 @@ class Recovery {
   async #readSegment(name: string, rest: string[]): Promise<boolean> {
     const { fileSystem, directory } = this.#effects;
     const path = `${directory}/${name}`;
-    const arena = await this.#effects.takeArena();
+    const arena = await this.#effects.takeArena(this.#sizeOf(name));
     const file = fileSystem.open(path, "read-write");
     const size = file.read(arena.bytes.subarray(0, Math.min(file.size(), arena.bytes.length)), 0);
     const header = readSegmentHeader(arena, size);

@@ -31,6 +31,8 @@ import { OrphanedChunks } from "./orphaned-chunks.ts";
 import { applyRangeDeletion } from "./range-deletion.ts";
 import { decodeSlotMoves, type SlotMoves } from "./slot-moves.ts";
 
+/** Records that are indexed in one step: some milliseconds. */
+export const SLICE_RECORDS = 16_384;
 const NO_DELETIONS: readonly number[] = [];
 
 export interface ReplayParts {
@@ -72,21 +74,30 @@ export class Replay {
   frame(segment: Segment, start: number, end: number, fields: FrameFields): void {
     // A flush takes whole segments, so tables have all records of a segment or none.
     if (fields.firstSequence < this.#flushedSequence) return;
+    let offset = start;
+    for (let first = 0; first < fields.recordCount; first += SLICE_RECORDS)
+      offset = this.slice(segment, offset, first, fields);
+    assert(offset === end, "a frame's records fill it");
+  }
+
+  /** As frame(), for up to SLICE_RECORDS records from number `first` on, which begins at `start`. Returns where they end. */
+  slice(segment: Segment, start: number, first: number, fields: FrameFields): number {
     const { memtable, counts, lsm } = this.#parts;
     // Recovery flushes when the log has more segments than there are arenas.
     if (lsm.flushedSequence > this.#flushedSequence) this.#tablesMayHoldKeys = true;
     if (memtable.isCrowded) memtable.grow();
     memtable.begin();
     let offset = start;
-    for (let i = 0; i < fields.recordCount; i++) {
+    const last = Math.min(fields.recordCount, first + SLICE_RECORDS);
+    for (let i = first; i < last; i++) {
       this.#record(segment, offset, fields.firstSequence + i, fields.index);
       offset += recordBytesAt(segment.words, offset);
       if (memtable.isCrowded) memtable.grow();
     }
-    assert(offset === end, "a frame's records fill it");
     counts.endUnit();
     memtable.sweepForUnit();
-    this.records += fields.recordCount;
+    this.records += last - first;
+    return offset;
   }
 
   #record(segment: Segment, offset: number, sequence: number, frameIndex: number): void {
@@ -100,7 +111,7 @@ export class Replay {
       const startSlot = segment.bytes.readUInt16LE(valueStart);
       const endSlot = segment.bytes.readUInt16LE(valueStart + 2);
       const deletion = { offset, sequence, startSlot, endSlot };
-      applyRangeDeletion({ memtable, counts, lsm }, segment.number, deletion);
+      applyRangeDeletion({ memtable, counts, lsm }, deletion);
       this.#deletions.push(sequence);
       this.orphans.noteDeletion(startSlot, endSlot);
       return;

@@ -181,12 +181,12 @@ export class ReplicaLog implements AppendEffects {
     this.#pipeline!.commitApplied(this.#applied);
   }
 
-  nextArena(): Arena | undefined {
+  nextArena(bytes: number): Arena | undefined {
     const segments = this.#segments;
-    const arena = segments.takeArena();
+    const arena = segments.takeArena(bytes);
     if (arena !== undefined) return arena;
     segments.maybeFlush();
-    return segments.isBusy ? undefined : segments.extend();
+    return segments.isBusy ? undefined : segments.extend(bytes);
   }
 
   onSegment(segment: Segment): void {
@@ -221,6 +221,9 @@ export class ReplicaLog implements AppendEffects {
       while (this.#segments.residents.at(-1)?.segment !== segment)
         this.#adopt(fields.firstSequence);
       this.#replay.frame(segment, start, end, fields);
+    } else if (this.#segments.residents.at(-1)?.segment.arena.isWide) {
+      // A wide segment is flushed only when another one is active.
+      while (this.#unadopted.includes(segment)) this.#adopt(fields.firstSequence);
     }
     for (const sequence of this.#replay.takeDeletions())
       this.#onDeletion({ sequence, index: fields.index });

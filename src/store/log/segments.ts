@@ -8,6 +8,9 @@
  *
  * Segments form groups. A group is flushed as a whole once all its frames are committed, and only the newest record of
  * each key is written. A group therefore grows longer while the same keys are written again and again.
+ *
+ * A wide segment holds a frame that is longer than a segment (wide-units.ts). It ends its group and retires right after its
+ * flush. A writer has one at a time.
  */
 
 import type { Clock } from "../../base/clock.ts";
@@ -34,7 +37,11 @@ export interface SegmentsParts {
   readonly pool: ArenaPool;
   /** Number of arenas in the pool. */
   readonly segmentCount: number;
+  /** Size of the wide arena for this node's own units. */
+  readonly wideBytes: number;
   onFatal(error: Error): void;
+  /** Called before a wide arena is taken: caches have to make room. */
+  onWide(): void;
   /** Called after the pool has grown to `segmentCount` arenas. */
   onExtended(segmentCount: number): void;
   /**
@@ -131,7 +138,7 @@ export class Segments {
       last?.segment === segment &&
       last.phase === "active" &&
       !last.memory.isFull &&
-      segment.end + RESUME_ROOM_BYTES < segment.bytes.length
+      segment.end + RESUME_ROOM_BYTES < segment.arena.segmentBytes
     );
   }
 
@@ -244,8 +251,52 @@ export class Segments {
     return this.arenaFreed();
   }
 
-  /** Takes a free arena, or that of the oldest flushed segment. */
-  takeArena(): Arena | undefined {
+  /** As next(), for a unit that has to begin a frame in a wide segment. */
+  nextWide(): Promise<void> | undefined {
+    const log = this.#log!;
+    this.#pipeline!.endTurn();
+    if (log.active.arena.isWide && log.hasRoomForFrame) return undefined;
+    this.endWide();
+    const arena = this.takeArena(this.#parts.wideBytes);
+    if (arena === undefined) {
+      this.stallCount++;
+      return this.arenaFreed();
+    }
+    this.#rollInto(arena);
+    return undefined;
+  }
+
+  /**
+   * Ends a wide segment that takes no more frames, so that it is flushed. An empty frame follows it: then replicas end theirs,
+   * its file can go, and no checkpoint needs its frame. REQUIRES: this node is the writer; no unit is open.
+   */
+  endWide(): void {
+    const log = this.#log!;
+    const { arena, end } = log.active;
+    if (arena.isWide && end > arena.segmentBytes) {
+      this.#pipeline!.endTurn();
+      if (this.roll()) this.#pipeline!.tellTime();
+    }
+    this.#retireWide();
+    if (this.#parts.pool.hasWideInUse) this.maybeFlush();
+  }
+
+  /** Retires the wide segments that are flushed. Segments retire in order, so the earlier ones go too. */
+  #retireWide(): void {
+    const isDone = ({ phase, segment }: Resident) => phase === "flushed" && segment.arena.isWide;
+    while (this.#residents.slice(0, -1).some(isDone)) this.#retire(this.#residents.shift()!);
+  }
+
+  #takeWide(bytes: number): Arena | undefined {
+    const residents = this.#residents;
+    while (residents.length > 1 && residents[0]!.phase === "flushed")
+      this.#retire(residents.shift()!);
+    return this.#parts.pool.hasWideInUse ? undefined : this.extend(bytes);
+  }
+
+  /** Takes a free arena of at least `bytes`, or that of the oldest flushed segment. */
+  takeArena(bytes = 0): Arena | undefined {
+    if (bytes > this.#parts.pool.segmentBytes) return this.#takeWide(bytes);
     const arena = this.#parts.pool.take();
     if (arena !== undefined) return arena;
     while (this.#residents[0]?.phase === "flushed") {
@@ -261,8 +312,13 @@ export class Segments {
   }
 
   /** Returns an arena beyond the configured number. For callers that cannot wait until one is free. */
-  extend(): Arena {
-    const { pool, segmentCount } = this.#parts;
+  extend(bytes = 0): Arena {
+    const { pool, segmentCount, wideBytes } = this.#parts;
+    if (bytes > pool.segmentBytes) {
+      this.#parts.onWide();
+      // This node may become the writer while the segment is active.
+      return pool.takeWide(Math.max(bytes, wideBytes));
+    }
     const arena = pool.extend();
     this.#parts.onExtended(segmentCount + pool.extraCount);
     return arena;
@@ -337,6 +393,7 @@ export class Segments {
       dead += memory.deadCount;
     }
     if (size === 0) return false;
+    if (this.#residents.at(-1)!.segment.arena.isWide) return true;
     const live = size * (1 - dead / Math.max(1, records));
     return size === FLUSH_SEGMENTS_MAX || size + live >= this.#parts.segmentCount - GROUP_SPARE;
   }
@@ -426,6 +483,7 @@ export class Segments {
     this.#flushing = undefined;
     this.#isDiskFull = !hadRoom;
     this.#parts.onFlushed(hadRoom);
+    this.#retireWide();
     // If the disk had no room, these units wait again or are refused.
     this.#wake();
     this.maybeFlush();
@@ -462,7 +520,7 @@ export class Segments {
 
   #free(resident: Resident): void {
     this.#parts.pool.give(resident.segment.arena);
-    resident.memory.arena = undefined;
+    resident.memory.detach();
     this.#spare.push(resident.memory);
   }
 }

@@ -61,14 +61,8 @@ import type { Log } from "../../wal/log.ts";
 import type { CommitPipeline } from "../log/commit-pipeline.ts";
 import type { KeyCounts } from "../log/key-counts.ts";
 import { applyRangeDeletion } from "../log/range-deletion.ts";
-import {
-  COLD_READ,
-  INDEX_FULL,
-  Interrupt,
-  REMOVAL_FULL,
-  SEGMENT_FULL,
-  tooLarge,
-} from "../units/interrupt.ts";
+import type { WideUnits } from "../log/wide-units.ts";
+import { COLD_READ, Interrupt, REMOVAL_FULL, SEGMENT_FULL } from "../units/interrupt.ts";
 import type { KeyBatch } from "./key-batch.ts";
 import { KeyParts } from "./key-parts.ts";
 import type { KeyUses } from "./key-uses.ts";
@@ -89,6 +83,7 @@ export interface RecordsParts {
   readonly pipeline: CommitPipeline;
   readonly counts: KeyCounts;
   readonly seed: HashSeed;
+  readonly wideUnits: WideUnits;
 }
 
 /** Copies a query with its bytes. For a wait, after which borrowed bytes may be gone. */
@@ -127,6 +122,7 @@ export class Records {
   readonly #memtable: Memtable;
   readonly #pipeline: CommitPipeline;
   readonly #counts: KeyCounts;
+  readonly #wideUnits: WideUnits;
   readonly #seedLow: number;
   readonly #seedHigh: number;
   readonly #undo: (() => void)[] = [];
@@ -163,6 +159,7 @@ export class Records {
     this.#memtable = parts.memtable;
     this.#pipeline = parts.pipeline;
     this.#counts = parts.counts;
+    this.#wideUnits = parts.wideUnits;
     this.#seedLow = parts.seed.low;
     this.#seedHigh = parts.seed.high;
     this.tablesMayHoldKeys = parts.lsm.info.levels.some((level) => level.tables > 0);
@@ -187,7 +184,7 @@ export class Records {
     return this.#log.nextSequence;
   }
 
-  /** Bytes that one unit can write at most, and that the open one has written. */
+  /** Bytes that one unit can write into an ordinary segment, and that the open one has written. */
   get unitBytesMax(): number {
     return this.#log.unitBytesMax;
   }
@@ -439,13 +436,13 @@ export class Records {
     expiry: number,
     hasRoom: boolean,
   ): number {
-    const { number, end: offset } = this.#log.active;
+    const offset = this.#log.active.end;
     const length = end - start;
     assert(length <= CHUNK_BYTES, "a page is longer than a chunk");
     const isGrowing = hasRoom && this.#openOffset(position) !== 0;
     const room = isGrowing ? Math.max(ROOM_BYTES_MIN, length >>> ROOM_SHIFT) : 0;
     this.#write(type, 0, page, start, end, expiry, Math.min(room, CHUNK_BYTES - length));
-    return this.#memtable.positionOf(number, offset) | 0;
+    return this.#memtable.active.positionOf(offset) | 0;
   }
 
   /** Changes whenever a part of any key is written or taken back, or leaves memory. */
@@ -672,7 +669,7 @@ export class Records {
     const offset = this.#reserve(bytes);
     this.#hasDeleted = true;
     const sequence = this.#log.nextSequence - 1;
-    const { words, number } = this.#log.active;
+    const { words } = this.#log.active;
     const word = offset >>> 2;
     words.fill(0, word, word + (bytes >>> 2));
     words[word] = RecordType.RANGE_DELETION;
@@ -681,7 +678,7 @@ export class Records {
     this.#memtable.insertUnindexed(offset);
     const parts = { memtable: this.#memtable, counts: this.#counts, lsm: this.#lsm };
     const record = { offset, sequence, startSlot, endSlot };
-    this.#undo.push(applyRangeDeletion(parts, number, record));
+    this.#undo.push(applyRangeDeletion(parts, record));
     const deletion = { sequence, index: this.#log.openIndex };
     const before = this.#deletionIndex;
     this.#deletionIndex = deletion.index;
@@ -742,11 +739,10 @@ export class Records {
 
   #reserve(bytes: number): number {
     const log = this.#log;
-    if (this.#hasWrites && this.#memtable.isCrowded) throw INDEX_FULL;
+    if (this.#hasWrites && this.#memtable.isCrowded) this.#memtable.growInUnit();
     this.#begin();
-    const offset = log.reserve(bytes);
-    if (offset < 0)
-      throw log.unitBytes + bytes > log.unitBytesMax ? tooLarge(log.unitBytesMax) : SEGMENT_FULL;
+    let offset = log.reserve(bytes);
+    if (offset < 0) offset = this.#wideUnits.reserve(bytes);
     this.tag = log.openIndex;
     return offset;
   }

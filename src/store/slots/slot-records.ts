@@ -25,7 +25,6 @@ import { FRAME_HEADER_BYTES, readUint64 } from "../../wal/frame.ts";
 
 const FRAME_LENGTH_OFFSET = 4;
 const FRAME_INDEX_OFFSET = 32;
-const FRAME_RECORDS_OFFSET = 64;
 
 /** The bytes of a record that a view shows, `valueBytesMax` of its value at most. */
 export function encodeRecord(view: RecordView, valueBytesMax: number): Buffer {
@@ -98,15 +97,17 @@ export interface FilteredFrames {
   /** The last frame that is included completely, and the number of included records of the next one. */
   readonly index: number;
   readonly skip: number;
+  /** Where the record after these begins in that frame; 0 if no record of it is included. */
+  readonly offset: number;
 }
 
 /**
  * Returns the records of `slots` in `frames`, whole frames that begin after frame `place.index`. Skips the first
- * `place.skip` records of these slots. Returns at most `bytesMax`, but at least one record.
+ * `place.skip` records of these slots, at once if `place.offset` is known. Returns at most `bytesMax`, but at least one record.
  */
 export function filterFrames(
   frames: Uint8Array,
-  place: { readonly index: number; readonly skip: number },
+  place: { readonly index: number; readonly skip: number; readonly offset?: number },
   slots: readonly SlotRange[],
   bytesMax: number,
 ): FilteredFrames {
@@ -117,14 +118,19 @@ export function filterFrames(
   let { index, skip } = place;
   for (let at = 0; at < bytes.length; ) {
     const end = at + words[(at + FRAME_LENGTH_OFFSET) >>> 2]!;
-    const records = words[(at + FRAME_RECORDS_OFFSET) >>> 2]!;
-    let offset = at + FRAME_HEADER_BYTES;
-    let seen = 0;
-    for (let i = 0; i < records; i++) {
+    const known = at === 0 ? (place.offset ?? 0) : 0;
+    let offset = at + Math.max(FRAME_HEADER_BYTES, known);
+    let seen = known === 0 ? 0 : skip;
+    while (offset < end) {
       const next = offset + recordBytesAt(words, offset);
       if (isOf(words, bytes, offset, slots) && ++seen > skip) {
         if (size > 0 && size + next - offset > bytesMax)
-          return { records: Buffer.concat(taken), index, skip: seen - 1 };
+          return {
+            records: Buffer.concat(taken),
+            index,
+            skip: seen - 1,
+            offset: seen === 1 ? 0 : offset - at,
+          };
         taken.push(bytes.subarray(offset, next));
         size += next - offset;
       }
@@ -134,7 +140,7 @@ export function filterFrames(
     skip = 0;
     at = end;
   }
-  return { records: Buffer.concat(taken), index, skip: 0 };
+  return { records: Buffer.concat(taken), index, skip: 0, offset: 0 };
 }
 
 function isOf(

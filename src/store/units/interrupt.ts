@@ -18,8 +18,8 @@ export class Interrupt extends Error {
 export const SEGMENT_FULL = new Interrupt("the active segment is full");
 /** The same where the unit removes a key that has expired: it may only be reading. */
 export const REMOVAL_FULL = new Interrupt("the active segment has no room for a removal");
-/** The memtable's table must grow, which it cannot within a unit. */
-export const INDEX_FULL = new Interrupt("the memtable is crowded");
+/** The unit may not fit any ordinary segment: it goes to a wide one (log/wide-units.ts). */
+export const SEGMENT_NARROW = new Interrupt("the unit needs a wide segment");
 /** A block that a read needs is not in memory. */
 export const COLD_READ = new Interrupt("a block must be read from disk");
 /** Work that cannot be done within the turn was started by prepare(). */
@@ -208,12 +208,6 @@ export class UnitWork {
 /** The reply to a command that needs damaged data. Other commands go on. */
 export const damageRefusal = (error: CorruptionError): Refusal =>
   new Refusal(`ERR data on the disk is damaged: ${error.message}. Restore it from a copy`);
-
-/** For a unit that writes more than `bytes`, the most that fits one segment. */
-export const tooLarge = (bytes: number): Refusal =>
-  new Refusal(
-    `ERR the transaction is larger than one log segment: ${bytes} bytes at most (engine-segment-bytes, or more maxmemory)`,
-  );
 
 /** The store runs no units while the node changes its role. Only units outside of commands get this. */
 export const SUSPENDED = new Refusal("TRYAGAIN the node changes its role");

@@ -88,7 +88,7 @@ export class ExpirySweep {
       const expiry = dueMsOf(expiryAt(words, offset), typeAt(words, offset), bytes, valueStart);
       if (expiry === 0 || subKeyBytesAt(segment.words, offset) !== 0) continue;
       if (expiry <= nowMs) {
-        if (!this.#isNewest(segment, offset)) continue;
+        if (!this.#isNewest(segment, offset, memory.positionOf(offset))) continue;
         keys.add(this.#query);
       }
       dueMs = Math.min(dueMs, expiry);
@@ -97,14 +97,13 @@ export class ExpirySweep {
   }
 
   /** Leaves the record's key in #query. */
-  #isNewest(segment: Segment, offset: number): boolean {
+  #isNewest(segment: Segment, offset: number, position: number): boolean {
     const query = this.#query;
     query.bytes = segment.bytes;
     query.keyStart = keyStartAt(segment.words, offset);
     query.keyEnd = query.keyStart + keyBytesAt(segment.words, offset);
     query.slot = slotAt(segment.words, offset);
     query.hash = hashAt(segment.words, offset);
-    const position = this.#memtable.positionOf(segment.number, offset);
     return this.#memtable.find(query, query.hash) === position;
   }
 }

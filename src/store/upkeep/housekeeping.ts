@@ -123,6 +123,7 @@ export class Housekeeping {
     // Rounds of eviction do this work for a busy cache.
     if (!isNearLimit || space !== "busy") this.#tidying.tidy(space, !isNearLimit);
     if (!this.mayWrite) return;
+    segments.endWide();
     for (const chunks of this.#parts.replay.orphans.take()) void this.#values.hideStaged(chunks);
     if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) {
       if (log.hasRoomForFrame || segments.roll()) pipeline.tellTime();

@@ -59,11 +59,15 @@ test("Memtable.hideSlotsBefore hides what these slots had, and can be taken back
   insert(memtable, "one", FIRST);
   insert(memtable, "two", FIRST + STEP);
   const slot = queryOf("one").slot;
-  const unhide = memtable.hideSlotsBefore(slot, slot + 1, memtable.positionOf(1, FIRST + 2 * STEP));
+  const unhide = memtable.hideSlotsBefore(
+    slot,
+    slot + 1,
+    memtable.active.positionOf(FIRST + 2 * STEP),
+  );
   expect([has(memtable, "one"), has(memtable, "two")]).toEqual([false, true]);
   unhide();
   expect(has(memtable, "one")).toBe(true);
-  memtable.hideSlotsBefore(slot, slot + 1, memtable.positionOf(1, FIRST + 2 * STEP));
+  memtable.hideSlotsBefore(slot, slot + 1, memtable.active.positionOf(FIRST + 2 * STEP));
   insert(memtable, "one", FIRST + 3 * STEP);
   expect(has(memtable, "one")).toBe(true);
 });
@@ -75,7 +79,7 @@ test("a deletion hides nothing that is written after its segment has left memory
   ]) {
     const { memtable, first } = opened();
     insert(memtable, "one", FIRST);
-    hide(memtable, memtable.positionOf(1, FIRST + STEP));
+    hide(memtable, memtable.active.positionOf(FIRST + STEP));
     expect(has(memtable, "one")).toBe(false);
     memtable.retire(first);
     memtable.activate(segmentOf(FAR));

@@ -1,0 +1,113 @@
+/**
+ * Decides what becomes of a unit whose next record does not fit the active segment.
+ *
+ *     the unit is short ───────────────────────► SEGMENT_FULL: it runs again in the next segment
+ *     it is long ──────────────────────────────► SEGMENT_NARROW: it runs again in a wide segment (segments.ts)
+ *     it begins a frame of a wide segment ─────► it continues beyond the size of a segment
+ *     it exceeds the limit or the disk, or
+ *     a node of the cluster is older ──────────► a Refusal; a unit that may fit an ordinary segment tries that first
+ *
+ * A unit stays within one frame however long it is. So commit, truncation, elections and checkpoints never meet a part of one.
+ */
+import { assert } from "../../base/assert.ts";
+import { DiskFullError } from "../../base/errors.ts";
+import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
+import { Refusal } from "../../base/reply-errors.ts";
+import type { Log } from "../../wal/log.ts";
+import type { StoreOptions } from "../store-options.ts";
+import { SEGMENT_FULL, SEGMENT_NARROW } from "../units/interrupt.ts";
+import type { Segments } from "./segments.ts";
+
+/** Each record of a wide unit counts this much more, for its entries in the index, the undo log and the flush. */
+export const RECORD_INDEX_BYTES = 64;
+/** A unit is long beyond this share of a segment. Other units may get into the next segment before it runs again. */
+const LONG_SHARE = 0.75;
+
+const NO_DISK_ROOM = new Refusal(
+  "MISCONF The disk has no room for so large a write (min-free-disk), and nothing was written. Write or delete less at once, or free some space.",
+);
+
+type WideOptions = Pick<
+  StoreOptions,
+  "directory" | "fileSystem" | "minFreeDiskBytes" | "replication" | "unitBytesMax"
+>;
+
+export class WideUnits {
+  readonly #log: Log;
+  readonly #segments: Pick<Segments, "isDiskFull">;
+  readonly #options: WideOptions;
+  /** Bytes that the disk had for the open unit when it went beyond a segment. */
+  #diskBytes = 0;
+
+  constructor(log: Log, segments: Pick<Segments, "isDiskFull">, options: WideOptions) {
+    this.#log = log;
+    this.#segments = segments;
+    this.#options = options;
+  }
+
+  /** Most bytes that one unit can write now. */
+  get bytesMax(): number {
+    return this.#refusalOfFormat() === undefined ? this.#limit : this.#log.unitBytesMax;
+  }
+
+  get #limit(): number {
+    return Math.max(this.#log.unitBytesMax, this.#options.unitBytesMax ?? 0);
+  }
+
+  /** Called after Log.reserve(bytes) has failed. Returns the offset of the record, or throws an Interrupt or a Refusal. */
+  reserve(bytes: number): number {
+    const log = this.#log;
+    const { arena, end } = log.active;
+    if (!log.canExtendRoom || end <= arena.segmentBytes) this.#enter(bytes);
+    else this.#refuse(this.#refusalOfSize(bytes), bytes);
+    log.extendRoom(bytes);
+    const offset = log.reserve(bytes);
+    assert(offset >= 0, "a record does not fit the room that it was given");
+    return offset;
+  }
+
+  /** Throws unless the open unit may go beyond the size of a segment. */
+  #enter(bytes: number): void {
+    const log = this.#log;
+    if (log.unitBytes + bytes <= log.unitBytesMax * LONG_SHARE) throw SEGMENT_FULL;
+    const { fileSystem, directory, minFreeDiskBytes } = this.#options;
+    // A wide segment leaves memory only by a flush.
+    this.#diskBytes = this.#segments.isDiskFull
+      ? 0
+      : fileSystem.freeBytes(directory) - minFreeDiskBytes();
+    this.#refuse(this.#refusalOfFormat() ?? this.#refusalOfSize(bytes), bytes);
+    if (!log.canExtendRoom) throw SEGMENT_NARROW;
+    try {
+      log.raiseFormat(ANY_SIZE_FORMAT);
+    } catch (error) {
+      throw error instanceof DiskFullError ? NO_DISK_ROOM : error;
+    }
+  }
+
+  /** Throws `refusal` if there is one, or SEGMENT_FULL if the unit may still fit an ordinary segment. */
+  #refuse(refusal: Error | undefined, bytes: number): void {
+    if (refusal === undefined) return;
+    throw this.#log.unitBytes + bytes <= this.#log.unitBytesMax ? SEGMENT_FULL : refusal;
+  }
+
+  /** An older replica would exit on a frame that is longer than its segments. */
+  #refusalOfFormat(): Error | undefined {
+    const log = this.#log;
+    return log.format >= ANY_SIZE_FORMAT ? undefined : log.refusalOfFormat(ANY_SIZE_FORMAT);
+  }
+
+  #refusalOfSize(bytes: number): Refusal | undefined {
+    const log = this.#log;
+    const unitBytes = log.unitBytes + bytes;
+    const limit = this.#options.unitBytesMax ?? 0;
+    if (unitBytes + log.unitRecords * RECORD_INDEX_BYTES > limit) return this.#tooLarge();
+    return unitBytes > this.#diskBytes ? NO_DISK_ROOM : undefined;
+  }
+
+  #tooLarge(): Refusal {
+    const most = this.#options.replication === undefined ? "1 GiB" : "64 MiB in a cluster";
+    return new Refusal(
+      `OOM the command, transaction or script writes more than ${this.#limit} bytes, and nothing was written: divide its work, or raise maxmemory (the limit grows with it up to ${most})`,
+    );
+  }
+}
