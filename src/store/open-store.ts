@@ -59,19 +59,7 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   let log: Log | undefined;
   let pipeline: CommitPipeline | undefined;
   let store: Store | undefined;
-  const lsm = Lsm.open({
-    fileSystem,
-    directory: `${directory}/tables`,
-    executor: options.executor,
-    nowMicros: () => clock.monotonicMicros(),
-    clockMs: () => clock.wallMs(),
-    hashSeed: seed,
-    tuning: options.tuning,
-    onError: (error) => options.onFatal(error),
-    spareDiskBytes: () => options.minFreeDiskBytes() * SPARE_SHARE,
-    onDiskFull: (error) => options.onDiskFull?.(error),
-    onDamage: (error) => options.onDamage?.(error),
-  });
+  const lsm = openTables(options, seed);
   const memory = makeMemory(options, walDirectory, lsm.baseCounts);
   const { segmentBytes, segmentCount, pool, memtable, counts } = memory;
   const ownCacheBytes = lsm.cache.capacityBytes;
@@ -81,7 +69,7 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
       pipeline?.requestSync();
     },
     ...{ clock, counts, lsm, memtable, pool, segmentCount },
-    wideBytes: segmentBytes + Math.ceil(options.unitBytesMax ?? 0),
+    wideBytes: segmentBytes + (options.unitBytesMax ?? 0),
     onFatal: (error) => options.onFatal(error),
     onWide: () => lsm.cache.resize(ownCacheBytes),
     onExtended: (count) => memtable.allow(bucketsFor(segmentBytes, count)),
@@ -137,6 +125,23 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   const parts = { ...data, replay, log, pipeline, segments, wideUnits, options, replica };
   store = new Store(parts);
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
+}
+
+function openTables(options: StoreOptions, seed: HashSeed): Lsm {
+  const { fileSystem, directory, clock } = options;
+  return Lsm.open({
+    fileSystem,
+    directory: `${directory}/tables`,
+    executor: options.executor,
+    nowMicros: () => clock.monotonicMicros(),
+    clockMs: () => clock.wallMs(),
+    hashSeed: seed,
+    tuning: options.tuning,
+    onError: (error) => options.onFatal(error),
+    spareDiskBytes: () => options.minFreeDiskBytes() * SPARE_SHARE,
+    onDiskFull: (error) => options.onDiskFull?.(error),
+    onDamage: (error) => options.onDamage?.(error),
+  });
 }
 
 /** Slots on the move as tables have them; the log behind them may know better. */

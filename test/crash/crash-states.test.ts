@@ -4,6 +4,7 @@
  */
 import { expect, test } from "bun:test";
 import { runCrashStates } from "./crash-run.ts";
+import { StoreSession } from "./store-session.ts";
 
 const STATES = Number(process.env["DKV_CRASH_STATES"] ?? 1000);
 const FIRST_SEED = 1;
@@ -16,6 +17,7 @@ test(
   "Store opens on every disk that a crash may leave",
   async () => {
     let checked = 0;
+    const { wideUnits } = StoreSession;
     const each = Math.ceil(STATES / SEEDS);
     for (let seed = FIRST_SEED; checked < STATES; seed++) {
       checked += await runCrashStates({
@@ -25,6 +27,7 @@ test(
       });
     }
     expect(checked).toBeGreaterThanOrEqual(STATES);
+    expect(StoreSession.wideUnits).toBeGreaterThan(wideUnits);
   },
   TIMEOUT_MS,
 );

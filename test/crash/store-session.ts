@@ -21,6 +21,8 @@ import { applyUnit, contentsAfter, digestOf, type Entry, MOVES_KEY, type Unit } 
 
 export const DIRECTORY = "/data";
 const KIB = 1024;
+/** A unit may write as much as so many segments hold. */
+const WIDE_SEGMENTS = 4;
 const LIST_BYTES_MAX = 6 * KIB;
 const PIECE_BYTES = 100;
 const SLICE_BYTES = 512 * KIB;
@@ -44,6 +46,8 @@ async function openAlone(options: StoreOptions): Promise<Store> {
 type Changes = [string, Entry | undefined][];
 
 export class StoreSession {
+  /** Units of all sessions that were longer than a segment. */
+  static wideUnits = 0;
   readonly units: Unit[];
   /** The history's contents after all units. */
   readonly contents: Map<string, Entry>;
@@ -74,6 +78,7 @@ export class StoreSession {
       syncPolicy: policy,
       segmentBytes,
       segmentPoolBytes: (options.segmentCount ?? 4) * segmentBytes,
+      unitBytesMax: WIDE_SEGMENTS * segmentBytes,
       tuning: {
         blockBytes: KIB,
         targetTableBytes: 32 * KIB,
@@ -127,6 +132,7 @@ export class StoreSession {
       store.beginUnit(work);
       try {
         const changes = action();
+        if (store.unitBytes > store.log.unitBytesMax) StoreSession.wideUnits++;
         store.endUnit();
         this.note({ changes, tag: store.tag });
         return;
@@ -277,6 +283,13 @@ export class StoreSession {
     if (!segments.roll()) return;
     await segments.flush();
   }
+}
+
+/** Returns values that together fill more than a segment, and now and then more than a unit may. */
+export function wideValues(random: () => number, segmentBytes: number): Buffer[] {
+  const valueBytes = 24 * KIB;
+  const count = Math.ceil(((1 + random() * (WIDE_SEGMENTS - 0.5)) * segmentBytes) / valueBytes);
+  return Array.from({ length: count }, () => Buffer.alloc(valueBytes, `${random()} `));
 }
 
 export function slotOfKey(key: string): number {

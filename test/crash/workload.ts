@@ -20,7 +20,7 @@ import {
   type Unit,
 } from "./history.ts";
 import { SlotTrip } from "./slot-trip.ts";
-import { StoreSession } from "./store-session.ts";
+import { StoreSession, wideValues } from "./store-session.ts";
 
 const KIB = 1024;
 const KEY_COUNT = 40;
@@ -214,7 +214,8 @@ export class Workload {
     if (chance < 0.72) return () => this.#remove(key);
     if (chance < 0.82) return () => this.#count(key);
     if (chance < 0.87) return this.#expire(key);
-    if (chance < 0.985) return this.#group();
+    if (chance < 0.96) return this.#group();
+    if (chance < 0.985) return this.#wide();
     if (chance < 0.992 || !hasHugeValues) {
       // Nobody may have all keys deleted while it is open who gets a slot.
       if (session.store.slots.moves.awaitsDecision) return () => [];
@@ -308,6 +309,13 @@ export class Workload {
       session.store.setExpiry(expiry);
       return [[key, { digest: digestOf(found.bytes), expiry }]];
     };
+  }
+
+  /** A unit of several segments. */
+  #wide(): () => Changes {
+    const { random, segmentBytes } = this.#options;
+    const plan = wideValues(random, segmentBytes).map((value) => ({ key: this.#key(), value }));
+    return () => plan.map(({ key, value }) => this.#session!.put(key, value, 0));
   }
 
   /** Several keys at once: MSET, or EXEC of SET and DEL. */

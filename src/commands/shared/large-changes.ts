@@ -25,8 +25,8 @@ import { replyScore } from "./scores.ts";
 const CONTENTS = [PageContent.SET, PageContent.SORTED_SET, PageContent.LIST];
 /** Elements that one unit removes where they lie: other clients wait meanwhile. */
 const REMOVED_MAX = 65_536;
-/** The removal of a member writes a hashed page, which has about this size at most. */
-const HASHED_PAGE_BYTES = 8192;
+/** The removal of a member writes about this much besides a few members: a hashed page's record and its share of a leaf. */
+const REMOVAL_BYTES = 512;
 /** Share of a unit's limit that the estimate of a removal may take. */
 const REMOVAL_SHARE = 0.75;
 
@@ -68,9 +68,8 @@ function rebuiltSource(
   const source = sourceAt(context, index, CONTENTS);
   const isList = source.content === PageContent.LIST;
   if (source.count - removed <= (isList ? LONG_ELEMENTS : removed)) return source;
-  const writtenBytes = isList
-    ? 0
-    : Math.min(source.size * ELEMENT_BYTES, removed * HASHED_PAGE_BYTES);
+  const setBytes = Math.min(source.size, 2 * sizeOf(source, removed)) * ELEMENT_BYTES;
+  const writtenBytes = isList ? 0 : setBytes + removed * REMOVAL_BYTES;
   const isTooMuch = removed > REMOVED_MAX || writtenBytes > unitBytesMax * REMOVAL_SHARE;
   return isTooMuch && jobs.canTakeTurns ? source : undefined;
 }

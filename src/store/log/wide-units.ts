@@ -19,7 +19,7 @@ import { SEGMENT_FULL, SEGMENT_NARROW } from "../units/interrupt.ts";
 import type { Segments } from "./segments.ts";
 
 /** Each record of a wide unit counts this much more, for its entries in the index, the undo log and the flush. */
-export const RECORD_INDEX_BYTES = 64;
+const RECORD_INDEX_BYTES = 64;
 /** A unit is long beyond this share of a segment. Other units may get into the next segment before it runs again. */
 const LONG_SHARE = 0.75;
 

@@ -97,7 +97,7 @@ export interface FilteredFrames {
   /** The last frame that is included completely, and the number of included records of the next one. */
   readonly index: number;
   readonly skip: number;
-  /** Where the record after these begins in that frame; 0 if no record of it is included. */
+  /** Where the record after these begins in that frame; 0 if that is not known. */
   readonly offset: number;
 }
 
@@ -115,29 +115,22 @@ export function filterFrames(
   const { bytes, words } = source;
   const taken: Buffer[] = [];
   let size = 0;
-  let { index, skip } = place;
+  let { index, skip, offset: known = 0 } = place;
+  let seen = known === 0 ? 0 : skip;
   for (let at = 0; at < bytes.length; ) {
     const end = at + words[(at + FRAME_LENGTH_OFFSET) >>> 2]!;
-    const known = at === 0 ? (place.offset ?? 0) : 0;
-    let offset = at + Math.max(FRAME_HEADER_BYTES, known);
-    let seen = known === 0 ? 0 : skip;
-    while (offset < end) {
+    for (let offset = at + Math.max(FRAME_HEADER_BYTES, known); offset < end; ) {
       const next = offset + recordBytesAt(words, offset);
       if (isOf(words, bytes, offset, slots) && ++seen > skip) {
         if (size > 0 && size + next - offset > bytesMax)
-          return {
-            records: Buffer.concat(taken),
-            index,
-            skip: seen - 1,
-            offset: seen === 1 ? 0 : offset - at,
-          };
+          return { records: Buffer.concat(taken), index, skip: seen - 1, offset: offset - at };
         taken.push(bytes.subarray(offset, next));
         size += next - offset;
       }
       offset = next;
     }
     index = readUint64(words, at + FRAME_INDEX_OFFSET);
-    skip = 0;
+    skip = seen = known = 0;
     at = end;
   }
   return { records: Buffer.concat(taken), index, skip: 0, offset: 0 };

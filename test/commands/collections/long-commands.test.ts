@@ -221,13 +221,11 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     await ask(dkv, "DEL long");
   });
 
-  test("a result that exceeds a segment after a write of its transaction is refused as a whole", async () => {
+  test("a result may exceed a segment after a write of its transaction", async () => {
     for (const line of ["SET out old", "MULTI", "SET out new", "COPY z out REPLACE"])
       await ask(dkv, line);
-    expect(await ask(dkv, "EXEC")).toStartWith(
-      "-ERR the transaction is larger than one log segment",
-    );
-    expect(await ask(dkv, "GET out")).toBe("old");
+    expect(await ask(dkv, "EXEC")).toEqual(["OK", 1]);
+    expect(await ask(dkv, "ZRANGE out 0 -1")).toEqual(await ask(dkv, "ZRANGE z 0 -1"));
   });
 
   test("a result shows one moment of sources that are written all the time", async () => {

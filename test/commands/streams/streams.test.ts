@@ -72,11 +72,12 @@ test("long replies are whole, and deliver each entry once", async () => {
   expect(await ask("XTRIM renamed MAXLEN ~ 0")).toBe(9994);
 });
 
-test("an entry may be as long as a unit, and a name 2048 bytes", async () => {
+test("an entry may be longer than a segment, and a name 2048 bytes", async () => {
   const value = "0123456".repeat(300_000);
   expect(await ask("XADD limits 1 f", value)).toBe("1-0");
-  expect(await ask("XADD limits 2 f", value.repeat(9))).toContain("larger than one log segment");
-  expect(await ask("XRANGE limits - +")).toEqual([["1-0", ["f", value]]]);
+  expect(await ask("XADD limits 2 f", value.repeat(9))).toBe("2-0");
+  expect(await ask("XRANGE limits - 1")).toEqual([["1-0", ["f", value]]]);
+  expect(await ask("XRANGE limits 2 +")).toEqual([["2-0", ["f", value.repeat(9)]]]);
   const name = "n".repeat(2048);
   expect(await ask(`XGROUP CREATE limits ${name} 0`)).toBe("OK");
   expect(await ask(`XGROUP CREATE limits ${name}n 0`)).toContain("at most 2048 bytes");

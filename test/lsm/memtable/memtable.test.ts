@@ -20,9 +20,9 @@ function queryOf(key: string): KeyQuery {
   return query;
 }
 
-function segmentOf(number: number): MemorySegment {
-  const memory = new MemorySegment(SEGMENT_BYTES, SLOT_COUNT);
-  const shared = new SharedArrayBuffer(1 << 16);
+function segmentOf(number: number, arenaBytes = 1 << 16): MemorySegment {
+  const memory = new MemorySegment(1 << 16, SLOT_COUNT);
+  const shared = new SharedArrayBuffer(arenaBytes);
   const bytes = Buffer.from(shared);
   memory.attach({ number, shared, bytes, words: new Int32Array(shared) }, 1, number);
   return memory;
@@ -85,5 +85,31 @@ test("a deletion hides nothing that is written after its segment has left memory
     memtable.activate(segmentOf(FAR));
     insert(memtable, "one", FIRST);
     expect(has(memtable, "one")).toBe(true);
+  }
+});
+
+test("a wide segment takes several places, and none across the wrap of positions", () => {
+  const segmentBytes = 1 << 16;
+  const placeCount = 2 ** 35 / segmentBytes;
+  for (let before = 1; before <= 5; before++) {
+    const memtable = new Memtable(segmentBytes, 1 << 10);
+    const segments = [1, 4, 1].map((size, at) =>
+      segmentOf(placeCount - before + at, size * segmentBytes),
+    );
+    const keys: string[] = [];
+    for (const [at, segment] of segments.entries()) {
+      memtable.activate(segment);
+      for (let offset = 0; offset < segment.arena!.bytes.length; offset += segmentBytes) {
+        keys.push(`${at}:${offset}`);
+        insert(memtable, keys.at(-1)!, Math.max(FIRST, offset));
+      }
+    }
+    expect(keys.filter((key) => has(memtable, key))).toEqual(keys);
+    const unhide = memtable.hideBefore(segments[1]!.positionOf(2 * segmentBytes));
+    expect(keys.filter((key) => has(memtable, key))).toEqual(keys.slice(3));
+    unhide();
+    memtable.retire(segments[0]!);
+    memtable.retire(segments[1]!);
+    expect(keys.filter((key) => has(memtable, key))).toEqual(keys.slice(-1));
   }
 });

@@ -73,6 +73,9 @@ const SESSION_MS = 4000;
 /** More than a unit writes of one value with segments of any size here (store.ts). */
 const STAGED_BYTES = 64 * 1024 + 1;
 const STAGED_BYTES_MAX = 256 * 1024;
+/** Each APPEND writes the whole value again. */
+const WIDE_VALUE_BYTES = 30_000;
+const WIDE_APPENDS = 9;
 const PIPELINE_SHARE = 0.05;
 const DATABASES_SHARE = 0.15;
 const PIPELINE_MAX = 100;
@@ -219,14 +222,26 @@ export class ClusterClient {
     const commands = isPair
       ? this.#pairCommands(key, call, saysReadonly)
       : [commandOf(nameOf(key), call)];
+    const isWide = isPair && call.kind === "set" && this.#widen(commands);
     const reply = (await link.ask(commands, databaseOf(key))).at(-1)!;
     const isDone = reply.outcome === "done";
+    if (isWide) this.#options.count(`wide units ${reply.outcome}`);
     if (!isDone) this.#note(asked, reply);
     else if (kindOf(key) === "pair")
       this.#answer(asked, reply, this.#pairResult(key, call, reply.value), isReadonly);
     else this.#answer(asked, reply, resultOf(call, reply.value), isReadonly);
     if (!isDone) await this.#retryLater(slot, link, reply);
     return isDone;
+  }
+
+  /** Now and then makes a pair's transaction longer than any segment, by values of its first key that no read may see. */
+  #widen(commands: Command[]): boolean {
+    const { wideShare } = this.#options.mix;
+    if (wideShare === undefined || !this.#random.chance(wideShare)) return false;
+    const name = commands[1]![1]!;
+    const appends = Array.from({ length: WIDE_APPENDS }, (): Command => ["APPEND", name, "x"]);
+    commands.splice(1, 0, ["SET", name, "half".padEnd(WIDE_VALUE_BYTES, "x")], ...appends);
+    return true;
   }
 
   /** `saysReadonly`: within the transaction once more, where it is the owner's session that hears it. */

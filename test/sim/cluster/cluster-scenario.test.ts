@@ -6,7 +6,7 @@
  */
 import { describe, expect, test } from "bun:test";
 import { clusterScenario } from "./cluster-scenario.ts";
-import type { AnyFaultKind } from "./cluster-swarm.ts";
+import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
 
 const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 30);
 const PLAIN_SEEDS = Math.ceil(SEEDS / 8);
@@ -61,6 +61,23 @@ test(
     expect(sumOf("writers")).toBeGreaterThan(PLAIN_SEEDS);
     for (const name of ["pipelines cut short", "databases swapped", "replica reads"])
       expect(sumOf(name), name).toBeGreaterThan(0);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  `a cluster does so with units of several segments, ${PLAIN_SEEDS} seeds`,
+  () => {
+    const reports = Array.from({ length: PLAIN_SEEDS }, (_, at) =>
+      clusterScenario(undefined, at % 4 === 3 ? "plain" : "sharded", withWideUnits).run(
+        FIRST_SEED + at,
+      ),
+    );
+    for (const name of ["wide units done", "writers", "slots moved"])
+      expect(
+        reports.some(({ counts }) => (counts?.get(name) ?? 0) > 1),
+        name,
+      ).toBe(true);
   },
   TIMEOUT_MS,
 );

@@ -33,11 +33,15 @@ const SECOND = 1_000_000;
 const LIVENESS_MICROS = 120 * SECOND;
 const READER = 0;
 
-/** `theme`: all seeds are of one kind of fault. */
-export function clusterScenario(theme?: AnyFaultKind, mode: ClusterMode = "sharded"): Scenario {
+/** `theme`: all seeds are of one kind of fault. `adjust` changes what a seed has chosen. */
+export function clusterScenario(
+  theme?: AnyFaultKind,
+  mode: ClusterMode = "sharded",
+  adjust = (swarm: ClusterSwarm) => swarm,
+): Scenario {
   return {
     name: mode === "plain" ? "plain" : "cluster",
-    run: (seed, options) => new ClusterRun(seed, theme, mode, options ?? {}).run(),
+    run: (seed, options) => new ClusterRun(seed, theme, mode, { ...options, adjust }).run(),
   };
 }
 
@@ -54,7 +58,7 @@ class ClusterRun {
   /** Keys that one client alone uses. */
   readonly #ownKeys: string[] = [];
   readonly #queue: JobQueue;
-  /** Events at the clients of a plain cluster, for the report. */
+  /** Events at the clients, for the report. */
   readonly #events = new Map<string, number>();
   #goesOn = true;
   #clientsLeft = 0;
@@ -67,13 +71,13 @@ class ClusterRun {
     seed: number,
     theme: AnyFaultKind | undefined,
     mode: ClusterMode,
-    options: SeedOptions,
+    options: SeedOptions & { adjust(swarm: ClusterSwarm): ClusterSwarm },
   ) {
     this.#seed = seed;
     this.#random = new SimRandom(seed);
     this.#queue = new JobQueue("jobs", mode);
     const chooseSwarm = mode === "plain" ? choosePlainSwarm : chooseClusterSwarm;
-    const swarm = chooseSwarm(this.#random.fork("swarm"), theme);
+    const swarm = options.adjust(chooseSwarm(this.#random.fork("swarm"), theme));
     this.#swarm = swarm;
     this.#world = new Simulation(this.#random.fork("world"), swarm, options.show);
     const { scheduler, network } = this.#world;

@@ -85,6 +85,7 @@ const CHUNK_BYTES = 8 * KIB;
 const STEP_MICROS = 200;
 const FREE_BYTES_MIN = 64 * KIB;
 const LARGE_BYTES = 1024 * KIB;
+const UNIT_BYTES = 2048 * KIB;
 const SESSION_MS = 4000;
 const RECONNECT_MS = 50;
 const PAGE_KEYS = 100;
@@ -338,6 +339,7 @@ export class ClusterServer {
       openStore,
       executor: new SimExecutor(life, STEP_MICROS),
       ...{ syncPolicy, segmentBytes, segmentPoolBytes: segmentBytes * segmentCount },
+      unitBytesMax: UNIT_BYTES,
       tuning: { ...tuning, levelMultiplier: 3 },
       minFreeDiskBytes: () => FREE_BYTES_MIN,
       valueBytesMax: LARGE_BYTES,

@@ -38,6 +38,8 @@ export interface ClientMix {
   readonly valueBytes: number;
   /** Of the values of registers, those so long that they are written over several turns. */
   readonly stagedShare: number;
+  /** Share of the writes of pairs that are longer than a segment. */
+  readonly wideShare?: number;
   /** Of the commands, those that are made updates under WATCH whatever they would have been. */
   readonly updateShare: number;
   /** Keys of each kind: more sets need more keys. */
@@ -158,6 +160,11 @@ function withStagedValues(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm 
   const timeoutMs = Math.max(STAGED_TIMEOUT_MS, swarm.clients.timeoutMs);
   const stagedShare = random.pick([0.05, 0.3]);
   return { ...swarm, clients: { ...swarm.clients, stagedShare, timeoutMs } };
+}
+
+export function withWideUnits(swarm: ClusterSwarm): ClusterSwarm {
+  const timeoutMs = Math.max(STAGED_TIMEOUT_MS, swarm.clients.timeoutMs);
+  return { ...swarm, clients: { ...swarm.clients, wideShare: 0.1, timeoutMs } };
 }
 
 /** Sets come, and go. */

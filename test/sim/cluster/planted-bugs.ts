@@ -150,8 +150,8 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "the log of a moving slot is not sent in order",
     file: "src/store/slots/slot-records.ts",
-    correct: "return { records: Buffer.concat(taken), index, skip: 0 };",
-    wrong: "return { records: Buffer.concat(taken.reverse()), index, skip: 0 };",
+    correct: "return { records: Buffer.concat(taken), index, skip: 0, offset: 0 };",
+    wrong: "return { records: Buffer.concat(taken.reverse()), index, skip: 0, offset: 0 };",
     isRare: true,
   },
   {

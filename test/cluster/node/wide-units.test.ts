@@ -1,0 +1,55 @@
+/** Real processes with the default times of replication, and units at the limit. */
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { type ClusterProcess, until } from "../../support/dkv-cluster.ts";
+import { PlainCluster } from "../../support/plain-cluster.ts";
+
+const MIB = 1024 * 1024;
+const MAXMEMORY_BYTES = 256 * MIB;
+/** An eighth of maxmemory, and a segment. */
+const LIMIT_BYTES = 36 * MIB;
+/** Each of these keys counts 96 bytes. */
+const KEYS = 380_000;
+
+let cluster: PlainCluster;
+
+beforeAll(async () => {
+  cluster = await PlainCluster.start();
+}, 120_000);
+
+afterAll(() => cluster.stop());
+
+function peakBytes({ pid }: ClusterProcess): number {
+  return 1024 * Number(/VmHWM:\s+(\d+)/.exec(readFileSync(`/proc/${pid}/status`, "latin1"))![1]);
+}
+
+async function epochOf(node: ClusterProcess): Promise<string> {
+  return /^epoch:(\d+)/m.exec(String(await node.ask("INFO", "everything")))![1]!;
+}
+
+function copies(count: number): string[][] {
+  const commands = Array.from({ length: count }, (_, i) => ["COPY", "value", `copy:${count}:${i}`]);
+  return [["MULTI"], ...commands, ["EXEC"]];
+}
+
+test("three nodes keep their writer and their memory through units at the limit", async () => {
+  const { writer, nodes } = cluster;
+  const epoch = await epochOf(writer);
+  await writer.ask("SET", "value", "v".repeat(MIB - 8192));
+  expect((await writer.pipeline(copies(37))).at(-1)).toStartWith(
+    `-OOM the command, transaction or script writes more than ${LIMIT_BYTES} bytes`,
+  );
+  expect((await writer.pipeline(copies(36))).at(-1)).toHaveLength(36);
+  const fill = `for i = 1, ${KEYS} do redis.call('SET', 'k' .. i, i) end return 1`;
+  expect(await writer.ask("EVAL", fill, "0")).toBe(1);
+  for (const replica of nodes.slice(1)) {
+    await until("a replica shows the unit", async () => {
+      const [, ends] = await replica.pipeline([["READONLY"], ["EXISTS", "k1", `k${KEYS}`]]);
+      expect(ends).not.toBe(1);
+      return ends === 2;
+    });
+  }
+  expect(await writer.ask("DBSIZE")).toBe(KEYS + 37);
+  expect(await epochOf(writer)).toBe(epoch);
+  for (const node of nodes) expect(peakBytes(node)).toBeLessThan(MAXMEMORY_BYTES);
+}, 120_000);

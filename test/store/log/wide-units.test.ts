@@ -1,0 +1,248 @@
+/** Units that are longer than a segment, on a store by itself and on replicas. Crash states and the simulator have them too. */
+import { describe, expect, test } from "bun:test";
+import { ANY_SIZE_FORMAT } from "../../../src/base/formats.ts";
+import { Refusal } from "../../../src/base/reply-errors.ts";
+import { SLOT_COUNT } from "../../../src/base/slot.ts";
+import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
+import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
+import { filterFrames } from "../../../src/store/slots/slot-records.ts";
+import type { Store } from "../../../src/store/store.ts";
+import type { StoreOptions } from "../../../src/store/store-options.ts";
+import type { StoreSession } from "../../crash/store-session.ts";
+import { seededRandom } from "../../support/crash-states.ts";
+import { MemoryFileSystem } from "../../support/memory-file-system.ts";
+import { openStore, partsOf } from "../../support/store-parts.ts";
+import { memoryStoreOptions } from "../memory-store.ts";
+import { settle, World } from "../replicated-nodes.ts";
+import { sizeOf } from "../store-support.ts";
+
+const KIB = 1024;
+const SEGMENT_BYTES = 64 * KIB;
+const UNIT_BYTES = 8192 * KIB;
+
+async function open(more: Partial<StoreOptions> = {}, files = new MemoryFileSystem()) {
+  const sizes = { segmentBytes: SEGMENT_BYTES, segmentPoolBytes: 4 * SEGMENT_BYTES };
+  const options = { ...memoryStoreOptions(files), ...sizes, unitBytesMax: UNIT_BYTES };
+  return (await openStore({ ...options, ...more })).store;
+}
+
+function select(store: Store, key: string): void {
+  store.select(Buffer.from(key), 0, key.length);
+}
+
+/** Writes the keys `name:0` to `name:count-1` within the open unit. */
+function putAll(store: Store, name: string, count: number, valueBytes = 1000): void {
+  const value = Buffer.alloc(valueBytes, name);
+  for (let i = 0; i < count; i++) {
+    select(store, `${name}:${i}`);
+    store.strings.put(value, 0, value.length, 0);
+  }
+}
+
+function write(store: Store, name: string, count: number, valueBytes?: number): Promise<void> {
+  return store.runUnit(() => putAll(store, name, count, valueBytes));
+}
+
+async function countOf(store: Store, name: string, count: number): Promise<number> {
+  let found = 0;
+  await store.runUnit(() => {
+    found = 0;
+    for (let i = 0; i < count; i++) {
+      select(store, `${name}:${i}`);
+      if (store.findAny()) found++;
+    }
+  });
+  return found;
+}
+
+function wideCount(store: Store): number {
+  return partsOf(store).segments.residents.filter(({ segment }) => segment.arena.isWide).length;
+}
+
+describe("a unit of several segments", () => {
+  test("is one frame, raises the format, and leaves memory and log after its flush", async () => {
+    const store = await open();
+    const { log, segments } = partsOf(store);
+    await write(store, "a", 60);
+    await settle();
+    expect(log.format).toBeLessThan(ANY_SIZE_FORMAT);
+    const index = log.openIndex;
+    await write(store, "b", 500);
+    await settle();
+    expect([log.openIndex, log.format, wideCount(store)]).toEqual([index + 1, ANY_SIZE_FORMAT, 1]);
+    store.housekeeping.maintain();
+    await segments.flushing;
+    await settle();
+    expect(wideCount(store)).toBe(0);
+    expect(store.statistics.log.bytes).toBeLessThan(KIB);
+    expect([await countOf(store, "b", 500), await sizeOf(store)]).toEqual([500, 560]);
+    await store.close();
+  });
+
+  test("waits for the flush of the one before, however slow the disk is", async () => {
+    const files = new MemoryFileSystem();
+    const executor = new InlineExecutor(files, { stepwise: true });
+    const store = await open({ executor }, files);
+    await write(store, "a", 300);
+    let isDone = false;
+    const second = write(store, "b", 300).then(() => {
+      isDone = true;
+    });
+    await settle();
+    await write(store, "small", 1);
+    expect(isDone).toBe(false);
+    while (!isDone) {
+      executor.step();
+      await Bun.sleep(0);
+      expect(wideCount(store)).toBeLessThan(2);
+    }
+    await second;
+    expect(await countOf(store, "b", 300)).toBe(300);
+  });
+
+  test("leaves nothing beyond the limit, though it has deleted all keys and grown the index", async () => {
+    const store = await open();
+    await write(store, "kept", 20);
+    const tooMuch = store.runUnit(() => {
+      putAll(store, "kept", 10, 5);
+      store.keyspace.removeAll();
+      putAll(store, "many", 100_000, 1);
+    });
+    await expect(tooMuch).rejects.toThrow(/^OOM .* more than 8388608 bytes.*maxmemory/);
+    expect([await countOf(store, "kept", 20), await countOf(store, "many", 100_000)]).toEqual([
+      20, 0,
+    ]);
+    await write(store, "next", 300);
+    store.housekeeping.maintain();
+    await partsOf(store).segments.flushing;
+    expect([await countOf(store, "kept", 20), await sizeOf(store)]).toEqual([20, 320]);
+    await store.close();
+  });
+
+  test("is recovered by a store that would not write it", async () => {
+    const files = new MemoryFileSystem();
+    const store = await open({}, files);
+    await write(store, "many", 40_000, 1);
+    await store.close();
+    const small = await open({ unitBytesMax: 0 }, files);
+    expect([await countOf(small, "many", 40_000), await sizeOf(small)]).toEqual([40_000, 40_000]);
+    await expect(write(small, "b", 100)).rejects.toThrow(/^OOM/);
+    await write(small, "c", 60);
+    await small.close();
+  });
+
+  test("is refused if it would go below min-free-disk", async () => {
+    const files = new MemoryFileSystem();
+    files.capacityBytes = 2048 * KIB;
+    const store = await open({ minFreeDiskBytes: () => 1500 * KIB }, files);
+    await expect(write(store, "a", 600)).rejects.toThrow(/^MISCONF .*min-free-disk/);
+    expect(await sizeOf(store)).toBe(0);
+    await write(store, "a", 200);
+    await store.close();
+  });
+
+  test("is refused while a node is older, and a unit of one segment is not", async () => {
+    const store = await open();
+    const older = new Refusal("ERR a node is older");
+    store.log.refusalOfFormat = (format) => (format >= ANY_SIZE_FORMAT ? older : undefined);
+    await write(store, "a", 10);
+    await write(store, "b", 60);
+    await expect(write(store, "c", 70)).rejects.toBe(older);
+    expect([wideCount(store), await sizeOf(store)]).toEqual([0, 70]);
+    expect(partsOf(store).log.format).toBeLessThan(ANY_SIZE_FORMAT);
+    await store.close();
+  });
+
+  test("gives a move the same pieces with and without the offset of the last one", async () => {
+    const store = await open();
+    await write(store, "a", 300);
+    await settle();
+    const { bytes } = (await store.log.readFrames(1, 1, 1))!;
+    const slots = [{ start: 0, end: SLOT_COUNT / 2 }];
+    let place = filterFrames(bytes, { index: 0, skip: 0 }, slots, 8 * KIB);
+    let pieces = 0;
+    for (; place.index === 0; pieces++) {
+      const walked = filterFrames(bytes, { index: 0, skip: place.skip }, slots, 8 * KIB);
+      place = filterFrames(bytes, place, slots, 8 * KIB);
+      expect(place).toEqual(walked);
+    }
+    expect(pieces).toBeGreaterThan(10);
+    await store.close();
+  });
+});
+
+describe("a replica", () => {
+  const wideUnit = (name: string) => (session: StoreSession) =>
+    Array.from({ length: 9 }, (_, i) => session.put(`key-${i}`, Buffer.alloc(24 * KIB, name), 0));
+
+  async function openWorld(): Promise<World> {
+    const sizes = { segmentBytes: SEGMENT_BYTES, segmentCounts: [3, 3, 3] };
+    const world = new World({ random: seededRandom(1), policy: "always", ...sizes });
+    await world.open();
+    return world;
+  }
+
+  test("drops a wide frame that the next writer lacks", async () => {
+    const world = await openWorld();
+    const [holder, successor] = world.replicas;
+    await world.write(wideUnit("lost"));
+    await settle();
+    while (await world.ship(holder!));
+    expect(holder!.log.active.arena.isWide).toBe(true);
+    await holder!.kill();
+    await world.elect(successor!);
+    expect(world.units).toEqual([]);
+    await world.converge();
+    await world.write(wideUnit("kept"));
+    await world.converge();
+    await world.close();
+  });
+
+  test("takes two wide frames before it hears of a commit, and then gives their memory back", async () => {
+    const world = await openWorld();
+    const [quick, late] = world.replicas;
+    const { pipeline, segments } = partsOf(world.writer.session.store);
+    for (const name of ["one", "two"]) {
+      await world.write(wideUnit(name));
+      segments.endWide();
+      while (await world.ship(quick!));
+      await settle();
+      world.committed = world.writer.log.commitIndex = world.writer.last;
+      pipeline.commit(world.committed);
+      quick!.replicated.replica.commit(world.committed);
+      await segments.flush();
+    }
+    while (await world.ship(late!));
+    expect(late!.log.segments.filter(({ arena }) => arena.isWide)).toHaveLength(2);
+    await world.converge();
+    await settle();
+    for (const { session } of world.replicas) expect(wideCount(session.store)).toBe(0);
+    await world.close();
+  });
+
+  test("begins from a checkpoint whose frame is wide", async () => {
+    const world = await openWorld();
+    const [node] = world.replicas;
+    await world.write((session) => [session.put("first", Buffer.from("abc"), 0)]);
+    await world.converge();
+    await world.writer.session.flush();
+    await world.write(wideUnit("wide"));
+    await world.converge();
+    const checkpoint = (await world.writer.replicated.checkpoint())!;
+    expect(checkpoint.files[1]!.bytes).toBeGreaterThan(3 * SEGMENT_BYTES);
+    const staging = new CheckpointStaging(node!.fileSystem, "/data");
+    for (const [number, { name, bytes }] of checkpoint.files.entries()) {
+      const content = new Uint8Array(bytes);
+      await checkpoint.read(number, 0, content);
+      staging.write(name, content, 0);
+      await staging.finish(name);
+    }
+    for (const _ of staging.complete(checkpoint));
+    checkpoint.release();
+    node!.session.store = await node!.replicated.install(staging);
+    await world.checkReplica(node!);
+    await world.write(wideUnit("later"));
+    await world.converge();
+    await world.close();
+  });
+});
