@@ -24,7 +24,7 @@ function peakBytes({ pid }: ClusterProcess): number {
 }
 
 async function epochOf(node: ClusterProcess): Promise<string> {
-  return /^epoch:(\d+)/m.exec(String(await node.ask("INFO", "everything")))![1]!;
+  return /^cluster_epoch:(\d+)/m.exec(String(await node.ask("INFO", "everything")))![1]!;
 }
 
 function copies(count: number): string[][] {
