@@ -398,7 +398,7 @@ export class Dispatcher {
     if (this.#authority === undefined) return undefined;
     const effect = this.#effectOf(client, spec);
     if (effect === "none") return undefined;
-    const { suspension } = this.#authority;
+    const suspension = this.#authority.suspension ?? this.#store.hold.released;
     if (suspension !== undefined) return suspension;
     // EXEC writes nothing if a watched key has changed.
     const isVoid = spec.name === "exec" && client.isWatchBroken;

@@ -6,6 +6,8 @@
  * A unit is indivisible: it either ends, or abortUnit() takes back all that it did. If a unit cannot go on now, the
  * store throws an Interrupt (interrupt.ts). resolve() then says what to wait for before the unit runs again.
  *
+ * A unit ends within its turn of the event loop, unless the store is held for it (units/hold.ts).
+ *
  * Replies of a batch may leave once `committed` has reached the batch's `tag`.
  */
 
@@ -40,6 +42,7 @@ import { Stream } from "./streams/stream.ts";
 import { Strings } from "./strings/strings.ts";
 import { Values } from "./strings/values.ts";
 import { Boundary } from "./units/boundary.ts";
+import type { Hold, RevokeHold } from "./units/hold.ts";
 import {
   COLD_READ,
   Interrupt,
@@ -97,6 +100,7 @@ export class Store {
   readonly housekeeping: Housekeeping;
   readonly statistics: StoreStatistics;
   readonly boundary: Boundary;
+  readonly hold: Readonly<Pick<Hold, "isTaken" | "released">>;
   /** Slots that move between replica sets. */
   readonly slots: SlotData;
   readonly databases: Databases;
@@ -127,6 +131,7 @@ export class Store {
     this.#parts = parts;
     this.#replica = parts.replica;
     this.boundary = parts.options.boundary ?? new Boundary();
+    this.hold = parts.pipeline.hold;
     this.#records = new Records(parts);
     this.#values = new Values(this.#records, {
       runUnit: (action) => this.runUnit(action),
@@ -186,6 +191,8 @@ export class Store {
   /** Makes this node the writer. REQUIRES: its log begins the epoch. */
   lead(): void {
     assert(this.#replica !== undefined, "a writer that becomes the writer");
+    this.#parts.pipeline.hold.revoke?.();
+    this.#replica.commitDeferred();
     const uncommitted = this.#replica.lead();
     this.#replica = undefined;
     this.#parts.pipeline.beginOwn(uncommitted);
@@ -303,6 +310,25 @@ export class Store {
     this.nowMs = this.#replica?.clockMs ?? this.#parts.pipeline.time.nowMs();
   }
 
+  /**
+   * Keeps other work from the store until releaseHold(). `revoke` is called if the store cannot wait for that. Without it,
+   * suspend() waits. REQUIRES: the store is not held, and no unit is open.
+   */
+  takeHold(revoke?: RevokeHold): void {
+    const { pipeline, options } = this.#parts;
+    if (this.#replica === undefined) pipeline.endTurn();
+    // This comes before all that waits for the hold, so that they see the frames.
+    const caughtUp = pipeline.hold.take(revoke).then(() => this.#replica?.commitDeferred());
+    this.#rest.during(caughtUp).catch((error: Error) => options.onFatal(error));
+  }
+
+  /** REQUIRES: the holder's unit has ended, or was taken back. */
+  releaseHold(): void {
+    const { pipeline } = this.#parts;
+    pipeline.hold.release();
+    if (this.#replica === undefined) pipeline.schedule();
+  }
+
   /** `work` holds the results of prepare() from earlier runs of this unit. */
   beginUnit(work: UnitWork): void {
     this.work = work;
@@ -417,6 +443,7 @@ export class Store {
    */
   suspend(): Promise<void> {
     const isAtRest = this.#rest.suspend();
+    this.#parts.pipeline.hold.revoke?.();
     this.#parts.segments.letGo();
     this.slots.moves.letGo();
     return isAtRest;
@@ -438,6 +465,7 @@ export class Store {
   async #repeatUnit(action: () => void): Promise<void> {
     const work = new UnitWork();
     for (;;) {
+      while (this.hold.isTaken) await this.hold.released;
       this.#rest.check();
       this.beginBatch();
       this.beginUnit(work);

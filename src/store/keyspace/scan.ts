@@ -39,6 +39,7 @@ import type { Resident } from "../log/resident.ts";
 import type { Segments } from "../log/segments.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
 import { ownQuery } from "../records/records.ts";
+import { Postponed } from "../units/interrupt.ts";
 
 /** Cursors are below. */
 export const POSITIONS = SLOT_COUNT * SLOT_POSITIONS;
@@ -264,7 +265,7 @@ export class KeyScan {
       if (memory.unknownCounts === 0) continue;
       // Tables hold the marked records themselves, and the flush has not told the counts yet.
       if (memory.firstSequence < this.#parts.lsm.flushedSequence) {
-        throw new ColdReadError(() => this.#parts.segments.flush());
+        throw new Postponed(this.#parts.segments.flush());
       }
       const deltas = new Float64Array(STORED_SLOT_COUNT);
       for (let at = memory.resolvedRecords; at < memory.recordCount; at++) {

@@ -20,6 +20,7 @@ import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Log } from "../../wal/log.ts";
 import { LogTime } from "../../wal/log-time.ts";
+import { Hold } from "../units/hold.ts";
 import { type Replicator, StandaloneReplicator } from "./replicator.ts";
 
 export type SyncPolicy = "always" | "everysec" | "no";
@@ -82,6 +83,8 @@ export class CommitPipeline {
   committed: number;
   /** True on a replica: another node makes the frames. */
   isReceiving = false;
+  /** While it is taken, the open frame has only the holder's records and stays open. */
+  readonly hold = new Hold();
   /** Milliseconds on the monotonic clock at which the last sync ended, and how long it took. */
   lastSyncMs = 0;
   lastSyncDurationMs = 0;
@@ -154,7 +157,7 @@ export class CommitPipeline {
 
   /** Closes the open frame if it has records, and writes all closed frames. */
   endTurn(): void {
-    if (this.#failed) return;
+    if (this.#failed || this.hold.isTaken) return;
     try {
       if (this.#log.hasOpenRecords || this.#hasToTellTime) this.closeFrame();
       this.#log.write();
@@ -217,6 +220,7 @@ export class CommitPipeline {
   closeFrame(): void {
     const log = this.#log;
     assert(!this.isReceiving, "a replica that writes");
+    assert(!this.hold.isTaken, "a frame is closed within a held unit");
     log.closeFrame(this.time.nowMs());
     this.#pending.push({
       index: log.openIndex - 1,

@@ -13,6 +13,7 @@ interface CountedSegments {
   /** Segments whose records are not in tables, oldest first. */
   readonly unflushed: readonly Resident[];
   readonly flushing: Promise<void> | undefined;
+  readonly heldUnit: Promise<void> | undefined;
 }
 
 export class KeyCounting {
@@ -58,7 +59,8 @@ export class KeyCounting {
 
   /** About how many bytes of tables could go if everything were flushed. */
   async replacedBytes(): Promise<number> {
-    while (this.running !== undefined) await this.running;
+    while (this.running !== undefined || this.#segments.heldUnit !== undefined)
+      await (this.running ?? this.#segments.heldUnit);
     const residents = this.#segments.unflushed;
     this.#read = residents;
     const survey = this.#lsm.replacedBytes(residents.map(sourceOf));
@@ -80,9 +82,7 @@ export class KeyCounting {
 
   async #count(): Promise<Float64Array> {
     const counts = this.#counts;
-    while (this.#segments.flushing !== undefined && this.#isSettling()) {
-      await this.#segments.flushing;
-    }
+    while (this.#obstacle !== undefined) await this.#obstacle;
     const residents = this.#segments.unflushed.filter(({ memory }) => memory.unknownCounts > 0);
     const sources = residents.map((resident) => {
       return { ...sourceOf(resident), firstRecord: resident.memory.resolvedRecords };
@@ -92,6 +92,7 @@ export class KeyCounting {
     this.#read = residents;
     try {
       const resolved = await this.#lsm.resolveCounts(sources);
+      while (this.#segments.heldUnit !== undefined) await this.#segments.heldUnit;
       for (const [index, deltas] of resolved.entries()) {
         for (let slot = 0; slot < STORED_SLOT_COUNT; slot++) keys[slot]! += deltas[slot]!;
         const { phase, memory } = residents[index]!;
@@ -103,6 +104,12 @@ export class KeyCounting {
     } finally {
       this.#end(residents);
     }
+  }
+
+  /** Resolves when a count may be able to begin; undefined if it can now. */
+  get #obstacle(): Promise<void> | undefined {
+    const { heldUnit, flushing } = this.#segments;
+    return heldUnit ?? (this.#isSettling() ? flushing : undefined);
   }
 
   /** For a moment tables hold the marked records of a flush that has not told the counts yet. */

@@ -17,6 +17,7 @@
  *   The writer goes on without this node, so nothing else would limit the memory.
  */
 import { assert } from "../../base/assert.ts";
+import { Refusal } from "../../base/reply-errors.ts";
 import { FRAME_HEADER_BYTES, type FrameFields } from "../../wal/frame.ts";
 import type { AppendEffects, Log } from "../../wal/log.ts";
 import type { Arena, Segment } from "../../wal/segment.ts";
@@ -33,6 +34,9 @@ interface WaitingFrame {
 
 /** Applied frames are removed from the front of the queue in batches of this size. */
 const TRIM_FRAMES = 1024;
+const FALLS_BEHIND = new Refusal(
+  "TRYAGAIN the replica has no memory for the writes that wait for this command: send it to the writer",
+);
 
 function pendingOf({ segment, end, fields }: WaitingFrame): PendingFrame {
   const nextSequence = fields.firstSequence + fields.recordCount;
@@ -51,6 +55,8 @@ export class ReplicaLog implements AppendEffects {
   readonly #waiting: WaitingFrame[] = [];
   #next = 0;
   #applied: PendingFrame = { index: 0, segment: 0, end: 0, nextSequence: 0 };
+  /** The newest commit that has arrived while the store was held; 0 if none waits. */
+  #deferredIndex = 0;
   /** The clock of the newest applied frame. Keys that have expired by then are absent. */
   clockMs = 0;
 
@@ -136,14 +142,25 @@ export class ReplicaLog implements AppendEffects {
     return this.#segments.arenaFreed();
   }
 
-  /** Applies frames up to `index`, which are committed. */
+  /** Applies frames up to `index`, which are committed. While the store is held, commitDeferred() does that later. */
   commit(index: number): void {
     if (index <= this.#applied.index) return;
+    if (this.#pipeline!.hold.isTaken) {
+      this.#deferredIndex = Math.max(this.#deferredIndex, index);
+      return;
+    }
     this.#log!.commitIndex = index;
     this.#apply(index);
     assert(this.#applied.index === index, "a commit of what the log does not have");
     this.#pipeline!.commitReceived(this.#applied);
     this.#segments.maybeFlush();
+  }
+
+  /** Called after a hold has ended. */
+  commitDeferred(): void {
+    const index = this.#deferredIndex;
+    this.#deferredIndex = 0;
+    this.commit(index);
   }
 
   /** Drops all frames after `index`, durably. REQUIRES: nothing is appended until this resolves. */
@@ -185,6 +202,7 @@ export class ReplicaLog implements AppendEffects {
     const segments = this.#segments;
     const arena = segments.takeArena(bytes);
     if (arena !== undefined) return arena;
+    this.#pipeline?.hold.revoke?.(FALLS_BEHIND);
     segments.maybeFlush();
     return segments.isBusy ? undefined : segments.extend(bytes);
   }

@@ -175,6 +175,11 @@ export class Segments {
     return this.#flushing;
   }
 
+  /** Resolves when a writer's hold ends; undefined without one. Its unit may yet take back records, marks and counts. */
+  get heldUnit(): Promise<void> | undefined {
+    return this.#pipeline?.isReceiving === false ? this.#pipeline.hold.released : undefined;
+  }
+
   /** Whether a flush runs, or waits for a sync or for room on the disk. */
   get isBusy(): boolean {
     return this.#flushing !== undefined || this.#awaitsSync || this.#isDiskFull;
@@ -214,8 +219,9 @@ export class Segments {
     return memory;
   }
 
-  /** Closes the active segment and starts the next. Returns false if no arena can be freed. */
+  /** Closes the active segment and starts the next. Returns false if no arena can be freed, or the store is held. */
   roll(): boolean {
+    if (this.heldUnit !== undefined) return false;
     const arena = this.takeArena();
     if (arena === undefined) {
       this.stallCount++;
@@ -451,6 +457,7 @@ export class Segments {
 
   /** Returns false if the disk had no room for the tables. */
   async #run(ready: readonly Resident[]): Promise<boolean> {
+    while (this.heldUnit !== undefined) await this.heldUnit;
     const deltas = new Float64Array(STORED_SLOT_COUNT);
     const sources = ready.map((resident) => {
       const source = sourceOf(resident);
@@ -467,6 +474,7 @@ export class Segments {
     this.#pace.flushBegins(ready.length);
     const hadRoom = await this.#parts.lsm.flush(sources, deltas);
     this.#pace.flushEnds();
+    while (this.heldUnit !== undefined) await this.heldUnit;
     for (const resident of ready) resident.phase = hadRoom ? "flushed" : "frozen";
     if (!hadRoom) return false;
     const after = this.#parts.lsm.baseCounts;

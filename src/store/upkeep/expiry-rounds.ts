@@ -31,12 +31,16 @@ export class ExpiryRounds {
   async sweepMemory(): Promise<void> {
     if (this.#isInMemory || !this.#remover.isAllowed()) return;
     this.#isInMemory = true;
+    // The sweep must not read the records of a held unit: it would never report the keys that they hide.
+    const { hold } = this.#parts.pipeline;
     try {
+      while (hold.isTaken) await hold.released;
       do {
         this.#hasLeftFields = false;
         for (const keys of this.#memory.expired(this.#nowMs)) {
           await this.#remover.each(keys, this.#lookUp);
           await this.#store.nextTurn();
+          while (hold.isTaken) await hold.released;
           if (!this.#remover.isAllowed()) return;
         }
       } while (this.#hasLeftFields);

@@ -119,6 +119,7 @@ export class Housekeeping {
     this.#evictIfDue();
     if (this.#store.replica !== undefined) return;
     this.#report(this.#expiry.sweepTables());
+    if (pipeline.hold.isTaken) return;
     const { isNearLimit } = this.eviction;
     // Rounds of eviction do this work for a busy cache.
     if (!isNearLimit || space !== "busy") this.#tidying.tidy(space, !isNearLimit);
