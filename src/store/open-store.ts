@@ -81,7 +81,7 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   const deletions: number[] = [];
   const replica =
     options.replication &&
-    new ReplicaLog(segments, replay, (deletion) =>
+    new ReplicaLog(segments, replay, clock, (deletion) =>
       store === undefined ? deletions.push(deletion.sequence) : store.noteDeletion(deletion),
     );
   const recovered = await recover({

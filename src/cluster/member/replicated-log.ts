@@ -51,7 +51,7 @@ export interface ReplicatedLog {
   /** Drops all frames after `last`. Resolves when that is durable. */
   truncateAfter(last: number): Promise<void>;
   /** Marks frames up to `index` as committed: readers see them, tables may include them, replies leave. */
-  commit(index: number): void;
+  commit(index: number): void | Promise<void>;
   /** Lets the store make frames from now on. REQUIRES: this node's EPOCH_START is the newest frame. */
   lead(): void;
   /**

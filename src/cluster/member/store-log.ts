@@ -98,11 +98,11 @@ export class StoreLog implements ReplicatedLog {
     await this.#replicated.replica.truncateAfter(last);
   }
 
-  commit(index: number): void {
+  commit(index: number): void | Promise<void> {
     const { store } = this;
     if (store.replica !== undefined) {
       store.replica.commit(index);
-      return;
+      return store.replica.indexing;
     }
     this.#replicated.log.commitIndex = index;
     store.pipeline.commit(index);

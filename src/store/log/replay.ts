@@ -70,10 +70,14 @@ export class Replay {
     return deletions;
   }
 
+  /** Whether tables had the frame at the start. A flush takes whole segments, so they have all of its records or none. */
+  isInTables(fields: FrameFields): boolean {
+    return fields.firstSequence < this.#flushedSequence;
+  }
+
   /** Indexes the records arena[start, end) of one frame. REQUIRES: recovery or verifyFrames() has found them well formed. */
   frame(segment: Segment, start: number, end: number, fields: FrameFields): void {
-    // A flush takes whole segments, so tables have all records of a segment or none.
-    if (fields.firstSequence < this.#flushedSequence) return;
+    if (this.isInTables(fields)) return;
     let offset = start;
     for (let first = 0; first < fields.recordCount; first += SLICE_RECORDS)
       offset = this.slice(segment, offset, first, fields);

@@ -9,6 +9,8 @@
  * neither reads nor tables get records that are not committed. The time of a replica is the clock of the newest applied
  * frame.
  *
+ * A frame of many records is indexed in slices, so that this node goes on answering its writer. The store is held meanwhile.
+ *
  * Frames that wait must be in memory. They may fill every arena:
  *
  * - If they are not committed, no flush can free an arena, and the commit may need one more frame, the first of a new
@@ -17,12 +19,13 @@
  *   The writer goes on without this node, so nothing else would limit the memory.
  */
 import { assert } from "../../base/assert.ts";
+import type { Clock } from "../../base/clock.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import { FRAME_HEADER_BYTES, type FrameFields } from "../../wal/frame.ts";
 import type { AppendEffects, Log } from "../../wal/log.ts";
 import type { Arena, Segment } from "../../wal/segment.ts";
 import type { CommitPipeline, PendingFrame } from "./commit-pipeline.ts";
-import type { Replay } from "./replay.ts";
+import { type Replay, SLICE_RECORDS } from "./replay.ts";
 import type { Segments } from "./segments.ts";
 
 interface WaitingFrame {
@@ -46,6 +49,7 @@ function pendingOf({ segment, end, fields }: WaitingFrame): PendingFrame {
 export class ReplicaLog implements AppendEffects {
   readonly #segments: Segments;
   readonly #replay: Replay;
+  readonly #clock: Pick<Clock, "immediate">;
   readonly #onDeletion: (deletion: { sequence: number; index: number }) => unknown;
   #log: Log | undefined = undefined;
   #pipeline: CommitPipeline | undefined = undefined;
@@ -57,6 +61,11 @@ export class ReplicaLog implements AppendEffects {
   #applied: PendingFrame = { index: 0, segment: 0, end: 0, nextSequence: 0 };
   /** The newest commit that has arrived while the store was held; 0 if none waits. */
   #deferredIndex = 0;
+  /** Records of the frame at #next that are indexed, and their bytes. */
+  #slicedRecords = 0;
+  #slicedBytes = 0;
+  /** Resolves when the frames that are being indexed in slices are applied; undefined if there are none. */
+  indexing: Promise<void> | undefined = undefined;
   /** The clock of the newest applied frame. Keys that have expired by then are absent. */
   clockMs = 0;
 
@@ -64,10 +73,12 @@ export class ReplicaLog implements AppendEffects {
   constructor(
     segments: Segments,
     replay: Replay,
+    clock: Pick<Clock, "immediate">,
     onDeletion: (deletion: { sequence: number; index: number }) => unknown,
   ) {
     this.#segments = segments;
     this.#replay = replay;
+    this.#clock = clock;
     this.#onDeletion = onDeletion;
   }
 
@@ -149,6 +160,42 @@ export class ReplicaLog implements AppendEffects {
       this.#deferredIndex = Math.max(this.#deferredIndex, index);
       return;
     }
+    if (this.#hasLongFrame(index)) this.#segments.report(this.#commitInSlices(index));
+    else this.#commitNow(index);
+  }
+
+  #hasLongFrame(index: number): boolean {
+    for (let at = this.#next; at < this.#waiting.length; at++) {
+      const { fields } = this.#waiting[at]!;
+      if (fields.index > index) break;
+      if (fields.recordCount > SLICE_RECORDS) return true;
+    }
+    return false;
+  }
+
+  async #commitInSlices(index: number): Promise<void> {
+    const { hold } = this.#pipeline!;
+    const finish = (): void => {
+      const last = this.#deferredIndex;
+      this.#deferredIndex = 0;
+      this.indexing = undefined;
+      this.#segments.isIndexing = false;
+      hold.release();
+      this.#commitNow(last);
+    };
+    this.#deferredIndex = Math.max(this.#deferredIndex, index);
+    // A refusal asks for arenas, and these are freed only after the frames are applied.
+    const indexing = hold.take((refusal) => refusal === undefined && finish());
+    this.indexing = indexing;
+    this.#segments.isIndexing = true;
+    do {
+      await new Promise<void>((resolve) => this.#clock.immediate(resolve));
+      if (this.indexing !== indexing) return;
+    } while (!this.#apply(this.#deferredIndex, true));
+    finish();
+  }
+
+  #commitNow(index: number): void {
     this.#log!.commitIndex = index;
     this.#apply(index);
     assert(this.#applied.index === index, "a commit of what the log does not have");
@@ -179,6 +226,7 @@ export class ReplicaLog implements AppendEffects {
   /** Makes this node the writer: indexes all remaining frames. Returns those that are not committed. */
   lead(): PendingFrame[] {
     const log = this.#log!;
+    this.#pipeline!.hold.revoke?.();
     const uncommitted = this.#waiting.slice(this.#next).map(pendingOf);
     this.#apply(log.openIndex - 1);
     while (this.#unadopted.length > 0) this.#adopt(log.nextSequence);
@@ -219,30 +267,50 @@ export class ReplicaLog implements AppendEffects {
     this.#segments.adopt(this.#unadopted.shift()!, firstSequence);
   }
 
-  #apply(index: number): void {
+  /** Applies the frames up to `index`. With `isSliced` it stops within each long one, and then returns false. */
+  #apply(index: number, isSliced = false): boolean {
     for (;;) {
       const frame = this.#waiting[this.#next];
       if (frame === undefined || frame.fields.index > index) break;
+      if (!this.#indexRecords(frame, isSliced)) return false;
       this.#next++;
-      this.#applyFrame(frame);
+      this.#noteApplied(frame);
     }
     if (this.#next === this.#waiting.length || this.#next >= TRIM_FRAMES) {
       this.#waiting.splice(0, this.#next);
       this.#next = 0;
     }
+    return true;
   }
 
-  #applyFrame(frame: WaitingFrame): void {
-    const { segment, start, end, fields } = frame;
+  /** Returns false if records of the frame are left. */
+  #indexRecords({ segment, start, end, fields }: WaitingFrame, isSliced: boolean): boolean {
     // The segment of an empty frame may be in tables, and its arena in use for another.
     if (fields.recordCount > 0) {
       while (this.#segments.residents.at(-1)?.segment !== segment)
         this.#adopt(fields.firstSequence);
-      this.#replay.frame(segment, start, end, fields);
     } else if (this.#segments.residents.at(-1)?.segment.arena.isWide) {
       // A wide segment is flushed only when another one is active.
       while (this.#unadopted.includes(segment)) this.#adopt(fields.firstSequence);
     }
+    if (this.#replay.isInTables(fields)) return true;
+    let offset = start + this.#slicedBytes;
+    for (let first = this.#slicedRecords; first < fields.recordCount; ) {
+      offset = this.#replay.slice(segment, offset, first, fields);
+      first += SLICE_RECORDS;
+      if (!isSliced || first >= fields.recordCount) continue;
+      this.#slicedRecords = first;
+      this.#slicedBytes = offset - start;
+      return false;
+    }
+    assert(offset === end, "a frame's records fill it");
+    this.#slicedRecords = 0;
+    this.#slicedBytes = 0;
+    return true;
+  }
+
+  #noteApplied(frame: WaitingFrame): void {
+    const { fields } = frame;
     for (const sequence of this.#replay.takeDeletions())
       this.#onDeletion({ sequence, index: fields.index });
     this.clockMs = fields.clockMs;

@@ -81,6 +81,8 @@ export class Segments {
   readonly #waiters: (() => void)[] = [];
   readonly #pace: FlushPace;
   #failure: Error | undefined = undefined;
+  /** True while a replica indexes frames in slices. */
+  isIndexing = false;
   flushCount = 0;
   /** How often a unit has waited because flushes were behind. */
   stallCount = 0;
@@ -175,9 +177,10 @@ export class Segments {
     return this.#flushing;
   }
 
-  /** Resolves when a writer's hold ends; undefined without one. Its unit may yet take back records, marks and counts. */
+  /** Resolves when a hold ends that leaves a unit half indexed; undefined without one. A writer may yet take it back. */
   get heldUnit(): Promise<void> | undefined {
-    return this.#pipeline?.isReceiving === false ? this.#pipeline.hold.released : undefined;
+    const isWriting = this.isIndexing || this.#pipeline?.isReceiving === false;
+    return isWriting ? this.#pipeline!.hold.released : undefined;
   }
 
   /** Whether a flush runs, or waits for a sync or for room on the disk. */
@@ -289,6 +292,7 @@ export class Segments {
 
   /** Retires the wide segments that are flushed. Segments retire in order, so the earlier ones go too. */
   #retireWide(): void {
+    if (this.heldUnit !== undefined) return;
     const isDone = ({ phase, segment }: Resident) => phase === "flushed" && segment.arena.isWide;
     while (this.#residents.slice(0, -1).some(isDone)) this.#retire(this.#residents.shift()!);
   }

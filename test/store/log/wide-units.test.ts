@@ -5,6 +5,7 @@ import { Refusal } from "../../../src/base/reply-errors.ts";
 import { SLOT_COUNT } from "../../../src/base/slot.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
+import { SLICE_RECORDS } from "../../../src/store/log/replay.ts";
 import { filterFrames } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import type { StoreOptions } from "../../../src/store/store-options.ts";
@@ -175,8 +176,8 @@ describe("a replica", () => {
   const wideUnit = (name: string) => (session: StoreSession) =>
     Array.from({ length: 9 }, (_, i) => session.put(`key-${i}`, Buffer.alloc(24 * KIB, name), 0));
 
-  async function openWorld(): Promise<World> {
-    const sizes = { segmentBytes: SEGMENT_BYTES, segmentCounts: [3, 3, 3] };
+  async function openWorld(segmentBytes = SEGMENT_BYTES): Promise<World> {
+    const sizes = { segmentBytes, segmentCounts: [3, 3, 3] };
     const world = new World({ random: seededRandom(1), policy: "always", ...sizes });
     await world.open();
     return world;
@@ -219,6 +220,30 @@ describe("a replica", () => {
     for (const { session } of world.replicas) expect(wideCount(session.store)).toBe(0);
     await world.close();
   });
+
+  test.each(["waits", "leads"])(
+    "indexes a long frame over several turns and shows all of it at once: it %s",
+    async (how) => {
+      const count = 3 * SLICE_RECORDS;
+      const world = await openWorld(2048 * KIB);
+      const { store } = world.writer.session;
+      const [node] = world.replicas;
+      await write(store, "k", count, 1);
+      await settle();
+      while (await world.ship(node!));
+      const { replica } = node!.replicated;
+      const replicaStore = node!.session.store;
+      replica.commit(node!.last);
+      const seen = countOf(replicaStore, "k", count);
+      await replicaStore.nextTurn();
+      expect(partsOf(replicaStore).replay.records).toBeWithin(1, count);
+      expect(replicaStore.committed).toBeLessThan(node!.last);
+      if (how === "leads") node!.replicated.lead();
+      expect([await seen, await sizeOf(replicaStore)]).toEqual([count, count]);
+      expect([replica.indexing, replicaStore.committed]).toEqual([undefined, node!.last]);
+      await world.close();
+    },
+  );
 
   test("begins from a checkpoint whose frame is wide", async () => {
     const world = await openWorld();
