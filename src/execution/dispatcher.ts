@@ -6,6 +6,7 @@
  *                ▲                                                             └─ Interrupt: take back, wait,
  *                └────────────────────────────── run again ◄──────────────────────┘
  *
+ * While a long command holds the store, commands for data wait before their unit (scripts/long-command.ts).
  * An unexpected error takes the unit back and is answered (store/units/boundary.ts). Outside of the unit it ends the connection.
  *
  * Hot: `execute` runs once per command.
@@ -20,9 +21,10 @@ import type { Store } from "../store/store.ts";
 import { INTERNAL_ERROR } from "../store/units/boundary.ts";
 import { COLD_READ, damageRefusal, PREPARING } from "../store/units/interrupt.ts";
 import { NO_AUTH } from "./access/authentication.ts";
+import { isDivided, WHOLE_ARGUMENTS_MAX } from "./command-parts.ts";
 import { ElementsMissing } from "./elements-missing.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
-import type { Executor } from "./executor.ts";
+import { type Executor, TAKES_LONG } from "./executor.ts";
 import { refusalWhenFull } from "./full-server.ts";
 import type { Handler, RunningClient, ServerContext } from "./handler.ts";
 import { INTERNAL_ERROR_OUTSIDE, isCoveredByUnit, sourceOf } from "./internal-errors.ts";
@@ -31,6 +33,7 @@ import type { NodeAuthority } from "./node-authority.ts";
 import { subscribedRefusal } from "./pubsub/subscribed-state.ts";
 import { settleReply } from "./reply-memory.ts";
 import type { Route, Router } from "./router.ts";
+import type { LongWork } from "./scripts/scripting.ts";
 import { countObstacle, noteCommand } from "./statistics/sharding-obstacles.ts";
 import { slowLogArguments } from "./statistics/slow-log.ts";
 import type { Statistics } from "./statistics/statistics.ts";
@@ -71,6 +74,11 @@ const WARNING_MS = 60_000;
 /** Returns true for the ROLE by which each other node checks a writer every second (routing/served-sets.ts). */
 const isProbe = (client: RunningClient, spec: CommandSpec): boolean =>
   client.routing?.isPeer === true && spec.name === "role";
+
+/** Stands in for the handler of a command that runs in parts. */
+const takeLong: Handler = () => {
+  throw TAKES_LONG;
+};
 
 export class Dispatcher {
   readonly #server: ServerContext;
@@ -119,30 +127,61 @@ export class Dispatcher {
   }
 
   #execute(client: RunningClient): Promise<void> | undefined {
-    const reply = client.reply;
-    const start = reply.length;
+    const { long } = this.#server.scripts;
     this.effect = "none";
+    // Before all checks: they were made when the unit began, and its commands may have changed their result.
+    if (long !== undefined && this.#isAnswerDue(client, long))
+      return this.#run(client, client.lastCommand!, long);
     // Before all checks: another node has run the request, so its reply counts even if this node would now refuse it.
     if (this.#router !== undefined && client.routing?.answer !== undefined)
       return this.#giveAnswer(this.#router, client);
     const spec = this.#specOf(client);
     if (spec === undefined) return undefined;
-    const { request } = client;
     const route = this.#router?.route(client, spec);
     if (route !== undefined) return this.#follow(client, spec, route);
     if (this.#store.housekeeping.refusal !== undefined && this.#refuseWhenFull(client, spec))
       return undefined;
+    const busy = long?.refusalOf(client, spec);
+    if (busy !== undefined) return this.#reject(client, spec, busy);
     if (client.transaction !== undefined && !spec.isUnqueued) {
       return this.#queue(client, spec);
     }
-    const held = this.#hold(client, spec);
+    const held = long?.waitOf(spec) ?? this.#hold(client, spec);
     if (held !== undefined)
       return typeof held === "string" ? this.#reject(client, spec, held) : held;
+    return this.#run(client, spec, undefined);
+  }
+
+  /** Returns true if the client's long command is over. Takes it back instead if this node may no longer write. */
+  #isAnswerDue(client: RunningClient, long: LongWork): boolean {
+    if (long.client !== client || !long.isOver) return false;
+    if (!long.isComplete) return true;
+    const effect = this.#effectOf(client, client.lastCommand!);
+    if (long.isRevoked || (effect === "write" && this.#authority?.admit(client) !== undefined)) {
+      long.takeBack();
+      return false;
+    }
+    this.effect = effect;
+    return true;
+  }
+
+  /** Runs a command that has passed all checks, or answers the `long` one, and counts it. */
+  #run(
+    client: RunningClient,
+    spec: CommandSpec,
+    long: LongWork | undefined,
+  ): Promise<void> | undefined {
+    const { reply, request } = client;
+    const start = reply.length;
     const isTimed = this.#statistics.beginCall(spec.id, spec.isSlow);
-    const startMicros = isTimed ? this.#startMicros(client) : 0;
+    const startMicros = isTimed ? this.#clock.monotonicMicros() - (long?.elapsedMs ?? 0) * 1000 : 0;
     const isPlain = this.#topology?.isPlain === true;
     if (isPlain) noteCommand(this.#server, client, spec);
-    const wait = this.#runUnit(client, this.#handlers[spec.id]!, start);
+    const isWhole = request.count <= WHOLE_ARGUMENTS_MAX || !isDivided(spec, request);
+    const wait =
+      long === undefined
+        ? this.#runUnit(client, isWhole ? this.#handlers[spec.id]! : takeLong, start)
+        : this.#answerLong(client, long);
     if (wait !== undefined) {
       this.#statistics.calls[spec.id]!--;
       this.#statistics.commands--;
@@ -170,12 +209,6 @@ export class Dispatcher {
       return true;
     }
     return false;
-  }
-
-  /** The time of a long script includes its slices. */
-  #startMicros(client: RunningClient): number {
-    const { long } = this.#server.scripts;
-    return this.#clock.monotonicMicros() - (long?.client === client ? long.elapsedMs * 1000 : 0);
   }
 
   adopt(store: Store): void {
@@ -391,20 +424,26 @@ export class Dispatcher {
    * if it may run now.
    */
   #hold(client: RunningClient, spec: CommandSpec): Promise<void> | string | undefined {
-    const paused = this.#server.scripts.long?.hold(client, spec) ?? this.#pause(client, spec);
+    const paused = this.#pause(client, spec);
     if (paused !== undefined) return paused;
     const { throttled } = this.#store.housekeeping;
     if (throttled !== undefined && mayWrite(client, spec)) return throttled;
     if (this.#authority === undefined) return undefined;
     const effect = this.#effectOf(client, spec);
     if (effect === "none") return undefined;
-    const suspension = this.#authority.suspension ?? this.#store.hold.released;
+    const suspension = this.#authority.suspension ?? this.#heldFor(spec);
     if (suspension !== undefined) return suspension;
     // EXEC writes nothing if a watched key has changed.
     const isVoid = spec.name === "exec" && client.isWatchBroken;
     const held = effect === "write" && !isVoid ? this.#authority.admit(client) : undefined;
     if (held === undefined) this.effect = effect;
     return held;
+  }
+
+  /** A replica holds its store while it indexes a long frame. */
+  #heldFor(spec: CommandSpec): Promise<void> | undefined {
+    const { released } = this.#store.hold;
+    return released === undefined || spec.runsBesideHold ? undefined : released;
   }
 
   #effectOf(client: RunningClient, spec: CommandSpec): Effect {
@@ -461,6 +500,17 @@ export class Dispatcher {
         if (wait !== undefined) return wait;
       }
     }
+    return this.#endCommand(client, database);
+  }
+
+  #answerLong(client: RunningClient, long: LongWork): undefined {
+    const error = long.answer();
+    if (error === undefined) return this.#endCommand(client, long.database);
+    this.#answerAborted(client, error);
+  }
+
+  /** Called after the command's unit has ended. `database` is the client's before the command. */
+  #endCommand(client: RunningClient, database: number): undefined {
     // Another node names the database of each unit. A SELECT in one must not reach those that are queued behind it.
     if (client.database !== database && client.routing?.isPeer === true) client.database = database;
     if (client.work.replyBytes > 0) settleReply(client.context);
@@ -511,6 +561,7 @@ export class Dispatcher {
 
   #waitFor(interrupt: unknown, client: RunningClient): Promise<void> | undefined {
     if (interrupt === PREPARING) return client.work.finish();
+    if (interrupt === TAKES_LONG) return this.#server.scripts.runInSlices(client);
     if (interrupt instanceof ElementsMissing) return this.#block(client, interrupt);
     if (interrupt === COLD_READ)
       return this.#store.resolveCold(

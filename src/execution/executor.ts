@@ -2,12 +2,18 @@
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
 import { CommandError, Refusal } from "../base/reply-errors.ts";
-import { PREPARING } from "../store/units/interrupt.ts";
+import { Interrupt, PREPARING } from "../store/units/interrupt.ts";
+import { isDivided } from "./command-parts.ts";
 import { ElementsMissing } from "./elements-missing.ts";
 import type { Handler, Handlers, RunningClient } from "./handler.ts";
 import { sourceOf } from "./internal-errors.ts";
 import { bindHandlers } from "./table/command-table.ts";
 import type { Transaction } from "./transaction.ts";
+
+/** The command runs again from its start, in slices of a held unit (scripts/long-command.ts). */
+export const TAKES_LONG = new Interrupt("the command continues in slices");
+/** A transaction that takes longer continues in slices. */
+const AT_ONCE_MICROS_MAX = 50_000;
 
 /** Notes the command for the log, unless `error` is routine. Within EXEC or a script, the innermost command comes first. */
 const noted = (client: RunningClient, error: unknown): unknown => {
@@ -56,27 +62,27 @@ export class Executor {
     }
   }
 
-  /** Runs the first `count` queued commands of EXEC in order, within EXEC's own unit. */
-  runTransaction(client: RunningClient, count = client.transaction!.specs.length): void {
+  /** Runs the queued commands of EXEC in order, within EXEC's own unit. Throws TAKES_LONG if they have to run in slices. */
+  runTransaction(client: RunningClient): void {
     const transaction = client.transaction!;
-    const { micros, errors } = transaction;
-    const own = client.request;
-    client.reply.array(transaction.specs.length);
-    // An interrupted EXEC runs again from its start, so drop what the last run has noted.
-    micros.length = 0;
-    errors.length = 0;
+    const { specs, requests } = transaction;
+    const { reply, request: own } = client;
+    let spentMicros = 0;
+    reply.array(specs.length);
+    transaction.rewind();
     try {
-      for (let i = 0; i < count; i++) {
-        const spec = transaction.specs[i]!;
-        client.request = transaction.requests[i]!;
+      for (let i = 0; i < specs.length; i++) {
+        const spec = specs[i]!;
+        if (spentMicros > AT_ONCE_MICROS_MAX || isDivided(spec, requests[i]!)) throw TAKES_LONG;
+        client.request = requests[i]!;
         client.context.store.collections.release();
-        const start = client.reply.length;
+        const start = reply.length;
         const startMicros = this.#clock.monotonicMicros();
         this.call(client, this.handlers[spec.id]!, start);
-        const endMicros = this.#clock.monotonicMicros();
-        transaction.databases[i] = client.database;
-        micros.push(endMicros - startMicros);
-        errors.push(client.reply.isErrorAt(start) ? client.reply.lineAt(start) : undefined);
+        const micros = this.#clock.monotonicMicros() - startMicros;
+        spentMicros += micros;
+        const error = reply.isErrorAt(start) ? reply.lineAt(start) : undefined;
+        transaction.note(micros, error, client.database);
       }
       this.ran = transaction;
     } finally {

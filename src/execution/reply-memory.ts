@@ -18,7 +18,7 @@ import type { CommandContext } from "./handler.ts";
 import { FLAG_NOSCRIPT, FLAG_PUBSUB } from "./table/command-table.ts";
 
 /** Each client may have so much of a reply without taking memory from the budget. */
-const BYTES_FREE = 1 << 20;
+export const BYTES_FREE = 1 << 20;
 /** A unit takes so many times the length that its reply has reached. Each step copies the reply, and each wait makes it again. */
 const GROWTH_FACTOR = 4;
 const REPLY_BYTES_MAX = 2 ** 31;
@@ -50,7 +50,7 @@ export class ReplyBudget implements ReplyGuard {
     if (needed > budget.forcedMax || length.own + bytes > REPLY_BYTES_MAX) throw OUT_OF_MEMORY;
     const missing = bytes - roomOf(work, length);
     if (missing > 0) {
-      const mayWait = this.#mayWait && !work.hasLocks && this.#awaitedBytes < this.#awaitedBytesMax;
+      const mayWait = this.#mayWait && this.#awaitedBytes < this.#awaitedBytesMax;
       if (mayWait && !budget.isFree(missing, work.heldBytes))
         throw new Postponed(Promise.resolve().then(() => this.#wait(needed)));
       const rest = budget.forcedMax - budget.used - missing;

@@ -45,3 +45,6 @@ export interface RoutingCounts {
   /** Commands whose keys were on several nodes, which have executed them in parts. */
   readonly scatters: number;
 }
+
+/** The owner's reply to another node's blocking command while a long command holds its store. That node tries again. */
+export const HELD_AT_OWNER = "TRYAGAIN a long command runs at the owner of the key";

@@ -37,6 +37,19 @@ export class Transaction {
     this.requests.length = 0;
   }
 
+  /** Called before each run of EXEC. An interrupted one runs again from its start. */
+  rewind(): void {
+    this.micros.length = 0;
+    this.errors.length = 0;
+  }
+
+  /** Called after each command that EXEC has run. */
+  note(micros: number, error: string | undefined, database: number): void {
+    this.databases[this.micros.length] = database;
+    this.micros.push(micros);
+    this.errors.push(error);
+  }
+
   /** Queues a copy of `request`. Returns false if there is not enough memory for it. */
   add(spec: CommandSpec, request: Request, budget: ByteBudget, work: UnitWork): boolean {
     if (this.#isDirty) return true;

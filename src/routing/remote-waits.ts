@@ -13,6 +13,7 @@ import type { Clock, Timer } from "../base/clock.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
 import { deadlineAfter, UNBLOCKED, type WaitTerms } from "../execution/blocked-clients.ts";
 import type { UnblockOutcome } from "../execution/client.ts";
+import { HELD_AT_OWNER } from "../execution/router.ts";
 import { type CommandSpec, FLAG_BLOCKING } from "../execution/table/command-table.ts";
 import type { Request } from "../resp/request.ts";
 import { encodeReplacing } from "../resp/request-encoder.ts";
@@ -172,6 +173,7 @@ export class RemoteWaits {
   #mayRetry(wait: RemoteWait, reply: Buffer): boolean {
     const code = TRANSIENT.exec(reply.toString("latin1", 0, ERROR_CODE_BYTES))?.[1];
     if (wait.terms !== undefined) return code !== undefined;
+    if (code !== undefined && reply.includes(HELD_AT_OWNER)) return true;
     return code === "TRYAGAIN" && wait.ending === undefined && ++wait.refusals <= REFUSALS_MAX;
   }
 

@@ -1,10 +1,9 @@
-/** The engines of a server. There is none before the first script, and a second one only while a long script has the first. */
+/** The engines of a server. There is none before the first script, and a second one only while a long script that was taken back still has the first. */
 import { LuaEngine, type LuaEngineOptions } from "./lua-engine.ts";
 
 export class EnginePool {
   readonly #options: LuaEngineOptions;
   #current: LuaEngine | undefined = undefined;
-  #spare: LuaEngine | undefined = undefined;
   /** The engine that is lent, unless it has missed a forget() or a clear() and so cannot come back. */
   #lent: LuaEngine | undefined = undefined;
 
@@ -13,10 +12,7 @@ export class EnginePool {
   }
 
   get usedBytes(): number {
-    return [this.#current, this.#spare, this.#lent].reduce(
-      (sum, engine) => sum + (engine?.usedBytes ?? 0),
-      0,
-    );
+    return (this.#current?.usedBytes ?? 0) + (this.#lent?.usedBytes ?? 0);
   }
 
   /** The engine for work that ends within the turn. */
@@ -35,27 +31,22 @@ export class EnginePool {
   async lend(use: (engine: LuaEngine) => Promise<void>): Promise<void> {
     const engine = this.current;
     this.#lent = engine;
-    this.#current = this.#spare;
-    this.#spare = undefined;
+    this.#current = undefined;
     try {
       await use(engine);
-      if (this.#lent !== engine || engine.isWorn) return;
-      this.#spare = this.#current;
-      this.#current = engine;
+      if (this.#lent === engine && !engine.isWorn) this.#current = engine;
     } finally {
-      this.#lent = undefined;
+      if (this.#lent === engine) this.#lent = undefined;
     }
   }
 
   forget(source: Buffer): void {
     this.#current?.forget(source);
-    this.#spare?.forget(source);
     this.#lent = undefined;
   }
 
   clear(): void {
     this.#current = undefined;
-    this.#spare = undefined;
     this.#lent = undefined;
   }
 }

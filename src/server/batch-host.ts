@@ -144,7 +144,8 @@ export class BatchHost implements SessionHost {
 
   #serveBlocked(session: Session, hasRun: boolean): void {
     if (hasRun) this.#blockedClients.finish(session);
-    this.#blockedClients.serve(this.#runBlocked);
+    // The keys were written by a held unit. Its own command serves them, before the commands that wait for it.
+    if (!this.server.store.hold.isTaken) this.#blockedClients.serve(this.#runBlocked);
     this.#broker.endCommand(session);
   }
 

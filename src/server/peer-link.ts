@@ -277,7 +277,9 @@ export class PeerLink {
   }
 
   #endDesertedScript(peer: PeerSession): void {
-    if (peer.isClientGone && this.#parts.server.scripts.long?.client === peer.session) peer.close();
+    const { long } = this.#parts.server.scripts;
+    if (peer.isClientGone && long?.client === peer.session && long.invocation !== undefined)
+      peer.close();
   }
 
   #waitOf(ticket: number, session: Session): PeerWaitView | undefined {

@@ -423,7 +423,7 @@ export class Server {
     statistics.tick();
     this.#context.memory.read();
     store.housekeeping.maintain();
-    this.#context.blockedClients.wakeWritten();
+    if (!store.hold.isTaken) this.#context.blockedClients.wakeWritten();
     this.#functions?.catchUp(store).catch(this.#options.onFatal);
     this.#troubles.check(this.#context);
     if (clients.pausedUntilMs !== 0 && clock.monotonicMs() >= clients.pausedUntilMs) {

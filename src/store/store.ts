@@ -57,6 +57,8 @@ import { Rest } from "./units/rest.ts";
 import { Housekeeping } from "./upkeep/housekeeping.ts";
 
 const NO_BYTES = Buffer.alloc(0);
+/** Each wait for prepared work costs a held unit a whole run. */
+const HELD_PREPARED_MAX = 4;
 
 /** The log as other folders see it: how far it is, and its frames. */
 export type LogView = Readonly<
@@ -124,6 +126,9 @@ export class Store {
   /** CLIENT PAUSE: expired keys are hidden, and removed once it has ended. */
   keepsExpired = false;
   readonly #rest = new Rest();
+  /** The tag of a held unit's commands before the current one, and whether that one may wait for a block. */
+  #heldTag = 0;
+  #mayHeldWait = false;
   #watcher: WriteWatcher | undefined = undefined;
   #observer: StoreObserver | undefined = undefined;
 
@@ -148,7 +153,7 @@ export class Store {
       nowMs: () => this.nowMs,
       noteExpired: (expiry) => this.keyspace.noteExpired(expiry),
       announce: (event) => this.announce(event),
-      runAside: (space, key, action) => this.housekeeping.runBetweenScripts(space, key, action),
+      runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
     });
     this.stream = new Stream(this.#records, {
       found: this.found,
@@ -322,11 +327,63 @@ export class Store {
     this.#rest.during(caughtUp).catch((error: Error) => options.onFatal(error));
   }
 
+  /** Ends the held unit. The replies of the current batch then wait for all that it has written and read. */
+  endHeldUnit(): void {
+    this.#records.tagAtLeast(this.#heldTag);
+    this.endUnit();
+  }
+
   /** REQUIRES: the holder's unit has ended, or was taken back. */
   releaseHold(): void {
     const { pipeline } = this.#parts;
+    this.#parts.lsm.pace.isUrgent = undefined;
+    this.#heldTag = 0;
     pipeline.hold.release();
     if (this.#replica === undefined) pipeline.schedule();
+  }
+
+  /** Ends a slice of the held unit. Units that need no data may run until the result is called, which begins the next slice. */
+  setUnitAside(): () => void {
+    const { work, nowMs } = this;
+    const records = this.#records;
+    const tag = Math.max(this.#heldTag, records.tag);
+    const takeUpRecords = records.setAside();
+    const takeUpGuards = this.#values.guards.setAside();
+    this.#heldTag = 0;
+    this.#parts.lsm.pace.isUrgent = undefined;
+    if (this.#cold.hasPins) this.#cold.unpin();
+    return () => {
+      takeUpRecords();
+      takeUpGuards();
+      this.work = work;
+      this.nowMs = nowMs;
+      this.#heldTag = tag;
+    };
+  }
+
+  /** Called before each command of the held unit. Unless `mayWait`, it reads all blocks synchronously. */
+  beginHeldCommand(mayWait: boolean): void {
+    this.#heldTag = Math.max(this.#heldTag, this.#records.tag);
+    this.#records.tag = 0;
+    this.#mayHeldWait = mayWait;
+    this.#parts.lsm.pace.isUrgent = this.#isHeldReadUrgent;
+  }
+
+  /** Whether that command can run again after a wait for a block. Any write would have raised its tag to the open frame. */
+  get mayHeldCommandWait(): boolean {
+    return this.#mayHeldWait && this.#records.tag < this.#parts.log.openIndex;
+  }
+
+  readonly #isHeldReadUrgent = (): boolean => !this.mayHeldCommandWait;
+
+  /** Whether the running command is one beside a hold, and so must not use data. */
+  get isHeldByOther(): boolean {
+    return this.hold.isTaken && this.#parts.lsm.pace.isUrgent === undefined;
+  }
+
+  /** Whether the open unit is held, and should do slow work at once where it can, instead of calling prepare() once more. */
+  get hasWaitedEnough(): boolean {
+    return this.work.next >= HELD_PREPARED_MAX && this.hold.isTaken;
   }
 
   /** `work` holds the results of prepare() from earlier runs of this unit. */
@@ -430,6 +487,11 @@ export class Store {
   /** Loads the blocks that `keys` will need, all together. */
   prefetch(keys: readonly Buffer[]): Promise<void> {
     return this.#cold.load(keys);
+  }
+
+  /** Whether this interrupt only waits for blocks. */
+  isColdRead(error: unknown): boolean {
+    return error === COLD_READ || error instanceof ColdReadError;
   }
 
   /** Whether resolve() understands this error. */

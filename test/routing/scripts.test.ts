@@ -93,57 +93,6 @@ test("a forwarded script that answers MOVED by itself runs once", async () => {
   expect(await askValue(client, "GET", fixture.there)).toBe("1");
 });
 
-describe("while a long script runs", () => {
-  /** Starts a script that increments `here`, and that ends when the channel of this name has a subscriber. */
-  async function start(): Promise<{ reply: Promise<string> }> {
-    const { store, server } = fixture.cluster.writer(0);
-    const script =
-      "local n=redis.call('incr',KEYS[1]) repeat until redis.call('pubsub','numsub',KEYS[1])[2]>0 return n";
-    const writtenInSlice = new Promise<void>((resolve) => {
-      store.watcher = () => server.context.scripts.long && resolve();
-    });
-    const reply = askText(await fixture.connect(), "EVAL", script, "1", fixture.here);
-    await writtenInSlice;
-    store.watcher = undefined;
-    return { reply };
-  }
-
-  test("commands and scripts for other keys are answered, and those for its keys come after it", async () => {
-    const { here, cluster } = fixture;
-    const { reply } = await start();
-    const waiting = askText(
-      await fixture.connect(),
-      "EVAL",
-      "return redis.call('incr',ARGV[1])",
-      "0",
-      here,
-    );
-    expect(await ask("INCR", cluster.keyOf(0, 0, "free"))).toBe(":1");
-    expect(await ask("EVAL", INCREMENT, "1", cluster.keyOf(0, 0, "free"))).toBe(":2");
-    await ask("SUBSCRIBE", here);
-    expect([await reply, await waiting]).toEqual([":1", ":2"]);
-  });
-
-  test("it does not wait for memory, which commands that wait for its keys may hold", async () => {
-    const { largeBytes, scripts } = fixture.cluster.writer(0).server.context;
-    await ask("SET", fixture.here, "x".repeat(2_000_000));
-    const script =
-      "repeat until redis.call('pubsub','numsub',KEYS[1])[2]>0 return #redis.call('get',KEYS[1])";
-    const reply = askText(await fixture.connect(), "EVAL", script, "1", fixture.here);
-    await until("the script is long", async () => scripts.long !== undefined);
-    await largeBytes.acquire(largeBytes.capacity);
-    await ask("SUBSCRIBE", fixture.here);
-    expect(await reply.finally(() => largeBytes.release(largeBytes.capacity))).toBe(":2000000");
-  });
-
-  test("a new epoch ends it without a write", async () => {
-    const { reply } = await start();
-    fixture.cluster.elect(0, 0);
-    expect(await reply).toStartWith("-TRYAGAIN");
-    expect(await ask("EXISTS", fixture.here)).toBe(":0");
-  });
-});
-
 describe("a library", () => {
   test("is in every set when FUNCTION LOAD answers, and a client may load and delete it at each writer", async () => {
     const other = await fixture.connect(1);

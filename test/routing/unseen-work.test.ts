@@ -1,10 +1,9 @@
 /** The store's own work on a key, and the end of a client, must not change what other clients see. */
-import { afterAll, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { UnitWork } from "../../src/store/units/interrupt.ts";
 import { tryUnit } from "../store/slot-mover.ts";
 import { until } from "../support/dkv-cluster.ts";
 import {
-  askText,
   askValue,
   encodeRequest,
   nextValue,
@@ -73,51 +72,6 @@ describe("a WATCH holds", () => {
       await expectExec();
     },
   );
-});
-
-describe("a long script", () => {
-  const WAIT = "repeat until redis.call('pubsub','numsub',KEYS[1])[2]>0";
-
-  /** Runs `meanwhile` while a script waits between `before` and `after`. Returns its reply. */
-  async function around(before: string, after: string, meanwhile: () => Promise<unknown>) {
-    const { store, server } = node();
-    const script = `${before} redis.call('set','{'..KEYS[1]..'}',1) ${WAIT} ${after}`;
-    const writtenInSlice = new Promise<void>((resolve) => {
-      store.watcher = () => server.context.scripts.long && resolve();
-    });
-    const reply = askText(await fixture.connect(), "EVAL", script, "1", fixture.here);
-    await writtenInSlice;
-    store.watcher = undefined;
-    await meanwhile();
-    await askText(await fixture.connect(), "SUBSCRIBE", fixture.here);
-    return reply;
-  }
-
-  test("writes nothing if a command answers differently in its replay", async () => {
-    const { store } = node();
-    // No client can do this, since the key is locked.
-    const write = () =>
-      store.runUnit(() => {
-        selectHere();
-        store.strings.put(Buffer.from("7"), 0, 1, 0);
-      });
-    const reply = await around("local n=redis.call('incr',KEYS[1])", "return n", write);
-    expect(reply).toStartWith("-TRYAGAIN");
-    expect(await ask("GET", fixture.here)).toBe("7");
-  });
-
-  test("keeps a key that expires while it runs", async () => {
-    const { clock } = fixture.cluster;
-    await ask("SET", fixture.here, "value", "EX", "3600");
-    const expire = () => {
-      spyOn(clock, "wallMs").mockImplementation(() => Date.now() + 7_200_000);
-      // Sweeps come ten times a second.
-      return Bun.sleep(400);
-    };
-    const persist = "return redis.call('persist',KEYS[1])";
-    expect(await around("redis.call('get',KEYS[1])", persist, expire)).toBe(":1");
-    expect(await ask("GET", fixture.here)).toBe("value");
-  });
 });
 
 test("a waiting client whose connection is being closed gets no element", async () => {

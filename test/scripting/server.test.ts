@@ -74,8 +74,6 @@ describe("a script ends with an error, and the next one runs", () => {
       "for i=1,1e9 do redis.call('set','never'..i,('x'):rep(999)) end",
       "larger than one log segment",
     ],
-    ["local k=('k'):rep(9999) while true do redis.call('del',k) end", "divide its work"],
-    ["while true do redis.call('del','k') end", "more than 250000 writes"],
   ])("%s", async (script, error) => {
     expect(await textOf(script)).toMatch(new RegExp(`^-ERR .*${error}`));
     expect(await evaluate("return redis.call('exists','never1')")).toBe(0);
@@ -96,6 +94,7 @@ describe("SCRIPT KILL ends a script and drops its writes", () => {
     "local t={('x'):rep(1e6)} while true do cjson.encode(t) end",
     "string.find(('('):rep(4e6), '%b()')",
     "while true do redis.pcall('get','k') end",
+    "local k=('k'):rep(9999) while true do redis.call('del',k) end",
   ])("%s", async (script) => {
     const reply = textOf(`redis.call('set','killed',1) ${script}`);
     await until(
@@ -235,7 +234,7 @@ test("MONITOR shows a script and then its commands", async () => {
   expect(await nextValue(other)).toEndWith('[0 lua] "echo" "1"');
 });
 
-test("functions and the writes of scripts survive a crash", async () => {
+test("functions and the writes of scripts survive a crash, but nothing of a script that still runs", async () => {
   await ask(
     "FUNCTION",
     "LOAD",
@@ -243,6 +242,11 @@ test("functions and the writes of scripts survive a crash", async () => {
   );
   expect(await ask("FCALL", "count", "0")).toBe(1);
   const dump = await ask("FUNCTION", "DUMP");
+  const endless = "for i=1,5000 do redis.call('incr','calls') end while true do end";
+  client.send(encodeRequest(["EVAL", endless, "0"]));
+  const admin = await RawConnection.open(server.port);
+  await askValue(admin, "CONFIG", "SET", "busy-reply-threshold", "300");
+  await until("BUSY", async () => (await askText(admin, "PING")).startsWith("-BUSY"));
   await server.kill();
   await server.restart();
   await connect();

@@ -48,13 +48,12 @@ export function persistenceFields({ store, statistics }: ServerContext): InfoFie
   ];
 }
 
-export function keyspaceFields({ store }: ServerContext): InfoField[] {
-  return store.databases
-    .summarize(store.nowMs)
-    .map(({ database, keys, expiringKeys, averageLeftMs }) => [
-      `db${database}`,
-      `keys=${keys},expires=${expiringKeys},avg_ttl=${averageLeftMs}`,
-    ]);
+export function keyspaceFields({ store, scripts }: ServerContext): InfoField[] {
+  const databases = scripts.long?.databasesBefore ?? store.databases.summarize(store.nowMs);
+  return databases.map(({ database, keys, expiringKeys, averageLeftMs }) => [
+    `db${database}`,
+    `keys=${keys},expires=${expiringKeys},avg_ttl=${averageLeftMs}`,
+  ]);
 }
 
 function tableFields({ store }: ServerContext): InfoField[] {

@@ -99,6 +99,7 @@ function shutdown({ server, client, request, reply }: CommandContext): void {
     reply.error("ERR No shutdown in progress.");
   } else {
     client.isClosing = true;
+    if (server.scripts.long?.invocation !== undefined) server.scripts.long.kill();
     server.shutdown();
   }
 }

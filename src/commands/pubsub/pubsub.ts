@@ -103,7 +103,8 @@ function publish(kind: ChannelKind): Handler {
     }
     // A unit waits before its first message only.
     const congestion = broker.stagedBytes === 0 ? broker.congestion : undefined;
-    if (congestion !== undefined) store.prepare(() => congestion, "publish");
+    if (congestion !== undefined && !store.hasWaitedEnough)
+      store.prepare(() => congestion, "publish");
     request.materialize();
     const message = {
       kind,

@@ -124,7 +124,9 @@ function list(context: CommandContext): void {
 function stats(context: CommandContext): void {
   const { server, reply } = context;
   const { long } = server.scripts;
-  const libraries = librariesOf(context);
+  // Beside a held unit the counts are those of the last read.
+  if (!context.store.isHeldByOther) librariesOf(context);
+  const { libraries, functions } = server.scripts.functions.counts;
   reply.map(2);
   replyTexts(reply, "running_script");
   if (long?.invocation?.script.isFunction) {
@@ -144,9 +146,9 @@ function stats(context: CommandContext): void {
   replyTexts(reply, "LUA");
   reply.map(2);
   replyTexts(reply, "libraries_count");
-  reply.integer(libraries.length);
+  reply.integer(libraries);
   replyTexts(reply, "functions_count");
-  reply.integer(libraries.flatMap(({ functions }) => functions).length);
+  reply.integer(functions);
 }
 
 function dump(context: CommandContext): void {

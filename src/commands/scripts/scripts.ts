@@ -52,7 +52,6 @@ const run = (
   isReadCommand: boolean,
 ): void => {
   const { flags } = script;
-  const start = reply.length;
   const declaresWrites = (flags & (ScriptFlag.UNDECLARED | ScriptFlag.NO_WRITES)) === 0;
   const isReadOnly = isReadCommand || (flags & ScriptFlag.NO_WRITES) !== 0;
   const isNoCluster = (flags & ScriptFlag.NO_CLUSTER) !== 0;
@@ -64,11 +63,6 @@ const run = (
   else if (declaresWrites && isReadCommand)
     reply.error("ERR Can not execute a script with write flag using *_ro command.");
   else server.scripts.run(client, { script, request, keyCount, isReadOnly });
-  if (!reply.isErrorAt(start) || client.routing?.isPeer !== true) return;
-  // The node that has forwarded the script would take the script's MOVED for a refusal, and run it again.
-  const error = reply.lineAt(start);
-  reply.truncate(start);
-  reply.error(error.replace(/^MOVED /, "ERR MOVED "));
 };
 
 const evaluate = (context: CommandContext, isReadCommand: boolean): void => {

@@ -8,8 +8,7 @@ export function randomNumbers({ server, client }: CommandContext): () => number 
   const { work } = client;
   work.randomSeed ||=
     Math.imul(
-      Number.parseInt(server.runId.slice(0, 8), 16) ^
-        (server.scripts.seed ?? server.statistics.commands + 1),
+      Number.parseInt(server.runId.slice(0, 8), 16) ^ (server.statistics.commands + 1),
       0x9e3779b1,
     ) ^ client.id;
   return () => {

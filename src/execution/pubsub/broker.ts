@@ -229,6 +229,20 @@ export class Broker {
     this.#queue.add(tag, notice);
   }
 
+  /** Hides the steps of a held unit from the commands that run between its slices. Returns what brings them back. */
+  setAside(): () => void {
+    const [staged, undo, stagedBytes] = [this.#staged, this.#undo, this.stagedBytes];
+    this.#staged = [];
+    this.#undo = [];
+    this.stagedBytes = 0;
+    return () => {
+      this.#staged = staged;
+      this.#undo = undo;
+      this.stagedBytes = stagedBytes;
+      this.isDue = true;
+    };
+  }
+
   /** Called after a unit was taken back. */
   takeBack(): void {
     while (this.#undo.length > 0) this.#undo.pop()!();

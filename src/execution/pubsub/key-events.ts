@@ -30,6 +30,8 @@ export class KeyEvents {
   /** Called when `isOn` may have changed. */
   onSwitch: () => void = () => undefined;
   readonly #broker: Broker;
+  /** Set within withoutRepeats(). */
+  #staged: Set<string> | undefined = undefined;
   #ownBits = 0;
   #peerBits = 0;
   #isUnified = false;
@@ -74,9 +76,20 @@ export class KeyEvents {
     return this.#has(eventBit(eventClass)) && this.isHeard;
   }
 
+  /** Runs a part of a command. It leaves out the events whose names are in `staged`, and adds the others. */
+  withoutRepeats<T>(staged: Set<string> | undefined, run: () => T): T {
+    this.#staged = staged;
+    try {
+      return run();
+    } finally {
+      this.#staged = undefined;
+    }
+  }
+
   /** Adds an event to the open unit. */
   stage(event: KeyEvent): void {
-    if (!this.wants(event.eventClass)) return;
+    if (!this.wants(event.eventClass) || this.#staged?.has(event.name) === true) return;
+    this.#staged?.add(event.name);
     const notice = {
       bytes: NOTICE_BYTES + event.key.length,
       isSentInDoubt: false,

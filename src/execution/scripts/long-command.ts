@@ -1,251 +1,345 @@
 /**
- * An EVAL, FCALL or EXEC whose script runs in slices (sliced-run.ts). A node has one at a time.
+ * A command that takes long: a script, a transaction, or a write with very many arguments. It runs once more from its start, in
+ * slices of one unit that has the store to itself (held-unit.ts).
  *
- *     the command is postponed ─► slices, each taken back ─► the command runs again: it replays the script's writes, and answers
+ *     TAKES_LONG ─► a turn ─► the dispatcher's checks ─► start() ─► slices ─┬─► the dispatcher calls answer(), which ends the unit
+ *                                        ▲                                  │
+ *                                        └─ wait ◄─ taken back, let go ◄────┘ an interrupt, or a change of the node's role
  *
- * So the script takes effect in that last unit, as a whole. All that it has read is still so then, since its keys are locked
- * (key-locks.ts) and the store removes none by itself. Time and random choices are the same in every replay.
+ * A run has one time, and nothing happens between its commands. So it does exactly what a short run would.
  */
 
 import { Refusal } from "../../base/reply-errors.ts";
+import { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
 import type { EnginePool } from "../../scripting/engine-pool.ts";
+import type { LuaRandom } from "../../scripting/libraries/random.ts";
 import type { Invocation } from "../../scripting/script.ts";
-import type { Store } from "../../store/store.ts";
-import { Postponed } from "../../store/units/interrupt.ts";
-import type { RunningClient } from "../handler.ts";
+import type { DatabaseSummary } from "../../store/keyspace/databases.ts";
+import { Interrupt, PREPARING } from "../../store/units/interrupt.ts";
+import { CommandParts, isDivided } from "../command-parts.ts";
+import { TAKES_LONG } from "../executor.ts";
+import type { RunningClient, ServerContext } from "../handler.ts";
+import { HeldUnit, REVOKED } from "../held-unit.ts";
+import { HELD_AT_OWNER } from "../router.ts";
 import { type CommandSpec, FLAG_ALLOW_BUSY } from "../table/command-table.ts";
-import { servesSlot } from "./call-checks.ts";
-import { KeyLocks } from "./key-locks.ts";
-import { DATA_CHANGED, RecordedRun, type RecordingParts } from "./recorded-run.ts";
-import { type RunParts, TAKES_LONG } from "./script-run.ts";
-import { SlicedRun, type SliceUnit } from "./sliced-run.ts";
+import { unwatchAll } from "../watched-keys.ts";
+import type { RunParts } from "./script-run.ts";
+import type { LongWork } from "./scripting.ts";
+import { SlicedRun } from "./sliced-run.ts";
 
 const KILLED = new Refusal("ERR Script killed by user with SCRIPT KILL...");
-
-/** The place of the running command in the client's transaction; 0 without one. */
-export function placeInTransaction(client: RunningClient): number {
-  return client.transaction?.micros.length ?? 0;
-}
+/** Part of the transaction is to be left out, or to run in another way. */
+const AGAIN = new Interrupt("the long command runs again at once");
+/** After this time another node's blocking command waits at that node, which knows its timeout and whether its client is there. */
+const PEER_WAIT_MS = 200;
 
 export function busyError({ script }: Invocation): string {
   return `BUSY Redis is busy running a script. You can only call ${script.isFunction ? "FUNCTION" : "SCRIPT"} KILL or SHUTDOWN NOSAVE.`;
 }
 
-export class LongCommand implements SliceUnit {
+export interface LongParts extends RunParts {
+  readonly engines: EnginePool;
+  readonly random: LuaRandom;
+}
+
+export class LongCommand implements LongWork {
   readonly client: RunningClient;
-  readonly #parts: RecordingParts;
-  readonly #engines: EnginePool;
-  readonly #store: Store;
-  readonly #role: string;
-  readonly #nowMs: number;
-  readonly #seed: number;
+  readonly database: number;
+  readonly #parts: LongParts;
+  readonly #server: ServerContext;
+  readonly #spec: CommandSpec;
   readonly #startMs: number;
-  /** The scripts that have ended, by their place in the transaction. */
-  readonly #recorded = new Map<number, RecordedRun>();
-  #running:
-    | { readonly run: SlicedRun; readonly invocation: Invocation; readonly place: number }
-    | undefined = undefined;
-  /** The reason why the whole command has failed. */
-  #failure: unknown = undefined;
-  /** Whether the script has run for longer than busy-reply-threshold. */
+  /** The unit of the current run, or of the last one. */
+  #unit: HeldUnit | undefined = undefined;
+  /** Set once a run needs only its answer. `error` is undefined if the unit is open and complete. */
+  #outcome: { readonly error: unknown } | undefined = undefined;
+  /** The line of the error that the last command has replied. */
+  #error: string | undefined = undefined;
+  /** The script that a handler has just asked for. */
+  #asked: Invocation | undefined = undefined;
+  /** The script that runs, or that waits to run again, and its place in the transaction. */
+  invocation: Invocation | undefined = undefined;
+  #scriptPlace = 0;
+  /** By place in the transaction: the errors of killed scripts, and the commands of which a part has failed. */
+  readonly #killed = new Map<number, string>();
+  readonly #undivided = new Set<number>();
+  #databases: readonly DatabaseSummary[] = [];
   #isBusy = false;
+  #refusesPeerWaits = false;
+  /** Resolves when commands that wait should ask again. */
   #changed = Promise.withResolvers<void>();
-  /** Takes back the unit of a slice; undefined while none is open. */
-  #takeBack: (() => void) | undefined = undefined;
 
-  constructor(parts: RunParts, engines: EnginePool, client: RunningClient) {
-    const { store, clock, statistics } = parts.server;
+  constructor(parts: LongParts, client: RunningClient) {
     this.client = client;
-    this.#parts = { ...parts, locks: new KeyLocks(), slots: new Set() };
-    this.#engines = engines;
-    this.#store = store;
-    this.#role = this.#currentRole;
-    this.#nowMs = store.nowMs;
-    this.#seed = statistics.commands | 0;
-    this.#startMs = clock.monotonicMs();
-    store.housekeeping.keepsKeys = true;
-    client.work.hasLocks = true;
-  }
-
-  /** The script that runs in slices now. */
-  get invocation(): Invocation | undefined {
-    return this.#running?.invocation;
+    this.database = client.database;
+    this.#parts = parts;
+    this.#server = parts.server;
+    this.#spec = client.lastCommand!;
+    this.#startMs = parts.server.clock.monotonicMs();
   }
 
   get elapsedMs(): number {
-    return this.#parts.server.clock.monotonicMs() - this.#startMs;
+    return this.#server.clock.monotonicMs() - this.#startMs;
   }
 
-  /** Resolves when commands that wait should ask again. */
-  get changed(): Promise<void> {
-    return this.#changed.promise;
+  get databasesBefore(): readonly DatabaseSummary[] | undefined {
+    return this.#unit?.isOpen === true && !this.#unit.isEntered ? this.#databases : undefined;
   }
 
-  get isOpen(): boolean {
-    return this.#takeBack !== undefined;
-  }
-
-  /** Called when the command has been answered, or never will be. */
-  end(): void {
-    this.#store.housekeeping.keepsKeys = false;
-    this.client.work.hasLocks = false;
-    this.#changed.resolve();
+  get isOver(): boolean {
+    return this.#outcome !== undefined;
   }
 
   kill(): void {
-    this.#running!.run.thrown = KILLED;
+    this.#killed.set(this.#scriptPlace, KILLED.reply);
   }
 
-  /** Returns a promise if the client's command has to wait, the text of the error if it may not run, and else undefined. */
-  hold(client: RunningClient, spec: CommandSpec): Promise<void> | string | undefined {
-    // Nodes go on talking to each other.
-    if (client === this.client || spec.isOfCluster) return undefined;
-    const { locks, server } = this.#parts;
-    if (this.#isBusy && !spec.has(FLAG_ALLOW_BUSY) && !server.blockedClients.isWaiting(client))
+  refusalOf(client: RunningClient, spec: CommandSpec): string | undefined {
+    // Nodes continue to talk to each other.
+    if (client === this.client || spec.isOfCluster || this.#unit?.isOpen !== true) return undefined;
+    const isBusy = this.#isBusy && this.invocation !== undefined && !spec.has(FLAG_ALLOW_BUSY);
+    if (isBusy && !this.#server.blockedClients.isWaiting(client))
       return busyError(this.invocation!);
-    const { specs, requests } =
-      spec.name === "exec" && client.transaction
-        ? client.transaction
-        : { specs: [spec], requests: [client.request] };
-    return requests.some((request, index) => locks.holdsUp(specs[index]!, request))
-      ? this.changed
-      : undefined;
+    const isPeerWait = client.routing?.peerWait !== undefined;
+    return isPeerWait && this.#refusesPeerWaits ? HELD_AT_OWNER : undefined;
   }
 
-  /** ScriptRun.guard for the scripts of other clients. */
-  readonly guard = (spec: CommandSpec, request: Request): void => {
-    if (this.#parts.locks.holdsUp(spec, request)) throw new Postponed(this.changed);
-  };
-
-  /** Starts the client's current script in slices. Resolves when the command may run again. */
-  async start(invocation: Invocation): Promise<void> {
-    const run = new SlicedRun(this.#parts, this);
-    const place = placeInTransaction(this.client);
-    run.begin(this.client, invocation);
-    this.#running = { run, invocation, place };
-    await this.#store.nextTurn();
-    try {
-      await this.#engines.lend(async (engine) => {
-        await engine.runInSlices(invocation, run);
-        if (run.thrown === undefined) run.keepResult(engine);
-        else if (run.thrown === KILLED) run.keepResult(engine, KILLED.reply);
-        else this.#fail(run.thrown);
-      });
-    } catch (error) {
-      this.#fail(error);
-    }
-    this.#recorded.set(place, run);
-    this.#running = undefined;
-    this.#isBusy = false;
-    await this.#store.nextTurn();
+  waitOf(spec: CommandSpec): Promise<void> | undefined {
+    return this.#unit?.isOpen === true && !spec.runsBesideHold ? this.#changed.promise : undefined;
   }
 
-  /** Does not wait for the command's next run: a fault of the core has to end the process before other commands run. */
-  #fail(error: unknown): void {
-    this.#failure = this.#store.isInterrupt(error)
-      ? error
-      : this.#store.boundary.refusalOf(error, this.client.work.source);
+  /** Called by the handler of a script, which then writes no reply. */
+  ask(invocation: Invocation): void {
+    this.#asked = invocation;
+    if (this.#unit?.isEntered !== true) throw TAKES_LONG;
   }
 
-  /** Answers the client's current script from its recording. Returns false if it has to run as usual. */
-  repeat(invocation: Invocation): boolean {
-    if (this.#failure !== undefined) throw this.#failure;
-    this.#checkOwner();
-    const place = placeInTransaction(this.client);
-    const recorded = this.#recorded.get(place);
-    if (recorded !== undefined) this.frozen(() => recorded.replay());
-    else if (this.isOpen) this.#recorded.set(place, this.#record(invocation));
-    else return false;
-    this.#recorded.get(place)!.answer();
-    return true;
-  }
-
-  /** Runs `action` with the time and the random choices of the command's start. */
-  frozen(action: () => void): void {
-    const { store, scripts } = this.#parts.server;
+  /**
+   * Holds the store, and runs the command. Resolves when the dispatcher has to continue.
+   * REQUIRES: the handler has just thrown TAKES_LONG, and so has made its checks, such as that of WATCH, at the time of this batch.
+   */
+  async start(): Promise<void> {
+    const { store } = this.#server;
+    const { random } = this.#parts;
+    const script = this.#spec.isScript ? this.#asked : undefined;
     const { nowMs } = store;
-    const { seed } = scripts;
-    store.nowMs = this.#nowMs;
-    scripts.seed = this.#seed;
-    try {
-      action();
-    } finally {
+    this.#outcome = undefined;
+    this.#databases = store.databases.summarize(nowMs);
+    for (;;) {
+      const { state } = random;
       store.nowMs = nowMs;
-      scripts.seed = seed;
+      const unit = new HeldUnit(this.client, () => this.#notify());
+      this.#unit = unit;
+      try {
+        // The session that has started this is in the middle of its batch.
+        await this.#pause(unit);
+        if (script !== undefined) await this.#runScript(unit, script);
+        else if (this.client.transaction !== undefined) await this.#runTransaction(unit);
+        else await this.#runCommand(unit, this.#spec, this.client.request);
+        this.#outcome = { error: undefined };
+        return;
+      } catch (thrown) {
+        const error = unit.isOpen ? thrown : unit.revoked;
+        unit.takeBack(thrown);
+        random.state = state;
+        if (error === REVOKED) return;
+        if (!store.isInterrupt(error)) {
+          this.#outcome = { error };
+          return;
+        }
+        const wait = this.#waitFor(error);
+        if (wait !== undefined || store.isSuspended) return wait;
+      }
     }
   }
 
-  check(): void {
-    if (this.client.isClosed) throw KILLED;
-    this.#checkOwner();
-    const { config, logger } = this.#parts.server;
-    const thresholdMs = config.get("busy-reply-threshold");
-    if (this.#isBusy || thresholdMs === 0 || this.elapsedMs < thresholdMs) return;
-    this.#isBusy = true;
-    logger.warn(
-      { script: this.invocation!.script.name, thresholdMs },
-      "a script is still running, and clients get BUSY: SCRIPT KILL or FUNCTION KILL ends it",
-    );
+  /** Returns undefined if the command can run again now. No other unit then takes the room that was made for it. */
+  #waitFor(interrupt: unknown): Promise<void> | undefined {
+    if (interrupt === PREPARING) return this.client.work.finish();
+    return interrupt === AGAIN ? undefined : this.#server.store.resolve(interrupt);
+  }
+
+  takeBack(): void {
+    if (this.#outcome?.error === undefined) this.#outcome = undefined;
+    this.#unit?.takeBack();
+  }
+
+  get isComplete(): boolean {
+    return this.isOver && this.#outcome!.error === undefined;
+  }
+
+  get isRevoked(): boolean {
+    return this.#unit?.revoked !== undefined;
+  }
+
+  answer(): unknown {
+    const { client } = this;
+    const { error } = this.#outcome!;
+    this.#outcome = undefined;
+    if (error !== undefined) return error;
+    this.#unit!.end();
+    if (client.transaction === undefined) return undefined;
+    this.#parts.executor.ran = client.transaction;
+    client.transaction = undefined;
+    unwatchAll(this.#server, client);
+    return undefined;
+  }
+
+  #notify(): void {
     this.#changed.resolve();
     this.#changed = Promise.withResolvers();
   }
 
-  open(): void {
-    this.#checkOwner();
+  /** The place of the running command in the client's transaction; 0 without one. */
+  get #place(): number {
+    return this.client.transaction?.micros.length ?? 0;
+  }
+
+  /** Lets other work run. Rejects if the command cannot continue. */
+  async #pause(unit: HeldUnit): Promise<void> {
+    await unit.pause();
+    if (unit.revoked !== undefined) throw unit.revoked;
+    if (this.client.isClosed) throw REVOKED;
+    const { config, logger } = this.#server;
+    const { elapsedMs, invocation } = this;
+    if (!this.#refusesPeerWaits && elapsedMs >= PEER_WAIT_MS) {
+      this.#refusesPeerWaits = true;
+      this.#notify();
+    }
+    const thresholdMs = config.get("busy-reply-threshold");
+    if (this.#isBusy || invocation === undefined || thresholdMs === 0 || elapsedMs < thresholdMs)
+      return;
+    this.#isBusy = true;
+    logger.warn(
+      { script: invocation.script.name, thresholdMs },
+      "a script is still running, and clients get BUSY: SCRIPT KILL or FUNCTION KILL ends it",
+    );
+    this.#notify();
+  }
+
+  /** As Executor.runTransaction. This and the next methods leave the unit before they return. */
+  async #runTransaction(unit: HeldUnit): Promise<void> {
     const { client } = this;
-    const { database, isWatchBroken, transaction } = client;
-    const { server, executor, locks } = this.#parts;
-    const store = this.#store;
-    const start = client.reply.length;
-    store.beginBatch();
-    const { nowMs } = store;
-    store.nowMs = this.#nowMs;
-    store.database = database;
-    client.work.replyStart = start;
-    store.beginUnit(client.work);
-    this.#takeBack = () => {
-      store.abortUnit();
-      store.nowMs = nowMs;
-      server.broker.takeBack();
-      client.reply.truncate(start);
-      client.database = database;
-      client.isWatchBroken = isWatchBroken;
+    const { clock } = this.#server;
+    const transaction = client.transaction!;
+    transaction.rewind();
+    unit.within(() => client.reply.array(transaction.specs.length));
+    for (const [place, spec] of transaction.specs.entries()) {
+      const request = transaction.requests[place]!;
+      const startMicros = clock.monotonicMicros();
+      // Most commands need no `await`, which would end the slice.
+      const isPlain = !spec.isScript && !isDivided(spec, request) && !unit.isDue();
+      if (!isPlain || !this.#attempt(unit, spec, request))
+        await this.#runCommand(unit, spec, request);
+      transaction.note(clock.monotonicMicros() - startMicros, this.#error, client.database);
+    }
+    unit.leave();
+  }
+
+  async #runCommand(unit: HeldUnit, spec: CommandSpec, request: Request): Promise<void> {
+    if (isDivided(spec, request) && !this.#undivided.has(this.#place))
+      return await this.#runParts(unit, spec, request);
+    this.#asked = undefined;
+    do if (unit.isDue()) await this.#pause(unit);
+    while (!this.#attempt(unit, spec, request));
+    unit.leave();
+    if (this.#asked !== undefined) await this.#runScript(unit, this.#asked);
+  }
+
+  /** Returns false if the command has to run again after a pause. */
+  #attempt(unit: HeldUnit, spec: CommandSpec, request: Request): boolean {
+    const { client } = this;
+    const { reply, request: own } = client;
+    const { executor } = this.#parts;
+    const run = (): void => {
+      const start = reply.length;
+      this.#server.store.collections.release();
+      executor.call(client, executor.handlers[spec.id]!, start);
+      this.#noteReply(start);
     };
-    if (transaction === undefined) return;
-    const { place } = this.#running!;
-    for (let i = 0; i < place; i++) locks.add(transaction.specs[i]!, transaction.requests[i]!);
-    this.frozen(() => executor.runTransaction(client, place));
-    executor.ran = undefined;
+    client.request = request;
+    try {
+      return unit.within(() => unit.attempt(spec, request, run));
+    } finally {
+      client.request = own;
+    }
   }
 
-  close(): void {
-    this.#takeBack?.();
-    this.#takeBack = undefined;
+  #noteReply(start: number): void {
+    const { reply } = this.client;
+    this.#error = reply.isErrorAt(start) ? reply.lineAt(start) : undefined;
   }
 
-  /** Runs a script that stands before the long one. It runs only once, since another run might write something else. */
-  #record(invocation: Invocation): RecordedRun {
-    const run = new RecordedRun(this.#parts);
-    const engine = this.#engines.current;
+  /** If a part fails, the command runs whole. It then fails before its first write, with the error that Redis finds first. */
+  async #runParts(unit: HeldUnit, spec: CommandSpec, request: Request): Promise<void> {
+    const { clock, keyEvents } = this.#server;
+    const { reply } = this.client;
+    const parts = new CommandParts(spec, request);
+    // A command on one key has each of its events once.
+    const events = spec.lastKey === 1 ? new Set<string>() : undefined;
+    let whole = "";
+    while (!parts.isDone) {
+      const part = parts.take();
+      for (let hasRun = false; !hasRun; ) {
+        if (unit.isDue()) await this.#pause(unit);
+        const start = reply.length;
+        const startMs = clock.monotonicMs();
+        hasRun = keyEvents.withoutRepeats(events, () => this.#attempt(unit, spec, part));
+        if (!hasRun) continue;
+        if (this.#error !== undefined) {
+          this.#undivided.add(this.#place);
+          unit.abandonSlice();
+          throw AGAIN;
+        }
+        whole = parts.note(reply.lineAt(start), clock.monotonicMs() - startMs);
+        reply.truncate(start);
+      }
+    }
+    unit.within(() => reply.raw(Buffer.from(whole)));
+    unit.leave();
+  }
+
+  async #runScript(unit: HeldUnit, invocation: Invocation): Promise<void> {
+    const { client } = this;
+    const place = this.#place;
+    const killed = this.#killed.get(place);
+    if (killed !== undefined && client.transaction === undefined) throw new Refusal(killed);
+    if (killed === undefined) {
+      await this.#runLua(unit, invocation, place);
+    } else {
+      unit.within(() => client.reply.error(killed));
+      this.#error = killed;
+      unit.leave();
+    }
+    this.invocation = undefined;
+    this.#isBusy = false;
+  }
+
+  async #runLua(unit: HeldUnit, invocation: Invocation, place: number): Promise<void> {
+    const { reply, transaction } = this.client;
+    const run = new SlicedRun(this.#parts, unit, async () => {
+      await this.#pause(unit);
+      if (this.#killed.has(place)) throw KILLED;
+    });
+    this.invocation = invocation;
+    this.#scriptPlace = place;
     run.begin(this.client, invocation);
-    engine.run(invocation, run);
-    if (run.thrown !== undefined) throw run.thrown === TAKES_LONG ? DATA_CHANGED : run.thrown;
-    run.keepResult(engine);
-    return run;
-  }
-
-  get #currentRole(): string {
-    const { cluster, store } = this.#parts.server;
-    return `${store.replica === undefined} ${cluster?.topology.value.setOf(cluster.id)?.epoch}`;
-  }
-
-  /** Throws if another node may have written the script's keys. */
-  #checkOwner(): void {
-    const { cluster, store } = this.#parts.server;
-    if (store !== this.#store || store.isSuspended || this.#role !== this.#currentRole)
-      throw DATA_CHANGED;
-    for (const slot of this.#parts.slots)
-      if (!servesSlot(this.client.context, cluster!, slot)) throw DATA_CHANGED;
+    await this.#parts.engines.lend(async (engine) => {
+      await engine.runInSlices(invocation, run);
+      if (run.thrown === KILLED || (run.thrown === undefined && this.#killed.has(place))) {
+        const writer = new ReplyWriter();
+        engine.reply(writer, invocation.script, KILLED.reply);
+        this.#killed.set(place, writer.lineAt(0));
+        // The rest of a transaction still takes effect.
+        run.thrown = transaction === undefined ? new Refusal(writer.lineAt(0)) : AGAIN;
+      }
+      if (run.thrown !== undefined) return;
+      const start = reply.length;
+      unit.within(() => run.answer(engine, false));
+      this.#noteReply(start);
+      unit.leave();
+    });
+    if (run.thrown !== undefined) throw run.thrown;
   }
 }

@@ -7,12 +7,13 @@
  * Hot: one object serves all short scripts.
  */
 
+import { Refusal } from "../../base/reply-errors.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { Request } from "../../resp/request.ts";
+import type { LuaEngine } from "../../scripting/lua-engine.ts";
 import { Tick } from "../../scripting/lua-module.ts";
 import type { Invocation, ScriptHost } from "../../scripting/script.ts";
-import { Interrupt } from "../../store/units/interrupt.ts";
-import type { Executor } from "../executor.ts";
+import { type Executor, TAKES_LONG } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
 import { PLAIN_SLOT } from "../router.ts";
 import { noteKeys } from "../statistics/sharding-obstacles.ts";
@@ -35,7 +36,9 @@ import {
   staysInSlot,
 } from "./call-checks.ts";
 
-export const TAKES_LONG = new Interrupt("the script goes on in slices");
+const NOT_SERVED = new Refusal(
+  "TRYAGAIN this node no longer serves the script's keys; nothing was written",
+);
 const MINUS = 0x2d;
 
 /** Stands in `client.transaction` while a script's command runs. */
@@ -45,7 +48,7 @@ IN_SCRIPT.specs.push(commandNamed("eval")!);
 /** Slow work may keep the arguments of a request of this size, so they must not lie in the engine's memory. */
 const BORROWED_BYTES_MAX = 16_384;
 
-export const bytesOfRequest = ({ starts, ends, count }: Request): number => {
+const bytesOfRequest = ({ starts, ends, count }: Request): number => {
   let bytes = 0;
   for (let i = 0; i < count; i++) bytes += ends[i]! - starts[i]!;
   return bytes;
@@ -67,7 +70,7 @@ const copyRequest = (request: Request): Request => {
 };
 
 /** Takes the reply from `start` on out of the writer, with its pieces. */
-export const takeReply = (reply: ReplyWriter, start: number): Buffer => {
+const takeReply = (reply: ReplyWriter, start: number): Buffer => {
   const parts: Buffer[] = [];
   let at = start;
   for (const piece of reply.pieces) {
@@ -86,22 +89,18 @@ export interface RunParts {
 }
 
 export class ScriptRun implements ScriptHost {
-  protected readonly server: ServerContext;
+  readonly #server: ServerContext;
   readonly #executor: Executor;
   readonly account: CallAccount;
-  protected client!: RunningClient;
-  protected invocation!: Invocation;
+  #client!: RunningClient;
+  #invocation!: Invocation;
   /** The database that the script has selected. */
-  protected database = 0;
-  /** Seeds the random choices of the next command. */
-  protected seed = 0;
+  #database = 0;
   /** The slot of the last command with keys, in a cluster. */
-  protected slot = NO_SLOT;
+  #slot = NO_SLOT;
   replyStart = 0;
-  protected replyEnd = 0;
+  #replyEnd = 0;
   thrown: unknown = undefined;
-  /** Called before each command while another client's long script runs. Throws if the command has to wait for it. */
-  guard: ((spec: CommandSpec, request: Request) => void) | undefined = undefined;
   readonly #msMax: number;
   /** Whether the script has called a write. It then runs to its end on a full server. */
   #hasWritten = false;
@@ -110,26 +109,22 @@ export class ScriptRun implements ScriptHost {
 
   /** A run that takes longer than `msMax` is stopped with TAKES_LONG. */
   constructor({ server, executor }: RunParts, msMax: number) {
-    this.server = server;
+    this.#server = server;
     this.#executor = executor;
     this.#msMax = msMax;
     this.account = new CallAccount(server);
   }
 
   begin(client: RunningClient, invocation: Invocation): void {
-    this.client = client;
-    this.invocation = invocation;
-    this.database = client.database;
-    this.seed = Math.imul(
-      this.server.statistics.commands + (client.transaction?.micros.length ?? 0),
-      0x9e3779b1,
-    );
-    this.slot = NO_SLOT;
+    this.#client = client;
+    this.#invocation = invocation;
+    this.#database = client.database;
+    this.#slot = NO_SLOT;
     this.thrown = undefined;
     this.#endMs = 0;
     this.#hasWritten = false;
     this.account.clear();
-    if (this.server.clients.isMonitored)
+    if (this.#server.clients.isMonitored)
       this.account.show(invocation.request, client.address, client.database);
   }
 
@@ -142,25 +137,25 @@ export class ScriptRun implements ScriptHost {
         return this.#refuse(undefined, "ERR Unknown Redis command called from script");
       const refusal =
         refusalOfCall(
-          this.client.context,
-          this.invocation,
+          this.#client.context,
+          this.#invocation,
           spec,
           request.count,
           this.#hasWritten,
         ) ?? this.#refusalOfKeys(spec, request);
       if (refusal !== undefined) return this.#refuse(spec, refusal);
       const bytes = this.perform(spec, request, protocol);
-      this.seed = (this.seed + 1) | 0;
+      if (bytes === undefined) return undefined;
       this.#hasWritten ||= spec.has(FLAG_WRITE);
       this.account.count(spec);
       if (bytes[this.replyStart] === MINUS)
         this.account.countError(
           spec,
           "failed",
-          bytes.toString("latin1", this.replyStart + 1, this.replyEnd - 2),
+          bytes.toString("latin1", this.replyStart + 1, this.#replyEnd - 2),
         );
-      if (this.server.clients.isMonitored && !spec.has(FLAG_ADMIN))
-        this.account.show(request, "lua", this.database);
+      if (this.#server.clients.isMonitored && !spec.has(FLAG_ADMIN))
+        this.account.show(request, "lua", this.#database);
       return bytes;
     } catch (error) {
       this.thrown = error;
@@ -174,70 +169,80 @@ export class ScriptRun implements ScriptHost {
   }
 
   #restoreName(request: Request): Request | undefined {
-    const { commandNames } = this.server;
+    const { commandNames } = this.#server;
     return commandNames.areChanged ? commandNames.restore(request) : request;
   }
 
   log(level: number, text: string): void {
-    this.account.log(level, this.invocation.script.name, text);
+    this.account.log(level, this.#invocation.script.name, text);
   }
 
   tick(_canSuspend: boolean): number {
     if (this.thrown !== undefined) return Tick.STOP;
-    const nowMs = this.server.clock.monotonicMs();
+    const nowMs = this.#server.clock.monotonicMs();
     this.#endMs ||= nowMs + this.#msMax;
     if (nowMs < this.#endMs) return Tick.GO_ON;
     this.thrown = TAKES_LONG;
     return Tick.STOP;
   }
 
-  /** Runs a command that has passed the checks. */
-  protected perform(spec: CommandSpec, request: Request, protocol: 2 | 3): Buffer {
-    this.guard?.(spec, request);
-    return this.execute(spec, request, protocol);
+  /** Appends the result of the engine's last run. `isAlone`: the unit ends with it, and cannot be taken back any more. */
+  answer(engine: LuaEngine, isAlone: boolean): void {
+    const { reply, routing } = this.#client;
+    const start = reply.length;
+    engine.reply(reply, this.#invocation.script);
+    if (reply.isErrorAt(start)) {
+      const error = reply.lineAt(start);
+      this.account.noteReplied(error);
+      // The node that has forwarded the script would take the script's MOVED for a refusal, and run it again.
+      if (routing?.isPeer === true && error.startsWith("MOVED ")) {
+        reply.truncate(start);
+        reply.error(`ERR ${error}`);
+      }
+    }
+    this.account.settle(isAlone);
   }
 
-  /** Returns bytes that have the command's reply at [replyStart, replyEnd). */
-  protected execute(spec: CommandSpec, request: Request, protocol: 2 | 3): Buffer {
-    const { client } = this;
-    const { scripts } = this.server;
+  /**
+   * Runs a command that has passed the checks. Returns bytes that have its reply at [replyStart, replyEnd), or undefined if it has
+   * to be called again.
+   */
+  protected perform(spec: CommandSpec, request: Request, protocol: 2 | 3): Buffer | undefined {
+    const client = this.#client;
     const { reply, transaction, database, request: ownRequest } = client;
     const { length: start, protocol: ownProtocol } = reply;
     const pieceCount = reply.pieces.length;
-    const { seed } = scripts;
     client.request = bytesOfRequest(request) > BORROWED_BYTES_MAX ? copyRequest(request) : request;
     client.transaction = IN_SCRIPT;
     reply.protocol = protocol;
-    scripts.seed = this.seed;
-    if (this.database !== database) this.#select(this.database);
-    this.server.store.collections.release();
+    if (this.#database !== database) this.#select(this.#database);
+    this.#server.store.collections.release();
     try {
       this.#executor.call(client, this.#executor.handlers[spec.id]!, start);
-      this.database = client.database;
+      this.#database = client.database;
     } finally {
       client.request = ownRequest;
       client.transaction = transaction;
       reply.protocol = ownProtocol;
-      scripts.seed = seed;
       client.database = database;
     }
     // After an interrupt the store's selection stays: it tells which key to load.
-    if (this.database !== database) this.#select(database);
+    if (this.#database !== database) this.#select(database);
     if (reply.pieces.length !== pieceCount) return this.#whole(takeReply(reply, start));
     this.replyStart = start;
-    this.replyEnd = reply.length;
+    this.#replyEnd = reply.length;
     reply.length = start;
     return reply.buffer;
   }
 
   #select(database: number): void {
-    this.client.database = database;
-    this.server.store.database = database;
+    this.#client.database = database;
+    this.#server.store.database = database;
   }
 
   #whole(bytes: Buffer): Buffer {
     this.replyStart = 0;
-    this.replyEnd = bytes.length;
+    this.#replyEnd = bytes.length;
     return bytes;
   }
 
@@ -247,14 +252,25 @@ export class ScriptRun implements ScriptHost {
   }
 
   #refusalOfKeys(spec: CommandSpec, request: Request): string | undefined {
-    const { cluster } = this.server;
+    const { cluster } = this.#server;
     if (cluster === undefined) return undefined;
-    if (cluster.topology.isPlain) noteKeys(this.client, spec, request);
+    if (cluster.topology.isPlain) noteKeys(this.#client, spec, request);
     const slot = cluster.topology.isPlain && spec.hasKeys ? PLAIN_SLOT : slotOfCall(spec, request);
-    if (slot === NO_SLOT || slot === this.slot) return undefined;
-    if (slot === undefined || !servesSlot(this.client.context, cluster, slot)) return NOT_LOCAL;
-    if (this.slot !== NO_SLOT && staysInSlot(this.invocation)) return OTHER_SLOT;
-    this.slot = slot;
+    if (slot === NO_SLOT || slot === this.#slot) return undefined;
+    if (slot === undefined) return NOT_LOCAL;
+    if (!servesSlot(this.#client.context, cluster, slot)) {
+      // A replica may stop hearing its writer while a long script runs. That is no error of the script.
+      if (slot === this.#declaredSlot(cluster.topology.isPlain)) throw NOT_SERVED;
+      return NOT_LOCAL;
+    }
+    if (this.#slot !== NO_SLOT && staysInSlot(this.#invocation)) return OTHER_SLOT;
+    this.#slot = slot;
     return undefined;
+  }
+
+  #declaredSlot(isPlain: boolean): number | undefined {
+    const { request, keyCount } = this.#invocation;
+    if (keyCount === 0) return NO_SLOT;
+    return isPlain ? PLAIN_SLOT : slotOfCall(commandOf(request)!, request);
   }
 }

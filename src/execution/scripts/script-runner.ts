@@ -3,7 +3,7 @@
  *
  *     at once ─┬─ ends, also with an error ─► the unit ends: what it has written stays
  *              ├─ an interrupt ─────────────► the unit is taken back, and the script runs again from its start
- *              └─ too long, or too often ───► the same, but in slices (long-command.ts)
+ *              └─ too long, or too often ───► the same, but in slices of a held unit (long-command.ts)
  *
  * Hot: run.
  */
@@ -12,12 +12,11 @@ import { EnginePool } from "../../scripting/engine-pool.ts";
 import { LuaRandom } from "../../scripting/libraries/random.ts";
 import type { Invocation } from "../../scripting/script.ts";
 import { ScriptCache } from "../../scripting/script-cache.ts";
-import { Postponed } from "../../store/units/interrupt.ts";
-import type { Executor } from "../executor.ts";
+import { type Executor, TAKES_LONG } from "../executor.ts";
 import type { RunningClient } from "../handler.ts";
 import { FunctionLibraries } from "./function-libraries.ts";
-import { LongCommand, placeInTransaction } from "./long-command.ts";
-import { ScriptRun, TAKES_LONG } from "./script-run.ts";
+import { LongCommand } from "./long-command.ts";
+import { ScriptRun } from "./script-run.ts";
 import type { Scripting } from "./scripting.ts";
 
 const AT_ONCE_MS_MAX = 20;
@@ -26,17 +25,22 @@ const RUNS_MAX = 32;
 const ENGINE_BYTES_MIN = 32 << 20;
 const ENGINE_BYTES_MAX = 256 << 20;
 
+/** The state of a command that has been taken back, until it is answered. */
+interface Setbacks {
+  /** Runs of its scripts that were interrupted. */
+  runs: number;
+  long: LongCommand | undefined;
+}
+
 export class ScriptRunner implements Scripting {
   readonly cache: ScriptCache;
   readonly functions: FunctionLibraries;
   readonly engines: EnginePool;
   long: LongCommand | undefined = undefined;
-  seed: number | undefined = undefined;
   readonly #executor: Executor;
   readonly #random = new LuaRandom();
   #run: ScriptRun | undefined = undefined;
-  /** For each client whose command waits: the runs that were taken back, by the script's place in the transaction. */
-  readonly #setbacks = new Map<RunningClient, number[]>();
+  readonly #setbacks = new Map<RunningClient, Setbacks>();
 
   /** `processBytes`: maxmemory. An engine may take an eighth of it. */
   constructor(executor: Executor, clock: Clock, processBytes: number) {
@@ -48,10 +52,7 @@ export class ScriptRunner implements Scripting {
   }
 
   run(client: RunningClient, invocation: Invocation): void {
-    const { long } = this;
-    if (long?.client === client && long.repeat(invocation)) return;
-    if (this.#setbacks.size > 0 && this.#runsOf(client) >= RUNS_MAX)
-      throw this.#postpone(client, invocation);
+    if (this.#setbacks.size > 0 && this.#isLong(client, invocation)) return;
     this.#run ??= new ScriptRun(
       { server: client.context.server, executor: this.#executor },
       AT_ONCE_MS_MAX,
@@ -59,54 +60,54 @@ export class ScriptRunner implements Scripting {
     const run = this.#run;
     const engine = this.engines.current;
     const { state } = this.#random;
-    run.guard = long?.client === client ? undefined : long?.guard;
     run.begin(client, invocation);
     engine.run(invocation, run);
     if (run.thrown !== undefined) {
       this.#random.state = state;
-      this.#noteSetback(client, run.thrown === TAKES_LONG ? RUNS_MAX : 1);
-      throw run.thrown === TAKES_LONG ? this.#postpone(client, invocation) : run.thrown;
+      this.#setbacksOf(client).runs++;
+      throw run.thrown;
     }
-    const start = client.reply.length;
-    engine.reply(client.reply, invocation.script);
-    if (client.reply.isErrorAt(start)) run.account.noteReplied(client.reply.lineAt(start));
+    run.answer(engine, client.transaction === undefined);
     this.engines.dropWorn();
-    run.account.settle(client.transaction === undefined);
+  }
+
+  /** Returns true if the client's long command runs the script. Throws TAKES_LONG if it has yet to begin. */
+  #isLong(client: RunningClient, invocation: Invocation): boolean {
+    const { runs = 0, long } = this.#setbacks.get(client) ?? {};
+    if (long === undefined && runs >= RUNS_MAX) throw TAKES_LONG;
+    long?.ask(invocation);
+    return long !== undefined;
   }
 
   /** ServerContext.runTransaction. */
   runTransaction(client: RunningClient): void {
-    if (this.long?.client === client) this.long.frozen(() => this.#executor.runTransaction(client));
-    else this.#executor.runTransaction(client);
+    if (this.#setbacks.get(client)?.long !== undefined) throw TAKES_LONG;
+    this.#executor.runTransaction(client);
   }
 
-  #runsOf(client: RunningClient): number {
-    return this.#setbacks.get(client)?.[placeInTransaction(client)] ?? 0;
-  }
-
-  #noteSetback(client: RunningClient, runs: number): void {
-    if (!this.#setbacks.has(client)) {
-      this.#setbacks.set(client, []);
-      client.work.atEnd(() => this.#setbacks.delete(client));
+  runInSlices(client: RunningClient): Promise<void> {
+    const setbacks = this.#setbacksOf(client);
+    const { server } = client.context;
+    if (setbacks.long !== undefined) {
+      this.long = setbacks.long;
+      return setbacks.long.start();
     }
-    this.#setbacks.get(client)![placeInTransaction(client)] = this.#runsOf(client) + runs;
+    const parts = { server, executor: this.#executor, engines: this.engines, random: this.#random };
+    setbacks.long = new LongCommand(parts, client);
+    // The store's own work gets a turn between two long commands.
+    return server.store.nextTurn();
   }
 
-  /** Starts the script in slices, or has it wait for the long script of another client. */
-  #postpone(client: RunningClient, invocation: Invocation): Postponed {
-    if (this.long === undefined) {
-      this.long = new LongCommand(
-        { server: client.context.server, executor: this.#executor },
-        this.engines,
-        client,
-      );
-      client.work.atEnd(() => {
-        this.long!.end();
-        this.long = undefined;
-      });
-    }
-    return new Postponed(
-      this.long.client === client ? this.long.start(invocation) : this.long.changed,
-    );
+  #setbacksOf(client: RunningClient): Setbacks {
+    const known = this.#setbacks.get(client);
+    if (known !== undefined) return known;
+    const setbacks: Setbacks = { runs: 0, long: undefined };
+    this.#setbacks.set(client, setbacks);
+    client.work.atEnd(() => {
+      this.#setbacks.delete(client);
+      setbacks.long?.takeBack();
+      if (this.long === setbacks.long) this.long = undefined;
+    });
+    return setbacks;
   }
 }

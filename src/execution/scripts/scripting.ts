@@ -1,28 +1,47 @@
-/** Scripts as handlers and the dispatcher see them. script-runner.ts implements this. */
+/** Scripts and other long commands as handlers and the dispatcher see them. script-runner.ts implements this. */
 import type { EnginePool } from "../../scripting/engine-pool.ts";
 import type { Invocation } from "../../scripting/script.ts";
 import type { ScriptCache } from "../../scripting/script-cache.ts";
+import type { DatabaseSummary } from "../../store/keyspace/databases.ts";
 import type { Client } from "../client.ts";
 import type { CommandSpec } from "../table/command-table.ts";
 import type { FunctionLibraries } from "./function-libraries.ts";
 
-/** A command whose script runs in slices (long-command.ts). */
-export interface LongScript {
+/** A command that runs in slices (long-command.ts). */
+export interface LongWork {
   readonly client: Client;
+  /** The client's database before the command. */
+  readonly database: number;
+  /** The script that it runs now. */
   readonly invocation: Invocation | undefined;
   readonly elapsedMs: number;
-  hold(client: Client, spec: CommandSpec): Promise<void> | string | undefined;
+  /** The counts of keys without its open unit; undefined if the store's own counts apply. */
+  readonly databasesBefore: readonly DatabaseSummary[] | undefined;
+  /** Returns the error for another client's command that may not wait. */
+  refusalOf(client: Client, spec: CommandSpec): string | undefined;
+  /** Returns a promise if another client's command has to wait. */
+  waitOf(spec: CommandSpec): Promise<void> | undefined;
   /** REQUIRES: there is an invocation. */
   kill(): void;
+  /** Whether it has run to its end or has failed, so that answer() is next. */
+  readonly isOver: boolean;
+  /** Whether it has run to its end, and whether its unit has been taken back since. */
+  readonly isComplete: boolean;
+  readonly isRevoked: boolean;
+  /** Ends the unit and appends the reply. Returns the error instead if the command has failed. REQUIRES: isOver. */
+  answer(): unknown;
+  /** Takes the unit back if it is open. The command may run again. */
+  takeBack(): void;
 }
 
 export interface Scripting {
   readonly cache: ScriptCache;
   readonly functions: FunctionLibraries;
   readonly engines: EnginePool;
-  readonly long: LongScript | undefined;
-  /** Seeds the random choices of a command that may have to be repeated; undefined for all other commands. */
-  seed: number | undefined;
+  /** The command that holds the store, or that has held it last and waits to run again. */
+  readonly long: LongWork | undefined;
   /** Runs a script within the open unit, and appends its reply. */
   run(client: Client, invocation: Invocation): void;
+  /** Resolves TAKES_LONG. Returns what the client waits for. REQUIRES: the unit was taken back. */
+  runInSlices(client: Client): Promise<void>;
 }

@@ -1,76 +1,71 @@
-/**
- * A run of a script over many turns of the event loop. No unit stays open between two turns:
- *
- *     slice:   Lua … first command: open a unit, replay ─► commands, Lua … ─► take the unit back ─► suspended
- *
- * An interrupt ends the slice, too. The script then waits in place, and calls the command again.
- */
+/** A run of a script within a held unit. It is suspended when its slice is over, and while a command waits for a block. */
 import type { Request } from "../../resp/request.ts";
 import { Tick } from "../../scripting/lua-module.ts";
 import type { SuspendingHost } from "../../scripting/script.ts";
-import { PREPARING } from "../../store/units/interrupt.ts";
+import type { HeldUnit } from "../held-unit.ts";
 import type { CommandSpec } from "../table/command-table.ts";
-import { RecordedRun, type RecordingParts } from "./recorded-run.ts";
+import { type RunParts, ScriptRun } from "./script-run.ts";
 
-const SLICE_MS = 5;
+export class SlicedRun extends ScriptRun implements SuspendingHost {
+  readonly #unit: HeldUnit;
+  readonly #pause: () => Promise<void>;
+  /** Whether the next call runs, however late it is: the slice has just begun, or Lua cannot be suspended here. */
+  #mustCall = false;
 
-/** The unit of a slice. */
-export interface SliceUnit {
-  readonly isOpen: boolean;
-  /** Begins the unit, and runs the commands that stand before the script in its transaction. */
-  open(): void;
-  /** Takes the unit back if it is open. */
-  close(): void;
-  /** Called before each slice. Throws if the script cannot go on. */
-  check(): void;
-}
-
-export class SlicedRun extends RecordedRun implements SuspendingHost {
-  readonly #unit: SliceUnit;
-  /** The first tick ends the slice: the turn in which the script turned out long has lasted long enough. */
-  #sliceEndMs = 0;
-
-  constructor(parts: RecordingParts, unit: SliceUnit) {
-    super(parts);
+  /** `pause` ends a slice, and rejects if the script cannot continue. */
+  constructor(parts: RunParts, unit: HeldUnit, pause: () => Promise<void>) {
+    super(parts, Number.POSITIVE_INFINITY);
     this.#unit = unit;
+    this.#pause = pause;
+  }
+
+  /** Ticks come by the number of calls, of which each may be slow. So a call looks at the clock, too. */
+  override call(request: Request, protocol: 2 | 3): Buffer | undefined {
+    if (this.thrown !== undefined || (!this.#mustCall && this.#unit.isDue())) return undefined;
+    this.#mustCall = false;
+    // The engine continues in a microtask of its own, so a slice enters the unit only now.
+    this.#stopAtError(() => this.#unit.enter());
+    return super.call(request, protocol);
   }
 
   override tick(canSuspend: boolean): number {
-    const { store, clock } = this.server;
-    if (this.thrown !== undefined && !store.isInterrupt(this.thrown)) return Tick.STOP;
-    const isDue = this.thrown !== undefined || clock.monotonicMs() >= this.#sliceEndMs;
-    return isDue && canSuspend ? Tick.SUSPEND : Tick.GO_ON;
+    if (this.thrown !== undefined) return Tick.STOP;
+    if (!this.#unit.isDue()) return Tick.GO_ON;
+    this.#mustCall = true;
+    return canSuspend ? Tick.SUSPEND : Tick.GO_ON;
   }
 
   async suspend(): Promise<void> {
-    const { store, clock } = this.server;
-    const interrupt = this.thrown;
-    this.thrown = undefined;
-    this.#unit.close();
     try {
-      if (interrupt === PREPARING) await this.client.work.finish();
-      else if (interrupt !== undefined) await store.resolve(interrupt);
-      await store.nextTurn();
-      this.#unit.check();
+      await this.#pause();
     } catch (error) {
-      this.thrown ??= error;
+      this.#stop(error);
     }
-    this.#sliceEndMs = clock.monotonicMs() + SLICE_MS;
   }
 
   finish(): void {
-    this.#unit.close();
+    if (this.thrown === undefined) this.#stopAtError(() => this.#unit.leave());
+    if (this.thrown !== undefined) this.#stop(this.thrown);
   }
 
-  protected override perform(spec: CommandSpec, request: Request, protocol: 2 | 3): Buffer {
-    if (!this.#unit.isOpen) {
-      const { clock } = this.server;
-      const startMs = clock.monotonicMs();
-      this.#unit.open();
-      this.replay();
-      // The script gets as much time as the replay took. So all replays together take no longer than the script.
-      this.#sliceEndMs += 2 * (clock.monotonicMs() - startMs);
+  protected override perform(spec: CommandSpec, request: Request, protocol: 2 | 3) {
+    let bytes: Buffer | undefined;
+    this.#unit.attempt(spec, request, () => {
+      bytes = super.perform(spec, request, protocol);
+    });
+    return bytes;
+  }
+
+  #stopAtError(step: () => void): void {
+    try {
+      step();
+    } catch (error) {
+      this.thrown ??= error;
     }
-    return super.perform(spec, request, protocol);
+  }
+
+  #stop(error: unknown): void {
+    this.thrown ??= error;
+    this.#unit.abandonSlice();
   }
 }

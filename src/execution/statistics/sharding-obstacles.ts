@@ -56,7 +56,7 @@ export const noteCommand = (
   client: Client,
   spec: CommandSpec,
 ): void => {
-  // The calls of a long script have been noted in its slices.
+  // The calls of a long script are noted in its slices.
   if (scripts.long?.client === client) return;
   const { request } = client;
   client.footprint = client.database === 0 ? NO_SLOT : OTHER_DATABASE;

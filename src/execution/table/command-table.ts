@@ -110,8 +110,10 @@ export class CommandSpec {
   readonly isSlow: boolean;
   /** Whether it changes all keys of a database without writing each. */
   readonly changesAllKeys: boolean;
-  /** Whether it has keys, and reads others that its arguments do not name. */
-  readonly readsKeysByPattern: boolean;
+  /** Undefined if it runs whole, however many arguments it has. */
+  readonly division: own.Division | undefined;
+  /** Whether it runs while another client's long command holds the store. */
+  readonly runsBesideHold: boolean;
   /** Whether fields and values alternate after its key. */
   readonly hasFieldValuePairs: boolean;
   /** Whether it ends with scores and members, which alternate. */
@@ -173,7 +175,7 @@ export class CommandSpec {
     this.takesLongArguments = this.hasKeys || own.takesLongArguments(name);
     this.isSlow = !this.has(FLAG_FAST) && !own.isFrequent(name);
     this.changesAllKeys = own.changesAllKeys(name);
-    this.readsKeysByPattern = own.readsKeysByPattern(name);
+    this.division = own.divisionOf(name);
     this.hasFieldValuePairs = own.hasFieldValuePairs(name);
     this.hasScoreMemberPairs = own.hasScoreMemberPairs(name);
     this.isPublishing = own.isPublishing(name);
@@ -189,6 +191,8 @@ export class CommandSpec {
     this.showsSharding = own.showsSharding(name);
     this.actsOnConnection = own.actsOnConnection(name);
     this.effect = effectOf(this);
+    const needsStore = this.effect !== "none" || (this.hasKeys && !this.has(FLAG_PUBSUB));
+    this.runsBesideHold = own.ignoresHold(name) || !(needsStore || own.waitsForHold(name));
     this.subcommands = (raw.subcommands ?? []).map((each) => new CommandSpec(each, this, into));
   }
 

@@ -31,9 +31,44 @@ export const isUnflaggedRead = among(`exec cluster|countkeysinslot cluster|getke
   function|dump function|list function|stats`);
 export const onlyDeletes = among("del unlink getdel xtrim flushdb flushall");
 export const changesAllKeys = among("flushall flushdb swapdb");
-export const readsKeysByPattern = among("sort sort_ro");
 export const hasFieldValuePairs = among("hset hmset hsetnx hincrby hincrbyfloat");
 export const hasScoreMemberPairs = among("zadd zincrby");
+
+/** How a command with very many arguments is divided into several (command-parts.ts). */
+export interface Division {
+  /** Words that each part repeats: so many, and the options that follow them. */
+  readonly headWords: number;
+  readonly options: readonly string[];
+  readonly itemWords: number;
+  /** The command answers OK, the sum of its parts' replies, or the reply of its last part. */
+  readonly reply: "ok" | "sum" | "last";
+}
+
+const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
+  [among("del unlink"), { headWords: 1, options: [], itemWords: 1, reply: "sum" }],
+  [among("mset"), { headWords: 1, options: [], itemWords: 2, reply: "ok" }],
+  [among("sadd srem hdel zrem xdel"), { headWords: 2, options: [], itemWords: 1, reply: "sum" }],
+  [among("xack"), { headWords: 3, options: [], itemWords: 1, reply: "sum" }],
+  [among("hset"), { headWords: 2, options: [], itemWords: 2, reply: "sum" }],
+  [among("hmset"), { headWords: 2, options: [], itemWords: 2, reply: "ok" }],
+  [among("lpush rpush lpushx rpushx"), { headWords: 2, options: [], itemWords: 1, reply: "last" }],
+  [
+    among("zadd"),
+    { headWords: 2, options: ["nx", "xx", "gt", "lt", "ch"], itemWords: 2, reply: "sum" },
+  ],
+  [among("geoadd"), { headWords: 2, options: ["nx", "xx", "ch"], itemWords: 3, reply: "sum" }],
+];
+
+export function divisionOf(name: string): Division | undefined {
+  return DIVISIONS.find(([has]) => has(name))?.[1];
+}
+
+// Long commands.
+/** These show no data, but would see a held unit's open frame, or change what the unit relies on. */
+export const waitsForHold = among(`wait waitaof save bgsave debug debug|* client|pause
+  script|load script|flush memory|stats`);
+/** It reads the libraries only if the store is not held. */
+export const ignoresHold = among("function|stats");
 
 // Messages.
 export const isPublishing = among("publish spublish");

@@ -30,6 +30,8 @@ export class ReadPace {
   #settledMicros = Number.NEGATIVE_INFINITY;
   /** For how long the open unit may still read synchronously, whatever the disk is like (store/cold-reads.ts). */
   allowanceMicros = 0;
+  /** Returns true while the open unit cannot wait for a block at all; undefined unless it is held. */
+  isUrgent: (() => boolean) | undefined = undefined;
 
   constructor(options: ReadPaceOptions) {
     this.#nowMicros = options.nowMicros;
@@ -39,7 +41,7 @@ export class ReadPace {
 
   /** Whether the next block must be loaded asynchronously. */
   get isAsync(): boolean {
-    if (this.allowanceMicros > 0) return false;
+    if (this.allowanceMicros > 0 || this.isUrgent?.() === true) return false;
     return this.#forceAsync || this.#nowMicros() + FREE_MICROS / SLOW_SHARE < this.#settledMicros;
   }
 

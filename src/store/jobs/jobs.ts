@@ -48,6 +48,7 @@ export interface JobsParts extends JobParts {
   readonly store: {
     nowMs: number;
     keepsExpired: boolean;
+    readonly hasWaitedEnough: boolean;
     /** Undefined if this node is the writer. */
     readonly replica: unknown;
     readonly housekeeping: {
@@ -83,7 +84,7 @@ export class Jobs {
 
   /** Whether a job of the open unit can run over several turns. */
   get canTakeTurns(): boolean {
-    return !this.#parts.records.hasWrites;
+    return !this.#parts.records.hasWrites && !this.#parts.store.hasWaitedEnough;
   }
 
   /** Returns the result of the job. Collections that the command has opened are not valid afterwards. */

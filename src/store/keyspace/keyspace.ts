@@ -12,6 +12,7 @@ const INLINE_MARKS_MAX = 256;
 /** What the keyspace needs of the store. */
 interface KeyspaceHost {
   readonly nowMs: number;
+  readonly hasWaitedEnough: boolean;
   /** Undefined if this node is the writer. */
   readonly replica: unknown;
   readonly databases: Databases;
@@ -73,7 +74,7 @@ export class Keyspace {
   size(slot?: number, isOfNow = false): number {
     const { counts, segments, slotMoves } = this.#parts;
     this.#records.tagNewest();
-    if (counts.unresolved > INLINE_MARKS_MAX) {
+    if (counts.unresolved > INLINE_MARKS_MAX && !this.#store.hasWaitedEnough) {
       const keys = this.#store.prepare(() => segments.countKeys(), `count ${this.#records.space}`);
       if (!isOfNow)
         return slot === undefined

@@ -13,7 +13,7 @@
  * Hot: select, find and append run once per command, on offsets, without allocation.
  */
 
-import { assert } from "../../base/assert.ts";
+import { assert, INVARIANTS } from "../../base/assert.ts";
 import { copyBytes, copyFewBytes } from "../../base/bytes.ts";
 import {
   hashInSpace,
@@ -132,6 +132,8 @@ export class Records {
   #groupOffset = 0;
   #hasWrites = false;
   #hasDeleted = false;
+  /** True between two slices of a held unit. */
+  #isAside = false;
   /** `tag` when the open unit began. */
   #unitTag = 0;
   /** Frame index of the newest range deletion: "absent" may depend on it. */
@@ -216,6 +218,21 @@ export class Records {
     } catch (error) {
       throw faultOf(error);
     }
+  }
+
+  /** Hides a held unit from the units that run between its slices, which must not write. Returns what brings it back. */
+  setAside(): () => void {
+    const hasWrites = this.#hasWrites;
+    this.#hasWrites = false;
+    this.#isAside = true;
+    this.tag = this.#unitTag;
+    return () => {
+      this.#hasWrites = hasWrites;
+      // The unit may be taken back within another client's batch, whose tag has to stay.
+      this.#unitTag = this.tag;
+      this.#warmCount = 0;
+      this.#isAside = false;
+    };
   }
 
   /** Takes back everything since beginUnit(). */
@@ -361,7 +378,8 @@ export class Records {
 
   /** Makes the batch's replies wait for frame `index`. */
   tagAtLeast(index: number): void {
-    if (index > this.tag) this.tag = index;
+    // The open frame of a held unit may never be closed, and commands beside it see none of its data.
+    if (index > this.tag && !this.#isAside) this.tag = index;
   }
 
   /** Makes the replies of the batch wait for all records written so far. For replies that depend on more than their keys. */
@@ -726,6 +744,7 @@ export class Records {
   /** Before the unit's first write: abortUnit() goes back to here. */
   #begin(): void {
     if (this.#hasWrites) return;
+    if (INVARIANTS) assert(!this.#isAside, "a write beside a held unit");
     const memtable = this.#memtable;
     // What one unit writes is bounded in bytes alone.
     if (memtable.active.isFull) throw SEGMENT_FULL;

@@ -16,6 +16,7 @@ interface StringsHost {
   readonly found: RecordView;
   readonly work: UnitWork;
   readonly largeBytes: ByteBudget;
+  readonly hasWaitedEnough: boolean;
   prepare<T>(start: () => Promise<T>, kind: string): T;
 }
 
@@ -66,16 +67,21 @@ export class Strings {
     const { slabs } = this.#store.largeBytes;
     const key = this.#records.copySelectedKey();
     this.#admit(length);
+    const isPrepared = !this.#isAtOnce;
     const fold = this.fold([key], { from: 0, to: length }, () => new PiecesFold(slabs));
-    this.#store.work.own(fold.giveAway(), !this.#records.hasWrites);
+    this.#store.work.own(fold.giveAway(), isPrepared);
     return fold.pieces;
+  }
+
+  /** Whether the unit cannot wait for a value: it has written, or it is held and has waited often. */
+  get #isAtOnce(): boolean {
+    return this.#records.hasWrites || this.#store.hasWaitedEnough;
   }
 
   /** Waits until `length` bytes of memory are free for a copy of a large value. */
   #admit(length: number): void {
     const work = this.#store.work;
-    // A unit that has written cannot wait.
-    if (this.#records.hasWrites) forceLarge(this.#store.largeBytes, work, length);
+    if (this.#isAtOnce) forceLarge(this.#store.largeBytes, work, length);
     else
       this.#store.prepare(() => holdLarge(this.#store.largeBytes, work, length), `admit ${length}`);
   }
@@ -91,7 +97,7 @@ export class Strings {
     range: { from: number; to: number },
     begin: () => T,
   ): T {
-    if (this.#records.hasWrites) {
+    if (this.#isAtOnce) {
       const fold = begin();
       this.#values.foldNow(keys, range, fold);
       return fold;

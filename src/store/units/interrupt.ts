@@ -68,8 +68,6 @@ export class UnitWork {
   isInDoubt = false;
   /** Bytes taken from the budget for large values, by results and by requests of the owner. The owner releases them. */
   heldBytes = 0;
-  /** Whether other commands wait for this unit's keys. They may hold memory meanwhile. */
-  hasLocks = false;
   /** The part of heldBytes that an open transaction takes. */
   queuedBytes = 0;
   /** Offset of the command's reply in the reply buffer of the session. */

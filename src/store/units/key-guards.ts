@@ -46,10 +46,10 @@ export class KeyGuards {
   readonly #byKey = new Map<string, Set<KeyGuard>>();
   readonly #withPrefixes = new Set<KeyGuard>();
   /** Keys that the open unit has written, and guards that it has used. They take effect when the unit ends. */
-  readonly #written: string[] = [];
-  readonly #used: KeyGuard[] = [];
+  #written: string[] = [];
+  #used: KeyGuard[] = [];
   /** Slots [start, end) whose keys the open unit has deleted. */
-  readonly #deletedSlots: [number, number][] = [];
+  #deletedSlots: [number, number][] = [];
 
   get areSome(): boolean {
     return this.#byKey.size > 0;
@@ -172,6 +172,15 @@ export class KeyGuards {
     this.#used.length = 0;
     this.#written.length = 0;
     this.#deletedSlots.length = 0;
+  }
+
+  /** Hides a held unit from the units that run between its slices. Returns what brings it back. */
+  setAside(): () => void {
+    const unit = [this.#written, this.#used, this.#deletedSlots] as const;
+    [this.#written, this.#used, this.#deletedSlots] = [[], [], []];
+    return () => {
+      [this.#written, this.#used, this.#deletedSlots] = unit;
+    };
   }
 
   /** Breaks all guards. */

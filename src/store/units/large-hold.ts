@@ -5,8 +5,8 @@ import type { UnitWork } from "./interrupt.ts";
 
 /** Waits until the memory is free. */
 export async function holdLarge(budget: ByteBudget, work: UnitWork, bytes: number): Promise<void> {
-  // A unit that already holds memory or keys must not wait: the others may wait for these.
-  if (work.heldBytes > 0 || work.hasLocks) {
+  // A unit that already holds memory must not wait: the others may wait for that.
+  if (work.heldBytes > 0) {
     forceLarge(budget, work, bytes);
     return;
   }

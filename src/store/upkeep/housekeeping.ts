@@ -41,8 +41,6 @@ const THROTTLE_MS_MAX = 50;
 const LARGE_PRESSURE = 4;
 const LARGE_WAIT_MS_MAX = 50;
 const SWEEP_INTERVAL_MS = 100;
-/** A sweep that a long script holds up tries again after this time. */
-const SCRIPT_WAIT_MS = 100;
 
 /** What housekeeping asks of the store. */
 interface KeptStore extends RemovingStore, EvictingStore {
@@ -54,8 +52,6 @@ interface KeptStore extends RemovingStore, EvictingStore {
 }
 
 export class Housekeeping {
-  /** Set while a long script runs: no key is removed unless a command does it. */
-  keepsKeys = false;
   /** True while an action of runAside() runs. */
   isAside = false;
   readonly #parts: StoreParts;
@@ -218,7 +214,7 @@ export class Housekeeping {
 
   /** Whether expired keys may be removed now. */
   get mayExpire(): boolean {
-    return this.mayWrite && !this.#store.keepsExpired && !this.keepsKeys;
+    return this.mayWrite && !this.#store.keepsExpired;
   }
 
   async #runOn(space: number, key: Buffer, action: () => void): Promise<void> {
@@ -242,20 +238,6 @@ export class Housekeeping {
     } finally {
       this.isAside = false;
       this.#store.keepsExpired = keepsExpired;
-    }
-  }
-
-  /** As runAside(), but waits while a long script runs. That must find the elements in the same order in each of its runs. */
-  async runBetweenScripts(space: number, key: Buffer, action: () => void): Promise<void> {
-    const { clock } = this.#parts.options;
-    for (;;) {
-      let isHeld = false;
-      await this.runAside(space, key, () => {
-        isHeld = this.keepsKeys;
-        if (!isHeld) action();
-      });
-      if (!isHeld) return;
-      await new Promise<void>((resolve) => clock.after(SCRIPT_WAIT_MS, resolve));
     }
   }
 

@@ -135,14 +135,16 @@ test("a list keeps its elements, and nothing else, while changes and sweeps take
   }
 });
 
-test("a sweep waits for a long script, and continues after it", async () => {
-  const { housekeeping } = fixture.store;
+test("a sweep waits while the store is held, and continues after it", async () => {
+  const { store } = fixture;
   for (let i = 0; i < 2; i++) await push(Buffer.alloc(300_000));
   await changeList((list) => list.remove(1, 1));
-  housekeeping.keepsKeys = true;
-  await fixture.settle();
+  store.takeHold();
+  const { writtenBytes } = store.log;
+  await fixture.advance(1000);
+  expect(store.log.writtenBytes).toBe(writtenBytes);
+  store.releaseHold();
   expect((await stored()).bytes).toBeGreaterThan(500_000);
-  housekeeping.keepsKeys = false;
   await fixture.advance(1000);
   await fixture.settle();
   expect((await stored()).bytes).toBeLessThan(300_000 + OVERHEAD_BYTES);

@@ -235,7 +235,7 @@ describe("Keyspace.randomKey", () => {
   test("stays in its database when it searches over several turns, after 40,000 expired keys", async () => {
     const opened = await open();
     const { store } = opened;
-    store.housekeeping.keepsKeys = true;
+    store.keepsExpired = true;
     const inSecond = (action: () => void) => opened.run(() => store.inDatabase(1, action));
     const expiry = store.nowMs + 600_000;
     for (let batch = 0; batch < 8; batch++) {

@@ -1,0 +1,247 @@
+/**
+ * The unit of a client's command that stays open over several turns, while the store is held for it (store/units/hold.ts).
+ *
+ *     begin ─► enter ─► commands ─► leave ─► a later turn ─► enter … ─┬─► end
+ *                                                                     └─► takeBack
+ *
+ * Between leave() and enter() other clients run commands that need no data. So all that belongs to the open unit is set aside:
+ * its writes, its messages, and its reply so far. REQUIRES: leave() comes before every `await`.
+ */
+import { freePiece, type Piece } from "../resp/reply-writer.ts";
+import type { Request } from "../resp/request.ts";
+import type { Store } from "../store/store.ts";
+import type { RevokeHold } from "../store/units/hold.ts";
+import { COLD_READ, Interrupt } from "../store/units/interrupt.ts";
+import { forceLarge } from "../store/units/large-hold.ts";
+import type { RunningClient, ServerContext } from "./handler.ts";
+import { BYTES_FREE, settleReply } from "./reply-memory.ts";
+import { keyIndexes } from "./table/command-keys.ts";
+import type { CommandSpec } from "./table/command-table.ts";
+
+/** The unit was taken back from outside, and its command begins again with the dispatcher's checks. */
+export const REVOKED = new Interrupt("the held unit was taken back");
+
+const SLICE_MS = 5;
+/** A command runs again after each wait for blocks. After so many waits it reads synchronously. */
+const COLD_WAITS_MAX = 8;
+
+export class HeldUnit {
+  readonly #client: RunningClient;
+  readonly #server: ServerContext;
+  readonly #store: Store;
+  readonly #onReleased: () => void;
+  /** The client's database before the command. */
+  readonly #database: number;
+  #isOpen = true;
+  /** Brings back what leave() has set aside; undefined within a slice. */
+  #takeUp: (() => void) | undefined = undefined;
+  /** Thrown by enter() once the hold has been revoked. */
+  #revoked: Error | undefined = undefined;
+  /** The unit's own writes break the client's watches only when it ends. */
+  #wasWatchBroken = false;
+  #breaksWatch = false;
+  /** The first check ends the slice: the turn in which the unit begins has lasted long enough. */
+  #sliceEndMs = 0;
+  /** The reply of earlier slices: copies of the writer's bytes, and its pieces. */
+  readonly #reply: (Buffer | Piece)[] = [];
+  #replyBytes = 0;
+  /** The current command's waits for blocks, and what loads those that it has just missed. */
+  #coldWaits = 0;
+  #load: (() => Promise<void> | undefined) | undefined = undefined;
+
+  /** Holds the store. The unit has the time of the current batch. `onReleased` is called when the hold has ended. */
+  constructor(client: RunningClient, onReleased: () => void) {
+    const { server, store } = client.context;
+    this.#client = client;
+    this.#server = server;
+    this.#store = store;
+    this.#onReleased = onReleased;
+    this.#database = client.database;
+    const { nowMs } = store;
+    store.takeHold(this.#revoke);
+    this.#takeUp = () => {
+      store.nowMs = nowMs;
+      store.beginUnit(client.work);
+    };
+  }
+
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  get isEntered(): boolean {
+    return this.#isOpen && this.#takeUp === undefined;
+  }
+
+  /** The reason why the hold was revoked; undefined if it was not. */
+  get revoked(): Error | undefined {
+    return this.#revoked;
+  }
+
+  /** Whether the slice has to end before the next command. */
+  isDue(): boolean {
+    return this.#load !== undefined || this.#server.clock.monotonicMs() >= this.#sliceEndMs;
+  }
+
+  /** Begins a slice, unless one is under way. */
+  enter(): void {
+    if (this.#revoked !== undefined) throw this.#revoked;
+    this.#resume();
+  }
+
+  #resume(): void {
+    if (this.#takeUp === undefined) return;
+    const client = this.#client;
+    this.#takeUp();
+    this.#takeUp = undefined;
+    this.#store.database = client.database;
+    client.work.replyStart = client.reply.length;
+    client.work.isRunning = true;
+    this.#wasWatchBroken = client.isWatchBroken;
+  }
+
+  /** Ends the slice, if one is under way. Throws a Refusal if the reply needs too much memory. */
+  leave(): void {
+    if (!this.isEntered) return;
+    try {
+      this.#keepReply();
+    } finally {
+      this.abandonSlice();
+    }
+  }
+
+  /** Runs `step` within a slice. An error ends the slice, since it reaches takeBack() only in a later microtask. */
+  within<T>(step: () => T): T {
+    try {
+      this.enter();
+      return step();
+    } catch (error) {
+      this.abandonSlice();
+      throw error;
+    }
+  }
+
+  /** Ends the slice, if one is under way, and drops its reply. */
+  abandonSlice(): void {
+    if (!this.isEntered) return;
+    const client = this.#client;
+    client.reply.truncate(client.work.replyStart);
+    client.work.isRunning = false;
+    this.#breaksWatch ||= client.isWatchBroken;
+    client.isWatchBroken = this.#wasWatchBroken;
+    const takeUpWrites = this.#store.setUnitAside();
+    const takeUpMessages = this.#server.broker.setAside();
+    this.#takeUp = () => {
+      takeUpWrites();
+      takeUpMessages();
+    };
+  }
+
+  /** Takes the slice's reply out of the writer, which may send earlier replies and messages meanwhile. */
+  #keepReply(): void {
+    const { reply, work, context } = this.#client;
+    const start = work.replyStart;
+    if (reply.length === start && work.replyBytes === 0) return;
+    const bytesBefore = Math.max(BYTES_FREE, this.#replyBytes);
+    let from = start;
+    for (const piece of reply.pieces.splice(
+      reply.pieces.findLastIndex(({ at }) => at <= start) + 1,
+    )) {
+      this.#reply.push(Buffer.from(reply.buffer.subarray(from, piece.at)), piece);
+      this.#replyBytes += piece.own?.length ?? 0;
+      from = piece.at;
+    }
+    this.#reply.push(Buffer.from(reply.buffer.subarray(from, reply.length)));
+    this.#replyBytes += reply.length - start;
+    reply.truncate(start);
+    settleReply(context);
+    if (this.#replyBytes > bytesBefore)
+      forceLarge(this.#server.largeBytes, work, this.#replyBytes - bytesBefore);
+  }
+
+  /** Ends the slice. Resolves in a later turn, when the blocks that a command has missed are loaded. */
+  async pause(): Promise<void> {
+    const load = this.#load;
+    this.#load = undefined;
+    // The selection tells which key was missed, and leave() keeps it.
+    this.leave();
+    await load?.();
+    await this.#store.nextTurn();
+    this.#sliceEndMs = this.#server.clock.monotonicMs() + SLICE_MS;
+  }
+
+  /**
+   * Runs one command. Returns false if it has missed a block before its first write: call pause(), and then this again.
+   * Later blocks are read synchronously, since only the whole unit can be taken back. REQUIRES: a slice is under way.
+   */
+  attempt(spec: CommandSpec, request: Request, run: () => void): boolean {
+    const store = this.#store;
+    const { reply } = this.#client;
+    const start = reply.length;
+    const isLast = this.#load !== undefined || this.#coldWaits === COLD_WAITS_MAX;
+    // A command that runs again would have its `keymiss` events twice.
+    store.beginHeldCommand(!isLast && !this.#server.keyEvents.wants("m"));
+    this.#load = undefined;
+    try {
+      run();
+    } catch (error) {
+      if (!store.isColdRead(error) || !store.mayHeldCommandWait) throw error;
+      reply.truncate(start);
+      this.#coldWaits++;
+      const keys = keysOf(spec, request);
+      this.#load = () =>
+        error === COLD_READ ? store.resolveCold(() => keys) : store.resolve(error);
+      return false;
+    }
+    this.#coldWaits = 0;
+    return true;
+  }
+
+  /** Appends the reply, ends the unit and releases the store. The batch's replies then wait for what the unit has seen. */
+  end(): void {
+    const { reply, work } = this.#client;
+    this.enter();
+    this.#client.isWatchBroken ||= this.#breaksWatch;
+    // The reply has its memory already.
+    work.isRunning = false;
+    for (const part of this.#reply.splice(0)) {
+      if (Buffer.isBuffer(part)) reply.raw(part);
+      else reply.pieces.push({ ...part, at: reply.length });
+    }
+    this.#store.endHeldUnit();
+    this.#release();
+  }
+
+  /** Takes the unit back and releases the store, unless that is done. Throws `reason` if that is a fault of the store's core. */
+  takeBack(reason?: unknown): void {
+    if (!this.#isOpen) return;
+    const client = this.#client;
+    this.#resume();
+    this.#store.abortUnit(reason);
+    this.#server.broker.takeBack();
+    client.reply.truncate(client.work.replyStart);
+    for (const part of this.#reply.splice(0)) if (!Buffer.isBuffer(part)) freePiece(part);
+    client.database = this.#database;
+    client.isWatchBroken = this.#wasWatchBroken;
+    this.#release();
+  }
+
+  #release(): void {
+    this.#isOpen = false;
+    this.#revoked ??= REVOKED;
+    this.#store.releaseHold();
+    this.#onReleased();
+  }
+
+  /** A command of the unit itself may be the cause, such as CLUSTER FAILOVER. The next enter() throws then. */
+  readonly #revoke: RevokeHold = (refusal) => {
+    this.#revoked ??= refusal ?? REVOKED;
+    if (!this.isEntered) this.takeBack();
+  };
+}
+
+function keysOf(spec: CommandSpec, request: Request): Buffer[] {
+  return keyIndexes(spec, request)
+    .filter((at) => !request.isLarge(at))
+    .map((at) => Buffer.from(request.bytes.subarray(request.starts[at], request.ends[at])));
+}

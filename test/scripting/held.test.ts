@@ -1,0 +1,381 @@
+/** Long commands in a plain cluster within this process: what happens beside a held unit, and that slices change nothing. */
+import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "bun:test";
+import { TAKES_LONG } from "../../src/execution/executor.ts";
+import { HeldUnit } from "../../src/execution/held-unit.ts";
+import { SimRandom } from "../sim/random.ts";
+import { until } from "../support/dkv-cluster.ts";
+import {
+  askText,
+  askValue,
+  encodeRequest,
+  nextValue,
+  RawConnection,
+} from "../support/raw-connection.ts";
+import { StaticCluster } from "../support/static-cluster.ts";
+import { partsOf } from "../support/store-parts.ts";
+import { randomProgram } from "./random-programs.ts";
+
+/** A script waits here until go() is called. */
+const WAIT = "repeat until redis.call('pubsub','numsub','go')[2]>0";
+const MANY = 9000;
+
+let cluster: StaticCluster;
+let client: RawConnection;
+const connections: RawConnection[] = [];
+const ask = (...words: string[]) => askValue(client, ...words);
+const writer = () => cluster.writer(0);
+const context = () => writer().server.context;
+const holds = (what: string, isSo: () => boolean) => until(what, () => Promise.resolve(isSo()));
+const numbered = (count: number, item: (at: number) => string[]) =>
+  Array.from({ length: count }, (_, at) => item(at)).flat();
+
+async function connect(node = writer()): Promise<RawConnection> {
+  connections.push(await RawConnection.open(node.port));
+  return connections.at(-1)!;
+}
+const connectToReplica = () => connect(cluster.nodesOf(0).find((node) => node !== writer()));
+const go = async () => askValue(await connect(), "SUBSCRIBE", "go");
+
+/** Sends the requests at once. Returns the last reply. */
+async function lastReply(connection: RawConnection, ...requests: string[][]): Promise<string> {
+  connection.send(Buffer.concat(requests.map(encodeRequest)));
+  let reply: Uint8Array | undefined;
+  for (const _ of requests) reply = await connection.reply();
+  return reply === undefined ? "(closed)" : Buffer.from(reply).toString("latin1").trimEnd();
+}
+
+const waiting = (before: string, after = "return 1") => ["EVAL", `${before} ${WAIT} ${after}`, "0"];
+
+/** Sends requests of which one is waiting(). Resolves when that waits within a held unit. */
+async function hold(connection: RawConnection, ...requests: string[][]) {
+  using counts = spyOn(context().broker.topics, "countOf");
+  const reply = lastReply(connection, ...requests);
+  await holds("the store is held", () => writer().store.hold.isTaken);
+  counts.mockClear();
+  await holds("the script waits", () => counts.mock.calls.length > 0);
+  return { reply };
+}
+
+const INCREMENT = waiting("local n=redis.call('incr','n')", "return n");
+
+async function flush(): Promise<void> {
+  const { segments } = partsOf(writer().store);
+  segments.flushAll();
+  await segments.flush();
+}
+
+beforeAll(async () => {
+  cluster = await StaticCluster.start({ sets: [2], mode: "plain" });
+  client = await connect();
+});
+afterEach(async () => {
+  for (const connection of connections.splice(0)) connection.close();
+  await holds("all are gone", () => context().clients.count === 0);
+  client = await connect();
+  await ask("CONFIG", "SET", "busy-reply-threshold", "5000", "notify-keyspace-events", "");
+  await ask("FLUSHALL");
+});
+afterAll(() => cluster.stop());
+
+describe("while a script holds the store", () => {
+  test("commands for any key wait, and PING and INFO are answered without its writes", async () => {
+    const script = waiting("redis.call('set','n',1) redis.call('swapdb',1,2)");
+    const { reply } = await hold(await connect(), script);
+    let isAnswered = false;
+    const other = askValue(await connect(), "MGET", "other", "n").finally(() => {
+      isAnswered = true;
+    });
+    expect(await ask("PING")).toBe("PONG");
+    expect(await ask("INFO", "keyspace")).not.toContain("db0");
+    expect(isAnswered).toBe(false);
+    await go();
+    expect([await reply, await other]).toEqual([":1", [null, "1"]]);
+    await ask("SWAPDB", "1", "2");
+  });
+
+  test("a blocked client is served at its end, before a command that has waited", async () => {
+    const blocked = askValue(await connect(), "BLPOP", "q", "0");
+    await holds("the client waits", () => context().blockedClients.count === 1);
+    await hold(await connect(), waiting("redis.call('rpush','q','job')"));
+    const late = askValue(await connect(), "LPOP", "q");
+    await ask("PING");
+    await go();
+    expect([await blocked, await late]).toEqual([["q", "job"], null]);
+  });
+
+  test("a client that waits through a replica keeps its timeout, and takes nothing once it has gone", async () => {
+    const { reply } = await hold(await connect(), waiting("redis.call('rpush','q','job')"));
+    const gone = await connectToReplica();
+    gone.send(encodeRequest(["BLPOP", "q", "0"]));
+    const patient = askValue(await connectToReplica(), "BLPOP", "q", "0");
+    await Bun.sleep(300);
+    gone.close();
+    await Bun.sleep(100);
+    await go();
+    expect([await reply, await patient]).toEqual([":1", ["q", "job"]]);
+  });
+
+  test("messages and invalidations leave at its end, and none if it is killed", async () => {
+    const reader = await connect();
+    await lastReply(reader, ["HELLO", "3"], ["CLIENT", "TRACKING", "on"], ["GET", "n"]);
+    await askText(reader, "SUBSCRIBE", "news");
+    const script = waiting("redis.call('set','n',1) redis.call('publish','news','script')");
+    const killed = await hold(await connect(), script);
+    await ask("SCRIPT", "KILL");
+    expect(await killed.reply).toContain("Script killed");
+    await hold(await connect(), script);
+    await ask("PUBLISH", "news", "beside");
+    await go();
+    const pushes = [await lastReply(reader, []), await lastReply(reader, [])];
+    expect(pushes[0]).toEndWith("beside");
+    pushes.push(await lastReply(reader, []));
+    expect(pushes.slice(1).join()).toMatch(/invalidate.*script/s);
+    expect(await askText(reader, "PING")).toBe("+PONG");
+  });
+
+  test("no key expires, and a key that it has hidden is swept after it is killed", async () => {
+    await ask("SET", "brief", "value", "PX", "300");
+    const script = waiting("redis.call('persist','brief')");
+    const { reply } = await hold(await connect(), script);
+    const { expiredKeys } = writer().store;
+    await Bun.sleep(500);
+    expect(writer().store.expiredKeys).toBe(expiredKeys);
+    await ask("SCRIPT", "KILL");
+    await reply;
+    await holds("the key is swept", () => writer().store.expiredKeys > expiredKeys);
+  });
+
+  test("a flush waits, so that the counts are exact after its FLUSHALL is taken back", async () => {
+    await ask("SET", "first", "1");
+    await flush();
+    await ask("MSET", ...numbered(500, (at) => [`k${at}`, "1"]));
+    const { segments, lsm, pipeline } = partsOf(writer().store);
+    const mayFlush = Promise.withResolvers<void>();
+    const flushTables = lsm.flush.bind(lsm);
+    using _ = spyOn(lsm, "flush").mockImplementation(async (...parts) => {
+      const hadRoom = await flushTables(...parts);
+      await mayFlush.promise;
+      return hadRoom;
+    });
+    pipeline.endTurn();
+    const flushed = flush();
+    const { reply } = await hold(await connect(), waiting("redis.call('flushall')"));
+    mayFlush.resolve();
+    await Bun.sleep(20);
+    expect(segments.roll()).toBe(false);
+    await ask("SCRIPT", "KILL");
+    await Promise.all([reply, flushed]);
+    expect(await ask("DBSIZE")).toBe(501);
+  });
+
+  test("a command within MULTI gets BUSY, and EXEC is refused", async () => {
+    await ask("CONFIG", "SET", "busy-reply-threshold", "1");
+    const queueing = await connect();
+    const reply = askText(await connect(), "EVAL", "while true do end", "0");
+    await until("BUSY", async () => (await askText(client, "PING")).startsWith("-BUSY"));
+    expect(await lastReply(queueing, ["MULTI"], ["INCR", "n"])).toStartWith("-BUSY");
+    await ask("SCRIPT", "KILL");
+    await reply;
+    expect(await askText(queueing, "EXEC")).toStartWith("-EXECABORT");
+  });
+
+  test("a step-down takes it back at once, and it runs once at the next writer", async () => {
+    const old = writer();
+    const { reply } = await hold(await connect(), INCREMENT);
+    await old.server.suspend();
+    expect(partsOf(old.store).log.hasOpenRecords).toBe(false);
+    cluster.elect(0, 1);
+    old.server.resume(old.store);
+    await go();
+    expect(await reply).toBe(":1");
+    expect(await askValue(await connect(), "GETDEL", "n")).toBe("1");
+    cluster.elect(0, 0);
+    expect(await ask("GET", "n")).toBeNull();
+  });
+
+  test("a handover keeps it from ending, and it runs once if the writer resumes", async () => {
+    const { store, authority } = writer();
+    const { reply } = await hold(await connect(), INCREMENT);
+    const { writtenBytes } = store.log;
+    authority.admission = "paused";
+    await go();
+    await holds("it is taken back", () => !store.hold.isTaken);
+    expect(await ask("GET", "n")).toBeNull();
+    expect(store.log.writtenBytes).toBe(writtenBytes);
+    authority.admission = "accept";
+    expect(await reply).toBe(":1");
+  });
+
+  test("a change of the mode ends its connection, without its writes", async () => {
+    const { reply } = await hold(await connect(), INCREMENT);
+    for (const mode of ["sharded", "plain"] as const)
+      for (const { topology } of cluster.members) topology.setMode(mode);
+    expect(await reply).toBe("(closed)");
+    expect(await askValue(await connect(), "GET", "n")).toBeNull();
+  });
+
+  test("a forwarded script is killed through its replica, or else answered there", async () => {
+    const forwarding = await connectToReplica();
+    const killed = await hold(forwarding, INCREMENT);
+    expect(await askValue(await connectToReplica(), "SCRIPT", "KILL")).toBe("OK");
+    expect(await killed.reply).toContain("Script killed");
+    const { reply } = await hold(forwarding, INCREMENT);
+    await go();
+    expect(await reply).toBe(":1");
+  });
+});
+
+describe("a long script", () => {
+  test("breaks its own client's watch", async () => {
+    const connection = await connect();
+    const { reply } = await hold(connection, ["WATCH", "n"], INCREMENT);
+    await go();
+    await reply;
+    expect(await lastReply(connection, ["MULTI"], ["EXEC"])).toBe("*-1");
+  });
+
+  test("runs its transaction although a watched key expires meanwhile", async () => {
+    await ask("SET", "watched", "1", "PX", "400");
+    const { reply } = await hold(client, ["WATCH", "watched"], ["MULTI"], INCREMENT, ["EXEC"]);
+    await Bun.sleep(400);
+    await go();
+    expect(await reply).toBe("*1\r\n:1");
+  });
+
+  test("loses only its own writes when it is killed within a transaction", async () => {
+    const add = ["INCRBY", "n", "10"];
+    const { reply } = await hold(await connect(), ["MULTI"], add, INCREMENT, add, ["EXEC"]);
+    await ask("SCRIPT", "KILL");
+    expect(await reply).toMatch(/^\*3\r\n:10\r\n-ERR Script killed.*\r\n:20$/);
+  });
+
+  test("waits for memory without the store", async () => {
+    const { largeBytes } = context();
+    await ask("SET", "large", "x".repeat(2_000_000));
+    const script = waiting("", "return #redis.call('get','large')");
+    const { reply } = await hold(await connect(), script);
+    await largeBytes.acquire(largeBytes.capacity);
+    await go();
+    expect(await ask("INCR", "n")).toBe(1);
+    largeBytes.release(largeBytes.capacity);
+    expect(await reply).toBe(":2000000");
+  });
+
+  test("waits for cold blocks within its unit, and writes once", async () => {
+    const { store } = writer();
+    await ask("MSET", ...numbered(300, (at) => [`k${at}`, "1".padEnd(2000, "0")]));
+    const { lsm, segments } = partsOf(store);
+    // The segment's copy in memory lasts until its arena is needed.
+    for (let i = 0; i < 8; i++) await flush();
+    expect(segments.unflushedBytes).toBeLessThan(1000);
+    const pace = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(lsm.pace), "isAsync")!;
+    const isAsync = () => lsm.pace.isUrgent?.() !== true && lsm.pace.allowanceMicros <= 0;
+    Object.defineProperty(lsm.pace, "isAsync", { get: isAsync, configurable: true });
+    await hold(client, waiting("", "for i=0,299 do redis.call('append','k'..i,'!') end"));
+    using loads = spyOn(store, "resolveCold");
+    using aborts = spyOn(store, "abortUnit");
+    await go();
+    const other = await connect();
+    await askValue(other, "EXISTS", "none");
+    Object.defineProperty(lsm.pace, "isAsync", pace);
+    expect(loads.mock.calls.length).toBeGreaterThan(20);
+    expect(aborts.mock.calls.length).toBeLessThan(3);
+    for (const key of ["k0", "k150", "k299"])
+      expect(await askValue(other, "STRLEN", key)).toBe(2001);
+  });
+});
+
+test("random programs with a slice after every call answer and write as their short runs do", async () => {
+  const seed = Number(process.env["DKV_LUA_SEED"] ?? 1);
+  const random = new SimRandom(seed);
+  const contents =
+    "return {redis.call('get','k'),redis.call('lrange','l',0,-1),redis.call('hgetall','h'),redis.call('zrange','z',0,-1,'withscores')}";
+  const programs: string[] = [];
+  while (programs.length < 400) {
+    const program = randomProgram(random);
+    if (/redis\.p?call/.test(program)) programs.push(program);
+  }
+  const runAll = async (): Promise<string[]> => {
+    const replies: string[] = [];
+    for (const program of programs) {
+      replies.push(await lastReply(client, ["EVAL", program, "1", "key", "12"]));
+      replies.push(await lastReply(client, ["EVAL", contents, "0"]));
+    }
+    return replies;
+  };
+  const short = await runAll();
+  const { scripts } = context();
+  const run = scripts.run.bind(scripts);
+  let isFirstRun = false;
+  using _runs = spyOn(scripts, "run").mockImplementation((...parts) => {
+    isFirstRun = !isFirstRun;
+    if (isFirstRun) throw TAKES_LONG;
+    run(...parts);
+  });
+  using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
+  using pauses = spyOn(HeldUnit.prototype, "pause");
+  expect(await runAll(), `seed ${seed}`).toEqual(short);
+  expect(pauses.mock.calls.length).toBeGreaterThan(7 * programs.length);
+});
+
+describe("a command with very many arguments", () => {
+  const names = numbered(MANY, (at) => [`m${at % 8000}`]);
+  const pairs = numbered(MANY, (at) => [`${at % 8000}`, `${at}`]);
+
+  test("runs in parts, and answers and announces as a whole one", async () => {
+    const subscriber = await connect();
+    await ask("CONFIG", "SET", "notify-keyspace-events", "Klshzg");
+    await askValue(subscriber, "SUBSCRIBE", "__keyspace@0__:c");
+    using held = spyOn(writer().store, "takeHold");
+    const steps: [string[], string | number, string[]][] = [
+      [["SADD", "c", ...names], 8000, ["sadd"]],
+      [["SREM", "c", ...names], 8000, ["srem", "del"]],
+      [["HSET", "c", ...pairs], 8000, ["hset"]],
+      [["HMSET", "c", ...pairs], "OK", ["hset"]],
+      [["HDEL", "c", ...pairs], 8000, ["hdel", "del"]],
+      [["ZADD", "c", "nx", "CH", ...pairs], MANY, ["zadd"]],
+      [["ZREM", "c", ...pairs], MANY, ["zrem", "del"]],
+      [["RPUSH", "c", ...names], MANY, ["rpush"]],
+      [["LPUSHX", "c", ...names], 2 * MANY, ["lpush"]],
+      [["MSET", ...pairs], "OK", []],
+      [["DEL", ...pairs, "c"], 8001, ["del"]],
+    ];
+    for (const [words, reply, events] of steps) {
+      held.mockClear();
+      expect(await ask(...words), words[0]).toBe(reply);
+      expect(held).toHaveBeenCalled();
+      for (const event of events)
+        expect(await nextValue(subscriber)).toEqual(["message", "__keyspace@0__:c", event]);
+    }
+  });
+
+  test("writes nothing if its last argument is wrong, also within a transaction", async () => {
+    const wrong = ["ZADD", "z", ...pairs, "high", "member"];
+    expect(await lastReply(client, wrong)).toBe("-ERR value is not a valid float");
+    expect(
+      await lastReply(client, ["MULTI"], ["INCR", "n"], wrong, ["EXISTS", "z"], ["EXEC"]),
+    ).toBe("*3\r\n:1\r\n-ERR value is not a valid float\r\n:0");
+  });
+});
+
+test("a transaction with a slice after every command has the reply of a short one, large values included", async () => {
+  const large = "x".repeat(1_500_000);
+  await ask("SET", "large", large);
+  const commands = [
+    ["GET", "large"],
+    ["SELECT", "1"],
+    ["SADD", "s", ...numbered(MANY, (at) => [`${at}`])],
+    ["INCR", "s"],
+    ["EVAL", "return redis.call('scard','s')", "0"],
+    ["SELECT", "0"],
+    ["GET", "large"],
+  ];
+  using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
+  const reply = await lastReply(client, ["MULTI"], ...commands, ["EXEC"]);
+  expect(reply.replaceAll(large, "…").split("\r\n")).toEqual([
+    ...["*7", "$1500000", "…", "+OK", `:${MANY}`],
+    "-WRONGTYPE Operation against a key holding the wrong kind of value",
+    ...[`:${MANY}`, "+OK", "$1500000", "…"],
+  ]);
+  await holds("the memory is given back", () => context().largeBytes.used === 0);
+});
