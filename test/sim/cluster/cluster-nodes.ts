@@ -167,6 +167,7 @@ export class ClusterNodes {
     const server = await ClusterServer.boot(life, {
       ...{ ensemble, syncPolicy, storeShape, replication, logger },
       endsInDoubt: swarm.endsInDoubt,
+      holdsUnits: swarm.holdsUnits === true,
       shape: { mode: swarm.mode, initialSets, replicationFactor, writeQuorum },
       bootId: bootIdOf(life.process),
       ...{ retainBytesMax: swarm.retainBytesMax, forwardMs: swarm.forwardMs, observer },

@@ -4,7 +4,8 @@
  *
  * DKV_TEST_SIM_SEEDS: seeds of the clean run; the plain mode gets an eighth as many. DKV_TEST_SIM_SEED: the first of them.
  */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
+import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { clusterScenario } from "./cluster-scenario.ts";
 import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
 
@@ -78,6 +79,22 @@ test(
         reports.some(({ counts }) => (counts?.get(name) ?? 0) > 1),
         name,
       ).toBe(true);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  `a cluster does so with transactions in held units, ${PLAIN_SEEDS} seeds`,
+  () => {
+    using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
+    using ends = spyOn(HeldUnit.prototype, "end");
+    for (let at = 0; at < PLAIN_SEEDS; at++) {
+      const mode = at % 2 === 0 ? "plain" : "sharded";
+      clusterScenario(undefined, mode, (swarm) => ({ ...swarm, holdsUnits: true })).run(
+        FIRST_SEED + at,
+      );
+    }
+    expect(ends.mock.calls.length).toBeGreaterThan(PLAIN_SEEDS);
   },
   TIMEOUT_MS,
 );

@@ -20,6 +20,7 @@ import type { SetShape } from "../../../src/cluster/node/formation.ts";
 import { ReplicationView } from "../../../src/cluster/node/replication-view.ts";
 import type { ReplicationOptions } from "../../../src/cluster/replication/options.ts";
 import { Config } from "../../../src/config/config.ts";
+import { TAKES_LONG } from "../../../src/execution/executor.ts";
 import type { Authority } from "../../../src/execution/node-authority.ts";
 import type { Forwarder, RoutedNode } from "../../../src/routing/forward-unit.ts";
 import { PeerForwarding } from "../../../src/server/peer-forwarding.ts";
@@ -53,6 +54,7 @@ export interface ServerOptions {
   readonly syncPolicy: SyncPolicy;
   readonly shape: SetShape;
   readonly endsInDoubt: boolean;
+  readonly holdsUnits: boolean;
   readonly storeShape: StoreShape;
   readonly replication: ReplicationOptions;
   readonly retainBytesMax: number;
@@ -155,7 +157,15 @@ export class ClusterServer {
       onFatal: (error) => life.exit(error),
     });
     this.#forwarding.serve(() => this.#server!.peerLink());
+    if (this.#options.holdsUnits) this.#holdUnits(this.#server);
     this.#server.listen();
+  }
+
+  /** No simulated time passes within a turn, so no transaction would take long by itself. */
+  #holdUnits({ context }: Server): void {
+    context.runTransaction = () => {
+      throw TAKES_LONG;
+    };
   }
 
   #arguments(): string[] {

@@ -56,6 +56,8 @@ export interface ClusterSwarm extends Swarm {
   readonly mode: ClusterMode;
   /** A write in doubt ends its connection; else it is answered UNKNOWN. */
   readonly endsInDoubt: boolean;
+  /** Whether every transaction runs in a held unit, with a pause before each of its commands. */
+  readonly holdsUnits?: boolean;
   readonly initialSets: number;
   readonly spares: number;
   readonly clusterWeights: Partial<Record<ClusterFaultKind, number>>;
