@@ -11,6 +11,8 @@ export class SlicedRun extends ScriptRun implements SuspendingHost {
   readonly #pause: () => Promise<void>;
   /** Whether the next call runs, however late it is: the slice has just begun, or Lua cannot be suspended here. */
   #mustCall = false;
+  /** The engine asks again right after a suspension. */
+  #hasResumed = false;
 
   /** `pause` ends a slice, and rejects if the script cannot continue. */
   constructor(parts: RunParts, unit: HeldUnit, pause: () => Promise<void>) {
@@ -30,7 +32,9 @@ export class SlicedRun extends ScriptRun implements SuspendingHost {
 
   override tick(canSuspend: boolean): number {
     if (this.thrown !== undefined) return Tick.STOP;
-    if (!this.#unit.isDue()) return Tick.GO_ON;
+    const hasResumed = this.#hasResumed;
+    this.#hasResumed = false;
+    if (hasResumed || !this.#unit.isDue()) return Tick.GO_ON;
     this.#mustCall = true;
     return canSuspend ? Tick.SUSPEND : Tick.GO_ON;
   }
@@ -38,6 +42,7 @@ export class SlicedRun extends ScriptRun implements SuspendingHost {
   async suspend(): Promise<void> {
     try {
       await this.#pause();
+      this.#hasResumed = true;
     } catch (error) {
       this.#stop(error);
     }
