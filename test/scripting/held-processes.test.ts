@@ -78,7 +78,7 @@ test("a full cache evicts again after a script, and SHUTDOWN kills one", async (
     const slow = "redis.call('set','mine',1) for i=1,6e6 do end return redis.call('get','mine')";
     while (isFilling) {
       expect(await askValue(scripting, "EVAL", slow, "0")).toBe("1");
-      await Bun.sleep(50);
+      await Bun.sleep(400);
     }
     await filled;
     await until("eviction", async () => !/evicted_keys:0/.test(await askText(writing, "INFO")));

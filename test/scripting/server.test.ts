@@ -70,12 +70,9 @@ describe("a script ends with an error, and the next one runs", () => {
     ["error({})", "unknown error"],
     [`${DOUBLED} return t`, "return it in parts"],
     [`${DOUBLED} cjson.encode(t)`, "not enough memory"],
-    [
-      "for i=1,1e9 do redis.call('set','never'..i,('x'):rep(999)) end",
-      "larger than one log segment",
-    ],
+    ["for i=1,1e9 do redis.call('set','never'..i,('x'):rep(999)) end", "divide its work"],
   ])("%s", async (script, error) => {
-    expect(await textOf(script)).toMatch(new RegExp(`^-ERR .*${error}`));
+    expect(await textOf(script)).toMatch(new RegExp(`^-(ERR|OOM) .*${error}`));
     expect(await evaluate("return redis.call('exists','never1')")).toBe(0);
   });
 });

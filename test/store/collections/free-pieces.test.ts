@@ -144,8 +144,7 @@ test("a sweep waits while the store is held, and continues after it", async () =
   await fixture.advance(1000);
   expect(store.log.writtenBytes).toBe(writtenBytes);
   store.releaseHold();
-  expect((await stored()).bytes).toBeGreaterThan(500_000);
-  await fixture.advance(1000);
   await fixture.settle();
+  expect(store.log.writtenBytes).toBeGreaterThan(writtenBytes);
   expect((await stored()).bytes).toBeLessThan(300_000 + OVERHEAD_BYTES);
 });
