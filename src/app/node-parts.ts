@@ -81,6 +81,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     onDamage: (error) => log.error({ error }, "data on the disk is damaged"),
     onDiskFull: (error) =>
       log.warn({ error }, "no room on the disk for tables: writing them is tried again"),
+    onWide: () => parts.processMemory.collect(),
     onRecovering: (done, total) => log.info({ done, total }, "replaying the log"),
   };
 }

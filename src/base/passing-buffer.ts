@@ -16,12 +16,16 @@ const endTurn = (): void => {
 
 /** As Buffer.allocUnsafe(). */
 export function allocatePassing(bytes: number): Buffer {
-  if (bytes < COUNTED_BYTES_MIN) return Buffer.allocUnsafe(bytes);
+  if (bytes >= COUNTED_BYTES_MIN) notePassing(bytes);
+  return Buffer.allocUnsafe(bytes);
+}
+
+/** Counts `bytes` of such garbage that other code makes. */
+export function notePassing(bytes: number): void {
   if (turnBytes === 0) queueMicrotask(endTurn);
   if (turnBytes > TURN_BYTES_MAX) {
     edenGC();
     turnBytes = 0;
   }
   turnBytes += bytes;
-  return Buffer.allocUnsafe(bytes);
 }

@@ -71,7 +71,10 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
     ...{ clock, counts, lsm, memtable, pool, segmentCount },
     wideBytes: segmentBytes + (options.unitBytesMax ?? 0),
     onFatal: (error) => options.onFatal(error),
-    onWide: () => lsm.cache.resize(ownCacheBytes),
+    onWide: () => {
+      lsm.cache.resize(ownCacheBytes);
+      options.onWide?.();
+    },
     onExtended: (count) => memtable.allow(bucketsFor(segmentBytes, count)),
     onFlushed: (hadRoom) => store?.onFlushed(hadRoom),
   });

@@ -58,6 +58,8 @@ export interface StoreOptions {
   onDiskFull?(error: Error): void;
   /** Called when a table is damaged. Work that needs the damaged bytes is left undone; everything else goes on. */
   onDamage?(error: Error): void;
+  /** Called before a unit or frame takes the memory of several segments. */
+  onWide?(): void;
   /** Called when Store.committed has grown: replies whose tag it has reached may leave. */
   onCommitted(): void;
   onRecovering(doneBytes: number, totalBytes: number): void;

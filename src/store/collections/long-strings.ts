@@ -104,10 +104,12 @@ export class LongStrings {
   write(bytes: Uint8Array, start: number, end: number): Buffer {
     const pieces = Math.ceil((end - start) / PIECE_BYTES);
     const numbers = Array.from({ length: pieces }, () => this.#take());
+    const records = allocatePassing(pieces * LINK_BYTES + end - start);
     for (const [index, number] of numbers.entries()) {
       const from = start + index * PIECE_BYTES;
       const to = Math.min(end, from + PIECE_BYTES);
-      const record = Buffer.alloc(LINK_BYTES + to - from);
+      const at = index * (LINK_BYTES + PIECE_BYTES);
+      const record = records.subarray(at, at + LINK_BYTES + to - from);
       record.writeUInt32LE(numbers[index + 1] ?? 0);
       record.set(bytes.subarray(from, to), LINK_BYTES);
       this.#parts.writeBytes(STRINGS_BASE + number, record);

@@ -12,6 +12,7 @@
 import { assert } from "../../base/assert.ts";
 import { DiskFullError } from "../../base/errors.ts";
 import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
+import { notePassing } from "../../base/passing-buffer.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { Log } from "../../wal/log.ts";
 import type { StoreOptions } from "../store-options.ts";
@@ -60,6 +61,8 @@ export class WideUnits {
     const { arena, end } = log.active;
     if (!log.canExtendRoom || end <= arena.segmentBytes) this.#enter(bytes);
     else this.#refuse(this.#refusalOfSize(bytes), bytes);
+    // Commands often leave a copy of what they write.
+    notePassing(bytes);
     log.extendRoom(bytes);
     const offset = log.reserve(bytes);
     assert(offset >= 0, "a record does not fit the room that it was given");

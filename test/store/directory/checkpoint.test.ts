@@ -114,7 +114,7 @@ test("A directory that installs a checkpoint shows what was committed and goes o
 }, 120_000);
 
 test("A store whose place a checkpoint takes leaves nothing behind, though tables had the same ids", async () => {
-  const world = await worldWithTables(1);
+  const world = await worldWithTables(2);
   const [node] = world.replicas;
   for (let i = 0; i < 30; i++) await world.write((session) => [put(session, i)]);
   await commitOnTwo(world, node!);
