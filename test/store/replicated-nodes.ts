@@ -143,6 +143,8 @@ export class World {
   writer!: Node;
   epoch = 0;
   epochStart = 0;
+  /** Whether some of the random units are longer than a segment. */
+  hasWideUnits = true;
   committed = 0;
   /** Units of the log as it is now, whoever wrote them. */
   units: Unit[] = [];

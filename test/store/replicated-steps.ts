@@ -1,7 +1,6 @@
 /** What may happen next in a world of replicated nodes: writes, batches, commits, time, flushes, kills, other writers. */
 import { digestOf, type Unit } from "../crash/history.ts";
 import { type StoreSession, wideValues } from "../crash/store-session.ts";
-import type { Random } from "../support/crash-states.ts";
 import { partsOf } from "../support/store-parts.ts";
 import type { World } from "./replicated-nodes.ts";
 
@@ -10,7 +9,8 @@ const KIB = 1024;
 
 type Change = (session: StoreSession) => Unit["changes"];
 
-function randomUnit(random: Random, nowMs: number, segmentBytes: number): Change {
+function randomUnit({ random, clock, writer, hasWideUnits }: World): Change {
+  const nowMs = clock.wallMs();
   const key = () => `key-${Math.floor(random() ** 2 * KEYS)}`;
   const value = (bytesMax: number) => Buffer.alloc(Math.floor(random() * bytesMax), `${random()} `);
   const chance = random();
@@ -29,8 +29,10 @@ function randomUnit(random: Random, nowMs: number, segmentBytes: number): Change
     const expiry = random() < 0.3 ? 0 : nowMs + 1 + Math.floor(random() * 600);
     return (session) => expire(session, one, expiry);
   }
-  if (chance < 0.79) {
-    const plan = wideValues(random, segmentBytes).map((bytes) => [key(), bytes] as const);
+  if (chance < 0.79 && hasWideUnits) {
+    const plan = wideValues(random, writer.log.unitBytesMax).map(
+      (bytes) => [key(), bytes] as const,
+    );
     return (session) => plan.map(([name, bytes]) => session.put(name, bytes, 0));
   }
   if (chance < 0.97) {
@@ -64,10 +66,7 @@ function expire(session: StoreSession, key: string, expiry: number): Unit["chang
 export async function step(world: World, mortal = world.nodes.length): Promise<void> {
   const { random } = world;
   const chance = random();
-  if (chance < 0.5)
-    return await world.write(
-      randomUnit(random, world.clock.wallMs(), world.writer.log.unitBytesMax),
-    );
+  if (chance < 0.5) return await world.write(randomUnit(world));
   if (chance < 0.75) {
     await world.ship(world.any(world.replicas));
     return;

@@ -34,8 +34,9 @@ function optionsOf(seed: number): WorldOptions {
 }
 
 /** A world in which something is in tables. */
-async function worldWithTables(seed: number): Promise<World> {
+async function worldWithTables(seed: number, hasWideUnits = true): Promise<World> {
   const world = new World(optionsOf(seed));
+  world.hasWideUnits = hasWideUnits;
   await world.open();
   for (let i = 0; i < STEPS; i++) await step(world);
   await world.converge();
@@ -114,7 +115,8 @@ test("A directory that installs a checkpoint shows what was committed and goes o
 }, 120_000);
 
 test("A store whose place a checkpoint takes leaves nothing behind, though tables had the same ids", async () => {
-  const world = await worldWithTables(2);
+  // Wide segments are flushed early, so the nodes' ids would differ.
+  const world = await worldWithTables(1, false);
   const [node] = world.replicas;
   for (let i = 0; i < 30; i++) await world.write((session) => [put(session, i)]);
   await commitOnTwo(world, node!);
