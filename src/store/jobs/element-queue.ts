@@ -36,6 +36,8 @@ export class ElementQueue implements ElementSink {
   /** Elements that have been added, and their encoded bytes. */
   count = 0;
   byteLength = 0;
+  /** The memory that taking elements needs at once. */
+  longestBlockBytes = 0;
   /** The element that has been taken last. */
   readonly current = new JobElement();
 
@@ -55,6 +57,7 @@ export class ElementQueue implements ElementSink {
       block = { bytes: this.#job.takeBlock(Math.max(least, needed)), length: 0, number: 0 };
       this.#blocks.push(block);
       this.#last = block;
+      this.longestBlockBytes = Math.max(this.longestBlockBytes, block.bytes!.length);
     }
     const bytes = element.encode(block.bytes!, block.length) - block.length;
     block.length += bytes;

@@ -15,6 +15,8 @@ const SHORT_BUCKET_MAX = 16;
 const MERGED_PER_STEP = 1024;
 /** So many runs are merged at once. More are merged into longer runs first. */
 const RUNS_MAX = 512;
+/** Share of the budget for the blocks of these runs: a block holds a whole element. */
+const MERGED_SHARE = 0.5;
 
 export class ElementSorter implements ElementSink {
   readonly #job: Job;
@@ -85,16 +87,32 @@ export class ElementSorter implements ElementSink {
   /** Passes the elements on in order: all, or the first `countMax`. */
   *drain(sink: ElementSink, countMax = Infinity): Steps {
     yield* this.flush();
-    while (this.#runs.length > RUNS_MAX) {
-      const runs = this.#runs;
+    for (let groups = this.#groups(); groups.length > 1; groups = this.#groups()) {
       this.#runs = [];
-      for (let first = 0; first < runs.length; first += RUNS_MAX) {
+      for (const group of groups) {
         const longer = new ElementQueue(this.#job);
-        yield* this.#merge(runs.slice(first, first + RUNS_MAX), longer, Infinity);
+        yield* this.#merge(group, longer, Infinity);
         this.#runs.push(longer);
       }
     }
     yield* this.#merge(this.#runs, sink, countMax);
+  }
+
+  /** Divides the runs into groups that can be merged at once. */
+  #groups(): ElementQueue[][] {
+    const bytesMax = this.#job.parts.budget.capacity * MERGED_SHARE;
+    const groups: ElementQueue[][] = [[]];
+    let bytes = 0;
+    for (const run of this.#runs) {
+      const { length } = groups.at(-1)!;
+      bytes += run.longestBlockBytes;
+      if (length === RUNS_MAX || (length > 1 && bytes > bytesMax)) {
+        groups.push([]);
+        bytes = run.longestBlockBytes;
+      }
+      groups.at(-1)!.push(run);
+    }
+    return groups;
   }
 
   *#merge(runs: readonly ElementQueue[], sink: ElementSink, countMax: number): Steps {
