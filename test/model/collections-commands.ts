@@ -63,10 +63,14 @@ const parse = (text: string) =>
     .split(/\s*[;\n]\s*/)
     .map((line) => line.split(" ").map(parseWord));
 
-/** A few are so long that they lie in records of their own. */
-const NAMES = Array.from({ length: PHASES[0]!.names }, (_, number) =>
-  `e${number}`.padEnd(number % 199 === 198 ? number * 2 : (number % 5) * 8, "x"),
-);
+/** Lengths around what a leaf holds of a member, a hashed page of a name, a leaf of format 2, and a piece. */
+const COMMON_BYTES = [126, 127, 128, 511, 600, 8190, 9000, 33_000];
+
+/** A few are so long that they lie in records of their own. Some of these differ only at their end. */
+const NAMES = Array.from({ length: PHASES[0]!.names }, (_, number) => {
+  if (number % 67 === 11) return "e".repeat(COMMON_BYTES[(number + 3) % 8]!) + number;
+  return `e${number}`.padEnd(number % 199 === 198 ? number * 4 : (number % 5) * 8, "x");
+});
 
 export function* collectionCommands(seed: number): Generator<string[], never> {
   const random = new Random(seed);

@@ -7,9 +7,9 @@
  */
 import { expect } from "bun:test";
 import { Random } from "../../bench/load/random.ts";
-import { TOO_LONG } from "../../src/store/collections/parts.ts";
 import { askValue, decodeReply, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { collectionCommands } from "./collections-commands.ts";
+import { LONG_MEMBER_COMMANDS, MANY_MEMBER_COMMANDS } from "./long-member-commands.ts";
 import { inCommands, runOf, SCANNED_TYPES, type ScannedType } from "./scan-order-commands.ts";
 import { modelRuns, withRedis } from "./subject.ts";
 
@@ -19,7 +19,6 @@ const SCANNED_NAMES = 6000;
 const BATCH_COMMANDS = 1000;
 export const SEED = Number(process.env["DKV_MODEL_SEED"] ?? 1);
 const UNORDERED = /^(HGETALL|HKEYS|HVALS|SMEMBERS|SINTER|SUNION|SDIFF|GEOSEARCH|GEORADIUS.*)$/;
-const GROWING_IN_SCAN_ORDER = /^(HSET H|SADD S|ZADD Z)$/;
 /** Commands that choose at random, and the command that has Redis confirm dkv's choice. */
 const CONFIRMED_BY: Record<string, string> = {
   SPOP: "SREM",
@@ -40,12 +39,6 @@ const elementsOf = (reply: Buffer): unknown[] => [decodeReply(reply, 0)[0] ?? []
 function forRedis(words: string[], reply: Buffer): string[] {
   // Redis 7.0 has no fields that expire.
   if (words[0] === "HPEXPIRE") return ["HDEL", words[1]!, ...words.slice(5)];
-  // A full page may refuse to grow, and nothing has changed then.
-  if (
-    GROWING_IN_SCAN_ORDER.test(`${words[0]} ${words[1]}`) &&
-    `${reply}` === `-${TOO_LONG.reply}\r\n`
-  )
-    return ["PING"];
   const command = CONFIRMED_BY[words[0]!];
   const chosen = command === undefined ? [] : elementsOf(reply).map(String);
   return chosen.length === 0 ? words : [command!, words[1]!, ...chosen];
@@ -53,7 +46,6 @@ function forRedis(words: string[], reply: Buffer): string[] {
 
 function isConfirmed(words: string[], reply: Buffer, ours: Buffer): boolean {
   const values = elementsOf(reply);
-  if (words[0] === "PING") return true;
   if (words[0] === "HDEL")
     return values[0] === elementsOf(ours).filter((each) => each === 1 || each === 2).length;
   if (words[0] === "ZRANK") return values.length === 1;
@@ -111,7 +103,52 @@ export function compareCollections(
   });
 }
 
-async function scannedNames(server: RawConnection, { scan, key }: ScannedType): Promise<string[]> {
+/** Has each server restore the payload of the other one. */
+async function restoreCrosswise(dkv: RawConnection, redis: RawConnection, key: string) {
+  for (const [from, to] of [
+    [dkv, redis],
+    [redis, dkv],
+  ] as const) {
+    const [dump] = await askAll(from, [["DUMP", key]]);
+    const head = "*5\r\n$7\r\nRESTORE\r\n$8\r\nRESTORED\r\n$1\r\n0\r\n";
+    to.send(Buffer.concat([Buffer.from(head), dump!, Buffer.from("$7\r\nREPLACE\r\n")]));
+    expect(`${await to.reply()}`).toBe("+OK\r\n");
+  }
+}
+
+/** REQUIRES: the dkv at `port` is empty. */
+export function compareLongMembers(port: number): Promise<void> {
+  return withBoth(port, async (dkv, redis) => {
+    const expectSame = async (commands: readonly string[][]) => {
+      for (const words of commands) {
+        const found = await differences(dkv, redis, [words]);
+        expect(found.map((text) => text.replaceAll(/m{100,}/g, "m…"))).toEqual([]);
+      }
+    };
+    await expectSame([...LONG_MEMBER_COMMANDS, ...MANY_MEMBER_COMMANDS]);
+    const members = MANY_MEMBER_COMMANDS[7]!.filter((_, at) => at > 1 && at % 2 === 1);
+    const all = ["ZRANGE", "RESTORED", "0", "-1", "WITHSCORES"];
+    for (const key of ["Z", "MANY"]) {
+      await restoreCrosswise(dkv, redis, key);
+      await expectSame([
+        all,
+        ...members.map((member) => ["ZRANK", "RESTORED", member]),
+        ["ZREM", "RESTORED", ...members],
+        ["ZADD", "RESTORED", ...members.flatMap((member) => ["0", `${member}+`])],
+        all,
+      ]);
+      const scanned = { scan: "ZSCAN", key: "RESTORED" };
+      const [ours, theirs] = [await scannedNames(dkv, scanned), await scannedNames(redis, scanned)];
+      expect(Bun.hash(`${ours.sort()}`)).toBe(Bun.hash(`${theirs.sort()}`));
+    }
+    await expectSame([["ZREMRANGEBYRANK", "RESTORED", "100", "-100"], all]);
+  });
+}
+
+async function scannedNames(
+  server: RawConnection,
+  { scan, key }: Pick<ScannedType, "scan" | "key">,
+): Promise<string[]> {
   const names: string[] = [];
   let cursor = "0";
   do {
@@ -132,7 +169,7 @@ async function scanRound(
   const expectSame = async (commands: string[][]) =>
     expect(await differences(dkv, redis, commands), `seed ${SEED}`).toEqual([]);
   const names = Array.from({ length: SCANNED_NAMES }, (_, index) =>
-    `${index}`.padEnd(index % 199 === 0 ? 600 : type.nameBytes),
+    `${index}`.padEnd(index % 199 === 0 ? 600 + 2 * index : type.nameBytes),
   );
   await expectSame([["DEL", type.key], ...inCommands(names, (some) => type.add(some, 1000))]);
   const order = await scannedNames(dkv, type);

@@ -2,7 +2,12 @@
 import { expect, test } from "bun:test";
 import { check } from "../check/check-support.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
-import { compareCollections, compareInScanOrder, SEED } from "./collections-model.ts";
+import {
+  compareCollections,
+  compareInScanOrder,
+  compareLongMembers,
+  SEED,
+} from "./collections-model.ts";
 import { HAS_REDIS, MODEL_MS_MAX } from "./subject.ts";
 
 async function withServer(action: (port: number) => Promise<void>): Promise<void> {
@@ -25,5 +30,11 @@ test.skipIf(!HAS_REDIS)(
 test.skipIf(!HAS_REDIS)(
   "dkv answers as redis-server does while collections change in the order of their scan",
   () => withServer(compareInScanOrder),
+  MODEL_MS_MAX,
+);
+
+test.skipIf(!HAS_REDIS)(
+  "dkv answers as redis-server does to all commands on long members of sorted sets",
+  () => withServer(compareLongMembers),
   MODEL_MS_MAX,
 );

@@ -98,7 +98,8 @@ export class Mover {
     expect(areRecords(records, this.slots)).toBe(true);
     const { slots } = this.#target.store;
     const before = slots.moves.importing(MOVE)!.chain;
-    const piece = { number, before, records, resume, sourceClockMs };
+    const { format } = partsOf(this.#source.store).log;
+    const piece = { number, before, records, resume, sourceClockMs, format };
     expect(await slots.importPiece(MOVE, { ...piece, before: "1" })).toBeUndefined();
     expect(await slots.importPiece(MOVE, piece)).toBeDefined();
     expect(await slots.importPiece(MOVE, piece)).toBeUndefined();

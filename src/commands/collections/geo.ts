@@ -337,11 +337,11 @@ const find = ({ reply }: CommandContext, set: SortedSet, search: Search, shape: 
   const found: Found[] = [];
   const most = search.isAny ? search.count : Number.POSITIVE_INFINITY;
   for (const { from, to } of scoresAround(shape)) {
-    const first = set.countWhile(() => set.score < from);
+    const first = set.countBelow(from, false);
     for (let rank = first; rank < set.count && found.length < most; rank++) {
-      set.show(rank);
-      if (set.score >= to) break;
-      const distance = distanceWithin(shape, placeOf(set.score));
+      const score = set.scoreOf(rank);
+      if (score >= to) break;
+      const distance = distanceWithin(shape, placeOf(score));
       if (distance === undefined) continue;
       reply.expect(found.push({ rank, distance }) * FOUND_BYTES);
       if (search.count > 0 && found.length > 2 * search.count + SURPLUS_MIN)

@@ -82,11 +82,7 @@ const memberBound = ({ request }: CommandContext, index: number): MemberBound | 
 /** Returns the number of members before the start of a range (`isLeast`), or before its end. */
 const countBefore = (set: SortedSet, bound: MemberBound, isLeast: boolean): number => {
   if (typeof bound === "number") return bound < 0 ? 0 : set.count;
-  const { member, isOpen } = bound;
-  return set.countWhile(() => {
-    const order = set.compare(member, 0, member.length);
-    return order < 0 || (order === 0 && isOpen === isLeast);
-  });
+  return set.countBefore(bound.member, bound.isOpen === isLeast);
 };
 
 const memberRange = (least: MemberBound, most: MemberBound): Range => {

@@ -1,6 +1,8 @@
 /**
  * The check of large hashes, lists, sets and sorted sets: their pages are there and well formed, the counts of root and nodes add
  * up, keys ascend, hashed and ordered pages hold the same elements, and each piece belongs to one long string or is free.
+ * Each page that continues a hashed one is in the chain of its names. A leaf that shares a long member agrees with its string.
+ * Members whose leaves hold the same start are not compared: their pieces are not kept.
  *
  * Parts come in any order, so each version has a tally until its root and all its parts have been seen. A tally keeps sums of the
  * hashed pages, and an outline of each ordered page and each piece.
@@ -17,6 +19,7 @@ import { hashedPageOf, NAME_BYTES_MAX } from "../collections/hashed-pages.ts";
 import {
   LINK_BYTES,
   referredLength,
+  referredPiece,
   STRINGS_BASE,
   type StringsState,
   sweptFrom,
@@ -25,6 +28,8 @@ import { childAt, countAt, ENTRY_BYTES, ORDERED_BASE } from "../collections/orde
 import {
   fieldExpiryAt,
   fieldValueAt,
+  isCutAt,
+  MARK_BYTES,
   nameHash,
   Page,
   PageContent,
@@ -41,6 +46,11 @@ import type { Findings } from "./findings.ts";
 /** Keys of different pages are compared by so many bytes. */
 const PREFIX_BYTES = 24;
 const FREE_BYTES = 4;
+const HASHED_CONTENTS: readonly number[] = [
+  PageContent.SET,
+  PageContent.SORTED_SET,
+  PageContent.HASH,
+];
 const SHOWN_KEY_BYTES = 80;
 
 interface Entry {
@@ -76,25 +86,95 @@ interface Piece {
   readonly bytes: number;
   /** Where a sweep continues, if the piece is free. */
   readonly hint: number;
+  /** A hash of its first PREFIX_BYTES. */
+  readonly print: number;
+}
+
+interface Reference {
+  readonly first: number;
+  readonly last: number;
+  readonly length: number;
+}
+
+const referenceAt = (bytes: Uint8Array, at: number): Reference => ({
+  first: referredPiece(bytes, at),
+  last: wordAt(bytes, at + 11),
+  length: referredLength(bytes, at),
+});
+
+const printAt = (bytes: Uint8Array, start: number, end: number): number =>
+  nameHash(bytes, start, Math.min(end, start + PREFIX_BYTES));
+
+/** The chains of hashed pages (collections/hashed-pages.ts). */
+class ChainTally {
+  /** By the number of a chain's first page. */
+  readonly #links = new Map<number, number>();
+  /** The other pages, by their link. `home` is the first page for their names, if that is known. */
+  readonly #pages = new Map<number, { readonly next: number; readonly home: number | undefined }>();
+
+  add(number: number, next: number, home: number | undefined): void {
+    if (number >= ORDERED_BASE) this.#pages.set(number - ORDERED_BASE, { next, home });
+    else if (next !== 0) this.#links.set(number, next);
+  }
+
+  /** Returns what is wrong. It may be called once. */
+  finish(): string | undefined {
+    for (const [number, first] of this.#links)
+      for (let link = first; link !== 0; ) {
+        const page = this.#pages.get(link);
+        // A page that is named twice is missing the second time.
+        this.#pages.delete(link);
+        if (page === undefined) return `a page ${number} that continues in a missing one`;
+        if ((page.home ?? number) !== number)
+          return `a page ${number} that continues in a wrong one`;
+        link = page.next;
+      }
+    return this.#pages.size === 0 ? undefined : "names in a page that no link leads to";
+  }
 }
 
 /** The long strings of one collection (collections/long-strings.ts). */
 class PieceTally {
   readonly #pieces = new Map<number, Piece>();
-  readonly #strings: { readonly first: number; readonly last: number; readonly length: number }[] =
-    [];
+  readonly #strings: Reference[] = [];
+  /** The strings that leaves share with hashed pages, and the print of what the leaf holds. */
+  readonly #shared: (Reference & { readonly print: number })[] = [];
 
   addPiece(number: number, value: Uint8Array): void {
     const bytes = value.length - LINK_BYTES;
-    if (bytes >= 0)
-      this.#pieces.set(number, { next: wordAt(value, 0), bytes, hint: sweptFrom(number, value) });
+    if (bytes < 0) return;
+    const print = printAt(value, LINK_BYTES, value.length);
+    this.#pieces.set(number, {
+      next: wordAt(value, 0),
+      bytes,
+      hint: sweptFrom(number, value),
+      print,
+    });
   }
 
   /** Takes the string that the page has just read, if it is a reference. */
   addString({ bytes, from, isReference }: Page): void {
-    if (!isReference) return;
-    const [first, last] = [wordAt(bytes, from + 7), wordAt(bytes, from + 11)];
-    this.#strings.push({ first, last, length: referredLength(bytes, from) });
+    if (isReference) this.#strings.push(referenceAt(bytes, from));
+  }
+
+  /** Takes the cut key that a leaf has just read at `at`. */
+  addShared({ bytes, from, to }: Page, at: number): void {
+    const print = printAt(bytes, from + SCORE_BYTES, to);
+    this.#shared.push({ ...referenceAt(bytes, at + MARK_BYTES), print });
+  }
+
+  #areSharedOwned(): boolean {
+    if (this.#shared.length === 0) return true;
+    const owned = new Map(this.#strings.map((each) => [each.first, each]));
+    return this.#shared.every(({ first, last, length, print }) => {
+      const string = owned.get(first);
+      owned.delete(first);
+      return (
+        string?.last === last &&
+        string.length === length &&
+        this.#pieces.get(first)?.print === print
+      );
+    });
   }
 
   /** A piece that is named twice is missing the second time. */
@@ -106,6 +186,7 @@ class PieceTally {
 
   /** Returns what is wrong. It may be called once. */
   finish({ free }: StringsState): string | undefined {
+    if (!this.#areSharedOwned()) return "a long member that is another one by name than in order";
     for (const { first, last, length } of this.#strings) {
       let missing = length;
       for (let number = first, isLast = false; !isLast; ) {
@@ -142,6 +223,7 @@ class Tally {
   readonly #early = new Set<number>();
   readonly stream = new StreamTally();
   readonly #pieces = new PieceTally();
+  readonly #chains = new ChainTally();
   #problem: string | undefined = undefined;
   #names = 0;
   #expiring = 0;
@@ -171,19 +253,35 @@ class Tally {
       this.#pieces.addPiece(number - STRINGS_BASE, bytes.subarray(valueStart, valueEnd));
     if (number >= STRINGS_BASE || this.root?.content === PageContent.STREAM) return;
     if (number >= ORDERED_BASE && valueEnd - valueStart === FREE_BYTES) return;
-    if (pageProblem(bytes, valueStart, valueEnd, number < ORDERED_BASE) !== undefined) {
+    const isHashed = number < ORDERED_BASE || HASHED_CONTENTS.includes(bytes[valueStart]!);
+    if (pageProblem(bytes, valueStart, valueEnd, isHashed) !== undefined) {
       this.#problem ??= `a malformed page ${number}`;
       return;
     }
     const page = new Page();
     page.open(bytes, valueStart);
-    if (number < ORDERED_BASE)
-      for (let index = 0; index < page.count; index++) this.#addName(number, page, index);
+    if (isHashed) this.#addHashed(number, page);
     else if (page.content === PageContent.NODE) this.#addNode(number - ORDERED_BASE, page);
     else this.#addLeaf(number - ORDERED_BASE, page);
   }
 
-  #addName(number: number, page: Page, index: number): void {
+  #addHashed(number: number, page: Page): void {
+    let home = number < ORDERED_BASE ? number : undefined;
+    if (home === undefined && page.count === 0) this.#problem ??= `a malformed page ${number}`;
+    for (let index = 0; index < page.count; index++) {
+      this.#addName(page, index);
+      const to = page.readString(page.bodyAt(index));
+      if (this.root === undefined || page.isReference) continue;
+      const { seedLow, seedHigh, pageCount } = this.root.hashed;
+      const hash = orderHash(page.bytes, page.from, to, seedLow, seedHigh);
+      home ??= hashedPageOf(hash, pageCount);
+      if (hashedPageOf(hash, pageCount) !== home || !page.mayHaveHash(index, hash))
+        this.#problem ??= `a name in page ${number} that no lookup finds`;
+    }
+    this.#chains.add(number, page.next, home);
+  }
+
+  #addName(page: Page, index: number): void {
     const to = page.readString(page.bodyAt(index));
     const { bytes, from, content, isReference } = page;
     this.#names++;
@@ -191,12 +289,6 @@ class Tally {
     if (content === PageContent.HASH) {
       page.readString(fieldValueAt(bytes, to));
       this.#pieces.addString(page);
-    }
-    if (this.root !== undefined && !isReference) {
-      const { seedLow, seedHigh, pageCount } = this.root.hashed;
-      const hash = orderHash(bytes, from, to, seedLow, seedHigh);
-      if (hashedPageOf(hash, pageCount) !== number || !page.mayHaveHash(index, hash))
-        this.#problem ??= `a name in page ${number} that no lookup finds`;
     }
     if (content === PageContent.SORTED_SET) {
       const length = isReference ? referredLength(bytes, from) : to - from;
@@ -221,22 +313,26 @@ class Tally {
 
   #addLeaf(number: number, page: Page): void {
     const keys = Array.from({ length: page.count }, (_, index) => {
-      page.readString(page.bodyAt(index));
+      const at = page.bodyAt(index);
+      page.readString(at);
       this.#pieces.addString(page);
-      return bufferOf(page.bytes, page.from, page.to);
+      const key = bufferOf(page.bytes, page.from, page.to);
+      const isCut = isCutAt(page.bytes, at);
+      if (isCut) this.#pieces.addShared(page, at);
+      const length = isCut ? referredLength(page.bytes, at + MARK_BYTES) : key.length - SCORE_BYTES;
+      return { key, isCut, length };
     });
-    for (const [index, key] of keys.entries()) {
-      if (index > 0 && key.compare(keys[index - 1]!) <= 0) this.#isAscending = false;
+    for (const [index, { key, isCut, length }] of keys.entries()) {
+      const before = keys[index - 1];
+      // A cut key may come after any key that begins with it.
+      const compared = isCut ? before?.key.subarray(0, key.length) : before?.key;
+      if (compared !== undefined && key.compare(compared) < (isCut ? 0 : 1))
+        this.#isAscending = false;
       this.#fieldPrints ^= nameHash(key, 0, key.length);
       if (key.length >= SCORE_BYTES)
-        this.#memberPrints ^= memberPrint(
-          key,
-          SCORE_BYTES,
-          key.length - SCORE_BYTES,
-          keyScoreAt(key, 0),
-        );
+        this.#memberPrints ^= memberPrint(key, SCORE_BYTES, length, keyScoreAt(key, 0));
     }
-    const prefix = (index: number) => keys.at(index)!.toString("latin1", 0, PREFIX_BYTES);
+    const prefix = (index: number) => keys.at(index)!.key.toString("latin1", 0, PREFIX_BYTES);
     this.#ordered.set(number, { count: page.count, first: prefix(0), last: prefix(-1) });
   }
 
@@ -263,7 +359,7 @@ class Tally {
     for (const [number, record] of this.#ungrouped) this.addPart(number, record);
     if (this.parts !== partCount(root)) return `${this.parts} pages instead of ${partCount(root)}`;
     if (content === PageContent.STREAM) return this.stream.problem;
-    this.#problem ??= this.#pieces.finish(root.strings);
+    this.#problem ??= this.#pieces.finish(root.strings) ?? this.#chains.finish();
     if (this.#problem !== undefined) return this.#problem;
     const isSorted = content === PageContent.SORTED_SET;
     const isList = content === PageContent.LIST;

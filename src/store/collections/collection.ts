@@ -9,6 +9,7 @@
  *
  * Hot: open and save allocate nothing, unless the collection changes its form.
  */
+import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { RecordType } from "../../base/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
@@ -104,6 +105,10 @@ class StoredParts implements PartRecords {
 
   optionalCount(wanted: number): number {
     return optionalParts(wanted, this.#key.length, this.#records.unitBytesMax);
+  }
+
+  useAnySize(isNeeded: boolean): boolean {
+    return this.#records.useFormat(ANY_SIZE_FORMAT, isNeeded);
   }
 
   get stamp(): number {

@@ -201,7 +201,7 @@ export class Hash extends NamedCollection {
     const size = page.readString(start) - start;
     copyBytes(page.bytes, start, start + size, storedValue, 0);
     const at = this.#beginField(size, expiry);
-    copyBytes(storedValue, 0, size, page.bytes, at);
+    copyBytes(storedValue, 0, size, this.hashed.changed.bytes, at);
     this.#endField(expiry !== 0);
   }
 

@@ -3,18 +3,27 @@
  * 2^k, or h mod 2^(k−1) if that is not below N, where 2^(k−1) < N ≤ 2^k. Page N is split off its counterpart when the pages have
  * grown, and the last one is joined to its counterpart again when they have shrunk. So any name is one page away.
  *
- * Removals in the order of a scan leave the other names in neighbouring pages, and joins would pile them up. So the last page is
- * joined only if the result is short. Until then the table stays sparse: most of its pages are empty. A removal never needs room.
+ * Changes in the order of a scan pile names up in neighbouring pages. From format 3 on, a long page continues in others:
+ *
+ *     page N ─link─► ORDERED_BASE + a ─link─► ORDERED_BASE + b        a chain; a and b are numbers of the ordered pages' allocator
+ *
+ * New names go into page N, which may be empty. When that is long, its elements move to a new page, the second of the chain. The other
+ * pages are never empty. A split deals the chain out, a join links two chains, and a scan takes a chain as one page.
+ *
+ * A log of format 2 is raised only when a page is full. Until then a page grows, and the last page is joined only if the result is
+ * short, so that the table may stay sparse. A removal never needs room, nor a later format.
  *
  * Hot: select, put and remove allocate nothing unless a name is long.
  */
 import { assert } from "../../base/assert.ts";
-import { copyBytes, copyOf, equalBytes } from "../../base/bytes.ts";
+import { copyBytes, copyOf } from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { type LongStrings, referredLength } from "./long-strings.ts";
+import { ORDERED_BASE, type OrderedState, releasePage, takePage } from "./ordered-pages.ts";
 import {
   fieldExpiryAt,
   NO_BYTES,
+  PAGE_BYTES_MAX,
   Page,
   type PageContent,
   type PagePlace,
@@ -28,13 +37,12 @@ import { appendElement, insertInto, type Parts, rewriteIn } from "./parts.ts";
 const PAGE_BYTES = 256;
 /** Pages have two elements at least on average, or one if they are longer than this. */
 const LONG_PAGE_BYTES = 1024;
-/**
- * Longer names lie in records of their own. So a page holds 20 elements of any length, where two are expected at most: it
- * gets more with a probability below 10^−14.
- */
+/** Longer names lie in records of their own, so a page holds 20 elements of any length. */
 export const NAME_BYTES_MAX = 512;
-/** Longest page that a join makes. */
-const JOINED_BYTES_MAX = 8192;
+/** A longer page continues in another, and a join makes no longer one. Tuning, not format. */
+export const CONTINUED_BYTES = 8192;
+/** A page needs so much for the columns of one more element, at most. */
+const COLUMNS_BYTES = 12;
 /** A removal joins so many pages, since one long element may have stood for two. */
 const REMOVAL_JOINS = 2;
 /** A command, or a step in the background, joins no more pages once it has changed so many parts. */
@@ -55,6 +63,8 @@ export interface HashedState {
 /** A page, and the index of its first element among all. */
 export interface HashedPlace {
   readonly page: number;
+  /** The part of that page's chain. */
+  readonly part: number;
   readonly first: number;
 }
 
@@ -73,17 +83,30 @@ const ownMaskOf = (number: number, pageCount: number): number => {
   return (number | ((mask + 1) >> 1)) >= pageCount ? mask >> 1 : mask;
 };
 
+/** Returns true if the page should not get a body of `size` bytes. `useAnySize` is that of PartRecords. */
+export const isToBeContinued = (
+  page: Page,
+  size: number,
+  records: Pick<Parts, "useAnySize">,
+): boolean => records.useAnySize(page.length + size + COLUMNS_BYTES > PAGE_BYTES_MAX);
+
 export class HashedPages {
   readonly #parts: Parts;
   readonly #strings: LongStrings;
   readonly #content: PageContent;
+  readonly #allocator: () => OrderedState;
+  readonly #continuedBytes: number;
   state: HashedState = { pageCount: 1, bytes: 0, seedLow: 0, seedHigh: 0 };
   count = 0;
   /** at() and pick() pass over the fields that have expired at this time; 0 if there are none. */
   expiredAt = 0;
-  /** What select() has looked for: its page, and its place there; −1: there is no such name. */
+  /** What select() has looked for: the part with its page, and its place there; −1: there is no such name. */
   number = 0;
   index = -1;
+  /** Only for a long name: the page's reference to it. Undefined if the page holds the name itself, or nothing. */
+  reference: Uint8Array | undefined = undefined;
+  /** Only if `number` continues another page: the first page of its chain. */
+  #head = 0;
   #name: Uint8Array = NO_BYTES;
   #nameStart = 0;
   #nameEnd = 0;
@@ -91,8 +114,9 @@ export class HashedPages {
   /** The page that put() has changed, and its length before. */
   changed = new Page();
   #lengthBefore = 0;
-  /** Where at() is: the page, and the index of its first element among all. */
+  /** Where at() is, as in HashedPlace. */
   #shown = 0;
+  #shownPart = 0;
   #first = 0;
   readonly #place: PagePlace = { page: this.changed, index: 0 };
   /** True if a removal has left pages that could be joined. */
@@ -104,7 +128,15 @@ export class HashedPages {
   #filled: number[] | undefined = undefined;
   #fullest = 0;
 
-  constructor(parts: Parts, strings: LongStrings, content: PageContent) {
+  constructor(
+    parts: Parts,
+    strings: LongStrings,
+    content: PageContent,
+    allocator: () => OrderedState,
+    continuedBytes = CONTINUED_BYTES,
+  ) {
+    this.#allocator = allocator;
+    this.#continuedBytes = continuedBytes;
     this.#parts = parts;
     this.#strings = strings;
     this.#content = content;
@@ -113,7 +145,7 @@ export class HashedPages {
   open(state: HashedState, count: number): void {
     this.state = state;
     this.count = count;
-    this.expiredAt = this.#shown = this.#first = this.#joinedParts = 0;
+    this.expiredAt = this.#shown = this.#shownPart = this.#first = this.#joinedParts = 0;
     this.hasPagesToJoin = false;
     this.#forgetFilled();
   }
@@ -139,38 +171,55 @@ export class HashedPages {
     this.number = hashedPageOf(this.#hash, this.state.pageCount);
     const page = this.#parts.read(this.number);
     this.index = page.find(bytes, start, end, this.#hash);
-    if (this.index < 0 && end - start > NAME_BYTES_MAX) this.index = this.#findLong(page);
+    if (end - start > NAME_BYTES_MAX) this.#findLong(page);
+    return this.index >= 0 || page.next === 0 ? page : this.#selectInChain(page);
+  }
+
+  #selectInChain(first: Page): Page {
+    let page = first;
+    this.#head = this.number;
+    while (this.index < 0 && page.next !== 0) {
+      this.number = ORDERED_BASE + page.next;
+      page = this.#parts.read(this.number);
+      this.index = page.find(this.#name, this.#nameStart, this.#nameEnd, this.#hash);
+      if (this.#nameEnd - this.#nameStart > NAME_BYTES_MAX) this.#findLong(page);
+    }
+    if (this.index < 0) this.number = this.#head;
     return page;
   }
 
-  #findLong(page: Page): number {
-    const length = this.#nameEnd - this.#nameStart;
-    for (let index = 0; index < page.count; index++) {
+  /** Looks among the references, unless Page.find() has met the name. */
+  #findLong(page: Page): void {
+    const [name, start, end] = [this.#name, this.#nameStart, this.#nameEnd];
+    this.reference = undefined;
+    for (let index = 0; index < page.count && this.index < 0; index++) {
       page.readString(page.bodyAt(index));
       if (!page.isReference || !page.mayHaveHash(index, this.#hash)) continue;
-      if (referredLength(page.bytes, page.from) !== length) continue;
-      const name = this.#strings.read(page.bytes, page.from);
-      if (equalBytes(name, 0, this.#name, this.#nameStart, length)) return index;
+      if (referredLength(page.bytes, page.from) !== end - start) continue;
+      if (this.#strings.compare(page.bytes, page.from, name, start, end) !== 0) continue;
+      this.index = index;
+      this.reference = copyOf(page.bytes.subarray(page.from, page.to));
     }
-    return -1;
   }
 
   /**
    * Gives the selected name a body with `restBytes` behind the name. Returns their offset in `changed.bytes`. The caller writes
-   * them, and then calls settle().
+   * them, and then calls settle(). The name may move to another page.
    */
   put(restBytes: number): number {
-    const page = this.#parts.change(this.number);
-    this.changed = page;
-    this.#lengthBefore = page.length;
+    let page = this.#parts.change(this.number);
     const length = this.#nameEnd - this.#nameStart;
-    const reference = length > NAME_BYTES_MAX ? this.#referenceIn(page) : undefined;
+    const reference = length > NAME_BYTES_MAX ? this.#needReference() : undefined;
     const size = (reference === undefined ? stringBytes(length) : REFERENCE_BYTES) + restBytes;
-    const isNew = this.index < 0;
-    if (isNew) {
-      this.index = page.count;
-      this.count++;
+    if (this.index < 0) this.count++;
+    this.#lengthBefore = page.length;
+    if (this.#lengthBefore > this.#continuedBytes) {
+      page = this.#makeRoom(page, size);
+      this.#lengthBefore = page.length;
     }
+    this.changed = page;
+    const isNew = this.index < 0;
+    if (isNew) this.index = page.count;
     const at = isNew
       ? insertInto(page, this.index, size, this.#hash)
       : rewriteIn(page, this.index, size);
@@ -180,11 +229,63 @@ export class HashedPages {
     return at + REFERENCE_BYTES;
   }
 
-  /** The reference to the selected name, which is long; undefined if the page holds the name itself. */
-  #referenceIn(page: Page): Uint8Array | undefined {
-    if (this.index < 0) return this.#strings.write(this.#name, this.#nameStart, this.#nameEnd);
-    page.readString(page.bodyAt(this.index));
-    return page.isReference ? copyOf(page.bytes.subarray(page.from, page.to)) : undefined;
+  /** Returns `reference`, and writes the long name first if it is new. */
+  #needReference(): Uint8Array | undefined {
+    if (this.index < 0)
+      this.reference = this.#strings.write(this.#name, this.#nameStart, this.#nameEnd);
+    return this.reference;
+  }
+
+  /** Returns the page for a body of `size` bytes of the selected name, whose page is long. A name that grows leaves that page. */
+  #makeRoom(page: Page, size: number): Page {
+    const { index } = this;
+    if (index >= 0 && size <= page.bodyEndAt(index) - page.bodyAt(index)) return page;
+    if (!isToBeContinued(page, size, this.#parts)) return page;
+    if (index >= 0) this.#removeFrom(page);
+    if (this.number >= ORDERED_BASE) this.number = this.#head;
+    this.index = -1;
+    return this.#headWithRoom(this.number);
+  }
+
+  /** Returns the first page of a chain, to be changed. It is not long. REQUIRES: the log has format 3. */
+  #headWithRoom(number: number): Page {
+    const page = this.#parts.change(number);
+    if (page.length <= this.#continuedBytes) return page;
+    const next = this.#moveAside(page);
+    const head = this.#parts.create(number, this.#content);
+    head.link(next);
+    this.state.bytes += head.length;
+    return head;
+  }
+
+  /** Copies a page that is being changed, with its link, to a number that a link can name. Returns that. */
+  #moveAside(page: Page): number {
+    const link = takePage(this.#parts, this.#allocator(), this.#content);
+    const copy = this.#parts.change(ORDERED_BASE + link);
+    page.seal();
+    copy.open(page.bytes, page.start);
+    copy.moveTo(Buffer.alloc(page.length), 0);
+    return link;
+  }
+
+  #link(number: number, next: number): void {
+    const page = this.#parts.change(number);
+    this.state.bytes -= page.length;
+    page.link(next);
+    this.state.bytes += page.length;
+  }
+
+  #release(link: number): void {
+    this.state.bytes -= this.#parts.read(ORDERED_BASE + link).length;
+    releasePage(this.#parts, this.#allocator(), link);
+  }
+
+  /** Returns the part of the chain from `number` on whose page has this link. For 0 that is the last one. */
+  #partBefore(number: number, link: number): number {
+    let part = number;
+    for (let { next } = this.#parts.read(part); next !== link; { next } = this.#parts.read(part))
+      part = ORDERED_BASE + next;
+    return part;
   }
 
   /** Ends put(). No name is selected then. */
@@ -200,7 +301,7 @@ export class HashedPages {
   #noteLength(page: Page, before: number): void {
     if (page.isSparse) page.compact();
     this.state.bytes += page.length - before;
-    this.#shown = this.#first = 0;
+    this.#shown = this.#shownPart = this.#first = 0;
   }
 
   /** Removes the selected name. REQUIRES: it is there. */
@@ -208,10 +309,18 @@ export class HashedPages {
     const page = this.#parts.change(this.number);
     page.readString(page.bodyAt(this.index));
     if (page.isReference) this.#strings.free(page.bytes, page.from);
-    page.remove(this.index, 1);
+    this.#removeFrom(page);
     this.count--;
-    this.#noteLength(page, page.length);
     this.#joinSome(REMOVAL_JOINS, COMMAND_JOIN_PARTS);
+  }
+
+  #removeFrom(page: Page): void {
+    page.remove(this.index, 1);
+    this.#noteLength(page, page.length);
+    if (this.number < ORDERED_BASE || page.count > 0) return;
+    const link = this.number - ORDERED_BASE;
+    this.#link(this.#partBefore(this.#head, link), page.next);
+    this.#release(link);
   }
 
   /** Joins as many pages as one unit in the background should. Returns false if there were none. */
@@ -236,8 +345,15 @@ export class HashedPages {
     if (pageCount === 1) return false;
     if (bytes >= pageCount * (PAGE_BYTES * 0.4) && 2 * this.count >= pageCount) return false;
     const last = pageCount - 1;
-    const { length } = this.#parts.read(last);
-    return length + this.#parts.read(hashedPageOf(last, last)).length <= JOINED_BYTES_MAX;
+    const target = hashedPageOf(last, last);
+    if (!this.#parts.useAnySize(false)) return this.#areShort(last, target);
+    // Only a page that has become full in format 2 has no room for a link.
+    return this.#parts.read(target).canLink && this.#parts.read(this.#partBefore(last, 0)).canLink;
+  }
+
+  #areShort(one: number, other: number): boolean {
+    const { length } = this.#parts.read(one);
+    return length + this.#parts.read(other).length <= this.#continuedBytes;
   }
 
   #split(): void {
@@ -255,23 +371,62 @@ export class HashedPages {
     }
     source.compact();
     state.bytes += source.length + target.length - before;
+    if (source.next !== 0) this.#dealOut(source);
   }
 
+  /** Cuts off the pages in which `head` continues, and adds their elements where they belong now. */
+  #dealOut(head: Page): void {
+    let link = head.next;
+    head.link(0);
+    while (link !== 0) {
+      const page = this.#parts.change(ORDERED_BASE + link);
+      const { next } = page;
+      for (let index = 0; index < page.count; index++) {
+        const hash = this.hashAt(page, index);
+        const target = this.#headWithRoom(hashedPageOf(hash, this.state.pageCount));
+        const before = target.length;
+        appendElement(page, index, target, hash);
+        this.state.bytes += target.length - before;
+      }
+      this.#release(link);
+      link = next;
+    }
+  }
+
+  /** Makes no more parts than it removes, so the limit for long keys never refuses a removal. */
   #join(): void {
     const last = --this.state.pageCount;
+    const number = hashedPageOf(last, last);
     const source = this.#parts.change(last);
-    this.state.bytes -= source.length;
-    this.#shown = this.#first = 0;
-    if (source.count > 0) {
-      const target = this.#parts.change(hashedPageOf(last, last));
-      const before = target.length;
-      for (let index = 0; index < source.count; index++)
-        appendElement(source, index, target, this.hashAt(source, index));
-      this.#noteLength(target, before);
-      this.#forgetFilled();
-      this.#joinedParts += Math.floor(target.length / PAGE_BYTES);
+    let link = source.next;
+    this.#shown = this.#shownPart = this.#first = 0;
+    if (source.count > 0 && !this.#areShort(last, number)) {
+      link = this.#moveAside(source);
+      this.#joinedParts += Math.floor(source.length / PAGE_BYTES);
+    } else {
+      this.state.bytes -= source.length;
+      if (source.count > 0) this.#appendAll(source, this.#parts.change(number));
     }
+    if (link !== 0) this.#splice(number, link);
     this.#parts.writeBytes(last, NO_BYTES);
+  }
+
+  #appendAll(source: Page, target: Page): void {
+    const before = target.length;
+    for (let index = 0; index < source.count; index++)
+      appendElement(source, index, target, source.storedHashAt(index));
+    this.#noteLength(target, before);
+    this.#forgetFilled();
+    this.#joinedParts += Math.floor(target.length / PAGE_BYTES);
+  }
+
+  /** Puts the pages from `link` on after page `number`, and before the rest of its chain. */
+  #splice(number: number, link: number): void {
+    const { next } = this.#parts.read(number);
+    if (next !== 0) this.#link(this.#partBefore(ORDERED_BASE + link, 0), next);
+    this.#link(number, link);
+    this.#forgetFilled();
+    this.#joinedParts += 2 * Math.floor(this.#continuedBytes / PAGE_BYTES);
   }
 
   /** The first page, empty. */
@@ -290,12 +445,10 @@ export class HashedPages {
     const least = this.count / (maskOf(pageCount) + 1);
     const placesOfAll = (least + 1.5 * Math.sqrt(least) + 1) * (maskOf(pageCount) + 1);
     for (; this.#misses < pageCount + MISSES_FREE; this.#misses++) {
-      this.number = hashedPageOf((random() * 2 ** 30) | 0, pageCount);
-      const page = this.#parts.read(this.number);
-      const places = placesOfAll / (ownMaskOf(this.number, pageCount) + 1);
-      this.index = (random() * Math.max(places, page.count)) | 0;
-      if (this.index < page.count && !this.isExpired(page, this.index))
-        return this.#placeAt(page, this.index);
+      const number = hashedPageOf((random() * 2 ** 30) | 0, pageCount);
+      const places = placesOfAll / (ownMaskOf(number, pageCount) + 1);
+      const place = this.#tryPlace(number, places, random());
+      if (place !== undefined) return place;
     }
     return this.#pickInFilled(random);
   }
@@ -303,13 +456,41 @@ export class HashedPages {
   #pickInFilled(random: () => number): PagePlace {
     const filled = this.#filled ?? this.#listFilled();
     for (;;) {
-      this.number = filled[(random() * filled.length) | 0]!;
+      const number = filled[(random() * filled.length) | 0]!;
       // The page has been emptied and joined.
-      if (this.number >= this.state.pageCount) continue;
-      const page = this.#parts.read(this.number);
-      this.index = (random() * this.#fullest) | 0;
-      if (this.index < page.count && !this.isExpired(page, this.index))
-        return this.#placeAt(page, this.index);
+      if (number >= this.state.pageCount) continue;
+      const place = this.#tryPlace(number, this.#fullest, random());
+      if (place !== undefined) return place;
+    }
+  }
+
+  /**
+   * Selects one of at least `places` places in the chain of page `number`, by a share in [0, 1). Returns undefined if the place is
+   * empty, or its element has expired.
+   */
+  #tryPlace(number: number, places: number, share: number): PagePlace | undefined {
+    let page = this.#parts.read(number);
+    let { count } = page;
+    if (page.next !== 0) {
+      count = this.#chainCount(number);
+      page = this.#parts.read(number);
+    }
+    this.number = this.#head = number;
+    this.index = (share * Math.max(places, count)) | 0;
+    for (; this.index >= page.count; page = this.#parts.read(this.number)) {
+      if (page.next === 0) return undefined;
+      this.index -= page.count;
+      this.number = ORDERED_BASE + page.next;
+    }
+    return this.isExpired(page, this.index) ? undefined : this.#placeAt(page, this.index);
+  }
+
+  /** Returns the number of elements in the chain of page `number`. */
+  #chainCount(number: number, isLiveOnly = false): number {
+    let count = 0;
+    for (let page = this.#parts.read(number); ; page = this.#parts.read(ORDERED_BASE + page.next)) {
+      count += isLiveOnly ? this.#liveCount(page) : page.count;
+      if (page.next === 0) return count;
     }
   }
 
@@ -317,10 +498,9 @@ export class HashedPages {
     const filled: number[] = [];
     this.#fullest = 0;
     for (let number = 0; number < this.state.pageCount; number++) {
-      const page = this.#parts.read(number);
-      if (this.#liveCount(page) === 0) continue;
+      if (this.#chainCount(number, true) === 0) continue;
       filled.push(number);
-      this.#fullest = Math.max(this.#fullest, page.count);
+      this.#fullest = Math.max(this.#fullest, this.#chainCount(number));
     }
     assert(filled.length > 0, "a collection has the elements that its root counts");
     this.#filled = filled;
@@ -358,27 +538,38 @@ export class HashedPages {
     return { number, next: next < 2 ** 32 ? next : 0 };
   }
 
-  page(number: number): Page {
-    return this.#parts.read(number);
+  /** Calls `visit` for the elements in the chain of page `number` that have not expired. It may read other pages. */
+  visitChain(number: number, visit: (page: Page, index: number) => void): void {
+    for (let part = number; ; ) {
+      const { count, next } = this.#parts.read(part);
+      for (let index = 0; index < count; index++) {
+        const page = this.#parts.read(part);
+        if (!this.isExpired(page, index)) visit(page, index);
+      }
+      if (next === 0) return;
+      part = ORDERED_BASE + next;
+    }
   }
 
   /** Where at() is. */
   get place(): HashedPlace {
-    return { page: this.#shown, first: this.#first };
+    return { page: this.#shown, part: this.#shownPart, first: this.#first };
   }
 
-  set place({ page, first }: HashedPlace) {
+  set place({ page, part, first }: HashedPlace) {
     this.#shown = page;
+    this.#shownPart = part;
     this.#first = first;
   }
 
   /** The page with the element of this index, and its place there. Quick for ascending indexes. */
   at(index: number): PagePlace {
-    if (index < this.#first) this.#shown = this.#first = 0;
-    let page = this.#parts.read(this.#shown);
+    if (index < this.#first) this.#shown = this.#shownPart = this.#first = 0;
+    let page = this.#parts.read(this.#shownPart);
     while (index >= this.#first + this.#liveCount(page)) {
       this.#first += this.#liveCount(page);
-      page = this.#parts.read(++this.#shown);
+      this.#shownPart = page.next === 0 ? ++this.#shown : ORDERED_BASE + page.next;
+      page = this.#parts.read(this.#shownPart);
     }
     let place = index - this.#first;
     if (this.expiredAt !== 0) for (let i = 0; i <= place; i++) if (this.isExpired(page, i)) place++;

@@ -44,6 +44,9 @@ export interface StringsState {
 /** The length of the string that a page refers to at bytes[at]. */
 export const referredLength = (bytes: Uint8Array, at: number): number => uint48At(bytes, at + 1);
 
+/** Returns the first piece of that string, which no other string of the collection has. */
+export const referredPiece = (bytes: Uint8Array, at: number): number => wordAt(bytes, at + 7);
+
 /** Returns the piece where a sweep continues that has come to the free piece `number`; 0 if it ends there. */
 export const sweptFrom = (number: number, piece: Uint8Array): number => {
   if (piece.length === LINK_BYTES) return 0;
@@ -124,7 +127,7 @@ export class LongStrings {
   /** The string that a page refers to at bytes[at]. */
   read(bytes: Uint8Array, at: number): Buffer {
     const text = allocatePassing(referredLength(bytes, at));
-    let number = wordAt(bytes, at + 7);
+    let number = referredPiece(bytes, at);
     for (let filled = 0; filled < text.length; ) {
       const record = this.#piece(number);
       copyBytes(record, LINK_BYTES, record.length, text, filled);
@@ -134,9 +137,26 @@ export class LongStrings {
     return text;
   }
 
+  /** Returns the order of the string that a page refers to at bytes[at] and other[start, end). Stops at the first difference. */
+  compare(bytes: Uint8Array, at: number, other: Uint8Array, start: number, end: number): number {
+    const length = referredLength(bytes, at);
+    const commonEnd = Math.min(end, start + length);
+    let number = referredPiece(bytes, at);
+    for (let from = start; from < commonEnd; ) {
+      const record = this.#piece(number);
+      const size = Math.min(record.length - LINK_BYTES, commonEnd - from);
+      const mine = record.subarray(LINK_BYTES, LINK_BYTES + size);
+      const order = Buffer.compare(mine, other.subarray(from, from + size));
+      if (order !== 0) return order;
+      from += size;
+      number = wordAt(record, 0);
+    }
+    return length - (end - start);
+  }
+
   /** The string is not needed any more. */
   free(bytes: Uint8Array, at: number): void {
-    const first = wordAt(bytes, at + 7);
+    const first = referredPiece(bytes, at);
     const last = wordAt(bytes, at + 11);
     const hint = this.#firstToSweep();
     this.#writeFree(last, this.#state.free, hint);

@@ -29,7 +29,7 @@ export abstract class NamedCollection extends Collection {
 
   constructor(parts: CollectionParts, content: PageContent) {
     super(parts, content);
-    this.hashed = new HashedPages(this.pages, this.strings, content);
+    this.hashed = new HashedPages(this.pages, this.strings, content, () => this.root!.ordered);
   }
 
   /** Shows the element at `index` of a page. */
@@ -131,13 +131,10 @@ export abstract class NamedCollection extends Collection {
       return 0;
     }
     const { number, next } = this.hashed.scan(cursor);
-    const { count } = this.hashed.page(number);
-    for (let index = 0; index < count; index++) {
-      const page = this.hashed.page(number);
-      if (this.hashed.isExpired(page, index)) continue;
+    this.hashed.visitChain(number, (page, index) => {
       this.showIn(page, index);
       visit();
-    }
+    });
     return next;
   }
 }

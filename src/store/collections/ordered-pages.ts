@@ -9,16 +9,26 @@
  * A descent by counts finds a position, a descent by keys an element, and the counts on the way add up to its rank. Keys are
  * the elements themselves, compared as bytes; a list has none.
  *
+ * From format 3 on, a leaf may hold only the start of a long key, with a reference to its member (page.ts has the bytes). If such
+ * starts do not part two leaves, the entry's key is cut, too. A key that begins with a cut one is compared with the first element
+ * below that entry, whichever that is by now. So nodes own no long strings, and a removal changes no key.
+ *
  * Hot: only a split allocates.
  */
 import { compareBytes, copyBytes, wordAt } from "../../base/bytes.ts";
 import { varintEnd, writeVarint } from "../../base/varint.ts";
 import {
+  CutMark,
+  isCutAt,
+  lengthOffsetAt,
+  MARK_BYTES,
   NO_BYTES,
   Page,
   PageContent,
   type PagePlace,
+  REFERENCE_BYTES,
   stringBytes,
+  writeCutMark,
   writeString,
   writeUint32,
 } from "./page.ts";
@@ -42,10 +52,46 @@ export interface OrderedState {
   free: number;
 }
 
+/** The key of a node's entry. */
+export interface EntryKey {
+  readonly bytes: Uint8Array;
+  readonly isCut: boolean;
+}
+
+export const NO_KEY: EntryKey = { bytes: NO_BYTES, isCut: false };
+
+/** Returns the order of the member that a leaf refers to at bytes[at], and the member of the key that is being looked for. */
+export type ReferredOrder = (bytes: Uint8Array, at: number) => number;
+
+/** Makes a new page, and returns its number. */
+export const takePage = (parts: Parts, state: OrderedState, content: PageContent): number => {
+  let number = state.free;
+  if (number === 0) number = ++state.given;
+  else state.free = parts.nextFree(ORDERED_BASE + number);
+  parts.create(ORDERED_BASE + number, content);
+  return number;
+};
+
+export const releasePage = (parts: Parts, state: OrderedState, number: number): void => {
+  parts.free(ORDERED_BASE + number, state.free);
+  state.free = number;
+};
+
+/** Bytes of a leaf's element that has `length` bytes of its key, and a reference. */
+export const cutElementBytes = (length: number): number =>
+  MARK_BYTES + REFERENCE_BYTES + stringBytes(length);
+
+/** Writes such an element up to its string. Returns the offset for that. */
+export const beginCutElement = (target: Uint8Array, at: number, reference: Uint8Array): number => {
+  const referenceAt = writeCutMark(target, at, CutMark.MEMBER);
+  target.set(reference, referenceAt);
+  return referenceAt + REFERENCE_BYTES;
+};
+
 /** Offset of an entry's page number. */
 const entryAt = (node: Page, entry: number): number => {
   const at = node.bodyAt(entry);
-  return node.bytes[at]! < 0x80 ? at + 1 : varintEnd(node.bytes, at);
+  return node.bytes[at]! < 0x80 ? at + 1 : varintEnd(node.bytes, lengthOffsetAt(node.bytes, at));
 };
 
 export const childAt = (node: Page, entry: number): number =>
@@ -69,19 +115,32 @@ const sumOfCounts = (node: Page, from: number, to: number): number => {
 const countBelow = (page: Page): number =>
   page.content === PageContent.NODE ? sumOfCounts(page, 0, page.count) : page.count;
 
+export const entryBytes = ({ bytes, isCut }: EntryKey): number =>
+  (isCut ? MARK_BYTES : 0) + stringBytes(ENTRY_BYTES + bytes.length);
+
+export const writeEntry = (
+  target: Uint8Array,
+  start: number,
+  number: number,
+  count: number,
+  { bytes, isCut }: EntryKey,
+): void => {
+  const lengthAt = isCut ? writeCutMark(target, start, CutMark.KEY) : start;
+  const at = writeVarint(target, lengthAt, ENTRY_BYTES + bytes.length + 1);
+  writeUint32(target, at, number);
+  writeUint32(target, at + 4, count);
+  copyBytes(bytes, 0, bytes.length, target, at + ENTRY_BYTES);
+};
+
 const putEntry = (
   node: Page,
   entry: number,
   number: number,
   count: number,
-  key: Uint8Array,
+  key: EntryKey,
 ): void => {
-  const length = ENTRY_BYTES + key.length;
-  const bodyAt = insertInto(node, entry, stringBytes(length), 0);
-  const at = writeVarint(node.bytes, bodyAt, length + 1);
-  writeUint32(node.bytes, at, number);
-  writeUint32(node.bytes, at + 4, count);
-  copyBytes(key, 0, key.length, node.bytes, at + ENTRY_BYTES);
+  const at = insertInto(node, entry, entryBytes(key), 0);
+  writeEntry(node.bytes, at, number, count, key);
 };
 
 /** Drops the key of the first entry, which says nothing: a page has no room for four of the longest. */
@@ -90,24 +149,7 @@ const dropFirstKey = (node: Page): void => {
   const number = childAt(node, 0);
   const count = countAt(node, 0);
   node.remove(0, 1);
-  putEntry(node, 0, number, count, NO_BYTES);
-};
-
-/** In a node, returns the entry that leads to key[start, end); in a leaf, the number of elements below the key. */
-const search = (page: Page, key: Uint8Array, start: number, end: number): number => {
-  const first = page.content === PageContent.NODE ? 1 : 0;
-  const length = end - start;
-  let low = first;
-  for (let high = page.count; low < high; ) {
-    const middle = (low + high) >> 1;
-    const to = page.readString(page.bodyAt(middle));
-    const from = page.from + first * ENTRY_BYTES;
-    const order =
-      compareBytes(page.bytes, from, key, start, Math.min(to - from, length)) || to - from - length;
-    if (order < first) low = middle + 1;
-    else high = middle;
-  }
-  return low - first;
+  putEntry(node, 0, number, count, NO_KEY);
 };
 
 /** The index that divides the bytes of a page most evenly. */
@@ -125,20 +167,26 @@ const middleOf = (page: Page): number => {
 };
 
 /** The shortest key that parts the element or entry at `index` from those before it. It lies in the page. */
-const keyBefore = (page: Page, index: number): Uint8Array => {
+const keyBefore = (page: Page, index: number): EntryKey => {
   const { bytes } = page;
-  const to = page.readString(page.bodyAt(index));
+  const at = page.bodyAt(index);
+  const to = page.readString(at);
   const { from } = page;
-  if (page.content === PageContent.NODE) return bytes.subarray(from + ENTRY_BYTES, to);
-  page.readString(page.bodyAt(index - 1));
+  if (page.content === PageContent.NODE)
+    return { bytes: bytes.subarray(from + ENTRY_BYTES, to), isCut: isCutAt(bytes, at) };
+  const beforeAt = page.bodyAt(index - 1);
+  const beforeBytes = page.readString(beforeAt) - page.from;
+  const common = Math.min(beforeBytes, to - from);
   let same = 0;
-  while (page.from + same < page.to && bytes[page.from + same] === bytes[from + same]) same++;
-  return bytes.subarray(from, from + same + 1);
+  while (same < common && bytes[page.from + same] === bytes[from + same]) same++;
+  const isCut = from + same === to || (same === beforeBytes && isCutAt(bytes, beforeAt));
+  return { bytes: bytes.subarray(from, from + same + (isCut ? 0 : 1)), isCut };
 };
 
 export class OrderedPages {
   readonly #parts: Parts;
   readonly #hasKeys: boolean;
+  readonly #referredOrder: ReferredOrder | undefined;
   state: OrderedState = { top: 0, given: 0, free: 0 };
   count = 0;
   /** The last descent: its nodes, the entry that it took in each, and where it has ended. */
@@ -151,9 +199,12 @@ export class OrderedPages {
   #leafRank = 0;
   #leafCount = 0;
   #leafChanges = 0;
+  #hasReadOthers = false;
   readonly #place: PagePlace = { page: new Page(), index: 0 };
 
-  constructor(parts: Parts, hasKeys: boolean) {
+  /** A tree with cut keys needs `referredOrder`. A key to look for may then be a start, if it is longer than all that pages hold. */
+  constructor(parts: Parts, hasKeys: boolean, referredOrder?: ReferredOrder) {
+    this.#referredOrder = referredOrder;
     this.#parts = parts;
     this.#hasKeys = hasKeys;
   }
@@ -228,12 +279,63 @@ export class OrderedPages {
     return page;
   }
 
+  /**
+   * Searches the page where the descent is. In a node, returns the entry that leads to key[start, end); in a leaf, the number of
+   * elements below the key. It may read other pages.
+   */
+  #search(shown: Page, key: Uint8Array, start: number, end: number): number {
+    let page = shown;
+    const first = page.content === PageContent.NODE ? 1 : 0;
+    const length = end - start;
+    let low = first;
+    for (let high = page.count; low < high; ) {
+      const middle = (low + high) >> 1;
+      const at = page.bodyAt(middle);
+      const to = page.readString(at);
+      const from = page.from + first * ENTRY_BYTES;
+      let order = compareBytes(page.bytes, from, key, start, Math.min(to - from, length));
+      if (order === 0) {
+        order = to - from - length;
+        if (order <= 0 && isCutAt(page.bytes, at)) {
+          order = this.#orderOfCut(page, middle, key, start, end);
+          page = this.#read(this.#leaf);
+          this.#hasReadOthers = true;
+        }
+      }
+      if (order < first) low = middle + 1;
+      else high = middle;
+    }
+    return low - first;
+  }
+
+  /** Returns the node that search() was given. A page is valid only until the next read. */
+  #searched(node: Page): Page {
+    if (!this.#hasReadOthers) return node;
+    this.#hasReadOthers = false;
+    return this.#read(this.#leaf);
+  }
+
+  /** Returns the order of the element at `index`, or of the first one below that entry, and key[start, end). */
+  #orderOfCut(page: Page, index: number, key: Uint8Array, start: number, end: number): number {
+    if (page.content === PageContent.NODE)
+      return this.#orderOfCut(this.#read(childAt(page, index)), 0, key, start, end);
+    const at = page.bodyAt(index);
+    const held = page.readString(at) - page.from;
+    const length = end - start;
+    const order = compareBytes(page.bytes, page.from, key, start, Math.min(held, length));
+    if (order !== 0) return order;
+    if (held > length || !isCutAt(page.bytes, at)) return held - length;
+    return this.#referredOrder!(page.bytes, at + MARK_BYTES);
+  }
+
   /** Goes to where key[start, end) is, or belongs. */
   #seek(key: Uint8Array, start: number, end: number): void {
     let page = this.#top();
-    while (page.content === PageContent.NODE)
-      page = this.#descend(page, search(page, key, start, end));
-    this.#index = search(page, key, start, end);
+    while (page.content === PageContent.NODE) {
+      const entry = this.#search(page, key, start, end);
+      page = this.#descend(this.#searched(page), entry);
+    }
+    this.#index = this.#search(page, key, start, end);
   }
 
   /** The page with the element of this rank, and its place there. */
@@ -250,7 +352,8 @@ export class OrderedPages {
     let first = 0;
     let below = this.count;
     while (page.content === PageContent.NODE) {
-      const entry = search(page, key, start, end);
+      const entry = this.#search(page, key, start, end);
+      page = this.#searched(page);
       first +=
         2 * entry < page.count
           ? sumOfCounts(page, 0, entry)
@@ -259,7 +362,7 @@ export class OrderedPages {
       page = this.#descend(page, entry);
     }
     this.#arrive(page, first);
-    return first + search(page, key, start, end);
+    return first + this.#search(page, key, start, end);
   }
 
   /** Takes a page of `count` elements, which is not in the tree yet, as its first or last one. */
@@ -271,7 +374,7 @@ export class OrderedPages {
     }
     this.#locate(side === "first" ? 0 : this.count - 1);
     const node = this.#ascend();
-    putEntry(node, side === "first" ? 0 : node.count, number, count, NO_BYTES);
+    putEntry(node, side === "first" ? 0 : node.count, number, count, NO_KEY);
     this.#adjust(count);
     this.#splitNode(node);
   }
@@ -305,6 +408,16 @@ export class OrderedPages {
     const page = this.#change(this.#leaf);
     const at = insertInto(page, this.#index, stringBytes(end - start), 0);
     writeString(page.bytes, at, key, start, end);
+    this.#noteInsert(page);
+  }
+
+  /** As add(), but the leaf holds only `heldBytes` of the key, and the reference to its member. */
+  addCut(key: Uint8Array, end: number, heldBytes: number, reference: Uint8Array): void {
+    if (this.state.top === 0) this.#begin();
+    else this.#seek(key, 0, end);
+    const page = this.#change(this.#leaf);
+    const at = insertInto(page, this.#index, cutElementBytes(heldBytes), 0);
+    writeString(page.bytes, beginCutElement(page.bytes, at, reference), key, 0, heldBytes);
     this.#noteInsert(page);
   }
 
@@ -342,18 +455,12 @@ export class OrderedPages {
 
   /** A new page, and its number. */
   take(content: PageContent): number {
-    const { state } = this;
-    let number = state.free;
-    if (number === 0) number = ++state.given;
-    else state.free = this.#parts.nextFree(ORDERED_BASE + number);
-    this.#parts.create(ORDERED_BASE + number, content);
-    return number;
+    return takePage(this.#parts, this.state, content);
   }
 
   /** The page is not needed any more. */
   release(number: number): void {
-    this.#parts.free(ORDERED_BASE + number, this.state.free);
-    this.state.free = number;
+    releasePage(this.#parts, this.state, number);
   }
 
   /** Goes one step back up, and returns that node to be changed. Above the top it makes a new one. */
@@ -363,7 +470,7 @@ export class OrderedPages {
     this.state.top = this.take(PageContent.NODE);
     this.#entries[0] = 0;
     const node = this.#change(this.state.top);
-    putEntry(node, 0, below, this.count, NO_BYTES);
+    putEntry(node, 0, below, this.count, NO_KEY);
     return node;
   }
 
@@ -378,7 +485,7 @@ export class OrderedPages {
     const entry = this.#entries[this.#depth]!;
     addToCount(node, entry, -moved);
     dropFirstKey(node);
-    putEntry(node, entry + 1, number, moved, this.#hasKeys ? keyBefore(page, index) : NO_BYTES);
+    putEntry(node, entry + 1, number, moved, this.#hasKeys ? keyBefore(page, index) : NO_KEY);
     page.remove(index, page.count - index);
     page.compact();
     this.#splitNode(node);

@@ -3,13 +3,14 @@
  *
  *   offset   size
  *        0      1  content   PageContent
- *        1      1  encoding  what OBJECT ENCODING says of the collection: EncodingFlag bits
+ *        1      1  encoding  what OBJECT ENCODING says of the collection: EncodingFlag bits; and LINKED
  *        2      2  n         the number of elements
  *        4      2  c         places in the columns: a multiple of 4, n ≤ c
  *        6      2  bytes of the bodies
  *        8      2  bytes of them that no element uses
- *       10      2  zero
- *       12      c  per element: the highest 8 bits of its name's hash; not in lists
+ *       10      2  zero; readers ignore them, so they are free for a count of changes
+ *       12      4  only if LINKED: the page in which this one continues, or 0 (hashed-pages.ts)
+ *        …      c  per element: the highest 8 bits of its name's hash; not in lists
  *        …     2c  per element: where its body begins, counted from the first body
  *        …      …  bodies, in the order in which they came
  *
@@ -21,6 +22,14 @@
  * a string in records of its own (long-strings.ts). A list or set has the
  * element, a hash field and value, a sorted set the member and behind it its score, a double of 8 bytes. A field that expires
  * has the bytes 0x80 0x00, which begin no string, and its expiry (u48) between name and value.
+ *
+ * Format 3 adds LINKED, and cut strings in ordered pages (ordered-pages.ts). A cut string is the start of a longer one:
+ *
+ *     0x81 0x00   reference   string      in a leaf: the reference names the whole member
+ *     0x82 0x00               string      in a node
+ *
+ * A varint never ends in 0x00, so the marks from 0x83 0x00 on are free. Marks and link are plain bytes of a body and of the
+ * header: what copies or changes a page by bodies and offsets needs to know nothing of them.
  *
  * Hot: allocates nothing.
  */
@@ -40,6 +49,11 @@ export const EncodingFlag = {
 
 export const PAGE_BYTES_MAX = 32 * 1024;
 const HEADER_BYTES = 12;
+/** The highest bit of the encoding, in hashed pages only. */
+const LINKED = 0x80;
+const LINK_BYTES = 4;
+export const CutMark = { MEMBER: 0x81, KEY: 0x82 } as const;
+export const MARK_BYTES = 2;
 export const SCORE_BYTES = 8;
 /** The mark and the expiry of a field. */
 export const FIELD_EXPIRY_BYTES = 8;
@@ -137,11 +151,32 @@ export const writeFieldExpiry = (target: Uint8Array, at: number, expiry: number)
   return at + FIELD_EXPIRY_BYTES;
 };
 
+/** Returns true if the string at `at` is cut. */
+export const isCutAt = (bytes: Uint8Array, at: number): boolean =>
+  bytes[at]! > EXPIRY_MARK && bytes[at + 1] === 0;
+
+/** Writes a mark, and returns the offset after it. */
+export const writeCutMark = (target: Uint8Array, at: number, mark: number): number => {
+  writeUint16(target, at, mark);
+  return at + MARK_BYTES;
+};
+
+/** Returns the offset of the length of the string at `at`: that is `at`, unless the string is cut. */
+export const lengthOffsetAt = (bytes: Uint8Array, at: number): number => {
+  if (!isCutAt(bytes, at)) return at;
+  return at + MARK_BYTES + (bytes[at] === CutMark.MEMBER ? REFERENCE_BYTES : 0);
+};
+
 const stringEnd = (bytes: Uint8Array, at: number): number => {
   const first = bytes[at]!;
-  if (first > SHORT_BYTES) return varintEnd(bytes, at) + readVarint(bytes, at) - 1;
+  if (first > SHORT_BYTES) return longStringEnd(bytes, lengthOffsetAt(bytes, at));
   return at + (first === 0 ? REFERENCE_BYTES : first);
 };
+
+const longStringEnd = (bytes: Uint8Array, at: number): number =>
+  varintEnd(bytes, at) + readVarint(bytes, at) - 1;
+
+const headerBytes = (encoding: number): number => HEADER_BYTES + (encoding >>> 7) * LINK_BYTES;
 
 /** Offset behind the body at `at`. */
 const bodyEnd = (bytes: Uint8Array, at: number, content: PageContent): number => {
@@ -195,7 +230,7 @@ export class Page {
   }
 
   #layOut(): void {
-    this.#hashes = this.#start + HEADER_BYTES;
+    this.#hashes = this.#start + headerBytes(this.encoding);
     this.#offsets = this.#hashes + (hasNames(this.content) ? this.#places : 0);
     this.#bodies = this.#offsets + 2 * this.#places;
   }
@@ -210,6 +245,32 @@ export class Page {
     return this.#bodies + this.#bodyBytes - this.#start;
   }
 
+  /** The page in which this one continues; 0 if there is none. */
+  get next(): number {
+    return this.encoding < LINKED ? 0 : wordAt(this.bytes, this.#start + HEADER_BYTES);
+  }
+
+  /** Returns true if the page has a link, or may grow by one. */
+  get canLink(): boolean {
+    return this.encoding >= LINKED || this.length + LINK_BYTES <= PAGE_BYTES_MAX;
+  }
+
+  /** Sets `next`. The page may move to other memory. REQUIRES: canLink. */
+  link(next: number): void {
+    if (this.encoding < LINKED) {
+      const { bytes, length } = this;
+      const start = this.#start;
+      if (start + length + LINK_BYTES > bytes.length) {
+        this.bytes = Buffer.alloc(length + LINK_BYTES);
+        this.#start = 0;
+      }
+      this.encoding |= LINKED;
+      this.#layOut();
+      copyBytes(bytes, start + HEADER_BYTES, start + length, this.bytes, this.#hashes);
+    }
+    writeUint32(this.bytes, this.#start + HEADER_BYTES, next);
+  }
+
   /** Where the body of an element begins. */
   bodyAt(index: number): number {
     return this.#bodies + uint16At(this.bytes, this.#offsets + 2 * index);
@@ -220,7 +281,7 @@ export class Page {
     return bodyEnd(this.bytes, this.bodyAt(index), this.content);
   }
 
-  /** Sets [from, to) to the string at `at` and returns the offset behind it. */
+  /** Sets [from, to) to the string at `at`, or to the start that a cut one has, and returns the offset behind it. */
   readString(at: number): number {
     const first = this.bytes[at]!;
     this.isReference = first === 0;
@@ -231,9 +292,14 @@ export class Page {
   }
 
   #readLongString(at: number): number {
-    this.from = this.isReference ? at : varintEnd(this.bytes, at);
+    this.from = this.isReference ? at : varintEnd(this.bytes, lengthOffsetAt(this.bytes, at));
     this.to = stringEnd(this.bytes, at);
     return this.to;
+  }
+
+  /** Returns as much of the hash of an element's name as insert() needs. */
+  storedHashAt(index: number): number {
+    return this.bytes[this.#hashes + index]! << 24;
   }
 
   /** Whether the name of an element may have this hash. */
@@ -409,7 +475,7 @@ export class Page {
 
   /** Makes a page of the same elements without unused bytes at the start of `target`, and shows it from then on. */
   rebuildIn(target: Buffer): void {
-    const { bytes, content } = this;
+    const { bytes, content, next } = this;
     const hashes = this.#hashes;
     const offsets = this.#offsets;
     const bodies = this.#bodies;
@@ -418,6 +484,7 @@ export class Page {
     this.#places = (this.count + PLACES - 1) & ~(PLACES - 1);
     this.#bodyBytes = this.#unusedBytes = 0;
     this.#layOut();
+    if (this.encoding >= LINKED) writeUint32(target, HEADER_BYTES, next);
     if (hasNames(content)) copyBytes(bytes, hashes, hashes + this.count, target, this.#hashes);
     this.#zeroFreePlaces();
     // Bodies that follow each other are copied together: bytes[from, to) to `runAt`.
@@ -445,12 +512,12 @@ export interface PagePlace {
   index: number;
 }
 
-/** What is wrong with the page bytes[start, end); undefined: nothing. For `check`, and for what comes from outside. */
+/** What is wrong with the page bytes[start, end); undefined: nothing. Only a hashed page may be empty or linked. */
 export const pageProblem = (
   bytes: Uint8Array,
   start: number,
   end: number,
-  mayBeEmpty = false,
+  isHashed = false,
 ): string | undefined => {
   const length = end - start;
   if (length < HEADER_BYTES || length > PAGE_BYTES_MAX)
@@ -461,10 +528,12 @@ export const pageProblem = (
   const [count, places] = [uint16At(bytes, start + 2), uint16At(bytes, start + 4)];
   const bodyBytes = uint16At(bytes, start + 6);
   const columns = places * (hasNames(content as PageContent) ? 3 : 2);
-  if ((count === 0 && !mayBeEmpty) || count > places || HEADER_BYTES + columns + bodyBytes > length)
+  const header = headerBytes(bytes[start + 1]!);
+  const isPlain = count > 0 && header === HEADER_BYTES;
+  if (!(isPlain || isHashed) || count > places || header + columns + bodyBytes > length)
     return "a collection whose lengths do not fit";
-  const offsets = start + HEADER_BYTES + columns - 2 * places;
-  const bodies = start + HEADER_BYTES + columns;
+  const bodies = start + header + columns;
+  const offsets = bodies - 2 * places;
   for (let index = 0; index < count; index++) {
     const at = bodies + uint16At(bytes, offsets + 2 * index);
     if (at >= end || bodyEnd(bytes, at, content as PageContent) > end)

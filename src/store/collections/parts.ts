@@ -25,6 +25,8 @@ export interface PartRecords {
   readonly stamp: number;
   /** Returns how many of `wanted` short records a unit may write for work that can also be done later. */
   optionalCount(wanted: number): number;
+  /** Returns true if pages may have the forms of format 3. Raises the log to it if they are needed, and all nodes read them. */
+  useAnySize(isNeeded: boolean): boolean;
   /** Value of the record `number` of this version; undefined: there is none. Valid until the next call. */
   read(version: number, number: number): PartValue | undefined;
   write(version: number, number: number, bytes: Uint8Array, start: number, end: number): void;
@@ -34,7 +36,7 @@ export interface PartRecords {
   writeWord(position: number, at: number, word: number): boolean;
 }
 
-/** Refuses to add to a page that is as full as a page may be. */
+/** Refuses to add to a page that is as full as a page may be, while a node of the cluster reads no page that continues. */
 export const TOO_LONG = new CommandError(
   "ERR a page of the collection is full: write elements in another order than that of a scan, or write the key again with DUMP and RESTORE",
 );
@@ -188,6 +190,11 @@ export class Parts {
   /** As that of PartRecords, less the parts that have changed already. It may be negative. */
   optionalCount(wanted: number): number {
     return this.#records.optionalCount(wanted) - this.#changedCount;
+  }
+
+  /** As that of PartRecords. */
+  useAnySize(isNeeded: boolean): boolean {
+    return this.#records.useAnySize(isNeeded);
   }
 
   /** The page `number`, until the next call. Other keys may be looked up meanwhile. */

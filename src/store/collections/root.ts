@@ -20,7 +20,8 @@
  *       60     6  the earliest expiry of a field, or 0
  *       66    12  only of a list: first and last page (number u32, elements u16), which the tree does not count
  *
- * Parts are numbered from 0 (hashed pages), ORDERED_BASE (ordered ones) and STRINGS_BASE (long strings) on.
+ * Parts are numbered from 0 (hashed pages), ORDERED_BASE (ordered ones, and those in which hashed pages continue) and
+ * STRINGS_BASE (long strings) on.
  *
  * Hot: readRoot and writeRoot.
  */

@@ -3,15 +3,22 @@
  * has hashed pages from member to score, and ordered ones of keys that compare as its order does: the score as 8 bytes, then the
  * member.
  *
+ * The hashed page owns the string of a long member. From format 3 on, the leaf shares it: it has the same reference, the score, and
+ * the first HELD_BYTES of the member. Both forms mix in one set. So the hashed page is written first, and loses the member last.
+ *
  * Hot: allocates nothing unless a member is long.
  */
 import { compareBytes, copyFewBytes } from "../../base/bytes.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { CollectionParts } from "./collection.ts";
+import { NAME_BYTES_MAX } from "./hashed-pages.ts";
+import { referredPiece } from "./long-strings.ts";
 import { NamedCollection } from "./named-collection.ts";
 import { OrderedPages } from "./ordered-pages.ts";
 import {
   EncodingFlag,
+  isCutAt,
+  MARK_BYTES,
   nameHash,
   type Page,
   PageContent,
@@ -24,15 +31,18 @@ import {
 } from "./page.ts";
 import type { Root } from "./root.ts";
 
-/** Members lie in the ordered pages as they are, and a page has to hold three. */
-export const MEMBER_BYTES_MAX = 8192;
+/** The longest member that a leaf holds whole: a page has to hold three. A longer one needs format 3. */
+export const WHOLE_BYTES_MAX = 8192;
+/** A leaf holds so much of a member whose string it shares. Tuning, not format. */
+export const HELD_BYTES = 128;
+/** Refuses a longer member while a node of the cluster reads no format 3. */
 export const LONG_MEMBER = new CommandError(
-  `ERR a member of a sorted set has at most ${MEMBER_BYTES_MAX} bytes: store it in a hash, and its field here`,
+  `ERR a member of a sorted set has at most ${WHOLE_BYTES_MAX} bytes: store it in a hash, and its field here`,
 );
 const SIGN = 1 << 31;
 
-/** The key that is being looked for. */
-const key = Buffer.alloc(SCORE_BYTES + MEMBER_BYTES_MAX);
+/** The key that is being looked for, or a start of it that is longer than any key in a page. */
+const key = Buffer.alloc(SCORE_BYTES + WHOLE_BYTES_MAX + 1);
 const keyView = new DataView(key.buffer, key.byteOffset);
 const scoreView = new DataView(new ArrayBuffer(SCORE_BYTES));
 
@@ -59,7 +69,9 @@ export const keyScoreAt = (bytes: Uint8Array, at: number): number => {
 export class SortedSet extends NamedCollection {
   /** The score of the shown member. */
   score = 0;
-  readonly #ordered = new OrderedPages(this.pages, true);
+  readonly #ordered = new OrderedPages(this.pages, true, (bytes, at) =>
+    this.#orderOfReferred(bytes, at),
+  );
 
   constructor(parts: CollectionParts) {
     super(parts, PageContent.SORTED_SET);
@@ -90,16 +102,33 @@ export class SortedSet extends NamedCollection {
 
   /** Shows the member of this rank. */
   override show(rank: number): void {
+    const referenceAt = this.#showHeld(rank);
+    if (referenceAt < 0) return;
+    this.bytes = this.strings.read(this.bytes, referenceAt);
+    this.from = 0;
+    this.to = this.bytes.length;
+  }
+
+  /** Shows as much of a member as its page holds. Returns the offset of its reference in `bytes`; −1 if it is shown whole. */
+  #showHeld(rank: number): number {
     if (this.root === undefined) {
       this.showIn(this.page, rank);
-      return;
+      return -1;
     }
     const { page, index } = this.#ordered.at(rank);
-    page.readString(page.bodyAt(index));
+    const at = page.bodyAt(index);
+    page.readString(at);
     this.bytes = page.bytes;
     this.from = page.from + SCORE_BYTES;
     this.to = page.to;
     this.score = keyScoreAt(page.bytes, page.from);
+    return isCutAt(page.bytes, at) ? at + MARK_BYTES : -1;
+  }
+
+  /** Returns the score of a rank. Reads no long member, and shows none. */
+  scoreOf(rank: number): number {
+    this.#showHeld(rank);
+    return this.score;
   }
 
   override locate(rank: number): PagePlace {
@@ -133,8 +162,16 @@ export class SortedSet extends NamedCollection {
   /** Makes `key` that of the selected member with this score, and returns its length. */
   #writeKey(score: number): number {
     writeKeyScore(score);
-    copyFewBytes(this.name, this.nameStart, this.nameEnd, key, SCORE_BYTES);
-    return SCORE_BYTES + this.nameEnd - this.nameStart;
+    const end = Math.min(this.nameEnd, this.nameStart + WHOLE_BYTES_MAX + 1);
+    copyFewBytes(this.name, this.nameStart, end, key, SCORE_BYTES);
+    return SCORE_BYTES + end - this.nameStart;
+  }
+
+  /** Returns the order of the member that a leaf refers to at bytes[at], and the selected one. */
+  #orderOfReferred(bytes: Uint8Array, at: number): number {
+    const own = this.nameEnd - this.nameStart > NAME_BYTES_MAX ? this.hashed.reference : undefined;
+    if (own !== undefined && referredPiece(own, 0) === referredPiece(bytes, at)) return 0;
+    return this.strings.compare(bytes, at, this.name, this.nameStart, this.nameEnd);
   }
 
   /** Rank of the selected member. REQUIRES: select() was true. */
@@ -147,7 +184,7 @@ export class SortedSet extends NamedCollection {
   put(given: number): void {
     const score = given === 0 ? 0 : given;
     const nameBytes = this.nameEnd - this.nameStart;
-    if (nameBytes > MEMBER_BYTES_MAX) throw LONG_MEMBER;
+    if (nameBytes > WHOLE_BYTES_MAX && !this.pages.useAnySize(true)) throw LONG_MEMBER;
     const isNew = this.index < 0;
     if (isNew) this.makeRoom(stringBytes(nameBytes) + SCORE_BYTES);
     if (this.root === undefined) this.#putSmall(score);
@@ -174,10 +211,13 @@ export class SortedSet extends NamedCollection {
   #putLarge(score: number): void {
     const { hashed } = this;
     if (this.index >= 0) this.#ordered.removeKey(key, 0, this.#writeKey(this.score));
-    this.#ordered.add(key, 0, this.#writeKey(score));
     const at = hashed.put(SCORE_BYTES);
     writeScore(hashed.changed.bytes, at, score);
     hashed.settle();
+    const length = this.#writeKey(score);
+    const reference = length > SCORE_BYTES + NAME_BYTES_MAX ? hashed.reference : undefined;
+    if (reference === undefined || !this.pages.useAnySize(false)) this.#ordered.add(key, 0, length);
+    else this.#ordered.addCut(key, length, SCORE_BYTES + HELD_BYTES, reference);
     this.root!.count = hashed.count;
   }
 
@@ -190,7 +230,7 @@ export class SortedSet extends NamedCollection {
       this.showIn(this.page, own >= 0 && middle >= own ? middle + 1 : middle);
       const isBefore =
         this.score < score ||
-        (this.score === score && this.compare(this.name, this.nameStart, this.nameEnd) < 0);
+        (this.score === score && this.#compare(this.name, this.nameStart, this.nameEnd) < 0);
       if (isBefore) low = middle + 1;
       else high = middle;
     }
@@ -201,28 +241,41 @@ export class SortedSet extends NamedCollection {
   countBelow(score: number, isIncluded: boolean): number {
     if (score === (isIncluded ? Infinity : -Infinity)) return isIncluded ? this.count : 0;
     if (this.root === undefined)
-      return this.countWhile(() => this.score < score || (isIncluded && this.score === score));
+      return this.#countWhile(
+        (rank) => this.scoreOf(rank) < score || (isIncluded && this.score === score),
+      );
     writeKeyScore(score);
     // Add 1 to the bytes: that gives the next score.
     for (let at = SCORE_BYTES - 1; isIncluded && at >= 0; at--) if (++key[at]! <= 0xff) break;
     return this.#ordered.rankOf(key, 0, SCORE_BYTES);
   }
 
+  /** Returns the number of members before `member`, and that one if `isIncluded`. It ignores scores, as ZRANGEBYLEX does. */
+  countBefore(member: Uint8Array, isIncluded: boolean): number {
+    return this.#countWhile((rank) => {
+      const referenceAt = this.#showHeld(rank);
+      const end = referenceAt < 0 ? member.length : Math.min(member.length, this.to - this.from);
+      let order = this.#compare(member, 0, end);
+      if (order === 0 && referenceAt >= 0)
+        order = this.strings.compare(this.bytes, referenceAt, member, 0, member.length);
+      return order < 0 || (order === 0 && isIncluded);
+    });
+  }
+
   /** Order of the shown member and bytes[start, end). */
-  compare(bytes: Uint8Array, start: number, end: number): number {
+  #compare(bytes: Uint8Array, start: number, end: number): number {
     const mine = this.to - this.from;
     const common = Math.min(mine, end - start);
     const order = compareBytes(this.bytes, this.from, bytes, start, common);
     return order !== 0 ? order : mine - (end - start);
   }
 
-  /** How many members `isBefore` is true for, which looks at the shown one: those of the lowest ranks. */
-  countWhile(isBefore: () => boolean): number {
+  /** Returns how many ranks `isBefore` is true for, which are the lowest ones. */
+  #countWhile(isBefore: (rank: number) => boolean): number {
     let low = 0;
     for (let high = this.count; low < high; ) {
       const middle = (low + high) >>> 1;
-      this.show(middle);
-      if (isBefore()) low = middle + 1;
+      if (isBefore(middle)) low = middle + 1;
       else high = middle;
     }
     return low;
@@ -237,11 +290,12 @@ export class SortedSet extends NamedCollection {
       return;
     }
     for (let i = 0; i < count; i++) {
-      this.show(rank);
-      copyFewBytes(this.bytes, this.from, this.to, key, 0);
-      const length = this.to - this.from;
+      const referenceAt = this.#showHeld(rank);
+      const member = referenceAt < 0 ? key : this.strings.read(this.bytes, referenceAt);
+      const length = referenceAt < 0 ? this.to - this.from : member.length;
+      if (referenceAt < 0) copyFewBytes(this.bytes, this.from, this.to, key, 0);
       this.#ordered.remove(rank);
-      this.hashed.select(key, 0, length);
+      this.hashed.select(member, 0, length);
       this.hashed.remove();
     }
     this.root.count = this.hashed.count;

@@ -5,10 +5,11 @@
  *     list                     elements ─────────────────────────────────────────────► ordered pages
  *     set, hash, sorted set    elements ─► distinct, by hash ─► hashed pages ─► by score ─► ordered pages
  */
+import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
 import { exactInteger } from "../../base/integer.ts";
 import { EncodingFlag, PageContent } from "../collections/page.ts";
 import { encodeRoot, newRoot, type Root } from "../collections/root.ts";
-import { LONG_MEMBER, MEMBER_BYTES_MAX } from "../collections/sorted-set.ts";
+import { LONG_MEMBER, WHOLE_BYTES_MAX } from "../collections/sorted-set.ts";
 import { areFew, DistinctNames, type ScoreMerge } from "./distinct-names.ts";
 import { type ElementSink, type JobElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
@@ -139,7 +140,8 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
       const add = (element: JobElement): void => {
         // −0 becomes 0.
         element.score += 0;
-        hashed.add(element);
+        const reference = hashed.add(element);
+        element.setValue(reference, 0, reference.length);
         byScore.add(orderByScore(element));
       };
       yield* distinct.drain(new Relay(bothOutlets(parts, byScore), add));
@@ -152,7 +154,9 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
 
   #measure(element: JobElement): void {
     const { bytes, from, to, valueFrom, valueTo } = element;
-    if (to - from > MEMBER_BYTES_MAX && this.#content === PageContent.SORTED_SET) throw LONG_MEMBER;
+    const isLongMember = to - from > WHOLE_BYTES_MAX && this.#content === PageContent.SORTED_SET;
+    if (isLongMember && !this.#job.parts.records.useFormat(ANY_SIZE_FORMAT, true))
+      throw LONG_MEMBER;
     this.#bodyBytes += hashedBodyBytes(this.#content, element);
     this.#longestBytes = Math.max(this.#longestBytes, to - from, valueTo - valueFrom);
     this.#areIntegers &&= exactInteger(bytes, from, to) !== undefined;

@@ -5,10 +5,24 @@
 import { copyBytes } from "../../base/bytes.ts";
 import { CHUNK_BYTES } from "../../base/record.ts";
 import { writeVarint } from "../../base/varint.ts";
-import { NAME_BYTES_MAX, reverseBits } from "../collections/hashed-pages.ts";
-import { INLINE_BYTES_MAX, STRINGS_BASE } from "../collections/long-strings.ts";
-import { ENTRY_BYTES, LEAF_BYTES, ORDERED_BASE } from "../collections/ordered-pages.ts";
 import {
+  CONTINUED_BYTES,
+  isToBeContinued,
+  NAME_BYTES_MAX,
+  reverseBits,
+} from "../collections/hashed-pages.ts";
+import { INLINE_BYTES_MAX, STRINGS_BASE } from "../collections/long-strings.ts";
+import {
+  beginCutElement,
+  cutElementBytes,
+  entryBytes,
+  LEAF_BYTES,
+  NO_KEY,
+  ORDERED_BASE,
+  writeEntry,
+} from "../collections/ordered-pages.ts";
+import {
+  NO_BYTES,
   NO_ROOM,
   PAGE_BYTES_MAX,
   Page,
@@ -21,6 +35,7 @@ import {
 } from "../collections/page.ts";
 import { TOO_LONG } from "../collections/parts.ts";
 import type { Root } from "../collections/root.ts";
+import { HELD_BYTES, WHOLE_BYTES_MAX } from "../collections/sorted-set.ts";
 import type { JobElement } from "./element.ts";
 import type { StagedParts } from "./staged-parts.ts";
 
@@ -32,7 +47,6 @@ const HASHED_BODY_BYTES = 224;
 /** Longer elements have a page each on average, so that no page overflows. */
 const LONG_BODY_BYTES = 512;
 const COLUMN_BYTES = 3;
-const NO_KEY = Buffer.alloc(0);
 
 /** A page that is being filled. */
 class OpenPage {
@@ -40,7 +54,7 @@ class OpenPage {
   readonly bytes = Buffer.alloc(PAGE_BYTES_MAX);
   /** In a tree: the elements in or below the page, and their least key. */
   below = 0;
-  key: Buffer = NO_KEY;
+  key = NO_KEY;
 
   constructor(content: PageContent) {
     this.page.begin(content, this.bytes, 0);
@@ -142,11 +156,23 @@ export class HashedWriter extends PageWriter {
     this.#beginPage();
   }
 
-  add(element: JobElement): void {
+  /** Stages the open page as a later one of its chain. */
+  #continuePage(): void {
+    const link = ++this.root.ordered.given;
+    this.root.hashed.bytes += this.#open.page.length;
+    this.#open.close(this.parts, ORDERED_BASE + link);
+    this.#open.page.link(link);
+  }
+
+  /** Returns the reference to the element's name, until the next call. It is empty if the page holds the name. */
+  add(element: JobElement): Uint8Array {
     while (element.order >= this.#end) this.#closePage();
     const { content } = this.root;
-    const { bytes } = this.#open;
-    const start = this.#open.append(hashedBodyBytes(content, element), reverseBits(element.order));
+    const { bytes, page } = this.#open;
+    const size = hashedBodyBytes(content, element);
+    if (page.length > CONTINUED_BYTES && isToBeContinued(page, size, this.parts))
+      this.#continuePage();
+    const start = this.#open.append(size, reverseBits(element.order));
     const { from, to } = element;
     const at =
       to - from > NAME_BYTES_MAX
@@ -155,6 +181,7 @@ export class HashedWriter extends PageWriter {
     if (content === PageContent.SORTED_SET) writeScore(bytes, at, element.score);
     if (content === PageContent.HASH)
       this.writeStored(bytes, at, element.valueBytes, element.valueFrom, element.valueTo);
+    return to - from > NAME_BYTES_MAX ? bytes.subarray(start, at) : NO_BYTES;
   }
 
   finish(): void {
@@ -172,16 +199,21 @@ export class OrderedWriter extends PageWriter {
     this.writeStored(this.#levels[0]!.bytes, at, bytes, from, to);
   }
 
-  /** The element's order is its score. */
-  addToSortedSet({ bytes, from, to, order }: JobElement): void {
+  /** The element's order is its score, and its value what HashedWriter.add() has returned. */
+  addToSortedSet({ bytes, from, to, order, valueBytes, valueFrom, valueTo }: JobElement): void {
     const leaf = this.#levels[0]!;
-    const length = SCORE_BYTES + to - from;
-    const at = writeVarint(leaf.bytes, this.#append(0, stringBytes(length), 1), length + 1);
+    const isCut = valueTo > valueFrom && this.parts.useAnySize(to - from > WHOLE_BYTES_MAX);
+    const end = isCut ? from + HELD_BYTES : to;
+    const length = SCORE_BYTES + end - from;
+    let at = this.#append(0, isCut ? cutElementBytes(length) : stringBytes(length), 1);
+    if (isCut) at = beginCutElement(leaf.bytes, at, valueBytes.subarray(valueFrom, valueTo));
+    at = writeVarint(leaf.bytes, at, length + 1);
     leaf.bytes.writeDoubleBE(order, at);
     if (order >= 0) leaf.bytes[at]! |= 0x80;
     else for (let i = at; i < at + SCORE_BYTES; i++) leaf.bytes[i]! ^= 0xff;
-    copyBytes(bytes, from, to, leaf.bytes, at + SCORE_BYTES);
-    if (leaf.below === 1) leaf.key = Buffer.from(leaf.bytes.subarray(at, at + length));
+    copyBytes(bytes, from, end, leaf.bytes, at + SCORE_BYTES);
+    if (leaf.below === 1)
+      leaf.key = { bytes: Buffer.from(leaf.bytes.subarray(at, at + length)), isCut };
   }
 
   /** Appends a body that stands for `count` elements. Returns where the caller writes it. */
@@ -198,13 +230,9 @@ export class OrderedWriter extends PageWriter {
   #close(level: number): void {
     const { below, key } = this.#levels[level]!;
     const number = this.#stage(level);
-    const length = ENTRY_BYTES + key.length;
-    const start = this.#append(level + 1, stringBytes(length), below);
+    const at = this.#append(level + 1, entryBytes(key), below);
     const node = this.#levels[level + 1]!;
-    const at = writeVarint(node.bytes, start, length + 1);
-    node.bytes.writeUInt32LE(number, at);
-    node.bytes.writeUInt32LE(below, at + 4);
-    node.bytes.set(key, at + ENTRY_BYTES);
+    writeEntry(node.bytes, at, number, below, key);
     if (node.page.count === 1) node.key = key;
   }
 

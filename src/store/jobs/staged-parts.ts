@@ -4,6 +4,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { copyBytes } from "../../base/bytes.ts";
+import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   RECORD_HEADER_BYTES,
@@ -40,6 +41,11 @@ export class StagedParts implements Outlet {
 
   #logBytes(first: number, end: number): number {
     return this.#offsets[end]! - this.#offsets[first]! + (end - first) * this.#overheadBytes;
+  }
+
+  /** As that of PartRecords. */
+  useAnySize(isNeeded: boolean): boolean {
+    return this.#job.parts.records.useFormat(ANY_SIZE_FORMAT, isNeeded);
   }
 
   /** Copies bytes[start, end) as the part `number`. */

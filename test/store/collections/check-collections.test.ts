@@ -2,6 +2,7 @@
 import { expect, spyOn, test } from "bun:test";
 import { EARLIEST_EXPIRY_OFFSET } from "../../../src/base/record.ts";
 import { STRINGS_BASE } from "../../../src/store/collections/long-strings.ts";
+import { ORDERED_BASE } from "../../../src/store/collections/ordered-pages.ts";
 import { Parts } from "../../../src/store/collections/parts.ts";
 import type { SortedSet } from "../../../src/store/collections/sorted-set.ts";
 import { CollectionsFixture } from "./collections-fixture.ts";
@@ -44,6 +45,56 @@ test.each(DAMAGES)("the check reports: %s", async (problem, damage) => {
     const { bytes, valueStart } = fixture.store.found;
     damage(stored, bytes.subarray(valueStart));
   });
+  expect(await fixture.closeAndCheck()).toEqual([expect.stringContaining(problem)]);
+});
+
+/** A leaf has the reference (long-strings.ts) 25 bytes before the start of a member. */
+test.each([
+  ["its start", 0],
+  ["its length", -24],
+  ["its first piece", -18],
+  ["its last piece", -14],
+])("the check reports a long member whose leaf differs in %s", async (_, offset) => {
+  const fixture = await CollectionsFixture.open();
+  const member = Buffer.alloc(40_000);
+  await fixture.run("z", (collections) => {
+    const set = collections.sortedSet();
+    set.select(member, 0, member.length);
+    set.put(1);
+    set.save();
+    const stored = collections.sortedSet();
+    stored.scoreOf(0);
+    stored.bytes[stored.from + offset]!++;
+  });
+  expect(await fixture.closeAndCheck()).toEqual([expect.stringContaining("another one by name")]);
+});
+
+/** Each gives page 0, and the page in which it continues, another link. */
+test.each([
+  ["that continues in a missing one", 0, 99],
+  ["that continues in a missing one", ORDERED_BASE + 1, 1],
+  ["names in a page that no link leads to", 0, 0],
+])("the check reports: %s", async (problem, number, link) => {
+  const fixture = await CollectionsFixture.open();
+  const save = spyOn(Parts.prototype, "save");
+  await fixture.run("s", (collections) => {
+    const set = collections.set();
+    set.add(Buffer.alloc(5000), 0, 5000);
+    fixture.raiseFormat(3);
+    // Names that a scan meets first share page 0.
+    for (let i = 0; set.count < 22; i++) {
+      const name = Buffer.from(`${i}`.padEnd(500));
+      set.bytes = name;
+      [set.from, set.to] = [0, name.length];
+      if (set.scanPosition! < 2 ** 26) set.add(name, 0, name.length);
+    }
+    set.save();
+    const parts = save.mock.contexts[0] as Parts;
+    expect(parts.read(0).next).toBe(1);
+    parts.change(number).link(link);
+    parts.save(set.version);
+  });
+  save.mockRestore();
   expect(await fixture.closeAndCheck()).toEqual([expect.stringContaining(problem)]);
 });
 

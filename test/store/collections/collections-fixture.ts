@@ -1,4 +1,6 @@
 /** A store in memory for tests of collections, with a clock that the test moves. */
+import { ByteBudget } from "../../../src/base/byte-budget.ts";
+import { Refusal } from "../../../src/base/reply-errors.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
 import type { Collections } from "../../../src/store/collections/collections.ts";
 import type { Store } from "../../../src/store/store.ts";
@@ -22,19 +24,36 @@ export class CollectionsFixture {
   readonly #options = {
     ...memoryStoreOptions(new CheckableFiles()),
     clock: this.#clock,
+    largeBytes: new ByteBudget(MIB),
     segmentBytes: MIB,
     segmentPoolBytes: 4 * MIB,
   };
   store!: Store;
 
-  static async open(): Promise<CollectionsFixture> {
+  /** `largeBytes` is the budget for large values and jobs. */
+  static async open(largeBytes = MIB): Promise<CollectionsFixture> {
     const fixture = new CollectionsFixture();
+    fixture.#options.largeBytes = new ByteBudget(largeBytes);
     fixture.store = (await openStore(fixture.#options)).store;
     return fixture;
   }
 
   get nowMs(): number {
     return this.#clock.wallMs();
+  }
+
+  get format(): number {
+    return partsOf(this.store).log.format;
+  }
+
+  raiseFormat(format: number): void {
+    partsOf(this.store).log.raiseFormat(format);
+  }
+
+  /** Acts as a cluster whose oldest node reads `format`, until reopen(). */
+  allowFormat(format: number): void {
+    partsOf(this.store).log.refusalOfFormat = (wanted) =>
+      wanted > format ? new Refusal("ERR a node is older") : undefined;
   }
 
   /** Runs a unit with `key` selected. */

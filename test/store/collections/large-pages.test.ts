@@ -11,51 +11,18 @@ import {
   stringBytes,
   writeString,
 } from "../../../src/store/collections/page.ts";
-import {
-  insertInto,
-  type PartRecords,
-  Parts,
-  TOO_LONG,
-} from "../../../src/store/collections/parts.ts";
-
-/** Records that are gone from the reader's hands with the next call, as those of a block cache are. */
-class MemoryRecords implements PartRecords {
-  readonly records = new Map<number, Buffer>();
-  #shown: Buffer | undefined;
-  writtenBytes = 0;
-  readonly stamp = 0;
-
-  read(_version: number, number: number) {
-    this.#shown?.fill(0xee);
-    const record = this.records.get(number);
-    if (record === undefined) return undefined;
-    this.#shown = Buffer.concat([Buffer.alloc(3), record]);
-    return { bytes: this.#shown, start: 3, end: this.#shown.length, position: 0 };
-  }
-
-  write(_version: number, number: number, bytes: Uint8Array, start: number, end: number): void {
-    this.records.set(number, Buffer.from(bytes.slice(start, end)));
-    this.writtenBytes += end - start;
-  }
-
-  writePage(version: number, number: number, page: Page): number {
-    this.write(version, number, page.bytes, 0, page.length);
-    return 0;
-  }
-
-  optionalCount(wanted: number): number {
-    return wanted;
-  }
-
-  writeWord(): boolean {
-    return false;
-  }
-}
+import { insertInto, Parts, TOO_LONG } from "../../../src/store/collections/parts.ts";
+import { MemoryRecords } from "./memory-records.ts";
 
 const bytesOf = (text: string) => Buffer.from(text, "latin1");
 const writeText = (text: Buffer) => (bytes: Uint8Array, at: number) => {
   writeString(bytes, at, text, 0, text.length);
 };
+
+function hashedPagesOf(parts: Parts): HashedPages {
+  const allocator: OrderedState = { top: 0, given: 0, free: 0 };
+  return new HashedPages(parts, new LongStrings(parts), PageContent.SET, () => allocator);
+}
 
 function addSelected(pages: HashedPages): void {
   pages.put(0);
@@ -73,7 +40,7 @@ describe("HashedPages", () => {
       const records = new MemoryRecords();
       const parts = new Parts(records);
       const state: HashedState = { pageCount: 1, bytes: 0, seedLow: 5, seedHigh: 9 };
-      const pages = new HashedPages(parts, new LongStrings(parts), PageContent.SET);
+      const pages = hashedPagesOf(parts);
       parts.open(1);
       parts.create(0, PageContent.SET);
       pages.open(state, 0);
@@ -112,7 +79,7 @@ describe("HashedPages", () => {
   test("a pick passes over a page that has been emptied and joined since the first one", () => {
     const stored = new MemoryRecords();
     const parts = new Parts(stored);
-    const pages = new HashedPages(parts, new LongStrings(parts), PageContent.SET);
+    const pages = hashedPagesOf(parts);
     parts.open(1);
     pages.open({ pageCount: 64, bytes: 64 * 12, seedLow: 5, seedHigh: 9 }, 0);
     for (let number = 0; number < 64; number++) parts.create(number, PageContent.SET);
@@ -139,7 +106,7 @@ describe("HashedPages", () => {
     const changes = fc.array(fc.integer({ min: -400, max: 400 }), { minLength: 1, maxLength: 20 });
     const property = fc.property(changes, fc.integer({ min: 1, max: 600 }), (steps, staying) => {
       const parts = new Parts(new MemoryRecords());
-      const pages = new HashedPages(parts, new LongStrings(parts), PageContent.SET);
+      const pages = hashedPagesOf(parts);
       parts.open(1);
       parts.create(0, PageContent.SET);
       pages.open({ pageCount: 1, bytes: 0, seedLow: 5, seedHigh: 9 }, 0);
@@ -155,11 +122,10 @@ describe("HashedPages", () => {
       let rounds = 0;
       do {
         const { number, next } = pages.scan(cursor);
-        const page = pages.page(number);
-        for (let index = 0; index < page.count; index++) {
+        pages.visitChain(number, (page, index) => {
           page.readString(page.bodyAt(index));
           met.add(Buffer.from(page.bytes.subarray(page.from, page.to)).toString("latin1"));
-        }
+        });
         cursor = next;
         rounds++;
         // A set that grows for ever is never scanned to its end.

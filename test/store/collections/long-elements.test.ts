@@ -1,7 +1,7 @@
 /** Long names and elements must not overflow a page, whichever of them meet there. */
 import { expect, test } from "bun:test";
 import { Random } from "../../../bench/load/random.ts";
-import { LONG_MEMBER, MEMBER_BYTES_MAX } from "../../../src/store/collections/sorted-set.ts";
+import { LONG_MEMBER, WHOLE_BYTES_MAX } from "../../../src/store/collections/sorted-set.ts";
 import { CollectionsFixture } from "./collections-fixture.ts";
 
 test("a set takes members of any length, and finds and removes them", async () => {
@@ -20,7 +20,7 @@ test("a set takes members of any length, and finds and removes them", async () =
   expect(await fixture.closeAndCheck()).toEqual([]);
 });
 
-test("a sorted set takes the longest members with a common start, among short ones", async () => {
+test("a sorted set of format 2 takes its longest members with a common start, and longer ones in format 3", async () => {
   const fixture = await CollectionsFixture.open();
   const random = new Random(1);
   const add = (member: string) =>
@@ -31,8 +31,15 @@ test("a sorted set takes the longest members with a common start, among short on
       set.save();
     });
   for (let i = 0; i < 600; i++) await add(`${i}`);
-  for (let i = 0; i < 300; i++) await add(`${random.below(200)}`.padStart(MEMBER_BYTES_MAX, "3"));
-  expect(await add("x".repeat(MEMBER_BYTES_MAX + 1)).catch((error) => error)).toBe(LONG_MEMBER);
+  for (let i = 0; i < 300; i++) await add(`${random.below(200)}`.padStart(WHOLE_BYTES_MAX, "3"));
+  expect(fixture.format).toBe(2);
+  fixture.allowFormat(2);
+  const longer = "3".repeat(WHOLE_BYTES_MAX + 1);
+  expect(await add(longer).catch((error) => error)).toBe(LONG_MEMBER);
+  fixture.allowFormat(3);
+  await add(longer);
+  await fixture.reopen();
+  expect(fixture.format).toBe(3);
   expect(await fixture.closeAndCheck()).toEqual([]);
 });
 

@@ -2,6 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { Random } from "../../../bench/load/random.ts";
 import type { Hash } from "../../../src/store/collections/hash.ts";
+import { Page } from "../../../src/store/collections/page.ts";
 import { Parts, TOO_LONG } from "../../../src/store/collections/parts.ts";
 import { decodeRoot } from "../../../src/store/collections/root.ts";
 import { CollectionsFixture } from "./collections-fixture.ts";
@@ -86,7 +87,8 @@ test("fields that expire in the order of a scan are swept", async () => {
   await expectFields(names.slice(-40));
 });
 
-test("a full page refuses to grow without a trace, and its fields shrink, expire and go", async () => {
+test("beside an older node a full page refuses to grow without a trace, and its fields shrink, expire and go", async () => {
+  fixture.allowFormat(2);
   const names = await fill(6000, 1000);
   const kept = names.slice(-3);
   await change(names.slice(0, -3), (hash) => hash.remove());
@@ -112,6 +114,51 @@ test("a full page refuses to grow without a trace, and its fields shrink, expire
   await fixture.reopen();
   await sweepExpired();
   await expectFields([added[0]!, ...kept]);
+});
+
+test("a page that has become full in format 2 continues in another once all nodes read format 3", async () => {
+  const names = await fill(3000, 1000);
+  const kept = names.slice(-3);
+  await change(names.slice(0, -3), (hash) => hash.remove());
+  await fixture.settle();
+  expect(fixture.format).toBe(2);
+  fixture.allowFormat(2);
+  const add = (some: string[]) => change(some, (hash) => hash.put(LONG_VALUE, 0, 1000));
+  let count = 0;
+  while ((await add([names[count]!]).catch((error) => error)) !== TOO_LONG) count++;
+  fixture.allowFormat(3);
+  await add(names.slice(count, 1500));
+  expect(fixture.format).toBe(3);
+  await fixture.reopen();
+  await expectFields([...names.slice(0, 1500), ...kept]);
+});
+
+test("fields grow, expire, return and go in the order of a scan", async () => {
+  const names = await fill(12_000, 1);
+  const grown = names.slice(0, 1200);
+  fixture.raiseFormat(3);
+  const links = spyOn(Page.prototype, "link");
+  await change(grown, (hash) => hash.put(LONG_VALUE, 0, 1000));
+  const linkCount = links.mock.calls.length;
+  links.mockRestore();
+  expect(linkCount).toBeGreaterThan(10);
+  await change(grown, (hash) => hash.setExpiry(fixture.nowMs + 3_600_000));
+  await fixture.flush();
+  await read((hash) => {
+    const isWhole = (name: string) =>
+      hash.select(Buffer.from(name), 0, name.length) &&
+      LONG_VALUE.equals(hash.valueBytes.subarray(hash.valueFrom, hash.valueTo));
+    expect(grown.filter((name) => !isWhole(name))).toEqual([]);
+  });
+  await change(names.slice(1200), (hash) => hash.remove());
+  await fixture.settle();
+  await expectFields(grown);
+  await change(grown.slice(40), (hash) => hash.setExpiry(fixture.nowMs + 1000));
+  await sweepExpired();
+  await fixture.settle();
+  expect(await pageCount()).toBeLessThanOrEqual(80);
+  await change(grown.slice(40, 600), (hash) => hash.put(LONG_VALUE, 0, 1000));
+  await expectFields(grown.slice(0, 600));
 });
 
 test("picks among few fields of many pages are even, and read each page about once", async () => {

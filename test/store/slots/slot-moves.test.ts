@@ -10,6 +10,7 @@ import { recordBytesOf } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { UnitWork } from "../../../src/store/units/interrupt.ts";
 import { seededRandom } from "../../support/crash-states.ts";
+import { partsOf } from "../../support/store-parts.ts";
 import { MOVE, Mover, PIECE_BYTES, tryUnit } from "../slot-mover.ts";
 import { StoreFixture } from "../store-support.ts";
 
@@ -207,6 +208,46 @@ test("a value of which some has been staged before its slot begins to move arriv
     store.select(key, 0, key.length);
     expect(store.find()).toBe(true);
     expect(store.strings.copy().equals(value)).toBe(true);
+  });
+  await source.close();
+  await target.close();
+});
+
+test("long members that come and go during a move arrive in order, and raise the format of the destination", async () => {
+  const source = await StoreFixture.open();
+  const target = await StoreFixture.open();
+  const slot = 7;
+  const key = keyIn(slot, 0);
+  const memberOf = (index: number) => Buffer.from(`${100 + index}`.padStart(40_000));
+  const open = (store: Store) => {
+    store.select(key, 0, key.length);
+    return store.collections.sortedSet();
+  };
+  const add = (index: number) =>
+    source.run((store) => {
+      const set = open(store);
+      if (set.count === 30) set.remove(0, 1);
+      set.select(memberOf(index), 0, 40_000);
+      set.put(0);
+      set.save();
+    });
+  const mover = new Mover(source, target, slot);
+  await target.store.slots.begin(MOVE, mover.slots);
+  for (let index = 0; index < 40; index++) {
+    await add(index);
+    if (index >= 30) await mover.step();
+  }
+  await source.store.slots.freeze(MOVE, mover.slots);
+  await source.run(() => undefined);
+  while (await mover.step(source.store.log.clockMs));
+  await target.store.slots.end(MOVE, false);
+  await target.kill();
+  expect(partsOf(target.store).log.format).toBe(3);
+  await target.run((store) => {
+    const set = open(store);
+    expect(set.count).toBe(30);
+    for (let rank = 0; rank < 30; rank++)
+      expect([set.select(memberOf(10 + rank), 0, 40_000), set.rank]).toEqual([true, rank]);
   });
   await source.close();
   await target.close();
