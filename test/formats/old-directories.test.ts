@@ -2,29 +2,35 @@
  * Directories of released versions open whole, and are raised to today's format only by what needs it.
  *
  * format-1.tar.gz: made by commit 9a948e3 with --engine-segment-bytes 1mb and killed twice. One table, seven log segments.
+ * format-2.tar.gz: made by commit 418e832 with --engine-segment-bytes 1mb from the commands of format-2-commands.ts, and killed.
  */
 import { afterEach, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Redis } from "ioredis";
 import { ManagedDkv, runCommand, runDkv } from "../support/managed-dkv.ts";
+import { FAR_MS, FIELDS, LONG_STRING, MEMBERS } from "./format-2-commands.ts";
 
-const ARCHIVE = join(import.meta.dir, "format-1.tar.gz");
-const FAR_MS = 4_102_444_800_000;
 let dkv: ManagedDkv | undefined;
 afterEach(() => dkv?.dispose());
 
 const formatOf = (server: ManagedDkv): number =>
   JSON.parse(readFileSync(join(server.directory, "IDENTITY"), "utf8")).format;
 
-test("a directory of format 1 opens whole, and has format 2 once it holds a collection", async () => {
-  dkv = ManagedDkv.prepare(["--maxmemory", "128mb"]);
+async function startOn(archive: string): Promise<ManagedDkv> {
+  const server = ManagedDkv.prepare(["--maxmemory", "128mb"]);
+  dkv = server;
   const unpacked = await runCommand([
     ...["tar", "--extract", "--gzip", "--strip-components=1"],
-    ...["--file", ARCHIVE, "--directory", dkv.directory],
+    ...["--file", join(import.meta.dir, archive), "--directory", server.directory],
   ]);
   expect(unpacked).toEqual({ exitCode: 0, stdout: "", stderr: "" });
-  await dkv.restart();
+  await server.restart();
+  return server;
+}
+
+test("a directory of format 1 opens whole, and has format 2 once it holds a collection", async () => {
+  dkv = await startOn("format-1.tar.gz");
   const client = new Redis(dkv.port);
   expect((await client.keys("*")).sort()).toEqual([
     ...["a", "greeting", "large", "later", "long", "visits"],
@@ -45,6 +51,57 @@ test("a directory of format 1 opens whole, and has format 2 once it holds a coll
   const again = new Redis(dkv.port);
   expect(await again.hgetall("user")).toEqual({ name: "Ada" });
   expect(await again.get("visits")).toBe("43");
+  again.disconnect();
+  expect(await dkv.terminate()).toBe(0);
+  expect(await runDkv(["check", dkv.directory])).toMatchObject({ exitCode: 0 });
+}, 60_000);
+
+async function expectFormat2Keys(client: Redis): Promise<void> {
+  expect(await client.dbsize()).toBe(14);
+  expect(await client.mget("string", "long string")).toEqual(["hello", LONG_STRING]);
+  expect(await client.pexpiretime("string")).toBe(FAR_MS);
+  expect(await client.hgetall("small hash")).toEqual({ a: "1" });
+  expect(await client.lrange("small list", 0, -1)).toEqual(["a", "b"]);
+  expect(await client.smembers("small set")).toEqual(["1", "2"]);
+  expect(await client.zrange("small sorted set", 0, -1, "WITHSCORES")).toEqual(["a", "1.5"]);
+  expect(await client.hgetall("hash")).toEqual(Object.fromEntries(FIELDS));
+  expect(await client.call("HPEXPIRETIME", "hash", "FIELDS", 1, MEMBERS[0]!)).toEqual([FAR_MS]);
+  expect(await client.lrange("list", 0, -1)).toEqual(FIELDS.map(([, value]) => value));
+  expect((await client.smembers("set")).sort()).toEqual(MEMBERS);
+  expect(await client.zrange("sorted set", 0, -1)).toEqual(MEMBERS);
+  expect(await client.zrange("built by a job", 0, -1)).toEqual(MEMBERS);
+  expect(await client.geohash("places", "Berlin")).toEqual(["u33dbbvx4t0"]);
+  expect(await client.pfcount("visitors")).toBe(3);
+  const entries = await client.xrange("stream", "-", "+");
+  expect(entries).toEqual(FIELDS.map((field, index) => [`${index + 1}-0`, [...field]]));
+  expect(await client.xpending("stream", "workers")).toEqual([2, "1-0", "2-0", [["ada", "2"]]]);
+  expect(await client.call("FCALL", "answer", 0)).toBe(42);
+  await client.select(3);
+  expect(await client.get("elsewhere")).toBe("three");
+  await client.select(0);
+}
+
+test("a directory of format 2 opens whole, and has format 3 once it holds a long member", async () => {
+  dkv = await startOn("format-2.tar.gz");
+  const client = new Redis(dkv.port);
+  await expectFormat2Keys(client);
+  expect(await client.zadd("sorted set", 0, "m".repeat(8192))).toBe(1);
+  expect(await client.zrem("sorted set", "m".repeat(8192))).toBe(1);
+  expect(formatOf(dkv)).toBe(2);
+
+  // Each of these comes right after a whole member of format 2.
+  const added = MEMBERS.filter(({ length }) => length > 512).map((each) => each.padEnd(9000, "!"));
+  for (const key of ["sorted set", "built by a job"]) {
+    for (const member of added) await client.zadd(key, 0, member);
+    expect(await client.zrange(key, 0, -1)).toEqual([...MEMBERS, ...added].sort());
+    expect(await client.zrem(key, ...added)).toBe(added.length);
+  }
+  expect(formatOf(dkv)).toBe(3);
+  client.disconnect();
+  await dkv.kill();
+  await dkv.restart();
+  const again = new Redis(dkv.port);
+  await expectFormat2Keys(again);
   again.disconnect();
   expect(await dkv.terminate()).toBe(0);
   expect(await runDkv(["check", dkv.directory])).toMatchObject({ exitCode: 0 });
