@@ -66,6 +66,11 @@ export class CommandParts {
     return part;
   }
 
+  /** Whether a part with this line as its reply has refused to write, so that no other part may. */
+  isRefusal(line: string): boolean {
+    return this.#division.reply === "all" && line === "0";
+  }
+
   /** Called with the line of a part's reply, without its marker, and the part's duration. Returns the reply to all parts so far. */
   note(line: string, durationMs: number): string {
     const items = durationMs < PART_MS ? this.#items * 2 : this.#items >> 1;

@@ -337,6 +337,8 @@ describe("a command with very many arguments", () => {
       [["ZREM", "c", ...pairs], MANY, ["zrem", "del"]],
       [["RPUSH", "c", ...names], MANY, ["rpush"]],
       [["LPUSHX", "c", ...names], 2 * MANY, ["lpush"]],
+      [["MSETNX", ...pairs, "c", "taken"], 0, []],
+      [["MSETNX", ...pairs.slice(0, 16_000)], 1, []],
       [["MSET", ...pairs], "OK", []],
       [["DEL", ...pairs, "c"], 8001, ["del"]],
     ];

@@ -22,7 +22,12 @@ import { TAKES_LONG } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
 import { HeldUnit, REVOKED } from "../held-unit.ts";
 import { HELD_AT_OWNER } from "../router.ts";
-import { type CommandSpec, FLAG_ALLOW_BUSY } from "../table/command-table.ts";
+import {
+  type CommandSpec,
+  FLAG_ALLOW_BUSY,
+  FLAG_NOSCRIPT,
+  FLAG_PUBSUB,
+} from "../table/command-table.ts";
 import { unwatchAll } from "../watched-keys.ts";
 import type { RunParts } from "./script-run.ts";
 import type { LongWork } from "./scripting.ts";
@@ -225,13 +230,17 @@ export class LongCommand implements LongWork {
     const transaction = client.transaction!;
     transaction.rewind();
     unit.within(() => client.reply.array(transaction.specs.length));
+    // A message for a new subscription would arrive before the reply of EXEC.
+    let hasSubscribed = false;
     for (const [place, spec] of transaction.specs.entries()) {
       const request = transaction.requests[place]!;
       const startMicros = clock.monotonicMicros();
       // Most commands need no `await`, which would end the slice.
-      const isPlain = !spec.isScript && !isDivided(spec, request) && !unit.isDue();
+      const isPlain =
+        !spec.isScript && !isDivided(spec, request) && (hasSubscribed || !unit.isDue());
       if (!isPlain || !this.#attempt(unit, spec, request))
         await this.#runCommand(unit, spec, request);
+      hasSubscribed ||= spec.has(FLAG_PUBSUB) && spec.has(FLAG_NOSCRIPT);
       transaction.note(clock.monotonicMicros() - startMicros, this.#error, client.database);
     }
     unit.leave();
@@ -287,12 +296,13 @@ export class LongCommand implements LongWork {
         const startMs = clock.monotonicMs();
         hasRun = keyEvents.withoutRepeats(events, () => this.#attempt(unit, spec, part));
         if (!hasRun) continue;
-        if (this.#error !== undefined) {
+        const line = reply.lineAt(start);
+        if (this.#error !== undefined || parts.isRefusal(line)) {
           this.#undivided.add(this.#place);
           unit.abandonSlice();
           throw AGAIN;
         }
-        whole = parts.note(reply.lineAt(start), clock.monotonicMs() - startMs);
+        whole = parts.note(line, clock.monotonicMs() - startMs);
         reply.truncate(start);
       }
     }

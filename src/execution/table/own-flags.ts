@@ -40,13 +40,14 @@ export interface Division {
   readonly headWords: number;
   readonly options: readonly string[];
   readonly itemWords: number;
-  /** The command answers OK, the sum of its parts' replies, or the reply of its last part. */
-  readonly reply: "ok" | "sum" | "last";
+  /** The command answers OK, the sum of its parts' replies, the reply of its last part, or 1 if all parts do. */
+  readonly reply: "ok" | "sum" | "last" | "all";
 }
 
 const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
   [among("del unlink"), { headWords: 1, options: [], itemWords: 1, reply: "sum" }],
   [among("mset"), { headWords: 1, options: [], itemWords: 2, reply: "ok" }],
+  [among("msetnx"), { headWords: 1, options: [], itemWords: 2, reply: "all" }],
   [among("sadd srem hdel zrem xdel"), { headWords: 2, options: [], itemWords: 1, reply: "sum" }],
   [among("xack"), { headWords: 3, options: [], itemWords: 1, reply: "sum" }],
   [among("hset"), { headWords: 2, options: [], itemWords: 2, reply: "sum" }],

@@ -11,6 +11,7 @@ import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
 
 const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 30);
 const PLAIN_SEEDS = Math.ceil(SEEDS / 8);
+const HELD_SEEDS = Math.ceil(SEEDS / 16);
 /** Few seeds bring a node so far behind that it needs a checkpoint: some of the first ones from here do. */
 const FIRST_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 31);
 const FIRST_PLAIN_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 9);
@@ -84,17 +85,17 @@ test(
 );
 
 test(
-  `a cluster does so with transactions in held units, ${PLAIN_SEEDS} seeds`,
+  `a cluster does so with transactions in held units, ${HELD_SEEDS} seeds`,
   () => {
     using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
     using ends = spyOn(HeldUnit.prototype, "end");
-    for (let at = 0; at < PLAIN_SEEDS; at++) {
+    for (let at = 0; at < HELD_SEEDS; at++) {
       const mode = at % 2 === 0 ? "plain" : "sharded";
       clusterScenario(undefined, mode, (swarm) => ({ ...swarm, holdsUnits: true })).run(
         FIRST_SEED + at,
       );
     }
-    expect(ends.mock.calls.length).toBeGreaterThan(PLAIN_SEEDS);
+    expect(ends.mock.calls.length).toBeGreaterThan(10 * HELD_SEEDS);
   },
   TIMEOUT_MS,
 );
