@@ -8,8 +8,8 @@ const MIB = 1024 * 1024;
 const MAXMEMORY_BYTES = 256 * MIB;
 /** An eighth of maxmemory, and a segment. */
 const LIMIT_BYTES = 36 * MIB;
-/** Each of these keys counts 96 bytes. */
-const KEYS = 380_000;
+/** Each of these keys counts 192 bytes. */
+const KEYS = 195_000;
 
 let cluster: PlainCluster;
 
@@ -40,8 +40,8 @@ test("three nodes keep their writer and their memory through units at the limit"
     `-OOM the command, transaction or script writes more than ${LIMIT_BYTES} bytes`,
   );
   expect((await writer.pipeline(copies(36))).at(-1)).toHaveLength(36);
-  const fill = `for i = 1, ${KEYS} do redis.call('SET', 'k' .. i, i) end return 1`;
-  expect(await writer.ask("EVAL", fill, "0")).toBe(1);
+  const fill = `for i = 1, ${KEYS} do redis.call('SET', 'k' .. i, ARGV[1]) end return 1`;
+  expect(await writer.ask("EVAL", fill, "0", "v".repeat(104))).toBe(1);
   for (const replica of nodes.slice(1)) {
     await until("a replica shows the unit", async () => {
       const [, ends] = await replica.pipeline([["READONLY"], ["EXISTS", "k1", `k${KEYS}`]]);
