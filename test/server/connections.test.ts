@@ -87,7 +87,7 @@ test("values that maxmemory is too small for are refused with words that name it
   await ask(client, "SET", "k", "v".repeat(1_000_000));
   for (let i = 0; i < 140; i++) await ask(client, "COPY", "k", `k${i}`);
   expect(await ask(client, "EXEC")).toMatch(/^-OOM .* more than 134217728 bytes.*raise maxmemory/);
-  expect(await ask(client, "EXISTS", "k", "k0")).toBe("0");
+  expect(await ask(client, "EXISTS", "k", "k0")).toBe(0);
   client.send(Buffer.from("*3\r\n$3\r\nSET\r\n$4\r\nlong\r\n$80000000\r\n"));
   expect(await next(client)).toBe(
     `-ERR Protocol error: invalid bulk length: 80000000 bytes, and maxmemory allows ${limit} for a value`,
