@@ -8,7 +8,6 @@ import { memoryStoreOptions } from "../store/memory-store.ts";
 import { World } from "../store/replicated-nodes.ts";
 import { MOVE } from "../store/slot-mover.ts";
 import { seededRandom } from "../support/crash-states.ts";
-import { MemoryFileSystem } from "../support/memory-file-system.ts";
 
 const MIB = 1024 * 1024;
 const MODES: readonly ClusterMode[] = ["plain", "sharded"];
@@ -64,15 +63,23 @@ test("a copy of a member is a founder in either mode, with its last epoch", asyn
   for (const mode of MODES) expect(await inspectOwnData(options, mode)).toMatchObject({ epoch: 2 });
 });
 
-test("a log file of more than 64 MB is refused, whatever the setting is now", async () => {
-  const fileSystem = new MemoryFileSystem();
-  const options = memoryStoreOptions(fileSystem);
-  await (await openStore(options)).store.close();
-  // A log file is filled with zeros ahead of its frames.
-  const name = fileSystem.list("/data/wal").find((each) => each.endsWith(".log"));
-  fileSystem.open(`/data/wal/${name}`, "read-write").write(new Uint8Array(8), 65 * MIB - 8);
-  await expect(inspectOwnData(options, "plain")).rejects.toThrow("a cluster takes at most 64mb");
-});
+test.each([
+  ["segment", { segmentBytes: 128 * MIB }],
+  ["wide unit", { unitBytesMax: 128 * MIB }],
+])(
+  "a log file of more than 64 MB is refused, whatever the setting is now: a %s",
+  async (_, sizes) => {
+    const options = memoryStoreOptions();
+    const { store } = await openStore({ ...options, ...sizes });
+    const value = Buffer.alloc(MIB / 32);
+    await store.runUnit(() => {
+      store.select(value, 0, 1);
+      for (let i = 0; i < 65 * 32; i++) store.strings.put(value, 0, value.length, 0);
+    });
+    await store.close();
+    await expect(inspectOwnData(options, "plain")).rejects.toThrow("a cluster takes at most 64mb");
+  },
+);
 
 test("a copy that has given slots away, or was about to, is refused", async () => {
   const freeze = (store: Store) => store.slots.freeze(MOVE, [{ start: 7, end: 7 }]);
