@@ -214,7 +214,8 @@ test("files import each other only within a layer, and not at all in execution a
 const FOLDER_ORDER = {
   lsm: ["keys", "manifest memtable", "table", "versions", "worker", "compaction"],
   store: [
-    "units log",
+    "units",
+    "log",
     "records",
     "collections strings",
     "jobs streams",

@@ -44,7 +44,9 @@ export class HeldUnit {
   #sliceEndMs = 0;
   /** The reply of earlier slices: copies of the writer's bytes, and its pieces. */
   readonly #reply: (Buffer | Piece)[] = [];
-  #replyBytes = 0;
+  /** Bytes of its copies and of pieces with memory of their own, and bytes of all its parts (reply-memory.ts). */
+  #ownBytes = 0;
+  #allBytes = 0;
   /** The current command's waits for blocks, and what loads those that it has just missed. */
   #coldWaits = 0;
   #load: (() => Promise<void> | undefined) | undefined = undefined;
@@ -142,21 +144,26 @@ export class HeldUnit {
     const { reply, work, context } = this.#client;
     const start = work.replyStart;
     if (reply.length === start && work.replyBytes === 0) return;
-    const bytesBefore = Math.max(BYTES_FREE, this.#replyBytes);
+    const bytesBefore = Math.max(BYTES_FREE, this.#ownBytes);
     let from = start;
     for (const piece of reply.pieces.splice(
       reply.pieces.findLastIndex(({ at }) => at <= start) + 1,
     )) {
       this.#reply.push(Buffer.from(reply.buffer.subarray(from, piece.at)), piece);
-      this.#replyBytes += piece.own?.length ?? 0;
+      this.#ownBytes += piece.own?.length ?? 0;
+      this.#allBytes += piece.bytes.length;
       from = piece.at;
     }
     this.#reply.push(Buffer.from(reply.buffer.subarray(from, reply.length)));
-    this.#replyBytes += reply.length - start;
+    this.#ownBytes += reply.length - start;
+    this.#allBytes += reply.length - start;
     reply.truncate(start);
     settleReply(context);
-    if (this.#replyBytes > bytesBefore)
-      forceLarge(this.#server.largeBytes, work, this.#replyBytes - bytesBefore);
+    const missing = Math.max(
+      this.#ownBytes - bytesBefore,
+      this.#allBytes - BYTES_FREE - work.heldBytes,
+    );
+    if (missing > 0) forceLarge(this.#server.largeBytes, work, missing);
   }
 
   /** Ends the slice. Resolves in a later turn, when the blocks that a command has missed are loaded. */
