@@ -221,11 +221,11 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     await ask(dkv, "DEL long");
   });
 
-  test("a result may exceed a segment after a write of its transaction", async () => {
+  test("a result beyond the limit of a unit, after a write of its transaction, is refused as a whole", async () => {
     for (const line of ["SET out old", "MULTI", "SET out new", "COPY z out REPLACE"])
       await ask(dkv, line);
-    expect(await ask(dkv, "EXEC")).toEqual(["OK", 1]);
-    expect(await ask(dkv, "ZRANGE out 0 -1")).toEqual(await ask(dkv, "ZRANGE z 0 -1"));
+    expect(await ask(dkv, "EXEC")).toStartWith("-OOM the command, transaction or script writes");
+    expect(await ask(dkv, "GET out")).toBe("old");
   });
 
   test("a result shows one moment of sources that are written all the time", async () => {
