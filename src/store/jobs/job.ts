@@ -150,17 +150,19 @@ export class Job {
     return larger;
   }
 
-  /** Returns memory for elements. Blocks of BLOCK_BYTES are used again: the collector would free them too late. */
+  /** Returns memory for elements. Blocks of BLOCK_BYTES are used again, and longer ones freed at once: the collector would free them too late. */
   takeBlock(bytes: number): Buffer {
     this.use(bytes);
-    if (bytes !== BLOCK_BYTES) return Buffer.allocUnsafe(bytes);
-    return spareBlocks.pop() ?? Buffer.from(new ArrayBuffer(bytes));
+    if (bytes < BLOCK_BYTES) return Buffer.allocUnsafe(bytes);
+    const spare = bytes === BLOCK_BYTES ? spareBlocks.pop() : undefined;
+    return spare ?? Buffer.from(new ArrayBuffer(bytes));
   }
 
   giveBlock(block: Buffer): void {
     this.use(-block.length);
-    if (block.length !== BLOCK_BYTES) return;
-    if (spareBlocks.length < SPARE_BLOCKS_MAX) spareBlocks.push(block);
+    if (block.length < BLOCK_BYTES) return;
+    if (block.length === BLOCK_BYTES && spareBlocks.length < SPARE_BLOCKS_MAX)
+      spareBlocks.push(block);
     else (block.buffer as ArrayBuffer).transfer(0);
   }
 
