@@ -137,3 +137,17 @@ test("RESTORE refuses a damaged stream, or makes one that works", async () => {
     );
   }
 }, 3_600_000);
+
+test("XREADGROUP without COUNT delivers a backlog in parts, and skips no entry", async () => {
+  const count = 6000;
+  const fill = `for i = 1, ${count} do redis.call('XADD', KEYS[1], i, 'f', 'v') end`;
+  await ask("EVAL", fill, "1", "backlog");
+  await ask("XGROUP CREATE backlog g 0");
+  // A long name makes each pending entry long.
+  const read = `XREADGROUP GROUP g ${"c".repeat(2000)} STREAMS backlog >`;
+  const parts: string[][] = [];
+  for (let reply = await ask(read); reply !== null; reply = await ask(read))
+    parts.push((reply as [string, [string][]][])[0]![1].map(([id]) => id));
+  expect(parts.length).toBeGreaterThan(1);
+  expect(parts.flat()).toEqual(Array.from({ length: count }, (_, at) => `${at + 1}-0`));
+});
