@@ -12,9 +12,7 @@ import type { Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
 import type { RevokeHold } from "../store/units/hold.ts";
 import { COLD_READ, Interrupt } from "../store/units/interrupt.ts";
-import { forceLarge } from "../store/units/large-hold.ts";
 import type { RunningClient, ServerContext } from "./handler.ts";
-import { BYTES_FREE, settleReply } from "./reply-memory.ts";
 import { keyIndexes } from "./table/command-keys.ts";
 import type { CommandSpec } from "./table/command-table.ts";
 
@@ -33,6 +31,8 @@ export class HeldUnit {
   /** The client's database before the command. */
   readonly #database: number;
   #isOpen = true;
+  /** Whether the unit is taken back. The store stays held until takeBack(). */
+  #isAborted = false;
   /** Brings back what leave() has set aside; undefined within a slice. */
   #takeUp: (() => void) | undefined = undefined;
   /** Thrown by enter() once the hold has been revoked. */
@@ -44,9 +44,6 @@ export class HeldUnit {
   #sliceEndMs = 0;
   /** The reply of earlier slices: copies of the writer's bytes, and its pieces. */
   readonly #reply: (Buffer | Piece)[] = [];
-  /** Bytes of its copies and of pieces with memory of their own, and bytes of all its parts (reply-memory.ts). */
-  #ownBytes = 0;
-  #allBytes = 0;
   /** The current command's waits for blocks, and what loads those that it has just missed. */
   #coldWaits = 0;
   #load: (() => Promise<void> | undefined) | undefined = undefined;
@@ -72,7 +69,7 @@ export class HeldUnit {
   }
 
   get isEntered(): boolean {
-    return this.#isOpen && this.#takeUp === undefined;
+    return this.#isOpen && !this.#isAborted && this.#takeUp === undefined;
   }
 
   /** The reason why the hold was revoked; undefined if it was not. */
@@ -102,23 +99,20 @@ export class HeldUnit {
     this.#wasWatchBroken = client.isWatchBroken;
   }
 
-  /** Ends the slice, if one is under way. Throws a Refusal if the reply needs too much memory. */
+  /** Ends the slice, if one is under way. Throws if there is no memory for the reply. */
   leave(): void {
     if (!this.isEntered) return;
-    try {
-      this.#keepReply();
-    } finally {
-      this.abandonSlice();
-    }
+    this.within(() => this.#keepReply());
+    this.abandonSlice();
   }
 
-  /** Runs `step` within a slice. An error ends the slice, since it reaches takeBack() only in a later microtask. */
+  /** Runs `step` within a slice. An error takes the unit back at once: the wait of an interrupt begins before takeBack() is reached. */
   within<T>(step: () => T): T {
     try {
       this.enter();
       return step();
     } catch (error) {
-      this.abandonSlice();
+      this.#abort(error);
       throw error;
     }
   }
@@ -141,29 +135,24 @@ export class HeldUnit {
 
   /** Takes the slice's reply out of the writer, which may send earlier replies and messages meanwhile. */
   #keepReply(): void {
-    const { reply, work, context } = this.#client;
+    const { reply, work } = this.#client;
     const start = work.replyStart;
-    if (reply.length === start && work.replyBytes === 0) return;
-    const bytesBefore = Math.max(BYTES_FREE, this.#ownBytes);
+    if (reply.length === start) return;
     let from = start;
     for (const piece of reply.pieces.splice(
       reply.pieces.findLastIndex(({ at }) => at <= start) + 1,
     )) {
       this.#reply.push(Buffer.from(reply.buffer.subarray(from, piece.at)), piece);
-      this.#ownBytes += piece.own?.length ?? 0;
-      this.#allBytes += piece.bytes.length;
+      work.asideOwnBytes += piece.own?.length ?? 0;
+      work.asideBytes += piece.bytes.length;
       from = piece.at;
     }
     this.#reply.push(Buffer.from(reply.buffer.subarray(from, reply.length)));
-    this.#ownBytes += reply.length - start;
-    this.#allBytes += reply.length - start;
+    work.asideOwnBytes += reply.length - start;
+    work.asideBytes += reply.length - start;
     reply.truncate(start);
-    settleReply(context);
-    const missing = Math.max(
-      this.#ownBytes - bytesBefore,
-      this.#allBytes - BYTES_FREE - work.heldBytes,
-    );
-    if (missing > 0) forceLarge(this.#server.largeBytes, work, missing);
+    // The writer does not ask for the short reply of one slice.
+    reply.guard?.admit(0);
   }
 
   /** Ends the slice. Resolves in a later turn, when the blocks that a command has missed are loaded. */
@@ -211,6 +200,7 @@ export class HeldUnit {
     this.#client.isWatchBroken ||= this.#breaksWatch;
     // The reply has its memory already.
     work.isRunning = false;
+    work.asideBytes = work.asideOwnBytes = 0;
     for (const part of this.#reply.splice(0)) {
       if (Buffer.isBuffer(part)) reply.raw(part);
       else reply.pieces.push({ ...part, at: reply.length });
@@ -222,15 +212,22 @@ export class HeldUnit {
   /** Takes the unit back and releases the store, unless that is done. Throws `reason` if that is a fault of the store's core. */
   takeBack(reason?: unknown): void {
     if (!this.#isOpen) return;
+    this.#abort(reason);
+    this.#release();
+  }
+
+  #abort(reason: unknown): void {
+    if (!this.#isOpen || this.#isAborted) return;
     const client = this.#client;
     this.#resume();
     this.#store.abortUnit(reason);
+    this.#isAborted = true;
+    client.work.asideBytes = client.work.asideOwnBytes = 0;
     this.#server.broker.takeBack();
     client.reply.truncate(client.work.replyStart);
     for (const part of this.#reply.splice(0)) if (!Buffer.isBuffer(part)) freePiece(part);
     client.database = this.#database;
     client.isWatchBroken = this.#wasWatchBroken;
-    this.#release();
   }
 
   #release(): void {

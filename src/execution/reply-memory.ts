@@ -18,7 +18,7 @@ import type { CommandContext } from "./handler.ts";
 import { FLAG_NOSCRIPT, FLAG_PUBSUB } from "./table/command-table.ts";
 
 /** Each client may have so much of a reply without taking memory from the budget. */
-export const BYTES_FREE = 1 << 20;
+const BYTES_FREE = 1 << 20;
 /** A unit takes so many times the length that its reply has reached. Each step copies the reply, and each wait makes it again. */
 const GROWTH_FACTOR = 4;
 const REPLY_BYTES_MAX = 2 ** 31;
@@ -45,7 +45,7 @@ export class ReplyBudget implements ReplyGuard {
     const { work } = client;
     const budget = server.largeBytes;
     work.replyBytes ||= this.#awaitedBytes;
-    const length = lengthOf(reply, work.replyStart);
+    const length = lengthOf(reply, work);
     const needed = length.all + bytes;
     if (needed > budget.forcedMax || length.own + bytes > REPLY_BYTES_MAX) throw OUT_OF_MEMORY;
     const missing = bytes - roomOf(work, length);
@@ -110,7 +110,7 @@ export const settleReply = ({ server, client, reply }: CommandContext): void => 
   const { work } = client;
   // The replies to a script's calls may have been far longer than its own.
   reply.shrink();
-  const unused = Math.min(work.replyBytes, roomOf(work, lengthOf(reply, work.replyStart)));
+  const unused = Math.min(work.replyBytes, roomOf(work, lengthOf(reply, work)));
   if (unused <= 0) return;
   work.replyBytes -= unused;
   giveBack(server.largeBytes, work, unused);
@@ -128,10 +128,11 @@ interface ReplyLength {
   readonly all: number;
 }
 
-/** Measures the reply that starts at `start`. */
-const lengthOf = ({ length, pieces }: ReplyWriter, start: number): ReplyLength => {
-  let own = length - start;
-  let all = own;
+/** Measures the unit's reply. */
+const lengthOf = ({ length, pieces }: ReplyWriter, work: UnitWork): ReplyLength => {
+  const start = work.replyStart;
+  let own = length - start + work.asideOwnBytes;
+  let all = length - start + work.asideBytes;
   for (let i = pieces.length - 1; i >= 0 && pieces[i]!.at > start; i--) {
     own += pieces[i]!.own?.length ?? 0;
     all += pieces[i]!.bytes.length;

@@ -381,3 +381,20 @@ test("a transaction with a slice after every command has the reply of a short on
   ]);
   await holds("the memory is given back", () => context().largeBytes.used === 0);
 });
+
+test("held transactions with long replies take turns for memory, and give all of it back", async () => {
+  await ask("SET", "value", "x".repeat(500_000));
+  const { largeBytes } = context();
+  const gets = Array.from({ length: 40 }, () => ["GET", "value"]);
+  const first = ["DEL", ...numbered(MANY, () => ["none"])];
+  using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
+  const taken = largeBytes.capacity - 2_000_000;
+  await largeBytes.acquire(taken);
+  const replies = [await connect(), await connect(), await connect()].map((connection) =>
+    lastReply(connection, ["MULTI"], first, ...gets, ["EXEC"]),
+  );
+  await holds("a transaction waits", () => largeBytes.waiting > 0);
+  largeBytes.release(taken);
+  for (const reply of replies) expect((await reply).length).toBeGreaterThan(20_000_000);
+  await holds("the memory is given back", () => largeBytes.used === 0);
+});

@@ -55,9 +55,10 @@ export class SlicedRun extends ScriptRun implements SuspendingHost {
 
   protected override perform(spec: CommandSpec, request: Request, protocol: 2 | 3) {
     let bytes: Buffer | undefined;
-    this.#unit.attempt(spec, request, () => {
+    const run = (): void => {
       bytes = super.perform(spec, request, protocol);
-    });
+    };
+    this.#unit.within(() => this.#unit.attempt(spec, request, run));
     return bytes;
   }
 

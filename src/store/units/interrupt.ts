@@ -74,6 +74,9 @@ export class UnitWork {
   replyStart = 0;
   /** The part of heldBytes that the current run has taken for a long reply. */
   replyBytes = 0;
+  /** Bytes of the reply that a held unit has set aside, and those of them that are not pieces of other memory. */
+  asideBytes = 0;
+  asideOwnBytes = 0;
   /** Slabs of the budget that hold results. The owner gives them back. */
   readonly slabs: Buffer[] = [];
   /** Number of waits for blocks, and how many of them were for a chunk of a value. */
