@@ -74,10 +74,10 @@ export class WideUnits {
     const log = this.#log;
     if (log.unitBytes + bytes <= log.unitBytesMax * LONG_SHARE) throw SEGMENT_FULL;
     const { fileSystem, directory, minFreeDiskBytes } = this.#options;
-    // A wide segment leaves memory only by a flush.
+    // A wide segment leaves memory only by a flush, and its file goes only after its tables are written.
     this.#diskBytes = this.#segments.isDiskFull
       ? 0
-      : fileSystem.freeBytes(directory) - minFreeDiskBytes();
+      : (fileSystem.freeBytes(directory) - minFreeDiskBytes()) / 2;
     this.#refuse(this.#refusalOfFormat() ?? this.#refusalOfSize(bytes), bytes);
     if (!log.canExtendRoom) throw SEGMENT_NARROW;
     try {

@@ -142,6 +142,19 @@ describe("a unit of several segments", () => {
     await store.close();
   });
 
+  test("is refused if the disk has room for its frame, but not for its tables as well", async () => {
+    const files = new MemoryFileSystem();
+    files.capacityBytes = 8192 * KIB;
+    const store = await open({ minFreeDiskBytes: () => 2048 * KIB }, files);
+    await expect(write(store, "a", 5500)).rejects.toThrow(/^MISCONF .*min-free-disk/);
+    await write(store, "a", 2900);
+    await settle();
+    store.housekeeping.maintain();
+    await partsOf(store).segments.flushing;
+    expect([wideCount(store), await sizeOf(store)]).toEqual([0, 2900]);
+    await store.close();
+  });
+
   test("is refused while a node is older, and a unit of one segment is not", async () => {
     const store = await open();
     const older = new Refusal("ERR a node is older");
