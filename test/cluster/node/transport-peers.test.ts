@@ -1,5 +1,6 @@
 /** A replica set's messages over a transport: whole, with their frames, and lost where the contract says so. */
 import { expect, test } from "bun:test";
+import { SHIPPED_BYTES_MAX } from "../../../src/cluster/member/frame-shipper.ts";
 import { TransportPeers } from "../../../src/cluster/node/transport-peers.ts";
 import type { Append, Message } from "../../../src/cluster/replication/message.ts";
 import type { Transport } from "../../../src/cluster/transport/transport.ts";
@@ -77,6 +78,20 @@ test("frames that wait in the transport are not those of an arena, also when tha
   peers.send(B, APPEND, frames);
   frames.fill(0);
   expect([...queued[0]![1]!]).toEqual([1, 2, 3]);
+});
+
+test("a long frame is copied once for all replicas, and another of its length is copied again", () => {
+  const { world } = start();
+  const copies: Uint8Array[] = [];
+  const transport: Pick<Transport, "handle" | "send"> = {
+    handle: () => undefined,
+    send: (...[, , , parts]) => copies.push(parts[1]!) > 0,
+  };
+  const others = { ofSet: [], ofAll: [] };
+  const peers = new TransportPeers(transport as Transport, world.logger, others);
+  for (const byte of [1, 1, 2]) peers.send(B, APPEND, Buffer.alloc(SHIPPED_BYTES_MAX + 8, byte));
+  expect(copies[1] === copies[0]).toBe(true);
+  expect(copies.map((copy) => copy.at(-1))).toEqual([1, 1, 2]);
 });
 
 test("frames for which there is no room are refused, and room is told of: then, and when a link begins", () => {

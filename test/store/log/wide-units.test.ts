@@ -120,6 +120,27 @@ describe("a unit of several segments", () => {
     await store.close();
   });
 
+  test("leaves to the flush what it has overwritten in a grown index, if it is taken back", async () => {
+    const store = await open();
+    const refusal = new Refusal("ERR taken back");
+    const overwrite = () =>
+      store.runUnit(() => {
+        putAll(store, "many", 10_000, 1);
+        putAll(store, "kept", 20, 5);
+        throw refusal;
+      });
+    // The first attempt leaves a wide segment, so that both versions are of one group.
+    await expect(overwrite()).rejects.toBe(refusal);
+    await write(store, "kept", 20, 10);
+    await expect(overwrite()).rejects.toBe(refusal);
+    await write(store, "next", 300);
+    await settle();
+    store.housekeeping.maintain();
+    await partsOf(store).segments.flushing;
+    expect([wideCount(store), await countOf(store, "kept", 20)]).toEqual([0, 20]);
+    await store.close();
+  });
+
   test("is recovered by a store that would not write it", async () => {
     const files = new MemoryFileSystem();
     const store = await open({}, files);
@@ -251,12 +272,29 @@ describe("a replica", () => {
       await replicaStore.nextTurn();
       expect(partsOf(replicaStore).replay.records).toBeWithin(1, count);
       expect(replicaStore.committed).toBeLessThan(node!.last);
+      expect(partsOf(replicaStore).segments.heldUnit).toBeDefined();
       if (how === "leads") node!.replicated.lead();
       expect([await seen, await sizeOf(replicaStore)]).toEqual([count, count]);
       expect([replica.indexing, replicaStore.committed]).toEqual([undefined, node!.last]);
       await world.close();
     },
   );
+
+  test("becomes the writer with a long frame whose commit has waited for a hold", async () => {
+    const count = SLICE_RECORDS + 1;
+    const world = await openWorld(2048 * KIB);
+    const [node] = world.replicas;
+    await write(world.writer.session.store, "k", count, 1);
+    await settle();
+    while (await world.ship(node!));
+    const { store } = node!.session;
+    store.takeHold(() => store.releaseHold());
+    node!.replicated.replica.commit(node!.last);
+    node!.replicated.lead();
+    expect([store.hold.isTaken, store.committed]).toEqual([false, node!.last]);
+    expect(await sizeOf(store)).toBe(count);
+    await world.close();
+  });
 
   test("begins from a checkpoint whose frame is wide", async () => {
     const world = await openWorld();
