@@ -48,6 +48,11 @@ export class CommandParts {
     return this.#next === this.#request.count;
   }
 
+  /** Whether the next part would begin with a word that its handler takes for an option. */
+  get isAtOption(): boolean {
+    return this.#division.options.some((option) => isWord(this.#request, this.#next, option));
+  }
+
   /** Returns the next part, which borrows the bytes of the whole. */
   take(): Request {
     const { bytes, starts, ends, large, count } = this.#request;

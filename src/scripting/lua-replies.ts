@@ -133,7 +133,7 @@ export class ResultWriter {
 
   constructor(lua: LuaState) {
     this.#lua = lua;
-    this.bytesMax = lua.bytes.length >> 2;
+    this.bytesMax = lua.bytes.length;
   }
 
   /** `protocol` is the one that the script has chosen. Returns false, and writes nothing, if the reply is too long. */

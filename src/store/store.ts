@@ -129,6 +129,8 @@ export class Store {
   /** The tag of a held unit's commands before the current one, and whether that one may wait for a block. */
   #heldTag = 0;
   #mayHeldWait = false;
+  /** The number of prepared results that those commands have taken. */
+  #heldResults = 0;
   #watcher: WriteWatcher | undefined = undefined;
   #observer: StoreObserver | undefined = undefined;
 
@@ -366,12 +368,17 @@ export class Store {
     this.#heldTag = Math.max(this.#heldTag, this.#records.tag);
     this.#records.tag = 0;
     this.#mayHeldWait = mayWait;
+    this.#heldResults = this.work.next;
     this.#parts.lsm.pace.isUrgent = this.#isHeldReadUrgent;
   }
 
-  /** Whether that command can run again after a wait for a block. Any write would have raised its tag to the open frame. */
+  /**
+   * Whether that command can run again after a wait for a block. Any write would have raised its tag to the open frame. After a
+   * prepared result it would ask for a second one, which a later command might get in the next run.
+   */
   get mayHeldCommandWait(): boolean {
-    return this.#mayHeldWait && this.#records.tag < this.#parts.log.openIndex;
+    const isUnchanged = this.#records.tag < this.#parts.log.openIndex;
+    return this.#mayHeldWait && isUnchanged && this.work.next === this.#heldResults;
   }
 
   readonly #isHeldReadUrgent = (): boolean => !this.mayHeldCommandWait;

@@ -2,6 +2,7 @@
 import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { TAKES_LONG } from "../../src/execution/executor.ts";
 import { HeldUnit } from "../../src/execution/held-unit.ts";
+import { COLD_READ } from "../../src/store/units/interrupt.ts";
 import { SimRandom } from "../sim/random.ts";
 import { until } from "../support/dkv-cluster.ts";
 import {
@@ -351,6 +352,46 @@ describe("a command with very many arguments", () => {
     }
   });
 
+  test("adds places, and acknowledges and deletes entries, in parts", async () => {
+    const ids = numbered(MANY, (at) => [`${1 + (at % 8000)}-1`]);
+    const places = numbered(3000, (at) => [`${at / 100}`, "1", `p${at % 2500}`]);
+    await ask("EVAL", "for i=1,200 do redis.call('xadd','s',(i*40)..'-1','f','v') end", "0");
+    await ask("XGROUP", "CREATE", "s", "g", "0");
+    await ask("XREADGROUP", "GROUP", "g", "c", "COUNT", "150", "STREAMS", "s", ">");
+    const steps: [string[], string][] = [
+      [["GEOADD", "g", ...places, "200", "1", "far"], "-ERR invalid longitude"],
+      [["GEOADD", "g", "CH", ...places], ":3000"],
+      [["XACK", "s", "g", ...ids, "wrong"], "-ERR Invalid stream ID"],
+      [["XACK", "s", "g", ...ids], ":150"],
+      [["XDEL", "s", ...ids, "wrong"], "-ERR Invalid stream ID"],
+      [["XDEL", "s", ...ids], ":200"],
+    ];
+    using held = spyOn(writer().store, "takeHold");
+    for (const [words, reply] of steps) {
+      held.mockClear();
+      expect(await lastReply(client, words), words[0]).toStartWith(reply);
+      expect(held).toHaveBeenCalled();
+    }
+    expect([await ask("ZCARD", "g"), await ask("XLEN", "s")]).toEqual([2500, 0]);
+  });
+
+  test("does not take the first item of a part for options", async () => {
+    const wrong = ["ZADD", "z", ...pairs.slice(0, 64), "nx", "ch", ...pairs];
+    expect(await lastReply(client, wrong)).toBe("-ERR value is not a valid float");
+  });
+
+  test("lets no message overtake the reply of an EXEC that has subscribed", async () => {
+    using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
+    const publisher = await connect();
+    const commands = [["SUBSCRIBE", "news"], ["SADD", "s", ...names], ["EXEC"]];
+    let isAnswered = false;
+    const reply = lastReply(client, ["MULTI"], ...commands).finally(() => {
+      isAnswered = true;
+    });
+    while (!isAnswered) await askValue(publisher, "PUBLISH", "news", "early");
+    expect(await reply).toEndWith(":8000");
+  });
+
   test("writes nothing if its last argument is wrong, also within a transaction", async () => {
     const wrong = ["ZADD", "z", ...pairs, "high", "member"];
     expect(await lastReply(client, wrong)).toBe("-ERR value is not a valid float");
@@ -397,4 +438,30 @@ test("held transactions with long replies take turns for memory, and give all of
   largeBytes.release(taken);
   for (const reply of replies) expect((await reply).length).toBeGreaterThan(20_000_000);
   await holds("the memory is given back", () => largeBytes.used === 0);
+});
+
+test("a held command that misses a block after prepared work leaves no result for the next one", async () => {
+  await ask("SET", "bits", "a".repeat(3_000_000));
+  const { store } = writer();
+  const fold = store.strings.fold.bind(store.strings);
+  let isCold = true;
+  using _fold = spyOn(store.strings, "fold").mockImplementation((...parts) => {
+    const result = fold(...parts);
+    if (!isCold || !store.mayHeldCommandWait) return result;
+    isCold = false;
+    throw COLD_READ;
+  });
+  const commands = [
+    ["DEL", ...numbered(MANY, () => ["none"])],
+    ["BITCOUNT", "bits"],
+    ["BITCOUNT", "bits", "0", "1999999"],
+  ];
+  expect(await lastReply(client, ["MULTI"], ...commands, ["EXEC"])).toBe(
+    "*3\r\n:0\r\n:9000000\r\n:6000000",
+  );
+});
+
+test("a script returns nearly as much as its engine holds", async () => {
+  const script = "local s=string.rep('x',1e6) local t={} for i=1,20 do t[i]=s end return t";
+  expect((await lastReply(client, ["EVAL", script, "0"])).length).toBeGreaterThan(20_000_000);
 });

@@ -230,16 +230,18 @@ export class LongCommand implements LongWork {
     const transaction = client.transaction!;
     transaction.rewind();
     unit.within(() => client.reply.array(transaction.specs.length));
-    // A message for a new subscription would arrive before the reply of EXEC.
+    // A message for a new subscription would arrive before the reply of EXEC. Only a script pauses then: it may never end.
     let hasSubscribed = false;
     for (const [place, spec] of transaction.specs.entries()) {
       const request = transaction.requests[place]!;
       const startMicros = clock.monotonicMicros();
       // Most commands need no `await`, which would end the slice.
       const isPlain =
-        !spec.isScript && !isDivided(spec, request) && (hasSubscribed || !unit.isDue());
-      if (!isPlain || !this.#attempt(unit, spec, request))
-        await this.#runCommand(unit, spec, request);
+        !spec.isScript && (hasSubscribed || (!isDivided(spec, request) && !unit.isDue()));
+      let hasRun = isPlain && this.#attempt(unit, spec, request);
+      // A second attempt without a pause reads its blocks synchronously.
+      if (isPlain && hasSubscribed) hasRun ||= this.#attempt(unit, spec, request);
+      if (!hasRun) await this.#runCommand(unit, spec, request);
       hasSubscribed ||= spec.has(FLAG_PUBSUB) && spec.has(FLAG_NOSCRIPT);
       transaction.note(clock.monotonicMicros() - startMicros, this.#error, client.database);
     }
@@ -289,6 +291,7 @@ export class LongCommand implements LongWork {
     const events = spec.lastKey === 1 ? new Set<string>() : undefined;
     let whole = "";
     while (!parts.isDone) {
+      if (parts.isAtOption) this.#runWholeAgain(unit);
       const part = parts.take();
       for (let hasRun = false; !hasRun; ) {
         if (unit.isDue()) await this.#pause(unit);
@@ -297,17 +300,19 @@ export class LongCommand implements LongWork {
         hasRun = keyEvents.withoutRepeats(events, () => this.#attempt(unit, spec, part));
         if (!hasRun) continue;
         const line = reply.lineAt(start);
-        if (this.#error !== undefined || parts.isRefusal(line)) {
-          this.#undivided.add(this.#place);
-          unit.abandonSlice();
-          throw AGAIN;
-        }
+        if (this.#error !== undefined || parts.isRefusal(line)) this.#runWholeAgain(unit);
         whole = parts.note(line, clock.monotonicMs() - startMs);
         reply.truncate(start);
       }
     }
     unit.within(() => reply.raw(Buffer.from(whole)));
     unit.leave();
+  }
+
+  #runWholeAgain(unit: HeldUnit): never {
+    this.#undivided.add(this.#place);
+    unit.abandonSlice();
+    throw AGAIN;
   }
 
   async #runScript(unit: HeldUnit, invocation: Invocation): Promise<void> {
