@@ -227,6 +227,19 @@ describe("while a script holds the store", () => {
 });
 
 describe("a long script", () => {
+  test("is answered only after its frame is committed", async () => {
+    const { pipeline } = partsOf(writer().store);
+    const { reply } = await hold(await connect(), INCREMENT);
+    {
+      using _ = spyOn(pipeline, "endTurn").mockReturnValue();
+      await go();
+      await holds("the script has ended", () => !writer().store.hold.isTaken);
+      expect(await Promise.race([reply, Bun.sleep(50)])).toBeUndefined();
+    }
+    pipeline.endTurn();
+    expect(await reply).toBe(":1");
+  });
+
   test("breaks its own client's watch", async () => {
     const connection = await connect();
     const { reply } = await hold(connection, ["WATCH", "n"], INCREMENT);
