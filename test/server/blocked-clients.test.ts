@@ -181,7 +181,7 @@ test("CLIENT PAUSE holds back pushes, not timeouts", async () => {
   const pusher = await open();
   pusher.send(encodeRequest(["RPUSH", "l", "a"]));
   expect(await next(timed)).toBeNull();
-  expect(await blockedClients()).toBe(2);
+  await untilBlocked(2);
   await ask(admin, "CLIENT", "UNPAUSE");
   expect(await next(served)).toEqual(["l", "a"]);
   expect(await next(pusher)).toBe(1);

@@ -60,7 +60,7 @@ async function lead(log: StoreLog): Promise<void> {
   log.bind({ onWritten: () => undefined, onDeleted: () => undefined, onDurable: () => undefined });
   await log.appendEpochStart(1);
   await settle();
-  log.commit(1);
+  void log.commit(1);
   log.lead();
 }
 
@@ -74,7 +74,7 @@ async function write(log: StoreLog, at: number): Promise<void> {
     store.strings.put(value, 0, value.length, 0);
   });
   log.closeFrame();
-  log.commit(log.standing.last);
+  void log.commit(log.standing.last);
 }
 
 test("a writer that steps down calls durable only what its own disk has synced", async () => {
@@ -87,7 +87,7 @@ test("a writer that steps down calls durable only what its own disk has synced",
   });
   await log.appendEpochStart(1);
   await settle();
-  log.commit(1);
+  void log.commit(1);
   log.lead();
   fileSystem.holdsSyncs = true;
   const { store } = log;
@@ -97,7 +97,7 @@ test("a writer that steps down calls durable only what its own disk has synced",
   });
   log.closeFrame();
   // Two others have it, and one of them takes over.
-  log.commit(2);
+  void log.commit(2);
   await log.follow(2, 2);
   expect(Math.max(...durable)).toBe(1);
   fileSystem.endSync(0);
@@ -147,7 +147,7 @@ async function fillReplica() {
   while (waiting === undefined && next <= last) {
     const frame = await writer.readFrames(next, next, 1);
     waiting = replica.appendFrames(frame!.bytes);
-    if (waiting === undefined) replica.commit(next++);
+    if (waiting === undefined) void replica.commit(next++);
     await settle();
   }
   await writer.close();
@@ -162,7 +162,7 @@ test("a replica that cannot flush takes no more log than its memory holds, and g
   executor.isFull = false;
   for (let second = 0; second < 5; second++) replica.store.housekeeping.maintain();
   await waiting;
-  replica.commit(next);
+  void replica.commit(next);
   expect([segments.isDiskFull, pipeline.committed]).toEqual([false, next]);
   await replica.close();
 });
@@ -187,7 +187,7 @@ test("a writer that writes nothing tells replicas the time, as long as keys have
       clock.advance(1000);
       store.housekeeping.maintain();
       await settle();
-      log.commit(log.standing.last);
+      void log.commit(log.standing.last);
       times.push(store.log.clockMs - START_MS);
     }
   };

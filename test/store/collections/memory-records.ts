@@ -1,3 +1,4 @@
+/** Parts of a collection in a Map, for tests of pages without a store. */
 import type { Page } from "../../../src/store/collections/page.ts";
 import type { PartRecords } from "../../../src/store/collections/parts.ts";
 
