@@ -2,7 +2,7 @@
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { Random } from "../../../bench/load/random.ts";
 import { LongStrings } from "../../../src/store/collections/long-strings.ts";
-import { PageContent } from "../../../src/store/collections/page.ts";
+import { isCutAt, PageContent } from "../../../src/store/collections/page.ts";
 import { LONG_MEMBER, type SortedSet } from "../../../src/store/collections/sorted-set.ts";
 import { NamedBuilder } from "../../../src/store/jobs/builders.ts";
 import { JobElement } from "../../../src/store/jobs/element.ts";
@@ -120,14 +120,32 @@ function numbered(index: number, bytes: number): Buffer {
 const rankOf = (index: number, bytes: number) =>
   read((set) => set.select(numbered(index, bytes), 0, bytes) && set.rank);
 
+/** Counts the leaves' members that a version before format 3 would misread. */
+const cutCount = () =>
+  read(
+    (set) =>
+      Array.from({ length: set.count }).filter((_, rank) => {
+        const { page, index } = set.locate(rank);
+        return isCutAt(page.bytes, page.bodyAt(index));
+      }).length,
+  );
+
+test("a leaf holds a whole member until the log has format 3", async () => {
+  await put(Buffer.alloc(8192, "a"), 0);
+  expect([fixture.format, await cutCount()]).toEqual([2, 0]);
+  await put(Buffer.alloc(8193, "b"), 0);
+  await put(Buffer.alloc(8192, "c"), 0);
+  expect([fixture.format, await cutCount()]).toEqual([3, 2]);
+});
+
 test("a job raises the format only for a member that needs it, and refuses that beside an older node", async () => {
   await build(40, 8192);
-  expect(fixture.format).toBe(2);
+  expect([fixture.format, await cutCount()]).toEqual([2, 0]);
   fixture.allowFormat(2);
   expect(await build(40, 8193).catch((error) => error)).toBe(LONG_MEMBER);
   expect(await rankOf(33, 8192)).toBe(33);
   fixture.allowFormat(3);
   await build(40, 8193);
-  expect(fixture.format).toBe(3);
+  expect([fixture.format, await cutCount()]).toEqual([3, 40]);
   for (let index = 0; index < 40; index++) expect(await rankOf(index, 8193)).toBe(index);
 });

@@ -7,13 +7,14 @@ import { ORDERED_BASE, OrderedPages } from "../../../src/store/collections/order
 import {
   isCutAt,
   MARK_BYTES,
+  PAGE_BYTES_MAX,
   type Page,
   PageContent,
   pageProblem,
   stringBytes,
   writeString,
 } from "../../../src/store/collections/page.ts";
-import { Parts } from "../../../src/store/collections/parts.ts";
+import { insertInto, Parts } from "../../../src/store/collections/parts.ts";
 import { newRoot, type Root } from "../../../src/store/collections/root.ts";
 import { JobElement } from "../../../src/store/jobs/element.ts";
 import { HashedWriter } from "../../../src/store/jobs/page-writers.ts";
@@ -122,6 +123,27 @@ test.each(SEEDS)(
     expect(inUse.filter(([number]) => number >= ORDERED_BASE)).toEqual([]);
   },
 );
+
+test.each([0, 1])("a join waits while page %d has no room for a link", (full) => {
+  const records = new MemoryRecords();
+  const root = newRoot(PageContent.SET, 0, 7);
+  // The root counts no bytes, so a join is due.
+  root.hashed.pageCount = 2;
+  const { parts, pages } = openHashed(records, root);
+  const fill = (page: Page, length: number): void => {
+    const at = insertInto(page, page.count, stringBytes(length), 0);
+    writeString(page.bytes, at, Buffer.alloc(length), 0, length);
+  };
+  fill(parts.create(1 - full, root.content), 200);
+  const page = parts.create(full, root.content);
+  fill(page, 20_000);
+  fill(page, PAGE_BYTES_MAX - page.length - (stringBytes(200) - 200));
+  expect(page.length).toBe(PAGE_BYTES_MAX);
+  expect(pages.sweep()).toBe(false);
+  page.remove(1, 1);
+  page.compact();
+  expect(pages.sweep()).toBe(true);
+});
 
 test("HashedWriter continues a page that gets more names than one holds", () => {
   const records = new MemoryRecords();
