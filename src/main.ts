@@ -309,6 +309,8 @@ async function adviceFor(error: Error, directory: string): Promise<string> {
     const line = repairCommandLine(COMMAND, resolvePath(directory), error.index);
     return `: frame ${error.index} of the log is poisoned. To see what a repair would give up: ${line}`;
   }
+  const { LaterFormatError } = await import("./store/directory/identity.ts");
+  if (error instanceof LaterFormatError) return ": start a newer version of dkv on this directory";
   return error instanceof CorruptionError
     ? `: ${COMMAND} check <dir> lists all damage; what is damaged is not repaired, restore a copy`
     : "";

@@ -18,7 +18,12 @@ const schema = z.strictObject({
   hashSeed: z.tuple([seedWord, seedWord]),
 });
 
+const laterSchema = z.object({ format: z.int().gt(FORMAT_MAX) });
+
 export type Identity = z.infer<typeof schema>;
+
+/** A newer dkv has raised the directory's format. This one treats it as unreadable, but a copy is not the remedy. */
+export class LaterFormatError extends CorruptionError {}
 
 /** Reads the identity of a directory, or gives a new directory one. `random` holds at least 24 random bytes. */
 export function openIdentity(
@@ -65,9 +70,16 @@ export function readIdentity(fileSystem: FileSystem, directory: string): Identit
   const bytes = Buffer.alloc(Math.min(file.size(), FILE_BYTES_MAX));
   file.read(bytes, 0);
   file.close();
+  let stored: unknown;
   try {
-    return schema.parse(JSON.parse(bytes.toString("utf8")));
+    stored = JSON.parse(bytes.toString("utf8"));
+    return schema.parse(stored);
   } catch (cause) {
+    const later = laterSchema.safeParse(stored).data;
+    if (later !== undefined) {
+      const problem = `format ${later.format} is of a newer version of dkv; this one reads up to ${FORMAT_MAX}`;
+      throw new LaterFormatError(problem, { path, cause });
+    }
     throw new CorruptionError("the directory's identity cannot be read", {
       path,
       offset: 0,

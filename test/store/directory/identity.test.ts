@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import { mkdtempSync, rmSync, unlinkSync } from "node:fs";
+import { mkdtempSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { CorruptionError } from "../../../src/base/errors.ts";
 import { DiskFileSystem } from "../../../src/base/file-system.ts";
-import { openIdentity } from "../../../src/store/directory/identity.ts";
+import { LaterFormatError, openIdentity } from "../../../src/store/directory/identity.ts";
 
 test("openIdentity keeps what it wrote, and refuses a directory with data that has lost it", () => {
   const directory = mkdtempSync(`${tmpdir()}/dkv-identity-`);
@@ -16,6 +16,22 @@ test("openIdentity keeps what it wrote, and refuses a directory with data that h
     fileSystem.open(`${directory}/tables/CURRENT`, "create").close();
     unlinkSync(`${directory}/IDENTITY`);
     expect(() => openIdentity(fileSystem, directory, random)).toThrow(CorruptionError);
+  } finally {
+    rmSync(directory, { recursive: true });
+  }
+});
+
+test("openIdentity tells a later format from damage", () => {
+  const directory = mkdtempSync(`${tmpdir()}/dkv-identity-`);
+  const openWith = (text: string) => () => {
+    writeFileSync(`${directory}/IDENTITY`, text);
+    openIdentity(new DiskFileSystem(), directory, new Uint8Array(24));
+  };
+  try {
+    expect(openWith('{"format":99,"more":1}')).toThrow(LaterFormatError);
+    expect(openWith('{"format":99}')).toThrow("format 99 is of a newer version of dkv");
+    expect(openWith('{"format":1}')).toThrow("identity cannot be read");
+    expect(openWith('{"format":99')).toThrow("identity cannot be read");
   } finally {
     rmSync(directory, { recursive: true });
   }
