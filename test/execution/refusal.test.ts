@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
 import { DKV } from "../support/dkv-program.ts";
-import { RawConnection } from "../support/raw-connection.ts";
+import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { startServer } from "../support/server-process.ts";
 
-const VALUE_BYTES = 1000;
-const KEYS = 4200;
+/** Writes 60 MB, which is beyond the limit of a unit. */
+const SCRIPT = "for i = 0, 999 do redis.call('set', 'key:' .. i, string.rep('x', 60000)) end";
 
 test("a write that is refused after it has begun is answered although nobody else writes", async () => {
   const server = await startServer((port, directory) => [
@@ -13,14 +13,8 @@ test("a write that is refused after it has begun is answered although nobody els
   ]);
   try {
     const connection = await RawConnection.open(server.port);
-    const value = "x".repeat(VALUE_BYTES);
-    let request = `*${1 + 2 * KEYS}\r\n$4\r\nMSET\r\n`;
-    for (let i = 0; i < KEYS; i++) {
-      const key = `key:${i}`;
-      request += `$${key.length}\r\n${key}\r\n$${VALUE_BYTES}\r\n${value}\r\n`;
-    }
-    connection.send(Buffer.from(request));
-    expect(`${await connection.reply()}`).toStartWith("-ERR the transaction is larger than");
+    connection.send(encodeRequest(["EVAL", SCRIPT, "0"]));
+    expect(`${await connection.reply()}`).toStartWith("-OOM ");
     connection.send(Buffer.from("EXISTS key:0\r\n"));
     expect(`${await connection.reply()}`).toBe(":0\r\n");
     connection.close();
