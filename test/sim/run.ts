@@ -3,7 +3,7 @@
  * with its seed and its last events.
  */
 import { Command, Option } from "commander";
-import { clusterScenario } from "./cluster/cluster-scenario.ts";
+import { clusterScenario, HELD_SCENARIO } from "./cluster/cluster-scenario.ts";
 import { kvScenario } from "./example/kv-scenario.ts";
 import { type Scenario, type SeedReport, SimulationError } from "./scenario.ts";
 import { figuresOf, Summary, type SummaryFigures } from "./summary.ts";
@@ -12,6 +12,7 @@ const SCENARIOS: readonly Scenario[] = [
   kvScenario(),
   clusterScenario(),
   clusterScenario(undefined, "plain"),
+  HELD_SCENARIO,
 ];
 const TWICE_EVERY = 100;
 const PROGRESS_MS = 500;

@@ -11,7 +11,7 @@
  *
  *   register, claim, counter, list, expiring   single commands, some of them over a connection that has said READONLY
  *   watched                                    WATCH, GET, MULTI, SET, EXEC, with pauses in between
- *   pair                                       two keys that are written and read together, in transactions
+ *   pair                                       two keys that are written and read together, in transactions and scripts
  *   (job-queue.ts)                             collections, and commands that wait for elements
  *   (own-keys.ts)                              long pipelines
  *   (own-databases.ts)                         long pipelines over many keys and databases; in a plain cluster only
@@ -34,6 +34,7 @@ import { SHARED_DATABASES } from "./cluster-protocol.ts";
 import type { ClientMix, ClientWay } from "./cluster-swarm.ts";
 import { OwnDatabases } from "./own-databases.ts";
 import { OwnKeys, type Pipeline } from "./own-keys.ts";
+import { pairScript, WIDE_APPENDS, WIDE_VALUE_BYTES } from "./pair-scripts.ts";
 import { commandOf, resultOf } from "./string-requests.ts";
 import { TopologyReader } from "./topology-reader.ts";
 
@@ -73,9 +74,7 @@ const SESSION_MS = 4000;
 /** More than a unit writes of one value with segments of any size here (store.ts). */
 const STAGED_BYTES = 64 * 1024 + 1;
 const STAGED_BYTES_MAX = 256 * 1024;
-/** Each APPEND writes the whole value again. */
-const WIDE_VALUE_BYTES = 30_000;
-const WIDE_APPENDS = 9;
+const SCRIPT_CALLS_MAX = 300;
 const PIPELINE_SHARE = 0.05;
 const DATABASES_SHARE = 0.15;
 const PIPELINE_MAX = 100;
@@ -219,13 +218,17 @@ export class ClusterClient {
     const asked = this.#options.history.begin(this.#options.id, key, call);
     const isPair = kindOf(key) === "pair";
     const saysReadonly = isPair && isReadonly && this.#random.chance(0.5);
-    const commands = isPair
-      ? this.#pairCommands(key, call, saysReadonly)
-      : [commandOf(nameOf(key), call)];
-    const isWide = isPair && call.kind === "set" && this.#widen(commands);
+    const { wideShare, scriptShare } = this.#options.mix;
+    const isWide = isPair && call.kind === "set" && this.#isChosen(wideShare);
+    const isScript = isPair && this.#isChosen(scriptShare);
+    let commands = [commandOf(nameOf(key), call)];
+    if (isScript) commands = [this.#pairScript(key, call, isWide)];
+    else if (isPair) commands = this.#pairCommands(key, call, saysReadonly);
+    if (isWide && !isScript) this.#widen(commands);
     const reply = (await link.ask(commands, databaseOf(key))).at(-1)!;
     const isDone = reply.outcome === "done";
     if (isWide) this.#options.count(`wide units ${reply.outcome}`);
+    if (isScript) this.#options.count(`held scripts ${reply.outcome}`);
     if (!isDone) this.#note(asked, reply);
     else if (kindOf(key) === "pair")
       this.#answer(asked, reply, this.#pairResult(key, call, reply.value), isReadonly);
@@ -234,14 +237,25 @@ export class ClusterClient {
     return isDone;
   }
 
-  /** Now and then makes a pair's transaction longer than any segment, by values of its first key that no read may see. */
-  #widen(commands: Command[]): boolean {
-    const { wideShare } = this.#options.mix;
-    if (wideShare === undefined || !this.#random.chance(wideShare)) return false;
+  #isChosen(share: number | undefined): boolean {
+    return share !== undefined && this.#random.chance(share);
+  }
+
+  #pairScript(key: string, call: StringCall, isWide: boolean): Command {
+    return pairScript({
+      prefix: this.#isPlain ? nameOf(key) : `{${key}}`,
+      value: call.kind === "set" ? call.value : undefined,
+      callsBetween: this.#random.magnitude(1, SCRIPT_CALLS_MAX),
+      isWide,
+      secondDatabase: this.#isPlain ? nextDatabase(key) : undefined,
+    });
+  }
+
+  /** Makes a pair's transaction longer than any segment, by values of its first key that no read may see. */
+  #widen(commands: Command[]): void {
     const name = commands[1]![1]!;
     const appends = Array.from({ length: WIDE_APPENDS }, (): Command => ["APPEND", name, "x"]);
     commands.splice(1, 0, ["SET", name, "half".padEnd(WIDE_VALUE_BYTES, "x")], ...appends);
-    return true;
   }
 
   /** `saysReadonly`: within the transaction once more, where it is the owner's session that hears it. */

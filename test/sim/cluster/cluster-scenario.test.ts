@@ -6,7 +6,7 @@
  */
 import { describe, expect, spyOn, test } from "bun:test";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
-import { clusterScenario } from "./cluster-scenario.ts";
+import { clusterScenario, HELD_SCENARIO } from "./cluster-scenario.ts";
 import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
 
 const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 30);
@@ -85,16 +85,13 @@ test(
 );
 
 test(
-  `a cluster does so with transactions in held units, ${HELD_SEEDS} seeds`,
+  `a cluster does so with transactions and scripts in held units, ${HELD_SEEDS} seeds`,
   () => {
-    using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
     using ends = spyOn(HeldUnit.prototype, "end");
-    for (let at = 0; at < HELD_SEEDS; at++) {
-      const mode = at % 2 === 0 ? "plain" : "sharded";
-      clusterScenario(undefined, mode, (swarm) => ({ ...swarm, holdsUnits: true })).run(
-        FIRST_SEED + at,
-      );
-    }
+    let scripts = 0;
+    for (let at = 0; at < HELD_SEEDS; at++)
+      scripts += HELD_SCENARIO.run(FIRST_SEED + at).counts?.get("held scripts done") ?? 0;
+    expect(scripts).toBeGreaterThan(HELD_SEEDS);
     expect(ends.mock.calls.length).toBeGreaterThan(10 * HELD_SEEDS);
   },
   TIMEOUT_MS,

@@ -1,12 +1,14 @@
 /**
  * The scenario "cluster": replica sets of production's nodes (core, shell, store) with spares, a coordinator, some
  * clients, faults; then no faults, and everything must work, be there, and be the same on every node of a set.
- * The scenario "plain" does the same to one set in the plain mode.
+ * The scenario "plain" does the same to one set in the plain mode, and "held" with long commands.
  *
  *   safety phase: faults ─► liveness phase: every client is served in time ─► all keys are read ─► nodes agree ─► checks
  */
+
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
+import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { JobQueue } from "../../support/job-queue.ts";
 import { FaultSchedule, standardFaults } from "../faults.ts";
 import { History } from "../history.ts";
@@ -26,6 +28,7 @@ import {
   chooseClusterSwarm,
   choosePlainSwarm,
   describeSwarm,
+  withHeldUnits,
 } from "./cluster-swarm.ts";
 
 const SECOND = 1_000_000;
@@ -44,6 +47,16 @@ export function clusterScenario(
     run: (seed, options) => new ClusterRun(seed, theme, mode, { ...options, adjust }).run(),
   };
 }
+
+/** Held and wide units, in a plain cluster for every third seed. */
+export const HELD_SCENARIO: Scenario = {
+  name: "held",
+  run: (seed, options) =>
+    clusterScenario(undefined, seed % 3 === 0 ? "plain" : "sharded", withHeldUnits).run(
+      seed,
+      options,
+    ),
+};
 
 class ClusterRun {
   readonly #seed: number;
@@ -106,11 +119,16 @@ class ClusterRun {
   }
 
   run(): SeedReport {
+    const { isDue } = HeldUnit.prototype;
+    // No simulated time passes within a slice, so none would end by itself.
+    if (this.#swarm.holdsUnits === true) HeldUnit.prototype.isDue = () => true;
     try {
       this.#play();
     } catch (cause) {
       const message = `${(cause as Error).message}\n${describeSwarm(this.#swarm)}`;
       throw new SimulationError(message, { cause, seed: this.#seed, trace: this.#world.trace });
+    } finally {
+      HeldUnit.prototype.isDue = isDue;
     }
     const { trace, scheduler } = this.#world;
     return {

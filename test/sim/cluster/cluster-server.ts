@@ -20,6 +20,7 @@ import type { SetShape } from "../../../src/cluster/node/formation.ts";
 import { ReplicationView } from "../../../src/cluster/node/replication-view.ts";
 import type { ReplicationOptions } from "../../../src/cluster/replication/options.ts";
 import { Config } from "../../../src/config/config.ts";
+import type { Client } from "../../../src/execution/client.ts";
 import { TAKES_LONG } from "../../../src/execution/executor.ts";
 import type { Authority } from "../../../src/execution/node-authority.ts";
 import type { Forwarder, RoutedNode } from "../../../src/routing/forward-unit.ts";
@@ -161,9 +162,18 @@ export class ClusterServer {
     this.#server.listen();
   }
 
-  /** No simulated time passes within a turn, so no transaction would take long by itself. */
+  /** No simulated time passes within a turn, so no transaction or script would take long by itself. */
   #holdUnits({ context }: Server): void {
     context.runTransaction = () => {
+      throw TAKES_LONG;
+    };
+    const { scripts } = context;
+    const run = scripts.run.bind(scripts);
+    const interrupted = new Set<Client>();
+    scripts.run = (client, invocation) => {
+      if (interrupted.has(client)) return run(client, invocation);
+      interrupted.add(client);
+      client.work.atEnd(() => interrupted.delete(client));
       throw TAKES_LONG;
     };
   }

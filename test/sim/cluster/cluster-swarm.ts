@@ -40,6 +40,8 @@ export interface ClientMix {
   readonly stagedShare: number;
   /** Share of the writes of pairs that are longer than a segment. */
   readonly wideShare?: number;
+  /** Share of the reads and writes of pairs that a script makes. */
+  readonly scriptShare?: number;
   /** Of the commands, those that are made updates under WATCH whatever they would have been. */
   readonly updateShare: number;
   /** Keys of each kind: more sets need more keys. */
@@ -56,7 +58,7 @@ export interface ClusterSwarm extends Swarm {
   readonly mode: ClusterMode;
   /** A write in doubt ends its connection; else it is answered UNKNOWN. */
   readonly endsInDoubt: boolean;
-  /** Whether every transaction runs in a held unit, with a pause before each of its commands. */
+  /** Whether every transaction and script runs in a held unit, with a pause before each of its commands. */
   readonly holdsUnits?: boolean;
   readonly initialSets: number;
   readonly spares: number;
@@ -167,6 +169,12 @@ function withStagedValues(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm 
 export function withWideUnits(swarm: ClusterSwarm): ClusterSwarm {
   const timeoutMs = Math.max(STAGED_TIMEOUT_MS, swarm.clients.timeoutMs);
   return { ...swarm, clients: { ...swarm.clients, wideShare: 0.1, timeoutMs } };
+}
+
+/** Transactions and scripts run in held units, and some of them are wide. */
+export function withHeldUnits(swarm: ClusterSwarm): ClusterSwarm {
+  const wide = withWideUnits(swarm);
+  return { ...wide, holdsUnits: true, clients: { ...wide.clients, scriptShare: 0.6 } };
 }
 
 /** Sets come, and go. */
