@@ -134,6 +134,36 @@ describe("while a script holds the store", () => {
     expect(await askText(reader, "PING")).toBe("+PONG");
   });
 
+  test("its transaction's subscriptions change at its end, so no message overtakes the reply", async () => {
+    const reader = await connect();
+    await lastReply(reader, ["HELLO", "3"], ["SUBSCRIBE", "old"]);
+    await lastReply(reader, ["MULTI"], ["SUBSCRIBE", "new"], ["UNSUBSCRIBE", "old"], INCREMENT);
+    const { reply } = await hold(reader, ["EXEC"]);
+    const publish = async (text: string) => [
+      await ask("PUBLISH", "new", text),
+      await ask("PUBLISH", "old", text),
+    ];
+    const early = await publish("early");
+    await go();
+    expect(early).toEqual([0, 1]);
+    expect(await reply).toEndWith("old\r\n$5\r\nearly");
+    expect(await lastReply(reader, [])).toEndWith(":1");
+    expect(await publish("late")).toEqual([1, 0]);
+    expect(await nextValue(reader)).toEqual(["message", "new", "late"]);
+  });
+
+  test("a client that is killed within its transaction leaves no subscription and no tracking", async () => {
+    const reader = await connect();
+    const id = await askValue(reader, "CLIENT", "ID");
+    await lastReply(reader, ["HELLO", "3"], ["CLIENT", "TRACKING", "on"], ["SUBSCRIBE", "old"]);
+    const ends = [["UNSUBSCRIBE"], ["CLIENT", "TRACKING", "off"]];
+    await hold(reader, ["MULTI"], ...ends, ["SUBSCRIBE", "new"], INCREMENT, ["EXEC"]);
+    await ask("CLIENT", "KILL", "ID", `${id}`);
+    expect(await ask("GET", "n")).toBeNull();
+    expect(await ask("PUBSUB", "CHANNELS")).toEqual([]);
+    expect(await ask("INFO", "clients")).toContain("tracking_clients:0");
+  });
+
   test("no key expires, and a key that it has hidden is swept after it is killed", async () => {
     await ask("SET", "brief", "value", "PX", "300");
     const script = waiting("redis.call('persist','brief')");

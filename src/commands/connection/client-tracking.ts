@@ -119,7 +119,7 @@ function keepForUndo({ server, client }: CommandContext): void {
   const before = client.tracker && { ...client.tracker, prefixes: prefixesOf(client.tracker) };
   server.broker.addUndo(() => {
     server.tracking.disable(client);
-    if (before === undefined) return;
+    if (before === undefined || client.isClosed) return;
     server.tracking.enable(client, before.options, before.prefixes);
     client.tracker!.hasException = before.hasException;
   });

@@ -67,7 +67,10 @@ class SubscriptionCommand {
   }
 
   #addUndo(context: CommandContext, name: string): void {
-    context.server.broker.addUndo(() => this.#set(context, name, !this.#isBeginning));
+    // The connection may close between two slices of a held unit. Its subscriptions have ended then.
+    const step = (isOn: boolean) => () =>
+      this.#set(context, name, isOn && !context.client.isClosed);
+    context.server.broker.addUndo(step(!this.#isBeginning), step(this.#isBeginning));
   }
 
   #confirm(context: CommandContext, name: string | undefined): void {

@@ -65,6 +65,11 @@ export interface BrokerOptions {
   onSent(client: Client): void;
 }
 
+interface UndoStep {
+  readonly undo: () => void;
+  readonly redo: (() => void) | undefined;
+}
+
 export class Broker {
   readonly topics = new Topics<Subscriber>();
   readonly deliveries: Deliveries;
@@ -79,7 +84,7 @@ export class Broker {
   readonly #queue = new CommitQueue();
   /** Steps for the end of the open unit, and steps for the case that it is taken back. */
   #staged: ((tag: number) => void)[] = [];
-  #undo: (() => void)[] = [];
+  #undo: UndoStep[] = [];
   #room: PromiseWithResolvers<void> | undefined = undefined;
 
   constructor({ clock, store, onSent }: BrokerOptions) {
@@ -219,9 +224,9 @@ export class Broker {
     this.isDue = true;
   }
 
-  /** Runs `step` if the open unit is taken back. */
-  addUndo(step: () => void): void {
-    this.#undo.push(step);
+  /** Runs `undo` if the open unit is taken back. A change with a `redo` is also undone between the slices of a held unit. */
+  addUndo(undo: () => void, redo?: () => void): void {
+    this.#undo.push({ undo, redo });
     this.isDue = true;
   }
 
@@ -235,7 +240,9 @@ export class Broker {
     this.#staged = [];
     this.#undo = [];
     this.stagedBytes = 0;
+    for (const step of undo.toReversed()) if (step.redo !== undefined) step.undo();
     return () => {
+      for (const { redo } of undo) redo?.();
       this.#staged = staged;
       this.#undo = undo;
       this.stagedBytes = stagedBytes;
@@ -245,7 +252,7 @@ export class Broker {
 
   /** Called after a unit was taken back. */
   takeBack(): void {
-    while (this.#undo.length > 0) this.#undo.pop()!();
+    while (this.#undo.length > 0) this.#undo.pop()!.undo();
     this.#staged = [];
     this.stagedBytes = 0;
   }

@@ -230,7 +230,7 @@ export class LongCommand implements LongWork {
     const transaction = client.transaction!;
     transaction.rewind();
     unit.within(() => client.reply.array(transaction.specs.length));
-    // A message for a new subscription would arrive before the reply of EXEC. Only a script pauses then: it may never end.
+    // Each pause undoes and redoes all changes of subscriptions so far. Only a script pauses after one: it may never end.
     let hasSubscribed = false;
     for (const [place, spec] of transaction.specs.entries()) {
       const request = transaction.requests[place]!;
