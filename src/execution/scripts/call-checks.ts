@@ -5,22 +5,12 @@
  */
 
 import { Refusal } from "../../base/reply-errors.ts";
-import { slotOf } from "../../base/slot.ts";
-import type { Request } from "../../resp/request.ts";
 import { type Invocation, ScriptFlag } from "../../scripting/script.ts";
 import type { ClusterContext } from "../cluster-context.ts";
 import { refusalWhenFull } from "../full-server.ts";
 import type { CommandContext } from "../handler.ts";
-import { keyIndexes } from "../table/command-keys.ts";
-import {
-  type CommandSpec,
-  FLAG_ADMIN,
-  FLAG_MOVABLEKEYS,
-  FLAG_NOSCRIPT,
-  FLAG_WRITE,
-} from "../table/command-table.ts";
+import { type CommandSpec, FLAG_ADMIN, FLAG_NOSCRIPT, FLAG_WRITE } from "../table/command-table.ts";
 
-export const NO_SLOT = -1;
 export const NOT_LOCAL = "ERR Script attempted to access a non local key in a cluster node";
 export const OTHER_SLOT = "ERR Script attempted to access keys that do not hash to the same slot";
 
@@ -49,19 +39,6 @@ export const refusalOfCall = (
   // A full disk takes the whole script back: half of it would be worse than none.
   if (reason !== undefined) throw new Refusal(reason);
   return undefined;
-};
-
-/** Returns the slot of the command's keys; NO_SLOT without keys, undefined if they have several. */
-export const slotOfCall = (spec: CommandSpec, request: Request): number | undefined => {
-  const { bytes, starts, ends } = request;
-  if (spec.lastKey === 1 && !spec.has(FLAG_MOVABLEKEYS)) return slotOf(bytes, starts[1]!, ends[1]!);
-  let slot = NO_SLOT;
-  for (const at of keyIndexes(spec, request)) {
-    const each = slotOf(bytes, starts[at]!, ends[at]!);
-    if (slot !== NO_SLOT && slot !== each) return undefined;
-    slot = each;
-  }
-  return slot;
 };
 
 export const staysInSlot = ({ script }: Invocation): boolean =>

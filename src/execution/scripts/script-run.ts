@@ -24,17 +24,10 @@ import {
   FLAG_ADMIN,
   FLAG_WRITE,
 } from "../table/command-table.ts";
+import { NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../table/key-slots.ts";
 import { Transaction } from "../transaction.ts";
 import { CallAccount } from "./call-account.ts";
-import {
-  NO_SLOT,
-  NOT_LOCAL,
-  OTHER_SLOT,
-  refusalOfCall,
-  servesSlot,
-  slotOfCall,
-  staysInSlot,
-} from "./call-checks.ts";
+import { NOT_LOCAL, OTHER_SLOT, refusalOfCall, servesSlot, staysInSlot } from "./call-checks.ts";
 
 const NOT_SERVED = new Refusal(
   "TRYAGAIN this node no longer serves the script's keys; nothing was written",
@@ -255,9 +248,10 @@ export class ScriptRun implements ScriptHost {
     const { cluster } = this.#server;
     if (cluster === undefined) return undefined;
     if (cluster.topology.isPlain) noteKeys(this.#client, spec, request);
-    const slot = cluster.topology.isPlain && spec.hasKeys ? PLAIN_SLOT : slotOfCall(spec, request);
+    if (!spec.hasKeys) return undefined;
+    const slot = cluster.topology.isPlain ? PLAIN_SLOT : slotOfKeys(spec, request);
     if (slot === NO_SLOT || slot === this.#slot) return undefined;
-    if (slot === undefined) return NOT_LOCAL;
+    if (slot === SEVERAL_SLOTS) return NOT_LOCAL;
     if (!servesSlot(this.#client.context, cluster, slot)) {
       // A replica may stop hearing its writer while a long script runs. That is no error of the script.
       if (slot === this.#declaredSlot(cluster.topology.isPlain)) throw NOT_SERVED;
@@ -268,9 +262,9 @@ export class ScriptRun implements ScriptHost {
     return undefined;
   }
 
-  #declaredSlot(isPlain: boolean): number | undefined {
+  #declaredSlot(isPlain: boolean): number {
     const { request, keyCount } = this.#invocation;
     if (keyCount === 0) return NO_SLOT;
-    return isPlain ? PLAIN_SLOT : slotOfCall(commandOf(request)!, request);
+    return isPlain ? PLAIN_SLOT : slotOfKeys(commandOf(request)!, request);
   }
 }

@@ -78,7 +78,7 @@ export const countObstacle = (
   // WATCH counts with its EXEC.
   if (spec.name === "watch") return;
   // A blocking command has counted when it began to wait.
-  if (blockedClients.isWaiting(client) || client.routing?.peerWait?.hasWaited === true) return;
+  if (blockedClients.isWaiting(client)) return;
   if (client.footprint === SEVERAL_SLOTS) statistics.crossSlotCommands++;
   else statistics.otherDatabaseCommands++;
 };
