@@ -234,7 +234,7 @@ function recoveryTarget(
       const isCommitted = fields.firstSequence < committedSequence || (isFirst && fields.index > 1);
       isFirst = false;
       committed = Math.max(committed, fields.durableIndex, isCommitted ? fields.index : 0);
-      replica.recover({ segment, start: from, end, fields }, committed);
+      return replica.recover({ segment, start: from, end, fields }, committed);
     },
   };
 }

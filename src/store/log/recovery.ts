@@ -67,8 +67,8 @@ export interface RecoveryEffects {
   giveArena(arena: Arena): void;
   /** The segment's records follow, in frames. */
   beginSegment(segment: Segment, firstSequence: number): void;
-  /** Records of the frame arena[start, end). */
-  replay(segment: Segment, start: number, end: number, fields: FrameFields): void;
+  /** Records of the frame arena[start, end). Returns a promise if that takes several turns. */
+  replay(segment: Segment, start: number, end: number, fields: FrameFields): void | Promise<void>;
   onProgress(doneBytes: number, totalBytes: number): void;
 }
 
@@ -210,7 +210,7 @@ class Recovery {
     const isRight = isOfName && header.firstIndex === (this.#nextIndex ?? header.firstIndex);
     const segmentStart = { ...this.#position(), nextIndex: header?.firstIndex ?? 0 };
     const segment = new Segment({ number, start: segmentStart }, arena, file, true);
-    const end = isRight ? this.#replayFrames(segment, size, header.firstIndex) : 0;
+    const end = isRight ? await this.#replayFrames(segment, size, header.firstIndex) : 0;
     if (isRight && this.#continues(segment, rest) && this.#isWhole(segment, end, size, rest[0]!)) {
       if (end < size) file.truncate(end);
       this.#keep(segment, end);
@@ -279,7 +279,7 @@ class Recovery {
   }
 
   /** Replays frames while they chain; returns where the first one that does not starts. */
-  #replayFrames(segment: Segment, size: number, firstIndex: number): number {
+  async #replayFrames(segment: Segment, size: number, firstIndex: number): Promise<number> {
     const arena = segment.arena;
     let offset = SEGMENT_HEADER_BYTES;
     let isFirst = true;
@@ -297,7 +297,9 @@ class Recovery {
       if (isFirst) this.#effects.beginSegment(segment, fields.firstSequence);
       isFirst = false;
       this.#noteFrame(segment, offset, fields);
-      this.#effects.replay(segment, offset + FRAME_HEADER_BYTES, offset + length, fields);
+      const start = offset + FRAME_HEADER_BYTES;
+      const replaying = this.#effects.replay(segment, start, offset + length, fields);
+      if (replaying !== undefined) await replaying;
       this.#last = fields;
       this.#lastChecksum = frameChecksumAt(arena, offset);
       this.#replayedBytes += length;

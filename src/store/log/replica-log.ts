@@ -125,10 +125,22 @@ export class ReplicaLog implements AppendEffects {
     pipeline.commitApplied(this.#applied);
   }
 
-  /** What a start finds: `knownCommitted` is the highest index that is known by then. */
-  recover(frame: WaitingFrame, knownCommitted: number): void {
+  /**
+   * Takes a frame that recovery has found; `knownCommitted` is the highest index that is known by then. Returns a promise if a
+   * long frame is indexed in slices: a deposed writer recovers while it has to answer other nodes.
+   */
+  recover(frame: WaitingFrame, knownCommitted: number): Promise<void> | undefined {
     this.#waiting.push(frame);
-    this.#apply(knownCommitted);
+    return this.#apply(knownCommitted, true) ? undefined : this.#recoverRest(knownCommitted);
+  }
+
+  async #recoverRest(index: number): Promise<void> {
+    do await this.#nextTurn();
+    while (!this.#apply(index, true));
+  }
+
+  #nextTurn(): Promise<void> {
+    return new Promise((resolve) => this.#clock.immediate(resolve));
   }
 
   /**
@@ -189,7 +201,7 @@ export class ReplicaLog implements AppendEffects {
     this.indexing = indexing;
     this.#segments.isIndexing = true;
     do {
-      await new Promise<void>((resolve) => this.#clock.immediate(resolve));
+      await this.#nextTurn();
       if (this.indexing !== indexing) return;
     } while (!this.#apply(this.#deferredIndex, true));
     finish();

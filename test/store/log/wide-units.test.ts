@@ -1,11 +1,11 @@
 /** Units that are longer than a segment, on a store by itself and on replicas. Crash states and the simulator have them too. */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import { ANY_SIZE_FORMAT } from "../../../src/base/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { SLOT_COUNT } from "../../../src/base/slot.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
-import { SLICE_RECORDS } from "../../../src/store/log/replay.ts";
+import { Replay, SLICE_RECORDS } from "../../../src/store/log/replay.ts";
 import { filterFrames } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import type { StoreOptions } from "../../../src/store/store-options.ts";
@@ -293,6 +293,58 @@ describe("a replica", () => {
     node!.replicated.lead();
     expect([store.hold.isTaken, store.committed]).toEqual([false, node!.last]);
     expect(await sizeOf(store)).toBe(count);
+    await world.close();
+  });
+
+  test("that has been the writer indexes its long frame again over several turns", async () => {
+    const count = 3 * SLICE_RECORDS;
+    const world = await openWorld(2048 * KIB);
+    const { writer } = world;
+    await write(writer.session.store, "k", count, 1);
+    await settle();
+    const committed = writer.last;
+    await write(writer.session.store, "doubtful", 1);
+    await settle();
+    const turns = new Set<number>();
+    let turn = 0;
+    const { slice } = Replay.prototype;
+    using _ = spyOn(Replay.prototype, "slice").mockImplementation(function (
+      this: Replay,
+      ...parts
+    ) {
+      turns.add(turn);
+      writer.clock.immediate(() => turn++);
+      return slice.apply(this, parts);
+    });
+    await writer.stepDown(committed);
+    expect(turns.size).toBeGreaterThanOrEqual(3);
+    expect(await sizeOf(writer.session.store)).toBe(count);
+    await world.close();
+  });
+
+  test("refuses its holder when the frames that wait have filled all arenas", async () => {
+    const world = await openWorld();
+    const [node] = world.replicas;
+    const { store } = node!.session;
+    const refusals: (string | undefined)[] = [];
+    store.takeHold((refusal) => {
+      refusals.push(refusal?.reply);
+      store.releaseHold();
+    });
+    const { pipeline } = partsOf(world.writer.session.store);
+    let frames = 0;
+    for (; refusals.length === 0 && frames < 20; frames++) {
+      expect(store.committed).toBeLessThanOrEqual(node!.last - frames);
+      await world.write((session) => [session.put("key", Buffer.alloc(24 * KIB, frames), 0)]);
+      await settle();
+      while (await world.ship(node!));
+      world.committed = world.writer.log.commitIndex = world.writer.last;
+      pipeline.commit(world.committed);
+      node!.replicated.replica.commit(world.committed);
+    }
+    expect(refusals).toEqual([expect.stringMatching(/^TRYAGAIN the replica has no memory/)]);
+    expect(frames).toBeGreaterThan(3);
+    await world.converge();
     await world.close();
   });
 
