@@ -10,7 +10,7 @@ import { requireProgram } from "./harness.ts";
 import { type LoadResult, runRedisBenchmark } from "./load/redis-benchmark.ts";
 
 /** redis-benchmark puts a random number of 12 digits in its place. */
-const ANY = "__rand_int__";
+export const ANY = "__rand_int__";
 const HOT_NUMBERS = 1e9;
 const LOADED_TOGETHER = 200;
 
@@ -64,15 +64,24 @@ function argumentsOf({ command, place }: CollectionWorkload): string[] {
   return (place === "large" ? LARGE_ARGUMENTS : ARGUMENTS)[command]!.split(" ");
 }
 
-const digits = (number: number, width = 12): string => String(number).padStart(width, "0");
+export const digits = (number: number, width = 12): string => String(number).padStart(width, "0");
+
+const fieldName = (i: number) => `field:${digits(i, 2)}`;
+const memberName = (i: number) => `member:${digits(i)}`;
 
 /** A request that adds the elements [from, to) to a collection. */
-function addition(type: string, name: string, from: number, to: number): Buffer {
+function addition(
+  type: string,
+  name: string,
+  from: number,
+  to: number,
+  nameOf = fieldName,
+): Buffer {
   const words = [{ hash: "HSET", list: "RPUSH", set: "SADD" }[type] ?? "ZADD", `${type}:${name}`];
   for (let i = from; i < to; i++) {
     if (type === "zset") words.push(`${i}`);
     if (type === "list") words.push(`job:${digits(i)}`);
-    else words.push(name === "large" ? `member:${digits(i)}` : `field:${digits(i, 2)}`);
+    else words.push(nameOf(i));
     if (type === "hash") words.push(`v:${digits(i)}`);
   }
   return encodeCommand(words);
@@ -87,14 +96,34 @@ export async function loadCollections(
 ): Promise<void> {
   for (const type of new Set(commands.map((command) => argumentsOf({ command, place })[0]!))) {
     const count = type === "list" ? 100 : 16;
-    if (place === "small")
-      await pipeline(port, keyspace, (i) => addition(type, digits(i), 0, count));
+    if (place === "small") await addSmall(port, type, keyspace, count);
     else if (place === "hot") await pipeline(port, 1, () => addition(type, place, 0, count));
-    else
-      await pipeline(port, Math.ceil(members / LOADED_TOGETHER), (i) =>
-        addition(type, place, i * LOADED_TOGETHER, Math.min(members, (i + 1) * LOADED_TOGETHER)),
-      );
+    else await addMembers(port, type, place, 0, members);
   }
+}
+
+/** Adds the members [from, to) to the collection `type:name`. `member:__rand_int__` finds them. */
+export function addMembers(
+  port: number,
+  type: string,
+  name: string,
+  from: number,
+  to: number,
+): Promise<void> {
+  return pipeline(port, Math.ceil((to - from) / LOADED_TOGETHER), (i) => {
+    const first = from + i * LOADED_TOGETHER;
+    return addition(type, name, first, Math.min(to, first + LOADED_TOGETHER), memberName);
+  });
+}
+
+/** Writes `count` collections of `elements` each. `type:__rand_int__` finds them. */
+export function addSmall(
+  port: number,
+  type: string,
+  count: number,
+  elements: number,
+): Promise<void> {
+  return pipeline(port, count, (i) => addition(type, digits(i), 0, elements));
 }
 
 export function runWorkload(

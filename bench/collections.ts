@@ -5,7 +5,6 @@
  * Commands that add elements and those that pop them take turns: so small collections stay small, and pops find elements.
  */
 
-import { info } from "./client.ts";
 import {
   type CollectionPlace,
   type CollectionWorkload,
@@ -18,6 +17,7 @@ import {
   type Cell,
   type Contenders,
   compareCell,
+  contenderKinds,
   contenderList,
   SETTLE_DEADLINE_MS,
   startContenders,
@@ -26,11 +26,8 @@ import {
   type ContenderOptions,
   median,
   Progress,
-  peerKind,
   requireProgram,
   type ServerProcess,
-  SetupError,
-  targetKind,
   Workspace,
 } from "./harness.ts";
 import type { LoadResult } from "./load/redis-benchmark.ts";
@@ -83,7 +80,7 @@ interface Run {
 /** Runs everything, prints, saves; returns how many budgets were missed. */
 export async function collections(options: CollectionsOptions): Promise<number> {
   requireProgram("redis-benchmark", "redis-tools");
-  const kinds = { target: targetKind(options.target), peer: peerKind(options.peer) };
+  const kinds = contenderKinds(options);
   const run: Run = { options, progress: new Progress(), logBytes: {} };
   const workspace = await Workspace.open(options);
   const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
@@ -102,7 +99,7 @@ export async function collections(options: CollectionsOptions): Promise<number> 
     ? await measureQuorumBytes(workspace, { ...options, requestsAt })
     : [];
   workspace.close();
-  const budgets = kinds.peer === undefined ? [] : collectionBudgets(done);
+  const budgets = kinds.peers.length === 0 ? [] : collectionBudgets(done);
   const missed = budgets.length === 0 ? 0 : printBudgets(budgets);
   const path = await saveResults(
     {
@@ -210,22 +207,14 @@ async function runLogged(
   cell: Cell,
   load: () => Promise<LoadResult>,
 ): Promise<LoadResult> {
-  const before = await logBytes(server);
+  const before = await server.logBytes();
   const result = await load();
-  const written = (await logBytes(server)) - before;
+  const written = (await server.logBytes()) - before;
   const label = `${describe(cell)} ${server.name}`;
   run.logBytes[label] ??= [];
   // redis-server has written its log anew meanwhile.
   if (written >= 0) run.logBytes[label].push(written / result.operations);
   return result;
-}
-
-/** Written by dkv since its start; redis-server tells the size of its log. */
-async function logBytes(server: ServerProcess): Promise<number> {
-  const fields = await info(server.port);
-  const bytes = Number(fields.get("log_bytes_written") ?? fields.get("aof_current_size"));
-  if (Number.isNaN(bytes)) throw new SetupError(`${server.name}: INFO tells no size of the log`);
-  return bytes;
 }
 
 function printLogBytes(run: Run, done: Comparison[], servers: ServerProcess[]): void {

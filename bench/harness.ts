@@ -5,10 +5,18 @@
  * when the benchmark ends, however it ends. Servers' own output goes to `<directory>.log`, shown when one fails to start.
  */
 
-import { closeSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  rmSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import { command } from "./client.ts";
+import { command, info } from "./client.ts";
 import { cpuSeconds, othersCpuSeconds } from "./process-stats.ts";
 
 const START_DEADLINE_MS = 120_000;
@@ -63,10 +71,19 @@ const repositoryRoot = join(import.meta.dir, "..");
 export function targetKind(template: string | undefined): ServerKind {
   if (template !== undefined)
     return { name: "target", version: template, commandLine: (o) => fillIn(template, o) };
-  const entry = join(repositoryRoot, "src/main.ts");
+  return { ...checkoutKind("dkv", repositoryRoot), version: "this working tree" };
+}
+
+/** dkv from the checkout in `root`, which has its packages installed. */
+export function checkoutKind(name: string, root: string): ServerKind {
+  const entry = join(root, "src/main.ts");
+  if (!existsSync(entry)) throw new SetupError(`${entry} does not exist; name a checkout of dkv`);
+  const git = Bun.which("git")
+    ? Bun.spawnSync(["git", "-C", root, "rev-parse", "HEAD"])
+    : undefined;
   return {
-    name: "dkv",
-    version: "this working tree",
+    name,
+    version: git?.success ? git.stdout.toString().trim() : "another checkout",
     commandLine: (o) => [
       ...[process.execPath, entry, "--port", String(o.port), "--dir", o.directory],
       ...["--bind", "127.0.0.1", "--appendfsync", o.fsync, "--maxmemory", o.maxmemory],
@@ -80,18 +97,35 @@ export function multiplexedKind(api: string): ServerKind {
   return { name: api, version, commandLine: (o) => [...commandLine(o), "--multiplexing-api", api] };
 }
 
-/**
- * redis-server, or a descendant with its flags, by name or path; undefined for "none". Its log is on and snapshots are
- * off; everything else is at its defaults, log rewriting included.
- */
-export function peerKind(program: string): ServerKind | undefined {
-  if (program === "none") return undefined;
+export const PEERS_HELP = `Debian's redis-server is enough to run it. The current Redis and Valkey are faster, and conda-forge has both:
+  micromamba create -y -p /tmp/redis -c conda-forge redis-server
+  micromamba create -y -p /tmp/valkey -c conda-forge valkey-server
+  --peer /tmp/redis/bin/redis-server,/tmp/valkey/bin/valkey-server`;
+
+/** The peers of `--peer`: names or paths with commas between them, or "none". */
+export function peerKinds(programs: string): ServerKind[] {
+  return programs === "none" ? [] : [...new Set(programs.split(","))].map(redisKind);
+}
+
+/** The peer of a benchmark that takes only one; undefined for "none". */
+export function peerKind(programs: string): ServerKind | undefined {
+  const [peer, second] = peerKinds(programs);
+  if (second !== undefined) throw new SetupError("this benchmark takes one peer; name only one");
+  return peer;
+}
+
+/** redis-server, or a descendant with its flags. Its log is on and snapshots are off; all else is at its defaults, log rewriting included. */
+function redisKind(program: string): ServerKind {
   if (program === "epoll")
     throw new SetupError("only the benchmark compare takes --peer epoll; name a Redis, or none");
-  const executable = requireProgram(program, "redis-server");
+  const executable = Bun.which(program);
+  if (executable === null)
+    throw new SetupError(`${program} not found; install it or give its path.\n${PEERS_HELP}`);
+  const version = Bun.spawnSync([executable, "--version"]).stdout.toString().trim();
+  const release = /v=(\d+\.\d+)/.exec(version)?.[1];
   return {
-    name: basename(executable).replace(/-server$/, ""),
-    version: Bun.spawnSync([executable, "--version"]).stdout.toString().trim(),
+    name: basename(executable).replace(/-server$/, release === undefined ? "" : `-${release}`),
+    version,
     commandLine: (o) => [
       ...[executable, "--port", String(o.port), "--dir", o.directory, "--save", ""],
       ...["--bind", "127.0.0.1", "--appendonly", "yes", "--appendfsync", o.fsync],
@@ -257,14 +291,22 @@ export class ServerProcess {
     return cpuSeconds(this.pid);
   }
 
+  /** Bytes of log that dkv has written since its start. redis-server tells the size of its log, which a rewrite lowers. */
+  async logBytes(): Promise<number> {
+    const fields = await info(this.port);
+    const bytes = Number(fields.get("log_bytes_written") ?? fields.get("aof_current_size"));
+    if (Number.isNaN(bytes)) throw new SetupError(`${this.name}: INFO tells no size of the log`);
+    return bytes;
+  }
+
   /** Waits until the server has done its deferred work: a window with at most 10 % of a core used. */
-  async settle(deadlineMs: number): Promise<void> {
+  async settle(deadlineMs: number, windowMs = QUIET_WINDOW_MS): Promise<void> {
     const end = performance.now() + deadlineMs;
     let before = this.cpuSeconds();
     while (performance.now() < end) {
-      await Bun.sleep(QUIET_WINDOW_MS);
+      await Bun.sleep(windowMs);
       const now = this.cpuSeconds();
-      if (now - before <= (QUIET_WINDOW_MS / 1000) * 0.1 + 0.0001) return;
+      if (now - before <= (windowMs / 1000) * 0.1 + 0.0001) return;
       before = now;
     }
   }

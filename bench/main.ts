@@ -1,5 +1,5 @@
 /**
- * Entry of all load benchmarks: `bench` (against redis-server), `bench collections`, `bench ycsb`, `bench large`,
+ * Entry of all load benchmarks: `bench` (against redis-server), `bench cpu`, `bench collections`, `bench ycsb`, `bench large`,
  * `bench pubsub`, `bench noisy`, `bench cluster`.
  *
  * Without arguments it runs the canonical comparison. Exit status: 0, or 1 when `--assert` is given and a budget was
@@ -12,9 +12,11 @@ import { CLUSTER_PARTS, type ClusterPart, cluster } from "./cluster/cluster.ts";
 import { COLLECTION_PARTS, type CollectionsOptions, collections } from "./collections.ts";
 import { COLLECTION_COMMANDS } from "./collections-load.ts";
 import { CANONICAL_WORKLOADS, compare } from "./compare/compare.ts";
+import { CELL_NAMES, GROUPS } from "./cpu/cells.ts";
+import { cpu } from "./cpu/cpu.ts";
 import { eviction } from "./eviction.ts";
 import { expiry } from "./expiry.ts";
-import { type FsyncPolicy, SetupError, Violation } from "./harness.ts";
+import { type FsyncPolicy, PEERS_HELP, SetupError, Violation } from "./harness.ts";
 import { large, sizeBytes } from "./large.ts";
 import { YCSB_NAMES } from "./load/workloads.ts";
 import { noisy } from "./noisy.ts";
@@ -50,6 +52,15 @@ interface CompareFlags extends CommonFlags {
   seconds?: number;
   keyspace?: number;
   generatorThreads: number;
+}
+
+interface CpuFlags extends CommonFlags {
+  only?: string[];
+  rounds?: number;
+  requests?: number;
+  members?: number;
+  before?: string;
+  ballast?: string;
 }
 
 interface CollectionsFlags extends CommonFlags {
@@ -130,6 +141,13 @@ const COMPARE_SIZES = {
   },
   quick: { rounds: 3, seconds: 0.7, keyspace: 100_000, pipelines: [1, 16, 64], valueSizes: [64] },
   smoke: { rounds: 1, seconds: 0.1, keyspace: 2000, pipelines: [16], valueSizes: [64] },
+};
+
+const CPU_DATA = { keys: 100_000, collections: 20_000, members: 1_000_000 };
+const CPU_SIZES = {
+  full: { ...CPU_DATA, rounds: 5, warmRounds: 2, requests: 100_000 },
+  quick: { ...CPU_DATA, rounds: 3, warmRounds: 2, requests: 100_000 },
+  smoke: { keys: 800, collections: 200, members: 2000, rounds: 1, warmRounds: 0, requests: 800 },
 };
 
 const PUBSUB_SIZES = {
@@ -262,10 +280,11 @@ function withCommonOptions(command: Command, maxmemory = "512mb"): Command {
     .option("--assert", "exit with 1 when a budget is missed")
     .addOption(
       new Option(
-        "--peer <program>",
-        "what to compare with, or none; compare also takes epoll: dkv without io_uring",
+        "--peer <programs>",
+        "what to compare with, or none; of several (a,b) the best counts in each cell, but cluster, eviction and any-size take one; compare also takes epoll: dkv without io_uring",
       ).default("redis-server"),
-    );
+    )
+    .addHelpText("after", `\n${PEERS_HELP}`);
 }
 
 function withTarget(command: Command): Command {
@@ -305,6 +324,22 @@ async function runCompare(flags: CompareFlags): Promise<number> {
     seconds: flags.seconds ?? size.seconds,
     keyspace: flags.keyspace ?? size.keyspace,
     generatorThreads: flags.generatorThreads,
+  });
+}
+
+async function runCpu(flags: CpuFlags): Promise<number> {
+  const size = CPU_SIZES[sizeOf(flags)];
+  const options = common(flags);
+  return await cpu({
+    ...options,
+    ...size,
+    only: flags.only,
+    rounds: flags.rounds ?? size.rounds,
+    requests: flags.requests ?? size.requests,
+    members: flags.members ?? size.members,
+    before: flags.before,
+    ballastBytes: flags.ballast === undefined ? 0 : sizeBytes(flags.ballast),
+    isLocal: options.isLocal || flags.only !== undefined,
   });
 }
 
@@ -477,6 +512,24 @@ withTarget(withCommonOptions(program.command("compare", { isDefault: true })))
     1,
   )
   .action((flags: CompareFlags) => run(flags, () => runCompare(flags)));
+
+withTarget(withCommonOptions(program.command("cpu"), "2gb"))
+  .description("server CPU and bytes of log a command against the fastest peer: a table and charts")
+  .option(
+    "--only <cells>",
+    "groups, commands or cells, e.g. small,get,large:zadd",
+    words(CELL_NAMES),
+  )
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .option("--requests <n>", "commands of one measurement", count)
+  .option("--members <n>", "elements of a large collection", count)
+  .option("--before <checkout>", "measure dkv of this checkout too")
+  .option("--ballast <size>", "load so much more data first, and add the group ballast")
+  .addHelpText(
+    "after",
+    `\nGroups:\n${GROUPS.map(({ name, title, cells }) => `  ${name.padEnd(8)} ${title}: ${cells.map((cell) => cell.command).join(" ")}`).join("\n")}`,
+  )
+  .action((flags: CpuFlags) => run(flags, () => runCpu(flags)));
 
 withTarget(withCommonOptions(program.command("collections")))
   .description("hashes, lists, sets and sorted sets against redis-server")

@@ -1,10 +1,11 @@
 /**
  * What Linux says about one process: CPU time, memory, bytes written, from /proc/<pid>.
  *
- * `stat` counts all threads of the process, ended ones included, and children it has waited for; live children
- * (redis-server forks for its log rewrite) are added by walking `task/<tid>/children`. Resolution of CPU time: one tick (10 ms).
+ * The process's CPU clock counts all its threads, ended ones included, in nanoseconds. `stat` has the children that it has
+ * waited for, in ticks of 10 ms. Live children (redis-server forks for its log rewrite) are found by `task/<tid>/children`.
  */
 
+import { dlopen } from "bun:ffi";
 import { lstatSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 
@@ -23,9 +24,9 @@ export function cpuSeconds(pid: number): number {
   if (stat === undefined) return 0;
   // The command name may hold spaces: fields are counted after the last parenthesis. There, utime is the 12th.
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  let ticks = 0;
-  for (let field = 11; field <= 14; field++) ticks += Number(fields[field]);
-  let seconds = ticks / TICKS_PER_SECOND;
+  const secondsAt = (user: number) =>
+    (Number(fields[user]) + Number(fields[user + 1])) / TICKS_PER_SECOND;
+  let seconds = (clockSeconds(pid) ?? secondsAt(11)) + secondsAt(13);
   for (const child of childrenOf(pid)) seconds += cpuSeconds(child);
   return seconds;
 }
@@ -89,6 +90,28 @@ export function matchingFileBytes(directory: string, pattern: RegExp): number {
   };
   visit("");
   return bytes;
+}
+
+const libc = openLibc();
+
+function openLibc() {
+  try {
+    return dlopen("libc.so.6", {
+      clock_getcpuclockid: { args: ["i32", "ptr"], returns: "i32" },
+      clock_gettime: { args: ["i32", "ptr"], returns: "i32" },
+    }).symbols;
+  } catch {
+    return undefined;
+  }
+}
+
+/** The CPU clock of a process; undefined without glibc, or once the process is gone. */
+function clockSeconds(pid: number): number | undefined {
+  const clock = new Int32Array(1);
+  const time = new BigInt64Array(2);
+  if (libc?.clock_getcpuclockid(pid, clock) !== 0) return undefined;
+  if (libc.clock_gettime(clock[0]!, time) !== 0) return undefined;
+  return Number(time[0]) + Number(time[1]) / 1e9;
 }
 
 function treeBytes(path: string): number {

@@ -23,7 +23,7 @@ export interface Measurement {
   otherCores: number;
 }
 
-/** The same cell on both servers; `rounds` keeps every single measurement behind the medians. */
+/** The same cell on all servers. `peer` has the best figures of all peers; `rounds` has every measurement, one peer after the other. */
 export interface Comparison {
   workload: string;
   valueBytes: number;
@@ -77,10 +77,11 @@ export function printTable(title: string, head: string[], rows: string[][]): voi
 
 export function printComparisons(
   comparisons: Comparison[],
-  servers: { target: { name: string }; peer: { name: string } | undefined },
+  servers: { target: { name: string }; peers: readonly { name: string }[] },
 ): void {
   const target = servers.target.name;
-  const peer = servers.peer?.name ?? "";
+  const names = servers.peers.map(({ name }) => name);
+  const peer = names.length > 1 ? "best" : (names[0] ?? "");
   const head = ["workload", "value", "P"];
   const hasPeer = comparisons.some((cell) => cell.peer !== undefined);
   if (hasPeer) {
@@ -95,7 +96,9 @@ export function printComparisons(
   } else {
     head.push(`${target} k/s`, `${target} p50/p99 ms`, `${target} µs CPU`);
   }
-  const legend = hasPeer ? `ratio = ${target} / ${peer}` : "no peer";
+  const legend = hasPeer
+    ? `ratio = ${target} / ${names.length > 1 ? "best of " : ""}${names.join(", ")}`
+    : "no peer";
   for (const fsync of new Set(comparisons.map((cell) => cell.fsync))) {
     const rows = comparisons
       .filter((cell) => cell.fsync === fsync)

@@ -5,14 +5,18 @@
  * same key. Workload D, which inserts, runs last. Scans (E) need an order of keys that Redis does not have.
  */
 
-import { type Cell, compareCell, contenderList, startContenders } from "./compare/rounds.ts";
+import {
+  type Cell,
+  compareCell,
+  contenderKinds,
+  contenderList,
+  startContenders,
+} from "./compare/rounds.ts";
 import {
   type ContenderOptions,
   Progress,
-  peerKind,
   type ServerProcess,
   SetupError,
-  targetKind,
   Workspace,
 } from "./harness.ts";
 import { runLoad } from "./load/load-process.ts";
@@ -43,7 +47,7 @@ interface Run {
 
 /** Runs, prints, saves. There are no budgets for these workloads: always 0 missed. */
 export async function ycsb(options: YcsbOptions): Promise<number> {
-  const kinds = { target: targetKind(options.target), peer: peerKind(options.peer) };
+  const kinds = contenderKinds(options);
   const workspace = await Workspace.open(options);
   const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
   const servers = await startContenders(workspace, kinds, settings);

@@ -17,7 +17,7 @@ import {
   type FsyncPolicy,
   multiplexedKind,
   Progress,
-  peerKind,
+  peerKinds,
   requireProgram,
   type ServerProcess,
   SetupError,
@@ -71,8 +71,8 @@ interface Run {
 /** Runs everything, prints, saves; returns how many budgets were missed. */
 export async function compare(options: CompareOptions): Promise<number> {
   const generator = requireProgram("redis-benchmark", "redis-tools");
-  const peer = options.peer === "epoll" ? multiplexedKind("epoll") : peerKind(options.peer);
-  const kinds = { target: targetKind(options.target), peer };
+  const peers = options.peer === "epoll" ? [multiplexedKind("epoll")] : peerKinds(options.peer);
+  const kinds = { target: targetKind(options.target), peers };
   const run: Run = {
     options,
     kinds,
@@ -113,7 +113,7 @@ async function report(
       console.log(`\nWARNING: only ${(rate * 100).toFixed(1)} % of reads hit: ${server}`);
     }
   }
-  const budgets = [undefined, "epoll"].includes(kinds.peer?.name) ? [] : comparisonBudgets(done);
+  const budgets = ["none", "epoll"].includes(options.peer) ? [] : comparisonBudgets(done);
   const missed = budgets.length === 0 ? 0 : printBudgets(budgets);
   const path = await saveResults(
     {
@@ -174,10 +174,7 @@ async function measureAll(run: Run, servers: Contenders, fsync: FsyncPolicy): Pr
       return runOnce(run, server, cell, requests.get(server)!);
     });
     run.done.push(cell.workload === "incr" ? { ...compared, valueBytes: 0 } : compared);
-    run.progress.show(
-      `[${run.done.length}/${run.cells.length}] ${summary(compared, run.kinds.peer?.name)}`,
-      true,
-    );
+    run.progress.show(`[${run.done.length}/${run.cells.length}] ${summary(compared)}`, true);
   }
 }
 
@@ -243,8 +240,8 @@ function describe(cell: Cell): string {
   return `${cell.workload.toUpperCase()} ${cell.valueBytes} B ${cell.fsync} pipeline ${cell.pipeline}`;
 }
 
-function summary(cell: Comparison, peer: string | undefined): string {
+function summary(cell: Comparison): string {
   const rate = (value: number): string => `${(value / 1000).toFixed(1)} k/s`;
-  const against = cell.peer === undefined ? "" : `, ${peer} ${rate(cell.peer.operationsPerSecond)}`;
+  const against = cell.peer === undefined ? "" : `, peer ${rate(cell.peer.operationsPerSecond)}`;
   return `${describe(cell)}: ${rate(cell.target.operationsPerSecond)}${against}`;
 }

@@ -1,15 +1,18 @@
 /**
- * Interleaved rounds: A B, B A, A B … on one cell, so drift of the machine hits both servers alike; medians of each.
+ * Interleaved rounds: A B C, C B A … on one cell, so drift of the machine hits all servers alike; medians of each.
  *
  * CPU a command counts the server's process tree from before the load until it is quiet again, so work that a server
  * puts off (log rewriting, flushes, compactions) is paid by the command that caused it.
  */
 
 import {
+  type ContenderOptions,
   type LaunchOptions,
   median,
+  peerKinds,
   type ServerKind,
   type ServerProcess,
+  targetKind,
   type Workspace,
 } from "../harness.ts";
 import type { LoadResult } from "../load/redis-benchmark.ts";
@@ -23,15 +26,19 @@ const PILOT_SECONDS_MIN = 0.12;
 
 export interface ContenderKinds {
   target: ServerKind;
-  peer: ServerKind | undefined;
+  peers: ServerKind[];
 }
 
 export interface Contenders {
   target: ServerProcess;
-  peer: ServerProcess | undefined;
+  peers: ServerProcess[];
 }
 
 export type Cell = Pick<Comparison, "workload" | "valueBytes" | "pipeline" | "fsync">;
+
+export function contenderKinds(options: Pick<ContenderOptions, "target" | "peer">): ContenderKinds {
+  return { target: targetKind(options.target), peers: peerKinds(options.peer) };
+}
 
 export async function startContenders(
   workspace: Workspace,
@@ -39,12 +46,18 @@ export async function startContenders(
   settings: Pick<LaunchOptions, "fsync" | "maxmemory">,
 ): Promise<Contenders> {
   const target = await workspace.start(kinds.target, settings);
-  const peer = kinds.peer === undefined ? undefined : await workspace.start(kinds.peer, settings);
-  return { target, peer };
+  const peers: ServerProcess[] = [];
+  for (const kind of kinds.peers) peers.push(await workspace.start(kind, settings));
+  return { target, peers };
 }
 
 export function contenderList(servers: Contenders): ServerProcess[] {
-  return servers.peer === undefined ? [servers.target] : [servers.peer, servers.target];
+  return [...servers.peers, servers.target];
+}
+
+/** The order of the servers in a round. */
+export function inTurn<Server>(servers: readonly Server[], round: number): readonly Server[] {
+  return round % 2 === 0 ? servers : servers.toReversed();
 }
 
 /** Warms the server up with more and more requests; returns how many fill `seconds`. */
@@ -63,7 +76,7 @@ export async function requestsFor(
   }
 }
 
-/** Runs `load` on both servers in turn, `rounds` times, each time after `prepare`, which is not measured. */
+/** Runs `load` on all servers in turn, `rounds` times, each time after `prepare`, which is not measured. */
 export async function compareCell(
   cell: Cell,
   servers: Contenders,
@@ -71,23 +84,41 @@ export async function compareCell(
   load: (server: ServerProcess) => Promise<LoadResult>,
   prepare?: (server: ServerProcess) => Promise<void>,
 ): Promise<Comparison> {
-  const results: Comparison["rounds"] = { target: [], peer: [] };
+  const results = new Map(contenderList(servers).map((server) => [server, [] as Measurement[]]));
   for (let round = 0; round < rounds; round++) {
-    const order = round % 2 === 0 ? (["peer", "target"] as const) : (["target", "peer"] as const);
-    for (const side of order) {
-      const server = servers[side];
-      if (server === undefined) continue;
+    for (const server of inTurn(contenderList(servers), round)) {
       await prepare?.(server);
-      results[side].push(await measure(server, load));
+      results.get(server)!.push(await measure(server, load));
     }
   }
-  const peer = results.peer.length > 0 ? medians(results.peer) : undefined;
-  return { ...cell, target: medians(results.target), peer, rounds: results };
+  const target = results.get(servers.target)!;
+  const peers = servers.peers.map((server) => results.get(server)!);
+  return {
+    ...cell,
+    target: medians(target),
+    peer: bestOf(peers.map(medians)),
+    rounds: { target, peer: peers.flat() },
+  };
 }
 
-async function measure(
+/** Each figure from the peer that is best in it; undefined without peers. */
+export function bestOf(peers: readonly Measurement[]): Measurement | undefined {
+  if (peers.length === 0) return undefined;
+  const all = (figure: keyof Measurement) => peers.map((peer) => peer[figure]);
+  return {
+    operationsPerSecond: Math.max(...all("operationsPerSecond")),
+    p50Ms: Math.min(...all("p50Ms")),
+    p99Ms: Math.min(...all("p99Ms")),
+    cpuMicros: Math.min(...all("cpuMicros")),
+    otherCores: Math.max(...all("otherCores")),
+  };
+}
+
+/** Runs `load` once. The server is quiet again when it has rested for `quietMs`. */
+export async function measure(
   server: ServerProcess,
   load: (server: ServerProcess) => Promise<LoadResult>,
+  quietMs?: number,
 ): Promise<Measurement> {
   const startedAt = performance.now();
   const othersBefore = othersCpuSeconds();
@@ -95,7 +126,7 @@ async function measure(
   const result = await load(server);
   const others = othersCpuSeconds() - othersBefore;
   const otherCores = others / ((performance.now() - startedAt) / 1000);
-  await server.settle(SETTLE_DEADLINE_MS);
+  await server.settle(SETTLE_DEADLINE_MS, quietMs);
   return {
     operationsPerSecond: result.operations / result.seconds,
     p50Ms: result.p50Ms,
@@ -105,7 +136,7 @@ async function measure(
   };
 }
 
-function medians(rounds: Measurement[]): Measurement {
+export function medians(rounds: readonly Measurement[]): Measurement {
   return {
     operationsPerSecond: median(rounds.map((round) => round.operationsPerSecond)),
     p50Ms: median(rounds.map((round) => round.p50Ms)),

@@ -1,13 +1,12 @@
 /** Publish and subscribe on dkv and redis-server, side by side, and the delay of dkv's event `expired`. */
-import { type Contenders, compareCell, contenderList, startContenders } from "../compare/rounds.ts";
 import {
-  type ContenderOptions,
-  Progress,
-  peerKind,
-  type ServerProcess,
-  targetKind,
-  Workspace,
-} from "../harness.ts";
+  type Contenders,
+  compareCell,
+  contenderKinds,
+  contenderList,
+  startContenders,
+} from "../compare/rounds.ts";
+import { type ContenderOptions, Progress, type ServerProcess, Workspace } from "../harness.ts";
 import {
   type BudgetCheck,
   type Comparison,
@@ -51,7 +50,7 @@ export interface PubsubOptions extends ContenderOptions {
 /** Runs the parts, prints and saves their results. Returns the number of missed budgets. */
 export async function pubsub(options: PubsubOptions): Promise<number> {
   const { parts, pipelines, maxmemory } = options;
-  const kinds = { target: targetKind(options.target), peer: peerKind(options.peer) };
+  const kinds = contenderKinds(options);
   const workspace = await Workspace.open(options);
   const servers = await startContenders(workspace, kinds, { fsync: "everysec", maxmemory });
   const progress = new Progress();

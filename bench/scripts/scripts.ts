@@ -2,18 +2,12 @@
 import { command } from "../client.ts";
 import {
   compareCell,
+  contenderKinds,
   contenderList,
   SETTLE_DEADLINE_MS,
   startContenders,
 } from "../compare/rounds.ts";
-import {
-  type ContenderOptions,
-  Progress,
-  peerKind,
-  type ServerProcess,
-  targetKind,
-  Workspace,
-} from "../harness.ts";
+import { type ContenderOptions, Progress, type ServerProcess, Workspace } from "../harness.ts";
 import {
   type BudgetCheck,
   type Comparison,
@@ -75,7 +69,7 @@ function budgetOf(cell: Comparison): BudgetCheck {
 export async function scripts(options: ScriptsOptions): Promise<number> {
   const stepsOf = (name: string) => [...(SCRIPT_WORKLOADS[name]!.after ?? []), name];
   const texts = await textsOf(options.workloads.flatMap(stepsOf));
-  const kinds = { target: targetKind(options.target), peer: peerKind(options.peer) };
+  const kinds = contenderKinds(options);
   const progress = new Progress();
   const workspace = await Workspace.open(options);
   const servers = await startContenders(workspace, kinds, {
@@ -112,7 +106,7 @@ export async function scripts(options: ScriptsOptions): Promise<number> {
   workspace.close();
   progress.done();
   printComparisons(cells, kinds);
-  const budgets = kinds.peer === undefined ? [] : cells.map(budgetOf);
+  const budgets = kinds.peers.length === 0 ? [] : cells.map(budgetOf);
   const missed = budgets.length === 0 ? 0 : printBudgets(budgets);
   const { busyCoresBefore } = workspace;
   const results = {

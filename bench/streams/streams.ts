@@ -11,6 +11,7 @@ import {
   type Cell,
   type Contenders,
   compareCell,
+  contenderKinds,
   contenderList,
   requestsFor,
   SETTLE_DEADLINE_MS,
@@ -20,9 +21,7 @@ import {
   type ContenderOptions,
   type FsyncPolicy,
   Progress,
-  peerKind,
   type ServerProcess,
-  targetKind,
   Workspace,
 } from "../harness.ts";
 import type { LoadResult } from "../load/redis-benchmark.ts";
@@ -138,7 +137,7 @@ function budgetOf(cell: Comparison): BudgetCheck {
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
 export async function streams(options: StreamsOptions): Promise<number> {
-  const kinds = { target: targetKind(options.target), peer: peerKind(options.peer) };
+  const kinds = contenderKinds(options);
   const workspace = await Workspace.open(options);
   const progress = new Progress();
   const cells: Comparison[] = [];
