@@ -26,5 +26,5 @@ export class Refusal extends Error {
 }
 
 export const OUT_OF_MEMORY = new Refusal(
-  "OOM the values of this command need more memory than maxmemory leaves for them",
+  "OOM the values of this command need more memory than maxmemory leaves for them (a quarter of it for all clients): use fewer or shorter values at once, or raise maxmemory",
 );

@@ -10,7 +10,7 @@ import type { CommandContext } from "./handler.ts";
 
 export const NOT_AN_INTEGER = "ERR value is not an integer or out of range";
 export const SYNTAX_ERROR = "ERR syntax error";
-export const KEY_TOO_LONG = "ERR key is too long";
+export const KEY_TOO_LONG = `ERR key is too long: a key has at most ${KEY_BYTES_MAX} bytes`;
 
 /** A time up to here can be multiplied by 1000 and added to another one, and is still an exact number. */
 const EASY_TIME_MAX = 1e12;

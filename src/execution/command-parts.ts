@@ -1,15 +1,20 @@
 /**
- * Divides a write with very many arguments into commands that have the same effect together, so that other work can run between.
+ * Divides a command with very many arguments into commands that have the same effect together, so that other work can run between.
  *
  *     ZADD key NX 1 a 2 b 3 c   ─►   ZADD key NX 1 a 2 b   ZADD key NX 3 c
  */
+import type { ReplyWriter } from "../resp/reply-writer.ts";
 import { Request } from "../resp/request.ts";
-import { isWord } from "./arguments.ts";
+import { integerArgument, isWord } from "./arguments.ts";
 import type { CommandSpec } from "./table/command-table.ts";
 import type { Division } from "./table/own-flags.ts";
 
 /** A command with so many arguments takes some tens of milliseconds, and runs whole. */
 export const WHOLE_ARGUMENTS_MAX = 8192;
+/** The same for a command that only reads. Other clients run while a whole one waits for the disk, but not between parts. */
+export const WHOLE_READ_ARGUMENTS_MAX = 65_536;
+/** Words between the key and FIELDS, as in HSETEX key FNX EX 10 FIELDS. */
+const FIELD_OPTIONS_MAX = 3;
 
 /** Items of one part. Each may read a block from the disk; larger parts write a page less often. */
 const PART_ITEMS_MIN = 32;
@@ -17,16 +22,38 @@ const PART_ITEMS_MAX = 2048;
 const PART_MS = 4;
 
 /** Returns the number of words that each part repeats. */
-function headWordsOf({ headWords, options }: Division, request: Request): number {
-  const end = Math.min(request.count, headWords + options.length);
+function headWordsOf({ headWords, options, hasFieldCount }: Division, request: Request): number {
   let at = headWords;
+  if (hasFieldCount) {
+    while (at < headWords + FIELD_OPTIONS_MAX && !isWord(request, at, "fields")) at++;
+    return at + 2;
+  }
+  const end = Math.min(request.count, headWords + options.length);
   while (at < end && options.some((option) => isWord(request, at, option))) at++;
   return at;
 }
 
-export function isDivided({ division }: CommandSpec, request: Request): boolean {
-  if (request.count <= WHOLE_ARGUMENTS_MAX || division === undefined) return false;
-  return (request.count - headWordsOf(division, request)) % division.itemWords === 0;
+export function isDivided({ division, mayWrite }: CommandSpec, request: Request): boolean {
+  const wholeMax = mayWrite ? WHOLE_ARGUMENTS_MAX : WHOLE_READ_ARGUMENTS_MAX;
+  if (request.count <= wholeMax || division === undefined) return false;
+  const head = headWordsOf(division, request);
+  const items = (request.count - head) / division.itemWords;
+  if (!division.hasFieldCount) return Number.isInteger(items);
+  return isWord(request, head - 2, "fields") && integerArgument(request, head - 1) === items;
+}
+
+/** Replaces argument `index` of a part by `count`. The part then has bytes of its own. */
+function setCount(part: Request, index: number, count: number): void {
+  const words: Uint8Array[] = [];
+  for (let at = 0, length = 0; at < part.count; at++) {
+    if (part.isLarge(at)) continue;
+    const word = at === index ? Buffer.from(`${count}`) : part.pieces(at)[0]!;
+    words.push(word);
+    part.starts[at] = length;
+    length += word.length;
+    part.ends[at] = length;
+  }
+  part.bytes = Buffer.concat(words);
 }
 
 export class CommandParts {
@@ -68,6 +95,8 @@ export class CommandParts {
     part.ends.set(ends.subarray(0, head));
     part.starts.set(starts.subarray(from, this.#next), head);
     part.ends.set(ends.subarray(from, this.#next), head);
+    const { hasFieldCount, itemWords } = this.#division;
+    if (hasFieldCount) setCount(part, head - 1, (this.#next - from) / itemWords);
     return part;
   }
 
@@ -76,13 +105,31 @@ export class CommandParts {
     return this.#division.reply === "all" && line === "0";
   }
 
-  /** Called with the line of a part's reply, without its marker, and the part's duration. Returns the reply to all parts so far. */
-  note(line: string, durationMs: number): string {
+  /** Writes what precedes the replies of the parts. */
+  beginReply(writer: ReplyWriter): void {
+    const { reply, itemWords } = this.#division;
+    if (reply === "array") writer.array((this.#request.count - this.#headWords) / itemWords);
+  }
+
+  /** Called with a part's duration, and its reply, which begins at `start`. Leaves only what belongs to the whole reply. */
+  note(writer: ReplyWriter, start: number, durationMs: number): void {
     const items = durationMs < PART_MS ? this.#items * 2 : this.#items >> 1;
     this.#items = Math.max(PART_ITEMS_MIN, Math.min(PART_ITEMS_MAX, items));
     const { reply } = this.#division;
-    if (reply === "ok") return `+${line}\r\n`;
-    this.#sum = Number(line) + (reply === "sum" ? this.#sum : 0);
-    return `:${this.#sum}\r\n`;
+    if (reply === "array") {
+      writer.removeLine(start);
+      return;
+    }
+    const isSummed = reply === "sum" || reply === "any";
+    this.#sum = Number(writer.lineAt(start)) + (isSummed ? this.#sum : 0);
+    writer.truncate(start);
+  }
+
+  /** Writes what follows the replies of the parts. */
+  endReply(writer: ReplyWriter): void {
+    const { reply } = this.#division;
+    if (reply === "ok") writer.ok();
+    else if (reply !== "array")
+      writer.integer(reply === "any" ? Math.min(1, this.#sum) : this.#sum);
   }
 }

@@ -16,7 +16,7 @@ import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
 import type { Refusal } from "../base/reply-errors.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
-import type { Request } from "../resp/request.ts";
+import { LARGE_ARGUMENT_BYTES, type Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
 import { INTERNAL_ERROR } from "../store/units/boundary.ts";
 import { COLD_READ, damageRefusal, PREPARING } from "../store/units/interrupt.ts";
@@ -57,7 +57,6 @@ import { followWrites, unwatchAll } from "./watched-keys.ts";
 import type { Effect } from "./withdraw-replies.ts";
 
 const NOT_IN_MULTI = "ERR Command not allowed inside a transaction";
-const TOO_MUCH_QUEUED = "OOM the transaction needs more memory than maxmemory leaves for it";
 
 export interface DispatcherOptions {
   readonly server: ServerContext;
@@ -223,11 +222,11 @@ export class Dispatcher {
       const spec = specs[i]!;
       const error = errors[i];
       if (this.#statistics.beginCall(spec.id, spec.isSlow)) {
-        this.#endTimed(client, spec, requests[i]!, micros[i]!);
+        this.#endTimed(client, spec, requests.at(i), micros[i]!);
       }
       if (error !== undefined) this.#countError(spec, error);
       if (this.#server.clients.isMonitored)
-        this.#feedMonitors(client, spec, requests[i]!, databases[i]);
+        this.#feedMonitors(client, spec, requests.at(i), databases[i]);
     }
   }
 
@@ -273,7 +272,8 @@ export class Dispatcher {
     }
     // These commands process an argument in one go: a very long one would hold up all clients.
     if (request.large.length > 0 && !spec.takesLongArguments) {
-      return this.#reject(client, spec, `ERR an argument of '${spec.name}' is too long`);
+      const error = `ERR an argument of '${spec.name}' is too long: it has at most ${LARGE_ARGUMENT_BYTES} bytes`;
+      return this.#reject(client, spec, error);
     }
     if (request.count > KEPT_ARGUMENTS_MAX && spec.keepsArguments) {
       const error = `ERR '${spec.name}' has at most ${KEPT_ARGUMENTS_MAX} arguments: send several commands`;
@@ -412,7 +412,8 @@ export class Dispatcher {
   #queue(client: RunningClient, spec: CommandSpec): undefined {
     const { transaction, request, work } = client;
     if (!transaction!.add(spec, request, this.#server.largeBytes, work)) {
-      return this.#reject(client, spec, TOO_MUCH_QUEUED);
+      const error = `OOM the transaction needs more memory than maxmemory leaves for it (${this.#server.largeBytes.forcedMax} bytes for all clients), and none of it will run: divide it, or raise maxmemory`;
+      return this.#reject(client, spec, error);
     }
     const start = client.reply.length;
     client.reply.simple("QUEUED");

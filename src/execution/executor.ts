@@ -14,6 +14,8 @@ import type { Transaction } from "./transaction.ts";
 export const TAKES_LONG = new Interrupt("the command continues in slices");
 /** A transaction that takes longer continues in slices. */
 const AT_ONCE_MICROS_MAX = 50_000;
+/** A transaction with more commands begins in slices: they would take longer. */
+const AT_ONCE_COMMANDS_MAX = 65_536;
 
 /** Notes the command for the log, unless `error` is routine. Within EXEC or a script, the innermost command comes first. */
 const noted = (client: RunningClient, error: unknown): unknown => {
@@ -67,14 +69,15 @@ export class Executor {
     const transaction = client.transaction!;
     const { specs, requests } = transaction;
     const { reply, request: own } = client;
+    if (specs.length > AT_ONCE_COMMANDS_MAX) throw TAKES_LONG;
     let spentMicros = 0;
     reply.array(specs.length);
     transaction.rewind();
     try {
       for (let i = 0; i < specs.length; i++) {
         const spec = specs[i]!;
-        if (spentMicros > AT_ONCE_MICROS_MAX || isDivided(spec, requests[i]!)) throw TAKES_LONG;
-        client.request = requests[i]!;
+        client.request = requests.at(i);
+        if (spentMicros > AT_ONCE_MICROS_MAX || isDivided(spec, client.request)) throw TAKES_LONG;
         client.context.store.collections.release();
         const start = reply.length;
         const startMicros = this.#clock.monotonicMicros();

@@ -2,17 +2,17 @@
 import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Request } from "../resp/request.ts";
 import type { UnitWork } from "../store/units/interrupt.ts";
+import { QueuedRequests } from "./queued-requests.ts";
 import type { CommandSpec } from "./table/command-table.ts";
 
 /** Memory beyond this comes out of the budget for large values. Nearly all transactions need less. */
 const BYTES_FREE = 64 * 1024;
-/** Memory of a queued request besides its bytes: for the request itself, and for each argument. */
-const REQUEST_BYTES = 512;
-const ARGUMENT_BYTES = 8;
+/** Memory of a queued command besides its request: its places in five arrays. */
+const COMMAND_BYTES = 48;
 
 export class Transaction {
   readonly specs: CommandSpec[] = [];
-  readonly requests: Request[] = [];
+  readonly requests = new QueuedRequests();
   /** The duration of each command that EXEC has run, and the line of its error. */
   readonly micros: number[] = [];
   readonly errors: (string | undefined)[] = [];
@@ -34,7 +34,7 @@ export class Transaction {
   /** Called when a command is refused: none of the queued ones will run. */
   fail(): void {
     this.#isDirty = true;
-    this.requests.length = 0;
+    this.requests.clear();
   }
 
   /** Called before each run of EXEC. An interrupted one runs again from its start. */
@@ -50,19 +50,17 @@ export class Transaction {
     this.errors.push(error);
   }
 
-  /** Queues a copy of `request`. Returns false if there is not enough memory for it. */
+  /** Queues a copy of `request`. Returns false if there is not enough memory for it: call fail() then. */
   add(spec: CommandSpec, request: Request, budget: ByteBudget, work: UnitWork): boolean {
     if (this.#isDirty) return true;
-    const copy = request.clone();
-    this.#bytes += copy.bytes.length + copy.count * ARGUMENT_BYTES + REQUEST_BYTES;
+    this.#bytes += this.requests.add(request) + COMMAND_BYTES;
     const missing = this.#bytes - BYTES_FREE - work.queuedBytes;
     if (missing > 0) {
-      if (this.#bytes > budget.capacity || !budget.tryForce(missing)) return false;
+      if (!budget.tryForce(missing)) return false;
       work.heldBytes += missing;
       work.queuedBytes += missing;
     }
     this.specs.push(spec);
-    this.requests.push(copy);
     return true;
   }
 }

@@ -4,6 +4,7 @@
  */
 import type { Request } from "../resp/request.ts";
 import type { Client } from "./client.ts";
+import type { QueuedRequests } from "./queued-requests.ts";
 import { keyIndexes } from "./table/command-keys.ts";
 import { lookup } from "./table/command-table.ts";
 
@@ -20,9 +21,11 @@ export function upcomingKeys(client: Client, missed: Buffer): Buffer[] {
   const own = transaction === undefined ? [request] : transaction.requests;
   const from = placeOf(own, missed);
   const keys: Buffer[] = [];
-  own.slice(from.request).forEach((each, index) => {
-    addKeys(each, keys, ownMax, index === 0 ? from.argument : 0);
-  });
+  for (const [index, each] of own.entries()) {
+    if (keys.length >= ownMax) break;
+    if (index >= from.request)
+      addKeys(each, keys, ownMax, index === from.request ? from.argument : 0);
+  }
   if (transaction !== undefined) return keys;
   const keysMax = keys.length + NEXT_KEYS_MAX;
   for (const next of client.upcoming) addKeys(next, keys, keysMax, 0);
@@ -35,7 +38,7 @@ interface Place {
 }
 
 /** Finds the first argument that equals `key`. */
-function placeOf(requests: readonly Request[], key: Buffer): Place {
+function placeOf(requests: readonly Request[] | QueuedRequests, key: Buffer): Place {
   for (const [index, { bytes, starts, ends, count }] of requests.entries()) {
     for (let at = 1; at < count; at++) {
       const [start, end] = [starts[at]!, ends[at]!];

@@ -14,7 +14,8 @@ function placesOf({ bytes, starts, ends, count }: Request): [first: number, step
 
 /** Yields names from the current command or transaction, and from the next commands. Some may be no names. Borrows them. */
 export function* upcomingNames(client: Client, key: Buffer): Generator<Uint8Array> {
-  for (const request of client.transaction?.requests ?? [client.request, ...client.upcoming]) {
+  const requests = client.transaction?.requests ?? [client.request, ...client.upcoming];
+  for (const [, request] of requests.entries()) {
     const { bytes, starts, ends, count } = request;
     if (count < 3 || starts[0]! < 0 || starts[1]! < 0) continue;
     if (bytes.compare(key, 0, key.length, starts[1], ends[1]) !== 0) continue;

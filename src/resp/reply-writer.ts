@@ -211,6 +211,15 @@ export class ReplyWriter {
     return this.buffer.toString("latin1", start + 1, end < 0 ? this.length : end);
   }
 
+  /** Removes the line at `start`, such as the header of an array. */
+  removeLine(start: number): void {
+    const end = this.buffer.indexOf(LF, start) + 1;
+    this.buffer.copyWithin(start, end, this.length);
+    this.length -= end - start;
+    for (let i = this.pieces.length - 1; i >= 0 && this.pieces[i]!.at >= end; i--)
+      this.pieces[i]!.at -= end - start;
+  }
+
   /** Forgets buffer[0, count), which has left through the socket. */
   consume(count: number): void {
     if (count === this.length) {

@@ -30,10 +30,12 @@ export type ParseStatus = (typeof ParseStatus)[keyof typeof ParseStatus];
 export interface ParserLimits {
   /** Longest bulk string in bytes (proto-max-bulk-len and what the memory budget allows). */
   bulkBytesMax: number;
-  /** The error for a bulk of `bytes`, more than bulkBytesMax; undefined: Redis's own. */
+  /** The error after a request with a bulk of `bytes`, more than bulkBytesMax; undefined: Redis's own, at once. */
   bulkError?(bytes: number): string | undefined;
   /** Bytes of one request in all (client-query-buffer-limit). */
   requestBytesMax: number;
+  /** The error after a request of more bytes; undefined: TOO_BIG_REQUEST, at once. */
+  requestError?(): string | undefined;
   /** Arguments of one request, as far as the memory allows; undefined: as many as the protocol does. */
   argumentsMax?: number;
 }
@@ -249,15 +251,39 @@ export class RequestParser {
       }
       this.#remaining = count;
       this.#largeBytes = 0;
-      if (count > (this.#limits.argumentsMax ?? ARGUMENTS_MAX)) return this.#refuse(request);
+      if (count > (this.#limits.argumentsMax ?? ARGUMENTS_MAX)) {
+        const error = `${TOO_MANY_ARGUMENTS}${count} arguments, and maxmemory allows ${this.#limits.argumentsMax}: send several commands`;
+        return this.#refuse(request, error);
+      }
     }
     return this.#nextArguments(request);
   }
 
-  /** The error follows the request's last byte: a client that is still sending would see only a broken connection. */
-  #refuse(request: Request): ParseStatus {
-    this.#refusal = `${TOO_MANY_ARGUMENTS}${this.#remaining} arguments, and maxmemory allows ${this.#limits.argumentsMax}: send several commands`;
+  /**
+   * Skips the rest of the request that has begun to arrive; next() then fails with `error`. A client that is still sending would
+   * see only a broken connection. Returns false if no request is incomplete.
+   */
+  refuseCurrent(error: string): boolean {
+    if (this.#remaining <= 0) return false;
+    if (this.#refusal !== "") return true;
+    this.#refusal = error;
+    if (this.#bulkBytes >= 0) this.#bulkBytes += 2 - (this.#large?.received ?? 0);
+    this.#large = undefined;
+    this.#largeBytes = 0;
+    this.#partial.reset();
+    return true;
+  }
+
+  #refuse(request: Request, error: string): ParseStatus {
+    this.refuseCurrent(error);
+    request.reset();
     return this.#skipArguments(request);
+  }
+
+  #refuseTooBig(request: Request): ParseStatus {
+    const maySkip = this.#remaining > 0 && this.#refusal === "" && this.isTrusted;
+    const error = maySkip ? this.#limits.requestError?.() : undefined;
+    return error === undefined ? this.#fail(TOO_BIG_REQUEST) : this.#refuse(request, error);
   }
 
   /** Keeps nothing of the arguments. Here #bulkBytes counts what is left of one, with its CRLF. */
@@ -297,6 +323,7 @@ export class RequestParser {
         }
         if (length < 0 || length > this.#limits.bulkBytesMax) {
           const error = length > 0 ? this.#limits.bulkError?.(length) : undefined;
+          if (error !== undefined && this.isTrusted) return this.#refuse(request, error);
           return this.#fail(error ?? "ERR Protocol error: invalid bulk length");
         }
         if (length > UNAUTHENTICATED_BULK_BYTES_MAX && !this.isTrusted) {
@@ -306,7 +333,7 @@ export class RequestParser {
         this.#bulkBytes = length;
         if (length > LARGE_ARGUMENT_BYTES) {
           this.#largeBytes += length;
-          if (this.#largeBytes > this.#limits.requestBytesMax) return this.#fail(TOO_BIG_REQUEST);
+          if (this.#largeBytes > this.#limits.requestBytesMax) return this.#refuseTooBig(request);
           this.#beginLarge(length);
         }
       }
@@ -450,7 +477,7 @@ export class RequestParser {
     const start = this.#requestStart;
     const length = this.#end - start;
     if (length + this.#largeBytes > this.#limits.requestBytesMax)
-      return this.#fail(TOO_BIG_REQUEST);
+      return this.#refuseTooBig(request);
     if (!this.#owned) {
       const bytes = Math.max(1024, length);
       const copy = this.#spare.length >= bytes ? this.#spare : Buffer.allocUnsafeSlow(bytes);

@@ -106,8 +106,9 @@ function hasSlot(spec: CommandSpec): boolean {
 function slotOfTransaction({ specs, requests }: Transaction, isPlain: boolean): number {
   if (isPlain) return specs.some(needsWriter) ? PLAIN_SLOT : NO_SLOT;
   let slot = NO_SLOT;
-  for (const [index, spec] of specs.entries()) {
-    const each = hasSlot(spec) ? slotOfKeys(spec, requests[index]!) : NO_SLOT;
+  for (const [index, request] of requests.entries()) {
+    const spec = specs[index]!;
+    const each = hasSlot(spec) ? slotOfKeys(spec, request) : NO_SLOT;
     if (each !== NO_SLOT) slot = slot === NO_SLOT || slot === each ? each : SEVERAL_SLOTS;
   }
   return slot;
@@ -588,7 +589,7 @@ export class ClusterRouter implements Router {
       const unwatch = () => this.forwarding.unwatch(client, watch);
       return watchedPlan(plan, watch, client.reply.protocol, unwatch);
     };
-    const isParked = selections.length > 0 || transaction.requests.some(hasLarge);
+    const isParked = selections.length > 0 || transaction.requests.hasLargeArguments;
     return this.#forward(client, set, makePlan, isParked);
   }
 }

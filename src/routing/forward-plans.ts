@@ -88,7 +88,9 @@ export function transactionPlan(
   const queued = transaction.specs;
   const stays = queued.map((spec) => (isPlain ? spec.actsOnConnection : spec.actsOnNode));
   const specs = queued.filter((_, at) => !stays[at]);
-  const requests = transaction.requests.filter((_, at) => !stays[at]);
+  const encoded = transaction.requests
+    .entries()
+    .flatMap(([at, request]) => (stays[at] ? [] : texts.encode(queued[at]!, request)));
   return {
     slot,
     kind: "transaction",
@@ -96,7 +98,7 @@ export function transactionPlan(
     isWrite: specs.some((spec) => spec.mayWrite || spec.isPublishing),
     hasScript: specs.some((spec) => spec.isScript),
     lostOwners: specs.every((spec) => spec.has(FLAG_FAST)) ? undefined : new LostOwners(),
-    bytes: [MULTI, ...requests.flatMap((request, at) => texts.encode(specs[at]!, request)), EXEC],
+    bytes: [MULTI, ...encoded, EXEC],
     requests: specs.length + 2,
     whenRefused: undefined,
     finish:
@@ -112,7 +114,7 @@ function hasRun(reply: Buffer): boolean {
 /** Returns the SELECTs of a transaction: the place and the database of each. */
 export function selectionsOf({ specs, requests }: Transaction): [number, number][] {
   return specs.flatMap((spec, at): [number, number][] =>
-    spec.name === "select" ? [[at, integerArgument(requests[at]!, 1)]] : [],
+    spec.name === "select" ? [[at, integerArgument(requests.at(at), 1)]] : [],
   );
 }
 

@@ -18,6 +18,7 @@ import { Request } from "../resp/request.ts";
 import type { ParserLimits } from "../resp/request-parser.ts";
 import { KeyBatch } from "../store/records/key-batch.ts";
 import { ChunkMemory, InflowMemory } from "./inflow.ts";
+import { tooBigRequest } from "./large-memory.ts";
 import { ReplyMemory } from "./outbox.ts";
 import type { Session } from "./session.ts";
 import { BATCH_REQUESTS, type SessionHost, VALUE_TOO_LONG } from "./session.ts";
@@ -257,8 +258,12 @@ const parserLimits = (server: ServerContext): ParserLimits => {
     bulkError: (bytes) => {
       if (bytes > config.get("proto-max-bulk-len")) return undefined;
       const { valueBytesMax } = server.store;
-      return `${VALUE_TOO_LONG}${bytes} bytes, and maxmemory allows ${valueBytesMax} for a value`;
+      return `${VALUE_TOO_LONG}${bytes} bytes, and maxmemory allows ${valueBytesMax} for a value: send a shorter one, or raise maxmemory`;
     },
+    requestError: () =>
+      config.get("client-query-buffer-limit") > largeBytes.forcedMax
+        ? tooBigRequest(largeBytes)
+        : undefined,
     argumentsMax: Math.max(ARGUMENTS_MAX_LEAST, Math.floor(largeBytes.capacity / ARGUMENT_BYTES)),
     get requestBytesMax() {
       return Math.min(config.get("client-query-buffer-limit"), largeBytes.forcedMax);

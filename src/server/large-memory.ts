@@ -4,8 +4,11 @@
  */
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { LARGE_ARGUMENT_BYTES, type LargeArgument, type Request } from "../resp/request.ts";
-import type { RequestParser } from "../resp/request-parser.ts";
+import { type RequestParser, TOO_BIG_REQUEST } from "../resp/request-parser.ts";
 import type { UnitWork } from "../store/units/interrupt.ts";
+
+export const tooBigRequest = ({ forcedMax }: ByteBudget): string =>
+  `${TOO_BIG_REQUEST}: maxmemory leaves ${forcedMax} bytes for the long requests and transactions of all clients: send less at once, or raise maxmemory`;
 
 export class LargeMemory {
   readonly #budget: ByteBudget;

@@ -31,7 +31,7 @@ import type { ClientRouting } from "../routing/client-routing.ts";
 import { endsInDoubt } from "../routing/write-in-doubt.ts";
 import type { Store } from "../store/store.ts";
 import { type ChunkMemory, Inflow, type InflowMemory } from "./inflow.ts";
-import { LargeMemory } from "./large-memory.ts";
+import { LargeMemory, tooBigRequest } from "./large-memory.ts";
 import { Outbox, type Passed, type ReplyMemory } from "./outbox.ts";
 import { LOOK_MASK, type TimeSlice } from "./time-slice.ts";
 
@@ -414,7 +414,9 @@ export class Session extends Client implements RunningClient {
     const wait = this.#large.admit();
     if (this.#large.isRefused && !this.isClosing) {
       // The request, or the transaction with it, needs more memory than one client can have.
-      this.#endWith(TOO_BIG_REQUEST);
+      const error = tooBigRequest(this.#host.largeBytes);
+      if (this.parser.refuseCurrent(error)) return;
+      this.#endWith(error);
       this.flush(0, 0);
     }
     if (wait === undefined) return;
@@ -425,7 +427,7 @@ export class Session extends Client implements RunningClient {
 
   /** Answers `error` and closes the connection, since the next bytes cannot be parsed or accepted. */
   #endWith(error: string): void {
-    if (error === TOO_BIG_REQUEST) this.#statistics.queryBufferDisconnections++;
+    if (error.startsWith(TOO_BIG_REQUEST)) this.#statistics.queryBufferDisconnections++;
     // Log the reason: most clients are still sending, and see a broken connection instead of the reply.
     const why = this.#excessOf(error);
     if (why !== undefined) {
@@ -438,7 +440,7 @@ export class Session extends Client implements RunningClient {
 
   /** Returns what the client has sent too much of; undefined if `error` is about no limit. */
   #excessOf(error: string): string | undefined {
-    if (error === TOO_BIG_REQUEST)
+    if (error.startsWith(TOO_BIG_REQUEST))
       return `a request of more than ${this.#host.limits.requestBytesMax} bytes, or more than other clients leave of them (client-query-buffer-limit, maxmemory)`;
     const start = [VALUE_TOO_LONG, TOO_MANY_ARGUMENTS].find((each) => error.startsWith(each));
     return start && error.slice(start.length);

@@ -62,16 +62,19 @@ test(
 );
 
 test(
-  "an unfinished request of more than memory allows ends its connection",
+  "a request of more than memory allows is skipped, and its client learns the limit",
   async () => {
     const connection = await RawConnection.open(dkv.port);
     const pair = Buffer.from(`$1\r\nk\r\n$1000000\r\n${"x".repeat(1_000_000)}\r\n`);
     const send = async (): Promise<void> => {
-      connection.send(Buffer.from("*2001\r\n$4\r\nMSET\r\n"));
+      connection.send(Buffer.from("*1801\r\n$4\r\nMSET\r\n"));
       for (let i = 0; i < 900 && !(await connection.closes(1)); i++) connection.send(pair);
     };
     expect(await peakBytes(send())).toBeLessThan(BUDGET_BYTES);
-    expect(`${await connection.reply()}`).toBe("-ERR Protocol error: too big request\r\n");
+    expect(`${await connection.reply()}`).toStartWith(
+      `-ERR Protocol error: too big request: maxmemory leaves ${BUDGET_BYTES / 4} bytes`,
+    );
+    expect(await connection.closes(5000)).toBe(true);
   },
   TIMEOUT_MS,
 );

@@ -13,7 +13,7 @@ const MIB = 1024 * 1024;
 const VALUE = Buffer.alloc(11 * MIB, "large");
 const KEYS = Array.from({ length: 8 }, (_, i) => `large:${i}`);
 const OUT_OF_MEMORY =
-  "OOM the values of this command need more memory than maxmemory leaves for them";
+  "OOM the values of this command need more memory than maxmemory leaves for them (a quarter of it for all clients): use fewer or shorter values at once, or raise maxmemory";
 
 let server: ServerProcess;
 

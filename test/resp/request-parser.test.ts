@@ -215,6 +215,50 @@ describe("RequestParser", () => {
     expect(readRequests([one, one, one, one], { limits }).requests.length).toBe(4);
   });
 
+  test("skips a request with too long a value or too many bytes, and fails after its last byte", () => {
+    const limits = {
+      bulkBytesMax: 3 << 20,
+      bulkError: () => "value",
+      requestBytesMax: 4 << 20,
+      requestError: () => "request",
+    };
+    const cases = [
+      { lengths: [5, 2 << 20, (3 << 20) + 1, 7], error: "value" },
+      { lengths: [2 << 20, 9, 3 << 20, 7], error: "request" },
+      { lengths: [1 << 20, 1 << 20, (2 << 20) - 30, 1 << 20, 7], error: "request" },
+      { lengths: new Array<number>(60).fill(100_000), error: "request" },
+    ];
+    for (const { lengths, error } of cases) {
+      const bulks = lengths.map((length) => `$${length}\r\n${"x".repeat(length)}\r\n`);
+      const bytes = latin1(`PING\r\n*${lengths.length}\r\n${bulks.join("")}`);
+      const cuts = Array.from({ length: bytes.length >> 16 }, (_, at) => (at + 1) * 65_521);
+      const chunks = chunksOf(bytes, [...cuts, bytes.length - 1]);
+      expect(readRequests(chunks.slice(0, -1), { limits }).error).toBeUndefined();
+      expect(readRequests(chunks, { limits })).toMatchObject({ requests: [["PING"]], error });
+    }
+    const stranger = readRequests([latin1("*1\r\n$9999999\r\n")], { limits, isTrusted: false });
+    expect(stranger.error).toBe("value");
+  });
+
+  test("skips the rest of a request that its owner refuses, at any byte", () => {
+    const large = (1 << 20) + 1;
+    const bytes = latin1(`*3\r\n$2\r\nab\r\n$${large}\r\n${"x".repeat(large)}\r\n$1\r\nc\r\n`);
+    const cuts = Array.from({ length: 24 }, (_, at) => [4 + at, bytes.length - 2 - at]).flat();
+    for (const cut of cuts) {
+      const parser = new RequestParser({ bulkBytesMax: 8 << 20, requestBytesMax: 8 << 20 });
+      const statusAfter = (from: number, to: number): ParseStatus => {
+        parser.feed(Buffer.from(bytes.subarray(from, to)));
+        return parser.next(new Request());
+      };
+      expect(parser.refuseCurrent("early")).toBe(false);
+      expect(statusAfter(0, cut)).toBe(ParseStatus.INCOMPLETE);
+      expect(parser.refuseCurrent("refused")).toBe(true);
+      expect(statusAfter(cut, -1), `${cut}`).toBe(ParseStatus.INCOMPLETE);
+      expect(statusAfter(-1, bytes.length), `${cut}`).toBe(ParseStatus.MALFORMED);
+      expect(parser.error).toBe("refused");
+    }
+  });
+
   test("holds unauthenticated clients to ten arguments of 16 KiB", () => {
     const options = { isTrusted: false };
     expect(errorOf("*10\r\n$16384\r\n", options)).toBeUndefined();

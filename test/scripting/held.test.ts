@@ -1,5 +1,6 @@
 /** Long commands in a plain cluster within this process: what happens beside a held unit, and that slices change nothing. */
 import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "bun:test";
+import { WHOLE_READ_ARGUMENTS_MAX } from "../../src/execution/command-parts.ts";
 import { TAKES_LONG } from "../../src/execution/executor.ts";
 import { HeldUnit } from "../../src/execution/held-unit.ts";
 import { COLD_READ } from "../../src/store/units/interrupt.ts";
@@ -418,6 +419,77 @@ describe("a command with very many arguments", () => {
     expect([await ask("ZCARD", "g"), await ask("XLEN", "s")]).toEqual([2500, 0]);
   });
 
+  test("answers as short commands with the same items do, if it reads or has fields", async () => {
+    const items = numbered(WHOLE_READ_ARGUMENTS_MAX, (at) => [`m${at % 9001}`]);
+    const few = items.slice(0, MANY + 500);
+    const filled = numbered(50, (at) => [`m${at * 170}`, `${at}`]);
+    const fill = async (): Promise<void> => {
+      await ask("FLUSHALL");
+      await ask("MSET", ...filled, "m33", "v".repeat(20_000));
+      await ask("HSET", "h", ...filled);
+      await ask("SADD", "s", ...filled);
+      await ask("ZADD", "z", ...filled.toReversed());
+    };
+    const counted = (...head: string[]) => ({
+      all: few,
+      of: (some: string[]) => [...head, "FIELDS", `${some.length}`, ...some],
+    });
+    const plain = (...head: string[]) => ({
+      all: items,
+      of: (some: string[]) => [...head, ...some],
+    });
+    using held = spyOn(writer().store, "takeHold");
+    for (const { all, of } of [
+      plain("MGET"),
+      plain("EXISTS"),
+      plain("HMGET", "h"),
+      plain("SMISMEMBER", "s"),
+      plain("ZMSCORE", "z"),
+      plain("GEOPOS", "z"),
+      counted("HEXPIRE", "h", "1000", "NX"),
+      counted("HGETEX", "h", "PXAT", "1"),
+      counted("HGETDEL", "h"),
+    ]) {
+      const replies: unknown[] = [];
+      await fill();
+      for (let at = 0; at < all.length; at += 8000)
+        replies.push(await ask(...of(all.slice(at, at + 8000))));
+      const isSum = typeof replies[0] === "number";
+      await fill();
+      held.mockClear();
+      expect(await ask(...of(all)), of([])[0]).toEqual(
+        (isSum ? (replies as number[]).reduce((a, b) => a + b) : replies.flat()) as never,
+      );
+      expect(held).toHaveBeenCalled();
+    }
+  });
+
+  test("keeps large values in their places, counts elements, and checks the number of fields", async () => {
+    const large = "v".repeat(1_100_000);
+    const absent = numbered(WHOLE_READ_ARGUMENTS_MAX / 2, () => ["none"]);
+    const nils = absent.map(() => null);
+    await ask("SET", "large", large);
+    expect(await ask("MGET", "large", ...absent, "large", ...absent)).toEqual([
+      large,
+      ...nils,
+      large,
+      ...nils,
+    ]);
+    using held = spyOn(writer().store, "takeHold");
+    expect([
+      await ask("PFADD", "p", ...names, ...names),
+      await ask("PFADD", "p", ...names),
+    ]).toEqual([1, 0]);
+    const fields = ["FIELDS", `${MANY + 1}`, "large", large, ...pairs];
+    expect([await ask("HSETEX", "h", "EX", "100", ...fields), await ask("HLEN", "h")]).toEqual([
+      1, 8001,
+    ]);
+    expect(held.mock.calls.length).toBeGreaterThanOrEqual(3);
+    expect(await ask("HGET", "h", "large")).toBe(large);
+    const miscounted = ["HGETDEL", "h", "FIELDS", "32", ...pairs];
+    expect(await lastReply(client, miscounted)).toStartWith("-ERR The `numfields` parameter");
+  });
+
   test("does not take the first item of a part for options", async () => {
     const wrong = ["ZADD", "z", ...pairs.slice(0, 64), "nx", "ch", ...pairs];
     expect(await lastReply(client, wrong)).toBe("-ERR value is not a valid float");
@@ -464,6 +536,16 @@ test("a transaction with a slice after every command has the reply of a short on
     ...[`:${MANY}`, "+OK", "$1500000", "…"],
   ]);
   await holds("the memory is given back", () => context().largeBytes.used === 0);
+});
+
+test("a replica forwards a transaction of many commands, short and long, in their order", async () => {
+  const values = Array.from({ length: 600 }, (_, at) =>
+    `${at}`.repeat(at % 100 === 99 ? 3000 : at),
+  );
+  const pushes = values.map((value) => ["RPUSH", "l", value]);
+  const reply = await lastReply(await connectToReplica(), ["MULTI"], ...pushes, ["EXEC"]);
+  expect(reply).toEndWith(":600");
+  expect(await ask("LRANGE", "l", "0", "-1")).toEqual(values);
 });
 
 test("held transactions with long replies take turns for memory, and give all of it back", async () => {

@@ -89,8 +89,9 @@ test("values that maxmemory is too small for are refused with words that name it
   expect(await ask(client, "EXEC")).toMatch(/^-OOM .* more than 134217728 bytes.*raise maxmemory/);
   expect(await ask(client, "EXISTS", "k", "k0")).toBe(0);
   client.send(Buffer.from("*3\r\n$3\r\nSET\r\n$4\r\nlong\r\n$80000000\r\n"));
+  client.send(Buffer.alloc(80_000_002));
   expect(await next(client)).toBe(
-    `-ERR Protocol error: invalid bulk length: 80000000 bytes, and maxmemory allows ${limit} for a value`,
+    `-ERR Protocol error: invalid bulk length: 80000000 bytes, and maxmemory allows ${limit} for a value: send a shorter one, or raise maxmemory`,
   );
 });
 
@@ -132,7 +133,7 @@ test("what clients call themselves, look for and are shown has a length", async 
   );
   expect(await ask(client, "KEYS", long)).toStartWith("-ERR the pattern is longer");
   expect(await ask(client, "CONFIG", "SET", "maxclients", "x".repeat(2_000_000))).toBe(
-    "-ERR an argument of 'config|set' is too long",
+    "-ERR an argument of 'config|set' is too long: it has at most 1048576 bytes",
   );
   await ask(monitor, "MONITOR");
   await ask(client, "MGET", ...Array.from({ length: 1000 }, () => "y".repeat(500)));

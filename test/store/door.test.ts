@@ -100,7 +100,7 @@ describe("Records", () => {
       records.append(VALUE, 0, BYTES, 0, 1, 0);
     });
     expect(error).toBeInstanceOf(Refusal);
-    expect((error as Refusal).reply).toBe("ERR key is too long");
+    expect((error as Refusal).reply).toBe("ERR key is too long: a key has at most 65535 bytes");
   });
 
   test("passes an error of onWrite as it is, and the unit is taken back", async () => {

@@ -197,10 +197,9 @@ export class Tracking {
   stageForwardedRead(client: Client, spec: CommandSpec): void {
     const tracker = client.tracker!;
     const { specs, requests } = client.transaction ?? { specs: [spec], requests: [client.request] };
-    const keys = requests.flatMap((request, index) => {
-      const each = specs[index]!;
+    const keys = specs.flatMap((each, index) => {
       const isRead = each.has(FLAG_READONLY) || each.isScript;
-      return isRead && tracker.isCaching ? keysOfRequest(each, request) : [];
+      return isRead && tracker.isCaching ? keysOfRequest(each, requests.at(index)!) : [];
     });
     tracker.forwardedKeys = keys;
     this.#parts.broker.stage(() => {

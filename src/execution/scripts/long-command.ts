@@ -233,7 +233,7 @@ export class LongCommand implements LongWork {
     // Each pause undoes and redoes all changes of subscriptions so far. Only a script pauses after one: it may never end.
     let hasSubscribed = false;
     for (const [place, spec] of transaction.specs.entries()) {
-      const request = transaction.requests[place]!;
+      const request = transaction.requests.at(place);
       const startMicros = clock.monotonicMicros();
       // Most commands need no `await`, which would end the slice.
       const isPlain =
@@ -289,7 +289,7 @@ export class LongCommand implements LongWork {
     const parts = new CommandParts(spec, request);
     // A command on one key has each of its events once.
     const events = spec.lastKey === 1 ? new Set<string>() : undefined;
-    let whole = "";
+    unit.within(() => parts.beginReply(reply));
     while (!parts.isDone) {
       if (parts.isAtOption) this.#runWholeAgain(unit);
       const part = parts.take();
@@ -301,11 +301,10 @@ export class LongCommand implements LongWork {
         if (!hasRun) continue;
         const line = reply.lineAt(start);
         if (this.#error !== undefined || parts.isRefusal(line)) this.#runWholeAgain(unit);
-        whole = parts.note(line, clock.monotonicMs() - startMs);
-        reply.truncate(start);
+        parts.note(reply, start, clock.monotonicMs() - startMs);
       }
     }
-    unit.within(() => reply.raw(Buffer.from(whole)));
+    unit.within(() => parts.endReply(reply));
     unit.leave();
   }
 

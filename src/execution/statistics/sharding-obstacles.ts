@@ -42,7 +42,7 @@ const noteTransaction = (client: Client): void => {
   // After a refused command the requests are gone, and none of them runs.
   if (transaction === undefined || transaction.isDirty) return;
   const { specs, requests } = transaction;
-  for (let i = 0; i < specs.length; i++) noteKeys(client, specs[i]!, requests[i]!);
+  for (const [at, request] of requests.entries()) noteKeys(client, specs[at]!, request);
   if (watchedKeys.size === 0) return;
   for (const name of watchedKeys) {
     const key = Buffer.from(keyOfQualified(name), "latin1");

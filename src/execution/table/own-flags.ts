@@ -40,9 +40,16 @@ export interface Division {
   readonly headWords: number;
   readonly options: readonly string[];
   readonly itemWords: number;
-  /** The command answers OK, the sum of its parts' replies, the reply of its last part, or 1 if all parts do. */
-  readonly reply: "ok" | "sum" | "last" | "all";
+  /** Whether the head ends with `FIELDS count`. */
+  readonly hasFieldCount?: boolean;
+  /**
+   * The command answers OK, the sum of its parts' replies, the reply of its last part, 1 if all parts do, 1 if any does, or the
+   * elements of their arrays, one for each item.
+   */
+  readonly reply: "ok" | "sum" | "last" | "all" | "any" | "array";
 }
+
+const OF_FIELDS = { headWords: 2, options: [], hasFieldCount: true };
 
 const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
   [among("del unlink"), { headWords: 1, options: [], itemWords: 1, reply: "sum" }],
@@ -58,6 +65,19 @@ const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
     { headWords: 2, options: ["nx", "xx", "gt", "lt", "ch"], itemWords: 2, reply: "sum" },
   ],
   [among("geoadd"), { headWords: 2, options: ["nx", "xx", "ch"], itemWords: 3, reply: "sum" }],
+  [among("pfadd"), { headWords: 2, options: [], itemWords: 1, reply: "any" }],
+  [among("exists touch"), { headWords: 1, options: [], itemWords: 1, reply: "sum" }],
+  [among("mget"), { headWords: 1, options: [], itemWords: 1, reply: "array" }],
+  [
+    among("hmget smismember zmscore geopos geohash"),
+    { headWords: 2, options: [], itemWords: 1, reply: "array" },
+  ],
+  [
+    among(`hexpire hpexpire hexpireat hpexpireat hpersist httl hpttl hexpiretime hpexpiretime
+      hgetdel hgetex`),
+    { ...OF_FIELDS, itemWords: 1, reply: "array" },
+  ],
+  [among("hsetex"), { ...OF_FIELDS, itemWords: 2, reply: "all" }],
 ];
 
 export function divisionOf(name: string): Division | undefined {

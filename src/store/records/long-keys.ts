@@ -14,7 +14,9 @@ export const SHORT_KEY_BYTES_MAX = 2048;
 const OPTIONAL_SHARE = 1 / 4;
 const SHORT_PART_BYTES = 256;
 
-export const KEY_TOO_LONG = new Refusal("ERR the key is too long for a value of this length");
+export const KEY_TOO_LONG = new Refusal(
+  `ERR the key is too long for a value of this length: use a key of at most ${SHORT_KEY_BYTES_MAX} bytes`,
+);
 
 /** Throws KEY_TOO_LONG if a string of `valueBytes` has too many chunks for its key. */
 export const refuseLongKey = (keyBytes: number, valueBytes: number): void => {

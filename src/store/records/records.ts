@@ -74,7 +74,7 @@ const NO_SLOT = -1;
 /** A page that is written a second time within a frame gets so much more room: a quarter, and some elements at least. */
 const ROOM_SHIFT = 2;
 const ROOM_BYTES_MIN = 128;
-const LONG_KEY = new Refusal("ERR key is too long");
+const LONG_KEY = new Refusal(`ERR key is too long: a key has at most ${KEY_BYTES_MAX} bytes`);
 
 export interface RecordsParts {
   readonly log: Log;
