@@ -20,6 +20,7 @@ import { FaultImpossible, Lab } from "./lab.ts";
 import { CLIENT_HOSTS, LabClients } from "./lab-clients.ts";
 import { LabNetwork } from "./lab-network.ts";
 import { zookeeperHosts } from "./lab-zookeeper.ts";
+import { type LongUnitCounts, LongUnits } from "./long-units.ts";
 import { Messages } from "./messages.ts";
 import { auditCounts, auditDocuments } from "./move-audit.ts";
 import { MOVE_FAULTS } from "./move-faults.ts";
@@ -77,6 +78,8 @@ export interface CampaignResult {
   readonly moves: MovesResult | undefined;
   /** Undefined in a sharded cluster. */
   readonly transactions: TransactionCounts | undefined;
+  /** Undefined for Redis. */
+  readonly longUnits: LongUnitCounts | undefined;
   readonly availability: Availability;
   /** The cluster did not do what it must, apart from what clients saw. */
   readonly failures: readonly string[];
@@ -103,6 +106,10 @@ const FIRST_ANSWERS = 200;
 const FIRST_MS_MAX = 30_000;
 /** A fault may come when the last move has just been decided. */
 const ATTEMPTS_PER_MOVE = 2;
+
+/** Between two long units of a client. A slot that moves must get less than the rate of moves. */
+const LONG_PAUSE_MS = 1000;
+const LONG_PAUSE_MOVING_MS = 3000;
 
 /** These faults end no process and no link between nodes, so they may lose no message. */
 const LOSSLESS = ["hand-over", "cut-coordination", "stop-coordination"];
@@ -156,7 +163,9 @@ export class Campaign {
       this.#options.mode === "plain"
         ? new Transactions(this.#lab.target.nodes, this.#random.fork("transactions"))
         : undefined;
+    const longUnits = this.#options.target === "dkv" ? this.#startLongUnits() : undefined;
     await this.#torment();
+    this.#failures.push(...((await longUnits?.finish()) ?? []));
     this.#failures.push(...((await transactions?.finish()) ?? []));
     await this.#endMessages();
     await Bun.sleep(this.#random.between(...CALM_MS));
@@ -174,6 +183,7 @@ export class Campaign {
       failovers: monitor.count,
       moves: this.#lab.moves,
       transactions: transactions?.counts,
+      longUnits: longUnits?.counts,
       availability: this.#availability,
       failures: this.#failures,
       seconds: this.#elapsed(),
@@ -206,6 +216,15 @@ export class Campaign {
       this.#history.add(record);
       if (record.outcome === "ok" && record.call.kind !== "get")
         this.#availability.answered(this.#groupOf(record.key), record.returnMicros);
+    });
+  }
+
+  #startLongUnits(): LongUnits {
+    return new LongUnits({
+      nodes: this.#lab.target.nodes.map(({ address }) => address),
+      tags: [...new Set(this.#tagSets().map((tags) => `t${tags.at(-1)}`))],
+      pauseMs: this.#lab.moves === undefined ? LONG_PAUSE_MS : LONG_PAUSE_MOVING_MS,
+      random: this.#random.fork("long units"),
     });
   }
 

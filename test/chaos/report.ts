@@ -2,6 +2,7 @@
 import Table from "cli-table3";
 import { msOf, type Outage } from "./availability.ts";
 import type { CampaignOptions, CampaignResult, FaultRun, MovesResult } from "./campaign.ts";
+import type { LongUnitCounts } from "./long-units.ts";
 import type { TransactionCounts } from "./transactions.ts";
 
 export interface Report {
@@ -21,6 +22,8 @@ export interface Report {
   readonly moves: MovesSummary | undefined;
   /** Undefined in a sharded cluster. */
   readonly transactions: TransactionCounts | undefined;
+  /** Undefined for Redis. */
+  readonly longUnits: LongUnitCounts | undefined;
   readonly outages: number;
   readonly outageMsMax: number;
   readonly outageMsSum: number;
@@ -66,6 +69,7 @@ export function summarize(options: CampaignOptions, result: CampaignResult): Rep
     failovers,
     moves: result.moves === undefined ? undefined : summarizeMoves(result.moves),
     transactions: result.transactions,
+    longUnits: result.longUnits,
     outages: outages.length,
     outageMsMax: longestOf(outages),
     outageMsSum: Math.round(outages.reduce((sum, outage) => sum + msOf(outage), 0)),
@@ -138,6 +142,7 @@ export function textOf(report: Report): string {
     ["  refused", report.refused],
     ["  outcome unknown", report.unknown],
     ...rowsOfTransactions(report.transactions),
+    ...rowsOfLongUnits(report.longUnits),
     ["failovers", report.failovers],
     [
       `outages of a ${report.moves === undefined ? "set" : "slot"} (≥ 1 s without an answered write)`,
@@ -177,6 +182,16 @@ function rowsOfTransactions(counts: TransactionCounts | undefined): [string, num
     ["  outcome unknown", counts.unknown],
     ["sums of all accounts", counts.sums],
     ["jobs delivered by BLMOVE", counts.jobs],
+  ];
+}
+
+function rowsOfLongUnits(counts: LongUnitCounts | undefined): [string, number][] {
+  if (counts === undefined) return [];
+  return [
+    ["writes by long scripts", counts.done],
+    ["  not done", counts.refused],
+    ["  outcome unknown", counts.unknown],
+    ["reads by long scripts", counts.reads],
   ];
 }
 

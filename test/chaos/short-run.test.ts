@@ -31,6 +31,7 @@ test.skipIf(why !== "")(
     expect(Object.keys(report.faults).sort()).toEqual([...FAULTS].sort());
     expect(report.failovers).toBeGreaterThanOrEqual(3);
     expect(report.acknowledged).toBeGreaterThan(1000);
+    expect(report.longUnits!.done).toBeGreaterThan(5);
   },
   RUN_MS_MAX + 10_000,
 );

@@ -1,0 +1,215 @@
+/**
+ * Held units, wide units and long members during a campaign. Each ledger is a few keys of one slot, with a writer and two readers.
+ *
+ *     a write   raises the ledger's generation, stamps all its keys with that, and adds a receipt; slowly, widely or in parts
+ *     a read    compares all stamps, and returns the generation. One reader has said READONLY, so a replica reads by itself
+ *
+ * Half a unit leaves different stamps. The receipts show a write that is lost, that has run twice, or that was refused and has run.
+ */
+import type { SimRandom } from "../sim/random.ts";
+import type { AddOutcome } from "../support/job-queue.ts";
+import type { ReplyValue } from "../support/raw-connection.ts";
+import { isRefusal } from "./clients/outcome.ts";
+import { type Address, RespSocket } from "./clients/resp-socket.ts";
+import { isError } from "./counters.ts";
+
+export interface LongUnitCounts {
+  /** Writes, by outcome. */
+  readonly done: number;
+  readonly refused: number;
+  readonly unknown: number;
+  readonly reads: number;
+}
+
+export interface LongUnitOptions {
+  readonly nodes: readonly Address[];
+  /** The hash tag of each ledger. */
+  readonly tags: readonly string[];
+  /** Mean time between two commands of a client. */
+  readonly pauseMs: number;
+  readonly random: SimRandom;
+}
+
+type Command = readonly string[];
+
+const TIMEOUT_MS = 10_000;
+const AUDIT_MS_MAX = 60_000;
+const FAULTS_SHOWN = 10;
+const NAMES = ["generation", "receipts", "text", "members", "last", "many"];
+/** More than a command has without running in parts. */
+const MANY = Array.from({ length: 8200 }, (_, at) => `${at % 10}`);
+
+const PRELUDE = `
+  local function member(n, i) return string.rep('m', 9000) .. n .. ':' .. i end
+  local function linger() for i = 1, ARGV[1] do end end`;
+/** So many rounds outlast a script's first run, so it continues in a held unit. */
+const SLOW_LOOPS = "4e6";
+/** So many texts of 40 KB exceed the segments of a campaign. */
+const WIDE_TEXTS = "32";
+
+const WRITE = `${PRELUDE}
+  local n = redis.call('incr', KEYS[1])
+  for i = 1, ARGV[2] do redis.call('set', KEYS[3], n .. string.rep(' ', 40000)) end
+  for i = 1, 3 do
+    redis.call('zadd', KEYS[4], 0, member(n, i))
+    redis.call('zrem', KEYS[4], member(n - 1, i))
+  end
+  linger()
+  redis.call('rpush', KEYS[2], ARGV[3])
+  redis.call('set', KEYS[5], n)
+  return n`;
+
+const READ = `${PRELUDE}
+  local n = tonumber(redis.call('get', KEYS[1]) or 0)
+  linger()
+  local members = redis.call('zrange', KEYS[4], 0, -1)
+  local stamps = {redis.call('llen', KEYS[2]), redis.call('get', KEYS[3]) or 0, redis.call('get', KEYS[5]) or 0}
+  for i, stamp in ipairs(stamps) do
+    if tonumber(stamp) ~= n then return 'stamp ' .. i .. ' is ' .. tonumber(stamp) .. ' in generation ' .. n end
+  end
+  local isRight = table.concat(members) == member(n, 1) .. member(n, 2) .. member(n, 3)
+  return (isRight or n == 0) and n or 'other members in generation ' .. n`;
+
+class Ledger {
+  readonly keys: readonly string[];
+  /** By receipt. */
+  readonly outcomes: AddOutcome[] = [];
+  /** The newest generation that any client has seen. */
+  generation = 0;
+
+  constructor(tag: string) {
+    this.keys = NAMES.map((name) => `ledger:{${tag}}:${name}`);
+  }
+
+  script(name: string, source: string, ...values: string[]): Command {
+    return [name, source, `${this.keys.length}`, ...this.keys, ...values];
+  }
+}
+
+export class LongUnits {
+  readonly #options: LongUnitOptions;
+  readonly #ledgers: readonly Ledger[];
+  readonly #clients: Promise<void>[];
+  readonly #faults: string[] = [];
+  #reads = 0;
+  #continues = true;
+
+  constructor(options: LongUnitOptions) {
+    this.#options = options;
+    this.#ledgers = options.tags.map((tag) => new Ledger(tag));
+    this.#clients = this.#ledgers.flatMap((ledger) => [
+      this.#repeat(() => this.#write(ledger)),
+      this.#repeat(() => this.#read(ledger, false)),
+      this.#repeat(() => this.#read(ledger, true)),
+    ]);
+  }
+
+  get counts(): LongUnitCounts {
+    const outcomes = this.#ledgers.flatMap((ledger) => ledger.outcomes);
+    const countOf = (outcome: AddOutcome) => outcomes.filter((each) => each === outcome).length;
+    const [done, refused, unknown] = [countOf("done"), countOf("refused"), countOf("unknown")];
+    return { done, refused, unknown, reads: this.#reads };
+  }
+
+  /** Ends the clients, audits and deletes the ledgers, and returns the first faults. */
+  async finish(): Promise<string[]> {
+    this.#continues = false;
+    await Promise.all(this.#clients);
+    for (const ledger of this.#ledgers) {
+      await this.#read(ledger, false);
+      const receipts = await this.#insist(["LRANGE", ledger.keys[1]!, "0", "-1"]);
+      if (Array.isArray(receipts)) this.#audit(ledger, receipts);
+      await this.#insist(["DEL", ...ledger.keys]);
+    }
+    return [...new Set(this.#faults)].slice(0, FAULTS_SHOWN);
+  }
+
+  #audit({ keys, outcomes }: Ledger, receipts: readonly ReplyValue[]): void {
+    for (const [number, outcome] of outcomes.entries()) {
+      const count = receipts.filter((receipt) => receipt === `${number}`).length;
+      if (outcome === "unknown" ? count > 1 : count !== Number(outcome === "done"))
+        this.#faults.push(`${keys[1]}: write ${number} was ${outcome}, and has run ${count} times`);
+    }
+  }
+
+  async #repeat(step: () => Promise<void>): Promise<void> {
+    const { random, pauseMs } = this.#options;
+    while (this.#continues) {
+      await step();
+      const endMs = performance.now() + random.below(2 * pauseMs);
+      while (this.#continues && performance.now() < endMs) await Bun.sleep(20);
+    }
+  }
+
+  async #write(ledger: Ledger): Promise<void> {
+    const { random } = this.#options;
+    const receipt = ledger.outcomes.push("unknown") - 1;
+    const texts = random.chance(0.4) ? WIDE_TEXTS : "1";
+    const script = ledger.script("EVAL", WRITE, this.#chooseLoops(), texts, `${receipt}`);
+    const inParts = [["MULTI"], ["SADD", ledger.keys[5]!, ...MANY], script, ["EXEC"]];
+    const before = ledger.generation;
+    const reply = await this.#ask(random.chance(0.3) ? inParts : [script]);
+    if (reply === undefined) return;
+    const result = Array.isArray(reply) ? reply.at(-1) : reply;
+    if (typeof result === "number") {
+      ledger.outcomes[receipt] = "done";
+      this.#noteGeneration(ledger, result, before + 1);
+    } else if (this.#isRefused(ledger, result)) ledger.outcomes[receipt] = "refused";
+  }
+
+  async #read(ledger: Ledger, isReadonly: boolean): Promise<void> {
+    const before = isReadonly ? 0 : ledger.generation;
+    const script = ledger.script("EVAL_RO", READ, this.#chooseLoops());
+    const reply = await this.#ask(isReadonly ? [["READONLY"], script] : [script]);
+    if (typeof reply === "number") {
+      this.#reads++;
+      this.#noteGeneration(ledger, reply, before);
+    } else if (reply !== undefined) this.#isRefused(ledger, reply);
+  }
+
+  #chooseLoops(): string {
+    return this.#options.random.chance(0.5) ? SLOW_LOOPS : "0";
+  }
+
+  #noteGeneration(ledger: Ledger, generation: number, least: number): void {
+    if (generation < least)
+      this.#faults.push(`${ledger.keys[0]} is ${generation}, and not at least ${least}`);
+    ledger.generation = Math.max(ledger.generation, generation);
+  }
+
+  /** Notes a fault unless `reply` is a refusal or says that the outcome is unknown. */
+  #isRefused({ keys }: Ledger, reply: ReplyValue): boolean {
+    const text = `${reply}`;
+    if (isError(reply) && (isRefusal(text.slice(1)) || /^-(EXECABORT|BUSY) /.test(text)))
+      return true;
+    if (!text.startsWith("-UNKNOWN ")) this.#faults.push(`${keys[0]}: ${text}`);
+    return false;
+  }
+
+  async #insist(command: Command): Promise<ReplyValue | undefined> {
+    const deadline = performance.now() + AUDIT_MS_MAX;
+    while (performance.now() < deadline) {
+      const reply = await this.#ask([command]);
+      if (reply !== undefined && !isError(reply)) return reply;
+      await Bun.sleep(100);
+    }
+    this.#faults.push(`no node answers ${command[0]} ${command[1]}`);
+    return undefined;
+  }
+
+  /** Sends the commands to any node, which forwards them after HELLO. Returns the last reply; undefined if there is none. */
+  async #ask(commands: readonly Command[]): Promise<ReplyValue | undefined> {
+    const { random, nodes } = this.#options;
+    const socket = await RespSocket.open(random.pick(nodes), TIMEOUT_MS).catch(() => undefined);
+    if (socket === undefined) return "-TRYAGAIN no connection";
+    try {
+      const greeting = await socket.call(["HELLO", "3"]);
+      if (isError(greeting)) return greeting;
+      return (await Promise.all(commands.map((words) => socket.call(words)))).at(-1);
+    } catch {
+      return undefined;
+    } finally {
+      socket.close();
+    }
+  }
+}
