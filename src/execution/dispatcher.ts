@@ -141,7 +141,7 @@ export class Dispatcher {
     if (this.#store.housekeeping.refusal !== undefined && this.#refuseWhenFull(client, spec))
       return undefined;
     const busy = long?.refusalOf(client, spec);
-    if (busy !== undefined) return this.#reject(client, spec, busy);
+    if (busy !== undefined && !isProbe(client, spec)) return this.#reject(client, spec, busy);
     if (client.transaction !== undefined && !spec.isUnqueued) {
       return this.#queue(client, spec);
     }

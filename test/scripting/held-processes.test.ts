@@ -37,6 +37,18 @@ describe("in a plain cluster", () => {
     }
   });
 
+  test("other nodes know that a writer serves, while its clients get BUSY", async () => {
+    const { writer, replica } = cluster;
+    const reply = writer.ask("EVAL", "while true do end", "0");
+    await untilBusy(writer.port);
+    // They ask every second.
+    await Bun.sleep(1300);
+    const info = await replica.askMap("INFO");
+    await writer.ask("SCRIPT", "KILL");
+    expect(await reply).toContain("Script killed");
+    expect(info).toContain("cluster_state:ok");
+  });
+
   test("a handover takes a script back, and the next writer runs it once", async () => {
     const { writer, replica } = cluster;
     const script = `local n=redis.call('incr',KEYS[1]) ${WAIT} return n`;
