@@ -329,6 +329,11 @@ export class Store {
     this.#rest.during(caughtUp).catch((error: Error) => options.onFatal(error));
   }
 
+  /** Throws a Refusal if the disk has lost the room for the held unit while that ran. REQUIRES: a slice is under way. */
+  checkHeldUnit(): void {
+    this.#parts.wideUnits.checkDisk(this.unitBytes);
+  }
+
   /** Ends the held unit. The replies of the current batch then wait for all that it has written and read. */
   endHeldUnit(): void {
     this.#records.tagAtLeast(this.#heldTag);

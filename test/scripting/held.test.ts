@@ -67,7 +67,7 @@ async function flush(): Promise<void> {
 }
 
 beforeAll(async () => {
-  cluster = await StaticCluster.start({ sets: [2], mode: "plain" });
+  cluster = await StaticCluster.start({ sets: [2], mode: "plain", unitBytesMax: 8 << 20 });
   client = await connect();
 });
 afterEach(async () => {
@@ -292,6 +292,18 @@ describe("a long script", () => {
     const { reply } = await hold(await connect(), ["MULTI"], add, INCREMENT, add, ["EXEC"]);
     await ask("SCRIPT", "KILL");
     expect(await reply).toMatch(/^\*3\r\n:10\r\n-ERR Script killed.*\r\n:20$/);
+  });
+
+  test("is refused at its end if the disk has lost the room for its wide unit", async () => {
+    const { log, options } = partsOf(writer().store);
+    const count = Math.ceil(log.unitBytesMax / 20_000) + 1;
+    const write = `for i=1,${count} do redis.call('set','n',string.rep('x',20000)) end`;
+    const { reply } = await hold(await connect(), waiting(write));
+    await holds("the unit is wide", () => log.unitBytes > log.unitBytesMax);
+    using _ = spyOn(options.fileSystem, "freeBytes").mockReturnValue(log.unitBytesMax);
+    await go();
+    expect(await reply).toStartWith("-MISCONF The disk has no room for so large a write");
+    expect(await ask("EXISTS", "n")).toBe(0);
   });
 
   test("waits for memory without the store", async () => {

@@ -264,6 +264,8 @@ export interface StaticClusterOptions {
   readonly sets: readonly number[];
   readonly redirect?: string;
   readonly mode?: ClusterMode;
+  /** Without it a unit has to fit one segment. */
+  readonly unitBytesMax?: number;
   /** In memory by default. */
   readonly links?: ClusterLinks;
   /** Index of the owning set by slot; by default equal runs. */
@@ -450,6 +452,7 @@ export class StaticCluster {
       syncPolicy: "no",
       segmentBytes: 4 << 20,
       segmentPoolBytes: 24 << 20,
+      unitBytesMax: options.unitBytesMax ?? 0,
       tuning: {},
       minFreeDiskBytes: () => 0,
       largeBytes,

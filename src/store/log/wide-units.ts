@@ -69,15 +69,24 @@ export class WideUnits {
     return offset;
   }
 
+  /** Throws if the open unit is wide and the disk no longer has room for it. A failed write of the log would end the process. */
+  checkDisk(unitBytes: number): void {
+    if (unitBytes > this.#log.unitBytesMax && unitBytes > this.#measureDisk()) throw NO_DISK_ROOM;
+  }
+
+  /** Returns the most bytes of a wide unit that the disk has room for. */
+  #measureDisk(): number {
+    const { fileSystem, directory, minFreeDiskBytes } = this.#options;
+    // A wide segment leaves memory only by a flush, and its file goes only after its tables are written.
+    if (this.#segments.isDiskFull) return 0;
+    return (fileSystem.freeBytes(directory) - minFreeDiskBytes()) / 2;
+  }
+
   /** Throws unless the open unit may go beyond the size of a segment. */
   #enter(bytes: number): void {
     const log = this.#log;
     if (log.unitBytes + bytes <= log.unitBytesMax * LONG_SHARE) throw SEGMENT_FULL;
-    const { fileSystem, directory, minFreeDiskBytes } = this.#options;
-    // A wide segment leaves memory only by a flush, and its file goes only after its tables are written.
-    this.#diskBytes = this.#segments.isDiskFull
-      ? 0
-      : (fileSystem.freeBytes(directory) - minFreeDiskBytes()) / 2;
+    this.#diskBytes = this.#measureDisk();
     this.#refuse(this.#refusalOfFormat() ?? this.#refusalOfSize(bytes), bytes);
     if (!log.canExtendRoom) throw SEGMENT_NARROW;
     try {
