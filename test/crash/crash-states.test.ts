@@ -17,7 +17,7 @@ test(
   "Store opens on every disk that a crash may leave",
   async () => {
     let checked = 0;
-    const { wideUnits } = StoreSession;
+    const { wideUnits, heldUnits } = StoreSession;
     const each = Math.ceil(STATES / SEEDS);
     for (let seed = FIRST_SEED; checked < STATES; seed++) {
       checked += await runCrashStates({
@@ -28,6 +28,7 @@ test(
     }
     expect(checked).toBeGreaterThanOrEqual(STATES);
     expect(StoreSession.wideUnits).toBeGreaterThan(wideUnits);
+    expect(StoreSession.heldUnits).toBeGreaterThan(heldUnits);
   },
   TIMEOUT_MS,
 );

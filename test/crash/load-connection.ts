@@ -16,6 +16,13 @@ const LARGE_BYTES = 90_000;
 const APPENDED_MAX = 3000;
 /** Units sent and not answered. */
 const WINDOW = 48;
+/** Pauses after its first key for so long that it runs in a held unit. Its first writes may exceed a segment. */
+const LONG_SCRIPT = `
+  for i = 1, ARGV[2] do redis.call('set', KEYS[1], string.rep('x', 40000)) end
+  redis.call('set', KEYS[1], ARGV[1])
+  for i = 1, 4e6 do end
+  return redis.call('set', KEYS[2], ARGV[1])`;
+const WIDE_WRITES = 32;
 
 interface Expected {
   /** Replies that the unit takes, and what the last one is. */
@@ -159,7 +166,17 @@ export class LoadConnection {
     } else if (chance < 0.75) this.#count();
     else if (chance < 0.85) this.#append();
     else if (chance < 0.9) this.#patch();
-    else this.#group();
+    else if (chance < 0.997) this.#group();
+    else this.#script(key);
+  }
+
+  #script(key: string): void {
+    const keys = [key, `${this.#prefix}${Math.floor(this.#random() * KEYS)}`];
+    const value = this.#unique(300);
+    const writes = this.#random() < 0.5 ? WIDE_WRITES : 0;
+    const command = ["EVAL", LONG_SCRIPT, "2", ...keys, value.toString("latin1"), `${writes}`];
+    const changes = keys.map((each) => this.#put(each, value));
+    this.#queue([command], changes, isOk);
   }
 
   #put(key: string, value: Buffer | undefined, expiry = 0): Changes[number] {

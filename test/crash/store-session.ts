@@ -48,6 +48,8 @@ type Changes = [string, Entry | undefined][];
 export class StoreSession {
   /** Units of all sessions that were longer than a segment. */
   static wideUnits = 0;
+  /** Held units of all sessions that have ended. */
+  static heldUnits = 0;
   readonly units: Unit[];
   /** The history's contents after all units. */
   readonly contents: Map<string, Entry>;
@@ -148,6 +150,48 @@ export class StoreSession {
         }
       }
     }
+  }
+
+  /** As run(), in a held unit with a slice for each action. Without `isKept` it is taken back at its end, as a killed script is. */
+  async runHeld(actions: readonly (() => Changes)[], isKept: boolean): Promise<void> {
+    const { store } = this;
+    const work = new UnitWork();
+    for (;;) {
+      store.beginBatch();
+      store.takeHold();
+      store.beginUnit(work);
+      try {
+        const changes = await this.#runSlices(actions);
+        if (!isKept) throw new Refusal("ERR killed");
+        store.endHeldUnit();
+        store.releaseHold();
+        StoreSession.heldUnits++;
+        this.note({ changes, tag: store.tag });
+        return;
+      } catch (error) {
+        store.abortUnit();
+        store.releaseHold();
+        if (error instanceof Refusal) return;
+        if (!store.isInterrupt(error)) throw error;
+        await (error === PREPARING ? work.finish() : store.resolve(error));
+      }
+    }
+  }
+
+  /** Between two slices syncs and flushes end, and whatever would close a frame is tried. */
+  async #runSlices(actions: readonly (() => Changes)[]): Promise<Changes> {
+    const { store } = this;
+    const changes: Changes = [];
+    for (const action of actions) {
+      store.beginHeldCommand(false);
+      changes.push(...action());
+      const takeUp = store.setUnitAside();
+      store.pipeline.sync();
+      store.housekeeping.maintain();
+      await new Promise((resolve) => setImmediate(resolve));
+      takeUp();
+    }
+    return changes;
   }
 
   /** A unit has run: it is history. */

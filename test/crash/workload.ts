@@ -152,7 +152,19 @@ export class Workload {
     // Tables are written anew for what newer ones have replaced of them.
     if (chance < 0.09) partsOf(this.#session!.store).lsm.maintain("short");
     if (chance < (this.#trip === undefined ? 0.1 : 0.4)) return await this.#travel();
+    if (chance > 0.94) return await this.#runHeld();
     await this.#session!.run(this.#chooseUnit());
+  }
+
+  #runHeld(): Promise<void> {
+    const { random } = this.#options;
+    const put = () => {
+      const [key, value] = [this.#key(), this.#value(8 * KIB)];
+      return () => [this.#session!.put(key, value, 0)];
+    };
+    // A group compares what it reads with the history, so it comes first.
+    const actions = [this.#group(), random() < 0.3 ? this.#wide() : put(), put()];
+    return this.#session!.runHeld(actions, random() < 0.7);
   }
 
   /** Slots leave and come back, some of the way. */
