@@ -19,6 +19,8 @@ import { randomProgram } from "./random-programs.ts";
 
 /** A script waits here until go() is called. */
 const WAIT = "repeat until redis.call('pubsub','numsub','go')[2]>0";
+/** More than a segment holds. */
+const WRITE_WIDE = "for i=1,220 do redis.call('set','n',string.rep('x',20000)) end";
 const MANY = 9000;
 
 let cluster: StaticCluster;
@@ -93,6 +95,18 @@ describe("while a script holds the store", () => {
     await go();
     expect([await reply, await other]).toEqual([":1", [null, "1"]]);
     await ask("SWAPDB", "1", "2");
+  });
+
+  test("a write of the turn in which it began is answered", async () => {
+    const { pipeline, log } = partsOf(writer().store);
+    using turns = spyOn(pipeline, "schedule").mockReturnValue();
+    const written = askValue(await connect(), "SET", "other", "1");
+    await holds("the frame is open", () => log.hasOpenRecords);
+    const { reply } = await hold(await connect(), INCREMENT);
+    turns.mockRestore();
+    const early = await Promise.race([written, Bun.sleep(2000)]);
+    await go();
+    expect([early, await reply]).toEqual(["OK", ":1"]);
   });
 
   test("a blocked client is served at its end, before a command that has waited", async () => {
@@ -294,11 +308,18 @@ describe("a long script", () => {
     expect(await reply).toMatch(/^\*3\r\n:10\r\n-ERR Script killed.*\r\n:20$/);
   });
 
+  test("draws the same random numbers when it runs again in a wide segment", async () => {
+    const seed = ["EVAL", "math.randomseed(7)", "0"];
+    const drawn = await lastReply(client, seed, ["EVAL", "return math.random(1e9)", "0"]);
+    const script = waiting("local n=math.random(1e9)", `${WRITE_WIDE} return n`);
+    const { reply } = await hold(await connect(), seed, script);
+    await go();
+    expect(await reply).toBe(drawn);
+  });
+
   test("is refused at its end if the disk has lost the room for its wide unit", async () => {
     const { log, options } = partsOf(writer().store);
-    const count = Math.ceil(log.unitBytesMax / 20_000) + 1;
-    const write = `for i=1,${count} do redis.call('set','n',string.rep('x',20000)) end`;
-    const { reply } = await hold(await connect(), waiting(write));
+    const { reply } = await hold(await connect(), waiting(WRITE_WIDE));
     await holds("the unit is wide", () => log.unitBytes > log.unitBytesMax);
     using _ = spyOn(options.fileSystem, "freeBytes").mockReturnValue(log.unitBytesMax);
     await go();

@@ -1,4 +1,4 @@
-/** Real processes with the default times of replication, and units at the limit. */
+/** Real processes, and units at the limit. The writer may be silent for 10 s (plain-cluster.ts). */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { type ClusterProcess, until } from "../../support/dkv-cluster.ts";
