@@ -80,6 +80,8 @@ export function askNode(
     readonly slot: number;
     readonly kind?: ForwardUnit["kind"];
     readonly client?: number;
+    /** The questions of each protocol share one session at the other node, and run in their order. */
+    readonly protocol?: 2 | 3;
     readonly words: readonly string[];
     settle(outcome: ForwardOutcome): void;
   },
@@ -89,7 +91,7 @@ export function askNode(
     slot: question.slot,
     epoch: 0,
     kind: question.kind ?? "command",
-    protocol: 2,
+    protocol: question.protocol ?? 2,
     isWatched: false,
     watch: undefined,
     bytes: [encodeWords(...question.words)],

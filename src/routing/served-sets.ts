@@ -84,6 +84,8 @@ export class ServedSets {
     this.#asked.add(key);
     askNode(forwarder, set.writer, {
       slot: range.start,
+      // Other questions may wait for a long script. The reply is the same in both protocols.
+      protocol: 3,
       words: ["ROLE"],
       settle: (outcome) => this.#onAnswer(key, outcome),
     });

@@ -49,6 +49,27 @@ describe("in a plain cluster", () => {
     expect(info).toContain("cluster_state:ok");
   });
 
+  test("a node's probes pass its question that waits for a script", async () => {
+    const [writer, ...replicas] = cluster.nodes;
+    const probes = async () =>
+      Number(/cmdstat_role:calls=(\d+)/.exec(`${await writer!.ask("INFO", "commandstats")}`)![1]);
+    await writer!.ask("CONFIG", "SET", "busy-reply-threshold", "0");
+    const reply = writer!.ask("EVAL", "while true do end", "0");
+    await Bun.sleep(200);
+    // Each replica passes this on to the writer, and waits 2 s for it.
+    const pauses = replicas.map((replica) => replica.ask("CLIENT", "PAUSE", "1"));
+    await Bun.sleep(200);
+    const before = await probes();
+    await Promise.all(pauses);
+    const after = await probes();
+    await writer!.pipeline([
+      ["SCRIPT", "KILL"],
+      ["CONFIG", "SET", "busy-reply-threshold", "100"],
+    ]);
+    expect(await reply).toContain("Script killed");
+    expect(after).toBeGreaterThan(before);
+  });
+
   test("a handover takes a script back, and the next writer runs it once", async () => {
     const { writer, replica } = cluster;
     const script = `local n=redis.call('incr',KEYS[1]) ${WAIT} return n`;
