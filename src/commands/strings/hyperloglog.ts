@@ -27,6 +27,7 @@ const pfadd = (context: CommandContext): void => {
   const old = currentValue(context);
   const expiry = old === undefined ? 0 : store.found.expiry;
   const value = old ?? HyperLogLog.empty(SPARSE_BYTES_MAX);
+  const oldLength = old?.bytes.length;
   let isChanged = old === undefined;
   for (let index = 2; index < request.count; index++) {
     const { bytes, starts, ends } = request;
@@ -36,7 +37,10 @@ const pfadd = (context: CommandContext): void => {
   }
   if (isChanged) {
     value.cached = undefined;
-    save(context, value, expiry);
+    // A transaction then writes the record once.
+    if (value.bytes.length === oldLength)
+      store.strings.patch(store.find(), 0, value.bytes, 0, oldLength);
+    else save(context, value, expiry);
   }
   reply.integer(isChanged ? 1 : 0);
 };

@@ -168,7 +168,9 @@ export class Values {
       }
       if (length <= CHUNK_BYTES) {
         copyBytes(source, start, end, this.#chunk, offset);
-        this.#records.append(RecordType.VALUE, 0, this.#chunk, 0, length, expiry);
+        if (this.#mayChangeInPlace(oldLength, length))
+          this.#records.putPage(RecordType.VALUE, this.#chunk, 0, length, expiry, false);
+        else this.#records.append(RecordType.VALUE, 0, this.#chunk, 0, length, expiry);
         return length;
       }
     }
@@ -402,9 +404,17 @@ export class Values {
       const old = this.#loadChunk(version, index);
       const at = start + position - offset;
       copyBytes(source, at, at + to - from, this.#chunk, from);
-      this.#appendChunk(version, index, this.#chunk, 0, Math.max(old, to));
+      const length = Math.max(old, to);
+      if (this.#mayChangeInPlace(old, length))
+        this.#records.parts.putPage(version, index, this.#chunk, length, false);
+      else this.#appendChunk(version, index, this.#chunk, 0, length);
       position += to - from;
     }
+  }
+
+  /** Without this, each SETBIT of a transaction would add a whole chunk to its unit. */
+  #mayChangeInPlace(oldLength: number, length: number): boolean {
+    return this.#records.hasWrites && length === oldLength && length > 0;
   }
 
   /** Fills the scratch chunk with the stored bytes, then zeros. Returns the stored length. */
