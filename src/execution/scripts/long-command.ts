@@ -234,8 +234,8 @@ export class LongCommand implements LongWork {
     unit.within(() => client.reply.array(transaction.specs.length));
     // Each pause undoes and redoes all changes of subscriptions so far. Only a script pauses after one: it may never end.
     let hasSubscribed = false;
-    for (const [place, spec] of transaction.specs.entries()) {
-      const request = transaction.requests.at(place);
+    for (const [place, request] of transaction.requests.entries()) {
+      const spec = transaction.specs[place]!;
       const startMicros = clock.monotonicMicros();
       // Most commands need no `await`, which would end the slice.
       const isPlain =

@@ -103,19 +103,16 @@ export class LongStrings {
     return number;
   }
 
-  /** Writes bytes[start, end); returns what a page holds in its place. */
+  /** Writes bytes[start, end); returns what a page holds in its place. Borrows a string of several pieces until Parts.save(). */
   write(bytes: Uint8Array, start: number, end: number): Buffer {
     const pieces = Math.ceil((end - start) / PIECE_BYTES);
     const numbers = Array.from({ length: pieces }, () => this.#take());
-    const records = allocatePassing(pieces * LINK_BYTES + end - start);
     for (const [index, number] of numbers.entries()) {
       const from = start + index * PIECE_BYTES;
-      const to = Math.min(end, from + PIECE_BYTES);
-      const at = index * (LINK_BYTES + PIECE_BYTES);
-      const record = records.subarray(at, at + LINK_BYTES + to - from);
-      record.writeUInt32LE(numbers[index + 1] ?? 0);
-      record.set(bytes.subarray(from, to), LINK_BYTES);
-      this.#parts.writeBytes(STRINGS_BASE + number, record);
+      const given = bytes.subarray(from, Math.min(end, from + PIECE_BYTES));
+      const piece = pieces > 1 ? given : allocatePassing(given.length);
+      if (piece !== given) piece.set(given);
+      this.#parts.writeBytes(STRINGS_BASE + number, piece, numbers[index + 1] ?? 0);
     }
     const reference = Buffer.alloc(REFERENCE_BYTES);
     reference.writeUIntLE(end - start, 1, 6);

@@ -56,6 +56,15 @@ const SEARCHED_MAX = 16;
 /** Room for more columns, beside what is asked for. */
 const SPARE_BYTES = 256;
 const NUMBER_BYTES = 4;
+const NO_LINK = -1;
+const linked = Buffer.alloc(PAGE_BYTES_MAX);
+
+/** Returns the value of a changed part that is no page, valid until the next call. */
+const recordOf = ({ bytes, link }: Part): Uint8Array | undefined => {
+  if (bytes === undefined || link === NO_LINK) return bytes;
+  linked.set(bytes, linked.writeUInt32LE(link));
+  return linked.subarray(0, NUMBER_BYTES + bytes.length);
+};
 
 /** As Page.insert(), in more memory where that is needed. The page is in memory of its own. */
 export const insertInto = (page: Page, index: number, size: number, hash: number): number => {
@@ -102,7 +111,9 @@ class Part {
   changedAt = UNCHANGED;
   readonly page = new Page();
   /** The value of a record that is no page. */
-  bytes: Buffer | undefined = undefined;
+  bytes: Uint8Array | undefined = undefined;
+  /** The number that precedes `bytes` in the record; NO_LINK if there is none. */
+  link = NO_LINK;
   #memory = NO_BYTES;
 
   copyPage(): void {
@@ -261,7 +272,7 @@ export class Parts {
     return part.page;
   }
 
-  #replace(number: number, bytes: Buffer | undefined): Part {
+  #replace(number: number, bytes: Uint8Array | undefined): Part {
     const part = this.#known(number) ?? this.#take(number, 0);
     part.bytes = bytes;
     part.isCopy = true;
@@ -277,7 +288,8 @@ export class Parts {
 
   /** A record that is no page. It is valid until the next lookup. */
   readBytes(number: number): Uint8Array {
-    const changed = this.#changedPart(number)?.bytes;
+    const part = this.#changedPart(number);
+    const changed = part && recordOf(part);
     if (changed !== undefined) return changed;
     const { bytes, start, end } = this.#find(number);
     return bytes.subarray(start, end);
@@ -288,8 +300,9 @@ export class Parts {
     return wordAt(this.readBytes(number), 0);
   }
 
-  writeBytes(number: number, bytes: Buffer): void {
-    this.#replace(number, bytes);
+  /** Writes `link`, if there is one, and `bytes`. Borrows them until save(). */
+  writeBytes(number: number, bytes: Uint8Array, link = NO_LINK): void {
+    this.#replace(number, bytes).link = link;
   }
 
   /** Puts `number` into a list of free ones, of which `next` was the first. */
@@ -312,7 +325,8 @@ export class Parts {
     this.#version = version;
     for (let i = 0; i < this.#changedCount; i++) {
       const part = this.#changed[i]!;
-      const { number, position, page, bytes, changedAt } = part;
+      const { number, position, page, changedAt } = part;
+      const bytes = recordOf(part);
       if (bytes !== undefined) records.write(version, number, bytes, 0, bytes.length);
       else if (
         changedAt === ANYWHERE ||

@@ -7,6 +7,7 @@
  */
 import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
 import { exactInteger } from "../../base/integer.ts";
+import { orderHash } from "../../base/order-hash.ts";
 import { EncodingFlag, PageContent } from "../collections/page.ts";
 import { encodeRoot, newRoot, type Root } from "../collections/root.ts";
 import { LONG_MEMBER, WHOLE_BYTES_MAX } from "../collections/sorted-set.ts";
@@ -107,6 +108,29 @@ export class ListBuilder implements CollectionBuilder {
   }
 }
 
+const START_BYTES = WHOLE_BYTES_MAX + 1;
+
+/** Counts long members by their score and start. If no other has the same, these decide its rank, and the sorter needs no more of it. */
+class LongStarts {
+  /** By hash, up to 2. Members that share a place by chance are sorted whole. */
+  readonly #counts = new Uint8Array(1 << 16);
+
+  #placeOf({ bytes, from, score }: JobElement): number {
+    return orderHash(bytes, from, from + START_BYTES, score | 0, 0) % this.#counts.length;
+  }
+
+  count(element: JobElement): void {
+    const place = this.#placeOf(element);
+    if (this.#counts[place]! < 2) this.#counts[place]!++;
+  }
+
+  /** REQUIRES: all long members are counted. */
+  shorten(element: JobElement): void {
+    const end = element.from + START_BYTES;
+    if (element.to > end && this.#counts[this.#placeOf(element)] === 1) element.to = end;
+  }
+}
+
 /** Builds a set, a hash or a sorted set. */
 export class NamedBuilder extends DistinctNames implements CollectionBuilder {
   readonly #job: Job;
@@ -114,6 +138,7 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
   #bodyBytes = 0;
   #longestBytes = 0;
   #areIntegers = true;
+  #longStarts: LongStarts | undefined = undefined;
 
   constructor(job: Job, content: PageContent, merge: ScoreMerge = (before) => before) {
     super(job, merge);
@@ -142,6 +167,7 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
         element.score += 0;
         const reference = hashed.add(element);
         element.setValue(reference, 0, reference.length);
+        this.#longStarts?.shorten(element);
         byScore.add(orderByScore(element));
       };
       yield* distinct.drain(new Relay(bothOutlets(parts, byScore), add));
@@ -157,6 +183,8 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
     const isLongMember = to - from > WHOLE_BYTES_MAX && this.#content === PageContent.SORTED_SET;
     if (isLongMember && !this.#job.parts.records.useFormat(ANY_SIZE_FORMAT, true))
       throw LONG_MEMBER;
+    if (isLongMember) this.#longStarts ??= new LongStarts();
+    if (isLongMember) this.#longStarts!.count(element);
     this.#bodyBytes += hashedBodyBytes(this.#content, element);
     this.#longestBytes = Math.max(this.#longestBytes, to - from, valueTo - valueFrom);
     this.#areIntegers &&= exactInteger(bytes, from, to) !== undefined;

@@ -12,6 +12,7 @@ import { DiskFileSystem } from "../../../src/base/file-system.ts";
 import { SystemHost } from "../../../src/base/host.ts";
 import { createLogger } from "../../../src/base/logger.ts";
 import { SystemProcessMemory } from "../../../src/base/process-memory.ts";
+import { CommandError } from "../../../src/base/reply-errors.ts";
 import { Config } from "../../../src/config/config.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { Server } from "../../../src/server/server.ts";
@@ -213,6 +214,65 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     expect([...popped, ...rest].sort()).toEqual(
       ((await ask(redis, "SMEMBERS a")) as string[]).sort(),
     );
+  });
+
+  test("the length of the members decides whether a removal builds the rest again", async () => {
+    await ask(dkv, "DEL out");
+    for (let first = 0; first < 8400; first += 30) {
+      const members = Array.from({ length: 30 }, (_, at) => `${first + at}`.padEnd(450, "x"));
+      await askValue(dkv, "ZADD", "out", ...members.flatMap((member) => [`${first}`, member]));
+    }
+    await ask(dkv, "COPY z few");
+    using _jobs = spyOn(store.jobs, "run").mockImplementation(() => {
+      throw new CommandError("ERR built again");
+    });
+    // The removal of so many short members fits such a unit.
+    Object.defineProperty(store, "unitBytesMax", { value: 4096 * KIB, configurable: true });
+    try {
+      expect(await ask(dkv, "ZREMRANGEBYRANK few 1 4100")).not.toBe("-ERR built again");
+      expect(await ask(dkv, "ZREMRANGEBYRANK out 1 4100")).toBe("-ERR built again");
+    } finally {
+      Reflect.deleteProperty(store, "unitBytesMax");
+      await ask(dkv, "DEL out few");
+    }
+  });
+
+  test("long members are ranked by their ends if score and start are equal", async () => {
+    const start = "s".repeat(8193);
+    const members = [
+      start.slice(1),
+      start,
+      ...Array.from({ length: 12 }, (_, at) => start + mixed(at)),
+    ];
+    for (const [at, member] of members.entries())
+      await expectSame(`ZADD tied 1 ${member} ${at + 2} ${member}own 1 ${at}${member}`);
+    await expectSame("ZUNIONSTORE out 1 tied", "ZRANGE out 0 -1 WITHSCORES", "DEL out tied");
+  });
+
+  test("a transaction changes strings in place, and one that is refused leaves them", async () => {
+    const changes = Array.from({ length: 300 }, (_, at) => [
+      `SETBIT chunked ${mixed(at) * 25} 1`,
+      `SETBIT short ${mixed(at) * 10} 1`,
+      `PFADD counted new${at}`,
+    ]).flat();
+    const reads = ["GET chunked", "GET short", "PFCOUNT counted", "PEXPIRETIME short"];
+    const run = async (connection: RawConnection, lines: string[]) => {
+      const all = ["MULTI", ...lines, "EXEC"];
+      connection.send(Buffer.concat(all.map((line) => encodeRequest(line.split(" ")))));
+      for (const _ of all.slice(1)) await nextValue(connection);
+      return await nextValue(connection);
+    };
+    await fill("PFADD counted", 4000, name);
+    await expectSame(
+      "SETBIT chunked 300000 1",
+      "SETBIT short 120000 1",
+      "PEXPIREAT short 9000000000000",
+    );
+    expect(await run(dkv, [...changes, "COPY z out REPLACE"])).toStartWith("-OOM");
+    await expectSame(...reads);
+    const lines = [...changes.slice(0, 30), ...reads, ...changes, ...reads];
+    expect(await run(dkv, lines)).toEqual(await run(redis, lines));
+    await expectSame(...reads, "DEL chunked short counted");
   });
 
   test("a reply of a few long elements is refused if it exceeds the budget", async () => {
