@@ -17,6 +17,7 @@
 #     CLUSTER_SUBNET         the network's address without its last part; 172.28.70
 #     CLUSTER_NODE_MEMORY    limit of a node's container, 60 % of which is its maxmemory; 640m
 #     CLUSTER_AUTO_REBALANCE no: nodes beyond the two sets are spares, which take the places of lost ones; yes
+#     CLUSTER_SLOT_HASH      crc16: stock cluster clients reach the owner at once; fixed at the first start; crc32
 #     CLUSTER_SECRET_FILE    shared by the nodes; make one before anybody else reaches the network
 #     CLUSTER_PASSWORD_FILE  what clients give with AUTH; without it there is no password
 
@@ -82,6 +83,7 @@ x-node-environment: &node-environment
   DKV_REPLICATION_FACTOR: 3
   DKV_WRITE_QUORUM: 2
   DKV_CLUSTER_AUTO_REBALANCE: ${CLUSTER_AUTO_REBALANCE:-yes}
+  DKV_CLUSTER_SLOT_HASH: ${CLUSTER_SLOT_HASH:-crc32}
   DKV_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
   # Ports are published on this machine only, unless CLUSTER_BIND says otherwise.
   DKV_PROTECTED_MODE: "no"

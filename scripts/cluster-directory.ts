@@ -6,8 +6,10 @@
  *     <dir>/7000.conf         of each node, so that one that was killed can be started again by hand
  *     <dir>/7000/  7000.log   its data, its log
  */
+
 import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import type { SlotHash } from "../src/base/slot.ts";
 
 /** Of the first node's port. */
 const ZOOKEEPER_OFFSET = 181;
@@ -20,6 +22,7 @@ export type Mode = "sharded" | "plain";
 
 export interface ClusterShape {
   readonly mode: Mode;
+  readonly slotHash: SlotHash;
   readonly sets: number;
   /** Of each set. */
   readonly nodes: number;
@@ -77,13 +80,21 @@ export class ClusterDirectory {
     return /^cluster-mode plain$/m.test(readFileSync(file, "utf8")) ? "plain" : "sharded";
   }
 
+  /** Returns the slot hash of the last run here; undefined if there was none. */
+  slotHash(): SlotHash | undefined {
+    const file = this.configFile(this.firstPort);
+    if (!existsSync(file)) return undefined;
+    return /^cluster-slot-hash crc16$/m.test(readFileSync(file, "utf8")) ? "crc16" : "crc32";
+  }
+
   write(port: number, shape: ClusterShape): void {
-    const { mode, sets, nodes, sentinelPort, maxmemory, zookeeper } = shape;
+    const { mode, slotHash, sets, nodes, sentinelPort, maxmemory, zookeeper } = shape;
     const lines = [
       ...this.#ownLines(port),
       ...(sentinelPort === 0 ? [] : [`sentinel-port ${sentinelPort + port - this.firstPort}`]),
       ...["bind 127.0.0.1", `maxmemory ${maxmemory}`],
       ...["cluster-enabled yes", `cluster-mode ${mode}`, `zookeeper ${zookeeper}/dkv`],
+      `cluster-slot-hash ${slotHash}`,
       ...[`cluster-initial-sets ${sets}`, `replication-factor ${nodes}`],
       ...[`write-quorum ${Math.floor(nodes / 2) + 1}`, "cluster-auto-rebalance yes"],
       ...["cluster-secret of-one-machine-only", "cluster-zookeeper-session-timeout 4000", ""],

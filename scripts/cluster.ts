@@ -6,11 +6,12 @@
  * `npm run cluster -- add`, meanwhile: one more replica set. It only writes the configuration of its nodes; the run
  * starts what is configured (cluster-directory.ts), and ends it.
  */
+
 import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { Command, Option } from "commander";
 import { SystemClock } from "../src/base/clock.ts";
-import { SLOT_COUNT } from "../src/base/slot.ts";
+import { SLOT_COUNT, SLOT_HASHES, type SlotHash } from "../src/base/slot.ts";
 import { allNodes, ClusterCamera, type ClusterPicture } from "../src/tools/cluster-picture.ts";
 import { headline, statusTable } from "../src/tools/cluster-report.ts";
 import { integerArgument } from "../src/tools/connection-options.ts";
@@ -36,6 +37,7 @@ const PORT_MAX = 65_535;
 
 interface Flags {
   readonly mode?: Mode;
+  readonly slotHash?: SlotHash;
   readonly dir?: string;
   readonly port: number;
   readonly sentinelPort?: number;
@@ -57,6 +59,12 @@ const program = new Command("npm run cluster --")
       "sharded looks like Redis Cluster; plain is one replica set that looks like one Redis, and like Sentinel. " +
         "Default: as in the last run in --dir, else sharded",
     ).choices(["sharded", "plain"]),
+  )
+  .addOption(
+    new Option(
+      "--slot-hash <hash>",
+      "the hash that places keys; with crc16, stock cluster clients reach the owner at once. Default: as in the last run in --dir, else crc32",
+    ).choices(SLOT_HASHES),
   )
   .option(
     "--dir <dir>",
@@ -302,6 +310,11 @@ function shapeOf(flags: Flags, directory: ClusterDirectory): ClusterShape {
   const sentinelPort = flags.sentinelPort ?? (mode === "plain" ? flags.port + SENTINEL_OFFSET : 0);
   if (mode === "plain" && directory.mode() === "sharded")
     fail(`${near(directory.path)} has a sharded cluster: choose another --dir`);
+  const slotHash = directory.slotHash() ?? flags.slotHash ?? "crc32";
+  if (slotHash !== (flags.slotHash ?? slotHash))
+    fail(
+      `${near(directory.path)} has a cluster with the slot hash ${slotHash}: choose another --dir`,
+    );
   if (mode === "plain" && sets > 1) fail("A plain cluster has one replica set: remove --sets");
   if (mode === "sharded" && sentinelPort !== 0)
     fail("Sentinel names the writer of a plain cluster: add --mode plain");
@@ -312,6 +325,7 @@ function shapeOf(flags: Flags, directory: ClusterDirectory): ClusterShape {
   const servers = flags.zookeeper ?? `127.0.0.1:${directory.zookeeperPort}`;
   return {
     mode,
+    slotHash,
     sets,
     nodes: flags.nodes,
     sentinelPort,

@@ -147,7 +147,7 @@ class MovesRun {
     const byPort = new Map<number, number[]>();
     for (let index = 0; index < keys; index++) {
       const key = Buffer.from(keyOf(index));
-      const slot = slotOf(key, 0, key.length);
+      const slot = slotOf(key, 0, key.length, "crc32");
       this.#keys[slot]!++;
       this.#bytes[slot]! += key.length + valueBytes;
       const port = writers[slot]!;

@@ -53,7 +53,7 @@ function fillArena(firstSequence: number): FlushSource {
     const key = at + RECORD_HEADER_BYTES;
     arena.write(`key:${String(Math.floor(nextRandom() * KEYS)).padStart(12, "0")}`, key);
     arena[at] = RecordType.VALUE;
-    arena.writeUInt16LE(slotOf(arena, key, key + KEY_BYTES), at + 2);
+    arena.writeUInt16LE(slotOf(arena, key, key + KEY_BYTES, "crc32"), at + 2);
     arena.writeUInt32LE(orderHash(arena, key, key + KEY_BYTES, 1, 2), at + 4);
     arena.writeUInt32LE(VALUE_BYTES, at + 8);
     arena.writeUInt16LE(KEY_BYTES, at + 12);

@@ -50,7 +50,7 @@ class Keys {
     numbers.forEach((number, i) => {
       const start = i * KEY_BYTES;
       this.bytes.set(Buffer.from(`key:${String(number).padStart(12, "0")}`), start);
-      this.slots[i] = slotOf(this.bytes, start, start + KEY_BYTES);
+      this.slots[i] = slotOf(this.bytes, start, start + KEY_BYTES, "crc32");
       this.hashes[i] = orderHash(this.bytes, start, start + KEY_BYTES, 1, 2);
     });
   }

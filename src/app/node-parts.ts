@@ -68,6 +68,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     boundary: INVARIANTS ? undefined : new Boundary({ clock, logger: log }),
     onFatal: parts.onFatal,
     ...plan,
+    slotHash: config.get("cluster-slot-hash"),
     syncPolicy: config.get("appendfsync"),
     minFreeDiskBytes: () => config.get("min-free-disk"),
     eviction: () => ({

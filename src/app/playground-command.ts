@@ -3,9 +3,11 @@
  *
  *   0 stopped    1 cannot start, or cannot go on    2 wrong arguments
  */
+
 import { styleText } from "node:util";
 import { Command, InvalidArgumentError, Option } from "commander";
 import { StartupError } from "../base/errors.ts";
+import { SLOT_HASHES, type SlotHash } from "../base/slot.ts";
 import type { SlotRange } from "../base/slot-ranges.ts";
 import type { Topology, TopologySet } from "../cluster/topology.ts";
 import { parseArguments } from "./command-arguments.ts";
@@ -53,6 +55,7 @@ interface PlaygroundArguments extends PlaygroundShape {
 
 interface Flags {
   readonly mode: PlaygroundShape["mode"];
+  readonly slotHash: SlotHash;
   readonly port: number;
   readonly sets?: number;
   readonly nodes: number;
@@ -285,6 +288,14 @@ function parse(
         .choices(["sharded", "plain"])
         .default("sharded"),
     )
+    .addOption(
+      new Option(
+        "--slot-hash <hash>",
+        "the hash that places keys; with crc16, stock cluster clients reach the owner at once",
+      )
+        .choices(SLOT_HASHES)
+        .default("crc32"),
+    )
     .option(
       "--port <port>",
       "port of the first node; the others have the next ones, and each one more for its peers, 10000 above",
@@ -323,10 +334,12 @@ function parse(
   return EXIT_USAGE;
 }
 
-function withDefaults({ mode, port, sets, nodes, sentinelPort, dir }: Flags): PlaygroundArguments {
+function withDefaults(flags: Flags): PlaygroundArguments {
+  const { mode, slotHash, port, sets, nodes, sentinelPort, dir } = flags;
   const isPlain = mode === "plain";
   return {
     mode,
+    slotHash,
     port,
     sets: sets ?? (isPlain ? 1 : DEFAULTS.sets),
     nodesPerSet: nodes,

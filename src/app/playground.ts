@@ -7,6 +7,7 @@
  *
  * The ensemble's data ends with the process, so a directory can be used only once.
  */
+
 import * as path from "node:path";
 import { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
@@ -15,6 +16,7 @@ import type { FileSystem } from "../base/file-system.ts";
 import type { Host } from "../base/host.ts";
 import { createLogger } from "../base/logger.ts";
 import type { MemoryReading, ProcessMemory } from "../base/process-memory.ts";
+import type { SlotHash } from "../base/slot.ts";
 import { readTextFile } from "../base/text-file.ts";
 import { MemoryCoordinator } from "../cluster/coordination/memory-coordinator.ts";
 import { MemoryEnsemble } from "../cluster/coordination/memory-ensemble.ts";
@@ -38,6 +40,7 @@ const POLL_MS = 20;
 
 export interface PlaygroundShape {
   readonly mode: "sharded" | "plain";
+  readonly slotHash: SlotHash;
   /** The port of the first node. The other nodes have the next ports. */
   readonly port: number;
   readonly sets: number;
@@ -216,6 +219,7 @@ export class Playground {
         ...["--peer-port", `${port + PEER_PORT_OFFSET}`],
         ...["--cluster-mode", this.#shape.mode, "--cluster-secret", this.#secret],
         ...["--sentinel-port", `${sentinelPortOf(this.#shape, port)}`],
+        ...["--cluster-slot-hash", this.#shape.slotHash],
         ...["--cluster-lease", `${LEASE_MS}`],
         ...["--cluster-initial-sets", `${this.#shape.sets}`],
         ...["--replication-factor", `${this.#shape.nodesPerSet}`],

@@ -8,11 +8,12 @@
  *   256                 32       1,984   the server's own keys, which no client can select
  *
  * A key's slot is the first one of its space plus slotOf(key) modulo the number of slots. Its order hash is XORed with a constant
- * of the space, since the memtable finds a key by hash and bytes alone. Both are part of the format.
+ * of the space, since the memtable finds a key by hash and bytes alone. Both are part of the format. Only space 0 is ever
+ * routed by slots, so the others use crc32 in every directory.
  *
- * Hot: hashInSpace and slotInSpace.
+ * Hot: hashInSpace, slotInSpace and storedSlotOf.
  */
-import { SLOT_COUNT } from "./slot.ts";
+import { SLOT_COUNT, type SlotHash, slotOf } from "./slot.ts";
 
 export const DATABASE_COUNT_MAX = 256;
 /** The database, and the space, of the server's own keys. FLUSHALL keeps them. */
@@ -52,6 +53,15 @@ export const spaceOfSlot = (slot: number): number => SPACES[slot]!;
 /** `slot` is the result of slotOf(). */
 export const slotInSpace = (space: number, slot: number): number =>
   space === 0 ? slot : FIRST_SLOTS[space]! + (slot & (slotCountOf(space) - 1));
+
+/** The slot in which a space stores the key bytes[start, end). */
+export const storedSlotOf = (
+  space: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  hash: SlotHash,
+): number => slotInSpace(space, slotOf(bytes, start, end, space === 0 ? hash : "crc32"));
 
 /** `hash` is the result of orderHash(). Returns an unsigned number. */
 export const hashInSpace = (space: number, hash: number): number =>

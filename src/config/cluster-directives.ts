@@ -1,4 +1,5 @@
 /** The directives of a cluster's node (directives.ts has the others). All times are in milliseconds. */
+import { SLOT_HASHES } from "../base/slot.ts";
 import { fixed, settable } from "./directive.ts";
 import { choice, integer, type Kind, memory, text, yesNo } from "./kinds.ts";
 
@@ -96,13 +97,17 @@ export const CLUSTER = {
     default: "sharded",
     help: "The mode in which a new cluster begins. `sharded`: clients see Redis Cluster, and slots are divided among replica sets. `plain`: one replica set has all keys and databases, and each node looks like a Redis by itself.",
   }),
+  "cluster-slot-hash": fixed("cluster", choice(...SLOT_HASHES), {
+    default: "crc32",
+    help: "The hash that places keys in slots. A directory and a cluster keep the one that they were made with, and refuse a node with the other. `crc16` is Redis's: stock cluster clients then send each command straight to its owner. `crc32`: most of their commands are forwarded.",
+  }),
   "cluster-write-in-doubt": settable("cluster", choice("auto", "error", "close"), {
     default: "auto",
     help: "What a client gets for a write whose outcome is not known, as when its writer fails. `error`: the reply UNKNOWN. `close`: its connection ends after the earlier replies, as it would with Redis; a library that sends the command again may then write twice. `auto`: `close` in a plain cluster, `error` in a sharded one.",
   }),
   "cluster-redirect": settable("cluster", choice("auto", "moved", "forward"), {
     default: "auto",
-    help: "What happens to a command whose slot another node owns. `forward`: that node executes it, and this one relays the reply. `moved`: the client is told to go there. `auto`: clients that named their library (HELLO 3, CLIENT SETINFO LIB-NAME) are forwarded, others get MOVED once per slot and address and are then forwarded for a second; a library name with crc32 in it always gets MOVED.",
+    help: "What happens to a command whose slot another node owns. `forward`: that node executes it, and this one relays the reply. `moved`: the client is told to go there. `auto`: clients that named their library (HELLO 3, CLIENT SETINFO LIB-NAME) are forwarded, others get MOVED once per slot and address and are then forwarded for a second; a library name with crc32 in it always gets MOVED. With cluster-slot-hash crc16, so does a client that has read the map of slots.",
   }),
   "cluster-lease": fixed("cluster", integer({ min: 50, max: 60_000 }), {
     default: "500",

@@ -15,7 +15,6 @@
 
 import type { Clock, Timer } from "../base/clock.ts";
 import { databaseOfQualified, keyOfQualified, qualifiedKey } from "../base/database.ts";
-import { slotOf } from "../base/slot.ts";
 import type { Client, UnblockOutcome } from "./client.ts";
 import type { ElementsMissing, ResolvedArguments } from "./elements-missing.ts";
 import type { Statistics } from "./statistics/statistics.ts";
@@ -253,11 +252,10 @@ export class BlockedClients {
   }
 
   /** Runs the commands again whose slot has a new owner: they go on waiting there, or get MOVED. */
-  wakeElsewhere(isHere: (slot: number) => boolean): void {
+  wakeElsewhere(isHere: (key: string) => boolean): void {
     for (const wait of this.#waits.values()) {
       const [key] = wait.keys;
-      const bytes = Buffer.from(key!, "latin1");
-      if (!isHere(slotOf(bytes, 0, bytes.length))) this.#wake(wait);
+      if (!isHere(key!)) this.#wake(wait);
     }
   }
 

@@ -1,6 +1,5 @@
 /** Keys under WATCH. After a write of such a key, EXEC answers nil to every client that watches it. */
 import { databaseOfQualified, keyOfQualified, qualifiedKey } from "../base/database.ts";
-import { slotOf } from "../base/slot.ts";
 import type { Store } from "../store/store.ts";
 import type { BlockedClients } from "./blocked-clients.ts";
 import type { Client } from "./client.ts";
@@ -63,10 +62,9 @@ export class WatchedKeys {
   }
 
   /** Breaks the watches of keys whose slot is not served here, since this node does not see writes at other nodes. */
-  breakElsewhere(isHere: (slot: number) => boolean): void {
+  breakElsewhere(isHere: (key: string) => boolean): void {
     for (const [key, clients] of this.#clients) {
-      const bytes = Buffer.from(key, "latin1");
-      if (isHere(slotOf(bytes, 0, bytes.length))) continue;
+      if (isHere(key)) continue;
       for (const client of clients) client.isWatchBroken = true;
     }
   }

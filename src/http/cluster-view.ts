@@ -80,5 +80,10 @@ function topologyView(cluster: ClusterContext) {
 export function clusterView({ cluster, config, runId }: ServerContext) {
   const node = { id: cluster?.id ?? runId, port: config.get("port"), version: DKV_VERSION };
   if (cluster === undefined) return { clusterEnabled: false, node };
-  return { clusterEnabled: true, node, ...topologyView(cluster) };
+  return {
+    clusterEnabled: true,
+    node,
+    slotHash: config.get("cluster-slot-hash"),
+    ...topologyView(cluster),
+  };
 }

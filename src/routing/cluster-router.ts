@@ -15,7 +15,7 @@
  */
 
 import type { Clock } from "../base/clock.ts";
-import { slotOf } from "../base/slot.ts";
+import { type SlotHash, slotOfKeySlot, slotOfName } from "../base/slot.ts";
 import type { SlotRun, TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
 import type { BlockedClients } from "../execution/blocked-clients.ts";
@@ -27,7 +27,7 @@ import {
   FLAG_READONLY,
   FLAG_WRITE,
 } from "../execution/table/command-table.ts";
-import { NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../execution/table/key-slots.ts";
+import { keySlotOfKeys, NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../execution/table/key-slots.ts";
 import type { Transaction } from "../execution/transaction.ts";
 import type { Request } from "../resp/request.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
@@ -89,13 +89,16 @@ function refusePeer(routing: ClientRouting, slot: number): Route {
 /**
  * Returns the slot of the keys under WATCH. All of them have one slot, and are watched either here or at one other node.
  */
-function watchedSlotOf({ routing, watchedKeys }: RoutedClient, isPlain: boolean): number {
+function watchedSlotOf(
+  { routing, watchedKeys }: RoutedClient,
+  isPlain: boolean,
+  hash: SlotHash,
+): number {
   if (routing?.watch !== undefined) return routing.watch.slot;
   if (watchedKeys.size === 0) return NO_SLOT;
   if (isPlain) return PLAIN_SLOT;
   const [key] = watchedKeys;
-  const bytes = Buffer.from(key!, "latin1");
-  return slotOf(bytes, 0, bytes.length);
+  return slotOfName(key!, hash);
 }
 
 function hasSlot(spec: CommandSpec): boolean {
@@ -103,21 +106,26 @@ function hasSlot(spec: CommandSpec): boolean {
 }
 
 /** Returns the slot of the queued commands, NO_SLOT or SEVERAL_SLOTS. */
-function slotOfTransaction({ specs, requests }: Transaction, isPlain: boolean): number {
+function slotOfTransaction(
+  { specs, requests }: Transaction,
+  isPlain: boolean,
+  hash: SlotHash,
+): number {
   if (isPlain) return specs.some(needsWriter) ? PLAIN_SLOT : NO_SLOT;
   let slot = NO_SLOT;
   for (const [index, request] of requests.entries()) {
     const spec = specs[index]!;
-    const each = hasSlot(spec) ? slotOfKeys(spec, request) : NO_SLOT;
+    const each = hasSlot(spec) ? keySlotOfKeys(spec, request, hash) : NO_SLOT;
     if (each !== NO_SLOT) slot = slot === NO_SLOT || slot === each ? each : SEVERAL_SLOTS;
   }
-  return slot;
+  return slotOfKeySlot(slot, hash);
 }
 
 export class ClusterRouter implements Router {
   readonly #node: RoutedNode;
   readonly #config: Config;
   readonly #clock: Clock;
+  readonly #slotHash: SlotHash;
   readonly forwarding: Forwarding;
   readonly waits: RemoteWaits;
   readonly #blockedClients: BlockedClients;
@@ -131,6 +139,7 @@ export class ClusterRouter implements Router {
     this.#node = parts.node;
     this.#config = parts.config;
     this.#clock = parts.clock;
+    this.#slotHash = parts.config.get("cluster-slot-hash");
     this.#texts = new ScriptTexts(parts.scripts, parts.node.topology);
     const { clock, config, node, executeHere } = parts;
     const forwarder: Forwarder = {
@@ -166,7 +175,7 @@ export class ClusterRouter implements Router {
     if (spec.has(FLAG_PUBSUB)) return this.#routeChannels(client, spec);
     if (!spec.hasKeys) return this.#routeKeyless(client, spec);
     if (spec.name === "watch") return this.#routeWatch(client, spec);
-    const slot = this.#isPlain ? PLAIN_SLOT : slotOfKeys(spec, client.request);
+    const slot = this.#isPlain ? PLAIN_SLOT : slotOfKeys(spec, client.request, this.#slotHash);
     if (slot === NO_SLOT) return spec.isScript ? this.#routeKeylessScript(client, spec) : undefined;
     if (slot === SEVERAL_SLOTS) return this.#routeSeveral(client, spec);
     return this.#routeSlot(client, spec, slot);
@@ -237,7 +246,7 @@ export class ClusterRouter implements Router {
 
   hasWatched(client: RoutedClient): void {
     if (client.routing === undefined || client.routing.watchedElsewhere.size === 0) return;
-    client.routing.watchedElsewhere.delete(watchedSlotOf(client, this.#isPlain));
+    client.routing.watchedElsewhere.delete(watchedSlotOf(client, this.#isPlain, this.#slotHash));
   }
 
   #routingOf(client: RoutedClient): ClientRouting {
@@ -253,7 +262,7 @@ export class ClusterRouter implements Router {
     const { id, topology } = this.#node;
     const isBound =
       spec.hasKeys && client.routing?.isPeer !== true && this.redirects.always(client);
-    const slot = isBound ? slotOfKeys(spec, client.request) : NO_SLOT;
+    const slot = isBound ? slotOfKeys(spec, client.request, this.#slotHash) : NO_SLOT;
     if (slot === SEVERAL_SLOTS) return refuse(() => CROSS_SLOT);
     const set = slot === NO_SLOT ? undefined : topology.value.ownerOf(slot);
     if (set !== undefined && set !== topology.value.setOf(id))
@@ -465,10 +474,10 @@ export class ClusterRouter implements Router {
   }
 
   #routeWatch(client: RoutedClient, spec: CommandSpec): Route | undefined {
-    const slot = this.#isPlain ? PLAIN_SLOT : slotOfKeys(spec, client.request);
+    const slot = this.#isPlain ? PLAIN_SLOT : slotOfKeys(spec, client.request, this.#slotHash);
     // The handler refuses these.
     if (client.transaction !== undefined || slot === NO_SLOT) return undefined;
-    const watched = watchedSlotOf(client, this.#isPlain);
+    const watched = watchedSlotOf(client, this.#isPlain, this.#slotHash);
     if (slot === SEVERAL_SLOTS || (watched !== NO_SLOT && watched !== slot))
       return refuse(() => CROSS_SLOT);
     const { id, topology } = this.#node;
@@ -532,8 +541,8 @@ export class ClusterRouter implements Router {
   #routeExec(client: RoutedClient): Route | undefined {
     const { transaction } = client;
     if (transaction === undefined || transaction.isDirty) return undefined;
-    const watched = watchedSlotOf(client, this.#isPlain);
-    let slot = slotOfTransaction(transaction, this.#isPlain);
+    const watched = watchedSlotOf(client, this.#isPlain, this.#slotHash);
+    let slot = slotOfTransaction(transaction, this.#isPlain, this.#slotHash);
     if (slot === NO_SLOT) slot = watched;
     if (slot === SEVERAL_SLOTS || (watched !== NO_SLOT && watched !== slot))
       return refuse(() => CROSS_SLOT);

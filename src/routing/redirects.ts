@@ -3,6 +3,7 @@
  * `moved` it is always the same. With `auto` it depends on what is known about the client:
  *
  *     library with crc32 in its name     routes by dkv's slots: always MOVED
+ *     cluster client, slot hash crc16    likewise
  *     named (LIB-NAME, HELLO 3), or has
  *     asked for its CLIENT ID            forwarded; a cluster client gets MOVED once when a slot has a new writer
  *     nameless                           MOVED once per slot. It is forwarded if its address misses the slot again within
@@ -20,11 +21,15 @@
  * Order: after a MOVED the client sends the command again elsewhere. Until the MOVED has left, further commands for that
  * slot get MOVED, too, so that none overtakes the first.
  */
+
 import { CLIENT_SLOT_COUNT, clientSlotOf } from "../base/client-slot.ts";
 import type { Clock } from "../base/clock.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
+import { SLOT_COUNT, type SlotHash, slotOfKeySlot } from "../base/slot.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
+import { commandOf } from "../execution/table/command-table.ts";
+import { keySlotOfKeys, NO_SLOT } from "../execution/table/key-slots.ts";
+import type { Request } from "../resp/request.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import type { RoutedNode } from "./forward-unit.ts";
 import { noWriter } from "./forwarding.ts";
@@ -57,6 +62,7 @@ export class Redirects {
   readonly #config: Config;
   readonly #clock: Clock;
   readonly #mapReaders: MapReaders;
+  readonly slotHash: SlotHash;
   /** Writers that own slots: by id, the monotonic time since which they are writers; 0 for the first ones. */
   readonly #writers = new Map<string, number>();
   /** When nameless clients last got MOVED, by address and slot; the oldest first. */
@@ -70,6 +76,7 @@ export class Redirects {
     this.#config = config;
     this.#clock = clock;
     this.#mapReaders = mapReaders;
+    this.slotHash = config.get("cluster-slot-hash");
     this.#noteWriters();
     node.topology.onChange(() => this.#noteWriters());
   }
@@ -101,7 +108,9 @@ export class Redirects {
   always(client: RoutedClient): boolean {
     if (this.#node.topology.isPlain) return false;
     const mode = this.#config.get("cluster-redirect");
-    return mode === "moved" || (mode === "auto" && client.libraryName.includes("crc32"));
+    if (mode !== "auto") return mode === "moved";
+    if (this.slotHash === "crc32") return client.libraryName.includes("crc32");
+    return (client.routing?.kind ?? "client") === "client" && this.#mapReaders.has(client);
   }
 
   /**
@@ -127,7 +136,7 @@ export class Redirects {
     const { id, host, port } = set.writer;
     // As in Redis, an IPv6 address has no brackets: clients cut at the last colon and would take brackets for a part of the
     // name.
-    const error = `MOVED ${slot} ${host}:${port}`;
+    const error = `MOVED ${this.slotHash === "crc16" ? redisSlotOf(client, slot) : slot} ${host}:${port}`;
     if (!client.replyMode.isSilent) this.#remember(client, slot, error);
     client.routing?.knownWriters.set(id, this.#writers.get(id) ?? 0);
     return error;
@@ -242,6 +251,23 @@ export class Redirects {
   #isWatchedElsewhere({ routing, transaction }: RoutedClient, slot: number): boolean {
     return transaction !== undefined && routing?.watchedElsewhere.has(slot) === true;
   }
+}
+
+/** Returns Redis's slot of the keys for which the current command was routed to `slot`. EXEC has those of its transaction or watch. */
+function redisSlotOf({ request, transaction, watchedKeys }: RoutedClient, slot: number): number {
+  const keySlotIn = (each: Request): number | undefined => {
+    const spec = commandOf(each);
+    const keySlot = spec?.hasKeys === true ? keySlotOfKeys(spec, each, "crc16") : NO_SLOT;
+    return slotOfKeySlot(keySlot, "crc16") === slot ? keySlot : undefined;
+  };
+  let found = keySlotIn(request);
+  for (const [, queued] of transaction?.requests.entries() ?? []) {
+    if (found !== undefined) break;
+    found = keySlotIn(queued);
+  }
+  if (found !== undefined) return found;
+  const [watched] = watchedKeys;
+  return watched === undefined ? slot * CLIENT_SLOTS : clientSlotOf(Buffer.from(watched, "latin1"));
 }
 
 /** Only libraries ask for the id of a connection before they use it. */

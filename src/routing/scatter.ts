@@ -5,7 +5,7 @@
  *     MGET a b c   ─►  MGET a c  (slot 7)   *2 A C  ─┐
  *                      MGET b    (slot 9)   *1 B    ─┴─►  *3 A B C
  *
- * This is not atomic across slots. Once a part may have written, the reply is never an error on which clients retry.
+ * Only the slot hash crc32 has such keys. This is not atomic across slots. Once a part may have written, the reply is never an error on which clients retry.
  */
 
 import { clientSlotOf } from "../base/client-slot.ts";
@@ -59,7 +59,7 @@ export function scatter({ request }: RoutedClient, spec: CommandSpec): Scatter |
   if (!keys.every((at) => clientSlotOf(keyAt(request, at)) === clientSlot)) return undefined;
   const bySlot = new Map<number, Part>();
   for (const [index, at] of keys.entries()) {
-    const slot = slotOf(request.bytes, request.starts[at]!, request.ends[at]!);
+    const slot = slotOf(request.bytes, request.starts[at]!, request.ends[at]!, "crc32");
     const part = bySlot.get(slot) ?? { slot, keys: [], args: [0] };
     bySlot.set(slot, part);
     part.keys.push(index);

@@ -45,7 +45,14 @@ export function startMessaging(
   if (node === undefined || port === undefined) return undefined;
   const users = { broker, events, tracking, clients, shared: shared! };
   const show = (line: Buffer) => sendToOwnMonitors(server, line);
-  const mesh = new MessageMesh({ ...users, node, port, clock, show });
+  const mesh = new MessageMesh({
+    ...users,
+    node,
+    port,
+    clock,
+    show,
+    slotHash: redirects!.slotHash,
+  });
   mesh.start();
   node.topology.onChange(() => endMovedShards(broker, node, redirects!));
   return mesh;

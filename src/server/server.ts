@@ -11,6 +11,7 @@ import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
 import type { SocketRing } from "../base/ring/socket-ring.ts";
+import { slotOfName } from "../base/slot.ts";
 import { refusalOfFormat } from "../cluster/format-gate.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
 import type { Config } from "../config/config.ts";
@@ -193,12 +194,13 @@ export class Server {
       if (topology.mode !== mode) this.#closeForMode(topology.isPlain);
       mode = topology.mode;
       const { value } = topology;
-      const isHere = (slot: number) => value.ownerOf(slot)?.writer?.id === id;
+      const { slotHash } = this.#context.store;
+      const isHere = (key: string) => value.ownerOf(slotOfName(key, slotHash))?.writer?.id === id;
       // Break watches now, not at EXEC: the slot may be back by then, with other data.
       this.#context.watchedKeys.breakElsewhere(isHere);
       const isSameEpoch = epoch === value.setOf(id)?.epoch;
       epoch = value.setOf(id)?.epoch;
-      this.#context.blockedClients.wakeElsewhere((slot) => isSameEpoch && isHere(slot));
+      this.#context.blockedClients.wakeElsewhere((key) => isSameEpoch && isHere(key));
       this.#functions!.catchUp(this.#context.store).catch(this.#options.onFatal);
     });
   }

@@ -6,10 +6,9 @@
  *   <dir>/tables/      tables, manifests and CURRENT (lsm/)
  */
 import { StartupError } from "../base/errors.ts";
-import type { FileSystem } from "../base/file-system.ts";
 import { type HashSeed, orderHash } from "../base/order-hash.ts";
 import { SLOT_MOVES_SUB_KEY } from "../base/record.ts";
-import { slotOf } from "../base/slot.ts";
+import type { SlotHash } from "../base/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf, RecordView } from "../lsm/keys/order-key.ts";
 import { Lsm } from "../lsm/lsm.ts";
 import { segmentRecordsMax } from "../lsm/memtable/memory-segment.ts";
@@ -52,9 +51,9 @@ const SPARE_SHARE = 0.5;
 const ARENA_BYTES_PER_BUCKET = 64;
 
 export async function openStore(options: StoreOptions): Promise<OpenedStore> {
-  const { fileSystem, directory, clock } = options;
+  const { fileSystem, directory, clock, slotHash = "crc32" } = options;
   const walDirectory = `${directory}/wal`;
-  const seed = prepareDirectory(fileSystem, directory, options.random);
+  const seed = prepareDirectory(options, slotHash);
 
   let log: Log | undefined;
   let pipeline: CommitPipeline | undefined;
@@ -125,7 +124,7 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   segments.bind(log, pipeline);
   replica?.bind(pipeline, options.replication!.retainBytesMax);
   const wideUnits = new WideUnits(log, segments, options);
-  const parts = { ...data, replay, log, pipeline, segments, wideUnits, options, replica };
+  const parts = { ...data, slotHash, replay, log, pipeline, segments, wideUnits, options, replica };
   store = new Store(parts);
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
 }
@@ -152,7 +151,8 @@ async function slotMovesOf(lsm: Lsm, seed: HashSeed): Promise<SlotMoves> {
   const moves = new SlotMoves();
   const query = emptyQuery();
   query.hash = orderHash(query.bytes, 0, 0, seed.low, seed.high);
-  query.slot = slotOf(query.bytes, 0, 0);
+  // The key "" has slot 0 by either hash.
+  query.slot = 0;
   query.prefix = prefixOf(query.slot, query.hash);
   query.subBytes = SLOT_MOVES_SUB_KEY;
   query.subKeyEnd = SLOT_MOVES_SUB_KEY.length;
@@ -240,11 +240,14 @@ function recoveryTarget(
 }
 
 /** Makes what is missing of the directory, durably; returns its seed. */
-function prepareDirectory(fileSystem: FileSystem, directory: string, random: Uint8Array): HashSeed {
+function prepareDirectory(
+  { fileSystem, directory, random }: StoreOptions,
+  slotHash: SlotHash,
+): HashSeed {
   for (const path of [directory, `${directory}/wal`, `${directory}/tables`])
     fileSystem.makeDirectory(path);
   finishInstallation(fileSystem, directory);
-  const { hashSeed } = openIdentity(fileSystem, directory, random);
+  const { hashSeed } = openIdentity(fileSystem, directory, random, slotHash);
   fileSystem.syncDirectory(directory);
   return { low: hashSeed[0], high: hashSeed[1] };
 }

@@ -4,6 +4,7 @@ import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
 import type { EvictionPolicy } from "../base/eviction-policy.ts";
 import type { FileSystem } from "../base/file-system.ts";
+import type { SlotHash } from "../base/slot.ts";
 import type { LsmTuning } from "../lsm/tuning.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { ArenaPool } from "../wal/segment.ts";
@@ -28,6 +29,8 @@ export interface StoreOptions {
   readonly executor: StorageExecutor;
   /** At least 24 random bytes, used when the directory is new. */
   readonly random: Uint8Array;
+  /** A new directory gets it, and any other must have it; crc32 by default. */
+  readonly slotHash?: SlotHash;
   readonly syncPolicy: SyncPolicy;
   /** A power of two. */
   readonly segmentBytes: number;

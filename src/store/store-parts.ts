@@ -1,5 +1,7 @@
 /** The parts of a store. openStore() makes them, and they belong to the store: no other folder uses them. */
+
 import type { HashSeed } from "../base/order-hash.ts";
+import type { SlotHash } from "../base/slot.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import type { Memtable } from "../lsm/memtable/memtable.ts";
 import type { Log } from "../wal/log.ts";
@@ -25,6 +27,7 @@ export interface StoreParts {
   readonly spaces: DatabaseSpaces;
   readonly replay: Replay;
   readonly seed: HashSeed;
+  readonly slotHash: SlotHash;
   readonly options: StoreOptions;
   /** Set if the store opened as a replica: takes the frames of another node. */
   readonly replica: ReplicaLog | undefined;

@@ -18,6 +18,7 @@ import { SYSTEM_DATABASE, spaceOfSlot } from "../base/database.ts";
 import { StoreFault } from "../base/errors.ts";
 import { RecordType } from "../base/record.ts";
 import { Refusal } from "../base/reply-errors.ts";
+import type { SlotHash } from "../base/slot.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
 import type { BlockCache } from "../lsm/table/block-cache.ts";
 import { ColdReadError } from "../lsm/table/table-iterator.ts";
@@ -125,6 +126,7 @@ export class Store {
   evictedKeys = 0;
   /** CLIENT PAUSE: expired keys are hidden, and removed once it has ended. */
   keepsExpired = false;
+  readonly slotHash: SlotHash;
   readonly #rest = new Rest();
   /** The tag of a held unit's commands before the current one, and whether that one may wait for a block. */
   #heldTag = 0;
@@ -137,6 +139,7 @@ export class Store {
   constructor(parts: StoreParts) {
     this.#parts = parts;
     this.#replica = parts.replica;
+    this.slotHash = parts.slotHash;
     this.boundary = parts.options.boundary ?? new Boundary();
     this.hold = parts.pipeline.hold;
     this.#records = new Records(parts);

@@ -1,6 +1,6 @@
 /** `bench`: a quick measure of what a server or cluster answers. For comparisons with figures to quote: docs/performance.md. */
 import { Command, InvalidArgumentError } from "commander";
-import { SLOT_COUNT } from "../base/slot.ts";
+import { SLOT_COUNT, slotOf } from "../base/slot.ts";
 import {
   type LoadOptions,
   type LoadResult,
@@ -8,7 +8,7 @@ import {
   type SlotPlaces,
   WORKLOADS,
 } from "./bench-load.ts";
-import { askMap } from "./cluster-map.ts";
+import { askMap, askSlotHash } from "./cluster-map.ts";
 import {
   addConnectionOptions,
   addressesOf,
@@ -114,6 +114,7 @@ async function findWriters(
 ): Promise<{ route: SlotPlaces; writers: readonly ServerAddress[] }> {
   const client = await openAny(addressesOf(flags), clientOptions(flags, environment));
   const slots = decodeReply(await askMap((words) => client.request(words), "SLOTS"));
+  const hash = await askSlotHash((words) => client.request(words));
   client.close();
   if (slots instanceof Error || !Array.isArray(slots))
     return { route: { nodeOf: () => 0 }, writers: [client.address] };
@@ -128,7 +129,7 @@ async function findWriters(
   }
   if (owners.includes(-1))
     throw new ToolError("not all slots are served", { hint: "See `cluster status`." });
-  return { route: { nodeOf: (slot) => owners[slot]! }, writers };
+  return { route: { nodeOf: (key) => owners[slotOf(key, 0, key.length, hash)]! }, writers };
 }
 
 function resultTable(

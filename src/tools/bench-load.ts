@@ -3,7 +3,6 @@
  * the node that owns its slot, so nothing is forwarded.
  */
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
-import { slotOf } from "../base/slot.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import { encodeWords, errorOf, type RespClient } from "./resp-client.ts";
 
@@ -42,8 +41,8 @@ export interface LoadResult {
 
 /** Connections by the first slot that their node owns: whoever owns a slot is found by it. */
 export interface SlotPlaces {
-  /** The place of a slot's owner among the nodes of a client. */
-  nodeOf(slot: number): number;
+  /** The place of a key's owner among the nodes of a client. */
+  nodeOf(key: Uint8Array): number;
 }
 
 interface Progress {
@@ -108,7 +107,7 @@ function makeBatches(
   for (let each = 0; each < count; each++) {
     const words = workload.words(`key:${Math.floor(environment.random() * options.keys)}`, value);
     const key = Buffer.from(words[1]!);
-    const at = route.nodeOf(slotOf(key, 0, key.length));
+    const at = route.nodeOf(key);
     batches[at]!.requests.push(encodeWords(words));
   }
   return batches.filter(({ requests }) => requests.length > 0);

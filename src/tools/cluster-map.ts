@@ -1,4 +1,5 @@
 /** Asks a node for the map of its cluster, in either mode. */
+import type { SlotHash } from "../base/slot.ts";
 import { errorOf, type Words } from "./resp-client.ts";
 
 export type MapName = "INFO" | "NODES" | "SHARDS" | "SLOTS";
@@ -12,4 +13,9 @@ export async function askMap(
   if (errorOf(reply)?.includes("cluster support disabled") !== true) return reply;
   const shown = await ask(["CLUSTER", "SHOW", name]);
   return errorOf(shown) === undefined ? shown : reply;
+}
+
+/** Older nodes, and servers that are not dkv, tell no hash. */
+export async function askSlotHash(ask: (words: Words) => Promise<Buffer>): Promise<SlotHash> {
+  return (await ask(["INFO", "dkv"])).includes("\nslot_hash:crc16\r") ? "crc16" : "crc32";
 }

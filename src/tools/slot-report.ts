@@ -1,6 +1,6 @@
 /** `slot <key>`: where a key lies. */
-import { SLOT_COUNT, slotOf } from "../base/slot.ts";
-import { askMap } from "./cluster-map.ts";
+import { keySlotOf, SLOT_COUNT, slotOfKeySlot } from "../base/slot.ts";
+import { askMap, askSlotHash } from "./cluster-map.ts";
 import type { FollowingClient } from "./following-client.ts";
 import { decodeReply, type ReplyValue } from "./reply-value.ts";
 import { formatAddress } from "./resp-client.ts";
@@ -29,9 +29,11 @@ function ownerOf(slot: number, slots: ReplyValue): OwnedBy | undefined {
 }
 
 export async function slotReport(client: FollowingClient, key: Uint8Array): Promise<string> {
-  const slot = slotOf(key, 0, key.length);
+  const hash = await askSlotHash((words) => client.lookUp(words));
+  const keySlot = keySlotOf(key, 0, key.length, hash);
+  const slot = slotOfKeySlot(keySlot, hash);
   const reply = decodeReply(await askMap((words) => client.lookUp(words), "SLOTS"));
-  const where = `slot ${slot} of ${SLOT_COUNT}`;
+  const where = `slot ${slot} of ${SLOT_COUNT}${hash === "crc16" ? ` (${keySlot} for clients)` : ""}`;
   if (reply instanceof Error) return where;
   const owner = ownerOf(slot, reply);
   if (owner === undefined) return `${where}: no writer serves it now`;

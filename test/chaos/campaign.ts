@@ -6,6 +6,7 @@
  * The seed chooses faults, their victims and lengths and what clients do; the timing is the machine's.
  */
 
+import type { SlotHash } from "../../src/base/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { SimRandom } from "../sim/random.ts";
 import { Auditor } from "./auditor.ts";
@@ -37,6 +38,7 @@ export interface CampaignOptions {
   readonly target: TargetName;
   /** plain: clients use several databases, and transactions over many keys (transactions.ts). */
   readonly mode: ClusterMode;
+  readonly slotHash?: SlotHash;
   readonly seed: number;
   readonly minutes: number;
   /** So many moves of slots under way are interrupted, and then it ends, whatever the time. */

@@ -2,6 +2,7 @@
  * Counters and job queues in a cluster of real processes, while writers hand over, processes are paused or killed, and slots move.
  * After so many of these, every counter is read through every node, and every queue is audited.
  */
+import { type SlotHash, slotOfName } from "../../src/base/slot.ts";
 import { SimRandom } from "../sim/random.ts";
 import { type ClusterProcess, DkvCluster } from "../support/dkv-cluster.ts";
 import { Counters, type WrongCounter } from "./counters.ts";
@@ -12,6 +13,7 @@ export interface CounterRunOptions {
   /** Handovers, pauses, kills and moves, together. */
   readonly disturbances: number;
   readonly clientsPerNode: number;
+  readonly slotHash?: SlotHash;
   readonly say: (line: string) => void;
 }
 
@@ -111,7 +113,7 @@ class Disturber {
   async #move(): Promise<boolean> {
     const tag = this.#random.pick(TAGS);
     const [asked, target] = this.#random.shuffle(this.#cluster.nodes);
-    const slot = await asked!.ask("CLUSTER", "KEYSLOT", tag);
+    const slot = slotOfName(tag, this.#cluster.slotHash);
     const plan = await asked!.ask("CLUSTER", "MOVE", `${slot}`, "TO", await idOf(target!));
     if (!Array.isArray(plan) || plan.length === 0) {
       await Bun.sleep(POLL_MS);
@@ -148,7 +150,7 @@ export async function runCounters(options: CounterRunOptions): Promise<CounterRe
   const { seed, disturbances, clientsPerNode, say } = options;
   const startMs = performance.now();
   const cluster = await DkvCluster.start({
-    ...{ sets: SETS, nodesPerSet: NODES_PER_SET, writeQuorum: 2 },
+    ...{ sets: SETS, slotHash: options.slotHash, nodesPerSet: NODES_PER_SET, writeQuorum: 2 },
   });
   const ports = cluster.nodes.map(({ port }) => port);
   const queues = new Queues(TAGS.slice(0, ports.length), ports);

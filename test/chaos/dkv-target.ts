@@ -2,7 +2,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { CLIENT_SLOT_COUNT } from "../../src/base/client-slot.ts";
-import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { setsSeenBy } from "./cluster-view.ts";
@@ -29,10 +29,12 @@ export class DkvTarget implements Target {
   readonly coordination: LabZookeeper;
   readonly replicationPort = PEER_PORT;
   readonly #options: TargetOptions;
+  readonly #slotHash: SlotHash;
 
   constructor(options: TargetOptions) {
     this.#options = options;
     this.mode = options.mode;
+    this.#slotHash = options.slotHash ?? "crc32";
     const { network, directory, coordinators } = options;
     this.coordination = new LabZookeeper(network, directory, coordinators);
     this.nodes = options.hosts.map((host) => {
@@ -62,6 +64,7 @@ export class DkvTarget implements Target {
       dir: node.directory,
       "cluster-enabled": "yes",
       "cluster-mode": this.mode,
+      "cluster-slot-hash": this.#slotHash,
       zookeeper: this.coordination.address,
       "peer-port": `${PEER_PORT}`,
       "replication-factor": `${nodesPerSet}`,
@@ -83,7 +86,7 @@ export class DkvTarget implements Target {
 
   slotOf(key: string): number {
     const bytes = Buffer.from(key);
-    return slotOf(bytes, 0, bytes.length) * (CLIENT_SLOT_COUNT / SLOT_COUNT);
+    return slotOf(bytes, 0, bytes.length, this.#slotHash) * (CLIENT_SLOT_COUNT / SLOT_COUNT);
   }
 
   async #isFormed(): Promise<boolean> {

@@ -3,10 +3,12 @@
  * judgement on what the clients saw. When something was wrong the seed, the histories of the keys and the nodes' logs are
  * named.
  */
+
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Command, Option } from "commander";
+import { SLOT_HASHES, type SlotHash } from "../../src/base/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { Campaign, type CampaignOptions, faultsFor } from "./campaign.ts";
@@ -35,6 +37,11 @@ const values = new Command("npm run chaos --")
       .choices(["sharded", "plain"])
       .default("sharded"),
   )
+  .addOption(
+    new Option("--slot-hash <name>", "cluster-slot-hash of dkv")
+      .choices(SLOT_HASHES)
+      .default("crc32"),
+  )
   .option("--seed <n>", "of the choice of faults and commands", `${Date.now() % 1_000_000}`)
   .option("--sets <n>", "replica sets (default: 3; plain: 1)")
   .option("--nodes <n>", "of each set, its writer included (default: 3; redis: 2)")
@@ -58,6 +65,7 @@ const values = new Command("npm run chaos --")
     readonly target: string;
     readonly seed: string;
     readonly mode: ClusterMode;
+    readonly slotHash: SlotHash;
     readonly sets?: string;
     readonly nodes?: string;
     readonly quorum: string;
@@ -105,6 +113,7 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     minutes: Number(values.minutes),
     moves,
     mode: values.mode,
+    slotHash: values.slotHash,
     sets: Number(values.sets ?? (values.mode === "plain" ? 1 : 3)),
     nodesPerSet: Number(values.nodes ?? (target === "dkv" ? 3 : 2)),
     writeQuorum: Number(values.quorum),
@@ -166,7 +175,13 @@ async function countDuring(disturbances: number): Promise<number> {
   if (why !== "") refuse(why);
   const seed = Number(values.seed);
   say(`seed ${seed}`);
-  const report = await runCounters({ seed, disturbances, clientsPerNode: 4, say });
+  const report = await runCounters({
+    seed,
+    disturbances,
+    clientsPerNode: 4,
+    slotHash: values.slotHash,
+    say,
+  });
   const text = JSON.stringify(report, null, 2);
   say(text);
   if (values.json !== undefined) writeFileSync(values.json, `${text}\n`);

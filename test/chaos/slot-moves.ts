@@ -5,7 +5,7 @@
  *     CLUSTER MOVE, a few slots to some set ─► moves wait, are under way, end ─► the next few, until stop()
  */
 
-import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { SLOT_COUNT } from "../../src/base/slot.ts";
 import type { ReplyValue } from "../support/raw-connection.ts";
 import { command, hasSlot, type ReplicaSet } from "./cluster-view.ts";
 import type { Lab } from "./lab.ts";
@@ -53,7 +53,10 @@ export class SlotMoves {
   private constructor(lab: Lab, setIds: readonly string[]) {
     this.#lab = lab;
     this.#setIds = setIds;
-    this.#tagSlots = Array.from({ length: TAGS }, (_, tag) => slotOfText(`t${tag}`));
+    this.#tagSlots = Array.from(
+      { length: TAGS },
+      (_, tag) => lab.target.slotOf(`t${tag}`) / CLIENT_SLOTS,
+    );
     this.#running = this.#run();
   }
 
@@ -153,9 +156,4 @@ export function isOpen({ state }: Move): boolean {
 
 function textOf({ id, slots, state }: Move): string {
   return `${id}: ${slots} ${state}`;
-}
-
-export function slotOfText(text: string): number {
-  const bytes = Buffer.from(text);
-  return slotOf(bytes, 0, bytes.length);
 }

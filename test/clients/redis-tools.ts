@@ -50,7 +50,7 @@ function tagsOf(prefix: string): string[] {
   const tags: string[] = [];
   for (let i = 0; tags.length < 8; i++) {
     const tag = Buffer.from(`${prefix}:${i}`);
-    const set = slotOf(tag, 0, tag.length) < SLOT_COUNT / 2 ? 0 : 1;
+    const set = slotOf(tag, 0, tag.length, "crc32") < SLOT_COUNT / 2 ? 0 : 1;
     if (set === tags.length % 2) tags.push(`${tag}`);
   }
   return tags;

@@ -338,5 +338,5 @@ export function wideValues(random: () => number, segmentBytes: number): Buffer[]
 
 export function slotOfKey(key: string): number {
   const bytes = Buffer.from(key);
-  return slotOf(bytes, 0, bytes.length);
+  return slotOf(bytes, 0, bytes.length, "crc32");
 }

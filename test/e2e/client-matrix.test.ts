@@ -75,7 +75,7 @@ function readNotes(page: string): Map<string, string[]> {
 /** Whether a key lies in the second set, which has the upper half of the slots. */
 function isUpper(key: string): boolean {
   const bytes = Buffer.from(key);
-  return slotOf(bytes, 0, bytes.length) >= SLOT_COUNT / 2;
+  return slotOf(bytes, 0, bytes.length, "crc32") >= SLOT_COUNT / 2;
 }
 
 /** Keys of every kind, by where a client that hashes as Redis does looks for them and where they are. */

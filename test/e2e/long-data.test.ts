@@ -81,7 +81,7 @@ describe.skipIf(MISSING !== "")("a cluster of two sets with three nodes each", (
   test("moves their slot, while wide units are written and the source's writer is killed", async () => {
     const sources = await ownersOfSlot();
     const other = cluster.nodes.find((node) => !sources.includes(node))!;
-    const slot = slotOf(Buffer.from("a"), 0, 1);
+    const slot = slotOf(Buffer.from("a"), 0, 1, "crc32");
     const writer = await cluster.writerOf("a");
     const plan = await writer.ask("CLUSTER", "MOVE", `${slot}-${slot}`, "TO", await setOf(other));
     expect(plan).toHaveLength(1);

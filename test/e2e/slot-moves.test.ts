@@ -280,5 +280,5 @@ describe.skipIf(MISSING !== "")("a cluster of one set and three spares", () => {
 
 function keyOfSlot(slot: number): string {
   for (let i = 0; ; i++)
-    if (slotOf(Buffer.from(`k${i}`), 0, `k${i}`.length) === slot) return `k${i}`;
+    if (slotOf(Buffer.from(`k${i}`), 0, `k${i}`.length, "crc32") === slot) return `k${i}`;
 }

@@ -153,7 +153,7 @@ describe("Lsm", () => {
       sequence = arena.nextSequence;
       const deltas = new Float64Array(STORED_SLOT_COUNT);
       const bytes = new TextEncoder().encode(`key-${round}`);
-      deltas[slotOf(bytes, 0, bytes.length)]! -= 1;
+      deltas[slotOf(bytes, 0, bytes.length, "crc32")]! -= 1;
       await lsm.flush([arena.source()], deltas);
     }
     await lsm.compactAll();

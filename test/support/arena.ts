@@ -59,7 +59,7 @@ export class ArenaBuilder {
     const key = bytesOf(spec.key);
     return this.#append(spec, {
       key,
-      slot: slotOf(key, 0, key.length),
+      slot: slotOf(key, 0, key.length, "crc32"),
       hash: hashOf(key),
     });
   }
@@ -113,7 +113,7 @@ export class ArenaBuilder {
 
 export function queryOf(key: Uint8Array | string, subKey: Uint8Array = NO_BYTES): KeyQuery {
   const bytes = bytesOf(key);
-  const slot = slotOf(bytes, 0, bytes.length);
+  const slot = slotOf(bytes, 0, bytes.length, "crc32");
   const hash = hashOf(bytes);
   return {
     bytes,

@@ -58,7 +58,7 @@ export async function replicasOf(cluster: DkvCluster): Promise<ClusterProcess[]>
 
 export function slotOfKey(key: string): number {
   const bytes = Buffer.from(key);
-  return slotOf(bytes, 0, bytes.length);
+  return slotOf(bytes, 0, bytes.length, "crc32");
 }
 
 /** What `node` itself has, as READONLY shows it. */

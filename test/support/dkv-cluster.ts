@@ -6,7 +6,7 @@
 import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { slotOf } from "../../src/base/slot.ts";
+import { type SlotHash, slotOf } from "../../src/base/slot.ts";
 import { dkvWith } from "./dkv-program.ts";
 import { freePort } from "./ports.ts";
 import { decodeReply, encodeRequest, RawConnection, type ReplyValue } from "./raw-connection.ts";
@@ -28,6 +28,7 @@ export interface DkvClusterOptions {
   /** Nodes that are not there yet: nothing is served, and nothing waited for, until a test adds them. */
   readonly absent?: number;
   readonly zookeepers?: 1 | 3;
+  readonly slotHash?: SlotHash | undefined;
   readonly flags?: readonly string[];
   /** Nodes have an HTTP port, too. */
   readonly hasHttp?: boolean;
@@ -163,6 +164,7 @@ export class DkvCluster {
   readonly nodes: ClusterProcess[] = [];
   /** A script that the nodes which are added from now on load before dkv. */
   preload: string | undefined;
+  readonly slotHash: SlotHash;
   #added = 0;
   readonly #directory: string;
   readonly #flags: readonly string[];
@@ -172,6 +174,7 @@ export class DkvCluster {
   private constructor(zookeeper: Zookeeper, options: DkvClusterOptions) {
     this.zookeeper = zookeeper;
     this.preload = options.preload;
+    this.slotHash = options.slotHash ?? "crc32";
     this.#hasHttp = options.hasHttp === true;
     this.#hasSentinel = options.hasSentinel === true;
     this.#directory = mkdtempSync(join(tmpdir(), "dkv-cluster-"));
@@ -179,6 +182,8 @@ export class DkvCluster {
     this.#flags = [
       ...["--cluster-enabled", "yes", "--zookeeper", `${servers.join()}/dkv`],
       ...["--cluster-initial-sets", `${options.sets}`, "--cluster-secret", "of the tests' nodes"],
+      // Released nodes do not know the directive.
+      ...(this.slotHash === "crc32" ? [] : ["--cluster-slot-hash", this.slotHash]),
       ...["--replication-factor", `${options.nodesPerSet}`],
       ...["--write-quorum", `${options.writeQuorum}`, ...DEFAULT_FLAGS, ...(options.flags ?? [])],
     ];
@@ -234,7 +239,7 @@ export class DkvCluster {
   /** The running node that is the writer of `key`'s slot, as any of them says. */
   async writerOf(key: string): Promise<ClusterProcess> {
     const bytes = Buffer.from(key);
-    const slot = slotOf(bytes, 0, bytes.length);
+    const slot = slotOf(bytes, 0, bytes.length, this.slotHash);
     for (const node of this.nodes.filter(({ isRunning }) => isRunning)) {
       const slots = await node.askMap("SLOTS");
       if (!Array.isArray(slots)) continue;

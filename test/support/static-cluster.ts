@@ -11,7 +11,7 @@ import { DiskFileSystem } from "../../src/base/file-system.ts";
 import { SystemHost } from "../../src/base/host.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { SystemProcessMemory } from "../../src/base/process-memory.ts";
-import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slot.ts";
 import { type ClusterMode, CurrentTopology } from "../../src/cluster/current-topology.ts";
 import type { Admission } from "../../src/cluster/replication/member.ts";
 import type {
@@ -35,7 +35,7 @@ import { openStore } from "./store-parts.ts";
 
 export function slotOfKey(key: string): number {
   const bytes = Buffer.from(key);
-  return slotOf(bytes, 0, bytes.length);
+  return slotOf(bytes, 0, bytes.length, "crc32");
 }
 
 /** What a node says of replication: what the topology shows, and what a test sets. */
@@ -266,6 +266,8 @@ export interface StaticClusterOptions {
   readonly mode?: ClusterMode;
   /** Without it a unit has to fit one segment. */
   readonly unitBytesMax?: number;
+  /** keyOf() and ownerOf() know the default only, crc32. */
+  readonly slotHash?: SlotHash;
   /** In memory by default. */
   readonly links?: ClusterLinks;
   /** Index of the owning set by slot; by default equal runs. */
@@ -434,6 +436,7 @@ export class StaticCluster {
     const config = Config.load({
       argv: ["--bind", "127.0.0.1", "--port", `${port}`, "--dir", directory].concat(
         ["--cluster-redirect", options.redirect ?? "auto"],
+        ["--cluster-slot-hash", options.slotHash ?? "crc32"],
         ["--maxmemory", "256mb", "--proto-max-bulk-len", "64mb"],
       ),
       environment: {},
@@ -449,6 +452,7 @@ export class StaticCluster {
       clock,
       executor: new InlineExecutor(fileSystem),
       random: new Uint8Array(24).map((_, index) => index * 7 + 1),
+      slotHash: config.get("cluster-slot-hash"),
       syncPolicy: "no",
       segmentBytes: 4 << 20,
       segmentPoolBytes: 24 << 20,

@@ -22,6 +22,8 @@ import { ID } from "./paths.ts";
 export const DOCUMENT_FORMAT = 1;
 /** The format of a plain cluster's document. An older node refuses it with the words that a newer dkv has written it. */
 const PLAIN_FORMAT = 2;
+/** Likewise for a cluster with the slot hash crc16, in either mode. */
+const CRC16_FORMAT = 3;
 /** Members, learners: far more than any replication factor in use, so that documents stay small. */
 const NODES_PER_SET_MAX = 32;
 const TEXT_MAX = 255;
@@ -79,10 +81,12 @@ const slotRanges = z
 
 const clusterSchema = z
   .strictObject({
-    format: z.literal([DOCUMENT_FORMAT, PLAIN_FORMAT]),
+    format: z.literal([DOCUMENT_FORMAT, PLAIN_FORMAT, CRC16_FORMAT]),
     id,
     /** Fixed: keys are routed by it. */
     slotCount: z.literal(SLOT_COUNT),
+    /** Fixed, too. Missing: crc32. */
+    slotHash: z.literal("crc16").optional(),
     /** The order hash of every directory in the cluster, so that tables can be sent as they are. */
     hashSeed: z.strictObject({ low: uint32, high: uint32 }),
     /** Of every log in the cluster, so that each node has room for the frames of any other; missing: of the node's choice. */
@@ -97,10 +101,18 @@ const clusterSchema = z
     /** As many of them have been retired: the others must have a document, or documents have been lost. */
     setsRetired: count,
   })
-  .refine(({ format, mode }) => (format === PLAIN_FORMAT) === (mode === "plain"), {
-    message: "goes with format 2",
-    path: ["mode"],
-  });
+  .refine(({ format, slotHash }) => (format === CRC16_FORMAT) === (slotHash === "crc16"), {
+    message: "goes with format 3",
+    path: ["slotHash"],
+  })
+  .refine(
+    ({ format, mode }) =>
+      format === CRC16_FORMAT || (format === PLAIN_FORMAT) === (mode === "plain"),
+    {
+      message: "goes with format 2",
+      path: ["mode"],
+    },
+  );
 
 const nodeSchema = z.strictObject({
   format,
@@ -214,7 +226,7 @@ export interface DocumentCodec<T> {
   parse(path: string, data: Uint8Array): T;
 }
 
-export const clusterDocument: DocumentCodec<ClusterDocument> = codec(clusterSchema, PLAIN_FORMAT);
+export const clusterDocument: DocumentCodec<ClusterDocument> = codec(clusterSchema, CRC16_FORMAT);
 export const nodeDocument: DocumentCodec<NodeDocument> = codec(nodeSchema);
 export const presenceDocument: DocumentCodec<PresenceDocument> = codec(presenceSchema);
 export const sessionDocument: DocumentCodec<SessionDocument> = codec(sessionSchema);
@@ -230,9 +242,11 @@ export function withMode(
   { mode: _, databases, ...rest }: ClusterDocument,
   mode: ClusterMode,
 ): ClusterDocument {
-  return mode === "plain"
-    ? { ...rest, format: PLAIN_FORMAT, mode, ...(databases !== undefined && { databases }) }
-    : { ...rest, format: DOCUMENT_FORMAT };
+  const document: ClusterDocument =
+    mode === "plain"
+      ? { ...rest, format: PLAIN_FORMAT, mode, ...(databases !== undefined && { databases }) }
+      : { ...rest, format: DOCUMENT_FORMAT };
+  return rest.slotHash === "crc16" ? { ...document, format: CRC16_FORMAT } : document;
 }
 
 function codec<T>(schema: z.ZodType<T>, formatMax = DOCUMENT_FORMAT): DocumentCodec<T> {

@@ -228,6 +228,7 @@ export class ClusterNode {
       random,
       conditions: { bootId, isExposed },
       shape: options.shape,
+      slotHash: options.store.slotHash,
       founderLog: options.founderLog,
       segmentBytes: options.store.segmentBytes,
       // A store has at least three segments, so the pool may exceed its share by half, which is bearable.

@@ -12,6 +12,7 @@
  * Data begins a sharded cluster only as its single node. A plain cluster grows from it (founder.ts).
  *
  * All directories of a cluster have the same order hash, so that tables can be copied between them unchanged.
+ * They have the same slot hash, too: a node with the other one is refused before it writes anything.
  *
  * A directory with a file COPY (which is empty) is always refused: the same node was found running from another copy of the
  * directory (registration.ts). Otherwise a service manager that restarts processes would one day put this copy in the
@@ -21,6 +22,7 @@
 import type { Clock } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
+import type { SlotHash } from "../../base/slot.ts";
 import { readIdentity } from "../../store/directory/identity.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import {
@@ -59,6 +61,8 @@ export interface JoinOptions {
   readonly conditions: StartConditions;
   /** The shape of the cluster if this node creates it. */
   readonly shape: SetShape;
+  /** The slot hash of this node; crc32 by default. */
+  readonly slotHash?: SlotHash | undefined;
   /** Set if the directory is a founder (founder.ts). */
   readonly founderLog?: FounderLog | undefined;
   /** The size of segments that this node would choose, and the largest for which it has memory. */
@@ -87,6 +91,7 @@ export async function joinCluster(options: JoinOptions): Promise<JoinedCluster> 
   const hasOwnData = stored === undefined && seed !== undefined;
   const founder = hasOwnData ? founderOf(options) : undefined;
   const cluster = await findCluster(options, { stored, seed, founder });
+  requireSlotHash(options, cluster);
   if (founder !== undefined) await requireAwaited(options, founder, cluster);
   else if (hasOwnData && cluster.mode === "plain") throw lateFounderError(directory);
   if (hasOwnData && !isSameSeed(seed, cluster.hashSeed))
@@ -148,6 +153,14 @@ async function requireAwaited(
   // Copies that are made from now on must not share the ids.
   removeFounderNote(fileSystem, directory);
   throw lateFounderError(directory);
+}
+
+function requireSlotHash({ slotHash = "crc32" }: JoinOptions, cluster: ClusterDocument): void {
+  const wanted = cluster.slotHash ?? "crc32";
+  if (slotHash === wanted) return;
+  throw new StartupError(
+    `the cluster was made with cluster-slot-hash ${wanted}, and this node has ${slotHash}: set cluster-slot-hash ${wanted}. To change the hash, copy the keys into a new cluster`,
+  );
 }
 
 function requireMemory({ segmentBytesMax }: JoinOptions, segmentBytes: number): void {
@@ -234,6 +247,7 @@ async function makeCluster(options: JoinOptions, { seed, founder }: Contents): P
   const document: ClusterDocument = {
     format: 1,
     slotCount: 1024,
+    ...(options.slotHash === "crc16" && { slotHash: options.slotHash }),
     id: founder?.clusterId ?? hex(random(ID_BYTES)),
     hashSeed: seed ?? { low: words.getUint32(0, true), high: words.getUint32(4, true) },
     segmentBytes: founder?.segmentBytes ?? options.segmentBytes,

@@ -109,6 +109,7 @@ export function dkvFields(server: ServerContext): InfoField[] {
   const memory = memoryParts(server);
   return [
     ["dkv_version", DKV_VERSION],
+    ["slot_hash", server.store.slotHash],
     ...tableFields(server),
     ...logFields(server),
     ["memory_budget", server.config.memoryBytes],

@@ -2,12 +2,12 @@
  * CLUSTER, and the commands of cluster connections: READONLY, READWRITE, ASKING
  * (https://redis.io/docs/latest/commands/?group=cluster).
  *
- * Slots in arguments and replies are those of dkv, 0 … 1023, except in the maps (cluster-map.ts). A server that is not in a
- * cluster replies the errors of Redis. So does a plain cluster, to the commands by which clients look for a cluster;
+ * KEYSLOT, COUNTKEYSINSLOT and GETKEYSINSLOT speak of key slots (base/slot.ts), the maps of 16,384 slots (cluster-map.ts), and
+ * the commands that move slots of 0 … 1023. A server that is not in a cluster replies the errors of Redis. So does a plain cluster, to the commands by which clients look for a cluster;
  * tools use CLUSTER SHOW there.
  * Commands that change the topology by hand in Redis are refused: dkv decides it itself.
  */
-import { SLOT_COUNT, slotOf } from "../../base/slot.ts";
+import { keySlotCount, keySlotOf, SLOT_COUNT, slotOfKeySlot } from "../../base/slot.ts";
 import type { TopologyNode } from "../../cluster/topology.ts";
 import {
   integerArgument,
@@ -39,6 +39,8 @@ const NODE_ID = /^[0-9a-f]{40}$/;
 const MODES = ["plain", "sharded"] as const;
 const NO_MOVES =
   "ERR a plain cluster has one replica set and moves no slots: make it sharded first, with `dkv cluster mode sharded`";
+const OTHER_HASH =
+  "ERR this client computes slots by crc32, and the cluster has cluster-slot-hash crc16: use the stock cluster client, which reaches the owner at once here";
 const NO_HAND =
   "the topology is not changed by hand: nodes that start with cluster-enabled yes join by themselves, and slots are divided among the replica sets";
 
@@ -59,24 +61,39 @@ function byHand(name: string): ClusterHandler {
     reply.error(`ERR CLUSTER ${name.toUpperCase()} is not supported: ${NO_HAND}`);
 }
 
-function keySlot({ request, reply }: CommandContext): void {
+function keySlot({ store, request, reply }: CommandContext): void {
   if (request.isLarge(2)) request.materialize();
-  reply.integer(slotOf(request.bytes, request.starts[2]!, request.ends[2]!));
+  reply.integer(keySlotOf(request.bytes, request.starts[2]!, request.ends[2]!, store.slotHash));
 }
 
-/** Returns argument 2 as a slot. Undefined: it is not one, and the error has been replied. */
-function slotArgument({ request, reply }: CommandContext, error: string): number | undefined {
+/** Returns argument 2 as a key slot. Undefined: it is not one, and the error has been replied. */
+function slotArgument(
+  { store, request, reply }: CommandContext,
+  error: string,
+): number | undefined {
   const slot = integerArgument(request, 2);
   if (Number.isNaN(slot)) reply.error(NOT_AN_INTEGER);
-  else if (slot < 0 || slot >= SLOT_COUNT) reply.error(error);
+  else if (slot < 0 || slot >= keySlotCount(store.slotHash)) reply.error(error);
   else return slot;
   return undefined;
 }
 
 function countKeysInSlot(context: CommandContext): void {
-  const slot = slotArgument(context, "ERR Invalid slot");
-  const isOfNow = context.client.transaction !== undefined;
-  if (slot !== undefined) context.reply.integer(context.store.keyspace.size(slot, isOfNow));
+  const { store, client, reply } = context;
+  const keySlot = slotArgument(context, "ERR Invalid slot");
+  if (keySlot === undefined) return;
+  const size = store.keyspace.size(
+    slotOfKeySlot(keySlot, store.slotHash),
+    client.transaction !== undefined,
+  );
+  if (store.slotHash === "crc32" || size === 0) {
+    reply.integer(size);
+    return;
+  }
+  // The store counts the keys of a slot only, which has 16 key slots.
+  const count = store.prepare(() => countKeysOf(store, keySlot), `count of slot ${keySlot}`);
+  store.tagNewest();
+  reply.integer(count);
 }
 
 function getKeysInSlot(context: CommandContext): void {
@@ -99,22 +116,42 @@ function getKeysInSlot(context: CommandContext): void {
   for (const key of keys) reply.bulkBytes(key);
 }
 
-/** Returns up to `count` keys of a slot, read over several turns of the event loop. */
-async function keysOfSlot(store: Store, slot: number, count: number): Promise<Buffer[]> {
-  const keys: Buffer[] = [];
+/** Yields the keys of a key slot, one page in each turn of the event loop. */
+async function* pagesOf(store: Store, keySlot: number, pageKeys: number): AsyncGenerator<Buffer[]> {
+  const { slotHash } = store;
+  const slot = slotOfKeySlot(keySlot, slotHash);
   const end = (slot + 1) * SLOT_POSITIONS;
   let cursor = slot * SLOT_POSITIONS;
-  while (keys.length < count && cursor < end) {
+  while (cursor < end) {
     let page: ScanPage = { next: 0, keys: [] };
     await store.runUnit(() => {
-      page = store.keyspace.scan(cursor, Math.min(PAGE_KEYS, count - keys.length));
+      page = store.keyspace.scan(cursor, pageKeys);
     });
-    for (const { key, position } of page.keys) if (position < end) keys.push(key);
-    if (page.next === 0) break;
+    yield page.keys
+      .map(({ key }) => key)
+      .filter((key) => keySlotOf(key, 0, key.length, slotHash) === keySlot);
+    if (page.next === 0) return;
     cursor = page.next;
     await store.nextTurn();
   }
+}
+
+/** Returns up to `count` keys of a key slot. */
+async function keysOfSlot(store: Store, keySlot: number, count: number): Promise<Buffer[]> {
+  const keys: Buffer[] = [];
+  if (count === 0) return keys;
+  const keysPerWanted = keySlotCount(store.slotHash) / SLOT_COUNT;
+  for await (const page of pagesOf(store, keySlot, Math.min(PAGE_KEYS, count * keysPerWanted))) {
+    keys.push(...page);
+    if (keys.length >= count) break;
+  }
   return keys.slice(0, count);
+}
+
+async function countKeysOf(store: Store, keySlot: number): Promise<number> {
+  let count = 0;
+  for await (const page of pagesOf(store, keySlot, PAGE_KEYS)) count += page.length;
+  return count;
 }
 
 /** Returns the node that argument 2 names. Undefined: there is none, and the error has been replied. */
@@ -260,6 +297,10 @@ function show(context: CommandContext, cluster: ClusterContext): void {
 /** Notes that the client reads the map. Such a client knows all writers, and can follow redirects. */
 function showsMap(handler: ClusterHandler): ClusterHandler {
   return (context, cluster) => {
+    if (context.store.slotHash === "crc16" && context.client.libraryName.includes("crc32")) {
+      context.reply.error(OTHER_HASH);
+      return;
+    }
     cluster.mapReaders.note(context.client);
     handler(context, cluster);
   };

@@ -8,6 +8,7 @@
  */
 
 import { Refusal } from "../../base/reply-errors.ts";
+import { slotOfKeySlot } from "../../base/slot.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { Request } from "../../resp/request.ts";
 import type { LuaEngine } from "../../scripting/lua-engine.ts";
@@ -24,7 +25,7 @@ import {
   FLAG_ADMIN,
   FLAG_WRITE,
 } from "../table/command-table.ts";
-import { NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../table/key-slots.ts";
+import { keySlotOfKeys, NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../table/key-slots.ts";
 import { Transaction } from "../transaction.ts";
 import { CallAccount } from "./call-account.ts";
 import { NOT_LOCAL, OTHER_SLOT, refusalOfCall, servesSlot, staysInSlot } from "./call-checks.ts";
@@ -90,7 +91,7 @@ export class ScriptRun implements ScriptHost {
   /** The database that the script has selected. */
   #database = 0;
   /** The slot of the last command with keys, in a cluster. */
-  #slot = NO_SLOT;
+  #keySlot = NO_SLOT;
   replyStart = 0;
   #replyEnd = 0;
   thrown: unknown = undefined;
@@ -112,7 +113,7 @@ export class ScriptRun implements ScriptHost {
     this.#client = client;
     this.#invocation = invocation;
     this.#database = client.database;
-    this.#slot = NO_SLOT;
+    this.#keySlot = NO_SLOT;
     this.thrown = undefined;
     this.#endMs = 0;
     this.#hasWritten = false;
@@ -247,24 +248,28 @@ export class ScriptRun implements ScriptHost {
   #refusalOfKeys(spec: CommandSpec, request: Request): string | undefined {
     const { cluster } = this.#server;
     if (cluster === undefined) return undefined;
-    if (cluster.topology.isPlain) noteKeys(this.#client, spec, request);
+    const { slotHash } = this.#server.store;
+    if (cluster.topology.isPlain) noteKeys(this.#client, spec, request, slotHash);
     if (!spec.hasKeys) return undefined;
-    const slot = cluster.topology.isPlain ? PLAIN_SLOT : slotOfKeys(spec, request);
-    if (slot === NO_SLOT || slot === this.#slot) return undefined;
-    if (slot === SEVERAL_SLOTS) return NOT_LOCAL;
+    const keySlot = cluster.topology.isPlain ? PLAIN_SLOT : keySlotOfKeys(spec, request, slotHash);
+    if (keySlot === NO_SLOT || keySlot === this.#keySlot) return undefined;
+    if (keySlot === SEVERAL_SLOTS) return NOT_LOCAL;
+    const slot = slotOfKeySlot(keySlot, slotHash);
     if (!servesSlot(this.#client.context, cluster, slot)) {
       // A replica may stop hearing its writer while a long script runs. That is no error of the script.
       if (slot === this.#declaredSlot(cluster.topology.isPlain)) throw NOT_SERVED;
       return NOT_LOCAL;
     }
-    if (this.#slot !== NO_SLOT && staysInSlot(this.#invocation)) return OTHER_SLOT;
-    this.#slot = slot;
+    if (this.#keySlot !== NO_SLOT && staysInSlot(this.#invocation)) return OTHER_SLOT;
+    this.#keySlot = keySlot;
     return undefined;
   }
 
   #declaredSlot(isPlain: boolean): number {
     const { request, keyCount } = this.#invocation;
     if (keyCount === 0) return NO_SLOT;
-    return isPlain ? PLAIN_SLOT : slotOfKeys(commandOf(request)!, request);
+    return isPlain
+      ? PLAIN_SLOT
+      : slotOfKeys(commandOf(request)!, request, this.#server.store.slotHash);
   }
 }

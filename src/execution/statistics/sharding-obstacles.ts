@@ -9,14 +9,14 @@
  * Hot, but only in a plain cluster. The key of a command with one key is not hashed.
  */
 import { keyOfQualified } from "../../base/database.ts";
-import { slotOf } from "../../base/slot.ts";
+import { keySlotOf, type SlotHash } from "../../base/slot.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Client } from "../client.ts";
 import type { ServerContext } from "../handler.ts";
 import { type CommandSpec, FLAG_MOVABLEKEYS, FLAG_PUBSUB } from "../table/command-table.ts";
-import { NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../table/key-slots.ts";
+import { keySlotOfKeys, NO_SLOT, SEVERAL_SLOTS } from "../table/key-slots.ts";
 
-/** A footprint is a slot, NO_SLOT, SEVERAL_SLOTS or this. */
+/** A footprint is a key slot, NO_SLOT, SEVERAL_SLOTS or this. */
 const OTHER_DATABASE = -3;
 
 export const noteOtherDatabase = (client: Client): void => {
@@ -32,27 +32,32 @@ const noteSlot = (client: Client, slot: number): void => {
   else if (slot !== NO_SLOT && slot !== client.footprint) noteSeveralSlots(client);
 };
 
-export const noteKeys = (client: Client, spec: CommandSpec, request: Request): void => {
+export const noteKeys = (
+  client: Client,
+  spec: CommandSpec,
+  request: Request,
+  hash: SlotHash,
+): void => {
   if (client.footprint < NO_SLOT || !spec.hasKeys || spec.has(FLAG_PUBSUB)) return;
-  noteSlot(client, slotOfKeys(spec, request));
+  noteSlot(client, keySlotOfKeys(spec, request, hash));
 };
 
-const noteTransaction = (client: Client): void => {
+const noteTransaction = (client: Client, hash: SlotHash): void => {
   const { transaction, watchedKeys } = client;
   // After a refused command the requests are gone, and none of them runs.
   if (transaction === undefined || transaction.isDirty) return;
   const { specs, requests } = transaction;
-  for (const [at, request] of requests.entries()) noteKeys(client, specs[at]!, request);
+  for (const [at, request] of requests.entries()) noteKeys(client, specs[at]!, request, hash);
   if (watchedKeys.size === 0) return;
   for (const name of watchedKeys) {
     const key = Buffer.from(keyOfQualified(name), "latin1");
-    noteSlot(client, slotOf(key, 0, key.length));
+    noteSlot(client, keySlotOf(key, 0, key.length, hash));
   }
 };
 
 /** Called before each run of the client's current command. */
 export const noteCommand = (
-  { scripts }: ServerContext,
+  { scripts, store }: ServerContext,
   client: Client,
   spec: CommandSpec,
 ): void => {
@@ -61,11 +66,11 @@ export const noteCommand = (
   const { request } = client;
   client.footprint = client.database === 0 ? NO_SLOT : OTHER_DATABASE;
   if (spec.isUnqueued) {
-    if (spec.name === "exec") noteTransaction(client);
+    if (spec.name === "exec") noteTransaction(client, store.slotHash);
     return;
   }
   const hasOneKey = spec.firstKey === spec.lastKey || request.count <= spec.firstKey + spec.keyStep;
-  if (!hasOneKey || spec.has(FLAG_MOVABLEKEYS)) noteKeys(client, spec, request);
+  if (!hasOneKey || spec.has(FLAG_MOVABLEKEYS)) noteKeys(client, spec, request, store.slotHash);
 };
 
 /** Called when the command has been answered, and before it waits for elements. */

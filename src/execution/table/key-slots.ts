@@ -1,5 +1,5 @@
-/** Finds the slot that all keys of a request have. */
-import { slotOf } from "../../base/slot.ts";
+/** Finds the key slot that all keys of a request have (base/slot.ts). */
+import { keySlotOf, type SlotHash, slotOfKeySlot } from "../../base/slot.ts";
 import type { Request } from "../../resp/request.ts";
 import { placesOfKeys } from "./command-keys.ts";
 import { type CommandSpec, FLAG_MOVABLEKEYS, lastKeyOf } from "./command-table.ts";
@@ -8,26 +8,32 @@ import { type CommandSpec, FLAG_MOVABLEKEYS, lastKeyOf } from "./command-table.t
 export const NO_SLOT = -1;
 export const SEVERAL_SLOTS = -2;
 
-/** Returns the common slot of the arguments at these places. */
-function slotOfPlaces(places: readonly number[], request: Request): number {
+/** Returns the common key slot of the arguments at these places. */
+function keySlotOfPlaces(places: readonly number[], request: Request, hash: SlotHash): number {
   const slots = places
     .filter((at) => request.starts[at]! >= 0)
-    .map((at) => slotOf(request.bytes, request.starts[at]!, request.ends[at]!));
+    .map((at) => keySlotOf(request.bytes, request.starts[at]!, request.ends[at]!, hash));
   const [first = NO_SLOT] = slots;
   return slots.every((slot) => slot === first) ? first : SEVERAL_SLOTS;
 }
 
-/** Returns the common slot of all keys of a request. Hot. */
-export function slotOfKeys(spec: CommandSpec, request: Request): number {
-  if (spec.has(FLAG_MOVABLEKEYS)) return slotOfPlaces(placesOfKeys(spec, request), request);
+/** Returns the common key slot of all keys of a request. Hot. */
+export function keySlotOfKeys(spec: CommandSpec, request: Request, hash: SlotHash): number {
+  if (spec.has(FLAG_MOVABLEKEYS))
+    return keySlotOfPlaces(placesOfKeys(spec, request), request, hash);
   const last = Math.min(lastKeyOf(spec, request.count), request.count - 1);
   let slot = NO_SLOT;
   for (let at = spec.firstKey; at <= last; at += spec.keyStep) {
     const start = request.starts[at]!;
     if (start < 0) return NO_SLOT;
-    const each = slotOf(request.bytes, start, request.ends[at]!);
+    const each = keySlotOf(request.bytes, start, request.ends[at]!, hash);
     if (slot !== each && slot !== NO_SLOT) return SEVERAL_SLOTS;
     slot = each;
   }
   return slot;
+}
+
+/** Returns the slot of that key slot. Keys of one slot give SEVERAL_SLOTS if their key slots differ. Hot. */
+export function slotOfKeys(spec: CommandSpec, request: Request, hash: SlotHash): number {
+  return slotOfKeySlot(keySlotOfKeys(spec, request, hash), hash);
 }

@@ -14,7 +14,7 @@
  */
 
 import type { Clock } from "../../base/clock.ts";
-import { slotOf } from "../../base/slot.ts";
+import { type SlotHash, slotOfName } from "../../base/slot.ts";
 import type { Topology } from "../../cluster/topology.ts";
 import type { Link } from "../../cluster/transport/transport.ts";
 import type { MonitorPeers } from "../../execution/client-registry.ts";
@@ -43,6 +43,7 @@ export interface MessageMeshParts extends MeshUsers {
   readonly node: Pick<NodeView, "id" | "topology">;
   readonly port: MeshPort;
   readonly clock: Clock;
+  readonly slotHash: SlotHash;
   /** Gives this node's monitors a line of another node. */
   show(line: Buffer): void;
 }
@@ -268,7 +269,7 @@ export class MessageMesh
 
   /** Id of the key's writer; empty if it has none. */
   #writerOf(key: string): string {
-    const slot = slotOf(Buffer.from(key, "latin1"), 0, key.length);
+    const slot = slotOfName(key, this.#parts.slotHash);
     return this.#parts.node.topology.value.ownerOf(slot)?.writer?.id ?? "";
   }
 

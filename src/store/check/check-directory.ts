@@ -9,7 +9,6 @@
  */
 import { StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
 import {
   countsOf,
   level0Runs,
@@ -20,11 +19,12 @@ import { RunIterator } from "../../lsm/versions/run-iterator.ts";
 import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { INSTALLATION, STAGING } from "../directory/checkpoint-staging.ts";
-import { type Identity, readIdentity } from "../directory/identity.ts";
+import { type Identity, readIdentity, slotHashOf } from "../directory/identity.ts";
 import { CUT_DIRECTORY } from "../log/segment-file.ts";
 import { CollectionsCheck } from "./check-collections.ts";
 import { type CheckedLog, checkLog, type LogReport } from "./check-log.ts";
 import { type CheckedManifest, checkManifest, type ManifestReport } from "./check-manifest.ts";
+import type { KeyHashing } from "./check-records.ts";
 import { CheckedTable, isRemnant } from "./checked-table.ts";
 import { type CountedKeys, clientKeys, countKeys } from "./count-keys.ts";
 import { type Finding, Findings } from "./findings.ts";
@@ -107,7 +107,11 @@ class DirectoryCheck {
     const space = this.#space(names);
     this.#totalBytes = space.reduce((sum, part) => sum + part.bytes, 0);
     const identity = this.#identity();
-    const seed = identity && { low: identity.hashSeed[0], high: identity.hashSeed[1] };
+    const seed = identity && {
+      low: identity.hashSeed[0],
+      high: identity.hashSeed[1],
+      slotHash: slotHashOf(identity),
+    };
     const manifest = this.#manifest();
     const log = this.#log(seed, manifest);
     const counted = this.#tables(seed, manifest, log);
@@ -189,7 +193,7 @@ class DirectoryCheck {
     return manifest;
   }
 
-  #log(seed: HashSeed | undefined, manifest: CheckedManifest | undefined): CheckedLog {
+  #log(seed: KeyHashing | undefined, manifest: CheckedManifest | undefined): CheckedLog {
     const { fileSystem, directory } = this.#options;
     const path = `${directory}/${WAL}`;
     if (!fileSystem.exists(path)) this.#findings.addLoss("the log's directory is missing", path);
@@ -214,7 +218,7 @@ class DirectoryCheck {
 
   /** Checks the tables and counts keys, which is one pass over everything. */
   #tables(
-    seed: HashSeed | undefined,
+    seed: KeyHashing | undefined,
     manifest: CheckedManifest | undefined,
     log: CheckedLog,
   ): CountedKeys {

@@ -6,7 +6,6 @@
  * it is damage, and the check goes on behind it.
  */
 import type { FileSystem } from "../../base/file-system.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
 import { findMalformed } from "../../base/record-form.ts";
 import { Uint32List } from "../../base/uint32-list.ts";
 import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
@@ -30,6 +29,7 @@ import {
   readSegmentFile,
   type SegmentFile,
 } from "../log/segment-file.ts";
+import type { KeyHashing } from "./check-records.ts";
 import { checkRecords } from "./check-records.ts";
 import type { Findings } from "./findings.ts";
 
@@ -40,7 +40,7 @@ export interface LogContext {
   /** Its segments' files, oldest first. */
   readonly names: readonly string[];
   /** Undefined when the identity cannot be read. */
-  readonly seed: HashSeed | undefined;
+  readonly seed: KeyHashing | undefined;
   /** Everything before it is in tables; undefined when the manifest cannot be read. */
   readonly flushedSequence: number | undefined;
   readonly findings: Findings;

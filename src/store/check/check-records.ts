@@ -1,6 +1,6 @@
 /** The check of one frame's well-formed records (base/record-form.ts): their pages are whole, and they lie where their keys belong. */
 
-import { hashInSpace, slotInSpace, spaceOfSlot } from "../../base/database.ts";
+import { hashInSpace, spaceOfSlot, storedSlotOf } from "../../base/database.ts";
 import { type HashSeed, orderHash } from "../../base/order-hash.ts";
 import { isHashOfPart } from "../../base/part-groups.ts";
 import {
@@ -17,16 +17,21 @@ import {
   typeAt,
   valueBytesAt,
 } from "../../base/record.ts";
-import { slotOf } from "../../base/slot.ts";
+import type { SlotHash } from "../../base/slot.ts";
 import type { Uint32List } from "../../base/uint32-list.ts";
 import type { ArenaViews } from "../../wal/frame.ts";
 import { pageProblem } from "../collections/page.ts";
 import { isBrokenStreamRecord } from "./check-stream.ts";
 
+/** How a directory places its keys. */
+export interface KeyHashing extends HashSeed {
+  readonly slotHash: SlotHash;
+}
+
 export interface FrameRecords {
   readonly arena: ArenaViews;
   /** Undefined: keys are not checked. */
-  readonly seed: HashSeed | undefined;
+  readonly seed: KeyHashing | undefined;
 }
 
 /**
@@ -52,7 +57,7 @@ export function checkRecords(
 
 function problemOf(
   arena: ArenaViews,
-  seed: HashSeed | undefined,
+  seed: KeyHashing | undefined,
   offset: number,
 ): string | undefined {
   const { words, bytes } = arena;
@@ -80,7 +85,7 @@ function problemOf(
   const space = spaceOfSlot(slotAt(words, offset));
   const keyHash = hashInSpace(space, orderHash(bytes, keyStart, keyEnd, seed.low, seed.high));
   const isPlaced =
-    slotInSpace(space, slotOf(bytes, keyStart, keyEnd)) === slotAt(words, offset) &&
+    storedSlotOf(space, bytes, keyStart, keyEnd, seed.slotHash) === slotAt(words, offset) &&
     isHashOfPart(
       hashAt(words, offset),
       keyHash,

@@ -9,13 +9,12 @@
  */
 
 import { copyBytes } from "../../base/bytes.ts";
-import { hashInSpace, slotInSpace, spaceOfSlot } from "../../base/database.ts";
+import { hashInSpace, spaceOfSlot, storedSlotOf } from "../../base/database.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { isHashOfPart } from "../../base/part-groups.ts";
 import { RecordType } from "../../base/record.ts";
 import { isWellFormed } from "../../base/record-form.ts";
-import { slotOf } from "../../base/slot.ts";
 import type { RecordIterator } from "../../lsm/keys/iterator.ts";
 import {
   compareRecords,
@@ -177,7 +176,8 @@ export class CheckedTable implements RecordIterator {
 
   #isPlaced({ bytes, keyStart, keyEnd, subKeyStart, subKeyEnd, slot, hash }: RecordView): boolean {
     const space = spaceOfSlot(slot);
-    if (slotInSpace(space, slotOf(bytes, keyStart, keyEnd)) !== slot) return false;
+    const { slotHash } = this.#context.seed!;
+    if (storedSlotOf(space, bytes, keyStart, keyEnd, slotHash) !== slot) return false;
     const keyHash = orderHash(bytes, keyStart, keyEnd, this.#seedLow, this.#seedHigh);
     return isHashOfPart(hash, hashInSpace(space, keyHash), bytes, subKeyStart, subKeyEnd);
   }

@@ -3,7 +3,6 @@
  */
 import { CorruptionError } from "../../base/errors.ts";
 import type { File, FileSystem } from "../../base/file-system.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
 import type { TableMeta } from "../../lsm/manifest/version-edit.ts";
 import { Filter } from "../../lsm/table/filter.ts";
 import { FingerprintColumn } from "../../lsm/table/fingerprint-column.ts";
@@ -18,6 +17,7 @@ import {
 } from "../../lsm/table/table-format.ts";
 import { TableIndex } from "../../lsm/table/table-index.ts";
 import { metaOf, tablePath } from "../../lsm/table/table-writer.ts";
+import type { KeyHashing } from "./check-records.ts";
 import type { Findings } from "./findings.ts";
 
 export interface TableContext {
@@ -25,7 +25,7 @@ export interface TableContext {
   /** Of the tables. */
   readonly directory: string;
   /** Of the data directory; undefined when its identity cannot be read. */
-  readonly seed: HashSeed | undefined;
+  readonly seed: KeyHashing | undefined;
   readonly findings: Findings;
   onRead(bytes: number): void;
 }

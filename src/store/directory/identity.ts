@@ -3,10 +3,15 @@
  * not understand.
  *
  *   {"format":1,"directoryId":"<32 hex digits>","hashSeed":[low,high]}
+ *
+ * A directory whose keys are placed by CRC-16 also has "slotHash":"crc16". An older dkv refuses it by its format.
  */
+
 import { z } from "zod";
-import { CorruptionError } from "../../base/errors.ts";
+import { CorruptionError, StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
+import { CRC16_FORMAT } from "../../base/formats.ts";
+import type { SlotHash } from "../../base/slot.ts";
 import { FORMAT_MAX } from "../../wal/frame.ts";
 
 const FILE_NAME = "IDENTITY";
@@ -16,6 +21,7 @@ const schema = z.strictObject({
   format: z.int().min(1).max(FORMAT_MAX),
   directoryId: z.string().regex(/^[0-9a-f]{32}$/),
   hashSeed: z.tuple([seedWord, seedWord]),
+  slotHash: z.literal("crc16").optional(),
 });
 
 const laterSchema = z.object({ format: z.int().gt(FORMAT_MAX) });
@@ -25,14 +31,29 @@ export type Identity = z.infer<typeof schema>;
 /** A newer dkv has raised the directory's format. This one treats it as unreadable, but a copy is not the remedy. */
 export class LaterFormatError extends CorruptionError {}
 
-/** Reads the identity of a directory, or gives a new directory one. `random` holds at least 24 random bytes. */
+export function slotHashOf({ slotHash }: Identity): SlotHash {
+  return slotHash ?? "crc32";
+}
+
+/**
+ * Reads the identity of a directory, or gives a new directory one. `random` holds at least 24 random bytes.
+ * Throws StartupError if the directory has another slot hash.
+ */
 export function openIdentity(
   fileSystem: FileSystem,
   directory: string,
   random: Uint8Array,
+  slotHash: SlotHash = "crc32",
 ): Identity {
   const path = `${directory}/${FILE_NAME}`;
-  if (fileSystem.exists(path)) return readIdentity(fileSystem, directory);
+  if (fileSystem.exists(path)) {
+    const stored = readIdentity(fileSystem, directory);
+    const own = slotHashOf(stored);
+    if (own === slotHash) return stored;
+    throw new StartupError(
+      `${directory} was made with cluster-slot-hash ${own}, and this node has ${slotHash}: set cluster-slot-hash ${own}. To change the hash, copy the keys into a new directory`,
+    );
+  }
   // Without its hash seed no key of existing data could be found again.
   if (fileSystem.exists(`${directory}/tables/CURRENT`)) {
     throw new CorruptionError("the directory holds data, but its identity is missing", { path });
@@ -42,6 +63,7 @@ export function openIdentity(
     format: 1,
     directoryId: Buffer.from(random.subarray(0, 16)).toString("hex"),
     hashSeed: [view.getInt32(16, true), view.getInt32(20, true)],
+    ...(slotHash === "crc16" && { format: CRC16_FORMAT, slotHash }),
   };
   writeIdentity(fileSystem, directory, identity);
   return identity;

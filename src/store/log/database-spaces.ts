@@ -17,7 +17,7 @@ import { slotOf } from "../../base/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf } from "../../lsm/keys/order-key.ts";
 
 export const SPACES_KEY = Buffer.from("databases");
-const SPACES_SLOT = slotInSpace(SYSTEM_DATABASE, slotOf(SPACES_KEY, 0, SPACES_KEY.length));
+const SPACES_SLOT = slotInSpace(SYSTEM_DATABASE, slotOf(SPACES_KEY, 0, SPACES_KEY.length, "crc32"));
 
 /** Returns a query for the record of SWAPDB. */
 export function spacesQuery(seed: HashSeed): KeyQuery {

@@ -19,7 +19,7 @@ import {
   hashInSpace,
   STORED_SLOT_COUNT,
   SYSTEM_DATABASE,
-  slotInSpace,
+  storedSlotOf,
 } from "../../base/database.ts";
 import { DiskFullError, StoreFault } from "../../base/errors.ts";
 import { type HashSeed, orderHash } from "../../base/order-hash.ts";
@@ -44,7 +44,7 @@ import {
 } from "../../base/record.ts";
 import { isSlotRange, isWellFormed, isWellFormedValue } from "../../base/record-form.ts";
 import { Refusal } from "../../base/reply-errors.ts";
-import { slotOf } from "../../base/slot.ts";
+import type { SlotHash } from "../../base/slot.ts";
 import {
   emptyQuery,
   indexHashOf,
@@ -83,6 +83,7 @@ export interface RecordsParts {
   readonly pipeline: CommitPipeline;
   readonly counts: KeyCounts;
   readonly seed: HashSeed;
+  readonly slotHash: SlotHash;
   readonly wideUnits: WideUnits;
 }
 
@@ -123,6 +124,7 @@ export class Records {
   readonly #pipeline: CommitPipeline;
   readonly #counts: KeyCounts;
   readonly #wideUnits: WideUnits;
+  readonly slotHash: SlotHash;
   readonly #seedLow: number;
   readonly #seedHigh: number;
   readonly #undo: (() => void)[] = [];
@@ -162,6 +164,7 @@ export class Records {
     this.#pipeline = parts.pipeline;
     this.#counts = parts.counts;
     this.#wideUnits = parts.wideUnits;
+    this.slotHash = parts.slotHash;
     this.#seedLow = parts.seed.low;
     this.#seedHigh = parts.seed.high;
     this.tablesMayHoldKeys = parts.lsm.info.levels.some((level) => level.tables > 0);
@@ -290,7 +293,7 @@ export class Records {
   #needSlot(): void {
     const query = this.query;
     if (query.slot !== NO_SLOT) return;
-    query.slot = slotInSpace(this.space, slotOf(query.bytes, query.keyStart, query.keyEnd));
+    query.slot = storedSlotOf(this.space, query.bytes, query.keyStart, query.keyEnd, this.slotHash);
     query.prefix = prefixOf(query.slot, query.hash);
   }
 
@@ -325,7 +328,7 @@ export class Records {
       this.space,
       orderHash(key, 0, key.length, this.#seedLow, this.#seedHigh),
     );
-    query.slot = slotInSpace(this.space, slotOf(key, 0, key.length));
+    query.slot = storedSlotOf(this.space, key, 0, key.length, this.slotHash);
     query.prefix = prefixOf(query.slot, query.hash);
     return query;
   }

@@ -7,12 +7,11 @@
  * The log is read as recovery reads it. Only a log with a poisoned frame is cut, so a repair that is run again gives up nothing.
  * No frame after the cut can be kept, since its pages may build on those of the frame that goes.
  */
-import { slotInSpace, spaceOfSlot } from "../../base/database.ts";
+import { firstSlotOf, spaceOfSlot } from "../../base/database.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 import type { HashSeed } from "../../base/order-hash.ts";
 import { findMalformed } from "../../base/record-form.ts";
-import { slotOf } from "../../base/slot.ts";
 import { readManifest } from "../../lsm/manifest/manifest.ts";
 import {
   EMPTY_STATE,
@@ -70,9 +69,9 @@ export interface CutPlan {
   readonly keptDeletions: readonly RangeDeletion[];
 }
 
-/** The slot of the key "" in the key space of a deletion. cut-log.ts writes that key in place of records that are given up. */
+/** The slot of the key "" in the key space of a deletion, by either slot hash. cut-log.ts writes that key in place of records that are given up. */
 export const fillerSlotOf = ({ startSlot }: RangeDeletion): number =>
-  slotInSpace(spaceOfSlot(startSlot), slotOf(new Uint8Array(0), 0, 0));
+  firstSlotOf(spaceOfSlot(startSlot));
 
 /** Throws StartupError if it is no data directory; CorruptionError, DiskError. REQUIRES: no server uses it. */
 export function readDirectory(fileSystem: FileSystem, path: string): RepairedDirectory {

@@ -91,10 +91,11 @@ export class Values {
   /** By key: the work that hides chunks of abandoned values. */
   readonly #hiding = new Map<string, Promise<void>>();
   /** Large values that are being read or written. */
-  readonly guards = new KeyGuards();
+  readonly guards: KeyGuards;
 
   constructor(records: Records, effects: ValueEffects) {
     this.#records = records;
+    this.guards = new KeyGuards(records.slotHash);
     this.#effects = effects;
   }
 

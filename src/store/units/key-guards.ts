@@ -7,10 +7,10 @@ import {
   databaseOfQualified,
   keyOfQualified,
   qualifiedKey,
-  slotInSpace,
+  storedSlotOf,
 } from "../../base/database.ts";
 import { Refusal } from "../../base/reply-errors.ts";
-import { slotOf } from "../../base/slot.ts";
+import type { SlotHash } from "../../base/slot.ts";
 import { Postponed } from "./interrupt.ts";
 
 /** Attempts at staging or copying a large value that other clients keep changing. */
@@ -50,6 +50,11 @@ export class KeyGuards {
   #used: KeyGuard[] = [];
   /** Slots [start, end) whose keys the open unit has deleted. */
   #deletedSlots: [number, number][] = [];
+  readonly #slotHash: SlotHash;
+
+  constructor(slotHash: SlotHash) {
+    this.#slotHash = slotHash;
+  }
 
   get areSome(): boolean {
     return this.#byKey.size > 0;
@@ -192,7 +197,7 @@ export class KeyGuards {
   breakSlots(startSlot: number, endSlot: number): void {
     for (const [name, guards] of this.#byKey) {
       const key = Buffer.from(keyOfQualified(name), "latin1");
-      const slot = slotInSpace(databaseOfQualified(name), slotOf(key, 0, key.length));
+      const slot = storedSlotOf(databaseOfQualified(name), key, 0, key.length, this.#slotHash);
       if (slot < startSlot || slot >= endSlot) continue;
       for (const guard of guards) this.break(guard);
     }

@@ -1,9 +1,12 @@
 /** Which directory may take part in which cluster, and as which node. */
+
 import { describe, expect, test } from "bun:test";
 import { StartupError } from "../../../src/base/errors.ts";
+import type { SlotHash } from "../../../src/base/slot.ts";
 import {
   clusterDocument,
   replicaSetDocument,
+  withMode,
 } from "../../../src/cluster/coordination/documents.ts";
 import { CLUSTER_PATH, setPath } from "../../../src/cluster/coordination/paths.ts";
 import { joinCluster, markAsCopy } from "../../../src/cluster/node/join-cluster.ts";
@@ -56,6 +59,32 @@ function firstSetIn(world: CoordinatedWorld) {
 }
 
 describe("an empty directory", () => {
+  test.each([
+    ["crc16", "crc32"],
+    ["crc32", "crc16"],
+  ] as const)(
+    "is refused by a cluster of %s if its node has %s, and stays empty",
+    (made, other) => {
+      const world = new CoordinatedWorld(SEED);
+      const joinWith = (slotHash: SlotHash, fileSystem: MemoryFileSystem) =>
+        world.settled(join(world, fileSystem, 1, { ...SEGMENTS, ...{ slotHash } }));
+      joinWith(made, new MemoryFileSystem());
+      const fileSystem = new MemoryFileSystem();
+      expect(() => joinWith(other, fileSystem)).toThrow(`set cluster-slot-hash ${made}`);
+      expect(fileSystem.list(DIRECTORY)).toEqual([]);
+      // An older node reads formats 1 and 2 at most.
+      for (const mode of ["plain", "sharded"] as const) {
+        const { format, slotHash } = clusterDocument.parse(
+          CLUSTER_PATH,
+          clusterDocument.encode(withMode(clusterIn(world), mode)),
+        );
+        expect([format > 2, slotHash]).toEqual(
+          made === "crc16" ? [true, made] : [false, undefined],
+        );
+      }
+    },
+  );
+
   test("has the log segments of its cluster, whose frames it will get, or not enough memory", () => {
     const world = new CoordinatedWorld(SEED);
     const first = { segmentBytes: 8 << 20, segmentBytesMax: 16 << 20 };

@@ -15,7 +15,7 @@ function queryOf(key: string): KeyQuery {
   query.bytes = Buffer.from(key);
   query.keyEnd = query.bytes.length;
   query.hash = orderHash(query.bytes, 0, query.keyEnd, 1, 2);
-  query.slot = slotOf(query.bytes, 0, query.keyEnd);
+  query.slot = slotOf(query.bytes, 0, query.keyEnd, "crc32");
   query.prefix = prefixOf(query.slot, query.hash);
   return query;
 }

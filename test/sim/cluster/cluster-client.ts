@@ -19,7 +19,7 @@
  * In a plain cluster the history calls a key `name@database`. Each name is used in all shared databases, so a command in a
  * wrong one disturbs two histories. The keys of a pair, of the queue and of one watch have different slots there.
  */
-import { slotOf } from "../../../src/base/slot.ts";
+import { type SlotHash, slotOfName } from "../../../src/base/slot.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
@@ -46,6 +46,7 @@ export interface ClientOptions {
   readonly mix: ClientMix;
   readonly way: ClientWay;
   readonly mode: ClusterMode;
+  readonly slotHash: SlotHash;
   readonly endsInDoubt: boolean;
   readonly ensemble: MemoryEnsemble;
   readonly areReadsStale: boolean;
@@ -95,10 +96,6 @@ const NEVER_IF_ENDING = new RegExp(`${NEVER_IF_PLAIN.source}|^-UNKNOWN (?!two wr
 
 function kindOf(key: string): Kind {
   return key.slice(0, key.indexOf("-")) as Kind;
-}
-
-function slotOfKey(key: string): number {
-  return slotOf(Buffer.from(key), 0, Buffer.byteLength(key));
 }
 
 /** Returns the key as commands name it. */
@@ -201,7 +198,7 @@ export class ClusterClient {
 
   /** Returns the last reply; undefined if nothing was sent. */
   async #askQueue(commands: readonly Command[]): Promise<Reply | undefined> {
-    const slot = slotOfKey(this.#options.queue.tag);
+    const slot = slotOfName(this.#options.queue.tag, this.#options.slotHash);
     const link = await this.#connect(slot, false);
     if (link === undefined) return undefined;
     const database = this.#isPlain ? SHARED_DATABASES[1] : 0;
@@ -212,7 +209,7 @@ export class ClusterClient {
 
   /** One operation; whether it was done. */
   async operate(key: string, call: StringCall, isReadonly = false): Promise<boolean> {
-    const slot = slotOfKey(key);
+    const slot = slotOfName(key, this.#options.slotHash);
     const link = await this.#connect(slot, isReadonly);
     if (link === undefined) return false;
     const asked = this.#options.history.begin(this.#options.id, key, call);
@@ -278,7 +275,7 @@ export class ClusterClient {
 
   /** What depends on what was read must not be written when that has changed. */
   async #update(key: string, isReadonly: boolean): Promise<void> {
-    const link = await this.#connect(slotOfKey(key), isReadonly);
+    const link = await this.#connect(slotOfName(key, this.#options.slotHash), isReadonly);
     if (link === undefined) return;
     const from = await this.#readWatched(link, key, isReadonly);
     if (from !== undefined && (await this.#watchMore(link, key)))
@@ -295,7 +292,7 @@ export class ClusterClient {
     const { history, id } = this.#options;
     const [watched] = await link.ask([["WATCH", nameOf(key)]], databaseOf(key));
     if (watched!.outcome !== "done") {
-      await this.#retryLater(slotOfKey(key), link, watched!);
+      await this.#retryLater(slotOfName(key, this.#options.slotHash), link, watched!);
       return undefined;
     }
     await this.#maybeThink();
@@ -339,7 +336,7 @@ export class ClusterClient {
     const last = replies.at(-1)!;
     if (last.outcome !== "done") {
       this.#note(asked, last);
-      await this.#retryLater(slotOfKey(key), link, last);
+      await this.#retryLater(slotOfName(key, this.#options.slotHash), link, last);
       return;
     }
     if (last.value === null) asked.refused();
@@ -355,7 +352,7 @@ export class ClusterClient {
     const keys = Array.from({ length: MGET_KEYS }, () =>
       this.#chooseKey(this.#random.pick(kinds), database),
     );
-    const slot = slotOfKey(keys[0]!);
+    const slot = slotOfName(keys[0]!, this.#options.slotHash);
     const link = await this.#connect(slot, isReadonly);
     if (link === undefined) return;
     const asked = keys.map((key) => history.begin(id, key, { kind: "get" }));

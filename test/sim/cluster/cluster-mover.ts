@@ -2,7 +2,7 @@
  * An operator of a simulated cluster: has slots moved that clients use, several at once and also ones that are on the
  * move, and now and then calls moves off; drains sets, now and then changes its mind, and empties nodes that are left.
  */
-import { slotOf } from "../../../src/base/slot.ts";
+import { type SlotHash, slotOfName } from "../../../src/base/slot.ts";
 import { slotMoveDocument } from "../../../src/cluster/coordination/documents.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
@@ -26,6 +26,7 @@ export interface MoverOptions {
   readonly moveMs: number | undefined;
   readonly drainMs: number | undefined;
   readonly slotsPerMove: number;
+  readonly slotHash: SlotHash;
   /** That clients have used. */
   keys(): Iterable<string>;
   goesOn(): boolean;
@@ -88,8 +89,8 @@ export class ClusterMover {
 
   async #move(): Promise<void> {
     const { random } = this.#life;
-    const { keys, nodes } = this.#options;
-    const used = [...keys()].map((key) => slotOf(Buffer.from(key), 0, Buffer.byteLength(key)));
+    const { keys, nodes, slotHash } = this.#options;
+    const used = [...keys()].map((key) => slotOfName(key, slotHash));
     const { sets } = nodes;
     if (used.length === 0 || sets.length < 2) return;
     const count = random.between(1, SLOTS_MAX);

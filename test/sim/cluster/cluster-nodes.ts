@@ -166,6 +166,7 @@ export class ClusterNodes {
     this.servers.delete(life.name);
     const server = await ClusterServer.boot(life, {
       ...{ ensemble, syncPolicy, storeShape, replication, logger },
+      slotHash: swarm.slotHash,
       endsInDoubt: swarm.endsInDoubt,
       holdsUnits: swarm.holdsUnits === true,
       shape: { mode: swarm.mode, initialSets, replicationFactor, writeQuorum },

@@ -6,7 +6,7 @@
  */
 import { describe, expect, spyOn, test } from "bun:test";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
-import { clusterScenario, HELD_SCENARIO } from "./cluster-scenario.ts";
+import { CRC16_SCENARIO, clusterScenario, HELD_SCENARIO } from "./cluster-scenario.ts";
 import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
 
 const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 30);
@@ -63,6 +63,21 @@ test(
     expect(sumOf("writers")).toBeGreaterThan(PLAIN_SEEDS);
     for (const name of ["pipelines cut short", "databases swapped", "replica reads"])
       expect(sumOf(name), name).toBeGreaterThan(0);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  `a cluster does so with the slot hash crc16, ${PLAIN_SEEDS} seeds`,
+  () => {
+    const reports = Array.from({ length: PLAIN_SEEDS }, (_, at) =>
+      CRC16_SCENARIO.run(FIRST_SEED + at),
+    );
+    for (const name of ["writers", "slots moved"])
+      expect(
+        reports.some(({ counts }) => (counts?.get(name) ?? 0) > 1),
+        name,
+      ).toBe(true);
   },
   TIMEOUT_MS,
 );

@@ -1,7 +1,7 @@
 /**
  * The scenario "cluster": replica sets of production's nodes (core, shell, store) with spares, a coordinator, some
  * clients, faults; then no faults, and everything must work, be there, and be the same on every node of a set.
- * The scenario "plain" does the same to one set in the plain mode, and "held" with long commands.
+ * The scenario "plain" does the same to one set in the plain mode, "held" with long commands, and "crc16" with that slot hash.
  *
  *   safety phase: faults ─► liveness phase: every client is served in time ─► all keys are read ─► nodes agree ─► checks
  */
@@ -56,6 +56,16 @@ export const HELD_SCENARIO: Scenario = {
       seed,
       options,
     ),
+};
+
+/** The slot hash crc16, in a plain cluster for every fourth seed. */
+export const CRC16_SCENARIO: Scenario = {
+  name: "crc16",
+  run: (seed, options) =>
+    clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", (swarm) => ({
+      ...swarm,
+      slotHash: "crc16",
+    })).run(seed, options),
 };
 
 class ClusterRun {
@@ -221,12 +231,12 @@ class ClusterRun {
   }
 
   #addMover(): void {
-    const { moveMs, drainMs, slotsPerMove } = this.#swarm;
+    const { moveMs, drainMs, slotsPerMove, slotHash } = this.#swarm;
     this.#world.addProcess("operator", {
       boot: (life) =>
         new ClusterMover(life, {
           ...{ ensemble: this.#ensemble, nodes: this.#nodes },
-          ...{ moveMs, drainMs, slotsPerMove },
+          ...{ moveMs, drainMs, slotsPerMove, slotHash },
           keys: () => [...this.#history.keys, ...this.#ownKeys, this.#queue.tag],
           goesOn: () => this.#goesOn,
         }).run(),
@@ -256,6 +266,7 @@ class ClusterRun {
           ...{ id, servers: this.#nodes.names, history: this.#history, mix: this.#swarm.clients },
           ...{ way, ensemble: this.#ensemble, areReadsStale: this.#swarm.areClocksWild },
           mode: this.#swarm.mode,
+          slotHash: this.#swarm.slotHash,
           endsInDoubt: this.#swarm.endsInDoubt,
           queue: this.#queue,
           count: (what) => this.#events.set(what, (this.#events.get(what) ?? 0) + 1),

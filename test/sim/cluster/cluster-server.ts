@@ -5,8 +5,10 @@
  *     clients ══ client-port.ts ══► Server ─► router ─┬─► store ◄── ClusterNode ══ sim-peer-port.ts ══ other nodes
  *                                                     └─► PeerForwarding ══ forward-transport.ts ══ other nodes
  */
+
 import { ByteBudget } from "../../../src/base/byte-budget.ts";
 import type { Logger } from "../../../src/base/logger.ts";
+import type { SlotHash } from "../../../src/base/slot.ts";
 import type { ReplicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
@@ -54,6 +56,7 @@ export interface ServerOptions {
   readonly ensemble: MemoryEnsemble;
   readonly syncPolicy: SyncPolicy;
   readonly shape: SetShape;
+  readonly slotHash: SlotHash;
   readonly endsInDoubt: boolean;
   readonly holdsUnits: boolean;
   readonly storeShape: StoreShape;
@@ -123,7 +126,7 @@ export class ClusterServer {
     const life = this.#life;
     const { clock, random, fileSystem, name } = life;
     const { ensemble, logger, shape, replication, retainBytesMax, bootId } = this.#options;
-    const { observer, rebalances, slotsPerMove } = this.#options;
+    const { observer, rebalances, slotsPerMove, slotHash } = this.#options;
     const coordinator = new MemoryCoordinator(ensemble, {
       clock,
       sessionTimeoutMs: SESSION_MS,
@@ -133,7 +136,7 @@ export class ClusterServer {
     this.coordinator = coordinator;
     this.#node = await ClusterNode.start({
       ...{ coordinator, fileSystem, clock, logger, shape, replication, retainBytesMax },
-      ...{ directory: DIRECTORY, bootId, store: this.#storeOptions() },
+      ...{ directory: DIRECTORY, bootId, store: { ...this.#storeOptions(), slotHash } },
       address: { host: name, port: 1, peerPort: 1, hostname: "", version: "1" },
       random: (count) => random.bytes(count),
       checkpoints: { bytesPerSecond: () => 0, chunkBytes: CHUNK_BYTES },
@@ -152,7 +155,10 @@ export class ClusterServer {
     this.#server = new Server({
       ...{ clock, logger, host: simHost(bootId), processMemory: SIM_MEMORY, runId: RUN_ID },
       ...{ largeBytes: this.#largeBytes, store: this.store, cluster: this.#serverNode() },
-      config: Config.load({ argv: this.#arguments(), environment: {} }),
+      config: Config.load({
+        argv: [...this.#arguments(), "--cluster-slot-hash", slotHash],
+        environment: {},
+      }),
       listen: listenOn({ life, forwardsOf: (session) => this.#forwards.get(session) ?? 0 }),
       onShutdown: () => undefined,
       onFatal: (error) => life.exit(error),

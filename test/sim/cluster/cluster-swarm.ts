@@ -12,6 +12,7 @@
  * acknowledged write may be lost even then.
  */
 
+import type { SlotHash } from "../../../src/base/slot.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import {
   DEFAULT_REPLICATION_OPTIONS,
@@ -56,6 +57,7 @@ export interface ClientMix {
 
 export interface ClusterSwarm extends Swarm {
   readonly mode: ClusterMode;
+  readonly slotHash: SlotHash;
   /** A write in doubt ends its connection; else it is answered UNKNOWN. */
   readonly endsInDoubt: boolean;
   /** Whether every transaction and script runs in a held unit, with a pause before each of its commands. */
@@ -121,6 +123,7 @@ export function chooseClusterSwarm(random: SimRandom, theme?: AnyFaultKind): Clu
     ...base,
     ...(areClocksWild ? { clockRateError: 0, rateErrorMax: WILD_RATE_ERROR } : {}),
     mode: "sharded",
+    slotHash: "crc32",
     endsInDoubt: false,
     initialSets,
     spares: Math.min(room, random.pick([0, 0, 1, 2])),
@@ -280,5 +283,5 @@ export function describeSwarm(swarm: ClusterSwarm): string {
   const drains = swarm.drainMs === undefined ? "" : ", drained";
   const doubt = swarm.endsInDoubt ? "close" : "error";
   const mode = swarm.mode === "plain" ? `plain, cluster-write-in-doubt ${doubt}, ` : "";
-  return `${mode}${sets}${growth}${drains}, appendfsync ${syncPolicy}${clocks}; faults: ${faults || "none"}`;
+  return `${mode}${sets}${growth}${drains}, ${swarm.slotHash}, appendfsync ${syncPolicy}${clocks}; faults: ${faults || "none"}`;
 }

@@ -193,7 +193,7 @@ test.each(Object.keys(FAILURES))(
 test("a slot moves with a large list and with one that is staged, while the target merges", async () => {
   const target = await StoreFixture.open();
   const { store } = fixture;
-  const mover = new Mover(fixture, target, slotOf(KEY, 0, KEY.length));
+  const mover = new Mover(fixture, target, slotOf(KEY, 0, KEY.length, "crc32"));
   let pieces = 0;
   const send = async (clockMs?: number) => {
     do if (++pieces % 8 === 0) await settle(target.store);

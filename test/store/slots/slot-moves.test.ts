@@ -20,7 +20,8 @@ const LARGE = 100_000;
 function keyIn(slot: number, index: number): Buffer {
   for (let i = 0; ; i++) {
     const tag = `${slot}.${i}`;
-    if (slotOf(Buffer.from(tag), 0, tag.length) === slot) return Buffer.from(`{${tag}}${index}`);
+    if (slotOf(Buffer.from(tag), 0, tag.length, "crc32") === slot)
+      return Buffer.from(`{${tag}}${index}`);
   }
 }
 
@@ -153,7 +154,7 @@ async function moveOnce(seed: number): Promise<void> {
       if (random() < 0.5) await fixture.flush();
       if (random() < 0.5) await fixture.kill();
     }
-    const inSlot = (key: string) => slotOf(Buffer.from(key), 0, key.length) === slot;
+    const inSlot = (key: string) => slotOf(Buffer.from(key), 0, key.length, "crc32") === slot;
     const kept = new Map([...moved].filter(([key]) => !inSlot(key)));
     const came = new Map([...moved].filter(([key]) => inSlot(key)));
     expect(await contentsOf(source)).toEqual(kept);
