@@ -33,6 +33,8 @@ export interface LinkKind {
   readonly isNamed: boolean;
   /** It has read the map of slots, so it is told of new writers even so. */
   readonly hasMap: boolean;
+  /** It has another library than the links that read the map, so it never counts as a cluster client. */
+  readonly isAlone?: boolean;
   /** Errors that the mode of its cluster rules out. */
   readonly neverTold: RegExp | undefined;
 }
@@ -145,9 +147,9 @@ export class ClientLink {
   }
 
   #introduce(): void {
-    const { isNamed, hasMap, isReadonly } = this.#kind;
+    const { isNamed, hasMap, isAlone, isReadonly } = this.#kind;
     const commands: Command[] = [
-      ...(isNamed ? [["CLIENT", "SETINFO", "LIB-NAME", "simulated"]] : []),
+      ...(isNamed ? [["CLIENT", "SETINFO", "LIB-NAME", isAlone ? "alone" : "simulated"]] : []),
       ...(hasMap ? [["CLUSTER", "SLOTS"]] : []),
       ...(isReadonly ? [["READONLY"]] : []),
     ];

@@ -385,7 +385,8 @@ export class ClusterClient {
     for (;;) {
       const { commands, check } = own.readAll();
       if (commands.length === 0) return;
-      const link = await this.#connect(undefined, false);
+      // With crc16 no node answers a cluster client for keys of several sets.
+      const link = await this.#connect(undefined, false, this.#options.slotHash === "crc16");
       if (link === undefined) continue;
       const replies = await link.ask(commands, 0);
       check(replies);
@@ -408,19 +409,23 @@ export class ClusterClient {
   }
 
   /** A connection to whoever is taken for the writer of a slot, or to any node; undefined: there is none now. */
-  async #connect(slot: number | undefined, isReadonly: boolean): Promise<ClientLink | undefined> {
+  async #connect(
+    slot: number | undefined,
+    isReadonly: boolean,
+    isAlone = false,
+  ): Promise<ClientLink | undefined> {
     const { servers, way, mix } = this.#options;
     const isAny = slot === undefined || isReadonly || way === "forwarding";
     const writer = isAny ? undefined : (this.#named.get(slot) ?? this.#topology?.writerOf(slot));
     const server = writer ?? this.#random.pick(servers);
-    const place = `${server} ${isReadonly}`;
+    const place = `${server} ${isReadonly} ${isAlone}`;
     const open = this.#links.get(place);
     if (open?.isOpen === true) return open;
-    const hasMap = way === "documents";
-    const isNamed = way === "forwarding" || (hasMap && this.#options.id % 2 === 1);
+    const hasMap = way === "documents" && !isAlone;
+    const isNamed = isAlone || way === "forwarding" || (hasMap && this.#options.id % 2 === 1);
     const plainNever = this.#options.endsInDoubt ? NEVER_IF_ENDING : NEVER_IF_PLAIN;
     const neverTold = this.#isPlain ? plainNever : undefined;
-    const kind = { isReadonly, isNamed, hasMap: hasMap && !this.#isPlain, neverTold };
+    const kind = { isReadonly, isNamed, isAlone, hasMap: hasMap && !this.#isPlain, neverTold };
     const link = new ClientLink(this.#life, server, kind, mix.timeoutMs);
     this.#links.set(place, link);
     if (await link.open()) return link;
