@@ -17,6 +17,7 @@ import { Config } from "../../../src/config/config.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { Server } from "../../../src/server/server.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
+import { SortedSet } from "../../../src/store/collections/sorted-set.ts";
 import * as longKeys from "../../../src/store/records/long-keys.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
@@ -217,24 +218,21 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
   });
 
   test("the length of the members decides whether a removal builds the rest again", async () => {
-    await ask(dkv, "DEL out");
-    for (let first = 0; first < 8400; first += 30) {
-      const members = Array.from({ length: 30 }, (_, at) => `${first + at}`.padEnd(450, "x"));
-      await askValue(dkv, "ZADD", "out", ...members.flatMap((member) => [`${first}`, member]));
-    }
-    await ask(dkv, "COPY z few");
+    await ask(dkv, "COPY z out REPLACE");
+    for (let at = 0; at < 20; at++) await ask(dkv, `ZADD out 0 ${at}${"x".repeat(100 * KIB)}`);
     using _jobs = spyOn(store.jobs, "run").mockImplementation(() => {
       throw new CommandError("ERR built again");
     });
-    // The removal of so many short members fits such a unit.
+    using _removals = spyOn(SortedSet.prototype, "remove").mockImplementation(() => {
+      throw new CommandError("ERR in place");
+    });
     Object.defineProperty(store, "unitBytesMax", { value: 4096 * KIB, configurable: true });
-    try {
-      expect(await ask(dkv, "ZREMRANGEBYRANK few 1 4100")).not.toBe("-ERR built again");
-      expect(await ask(dkv, "ZREMRANGEBYRANK out 1 4100")).toBe("-ERR built again");
-    } finally {
-      Reflect.deleteProperty(store, "unitBytesMax");
-      await ask(dkv, "DEL out few");
-    }
+    const replies = [
+      await ask(dkv, "ZREMRANGEBYRANK z 1 4100"),
+      await ask(dkv, "ZREMRANGEBYRANK out 1 4100"),
+    ];
+    Reflect.deleteProperty(store, "unitBytesMax");
+    expect(replies).toEqual(["-ERR in place", "-ERR built again"]);
   });
 
   test("long members are ranked by their ends if score and start are equal", async () => {

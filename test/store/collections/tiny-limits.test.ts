@@ -70,6 +70,26 @@ function putValue(pages: HashedPages, value: Buffer): void {
   pages.settle();
 }
 
+test("long names are found in every page of a chain", () => {
+  const root = newRoot(PageContent.HASH, 0, 1);
+  const { parts, pages } = openHashed(new MemoryRecords(), root);
+  pages.begin();
+  root.hashed.bytes = parts.read(0).length;
+  const positionOf = (name: Buffer) => reverseBits(pages.hashOf(name, 0, name.length));
+  const names = Array.from({ length: 300 }, (_, at) => Buffer.from(`${at}`.padStart(600, "n")));
+  names.sort((a, b) => positionOf(a) - positionOf(b));
+  const isFound = (name: Buffer): boolean => {
+    pages.select(name, 0, name.length);
+    return pages.index >= 0;
+  };
+  for (const name of names) {
+    expect(isFound(name)).toBe(false);
+    putValue(pages, Buffer.from("value"));
+  }
+  expect(root.ordered.given).toBeGreaterThan(5);
+  expect(names.filter(isFound)).toHaveLength(names.length);
+});
+
 test.each(SEEDS)(
   "chains hold what a map holds through runs in the order of a scan (seed %d)",
   (seed) => {
