@@ -163,12 +163,15 @@ export class ClusterNodes {
     const { ensemble, observer, swarm } = this.#options;
     const { syncPolicy, store: storeShape, replication } = swarm;
     const { initialSets, replicationFactor, writeQuorum } = swarm;
+    const isFirst = life.process === this.processes[0] && life.process.bootCount === 1;
+    const isOlder = swarm.hasOlderNode === true && isFirst;
     this.servers.delete(life.name);
     const server = await ClusterServer.boot(life, {
       ...{ ensemble, syncPolicy, storeShape, replication, logger },
       slotHash: swarm.slotHash,
       endsInDoubt: swarm.endsInDoubt,
       holdsUnits: swarm.holdsUnits === true,
+      version: isOlder ? "0.2.0" : "1",
       shape: { mode: swarm.mode, initialSets, replicationFactor, writeQuorum },
       bootId: bootIdOf(life.process),
       ...{ retainBytesMax: swarm.retainBytesMax, forwardMs: swarm.forwardMs, observer },

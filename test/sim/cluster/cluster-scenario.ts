@@ -6,12 +6,15 @@
  *   safety phase: faults ─► liveness phase: every client is served in time ─► all keys are read ─► nodes agree ─► checks
  */
 
+import { ANY_SIZE_FORMAT } from "../../../src/base/formats.ts";
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { JobQueue } from "../../support/job-queue.ts";
+import { partsOf } from "../../support/store-parts.ts";
 import { FaultSchedule, standardFaults } from "../faults.ts";
 import { History } from "../history.ts";
+import type { SimProcess } from "../process.ts";
 import { SimRandom } from "../random.ts";
 import { type Scenario, type SeedOptions, type SeedReport, SimulationError } from "../scenario.ts";
 import { Simulation } from "../simulation.ts";
@@ -29,6 +32,7 @@ import {
   choosePlainSwarm,
   describeSwarm,
   withHeldUnits,
+  withOlderNode,
 } from "./cluster-swarm.ts";
 
 const SECOND = 1_000_000;
@@ -48,14 +52,14 @@ export function clusterScenario(
   };
 }
 
-/** Held and wide units, in a plain cluster for every third seed. */
+/** Held and wide units. Of three seeds one has a plain cluster, and one an older node. */
 export const HELD_SCENARIO: Scenario = {
   name: "held",
-  run: (seed, options) =>
-    clusterScenario(undefined, seed % 3 === 0 ? "plain" : "sharded", withHeldUnits).run(
-      seed,
-      options,
-    ),
+  run: (seed, options) => {
+    const mode = seed % 3 === 0 ? "plain" : "sharded";
+    const adjust = seed % 3 === 2 ? withOlderNode : withHeldUnits;
+    return clusterScenario(undefined, mode, adjust).run(seed, options);
+  },
 };
 
 /** The slot hash crc16, in a plain cluster for every fourth seed. */
@@ -111,7 +115,11 @@ class ClusterRun {
       ...{ world: this.#world, swarm, ensemble: this.#ensemble },
       observer: {
         onServe: (server, epoch) => this.#check((checks) => checks.onServe(server, epoch)),
-        onCommitted: (server) => this.#check((checks) => checks.onCommitted(server)),
+        onCommitted: (server) =>
+          this.#check((checks) => {
+            checks.onCommitted(server);
+            if (swarm.hasOlderNode === true) checkFormat(server, this.#nodes.processes[0]!);
+          }),
         onLeaseRead: (server) => this.#check((checks) => checks.onLeaseRead(server)),
         onDocument: (document) => this.#check((checks) => checks.onDocument(document)),
         onAnswer: (server, slot) => this.#check((checks) => checks.onAnswer(server, slot)),
@@ -321,6 +329,12 @@ class ClusterRun {
     this.#runUntil(() => found.size === servers.length, "all nodes can be read");
     return found;
   }
+}
+
+function checkFormat({ name, store }: ClusterServer, older: SimProcess): void {
+  const isOlder = older.isUp && older.bootCount === 1;
+  if (isOlder && partsOf(store).log.format >= ANY_SIZE_FORMAT)
+    throw new Error(`${name} has a format that ${older.name} cannot read`);
 }
 
 function endOf({ name, member }: ClusterServer): string {

@@ -59,6 +59,8 @@ export interface ServerOptions {
   readonly slotHash: SlotHash;
   readonly endsInDoubt: boolean;
   readonly holdsUnits: boolean;
+  /** The version of dkv that other nodes take this one for. */
+  readonly version: string;
   readonly storeShape: StoreShape;
   readonly replication: ReplicationOptions;
   readonly retainBytesMax: number;
@@ -126,7 +128,7 @@ export class ClusterServer {
     const life = this.#life;
     const { clock, random, fileSystem, name } = life;
     const { ensemble, logger, shape, replication, retainBytesMax, bootId } = this.#options;
-    const { observer, rebalances, slotsPerMove, slotHash } = this.#options;
+    const { observer, rebalances, slotsPerMove, slotHash, version } = this.#options;
     const coordinator = new MemoryCoordinator(ensemble, {
       clock,
       sessionTimeoutMs: SESSION_MS,
@@ -137,7 +139,7 @@ export class ClusterServer {
     this.#node = await ClusterNode.start({
       ...{ coordinator, fileSystem, clock, logger, shape, replication, retainBytesMax },
       ...{ directory: DIRECTORY, bootId, store: { ...this.#storeOptions(), slotHash } },
-      address: { host: name, port: 1, peerPort: 1, hostname: "", version: "1" },
+      address: { host: name, port: 1, peerPort: 1, hostname: "", version },
       random: (count) => random.bytes(count),
       checkpoints: { bytesPerSecond: () => 0, chunkBytes: CHUNK_BYTES },
       moves: { bytesPerSecond: () => 0, rebalances: () => rebalances, slotsPerMove },

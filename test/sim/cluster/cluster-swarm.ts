@@ -62,6 +62,8 @@ export interface ClusterSwarm extends Swarm {
   readonly endsInDoubt: boolean;
   /** Whether every transaction and script runs in a held unit, with a pause before each of its commands. */
   readonly holdsUnits?: boolean;
+  /** Whether the first node calls itself 0.2.0 until it starts again. No log may take format 3 meanwhile. */
+  readonly hasOlderNode?: boolean;
   readonly initialSets: number;
   readonly spares: number;
   readonly clusterWeights: Partial<Record<ClusterFaultKind, number>>;
@@ -178,6 +180,11 @@ export function withWideUnits(swarm: ClusterSwarm): ClusterSwarm {
 export function withHeldUnits(swarm: ClusterSwarm): ClusterSwarm {
   const wide = withWideUnits(swarm);
   return { ...wide, holdsUnits: true, clients: { ...wide.clients, scriptShare: 0.6 } };
+}
+
+/** As withHeldUnits(). There are no spares: an older one would stay out of a set whose format was raised before it came. */
+export function withOlderNode(swarm: ClusterSwarm): ClusterSwarm {
+  return { ...withHeldUnits(swarm), hasOlderNode: true, spares: 0, rebalances: false };
 }
 
 /** Sets come, and go. */

@@ -15,14 +15,15 @@ const PRELUDE = `
     if ARGV[2] ~= '' then redis.call('select', ARGV[2]) end
   end`;
 
+/** ZADD comes first: a script keeps its earlier writes if an older node makes that fail. */
 const WRITE = `${PRELUDE}
   local value = ARGV[3]
+  redis.call('zadd', KEYS[3], 0, member(value))
   if ARGV[4] == 'wide' then
     redis.call('set', KEYS[1], string.rep('x', ${WIDE_VALUE_BYTES}))
     for i = 1, ${WIDE_APPENDS} do redis.call('append', KEYS[1], 'x') end
   end
   local one = redis.call('set', KEYS[1], value)
-  redis.call('zadd', KEYS[3], 0, member(value))
   local old = redis.call('getset', KEYS[4], value)
   if old and old ~= value then assert(redis.call('zrem', KEYS[3], member(old)) == 1) end
   linger()
