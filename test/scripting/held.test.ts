@@ -225,6 +225,21 @@ describe("while a script holds the store", () => {
     expect(await askText(queueing, "EXEC")).toStartWith("-EXECABORT");
   });
 
+  test("its wait between two runs does not count towards BUSY", async () => {
+    await ask("CONFIG", "SET", "busy-reply-threshold", "1000");
+    const { server, store } = writer();
+    const { reply } = await hold(await connect(), INCREMENT);
+    await server.suspend();
+    await Bun.sleep(1000);
+    using counts = spyOn(context().broker.topics, "countOf");
+    server.resume(store);
+    await holds("the script waits again", () => counts.mock.calls.length > 0);
+    const answer = await ask("PING");
+    await ask("SCRIPT", "KILL");
+    await reply;
+    expect(answer).toBe("PONG");
+  });
+
   test("a step-down takes it back at once, and it runs once at the next writer", async () => {
     const old = writer();
     const { reply } = await hold(await connect(), INCREMENT);

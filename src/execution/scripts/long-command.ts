@@ -70,6 +70,9 @@ export class LongCommand implements LongWork {
   readonly #killed = new Map<number, string>();
   readonly #undivided = new Set<number>();
   #databases: readonly DatabaseSummary[] = [];
+  /** The time for which earlier runs have held the store, and the start of the current hold. Waits between runs stop no client. */
+  #heldMs = 0;
+  #holdStartMs = 0;
   #isBusy = false;
   #refusesPeerWaits = false;
   /** Resolves when commands that wait should ask again. */
@@ -125,7 +128,7 @@ export class LongCommand implements LongWork {
    * REQUIRES: the handler has just thrown TAKES_LONG, and so has made its checks, such as that of WATCH, at the time of this batch.
    */
   async start(): Promise<void> {
-    const { store } = this.#server;
+    const { store, clock } = this.#server;
     const { random } = this.#parts;
     const script = this.#spec.isScript ? this.#asked : undefined;
     const { nowMs } = store;
@@ -134,7 +137,11 @@ export class LongCommand implements LongWork {
     for (;;) {
       const { state } = random;
       store.nowMs = nowMs;
-      const unit = new HeldUnit(this.client, () => this.#notify());
+      this.#holdStartMs = clock.monotonicMs();
+      const unit = new HeldUnit(this.client, () => {
+        this.#heldMs += clock.monotonicMs() - this.#holdStartMs;
+        this.#notify();
+      });
       this.#unit = unit;
       try {
         // The session that has started this is in the middle of its batch.
@@ -208,14 +215,15 @@ export class LongCommand implements LongWork {
     await unit.pause();
     if (unit.revoked !== undefined) throw unit.revoked;
     if (this.client.isClosed) throw REVOKED;
-    const { config, logger } = this.#server;
-    const { elapsedMs, invocation } = this;
-    if (!this.#refusesPeerWaits && elapsedMs >= PEER_WAIT_MS) {
+    const { clock, config, logger } = this.#server;
+    const { invocation } = this;
+    const heldMs = this.#heldMs + clock.monotonicMs() - this.#holdStartMs;
+    if (!this.#refusesPeerWaits && heldMs >= PEER_WAIT_MS) {
       this.#refusesPeerWaits = true;
       this.#notify();
     }
     const thresholdMs = config.get("busy-reply-threshold");
-    if (this.#isBusy || invocation === undefined || thresholdMs === 0 || elapsedMs < thresholdMs)
+    if (this.#isBusy || invocation === undefined || thresholdMs === 0 || heldMs < thresholdMs)
       return;
     this.#isBusy = true;
     logger.warn(
