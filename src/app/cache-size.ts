@@ -1,5 +1,6 @@
 /**
- * Lets the block cache grow into memory that the process does not use, and takes that memory back first when it gets scarce.
+ * Lets the block cache and the images of records grow into memory that the process does not use, and takes that memory back first
+ * when it gets scarce.
  *
  *   0 ────────────── GROWTH ─────────── SHRINK ───── budget
  *      a full cache         it keeps        it shrinks towards
@@ -7,6 +8,8 @@
  *
  * The shares of the memory plan are made for the worst case: millions of small keys, large values and merges, all at once.
  * Most data sets need far less, and a block in memory costs a tenth of a block that is read from the page cache.
+ *
+ * An image is found in half the time of a record in a cached block. So images get what the block cache has grown by, if they need it.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
@@ -23,7 +26,7 @@ const GROWTH_STEP = 0.01;
 const SHRINK_STEP = 0.06;
 /** The smallest step: the cache allocates slabs of this size. */
 const GROWTH_BYTES_MIN = 1024 * 1024;
-/** The largest share of the budget that the cache may take. */
+/** The largest share of the budget that each cache may take. */
 const CACHE_SHARE_MAX = 0.5;
 
 export interface SizedCache {
@@ -34,24 +37,61 @@ export interface SizedCache {
   resize(capacityBytes: number): void;
 }
 
-export class CacheSize {
+/** A cache, and its own share, below which it never shrinks. */
+class GrownCache {
   readonly #cache: SizedCache;
+  readonly #ownBytes: number;
+  readonly #mostBytes: number;
+
+  constructor(cache: SizedCache, budgetBytes: number) {
+    this.#cache = cache;
+    this.#ownBytes = cache.capacityBytes;
+    this.#mostBytes = Math.max(this.#ownBytes, budgetBytes * CACHE_SHARE_MAX);
+  }
+
+  get grownBytes(): number {
+    return this.#cache.capacityBytes - this.#ownBytes;
+  }
+
+  /** Whether it has at most `freeBytes` left, and may grow. */
+  wantsMore(freeBytes: number): boolean {
+    const { capacityBytes, slabBytes } = this.#cache;
+    return slabBytes + freeBytes >= capacityBytes && capacityBytes < this.#mostBytes;
+  }
+
+  /** Returns the bytes by which it has grown. */
+  grow(bytes: number): number {
+    const { capacityBytes, slabBytes } = this.#cache;
+    this.#cache.resize(Math.min(this.#mostBytes, Math.max(capacityBytes, slabBytes) + bytes));
+    return this.#cache.capacityBytes - capacityBytes;
+  }
+
+  /** Returns the bytes by which it has shrunk. */
+  shrink(bytes: number): number {
+    const { capacityBytes } = this.#cache;
+    this.#cache.resize(Math.max(this.#ownBytes, capacityBytes - bytes));
+    return capacityBytes - this.#cache.capacityBytes;
+  }
+}
+
+export class CacheSize {
+  readonly #blocks: GrownCache;
+  readonly #images: GrownCache;
   readonly #memory: ProcessMemory;
   readonly #budgetBytes: number;
-  readonly #ownBytes: number;
   readonly #timer: Timer;
 
-  /** The cache's present capacity becomes its own share, below which it never shrinks. */
+  /** The present capacity of each cache becomes its own share. */
   constructor(
-    cache: SizedCache,
+    caches: { readonly blocks: SizedCache; readonly images: SizedCache },
     memory: ProcessMemory,
     budgetBytes: number,
     clock: Pick<Clock, "every">,
   ) {
-    this.#cache = cache;
+    this.#blocks = new GrownCache(caches.blocks, budgetBytes);
+    this.#images = new GrownCache(caches.images, budgetBytes);
     this.#memory = memory;
     this.#budgetBytes = budgetBytes;
-    this.#ownBytes = cache.capacityBytes;
     this.#timer = clock.every(INTERVAL_MS, () => this.#look());
   }
 
@@ -60,17 +100,22 @@ export class CacheSize {
   }
 
   #look(): void {
-    const cache = this.#cache;
+    const blocks = this.#blocks;
+    const images = this.#images;
     const budget = this.#budgetBytes;
-    const capacity = cache.capacityBytes;
-    const isFull = cache.slabBytes >= capacity;
-    if (!isFull && capacity <= this.#ownBytes) return;
+    const step = Math.max(GROWTH_BYTES_MIN, budget * GROWTH_STEP);
+    // Images grow before they are full: from then on only a second read makes one.
+    const [blocksWant, imagesWant] = [blocks.wantsMore(0), images.wantsMore(step)];
+    if (!blocksWant && !imagesWant && blocks.grownBytes + images.grownBytes <= 0) return;
     const resident = this.#memory.residentBytes();
     if (resident > budget * SHRINK_SHARE) {
-      cache.resize(Math.max(this.#ownBytes, capacity - budget * SHRINK_STEP));
-    } else if (isFull && resident < budget * GROWTH_SHARE) {
-      const most = Math.max(this.#ownBytes, budget * CACHE_SHARE_MAX);
-      cache.resize(Math.min(most, capacity + Math.max(GROWTH_BYTES_MIN, budget * GROWTH_STEP)));
+      const bytes = budget * SHRINK_STEP;
+      images.shrink(Math.max(0, bytes - blocks.shrink(bytes)));
+    } else if (resident < budget * GROWTH_SHARE) {
+      if (blocksWant) blocks.grow(step);
+      if (imagesWant) images.grow(step);
+    } else if (imagesWant && blocks.grownBytes > 0) {
+      blocks.shrink(images.grow(Math.min(step, blocks.grownBytes)));
     }
   }
 }

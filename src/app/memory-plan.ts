@@ -4,7 +4,7 @@
  *   runtime, heaps, thread     a fixed part, and a little per byte
  *   segments                   arenas of the log with their index arrays
  *   one wide unit              for a moment; block cache and flushed segments make room for it
- *   block cache                blocks of tables
+ *   block cache, images        blocks of tables, and copies of their records
  *   filters and indexes        grow with the data up to their share; the Worker has its own, up to half as much
  *   clients                    requests being received, replies that wait
  */

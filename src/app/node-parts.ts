@@ -139,7 +139,7 @@ export class BudgetKeeper {
     this.#cacheSize?.stop();
     if (config.get("engine-block-cache-percent") !== 0) return;
     this.#cacheSize = new CacheSize(
-      store.blockCache,
+      { blocks: store.blockCache, images: store.imageCache },
       processMemory,
       config.memoryBytes,
       this.#timers,

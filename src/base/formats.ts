@@ -27,6 +27,8 @@ export const FUNCTIONS_FORMAT = 2;
 export const ANY_SIZE_FORMAT = 3;
 /** A directory with the slot hash crc16 has this format from its beginning. */
 export const CRC16_FORMAT = 3;
+/** PATCH records need this format. */
+export const PATCH_FORMAT = 3;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {

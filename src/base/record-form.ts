@@ -11,6 +11,7 @@
  */
 import { wordAt } from "./bytes.ts";
 import { STORED_SLOT_COUNT } from "./database.ts";
+import { areEntries, PATCH_KEY_BYTES_MAX } from "./patch.ts";
 import {
   alignRecord,
   CHUNK_BYTES,
@@ -24,6 +25,7 @@ import {
   RecordFlag,
   RecordType,
   SLOT_MOVES_SUB_KEY,
+  VERSION_BYTES,
 } from "./record.ts";
 import { parseSlotMoves } from "./slot-moves-record.ts";
 
@@ -52,6 +54,7 @@ export const isWellFormed = (
   if ((flags & ~KNOWN_FLAGS) !== 0) return false;
   if (type === RecordType.VALUE) return subKeyBytes === 0 && valueBytes <= CHUNK_BYTES;
   if (keyBytes + valueBytes > KEY_AND_VALUE_BYTES_MAX) return false;
+  if (type === RecordType.PATCH) return flags === 0 && isPatch(keyBytes, subKeyBytes, valueBytes);
   if (subKeyBytes !== 0) {
     if (flags !== 0) return false;
     if (type === RecordType.SLOT_MOVES) return subKeyBytes === SLOT_MOVES_SUB_KEY.length;
@@ -66,17 +69,23 @@ export const isWellFormed = (
   return type === RecordType.RANGE_DELETION && keyBytes === 0 && valueBytes === RANGE_VALUE_BYTES;
 };
 
+const isPatch = (keyBytes: number, subKeyBytes: number, valueBytes: number): boolean =>
+  keyBytes <= PATCH_KEY_BYTES_MAX &&
+  (subKeyBytes === 0 || subKeyBytes === VERSION_BYTES) &&
+  valueBytes > 0;
+
 /** Whether a range deletion may have the slots [startSlot, endSlot). */
 export const isSlotRange = (startSlot: number, endSlot: number): boolean =>
   startSlot >= 0 && startSlot < endSlot && endSlot <= STORED_SLOT_COUNT;
 
-/** Whether replay can decode the value bytes[start, end). It decodes those of two types. REQUIRES: isWellFormed(). */
+/** Whether replay can decode the value bytes[start, end). It decodes those of three types. REQUIRES: isWellFormed(). */
 export const isWellFormedValue = (
   type: number,
   bytes: Uint8Array,
   start: number,
   end: number,
 ): boolean => {
+  if (type === RecordType.PATCH) return areEntries(bytes, start, end);
   if (type === RecordType.SLOT_MOVES)
     return typeof parseSlotMoves(bytes.subarray(start, end)) !== "string";
   if (type !== RecordType.RANGE_DELETION) return true;
@@ -112,13 +121,16 @@ export const findMalformed = (
     const next = offset + alignRecord(valueStart + valueBytes - offset);
     if (next > end) return malformed(ordinal, offset, "does not fit");
     if (!isWellFormedValue(type, bytes, valueStart, valueStart + valueBytes))
-      return malformed(ordinal, offset, "names impossible slots");
+      return malformed(ordinal, offset, problemOfValue(type));
     offset = next;
   }
   return count === undefined || ordinal === count
     ? undefined
     : malformed(ordinal, end, "is missing");
 };
+
+const problemOfValue = (type: number): string =>
+  type === RecordType.PATCH ? "has impossible entries" : "names impossible slots";
 
 const malformed = (ordinal: number, offset: number, what: string): Malformed => ({
   ordinal,

@@ -22,6 +22,7 @@
  * A collection is one PACKED record, whose value is a page (store/collections/page.ts), or a PAGED record (store/collections/root.ts)
  * beside CHUNK records, which are its pages: it hides all other versions below its sequence.
  * The value of a RANGE_DELETION is (first slot u16, end slot u16): it hides all lower sequences in [first, end).
+ * A PATCH changes records of a collection (patch.ts). Its sub-key is the version of their parts, or empty. It is in logs only.
  * SLOT_MOVES is the state of all slots that are on the move (slot-moves-record.ts): key "", sub-key SLOT_MOVES_SUB_KEY,
  * so that logs, tables and checkpoints keep it as they keep everything, and no lookup of a client meets it.
  */
@@ -36,6 +37,7 @@ export const RecordType = {
   SLOT_MOVES: 6,
   PACKED: 7,
   PAGED: 8,
+  PATCH: 9,
 } as const;
 export type RecordType = (typeof RecordType)[keyof typeof RecordType];
 
@@ -106,6 +108,8 @@ export const keyStartAt = (words: Int32Array, offset: number): number => {
   const expires = (words[offset >>> 2]! >>> 8) & RecordFlag.EXPIRES;
   return offset + RECORD_HEADER_BYTES + (expires === 0 ? 0 : RECORD_EXPIRY_BYTES);
 };
+export const valueStartAt = (words: Int32Array, offset: number): number =>
+  keyStartAt(words, offset) + keyBytesAt(words, offset) + subKeyBytesAt(words, offset);
 /** Bytes that the record at `offset` takes, padding included. */
 export const recordBytesAt = (words: Int32Array, offset: number): number => {
   return recordBytes(

@@ -5,7 +5,7 @@ import type { Scrape } from "./scrape.ts";
 import type { Sample, SeriesRegistrar } from "./series.ts";
 
 const REPLICA_LABELS = ["node", "host", "port", "kind", "state"];
-const MEMORY_PARTS = ["segments", "memtable", "block_cache", "tables", "clients", "heap"];
+const MEMORY_PARTS = ["segments", "memtable", "block_cache", "images", "tables", "clients", "heap"];
 const LEVELS_MAX = 16;
 
 export function registerDkvSeries(registrar: SeriesRegistrar): void {

@@ -29,7 +29,7 @@ import {
   type VersionEdit,
   type VersionState,
 } from "./manifest/version-edit.ts";
-import type { FlushSource } from "./memtable/flush-source.ts";
+import { bytesOfSources, type FlushSource } from "./memtable/flush-source.ts";
 import type { BlockCache } from "./table/block-cache.ts";
 import type { ReadPace } from "./table/read-pace.ts";
 import { FindStatus } from "./table/table-reader.ts";
@@ -198,6 +198,11 @@ export class Lsm {
     return status;
   }
 
+  /** Whether a range deletion hides a record of this slot and sequence. */
+  hides(slot: number, sequence: number): boolean {
+    return sequence < this.#deletions.hidden[slot]!;
+  }
+
   /**
    * Loads and pins what find() of these queries needs. Borrows the queries until it settles. Whatever version
    * is current then, the caller runs its command again from the start.
@@ -316,8 +321,7 @@ export class Lsm {
     const release = this.#tables.retain(state.levels.flat());
     this.#flushing = true;
     try {
-      const bytes = sources.reduce((sum, source) => sum + source.bytes.byteLength, 0);
-      const output = this.#outputOptions(0, bytes, []);
+      const output = this.#outputOptions(0, bytesOfSources(sources), []);
       const result = await runIfRoom(this.#options, {
         kind: "flush",
         sources,

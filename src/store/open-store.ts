@@ -5,17 +5,20 @@
  *   <dir>/wal/         segments of the log (wal/segment.ts)
  *   <dir>/tables/      tables, manifests and CURRENT (lsm/)
  */
-import { StartupError } from "../base/errors.ts";
+import { CorruptionError, StartupError } from "../base/errors.ts";
 import { type HashSeed, orderHash } from "../base/order-hash.ts";
 import { SLOT_MOVES_SUB_KEY } from "../base/record.ts";
 import type { SlotHash } from "../base/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf, RecordView } from "../lsm/keys/order-key.ts";
 import { Lsm } from "../lsm/lsm.ts";
+import { IMAGE_ARENA_BYTES_MIN } from "../lsm/memtable/images.ts";
 import { segmentRecordsMax } from "../lsm/memtable/memory-segment.ts";
 import { Memtable } from "../lsm/memtable/memtable.ts";
 import { FindStatus } from "../lsm/table/table-reader.ts";
 import { Log } from "../wal/log.ts";
 import { type Arena, ArenaPool } from "../wal/segment.ts";
+import { applyEntry } from "./collections/apply-patch.ts";
+import { LOST_ROOT } from "./collections/root.ts";
 import { finishInstallation } from "./directory/checkpoint-staging.ts";
 import { openIdentity, raiseFormat } from "./directory/identity.ts";
 import { CommitPipeline } from "./log/commit-pipeline.ts";
@@ -24,7 +27,7 @@ import { KeyCounts } from "./log/key-counts.ts";
 import { logBytes, type Recovered, type RecoveryEffects, recover } from "./log/recovery.ts";
 import { Replay } from "./log/replay.ts";
 import { ReplicaLog } from "./log/replica-log.ts";
-import { Segments } from "./log/segments.ts";
+import { Segments, type SegmentsParts } from "./log/segments.ts";
 import { decodeSlotMoves, SlotMoves } from "./log/slot-moves.ts";
 import { WideUnits } from "./log/wide-units.ts";
 import { Store } from "./store.ts";
@@ -45,10 +48,12 @@ export interface OpenedStore {
 }
 
 const SEGMENTS_MIN = 3;
+/** Of the segment pool. */
+const IMAGE_SHARE = 1 / 8;
 /** Share of `minFreeDiskBytes` that merges leave free. They may use the rest, since they free space in the end. */
 const SPARE_SHARE = 0.5;
-/** Bytes of arena per bucket of the memtable at its largest. */
-const ARENA_BYTES_PER_BUCKET = 64;
+/** Bytes of arena per bucket of the memtable at its largest. A fifth of the buckets is for clean images. */
+const ARENA_BYTES_PER_BUCKET = 51.2;
 
 export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   const { fileSystem, directory, clock, slotHash = "crc32" } = options;
@@ -60,26 +65,20 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   let store: Store | undefined;
   const lsm = openTables(options, seed);
   const memory = makeMemory(options, walDirectory, lsm.baseCounts);
-  const { segmentBytes, segmentCount, pool, memtable, counts } = memory;
-  const ownCacheBytes = lsm.cache.capacityBytes;
-  const segments = new Segments({
+  const { segmentBytes, pool, memtable, counts } = memory;
+  const segments = makeSegments(options, lsm, memory, {
     deleteLogsBefore: (segment) => {
       log?.deleteBefore(segment);
       pipeline?.requestSync();
     },
-    ...{ clock, counts, lsm, memtable, pool, segmentCount },
-    wideBytes: segmentBytes + (options.unitBytesMax ?? 0),
-    onFatal: (error) => options.onFatal(error),
-    onWide: () => {
-      lsm.cache.resize(ownCacheBytes);
-      options.onWide?.();
-    },
-    onExtended: (count) => memtable.allow(bucketsFor(segmentBytes, count)),
     onFlushed: (hadRoom) => store?.onFlushed(hadRoom),
   });
   const slotMoves = await slotMovesOf(lsm, seed);
   const data = { lsm, memtable, counts, seed, slotMoves, spaces: await spacesOf(lsm, seed) };
-  const replay = new Replay(data);
+  const replay = new Replay({
+    ...{ ...data, applyEntry, lostRoot: LOST_ROOT },
+    onLost: (message) => options.onDamage?.(new CorruptionError(message, { path: directory })),
+  });
   const deletions: number[] = [];
   const replica =
     options.replication &&
@@ -124,7 +123,18 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   segments.bind(log, pipeline);
   replica?.bind(pipeline, options.replication!.retainBytesMax);
   const wideUnits = new WideUnits(log, segments, options);
-  const parts = { ...data, slotHash, replay, log, pipeline, segments, wideUnits, options, replica };
+  const own = {
+    applyEntry,
+    slotHash,
+    replay,
+    log,
+    pipeline,
+    segments,
+    wideUnits,
+    options,
+    replica,
+  };
+  const parts = { ...data, ...own };
   store = new Store(parts);
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
 }
@@ -199,10 +209,31 @@ function makeMemory(options: StoreOptions, walDirectory: string, baseCounts: Flo
       ? arenas
       : new ArenaPool(segmentBytes, segmentCount, touch);
   const memtable = new Memtable(segmentBytes, bucketsFor(segmentBytes, segmentCount));
+  memtable.images.resize(ownImageBytes(options));
   memtable.reserve(segmentRecordsMax(logBytes(options.fileSystem, walDirectory)));
   const counts = new KeyCounts(memtable);
   counts.load(baseCounts);
   return { segmentBytes, segmentCount, pool, memtable, counts };
+}
+
+function makeSegments(
+  options: StoreOptions,
+  lsm: Lsm,
+  { segmentBytes, segmentCount, pool, memtable, counts }: ReturnType<typeof makeMemory>,
+  effects: Pick<SegmentsParts, "deleteLogsBefore" | "onFlushed">,
+): Segments {
+  const ownCacheBytes = lsm.cache.capacityBytes;
+  return new Segments({
+    ...{ ...effects, clock: options.clock, counts, lsm, memtable, pool, segmentCount },
+    wideBytes: segmentBytes + (options.unitBytesMax ?? 0),
+    onFatal: (error) => options.onFatal(error),
+    onWide: () => {
+      lsm.cache.resize(ownCacheBytes);
+      memtable.images.shrinkTo(ownImageBytes(options));
+      options.onWide?.();
+    },
+    onExtended: (count) => memtable.allow(bucketsFor(segmentBytes, count)),
+  });
 }
 
 interface RecoveryParts {
@@ -220,7 +251,7 @@ function recoveryTarget(
   if (replica === undefined) {
     return {
       beginSegment: (segment, firstSequence) => segments.adopt(segment, firstSequence),
-      replay: (segment, from, end, fields) => replay.frame(segment, from, end, fields),
+      replay: (segment, start, end, fields) => replay.frame({ segment, start, end, fields }),
     };
   }
   const { committedSequence } = lsm;
@@ -287,6 +318,7 @@ async function takeArena(
   for (;;) {
     // More files than arenas may be left of what is in tables: they need no flush.
     segments.markFlushedBefore(lsm.flushedSequence, replica?.partlyApplied);
+    if (segments.hasTooManyImages) await segments.flush();
     const arena = segments.takeArena(bytes);
     if (arena !== undefined) return arena;
     const { flushCount } = segments;
@@ -301,6 +333,11 @@ async function takeArena(
     const mayWait = replica !== undefined || bytes > segments.arenas.segmentBytes;
     if (mayWait && segments.flushCount === flushCount) return segments.extend(bytes);
   }
+}
+
+/** The capacity of the clean images before it is resized. */
+function ownImageBytes({ segmentPoolBytes }: StoreOptions): number {
+  return Math.max(IMAGE_ARENA_BYTES_MIN, segmentPoolBytes * IMAGE_SHARE);
 }
 
 /** Most buckets that segments of these sizes need. A power of two. */

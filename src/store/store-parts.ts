@@ -1,6 +1,7 @@
 /** The parts of a store. openStore() makes them, and they belong to the store: no other folder uses them. */
 
 import type { HashSeed } from "../base/order-hash.ts";
+import type { ApplyEntry } from "../base/patch.ts";
 import type { SlotHash } from "../base/slot.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import type { Memtable } from "../lsm/memtable/memtable.ts";
@@ -26,6 +27,7 @@ export interface StoreParts {
   readonly slotMoves: SlotMoves;
   readonly spaces: DatabaseSpaces;
   readonly replay: Replay;
+  readonly applyEntry: ApplyEntry;
   readonly seed: HashSeed;
   readonly slotHash: SlotHash;
   readonly options: StoreOptions;

@@ -14,6 +14,8 @@ export interface StoreMemory {
   /** Arrays beside each arena that list its records. */
   readonly segmentIndexes: number;
   readonly blockCache: number;
+  /** Clean images of records. Dirty ones count as segments. */
+  readonly images: number;
   /** Indexes and filters of open tables. */
   readonly tables: number;
 }
@@ -41,6 +43,7 @@ export class StoreStatistics {
       memtable: memtable.memoryBytes,
       segmentIndexes: indexBytes,
       blockCache: cache.slabBytes,
+      images: memtable.images.slabBytes,
       tables: tableMemoryBytes,
     };
   }

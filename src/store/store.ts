@@ -20,6 +20,7 @@ import { RecordType } from "../base/record.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import type { SlotHash } from "../base/slot.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
+import type { Images } from "../lsm/memtable/images.ts";
 import type { BlockCache } from "../lsm/table/block-cache.ts";
 import { ColdReadError } from "../lsm/table/table-iterator.ts";
 import type { Log } from "../wal/log.ts";
@@ -238,6 +239,11 @@ export class Store {
     return this.#parts.lsm.cache;
   }
 
+  /** The clean images of records. They may be resized between two commands. */
+  get imageCache(): Pick<Images, "capacityBytes" | "slabBytes" | "resize"> {
+    return this.#parts.memtable.images;
+  }
+
   /** Bytes that the open unit has written. */
   get unitBytes(): number {
     return this.#records.unitBytes;
@@ -406,6 +412,7 @@ export class Store {
     this.work = work;
     work.rewind();
     if (work.coldWaits > 0) this.#cold.beginRun(work);
+    this.#records.mayCache = work.coldWaits === 0;
     this.collections.release();
     this.#records.beginUnit();
   }
@@ -678,8 +685,10 @@ export class Store {
     await this.housekeeping.close();
     await this.#parts.pipeline.finish();
     await this.#parts.segments.close();
+    await this.#parts.replay.settle();
     await this.#parts.lsm.close();
     this.#parts.log.close();
+    this.#parts.memtable.releaseImages();
   }
 
   #hookWrites(): void {

@@ -13,7 +13,8 @@
  *       48     8  clock           milliseconds since the epoch; never less than the previous frame's
  *       56     8  first sequence  of the frame's first record
  *       64     4  record count
- *       68     4  format          of the records: 0 stands for 1; 2 has collections (PACKED)
+ *       68     2  format          of the records (base/formats.ts): 0 stands for 1
+ *       70     2  flags           1: the writer has ended a segment with images before this frame
  *       72     …  records (base/record.ts), each at a multiple of 8
  *
  * A segment is an arena whose used prefix is, byte for byte, one file of the log. It starts with
@@ -50,6 +51,8 @@ export class PoisonedFrameError extends CorruptionError {
 }
 
 const TWO_32 = 0x1_0000_0000;
+/** In the word of format and flags. An unknown flag reads as an unknown format. */
+const ENDS_IMAGES = 1 << 16;
 const SEGMENT_MAGIC = Buffer.from("dkvlog01", "latin1");
 
 /** The views of one arena that frames are read and written through. */
@@ -76,6 +79,8 @@ export interface FrameFields {
   readonly recordCount: number;
   /** Of the records: an older dkv does not understand those of a higher one. */
   readonly format: number;
+  /** A replica ends its segment before this frame. So it never has more images in one than the writer had. */
+  readonly endsImages?: boolean;
 }
 
 /** Writes the header of the frame arena[start, end) and its checksum. `previous`: the frame before's checksum. */
@@ -96,11 +101,16 @@ export const sealFrame = (
   writeUint64(words, start + 48, fields.clockMs);
   writeUint64(words, start + 56, fields.firstSequence);
   words[(start + 64) >>> 2] = fields.recordCount;
-  words[(start + 68) >>> 2] = fields.format === 1 ? 0 : fields.format;
+  words[(start + 68) >>> 2] =
+    (fields.format === 1 ? 0 : fields.format) | (fields.endsImages ? ENDS_IMAGES : 0);
   const checksum = xxh64(arena.bytes.subarray(start + 16, end));
   arena.words64[(start + 8) >>> 3] = checksum;
   return checksum;
 };
+
+export const formatOfWord = (word: number): number => Math.max(1, (word & ~ENDS_IMAGES) >>> 0);
+
+export const endsImagesOfWord = (word: number): boolean => (word & ENDS_IMAGES) !== 0;
 
 /** The frame at `start`: fields as written. Meaningful only after frameLengthAt() said that it is whole. */
 export const readFrame = (arena: ArenaViews, start: number): FrameFields => {
@@ -112,7 +122,8 @@ export const readFrame = (arena: ArenaViews, start: number): FrameFields => {
     clockMs: readUint64(words, start + 48),
     firstSequence: readUint64(words, start + 56),
     recordCount: words[(start + 64) >>> 2]! >>> 0,
-    format: Math.max(1, words[(start + 68) >>> 2]! >>> 0),
+    format: formatOfWord(words[(start + 68) >>> 2]!),
+    endsImages: endsImagesOfWord(words[(start + 68) >>> 2]!),
   };
 };
 

@@ -69,6 +69,8 @@ export interface LogOptions {
 export interface AppendEffects {
   /** An arena of at least `bytes` for the next segment; undefined when there is none now. */
   nextArena(bytes: number): Arena | undefined;
+  /** Whether the active segment takes no more frames, though it has room for them. */
+  isFull?(segment: Segment): boolean;
   onSegment(segment: Segment): void;
   /** The frame at segment.bytes[start, end). */
   onFrame(segment: Segment, start: number, end: number, fields: FrameFields): void;
@@ -96,6 +98,8 @@ export class Log {
   #unitRecords = 0;
   /** reserve() gives out the active segment up to this offset. */
   #roomEnd = 0;
+  /** See FrameFields; for the open frame. */
+  #endsImages = false;
   /** Bytes written to log files since the start, for statistics. */
   writtenBytes = 0;
   syncCount = 0;
@@ -252,9 +256,11 @@ export class Log {
 
   /**
    * Starts a new active segment in `arena`. REQUIRES: no open records; what was closed is written.
-   * The new file's name becomes durable with the next sync.
+   * The new file's name becomes durable with the next sync. `endsImages` is for the next own frame.
    */
-  roll(arena: Arena): Segment {
+  roll(arena: Arena, endsImages = false): Segment {
+    // The segment that ends may have no frame that has told it.
+    this.#endsImages ||= endsImages;
     assert(this.#frameRecords === 0, "the log rolls with an open frame");
     this.#segments.at(-1)?.cutFile();
     const number = this.nextSegmentNumber;
@@ -328,8 +334,10 @@ export class Log {
         firstSequence: this.nextSequence - this.#frameRecords,
         recordCount: this.#frameRecords,
         format: this.#format,
+        endsImages: this.#endsImages,
       },
     );
+    this.#endsImages = false;
     segment.lastIndex = this.openIndex;
     segment.recordCount += this.#frameRecords;
     this.openIndex++;
@@ -362,19 +370,20 @@ export class Log {
     assert(this.#frameRecords === 0, "frames arrive within a frame");
     const frames = verifyFrames(bytes, this.#position);
     for (const frame of frames) {
-      if (!this.#fits(frame) && !this.#rollFor(effects, frame.end - frame.start))
+      if (!this.#fits(frame, effects) && !this.#rollFor(effects, frame.end - frame.start))
         return frame.start;
       this.#appendFrame(bytes, frame, effects);
     }
     return bytes.length;
   }
 
-  #fits({ start, end, fields }: ReceivedFrame): boolean {
+  #fits({ start, end, fields }: ReceivedFrame, effects: AppendEffects): boolean {
     const segment = this.#active;
     // A segment's records have consecutive sequences.
     if (fields.firstSequence !== this.nextSequence) return false;
     const records = segment.recordCount + fields.recordCount;
     if (segment.recordCount > 0 && records > this.#segmentRecordsMax) return false;
+    if (segment.recordCount > 0 && (fields.endsImages || effects.isFull?.(segment))) return false;
     return this.hasRoomForFrame && this.#frameStart + end - start <= segment.bytes.length;
   }
 

@@ -5,10 +5,12 @@
 import { xxh64 } from "../base/checksum.ts";
 import { findMalformed } from "../base/record-form.ts";
 import {
+  endsImagesOfWord,
   FORMAT_MAX,
   FRAME_HEADER_BYTES,
   FRAME_MAGIC,
   type FrameFields,
+  formatOfWord,
   frameChecksumAt,
   readFrame,
   SEGMENT_HEADER_BYTES,
@@ -110,7 +112,8 @@ function readFields(bytes: Buffer, start: number): FrameFields {
     clockMs: uint64(48),
     firstSequence: uint64(56),
     recordCount: bytes.readUInt32LE(start + 64),
-    format: Math.max(1, bytes.readUInt32LE(start + 68)),
+    format: formatOfWord(bytes.readInt32LE(start + 68)),
+    endsImages: endsImagesOfWord(bytes.readInt32LE(start + 68)),
   };
 }
 

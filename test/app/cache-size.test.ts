@@ -20,28 +20,30 @@ function setUp() {
     },
     immediate: () => undefined,
   };
-  const state = { others: 100 * MIB, wanted: Number.POSITIVE_INFINITY };
-  const cache = {
-    capacityBytes: OWN,
+  const state = { others: 100 * MIB, wanted: Number.POSITIVE_INFINITY, imagesWanted: 0 };
+  const cacheOf = (capacityBytes: number, wanted: () => number) => ({
+    capacityBytes,
     get slabBytes() {
-      return Math.min(state.wanted, cache.capacityBytes);
+      return Math.min(wanted(), this.capacityBytes);
     },
     resize(bytes: number) {
-      cache.capacityBytes = bytes;
+      this.capacityBytes = bytes;
     },
-  };
+  });
+  const cache = cacheOf(OWN, () => state.wanted);
+  const images = cacheOf(OWN / 4, () => state.imagesWanted);
   const memory = {
     read: () => ({ residentBytes: 0, allocatedBytes: 0, heapUsedBytes: 0 }),
-    residentBytes: () => state.others + cache.slabBytes,
+    residentBytes: () => state.others + cache.slabBytes + images.slabBytes,
     collectYoung: () => undefined,
     collect: () => undefined,
   };
-  new CacheSize(cache, memory, BUDGET, clock);
+  new CacheSize({ blocks: cache, images }, memory, BUDGET, clock);
   const looks = (count: number) => {
     for (let i = 0; i < count; i++) look();
     return cache.capacityBytes / MIB;
   };
-  return { state, looks };
+  return { state, looks, images };
 }
 
 test("a full cache grows by steps, to half of the budget at most", () => {
@@ -76,4 +78,15 @@ test("it gives back what others need, down to its own share", () => {
   expect(looks(1000)).toBe(80);
   state.others = 100 * MIB;
   expect(looks(1000)).toBe(500);
+});
+
+test("images take what the block cache has grown by, as far as they need it, and give it back last", () => {
+  const { state, looks, images } = setUp();
+  expect(looks(1000)).toBe(500);
+  state.imagesWanted = 200 * MIB;
+  expect([looks(1000), images.capacityBytes / MIB]).toEqual([300, 220]);
+  state.others = 420 * MIB;
+  expect([looks(1000), images.capacityBytes / MIB]).toEqual([80, 200]);
+  state.others = 900 * MIB;
+  expect([looks(1000), images.capacityBytes / MIB]).toEqual([80, 20]);
 });

@@ -81,13 +81,14 @@ async function expectFormat2Keys(client: Redis): Promise<void> {
   await client.select(0);
 }
 
-test("a directory of format 2 opens whole, and has format 3 once it holds a long member", async () => {
+test("a directory of format 2 opens whole, and has format 3 once a collection has changed", async () => {
   dkv = await startOn("format-2.tar.gz");
   const client = new Redis(dkv.port);
   await expectFormat2Keys(client);
+  expect(formatOf(dkv)).toBe(2);
   expect(await client.zadd("sorted set", 0, "m".repeat(8192))).toBe(1);
   expect(await client.zrem("sorted set", "m".repeat(8192))).toBe(1);
-  expect(formatOf(dkv)).toBe(2);
+  expect(formatOf(dkv)).toBe(3);
 
   // Each of these comes right after a whole member of format 2.
   const added = MEMBERS.filter(({ length }) => length > 512).map((each) => each.padEnd(9000, "!"));
@@ -96,7 +97,6 @@ test("a directory of format 2 opens whole, and has format 3 once it holds a long
     expect(await client.zrange(key, 0, -1)).toEqual([...MEMBERS, ...added].sort());
     expect(await client.zrem(key, ...added)).toBe(added.length);
   }
-  expect(formatOf(dkv)).toBe(3);
   client.disconnect();
   await dkv.kill();
   await dkv.restart();

@@ -48,14 +48,14 @@ const BUGS: Record<string, (records: Records) => void> = {
   "a tombstone with a value": (r) => r.append(TOMBSTONE, 0, BYTES, 0, 1, 0),
   "a short root": (r) => r.append(PAGED, 0, BYTES, 0, 18, 0),
   "a chunked value without a version": (r) => r.append(CHUNKED, 0, BYTES, 0, 6, 0),
-  "a page longer than a chunk": (r) => r.putPage(PACKED, BYTES, 0, CHUNK_BYTES + 8, 0, true),
+  "a page longer than a chunk": (r) => r.put(PACKED, BYTES, CHUNK_BYTES + 8, 0),
   "a sub-key beyond 16 bits": (r) => {
     r.selectPart(BYTES, 0, 0x1_000a);
     r.append(CHUNK, 0, BYTES, 0, 1, 0);
   },
   "a page that ends before it starts, in place": (r) => {
-    r.putPage(PACKED, BYTES, 0, 40, 0, true);
-    r.putPage(PACKED, BYTES, 30, 0, 0, true);
+    r.put(PACKED, BYTES, 40, 0);
+    r.changePage(r.findPosition(), PACKED, BYTES, 30, 0, 0, true);
   },
   "a deletion of no slots": (r) => r.appendDeletion(5, 5),
   "a deletion beyond the last slot": (r) => r.appendDeletion(0, STORED_SLOT_COUNT + 1),

@@ -57,6 +57,7 @@ export class Mover {
     const { pieces, resume } = this.#state;
     if (resume?.phase === "log") return await this.#sendLog(pieces, resume, sourceClockMs);
     const { store } = this.#source;
+    store.slots.keepWhole(this.slots);
     const index = resume?.index ?? store.committed;
     this.#snapshot ??= store.slots.snapshot(this.slots, resume);
     const piece = await this.#snapshot.next(PIECE_BYTES);

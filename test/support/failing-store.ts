@@ -16,7 +16,7 @@ import { Records } from "../../src/store/records/records.ts";
 
 const CALLS = [
   ...["select", "selectPart", "find", "append", "appendDeletion", "removeExpired"],
-  ...["putPage", "appendPage", "changePage", "changeWord"],
+  ...["layPatch", "appendPage", "changePage", "changeWord"],
 ];
 let order: string[] = [];
 let callsLeft = 0;

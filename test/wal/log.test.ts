@@ -25,6 +25,7 @@ const FIELDS = {
   firstSequence: 2 ** 45 + 5,
   recordCount: 2,
   format: 1,
+  endsImages: true,
 };
 
 describe("frame", () => {
@@ -88,6 +89,7 @@ describe("Log", () => {
     expect([log.writtenIndex, log.durableIndex, log.nextSequence]).toEqual([2, 1, 4]);
     const { arena } = log.active;
     expect(readFrame(arena, second)).toEqual({
+      endsImages: false,
       epoch: 0,
       index: 2,
       durableIndex: 1,

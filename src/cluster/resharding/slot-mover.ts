@@ -11,7 +11,8 @@
 import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { hasNone, hasSlot, type SlotRange, slotsOf } from "../../base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../base/slot.ts";
+import { addSlots, hasNone, hasSlot, type SlotRange, slotsOf } from "../../base/slot-ranges.ts";
 import type { SlotMoves } from "../../store/log/slot-moves.ts";
 import type { Store } from "../../store/store.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
@@ -135,6 +136,8 @@ export class SlotMover {
     const { coordinator, clock, logger } = this.#options;
     const store = this.#options.store();
     const waiters: Waiter[] = [];
+    // A move of the last writer may continue.
+    store.slots.keepWhole([{ start: 0, end: SLOT_COUNT - 1 }]);
     this.#term = {
       store,
       waiters,
@@ -287,6 +290,17 @@ export class SlotMover {
     const term = this.#term;
     if (term === undefined) return;
     const documents = new Map(term.folder.documents.map(({ document }) => [document.id, document]));
+    if (term.folder.isKnown) {
+      const leaving = [...documents.values()].filter(
+        ({ source }) => source === this.#options.setId,
+      );
+      term.store.slots.keepWhole(
+        addSlots(
+          [],
+          leaving.flatMap(({ slots }) => slots),
+        ),
+      );
+    }
     for (const source of this.#sources.values()) {
       if (!isUndecided(documents.get(source.id))) source.lookAgain();
     }

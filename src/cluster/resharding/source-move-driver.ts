@@ -305,6 +305,9 @@ export class SourceMoveDriver {
   async #read(action: Extract<SourceAction, { type: "read" }>): Promise<ReadPiece | undefined> {
     const { resume, until, goesOn } = action;
     if (resume?.phase === "log") return await this.#readLog(resume, until);
+    // Frames that are not committed yet may have patches of the slots from before the move.
+    const isNew = resume === undefined;
+    if (isNew && !(await this.#services.committed(this.#store.log.newestIndex))) return undefined;
     const index = resume?.index ?? this.#store.committed;
     this.#neededFrom = index;
     if (!goesOn || this.#snapshot === undefined)
@@ -348,7 +351,7 @@ export class SourceMoveDriver {
     };
   }
 
-  /** Returns the slots' records after `place`; undefined if the log no longer has them. A long frame is read and walked once. */
+  /** Returns the slots' records after `place`; undefined if the log no longer has them, or has a patch. A long frame is read and walked once. */
   async #filterLog(place: { index: number; skip: number }, end: number, bytesMax: number) {
     const begun = this.#begunFrame?.index === place.index ? this.#begunFrame : undefined;
     const reading =
@@ -358,6 +361,7 @@ export class SourceMoveDriver {
     if (frames === undefined) return undefined;
     const offset = begun?.skip === place.skip ? begun.offset : 0;
     const found = filterFrames(frames.bytes, { ...place, offset }, this.slots, bytesMax);
+    if (found === undefined) return undefined;
     this.#begunFrame = {
       index: found.index,
       skip: found.skip,

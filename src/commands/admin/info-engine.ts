@@ -116,6 +116,7 @@ export function dkvFields(server: ServerContext): InfoField[] {
     ["memory_segments", memory.segments],
     ["memory_memtable", memory.memtable],
     ["memory_block_cache", memory.blockCache],
+    ["memory_images", memory.images],
     ["memory_tables", memory.tables],
     ["memory_clients", memory.clients],
     ["memory_large_values", server.largeBytes.used],

@@ -12,6 +12,7 @@ export interface MemoryParts {
   readonly segments: number;
   readonly memtable: number;
   readonly blockCache: number;
+  readonly images: number;
   readonly tables: number;
   readonly clients: number;
 }
@@ -30,6 +31,7 @@ export function memoryParts({ store, clients }: ServerContext): MemoryParts {
     segments: memory.segments,
     memtable: memory.memtable + memory.segmentIndexes,
     blockCache: memory.blockCache,
+    images: memory.images,
     tables: memory.tables,
     clients: clientBytes,
   };
@@ -41,7 +43,7 @@ export function memoryFields(server: ServerContext): InfoField[] {
   const parts = memoryParts(server);
   const used = reading.allocatedBytes;
   const grown = Math.max(0, used - startupBytes);
-  const dataset = Math.min(grown, parts.segments + parts.blockCache);
+  const dataset = Math.min(grown, parts.segments + parts.blockCache + parts.images);
   const resident = reading.residentBytes;
   const ratio = (resident / Math.max(1, used)).toFixed(2);
   return [

@@ -101,6 +101,7 @@ function memoryStats({ store, server, reply }: CommandContext): void {
     ["segments", memory.segments],
     ["memtable", memory.memtable],
     ["block-cache", memory.blockCache],
+    ["images", memory.images],
     ["tables", memory.tables],
   ];
   reply.map(entries.length);

@@ -80,6 +80,16 @@ export const emptyQuery = (): KeyQuery => ({
   prefix: 0,
 });
 
+/** Copies a query with its bytes. For a wait, after which borrowed bytes may be gone. */
+export const ownQuery = (query: KeyQuery): KeyQuery => {
+  const copy = { ...query };
+  copy.bytes = Buffer.from(query.bytes.subarray(query.keyStart, query.keyEnd));
+  copy.keyEnd -= copy.keyStart;
+  copy.keyStart = 0;
+  copy.subBytes = Buffer.from(query.subBytes);
+  return copy;
+};
+
 export const prefixOf = (slot: number, hash: number): number =>
   slot < SLOT_COUNT
     ? ((slot << PREFIX_SLOT_SHIFT) | (hash >>> PREFIX_HASH_SHIFT)) >>> 0

@@ -19,7 +19,24 @@ export interface FlushSource {
   readonly recordCount: number;
   /** Sequence of ordinal 0. */
   readonly firstSequence: number;
+  /** What the PATCH records of the run have made (images.ts). Without them, a flush would lose these changes. */
+  readonly images?: readonly ImageSource[];
 }
+
+/** Dirty images in bytes[0, end), each after its prefix (region.ts). There are at most `count`. */
+export interface ImageSource {
+  readonly bytes: SharedArrayBuffer;
+  readonly end: number;
+  readonly count: number;
+}
+
+/** Bytes of the arenas of the sources, and of their images. */
+export const bytesOfSources = (sources: readonly FlushSource[]): number =>
+  sources.reduce(
+    (sum, { bytes, images = [] }) =>
+      images.reduce((all, { end }) => all + end, sum + bytes.byteLength),
+    0,
+  );
 
 /** This record is the first write of its key since the key left memory: only tables know whether it existed. */
 export const OFFSET_COUNT_UNKNOWN = 1;

@@ -7,6 +7,7 @@ import { STORED_SLOT_COUNT } from "../../base/database.ts";
 import { releasePages } from "../../base/memory-pages.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
 import { deadSetBytes } from "./flush-source.ts";
+import type { Region } from "./region.ts";
 
 /** Chains in the order of positions: slot << 6 | top 6 bits of the hash. */
 export const SLOT_CHAINS = 64;
@@ -58,12 +59,16 @@ export class MemorySegment {
   deadShared = new SharedArrayBuffer(0);
   dead = new Uint8Array(this.deadShared);
   deadCount = 0;
+  patchCount = 0;
+  /** The arenas of its dirty images (images.ts), and the bytes of those. */
+  readonly images: Region[] = [];
+  imageBytes = 0;
   /** Segments of one group are flushed together. */
   group = 0;
   /** Covers the first key space until widenChains(). */
   chains = new Uint32Array(SLOT_COUNT * SLOT_CHAINS);
   arena: SegmentArena | undefined = undefined;
-  /** The position of the arena's first byte (memtable.ts). */
+  /** The position of the arena's first byte (region.ts). */
   base = 0;
   recordCount = 0;
   firstSequence = 0;
@@ -82,9 +87,11 @@ export class MemorySegment {
   /** It holds a deletion of all keys, or of some slots: 1 for each of them. */
   hasRangeDeletion = false;
   readonly deletedSlots: Uint8Array;
+  readonly #segmentBytes: number;
   readonly #recordsMax: number;
 
   constructor(segmentBytes: number, slotCount: number) {
+    this.#segmentBytes = segmentBytes;
     this.#recordsMax = segmentRecordsMax(segmentBytes);
     this.#resize(this.#recordsMax);
     this.knownDeltas = new Float64Array(slotCount);
@@ -98,6 +105,7 @@ export class MemorySegment {
     this.arena = arena;
     this.group = group;
     this.deadCount = 0;
+    this.patchCount = 0;
     this.recordCount = 0;
     this.firstSequence = firstSequence;
     this.unknownCounts = 0;
@@ -129,7 +137,7 @@ export class MemorySegment {
 
   /** The position of the record at `offset` of the arena. */
   positionOf(offset: number): number {
-    return (this.base + (offset >>> 3)) >>> 0;
+    return (this.base + (offset >>> 3)) | 0;
   }
 
   /** Makes room for the chains of all key spaces. */
@@ -157,8 +165,28 @@ export class MemorySegment {
     if (expiry > this.latestExpiry) this.latestExpiry = expiry;
   }
 
-  get isFull(): boolean {
-    return this.recordCount >= this.#recordsMax;
+  /** About how many buckets point to its records and images. */
+  get indexedCount(): number {
+    const wholeCount = this.recordCount - this.patchCount - this.deadCount;
+    return this.images.reduce((sum, { count }) => sum + count, wholeCount);
+  }
+
+  /** About how much of it a flush would write, as a share of a segment. */
+  get liveShare(): number {
+    const { images, imageBytes, recordCount } = this;
+    const segmentBytes = this.#segmentBytes;
+    const liveBytes = images.reduce((sum, { replacedBytes }) => sum - replacedBytes, imageBytes);
+    const ofRecords = 1 - (this.patchCount + this.deadCount) / Math.max(1, recordCount);
+    return liveBytes / segmentBytes + ofRecords * Math.max(0, 1 - imageBytes / segmentBytes);
+  }
+
+  /** Whether it takes no more units when its log has `logBytes`. Images count towards its size. */
+  isFull(logBytes: number): boolean {
+    return this.recordCount >= this.#recordsMax || this.isFullOfImages(logBytes);
+  }
+
+  isFullOfImages(logBytes: number): boolean {
+    return this.imageBytes > 0 && logBytes + this.imageBytes >= this.#segmentBytes;
   }
 
   /** The ordinal of one more record. Who reads what there was before keeps the arrays that it has. */

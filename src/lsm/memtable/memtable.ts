@@ -1,18 +1,14 @@
 /**
- * The memtable: an index over the records that lie in the resident segments' arenas.
+ * The memtable: an index over the records in the arenas of the resident segments, and over images (images.ts).
  *
  * One open-addressing table serves all resident segments, so a lookup costs one probe however many segments
  * hold data that is not yet, or no longer only, in memory:
  *
- *   bucket = [ index hash i32 | position u32 ]       position 0: empty
- *   position = base of the segment + (arena offset >> 3)
+ *   bucket = [ index hash i32 | position i32 ]       position 0: empty; region.ts has the others
  *
- * The 2^32 positions are divided into places of one segment's size. Segments take them in turn, a wide one several. No segment
- * crosses the wrap, so no record has position 0.
- *
- * A position whose segment is no longer resident, or that lies before `floor` (a deletion of all keys) or before the
- * floor of its slot (a deletion of slots), is stale: lookups pass over it, inserts reuse it, and `sweep` removes it long
- * before positions wrap. A floor goes with its segment: everything before it is no longer resident either.
+ * A position whose region is gone, or that lies before `floor` (a deletion of all keys) or before the floor of its slot (a deletion
+ * of slots), is stale: lookups pass over it, inserts reuse it, and `sweep` removes it long before positions wrap. A floor goes with
+ * its segment: everything before it is no longer resident either. A dirty image counts as lying where its last patch does.
  *
  * Per segment there is, for flushes and scans (MemorySegment):
  *   offsets   u32 per record: its arena offset | OFFSET_COUNT_UNKNOWN
@@ -22,22 +18,41 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { equalBytes, equalWords } from "../../base/bytes.ts";
+import { copyBytes, copyFewBytes, equalBytes, equalWords } from "../../base/bytes.ts";
 import {
+  alignRecord,
   expiryAt,
   flagsAt,
   hashAt,
   keyBytesAt,
   keyStartAt,
+  RecordFlag,
+  RecordType,
+  recordBytes,
   slotAt,
   subKeyBytesAt,
   typeAt,
   valueBytesAt,
+  valueStartAt,
 } from "../../base/record.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
 import type { KeyQuery, RecordView } from "../keys/order-key.ts";
 import { markDead, OFFSET_COUNT_UNKNOWN, unmarkDead } from "./flush-source.ts";
-import type { MemorySegment } from "./memory-segment.ts";
+import { type ImageIndex, Images } from "./images.ts";
+import { type MemorySegment, segmentRecordsMax } from "./memory-segment.ts";
+import {
+  IMAGE_DEAD,
+  IMAGE_ORDINAL,
+  IMAGE_ORIGIN,
+  IMAGE_PATCH,
+  IMAGE_PLACES,
+  IMAGE_PREFIX_BYTES,
+  IMAGE_ROOM,
+  PLACE_BYTES,
+  PLACE_COUNT,
+  PLACE_SHIFT,
+  Region,
+} from "./region.ts";
 import { SlotFloors } from "./slot-floors.ts";
 
 const CHAIN_HASH_SHIFT = 26;
@@ -67,9 +82,14 @@ const THIRD_LINE_WORD = 24;
 const LOAD_MAX = 0.8;
 /** Share of LOAD_MAX that a table at its largest may hold after it has lost its stale entries. Beyond that it doubles. */
 const CLEANED_SHARE = 0.9;
-
-const offsetIn = (segment: MemorySegment, position: number): number =>
-  (position - segment.base) << 3;
+/** Clean images fill a table at its largest up to this share. The rest is for stale buckets. */
+const LOAD_WITH_CLEAN = 0.68;
+const SEGMENT_PLACES = PLACE_COUNT - IMAGE_PLACES;
+/** All buckets are swept while so many places of images are taken. */
+const SWEEP_IMAGE_PLACES = IMAGE_PLACES / 16;
+/** A dirty image has room for a quarter more, and for some elements at least. */
+const ROOM_SHIFT = 2;
+const ROOM_BYTES_MIN = 48;
 
 /** The table as it was when the open unit first outgrew it. */
 interface OutgrownTable {
@@ -78,15 +98,16 @@ interface OutgrownTable {
   readonly undoCount: number;
 }
 
-export class Memtable {
-  readonly #segmentShift: number;
+export class Memtable implements ImageIndex {
+  readonly images: Images;
+  readonly #segmentBytes: number;
   #bucketCountMax: number;
   #buckets: Int32Array;
   #mask: number;
-  /** Per place: the resident segment, or undefined. As long as it was ever needed. */
-  readonly #resident: (MemorySegment | undefined)[] = [];
-  readonly #placeCount: number;
-  /** Places that wide segments have taken or skipped beyond one each. */
+  readonly regions: (Region | undefined)[] = new Array(PLACE_COUNT).fill(undefined);
+  /** The resident ones, oldest first. */
+  readonly #segments: MemorySegment[] = [];
+  /** Places that segments have skipped, or have taken beyond those of an ordinary one. */
   #extraPlaces = 0;
   #usedBuckets = 0;
   #floor = 0;
@@ -94,12 +115,14 @@ export class Memtable {
   readonly #slotFloors = new SlotFloors();
   #sweepBucket = 0;
   #sweepDue = 0;
+  sweepEnds = 0;
   #undo = new Int32Array(UNDO_INITIAL * 3);
   #undoCount = 0;
   #unitFirstRecord = 0;
   #outgrown: OutgrownTable | undefined = undefined;
   #unitUnknownCounts = 0;
   #unitExpiring = 0;
+  #unitImageBytes = 0;
   #active: MemorySegment | undefined = undefined;
   readonly #warmPositions = new Int32Array(WARMED_MAX);
   /** Keeps the reads of warm() from being optimised away. */
@@ -115,10 +138,10 @@ export class Memtable {
     assert((bucketCountMax & (bucketCountMax - 1)) === 0, "bucket count is not a power of two");
     const bucketCount = Math.min(BUCKETS_INITIAL, bucketCountMax);
     this.#bucketCountMax = bucketCountMax;
-    this.#segmentShift = 31 - Math.clz32(segmentBytes) - 3;
+    this.#segmentBytes = segmentBytes;
     this.#buckets = new Int32Array(bucketCount * 2);
     this.#mask = bucketCount - 1;
-    this.#placeCount = 2 ** (32 - this.#segmentShift);
+    this.images = new Images(this, segmentBytes);
   }
 
   get active(): MemorySegment {
@@ -137,6 +160,21 @@ export class Memtable {
   get isCrowded(): boolean {
     const load = this.#mask + 1 === this.#bucketCountMax ? LOAD_MAX : LOAD_GROWTH;
     return this.#usedBuckets > (this.#mask + 1) * load;
+  }
+
+  get cleanCountMax(): number {
+    let count = this.#bucketCountMax * LOAD_WITH_CLEAN - segmentRecordsMax(this.#segmentBytes);
+    for (const segment of this.#segments)
+      if (segment !== this.#active) count -= segment.indexedCount;
+    return count;
+  }
+
+  onPlaceTaken(): void {
+    this.#sweepDue += Math.ceil((this.#mask + 1) / SWEEP_IMAGE_PLACES);
+  }
+
+  onDropped(): void {
+    this.partsStamp++;
   }
 
   /** More segments are resident than the table was limited for. A power of two. */
@@ -191,20 +229,23 @@ export class Memtable {
 
   /** Makes `segment` the one that insert() writes to. */
   activate(segment: MemorySegment): void {
-    const { number, bytes } = segment.arena!;
-    const span = Math.ceil(bytes.length / 2 ** (this.#segmentShift + 3));
-    const next = (number + this.#extraPlaces) % this.#placeCount;
-    const skipped = next + span > this.#placeCount ? this.#placeCount - next : 0;
-    const first = (next + skipped) % this.#placeCount;
-    this.#extraPlaces += skipped + span - 1;
-    const turns = (skipped + span) / this.#placeCount;
+    const { number, shared } = segment.arena!;
+    const ordinarySpan = Math.ceil(this.#segmentBytes / PLACE_BYTES);
+    const span = Math.max(ordinarySpan, Math.ceil(shared.byteLength / PLACE_BYTES));
+    const next = (number * ordinarySpan + this.#extraPlaces) % SEGMENT_PLACES;
+    const skipped = next + span > SEGMENT_PLACES ? SEGMENT_PLACES - next : 0;
+    const first = IMAGE_PLACES + ((next + skipped) % SEGMENT_PLACES);
+    this.#extraPlaces += skipped + span - ordinarySpan;
+    const turns = (skipped + span) / SEGMENT_PLACES;
     this.#sweep(Math.ceil((this.#mask + 1) * SWEEPS_PER_TURN * turns));
-    while (this.#resident.length < first + span) this.#resident.push(undefined);
+    const region = new Region(shared, false);
+    region.base = segment.base = first << PLACE_SHIFT;
+    region.segment = segment;
     for (let place = first; place < first + span; place++) {
-      assert(this.#resident[place] === undefined, "two resident segments share a position range");
-      this.#resident[place] = segment;
+      assert(this.regions[place] === undefined, "two resident segments share a position range");
+      this.regions[place] = region;
     }
-    segment.base = first << this.#segmentShift;
+    this.#segments.push(segment);
     this.#active = segment;
     if (this.#undo.length > UNDO_KEPT * 3) this.#undo = new Int32Array(UNDO_INITIAL * 3);
     this.begin();
@@ -218,8 +259,16 @@ export class Memtable {
     const isThere = (floor: number) => this.segmentAt(floor) === segment;
     if (this.#hasFloor && isThere(this.#floor)) this.#hasFloor = false;
     this.#slotFloors.drop(isThere);
-    let place = segment.base >>> this.#segmentShift;
-    while (this.#resident[place] === segment) this.#resident[place++] = undefined;
+    let place = segment.base >>> PLACE_SHIFT;
+    while (this.regions[place]?.segment === segment) this.regions[place++] = undefined;
+    this.#segments.splice(this.#segments.indexOf(segment), 1);
+    this.images.retire(segment);
+  }
+
+  /** Gives back the memory of all images. REQUIRES: nothing is looked up any more. */
+  releaseImages(): void {
+    for (const segment of this.#segments) this.images.cutBack(segment, 0);
+    this.images.shrinkTo(0);
   }
 
   /** Whether slots [startSlot, endSlot) hold all records. */
@@ -229,6 +278,7 @@ export class Memtable {
 
   /** Hides everything written before `position`: all keys were deleted. Returns what undoes it. */
   hideBefore(position: number): () => void {
+    this.#hideImages();
     const floor = this.#floor;
     const hasFloor = this.#hasFloor;
     this.#floor = position;
@@ -241,7 +291,14 @@ export class Memtable {
 
   /** The same for the records of slots [startSlot, endSlot). */
   hideSlotsBefore(startSlot: number, endSlot: number, position: number): () => void {
+    this.#hideImages();
     return this.#slotFloors.raise(startSlot, endSlot, position);
+  }
+
+  /** No floor hides a clean image. So they go now, and the dirty ones with their segments. An undo need not bring them back. */
+  #hideImages(): void {
+    this.images.dropClean();
+    for (const { images } of this.#segments) for (const arena of images) arena.hasHidden = true;
   }
 
   /** Starts a unit: what is inserted from here on can be undone by undo(). */
@@ -252,12 +309,18 @@ export class Memtable {
     this.#unitFirstRecord = active.recordCount;
     this.#unitUnknownCounts = active.unknownCounts;
     this.#unitExpiring = active.expiringCount;
+    this.#unitImageBytes = active.imageBytes;
+  }
+
+  /** Bytes of the images that the open unit has made. */
+  get unitImageBytes(): number {
+    return this.#active!.imageBytes - this.#unitImageBytes;
   }
 
   /** Position of the newest record of (key, sub-key), or 0. Hot. */
   find(query: KeyQuery, indexHash: number): number {
     const bucket = this.#bucketOf(query, indexHash);
-    return bucket < 0 ? 0 : this.#buckets[bucket * 2 + 1]! >>> 0;
+    return bucket < 0 ? 0 : this.#buckets[bucket * 2 + 1]!;
   }
 
   /**
@@ -278,35 +341,51 @@ export class Memtable {
     }
     for (let i = 0; i < count; i++) {
       const position = positions[i]!;
-      const segment = this.#resident[position >>> this.#segmentShift];
-      if (segment === undefined) continue;
-      const word = offsetIn(segment, position) >>> 2;
-      const { words } = segment.arena!;
+      const region = this.regions[position >>> PLACE_SHIFT];
+      if (region === undefined) continue;
+      const word = region.offsetOf(position) >>> 2;
+      const { words } = region;
       touched ^= words[word]! ^ words[word + SECOND_LINE_WORD]! ^ words[word + THIRD_LINE_WORD]!;
     }
     this.warmed = touched;
   }
 
-  /** Segment that holds a position returned by find(). */
-  segmentAt(position: number): MemorySegment {
-    return this.#resident[position >>> this.#segmentShift]!;
+  /** The memory of a position that find() has returned. */
+  regionAt(position: number): Region {
+    return this.regions[position >>> PLACE_SHIFT]!;
   }
 
-  /** Arena offset of a position. */
-  offsetAt(position: number): number {
-    return offsetIn(this.segmentAt(position), position);
+  /** The segment that has written the record at `position`; undefined for a clean image. */
+  segmentAt(position: number): MemorySegment | undefined {
+    return this.regionAt(position).segment;
+  }
+
+  /** Where the log has the last change of the record at `position`; 0 for a clean image. Hot. */
+  loggedAt(position: number): number {
+    const region = this.regionAt(position);
+    if (!region.hasImages) return position;
+    if (region.segment === undefined) return 0;
+    return region.words[(region.offsetOf(position) >>> 2) + IMAGE_PATCH]!;
+  }
+
+  /** Where the log has the whole value that the record at `position` comes from, and so its expiry; 0 if a table has. */
+  originOf(position: number): number {
+    if (position === 0) return 0;
+    const region = this.regionAt(position);
+    if (!region.hasImages) return position;
+    if (region.segment === undefined) return 0;
+    return region.words[(region.offsetOf(position) >>> 2) + IMAGE_ORIGIN]!;
   }
 
   /** Fills `view` from the record at `position`, except for the fingerprint and the sequence. */
   view(position: number, view: RecordView): void {
-    const segment = this.segmentAt(position);
-    const arena = segment.arena!;
-    const offset = offsetIn(segment, position);
-    const words = arena.words;
+    const region = this.regionAt(position);
+    const offset = region.offsetOf(position);
+    const words = region.words;
     const keyStart = keyStartAt(words, offset);
     const keyEnd = keyStart + keyBytesAt(words, offset);
     const subKeyEnd = keyEnd + subKeyBytesAt(words, offset);
-    view.bytes = arena.bytes;
+    view.bytes = region.bytes;
     view.type = typeAt(words, offset);
     view.flags = flagsAt(words, offset);
     view.slot = slotAt(words, offset);
@@ -322,8 +401,8 @@ export class Memtable {
 
   /** Type of the record at `position`, without filling a view. */
   typeAt(position: number): number {
-    const segment = this.segmentAt(position);
-    return typeAt(segment.arena!.words, offsetIn(segment, position));
+    const region = this.regionAt(position);
+    return typeAt(region.words, region.offsetOf(position));
   }
 
   /**
@@ -332,40 +411,141 @@ export class Memtable {
    */
   insert(query: KeyQuery, indexHash: number, offset: number): number {
     const active = this.#active!;
-    const position = (active.base + (offset >>> 3)) | 0;
     const ordinal = active.add();
     active.offsets[ordinal] = offset;
+    const previous = this.#replace(query, indexHash, active.positionOf(offset));
+    const isPart = query.subKeyStart !== query.subKeyEnd;
+    if (isPart) this.partsStamp++;
+    if (isPart || this.isActive(previous)) active.next[ordinal] = NOT_CHAINED;
+    else this.#chain(ordinal, query.slot, query.hash);
+    return previous;
+  }
+
+  /** Whether the active segment has written the record at `position`, which may be 0. */
+  isActive(position: number): boolean {
+    return position !== 0 && this.segmentAt(position) === this.#active;
+  }
+
+  #chain(ordinal: number, slot: number, hash: number): void {
+    const active = this.#active!;
+    const chain = (slot << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
+    active.next[ordinal] = active.chains[chain]!;
+    active.chains[chain] = ordinal + 1;
+  }
+
+  /** Makes `position` that of the query. Returns the one that it had, or 0. */
+  #replace(query: KeyQuery, indexHash: number, position: number): number {
     if (query.slot >= SLOT_COUNT) {
       this.hasOtherSpaces = true;
-      active.widenChains();
+      this.#active!.widenChains();
     }
     let bucket = this.#bucketOf(query, indexHash);
     let previous = 0;
-    let isFirstInSegment = true;
     if (bucket < 0) {
       bucket = this.#freeBucket(indexHash);
       if (this.#buckets[bucket * 2 + 1] === 0) this.#usedBuckets++;
     } else {
-      previous = this.#buckets[bucket * 2 + 1]! >>> 0;
-      const older = this.segmentAt(previous);
-      isFirstInSegment = older !== active;
-      if (older.group === active.group) {
-        markDead(older.dead, offsetIn(older, previous));
-        older.deadCount++;
-      }
+      previous = this.#buckets[bucket * 2 + 1]!;
+      this.#markReplaced(previous);
     }
     this.#remember(bucket);
     this.#buckets[bucket * 2] = indexHash | 0;
     this.#buckets[bucket * 2 + 1] = position;
-    if (isFirstInSegment && query.subKeyStart === query.subKeyEnd) {
-      const chain = (query.slot << CHAIN_SLOT_SHIFT) | (query.hash >>> CHAIN_HASH_SHIFT);
-      active.next[ordinal] = active.chains[chain]!;
-      active.chains[chain] = ordinal + 1;
-    } else {
-      active.next[ordinal] = NOT_CHAINED;
-      if (query.subKeyStart !== query.subKeyEnd) this.partsStamp++;
-    }
     return previous;
+  }
+
+  #markReplaced(position: number): void {
+    const region = this.regionAt(position);
+    const older = region.segment;
+    if (older === undefined) return;
+    const offset = region.offsetOf(position);
+    const isInGroup = older.group === this.#active!.group;
+    if (region.hasImages) {
+      const word = (offset >>> 2) + IMAGE_ROOM;
+      region.replacedBytes += IMAGE_PREFIX_BYTES + region.words[word]!;
+      if (isInGroup) region.words[word]! |= IMAGE_DEAD;
+    } else if (isInGroup) {
+      markDead(older.dead, offset);
+      older.deadCount++;
+    }
+  }
+
+  /**
+   * Copies a record that a table has for the query to a clean image, if that is worth it. Returns its position, or 0.
+   * REQUIRES: the memtable has no record of the query; no open unit has written, since undo() could leave the bucket out of reach.
+   */
+  cache(query: KeyQuery, indexHash: number, record: RecordView): number {
+    const { bytes, valueStart, valueEnd, flags } = record;
+    const keyBytes = query.keyEnd - query.keyStart;
+    const subKeyBytes = query.subKeyEnd - query.subKeyStart;
+    const size = recordBytes(flags, keyBytes, subKeyBytes, valueEnd - valueStart);
+    if (!this.images.isWanted(indexHash, size)) return 0;
+    if (this.isCrowded) {
+      if (this.#mask + 1 === this.#bucketCountMax) return 0;
+      this.grow();
+    }
+    const position = this.images.addClean(size);
+    if (position === 0) return 0;
+    const region = this.regionAt(position);
+    const valueAt = layRecord(region, position, query, record);
+    copyBytes(bytes, valueStart, valueEnd, region.bytes, valueAt);
+    const bucket = this.#freeBucket(indexHash);
+    if (this.#buckets[bucket * 2 + 1] === 0) this.#usedBuckets++;
+    this.#buckets[bucket * 2] = indexHash | 0;
+    this.#buckets[bucket * 2 + 1] = position;
+    this.#sweep(SWEPT_PER_RECORD);
+    return position;
+  }
+
+  /** Whether the record at `position` is an image that may get a value of `valueBytes` where it lies. Hot. */
+  hasRoomAt(position: number, valueBytes: number): boolean {
+    const region = this.regionAt(position);
+    if (!region.hasImages || region.segment !== this.#active) return false;
+    const offset = region.offsetOf(position);
+    const room = region.words[(offset >>> 2) + IMAGE_ROOM]!;
+    return (
+      (room & IMAGE_DEAD) === 0 && valueStartAt(region.words, offset) + valueBytes <= offset + room
+    );
+  }
+
+  /**
+   * Makes a dirty image the newest record of the query, with the type and expiry of `base`, and room for `valueBytes`.
+   * Returns its position. The caller writes the value, and calls stamp().
+   */
+  addImage(query: KeyQuery, indexHash: number, base: RecordView, valueBytes: number): number {
+    const keyBytes = query.keyEnd - query.keyStart;
+    const subKeyBytes = query.subKeyEnd - query.subKeyStart;
+    const spareBytes = alignRecord(Math.max(ROOM_BYTES_MIN, valueBytes >>> ROOM_SHIFT));
+    const room = recordBytes(base.flags, keyBytes, subKeyBytes, valueBytes) + spareBytes;
+    const position = this.images.addDirty(this.#active!, room);
+    const region = this.regionAt(position);
+    const word = region.offsetOf(position) >>> 2;
+    layRecord(region, position, query, base);
+    region.words[word + IMAGE_ROOM] = room;
+    region.words[word + IMAGE_ORIGIN] = this.originOf(this.#replace(query, indexHash, position));
+    return position;
+  }
+
+  /** Notes that the image at `position` has `valueBytes` now, by the PATCH record that comes next, at `offset` of the active segment. */
+  stamp(position: number, valueBytes: number, offset: number): void {
+    const active = this.#active!;
+    const region = this.regionAt(position);
+    const { words } = region;
+    const word = region.offsetOf(position) >>> 2;
+    words[word + IMAGE_PATCH] = active.positionOf(offset);
+    words[word + IMAGE_ORDINAL] = active.recordCount;
+    words[word + 2] = valueBytes;
+    if (words[word + 3]! >>> 16 !== 0) this.partsStamp++;
+  }
+
+  /** Counts the PATCH record at `offset` of the active segment. If it `isFirst` there to change its key's own record, scans meet it. */
+  insertPatch(offset: number, isFirst: boolean): void {
+    const active = this.#active!;
+    this.insertUnindexed(offset);
+    active.patchCount++;
+    if (!isFirst) return;
+    const { words } = active.arena!;
+    this.#chain(active.recordCount - 1, slotAt(words, offset), hashAt(words, offset));
   }
 
   /** Marks the record inserted last: only tables know whether its key existed before. */
@@ -392,7 +572,7 @@ export class Memtable {
     for (let entry = this.#undoCount - 1; entry >= 0; entry--) {
       const bucket = undo[entry * 3]!;
       const previous = undo[entry * 3 + 2]!;
-      if (previous !== 0) this.#revive(previous >>> 0);
+      if (previous !== 0) this.#revive(previous);
       buckets[bucket * 2] = undo[entry * 3 + 1]!;
       buckets[bucket * 2 + 1] = previous;
       if (previous === 0) this.#usedBuckets--;
@@ -400,13 +580,15 @@ export class Memtable {
     const active = this.#active!;
     const words = active.arena!.words;
     for (let ordinal = active.recordCount - 1; ordinal >= this.#unitFirstRecord; ordinal--) {
+      const offset = active.offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
+      if (typeAt(words, offset) === RecordType.PATCH) active.patchCount--;
       const next = active.next[ordinal]!;
       if (next === NOT_CHAINED) continue;
-      const offset = active.offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
       const hash = hashAt(words, offset);
       active.chains[(slotAt(words, offset) << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT)] =
         next;
     }
+    this.images.cutBack(active, this.#unitImageBytes);
     active.recordCount = this.#unitFirstRecord;
     active.unknownCounts = this.#unitUnknownCounts;
     active.expiringCount = this.#unitExpiring;
@@ -417,7 +599,7 @@ export class Memtable {
   #returnTo({ buckets, usedBuckets, undoCount }: OutgrownTable): void {
     for (; this.#undoCount > undoCount; this.#undoCount--) {
       const previous = this.#undo[this.#undoCount * 3 - 1]!;
-      if (previous !== 0) this.#revive(previous >>> 0);
+      if (previous !== 0) this.#revive(previous);
     }
     this.#buckets = buckets;
     this.#mask = buckets.length / 2 - 1;
@@ -454,28 +636,37 @@ export class Memtable {
       const bucket = this.#sweepBucket;
       const position = this.#buckets[bucket * 2 + 1]!;
       if (position !== 0 && !this.isVisible(position)) this.#removeBucket(bucket);
-      else this.#sweepBucket = (bucket + 1) & this.#mask;
+      else if (bucket < this.#mask) this.#sweepBucket = bucket + 1;
+      else {
+        this.#sweepBucket = 0;
+        this.sweepEnds++;
+      }
     }
   }
 
-  /** Whether the segment at `position` is resident, and no deletion hides its record. */
+  /** Whether the region of `position` is resident, and no deletion hides its record. */
   isVisible(position: number): boolean {
-    const segment = this.#resident[position >>> this.#segmentShift];
-    if (segment === undefined) return false;
-    if (this.#hasFloor && ((position - this.#floor) | 0) < 0) return false;
-    return this.#slotFloors.isEmpty || !this.#isBelowSlotFloor(segment, position);
+    if (this.regions[position >>> PLACE_SHIFT] === undefined) return false;
+    return (!this.#hasFloor && this.#slotFloors.isEmpty) || !this.#isHidden(position);
   }
 
-  #isBelowSlotFloor(segment: MemorySegment, position: number): boolean {
-    const slot = slotAt(segment.arena!.words, this.offsetAt(position));
-    return this.#slotFloors.hides(slot, position);
+  #isHidden(position: number): boolean {
+    const logged = this.loggedAt(position);
+    if (logged === 0) return false;
+    if (this.#hasFloor && ((logged - this.#floor) | 0) < 0) return true;
+    if (this.#slotFloors.isEmpty) return false;
+    const region = this.regionAt(position);
+    return this.#slotFloors.hides(slotAt(region.words, region.offsetOf(position)), logged);
   }
 
   /** The record at `position` may have been marked as overwritten by the unit that is taken back. */
   #revive(position: number): void {
-    const segment = this.#resident[position >>> this.#segmentShift];
+    const region = this.regions[position >>> PLACE_SHIFT];
+    const segment = region?.segment;
     if (segment === undefined || segment.group !== this.#active!.group) return;
-    if (unmarkDead(segment.dead, this.offsetAt(position))) segment.deadCount--;
+    const offset = region!.offsetOf(position);
+    if (region!.hasImages) region!.words[(offset >>> 2) + IMAGE_ROOM]! &= ~IMAGE_DEAD;
+    else if (unmarkDead(segment.dead, offset)) segment.deadCount--;
   }
 
   /** Bucket that holds the valid newest record of the query, or −1. */
@@ -492,13 +683,10 @@ export class Memtable {
   }
 
   #matches(position: number, query: KeyQuery): boolean {
-    const segment = this.#resident[position >>> this.#segmentShift];
-    if (segment === undefined) return false;
-    if (this.#hasFloor && ((position - this.#floor) | 0) < 0) return false;
-    if (!this.#slotFloors.isEmpty && this.#isBelowSlotFloor(segment, position)) return false;
-    const arena = segment.arena!;
-    const offset = offsetIn(segment, position);
-    const words = arena.words;
+    if (!this.isVisible(position)) return false;
+    const region = this.regionAt(position);
+    const offset = region.offsetOf(position);
+    const words = region.words;
     const keyBytes = query.keyEnd - query.keyStart;
     const subKeyBytes = query.subKeyEnd - query.subKeyStart;
     if (words[(offset >>> 2) + 3] !== (keyBytes | (subKeyBytes << 16))) return false;
@@ -506,7 +694,7 @@ export class Memtable {
     if (!equalWords(words, keyStart, query.bytes, query.keyStart, keyBytes)) return false;
     return (
       subKeyBytes === 0 ||
-      equalBytes(arena.bytes, keyStart + keyBytes, query.subBytes, query.subKeyStart, subKeyBytes)
+      equalBytes(region.bytes, keyStart + keyBytes, query.subBytes, query.subKeyStart, subKeyBytes)
     );
   }
 
@@ -554,3 +742,29 @@ export class Memtable {
     this.#usedBuckets--;
   }
 }
+
+/** Writes a record of the query like `model` at `position`, up to its value. Returns the offset of that. */
+const layRecord = (
+  region: Region,
+  position: number,
+  query: KeyQuery,
+  model: RecordView,
+): number => {
+  const { words, bytes } = region;
+  const offset = region.offsetOf(position);
+  const word = offset >>> 2;
+  const keyBytes = query.keyEnd - query.keyStart;
+  const subKeyBytes = query.subKeyEnd - query.subKeyStart;
+  words[word] = model.type | (model.flags << 8) | (query.slot << 16);
+  words[word + 1] = query.hash;
+  words[word + 2] = model.valueEnd - model.valueStart;
+  words[word + 3] = keyBytes | (subKeyBytes << 16);
+  if ((model.flags & RecordFlag.EXPIRES) !== 0) {
+    words[word + 4] = model.expiry | 0;
+    words[word + 5] = (model.expiry / 2 ** 32) | 0;
+  }
+  const keyAt = keyStartAt(words, offset);
+  copyFewBytes(query.bytes, query.keyStart, query.keyEnd, bytes, keyAt);
+  copyFewBytes(query.subBytes, query.subKeyStart, query.subKeyEnd, bytes, keyAt + keyBytes);
+  return keyAt + keyBytes + subKeyBytes;
+};

@@ -5,6 +5,8 @@
  * (three counting passes, 11 + 11 + 10 bits); being stable it keeps the newest first, so only runs of one
  * prefix are then compared in full: versions of one key, parts of one key, and 1 in 10^4 by chance.
  *
+ * Dirty images are arenas after those of the sources. Their sequences are in their prefixes. PATCH records are left out.
+ *
  *   order[i] → rank → arenaOf[rank], recordOf[rank] (offset | mark), sequence = newest of the arena − …
  *
  * Hot: 600k records must be sorted in tens of milliseconds; see bench/micro/flush.bench.ts.
@@ -32,7 +34,13 @@ import { freeBuffer } from "../../base/slab-pool.ts";
 import { prefixOf, type RecordView } from "../keys/order-key.ts";
 import { covers } from "../manifest/range-deletions.ts";
 import type { RangeDeletion } from "../manifest/version-edit.ts";
-import { type FlushSource, isDead, OFFSET_COUNT_UNKNOWN } from "../memtable/flush-source.ts";
+import {
+  type FlushSource,
+  type ImageSource,
+  isDead,
+  OFFSET_COUNT_UNKNOWN,
+} from "../memtable/flush-source.ts";
+import { IMAGE_DEAD, IMAGE_ORDINAL, IMAGE_PREFIX_BYTES, IMAGE_ROOM } from "../memtable/region.ts";
 
 const RADIX_BITS = 11;
 const RADIX = 1 << RADIX_BITS;
@@ -44,75 +52,107 @@ const NUMBERED_MAX = 2 ** 20;
 /** Records whose memory is fetched at once. */
 const BATCH = 32;
 const LINE_WORDS = 16;
-/** A source is numbered in one byte. */
-const SOURCES_MAX = 256;
+/** An arena is numbered in two bytes. */
+const ARENAS_MAX = 1 << 16;
 
 export class SortedSources {
-  /** Records in order, without the RANGE_DELETION records. */
-  readonly count: number;
+  /** Records in order, without RANGE_DELETION and PATCH records. */
+  count = 0;
   /** The RANGE_DELETION records that no newer one covers, ascending by sequence. */
   readonly rangeDeletions: readonly RangeDeletion[];
   /** Only keeps the reads of #touch alive. */
   touched = 0;
   readonly #arenas: Uint8Array[] = [];
   readonly #words: Int32Array[] = [];
-  /** Per rank: which source, and the entry of its offsets. */
-  readonly #arenaOf: Uint8Array;
+  /** Per rank: which arena, and the entry of its offsets. */
+  readonly #arenaOf: Uint16Array;
   readonly #entryOf: Uint32Array;
-  /** Per source: the sequence of the record with rank r is sequenceBase − r. */
+  /** Per arena: the sequence of the record with rank r is sequenceBase − r; that of an image sequenceBase + its ordinal. */
   readonly #sequenceBase: number[] = [];
+  readonly #sourceCount: number;
   readonly #prefixes: Uint32Array;
   readonly #order: Uint32Array;
+  /** Only until the sort: the key space by rank, all of them ORed, and the next rank. */
+  readonly #spaces: Uint16Array;
+  #allSpaces = 0;
+  #rank = 0;
 
   /** Takes the sources oldest first. Borrows their memory. */
   constructor(sources: readonly FlushSource[]) {
-    assert(sources.length <= SOURCES_MAX, "more sources than a byte can number");
     let total = 0;
     for (const source of sources) {
-      this.#arenas.push(new Uint8Array(source.bytes));
-      this.#words.push(new Int32Array(source.bytes));
+      this.#addArena(source.bytes);
       total += source.recordCount - source.firstRecord;
+      for (const { count } of source.images ?? []) total += count;
     }
-    this.#arenaOf = new Uint8Array(total);
+    this.#sourceCount = sources.length;
+    this.#arenaOf = new Uint16Array(total);
     this.#entryOf = new Uint32Array(total);
-    const prefixes = new Uint32Array(total);
-    const ranks = new Uint32Array(total);
+    this.#prefixes = new Uint32Array(total);
+    this.#order = new Uint32Array(total);
+    this.#spaces = new Uint16Array(total);
     const deletions: RangeDeletion[] = [];
-    const spaces = new Uint16Array(total);
-    let allSpaces = 0;
-    let rank = 0;
-    let count = 0;
     for (let s = sources.length - 1; s >= 0; s--) {
-      const source = sources[s]!;
-      const words = this.#words[s]!;
-      const entries = new Uint32Array(source.offsets);
-      const dead = source.dead === undefined ? undefined : new Uint8Array(source.dead);
-      this.#sequenceBase[s] = source.firstSequence + source.recordCount - 1 + rank;
-      for (let ordinal = source.recordCount - 1; ordinal >= source.firstRecord; ordinal--, rank++) {
-        const entry = entries[ordinal]!;
-        const offset = entry & ~OFFSET_COUNT_UNKNOWN;
-        if (dead !== undefined && entry === offset && isDead(dead, offset)) continue;
-        this.#arenaOf[rank] = s;
-        this.#entryOf[rank] = entry;
-        if (typeAt(words, offset) === RecordType.RANGE_DELETION) {
-          const older = readRangeDeletion(words, offset, source.firstSequence + ordinal);
-          if (!deletions.some((newer) => covers(newer, older))) deletions.push(older);
-          continue;
-        }
-        prefixes[count] = prefixOf(slotAt(words, offset), hashAt(words, offset));
-        spaces[rank] = spaceOfSlot(slotAt(words, offset));
-        allSpaces |= spaces[rank]!;
-        ranks[count++] = rank;
-      }
+      for (const images of sources[s]!.images ?? []) this.#addImages(sources[s]!, images);
+      this.#addRecords(sources[s]!, s, deletions);
     }
-    this.count = count;
     this.rangeDeletions = deletions.reverse();
-    const byPrefix = radixSort(prefixes, ranks, count);
-    const sorted = allSpaces === 0 ? byPrefix : sortBySpace(byPrefix, spaces);
-    freeBuffer(spaces);
+    const byPrefix = radixSort(this.#prefixes, this.#order, this.count);
+    const sorted =
+      this.#allSpaces === 0 ? byPrefix : sortBySpace(byPrefix, this.#spaces, this.count);
+    freeBuffer(this.#spaces);
     this.#prefixes = sorted.keys;
     this.#order = sorted.values;
     this.#sortRuns();
+  }
+
+  #addArena(bytes: SharedArrayBuffer): number {
+    assert(this.#arenas.length < ARENAS_MAX, "more arenas than two bytes can number");
+    this.#words.push(new Int32Array(bytes));
+    return this.#arenas.push(new Uint8Array(bytes)) - 1;
+  }
+
+  #addRecords(source: FlushSource, arena: number, deletions: RangeDeletion[]): void {
+    const words = this.#words[arena]!;
+    const entries = new Uint32Array(source.offsets);
+    const dead = source.dead === undefined ? undefined : new Uint8Array(source.dead);
+    let rank = this.#rank;
+    this.#sequenceBase[arena] = source.firstSequence + source.recordCount - 1 + rank;
+    for (let ordinal = source.recordCount - 1; ordinal >= source.firstRecord; ordinal--, rank++) {
+      const entry = entries[ordinal]!;
+      const offset = entry & ~OFFSET_COUNT_UNKNOWN;
+      if (dead !== undefined && entry === offset && isDead(dead, offset)) continue;
+      const type = typeAt(words, offset);
+      if (type === RecordType.RANGE_DELETION) {
+        const older = readRangeDeletion(words, offset, source.firstSequence + ordinal);
+        if (!deletions.some((newer) => covers(newer, older))) deletions.push(older);
+      } else if (type !== RecordType.PATCH) this.#add(rank, arena, words, entry);
+    }
+    this.#rank = rank;
+  }
+
+  #addImages(source: FlushSource, { bytes, end }: ImageSource): void {
+    const arena = this.#addArena(bytes);
+    const words = this.#words[arena]!;
+    const skipped = source.dead === undefined ? 0 : IMAGE_DEAD;
+    this.#sequenceBase[arena] = source.firstSequence;
+    for (let offset = IMAGE_PREFIX_BYTES; offset < end; ) {
+      const room = words[(offset >>> 2) + IMAGE_ROOM]!;
+      if ((room & skipped) === 0) this.#add(this.#rank++, arena, words, offset);
+      offset += (room & ~IMAGE_DEAD) + IMAGE_PREFIX_BYTES;
+    }
+  }
+
+  #add(rank: number, arena: number, words: Int32Array, entry: number): void {
+    const offset = entry & ~OFFSET_COUNT_UNKNOWN;
+    const slot = slotAt(words, offset);
+    const space = spaceOfSlot(slot);
+    this.#arenaOf[rank] = arena;
+    this.#entryOf[rank] = entry;
+    this.#spaces[rank] = space;
+    this.#allSpaces |= space;
+    this.#prefixes[this.count] = prefixOf(slot, hashAt(words, offset));
+    this.#order[this.count++] = rank;
   }
 
   /** Gives its memory back now: some megabytes, several times a second. Nothing may be done with it any more. */
@@ -126,14 +166,20 @@ export class SortedSources {
     return this.#prefixes[i]!;
   }
 
-  /** Which source the i-th record is from. */
+  /** Which source the i-th record is from. REQUIRES: it is no image. */
   sourceOf(i: number): number {
     return this.#arenaOf[this.#order[i]!]!;
   }
 
   sequence(i: number): number {
-    const rank = this.#order[i]!;
-    return this.#sequenceBase[this.#arenaOf[rank]!]! - rank;
+    return this.#sequenceOf(this.#order[i]!);
+  }
+
+  #sequenceOf(rank: number): number {
+    const arena = this.#arenaOf[rank]!;
+    const base = this.#sequenceBase[arena]!;
+    if (arena < this.#sourceCount) return base - rank;
+    return base + this.#words[arena]![(this.#entryOf[rank]! >>> 2) + IMAGE_ORDINAL]!;
   }
 
   isMarked(i: number): boolean {
@@ -154,7 +200,7 @@ export class SortedSources {
     view.slot = slotAt(words, offset);
     view.hash = hashAt(words, offset);
     view.expiry = expiryAt(words, offset);
-    view.sequence = this.#sequenceBase[arena]! - rank;
+    view.sequence = this.#sequenceOf(rank);
     const keyStart = keyStartAt(words, offset);
     const keyEnd = keyStart + keyBytesAt(words, offset);
     const subKeyBytes = subKeyBytesAt(words, offset);
@@ -206,7 +252,7 @@ export class SortedSources {
     const order = this.#order;
     let sorted = true;
     for (let i = start + 1; i < end && sorted; i++) {
-      sorted = this.#compare(order[i - 1]!, order[i]!) <= 0;
+      sorted = this.#compareVersions(order[i - 1]!, order[i]!) <= 0;
     }
     if (sorted) return;
     if (end - start > INSERTION_MAX) {
@@ -216,7 +262,7 @@ export class SortedSources {
     for (let i = start + 1; i < end; i++) {
       const rank = order[i]!;
       let at = i;
-      while (at > start && this.#compare(order[at - 1]!, rank) > 0) {
+      while (at > start && this.#compareVersions(order[at - 1]!, rank) > 0) {
         order[at] = order[at - 1]!;
         at--;
       }
@@ -237,7 +283,7 @@ export class SortedSources {
       places.sort();
       for (let i = 0; i < run.length; i++) run[i] = ranks[places[i]! % NUMBERED_MAX]!;
     }
-    mergeSort(run, (a, b) => this.#compare(a, b));
+    mergeSort(run, (a, b) => this.#compareVersions(a, b));
   }
 
   /** The number of a part plus 1; 0 for any other record. */
@@ -249,6 +295,11 @@ export class SortedSources {
     return (
       partNumberOf(this.#arenas[arena]!, keyStartAt(words, offset) + keyBytesAt(words, offset)) + 1
     );
+  }
+
+  /** As compare(), and the newer of two versions first. Ranks do not tell that of images. */
+  #compareVersions(a: number, b: number): number {
+    return this.#compare(a, b) || this.#sequenceOf(b) - this.#sequenceOf(a);
   }
 
   /** Order of two records of one prefix, without their sequences. */
@@ -294,8 +345,7 @@ interface Pairs {
 }
 
 /** Sorts pairs by `spaces[value]`, stably. Frees the pairs that it is given. */
-const sortBySpace = ({ keys, values }: Pairs, spaces: Uint16Array): Pairs => {
-  const count = keys.length;
+const sortBySpace = ({ keys, values }: Pairs, spaces: Uint16Array, count: number): Pairs => {
   const starts = new Uint32Array(SPACE_COUNT + 1);
   for (let i = 0; i < count; i++) starts[spaces[values[i]!]! + 1]!++;
   for (let space = 1; space < SPACE_COUNT; space++) starts[space]! += starts[space - 1]!;

@@ -37,7 +37,7 @@ import {
   SCORE_BYTES,
   scoreAt,
 } from "../collections/page.ts";
-import { decodeRoot, partCount, type Root } from "../collections/root.ts";
+import { decodeRoot, LOST_CONTENT, partCount, type Root } from "../collections/root.ts";
 import { keyScoreAt } from "../collections/sorted-set.ts";
 import { decodeSlotMoves } from "../log/slot-moves.ts";
 import { StreamTally } from "./check-stream.ts";
@@ -356,6 +356,7 @@ class Tally {
   /** Returns what is wrong with the collection. It may be called once. */
   finish(root: Root): string | undefined {
     const { content, count, first, last } = root;
+    if (Number(content) === LOST_CONTENT) return "lost a change that could not be applied";
     for (const [number, record] of this.#ungrouped) this.addPart(number, record);
     if (this.parts !== partCount(root)) return `${this.parts} pages instead of ${partCount(root)}`;
     if (content === PageContent.STREAM) return this.stream.problem;

@@ -28,6 +28,7 @@ import type { KeyHashing } from "./check-records.ts";
 import { CheckedTable, isRemnant } from "./checked-table.ts";
 import { type CountedKeys, clientKeys, countKeys } from "./count-keys.ts";
 import { type Finding, Findings } from "./findings.ts";
+import { LogPatches } from "./log-patches.ts";
 import { SortedRun } from "./sorted-run.ts";
 import { readTableParts, type TableContext } from "./table-parts.ts";
 
@@ -236,14 +237,18 @@ class DirectoryCheck {
     });
     const open = (table: TableMeta) => this.#openTable(context, table, levels.get(table.id)!);
     const collections = new CollectionsCheck(this.#findings, this.#options.directory);
+    const patches = new LogPatches(log.sources);
     const counted = countKeys({
       tables: runsOf(state).map((run) => new RunIterator(run, open)),
       rangeDeletions: state?.rangeDeletions ?? [],
       log: log.sources,
       visit: (record) => {
-        if (!isRemnant(record)) collections.add(record);
+        if (!isRemnant(record)) collections.add(patches.apply(record));
       },
     });
+    const problems = patches.finish(counted.hidden);
+    if (this.#findings.isContentWhole)
+      for (const problem of problems) this.#findings.addDamage(problem, this.#options.directory);
     collections.end();
     return counted;
   }

@@ -27,6 +27,8 @@ export interface CountedKeys {
   readonly tables: Float64Array;
   /** Live keys of tables and log together. */
   readonly total: number;
+  /** Per slot: range deletions of tables and log hide the sequences below this. */
+  readonly hidden: Float64Array;
 }
 
 /** Sources sorted at once: what a sort needs beside them stays small. */
@@ -56,7 +58,7 @@ export function countKeys(inputs: KeyCountInputs): CountedKeys {
     if (order >= 0) log.next();
     if (order <= 0) tables.next();
   }
-  return { tables: counts, total: clientKeys(together) };
+  return { tables: counts, total: clientKeys(together), hidden: hiddenNow };
 }
 
 /** Sums counts by slot, without the server's own keys. */

@@ -3,7 +3,7 @@
  * records of their own.
  *
  *     open() ─► read ─┬─ keep() ─► other keys may be looked up
- *                     └─ edit() ─► change ─► save(): new records, or a tombstone when it is empty
+ *                     └─ edit() ─► change ─► save(): a patch, new records, or a tombstone when it is empty
  *
  * Nothing reaches the log before save(). So a command that finds out late that it cannot run ends without a trace.
  *
@@ -11,10 +11,12 @@
  */
 import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
 import { orderHash } from "../../base/order-hash.ts";
+import { KEY_TARGET, targetOfPart } from "../../base/patch.ts";
 import { RecordType } from "../../base/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { optionalParts, refuseMoreParts, SHORT_KEY_BYTES_MAX } from "../records/long-keys.ts";
+import { ANY_WORD, NOT_PATCHED } from "../records/patches.ts";
 import type { Records } from "../records/records.ts";
 import { LongStrings, STRINGS_BASE } from "./long-strings.ts";
 import { ORDERED_BASE } from "./ordered-pages.ts";
@@ -27,6 +29,7 @@ import {
   type Root,
   readRoot,
   rootBytes,
+  WRITTEN_ROOT,
   writeRoot,
 } from "./root.ts";
 
@@ -103,6 +106,19 @@ class StoredParts implements PartRecords {
     return this.#records.changeWord(position, at, word);
   }
 
+  patchPage(number: number, page: Page, position: number, wordAt: number): number {
+    this.#key.borrow();
+    return this.#records.patches.addPage(position, targetOfPart(number), page, wordAt);
+  }
+
+  endPatch(): void {
+    this.#records.patches.end();
+  }
+
+  patchedAt(entry: number): number {
+    return this.#records.patches.positionOf(entry);
+  }
+
   optionalCount(wanted: number): number {
     return optionalParts(wanted, this.#key.length, this.#records.unitBytesMax);
   }
@@ -126,6 +142,8 @@ class KeyRecord {
   /** Where the record was found. That holds while the log's next sequence is `#sequence`. */
   #position = 0;
   #sequence = 0;
+  /** Records.stampOf() that position. */
+  #stamp = 0;
   exists = false;
   expiry = 0;
   /** The earliest expiry of a field that the stored root has. */
@@ -152,6 +170,7 @@ class KeyRecord {
     this.#sequence = records.nextSequence;
     this.exists = this.#store.find();
     this.#position = records.foundPosition;
+    this.#stamp = this.exists ? records.stampOf(this.#position) : 0;
   }
 
   /** Selects the key, unless it or one of its parts is selected: that saves working out its hash and its slot. */
@@ -166,25 +185,53 @@ class KeyRecord {
     this.#records.parts.selectKey();
   }
 
-  /** Writes value[0, length), in place if the record lies in the open frame. */
-  put(type: number, value: Uint8Array, length: number): void {
+  /** Selects the key, and returns the position of its record. */
+  #locate(): number {
     const records = this.#records;
-    const { expiry } = this;
-    const hasRoom = type === RecordType.PACKED;
     this.select();
-    if (records.nextSequence !== this.#sequence)
-      records.putPage(type, value, 0, length, expiry, hasRoom);
-    else if (!records.changePage(this.#position, type, value, 0, length, expiry, hasRoom))
-      records.appendPage(this.#position, type, value, 0, length, expiry, hasRoom);
+    return records.nextSequence === this.#sequence ? this.#position : records.findPosition();
   }
 
+  /** Writes a small collection: in place if its record lies in the open frame, else as a patch if it can. */
+  putPacked(page: Page): void {
+    const records = this.#records;
+    const { patches } = records;
+    const { expiry } = this;
+    const { bytes, length } = page;
+    const position = this.#locate();
+    const type = RecordType.PACKED;
+    if (records.changePage(position, type, bytes, 0, length, expiry, true)) return;
+    patches.begin(0);
+    // Another object may have written the key since this one copied its page.
+    const isPatched =
+      records.stampOf(position) === this.#stamp &&
+      patches.mayChange(position, type, expiry, bytes) &&
+      patches.addPage(position, KEY_TARGET, page, ANY_WORD) !== NOT_PATCHED;
+    if (isPatched) patches.end();
+    else records.appendPage(position, type, bytes, 0, length, expiry, true);
+  }
+
+  /** As putPacked(), but adds to the patch that the caller has begun and will end. */
   putRoot(root: Root): void {
     const due = root.earliestExpiry;
     // Sweeps may have read the record, and come back only at the time that it had then.
     if (due !== 0 && (this.earliestExpiry === 0 || due < this.earliestExpiry))
       this.appendRoot(root);
-    else this.put(RecordType.PAGED, writeRoot(root), rootBytes(root.content));
+    else this.#changeRoot(writeRoot(root), rootBytes(root.content));
     this.earliestExpiry = due;
+  }
+
+  #changeRoot(bytes: Uint8Array, length: number): void {
+    const records = this.#records;
+    const { patches } = records;
+    const { expiry } = this;
+    const position = this.#locate();
+    const type = RecordType.PAGED;
+    if (records.changePage(position, type, bytes, 0, length, expiry, false)) return;
+    const isPatched =
+      patches.mayChange(position, type, expiry, bytes) &&
+      patches.addValue(position, KEY_TARGET, WRITTEN_ROOT, length) !== NOT_PATCHED;
+    if (!isPatched) records.appendPage(position, type, bytes, 0, length, expiry, false);
   }
 
   appendRoot(root: Root): void {
@@ -290,7 +337,7 @@ export abstract class Collection {
   }
 
   protected addEncoding(flags: number): void {
-    if (this.root === undefined) this.page.encoding |= flags;
+    if (this.root === undefined) this.page.addEncoding(flags);
     else this.root.encoding |= flags;
   }
 
@@ -370,8 +417,9 @@ export abstract class Collection {
 
   /** Before the first change. */
   protected edit(): void {
-    if (this.root === undefined && this.page.bytes !== this.#scratch)
-      this.page.moveTo(this.#memory(), 0);
+    if (this.root !== undefined || this.page.bytes === this.#scratch) return;
+    this.page.moveTo(this.#memory(), 0);
+    this.page.noteChanges();
   }
 
   /** Before a body of `size` bytes is written: a small collection becomes a large one if it would outgrow `bytesMax`. */
@@ -423,11 +471,14 @@ export abstract class Collection {
     else this.#becomeSmall();
     if (page.isSparse) page.compact();
     page.seal();
-    key.put(RecordType.PACKED, page.bytes, page.length);
+    key.putPacked(page);
+    page.operations.isComplete = false;
   }
 
   #saveLarge(root: Root): void {
     const key = this.#key;
+    const { records } = this.store;
+    records.patches.begin(root.version);
     if (root.version !== 0) {
       key.putRoot(root);
       this.pages.save(root.version);
@@ -435,7 +486,6 @@ export abstract class Collection {
       return;
     }
     // The new version hides older pages of the key. Its first root follows its pages, as that of a large value does.
-    const { records } = this.store;
     root.version = records.nextSequence;
     this.pages.save(root.version);
     key.appendRoot(root);
@@ -449,7 +499,8 @@ export abstract class Collection {
   /** Gives some space of a large collection back, and saves that. Returns false if there was nothing to do. */
   sweep(): boolean {
     if (!this.strings.sweep()) return false;
-    this.pages.save(this.root!.version);
+    this.store.records.patches.begin(this.version);
+    this.pages.save(this.version);
     return true;
   }
 

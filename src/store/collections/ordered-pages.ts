@@ -102,7 +102,7 @@ export const countAt = (node: Page, entry: number): number =>
 
 const addToCount = (node: Page, entry: number, by: number): void => {
   const at = entryAt(node, entry) + 4;
-  writeUint32(node.bytes, at, wordAt(node.bytes, at) + by);
+  node.setWord(at, wordAt(node.bytes, at) + by);
 };
 
 /** Elements below the entries [from, to). */
@@ -448,8 +448,8 @@ export class OrderedPages {
       const number = ORDERED_BASE + this.#nodes[level]!;
       const node = this.#parts.read(number);
       const at = entryAt(node, this.#entries[level]!) + 4 - node.start;
-      const { bytes } = this.#parts.change(number, at);
-      writeUint32(bytes, at, wordAt(bytes, at) + by);
+      const changed = this.#parts.change(number, at);
+      changed.setWord(at, wordAt(changed.bytes, at) + by);
     }
   }
 

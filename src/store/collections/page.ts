@@ -8,7 +8,7 @@
  *        4      2  c         places in the columns: a multiple of 4, n ≤ c
  *        6      2  bytes of the bodies
  *        8      2  bytes of them that no element uses
- *       10      2  zero; readers ignore them, so they are free for a count of changes
+ *       10      2  zero
  *       12      4  only if LINKED: the page in which this one continues, or 0 (hashed-pages.ts)
  *        …      c  per element: the highest 8 bits of its name's hash; not in lists
  *        …     2c  per element: where its body begins, counted from the first body
@@ -31,10 +31,15 @@
  * A varint never ends in 0x00, so the marks from 0x83 0x00 on are free. Marks and link are plain bytes of a body and of the
  * header: what copies or changes a page by bodies and offsets needs to know nothing of them.
  *
+ * A page can note its changes as the operations of a patch (base/patch.ts), which other nodes repeat with the same methods. So what
+ * insert(), rewrite(), remove(), move() and compact() do to the bytes is part of the format. Only they, setWord() and the writing of a
+ * body that was just made room for may change a page that notes.
+ *
  * Hot: allocates nothing.
  */
 import { copyBytes, copyFewBytes, equalBytes, uint48At, wordAt } from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
+import { Operations, PatchOp } from "../../base/patch.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/varint.ts";
 
 export const PageContent = { LIST: 1, SET: 2, SORTED_SET: 3, HASH: 4, STREAM: 5, NODE: 6 } as const;
@@ -206,11 +211,44 @@ export class Page {
   to = 0;
   /** The page has a reference in place of that string (long-strings.ts). */
   isReference = false;
+  /** The changes since noteChanges(), after seal(). */
+  readonly operations = new Operations();
+  /** The body that the caller is writing for the last operation: its offset among the bodies, and its size or 0. */
+  #openBody = 0;
+  #openBodyBytes = 0;
+
+  /** Begins to note changes, until another page is shown. */
+  noteChanges(): void {
+    this.operations.begin();
+    this.#openBodyBytes = 0;
+  }
+
+  /** Begins an operation that has `size` bytes after its numbers. Returns false if changes are not noted. */
+  #note(operation: number, size: number): boolean {
+    return this.operations.isComplete && this.operations.add(operation, size);
+  }
+
+  /** Notes the size of a body that the caller will write at `at`. */
+  #noteBody(at: number, size: number): void {
+    this.operations.addNumber(size);
+    this.#openBody = at - this.#bodies;
+    this.#openBodyBytes = size;
+  }
+
+  /** Called before any change: the last body has been written by now. */
+  #endBody(): void {
+    const size = this.#openBodyBytes;
+    if (size === 0) return;
+    const at = this.#bodies + this.#openBody;
+    this.#openBodyBytes = 0;
+    if (this.operations.isComplete) this.operations.addBytes(this.bytes, at, at + size);
+  }
 
   /** Shows the page that begins at bytes[start]. Borrows the bytes. */
   open(bytes: Uint8Array, start: number): void {
     this.bytes = bytes;
     this.#start = start;
+    this.operations.isComplete = false;
     this.content = bytes[start] as PageContent;
     this.encoding = bytes[start + 1]!;
     this.count = uint16At(bytes, start + 2);
@@ -224,6 +262,7 @@ export class Page {
   begin(content: PageContent, bytes: Uint8Array, start: number): void {
     this.bytes = bytes;
     this.#start = start;
+    this.operations.isComplete = false;
     this.content = content;
     this.encoding = this.count = this.#places = this.#bodyBytes = this.#unusedBytes = 0;
     this.#layOut();
@@ -257,6 +296,7 @@ export class Page {
 
   /** Sets `next`. The page may move to other memory. REQUIRES: canLink. */
   link(next: number): void {
+    this.operations.isComplete = false;
     if (this.encoding < LINKED) {
       const { bytes, length } = this;
       const start = this.#start;
@@ -269,6 +309,28 @@ export class Page {
       copyBytes(bytes, start + HEADER_BYTES, start + length, this.bytes, this.#hashes);
     }
     writeUint32(this.bytes, this.#start + HEADER_BYTES, next);
+  }
+
+  /** Sets EncodingFlag bits. */
+  addEncoding(flags: number): void {
+    if ((this.encoding & flags) === flags) return;
+    this.#endBody();
+    this.encoding |= flags & ~LINKED;
+    if (this.#note(PatchOp.ENCODING, 0)) this.operations.addByte(flags);
+  }
+
+  /** Writes four bytes at bytes[at], within a body. */
+  setWord(at: number, word: number): void {
+    this.#endBody();
+    writeUint32(this.bytes, at, word);
+    if (this.operations.isComplete) this.operations.addWord(at - this.#start, word);
+  }
+
+  /** Writes a score at bytes[at], within a body. */
+  setScore(at: number, score: number): void {
+    scores[0] = score;
+    if (scoreWords[0] !== wordAt(this.bytes, at)) this.setWord(at, scoreWords[0]!);
+    this.setWord(at + 4, scoreWords[1]!);
   }
 
   /** Where the body of an element begins. */
@@ -334,6 +396,7 @@ export class Page {
   insert(index: number, size: number, hash: number): number {
     const morePlaces = this.count === this.#places ? this.#morePlaces(size) : 0;
     if (!this.#hasRoom(size, morePlaces)) return NO_ROOM;
+    this.#endBody();
     if (morePlaces > 0) this.#addPlaces(morePlaces);
     const { bytes } = this;
     const moved = this.count - index;
@@ -346,11 +409,25 @@ export class Page {
     if (moved > 0) bytes.copyWithin(at + 2, at, at + 2 * moved);
     writeUint16(bytes, at, this.#bodyBytes);
     this.count++;
-    return this.#append(size);
+    const bodyAt = this.#append(size);
+    if (!this.#note(PatchOp.INSERT, size)) return bodyAt;
+    this.operations.addNumber(index);
+    this.operations.addByte(hash >>> 24);
+    this.#noteBody(bodyAt, size);
+    return bodyAt;
   }
 
   /** Gives the element another body of `size` bytes, as insert(); the name must stay. One that is no longer always fits. */
   rewrite(index: number, size: number): number {
+    this.#endBody();
+    const at = this.#placeBody(index, size);
+    if (at === NO_ROOM || !this.#note(PatchOp.REWRITE, size)) return at;
+    this.operations.addNumber(index);
+    this.#noteBody(at, size);
+    return at;
+  }
+
+  #placeBody(index: number, size: number): number {
     const old = this.bodyAt(index);
     const oldSize = bodyEnd(this.bytes, old, this.content) - old;
     if (size <= oldSize) {
@@ -365,6 +442,7 @@ export class Page {
 
   /** Removes elements [index, index + count). */
   remove(index: number, count: number): void {
+    this.#noteIndexes(PatchOp.REMOVE, index, count);
     const { bytes } = this;
     for (let i = index; i < index + count; i++) {
       const at = this.bodyAt(i);
@@ -373,6 +451,13 @@ export class Page {
     if (hasNames(this.content)) this.#close(this.#hashes + index, count, this.#hashes + this.count);
     this.#close(this.#offsets + 2 * index, 2 * count, this.#offsets + 2 * this.count);
     this.count -= count;
+  }
+
+  #noteIndexes(operation: number, one: number, other: number): void {
+    this.#endBody();
+    if (!this.#note(operation, 0)) return;
+    this.operations.addNumber(one);
+    this.operations.addNumber(other);
   }
 
   /** Removes `length` bytes at `at` from the column that ends at `end`. */
@@ -384,6 +469,7 @@ export class Page {
 
   /** Moves the element at `from` to `to`, between the others. */
   move(from: number, to: number): void {
+    this.#noteIndexes(PatchOp.MOVE, from, to);
     const { bytes } = this;
     const hash = bytes[this.#hashes + from]!;
     const offset = uint16At(bytes, this.#offsets + 2 * from);
@@ -439,6 +525,7 @@ export class Page {
 
   /** Writes the header: the page is bytes[start, start + length) then. */
   seal(): void {
+    this.#endBody();
     const { bytes } = this;
     const start = this.#start;
     bytes[start] = this.content;
@@ -475,6 +562,8 @@ export class Page {
 
   /** Makes a page of the same elements without unused bytes at the start of `target`, and shows it from then on. */
   rebuildIn(target: Buffer): void {
+    this.#endBody();
+    this.#note(PatchOp.COMPACT, 0);
     const { bytes, content, next } = this;
     const hashes = this.#hashes;
     const offsets = this.#offsets;

@@ -8,6 +8,7 @@
  */
 import { copyBytes, wordAt } from "../../base/bytes.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { ANY_WORD, NOT_PATCHED } from "../records/patches.ts";
 import { NO_BYTES, NO_ROOM, PAGE_BYTES_MAX, Page, type PageContent } from "./page.ts";
 
 /** The value of a record: bytes[start, end). */
@@ -34,6 +35,12 @@ export interface PartRecords {
   writePage(version: number, number: number, page: Page, position: number): number;
   /** Changes four bytes at offset `at` of the page at `position`. Returns false if the page has to be written as a whole. */
   writeWord(position: number, at: number, word: number): boolean;
+  /** As Patches.addPage(), for the patch that the owner of the parts has begun. */
+  patchPage(number: number, page: Page, position: number, wordAt: number): number;
+  /** Writes that patch. */
+  endPatch(): void;
+  /** The position of an entry's page after that. */
+  patchedAt(entry: number): number;
 }
 
 /** Refuses to add to a page that is as full as a page may be, while a node of the cluster reads no page that continues. */
@@ -49,8 +56,8 @@ const KEPT_BYTES_MAX = 4096;
 const ORDERED_PLACES = 64;
 const HASHED_PLACES = 4;
 /** For Part.changedAt. */
-const UNCHANGED = -1;
-const ANYWHERE = -2;
+const UNCHANGED = -2;
+const ANYWHERE = ANY_WORD;
 /** More changed parts than these are found by a map. */
 const SEARCHED_MAX = 16;
 /** Room for more columns, beside what is asked for. */
@@ -109,6 +116,8 @@ class Part {
   isCopy = false;
   /** UNCHANGED, ANYWHERE, or the offset of the only four bytes that have changed. */
   changedAt = UNCHANGED;
+  /** Within save(): its entry in the patch, or NOT_PATCHED. */
+  entry = NOT_PATCHED;
   readonly page = new Page();
   /** The value of a record that is no page. */
   bytes: Uint8Array | undefined = undefined;
@@ -268,6 +277,7 @@ export class Parts {
   change(number: number, at = ANYWHERE): Page {
     const part = this.#known(number) ?? this.#load(number);
     if (!part.isCopy) part.copyPage();
+    if (part.changedAt === UNCHANGED) part.page.noteChanges();
     this.#mark(part, at);
     return part.page;
   }
@@ -318,26 +328,36 @@ export class Parts {
     return found;
   }
 
-  /** Writes what has changed, as pages of `version` from now on. REQUIRES: that is the version of open(), or all pages are new. */
+  /** Writes what has changed, and ends the patch, as pages of `version` from now on. REQUIRES: that is the version of open(), or all pages are new. */
   save(version: number): void {
     const records = this.#records;
     const isCurrent = records.stamp === this.#stamp;
     this.#version = version;
+    for (let i = 0; i < this.#changedCount; i++) this.#savePart(this.#changed[i]!);
+    records.endPatch();
     for (let i = 0; i < this.#changedCount; i++) {
       const part = this.#changed[i]!;
-      const { number, position, page, changedAt } = part;
-      const bytes = recordOf(part);
-      if (bytes !== undefined) records.write(version, number, bytes, 0, bytes.length);
-      else if (
-        changedAt === ANYWHERE ||
-        !records.writeWord(position, changedAt, wordAt(page.bytes, changedAt))
-      ) {
-        if (page.isSparse) page.compact();
-        page.seal();
-        part.position = records.writePage(version, number, page, position);
-      }
+      if (part.entry !== NOT_PATCHED) part.position = records.patchedAt(part.entry);
     }
     this.#stamp = isCurrent ? records.stamp : -1;
     this.#endChanges();
+  }
+
+  #savePart(part: Part): void {
+    const records = this.#records;
+    const { number, position, page, changedAt } = part;
+    const bytes = recordOf(part);
+    part.entry = NOT_PATCHED;
+    if (bytes !== undefined) {
+      records.write(this.#version, number, bytes, 0, bytes.length);
+      return;
+    }
+    if (changedAt === ANYWHERE) {
+      if (page.isSparse) page.compact();
+      page.seal();
+    } else if (records.writeWord(position, changedAt, wordAt(page.bytes, changedAt))) return;
+    part.entry = records.patchPage(number, page, position, changedAt);
+    if (part.entry === NOT_PATCHED)
+      part.position = records.writePage(this.#version, number, page, position);
   }
 }

@@ -6,7 +6,7 @@
  *        0     6  number of elements
  *        6     6  version: names the pages, and hides those of older ones
  *       12     6  its version at the replica set that it came from, or 0
- *       18     1  content, PageContent
+ *       18     1  content, PageContent; or LOST_CONTENT
  *       19     1  encoding, EncodingFlag bits
  *       20     2  zero
  *       22     6  bytes of the hashed pages
@@ -94,6 +94,17 @@ export const rootBytes = (content: number): number =>
 
 const encoded = Buffer.alloc(LIST_ROOT_BYTES);
 const view = new DataView(encoded.buffer, encoded.byteOffset, encoded.length);
+
+/** What writeRoot() has written, for a patch. */
+export const WRITTEN_ROOT = { bytes: encoded, view, fieldBytes: LIST_ROOT_BYTES };
+
+/** The content of a root that stands for a record which a patch could not be applied to. No command takes it for a collection. */
+export const LOST_CONTENT = 0x7f;
+export const LOST_ROOT = Buffer.alloc(ROOT_BYTES).fill(
+  LOST_CONTENT,
+  ROOT_CONTENT_OFFSET,
+  ROOT_ENCODING_OFFSET,
+);
 
 /** Small numbers stay integers for the compiler: counts become indexes. */
 const get48 = (at: number): number => {

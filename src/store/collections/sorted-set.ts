@@ -203,7 +203,7 @@ export class SortedSet extends NamedCollection {
       writeScore(page.bytes, this.insertName(place, SCORE_BYTES), score);
       return;
     }
-    writeScore(page.bytes, page.readString(page.bodyAt(index)), score);
+    page.setScore(page.readString(page.bodyAt(index)), score);
     if (place !== index) page.move(index, place);
     this.index = place;
   }

@@ -57,7 +57,7 @@ function sampleSegment(
     query.keyEnd = query.keyStart + keyBytesAt(words, offset);
     query.slot = slotAt(words, offset);
     query.hash = hashAt(words, offset);
-    const newest = memtable.find(query, query.hash);
+    const newest = memtable.originOf(memtable.find(query, query.hash));
     if (newest !== memory.positionOf(offset)) return;
     const space = spaceOfSlot(query.slot);
     into.keys[space]! += weight;

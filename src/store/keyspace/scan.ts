@@ -21,6 +21,7 @@ import {
   emptyQuery,
   isLiveType,
   type KeyQuery,
+  ownQuery,
   positionOf,
   prefixOf,
   RecordView,
@@ -38,7 +39,6 @@ import type { KeyCounts } from "../log/key-counts.ts";
 import type { Resident } from "../log/resident.ts";
 import type { Segments } from "../log/segments.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
-import { ownQuery } from "../records/records.ts";
 import { Postponed } from "../units/interrupt.ts";
 
 /** Cursors are below. */
@@ -486,7 +486,8 @@ export class KeyScan {
     query.slot = view.slot;
     query.hash = view.hash;
     const newest = memtable.find(query, view.hash);
-    return newest !== 0 && !segments.isFlushed(memtable.segmentAt(newest));
+    const segment = newest === 0 ? undefined : memtable.segmentAt(newest);
+    return segment !== undefined && !segments.isFlushed(segment);
   }
 
   #queryAt(resident: Resident, offset: number): void {

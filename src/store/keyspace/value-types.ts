@@ -5,7 +5,7 @@ import type { RecordView } from "../../lsm/keys/order-key.ts";
 import type { Collection } from "../collections/collection.ts";
 import type { Collections } from "../collections/collections.ts";
 import { EncodingFlag, PageContent } from "../collections/page.ts";
-import { ROOT_ENCODING_OFFSET } from "../collections/root.ts";
+import { LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../collections/root.ts";
 import type { Stream } from "../streams/stream.ts";
 import type { Strings } from "../strings/strings.ts";
 
@@ -84,6 +84,11 @@ const VALUE_TYPES: Readonly<Record<number, ValueType>> = {
     name: "stream",
     encoding: () => "stream",
     bytes: ({ stream }) => stream.open().byteLength,
+  },
+  [LOST_CONTENT]: {
+    name: "damaged",
+    encoding: () => "damaged",
+    bytes: () => 0,
   },
 };
 

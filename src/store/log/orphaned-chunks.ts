@@ -49,9 +49,10 @@ export class OrphanedChunks {
     if (this.#values.size > KEYS_MAX) this.#values.delete(this.#values.keys().next().value!);
   }
 
-  /** Takes a record of a key itself that has been replayed, with its value at bytes[valueStart]. */
-  noteKey({ bytes, keyStart, keyEnd, slot }: KeyQuery, type: number, valueStart: number): void {
-    const named = isInParts(type) ? uint48At(bytes, valueStart + VERSION_BYTES) : 0;
+  /** Takes a record of a key itself that has been replayed, with its value at value[valueStart]. */
+  noteKey(key: KeyQuery, type: number, value: Uint8Array, valueStart: number): void {
+    const { bytes, keyStart, keyEnd, slot } = key;
+    const named = isInParts(type) ? uint48At(value, valueStart + VERSION_BYTES) : 0;
     if (named !== 0) this.#named[named % RECENT_VERSIONS] = named;
     if (this.#values.size === 0) return;
     const name = qualifiedKey(

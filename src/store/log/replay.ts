@@ -28,14 +28,22 @@ import { type Segment, segmentFileName } from "../../wal/segment.ts";
 import { type DatabaseSpaces, isSpacesKey } from "./database-spaces.ts";
 import type { KeyCounts } from "./key-counts.ts";
 import { OrphanedChunks } from "./orphaned-chunks.ts";
+import { PatchReplay, type PatchReplayParts, type RecordRun } from "./patch-replay.ts";
 import { applyRangeDeletion } from "./range-deletion.ts";
 import { decodeSlotMoves, type SlotMoves } from "./slot-moves.ts";
 
 /** Records that are indexed in one step: some milliseconds. */
 export const SLICE_RECORDS = 16_384;
+const LOADED_FRAMES_MAX = 1024;
 const NO_DELETIONS: readonly number[] = [];
 
-export interface ReplayParts {
+/** The records of one frame. */
+export interface ReplayedFrame extends RecordRun {
+  readonly segment: Segment;
+  readonly fields: FrameFields;
+}
+
+export interface ReplayParts extends PatchReplayParts {
   readonly lsm: Lsm;
   readonly memtable: Memtable;
   readonly counts: KeyCounts;
@@ -55,9 +63,19 @@ export class Replay {
   /** Called with the key of each record, which is borrowed; undefined if no key is guarded. */
   onKey: ((key: KeyQuery) => void) | undefined = undefined;
   #deletions: number[] = [];
+  readonly #patches: PatchReplay;
+  /** Records of the unfinished frame that are indexed, and their bytes. */
+  #doneRecords = 0;
+  #doneBytes = 0;
+  #loading: Promise<void> | undefined = undefined;
 
   constructor(parts: ReplayParts) {
     this.#parts = parts;
+    this.#patches = new PatchReplay(parts);
+    this.#patches.onKey = (key, type, value) => {
+      this.orphans.noteKey(key, type, value, 0);
+      this.onKey?.(key);
+    };
     this.#flushedSequence = parts.lsm.flushedSequence;
     this.#tablesMayHoldKeys = parts.lsm.info.levels.some((level) => level.tables > 0);
   }
@@ -75,39 +93,75 @@ export class Replay {
     return fields.firstSequence < this.#flushedSequence;
   }
 
-  /** Indexes the records arena[start, end) of one frame. REQUIRES: recovery or verifyFrames() has found them well formed. */
-  frame(segment: Segment, start: number, end: number, fields: FrameFields): void {
-    if (this.isInTables(fields)) return;
-    let offset = start;
-    for (let first = 0; first < fields.recordCount; first += SLICE_RECORDS)
-      offset = this.slice(segment, offset, first, fields);
-    assert(offset === end, "a frame's records fill it");
+  /**
+   * Indexes the records of a frame, from where the last call has stopped. With `isSliced` it stops after SLICE_RECORDS, or when the
+   * disk is slow, and then returns false. REQUIRES: recovery or verifyFrames() has found the records well formed.
+   */
+  advance(frame: ReplayedFrame, isSliced: boolean): boolean {
+    const { start, end, fields } = frame;
+    if (this.isInTables(fields)) return true;
+    for (let isFirst = true; this.#doneRecords < fields.recordCount; isFirst = false) {
+      if (isSliced && (!isFirst || this.#patches.isSlow)) return false;
+      this.#slice(frame);
+    }
+    assert(start + this.#doneBytes === end, "a frame's records fill it");
+    this.#doneRecords = this.#doneBytes = 0;
+    return true;
   }
 
-  /** As frame(), for up to SLICE_RECORDS records from number `first` on, which begins at `start`. Returns where they end. */
-  slice(segment: Segment, start: number, first: number, fields: FrameFields): number {
+  /** If advance() has stopped for the disk, loads what the next patches need. `frames` begin with the unfinished one. */
+  load(frames: readonly RecordRun[], first: number): Promise<void> | undefined {
+    if (!this.#patches.isSlow) return undefined;
+    const runs = frames.slice(first, first + LOADED_FRAMES_MAX);
+    runs[0] = { ...runs[0]!, start: runs[0]!.start + this.#doneBytes };
+    this.#loading = Promise.all([this.#loading, this.#patches.load(runs)]).then(() => undefined);
+    return this.#loading;
+  }
+
+  /** Resolves when nothing is being loaded. */
+  async settle(): Promise<void> {
+    await this.#loading?.catch(() => undefined);
+  }
+
+  /** Indexes a whole frame at the start of a node by itself. Returns a promise if that waits for the disk. */
+  frame(frame: ReplayedFrame): Promise<void> | undefined {
+    while (!this.advance(frame, true)) {
+      const loading = this.load([frame], 0);
+      if (loading !== undefined) return loading.then(() => this.frame(frame));
+    }
+    return undefined;
+  }
+
+  #slice({ segment, start, fields }: ReplayedFrame): void {
     const { memtable, counts, lsm } = this.#parts;
     // Recovery flushes when the log has more segments than there are arenas.
     if (lsm.flushedSequence > this.#flushedSequence) this.#tablesMayHoldKeys = true;
     if (memtable.isCrowded) memtable.grow();
     memtable.begin();
-    let offset = start;
-    const last = Math.min(fields.recordCount, first + SLICE_RECORDS);
-    for (let i = first; i < last; i++) {
-      this.#record(segment, offset, fields.firstSequence + i, fields.index);
+    let offset = start + this.#doneBytes;
+    let done = this.#doneRecords;
+    const last = Math.min(fields.recordCount, done + SLICE_RECORDS);
+    const wasSlow = this.#patches.isSlow;
+    do {
+      this.#record(segment, offset, fields.firstSequence + done, fields.index);
       offset += recordBytesAt(segment.words, offset);
       if (memtable.isCrowded) memtable.grow();
-    }
+    } while (++done < last && this.#patches.isSlow === wasSlow);
     counts.endUnit();
     memtable.sweepForUnit();
-    this.records += last - first;
-    return offset;
+    this.records += done - this.#doneRecords;
+    this.#doneRecords = done;
+    this.#doneBytes = offset - start;
   }
 
   #record(segment: Segment, offset: number, sequence: number, frameIndex: number): void {
     const { memtable, counts, lsm } = this.#parts;
     const words = segment.words;
     const type = typeAt(words, offset);
+    if (type === RecordType.PATCH) {
+      this.#patches.apply(segment, offset, sequence);
+      return;
+    }
     const keyStart = keyStartAt(words, offset);
     if (type === RecordType.RANGE_DELETION) {
       memtable.insertUnindexed(offset);
@@ -139,7 +193,7 @@ export class Replay {
     if (type === RecordType.SLOT_MOVES) this.#noteSlotMoves(segment, query.subKeyEnd, offset);
     if (type === RecordType.CHUNK) this.orphans.noteChunk(query, valueBytesAt(words, offset));
     if (isPart) return;
-    this.orphans.noteKey(query, type, query.subKeyEnd);
+    this.orphans.noteKey(query, type, segment.bytes, query.subKeyEnd);
     if (isSpacesKey(query)) {
       const value = segment.bytes.subarray(keyEnd, keyEnd + valueBytesAt(words, offset));
       this.#parts.spaces.set(value, frameIndex);

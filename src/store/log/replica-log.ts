@@ -10,6 +10,7 @@
  * frame.
  *
  * A frame of many records is indexed in slices, so that this node goes on answering its writer. The store is held meanwhile.
+ * So it is while patches wait for a slow disk.
  *
  * Frames that wait must be in memory. They may fill every arena:
  *
@@ -25,15 +26,8 @@ import { FRAME_HEADER_BYTES, type FrameFields } from "../../wal/frame.ts";
 import type { AppendEffects, Log } from "../../wal/log.ts";
 import type { Arena, Segment } from "../../wal/segment.ts";
 import type { CommitPipeline, PendingFrame } from "./commit-pipeline.ts";
-import { type Replay, SLICE_RECORDS } from "./replay.ts";
+import type { Replay, ReplayedFrame } from "./replay.ts";
 import type { Segments } from "./segments.ts";
-
-interface WaitingFrame {
-  readonly segment: Segment;
-  readonly start: number;
-  readonly end: number;
-  readonly fields: FrameFields;
-}
 
 /** Applied frames are removed from the front of the queue in batches of this size. */
 const TRIM_FRAMES = 1024;
@@ -41,7 +35,7 @@ const FALLS_BEHIND = new Refusal(
   "TRYAGAIN the replica has no memory for the writes that wait for this command: send it to the writer",
 );
 
-function pendingOf({ segment, end, fields }: WaitingFrame): PendingFrame {
+function pendingOf({ segment, end, fields }: ReplayedFrame): PendingFrame {
   const nextSequence = fields.firstSequence + fields.recordCount;
   return { index: fields.index, segment: segment.number, end, nextSequence };
 }
@@ -56,14 +50,11 @@ export class ReplicaLog implements AppendEffects {
   /** Segments behind the adopted ones, oldest first. */
   readonly #unadopted: Segment[] = [];
   /** Frames, oldest first. Those from #next on are not applied yet. */
-  readonly #waiting: WaitingFrame[] = [];
+  readonly #waiting: ReplayedFrame[] = [];
   #next = 0;
   #applied: PendingFrame = { index: 0, segment: 0, end: 0, nextSequence: 0 };
   /** The newest commit that has arrived while the store was held; 0 if none waits. */
   #deferredIndex = 0;
-  /** Records of the frame at #next that are indexed, and their bytes. */
-  #slicedRecords = 0;
-  #slicedBytes = 0;
   /** Resolves when the frames that are being indexed in slices are applied; undefined if there are none. */
   indexing: Promise<void> | undefined = undefined;
   /** The clock of the newest applied frame. Keys that have expired by then are absent. */
@@ -129,7 +120,7 @@ export class ReplicaLog implements AppendEffects {
    * Takes a frame that recovery has found; `knownCommitted` is the highest index that is known by then. Returns a promise if a
    * long frame is indexed in slices: a deposed writer recovers while it has to answer other nodes.
    */
-  recover(frame: WaitingFrame, knownCommitted: number): Promise<void> | undefined {
+  recover(frame: ReplayedFrame, knownCommitted: number): Promise<void> | undefined {
     this.#waiting.push(frame);
     return this.#apply(knownCommitted, true) ? undefined : this.#recoverRest(knownCommitted);
   }
@@ -139,8 +130,10 @@ export class ReplicaLog implements AppendEffects {
     while (!this.#apply(index, true));
   }
 
+  /** The wait between two slices. */
   #nextTurn(): Promise<void> {
-    return new Promise((resolve) => this.#clock.immediate(resolve));
+    const loading = this.#replay.load(this.#waiting, this.#next);
+    return loading ?? new Promise((resolve) => this.#clock.immediate(resolve));
   }
 
   /**
@@ -172,17 +165,8 @@ export class ReplicaLog implements AppendEffects {
       this.#deferredIndex = Math.max(this.#deferredIndex, index);
       return;
     }
-    if (this.#hasLongFrame(index)) this.#segments.report(this.#commitInSlices(index));
-    else this.#commitNow(index);
-  }
-
-  #hasLongFrame(index: number): boolean {
-    for (let at = this.#next; at < this.#waiting.length; at++) {
-      const { fields } = this.#waiting[at]!;
-      if (fields.index > index) break;
-      if (fields.recordCount > SLICE_RECORDS) return true;
-    }
-    return false;
+    if (this.#apply(index, true)) this.#commitNow(index);
+    else this.#segments.report(this.#commitInSlices(index));
   }
 
   async #commitInSlices(index: number): Promise<void> {
@@ -267,6 +251,11 @@ export class ReplicaLog implements AppendEffects {
     return segments.isBusy ? undefined : segments.extend(bytes);
   }
 
+  isFull(segment: Segment): boolean {
+    const last = this.#segments.residents.at(-1);
+    return last?.segment === segment && last.memory.isFullOfImages(segment.end);
+  }
+
   onSegment(segment: Segment): void {
     this.#unadopted.push(segment);
   }
@@ -296,7 +285,8 @@ export class ReplicaLog implements AppendEffects {
   }
 
   /** Returns false if records of the frame are left. */
-  #indexRecords({ segment, start, end, fields }: WaitingFrame, isSliced: boolean): boolean {
+  #indexRecords(frame: ReplayedFrame, isSliced: boolean): boolean {
+    const { segment, fields } = frame;
     // The segment of an empty frame may be in tables, and its arena in use for another.
     if (fields.recordCount > 0) {
       while (this.#segments.residents.at(-1)?.segment !== segment)
@@ -305,23 +295,10 @@ export class ReplicaLog implements AppendEffects {
       // A wide segment is flushed only when another one is active.
       while (this.#unadopted.includes(segment)) this.#adopt(fields.firstSequence);
     }
-    if (this.#replay.isInTables(fields)) return true;
-    let offset = start + this.#slicedBytes;
-    for (let first = this.#slicedRecords; first < fields.recordCount; ) {
-      offset = this.#replay.slice(segment, offset, first, fields);
-      first += SLICE_RECORDS;
-      if (!isSliced || first >= fields.recordCount) continue;
-      this.#slicedRecords = first;
-      this.#slicedBytes = offset - start;
-      return false;
-    }
-    assert(offset === end, "a frame's records fill it");
-    this.#slicedRecords = 0;
-    this.#slicedBytes = 0;
-    return true;
+    return this.#replay.advance(frame, isSliced);
   }
 
-  #noteApplied(frame: WaitingFrame): void {
+  #noteApplied(frame: ReplayedFrame): void {
     const { fields } = frame;
     for (const sequence of this.#replay.takeDeletions())
       this.#onDeletion({ sequence, index: fields.index });

@@ -11,7 +11,15 @@ export interface Resident {
   phase: Phase;
 }
 
-/** The records of a segment as a flush or a count resolution reads them. */
+/** The records of a frozen segment and its images, as a flush reads them. */
+export function flushSourceOf(resident: Resident): FlushSource {
+  const images = resident.memory.images.map(({ shared, end, count }) => {
+    return { bytes: shared, end, count };
+  });
+  return { ...sourceOf(resident), images };
+}
+
+/** The records of a segment as a count resolution reads them. Patches change no count, and their images may still change. */
 export function sourceOf(resident: Resident): FlushSource {
   const memory = resident.memory;
   return {

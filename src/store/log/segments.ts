@@ -9,12 +9,15 @@
  * Segments form groups. A group is flushed as a whole once all its frames are committed, and only the newest record of
  * each key is written. A group therefore grows longer while the same keys are written again and again.
  *
+ * The dirty images of a segment count towards its size, and are flushed with it (lsm/memtable/images.ts).
+ *
  * A wide segment holds a frame that is longer than a segment (wide-units.ts). It ends its group and retires right after its
  * flush. A writer has one at a time.
  */
 
 import type { Clock } from "../../base/clock.ts";
 import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { releasePages } from "../../base/memory-pages.ts";
 import type { Lsm } from "../../lsm/lsm.ts";
 import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
 import { MemorySegment } from "../../lsm/memtable/memory-segment.ts";
@@ -25,7 +28,7 @@ import type { CommitPipeline } from "./commit-pipeline.ts";
 import { FlushPace } from "./flush-pace.ts";
 import { KeyCounting } from "./key-counting.ts";
 import type { KeyCounts } from "./key-counts.ts";
-import { type Resident, sourceOf } from "./resident.ts";
+import { flushSourceOf, type Resident } from "./resident.ts";
 
 export interface SegmentsParts {
   readonly clock: Clock;
@@ -57,6 +60,8 @@ const FLUSH_SEGMENTS_MAX = 8;
 const GROUP_SPARE = 2;
 /** One arena in this many is kept for small writes while large values arrive faster than they are flushed. */
 const RESERVE_DIVISOR = 4;
+/** With more images than a segment's size divided by this, the rest of its arena is released. */
+const RELEASE_DIVISOR = 8;
 /** After a flush that found no room, every fifth call of retry() tries again: about every five seconds. */
 const RETRY_CALLS = 5;
 /** A recovered segment with less free room than this takes no more records. */
@@ -139,7 +144,7 @@ export class Segments {
     return (
       last?.segment === segment &&
       last.phase === "active" &&
-      !last.memory.isFull &&
+      !last.memory.isFull(segment.end) &&
       segment.end + RESUME_ROOM_BYTES < segment.arena.segmentBytes
     );
   }
@@ -213,6 +218,7 @@ export class Segments {
     for (const resident of this.#residents) {
       if (resident.phase === "active") resident.phase = "frozen";
     }
+    this.#releaseRest(this.#residents.at(-1));
     if (this.#isGroupDone()) this.#group++;
     const memory =
       this.#spare.pop() ?? new MemorySegment(this.#parts.pool.segmentBytes, STORED_SLOT_COUNT);
@@ -220,6 +226,14 @@ export class Segments {
     this.#residents.push({ segment, memory, phase: "active" });
     this.#parts.memtable.activate(memory);
     return memory;
+  }
+
+  /** Gives back the end of an arena whose segment has ended early, since its images take that memory. */
+  #releaseRest(resident: Resident | undefined): void {
+    if (resident === undefined) return;
+    const { arena, end } = resident.segment;
+    if (resident.memory.imageBytes > arena.segmentBytes / RELEASE_DIVISOR)
+      releasePages(arena.bytes.subarray(end));
   }
 
   /** Closes the active segment and starts the next. Returns false if no arena can be freed, or the store is held. */
@@ -237,7 +251,8 @@ export class Segments {
 
   #rollInto(arena: Arena): void {
     const log = this.#log!;
-    this.adopt(log.roll(arena), log.nextSequence);
+    const hasImages = this.#parts.memtable.active.imageBytes > 0;
+    this.adopt(log.roll(arena, hasImages), log.nextSequence);
     this.maybeFlush();
     this.#pace.segmentBegins(this.#freeArenas, this.#parts.segmentCount);
   }
@@ -304,9 +319,18 @@ export class Segments {
     return this.#parts.pool.hasWideInUse ? undefined : this.extend(bytes);
   }
 
+  /** Whether the images exceed the whole pool. That happens only if a node with larger segments has written the log. */
+  get hasTooManyImages(): boolean {
+    const { pool, segmentCount } = this.#parts;
+    const bytes = this.#residents.reduce((sum, { memory }) => sum + memory.imageBytes, 0);
+    return this.#residents.length > 1 && bytes > pool.segmentBytes * segmentCount;
+  }
+
   /** Takes a free arena of at least `bytes`, or that of the oldest flushed segment. */
   takeArena(bytes = 0): Arena | undefined {
     if (bytes > this.#parts.pool.segmentBytes) return this.#takeWide(bytes);
+    while (this.hasTooManyImages && this.#residents[0]!.phase === "flushed")
+      this.#retire(this.#residents.shift()!);
     const arena = this.#parts.pool.take();
     if (arena !== undefined) return arena;
     while (this.#residents[0]?.phase === "flushed") {
@@ -363,9 +387,12 @@ export class Segments {
     });
   }
 
-  /** Bytes of the log whose records are not in tables. */
+  /** Bytes of the log whose records are not in tables, and of their images. */
   get unflushedBytes(): number {
-    return this.unflushed.reduce((sum, resident) => sum + resident.segment.end, 0);
+    return this.unflushed.reduce(
+      (sum, { segment, memory }) => sum + segment.end + memory.imageBytes,
+      0,
+    );
   }
 
   /** Starts a flush of everything written so far, unless one runs already. REQUIRES: this node is the writer. */
@@ -394,17 +421,14 @@ export class Segments {
    */
   #isGroupDone(): boolean {
     let size = 0;
-    let records = 0;
-    let dead = 0;
+    let live = 0;
     for (const { memory } of this.#residents) {
       if (memory.group !== this.#group) continue;
       size++;
-      records += memory.recordCount;
-      dead += memory.deadCount;
+      live += memory.liveShare;
     }
     if (size === 0) return false;
     if (this.#residents.at(-1)!.segment.arena.isWide) return true;
-    const live = size * (1 - dead / Math.max(1, records));
     return size === FLUSH_SEGMENTS_MAX || size + live >= this.#parts.segmentCount - GROUP_SPARE;
   }
 
@@ -464,7 +488,7 @@ export class Segments {
     while (this.heldUnit !== undefined) await this.heldUnit;
     const deltas = new Float64Array(STORED_SLOT_COUNT);
     const sources = ready.map((resident) => {
-      const source = sourceOf(resident);
+      const source = flushSourceOf(resident);
       // A record may be overwritten by one that is not in this flush and could still be lost: then write both.
       return this.#isComplete(resident, ready) ? source : withoutDead(source);
     });

@@ -7,8 +7,10 @@
  * Hot: allocates nothing.
  */
 import { MARKER_NUMBER, MARKER_VALUE } from "../../base/part-groups.ts";
+import { targetOfPart } from "../../base/patch.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
+import { type ChangedValue, NOT_PATCHED } from "./patches.ts";
 import type { Records } from "./records.ts";
 
 export class KeyParts {
@@ -22,11 +24,21 @@ export class KeyParts {
   }
 
   /** REQUIRES: the version has 48 bits at most, and the number 32. */
-  #select(version: number, number: number): void {
-    this.#subKeyView.setUint16(0, (version / 2 ** 32) | 0);
-    this.#subKeyView.setInt32(2, version | 0);
+  select(version: number, number: number): void {
+    this.#setVersion(version);
     this.#subKeyView.setInt32(VERSION_BYTES, number | 0);
     this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
+  }
+
+  /** Selects the sub-key of a patch. */
+  selectVersion(version: number): void {
+    this.#setVersion(version);
+    this.#records.selectPart(this.#subKey, 0, VERSION_BYTES);
+  }
+
+  #setVersion(version: number): void {
+    this.#subKeyView.setUint16(0, (version / 2 ** 32) | 0);
+    this.#subKeyView.setInt32(2, version | 0);
   }
 
   selectKey(): void {
@@ -35,13 +47,13 @@ export class KeyParts {
 
   /** Returns a part, valid until the next lookup; undefined if there is none. */
   find(version: number, number: number): RecordView | undefined {
-    this.#select(version, number);
+    this.select(version, number);
     const found = this.#found;
     return this.#records.find(found) && found.type === RecordType.CHUNK ? found : undefined;
   }
 
   write(version: number, number: number, bytes: Uint8Array, start: number, end: number): void {
-    this.#select(version, number);
+    this.select(version, number);
     this.#records.append(RecordType.CHUNK, 0, bytes, start, end, 0);
   }
 
@@ -50,19 +62,34 @@ export class KeyParts {
     this.write(version, MARKER_NUMBER, MARKER_VALUE, 0, MARKER_VALUE.length);
   }
 
-  /** Writes page[0, length), in place if its record lies in the open frame. With `hasRoom` the page may grow there. */
-  putPage(
+  /** Writes bytes[0, length) whole, in place if its record lies in the open frame and has that length. */
+  putChunk(version: number, number: number, bytes: Uint8Array, length: number): void {
+    this.select(version, number);
+    this.#records.put(RecordType.CHUNK, bytes, length, 0);
+  }
+
+  /** Writes `length` bytes of a value: in place if its record lies in the open frame, else as a patch if it can. With `hasRoom` it may grow there. */
+  putValue(
     version: number,
     number: number,
-    page: Uint8Array,
+    value: ChangedValue,
     length: number,
     hasRoom: boolean,
   ): void {
-    this.#select(version, number);
-    this.#records.putPage(RecordType.CHUNK, page, 0, length, 0, hasRoom);
+    const records = this.#records;
+    const { patches } = records;
+    this.select(version, number);
+    const position = records.findPosition();
+    if (records.changePage(position, RecordType.CHUNK, value.bytes, 0, length, 0, hasRoom)) return;
+    patches.begin(version);
+    const isPatched =
+      patches.mayChange(position, RecordType.CHUNK, 0, value.bytes) &&
+      patches.addValue(position, targetOfPart(number), value, length) !== NOT_PATCHED;
+    if (isPatched) patches.end();
+    else records.appendPage(position, RecordType.CHUNK, value.bytes, 0, length, 0, hasRoom);
   }
 
-  /** As putPage() with room, for a page whose `position` in the memtable is known, or 0. Returns its new position. */
+  /** Writes page[0, length) whole, with room to grow in the open frame. `position` is that in the memtable, or 0. Returns the new one. */
   putPageAt(
     version: number,
     number: number,
@@ -72,7 +99,7 @@ export class KeyParts {
   ): number {
     const records = this.#records;
     if (records.changePage(position, RecordType.CHUNK, page, 0, length, 0, true)) return position;
-    this.#select(version, number);
+    this.select(version, number);
     return records.appendPage(position, RecordType.CHUNK, page, 0, length, 0, true);
   }
 }

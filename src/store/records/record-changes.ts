@@ -1,5 +1,5 @@
 /**
- * What records of the open frame were before the open unit changed them where they lie. Hot: allocates nothing.
+ * What records of the open frame and dirty images were before the open unit changed them where they lie. Hot: allocates nothing.
  */
 import { copyFewBytes } from "../../base/bytes.ts";
 
@@ -11,6 +11,7 @@ export class RecordChanges {
   readonly #saved = Buffer.alloc(SAVED_BYTES_MAX);
   /** Offset and length of each saved record, oldest first. */
   readonly #places = new Int32Array(2 * CHANGES_MAX);
+  readonly #arenas: Uint8Array[] = new Array(CHANGES_MAX).fill(this.#saved);
   #count = 0;
   #savedBytes = 0;
 
@@ -25,6 +26,7 @@ export class RecordChanges {
     const count = this.#count;
     if (count === CHANGES_MAX || this.#savedBytes + length > SAVED_BYTES_MAX) return false;
     copyFewBytes(arena, offset, offset + length, this.#saved, this.#savedBytes);
+    this.#arenas[count] = arena;
     this.#places[2 * count] = offset;
     this.#places[2 * count + 1] = length;
     this.#count = count + 1;
@@ -33,11 +35,12 @@ export class RecordChanges {
   }
 
   /** Puts all of it back, newest first: a record may have been changed several times. */
-  undo(arena: Uint8Array): void {
+  undo(): void {
     while (this.#count > 0) {
       this.#count--;
       const offset = this.#places[2 * this.#count]!;
       const length = this.#places[2 * this.#count + 1]!;
+      const arena = this.#arenas[this.#count]!;
       this.#savedBytes -= length;
       copyFewBytes(this.#saved, this.#savedBytes, this.#savedBytes + length, arena, offset);
     }

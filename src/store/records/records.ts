@@ -3,6 +3,8 @@
  *
  *   select(key) [→ selectPart(sub-key)] → find() / append(type, value)      between beginUnit and endUnit/abortUnit
  *
+ * A record that is found in a table may become a clean image. Changes of collections go through `patches` where they can.
+ *
  * Expiry and the meaning of values are left to store.ts. `tag` is the highest frame index that the units of a batch have
  * written or read.
  *
@@ -66,6 +68,7 @@ import { COLD_READ, Interrupt, REMOVAL_FULL, SEGMENT_FULL } from "../units/inter
 import type { KeyBatch } from "./key-batch.ts";
 import { KeyParts } from "./key-parts.ts";
 import type { KeyUses } from "./key-uses.ts";
+import { Patches, type PatchParts } from "./patches.ts";
 import { RecordChanges } from "./record-changes.ts";
 
 const TWO_32 = 0x1_0000_0000;
@@ -76,7 +79,7 @@ const ROOM_SHIFT = 2;
 const ROOM_BYTES_MIN = 128;
 const LONG_KEY = new Refusal(`ERR key is too long: a key has at most ${KEY_BYTES_MAX} bytes`);
 
-export interface RecordsParts {
+export interface RecordsParts extends PatchParts {
   readonly log: Log;
   readonly lsm: Lsm;
   readonly memtable: Memtable;
@@ -86,16 +89,6 @@ export interface RecordsParts {
   readonly slotHash: SlotHash;
   readonly wideUnits: WideUnits;
 }
-
-/** Copies a query with its bytes. For a wait, after which borrowed bytes may be gone. */
-export const ownQuery = (query: KeyQuery): KeyQuery => {
-  const copy = { ...query };
-  copy.bytes = Buffer.from(query.bytes.subarray(query.keyStart, query.keyEnd));
-  copy.keyEnd -= copy.keyStart;
-  copy.keyStart = 0;
-  copy.subBytes = Buffer.from(query.subBytes);
-  return copy;
-};
 
 /** Whether [start, end) is a range of `bytes`. */
 const isRangeOf = (bytes: Uint8Array, start: number, end: number): boolean =>
@@ -107,6 +100,9 @@ const faultOf = (error: unknown): Error =>
 
 export class Records {
   readonly parts = new KeyParts(this);
+  readonly patches: Patches;
+  /** False while a unit runs again after a wait: cold-reads.ts counts its blocks to see whether it gets on. */
+  mayCache = true;
   /** A deletion is being written, or has been interrupted. It may use the last room on the disk. */
   isFreeing = false;
   /** See Databases.guardOthers(). */
@@ -165,6 +161,7 @@ export class Records {
     this.#counts = parts.counts;
     this.#wideUnits = parts.wideUnits;
     this.slotHash = parts.slotHash;
+    this.patches = new Patches(this, parts, this.#changes);
     this.#seedLow = parts.seed.low;
     this.#seedHigh = parts.seed.high;
     this.tablesMayHoldKeys = parts.lsm.info.levels.some((level) => level.tables > 0);
@@ -202,6 +199,8 @@ export class Records {
   beginBatch(): void {
     this.tag = 0;
     this.#warmCount = 0;
+    const { images } = this.#memtable;
+    if (images.isDue) images.trim();
   }
 
   beginUnit(): void {
@@ -248,7 +247,7 @@ export class Records {
     this.#hasWrites = false;
     try {
       while (this.#undo.length > 0) this.#undo.pop()!();
-      this.#changes.undo(this.#log.active.bytes);
+      this.#changes.undo();
       this.#memtable.undo();
       this.#log.rollback();
       this.#counts.undoUnit();
@@ -303,6 +302,24 @@ export class Records {
     return this.query.slot;
   }
 
+  /** Saves working it out, for a caller that has met a record of the selected key. */
+  set slot(slot: number) {
+    const query = this.query;
+    if (query.slot !== NO_SLOT) return;
+    query.slot = slot;
+    query.prefix = prefixOf(slot, query.hash);
+  }
+
+  /** The hash under which the memtable has the selection. */
+  get indexHash(): number {
+    return this.#indexHash;
+  }
+
+  /** Position of the selection in the memtable, or 0. */
+  findPosition(): number {
+    return this.#memtable.find(this.query, this.#indexHash);
+  }
+
   /** Brings what lookups of the keys will need into the processor's cache. */
   warm({ bytes, starts, ends, count }: KeyBatch, hashes = this.#passingHashes): void {
     for (let i = 0; i < count; i++)
@@ -355,7 +372,7 @@ export class Records {
   /** Whether the selection has a record, a tombstone included; `view` then shows the newest. */
   find(view: RecordView): boolean {
     const position = this.#memtable.find(this.query, this.#indexHash);
-    this.foundPosition = position | 0;
+    this.foundPosition = position;
     if (position !== 0) {
       this.#gate(position);
       this.#memtable.view(position, view);
@@ -366,7 +383,16 @@ export class Records {
     this.#needSlot();
     const status = this.#lsm.find(this.query, view);
     if (status === FindStatus.COLD) throw COLD_READ;
-    return status === FindStatus.FOUND || this.#findNearKey(view);
+    if (status !== FindStatus.FOUND) return this.#findNearKey(view);
+    if (this.mayCache && !this.#hasWrites && !this.#isAside) this.#cache(view);
+    return true;
+  }
+
+  #cache(view: RecordView): void {
+    const position = this.#memtable.cache(this.query, this.#indexHash, view);
+    if (position === 0) return;
+    this.foundPosition = position;
+    this.#memtable.view(position, view);
   }
 
   /** Looks for a far part at the position of its key, where directories without groups have it. */
@@ -376,6 +402,8 @@ export class Records {
     this.#placeAt(0);
     const isFound = this.find(view);
     this.#placeAt(groupOffset);
+    // A change has to go to the part's own position.
+    this.foundPosition = 0;
     return isFound;
   }
 
@@ -394,8 +422,11 @@ export class Records {
 
   /** Notes that the batch's replies depend on the record at `position`, unless it is committed. */
   #gate(position: number): void {
-    const number = this.#memtable.segmentAt(position).arena!.number;
-    const offset = this.#memtable.offsetAt(position);
+    const logged = this.#memtable.loggedAt(position);
+    if (logged === 0) return;
+    const region = this.#memtable.regionAt(logged);
+    const { number } = region.segment!.arena!;
+    const offset = region.offsetOf(logged);
     if (this.#pipeline.isCommitted(number, offset)) return;
     const log = this.#log;
     const isOpen = number === log.active.number && offset >= log.openFrameStart;
@@ -427,26 +458,17 @@ export class Records {
     this.#write(type, flags, value, start, end, expiry, 0);
   }
 
-  /**
-   * Writes a page as a record of the selection. One that lies in the open frame is changed in place: the frame is not sealed
-   * yet, and all its units become visible together. `hasRoom`: zeros may stand behind the page, which knows its own length.
-   * Throws as append().
-   */
-  // biome-ignore lint/complexity/useMaxParams: as append().
-  putPage(
-    type: number,
-    page: Uint8Array,
-    start: number,
-    end: number,
-    expiry: number,
-    hasRoom: boolean,
-  ): void {
-    const position = this.#memtable.find(this.query, this.#indexHash);
-    if (!this.changePage(position, type, page, start, end, expiry, hasRoom))
-      this.appendPage(position, type, page, start, end, expiry, hasRoom);
+  /** Writes value[0, length) as the record of the selection, by changePage() if it can. Throws as append(). */
+  put(type: number, value: Uint8Array, length: number, expiry: number): void {
+    const position = this.findPosition();
+    if (!this.changePage(position, type, value, 0, length, expiry, false))
+      this.appendPage(position, type, value, 0, length, expiry, false);
   }
 
-  /** The second half of putPage(), after changePage() was false. Returns the position of the new record. */
+  /**
+   * Writes a page as a new record of the selection, whose newest one is at `position`. Returns the new position. `hasRoom`: zeros may
+   * stand behind the page, which knows its own length. Throws as append().
+   */
   // biome-ignore lint/complexity/useMaxParams: as append().
   appendPage(
     position: number,
@@ -463,7 +485,7 @@ export class Records {
     const isGrowing = hasRoom && this.#openOffset(position) !== 0;
     const room = isGrowing ? Math.max(ROOM_BYTES_MIN, length >>> ROOM_SHIFT) : 0;
     this.#write(type, 0, page, start, end, expiry, Math.min(room, CHUNK_BYTES - length));
-    return this.#memtable.active.positionOf(offset) | 0;
+    return this.#memtable.active.positionOf(offset);
   }
 
   /** Changes whenever a part of any key is written or taken back, or leaves memory. */
@@ -479,7 +501,7 @@ export class Records {
     assert(at >= 0 && at + 4 <= valueBytesAt(words, offset), "a word is outside its page");
     const start =
       keyStartAt(words, offset) + keyBytesAt(words, offset) + subKeyBytesAt(words, offset) + at;
-    this.#begin();
+    this.beginWrites();
     if (offset < this.#log.unitStart && !this.#changes.save(bytes, start, 4)) return false;
     for (let i = 0; i < 4; i++) bytes[start + i] = word >>> (8 * i);
     this.#memtable.partsStamp++;
@@ -490,16 +512,23 @@ export class Records {
   /** Offset of the record at `position` if that lies in the open frame, or 0. */
   #openOffset(position: number): number {
     const log = this.#log;
-    const memtable = this.#memtable;
-    if (position === 0 || memtable.segmentAt(position) !== memtable.active) return 0;
-    const offset = memtable.offsetAt(position);
-    return offset >= log.openFrameStart ? offset : 0;
+    const steps = (position - this.#memtable.active.base) | 0;
+    return steps >= log.openFrameStart >>> 3 && steps < log.active.end >>> 3 ? steps << 3 : 0;
+  }
+
+  isInOpenFrame(position: number): boolean {
+    return this.#openOffset(position) !== 0;
+  }
+
+  /** Where the log has the last change of the record at `position`, which may be 0. Equal results mean equal values, but in the open frame. */
+  stampOf(position: number): number {
+    return position === 0 ? 0 : this.#memtable.loggedAt(position) || position;
   }
 
   /**
-   * The first half of putPage(), for a caller that knows the `foundPosition` of the newest record. A CHUNK need not be selected.
-   * Returns false if the record has to be written anew. Its type, its flags and its length stay, since counts depend on them,
-   * and other threads read the headers of the open frame.
+   * Changes the record at `position` in place if it lies in the open frame: that is not sealed yet, and all its units become visible
+   * together. A CHUNK need not be selected. Returns false if it cannot. Its type, its flags and its length stay, since counts depend
+   * on them, and other threads read the headers of the open frame.
    */
   // biome-ignore lint/complexity/useMaxParams: as append().
   changePage(
@@ -527,7 +556,7 @@ export class Records {
     const behind = valueAt + end - start;
     const isSameLength = alignRecord(behind - offset) === recordBytes;
     if (!isSameLength && (!hasRoom || behind > offset + recordBytes)) return false;
-    this.#begin();
+    this.beginWrites();
     // What the unit itself has written goes with it.
     const isOwn = offset >= this.#log.unitStart;
     if (!isOwn && !this.#changes.save(bytes, offset, recordBytes)) return false;
@@ -539,9 +568,8 @@ export class Records {
     for (; at < recordEnd; at += 4) words[at >> 2] = 0;
     if (isSameLength) words[word + 2] = end - start;
     this.tag = this.#log.openIndex;
-    const { query } = this;
     if (type === RecordType.CHUNK) this.#memtable.partsStamp++;
-    else if (this.onWrite !== undefined) this.onWrite(query.bytes, query.keyStart, query.keyEnd);
+    else this.noteWrite(false);
     return true;
   }
 
@@ -582,16 +610,40 @@ export class Records {
     this.#needSlot();
     assert(query.slot < STORED_SLOT_COUNT, "a key is in no key space");
     if (type >= RecordType.PACKED || this.space !== 0) this.raiseFormat(COLLECTIONS_FORMAT);
-    if (this.space !== 0 && this.space !== SYSTEM_DATABASE && subKeyBytes === 0 && isLiveType(type))
-      this.checkOtherSpaces();
+    if (subKeyBytes === 0 && isLiveType(type)) this.#checkSpace();
     try {
       this.#lay(type, allFlags, value, start, end, expiry, room);
     } catch (error) {
       throw faultOf(error);
     }
-    if (subKeyBytes !== 0) return;
+    if (subKeyBytes === 0) this.noteWrite(isLiveType(type));
+  }
+
+  /** Called after the selected key's own record has been written. */
+  noteWrite(isUse: boolean): void {
+    const query = this.query;
     if (this.onWrite !== undefined) this.onWrite(query.bytes, query.keyStart, query.keyEnd);
-    if (this.uses !== undefined && isLiveType(type)) this.uses.touch(query.hash);
+    if (this.uses !== undefined && isUse) this.uses.touch(query.hash);
+  }
+
+  #checkSpace(): void {
+    if (this.space !== 0 && this.space !== SYSTEM_DATABASE) this.checkOtherSpaces();
+  }
+
+  /**
+   * Puts a PATCH record of the selected key into the log, and returns its offset. `version` is that of its parts, or 0. The caller
+   * indexes it at once. Throws as append().
+   */
+  layPatch(version: number, value: Uint8Array, length: number, changesKey: boolean): number {
+    if (changesKey) this.#checkSpace();
+    this.#needSlot();
+    if (version === 0) this.parts.selectKey();
+    else this.parts.selectVersion(version);
+    try {
+      return this.#layBytes(RecordType.PATCH, 0, value, 0, length, 0, 0);
+    } catch (error) {
+      throw faultOf(error);
+    }
   }
 
   /** Throws a Refusal while only the first space may get keys. */
@@ -634,6 +686,25 @@ export class Records {
   ): void {
     const query = this.query;
     const memtable = this.#memtable;
+    const offset = this.#layBytes(type, flags, value, start, end, expiry, room);
+    if (expiry !== 0) memtable.active.noteExpiry(expiry);
+    if (type === RecordType.PAGED) memtable.active.noteDue(earliestFieldExpiry(type, value, start));
+    const previous = memtable.insert(query, this.#indexHash, offset);
+    if (query.subKeyEnd === query.subKeyStart) this.#count(isLiveType(type) ? 1 : 0, previous);
+  }
+
+  /** The part of lay() that concerns the log. Returns the offset of the record. */
+  // biome-ignore lint/complexity/useMaxParams: as append().
+  #layBytes(
+    type: number,
+    flags: number,
+    value: Uint8Array,
+    start: number,
+    end: number,
+    expiry: number,
+    room: number,
+  ): number {
+    const query = this.query;
     const keyBytes = query.keyEnd - query.keyStart;
     const subKeyBytes = query.subKeyEnd - query.subKeyStart;
     const valueBytes = end - start + room;
@@ -653,9 +724,7 @@ export class Records {
     if (expiry !== 0) {
       words[word + 4] = expiry | 0;
       words[word + 5] = (expiry / TWO_32) | 0;
-      memtable.active.noteExpiry(expiry);
     }
-    if (type === RecordType.PAGED) memtable.active.noteDue(earliestFieldExpiry(type, value, start));
     const keyAt = offset + headerBytes;
     copyFewBytes(query.bytes, query.keyStart, query.keyEnd, segment.bytes, keyAt);
     if (subKeyBytes !== 0) {
@@ -670,8 +739,7 @@ export class Records {
     const valueAt = keyAt + keyBytes + subKeyBytes;
     copyBytes(value, start, end, segment.bytes, valueAt);
     if (room !== 0) segment.bytes.fill(0, valueAt + end - start, valueAt + valueBytes);
-    const previous = memtable.insert(query, this.#indexHash, offset);
-    if (subKeyBytes === 0) this.#count(isLiveType(type) ? 1 : 0, previous);
+    return offset;
   }
 
   /** Deletes the keys of slots [startSlot, endSlot). */
@@ -745,12 +813,12 @@ export class Records {
   }
 
   /** Before the unit's first write: abortUnit() goes back to here. */
-  #begin(): void {
+  beginWrites(): void {
     if (this.#hasWrites) return;
     if (INVARIANTS) assert(!this.#isAside, "a write beside a held unit");
     const memtable = this.#memtable;
     // What one unit writes is bounded in bytes alone.
-    if (memtable.active.isFull) throw SEGMENT_FULL;
+    if (memtable.active.isFull(this.#log.active.end)) throw SEGMENT_FULL;
     if (memtable.isCrowded) memtable.grow();
     this.#hasWrites = true;
     this.#hasDeleted = false;
@@ -762,7 +830,7 @@ export class Records {
   #reserve(bytes: number): number {
     const log = this.#log;
     if (this.#hasWrites && this.#memtable.isCrowded) this.#memtable.growInUnit();
-    this.#begin();
+    this.beginWrites();
     let offset = log.reserve(bytes);
     if (offset < 0) offset = this.#wideUnits.reserve(bytes);
     this.tag = log.openIndex;

@@ -146,7 +146,11 @@ function trueLengthsAt(
 ): { key: number; subKey: number } | undefined {
   const type = typeAt(words, offset);
   const [low, stored] = [keyBytesAt(words, offset), subKeyBytesAt(words, offset)];
-  if (type === RecordType.RANGE_DELETION || type === RecordType.SLOT_MOVES) {
+  if (
+    type === RecordType.RANGE_DELETION ||
+    type === RecordType.SLOT_MOVES ||
+    type === RecordType.PATCH
+  ) {
     const next = offset + recordBytesAt(words, offset);
     const isWhole =
       next > offset && next <= end && findMalformed(bytes, offset, next, 1) === undefined;

@@ -96,6 +96,11 @@ export class SlotData {
     return this.#parts.moves;
   }
 
+  /** From now on the log gets no patches of these slots, so that it can be read for another replica set. */
+  keepWhole(slots: readonly SlotRange[]): void {
+    this.#parts.records.patches.keepWhole(slots);
+  }
+
   /** Deletes all keys that can be seen, within the open unit. REQUIRES: no slot is frozen. */
   removeVisible(): void {
     const { moves } = this;

@@ -76,7 +76,8 @@ function alignedCopy(source: Uint8Array): Buffer {
 export function areRecords({ bytes, words }: RecordBytes, slots: readonly SlotRange[]): boolean {
   if (findMalformed(bytes, 0, bytes.length, undefined) !== undefined) return false;
   for (let offset = 0; offset < bytes.length; offset += recordBytesAt(words, offset))
-    if (!isOf(words, bytes, offset, slots)) return false;
+    if (!isOf(words, bytes, offset, slots) || typeAt(words, offset) === RecordType.PATCH)
+      return false;
   return true;
 }
 
@@ -104,13 +105,14 @@ export interface FilteredFrames {
 /**
  * Returns the records of `slots` in `frames`, whole frames that begin after frame `place.index`. Skips the first
  * `place.skip` records of these slots, at once if `place.offset` is known. Returns at most `bytesMax`, but at least one record.
+ * Returns undefined if one of them is a patch, which the other set has no base for.
  */
 export function filterFrames(
   frames: Uint8Array,
   place: { readonly index: number; readonly skip: number; readonly offset?: number },
   slots: readonly SlotRange[],
   bytesMax: number,
-): FilteredFrames {
+): FilteredFrames | undefined {
   const source = recordBytesOf(frames);
   const { bytes, words } = source;
   const taken: Buffer[] = [];
@@ -122,6 +124,7 @@ export function filterFrames(
     for (let offset = at + Math.max(FRAME_HEADER_BYTES, known); offset < end; ) {
       const next = offset + recordBytesAt(words, offset);
       if (isOf(words, bytes, offset, slots) && ++seen > skip) {
+        if (typeAt(words, offset) === RecordType.PATCH) return undefined;
         if (size > 0 && size + next - offset > bytesMax)
           return { records: Buffer.concat(taken), index, skip: seen - 1, offset: offset - at };
         taken.push(bytes.subarray(offset, next));

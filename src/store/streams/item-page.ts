@@ -28,6 +28,8 @@ const INITIAL_BYTES = 2048;
 export class ItemPage {
   bytes: Buffer;
   view: DataView;
+  /** For a patch: the bytes up to the first item. */
+  readonly fieldBytes: number;
   count = 0;
   /** Where each item begins, and where the last one ends. */
   readonly #starts = new Uint16Array(ITEMS_MAX + 1);
@@ -38,6 +40,7 @@ export class ItemPage {
     this.bytes = bytes;
     this.view = viewOf(bytes);
     this.#base = base;
+    this.fieldBytes = base + PAGE_HEADER_BYTES;
   }
 
   get isNode(): boolean {

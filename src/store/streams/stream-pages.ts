@@ -236,12 +236,7 @@ export class StreamPages {
     this.#root.pageBytes += bytes - slot.countedBytes;
     slot.countedBytes = bytes;
     const length = isFree ? LINK_BYTES : bytes;
-    this.#records.parts.putPage(
-      this.#root.version,
-      ORDERED_BASE + slot.number,
-      page.bytes,
-      length,
-      !isFree,
-    );
+    const number = ORDERED_BASE + slot.number;
+    this.#records.parts.putValue(this.#root.version, number, page, length, !isFree);
   }
 }

@@ -7,6 +7,7 @@
  *
  * Hot: allocates nothing.
  */
+import { KEY_TARGET } from "../../base/patch.ts";
 import { RecordType } from "../../base/record.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { WRONG_TYPE } from "../collections/collection.ts";
@@ -14,6 +15,7 @@ import { KeySweeps, type RunAside } from "../collections/key-sweeps.ts";
 import { PageContent } from "../collections/page.ts";
 import { contentOf } from "../collections/root.ts";
 import { optionalParts } from "../records/long-keys.ts";
+import { NOT_PATCHED } from "../records/patches.ts";
 import type { Records } from "../records/records.ts";
 import { StreamEntries } from "./entries.ts";
 import { ConsumerGroup } from "./groups.ts";
@@ -123,12 +125,27 @@ export class Stream {
     // A version is a sequence, which only a new record uses up.
     if (root.version !== storedVersion)
       records.append(RecordType.PAGED, 0, bytes, 0, end, this.#expiry);
-    else if (
-      !records.changePage(this.#position, RecordType.PAGED, bytes, 0, end, this.#expiry, true)
-    )
-      records.appendPage(this.#position, RecordType.PAGED, bytes, 0, end, this.#expiry, true);
+    else this.#changeRoot();
     root.isWritten = true;
     if (root.garbage !== 0) this.#sweeps.start(root.version);
+  }
+
+  /** Writes the root in place if its record lies in the open frame, else as a patch if it can. */
+  #changeRoot(): void {
+    const records = this.#records;
+    const { patches } = records;
+    const { tail } = this.root;
+    const { bytes, end } = tail;
+    const position = this.#position;
+    const expiry = this.#expiry;
+    const type = RecordType.PAGED;
+    if (records.changePage(position, type, bytes, 0, end, expiry, true)) return;
+    patches.begin(0);
+    const isPatched =
+      patches.mayChange(position, type, expiry, bytes) &&
+      patches.addValue(position, KEY_TARGET, tail, end) !== NOT_PATCHED;
+    if (isPatched) patches.end();
+    else records.appendPage(position, type, bytes, 0, end, expiry, true);
   }
 
   #flush(): void {

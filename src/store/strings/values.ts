@@ -170,7 +170,7 @@ export class Values {
       if (length <= CHUNK_BYTES) {
         copyBytes(source, start, end, this.#chunk, offset);
         if (this.#mayChangeInPlace(oldLength, length))
-          this.#records.putPage(RecordType.VALUE, this.#chunk, 0, length, expiry, false);
+          this.#records.put(RecordType.VALUE, this.#chunk, length, expiry);
         else this.#records.append(RecordType.VALUE, 0, this.#chunk, 0, length, expiry);
         return length;
       }
@@ -407,7 +407,7 @@ export class Values {
       copyBytes(source, at, at + to - from, this.#chunk, from);
       const length = Math.max(old, to);
       if (this.#mayChangeInPlace(old, length))
-        this.#records.parts.putPage(version, index, this.#chunk, length, false);
+        this.#records.parts.putChunk(version, index, this.#chunk, length);
       else this.#appendChunk(version, index, this.#chunk, 0, length);
       position += to - from;
     }

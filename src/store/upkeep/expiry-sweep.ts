@@ -96,7 +96,7 @@ export class ExpirySweep {
     return dueMs;
   }
 
-  /** Leaves the record's key in #query. */
+  /** Patches change no expiry, so they do not count. Leaves the record's key in #query. */
   #isNewest(segment: Segment, offset: number, position: number): boolean {
     const query = this.#query;
     query.bytes = segment.bytes;
@@ -104,6 +104,6 @@ export class ExpirySweep {
     query.keyEnd = query.keyStart + keyBytesAt(segment.words, offset);
     query.slot = slotAt(segment.words, offset);
     query.hash = hashAt(segment.words, offset);
-    return this.#memtable.find(query, query.hash) === position;
+    return this.#memtable.originOf(this.#memtable.find(query, query.hash)) === position;
   }
 }

@@ -5,6 +5,7 @@ import { SLOT_COUNT, slotOf } from "../../../src/base/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf } from "../../../src/lsm/keys/order-key.ts";
 import { MemorySegment } from "../../../src/lsm/memtable/memory-segment.ts";
 import { Memtable } from "../../../src/lsm/memtable/memtable.ts";
+import { IMAGE_PLACES, PLACE_BYTES, PLACE_COUNT } from "../../../src/lsm/memtable/region.ts";
 
 const SEGMENT_BYTES = 1 << 26;
 /** Positions are compared within half of their range: 16 GiB of log. */
@@ -89,8 +90,8 @@ test("a deletion hides nothing that is written after its segment has left memory
 });
 
 test("a wide segment takes several places, and none across the wrap of positions", () => {
-  const segmentBytes = 1 << 16;
-  const placeCount = 2 ** 35 / segmentBytes;
+  const segmentBytes = PLACE_BYTES;
+  const placeCount = PLACE_COUNT - IMAGE_PLACES;
   for (let before = 1; before <= 5; before++) {
     const memtable = new Memtable(segmentBytes, 1 << 10);
     const segments = [1, 4, 1].map((size, at) =>

@@ -142,7 +142,7 @@ test("collections hold what their units wrote, whatever is taken back, written a
   await fc.assert(property, { numRuns: RUNS, endOnFailure: true });
 });
 
-test("a collection has one record a frame, and each change of it is told", async () => {
+test("a new collection has one record in its frame, later changes have a patch each, and each is told", async () => {
   const { store } = await openStore(memoryStoreOptions());
   const { log, pipeline } = partsOf(store);
   const told: string[] = [];
@@ -157,7 +157,7 @@ test("a collection has one record a frame, and each change of it is told", async
   };
   expect([await write("first"), await write("other"), await write("third")]).toEqual([1, 0, 0]);
   pipeline.endTurn();
-  expect([await write("again"), await write("final")]).toEqual([1, 0]);
+  expect([await write("again"), await write("final")]).toEqual([1, 1]);
   expect(told).toEqual(["one", "one", "one", "one", "one"]);
   expect(await contents(store)).toEqual({ one: { "field:1": "final" } });
   await store.close();

@@ -30,10 +30,10 @@ test("a sorted set of format 2 takes its longest members with a common start, an
       else set.put(0);
       set.save();
     });
+  fixture.allowFormat(2);
   for (let i = 0; i < 600; i++) await add(`${i}`);
   for (let i = 0; i < 300; i++) await add(`${random.below(200)}`.padStart(WHOLE_BYTES_MAX, "3"));
   expect(fixture.format).toBe(2);
-  fixture.allowFormat(2);
   const longer = "3".repeat(WHOLE_BYTES_MAX + 1);
   expect(await add(longer).catch((error) => error)).toBe(LONG_MEMBER);
   fixture.allowFormat(3);

@@ -1,6 +1,7 @@
 /** Parts of a collection in a Map, for tests of pages without a store. */
 import type { Page } from "../../../src/store/collections/page.ts";
 import type { PartRecords } from "../../../src/store/collections/parts.ts";
+import { NOT_PATCHED } from "../../../src/store/records/patches.ts";
 
 /** Records that are gone from the reader's hands with the next call, as those of a block cache are. */
 export class MemoryRecords implements PartRecords {
@@ -33,6 +34,16 @@ export class MemoryRecords implements PartRecords {
 
   useAnySize(): boolean {
     return true;
+  }
+
+  patchPage(): number {
+    return NOT_PATCHED;
+  }
+
+  endPatch(): void {}
+
+  patchedAt(): number {
+    return 0;
   }
 
   writeWord(): boolean {

@@ -117,12 +117,12 @@ test("beside an older node a full page refuses to grow without a trace, and its 
 });
 
 test("a page that has become full in format 2 continues in another once all nodes read format 3", async () => {
+  fixture.allowFormat(2);
   const names = await fill(3000, 1000);
   const kept = names.slice(-3);
   await change(names.slice(0, -3), (hash) => hash.remove());
   await fixture.settle();
   expect(fixture.format).toBe(2);
-  fixture.allowFormat(2);
   const add = (some: string[]) => change(some, (hash) => hash.put(LONG_VALUE, 0, 1000));
   let count = 0;
   while ((await add([names[count]!]).catch((error) => error)) !== TOO_LONG) count++;

@@ -307,14 +307,14 @@ describe("a replica", () => {
     await settle();
     const turns = new Set<number>();
     let turn = 0;
-    const { slice } = Replay.prototype;
-    using _ = spyOn(Replay.prototype, "slice").mockImplementation(function (
+    const { advance } = Replay.prototype;
+    using _ = spyOn(Replay.prototype, "advance").mockImplementation(function (
       this: Replay,
       ...parts
     ) {
       turns.add(turn);
       writer.clock.immediate(() => turn++);
-      return slice.apply(this, parts);
+      return advance.apply(this, parts);
     });
     await writer.stepDown(committed);
     expect(turns.size).toBeGreaterThanOrEqual(3);

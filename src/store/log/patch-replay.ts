@@ -1,0 +1,257 @@
+/**
+ * Applies PATCH records (base/patch.ts) to images of this node: at recovery, and in a replica.
+ *
+ * The base of an entry is the newest record in memory, or else that of the tables. It is read at once, whatever the disk is like;
+ * `isSlow` then asks the caller to load the next ones ahead.
+ *
+ *     the base is missing, and a later range deletion is in force ──► the entry is skipped: that has freed the base's table
+ *     it is missing otherwise, damaged, or not the writer's ────────► the record is lost, and its key says so
+ *
+ * A lost part becomes a tombstone, and the key's own record `lostRoot`. So the change is never dropped in silence, and one key's
+ * damage stops neither a start nor a replica.
+ *
+ * Hot: allocates nothing.
+ */
+import { copyBytes, copyFewBytes, latin1Of } from "../../base/bytes.ts";
+import { CorruptionError } from "../../base/errors.ts";
+import { groupOffsetAt } from "../../base/part-groups.ts";
+import { type ApplyEntry, KEY_TARGET, PatchEntries, partOfTarget } from "../../base/patch.ts";
+import {
+  CHUNK_BYTES,
+  CHUNK_SUB_KEY_BYTES,
+  hashAt,
+  keyBytesAt,
+  keyStartAt,
+  RecordType,
+  recordBytesAt,
+  slotAt,
+  subKeyBytesAt,
+  typeAt,
+  VERSION_BYTES,
+  valueBytesAt,
+  valueStartAt,
+} from "../../base/record.ts";
+import { isWellFormed } from "../../base/record-form.ts";
+import {
+  emptyQuery,
+  indexHashOf,
+  isLiveType,
+  type KeyQuery,
+  ownQuery,
+  prefixOf,
+  RecordView,
+} from "../../lsm/keys/order-key.ts";
+import type { Lsm } from "../../lsm/lsm.ts";
+import type { Memtable } from "../../lsm/memtable/memtable.ts";
+import { FindStatus } from "../../lsm/table/table-reader.ts";
+import type { ArenaViews } from "../../wal/frame.ts";
+import type { KeyCounts } from "./key-counts.ts";
+
+/** Bases that one wait loads, and records that it looks through for them. */
+const LOADED_MAX = 256;
+const SEARCHED_MAX = 16_384;
+const SHOWN_KEY_BYTES = 80;
+/** Keys whose loss is reported. Later ones are not, until the next start. */
+const REPORTED_MAX = 100;
+
+export interface PatchReplayParts {
+  readonly lsm: Lsm;
+  readonly memtable: Memtable;
+  readonly counts: KeyCounts;
+  readonly applyEntry: ApplyEntry;
+  /** The value of a PAGED record that no command takes for a collection. */
+  readonly lostRoot: Uint8Array;
+  onLost(message: string): void;
+}
+
+/** The records arena[start, end). */
+export interface RecordRun {
+  readonly segment: Pick<ArenaViews, "bytes" | "words">;
+  readonly start: number;
+  readonly end: number;
+}
+
+/** Goes through the entries of a PATCH record, with a query for the record that each one changes. */
+export class PatchTargets {
+  readonly entry = new PatchEntries();
+  readonly query = emptyQuery();
+  readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
+  #keyHash = 0;
+
+  /** REQUIRES: the record is well formed. */
+  open({ bytes, words }: RecordRun["segment"], offset: number): void {
+    const { query } = this;
+    const start = valueStartAt(words, offset);
+    query.bytes = bytes;
+    query.keyStart = keyStartAt(words, offset);
+    query.keyEnd = query.keyStart + keyBytesAt(words, offset);
+    query.subBytes = this.#subKey;
+    query.slot = slotAt(words, offset);
+    this.#keyHash = hashAt(words, offset);
+    if (subKeyBytesAt(words, offset) === 0)
+      for (let i = 0; i < VERSION_BYTES; i++) this.#subKey[i] = 0;
+    else copyFewBytes(bytes, query.keyEnd, start, this.#subKey, 0);
+    this.entry.open(bytes, start, start + valueBytesAt(words, offset));
+  }
+
+  /** Returns false after the last entry. */
+  next(): boolean {
+    const { entry, query } = this;
+    if (!entry.next()) return false;
+    query.hash = this.#keyHash;
+    query.subKeyEnd = 0;
+    if (entry.target !== KEY_TARGET) {
+      const number = partOfTarget(entry.target);
+      for (let i = 0; i < 4; i++) this.#subKey[VERSION_BYTES + i] = number >>> (24 - 8 * i);
+      query.subKeyEnd = CHUNK_SUB_KEY_BYTES;
+      query.hash = (query.hash + groupOffsetAt(this.#subKey, 0, CHUNK_SUB_KEY_BYTES)) >>> 0;
+    }
+    query.prefix = prefixOf(query.slot, query.hash);
+    return true;
+  }
+}
+
+/** Applies an entry to the record `base`. Returns the length of the new value in `into`; −1 if that is not the entry's base. */
+export const patchRecord = (
+  applyEntry: ApplyEntry,
+  entry: PatchEntries,
+  base: RecordView,
+  into: Buffer,
+): number => {
+  const { type } = base;
+  if (type !== RecordType.PACKED && type !== RecordType.PAGED && type !== RecordType.CHUNK)
+    return -1;
+  const length = applyEntry(entry, base, into);
+  const keyBytes = base.keyEnd - base.keyStart;
+  const subKeyBytes = base.subKeyEnd - base.subKeyStart;
+  return length >= 0 && isWellFormed(type, base.flags, keyBytes, subKeyBytes, length) ? length : -1;
+};
+
+export class PatchReplay {
+  readonly #parts: PatchReplayParts;
+  readonly #targets = new PatchTargets();
+  readonly #base = new RecordView();
+  readonly #value = Buffer.alloc(CHUNK_BYTES);
+  readonly #reported = new Set<string>();
+  /** Whether the last base could not be read. */
+  #isDamaged = false;
+  /** True if a base had to be read from a disk that is slow now. load() ends that. */
+  isSlow = false;
+  /** Called after the key's own record has changed, with its type. Its value begins at value[0]. */
+  onKey: (key: KeyQuery, type: number, value: Uint8Array) => void = () => undefined;
+
+  constructor(parts: PatchReplayParts) {
+    this.#parts = parts;
+  }
+
+  /** Applies and counts the PATCH record at `offset` of the active segment. */
+  apply(segment: RecordRun["segment"], offset: number, sequence: number): void {
+    const { memtable, lsm } = this.#parts;
+    const targets = this.#targets;
+    const { query } = targets;
+    let isFirst = false;
+    for (targets.open(segment, offset); targets.next(); ) {
+      if (memtable.isCrowded) memtable.grow();
+      const isKey = query.subKeyEnd === 0;
+      const indexHash = indexHashOf(query);
+      const position = memtable.find(query, indexHash);
+      if (position === 0 && lsm.hides(query.slot, sequence)) continue;
+      if (isKey && !memtable.isActive(position)) isFirst = true;
+      this.#applyEntry(position, indexHash, offset);
+      if (isKey) this.onKey(query, this.#base.type, this.#value);
+    }
+    memtable.insertPatch(offset, isFirst);
+  }
+
+  #applyEntry(position: number, indexHash: number, patchOffset: number): void {
+    const { memtable, applyEntry } = this.#parts;
+    const { entry, query } = this.#targets;
+    const base = this.#base;
+    if (position !== 0) memtable.view(position, base);
+    const isFound = position !== 0 || this.#findInTables();
+    let length = isFound ? patchRecord(applyEntry, entry, base, this.#value) : -1;
+    const isInPlace = length >= 0 && position !== 0 && memtable.hasRoomAt(position, length);
+    if (length < 0) length = this.#lose(isFound, position === 0 && this.#isDamaged);
+    const image = isInPlace ? position : memtable.addImage(query, indexHash, base, length);
+    const region = memtable.regionAt(image);
+    const start = valueStartAt(region.words, region.offsetOf(image));
+    copyBytes(this.#value, 0, length, region.bytes, start);
+    memtable.stamp(image, length, patchOffset);
+  }
+
+  #findInTables(): boolean {
+    const { lsm } = this.#parts;
+    const { pace, cache } = lsm;
+    const { allowanceMicros } = pace;
+    const { misses } = cache;
+    this.#isDamaged = false;
+    pace.allowanceMicros = Number.POSITIVE_INFINITY;
+    try {
+      return lsm.find(this.#targets.query, this.#base) === FindStatus.FOUND;
+    } catch (error) {
+      if (!(error instanceof CorruptionError)) throw error;
+      this.#isDamaged = true;
+      return false;
+    } finally {
+      pace.allowanceMicros = allowanceMicros;
+      if (cache.misses !== misses && pace.isAsync) this.isSlow = true;
+    }
+  }
+
+  /** Makes `#base` and `#value` those of a lost record, and returns the length of that. */
+  #lose(isFound: boolean, isDamaged: boolean): number {
+    const { counts, lostRoot } = this.#parts;
+    const { query } = this.#targets;
+    const base = this.#base;
+    const existed = isFound ? isLiveType(base.type) : isDamaged;
+    this.#report(query, isDamaged);
+    base.flags = base.expiry = 0;
+    if (query.subKeyEnd !== 0) {
+      base.type = RecordType.TOMBSTONE;
+      return 0;
+    }
+    if (!existed) counts.add(query.slot, 1);
+    base.type = RecordType.PAGED;
+    this.#value.set(lostRoot);
+    return lostRoot.length;
+  }
+
+  #report({ bytes, keyStart, keyEnd }: KeyQuery, isDamaged: boolean): void {
+    const key = latin1Of(bytes, keyStart, Math.min(keyEnd, keyStart + SHOWN_KEY_BYTES));
+    if (this.#reported.has(key) || this.#reported.size === REPORTED_MAX) return;
+    this.#reported.add(key);
+    const cause = isDamaged ? "its table is damaged" : "it is not what the log expects";
+    this.#parts.onLost(
+      `a change of the key ${JSON.stringify(key)} cannot be applied, since ${cause}: commands fail for that key until it is deleted or restored`,
+    );
+  }
+
+  /** Loads the bases of the first patches in `runs` together. Reads the runs before it returns. */
+  async load(runs: Iterable<RecordRun>): Promise<void> {
+    const { lsm } = this.#parts;
+    this.isSlow = false;
+    try {
+      await lsm.prefetch(this.#basesIn(runs));
+    } catch (error) {
+      // The patch meets the damage itself.
+      if (!(error instanceof CorruptionError)) throw error;
+    }
+    lsm.unpin();
+  }
+
+  #basesIn(runs: Iterable<RecordRun>): KeyQuery[] {
+    const targets = this.#targets;
+    const { query } = targets;
+    const queries: KeyQuery[] = [];
+    let searched = 0;
+    for (const { segment, start, end } of runs)
+      for (let offset = start; offset < end; offset += recordBytesAt(segment.words, offset)) {
+        if (queries.length >= LOADED_MAX || searched++ === SEARCHED_MAX) return queries;
+        if (typeAt(segment.words, offset) !== RecordType.PATCH) continue;
+        for (targets.open(segment, offset); targets.next(); )
+          if (this.#parts.memtable.find(query, indexHashOf(query)) === 0)
+            queries.push(ownQuery(query));
+      }
+    return queries;
+  }
+}
