@@ -1,6 +1,6 @@
 /**
  * Entry of all load benchmarks: `bench` (against redis-server), `bench cpu`, `bench collections`, `bench ycsb`, `bench large`,
- * `bench pubsub`, `bench noisy`, `bench cluster`.
+ * `bench pubsub`, `bench noisy`, `bench cluster`, `bench forward`.
  *
  * Without arguments it runs the canonical comparison. Exit status: 0, or 1 when `--assert` is given and a budget was
  * missed, or when moving slots did harm, or 2 when the benchmark could not run.
@@ -9,6 +9,7 @@
 import { Command, InvalidArgumentError, Option } from "commander";
 import { ANY_SIZE_PARTS, anySize } from "./any-size/any-size.ts";
 import { CLUSTER_PARTS, type ClusterPart, cluster } from "./cluster/cluster.ts";
+import { FORWARD_MODES, type ForwardOptions, forwarding } from "./cluster/forwarding.ts";
 import { COLLECTION_PARTS, type CollectionsOptions, collections } from "./collections.ts";
 import { COLLECTION_COMMANDS } from "./collections-load.ts";
 import { CANONICAL_WORKLOADS, compare } from "./compare/compare.ts";
@@ -128,6 +129,19 @@ interface ClusterFlags extends CommonFlags {
   rate: number;
   copies: number;
 }
+
+interface ForwardFlags extends CommonFlags {
+  only: ForwardOptions["modes"];
+  pipeline: number[];
+  rounds?: number;
+  tree?: string;
+}
+
+const FORWARD_SIZES = {
+  full: { rounds: 5, requests: 640_000 },
+  quick: { rounds: 3, requests: 320_000 },
+  smoke: { rounds: 1, requests: 32_000 },
+};
 
 const FSYNC_POLICIES = ["everysec", "always"] as const;
 
@@ -477,6 +491,18 @@ async function runCluster(flags: ClusterFlags): Promise<number> {
   });
 }
 
+async function runForward(flags: ForwardFlags): Promise<number> {
+  const { rounds, requests } = FORWARD_SIZES[sizeOf(flags)];
+  return await forwarding({
+    ...common(flags),
+    modes: flags.only,
+    pipelines: flags.pipeline,
+    rounds: flags.rounds ?? rounds,
+    requests,
+    tree: flags.tree,
+  });
+}
+
 async function run(flags: CommonFlags, benchmark: () => Promise<number>): Promise<void> {
   try {
     const missed = await benchmark();
@@ -667,5 +693,13 @@ withCommonOptions(program.command("cluster"))
   .option("--rate <n>", "commands a second of each of two clients while slots move", count, 600)
   .option("--copies <n>", "nodes of each replica set while slots move", count, 3)
   .action((flags: ClusterFlags) => run(flags, () => runCluster(flags)));
+
+withCommonOptions(program.command("forward"), "2gb")
+  .description("two nodes and ZooKeeper: the CPU of a forwarded GET or SET against a direct one")
+  .option("--only <modes>", "of sharded,plain", words(FORWARD_MODES), [...FORWARD_MODES])
+  .option("--pipeline <depths>", "commands in flight on a connection", counts, [1, 16])
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .option("--tree <path>", "measure the nodes of this checkout instead")
+  .action((flags: ForwardFlags) => run(flags, () => runForward(flags)));
 
 await program.parseAsync();

@@ -40,6 +40,14 @@ export const equalBytes = (
 export const wordAt = (bytes: Uint8Array, at: number): number =>
   bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24);
 
+/** Writes the low 32 bits of `word` at `at`, little-endian. */
+export const putWord = (bytes: Uint8Array, at: number, word: number): void => {
+  bytes[at] = word;
+  bytes[at + 1] = word >>> 8;
+  bytes[at + 2] = word >>> 16;
+  bytes[at + 3] = word >>> 24;
+};
+
 /** The six bytes at `at` as a little-endian number, unsigned. */
 export const uint48At = (bytes: Uint8Array, at: number): number =>
   (wordAt(bytes, at) >>> 0) + (bytes[at + 4]! | (bytes[at + 5]! << 8)) * TWO_32;

@@ -115,6 +115,11 @@ export class ClientRegistry<C extends Client = Client> {
     if (this.#paused.has(client)) client.kill();
   }
 
+  /** Called if the client does not wait for the promise of unpaused() after all. */
+  forgetPaused(client: C): void {
+    this.#paused.delete(client);
+  }
+
   /** Ends CLIENT PAUSE: the commands that it held back run. */
   unpause(): void {
     if (this.pausedUntilMs !== 0) this.onPause(false);

@@ -44,6 +44,10 @@ export interface ReplyQueue {
   readonly isEmpty: boolean;
   /** Whether the socket takes no more bytes, since the client does not read. */
   readonly isBlocked: boolean;
+  /** Whether some replies wait for a commit, or for a round that confirms reads. */
+  readonly isGated: boolean;
+  /** Whether few enough bytes are unsent to ask other nodes for more. */
+  readonly hasRoom: boolean;
   /** Bytes of replies written since the connection began, sent or not. */
   readonly position: number;
   /** Highest frame index that any reply has depended on. */
@@ -70,6 +74,10 @@ export interface RoutingView {
   readonly peerWait: PeerWaitView | undefined;
   /** True while a peer runs commands of the other node itself, not those of a client. */
   readonly isNodeAsking: boolean;
+  /** For a peer: its commands are handed back instead of run. The other node sends them again (routing/deferral.ts). */
+  isDeferring: boolean;
+  /** For a peer: deferring begins with a command that would have to wait. */
+  readonly defersWaits: boolean;
 }
 
 export interface PeerWaitView {
@@ -167,6 +175,8 @@ export abstract class Client {
   abstract sendMessages(): void;
   /** Puts another node's reply into the place that `hole` has kept for it. Takes ownership of `encoded`. */
   abstract fill(hole: Piece, encoded: Buffer): void;
+  /** As fill(), but copies bytes[start, end). */
+  abstract fillFrom(hole: Piece, bytes: Buffer, start: number, end: number): void;
   /** Ends the connection in place of the reply that `hole` is kept for. Earlier replies are sent first. */
   abstract endAt(hole: Piece): void;
   /** Answers the command that waits. Later commands run once its wait has ended. */

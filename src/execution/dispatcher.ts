@@ -32,7 +32,7 @@ import { feedMonitors } from "./monitor.ts";
 import type { NodeAuthority } from "./node-authority.ts";
 import { subscribedRefusal } from "./pubsub/subscribed-state.ts";
 import { settleReply } from "./reply-memory.ts";
-import type { Route, Router } from "./router.ts";
+import { DEFERRED_REPLY, type Route, type Router } from "./router.ts";
 import type { LongWork } from "./scripts/scripting.ts";
 import { countObstacle, noteCommand } from "./statistics/sharding-obstacles.ts";
 import { slowLogArguments } from "./statistics/slow-log.ts";
@@ -131,9 +131,13 @@ export class Dispatcher {
     // Before all checks: they were made when the unit began, and its commands may have changed their result.
     if (long !== undefined && this.#isAnswerDue(client, long))
       return this.#run(client, client.lastCommand!, long);
-    // Before all checks: another node has run the request, so its reply counts even if this node would now refuse it.
-    if (this.#router !== undefined && client.routing?.answer !== undefined)
-      return this.#giveAnswer(this.#router, client);
+    const { routing } = client;
+    if (routing !== undefined && this.#router !== undefined) {
+      // Before all checks: another node has run the request, so its reply counts even if this node would now refuse it.
+      if (routing.answer !== undefined) return this.#giveAnswer(this.#router, client);
+      // A transaction that has begun is not deferred in part.
+      if (routing.isDeferring && client.transaction === undefined) return this.#defer(client);
+    }
     const spec = this.#specOf(client);
     if (spec === undefined) return undefined;
     const route = this.#router?.route(client, spec);
@@ -146,9 +150,25 @@ export class Dispatcher {
       return this.#queue(client, spec);
     }
     const held = long?.waitOf(spec) ?? this.#hold(client, spec);
-    if (held !== undefined)
-      return typeof held === "string" ? this.#reject(client, spec, held) : held;
-    return this.#run(client, spec, undefined);
+    if (held === undefined) return this.#run(client, spec, undefined);
+    return typeof held === "string" ? this.#reject(client, spec, held) : this.#wait(client, held);
+  }
+
+  /** Returns `held`, unless the request is another node's and is deferred instead. A watch would not outlast that. */
+  #wait(client: RunningClient, held: Promise<void>): Promise<void> | undefined {
+    const { routing, watchedKeys, isWatchBroken } = client;
+    if (routing?.defersWaits !== true || watchedKeys.size > 0 || isWatchBroken) return held;
+    this.#server.clients.forgetPaused(client);
+    routing.isDeferring = true;
+    client.transaction = undefined;
+    return this.#defer(client);
+  }
+
+  /** Hands another node's request back. It has not run, and counts in no statistics. */
+  #defer(client: RunningClient): undefined {
+    client.heldSinceMs = 0;
+    client.work.abandon();
+    client.reply.raw(DEFERRED_REPLY);
   }
 
   /** Returns true if the client's long command is over. Takes it back instead if this node may no longer write. */
@@ -334,7 +354,7 @@ export class Dispatcher {
         const paused = isPlain ? this.#pause(client, spec) : undefined;
         if (paused !== undefined) return paused;
         if (client.tracker !== undefined) this.#server.tracking.stageForwardedRead(client, spec);
-        const wait = isPlain ? this.#settleCounted(client, spec, route.settle) : route.settle();
+        const wait = isPlain ? this.#settleCounted(client, spec, route) : route.settle();
         if (wait === undefined) client.work.abandon();
         return wait;
       }
@@ -348,14 +368,14 @@ export class Dispatcher {
   #settleCounted(
     client: RunningClient,
     spec: CommandSpec,
-    settle: () => Promise<void> | undefined,
+    route: Extract<Route, { kind: "settle" }>,
   ): Promise<void> | undefined {
     const statistics = this.#statistics;
     if (client.transaction !== undefined)
       for (const { id, isSlow } of client.transaction.specs) statistics.beginCall(id, isSlow);
-    if (!statistics.beginCall(spec.id, spec.isSlow)) return settle();
+    if (!statistics.beginCall(spec.id, spec.isSlow)) return route.settle();
     const startMicros = this.#clock.monotonicMicros();
-    const wait = settle();
+    const wait = route.settle();
     statistics.endCall(spec.id, spec.isSlow, this.#clock.monotonicMicros() - startMicros);
     return wait;
   }

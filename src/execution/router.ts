@@ -22,7 +22,7 @@ export type Route =
   | { readonly kind: "settle"; settle(): Promise<void> | undefined };
 
 export interface Router {
-  /** Decides where the client's current request runs; undefined: here. */
+  /** Decides where the client's current request runs; undefined: here. The route is valid until the next call. */
   route(client: Client, spec: CommandSpec): Route | undefined;
   /** Replies with the answer of another node that the current request has waited for (RoutingView.answer). */
   giveAnswer(client: Client): void;
@@ -45,6 +45,9 @@ export interface RoutingCounts {
   /** Commands whose keys were on several nodes, which have executed them in parts. */
   readonly scatters: number;
 }
+
+/** Takes the place of the reply to a deferred request, within the owner. No command or script answers with a blob error. */
+export const DEFERRED_REPLY = Buffer.from("!0\r\n\r\n");
 
 /** The owner's reply to another node's blocking command while a long command holds its store. That node tries again. */
 export const HELD_AT_OWNER = "TRYAGAIN a long command runs at the owner of the key";

@@ -10,16 +10,26 @@ import { unreachable } from "../base/assert.ts";
 const LF = 0x0a;
 const ZERO = 0x30;
 const MINUS = 0x2d;
-const BULKS = "$=!";
-const SEQUENCES = "*~>";
-const MAPS = "%|";
+const NO_MARKER = -1;
 
-export class ReplySplitter {
-  readonly #onReply: (reply: Buffer) => void;
-  /** Chunks of the unfinished reply. */
-  #parts: Buffer[] = [];
+/** What the number behind a marker counts. */
+const NOTHING = 1;
+const BYTES = 2;
+const VALUES = 3;
+const PAIRS = 4;
+const COUNTED = new Uint8Array(256);
+for (const [markers, counted] of [
+  ["+-:_,#(", NOTHING],
+  ["$=!", BYTES],
+  ["*~>", VALUES],
+  ["%|", PAIRS],
+] as const)
+  for (const marker of Buffer.from(markers)) COUNTED[marker] = counted;
+
+/** Hot: once for each forwarded command. */
+export class ReplyScanner {
   /** The unfinished line: its marker and the number behind it. */
-  #marker = "";
+  #marker = NO_MARKER;
   #number = 0;
   #isNegative = false;
   /** Bytes of a bulk, its line end included, that are still to come. */
@@ -27,49 +37,37 @@ export class ReplySplitter {
   /** Values that the current reply still lacks. */
   #values = 1;
 
-  constructor(onReply: (reply: Buffer) => void) {
-    this.#onReply = onReply;
-  }
-
-  /** Takes `chunk`: replies may be views of it. */
-  push(chunk: Buffer): void {
-    let start = 0;
-    let at = 0;
-    while (at < chunk.length) {
-      at = this.#bulkBytes > 0 ? this.#skipBulk(chunk, at) : this.#readLine(chunk, at);
+  /** Continues with bytes[start, end). Returns where the current reply ends, or −1 if it needs more bytes. */
+  scan(bytes: Uint8Array, start: number, end: number): number {
+    let at = start;
+    while (at < end) {
+      at = this.#bulkBytes > 0 ? this.#skipBulk(at, end) : this.#readLine(bytes, at, end);
       if (this.#values > 0) continue;
-      this.#end(chunk.subarray(start, at));
-      start = at;
+      this.#values = 1;
+      return at;
     }
-    if (start < at) this.#parts.push(chunk.subarray(start));
+    return -1;
   }
 
-  #end(last: Buffer): void {
-    const reply = this.#parts.length === 0 ? last : Buffer.concat([...this.#parts, last]);
-    this.#parts = [];
-    this.#values = 1;
-    this.#onReply(reply);
-  }
-
-  #skipBulk(chunk: Buffer, at: number): number {
-    const skipped = Math.min(this.#bulkBytes, chunk.length - at);
+  #skipBulk(at: number, end: number): number {
+    const skipped = Math.min(this.#bulkBytes, end - at);
     this.#bulkBytes -= skipped;
     if (this.#bulkBytes === 0) this.#values--;
     return at + skipped;
   }
 
-  #readLine(chunk: Buffer, from: number): number {
+  #readLine(bytes: Uint8Array, from: number, end: number): number {
     let at = from;
-    if (this.#marker === "") this.#marker = String.fromCharCode(chunk[at++]!);
-    for (; at < chunk.length; at++) {
-      const byte = chunk[at]!;
+    if (this.#marker === NO_MARKER) this.#marker = bytes[at++]!;
+    const isCounted = COUNTED[this.#marker] !== NOTHING;
+    for (; at < end; at++) {
+      const byte = bytes[at]!;
       if (byte === LF) {
         this.#endLine();
         return at + 1;
       }
       if (byte === MINUS) this.#isNegative = true;
-      // Of lines that are text the number means nothing.
-      else if (byte >= ZERO) this.#number = this.#number * 10 + byte - ZERO;
+      else if (isCounted && byte >= ZERO) this.#number = this.#number * 10 + byte - ZERO;
     }
     return at;
   }
@@ -77,17 +75,42 @@ export class ReplySplitter {
   #endLine(): void {
     const count = this.#isNegative ? -1 : this.#number;
     const marker = this.#marker;
-    this.#marker = "";
+    const counted = COUNTED[marker];
+    this.#marker = NO_MARKER;
     this.#number = 0;
     this.#isNegative = false;
-    if (BULKS.includes(marker) && count >= 0) {
-      this.#bulkBytes = count + 2;
-      return;
+    if (counted === NOTHING || count < 0) this.#values--;
+    else if (counted === BYTES) this.#bulkBytes = count + 2;
+    else if (counted === VALUES) this.#values += count - 1;
+    else if (counted === PAIRS) this.#values += count * 2 - 1;
+    else unreachable(`a reply starts with ${JSON.stringify(String.fromCharCode(marker))}`);
+  }
+}
+
+export class ReplySplitter {
+  readonly #onReply: (reply: Buffer) => void;
+  readonly #scanner = new ReplyScanner();
+  /** Chunks of the unfinished reply. */
+  #parts: Buffer[] = [];
+
+  constructor(onReply: (reply: Buffer) => void) {
+    this.#onReply = onReply;
+  }
+
+  /** Takes `chunk`: replies may be views of it. */
+  push(chunk: Buffer): void {
+    for (let start = 0; start < chunk.length; ) {
+      const end = this.#scanner.scan(chunk, start, chunk.length);
+      if (end < 0) {
+        this.#parts.push(chunk.subarray(start));
+        return;
+      }
+      const last = chunk.subarray(start, end);
+      const reply = this.#parts.length === 0 ? last : Buffer.concat([...this.#parts, last]);
+      this.#parts = [];
+      this.#onReply(reply);
+      start = end;
     }
-    if ("+-:_,#(".includes(marker) || count < 0) this.#values--;
-    else if (SEQUENCES.includes(marker)) this.#values += count - 1;
-    else if (MAPS.includes(marker)) this.#values += count * 2 - 1;
-    else unreachable(`a reply starts with ${JSON.stringify(marker)}`);
   }
 }
 

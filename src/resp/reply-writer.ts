@@ -9,6 +9,7 @@
 
 import { assert } from "../base/assert.ts";
 import { copyFewBytes } from "../base/bytes.ts";
+import { ObjectPool } from "../base/object-pool.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
 
 /** The smallest buffer of the pool; each class is twice as large as the one before. */
@@ -77,11 +78,37 @@ export interface Piece {
   /** A whole reply that comes from elsewhere: "open" until its bytes are there. "none": an ordinary piece. */
   hole: "none" | "open" | "filled";
   /** Memory that only this piece uses: it is freed once the bytes have left, or will not. */
-  readonly own?: Buffer;
+  own?: Buffer | undefined;
+  /** If `end` is set, the piece is only bytes[start, end). A filled hole may be such a range. */
+  start?: number | undefined;
+  end?: number | undefined;
 }
+
+export const pieceLength = ({ bytes, start = 0, end = bytes.length }: Piece): number => end - start;
 
 export const freePiece = ({ own }: Piece): void => {
   if (own !== undefined) freeBuffer(own);
+};
+
+const freeHoles = new ObjectPool<Piece>();
+
+export const newHole = (at: number): Piece => {
+  const hole = freeHoles.take();
+  if (hole === undefined)
+    return { at, bytes: NO_BYTES, hole: "open", own: undefined, start: 0, end: 0 };
+  hole.at = at;
+  return hole;
+};
+
+/** Called when a piece has left, or has become part of another one. REQUIRES: nothing refers to it any more. */
+export const retirePiece = (piece: Piece): void => {
+  freePiece(piece);
+  if (piece.hole !== "filled") return;
+  piece.hole = "open";
+  piece.bytes = NO_BYTES;
+  piece.own = undefined;
+  piece.start = piece.end = 0;
+  freeHoles.give(piece);
 };
 
 /** Bounds the memory of long replies. */
@@ -118,7 +145,8 @@ export class ReplyWriter {
   /** Those of them that lie outside the buffer. */
   get pieceBytes(): number {
     let bytes = 0;
-    for (const piece of this.pieces) bytes += piece.bytes.length;
+    if (this.pieces.length === this.openHoles) return 0;
+    for (const piece of this.pieces) bytes += pieceLength(piece);
     return bytes;
   }
 
@@ -187,15 +215,17 @@ export class ReplyWriter {
 
   /** Keeps a place for a whole reply that comes later; fill() ends it. */
   openHole(): Piece {
-    const hole: Piece = { at: this.length, bytes: NO_BYTES, hole: "open" };
+    const hole = newHole(this.length);
     this.pieces.push(hole);
     this.openHoles++;
     return hole;
   }
 
-  /** The writer keeps `encoded`. */
-  fill(hole: Piece, encoded: Buffer): void {
+  /** The writer keeps encoded[start, end). */
+  fill(hole: Piece, encoded: Buffer, start = 0, end = encoded.length): void {
     hole.bytes = encoded;
+    hole.start = start;
+    hole.end = end;
     hole.hole = "filled";
     this.openHoles--;
   }

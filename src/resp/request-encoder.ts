@@ -1,5 +1,5 @@
 /** Requests as the bytes that clients send, for another node: arrays of bulk strings. */
-import { copyBytes } from "../base/bytes.ts";
+import { copyFewBytes } from "../base/bytes.ts";
 import type { Request } from "./request.ts";
 
 const CRLF = Buffer.from("\r\n");
@@ -8,7 +8,7 @@ const LF = 0x0a;
 const ZERO = 0x30;
 const DOLLAR = 0x24;
 const ASTERISK = 0x2a;
-/** Of a marker, a number below 2^32 and a line end. */
+/** Of a marker, a number below 2^31 and a line end. */
 const PREFIX_BYTES_MAX = 13;
 
 /** Words that are no arguments of the client, encoded once. */
@@ -52,34 +52,44 @@ export function encodeReplacing(request: Request, texts: ReadonlyMap<number, str
   return Buffer.from(encoded, "latin1");
 }
 
-/** Hot: every forwarded command. One allocation. */
-function encodeSmall({ bytes, count, starts, ends }: Request): Buffer {
-  let length = 0;
+function encodeSmall(request: Request): Buffer {
+  const encoded = Buffer.allocUnsafe(encodedBytesMax(request));
+  return encoded.subarray(0, writeRequest(request, encoded, 0));
+}
+
+/** Returns the room that writeRequest() needs. */
+export function encodedBytesMax({ count, starts, ends }: Request): number {
+  let length = PREFIX_BYTES_MAX;
   for (let i = 0; i < count; i++) length += PREFIX_BYTES_MAX + ends[i]! - starts[i]! + 2;
-  const encoded = Buffer.allocUnsafe(PREFIX_BYTES_MAX + length);
-  let at = writePrefix(encoded, 0, ASTERISK, count);
+  return length;
+}
+
+/** Writes a request without large arguments at `from`. Returns where it ends. Hot: every forwarded command. */
+export function writeRequest(request: Request, target: Buffer, from: number): number {
+  const { bytes, count, starts, ends } = request;
+  let at = writePrefix(target, from, ASTERISK, count);
   for (let i = 0; i < count; i++) {
     const start = starts[i]!;
     const size = ends[i]! - start;
-    at = writePrefix(encoded, at, DOLLAR, size);
-    copyBytes(bytes, start, start + size, encoded, at);
+    at = writePrefix(target, at, DOLLAR, size);
+    copyFewBytes(bytes, start, start + size, target, at);
     at += size;
-    encoded[at++] = CR;
-    encoded[at++] = LF;
+    target[at++] = CR;
+    target[at++] = LF;
   }
-  return encoded.subarray(0, at);
+  return at;
 }
 
 /** Writes a marker, a number and a line end; where they end. */
 function writePrefix(target: Buffer, start: number, marker: number, value: number): number {
   let digits = 1;
-  for (let rest = value; rest >= 10; rest = Math.floor(rest / 10)) digits++;
+  for (let rest = value; rest >= 10; rest = (rest / 10) | 0) digits++;
   const end = start + 1 + digits;
   target[start] = marker;
   let rest = value;
   for (let at = end - 1; at > start; at--) {
     target[at] = ZERO + (rest % 10);
-    rest = Math.floor(rest / 10);
+    rest = (rest / 10) | 0;
   }
   target[end] = CR;
   target[end + 1] = LF;

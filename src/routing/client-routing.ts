@@ -1,10 +1,16 @@
 /** The routing state of one connection. It is made when there is something to keep: most connections never miss a slot. */
+import { ByteChunks } from "../base/byte-chunks.ts";
 import type { Client, PeerWaitView, RoutingView } from "../execution/client.ts";
-import type { Lane } from "./forwarding.ts";
+import type { Deferral } from "./deferral.ts";
+import { Lanes } from "./lane.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Bytes of forwarded commands that one client may have in flight; beyond them, its next commands wait. */
 const FORWARDED_BYTES_MAX = 8 * 1024 * 1024;
+/** Turns whose commands one client may have in flight. An owner grants its credit of reply bytes for each of them. */
+const TURNS_IN_FLIGHT_MAX = 8;
+/** Memory for forwarded requests that an idle connection keeps. */
+const REQUEST_BYTES_KEPT = 4 * 1024;
 
 /** A MOVED that the client has got for a slot. */
 export interface Told {
@@ -42,7 +48,16 @@ export class ClientRouting implements RoutingView {
   lastCheckedSlot = -1;
   ignoresMap = false;
   /** Units in flight, by slot. */
-  readonly lanes = new Map<number, Lane>();
+  readonly lanes = new Lanes();
+  /** The requests of single commands in the lanes. */
+  readonly requests = new ByteChunks(REQUEST_BYTES_KEPT);
+  /** The number of units that the client has had. */
+  unitCount = 0;
+  /** The number of turns whose first lane has not ended, and whether the current turn has a lane. */
+  turnsInFlight = 0;
+  isTurnOpen = false;
+  /** Set from the first deferred unit until all lanes have ended. */
+  deferral: Deferral | undefined = undefined;
   /**
    * For a peer: slots of refused commands. Later commands for these slots are refused, too, so that they keep their order;
    * the other node sends them again.
@@ -65,12 +80,17 @@ export class ClientRouting implements RoutingView {
   answer: Buffer | undefined = undefined;
   peerWait: PeerWaitView | undefined = undefined;
   isNodeAsking = false;
+  isDeferring = false;
+  defersWaits = false;
 
   constructor(kind: ConnectionKind = "client") {
     this.kind = kind;
   }
 
   get isFull(): boolean {
+    // The current turn does not count: it would end after its first command.
+    const turns = this.turnsInFlight - (this.isTurnOpen ? 1 : 0);
+    if (this.deferral !== undefined || turns >= TURNS_IN_FLIGHT_MAX) return true;
     return this.forwardedBytes > FORWARDED_BYTES_MAX;
   }
 

@@ -198,7 +198,7 @@ export class ClusterKeys implements WholeKeys {
   ): Promise<Buffer> {
     const set = this.#node.topology.value.ownerOf(slot);
     const plan = { slot, kind: "command", watch: undefined, isWrite: false, requests: 1 } as const;
-    assert(!client.routing!.lanes.has(slot), "a question overtakes a command");
+    assert(client.routing!.lanes.get(slot) === undefined, "a question overtakes a command");
     return new Promise((finish) => this.#forwarding.send(client, { ...plan, ...own, finish }, set));
   }
 }

@@ -41,13 +41,14 @@ import {
 } from "./forward-plans.ts";
 import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
 import { Forwarding, type ForwardPlan, SLOT_NOT_SERVED } from "./forwarding.ts";
+import type { Lane } from "./lane.ts";
 import { MapReaders } from "./map-readers.ts";
 import { Redirects } from "./redirects.ts";
 import { mayWait, RemoteWaits } from "./remote-waits.ts";
 import { RemoteWatch } from "./remote-watch.ts";
 import { scatter } from "./scatter.ts";
 import { type KnownScripts, ScriptTexts } from "./script-texts.ts";
-import { endsInDoubt, isInDoubt } from "./write-in-doubt.ts";
+import { endsInDoubt } from "./write-in-doubt.ts";
 
 export const CROSS_SLOT = "CROSSSLOT Keys in request don't hash to the same slot";
 const READ_ONLY = "READONLY You can't write against a read only replica.";
@@ -76,6 +77,10 @@ function hasLarge(request: Request): boolean {
 
 function refuse(error: () => string): Route {
   return { kind: "refuse", error };
+}
+
+function waitFor(lane: Lane): Route {
+  return { kind: "wait", wait: () => lane.ended() };
 }
 
 /** Refuses a command that another node has forwarded. That node sends it again, to the slot's owner. */
@@ -121,6 +126,33 @@ function slotOfTransaction(
   return slotOfKeySlot(slot, hash);
 }
 
+/** The route of a command that is forwarded without a plan. One object serves all commands. */
+class ShortRoute {
+  readonly kind = "settle";
+  readonly #forwarding: Forwarding;
+  #client!: RoutedClient;
+  #spec!: CommandSpec;
+  #slot = 0;
+  #set: TopologySet | undefined = undefined;
+
+  constructor(forwarding: Forwarding) {
+    this.#forwarding = forwarding;
+  }
+
+  of(client: RoutedClient, spec: CommandSpec, slot: number, set: TopologySet | undefined): Route {
+    this.#client = client;
+    this.#spec = spec;
+    this.#slot = slot;
+    this.#set = set;
+    return this;
+  }
+
+  settle(): undefined {
+    this.#client.routing ??= new ClientRouting();
+    this.#forwarding.sendCommand(this.#client, this.#spec, this.#slot, this.#set);
+  }
+}
+
 export class ClusterRouter implements Router {
   readonly #node: RoutedNode;
   readonly #config: Config;
@@ -132,6 +164,7 @@ export class ClusterRouter implements Router {
   readonly mapReaders: MapReaders;
   readonly redirects: Redirects;
   readonly #texts: ScriptTexts;
+  readonly #shortRoute: ShortRoute;
   #scatters = 0;
   #nextWatch = 0;
 
@@ -155,6 +188,7 @@ export class ClusterRouter implements Router {
       forwarder,
       endsInDoubt: (client) => endsInDoubt(config, node.topology, client),
     });
+    this.#shortRoute = new ShortRoute(this.forwarding);
     this.waits = new RemoteWaits({ node, clock, forwarder, forwarding: this.forwarding });
     this.#blockedClients = parts.blockedClients;
     this.mapReaders = new MapReaders(node);
@@ -176,7 +210,7 @@ export class ClusterRouter implements Router {
     if (!spec.hasKeys) return this.#routeKeyless(client, spec);
     if (spec.name === "watch") return this.#routeWatch(client, spec);
     const slot = this.#isPlain ? PLAIN_SLOT : slotOfKeys(spec, client.request, this.#slotHash);
-    if (slot === NO_SLOT) return spec.isScript ? this.#routeKeylessScript(client, spec) : undefined;
+    if (slot === NO_SLOT) return spec.isScript ? this.#routeKeylessScript(client) : undefined;
     if (slot === SEVERAL_SLOTS) return this.#routeSeveral(client, spec);
     return this.#routeSlot(client, spec, slot);
   }
@@ -191,22 +225,28 @@ export class ClusterRouter implements Router {
     if (client.transaction === undefined && mayWait(spec, client.request))
       return this.#miss(client, slot, set, false) ?? this.#waitElsewhere(client, slot);
     if (this.#isReplicaRead(client, slot, set, spec.has(FLAG_READONLY))) return undefined;
-    return this.#miss(client, slot, set) ?? this.#forwardCommand(client, spec, slot, set);
+    const route = this.#miss(client, slot, set);
+    if (route !== undefined) return route;
+    const isLarge = hasLarge(client.request);
+    if (isLarge || client.replyMode.isSilent || this.#texts.concerns(spec))
+      return this.#forwardCommand(client, slot, set, isLarge);
+    return this.#shortRoute.of(client, spec, slot, set);
   }
 
   #forwardCommand(
     client: RoutedClient,
-    spec: CommandSpec,
     slot: number,
     set: TopologySet | undefined,
+    isParked: boolean,
   ): Route {
-    return this.#forward(client, set, (finish) =>
-      this.#texts.complete(commandPlan(client, spec, slot, finish), spec, client.request, set),
-    );
+    const spec = client.lastCommand!;
+    const makePlan = (finish: ForwardPlan["finish"]) =>
+      this.#texts.complete(commandPlan(client, spec, slot, finish), spec, client.request, set);
+    return this.#forward(client, set, makePlan, isParked);
   }
 
   /** A script that declares no key may use any. If one set has them all, its writer runs the script. */
-  #routeKeylessScript(client: RoutedClient, spec: CommandSpec): Route | undefined {
+  #routeKeylessScript(client: RoutedClient): Route | undefined {
     const { runs } = this.#node.topology.value;
     const { routing, transaction } = client;
     if (runs.length !== 1 || transaction !== undefined) return undefined;
@@ -216,9 +256,7 @@ export class ClusterRouter implements Router {
     const staysHere = routing?.isReadonly === true || this.redirects.always(client);
     if (staysHere || set.writer === undefined) return undefined;
     // Later commands must not pass it either, whatever their slots: so the client is parked.
-    const makePlan = (finish: ForwardPlan["finish"]) =>
-      this.#texts.complete(commandPlan(client, spec, start, finish), spec, client.request, set);
-    return this.#afterAllForwarded(client) ?? this.#forward(client, set, makePlan, true);
+    return this.#afterAllForwarded(client) ?? this.#forwardCommand(client, start, set, true);
   }
 
   forget(client: RoutedClient): void {
@@ -286,7 +324,7 @@ export class ClusterRouter implements Router {
   #afterAllForwarded({ routing }: RoutedClient): Route | undefined {
     if (routing === undefined || routing.lanes.size === 0) return undefined;
     const [lane] = routing.lanes.values();
-    return { kind: "wait", wait: () => lane!.ended() };
+    return waitFor(lane!);
   }
 
   get #isWriter(): boolean {
@@ -300,7 +338,11 @@ export class ClusterRouter implements Router {
     const { routing } = client;
     if (routing === undefined) return undefined;
     routing.heldSinceMs = 0;
-    if (routing.refusedSlots.has(slot) || this.redirects.isUnderWay(client, slot))
+    const { refusedSlots } = routing;
+    if (
+      (refusedSlots.size > 0 && refusedSlots.has(slot)) ||
+      this.redirects.isUnderWay(client, slot)
+    )
       return this.#moved(client, slot, this.#node.topology.value.ownerOf(slot)!);
     return this.#afterForwarded(client, slot, false);
   }
@@ -308,7 +350,7 @@ export class ClusterRouter implements Router {
   /** Waits for the client's earlier commands for the slot. With `isForwarded` the command may join them. */
   #afterForwarded(client: RoutedClient, slot: number, isForwarded: boolean): Route | undefined {
     const lane = this.forwarding.blocker(client, slot, isForwarded);
-    return lane === undefined ? undefined : { kind: "wait", wait: () => lane.ended() };
+    return lane === undefined ? undefined : waitFor(lane);
   }
 
   /** Waits while the slot moves. After the time limit the client gets TRYAGAIN, which is safe: nothing has been done. */
@@ -467,9 +509,8 @@ export class ClusterRouter implements Router {
     if (isSilent) client.dropReply(client.reply.length);
     const hole = client.reply.openHole();
     return (reply) => {
-      if (isInDoubt(reply) && endsInDoubt(this.#config, this.#node.topology, client))
-        client.endAt(hole);
-      else client.fill(hole, isSilent ? NO_REPLY : reply);
+      if (!this.forwarding.endsAt(client, hole, reply))
+        client.fill(hole, isSilent ? NO_REPLY : reply);
     };
   }
 

@@ -7,7 +7,7 @@ import type { Transaction } from "../execution/transaction.ts";
 import { elementsOf } from "../resp/reply-splitter.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
-import { type ForwardPlan, LostOwners } from "./forwarding.ts";
+import { type ForwardPlan, LostOwners, lostOwnersOf } from "./forwarding.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 import type { ScriptTexts } from "./script-texts.ts";
 
@@ -39,7 +39,7 @@ export function commandPlan(
     watch: undefined,
     isWrite: spec.mayWrite,
     hasScript: spec.isScript,
-    lostOwners: spec.mayWrite || spec.has(FLAG_FAST) ? undefined : new LostOwners(),
+    lostOwners: lostOwnersOf(spec),
     bytes: encodeRequest(client.request),
     requests: 1,
     whenRefused: undefined,

@@ -10,6 +10,7 @@
  * have appended anything of the unit, "unknown" in every doubt.
  */
 
+import { copyBytes } from "../base/bytes.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import type { NodeView } from "../execution/cluster-context.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
@@ -20,6 +21,8 @@ export type ForwardOutcome =
   | { readonly kind: "reply"; readonly bytes: Buffer }
   /** The unit was not executed and never will be: another node owns the slot, or the unit was not sent. */
   | { readonly kind: "refused" }
+  /** The unit was not executed, nor was a later one of its client in the same message. It is to be sent again (deferral.ts). */
+  | { readonly kind: "deferred" }
   /** The unit may have been executed. */
   | { readonly kind: "unknown" }
   /** The unit relies on a watch that is gone, so it was not executed. */
@@ -31,7 +34,14 @@ export interface WatchLink {
   link: object | undefined;
 }
 
-export interface ForwardUnit {
+/** Requests in RESP: all of `bytes`, or bytes[0][start, end) if `end` is set. */
+export interface RequestBytes {
+  readonly bytes: readonly Buffer[];
+  readonly start?: number | undefined;
+  readonly end?: number | undefined;
+}
+
+export interface ForwardUnit extends RequestBytes {
   /**
    * Number of the client at the sending node, or of its watch or wait. Units with the same number and slot run in order.
    */
@@ -50,10 +60,41 @@ export interface ForwardUnit {
    */
   readonly watch: WatchLink | undefined;
   readonly protocol: 2 | 3;
-  /** The requests in RESP, and their number. */
-  readonly bytes: readonly Buffer[];
+  /** The number of requests. */
   readonly requests: number;
+  /** Whether the sender takes the outcome "deferred". */
+  readonly mayDefer?: boolean | undefined;
   settle(outcome: ForwardOutcome): void;
+  /** Settles the unit with the reply bytes[start, end), which is borrowed. Call it through answerUnit(). */
+  answer?(bytes: Buffer, start: number, end: number): void;
+}
+
+export function lengthOfRequests({ bytes, start, end }: RequestBytes): number {
+  if (end !== undefined) return end - start!;
+  return bytes.reduce((sum, part) => sum + part.length, 0);
+}
+
+/** Copies the requests to `target` at `from`. Returns where they end. */
+export function copyRequests(requests: RequestBytes, target: Buffer, from: number): number {
+  const { bytes, start, end } = requests;
+  if (end !== undefined) {
+    copyBytes(bytes[0]!, start!, end, target, from);
+    return from + end - start!;
+  }
+  let at = from;
+  for (const part of bytes) at += part.copy(target, at);
+  return at;
+}
+
+/** Returns the outcome with a copy of bytes[start, end) as its reply. */
+export function replyOutcome(bytes: Buffer, start: number, end: number): ForwardOutcome {
+  return { kind: "reply", bytes: Buffer.from(bytes.subarray(start, end)) };
+}
+
+/** Settles a unit with the reply bytes[start, end), which is borrowed. */
+export function answerUnit(unit: ForwardUnit, bytes: Buffer, start: number, end: number): void {
+  if (unit.answer !== undefined) unit.answer(bytes, start, end);
+  else unit.settle(replyOutcome(bytes, start, end));
 }
 
 export interface Forwarder {
@@ -82,19 +123,20 @@ export function askNode(
     readonly client?: number;
     /** The questions of each protocol share one session at the other node, and run in their order. */
     readonly protocol?: 2 | 3;
-    readonly words: readonly string[];
+    readonly database?: number;
     settle(outcome: ForwardOutcome): void;
-  },
+  } & ({ readonly words: readonly string[] } | { readonly bytes: readonly Buffer[] }),
 ): void {
   const unit: ForwardUnit = {
     client: question.client ?? NO_CLIENT,
     slot: question.slot,
+    database: question.database,
     epoch: 0,
     kind: question.kind ?? "command",
     protocol: question.protocol ?? 2,
     isWatched: false,
     watch: undefined,
-    bytes: [encodeWords(...question.words)],
+    bytes: "words" in question ? [encodeWords(...question.words)] : question.bytes,
     requests: 1,
     settle: question.settle,
   };
@@ -109,5 +151,6 @@ export function mayUse(link: object | undefined, { watch }: ForwardUnit): boolea
 }
 
 export const REFUSED: ForwardOutcome = { kind: "refused" };
+export const DEFERRED: ForwardOutcome = { kind: "deferred" };
 export const UNKNOWN: ForwardOutcome = { kind: "unknown" };
 export const UNWATCHED: ForwardOutcome = { kind: "unwatched" };

@@ -3,7 +3,8 @@
  * each client its reply.
  *
  *     unit ──► lane (client, slot) ──► frame (node, turn) ──► Forwarder ──► settle ─┬─ reply ──► the client
- *                  ▲                                                                └─ refused
+ *                  ▲                                                                ├─ deferred ──► deferral.ts
+ *                  │                                                                └─ refused
  *                  └── lane settled: refused units again, in order, to the new owner ────┘
  *
  * A lane keeps the order of one client's commands for one slot. No command joins a lane that has been sent: later commands
@@ -16,13 +17,25 @@
  * been lost under it. One loss is an ordinary failover.
  */
 
-import { assert } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
+import { ObjectPool } from "../base/object-pool.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
+import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
+import type { Piece } from "../resp/reply-writer.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
-import type { RoutedClient } from "./client-routing.ts";
-import { askNode, type Forwarder, type ForwardOutcome, type ForwardUnit } from "./forward-unit.ts";
+import type { ClientRouting, RoutedClient } from "./client-routing.ts";
+import { Deferral, type DeferralParts } from "./deferral.ts";
+import {
+  askNode,
+  type Forwarder,
+  type ForwardOutcome,
+  type ForwardUnit,
+  lengthOfRequests,
+  REFUSED,
+  replyOutcome,
+} from "./forward-unit.ts";
+import { CLOSED, Lane, LaneUnit, type UnitListener } from "./lane.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 import { isInDoubt, UNKNOWN_REPLY } from "./write-in-doubt.ts";
 
@@ -51,11 +64,11 @@ export function isSameOwner(a: TopologySet | undefined, b: TopologySet | undefin
 }
 
 /** Returns true if a write with this outcome may be in the owner's log. */
-function mayHaveRun({ hasScript }: ForwardPlan, outcome: ForwardOutcome): boolean {
+function mayHaveRun({ hasScript }: LaneUnit, outcome: ForwardOutcome): boolean {
   if (outcome.kind !== "reply") return outcome.kind === "unknown";
   const { bytes } = outcome;
   // A script may write, and then answer any error.
-  if (bytes[0] !== MINUS || hasScript === true) return true;
+  if (bytes[0] !== MINUS || hasScript) return true;
   return AFTER_WRITING.test(bytes.toString("latin1", 0, ERROR_HEAD_BYTES));
 }
 
@@ -68,6 +81,11 @@ export class LostOwners {
     this.#first ??= set;
     return !isSameOwner(this.#first, set);
   }
+}
+
+/** Returns undefined for a write, and for a read of constant cost. */
+export function lostOwnersOf(spec: CommandSpec): LostOwners | undefined {
+  return spec.mayWrite || spec.has(FLAG_FAST) ? undefined : new LostOwners();
 }
 
 /** A unit that has not been addressed to a node. */
@@ -92,107 +110,6 @@ export interface ForwardPlan {
   /** Makes the reply to a refused unit; undefined if the unit is to be sent again. */
   readonly whenRefused: (() => Buffer) | undefined;
   finish(reply: Buffer): void;
-}
-
-/** The units in flight of one client for one slot. */
-export class Lane {
-  readonly slot: number;
-  readonly protocol: 2 | 3;
-  /** Undefined in a sharded cluster. */
-  readonly database: number | undefined;
-  isSent = false;
-  /** The number of units that have not been settled. */
-  open = 0;
-  /** The number of units that the lane has ever had, and the bytes of their requests. */
-  count = 0;
-  bytes = 0;
-  /** Place of the last write that may have run; 0 if there is none. */
-  lastWrite = 0;
-  attempts = 0;
-  hasScript = false;
-  /** Whether a write of the lane has an unknown outcome. */
-  isInDoubt = false;
-  /** The set that owned the slot when the lane was sent. */
-  owner: TopologySet | undefined = undefined;
-  readonly refused: Unit[] = [];
-  readonly #waiters: (() => void)[] = [];
-
-  constructor(slot: number, protocol: 2 | 3, database: number | undefined) {
-    this.slot = slot;
-    this.database = database;
-    this.protocol = protocol;
-  }
-
-  /** Resolves when all units of the lane have been answered. */
-  ended(): Promise<void> {
-    return new Promise((resolve) => this.#waiters.push(resolve));
-  }
-
-  end(): void {
-    for (const resolve of this.#waiters.splice(0)) resolve();
-  }
-}
-
-class Unit implements ForwardUnit {
-  readonly client: number;
-  plan: ForwardPlan;
-  readonly protocol: 2 | 3;
-  readonly database: number | undefined;
-  /** Place in the lane, from 1 on. */
-  readonly place: number;
-  /** The set that the unit was last sent to. */
-  set: TopologySet | undefined = undefined;
-  isSettled = true;
-  readonly #onSettled: (outcome: ForwardOutcome) => void;
-
-  constructor(
-    client: RoutedClient,
-    plan: ForwardPlan,
-    lane: Lane,
-    onSettled: (unit: Unit, o: ForwardOutcome) => void,
-  ) {
-    const watch = plan.watch ?? client.routing!.watch;
-    this.client = plan.ticket ?? (watch?.slot === plan.slot ? watch.number : client.id);
-    this.protocol = client.reply.protocol;
-    this.plan = plan;
-    this.database = lane.database;
-    this.place = ++lane.count;
-    this.#onSettled = (outcome) => onSettled(this, outcome);
-  }
-
-  get epoch(): number {
-    return this.set?.epoch ?? 0;
-  }
-
-  get slot(): number {
-    return this.plan.slot;
-  }
-
-  get kind(): ForwardUnit["kind"] {
-    return this.plan.kind;
-  }
-
-  get isWatched(): boolean {
-    return this.plan.kind === "transaction" && this.plan.watch !== undefined;
-  }
-
-  get watch(): RemoteWatch | undefined {
-    return this.plan.watch;
-  }
-
-  get bytes(): readonly Buffer[] {
-    return this.plan.bytes;
-  }
-
-  get requests(): number {
-    return this.plan.requests;
-  }
-
-  settle(outcome: ForwardOutcome): void {
-    assert(!this.isSettled, "a unit is settled once each time it is sent");
-    this.isSettled = true;
-    this.#onSettled(outcome);
-  }
 }
 
 interface Frame {
@@ -235,12 +152,20 @@ export interface ForwardingParts {
   endsInDoubt(client: RoutedClient): boolean;
 }
 
-export class Forwarding {
+export class Forwarding implements UnitListener {
   readonly #parts: ForwardingParts;
   /** The frames of this turn, by node id. */
   readonly #frames = new Map<string, Frame>();
-  /** The lanes of this turn; units may still join them. */
-  #lanes: Lane[] = [];
+  /** The frame that got the last unit. */
+  #lastFrame: Frame | undefined = undefined;
+  /** The clients that have begun a lane in this turn. */
+  #senders: ClientRouting[] = [];
+  #turn = 1;
+  readonly #freeLanes = new ObjectPool<Lane>();
+  readonly #freeUnits = new ObjectPool<LaneUnit>();
+  /** The number of units in the frames that were deferred before. They are not counted again. */
+  #deferredCount = 0;
+  readonly #deferralParts: DeferralParts;
   #isSendPlanned = false;
   #isStopped = false;
   /** The number of units sent, and of those refused. */
@@ -249,6 +174,11 @@ export class Forwarding {
 
   constructor(parts: ForwardingParts) {
     this.#parts = parts;
+    this.#deferralParts = {
+      clock: parts.clock,
+      send: (units) => this.#sendDeferred(units),
+      giveUp: (lane) => this.#giveUp(lane),
+    };
   }
 
   /**
@@ -260,7 +190,7 @@ export class Forwarding {
     if (lane === undefined) return undefined;
     const isAlike =
       lane.protocol === client.reply.protocol && (lane.database ?? 0) === client.database;
-    const isOpen = !lane.isSent && isAlike;
+    const isOpen = lane.turn === this.#turn && isAlike;
     // All units of a lane go to one node: another node would not wait for the earlier units.
     if (isForwarded && isOpen && !this.#hasNewOwner(lane)) return undefined;
     return lane;
@@ -271,34 +201,39 @@ export class Forwarding {
    * been refused. REQUIRES: blocker() returned undefined; the client has a `routing`.
    */
   send(client: RoutedClient, plan: ForwardPlan, set: TopologySet | undefined): void {
-    const { lanes } = client.routing!;
-    noteQuorum(client, plan, set);
-    let lane = lanes.get(plan.slot);
-    if (lane === undefined) {
-      const database = this.#parts.topology.isPlain ? client.database : undefined;
-      lane = new Lane(plan.slot, client.reply.protocol, database);
-      lanes.set(plan.slot, lane);
-      this.#enlist(lane);
-    }
-    const bytes = plan.bytes.reduce((sum, piece) => sum + piece.length, 0);
-    lane.bytes += bytes;
-    lane.hasScript ||= plan.hasScript === true;
-    client.routing!.forwardedBytes += bytes;
-    const of = lane;
-    const unit = new Unit(client, plan, lane, (settled, outcome) => {
-      this.#onSettled(client, of, settled, outcome);
-    });
-    this.#put(lane, unit, set);
+    const lane = this.#laneOf(client, plan.slot);
+    const unit = new LaneUnit(this);
+    unit.beginPlan(lane, plan);
+    this.#add(unit, set);
     // At the owner this unit runs in the watch's session, later units in the client's. They must wait until this one has
     // ended.
-    if (unit.isWatched) lane.isSent = true;
+    if (unit.isWatched) lane.turn = CLOSED;
+  }
+
+  /** As send(), for the client's current request, which has no large arguments. Its reply goes into a hole as it is. Hot. */
+  sendCommand(
+    client: RoutedClient,
+    spec: CommandSpec,
+    slot: number,
+    set: TopologySet | undefined,
+  ): void {
+    const unit = this.#freeUnits.take() ?? new LaneUnit(this);
+    unit.beginCommand(this.#laneOf(client, slot), spec, lostOwnersOf(spec));
+    this.#add(unit, set);
+  }
+
+  /** Ends the connection in place of the reply to a write in doubt, if the client is to learn of it so. Returns true if it has. */
+  endsAt(client: RoutedClient, hole: Piece, reply: Buffer): boolean {
+    const ends = isInDoubt(reply) && this.#parts.endsInDoubt(client);
+    if (ends) client.endAt(hole);
+    return ends;
   }
 
   /** Ends a watch of the client at the watch's owner. */
   unwatch(client: RoutedClient, watch: RemoteWatch): void {
     const lane = client.routing!.lanes.get(watch.slot);
     // Later units run in another session at the owner, as in send().
-    if (lane !== undefined) lane.isSent = true;
+    if (lane !== undefined) lane.turn = CLOSED;
     const node = watch.set?.writer;
     if (node === undefined) return;
     const onRefused = (unit: Unwatch): void => {
@@ -311,6 +246,7 @@ export class Forwarding {
   /** Tells the owners that run scripts of a client that its connection has ended. They end a long script, as this node would. */
   leave(client: RoutedClient): void {
     const { clock, forwarder } = this.#parts;
+    client.routing!.deferral?.onLaneDone();
     for (const { slot, owner, hasScript } of client.routing!.lanes.values()) {
       const node = owner?.writer;
       if (!hasScript || node === undefined) continue;
@@ -326,127 +262,211 @@ export class Forwarding {
     this.#parts.forwarder.abandon();
   }
 
-  #enlist(lane: Lane): void {
-    lane.owner = this.#parts.topology.value.ownerOf(lane.slot);
-    this.#lanes.push(lane);
+  #laneOf(client: RoutedClient, slot: number): Lane {
+    const routing = client.routing!;
+    const known = routing.lanes.get(slot);
+    if (known !== undefined) return known;
+    const { topology } = this.#parts;
+    const lane = this.#freeLanes.take() ?? new Lane();
+    lane.begin(client, slot, topology.isPlain ? client.database : undefined, this.#turn);
+    lane.owner = topology.value.ownerOf(slot);
+    routing.lanes.add(lane);
+    if (routing.isTurnOpen) return lane;
+    routing.isTurnOpen = lane.isFirstOfTurn = true;
+    routing.turnsInFlight++;
+    this.#senders.push(routing);
+    return lane;
+  }
+
+  #add(unit: LaneUnit, set: TopologySet | undefined): void {
+    const { lane } = unit;
+    const bytes = lengthOfRequests(unit);
+    lane.bytes += bytes;
+    lane.hasScript ||= unit.hasScript;
+    lane.client.routing!.forwardedBytes += bytes;
+    this.#put(unit, set);
   }
 
   #hasNewOwner({ slot, owner }: Lane): boolean {
     return !isSameOwner(owner, this.#parts.topology.value.ownerOf(slot));
   }
 
-  #put(lane: Lane, unit: Unit, set: TopologySet | undefined): void {
-    lane.open++;
+  #put(unit: LaneUnit, set: TopologySet | undefined): void {
+    unit.lane.open++;
     unit.isSettled = false;
     unit.set = set;
-    this.#planSend();
+    noteQuorum(unit);
     const node = set?.writer;
-    // Settled at the end of the turn, since more units of the lane may follow in this turn.
-    if (node === undefined) this.#parts.clock.immediate(() => unit.settle({ kind: "refused" }));
-    else this.#address(node, unit);
+    if (node !== undefined) this.#address(node, unit);
+    else this.#refuseSoon(unit);
+  }
+
+  /** Settles the unit at the end of the turn, since more units of the lane may follow in this turn. */
+  #refuseSoon(unit: LaneUnit): void {
+    this.#planSend();
+    this.#parts.clock.immediate(() => unit.settle(REFUSED));
   }
 
   #address(node: TopologyNode, unit: ForwardUnit): void {
-    this.#planSend();
-    const frame = this.#frames.get(node.id);
-    if (frame === undefined) this.#frames.set(node.id, { node, units: [unit] });
-    else frame.units.push(unit);
+    let frame = this.#lastFrame?.node === node ? this.#lastFrame : this.#frames.get(node.id);
+    if (frame === undefined) {
+      this.#planSend();
+      frame = { node, units: [] };
+      this.#frames.set(node.id, frame);
+    }
+    this.#lastFrame = frame;
+    frame.units.push(unit);
   }
 
   #planSend(): void {
     if (this.#isSendPlanned) return;
     this.#isSendPlanned = true;
-    this.#parts.clock.immediate(() => this.#sendFrames());
+    this.#parts.clock.immediate(this.#sendFrames);
   }
 
-  #sendFrames(): void {
+  readonly #sendFrames = (): void => {
     this.#isSendPlanned = false;
-    for (const lane of this.#lanes) lane.isSent = true;
-    this.#lanes = [];
+    this.#turn++;
+    for (const routing of this.#senders) routing.isTurnOpen = false;
+    this.#senders = [];
     const frames = [...this.#frames.values()];
     this.#frames.clear();
-    for (const { node, units } of frames) {
-      this.sent += units.length;
-      this.#parts.forwarder.forward(node, units);
+    this.#lastFrame = undefined;
+    for (const { units } of frames) this.sent += units.length;
+    this.sent -= this.#deferredCount;
+    this.#deferredCount = 0;
+    for (const { node, units } of frames) this.#parts.forwarder.forward(node, units);
+  };
+
+  /** Hot. */
+  onReply(unit: LaneUnit, bytes: Buffer, start: number, end: number): void {
+    const { lane, hole } = unit;
+    if (hole === undefined || bytes[start] === MINUS) {
+      this.onSettled(unit, replyOutcome(bytes, start, end));
+      return;
     }
+    lane.open--;
+    if (unit.isWrite && unit.place > lane.lastWrite) lane.lastWrite = unit.place;
+    unit.clear();
+    this.#freeUnits.give(unit);
+    lane.client.routing!.deferral?.noteReply();
+    const isLast = lane.open === 0;
+    lane.client.fillFrom(hole, bytes, start, end);
+    if (isLast) this.#onLaneSettled(lane);
   }
 
-  #onSettled(client: RoutedClient, lane: Lane, unit: Unit, outcome: ForwardOutcome): void {
-    const { plan } = unit;
-    lane.open--;
-    if (plan.isWrite && mayHaveRun(plan, outcome))
+  onSettled(unit: LaneUnit, outcome: ForwardOutcome): void {
+    const { lane, plan } = unit;
+    const isLast = --lane.open === 0;
+    lane.turn = CLOSED;
+    if (unit.isWrite && mayHaveRun(unit, outcome))
       lane.lastWrite = Math.max(lane.lastWrite, unit.place);
     if (outcome.kind === "reply") {
       lane.isInDoubt ||= isInDoubt(outcome.bytes);
-      plan.finish(outcome.bytes);
-    } else if (outcome.kind === "unknown" && plan.isWrite) {
+      lane.client.routing!.deferral?.noteReply();
+      this.#finish(unit, outcome.bytes);
+    } else if (outcome.kind === "unknown" && unit.isWrite) {
       lane.isInDoubt = true;
-      plan.finish(UNKNOWN_REPLY);
-    } else if (outcome.kind === "unknown" && plan.lostOwners?.add(unit.set!) === true) {
-      plan.finish(TWO_LOSSES_REPLY);
-    } else if (plan.whenRefused !== undefined) {
+      this.#finish(unit, UNKNOWN_REPLY);
+    } else if (outcome.kind === "unknown" && unit.lostOwners?.add(unit.set!) === true) {
+      this.#finish(unit, TWO_LOSSES_REPLY);
+    } else if (plan?.whenRefused !== undefined) {
       plan.finish(plan.whenRefused());
     } else {
-      this.refused++;
-      lane.refused.push(unit);
+      if (outcome.kind !== "deferred") this.refused++;
+      lane.hasFailed ||= outcome.kind !== "deferred";
+      lane.addReturned(unit);
     }
-    if (lane.open > 0) return;
-    if (lane.refused.length > 0) this.#answerOvertaken(client, lane);
-    if (lane.refused.length > 0) this.#sendAgain(client, lane);
-    else this.#endLane(client, lane);
+    if (isLast) this.#onLaneSettled(lane);
+  }
+
+  #finish({ plan, lane, hole }: LaneUnit, reply: Buffer): void {
+    if (plan !== undefined) plan.finish(reply);
+    else if (!this.endsAt(lane.client, hole!, reply)) lane.client.fill(hole!, reply);
+  }
+
+  #onLaneSettled(lane: Lane): void {
+    if (lane.returned !== undefined) this.#answerOvertaken(lane);
+    if (lane.returned === undefined) this.#endLane(lane);
+    else if (lane.hasFailed) this.#sendAgain(lane);
+    else this.#defer(lane);
   }
 
   /**
    * Answers refused units that stand before a write that may have run. If such a unit were sent again, a read would see
    * that later write. If the connection ends for a write in doubt, it ends at the first refused unit, and none is sent again.
    */
-  #answerOvertaken(client: RoutedClient, lane: Lane): void {
+  #answerOvertaken(lane: Lane): void {
     const { topology, endsInDoubt } = this.#parts;
-    const ends = endsInDoubt(client);
+    const ends = endsInDoubt(lane.client);
     // Sorted, since a unit that did not fit the message was refused before the units that were sent.
-    for (const unit of lane.refused.splice(0).sort((a, b) => a.place - b.place)) {
-      if (unit.place > lane.lastWrite && !(ends && lane.isInDoubt)) lane.refused.push(unit);
-      else if (ends) unit.plan.finish(UNKNOWN_REPLY);
-      else unit.plan.finish(Buffer.from(`-${noWriter(lane.slot, topology)}\r\n`));
+    for (const unit of lane.takeReturned().sort((a, b) => a.place - b.place)) {
+      if (unit.place > lane.lastWrite && !(ends && lane.isInDoubt)) lane.addReturned(unit);
+      else if (ends) this.#finish(unit, UNKNOWN_REPLY);
+      else this.#finish(unit, Buffer.from(`-${noWriter(lane.slot, topology)}\r\n`));
     }
   }
 
-  #endLane(client: RoutedClient, lane: Lane): void {
+  #endLane(lane: Lane): void {
+    const { client } = lane;
     const routing = client.routing!;
     const wasFull = routing.isFull;
-    routing.lanes.delete(lane.slot);
+    routing.lanes.delete(lane);
     routing.forwardedBytes -= lane.bytes;
+    if (lane.isFirstOfTurn) routing.turnsInFlight--;
+    if (routing.lanes.size === 0) {
+      routing.requests.clear();
+      routing.deferral = undefined;
+    }
     lane.end();
+    this.#freeLanes.give(lane);
+    routing.deferral?.onLaneDone();
     if (wasFull && !routing.isFull) client.sendNow();
   }
 
+  #defer(lane: Lane): void {
+    const routing = lane.client.routing!;
+    routing.deferral ??= new Deferral(lane.client, this.#deferralParts);
+    routing.deferral.add(lane);
+  }
+
+  #sendDeferred(units: readonly LaneUnit[]): void {
+    this.#putAgain(units);
+    this.#deferredCount += units.filter(({ set }) => set?.writer !== undefined).length;
+  }
+
+  /** Sends units that have not run to the present owners of their slots. REQUIRES: no unit of their lanes is in flight. */
+  #putAgain(units: readonly LaneUnit[]): void {
+    const brought = new Map<Lane, Set<string>>();
+    for (const unit of units) {
+      const { lane } = unit;
+      if (!brought.has(lane)) {
+        brought.set(lane, new Set());
+        lane.hasFailed = false;
+        lane.owner = this.#parts.topology.value.ownerOf(lane.slot);
+      }
+      unit.renewPlan(brought.get(lane)!);
+      this.#put(unit, lane.owner);
+    }
+  }
+
   /** Sends refused units again as soon as the slot has another owner, or after some time. */
-  #sendAgain(client: RoutedClient, lane: Lane): void {
+  #sendAgain(lane: Lane): void {
     const { clock, topology } = this.#parts;
     const waitMs = FIRST_WAIT_MS * 2 ** lane.attempts;
     lane.attempts++;
-    if (lane.attempts > ATTEMPTS_MAX || client.isClosed || this.#isStopped) {
-      this.#giveUp(client, lane);
+    if (lane.attempts > ATTEMPTS_MAX || lane.client.isClosed || this.#isStopped) {
+      this.#giveUp(lane);
       return;
     }
-    const again = (): void => {
-      const set = topology.value.ownerOf(lane.slot);
-      this.#enlist(lane);
-      const brought = new Set<string>();
-      for (const unit of lane.refused.splice(0)) {
-        unit.plan = unit.plan.again?.(brought) ?? unit.plan;
-        noteQuorum(client, unit.plan, set);
-        this.#put(lane, unit, set);
-      }
-    };
     if (this.#hasNewOwner(lane)) {
-      again();
+      this.#putAgain(lane.takeReturned());
       return;
     }
     const goOn = (): void => {
       timer.cancel();
       unsubscribe();
-      again();
+      this.#putAgain(lane.takeReturned());
     };
     const timer = clock.after(waitMs, goOn);
     // While many slots move, most changes of the topology do not concern this slot.
@@ -455,22 +475,18 @@ export class Forwarding {
     });
   }
 
-  #giveUp(client: RoutedClient, lane: Lane): void {
+  #giveUp(lane: Lane): void {
     const { topology } = this.#parts;
     const isOwned = topology.isPlain || topology.value.ownerOf(lane.slot) !== undefined;
     const error = isOwned ? noWriter(lane.slot, topology) : SLOT_NOT_SERVED;
-    for (const unit of lane.refused.splice(0)) unit.plan.finish(Buffer.from(`-${error}\r\n`));
-    this.#endLane(client, lane);
+    for (const unit of lane.takeReturned()) this.#finish(unit, Buffer.from(`-${error}\r\n`));
+    this.#endLane(lane);
   }
 }
 
 /** Notes the write quorum for WAIT: at least that many nodes hold the write once it is answered. */
-function noteQuorum(
-  client: RoutedClient,
-  { isWrite }: ForwardPlan,
-  set: TopologySet | undefined,
-): void {
+function noteQuorum({ isWrite, set, lane }: LaneUnit): void {
   if (!isWrite || set === undefined) return;
-  const routing = client.routing!;
+  const routing = lane.client.routing!;
   routing.forwardedQuorum = Math.min(routing.forwardedQuorum, set.writeQuorum);
 }

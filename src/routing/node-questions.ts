@@ -4,7 +4,7 @@ import { Refusal } from "../base/reply-errors.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import type { NodeAnswer, OtherNodes } from "../execution/other-nodes.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
-import { NO_CLIENT, type RoutedNode } from "./forward-unit.ts";
+import { askNode, type RoutedNode } from "./forward-unit.ts";
 
 /** The longest time for which a silent node holds up a command. */
 const ANSWER_MS_MAX = 2000;
@@ -32,25 +32,16 @@ export class NodeQuestions implements OtherNodes {
   #askOne(to: TopologyNode, request: readonly Buffer[]): Promise<NodeAnswer[]> {
     return new Promise((resolve) => {
       const timer = this.#clock.after(ANSWER_MS_MAX, () => resolve([]));
-      this.#node.forwarder.forward(to, [
-        {
-          client: NO_CLIENT,
-          slot: PLAIN_SLOT,
-          // A node that has become sharded refuses a unit with a database.
-          database: 0,
-          epoch: 0,
-          kind: "command",
-          protocol: 2,
-          isWatched: false,
-          watch: undefined,
-          bytes: request,
-          requests: 1,
-          settle(outcome) {
-            timer.cancel();
-            resolve(outcome.kind === "reply" ? [{ nodeId: to.id, reply: outcome.bytes }] : []);
-          },
+      askNode(this.#node.forwarder, to, {
+        slot: PLAIN_SLOT,
+        // A node that has become sharded refuses a unit with a database.
+        database: 0,
+        bytes: request,
+        settle(outcome) {
+          timer.cancel();
+          resolve(outcome.kind === "reply" ? [{ nodeId: to.id, reply: outcome.bytes }] : []);
         },
-      ]);
+      });
     });
   }
 }

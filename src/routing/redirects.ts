@@ -124,7 +124,7 @@ export class Redirects {
 
   /** Returns true if a MOVED for the slot has not left yet, so that the client cannot have reacted to it. */
   isUnderWay(client: RoutedClient, slot: number): boolean {
-    const told = client.routing?.told.get(slot);
+    const told = client.routing?.told.size ? client.routing.told.get(slot) : undefined;
     return told !== undefined && !client.outbox.hasSent(told.end);
   }
 
@@ -190,12 +190,11 @@ export class Redirects {
    * has.
    */
   #wasTold(client: RoutedClient, slot: number): boolean {
-    const nowMs = this.#clock.monotonicMs();
     const told = client.routing?.told.get(slot);
-    if (told !== undefined) return nowMs - told.ms <= TOLD_MS;
+    if (told !== undefined) return this.#clock.monotonicMs() - told.ms <= TOLD_MS;
     if (isNamed(client)) return false;
     const toldMs = this.#toldAddresses.get(placeOf(client, slot));
-    return toldMs !== undefined && nowMs - toldMs <= ADDRESS_TOLD_MS;
+    return toldMs !== undefined && this.#clock.monotonicMs() - toldMs <= ADDRESS_TOLD_MS;
   }
 
   /** Returns true if the client is a cluster client that should get MOVED now to learn of a new writer. */

@@ -100,8 +100,13 @@ export class ScriptTexts {
     };
   }
 
+  /** Returns false if complete() would leave the plan of any such command as it is. */
+  concerns(spec: CommandSpec): boolean {
+    return spec.namesScriptBySha && !this.#topology.isPlain;
+  }
+
   #scriptOf(spec: CommandSpec, { bytes, starts, ends }: Request): KnownScript | undefined {
-    if (!spec.namesScriptBySha || this.#topology.isPlain) return undefined;
+    if (!this.concerns(spec)) return undefined;
     return this.#scripts.find(bytes, starts[1]!, ends[1]!);
   }
 }

@@ -11,12 +11,16 @@
  *       24     …  requests, in RESP, as a client would send them
  *
  * All integers are little-endian. The response is the reply to the unit's last request.
+ *
+ * The flags 8 to 128 are free. Such a flag can announce a field between the header and the requests, as for the client's user.
+ * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/formats.ts).
  */
+import { putWord, wordAt } from "../base/bytes.ts";
 import { DATABASE_COUNT_MAX } from "../base/database.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
 import type { ForwardBatch } from "../cluster/transport/forward-codec.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
-import type { ForwardUnit } from "./forward-unit.ts";
+import { copyRequests, type ForwardUnit, lengthOfRequests } from "./forward-unit.ts";
 
 export const UNIT_HEADER_BYTES = 24;
 
@@ -34,55 +38,68 @@ const FLAG_PLAIN = 4;
 const FLAGS = FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN;
 const TWO_32 = 2 ** 32;
 
-const header = Buffer.alloc(UNIT_HEADER_BYTES);
-
 /** The number of bytes that writeUnit() appends. */
 export function unitLength(unit: ForwardUnit): number {
-  let length = UNIT_HEADER_BYTES;
-  for (const part of unit.bytes) length += part.length;
-  return length;
+  return UNIT_HEADER_BYTES + lengthOfRequests(unit);
 }
 
+function putNumber(bytes: Buffer, at: number, value: number): void {
+  putWord(bytes, at, value);
+  putWord(bytes, at + 4, value < TWO_32 ? 0 : Math.floor(value / TWO_32));
+}
+
+function numberAt(bytes: Buffer, at: number): number {
+  const low = wordAt(bytes, at) >>> 0;
+  const high = wordAt(bytes, at + 4) >>> 0;
+  return high === 0 ? low : low + high * TWO_32;
+}
+
+/** Hot. */
 export function writeUnit(unit: ForwardUnit, batch: ForwardBatch): void {
-  const { client, epoch, database } = unit;
-  header.writeUInt32LE(client % TWO_32, 0);
-  header.writeUInt32LE(Math.floor(client / TWO_32), 4);
-  header.writeUInt32LE(epoch % TWO_32, 8);
-  header.writeUInt32LE(Math.floor(epoch / TWO_32), 12);
-  header.writeUInt16LE(database ?? unit.slot, 16);
-  header[18] = KINDS.indexOf(unit.kind);
-  header[19] =
+  const { database, kind } = unit;
+  const at = batch.extend(unitLength(unit));
+  const { buffer } = batch;
+  const flags =
     (unit.isWatched ? FLAG_WATCHED : 0) |
     (unit.protocol === 3 ? FLAG_RESP3 : 0) |
     (database === undefined ? 0 : FLAG_PLAIN);
-  header.writeUInt32LE(unit.requests, 20);
-  batch.append(header);
-  for (const part of unit.bytes) batch.append(part);
+  const kindNumber = kind === "command" ? 0 : KINDS.indexOf(kind);
+  putNumber(buffer, at, unit.client);
+  putNumber(buffer, at + 8, unit.epoch);
+  putWord(buffer, at + 16, (database ?? unit.slot) | (kindNumber << 16) | (flags << 24));
+  putWord(buffer, at + 20, unit.requests);
+  copyRequests(unit, buffer, at + UNIT_HEADER_BYTES);
 }
 
-/** Reads the unit in bytes[start, end); undefined if they are not a unit. The result borrows the bytes. */
-export function readUnit(
-  bytes: Buffer,
-  start: number,
-  end: number,
-): Omit<ForwardUnit, "settle" | "watch"> | undefined {
-  if (end - start <= UNIT_HEADER_BYTES) return undefined;
-  const client = bytes.readUInt32LE(start) + bytes.readUInt32LE(start + 4) * TWO_32;
-  const epoch = bytes.readUInt32LE(start + 8) + bytes.readUInt32LE(start + 12) * TWO_32;
-  const place = bytes.readUInt16LE(start + 16);
-  const kind = KINDS[bytes[start + 18]!];
-  const flags = bytes[start + 19]!;
-  const requests = bytes.readUInt32LE(start + 20);
-  const isWatched = (flags & FLAG_WATCHED) !== 0;
-  const areNumbers = Number.isSafeInteger(client) && Number.isSafeInteger(epoch);
-  const isPlain = (flags & FLAG_PLAIN) !== 0;
-  const isKnown =
-    place < (isPlain ? DATABASE_COUNT_MAX : SLOT_COUNT) && flags <= FLAGS && kind !== undefined;
-  if (!areNumbers || !isKnown || requests === 0) return undefined;
-  if (isWatched && kind !== "transaction") return undefined;
-  const protocol = (flags & FLAG_RESP3) !== 0 ? 3 : 2;
-  const rest = bytes.subarray(start + UNIT_HEADER_BYTES, end);
-  const slot = isPlain ? PLAIN_SLOT : place;
-  const database = isPlain ? place : undefined;
-  return { client, epoch, slot, database, kind, isWatched, protocol, requests, bytes: [rest] };
+/** The fields of a unit that has arrived. Hot. */
+export class UnitHeader {
+  client = 0;
+  epoch = 0;
+  slot = 0;
+  database: number | undefined = undefined;
+  kind: ForwardUnit["kind"] = "command";
+  isWatched = false;
+  protocol: 2 | 3 = 2;
+  requests = 0;
+
+  /** Reads the unit in bytes[start, end). Returns false if they are not a unit. */
+  read(bytes: Buffer, start: number, end: number): boolean {
+    if (end - start <= UNIT_HEADER_BYTES) return false;
+    const place = bytes[start + 16]! | (bytes[start + 17]! << 8);
+    const kind = KINDS[bytes[start + 18]!];
+    const flags = bytes[start + 19]!;
+    const isPlain = (flags & FLAG_PLAIN) !== 0;
+    if (kind === undefined || flags > FLAGS) return false;
+    if (place >= (isPlain ? DATABASE_COUNT_MAX : SLOT_COUNT)) return false;
+    this.client = numberAt(bytes, start);
+    this.epoch = numberAt(bytes, start + 8);
+    this.slot = isPlain ? PLAIN_SLOT : place;
+    this.database = isPlain ? place : undefined;
+    this.kind = kind;
+    this.isWatched = (flags & FLAG_WATCHED) !== 0;
+    this.protocol = (flags & FLAG_RESP3) !== 0 ? 3 : 2;
+    this.requests = wordAt(bytes, start + 20) >>> 0;
+    if (Math.max(this.client, this.epoch) > Number.MAX_SAFE_INTEGER) return false;
+    return this.requests > 0 && (!this.isWatched || kind === "transaction");
+  }
 }

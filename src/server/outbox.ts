@@ -11,16 +11,30 @@
  *
  * Invariant: gateEnds, gateTags and gateRounds ascend. Replies behind the last gate wait for it.
  */
+import { ByteChunks } from "../base/byte-chunks.ts";
+import { copyBytes, copyFewBytes } from "../base/bytes.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
 import { type Effect, type Withdrawal, withdraw } from "../execution/withdraw-replies.ts";
-import { freePiece, type Piece, ReplyWriter } from "../resp/reply-writer.ts";
+import {
+  freePiece,
+  newHole,
+  type Piece,
+  pieceLength,
+  ReplyWriter,
+  retirePiece,
+} from "../resp/reply-writer.ts";
 
 /** Replies of other nodes up to this length are sent together with their neighbours. */
 const JOINED_BYTES_MAX = 16 * 1024;
+/** Memory for such replies that an idle connection keeps. */
+const ARRIVED_BYTES_KEPT = 4 * 1024;
 /** With more unsent bytes than this, a session runs no commands until the client has read some. */
 const PENDING_MAX = 1 << 20;
-/** Most replies of other nodes that one session may wait for, and most bytes of them, estimated from the last replies. */
+/**
+ * Most replies of other nodes that one session may wait for, and most bytes of them, estimated from the last replies. The estimate
+ * is the only bound with an owner of version 0.2, which defers nothing (routing/deferral.ts).
+ */
 const HOLES_MAX = 1024;
 const HOLE_BYTES_MAX = 8 << 20;
 /** Estimate before the first reply has come. It is high because all replies requested until then will come, however long. */
@@ -29,6 +43,8 @@ const EXPECTED_BYTES = 1 << 20;
 const SHORT_MAX = 1 << 16;
 /** The marks of sent replies are dropped in groups of this size. */
 const TRIM_MARKS = 1024;
+/** Room for so many marks is kept between batches. */
+const KEPT_MARKS = 64;
 
 /** The progress of everything that replies wait for. */
 export interface Passed {
@@ -71,6 +87,8 @@ export class Outbox {
   /** Ends and effects of the replies from the first waiting one on, oldest first. An end is a `position`. */
   readonly #markEnds: number[] = [];
   readonly #markEffects: Effect[] = [];
+  /** The number of marks; the two arrays may be longer. */
+  #markCount = 0;
   #consumed = 0;
   #isSending = false;
   #isAsked = false;
@@ -84,6 +102,8 @@ export class Outbox {
   newestTag = 0;
   /** Estimated length of another node's reply. */
   #expectedBytes = EXPECTED_BYTES;
+  /** The short replies of other nodes; undefined until the first one. */
+  #arrived: ByteChunks | undefined = undefined;
   /** Holes that stay open: the connection ends at the first of them. */
   #ends: Set<Piece> | undefined = undefined;
 
@@ -138,14 +158,36 @@ export class Outbox {
     return openHoles >= HOLES_MAX || openHoles * this.#expectedBytes >= HOLE_BYTES_MAX;
   }
 
+  /** Whether few enough bytes are unsent to ask other nodes for more. */
+  get hasRoom(): boolean {
+    return this.reply.pendingBytes <= this.#memory.pendingMax;
+  }
+
   /** Puts another node's reply into its place. Takes ownership of `encoded`. */
   fill(hole: Piece, encoded: Buffer): void {
-    const { length } = encoded;
-    this.#expectedBytes = Math.max(
-      length,
-      this.#expectedBytes - (this.#expectedBytes - length) / 4,
-    );
+    this.#expect(encoded.length);
     this.reply.fill(hole, encoded);
+  }
+
+  /** As fill(), but copies bytes[start, end). Hot. */
+  fillFrom(hole: Piece, bytes: Buffer, start: number, end: number): void {
+    const length = end - start;
+    if (length > JOINED_BYTES_MAX) {
+      hole.own = Buffer.allocUnsafeSlow(length);
+      copyBytes(bytes, start, end, hole.own, 0);
+      this.fill(hole, hole.own);
+      return;
+    }
+    this.#expect(length);
+    this.#arrived ??= new ByteChunks(ARRIVED_BYTES_KEPT);
+    const at = this.#arrived.take(length);
+    copyFewBytes(bytes, start, end, this.#arrived.chunk, at);
+    this.reply.fill(hole, this.#arrived.chunk, at, at + length);
+  }
+
+  #expect(length: number): void {
+    const excess = this.#expectedBytes - length;
+    this.#expectedBytes = excess > 0 ? length + excess - Math.ceil(excess / 4) : length;
   }
 
   /** Where the next reply begins, counted in bytes since the connection began. */
@@ -160,8 +202,8 @@ export class Outbox {
 
   /** Marks the end of the reply to one command. */
   mark(effect: Effect): void {
-    this.#markEnds.push(this.#consumed + this.reply.length);
-    this.#markEffects.push(effect);
+    this.#markEnds[this.#markCount] = this.#consumed + this.reply.length;
+    this.#markEffects[this.#markCount++] = effect;
   }
 
   /** Tags the replies written since the last call. Returns true if they have to wait and no reply did before. */
@@ -170,7 +212,7 @@ export class Outbox {
     const last = this.#gateEnds.length - 1;
     const isSure = tag <= passed.committed && round <= passed.confirmed;
     if (last < 0) {
-      if (isSure) this.#dropMarks(this.#markEnds.length);
+      if (isSure) this.#dropMarks(this.#markCount);
       else this.#begin(end, tag, round, passed);
     } else if (!isSure && (tag > this.#gateTags[last]! || round > this.#gateRounds[last]!)) {
       this.#gateEnds.push(end);
@@ -200,7 +242,7 @@ export class Outbox {
     this.#readyBytes(passed);
     if (!this.isGated) return;
     const from = this.#passed;
-    const marks = this.#markEnds.map((end, index) => ({
+    const marks = this.#markEnds.slice(0, this.#markCount).map((end, index) => ({
       end: end - this.#consumed,
       effect: this.#markEffects[index]!,
     }));
@@ -220,7 +262,7 @@ export class Outbox {
     this.#readyBytes(passed);
     if (!this.isGated) return false;
     const { pieces } = this.reply;
-    const hole: Piece = { at: this.#passed, bytes: Buffer.alloc(0), hole: "open" };
+    const hole = newHole(this.#passed);
     pieces.splice(pieces.findLastIndex(({ at }) => at <= hole.at) + 1, 0, hole);
     this.reply.openHoles++;
     this.endAt(hole);
@@ -278,7 +320,7 @@ export class Outbox {
     this.#gateEnds.length = 0;
     this.#gateTags.length = 0;
     this.#gateRounds.length = 0;
-    this.#dropMarks(this.#markEnds.length);
+    this.#dropMarks(this.#markCount);
     this.#passed = 0;
   }
 
@@ -308,35 +350,74 @@ export class Outbox {
    * much as many replies. Returns the number of bytes that have moved from the buffer into the piece.
    */
   #joinHoles(ready: number): number {
-    const { pieces, buffer } = this.reply;
-    const parts: Buffer[] = [];
-    let joined = 0;
-    let end = 0;
-    for (const { at, bytes, hole } of pieces) {
-      if (hole !== "filled" || at > ready || bytes.length > JOINED_BYTES_MAX) break;
-      if (at > end) parts.push(buffer.subarray(end, at));
-      parts.push(bytes);
-      end = at;
-      joined++;
+    const { pieces } = this.reply;
+    const first = pieces[0]!;
+    let count = 0;
+    let length = 0;
+    // Whether the replies follow each other in one chunk.
+    let isRange = true;
+    for (; count < pieces.length; count++) {
+      const piece = pieces[count]!;
+      if (piece.hole !== "filled" || piece.at > ready || pieceLength(piece) > JOINED_BYTES_MAX)
+        break;
+      if (piece.own !== undefined || piece.at > SHORT_MAX) break;
+      isRange &&= piece.at === 0 && piece.bytes === first.bytes;
+      isRange &&= piece.start === first.start! + length;
+      length += pieceLength(piece);
     }
-    if (parts.length < 2) return 0;
-    pieces.splice(0, joined, { at: end, bytes: Buffer.concat(parts), hole: "filled" });
-    this.#consume(end);
-    return end;
+    if (count === 0) return 0;
+    const moved = isRange ? 0 : this.#copyTogether(count, length, ready);
+    if (isRange) first.end = first.start! + length;
+    dropPieces(pieces, 1, count);
+    if (moved > 0) this.#consume(moved);
+    first.at = 0;
+    return moved;
+  }
+
+  /** Makes the first piece a copy of `count` holes of `length` bytes, and of the replies around them. Returns the bytes of those. */
+  #copyTogether(count: number, length: number, ready: number): number {
+    const { pieces, buffer } = this.reply;
+    const lastAt = pieces[count - 1]!.at;
+    const takesRest = count === pieces.length && ready - lastAt <= JOINED_BYTES_MAX;
+    const moved = takesRest ? ready : lastAt;
+    this.#arrived ??= new ByteChunks(ARRIVED_BYTES_KEPT);
+    const start = this.#arrived.take(moved + length);
+    const { chunk } = this.#arrived;
+    let from = 0;
+    let to = start;
+    for (let i = 0; i < count; i++) {
+      const piece = pieces[i]!;
+      copyFewBytes(buffer, from, piece.at, chunk, to);
+      to += piece.at - from;
+      from = piece.at;
+      copyFewBytes(piece.bytes, piece.start!, piece.end!, chunk, to);
+      to += pieceLength(piece);
+    }
+    copyFewBytes(buffer, from, moved, chunk, to);
+    const first = pieces[0]!;
+    first.bytes = chunk;
+    first.start = start;
+    first.end = start + moved + length;
+    return moved;
   }
 
   #writePiece(piece: Piece): void {
-    const { length } = piece.bytes;
+    const { bytes, start = 0 } = piece;
+    const length = pieceLength(piece);
     // The hole of a command under CLIENT REPLY OFF is filled with no bytes.
-    const written = length === 0 ? 0 : Math.max(0, this.#socket.write(piece.bytes, 0, length));
+    const written = length === 0 ? 0 : Math.max(0, this.#socket.write(bytes, start, length));
     if (length > 0) this.#count(written);
     this.isBlocked = written < length;
     if (this.isBlocked) {
-      piece.bytes = piece.bytes.subarray(written);
+      if (piece.hole === "none") piece.bytes = bytes.subarray(written);
+      else piece.start = start + written;
       return;
     }
-    this.reply.pieces.shift();
-    freePiece(piece);
+    const { pieces } = this.reply;
+    // The write may have closed the connection.
+    if (this.#isCleared) return;
+    dropPieces(pieces, 0, 1);
+    if (pieces.length === this.reply.openHoles) this.#arrived?.clear();
   }
 
   #count(written: number): void {
@@ -365,17 +446,30 @@ export class Outbox {
 
   #trimMarks(): void {
     const ends = this.#markEnds;
-    if (this.#gateEnds.length === 0) this.#dropMarks(ends.length);
-    else if (ends.length > TRIM_MARKS && ends[TRIM_MARKS]! <= this.#consumed + this.#passed)
+    if (this.#gateEnds.length === 0) this.#dropMarks(this.#markCount);
+    else if (this.#markCount > TRIM_MARKS && ends[TRIM_MARKS]! <= this.#consumed + this.#passed)
       this.#dropMarks(TRIM_MARKS);
   }
 
   /** Drops the `count` oldest marks. */
   #dropMarks(count: number): void {
-    if (count === 0) return;
+    this.#markCount -= count;
+    if (this.#markCount === 0 && this.#markEnds.length <= KEPT_MARKS) return;
+    if (this.#markCount === 0) {
+      this.#markEnds.length = this.#markEffects.length = 0;
+      return;
+    }
     this.#markEnds.splice(0, count);
     this.#markEffects.splice(0, count);
   }
+}
+
+/** Retires pieces[start, end). splice() would make an array of them. */
+function dropPieces(pieces: Piece[], start: number, end: number): void {
+  if (start === end) return;
+  for (let at = start; at < end; at++) retirePiece(pieces[at]!);
+  for (let at = end; at < pieces.length; at++) pieces[at - end + start] = pieces[at]!;
+  for (let left = end - start; left > 0; left--) pieces.pop();
 }
 
 /**

@@ -13,11 +13,13 @@
  */
 
 import type { Clock, Timer } from "../base/clock.ts";
+import { ObjectPool } from "../base/object-pool.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import {
   ENTRY_BYTES,
   FORWARD_BYTES_MAX,
   FORWARD_MESSAGE_BYTES_MAX,
+  KIND_DEFERRED,
   KIND_NOT_RUN,
   KIND_REPLIED,
   KIND_UNKNOWN,
@@ -27,6 +29,8 @@ import { ForwardServer, type IncomingRequest } from "../cluster/transport/forwar
 import { forwardHandlers, TransportForwarder } from "../cluster/transport/forwarder.ts";
 import type { Link, Transport } from "../cluster/transport/transport.ts";
 import {
+  answerUnit,
+  DEFERRED,
   type Forwarder,
   type ForwardOutcome,
   type ForwardUnit,
@@ -36,7 +40,7 @@ import {
   UNWATCHED,
 } from "../routing/forward-unit.ts";
 import { MeshPort } from "../routing/pubsub/mesh-port.ts";
-import { readUnit, unitLength, writeUnit } from "../routing/unit-codec.ts";
+import { UNIT_HEADER_BYTES, UnitHeader, unitLength, writeUnit } from "../routing/unit-codec.ts";
 import type { PeerLink } from "./peer-link.ts";
 
 /** Longer than a slot's owner takes to answer when it has lost its quorum. */
@@ -50,6 +54,7 @@ const PENDING_MAX = 64 * 1024;
 /** A node that stops still answers other nodes' commands for this long. */
 const DRAIN_MS_MAX = 2000;
 const EMPTY = Buffer.alloc(0);
+const NO_PARTS: readonly Buffer[] = [];
 
 export interface PeerForwardingOptions {
   readonly transport: Transport;
@@ -58,6 +63,9 @@ export interface PeerForwardingOptions {
   /** Most bytes of one request or reply, and of one message. Smaller in tests. */
   readonly unitBytesMax?: number;
   readonly messageBytesMax?: number;
+  /** When units are deferred: see peer-session.ts and forward-server.ts. Smaller in tests. */
+  readonly creditBytes?: number | undefined;
+  readonly crowdedBytes?: number | undefined;
 }
 
 export class PeerForwarding implements Forwarder {
@@ -65,9 +73,11 @@ export class PeerForwarding implements Forwarder {
   readonly #forwarder: TransportForwarder<ForwardUnit>;
   readonly #unitBytesMax: number;
   readonly #messageBytesMax: number;
+  readonly #creditBytes: number | undefined;
   readonly #server: ForwardServer;
   readonly #links = new Map<Link, PeerLink>();
   #openLink: (() => PeerLink) | undefined = undefined;
+  readonly #freeUnits = new ObjectPool<IncomingUnit>();
   #isAbandoned = false;
   readonly #clock: Clock;
   readonly #timeoutMs: number;
@@ -84,17 +94,23 @@ export class PeerForwarding implements Forwarder {
     this.#timeoutMs = timeoutMs;
     this.#unitBytesMax = options.unitBytesMax ?? FORWARD_BYTES_MAX;
     this.#messageBytesMax = options.messageBytesMax ?? FORWARD_MESSAGE_BYTES_MAX;
+    this.#creditBytes = options.creditBytes;
     this.#forwarder = new TransportForwarder<ForwardUnit>({
       transport,
       clock,
       timeoutMs,
       pendingMax: PENDING_MAX,
       write: writeUnit,
-      settle: (unit, kind, reply) => unit.settle(outcomeOf(kind, reply)),
+      mayDefer: (unit) => unit.mayDefer === true,
+      settle(unit, kind, bytes, start, end) {
+        if (kind === KIND_REPLIED) answerUnit(unit, bytes, start, end);
+        else unit.settle(outcomeOf(kind));
+      },
     });
     this.#server = new ForwardServer({
       transport,
       clock,
+      crowdedBytes: options.crowdedBytes,
       execute: (from, requests) => this.#execute(from, requests),
       onRoom: (from) => this.#links.get(from)?.onRoom(),
       onEnd: (from) => this.#end(from),
@@ -206,28 +222,31 @@ export class PeerForwarding implements Forwarder {
   }
 
   #tooLarge(what: string, bytes: number, advice: string): ForwardOutcome {
-    const text = `-ERR ${what} of ${bytes} bytes is too large to forward (at most ${this.#unitBytesMax} bytes): ${advice}\r\n`;
-    return { kind: "reply", bytes: Buffer.from(text) };
+    return { kind: "reply", bytes: this.#tooLargeReply(what, bytes, advice) };
+  }
+
+  #tooLargeReply(what: string, bytes: number, advice: string): Buffer {
+    return Buffer.from(
+      `-ERR ${what} of ${bytes} bytes is too large to forward (at most ${this.#unitBytesMax} bytes): ${advice}\r\n`,
+    );
   }
 
   #execute(from: Link, requests: readonly IncomingRequest[]): void {
     const units: IncomingUnit[] = [];
-    const respond = (request: IncomingRequest, outcome: ForwardOutcome): void => {
-      this.#respond(request, outcome);
-      this.#executing--;
-      if (this.#executing === 0) this.#onQuiet?.();
-    };
+    const bytes = [requests[0]!.bytes];
     for (const request of requests) {
-      const unit = readUnit(request.bytes, request.start, request.end);
-      if (unit === undefined) {
+      const unit = this.#freeUnits.take() ?? new IncomingUnit(this.#respond);
+      unit.request = request;
+      unit.bytes = bytes;
+      if (!unit.read(request.bytes, request.start, request.end)) {
         from.close("not a unit of work");
         return;
       }
-      units.push(new IncomingUnit(unit, (outcome) => respond(request, outcome)));
+      units.push(unit);
     }
     this.#executing += units.length;
     const link = this.#isDraining ? undefined : this.#linkOf(from);
-    if (link !== undefined) link.execute(units);
+    if (link !== undefined) link.execute(units, this.#server.isCrowded(from));
     else for (const unit of units) unit.settle(REFUSED);
   }
 
@@ -236,6 +255,7 @@ export class PeerForwarding implements Forwarder {
     if (link !== undefined || this.#openLink === undefined) return link;
     link = this.#openLink();
     link.hasRoom = () => this.#server.hasRoom(from);
+    link.creditBytes = this.#creditBytes ?? link.creditBytes;
     this.#links.set(from, link);
     return link;
   }
@@ -245,67 +265,75 @@ export class PeerForwarding implements Forwarder {
     this.#links.delete(from);
   }
 
-  #respond(request: IncomingRequest, outcome: ForwardOutcome): void {
-    switch (outcome.kind) {
-      case "reply": {
-        const { length } = outcome.bytes;
-        if (length <= this.#unitBytesMax) request.respond(KIND_REPLIED, outcome.bytes);
-        else
-          this.#respond(
-            request,
-            this.#tooLarge("the command has run, but its reply", length, "ask the slot's owner"),
-          );
-        break;
-      }
-      case "refused":
-        request.respond(KIND_NOT_RUN, EMPTY);
-        break;
-      case "unwatched":
-        request.respond(KIND_UNWATCHED, EMPTY);
-        break;
-      case "unknown":
-        request.respond(KIND_UNKNOWN, EMPTY);
-        break;
+  readonly #respond: Respond = (unit, kind, bytes, start, end) => {
+    const { request } = unit;
+    if (end - start <= this.#unitBytesMax) {
+      request.respond(kind, bytes, start, end);
+    } else {
+      const what = "the command has run, but its reply";
+      request.respond(kind, this.#tooLargeReply(what, end - start, "ask the slot's owner"));
     }
-  }
+    unit.bytes = NO_PARTS;
+    this.#freeUnits.give(unit);
+    this.#executing--;
+    if (this.#executing === 0) this.#onQuiet?.();
+  };
 }
 
-class IncomingUnit implements ForwardUnit {
-  readonly client: number;
-  readonly slot: number;
-  readonly database: number | undefined;
-  readonly epoch: number;
-  readonly kind: ForwardUnit["kind"];
-  readonly isWatched: boolean;
-  readonly watch = undefined;
-  readonly protocol: 2 | 3;
-  readonly bytes: readonly Buffer[];
-  readonly requests: number;
-  readonly #onSettled: (outcome: ForwardOutcome) => void;
+type Respond = (
+  unit: IncomingUnit,
+  kind: number,
+  bytes: Buffer,
+  start: number,
+  end: number,
+) => void;
 
-  constructor(
-    unit: Omit<ForwardUnit, "settle" | "watch">,
-    onSettled: (outcome: ForwardOutcome) => void,
-  ) {
-    this.client = unit.client;
-    this.slot = unit.slot;
-    this.database = unit.database;
-    this.epoch = unit.epoch;
-    this.kind = unit.kind;
-    this.isWatched = unit.isWatched;
-    this.protocol = unit.protocol;
-    this.bytes = unit.bytes;
-    this.requests = unit.requests;
-    this.#onSettled = onSettled;
+/** Hot: once settled, the object is used for a unit of a later message. */
+class IncomingUnit extends UnitHeader implements ForwardUnit {
+  request!: IncomingRequest;
+  bytes = NO_PARTS;
+  readonly #respond: Respond;
+
+  constructor(respond: Respond) {
+    super();
+    this.#respond = respond;
+  }
+
+  get start(): number {
+    return this.request.start + UNIT_HEADER_BYTES;
+  }
+
+  get end(): number {
+    return this.request.end;
+  }
+
+  get watch(): undefined {
+    return undefined;
+  }
+
+  get mayDefer(): boolean {
+    return this.request.mayDefer;
   }
 
   settle(outcome: ForwardOutcome): void {
-    this.#onSettled(outcome);
+    if (outcome.kind === "reply") this.answer(outcome.bytes, 0, outcome.bytes.length);
+    else this.#respond(this, KINDS[outcome.kind], EMPTY, 0, 0);
+  }
+
+  answer(bytes: Buffer, start: number, end: number): void {
+    this.#respond(this, KIND_REPLIED, bytes, start, end);
   }
 }
 
-function outcomeOf(kind: number, reply: Buffer): ForwardOutcome {
-  if (kind === KIND_REPLIED) return { kind: "reply", bytes: reply };
+const KINDS = {
+  refused: KIND_NOT_RUN,
+  deferred: KIND_DEFERRED,
+  unwatched: KIND_UNWATCHED,
+  unknown: KIND_UNKNOWN,
+};
+
+function outcomeOf(kind: number): ForwardOutcome {
   if (kind === KIND_NOT_RUN) return REFUSED;
+  if (kind === KIND_DEFERRED) return DEFERRED;
   return kind === KIND_UNWATCHED ? UNWATCHED : UNKNOWN;
 }

@@ -1,11 +1,13 @@
 /**
  * The receiving end of forwarding. Units of another node's clients are executed by sessions that have no real socket.
  *
- *     execute(units) ──► bytes of all units for one client ──► Session ──► replies ──► splitter ──► unit.settle()
+ *     execute(units) ──► bytes of all units for one client ──► PeerSession ──► replies ──► unit.settle()
  *
  * So a forwarded command is parsed, parked, gated and answered exactly like one that came here directly. Each client with
  * units here has a session of its own, so that a client that waits for the disk holds up no other one. Afterwards the session
  * is free for another client. Only a client that watches keys keeps its session until its transaction has ended.
+ *
+ * While the link is crowded, no further unit waits here: it is deferred, and its sender brings it again (routing/deferral.ts).
  *
  * The link's owner closes it when the connection to the node ends. Units that are not settled then have an unknown outcome,
  * and all watches end.
@@ -13,176 +15,28 @@
  * A session also ends when its client no longer waits for it: shortly before the other node gives up its oldest unit, so that
  * this does not run after the client's later commands; and when it runs a long script for a client that has gone.
  */
-import type { StreamSocket } from "../base/stream-socket.ts";
-import { forgetSettings } from "../commands/connection/connection.ts";
+import { ByteChunks } from "../base/byte-chunks.ts";
 import type { PeerWaitView } from "../execution/client.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { FLAG_WRITE } from "../execution/table/command-table.ts";
-import { ReplySplitter } from "../resp/reply-splitter.ts";
-import { ClientRouting } from "../routing/client-routing.ts";
 import {
+  DEFERRED,
   type ForwardUnit,
   NO_CLIENT,
   REFUSED,
-  UNKNOWN,
   UNWATCHED,
 } from "../routing/forward-unit.ts";
 import { isTicket } from "../routing/wait-messages.ts";
+import { PeerSession } from "./peer-session.ts";
 import { PeerWaits } from "./peer-waits.ts";
-import type { SessionHost } from "./session.ts";
-import { Session } from "./session.ts";
+import type { Session, SessionHost } from "./session.ts";
 
 /** Most sessions that are kept for later units. */
-const IDLE_MAX = 64;
-const MOVED = Buffer.from("-MOVED ");
-const MINUS = 0x2d;
+const IDLE_MAX = 256;
+/** A chunk for the input of sessions. A session that waits keeps its whole chunk. */
+const INPUT_CHUNK_BYTES = 16 * 1024;
+const CREDIT_BYTES = 1024 * 1024;
 const OK = Buffer.from("+OK\r\n");
-
-interface PendingUnit {
-  readonly unit: ForwardUnit;
-  /** Number of replies that are still to come. */
-  replies: number;
-  isRefused: boolean;
-  readonly arrivedMs: number;
-}
-
-/** Takes the place of the socket for a session. */
-class PeerSocket implements StreamSocket {
-  readonly remoteAddress = "peer";
-  readonly remotePort = 0;
-  readonly localAddress = "peer";
-  readonly localPort = 0;
-  readonly #splitter: ReplySplitter;
-  readonly #hasRoom: () => boolean;
-  readonly #onEnd: () => void;
-
-  constructor(onReply: (reply: Buffer) => void, hasRoom: () => boolean, onEnd: () => void) {
-    this.#splitter = new ReplySplitter(onReply);
-    this.#hasRoom = hasRoom;
-    this.#onEnd = onEnd;
-  }
-
-  write(bytes: Buffer, start: number, count: number): number {
-    if (!this.#hasRoom()) return 0;
-    // Copy the bytes: the session reuses its buffer.
-    this.#splitter.push(Buffer.from(bytes.subarray(start, start + count)));
-    return count;
-  }
-
-  end(): void {
-    this.#onEnd();
-  }
-
-  terminate(): void {
-    this.#onEnd();
-  }
-
-  /** Does nothing: the sending node limits the bytes under way. */
-  pause(): void {}
-
-  resume(): void {}
-}
-
-class PeerSession {
-  readonly session: Session;
-  readonly #pending: PendingUnit[] = [];
-  readonly #onIdle: (peer: PeerSession) => void;
-  #input: Buffer[] = [];
-  #hasTransacted = false;
-  /** The database of the units that are not settled. */
-  #database = 0;
-  isWatching = false;
-  isEnded = false;
-  /** The other node has reported that the client's connection has ended. */
-  isClientGone = false;
-  /** Its key in PeerLink's map of busy sessions. */
-  key = "";
-
-  constructor(
-    id: number,
-    host: SessionHost,
-    hasRoom: () => boolean,
-    onIdle: (peer: PeerSession) => void,
-  ) {
-    this.#onIdle = onIdle;
-    const socket = new PeerSocket(
-      (reply) => this.#onReply(reply),
-      hasRoom,
-      () => this.close(),
-    );
-    this.session = new Session(id, socket, host);
-    this.session.routing = new ClientRouting("peer");
-  }
-
-  get isIdle(): boolean {
-    return this.#pending.length === 0 && this.#input.length === 0;
-  }
-
-  /** When the oldest unit that is not settled arrived; infinite without one. */
-  get waitsSinceMs(): number {
-    return this.#pending[0]?.arrivedMs ?? Number.POSITIVE_INFINITY;
-  }
-
-  /** Whether the unit would run in its database. A lane has one, so only units that the sender has given up are in the way. */
-  accepts({ kind, database = 0 }: ForwardUnit): boolean {
-    return this.isIdle || database === this.#database || kind === "unwatch";
-  }
-
-  add(unit: ForwardUnit, arrivedMs: number): void {
-    // The sender has no other message with units of this client and slot under way. So all refused ones are settled.
-    const { refusedSlots } = this.session.routing!;
-    const isRefused = refusedSlots.has(unit.slot);
-    if (isRefused && !this.#pending.some((each) => each.unit.slot === unit.slot))
-      refusedSlots.delete(unit.slot);
-    if (this.isIdle) {
-      this.session.reply.protocol = unit.protocol;
-      this.#database = this.session.database = unit.database ?? 0;
-    }
-    this.#hasTransacted ||= unit.kind === "transaction";
-    this.#pending.push({ unit, replies: unit.requests, isRefused: false, arrivedMs });
-    this.#input.push(...unit.bytes);
-  }
-
-  /** Prepares the session for another client: resets the settings that a transaction's commands may have changed. */
-  renew(): void {
-    this.isClientGone = false;
-    if (!this.#hasTransacted) return;
-    this.#hasTransacted = false;
-    forgetSettings(this.session.context.server, this.session);
-    this.session.libraryName = this.session.libraryVersion = "";
-  }
-
-  /** Runs the units that have been added. */
-  run(): void {
-    const input = Buffer.concat(this.#input);
-    this.#input = [];
-    this.session.onData(input);
-  }
-
-  close(): void {
-    if (this.isEnded) return;
-    this.isEnded = true;
-    this.session.onClose();
-    this.session.context.server.watchedKeys.removeAll(this.session);
-    for (const { unit } of this.#pending.splice(0)) unit.settle(UNKNOWN);
-    this.#onIdle(this);
-  }
-
-  #onReply(bytes: Buffer): void {
-    const first = this.#pending[0];
-    if (first === undefined) {
-      // The unit had more requests than the sender declared.
-      this.close();
-      return;
-    }
-    if (bytes[0] === MINUS && bytes.subarray(0, MOVED.length).equals(MOVED)) first.isRefused = true;
-    first.replies--;
-    if (first.replies > 0) return;
-    this.#pending.shift();
-    first.unit.settle(first.isRefused ? REFUSED : { kind: "reply", bytes });
-    if (this.isIdle) this.#onIdle(this);
-  }
-}
 
 /** The watches of one client of the other node. */
 interface PeerWatch {
@@ -204,17 +58,24 @@ export interface PeerLinkParts {
 export class PeerLink {
   readonly #parts: PeerLinkParts;
   /** Sessions with units, by client and protocol. */
-  readonly #busy = new Map<string, PeerSession>();
+  readonly #busy = new Map<number, PeerSession>();
   /** Watches by client. */
   readonly #watching = new Map<number, PeerWatch>();
   readonly #idle: PeerSession[] = [];
   /** All sessions: those above, and those that run the EXEC of a watch. */
   readonly #sessions = new Set<PeerSession>();
+  readonly #input = new ByteChunks(INPUT_CHUNK_BYTES, INPUT_CHUNK_BYTES);
   readonly #waits: PeerWaits;
   readonly #unsubscribe: () => void;
+  /** The sessions that stay with their clients until the current message ends. */
+  readonly #reserved: PeerSession[] = [];
+  /** The session that #take() has returned last, until a session runs. */
+  #lastTaken: PeerSession | undefined = undefined;
   #isClosed = false;
   /** Whether the link takes replies now. If not, onRoom() is called once it does. */
   hasRoom: () => boolean = () => true;
+  /** Bytes of replies after which a client's further units are deferred (peer-session.ts). */
+  creditBytes = CREDIT_BYTES;
 
   constructor(parts: PeerLinkParts) {
     this.#parts = parts;
@@ -222,23 +83,64 @@ export class PeerLink {
     this.#unsubscribe = parts.server.cluster!.topology.onChange(() => this.#endVoidWatches());
   }
 
-  /** Executes the units of one message. Each is settled when its reply may leave. */
-  execute(units: readonly ForwardUnit[]): void {
-    const peers = new Set<PeerSession>();
+  /**
+   * Executes the units of one message, whose bytes are borrowed. Each is settled when its reply may leave.
+   *
+   * Hot. A session runs as soon as another client's unit follows. Most are then free at once, so one session serves nearly all
+   * clients, from the processor's cache (bench forward).
+   */
+  execute(units: readonly ForwardUnit[], isCrowded = false): void {
     const nowMs = this.#parts.server.clock.monotonicMs();
+    let current: PeerSession | undefined;
+    let key = 0;
     for (const unit of units) {
-      const peer = this.#isClosed ? undefined : this.#admit(unit);
-      if (peer === undefined) continue;
-      if (!peer.accepts(unit)) {
-        unit.settle(REFUSED);
-        continue;
+      if (current !== undefined && keyOf(unit) !== key) {
+        this.#run(current, isCrowded);
+        current = undefined;
       }
-      peer.session.routing!.peerWait = this.#waitOf(unit.client, peer.session);
-      peer.session.routing!.isNodeAsking = unit.client === NO_CLIENT;
-      peer.add(unit, nowMs);
-      peers.add(peer);
+      const peer = this.#isClosed ? undefined : this.#admit(unit);
+      if (peer === undefined || !this.#add(peer, unit, isCrowded, nowMs)) continue;
+      if (current !== undefined && current !== peer) this.#run(current, isCrowded);
+      current = peer;
+      key = keyOf(unit);
     }
-    for (const peer of peers) peer.run();
+    if (current !== undefined) this.#run(current, isCrowded);
+    this.#lastTaken = undefined;
+    if (this.#reserved.length === 0) return;
+    for (const peer of this.#reserved.splice(0)) this.#release(peer);
+  }
+
+  /** Returns false if the unit has been settled instead. */
+  #add(peer: PeerSession, unit: ForwardUnit, isCrowded: boolean, nowMs: number): boolean {
+    if (!peer.accepts(unit)) {
+      unit.settle(REFUSED);
+      return false;
+    }
+    if (isCrowded && peer.wouldHoldUp(unit)) {
+      unit.settle(DEFERRED);
+      return false;
+    }
+    const routing = peer.session.routing!;
+    routing.peerWait = isTicket(unit.client) ? this.#waitOf(unit.client, peer.session) : undefined;
+    routing.isNodeAsking = unit.client === NO_CLIENT;
+    peer.add(unit, nowMs);
+    return true;
+  }
+
+  /** A session that has turned a unit away stays its client's until the message ends: later units must be turned away, too. */
+  #run(peer: PeerSession, isCrowded: boolean): void {
+    const wasReserved = peer.isReserved;
+    this.#lastTaken = undefined;
+    peer.isReserved = true;
+    peer.run(this.#input, isCrowded);
+    if (wasReserved) return;
+    if (peer.hasTurnedAway) this.#reserved.push(peer);
+    else this.#release(peer);
+  }
+
+  #release(peer: PeerSession): void {
+    peer.isReserved = false;
+    if (peer.isIdle) this.#onIdle(peer);
   }
 
   /** Ends the sessions with a unit that arrived more than `waitMsMax` ago, and long scripts of clients that have gone. */
@@ -282,8 +184,7 @@ export class PeerLink {
       peer.close();
   }
 
-  #waitOf(ticket: number, session: Session): PeerWaitView | undefined {
-    if (!isTicket(ticket)) return undefined;
+  #waitOf(ticket: number, session: Session): PeerWaitView {
     return {
       hasWaited: this.#waits.has(ticket),
       onMissing: (missing) =>
@@ -303,7 +204,7 @@ export class PeerLink {
       this.#waits[unit.kind](unit);
       return undefined;
     }
-    const watch = this.#watching.get(unit.client);
+    const watch = this.#watching.size === 0 ? undefined : this.#watching.get(unit.client);
     if (watch?.peer?.isEnded === true) watch.peer = undefined;
     if (unit.kind === "unwatch") {
       if (watch?.peer === undefined) unit.settle({ kind: "reply", bytes: OK });
@@ -339,6 +240,7 @@ export class PeerLink {
       this.#releaseWatch(unit.client)?.close();
       this.#watching.set(unit.client, { peer, slot: unit.slot, epoch: set.epoch });
       this.#busy.delete(keyOf(unit));
+      this.#lastTaken = undefined;
       peer.isWatching = true;
     }
     return peer;
@@ -346,23 +248,20 @@ export class PeerLink {
 
   #take(unit: ForwardUnit): PeerSession {
     const key = keyOf(unit);
-    let peer = this.#busy.get(key);
-    if (peer !== undefined && !peer.isEnded) return peer;
-    do peer = this.#idle.pop() ?? this.#open();
-    while (peer.isEnded);
-    peer.key = key;
-    this.#busy.set(key, peer);
+    let peer = this.#lastTaken?.key === key ? this.#lastTaken : this.#busy.get(key);
+    if (peer === undefined || peer.isEnded) {
+      do peer = this.#idle.pop() ?? this.#open();
+      while (peer.isEnded);
+      peer.key = key;
+      this.#busy.set(key, peer);
+    }
+    this.#lastTaken = peer;
     return peer;
   }
 
   #open(): PeerSession {
     const { host, nextId } = this.#parts;
-    const opened = new PeerSession(
-      nextId(),
-      host,
-      () => this.hasRoom(),
-      (peer) => this.#onIdle(peer),
-    );
+    const opened = new PeerSession(nextId(), host, this, (peer) => this.#onIdle(peer));
     this.#sessions.add(opened);
     return opened;
   }
@@ -392,7 +291,7 @@ export class PeerLink {
 
   #onIdle(peer: PeerSession): void {
     if (peer.isEnded) this.#sessions.delete(peer);
-    if (peer.isWatching || this.#isClosed) return;
+    if (peer.isWatching || peer.isReserved || this.#isClosed) return;
     if (this.#busy.get(peer.key) === peer) this.#busy.delete(peer.key);
     const isFree = peer.session.watchedKeys.size === 0;
     if (!isFree || peer.isEnded || this.#idle.length >= IDLE_MAX) {
@@ -404,6 +303,6 @@ export class PeerLink {
   }
 }
 
-function keyOf(unit: Pick<ForwardUnit, "client" | "protocol">): string {
-  return `${unit.client} ${unit.protocol}`;
+function keyOf({ client, protocol }: Pick<ForwardUnit, "client" | "protocol">): number {
+  return protocol === 2 ? client : -1 - client;
 }

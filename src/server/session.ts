@@ -336,6 +336,16 @@ export class Session extends Client implements RunningClient {
   fill(hole: Piece, encoded: Buffer): void {
     if (this.#isClosed) return;
     this.outbox.fill(hole, encoded);
+    this.#onFilled(hole);
+  }
+
+  fillFrom(hole: Piece, bytes: Buffer, start: number, end: number): void {
+    if (this.#isClosed) return;
+    this.outbox.fillFrom(hole, bytes, start, end);
+    this.#onFilled(hole);
+  }
+
+  #onFilled(hole: Piece): void {
     // Only the first reply can leave now. The others wait for the one before them.
     if (!this.#isRunning && this.reply.pieces[0] === hole) this.#host.sendSoon(this);
   }
@@ -517,6 +527,9 @@ export class Session extends Client implements RunningClient {
   /** Stops reading the socket, because commands that have arrived wait. */
   #stopReading(): void {
     this.inflow.close(this.parser.unreadBytes);
+    // The command may wait for deferred ones, which wait for a client that writes everything before it reads.
+    if (this.isParked && this.outbox.isBlocked && this.routing?.deferral !== undefined)
+      this.inflow.readOn();
   }
 
   /** Runs the current request. Returns true if no further one may run now. */
@@ -598,7 +611,9 @@ export class Session extends Client implements RunningClient {
       return;
     }
     if (outbox.tag(tag, round, this.#host)) this.#host.gate(this);
-    if (outbox.isGated || this.isClosing || this.outbox.isLong) this.#send();
+    // Replies to another node are collected by its link.
+    const isPeer = this.routing?.isPeer === true;
+    if (outbox.isGated || this.isClosing || outbox.isLong || isPeer) this.#send();
     else this.#host.sendSoon(this);
   }
 
@@ -606,6 +621,10 @@ export class Session extends Client implements RunningClient {
     if (this.#isClosed) return;
     this.outbox.send(this.#host);
     this.#releaseLarge();
+    if (this.routing?.deferral !== undefined) {
+      this.routing.deferral.onSent();
+      if (this.isParked && this.inflow.isClosed) this.#stopReading();
+    }
     if (this.isClosing && (this.outbox.isAtEnd || (this.outbox.isEmpty && !this.isParked)))
       this.socket.end();
   }

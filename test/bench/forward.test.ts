@@ -1,10 +1,32 @@
-/** The benchmark of forwarding still runs. */
+/** `bench forward` as a tool, in smoke size; figures are not judged. */
 import { expect, test } from "bun:test";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { whyNoZookeeper } from "../support/zookeeper.ts";
 
-test("forward.bench runs in smoke size", () => {
-  const script = join(import.meta.dir, "../../bench/micro/forward.bench.ts");
-  const run = Bun.spawnSync([process.execPath, script, "--smoke"], { timeout: 60_000 });
-  expect(run.exitCode, run.stderr.toString()).toBe(0);
-  expect(run.stdout.toString()).toMatch(/^GET pipeline 64 .* forwarded [\d.]+ µs, \d+ k\/s$/m);
-}, 90_000);
+const BENCH = join(import.meta.dir, "../../bench/main.ts");
+const missing = Bun.which("redis-benchmark") === null ? "no redis-benchmark" : whyNoZookeeper();
+if (missing !== "") console.log(`skipped: the smoke benchmark of forwarding: ${missing}`);
+
+test.skipIf(missing !== "")(
+  "bench forward --smoke measures both nodes",
+  async () => {
+    const directory = mkdtempSync(join(tmpdir(), "dkv-bench-test-"));
+    const out = join(directory, "results.json");
+    const flags = ["forward", "--smoke", "--only", "plain", "--pipeline", "16"];
+    const run = Bun.spawnSync(
+      [process.execPath, BENCH, ...flags, "--out", out, "--dir", directory],
+      {
+        timeout: 100_000,
+      },
+    );
+    expect(run.exitCode, run.stderr.toString()).toBe(0);
+    expect(run.stdout.toString()).toMatch(/^plain GET P16 .* forwarded [\d.]+ \+ [\d.]+ µs/m);
+    const { cells } = await Bun.file(out).json();
+    rmSync(directory, { recursive: true });
+    expect(cells).toHaveLength(2);
+    expect(cells[0].forwarded.entryMicros).toBeGreaterThan(0);
+  },
+  120_000,
+);

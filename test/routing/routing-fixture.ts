@@ -43,7 +43,7 @@ export class RoutingFixture {
   here = "";
   there = "";
 
-  private constructor(cluster: StaticCluster) {
+  constructor(cluster: StaticCluster) {
     this.cluster = cluster;
   }
 

@@ -134,7 +134,9 @@ class Harness {
       if (found === undefined) return;
       const entry = this.replies[found.index]!;
       entry.isThere = true;
-      reply.fill(found.hole, Buffer.from(entry.text));
+      const { length } = entry.text;
+      if (each.which % 3 === 0) this.outbox.fill(found.hole, Buffer.from(entry.text));
+      else this.outbox.fillFrom(found.hole, Buffer.from(`?${entry.text}?`), 1, 1 + length);
     } else if (each.do === "withdraw") {
       this.#withdraw();
     } else if (each.do === "room") {

@@ -6,7 +6,12 @@ import {
   ForwardBatch,
 } from "../../src/cluster/transport/forward-codec.ts";
 import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
-import { readUnit, unitLength, writeUnit } from "../../src/routing/unit-codec.ts";
+import {
+  UNIT_HEADER_BYTES,
+  UnitHeader,
+  unitLength,
+  writeUnit,
+} from "../../src/routing/unit-codec.ts";
 import { PeerForwarding } from "../../src/server/peer-forwarding.ts";
 import type { PeerLink } from "../../src/server/peer-link.ts";
 import { ask, bulk, RoutingFixture } from "../routing/routing-fixture.ts";
@@ -58,8 +63,10 @@ describe("a unit's bytes", () => {
       expect(reader.next()).toBe(true);
       expect(reader.end - reader.start).toBe(unitLength(unit));
       const { settle: _, ...fields } = unit;
-      const read = readUnit(reader.bytes, reader.start, reader.end)!;
-      expect({ seed: SEED + run, ...read, bytes: Buffer.concat(read.bytes) }).toEqual({
+      const read = new UnitHeader();
+      expect(read.read(reader.bytes, reader.start, reader.end)).toBe(true);
+      const bytes = reader.bytes.subarray(reader.start + UNIT_HEADER_BYTES, reader.end);
+      expect<object>({ seed: SEED + run, ...read, bytes }).toEqual({
         seed: SEED + run,
         ...fields,
         bytes: Buffer.concat(unit.bytes),
@@ -72,8 +79,8 @@ describe("a unit's bytes", () => {
       const random = new SimRandom(SEED + run);
       const bytes = Buffer.from(random.bytes(random.below(40)));
       if (random.below(2) === 0 && bytes.length > 20) bytes.fill(0, 5, 20);
-      const unit = readUnit(bytes, 0, bytes.length);
-      if (unit === undefined) continue;
+      const unit = new UnitHeader();
+      if (!unit.read(bytes, 0, bytes.length)) continue;
       expect(unit.slot).toBeLessThan(1024);
       expect(unit.requests).toBeGreaterThan(0);
       expect(unit.isWatched && unit.kind !== "transaction").toBe(false);

@@ -13,7 +13,10 @@ interface Node {
   readonly forwarding: PeerForwarding;
 }
 
-type Limits = Pick<PeerForwardingOptions, "timeoutMs" | "unitBytesMax" | "messageBytesMax">;
+type Limits = Pick<
+  PeerForwardingOptions,
+  "timeoutMs" | "unitBytesMax" | "messageBytesMax" | "crowdedBytes"
+>;
 
 export class SocketLinks implements ClusterLinks {
   readonly modes = new Map<string, LinkMode>();
@@ -65,6 +68,7 @@ export class SocketLinks implements ClusterLinks {
             ...{ client: unit.client, slot: unit.slot, epoch: unit.epoch, kind: unit.kind },
             ...{ isWatched: unit.isWatched, watch: unit.watch, protocol: unit.protocol },
             ...{ bytes: unit.bytes, requests: unit.requests, database: unit.database },
+            ...{ start: unit.start, end: unit.end },
             settle: () => unit.settle(UNKNOWN),
           }));
           forwarding.forward(node, mute);

@@ -26,7 +26,14 @@ import type { LinkDescription, MoveControl } from "../../src/execution/cluster-c
 import type { Authority } from "../../src/execution/node-authority.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { Forwarder, ForwardUnit } from "../../src/routing/forward-unit.ts";
-import { mayUse, REFUSED, UNKNOWN, UNWATCHED } from "../../src/routing/forward-unit.ts";
+import {
+  copyRequests,
+  lengthOfRequests,
+  mayUse,
+  REFUSED,
+  UNKNOWN,
+  UNWATCHED,
+} from "../../src/routing/forward-unit.ts";
 import type { PeerLink } from "../../src/server/peer-link.ts";
 import { Server } from "../../src/server/server.ts";
 import type { Store } from "../../src/store/store.ts";
@@ -211,12 +218,13 @@ export class MemoryLinks implements ClusterLinks {
     const carried = units.filter((unit) => mayUse(link, unit));
     const copies = carried.map((unit): ForwardUnit => {
       const { client, slot, database, epoch, kind, isWatched, protocol, requests } = unit;
-      const bytes = [Buffer.concat(unit.bytes)];
+      const bytes = [Buffer.alloc(lengthOfRequests(unit))];
+      copyRequests(unit, bytes[0]!, 0);
       const settle: ForwardUnit["settle"] = (outcome) =>
         setImmediate(() => unit.settle(mode === "lose-reply" ? UNKNOWN : outcome));
       return {
         ...{ client, slot, database, epoch, kind, isWatched, watch: undefined },
-        ...{ protocol, requests, bytes, settle },
+        ...{ protocol, requests, bytes, mayDefer: unit.mayDefer, settle },
       };
     });
     link.execute(copies);

@@ -6,15 +6,15 @@
  *        0     4  message  number of the message of requests, as its sender counts them within the link
  *        4     4  index    of the request in that message, counted from 0
  *        8     4  length   of the bytes
- *       12     1  kind     of a reply: 0 replied, 1 not run, 2 unknown, 3 not run since its watches are gone;
- *                          of a request 0
+ *       12     1  kind     of a reply: 0 replied, 1 not run, 2 unknown, 3 not run since its watches are gone, 4 deferred;
+ *                          of a request: 1 if it may be deferred, else 0. Version 0.2 sends 0, and ignores a 1
  *       13     3  zero
- *       16     …  bytes    what the layers above understand; of kinds 1 to 3 none
+ *       16     …  bytes    what the layers above understand; of replies of kinds 1 to 4 none
  *
  * All integers are little-endian. A message of requests is whole: what is in it is begun together, in order.
  */
 import { assert } from "../../base/assert.ts";
-import { copyBytes } from "../../base/bytes.ts";
+import { copyFewBytes, putWord, wordAt } from "../../base/bytes.ts";
 import { MESSAGE_BYTES_MAX } from "./transport.ts";
 
 export const CHANNEL_REQUESTS = 1;
@@ -24,6 +24,9 @@ export const KIND_REPLIED = 0;
 export const KIND_NOT_RUN = 1;
 export const KIND_UNKNOWN = 2;
 export const KIND_UNWATCHED = 3;
+export const KIND_DEFERRED = 4;
+/** The kind of a request that may be answered with KIND_DEFERRED. */
+export const KIND_MAY_DEFER = 1;
 
 export const ENTRY_BYTES = 16;
 /** Of one request or reply: a value of 64 MiB and what is around it. */
@@ -48,28 +51,38 @@ export class ForwardBatch {
     return this.#length;
   }
 
+  /** The buffer of the entries, until the next call that adds bytes. */
+  get buffer(): Buffer {
+    return this.#buffer;
+  }
+
   begin(message: number, index: number, kind: number): void {
-    const start = this.#length;
-    this.reserve(ENTRY_BYTES);
+    const start = this.extend(ENTRY_BYTES);
     const buffer = this.#buffer;
-    buffer.writeUInt32LE(message, start);
-    buffer.writeUInt32LE(index, start + 4);
-    buffer.writeUInt32LE(kind, start + 12);
+    putWord(buffer, start, message);
+    putWord(buffer, start + 4, index);
+    putWord(buffer, start + 12, kind);
     this.#entry = start;
-    this.#length = start + ENTRY_BYTES;
     this.count++;
   }
 
-  append(bytes: Uint8Array): void {
-    this.reserve(bytes.length);
-    copyBytes(bytes, 0, bytes.length, this.#buffer, this.#length);
-    this.#length += bytes.length;
+  /** Adds `count` bytes to the entry, which the caller writes to `buffer`. Returns where they start. */
+  extend(count: number): number {
+    const start = this.#length;
+    if (start + count > this.#buffer.length) this.#grow(start + count);
+    this.#length = start + count;
+    return start;
+  }
+
+  append(bytes: Uint8Array, start = 0, end = bytes.length): void {
+    const at = this.extend(end - start);
+    copyFewBytes(bytes, start, end, this.#buffer, at);
   }
 
   end(): void {
     const length = this.#length - this.#entry - ENTRY_BYTES;
     assert(length <= FORWARD_BYTES_MAX, "an entry too large to forward");
-    this.#buffer.writeUInt32LE(length, this.#entry + 8);
+    putWord(this.#buffer, this.#entry + 8, length);
   }
 
   /** The entries; the batch is empty again. They must be given back() once nobody reads them. */
@@ -86,10 +99,7 @@ export class ForwardBatch {
     this.#buffer = Buffer.from(bytes.buffer);
   }
 
-  /** Makes room for `count` bytes more. */
-  reserve(count: number): void {
-    const bytes = this.#length + count;
-    if (bytes <= this.#buffer.length) return;
+  #grow(bytes: number): void {
     const doubled = Math.min(2 * this.#buffer.length, FORWARD_MESSAGE_BYTES_MAX);
     const buffer = Buffer.allocUnsafeSlow(Math.max(bytes, doubled, BATCH_BYTES_MIN));
     this.#buffer.copy(buffer, 0, 0, this.#length);
@@ -121,12 +131,12 @@ export class EntryReader {
     if (this.isMalformed || at === bytes.length) return false;
     this.isMalformed = bytes.length - at < ENTRY_BYTES;
     if (this.isMalformed) return false;
-    this.message = bytes.readUInt32LE(at);
-    this.index = bytes.readUInt32LE(at + 4);
-    this.kind = bytes.readUInt32LE(at + 12);
+    this.message = wordAt(bytes, at) >>> 0;
+    this.index = wordAt(bytes, at + 4) >>> 0;
+    this.kind = wordAt(bytes, at + 12) >>> 0;
     this.start = at + ENTRY_BYTES;
-    this.end = this.start + bytes.readUInt32LE(at + 8);
-    this.isMalformed = this.end > bytes.length || this.kind > KIND_UNWATCHED;
+    this.end = this.start + (wordAt(bytes, at + 8) >>> 0);
+    this.isMalformed = this.end > bytes.length || this.kind > KIND_DEFERRED;
     return !this.isMalformed;
   }
 }

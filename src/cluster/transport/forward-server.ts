@@ -2,11 +2,14 @@
  * The owner's side of forwarding: runs the requests that come and sends their replies, all of a turn for one node
  * together.
  *
- * Messages of one link begin in the order in which they came, each as a whole. None begins while many requests run or
- * many replies wait to be sent; what waits keeps its credit, so in the end the sender waits.
+ * Messages of one link begin in the order in which they came, each as a whole. A message that has begun gives its credit back, so
+ * requests that wait hold up no others. While many are unanswered the link is crowded, and the layer above defers those that would
+ * wait, too. The last resort is that no message begins: while far more are unanswered, or many replies wait to be sent. Such a
+ * message keeps its credit, so in the end the sender waits.
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
+import { ObjectPool } from "../../base/object-pool.ts";
 import {
   CHANNEL_REPLIES,
   CHANNEL_REQUESTS,
@@ -14,15 +17,18 @@ import {
   EntryReader,
   FORWARD_MESSAGE_BYTES_MAX,
   ForwardBatch,
+  KIND_MAY_DEFER,
 } from "./forward-codec.ts";
 import type { HeldMessage, IncomingMessage, Link, Transport } from "./transport.ts";
 
 export interface ForwardServerOptions {
   readonly transport: Pick<Transport, "flush">;
   readonly clock: Clock;
+  /** In place of CROWDED_BYTES. */
+  readonly crowdedBytes?: number | undefined;
   /**
    * Runs the requests of one message, in order; each is to be responded to exactly once, now or later. The array is
-   * the receiver's own.
+   * the receiver's own. The requests' bytes are lent until the call returns.
    */
   execute(from: Link, requests: IncomingRequest[]): void;
   /** The link takes replies again, after hasRoom() was false. */
@@ -31,80 +37,111 @@ export interface ForwardServerOptions {
   onEnd(from: Link): void;
 }
 
-/** Requests of one link that run, above which no message begins. */
-const RUNNING_MAX = 4096;
+/** Unanswered requests of one link, in bytes, from which it is crowded. From some times as many no message begins. */
+const CROWDED_BYTES = 8 * 1024 * 1024;
+const STOPPED_FACTOR = 4;
+/** Counted for each request, beside its bytes. So at most 16,384 make a link crowded. */
+const REQUEST_BYTES = 512;
 /** Replies of one link that wait to be sent, above which nothing begins. */
 const REPLY_BYTES = 8 * 1024 * 1024;
 /** A batch that has grown to this does not wait for the end of the turn. */
 const BATCH_BYTES = 1024 * 1024;
 
-interface Bundle {
-  readonly held: HeldMessage;
-  readonly requests: IncomingRequest[];
-  /** Of them without a reply. */
-  open: number;
-}
-
 interface Lane {
   readonly link: Link;
   readonly batch: ForwardBatch;
   /** Messages that have not begun. */
-  readonly bundles: Bundle[];
+  readonly held: HeldMessage[];
   /** Batches that the link did not take. */
   readonly unsent: Buffer[];
   unsentBytes: number;
-  running: number;
-  isAdvancing: boolean;
+  runningBytes: number;
+  readonly onResponse: ResponseListener;
+  isUp: boolean;
+  isAdvanceDue: boolean;
   /** Somebody has been told that there is no room. */
   isAwaited: boolean;
 }
 
-export class IncomingRequest {
-  /** bytes[start, end), lent until the response. */
-  readonly bytes: Buffer;
-  readonly start: number;
-  readonly end: number;
-  readonly #message: number;
-  readonly #index: number;
-  readonly #onResponse: ResponseListener;
-  #isAnswered = false;
+const NO_BYTES = Buffer.alloc(0);
 
-  constructor(reader: EntryReader, onResponse: ResponseListener) {
+/** Hot: after its response the object is used for another request. */
+export class IncomingRequest {
+  /** The request is bytes[start, end). */
+  bytes: Buffer = NO_BYTES;
+  start = 0;
+  end = 0;
+  message = 0;
+  index = 0;
+  /** Whether the sender takes KIND_DEFERRED. */
+  mayDefer = false;
+  #onResponse: ResponseListener | undefined = undefined;
+
+  begin(reader: EntryReader, onResponse: ResponseListener): void {
     this.bytes = reader.bytes;
     this.start = reader.start;
     this.end = reader.end;
-    this.#message = reader.message;
-    this.#index = reader.index;
+    this.message = reader.message;
+    this.index = reader.index;
+    this.mayDefer = reader.kind === KIND_MAY_DEFER;
     this.#onResponse = onResponse;
   }
 
-  /** `reply` is copied; at most FORWARD_BYTES_MAX. */
-  respond(kind: number, reply: Uint8Array): void {
-    assert(!this.#isAnswered, "a request answered twice");
-    this.#isAnswered = true;
-    this.#onResponse(this.#message, this.#index, kind, reply);
+  /** The reply bytes[start, end) is copied; at most FORWARD_BYTES_MAX. */
+  respond(kind: number, bytes: Uint8Array, start = 0, end = bytes.length): void {
+    const onResponse = this.#onResponse;
+    assert(onResponse !== undefined, "a request answered twice");
+    this.#onResponse = undefined;
+    this.bytes = NO_BYTES;
+    onResponse(this, kind, bytes, start, end);
   }
 }
 
-type ResponseListener = (message: number, index: number, kind: number, reply: Uint8Array) => void;
+type ResponseListener = (
+  request: IncomingRequest,
+  kind: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+) => void;
+
+const weightOf = ({ start, end }: IncomingRequest): number => REQUEST_BYTES + end - start;
 
 export class ForwardServer {
   readonly #options: ForwardServerOptions;
+  readonly #crowdedBytes: number;
   readonly #lanes = new Map<Link, Lane>();
+  readonly #freeRequests = new ObjectPool<IncomingRequest>();
   #isFlushDue = false;
 
   constructor(options: ForwardServerOptions) {
     this.#options = options;
+    this.#crowdedBytes = options.crowdedBytes ?? CROWDED_BYTES;
   }
 
   onUp(link: Link): void {
-    this.#lanes.set(link, {
-      ...{ link, batch: new ForwardBatch(), bundles: [], unsent: [] },
-      ...{ unsentBytes: 0, running: 0, isAdvancing: false, isAwaited: false },
-    });
+    const lane: Lane = {
+      ...{ link, batch: new ForwardBatch(), held: [], unsent: [], isUp: true },
+      ...{ unsentBytes: 0, runningBytes: 0, isAdvanceDue: false, isAwaited: false },
+      onResponse: (request, kind, bytes, start, end) => {
+        lane.runningBytes -= weightOf(request);
+        if (!lane.isUp) return;
+        const { batch } = lane;
+        if (batch.length + ENTRY_BYTES + end - start > FORWARD_MESSAGE_BYTES_MAX) this.#send(lane);
+        batch.begin(request.message, request.index, kind);
+        batch.append(bytes, start, end);
+        batch.end();
+        if (batch.length >= BATCH_BYTES) this.#send(lane);
+        else this.#flushSoon();
+        this.#freeRequests.give(request);
+      },
+    };
+    this.#lanes.set(link, lane);
   }
 
   onDown(link: Link): void {
+    const lane = this.#lanes.get(link);
+    if (lane !== undefined) lane.isUp = false;
     this.#lanes.delete(link);
     this.#options.onEnd(link);
   }
@@ -112,24 +149,14 @@ export class ForwardServer {
   onMessage(message: IncomingMessage): void {
     const lane = this.#lanes.get(message.link);
     if (lane === undefined) return;
-    const held = message.hold();
-    const bundle: Bundle = { held, requests: [], open: 0 };
-    const reader = new EntryReader(held.parts);
-    const onResponse: ResponseListener = (number, index, kind, reply) => {
-      lane.running--;
-      this.#addReply(lane, number, index, kind, reply);
-      if (--bundle.open === 0) held.release();
-      this.#advanceSoon(lane);
-    };
-    while (reader.next()) bundle.requests.push(new IncomingRequest(reader, onResponse));
-    bundle.open = bundle.requests.length;
-    if (reader.isMalformed || bundle.open === 0 || message.channel !== CHANNEL_REQUESTS) {
-      held.release();
-      message.link.close("not a batch of requests");
-      return;
-    }
-    lane.bundles.push(bundle);
-    this.#advance(lane);
+    if (message.channel !== CHANNEL_REQUESTS) this.#refuse(lane);
+    else if (lane.held.length === 0 && this.#mayBegin(lane)) this.#begin(lane, message.parts);
+    else lane.held.push(message.hold());
+  }
+
+  /** Returns true if so many requests of the link are unanswered that no further one should wait here. */
+  isCrowded(link: Link): boolean {
+    return (this.#lanes.get(link)?.runningBytes ?? 0) >= this.#crowdedBytes;
   }
 
   /** Whether replies for the link may be made: what waits to be sent is bounded. */
@@ -148,35 +175,47 @@ export class ForwardServer {
 
   /** Whoever answers may be in the middle of other requests. */
   #advanceSoon(lane: Lane): void {
-    if (lane.bundles.length > 0) this.#options.clock.immediate(() => this.#advance(lane));
+    if (lane.held.length === 0 || lane.isAdvanceDue) return;
+    lane.isAdvanceDue = true;
+    this.#options.clock.immediate(() => this.#advance(lane));
   }
 
-  /** Begins what may begin. */
+  /** Begins the held messages that may begin. */
   #advance(lane: Lane): void {
-    if (lane.isAdvancing) return;
-    lane.isAdvancing = true;
-    while (lane.bundles.length > 0 && this.#mayBegin(lane)) {
-      const { requests } = lane.bundles.shift()!;
-      lane.running += requests.length;
-      this.#options.execute(lane.link, requests);
+    lane.isAdvanceDue = false;
+    while (lane.held.length > 0 && this.#mayBegin(lane)) {
+      const message = lane.held.shift()!;
+      this.#begin(lane, message.parts);
+      message.release();
     }
-    lane.isAdvancing = false;
   }
 
-  #mayBegin(lane: Lane): boolean {
-    const isUp = this.#lanes.get(lane.link) === lane;
-    return isUp && lane.running < RUNNING_MAX && lane.unsentBytes + lane.batch.length < REPLY_BYTES;
+  #mayBegin({ isUp, runningBytes, unsentBytes, batch }: Lane): boolean {
+    const isStopped = runningBytes >= STOPPED_FACTOR * this.#crowdedBytes;
+    return isUp && !isStopped && unsentBytes + batch.length < REPLY_BYTES;
   }
 
-  #addReply(lane: Lane, message: number, index: number, kind: number, reply: Uint8Array): void {
-    if (this.#lanes.get(lane.link) !== lane) return;
-    const { batch } = lane;
-    if (batch.length + ENTRY_BYTES + reply.length > FORWARD_MESSAGE_BYTES_MAX) this.#send(lane);
-    batch.begin(message, index, kind);
-    batch.append(reply);
-    batch.end();
-    if (batch.length >= BATCH_BYTES) this.#send(lane);
-    else this.#flushSoon();
+  #begin(lane: Lane, parts: readonly Uint8Array[]): void {
+    const reader = new EntryReader(parts);
+    const requests: IncomingRequest[] = [];
+    let bytes = 0;
+    while (reader.next()) {
+      const request = this.#freeRequests.take() ?? new IncomingRequest();
+      request.begin(reader, lane.onResponse);
+      bytes += weightOf(request);
+      requests.push(request);
+    }
+    if (reader.isMalformed || requests.length === 0) {
+      this.#refuse(lane);
+      return;
+    }
+    lane.runningBytes += bytes;
+    this.#options.execute(lane.link, requests);
+  }
+
+  #refuse(lane: Lane): void {
+    lane.isUp = false;
+    lane.link.close("not a batch of requests");
   }
 
   #flushSoon(): void {

@@ -10,6 +10,7 @@
  *   not run     it certainly has not run and will not: there was no link, it was still in this process when the link
  *               ended or its time did, or the owner says so. It may be sent again.
  *   unwatched   the same, because what its client watches is not watched there any more
+ *   deferred    the same, because the owner wants it later
  *   unknown     it may have run or may run yet: the link ended, or the time did. Never sent again by anybody.
  *
  * While the link's queue is full, or many requests are under way, messages wait here, in order.
@@ -23,6 +24,7 @@ import {
   CHANNEL_REQUESTS,
   EntryReader,
   ForwardBatch,
+  KIND_MAY_DEFER,
   KIND_NOT_RUN,
   KIND_UNKNOWN,
 } from "./forward-codec.ts";
@@ -38,8 +40,9 @@ export interface ForwarderOptions<T> {
   readonly pendingMax: number;
   /** Appends the request's bytes. At most FORWARD_BYTES_MAX, and of one message FORWARD_MESSAGE_BYTES_MAX. */
   write(request: T, batch: ForwardBatch): void;
-  /** `reply` is the receiver's own; empty unless the kind is "replied". */
-  settle(request: T, kind: number, reply: Buffer): void;
+  mayDefer(request: T): boolean;
+  /** The reply bytes[start, end) is borrowed; it is empty unless the kind is "replied". */
+  settle(request: T, kind: number, bytes: Buffer, start: number, end: number): void;
 }
 
 /** The requests of one message; undefined where one has been settled. */
@@ -65,8 +68,6 @@ interface Lane<T> {
 }
 
 const NUMBER_MAX = 2 ** 32 - 1;
-/** Of replies that are kept together: a client that is slow to take one of them keeps them all. */
-const KEPT_BYTES_MAX = 16 * 1024;
 const NONE = Buffer.alloc(0);
 
 export class TransportForwarder<T> {
@@ -83,7 +84,7 @@ export class TransportForwarder<T> {
     const lane = this.#lanes.get(node);
     const { clock, timeoutMs, transport } = this.#options;
     const deadlineMs = clock.monotonicMs() + timeoutMs;
-    const sent = { requests: [...requests], deadlineMs, open: requests.length, message: 0 };
+    const sent = { requests: requests.slice(), deadlineMs, open: requests.length, message: 0 };
     if (lane === undefined || !lane.link.isUp) {
       this.#settleAll(sent, KIND_NOT_RUN);
       return;
@@ -110,19 +111,18 @@ export class TransportForwarder<T> {
     if (lane?.link !== message.link) return;
     const reader = new EntryReader(message.parts);
     reader.isMalformed ||= message.channel !== CHANNEL_REPLIES;
-    // The message is only lent.
-    const kept = reader.bytes.length <= KEPT_BYTES_MAX ? Buffer.from(reader.bytes) : undefined;
+    let number = -1;
+    let sent: Sent<T> | undefined;
     while (reader.next()) {
-      const { start, end } = reader;
-      const sent = lane.sent.get(reader.message);
+      if (reader.message !== number) sent = lane.sent.get(reader.message);
+      number = reader.message;
       const request = sent?.requests[reader.index];
       // Its time is over.
       if (sent === undefined || request === undefined) continue;
       sent.requests[reader.index] = undefined;
       lane.pending--;
       if (--sent.open === 0) lane.sent.delete(reader.message);
-      const reply = kept?.subarray(start, end) ?? Buffer.from(reader.bytes.subarray(start, end));
-      this.#options.settle(request, reader.kind, reply);
+      this.#options.settle(request, reader.kind, reader.bytes, reader.start, reader.end);
     }
     if (reader.isMalformed) message.link.close("not a batch of replies");
     else this.#sendWaiting(lane);
@@ -163,8 +163,9 @@ export class TransportForwarder<T> {
     const { requests } = sent;
     const number = (lane.lastNumber % NUMBER_MAX) + 1;
     for (let index = 0; index < requests.length; index++) {
-      batch.begin(number, index, 0);
-      this.#options.write(requests[index]!, batch);
+      const request = requests[index]!;
+      batch.begin(number, index, this.#options.mayDefer(request) ? KIND_MAY_DEFER : 0);
+      this.#options.write(request, batch);
       batch.end();
     }
     const bytes = batch.take();
@@ -214,7 +215,7 @@ export class TransportForwarder<T> {
 
   #settleAll(sent: Sent<T>, kind: number): void {
     for (const request of sent.requests.splice(0))
-      if (request !== undefined) this.#options.settle(request, kind, NONE);
+      if (request !== undefined) this.#options.settle(request, kind, NONE, 0, 0);
   }
 }
 

@@ -8,7 +8,7 @@
  * Messages reach reply buffers only between commands, so a message never lies within a reply, or in one that is taken back.
  */
 import type { Clock } from "../../base/clock.ts";
-import type { Piece } from "../../resp/reply-writer.ts";
+import { newHole } from "../../resp/reply-writer.ts";
 import type { Store } from "../../store/store.ts";
 import type { Client } from "../client.ts";
 import { CommitQueue, type Notice } from "./commit-queue.ts";
@@ -131,7 +131,7 @@ export class Broker {
     this.stage(() => {
       if (peers.areInformed) return;
       const { reply } = client;
-      const hole: Piece = { at: client.work.replyStart, bytes: NO_BYTES, hole: "open" };
+      const hole = newHole(client.work.replyStart);
       reply.pieces.splice(reply.pieces.findLastIndex(({ at }) => at <= hole.at) + 1, 0, hole);
       reply.openHoles++;
       peers.whenInformed(() => client.fill(hole, NO_BYTES));

@@ -3,6 +3,7 @@ import { SystemClock } from "../../../src/base/clock.ts";
 import {
   EntryReader,
   ForwardBatch,
+  KIND_DEFERRED,
   KIND_NOT_RUN,
   KIND_REPLIED,
   KIND_UNKNOWN,
@@ -43,10 +44,11 @@ const newForwarder = (
   new TransportForwarder<Asked>({
     ...options,
     write: ({ text }, batch) => batch.append(Buffer.from(text)),
-    settle: (asked, kind, reply) => {
+    mayDefer: ({ text }) => text.startsWith("later"),
+    settle: (asked, kind, bytes, start, end) => {
       expect(asked.kind).toBeUndefined();
       asked.kind = kind;
-      asked.reply = reply.toString();
+      asked.reply = bytes.toString("utf8", start, end);
     },
   });
 
@@ -72,6 +74,7 @@ class World {
   readonly rooms: string[] = [];
   readonly server: ForwardServer;
   readonly forwarder: TransportForwarder<Asked>;
+  readonly #texts: string[] = [];
   readonly #a = this.network.start(A, 1, { host: "a", port: 1 });
   readonly #b = this.network.start(B, 1, { host: "b", port: 1 });
 
@@ -84,6 +87,7 @@ class World {
         expect(from.peer).toBe(A);
         this.messages.push(requests.length);
         this.asked.push(...requests);
+        this.#texts.push(...requests.map(textOf));
         this.from.push(from);
       },
       onRoom: (from) => this.rooms.push(from.peer),
@@ -115,7 +119,7 @@ class World {
   }
 
   get texts(): string[] {
-    return this.asked.map(textOf);
+    return this.#texts;
   }
 
   answer(index: number, kind: number, text = ""): void {
@@ -228,22 +232,40 @@ describe("Forwarder", () => {
     expect([left!.kind, late!.kind]).toEqual([KIND_UNKNOWN, KIND_NOT_RUN]);
   });
 
-  test("the owner begins few messages at a time; what waits keeps its sender's credit", () => {
+  test("unanswered requests crowd the link long before they stop it; a stopped message keeps its credit", () => {
     const world = new World(100_000);
-    const asked = Array.from({ length: 60 }, (_, message) =>
-      world.forward(...Array.from({ length: 100 }, (_, i) => `${message * 100 + i}`)),
-    ).flat();
-    world.run(50);
-    expect(world.asked.length).toBe(4100);
+    const forward = (messages: number) => {
+      const texts = Array.from({ length: 4 }, (_, i) => `${i}`.padEnd(256 * 1024 - 512));
+      const asked = Array.from({ length: messages }, () => world.forward(...texts)).flat();
+      world.run(20 * messages);
+      return asked;
+    };
+    const asked = forward(7);
+    expect(world.server.isCrowded(world.from[0]!)).toBe(false);
+    asked.push(...forward(1));
+    expect(world.server.isCrowded(world.from[0]!)).toBe(true);
+    expect(world.link().queuedBytes).toBe(0);
+    for (let i = 0; i < 25; i++) asked.push(...forward(1));
+    expect(world.asked.length).toBe(128);
     expect(world.link().queuedBytes).toBeGreaterThan(0);
-    for (let i = 0; i < 6000; i++) {
-      world.answer(i, KIND_REPLIED, `${i}`);
-      if (i === 4099) world.run(50);
+    for (let i = 0; i < 132; i++) {
+      world.answer(i, KIND_REPLIED);
+      if (i === 127) world.run(50);
     }
     world.run(50);
-    expect(world.texts).toEqual(asked.map((_, i) => `${i}`));
+    expect(world.texts.map(Number)).toEqual(asked.map((_, i) => i % 4));
     expect(world.link().queuedBytes).toBe(0);
-    expect(asked.every(({ kind }) => kind === KIND_REPLIED)).toBe(true);
+    expect(asked.slice(128).every(({ kind }) => kind === KIND_REPLIED)).toBe(true);
+  });
+
+  test("the owner learns which requests it may defer", () => {
+    const world = new World();
+    const asked = world.forward("now", "later");
+    world.run(5);
+    expect(world.asked.map(({ mayDefer }) => mayDefer)).toEqual([false, true]);
+    world.answer(1, KIND_DEFERRED);
+    world.run(5);
+    expect(asked.map(({ kind }) => kind)).toEqual([undefined, KIND_DEFERRED]);
   });
 
   test("who makes replies is told when too many wait to be sent, and when there is room again", () => {
@@ -288,7 +310,7 @@ describe("forwarded entries", () => {
       const random = new SimRandom(SEED + run);
       const batch = new ForwardBatch();
       const entries = Array.from({ length: 1 + random.below(20) }, (_, index) => ({
-        ...{ message: random.below(2 ** 32), index, kind: random.below(4) },
+        ...{ message: random.below(2 ** 32), index, kind: random.below(5) },
         bytes: Buffer.alloc(random.below(3000), index).toString(),
       }));
       for (const { message, index, kind, bytes } of entries) {
@@ -344,11 +366,12 @@ describe("Forwarder over sockets", () => {
     await until("link", () => a.transport.link(b.id, "forward") !== undefined);
     const sent: Asked[] = [];
     for (let message = 0; message < 12; message++) {
-      const requests = Array.from({ length: 500 }, () => ask("x"));
+      const requests = Array.from({ length: 500 }, () => ask("x".repeat(8000)));
       sent.push(...requests);
       a.forwarder.forward(b.id, requests);
       await Bun.sleep(1);
     }
+    await until("the link stops", () => running.length >= 4000);
     while (sent.some(({ kind }) => kind === undefined)) {
       isAnswering = true;
       for (const request of running.splice(0)) request.respond(KIND_REPLIED, Buffer.from("y"));

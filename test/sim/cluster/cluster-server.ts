@@ -97,6 +97,8 @@ const UNIT_BYTES = 2048 * KIB;
 const SESSION_MS = 4000;
 const RECONNECT_MS = 50;
 const PAGE_KEYS = 100;
+/** Owners defer units behind almost any reply, and with a few units unanswered. */
+const DEFERS_OFTEN = { creditBytes: 8, crowdedBytes: 4 * KIB };
 const RUN_ID = "0".repeat(40);
 /** What must hold is over sooner with a short wait for the quorum. */
 const ARGUMENTS = "--bind 127.0.0.1 --maxmemory 256mb --cluster-quorum-timeout 1000".split(" ");
@@ -196,8 +198,11 @@ export class ClusterServer {
   #openPeerPort(nodeId: string): SimPeerPort {
     const life = this.#life;
     this.#transport = new ForwardTransport(life, nodeId);
+    const { forwardMs } = this.#options;
     this.#forwarding = new PeerForwarding({
-      ...{ transport: this.#transport, clock: life.clock, timeoutMs: this.#options.forwardMs },
+      ...{ transport: this.#transport, clock: life.clock, timeoutMs: forwardMs },
+      // In a third of the seeds, without a random choice of its own: that would change all seeds.
+      ...(Math.floor(forwardMs) % 3 === 0 ? DEFERS_OFTEN : {}),
     });
     return new SimPeerPort(life, nodeId, (peers) => this.#transport.setPeers(peers));
   }

@@ -239,7 +239,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "a forwarded write in doubt is sent again",
     file: "src/routing/forwarding.ts",
-    correct: `outcome.kind === "unknown" && plan.isWrite`,
+    correct: `outcome.kind === "unknown" && unit.isWrite`,
     wrong: `outcome.kind === "unknown" && (lane.lastWrite = 0) > 0`,
     mode: "plain",
     theme: "reset",

@@ -1,0 +1,191 @@
+/**
+ * `bench forward`: the server CPU of a forwarded GET or SET, both nodes together, against that of a direct one.
+ *
+ *     direct      redis-benchmark ─────────────────► owner
+ *     forwarded   redis-benchmark ──► entry node ══► owner
+ *
+ * The owner has all slots and no replica, and the entry node is a spare. So every command is forwarded, keys have any slot, and
+ * no work of replication hides the cost. Rounds alternate, and medians are reported.
+ */
+import { join } from "node:path";
+import { Zookeeper } from "../../test/support/zookeeper.ts";
+import { command } from "../client.ts";
+import { median, Progress, requireProgram, type ServerProcess, Workspace } from "../harness.ts";
+import { runRedisBenchmark } from "../load/redis-benchmark.ts";
+import { atMost, printBudgets, saveResults } from "../report.ts";
+import { clusterNodeKind, requireZookeeper, until } from "./groups.ts";
+
+export const FORWARD_MODES = ["sharded", "plain"] as const;
+type Mode = (typeof FORWARD_MODES)[number];
+
+const RATIO_MAX = 2;
+const KEYSPACE = 100_000;
+const VALUE_BYTES = 64;
+/** Commands without a pipeline are so many times slower. */
+const UNPIPELINED_FACTOR = 8;
+
+export interface ForwardOptions {
+  modes: readonly Mode[];
+  pipelines: readonly number[];
+  rounds: number;
+  connections: number;
+  /** Of one measurement with a pipeline. */
+  requests: number;
+  /** Another checkout, whose nodes are measured. */
+  tree: string | undefined;
+  maxmemory: string;
+  portBase: number;
+  parent: string | undefined;
+  keep: boolean;
+  out: string | undefined;
+  isLocal: boolean;
+}
+
+/** µs of CPU a command, and commands a second. */
+interface Sample {
+  readonly entryMicros: number;
+  readonly ownerMicros: number;
+  readonly rate: number;
+}
+
+interface Cell {
+  readonly mode: Mode;
+  readonly test: "get" | "set";
+  readonly pipeline: number;
+  readonly direct: Sample;
+  readonly forwarded: Sample;
+  /** The median of the rounds' ratios. */
+  readonly ratio: number;
+}
+
+interface Pair {
+  readonly mode: Mode;
+  readonly owner: ServerProcess;
+  readonly entry: ServerProcess;
+}
+
+async function startPair(
+  workspace: Workspace,
+  zookeeper: Zookeeper,
+  mode: Mode,
+  { tree, maxmemory }: ForwardOptions,
+): Promise<Pair> {
+  const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/${mode}`;
+  const flags = mode === "plain" ? ["--cluster-mode", "plain"] : ["--cluster-redirect", "forward"];
+  const start = async (): Promise<ServerProcess> => {
+    const kind = clusterNodeKind(address, flags, 1);
+    const commandLine: typeof kind.commandLine = (launch) =>
+      tree === undefined
+        ? kind.commandLine(launch)
+        : kind.commandLine(launch).with(1, join(tree, "src/main.ts"));
+    const node = await workspace.start({ ...kind, commandLine }, { fsync: "everysec", maxmemory });
+    const takesWrites = async () =>
+      (await command(node.port, "SET", "k", "v").catch(String)) === "OK";
+    await until("the node takes a write", takesWrites);
+    return node;
+  };
+  return { mode, owner: await start(), entry: await start() };
+}
+
+async function sample(
+  { owner, entry }: Pair,
+  through: ServerProcess,
+  load: { test: Cell["test"]; pipeline: number; requests: number; connections: number },
+): Promise<Sample> {
+  const [entryBefore, ownerBefore] = [entry.cpuSeconds(), owner.cpuSeconds()];
+  const { operations, seconds } = await runRedisBenchmark({
+    ...load,
+    executable: requireProgram("redis-benchmark", "redis-tools"),
+    port: through.port,
+    valueBytes: VALUE_BYTES,
+    keyspace: KEYSPACE,
+    threads: 1,
+  });
+  const entrySeconds = through === entry ? entry.cpuSeconds() - entryBefore : 0;
+  return {
+    entryMicros: (entrySeconds * 1e6) / operations,
+    ownerMicros: ((owner.cpuSeconds() - ownerBefore) * 1e6) / operations,
+    rate: operations / seconds,
+  };
+}
+
+const microsOf = ({ entryMicros, ownerMicros }: Sample): number => entryMicros + ownerMicros;
+
+const medianOf = (samples: readonly Sample[]): Sample => ({
+  entryMicros: median(samples.map((each) => each.entryMicros)),
+  ownerMicros: median(samples.map((each) => each.ownerMicros)),
+  rate: median(samples.map((each) => each.rate)),
+});
+
+async function measureCell(
+  pair: Pair,
+  test: Cell["test"],
+  pipeline: number,
+  options: ForwardOptions,
+): Promise<Cell> {
+  const requests = options.requests / (pipeline === 1 ? UNPIPELINED_FACTOR : 1);
+  const load = { test, pipeline, requests, connections: options.connections };
+  const direct: Sample[] = [];
+  const forwarded: Sample[] = [];
+  // Round 0 warms both nodes up.
+  for (let round = 0; round <= options.rounds; round++) {
+    const ofOwner = await sample(pair, pair.owner, load);
+    const ofEntry = await sample(pair, pair.entry, load);
+    if (round === 0) continue;
+    direct.push(ofOwner);
+    forwarded.push(ofEntry);
+  }
+  return {
+    mode: pair.mode,
+    test,
+    pipeline,
+    direct: medianOf(direct),
+    forwarded: medianOf(forwarded),
+    ratio: median(forwarded.map((each, round) => microsOf(each) / microsOf(direct[round]!))),
+  };
+}
+
+const nameOf = ({ mode, test, pipeline }: Cell) => `${mode} ${test.toUpperCase()} P${pipeline}`;
+
+function lineOf(cell: Cell): string {
+  const { direct, forwarded, ratio } = cell;
+  const rateOf = ({ rate }: Sample) => `${Math.round(rate / 1000)} k/s`;
+  return [
+    nameOf(cell).padEnd(16),
+    `direct ${direct.ownerMicros.toFixed(2)} µs, ${rateOf(direct)};`,
+    `forwarded ${forwarded.entryMicros.toFixed(2)} + ${forwarded.ownerMicros.toFixed(2)} µs, ${rateOf(forwarded)};`,
+    `${ratio.toFixed(2)} times`,
+  ].join(" ");
+}
+
+/** Runs everything, prints, saves; returns how many cells missed the budget. */
+export async function forwarding(options: ForwardOptions): Promise<number> {
+  requireZookeeper();
+  const workspace = await Workspace.open(options);
+  const zookeeper = await Zookeeper.start(1);
+  process.on("exit", () => zookeeper.killNow());
+  const progress = new Progress();
+  const cells: Cell[] = [];
+  for (const mode of options.modes) {
+    const pair = await startPair(workspace, zookeeper, mode, options);
+    for (const pipeline of options.pipelines.toSorted((a, b) => b - a)) {
+      for (const test of ["set", "get"] as const) {
+        progress.show(`${mode}: ${test}, pipeline ${pipeline}`);
+        cells.push(await measureCell(pair, test, pipeline, options));
+      }
+    }
+    await pair.entry.crash();
+    await pair.owner.crash();
+  }
+  await zookeeper.stop();
+  workspace.close();
+  progress.done();
+  console.log("CPU a command; forwarded: at the entry node + at the owner");
+  for (const cell of cells) console.log(lineOf(cell));
+  const budgets = cells.map((cell) => atMost(`${nameOf(cell)}: times`, cell.ratio, RATIO_MAX));
+  const missed = printBudgets(budgets);
+  const { busyCoresBefore } = workspace;
+  const run = { benchmark: "forward", busyCoresBefore, settings: { ...options }, budgets, cells };
+  console.log(`\nsaved ${await saveResults(run, { path: options.out, isLocal: options.isLocal })}`);
+  return missed;
+}

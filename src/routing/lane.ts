@@ -1,0 +1,256 @@
+/**
+ * The units that one client has in flight for one slot, and the table of a client's lanes. forwarding.ts has the rules.
+ *
+ * Hot: lanes and units are pooled, so their fields are set by begin() and not by a constructor (bench forward).
+ */
+import { assert } from "../base/assert.ts";
+import type { TopologySet } from "../cluster/topology.ts";
+import type { CommandSpec } from "../execution/table/command-table.ts";
+import type { Piece } from "../resp/reply-writer.ts";
+import { encodedBytesMax, writeRequest } from "../resp/request-encoder.ts";
+import type { RoutedClient } from "./client-routing.ts";
+import type { ForwardOutcome, ForwardUnit } from "./forward-unit.ts";
+import type { ForwardPlan, LostOwners } from "./forwarding.ts";
+import type { RemoteWatch } from "./remote-watch.ts";
+
+/** Lane.turn of a lane that no unit may join. */
+export const CLOSED = -1;
+const NO_BYTES: readonly Buffer[] = [];
+
+/** Takes the outcomes of units. */
+export interface UnitListener {
+  onSettled(unit: LaneUnit, outcome: ForwardOutcome): void;
+  /** The reply bytes[start, end) is borrowed. */
+  onReply(unit: LaneUnit, bytes: Buffer, start: number, end: number): void;
+}
+
+export class Lane {
+  client!: RoutedClient;
+  slot = 0;
+  protocol: 2 | 3 = 2;
+  /** Undefined in a sharded cluster. */
+  database: number | undefined = undefined;
+  /** Units may join the lane in this turn only, since it is sent at its end. */
+  turn = CLOSED;
+  /** Whether the lane counts in ClientRouting.turnsInFlight. */
+  isFirstOfTurn = false;
+  /** The number of units that have been sent and not settled. */
+  open = 0;
+  /** Bytes of the requests of all units that the lane has had. */
+  bytes = 0;
+  /** Place of the last write that may have run; 0 if there is none. */
+  lastWrite = 0;
+  attempts = 0;
+  hasScript = false;
+  /** Whether a write of the lane has an unknown outcome. */
+  isInDoubt = false;
+  /** The set that owned the slot when the lane was sent. */
+  owner: TopologySet | undefined = undefined;
+  /** Units that have not run and are to be sent again; undefined if there are none. */
+  returned: LaneUnit[] | undefined = undefined;
+  /** Whether one of `returned` was refused or lost. Otherwise all were deferred. */
+  hasFailed = false;
+  /** The next lane in the same bucket of Lanes. */
+  next: Lane | undefined = undefined;
+  #waiters: (() => void)[] | undefined = undefined;
+
+  begin(client: RoutedClient, slot: number, database: number | undefined, turn: number): void {
+    this.client = client;
+    this.slot = slot;
+    this.database = database;
+    this.protocol = client.reply.protocol;
+    this.turn = turn;
+    this.bytes = this.lastWrite = this.attempts = 0;
+    this.isFirstOfTurn = this.hasScript = this.isInDoubt = this.hasFailed = false;
+  }
+
+  /** Removes and returns the units that are to be sent again. */
+  takeReturned(): LaneUnit[] {
+    const units = this.returned ?? [];
+    this.returned = undefined;
+    return units;
+  }
+
+  addReturned(unit: LaneUnit): void {
+    this.returned ??= [];
+    this.returned.push(unit);
+  }
+
+  /** Resolves when all units of the lane have been answered. */
+  ended(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#waiters ??= [];
+      this.#waiters.push(resolve);
+    });
+  }
+
+  end(): void {
+    const waiters = this.#waiters;
+    this.client = undefined!;
+    if (waiters === undefined) return;
+    this.#waiters = undefined;
+    for (const resolve of waiters) resolve();
+  }
+}
+
+/** A unit has a plan, or it is a single command whose reply goes into `hole`. Nearly all are of the second kind. */
+export class LaneUnit implements ForwardUnit {
+  lane!: Lane;
+  client = 0;
+  /** Place among all units of the client, from 1 on. */
+  place = 0;
+  plan: ForwardPlan | undefined = undefined;
+  hole: Piece | undefined = undefined;
+  isWrite = false;
+  hasScript = false;
+  lostOwners: LostOwners | undefined = undefined;
+  bytes = NO_BYTES;
+  start: number | undefined = undefined;
+  end: number | undefined = undefined;
+  /** The set that the unit was last sent to. */
+  set: TopologySet | undefined = undefined;
+  isSettled = true;
+  readonly #listener: UnitListener;
+
+  constructor(listener: UnitListener) {
+    this.#listener = listener;
+  }
+
+  beginPlan(lane: Lane, plan: ForwardPlan): void {
+    this.#begin(lane, plan.watch);
+    this.client = plan.ticket ?? this.client;
+    this.plan = plan;
+    this.isWrite = plan.isWrite;
+    this.hasScript = plan.hasScript === true;
+    this.lostOwners = plan.lostOwners;
+    this.bytes = plan.bytes;
+    this.start = this.end = undefined;
+  }
+
+  /** Takes the client's current request, and keeps the place of its reply. REQUIRES: no large arguments. */
+  beginCommand(lane: Lane, spec: CommandSpec, lostOwners: LostOwners | undefined): void {
+    const { request, reply, routing } = lane.client;
+    const { requests } = routing!;
+    this.#begin(lane, undefined);
+    this.hole = reply.openHole();
+    this.isWrite = spec.mayWrite;
+    this.hasScript = spec.isScript;
+    this.lostOwners = lostOwners;
+    this.start = requests.take(encodedBytesMax(request));
+    this.end = writeRequest(request, requests.chunk, this.start);
+    this.bytes = requests.list;
+    requests.trim(this.end);
+  }
+
+  #begin(lane: Lane, ownWatch: RemoteWatch | undefined): void {
+    const routing = lane.client.routing!;
+    const watch = ownWatch ?? routing.watch;
+    this.lane = lane;
+    this.client = watch?.slot === lane.slot ? watch.number : lane.client.id;
+    this.place = ++routing.unitCount;
+  }
+
+  /** Called before the unit is sent again. `brought`: see ForwardPlan.again. */
+  renewPlan(brought: Set<string>): void {
+    if (this.plan?.again === undefined) return;
+    this.plan = this.plan.again(brought);
+    this.bytes = this.plan.bytes;
+  }
+
+  /** Lets go of what the pool must not keep. REQUIRES: a single command. */
+  clear(): void {
+    this.hole = undefined;
+    this.bytes = NO_BYTES;
+  }
+
+  get epoch(): number {
+    return this.set?.epoch ?? 0;
+  }
+
+  get slot(): number {
+    return this.lane.slot;
+  }
+
+  get protocol(): 2 | 3 {
+    return this.lane.protocol;
+  }
+
+  get database(): number | undefined {
+    return this.lane.database;
+  }
+
+  get kind(): ForwardUnit["kind"] {
+    return this.plan?.kind ?? "command";
+  }
+
+  get isWatched(): boolean {
+    return this.plan?.kind === "transaction" && this.plan.watch !== undefined;
+  }
+
+  get watch(): RemoteWatch | undefined {
+    return this.plan?.watch;
+  }
+
+  get mayDefer(): boolean {
+    return this.plan?.whenRefused === undefined;
+  }
+
+  get requests(): number {
+    return this.plan?.requests ?? 1;
+  }
+
+  settle(outcome: ForwardOutcome): void {
+    this.#noteSettled();
+    this.#listener.onSettled(this, outcome);
+  }
+
+  answer(bytes: Buffer, start: number, end: number): void {
+    this.#noteSettled();
+    this.#listener.onReply(this, bytes, start, end);
+  }
+
+  #noteSettled(): void {
+    assert(!this.isSettled, "a unit is settled once each time it is sent");
+    this.isSettled = true;
+  }
+}
+
+const BUCKET_MASK = 63;
+
+/** Lanes by slot. A Map would be rebuilt all the time, since most lanes last for one command (bench forward). */
+export class Lanes {
+  size = 0;
+  /** Empty until the first lane. */
+  #buckets: (Lane | undefined)[] = [];
+
+  get(slot: number): Lane | undefined {
+    if (this.size === 0) return undefined;
+    let lane = this.#buckets[slot & BUCKET_MASK];
+    while (lane !== undefined && lane.slot !== slot) lane = lane.next;
+    return lane;
+  }
+
+  add(lane: Lane): void {
+    if (this.#buckets.length === 0) this.#buckets = new Array(BUCKET_MASK + 1).fill(undefined);
+    lane.next = this.#buckets[lane.slot & BUCKET_MASK];
+    this.#buckets[lane.slot & BUCKET_MASK] = lane;
+    this.size++;
+  }
+
+  /** REQUIRES: the table has the lane. */
+  delete(lane: Lane): void {
+    let before = this.#buckets[lane.slot & BUCKET_MASK]!;
+    this.size--;
+    if (before === lane) {
+      this.#buckets[lane.slot & BUCKET_MASK] = lane.next;
+      return;
+    }
+    while (before.next !== lane) before = before.next!;
+    before.next = lane.next;
+  }
+
+  *values(): Generator<Lane> {
+    for (const first of this.#buckets)
+      for (let lane = first; lane !== undefined; lane = lane.next) yield lane;
+  }
+}

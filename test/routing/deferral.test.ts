@@ -1,0 +1,213 @@
+/** Back-pressure for forwarded commands: the credit of reply bytes, and crowded links. */
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { connect, type Socket } from "node:net";
+import { ReplySplitter } from "../../src/resp/reply-splitter.ts";
+import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
+import { SimRandom } from "../sim/random.ts";
+import { askText, encodeRequest } from "../support/raw-connection.ts";
+import { SocketLinks } from "../support/socket-links.ts";
+import { StaticCluster, slotOfKey } from "../support/static-cluster.ts";
+import { ask, bulk, RoutingFixture } from "./routing-fixture.ts";
+
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
+const TIMEOUT_MS = 60_000;
+const MIB = 1 << 20;
+const LONG = "v".repeat(MIB / 2);
+const NAMING = "CLIENT SETINFO LIB-NAME tester";
+
+async function until(what: string, isSo: () => boolean | Promise<boolean>): Promise<void> {
+  const deadline = performance.now() + 20_000;
+  while (!(await isSo())) {
+    if (performance.now() > deadline) throw new Error(`it never came: ${what}`);
+    await Bun.sleep(2);
+  }
+}
+
+const encode = (requests: readonly string[]) =>
+  Buffer.concat(requests.map((each) => encodeRequest(each.split(" "))));
+
+/** Opens a connection that has had short replies, so that its node expects no long ones. It reads nothing more. */
+async function slowReader(port: number, key: string): Promise<Socket> {
+  const socket = connect(port, "127.0.0.1");
+  socket.write(encode([NAMING, ...Array.from({ length: 100 }, () => `EXISTS ${key}`)]));
+  await read(socket, 101);
+  return socket;
+}
+
+/** Returns the first bytes of the next replies. */
+function read(socket: Socket, count: number): Promise<string[]> {
+  return new Promise((resolve, reject) => {
+    const replies: string[] = [];
+    const splitter = new ReplySplitter((reply) => {
+      if (replies.push(reply.toString("latin1", 0, 12)) < count) return;
+      socket.pause().removeAllListeners("data");
+      resolve(replies);
+    });
+    socket.once("error", reject);
+    socket.on("data", (chunk: Buffer) => splitter.push(chunk)).resume();
+  });
+}
+
+describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
+  let cluster: StaticCluster;
+  let fixture: Pick<RoutingFixture, "connect" | "named" | "renew">;
+  let serial = 0;
+  /** The node that forwards, and the owner. */
+  const near = mode === "plain" ? ([0, 1] as const) : ([0, 0] as const);
+  const far = mode === "plain" ? ([0, 0] as const) : ([1, 0] as const);
+  const entry = () => cluster.nodesOf(near[0])[near[1]]!;
+  const newKey = () => cluster.keyOf(far[0], serial % 20, `k${serial++}:`);
+
+  beforeAll(async () => {
+    const links = new SocketLinks({ crowdedBytes: 64 * 1024 });
+    const sets = mode === "plain" ? [3] : [1, 1];
+    cluster = await StaticCluster.start({ sets, links, mode });
+    fixture = new RoutingFixture(cluster);
+  }, TIMEOUT_MS);
+  afterAll(() => cluster.stop(), TIMEOUT_MS);
+  beforeEach(() => fixture.renew());
+
+  async function callsOf(name: string): Promise<number> {
+    const text = await askText(await fixture.connect(...far), "INFO", "commandstats");
+    return Number(new RegExp(`cmdstat_${name}:calls=(\\d+)`).exec(text)?.[1] ?? 0);
+  }
+
+  /** Returns the calls of GET at the owner once they no longer grow. */
+  async function settledGets(): Promise<number> {
+    let calls = -1;
+    await until("the owner rests", async () => {
+      const before = calls;
+      await Bun.sleep(100);
+      calls = await callsOf("get");
+      return calls === before;
+    });
+    return calls;
+  }
+
+  test("the owner makes no more replies than the client reads, and runs each command once", async () => {
+    const [long, counter] = [newKey(), newKey()];
+    const owner = await fixture.connect(...far);
+    await ask(owner, `SET ${long} ${LONG}`, "CONFIG RESETSTAT");
+    const socket = await slowReader(entry().port, long);
+    const { counts } = entry().server.context.cluster!.router;
+    const pairs = Array.from({ length: 150 }, () => [`GET ${long}`, `INCR ${counter}`]);
+    socket.write(encode(pairs.flat()));
+    // The system's buffers take some megabytes.
+    expect(await settledGets()).toBeLessThan(50);
+    expect(await read(socket, 300)).toEqual(
+      pairs.flatMap((_, i) => [`$${LONG.length}\r\nvvv`, `:${i + 1}\r\n`]),
+    );
+    socket.destroy();
+    expect([await callsOf("get"), await callsOf("incr")]).toEqual([150, 150]);
+    expect(await askText(owner, "INFO", "errorstats")).not.toContain("errorstat_");
+    const after = entry().server.context.cluster!.router.counts;
+    expect(after.refusals).toBe(counts.refusals);
+    expect(after.forwards - counts.forwards).toBe(300);
+  });
+
+  test("a client that writes everything before it reads gets all replies", async () => {
+    const [long, other] = [newKey(), newKey()];
+    await ask(await fixture.connect(...far), `SET ${long} ${LONG}`);
+    const socket = await slowReader(entry().port, long);
+    socket.write(encode(Array.from({ length: 60 }, () => `GET ${long}`)));
+    await settledGets();
+    // The first of these waits for the deferred ones of its slot.
+    const writes = Array.from({ length: 24 }, () => `SET ${other} ${LONG}`);
+    await new Promise((written) => socket.write(encode([`EXISTS ${long}`, ...writes]), written));
+    expect((await read(socket, 85)).slice(60)).toEqual([":1\r\n", ...writes.map(() => "+OK\r\n")]);
+    socket.destroy();
+  });
+
+  test("the deferred commands of a client that has gone do not run", async () => {
+    const [long, other] = [newKey(), newKey()];
+    const owner = await fixture.connect(...far);
+    await ask(owner, `SET ${long} ${LONG}`);
+    const socket = await slowReader(entry().port, long);
+    socket.write(encode([...Array.from({ length: 100 }, () => `GET ${long}`), `SET ${other} 1`]));
+    await settledGets();
+    socket.resetAndDestroy();
+    await settledGets();
+    expect(await ask(owner, `GET ${other}`)).toEqual(["$-1\r\n"]);
+  });
+
+  test("replies of any length, transactions and scripts keep their order", async () => {
+    const random = new SimRandom(SEED);
+    const keys = [newKey(), newKey(), newKey(), cluster.keyOf(0, 0, `k${serial++}:`)];
+    const lengths = new Map(keys.map((key) => [key, 0]));
+    const append = (key: string, count: number) => lengths.set(key, lengths.get(key)! + count);
+    const requests: string[] = [];
+    const expected: string[] = [];
+    for (let step = 0; step < 300; step++) {
+      const key = keys[random.below(keys.length)]!;
+      const count = 1 + random.below(random.below(8) === 0 ? 60_000 : 20);
+      const kind = lengths.get(key) === 0 ? 0 : random.below(12);
+      if (kind < 5) append(key, kind === 4 ? 1 : count);
+      const length = lengths.get(key)!;
+      const value = bulk("x".repeat(length));
+      if (kind < 3) {
+        requests.push(`APPEND ${key} ${"x".repeat(count)}`);
+        expected.push(`:${length}\r\n`);
+      } else if (kind === 3) {
+        requests.push("MULTI", `APPEND ${key} ${"x".repeat(count)}`, `GET ${key}`, "EXEC");
+        expected.push("+OK\r\n", "+QUEUED\r\n", "+QUEUED\r\n", `*2\r\n:${length}\r\n${value}`);
+      } else if (kind === 4) {
+        requests.push(`EVAL return(redis.call('APPEND',KEYS[1],'x')) 1 ${key}`);
+        expected.push(`:${length}\r\n`);
+      } else {
+        requests.push(`GET ${key}`);
+        expected.push(value);
+      }
+    }
+    const replies = await ask(await fixture.named(...near), ...requests);
+    const wrong = replies.findIndex((reply, at) => reply !== expected[at]);
+    expect({ seed: SEED, wrong }).toEqual({ seed: SEED, wrong: -1 });
+  });
+
+  test("a client's units stay deferred until their message ends, unless their sender cannot take that", async () => {
+    const key = newKey();
+    await ask(await fixture.connect(...far), `SET ${key} ${LONG}${LONG}x`);
+    const link = cluster.writer(far[0]).server.peerLink();
+    const place = mode === "plain" ? { slot: 0, database: 0 } : { slot: slotOfKey(key) };
+    const outcomesOf = (mayDefer: boolean) => {
+      const units: ForwardUnit[] = [];
+      const outcomes = [1, 1, 2, 1].map(
+        (client, at) =>
+          new Promise<string>((resolve) => {
+            units.push({
+              ...{ ...place, client, epoch: 0, kind: "command", protocol: 2, requests: 1 },
+              ...{ isWatched: false, watch: undefined, mayDefer },
+              bytes: [encode([`${at === 0 ? "GET" : "EXISTS"} ${key}`])],
+              settle: ({ kind }) => resolve(kind),
+            });
+          }),
+      );
+      link.execute(units);
+      return Promise.all(outcomes);
+    };
+    expect(await outcomesOf(true)).toEqual(["reply", "deferred", "reply", "deferred"]);
+    expect(await outcomesOf(false)).toEqual(["reply", "reply", "reply", "reply"]);
+    link.close();
+  });
+
+  test("writes that wait at their owner hold up no read, and run once and in order", async () => {
+    const keys = Array.from({ length: 12 }, newKey);
+    const writers = await Promise.all(keys.map(() => fixture.named(...near)));
+    const many = (request: string) => Array.from({ length: 80 }, () => request);
+    for (const [at, writer] of writers.entries()) await ask(writer, ...many(`GET ${keys[at]}`));
+    // Only the owner pauses. If all writes waited there, they would stop the link.
+    const { clients } = cluster.writer(far[0]).server.context;
+    clients.pause(cluster.clock, TIMEOUT_MS, false);
+    const counts = many("").map((_, i) => `:${i + 1}\r\n`);
+    const asked: Promise<string[]>[] = [];
+    for (const [at, writer] of writers.entries()) {
+      const write = `INCR ${keys[at]}`;
+      asked.push(ask(writer, ...(at === 11 ? ["MULTI", write, "EXEC"] : many(write))));
+      await Bun.sleep(5);
+    }
+    expect(await ask(await fixture.named(...near), `GET ${keys[0]}`)).toEqual(["$-1\r\n"]);
+    clients.unpause();
+    const replies = await Promise.all(asked);
+    expect(replies.pop()).toEqual(["+OK\r\n", "+QUEUED\r\n", "*1\r\n:1\r\n"]);
+    expect(replies).toEqual(replies.map(() => counts));
+  });
+});
