@@ -48,6 +48,8 @@ export interface OpenedStore {
 }
 
 const SEGMENTS_MIN = 3;
+/** The images of more segments could use up their places (lsm/memtable/region.ts). */
+const SEGMENTS_MAX = 128;
 /** Of the segment pool. */
 const IMAGE_SHARE = 1 / 8;
 /** Share of `minFreeDiskBytes` that merges leave free. They may use the rest, since they free space in the end. */
@@ -201,7 +203,8 @@ function summaryOf({ replayedBytes, cutBytes }: Recovered, records: number): Rec
 
 function makeMemory(options: StoreOptions, walDirectory: string, baseCounts: Float64Array) {
   const { segmentBytes } = options;
-  const segmentCount = Math.max(SEGMENTS_MIN, Math.floor(options.segmentPoolBytes / segmentBytes));
+  const fitting = Math.floor(options.segmentPoolBytes / segmentBytes);
+  const segmentCount = Math.max(SEGMENTS_MIN, Math.min(SEGMENTS_MAX, fitting));
   const { arenas, executor } = options;
   const touch = executor.touch?.bind(executor);
   const pool =

@@ -34,7 +34,7 @@ export interface StoreOptions {
   readonly syncPolicy: SyncPolicy;
   /** A power of two. */
   readonly segmentBytes: number;
-  /** Memory for segments. The store keeps at least three segments, whatever their size. */
+  /** Memory for segments. The store keeps 3 to 128 segments, whatever their size. */
   readonly segmentPoolBytes: number;
   /** Most bytes that one unit may write, if that is more than a segment (log/wide-units.ts). */
   readonly unitBytesMax?: number;

@@ -53,6 +53,8 @@ export class Images {
   readonly #clean: Region[] = [];
   /** The clean arena that is being filled. */
   #filling: Region | undefined = undefined;
+  /** Arenas that an undo has emptied. They keep their places, since no bucket points there. */
+  readonly #undone: Region[] = [];
   /** Arenas without a place: those that were dropped since trim(), those with their memory, and those without. */
   readonly #dropped: Region[] = [];
   readonly #spare: Region[] = [];
@@ -97,6 +99,7 @@ export class Images {
 
   /** Gives back all memory that can go. REQUIRES: as trim(). */
   shrinkTo(capacityBytes: number): void {
+    for (const arena of this.#undone.splice(0)) this.#drop(arena);
     this.resize(Math.min(this.#capacityBytes, capacityBytes));
     for (const arena of this.#spare.splice(0)) this.#release(arena);
   }
@@ -158,7 +161,7 @@ export class Images {
       const bytes = Math.min(arena.end, segment.imageBytes - imageBytes);
       arena.end -= bytes;
       segment.imageBytes -= bytes;
-      if (arena.end === 0) this.#drop(segment.images.pop()!);
+      if (arena.end === 0) this.#undone.push(segment.images.pop()!);
     }
   }
 
@@ -223,14 +226,19 @@ export class Images {
   }
 
   #take(): Region {
+    const arena = this.#undone.pop() ?? this.#takePlace();
+    arena.segment = undefined;
+    arena.end = arena.count = arena.replacedBytes = 0;
+    arena.hasHidden = false;
+    return arena;
+  }
+
+  #takePlace(): Region {
     const isLeftFree = (this.#leftPlaces[0]?.freeFrom ?? Infinity) <= this.#index.sweepEnds;
     const place = isLeftFree ? this.#leftPlaces.shift()!.place : this.#newPlace++;
     assert(place < IMAGE_PLACES, "images have used up their positions");
     const arena = this.#spare.pop() ?? this.#takeUntouched();
     arena.base = place << PLACE_SHIFT;
-    arena.segment = undefined;
-    arena.end = arena.count = arena.replacedBytes = 0;
-    arena.hasHidden = false;
     this.#index.regions[place] = arena;
     this.#index.onPlaceTaken();
     return arena;
