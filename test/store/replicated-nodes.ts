@@ -34,6 +34,8 @@ export interface WorldOptions {
   /** Of each node. */
   readonly segmentCounts: readonly number[];
   readonly segmentBytes: number;
+  /** Whether every read of a table has to wait. */
+  readonly isDiskSlow?: boolean;
 }
 
 /** What is known of a node when its disk changes. */
@@ -58,6 +60,8 @@ export class Node {
   session!: StoreSession;
   replicated!: ReplicatedStore;
   durable = 0;
+  /** What its stores have reported. */
+  readonly damage: string[] = [];
   /** While the log is cut: what it was, and what must be left of it. */
   truncation: { table: EpochTable; durable: number } | undefined = undefined;
 
@@ -82,6 +86,8 @@ export class Node {
         open: async (options) => {
           this.replicated = await ReplicatedStore.open({
             ...options,
+            tuning: { ...options.tuning, forceAsync: this.#options.isDiskSlow ?? false },
+            onDamage: (error) => this.damage.push(error.message),
             openStore,
             replication: { commitIndex: 0, retainBytesMax: RETAIN_BYTES_MAX },
             replicator: {

@@ -3,12 +3,11 @@
  * killed, lose power or get checkpoints, and writers change. DKV_DATABASE_SEEDS sets how many worlds are played, DKV_DATABASE_SEED the first.
  */
 import { expect, test } from "bun:test";
-import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
 import type { Store } from "../../../src/store/store.ts";
-import { CrashStates, seededRandom } from "../../support/crash-states.ts";
+import { seededRandom } from "../../support/crash-states.ts";
 import { partsOf } from "../../support/store-parts.ts";
-import { type DiskImage, TracedFileSystem } from "../../support/traced-file-system.ts";
-import { Node, settle, World, type WorldOptions } from "../replicated-nodes.ts";
+import { ModelWorld } from "../model-world.ts";
+import { type Node, settle, type WorldOptions } from "../replicated-nodes.ts";
 
 const SEEDS = Number(process.env["DKV_DATABASE_SEEDS"] ?? 3);
 const FIRST_SEED = Number(process.env["DKV_DATABASE_SEED"] ?? 1);
@@ -24,16 +23,6 @@ type Contents = Record<number, Record<string, string>>;
 
 const noKeys = (): Contents => Object.fromEntries(DATABASES.map((database) => [database, {}]));
 
-/** The contents after each unit of the writer's log. */
-type History = { index: number; contents: Contents }[];
-
-/** What is known when a disk changes. */
-interface Moment {
-  readonly history: History;
-  /** The last committed frame that the node has durably. */
-  readonly kept: number;
-}
-
 function optionsOf(seed: number): WorldOptions {
   return {
     random: seededRandom(seed),
@@ -43,31 +32,11 @@ function optionsOf(seed: number): WorldOptions {
   };
 }
 
-class DatabaseWorld extends World {
-  #history: History = [{ index: 0, contents: noKeys() }];
-  /** The disk of the last node. Only the last steps kill that node, since a kill ends the trace. */
-  readonly disk = new TracedFileSystem<Moment>(new Map(), () => this.#moment());
-
+class DatabaseWorld extends ModelWorld<Contents> {
   static async open(seed: number): Promise<DatabaseWorld> {
-    const world = new DatabaseWorld(optionsOf(seed));
-    world.nodes[2]!.fileSystem = world.disk;
+    const world = new DatabaseWorld(optionsOf(seed), noKeys());
     await world.open();
     return world;
-  }
-
-  /** Opens a disk that a power failure has left, and checks it before and after the node learns what is committed. */
-  async checkAfterPowerFailure(image: DiskImage, { history, kept }: Moment): Promise<void> {
-    const node = new Node("C", optionsOf(0), this.clock, 3);
-    node.fileSystem = new TracedFileSystem<unknown>(image, () => undefined);
-    await node.open();
-    expect(node.last).toBeGreaterThanOrEqual(kept);
-    await this.check(node, history);
-    const { replica } = node.replicated;
-    if (kept > replica.appliedIndex) replica.commit(kept);
-    await settle();
-    expect(replica.appliedIndex).toBeGreaterThanOrEqual(kept);
-    await this.check(node, history);
-    await node.replicated.close();
   }
 
   put(database: number, key: string, value: string): Promise<void> {
@@ -100,17 +69,8 @@ class DatabaseWorld extends World {
     });
   }
 
-  override async elect(node: Node): Promise<void> {
-    const kept = this.writer === undefined ? 0 : node.table.commonPrefix(this.writer.table);
-    this.#history = this.#history.filter(({ index }) => index <= kept);
-    await super.elect(node);
-  }
-
-  /** Compares values, DBSIZE and the databases in use with the model, as of the frame that the node has applied. */
-  async check(node: Node, history = this.#history): Promise<void> {
-    const { session } = node;
-    const applied = session.store.replica?.appliedIndex ?? Number.POSITIVE_INFINITY;
-    const { contents } = history.findLast(({ index }) => index <= applied)!;
+  /** Compares values, DBSIZE and the databases in use. */
+  protected async compare({ session }: Node, contents: Contents): Promise<void> {
     for (const database of DATABASES) {
       const shown: Record<string, string> = {};
       let size = 0;
@@ -130,55 +90,13 @@ class DatabaseWorld extends World {
     expect(await session.store.databases.inUse()).toEqual(used);
   }
 
-  async catchUp(): Promise<void> {
-    await settle();
-    const isBehind = (node: Node) => node.replicated.replica.appliedIndex < this.writer.last;
-    for (let tries = 0; this.replicas.some(isBehind); tries++) {
-      if (tries > 10_000) throw new Error("the replicas do not catch up");
-      for (const node of this.replicas) await this.ship(node);
-      await settle();
-      this.commit(true);
-    }
-  }
-
-  /** Replaces a replica's data by the writer's tables. */
-  async installCheckpoint(node: Node): Promise<void> {
-    await this.catchUp();
-    await this.writer.session.flush();
-    const checkpoint = await this.writer.replicated.checkpoint();
-    if (checkpoint === undefined) return;
-    const staging = new CheckpointStaging(node.fileSystem, "/data");
-    for (const [number, { name, bytes }] of checkpoint.files.entries()) {
-      const content = new Uint8Array(bytes);
-      await checkpoint.read(number, 0, content);
-      staging.write(name, content, 0);
-      await staging.finish(name);
-    }
-    for (const _ of staging.complete(checkpoint));
-    checkpoint.release();
-    node.session.store = await node.replicated.install(staging);
-    node.durable = node.last;
-    await this.check(node);
-    await this.catchUp();
-  }
-
-  #moment(): Moment {
-    if (this.writer === undefined) return { history: [...this.#history], kept: 0 };
-    const { table, durable, committed } = this.stampOf(this.nodes[2]!);
-    const kept = Math.min(durable, committed, table.commonPrefix(this.writer.table));
-    return { history: [...this.#history], kept };
-  }
-
-  async #change(database: number, change: (store: Store, contents: Contents) => void) {
-    let next = this.#history.at(-1)!;
-    await this.write(({ store }) => {
-      const contents = structuredClone(this.#history.at(-1)!.contents);
+  #change(database: number, change: (store: Store, contents: Contents) => void): Promise<void> {
+    return this.change((store, before) => {
+      const contents = structuredClone(before);
       store.database = database;
       change(store, contents);
-      next = { index: this.writer.log.openIndex, contents };
-      return [];
+      return contents;
     });
-    this.#history.push(next);
   }
 }
 
@@ -201,24 +119,6 @@ async function step(world: DatabaseWorld): Promise<unknown> {
   return await world.elect(world.successor());
 }
 
-/** Checks the states in which a power failure may have left the traced disk, at random moments. */
-async function failPower(world: DatabaseWorld): Promise<void> {
-  const { trace } = world.disk;
-  const states = new CrashStates(world.disk);
-  let checked = 0;
-  for (const [at, { stamp, change }] of trace.entries()) {
-    if (world.random() < POWER_FAILURES / trace.length) {
-      const { name, image } = states.choose(world.random);
-      await world.checkAfterPowerFailure(image, stamp).catch((cause: Error) => {
-        throw new Error(`change ${at} of ${trace.length}, ${name}: ${cause.message}`, { cause });
-      });
-      checked++;
-    }
-    states.add(change);
-  }
-  expect(checked).toBeGreaterThan(POWER_FAILURES / 4);
-}
-
 for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
   test(`Every node shows each database as of its applied frame, also after a power failure (DKV_DATABASE_SEED=${seed})`, async () => {
     const world = await DatabaseWorld.open(seed);
@@ -230,7 +130,7 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
     await world.catchUp();
     for (const node of world.nodes) await world.check(node);
     await world.close();
-    await failPower(world);
+    await world.failPower(POWER_FAILURES);
   });
 }
 
