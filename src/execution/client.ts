@@ -76,6 +76,8 @@ export interface RoutingView {
   readonly isNodeAsking: boolean;
   /** For a peer: its commands are handed back instead of run. The other node sends them again (routing/deferral.ts). */
   isDeferring: boolean;
+  /** For a peer: deferring begins once ReplyQueue.position has reached this; infinite for all others. */
+  readonly creditEnd: number;
   /** For a peer: deferring begins with a command that would have to wait. */
   readonly defersWaits: boolean;
 }

@@ -135,6 +135,7 @@ export class Dispatcher {
     if (routing !== undefined && this.#router !== undefined) {
       // Before all checks: another node has run the request, so its reply counts even if this node would now refuse it.
       if (routing.answer !== undefined) return this.#giveAnswer(this.#router, client);
+      if (client.outbox.position >= routing.creditEnd) routing.isDeferring = true;
       // A transaction that has begun is not deferred in part.
       if (routing.isDeferring && client.transaction === undefined) return this.#defer(client);
     }

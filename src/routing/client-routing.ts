@@ -81,6 +81,7 @@ export class ClientRouting implements RoutingView {
   peerWait: PeerWaitView | undefined = undefined;
   isNodeAsking = false;
   isDeferring = false;
+  creditEnd = Number.POSITIVE_INFINITY;
   defersWaits = false;
 
   constructor(kind: ConnectionKind = "client") {

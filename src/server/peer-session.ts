@@ -104,7 +104,7 @@ export class PeerSession {
   /** The number of replies that the oldest unit has had, and its outcome if one of them has decided it. */
   #replies = 0;
   #outcome: ForwardOutcome | undefined = undefined;
-  /** Bytes of replies since the session was idle. */
+  /** Bytes of replies since the session was idle. The dispatcher sees short ones earlier, but not the pieces of long ones. */
   #replyBytes = 0;
   /** Whether the first unit since then may be deferred. */
   #mayDefer = false;
@@ -164,6 +164,8 @@ export class PeerSession {
       this.#mayDefer = unit.mayDefer === true;
       this.#routing.isDeferring = this.hasTurnedAway = false;
       this.#replyBytes = 0;
+      const credit = this.#mayDefer ? this.#creditBytes : Number.POSITIVE_INFINITY;
+      this.#routing.creditEnd = this.session.outbox.position + credit;
     }
     this.#hasTransacted ||= unit.kind === "transaction";
     this.#arrivedMs[this.#tail] = arrivedMs;
