@@ -231,8 +231,8 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "a forwarded transaction writes its second half into the database of the first",
     file: "src/routing/forward-plans.ts",
-    correct: "texts.encode(specs[at]!, request)",
-    wrong: `specs[at]!.name === "select" ? encodeWords("UNWATCH") : texts.encode(specs[at]!, request)`,
+    correct: "texts.encode(queued[at]!, request)",
+    wrong: `queued[at]!.name === "select" ? [encodeWords("UNWATCH")] : texts.encode(queued[at]!, request)`,
     mode: "plain",
     shownBy: /own databases|a transaction shows/,
   },
