@@ -79,7 +79,7 @@ export const copyOf = (bytes: Uint8Array): Uint8Array => sliceOf.call(bytes);
 
 const bufferCopy = Buffer.prototype.copy;
 
-/** Copies from[start, end) to `to` at `toStart`: 14 ns flat up to 256 bytes, without a view. */
+/** Copies from[start, end) to `to` at `toStart`, without a view. The time is flat up to 256 bytes, and half as long from a Buffer. */
 export const copyBytes = (
   from: Uint8Array,
   start: number,
@@ -87,10 +87,13 @@ export const copyBytes = (
   to: Uint8Array,
   toStart: number,
 ): void => {
-  bufferCopy.call(from as Buffer, to, toStart, start, end);
+  const source = from as Buffer;
+  // The compiler inlines a call of the method, but not one by call().
+  if (source.copy === bufferCopy) source.copy(to, toStart, start, end);
+  else bufferCopy.call(source, to, toStart, start, end);
 };
 
-const LOOPED_BYTES_MAX = 24;
+const LOOPED_BYTES_MAX = 18;
 
 /** As copyBytes(), for ranges that do not overlap and are often short. A loop copies 8 bytes in a quarter of a native call's time. */
 export const copyFewBytes = (
@@ -100,7 +103,7 @@ export const copyFewBytes = (
   to: Uint8Array,
   toStart: number,
 ): void => {
-  if (end - start > LOOPED_BYTES_MAX) bufferCopy.call(from as Buffer, to, toStart, start, end);
+  if (end - start > LOOPED_BYTES_MAX) copyBytes(from, start, end, to, toStart);
   else for (let at = start, toAt = toStart; at < end; at++) to[toAt++] = from[at]!;
 };
 

@@ -9,6 +9,7 @@
  *              operation …
  *
  *     in any value   WORD      offset, 4 bytes
+ *                    BYTE      offset, 1 byte
  *     in no page     SPLICE    offset, bytes removed, size, bytes
  *     in a page      INSERT    index, highest byte of the name's hash, size, body
  *                    REWRITE   index, size, body
@@ -34,6 +35,7 @@ export const PatchOp = {
   MOVE: 6,
   ENCODING: 7,
   COMPACT: 8,
+  BYTE: 9,
 } as const;
 
 /** Longer keys are always written whole. So each record that a patch makes fits an arena of images. */
@@ -160,8 +162,18 @@ export class Operations {
     this.length += end - start;
   }
 
-  /** Adds a whole WORD operation. */
-  addWord(offset: number, word: number): void {
+  /** Adds the whole operation that turns the word `old` at `offset` into `word`. */
+  addWord(offset: number, word: number, old: number): void {
+    const changed = word ^ old;
+    const byte = (31 - Math.clz32(changed | 1)) >>> 3;
+    if (changed !== (changed & (0xff << (8 * byte)))) this.#addWholeWord(offset, word);
+    else if (this.add(PatchOp.BYTE, 1)) {
+      this.addNumber(offset + byte);
+      this.addByte(word >>> (8 * byte));
+    }
+  }
+
+  #addWholeWord(offset: number, word: number): void {
     if (!this.add(PatchOp.WORD, 4)) return;
     this.addNumber(offset);
     const { bytes, length } = this;

@@ -191,7 +191,17 @@ export class BatchHost implements SessionHost {
           : 1;
       keys.add(starts[at]!, ends[at]!);
     }
-    this.server.store.warmBatch(keys);
+    if (this.server.store.warmBatch(keys)) this.#warmPages(count);
+  }
+
+  #warmPages(count: number): void {
+    const keys = this.#keys;
+    const { pagesAhead } = this.server.store;
+    for (let i = 0, key = 0; i < count && key < keys.count; i++) {
+      const request = this.batch[i]!;
+      if (request.starts[1] === keys.starts[key]) pagesAhead.add(key++, request);
+    }
+    pagesAhead.finish();
   }
 
   continueLater(session: Session): void {

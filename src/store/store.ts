@@ -27,6 +27,7 @@ import type { Log } from "../wal/log.ts";
 import { ColdReads } from "./cold-reads.ts";
 import { WRONG_TYPE } from "./collections/collection.ts";
 import { Collections } from "./collections/collections.ts";
+import { PagesAhead } from "./collections/pages-ahead.ts";
 import { contentOf } from "./collections/root.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import { Databases } from "./keyspace/databases.ts";
@@ -116,6 +117,7 @@ export class Store {
   readonly strings: Strings;
   /** Hashes, lists, sets and sorted sets. */
   readonly collections: Collections;
+  readonly pagesAhead: PagesAhead;
   readonly stream: Stream;
   /** Work on many elements, over several turns. */
   readonly jobs: Jobs;
@@ -161,6 +163,7 @@ export class Store {
       announce: (event) => this.announce(event),
       runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
     });
+    this.pagesAhead = new PagesAhead(parts.memtable);
     this.stream = new Stream(this.#records, {
       found: this.found,
       findAny: () => this.findAny(),
@@ -574,9 +577,9 @@ export class Store {
     this.#records.warm(keys);
   }
 
-  /** As warm(), for the requests of the running batch: their lookups then save the hashes, too. */
-  warmBatch(keys: KeyBatch): void {
-    this.#records.warmBatch(keys);
+  /** As warm(), for the requests of the running batch: their lookups then save the hashes, too. Returns true if `pagesAhead` has work. */
+  warmBatch(keys: KeyBatch): boolean {
+    return this.#records.warmBatch(keys);
   }
 
   /** Selects the key bytes[start, end) for the calls that follow. Borrows the bytes. Hot. */

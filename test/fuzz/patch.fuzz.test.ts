@@ -5,7 +5,7 @@
  */
 import { expect, spyOn, test } from "bun:test";
 import { areEntries, guardOf, PAGE_ENTRY, PatchEntries } from "../../src/base/patch.ts";
-import { CHUNK_BYTES } from "../../src/base/record.ts";
+import { CHUNK_BYTES, valueBytesAt, valueStartAt } from "../../src/base/record.ts";
 import { applyEntry } from "../../src/store/collections/apply-patch.ts";
 import { Page, PageContent, writeString } from "../../src/store/collections/page.ts";
 import { Records } from "../../src/store/records/records.ts";
@@ -87,12 +87,14 @@ function spoilPatches(random: Random): Disposable {
   const { layPatch } = Records.prototype;
   return spyOn(Records.prototype, "layPatch").mockImplementation(function (
     this: Records,
-    ...[version, value, length, changesKey]: Parameters<typeof layPatch>
+    ...[record, length, changesKey]: Parameters<typeof layPatch>
   ) {
-    const spoiled = Buffer.from(value.subarray(0, length));
-    for (let left = random(3); left > 0; left--) spoiled[random(length)] = likelyByte(random);
-    const logged = areEntries(spoiled, 0, length) ? spoiled : value;
-    return layPatch.call(this, version, logged, length, changesKey);
+    const words = new Int32Array(record.buffer, record.byteOffset, 4);
+    const [start, size] = [valueStartAt(words, 0), valueBytesAt(words, 0)];
+    const spoiled = Buffer.from(record.subarray(0, length));
+    for (let left = random(3); left > 0; left--) spoiled[start + random(size)] = likelyByte(random);
+    const logged = areEntries(spoiled, start, start + size) ? spoiled : record;
+    return layPatch.call(this, logged, length, changesKey);
   });
 }
 

@@ -86,7 +86,11 @@ export abstract class ModelWorld<Contents> extends World {
     }
     for (const _ of staging.complete(checkpoint));
     checkpoint.release();
+    // The checkpoint may end before the node's log does.
+    const durable = Math.min(checkpoint.last, node.log.durableIndex);
+    node.truncation = { table: node.table, durable };
     node.session.store = await node.replicated.install(staging);
+    node.truncation = undefined;
     node.durable = node.last;
     await this.check(node);
     await this.catchUp();

@@ -48,6 +48,7 @@ import {
   IMAGE_PLACES,
   IMAGE_PREFIX_BYTES,
   IMAGE_ROOM,
+  IMAGE_ROOM_MASK,
   PLACE_BYTES,
   PLACE_COUNT,
   PLACE_SHIFT,
@@ -325,9 +326,10 @@ export class Memtable implements ImageIndex {
 
   /**
    * Reads the buckets and records that lookups of these hashes will need. The loads do not depend on each other, so
-   * the processor waits for all of them about as long as for one. Each hash is XORed with `salt`.
+   * the processor waits for all of them about as long as for one. Each hash is XORed with `salt`. Returns true if one of the
+   * records is PAGED.
    */
-  warm(hashes: Int32Array, count: number, salt: number): void {
+  warm(hashes: Int32Array, count: number, salt: number): boolean {
     const buckets = this.#buckets;
     const positions = this.#warmPositions;
     let touched = 0;
@@ -339,15 +341,26 @@ export class Memtable implements ImageIndex {
         bucket = (bucket + 1) & this.#mask;
       positions[i] = buckets[bucket * 2 + 1]!;
     }
+    let types = 0;
     for (let i = 0; i < count; i++) {
       const position = positions[i]!;
       const region = this.regions[position >>> PLACE_SHIFT];
-      if (region === undefined) continue;
+      if (region === undefined || position === 0) {
+        positions[i] = 0;
+        continue;
+      }
       const word = region.offsetOf(position) >>> 2;
       const { words } = region;
-      touched ^= words[word]! ^ words[word + SECOND_LINE_WORD]! ^ words[word + THIRD_LINE_WORD]!;
+      types |= 1 << words[word]!;
+      touched ^= words[word + SECOND_LINE_WORD]! ^ words[word + THIRD_LINE_WORD]!;
     }
     this.warmed = touched;
+    return (types & (1 << RecordType.PAGED)) !== 0;
+  }
+
+  /** The position that the last warm() has met for its hash number `index`; 0 if none. It may be that of another key. */
+  warmedAt(index: number): number {
+    return this.#warmPositions[index]!;
   }
 
   /** The memory of a position that find() has returned. */
@@ -462,7 +475,7 @@ export class Memtable implements ImageIndex {
     const isInGroup = older.group === this.#active!.group;
     if (region.hasImages) {
       const word = (offset >>> 2) + IMAGE_ROOM;
-      region.replacedBytes += IMAGE_PREFIX_BYTES + region.words[word]!;
+      region.replacedBytes += IMAGE_PREFIX_BYTES + (region.words[word]! & IMAGE_ROOM_MASK);
       if (isInGroup) region.words[word]! |= IMAGE_DEAD;
     } else if (isInGroup) {
       markDead(older.dead, offset);
@@ -504,7 +517,8 @@ export class Memtable implements ImageIndex {
     const offset = region.offsetOf(position);
     const room = region.words[(offset >>> 2) + IMAGE_ROOM]!;
     return (
-      (room & IMAGE_DEAD) === 0 && valueStartAt(region.words, offset) + valueBytes <= offset + room
+      (room & IMAGE_DEAD) === 0 &&
+      valueStartAt(region.words, offset) + valueBytes <= offset + (room & IMAGE_ROOM_MASK)
     );
   }
 
@@ -621,8 +635,7 @@ export class Memtable implements ImageIndex {
 
   /** Removes stale buckets, as many as the unit that has ended may have made. */
   sweepForUnit(): void {
-    const records = this.#active!.recordCount - this.#unitFirstRecord;
-    this.#sweep(Math.min(SWEPT_PER_RECORD * records, this.#mask + 1));
+    this.#sweep(Math.min(SWEPT_PER_RECORD * this.#undoCount, this.#mask + 1));
   }
 
   /**

@@ -17,8 +17,10 @@ export const IMAGE_PLACES = PLACE_COUNT / 4;
 
 /** An image of a changed record has a prefix. These are its words, counted back from the record. */
 export const IMAGE_PREFIX_BYTES = 16;
-/** Bytes that the record may have, a multiple of 8; and IMAGE_DEAD. */
+/** Bytes that the record may have, a multiple of 8; IMAGE_DEAD; and above them its patches in the frame of the last one. */
 export const IMAGE_ROOM = -4;
+export const IMAGE_ROOM_MASK = 0xfff8;
+export const IMAGE_REPEATS_SHIFT = 16;
 /** Position and ordinal of the PATCH record that has changed it last. */
 export const IMAGE_PATCH = -3;
 export const IMAGE_ORDINAL = -2;

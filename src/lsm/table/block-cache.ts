@@ -39,7 +39,7 @@ export class Slab {
 
   constructor() {
     const buffer = new ArrayBuffer(SLAB_BYTES);
-    this.bytes = new Uint8Array(buffer);
+    this.bytes = Buffer.from(buffer);
     this.words = new Uint32Array(buffer);
   }
 

@@ -40,7 +40,13 @@ import {
   isDead,
   OFFSET_COUNT_UNKNOWN,
 } from "../memtable/flush-source.ts";
-import { IMAGE_DEAD, IMAGE_ORDINAL, IMAGE_PREFIX_BYTES, IMAGE_ROOM } from "../memtable/region.ts";
+import {
+  IMAGE_DEAD,
+  IMAGE_ORDINAL,
+  IMAGE_PREFIX_BYTES,
+  IMAGE_ROOM,
+  IMAGE_ROOM_MASK,
+} from "../memtable/region.ts";
 
 const RADIX_BITS = 11;
 const RADIX = 1 << RADIX_BITS;
@@ -139,7 +145,7 @@ export class SortedSources {
     for (let offset = IMAGE_PREFIX_BYTES; offset < end; ) {
       const room = words[(offset >>> 2) + IMAGE_ROOM]!;
       if ((room & skipped) === 0) this.#add(this.#rank++, arena, words, offset);
-      offset += (room & ~IMAGE_DEAD) + IMAGE_PREFIX_BYTES;
+      offset += (room & IMAGE_ROOM_MASK) + IMAGE_PREFIX_BYTES;
     }
   }
 

@@ -37,10 +37,11 @@ class OperationReader {
     return true;
   }
 
-  /** Applies a WORD to target[0, length). */
-  word(target: Uint8Array, length: number): boolean {
+  /** Applies a WORD or a BYTE to target[0, length). */
+  overwrite(operation: number, target: Uint8Array, length: number): boolean {
     const at = this.number();
-    return at + 4 <= length && this.copy(4, target, at);
+    const size = operation === PatchOp.WORD ? 4 : 1;
+    return at + size <= length && this.copy(size, target, at);
   }
 }
 
@@ -64,7 +65,8 @@ const applyToValue = (value: Buffer, baseLength: number): number => {
   let length = baseLength;
   while (operations.at < operations.end) {
     const operation = operations.byte();
-    if (operation === PatchOp.WORD && operations.word(value, length)) continue;
+    const overwrites = operation === PatchOp.WORD || operation === PatchOp.BYTE;
+    if (overwrites && operations.overwrite(operation, value, length)) continue;
     if (operation !== PatchOp.SPLICE) return WRONG;
     const at = operations.number();
     const removed = operations.number();
@@ -95,7 +97,8 @@ const applyToPage = (value: Buffer, length: number): number => {
 const changePage = (operation: number, value: Buffer): boolean => {
   switch (operation) {
     case PatchOp.WORD:
-      return operations.word(value, page.length);
+    case PatchOp.BYTE:
+      return operations.overwrite(operation, value, page.length);
     case PatchOp.INSERT: {
       const index = operations.number();
       const hash = operations.byte() << 24;

@@ -11,12 +11,11 @@
  */
 import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
 import { orderHash } from "../../base/order-hash.ts";
-import { KEY_TARGET, targetOfPart } from "../../base/patch.ts";
 import { RecordType } from "../../base/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { optionalParts, refuseMoreParts, SHORT_KEY_BYTES_MAX } from "../records/long-keys.ts";
-import { ANY_WORD, NOT_PATCHED } from "../records/patches.ts";
+import { NOT_PATCHED } from "../records/patches.ts";
 import type { Records } from "../records/records.ts";
 import { LongStrings, STRINGS_BASE } from "./long-strings.ts";
 import { ORDERED_BASE } from "./ordered-pages.ts";
@@ -108,7 +107,7 @@ class StoredParts implements PartRecords {
 
   patchPage(number: number, page: Page, position: number, wordAt: number): number {
     this.#key.borrow();
-    return this.#records.patches.addPage(position, targetOfPart(number), page, wordAt);
+    return this.#records.patches.addPage(position, number, page, wordAt);
   }
 
   endPatch(): void {
@@ -205,8 +204,7 @@ class KeyRecord {
     // Another object may have written the key since this one copied its page.
     const isPatched =
       records.stampOf(position) === this.#stamp &&
-      patches.mayChange(position, type, expiry, bytes) &&
-      patches.addPage(position, KEY_TARGET, page, ANY_WORD) !== NOT_PATCHED;
+      patches.addPacked(position, expiry, page) !== NOT_PATCHED;
     if (isPatched) patches.end();
     else records.appendPage(position, type, bytes, 0, length, expiry, true);
   }
@@ -228,10 +226,8 @@ class KeyRecord {
     const position = this.#locate();
     const type = RecordType.PAGED;
     if (records.changePage(position, type, bytes, 0, length, expiry, false)) return;
-    const isPatched =
-      patches.mayChange(position, type, expiry, bytes) &&
-      patches.addValue(position, KEY_TARGET, WRITTEN_ROOT, length) !== NOT_PATCHED;
-    if (!isPatched) records.appendPage(position, type, bytes, 0, length, expiry, false);
+    if (patches.addRoot(position, expiry, WRITTEN_ROOT, length) === NOT_PATCHED)
+      records.appendPage(position, type, bytes, 0, length, expiry, false);
   }
 
   appendRoot(root: Root): void {

@@ -322,8 +322,9 @@ export class Page {
   /** Writes four bytes at bytes[at], within a body. */
   setWord(at: number, word: number): void {
     this.#endBody();
+    if (this.operations.isComplete)
+      this.operations.addWord(at - this.#start, word, wordAt(this.bytes, at));
     writeUint32(this.bytes, at, word);
-    if (this.operations.isComplete) this.operations.addWord(at - this.#start, word);
   }
 
   /** Writes a score at bytes[at], within a body. */

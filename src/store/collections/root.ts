@@ -36,6 +36,8 @@ import { PageContent } from "./page.ts";
 
 export const ROOT_CONTENT_OFFSET = 18;
 export const ROOT_ENCODING_OFFSET = 19;
+export const ROOT_PAGE_COUNT_OFFSET = 28;
+export const ROOT_SEED_OFFSET = 52;
 const ROOT_BYTES = 66;
 export const LIST_ROOT_BYTES = 78;
 

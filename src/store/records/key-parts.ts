@@ -7,7 +7,6 @@
  * Hot: allocates nothing.
  */
 import { MARKER_NUMBER, MARKER_VALUE } from "../../base/part-groups.ts";
-import { targetOfPart } from "../../base/patch.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
 import { type ChangedValue, NOT_PATCHED } from "./patches.ts";
@@ -25,20 +24,10 @@ export class KeyParts {
 
   /** REQUIRES: the version has 48 bits at most, and the number 32. */
   select(version: number, number: number): void {
-    this.#setVersion(version);
-    this.#subKeyView.setInt32(VERSION_BYTES, number | 0);
-    this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
-  }
-
-  /** Selects the sub-key of a patch. */
-  selectVersion(version: number): void {
-    this.#setVersion(version);
-    this.#records.selectPart(this.#subKey, 0, VERSION_BYTES);
-  }
-
-  #setVersion(version: number): void {
     this.#subKeyView.setUint16(0, (version / 2 ** 32) | 0);
     this.#subKeyView.setInt32(2, version | 0);
+    this.#subKeyView.setInt32(VERSION_BYTES, number | 0);
+    this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
   }
 
   selectKey(): void {
@@ -82,10 +71,7 @@ export class KeyParts {
     const position = records.findPosition();
     if (records.changePage(position, RecordType.CHUNK, value.bytes, 0, length, 0, hasRoom)) return;
     patches.begin(version);
-    const isPatched =
-      patches.mayChange(position, RecordType.CHUNK, 0, value.bytes) &&
-      patches.addValue(position, targetOfPart(number), value, length) !== NOT_PATCHED;
-    if (isPatched) patches.end();
+    if (patches.addValue(position, number, value, length) !== NOT_PATCHED) patches.end();
     else records.appendPage(position, RecordType.CHUNK, value.bytes, 0, length, 0, hasRoom);
   }
 

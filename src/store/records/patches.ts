@@ -1,12 +1,13 @@
 /**
  * Writes changes of collections as a PATCH record (base/patch.ts), and keeps the results as dirty images (lsm/memtable/images.ts).
  *
- *     begin() ─► addPage() / addValue() … ─► end(): one record of the log; then the images
+ *     begin() ─► addPacked(), addRoot(), addPage(), addValue() … ─► end(): one record of the log; then the images
  *
  * An add may decline, and the caller then writes the whole record. That is so for
  *
  *   - a record that is not in memory: replicas would have to read it from their disks
- *   - a record in the open frame: it can change where it lies
+ *   - a record in the open frame: it can change where it lies, and logs nothing more. So a record is put there once its patches in
+ *     that frame are about as long as itself
  *   - a unit that has changed many records already, so long units need no more memory and no more undo than whole records
  *   - a slot that is being sent to another replica set, and a cluster with an older node
  *
@@ -15,7 +16,7 @@
  * Hot: allocates nothing.
  */
 import { assert, INVARIANTS } from "../../base/assert.ts";
-import { copyBytes, copyFewBytes, equalBytes, uint48At } from "../../base/bytes.ts";
+import { copyBytes, copyFewBytes, equalBytes } from "../../base/bytes.ts";
 import { STORED_SLOT_COUNT } from "../../base/database.ts";
 import { DiskFullError, StoreFault } from "../../base/errors.ts";
 import { PATCH_FORMAT } from "../../base/formats.ts";
@@ -31,12 +32,16 @@ import {
   PatchEntries,
   PatchOp,
   partOfTarget,
+  targetOfPart,
 } from "../../base/patch.ts";
 import {
+  alignRecord,
   CHUNK_BYTES,
-  earliestFieldExpiry,
+  EARLIEST_EXPIRY_OFFSET,
   expiryAt,
   keyBytesAt,
+  keyStartAt,
+  RECORD_HEADER_BYTES,
   RecordType,
   slotAt,
   typeAt,
@@ -48,7 +53,14 @@ import type { SlotRange } from "../../base/slot-ranges.ts";
 import { writeVarint } from "../../base/varint.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
-import { IMAGE_PREFIX_BYTES, type Region } from "../../lsm/memtable/region.ts";
+import {
+  IMAGE_PATCH,
+  IMAGE_PREFIX_BYTES,
+  IMAGE_REPEATS_SHIFT,
+  IMAGE_ROOM,
+  IMAGE_ROOM_MASK,
+  Region,
+} from "../../lsm/memtable/region.ts";
 import type { Log } from "../../wal/log.ts";
 import type { RecordChanges } from "./record-changes.ts";
 import type { Records } from "./records.ts";
@@ -59,11 +71,15 @@ export const NOT_PATCHED = -1;
 export const ANY_WORD = -1;
 
 const ENTRIES_MAX = 64;
-const PATCH_BYTES_MAX = 2 * OPERATIONS_BYTES_MAX;
+const PATCH_BYTES_MAX = PATCH_KEY_BYTES_MAX + 2 * OPERATIONS_BYTES_MAX;
 /** A unit makes no more images once it has made so many bytes of them. */
 const UNIT_IMAGE_BYTES_MAX = 128 * 1024;
 /** The undo of a changed word keeps the prefix and the header of its image, too. */
-const IMAGE_HEAD_BYTES = IMAGE_PREFIX_BYTES + 16;
+const IMAGE_HEAD_BYTES = IMAGE_PREFIX_BYTES + RECORD_HEADER_BYTES;
+/** A record is written whole after one patch in a frame for so many of its bytes, and some more. */
+const BYTES_PER_REPEAT = 32;
+const REPEATS_FREE = 2;
+const NO_REGION = new Region(new SharedArrayBuffer(0), true);
 
 export interface PatchParts {
   readonly log: Log;
@@ -87,9 +103,17 @@ export interface ChangedValue {
 
 /** A record that the patch changes. */
 class Entry {
-  position = 0;
   target = 0;
-  bytes: Uint8Array = new Uint8Array(0);
+  position = 0;
+  /** The record is at `offset` of the region, and its value at `start`. */
+  region = NO_REGION;
+  offset = 0;
+  start = 0;
+  baseLength = 0;
+  /** The patches that it has had in the open frame. */
+  repeats = 0;
+  /** The new value. */
+  bytes: Uint8Array = NO_REGION.bytes;
   length = 0;
   wordAt = ANY_WORD;
   isInPlace = false;
@@ -103,11 +127,11 @@ export class Patches {
   readonly #applyEntry: ApplyEntry;
   readonly #entries = Array.from({ length: ENTRIES_MAX }, () => new Entry());
   #count = 0;
-  /** The value of the record. */
-  readonly #value = Buffer.alloc(PATCH_BYTES_MAX);
+  /** The PATCH record is bytes[0, #length) of this, from the first entry on. Its value begins at #valueStart. */
+  readonly #record = new Region(new SharedArrayBuffer(PATCH_BYTES_MAX + 8), false);
   #length = 0;
+  #valueStart = 0;
   #version = 0;
-  #hasParts = false;
   #hasKey = false;
   /** Whether the active segment has no record of the key itself yet. */
   #isFirst = false;
@@ -132,66 +156,72 @@ export class Patches {
     for (const { start, end } of slots) this.#isWhole.fill(1, start, end + 1);
   }
 
-  /** Begins a patch of the selected key, whose parts have this version. */
+  /** Begins a patch of the selected key. `version` is that of its parts; 0 if the patch changes none. */
   begin(version: number): void {
     this.#version = version;
-    this.#count = this.#length = 0;
-    this.#hasParts = this.#hasKey = this.#isFirst = false;
-  }
-
-  /** Whether the record at `position` may be patched to one of this type, expiry and value. */
-  mayChange(position: number, type: number, expiry: number, value: Uint8Array): boolean {
-    if (position === 0) return false;
-    const region = this.#memtable.regionAt(position);
-    const { words, bytes } = region;
-    const offset = region.offsetOf(position);
-    if (typeAt(words, offset) !== type || expiryAt(words, offset) !== expiry) return false;
-    if (type !== RecordType.PAGED) return true;
-    // Sweeps of expiry read whole records only.
-    const start = valueStartAt(words, offset);
-    if (earliestFieldExpiry(type, bytes, start) + earliestFieldExpiry(type, value, 0) !== 0)
-      return false;
-    return uint48At(bytes, start + VERSION_BYTES) === uint48At(value, VERSION_BYTES);
+    this.#count = 0;
+    this.#hasKey = this.#isFirst = false;
   }
 
   /**
-   * Adds the changes of a page that was copied from the record at `position`. `wordAt` is the offset of the only word that has
-   * changed, or ANY_WORD. Returns the number of the entry, or NOT_PATCHED. Borrows the bytes until end().
+   * Adds the changes of a small collection whose page was copied from the record at `position`, and that expires at `expiry`.
+   * Returns the number of the entry, or NOT_PATCHED. Borrows the bytes until end(). The other adds do likewise.
    */
-  addPage(position: number, target: number, page: ChangedPage, wordAt: number): number {
-    if (!page.operations.isComplete || !this.#mayPatch(position)) return NOT_PATCHED;
-    const entry = this.#entries[this.#count]!;
-    entry.bytes = page.bytes;
-    entry.length = page.length;
-    entry.wordAt = wordAt;
-    return this.#add(position, target, page.operations, PAGE_ENTRY);
+  addPacked(position: number, expiry: number, page: ChangedPage): number {
+    const entry = this.#open(position, KEY_TARGET, RecordType.PACKED, expiry);
+    return entry === undefined ? NOT_PATCHED : this.#addPage(entry, page, ANY_WORD);
   }
 
-  /** As addPage(), for the difference between the record at `position` and `length` bytes of a value. */
-  addValue(position: number, target: number, value: ChangedValue, length: number): number {
-    if (length > CHUNK_BYTES || !this.#mayPatch(position)) return NOT_PATCHED;
-    const region = this.#memtable.regionAt(position);
-    const operations = this.#differences;
-    findDifferences(region, region.offsetOf(position), value, length, operations);
-    if (!operations.isComplete) return NOT_PATCHED;
-    const entry = this.#entries[this.#count]!;
-    entry.bytes = value.bytes;
-    entry.length = length;
-    entry.wordAt = ANY_WORD;
-    return this.#add(position, target, operations, 0);
+  /** Adds the changes of the page `number`. `wordAt` is the offset of the only word that has changed, or ANY_WORD. */
+  addPage(position: number, number: number, page: ChangedPage, wordAt: number): number {
+    const entry = this.#open(position, targetOfPart(number), RecordType.CHUNK, 0);
+    return entry === undefined ? NOT_PATCHED : this.#addPage(entry, page, wordAt);
   }
 
-  #mayPatch(position: number): boolean {
-    if (position === 0 || this.#count === ENTRIES_MAX) return false;
-    if (this.#records.isInOpenFrame(position)) return false;
+  /** Adds the difference between the root at `position` and `length` bytes of another. */
+  addRoot(position: number, expiry: number, root: ChangedValue, length: number): number {
+    const entry = this.#open(position, KEY_TARGET, RecordType.PAGED, expiry);
+    if (entry === undefined || !isRootPatchable(entry, root.view)) return NOT_PATCHED;
+    return this.#addValue(entry, root, length);
+  }
+
+  /** Adds the difference between the part `number` and `length` bytes of a value. */
+  addValue(position: number, number: number, value: ChangedValue, length: number): number {
+    const entry = this.#open(position, targetOfPart(number), RecordType.CHUNK, 0);
+    return entry === undefined ? NOT_PATCHED : this.#addValue(entry, value, length);
+  }
+
+  /** Returns the next entry, for the record at `position`; undefined if that may not be patched. */
+  #open(position: number, target: number, type: number, expiry: number): Entry | undefined {
+    const records = this.#records;
+    if (position === 0 || this.#count === ENTRIES_MAX) return undefined;
     const region = this.#memtable.regionAt(position);
     const { words } = region;
     const offset = region.offsetOf(position);
-    if (keyBytesAt(words, offset) > PATCH_KEY_BYTES_MAX) return false;
-    if (valueBytesAt(words, offset) > CHUNK_BYTES) return false;
-    const slot = slotAt(words, offset);
-    if (this.#isWhole[slot] === 1) return false;
-    this.#records.slot = slot;
+    if (typeAt(words, offset) !== type || expiryAt(words, offset) !== expiry) return undefined;
+    if (this.#isWhole[slotAt(words, offset)] === 1) return undefined;
+    const entry = this.#entries[this.#count]!;
+    entry.baseLength = valueBytesAt(words, offset);
+    entry.repeats = 0;
+    if (region.hasImages && region.segment !== undefined) {
+      const word = offset >>> 2;
+      if (records.isInOpenFrame(words[word + IMAGE_PATCH]!))
+        entry.repeats = words[word + IMAGE_ROOM]! >>> IMAGE_REPEATS_SHIFT;
+      if ((entry.repeats - REPEATS_FREE) * BYTES_PER_REPEAT > entry.baseLength) return undefined;
+    } else if (!this.#mayBegin(position, keyBytesAt(words, offset), entry.baseLength))
+      return undefined;
+    entry.target = target;
+    entry.position = position;
+    entry.region = region;
+    entry.offset = offset;
+    entry.start = valueStartAt(words, offset);
+    return entry;
+  }
+
+  /** Whether a record that is no dirty image may become one. */
+  #mayBegin(position: number, keyBytes: number, valueBytes: number): boolean {
+    if (keyBytes > PATCH_KEY_BYTES_MAX || valueBytes > CHUNK_BYTES) return false;
+    if (this.#records.isInOpenFrame(position)) return false;
     return this.#log.format >= PATCH_FORMAT || this.#raiseFormat();
   }
 
@@ -208,45 +238,74 @@ export class Patches {
     return false;
   }
 
-  #add(position: number, target: number, operations: Operations, kind: number): number {
-    const memtable = this.#memtable;
-    const entry = this.#entries[this.#count]!;
-    const value = this.#value;
-    if (operations.length >= entry.length) return NOT_PATCHED;
-    if (this.#length + ENTRY_HEAD_BYTES_MAX + operations.length > value.length) return NOT_PATCHED;
-    const region = memtable.regionAt(position);
-    const offset = region.offsetOf(position);
-    const start = valueStartAt(region.words, offset);
-    const end = start + valueBytesAt(region.words, offset);
-    this.#records.beginWrites();
-    entry.position = position;
-    entry.target = target;
-    entry.isInPlace = memtable.hasRoomAt(position, entry.length);
-    if (!(entry.isInPlace ? this.#saveImage(entry, region, offset) : this.#mayCopy(entry)))
+  #addPage(entry: Entry, page: ChangedPage, wordAt: number): number {
+    entry.bytes = page.bytes;
+    entry.length = page.length;
+    entry.wordAt = wordAt;
+    return this.#add(entry, page.operations, PAGE_ENTRY);
+  }
+
+  #addValue(entry: Entry, value: ChangedValue, length: number): number {
+    if (length > CHUNK_BYTES) return NOT_PATCHED;
+    findDifferences(entry, value, length, this.#differences);
+    entry.bytes = value.bytes;
+    entry.length = length;
+    entry.wordAt = ANY_WORD;
+    return this.#add(entry, this.#differences, 0);
+  }
+
+  #add(entry: Entry, operations: Operations, kind: number): number {
+    const { region, start, target } = entry;
+    const { bytes } = this.#record;
+    if (!operations.isComplete || operations.length >= entry.length) return NOT_PATCHED;
+    if (this.#count === 0) this.#beginRecord(entry);
+    if (this.#length + ENTRY_HEAD_BYTES_MAX + operations.length > PATCH_BYTES_MAX)
       return NOT_PATCHED;
-    const guard = guardOf(region.bytes, start, end) | kind;
-    let at = writeVarint(value, this.#length, target);
-    value[at] = guard;
-    value[at + 1] = guard >>> 8;
-    at = writeVarint(value, at + 2, operations.length);
-    copyFewBytes(operations.bytes, 0, operations.length, value, at);
+    this.#records.beginWrites();
+    entry.isInPlace = this.#memtable.hasRoomAt(entry.position, entry.length);
+    if (!(entry.isInPlace ? this.#saveImage(entry) : this.#mayCopy(entry))) return NOT_PATCHED;
+    const guard = guardOf(region.bytes, start, start + entry.baseLength) | kind;
+    let at = writeVarint(bytes, this.#length, target);
+    bytes[at] = guard;
+    bytes[at + 1] = guard >>> 8;
+    at = writeVarint(bytes, at + 2, operations.length);
+    copyFewBytes(operations.bytes, 0, operations.length, bytes, at);
     this.#length = at + operations.length;
     if (target === KEY_TARGET) {
       this.#hasKey = true;
-      this.#isFirst = !memtable.isActive(position);
-    } else this.#hasParts = true;
+      this.#isFirst = region.segment !== this.#memtable.active;
+    }
     return this.#count++;
   }
 
+  /** Writes the record up to its value. Slot and key are those of the entry's record. */
+  #beginRecord({ region, offset }: Entry): void {
+    const { words, view } = this.#record;
+    const source = region.words;
+    const version = this.#version;
+    const slot = slotAt(source, offset);
+    const keyBytes = keyBytesAt(source, offset);
+    const subKeyBytes = version === 0 ? 0 : VERSION_BYTES;
+    words[0] = RecordType.PATCH | (slot << 16);
+    words[1] = this.#records.keyHash;
+    words[3] = keyBytes | (subKeyBytes << 16);
+    const first = keyStartAt(source, offset) >>> 2;
+    for (let i = 0; i * 4 < keyBytes; i++) words[RECORD_HEADER_BYTES / 4 + i] = source[first + i]!;
+    const keyEnd = RECORD_HEADER_BYTES + keyBytes;
+    view.setUint16(keyEnd, (version / 2 ** 32) | 0);
+    view.setInt32(keyEnd + 2, version | 0);
+    this.#length = this.#valueStart = keyEnd + subKeyBytes;
+    this.#records.slot = slot;
+  }
+
   /** Keeps what end() will overwrite, for abortUnit(). Returns false if the unit has kept too much. */
-  #saveImage({ wordAt }: Entry, { bytes, words }: Region, offset: number): boolean {
+  #saveImage({ region, offset, start, baseLength, wordAt }: Entry): boolean {
     const from = offset - IMAGE_PREFIX_BYTES;
-    const start = valueStartAt(words, offset);
     if (wordAt === ANY_WORD)
-      return this.#changes.save(bytes, from, start + valueBytesAt(words, offset) - from);
+      return this.#changes.save(region.bytes, from, start + baseLength - from);
     return (
-      this.#changes.save(bytes, from, IMAGE_HEAD_BYTES) &&
-      this.#changes.save(bytes, start + wordAt, 4)
+      this.#changes.save(region.bytes, from, IMAGE_HEAD_BYTES) &&
+      this.#changes.save(region.bytes, start + wordAt, 4)
     );
   }
 
@@ -267,8 +326,12 @@ export class Patches {
     if (this.#count === 0) return;
     if (INVARIANTS) this.#verify();
     const records = this.#records;
-    const version = this.#hasParts ? this.#version : 0;
-    const offset = records.layPatch(version, this.#value, this.#length, this.#hasKey);
+    const { words, view, bytes } = this.#record;
+    const length = this.#length;
+    words[2] = length - this.#valueStart;
+    view.setInt32(length, 0);
+    view.setInt32(length + 4, 0);
+    const offset = records.layPatch(bytes, alignRecord(length), this.#hasKey);
     try {
       for (let i = 0; i < this.#count; i++) this.#writeImage(this.#entries[i]!, offset);
       this.#memtable.insertPatch(offset, this.#isFirst);
@@ -276,9 +339,7 @@ export class Patches {
       throw StoreFault.of(error);
     }
     this.#count = 0;
-    if (!this.#hasKey) return;
-    records.parts.selectKey();
-    records.noteWrite(true);
+    if (this.#hasKey) records.noteWrite(true);
   }
 
   /** The position that the record of an entry has after end(). */
@@ -287,25 +348,33 @@ export class Patches {
   }
 
   #writeImage(entry: Entry, patchOffset: number): void {
-    const memtable = this.#memtable;
-    const { bytes, length, wordAt, isInPlace } = entry;
-    if (!isInPlace) {
-      const records = this.#records;
-      this.#select(entry.target);
-      memtable.view(entry.position, this.#base);
-      entry.position = memtable.addImage(records.query, records.indexHash, this.#base, length);
-    }
-    const region = memtable.regionAt(entry.position);
-    const start = valueStartAt(region.words, region.offsetOf(entry.position));
-    if (!isInPlace || wordAt === ANY_WORD) copyBytes(bytes, 0, length, region.bytes, start);
+    if (!entry.isInPlace) this.#addImage(entry);
+    const { region, offset, start, bytes, length, wordAt } = entry;
+    if (wordAt === ANY_WORD) copyBytes(bytes, 0, length, region.bytes, start);
     else copyFewBytes(bytes, wordAt, wordAt + 4, region.bytes, start + wordAt);
-    memtable.stamp(entry.position, length, patchOffset);
+    const word = (offset >>> 2) + IMAGE_ROOM;
+    const room = region.words[word]! & IMAGE_ROOM_MASK;
+    region.words[word] = room | ((entry.repeats + 1) << IMAGE_REPEATS_SHIFT);
+    this.#memtable.stamp(entry.position, length, patchOffset);
+  }
+
+  /** Makes the entry that of a new image, which has no value yet. */
+  #addImage(entry: Entry): void {
+    const memtable = this.#memtable;
+    const { query } = this.#records;
+    this.#select(entry.target);
+    memtable.view(entry.position, this.#base);
+    entry.position = memtable.addImage(query, this.#records.indexHash, this.#base, entry.length);
+    entry.region = memtable.regionAt(entry.position);
+    entry.offset = entry.region.offsetOf(entry.position);
+    entry.start = valueStartAt(entry.region.words, entry.offset);
+    entry.wordAt = ANY_WORD;
   }
 
   /** Asserts that a replay gives the bytes that the writer keeps. */
   #verify(): void {
     const reader = new PatchEntries();
-    reader.open(this.#value, 0, this.#length);
+    reader.open(this.#record.bytes, this.#valueStart, this.#length);
     for (let i = 0; reader.next(); i++) {
       const { position, bytes, length } = this.#entries[i]!;
       this.#memtable.view(position, this.#base);
@@ -317,24 +386,39 @@ export class Patches {
   }
 }
 
+/** Whether a root has the version of its base, and neither has fields that expire: sweeps of expiry read whole records only. */
+const isRootPatchable = ({ region, start }: Entry, root: DataView): boolean => {
+  const base = region.view;
+  const version = VERSION_BYTES;
+  const earliest = EARLIEST_EXPIRY_OFFSET;
+  const differs =
+    (base.getInt32(start + version) ^ root.getInt32(version)) |
+    (base.getInt16(start + version + 4) ^ root.getInt16(version + 4));
+  const expires =
+    base.getInt32(start + earliest) |
+    base.getInt16(start + earliest + 4) |
+    root.getInt32(earliest) |
+    root.getInt16(earliest + 4);
+  return (differs | expires) === 0;
+};
+
 const replayed = Buffer.alloc(INVARIANTS ? CHUNK_BYTES : 0);
 
-/** Makes `operations` those that turn the value of the record at `offset` into `length` bytes of `value`. */
+/** Makes `operations` those that turn the base of an entry into `length` bytes of `value`. */
 const findDifferences = (
-  { words, view: before }: Region,
-  offset: number,
+  { region, start, baseLength: beforeLength }: Entry,
   { bytes, view, fieldBytes }: ChangedValue,
   length: number,
   operations: Operations,
 ): void => {
-  const start = valueStartAt(words, offset);
-  const beforeLength = valueBytesAt(words, offset);
+  const before = region.view;
   const common = Math.min(length, beforeLength);
   const fieldsEnd = Math.min(fieldBytes, common) & ~3;
   operations.begin();
   for (let at = 0; at < fieldsEnd; at += 4) {
     const word = view.getInt32(at, true);
-    if (word !== before.getInt32(start + at, true)) operations.addWord(at, word);
+    const old = before.getInt32(start + at, true);
+    if (word !== old) operations.addWord(at, word, old);
   }
   let same = fieldsEnd;
   while (same + 4 <= common && view.getInt32(same, true) === before.getInt32(start + same, true))

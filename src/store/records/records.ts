@@ -74,7 +74,7 @@ import { RecordChanges } from "./record-changes.ts";
 const TWO_32 = 0x1_0000_0000;
 const NO_BYTES = Buffer.alloc(0);
 const NO_SLOT = -1;
-/** A page that is written a second time within a frame gets so much more room: a quarter, and some elements at least. */
+/** A page that is written whole after another change within its frame gets so much more room: a quarter, and some elements at least. */
 const ROOM_SHIFT = 2;
 const ROOM_BYTES_MIN = 128;
 const LONG_KEY = new Refusal(`ERR key is too long: a key has at most ${KEY_BYTES_MAX} bytes`);
@@ -310,6 +310,11 @@ export class Records {
     query.prefix = prefixOf(slot, query.hash);
   }
 
+  /** The order hash of the selected key, also while a part is selected. */
+  get keyHash(): number {
+    return (this.query.hash - this.#groupOffset) >>> 0;
+  }
+
   /** The hash under which the memtable has the selection. */
   get indexHash(): number {
     return this.#indexHash;
@@ -320,20 +325,20 @@ export class Records {
     return this.#memtable.find(this.query, this.#indexHash);
   }
 
-  /** Brings what lookups of the keys will need into the processor's cache. */
-  warm({ bytes, starts, ends, count }: KeyBatch, hashes = this.#passingHashes): void {
+  /** Brings what lookups of the keys will need into the processor's cache. Returns true if one may be a large collection. */
+  warm({ bytes, starts, ends, count }: KeyBatch, hashes = this.#passingHashes): boolean {
     for (let i = 0; i < count; i++)
       hashes[i] = orderHash(bytes, starts[i]!, ends[i]!, this.#seedLow, this.#seedHigh);
-    this.#memtable.warm(hashes, count, hashInSpace(this.space, 0) | 0);
+    return this.#memtable.warm(hashes, count, hashInSpace(this.space, 0) | 0);
   }
 
   /** As warm(), and keeps the hashes for select(). REQUIRES: the keys ascend, and their bytes stay until beginBatch(). */
-  warmBatch(keys: KeyBatch): void {
+  warmBatch(keys: KeyBatch): boolean {
     this.#warmBytes = keys.bytes;
     this.#warmNext = 0;
     this.#warmCount = keys.count;
     for (let i = 0; i < keys.count; i++) this.#warmStarts[i] = keys.starts[i]!;
-    this.warm(keys, this.#hashes);
+    return this.warm(keys, this.#hashes);
   }
 
   /** A query for a key of its own, which the selection does not change. */
@@ -482,7 +487,7 @@ export class Records {
     const offset = this.#log.active.end;
     const length = end - start;
     assert(length <= CHUNK_BYTES, "a page is longer than a chunk");
-    const isGrowing = hasRoom && this.#openOffset(position) !== 0;
+    const isGrowing = hasRoom && this.isInOpenFrame(this.stampOf(position));
     const room = isGrowing ? Math.max(ROOM_BYTES_MIN, length >>> ROOM_SHIFT) : 0;
     this.#write(type, 0, page, start, end, expiry, Math.min(room, CHUNK_BYTES - length));
     return this.#memtable.active.positionOf(offset);
@@ -623,24 +628,20 @@ export class Records {
   noteWrite(isUse: boolean): void {
     const query = this.query;
     if (this.onWrite !== undefined) this.onWrite(query.bytes, query.keyStart, query.keyEnd);
-    if (this.uses !== undefined && isUse) this.uses.touch(query.hash);
+    if (this.uses !== undefined && isUse) this.uses.touch(this.keyHash);
   }
 
   #checkSpace(): void {
     if (this.space !== 0 && this.space !== SYSTEM_DATABASE) this.checkOtherSpaces();
   }
 
-  /**
-   * Puts a PATCH record of the selected key into the log, and returns its offset. `version` is that of its parts, or 0. The caller
-   * indexes it at once. Throws as append().
-   */
-  layPatch(version: number, value: Uint8Array, length: number, changesKey: boolean): number {
+  /** Puts the PATCH record bytes[0, length) into the log, and returns its offset. The caller indexes it at once. Throws as append(). */
+  layPatch(bytes: Uint8Array, length: number, changesKey: boolean): number {
     if (changesKey) this.#checkSpace();
-    this.#needSlot();
-    if (version === 0) this.parts.selectKey();
-    else this.parts.selectVersion(version);
     try {
-      return this.#layBytes(RecordType.PATCH, 0, value, 0, length, 0, 0);
+      const offset = this.#reserve(length);
+      copyBytes(bytes, 0, length, this.#log.active.bytes, offset);
+      return offset;
     } catch (error) {
       throw faultOf(error);
     }
@@ -686,25 +687,6 @@ export class Records {
   ): void {
     const query = this.query;
     const memtable = this.#memtable;
-    const offset = this.#layBytes(type, flags, value, start, end, expiry, room);
-    if (expiry !== 0) memtable.active.noteExpiry(expiry);
-    if (type === RecordType.PAGED) memtable.active.noteDue(earliestFieldExpiry(type, value, start));
-    const previous = memtable.insert(query, this.#indexHash, offset);
-    if (query.subKeyEnd === query.subKeyStart) this.#count(isLiveType(type) ? 1 : 0, previous);
-  }
-
-  /** The part of lay() that concerns the log. Returns the offset of the record. */
-  // biome-ignore lint/complexity/useMaxParams: as append().
-  #layBytes(
-    type: number,
-    flags: number,
-    value: Uint8Array,
-    start: number,
-    end: number,
-    expiry: number,
-    room: number,
-  ): number {
-    const query = this.query;
     const keyBytes = query.keyEnd - query.keyStart;
     const subKeyBytes = query.subKeyEnd - query.subKeyStart;
     const valueBytes = end - start + room;
@@ -724,7 +706,9 @@ export class Records {
     if (expiry !== 0) {
       words[word + 4] = expiry | 0;
       words[word + 5] = (expiry / TWO_32) | 0;
+      memtable.active.noteExpiry(expiry);
     }
+    if (type === RecordType.PAGED) memtable.active.noteDue(earliestFieldExpiry(type, value, start));
     const keyAt = offset + headerBytes;
     copyFewBytes(query.bytes, query.keyStart, query.keyEnd, segment.bytes, keyAt);
     if (subKeyBytes !== 0) {
@@ -739,7 +723,8 @@ export class Records {
     const valueAt = keyAt + keyBytes + subKeyBytes;
     copyBytes(value, start, end, segment.bytes, valueAt);
     if (room !== 0) segment.bytes.fill(0, valueAt + end - start, valueAt + valueBytes);
-    return offset;
+    const previous = memtable.insert(query, this.#indexHash, offset);
+    if (subKeyBytes === 0) this.#count(isLiveType(type) ? 1 : 0, previous);
   }
 
   /** Deletes the keys of slots [startSlot, endSlot). */

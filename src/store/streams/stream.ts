@@ -7,7 +7,6 @@
  *
  * Hot: allocates nothing.
  */
-import { KEY_TARGET } from "../../base/patch.ts";
 import { RecordType } from "../../base/record.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { WRONG_TYPE } from "../collections/collection.ts";
@@ -141,10 +140,7 @@ export class Stream {
     const type = RecordType.PAGED;
     if (records.changePage(position, type, bytes, 0, end, expiry, true)) return;
     patches.begin(0);
-    const isPatched =
-      patches.mayChange(position, type, expiry, bytes) &&
-      patches.addValue(position, KEY_TARGET, tail, end) !== NOT_PATCHED;
-    if (isPatched) patches.end();
+    if (patches.addRoot(position, expiry, tail, end) !== NOT_PATCHED) patches.end();
     else records.appendPage(position, type, bytes, 0, end, expiry, true);
   }
 
