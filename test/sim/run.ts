@@ -3,7 +3,12 @@
  * with its seed and its last events.
  */
 import { Command, Option } from "commander";
-import { CRC16_SCENARIO, clusterScenario, HELD_SCENARIO } from "./cluster/cluster-scenario.ts";
+import {
+  CRC16_SCENARIO,
+  clusterScenario,
+  HELD_SCENARIO,
+  PATCHES_SCENARIO,
+} from "./cluster/cluster-scenario.ts";
 import { kvScenario } from "./example/kv-scenario.ts";
 import { type Scenario, type SeedReport, SimulationError } from "./scenario.ts";
 import { figuresOf, Summary, type SummaryFigures } from "./summary.ts";
@@ -13,6 +18,7 @@ const SCENARIOS: readonly Scenario[] = [
   clusterScenario(),
   clusterScenario(undefined, "plain"),
   HELD_SCENARIO,
+  PATCHES_SCENARIO,
   CRC16_SCENARIO,
 ];
 const TWICE_EVERY = 100;

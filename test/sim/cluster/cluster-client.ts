@@ -14,6 +14,7 @@
  *   pair                                       two keys that are written and read together, in transactions and scripts
  *   (job-queue.ts)                             collections, and commands that wait for elements
  *   (own-keys.ts)                              long pipelines
+ *   (own-collections.ts)                       long pipelines over collections; in the scenario "patches" only
  *   (own-databases.ts)                         long pipelines over many keys and databases; in a plain cluster only
  *
  * In a plain cluster the history calls a key `name@database`. Each name is used in all shared databases, so a command in a
@@ -32,6 +33,7 @@ import type { StringCall, StringResult } from "../string-model.ts";
 import { ClientLink, type Command, type Reply } from "./client-link.ts";
 import { SHARED_DATABASES } from "./cluster-protocol.ts";
 import type { ClientMix, ClientWay } from "./cluster-swarm.ts";
+import { OwnCollections } from "./own-collections.ts";
 import { OwnDatabases } from "./own-databases.ts";
 import { OwnKeys, type Pipeline } from "./own-keys.ts";
 import { pairScript, WIDE_APPENDS, WIDE_VALUE_BYTES } from "./pair-scripts.ts";
@@ -121,6 +123,7 @@ export class ClusterClient {
   /** By server; those that have said READONLY apart. */
   readonly #links = new Map<string, ClientLink>();
   readonly #ownKeys: OwnKeys;
+  readonly #ownCollections: OwnCollections;
   /** Undefined in a sharded cluster, and if reads may be stale. */
   readonly #ownDatabases: OwnDatabases | undefined = undefined;
   readonly #isPlain: boolean;
@@ -135,6 +138,7 @@ export class ClusterClient {
     const { id, mix, areReadsStale, onKey } = options;
     const { valueBytes } = mix;
     this.#ownKeys = new OwnKeys({ id, random: life.random, valueBytes, areReadsStale, onKey });
+    this.#ownCollections = new OwnCollections({ id, random: life.random, onKey });
     this.#isPlain = options.mode === "plain";
     if (this.#isPlain && !areReadsStale)
       this.#ownDatabases = new OwnDatabases(id, life.random, options.count);
@@ -154,7 +158,9 @@ export class ClusterClient {
     while (this.#options.goesOn()) {
       await this.#think();
       const isReadonly = random.chance(mix.replicaShare);
-      if (this.#ownDatabases !== undefined && random.chance(DATABASES_SHARE))
+      if (this.#isChosen(mix.collectionShare))
+        await this.#pipeline(this.#ownCollections, random.magnitude(2, PIPELINE_MAX));
+      else if (this.#ownDatabases !== undefined && random.chance(DATABASES_SHARE))
         await this.#pipeline(this.#ownDatabases, random.magnitude(2, PIPELINE_MAX));
       else if (random.chance(PIPELINE_SHARE))
         await this.#pipeline(this.#ownKeys, random.magnitude(2, PIPELINE_MAX));
@@ -166,6 +172,7 @@ export class ClusterClient {
       else await this.#useKey(this.#chooseKey(random.pick(KINDS)), isReadonly);
     }
     await this.#readOwn(this.#ownKeys);
+    await this.#readOwn(this.#ownCollections);
     if (this.#ownDatabases !== undefined) await this.#readOwn(this.#ownDatabases);
   }
 

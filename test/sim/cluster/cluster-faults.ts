@@ -48,7 +48,7 @@ export function clusterFaults(
     "cut off": (random) => cutOff(nodes, network, random),
     handover: () => {
       const writer = [...nodes.servers.values()].find(({ member }) => member?.isServing);
-      writer?.handOver();
+      if (writer?.life.isAlive) writer.handOver();
       return writer && NOTHING;
     },
     ...lossFaults(nodes),

@@ -6,7 +6,13 @@
  */
 import { describe, expect, spyOn, test } from "bun:test";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
-import { CRC16_SCENARIO, clusterScenario, HELD_SCENARIO } from "./cluster-scenario.ts";
+import { PatchCounts } from "../../support/patch-counts.ts";
+import {
+  CRC16_SCENARIO,
+  clusterScenario,
+  HELD_SCENARIO,
+  PATCHES_SCENARIO,
+} from "./cluster-scenario.ts";
 import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
 
 const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 30);
@@ -15,6 +21,7 @@ const HELD_SEEDS = Math.ceil(SEEDS / 16);
 /** Few seeds bring a node so far behind that it needs a checkpoint: some of the first ones from here do. */
 const FIRST_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 31);
 const FIRST_PLAIN_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 9);
+const FIRST_PATCHES_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 14);
 const TIMEOUT_MS = 24 * 3_600_000;
 
 test(
@@ -108,6 +115,17 @@ test(
       scripts += HELD_SCENARIO.run(FIRST_SEED + at).counts?.get("held scripts done") ?? 0;
     expect(scripts).toBeGreaterThan(HELD_SEEDS);
     expect(ends.mock.calls.length).toBeGreaterThan(10 * HELD_SEEDS);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  `a cluster does so with patches whose bases are in tables, ${HELD_SEEDS} seeds`,
+  () => {
+    using counts = new PatchCounts();
+    for (let at = 0; at < HELD_SEEDS; at++) PATCHES_SCENARIO.run(FIRST_PATCHES_SEED + at);
+    for (const name of ["replayed", "basesInTables", "loads", "evictions"] as const)
+      expect(counts[name], name).toBeGreaterThan(0);
   },
   TIMEOUT_MS,
 );

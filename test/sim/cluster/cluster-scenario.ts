@@ -31,6 +31,7 @@ import {
   chooseClusterSwarm,
   choosePlainSwarm,
   describeSwarm,
+  withCollections,
   withHeldUnits,
   withOlderNode,
 } from "./cluster-swarm.ts";
@@ -60,6 +61,16 @@ export const HELD_SCENARIO: Scenario = {
     const adjust = seed % 3 === 2 ? withOlderNode : withHeldUnits;
     return clusterScenario(undefined, mode, adjust).run(seed, options);
   },
+};
+
+/** Many collections, in a plain cluster for every fourth seed. */
+export const PATCHES_SCENARIO: Scenario = {
+  name: "patches",
+  run: (seed, options) =>
+    clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withCollections).run(
+      seed,
+      options,
+    ),
 };
 
 /** The slot hash crc16, in a plain cluster for every fourth seed. */

@@ -43,6 +43,8 @@ export interface ClientMix {
   readonly wideShare?: number;
   /** Share of the reads and writes of pairs that a script makes. */
   readonly scriptShare?: number;
+  /** Share of a client's steps that are pipelines over collections of its own. */
+  readonly collectionShare?: number;
   /** Of the commands, those that are made updates under WATCH whatever they would have been. */
   readonly updateShare: number;
   /** Keys of each kind: more sets need more keys. */
@@ -185,6 +187,13 @@ export function withHeldUnits(swarm: ClusterSwarm): ClusterSwarm {
 /** As withHeldUnits(). There are no spares: an older one would stay out of a set whose format was raised before it came. */
 export function withOlderNode(swarm: ClusterSwarm): ClusterSwarm {
   return { ...withHeldUnits(swarm), hasOlderNode: true, spares: 0, rebalances: false };
+}
+
+/** Clients change many collections, so that patches meet flushes. Their replies are checked at once, so no clock is wild. */
+export function withCollections(swarm: ClusterSwarm): ClusterSwarm {
+  const timeoutMs = Math.max(STAGED_TIMEOUT_MS, swarm.clients.timeoutMs);
+  const collectionShare = swarm.areClocksWild ? 0 : 0.25;
+  return { ...swarm, clients: { ...swarm.clients, collectionShare, timeoutMs } };
 }
 
 /** Sets come, and go. */

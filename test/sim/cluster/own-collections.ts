@@ -1,0 +1,134 @@
+/**
+ * Collections of all types that one simulated client alone uses, in long pipelines. Each write adds one element, and a read
+ * has to show all of them. The keys are many, and strings fill segments beside them: a patch often finds its base in a table.
+ *
+ * A key is left for another one after a write without a known outcome, which may still run at any time.
+ */
+import type { ReplyValue } from "../../support/raw-connection.ts";
+import type { Command, Reply } from "./client-link.ts";
+import type { OwnKeysOptions, Pipeline } from "./own-keys.ts";
+
+const KEYS = 30;
+const READ_SHARE = 0.2;
+const FILLER_SHARE = 0.05;
+const FILLER = "f".repeat(6000);
+/** Long enough for a few dozen elements to outgrow one page. */
+const ELEMENT_BYTES = 150;
+
+interface CollectionType {
+  /** Adds an element. `number` grows with each command, so an element that is sent later sorts later. */
+  add(key: string, element: string, number: number): Command;
+  read(key: string): Command;
+  /** Returns the elements in the reply of read(), oldest first. */
+  elementsOf(reply: ReplyValue[]): ReplyValue[];
+}
+
+const TYPES: readonly CollectionType[] = [
+  {
+    add: (key, element, number) => ["HSET", key, `${number}`, element],
+    read: (key) => ["HVALS", key],
+    elementsOf: (reply) => reply.toSorted(),
+  },
+  {
+    add: (key, element) => ["SADD", key, element],
+    read: (key) => ["SMEMBERS", key],
+    elementsOf: (reply) => reply.toSorted(),
+  },
+  {
+    add: (key, element, number) => ["ZADD", key, `${number}`, element],
+    read: (key) => ["ZRANGE", key, "0", "-1"],
+    elementsOf: (reply) => reply,
+  },
+  {
+    add: (key, element) => ["RPUSH", key, element],
+    read: (key) => ["LRANGE", key, "0", "-1"],
+    elementsOf: (reply) => reply,
+  },
+  {
+    add: (key, element) => ["XADD", key, "*", "field", element],
+    read: (key) => ["XRANGE", key, "-", "+"],
+    elementsOf: (reply) => (reply as [string, string[]][]).map(([, fields]) => fields[1]!),
+  },
+];
+
+interface OwnCollection {
+  readonly at: number;
+  readonly name: string;
+  readonly type: CollectionType;
+  readonly elements: string[];
+}
+
+interface Step {
+  readonly command: Command;
+  check(reply: Reply): void;
+}
+
+const pipelineOf = (steps: readonly Step[]): Pipeline => ({
+  commands: steps.map(({ command }) => command),
+  check: (replies) => {
+    for (const [index, step] of steps.entries()) step.check(replies[index]!);
+  },
+});
+
+export class OwnCollections {
+  readonly #options: Pick<OwnKeysOptions, "id" | "random" | "onKey">;
+  readonly #keys = new Map<number, OwnCollection>();
+  #lastNumber = 0;
+
+  constructor(options: Pick<OwnKeysOptions, "id" | "random" | "onKey">) {
+    this.#options = options;
+  }
+
+  pipeline(length: number): Pipeline {
+    const { random } = this.#options;
+    const choose = (key: OwnCollection): Step => {
+      if (random.chance(FILLER_SHARE))
+        return { command: ["SET", `filler{${key.name}}`, FILLER], check: () => undefined };
+      return random.chance(READ_SHARE) ? this.#read(key) : this.#add(key);
+    };
+    return pipelineOf(Array.from({ length }, () => choose(this.#pick())));
+  }
+
+  readAll(): Pipeline {
+    return pipelineOf([...this.#keys.values()].map((key) => this.#read(key)));
+  }
+
+  #pick(): OwnCollection {
+    const { id, random, onKey } = this.#options;
+    const at = random.below(random.pick([TYPES.length, KEYS]));
+    let key = this.#keys.get(at);
+    if (key === undefined) {
+      const name = `collection-${id}-${++this.#lastNumber}`;
+      key = { at, name, type: TYPES[at % TYPES.length]!, elements: [] };
+      this.#keys.set(at, key);
+      onKey(name);
+    }
+    return key;
+  }
+
+  #add(key: OwnCollection): Step {
+    const number = ++this.#lastNumber;
+    const element = `${number}`.padStart(ELEMENT_BYTES, "0");
+    return {
+      command: key.type.add(key.name, element, number),
+      check: ({ outcome }) => {
+        if (outcome === "done") key.elements.push(element);
+        if (outcome === "unknown" && this.#keys.get(key.at) === key) this.#keys.delete(key.at);
+      },
+    };
+  }
+
+  #read(key: OwnCollection): Step {
+    return {
+      command: key.type.read(key.name),
+      check: ({ outcome, value }) => {
+        if (outcome !== "done" || this.#keys.get(key.at) !== key) return;
+        const shown = key.type.elementsOf(value as ReplyValue[]);
+        if (Bun.deepEquals(shown, key.elements)) return;
+        throw new Error(
+          `${key.name}, which client ${this.#options.id} alone uses, has ${shown.map(Number)} instead of ${key.elements.map(Number)}`,
+        );
+      },
+    };
+  }
+}
