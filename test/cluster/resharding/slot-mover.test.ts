@@ -22,7 +22,10 @@ import { Topology, type TopologySet } from "../../../src/cluster/topology.ts";
 import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
 import { recordBytesOf } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
+import { slotOfKey } from "../../crash/store-session.ts";
+import { MODELLED_TYPES } from "../../store/collections/modelled-types.ts";
 import { StoreFixture } from "../../store/store-support.ts";
+import { PatchCounts } from "../../support/patch-counts.ts";
 
 const [FIRST, OWN, THIRD] = ["1", "2", "3"].map((digit) => digit.repeat(40)) as [
   ...[string, string, string],
@@ -163,6 +166,33 @@ test("a move that has begun sends no piece while its destination is too old, and
   isOld = false;
   mover.receive(THIRD, encodeMoveMessage(status), undefined);
   expect(await nextMessage()).toMatchObject({ type: "piece", format: 3 });
+  mover.stop();
+  await coordinator.close();
+  await fixture.close();
+});
+
+test("a new writer patches no slot until it has read the moves, and then none that leaves", async () => {
+  using counts = new PatchCounts();
+  const fixture = await StoreFixture.open();
+  const { store } = fixture;
+  let leaving = 0;
+  while (slotOfKey(`${leaving}`) !== SLOTS[0]!.start) leaving++;
+  let name = 0;
+  const isPatched = async (key: string): Promise<boolean> => {
+    const { written } = counts;
+    await fixture.run(() => {
+      store.select(Buffer.from(key), 0, key.length);
+      MODELLED_TYPES.hash.change(store, new Map(), [{ name: name++, value: "1" }]);
+    });
+    return counts.written > written;
+  };
+  for (const key of ["staying", `${leaving}`])
+    expect([await isPatched(key), await isPatched(key)]).toEqual([false, true]);
+  const { mover, coordinator } = await moverOf(store, [LEAVING]);
+  mover.serve();
+  expect(await isPatched("staying")).toBe(false);
+  while ([...mover.sources].length === 0) await Bun.sleep(1);
+  expect([await isPatched("staying"), await isPatched(`${leaving}`)]).toEqual([true, false]);
   mover.stop();
   await coordinator.close();
   await fixture.close();

@@ -7,10 +7,30 @@ import type { MoveServices } from "../../../src/cluster/resharding/move-services
 import { PiecePace } from "../../../src/cluster/resharding/piece-pace.ts";
 import { SourceMoveDriver } from "../../../src/cluster/resharding/source-move-driver.ts";
 import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
+import { slotOfKey } from "../../crash/store-session.ts";
+import { MODELLED_TYPES } from "../../store/collections/modelled-types.ts";
 import { StoreFixture } from "../../store/store-support.ts";
+import { PatchCounts } from "../../support/patch-counts.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 
 const SLOTS = [{ start: 5, end: 6 }];
+
+function servicesOf(
+  documents: MoveDocuments,
+  answer: (message: MoveMessage) => void,
+): MoveServices {
+  const clock = new SimulatedClock(0);
+  return {
+    ...{ clock, documents, logger: createLogger({ level: "nothing", file: "" }) },
+    pace: new PiecePace({ clock, bytesPerSecond: () => 0, bytesMax: 1000 }),
+    sendToSet: (_set, message) => void answer(message),
+    reply: () => undefined,
+    committed: () => Promise.resolve(true),
+    noteSets: () => undefined,
+    assertNotOwned: () => undefined,
+    attempt: (work) => work(),
+  };
+}
 
 test("slots that have left already are not moved again: nobody makes room for them, the move is called off", async () => {
   const fixture = await StoreFixture.open();
@@ -28,17 +48,7 @@ test("slots that have left already are not moved again: nobody makes room for th
     abort: (id: string) => Promise.resolve(called.push(`abort ${id}, told: ${told}`) > 0),
     remove: () => Promise.resolve(true),
   } as unknown as MoveDocuments;
-  const clock = new SimulatedClock(0);
-  const services: MoveServices = {
-    ...{ clock, documents, logger: createLogger({ level: "nothing", file: "" }) },
-    pace: new PiecePace({ clock, bytesPerSecond: () => 0, bytesMax: 1000 }),
-    sendToSet: (_set, message) => void answer(message),
-    reply: () => undefined,
-    committed: () => Promise.resolve(true),
-    noteSets: () => undefined,
-    assertNotOwned: () => undefined,
-    attempt: (work) => work(),
-  };
+  const services = servicesOf(documents, answer);
   const id = "b".repeat(40);
   const source = new SourceMoveDriver({
     ...{ id, slots: SLOTS, destination: "c".repeat(40), store, services, isFrozen: false },
@@ -59,6 +69,54 @@ test("slots that have left already are not moved again: nobody makes room for th
     await new Promise((resolve) => setImmediate(resolve));
   expect(called[0]).toBe(`abort ${id}, told: `);
   expect(store.slots.moves.awaitsDecision).toBe(false);
+  source.stop();
+  await fixture.close();
+});
+
+test.each([
+  ["begins again if its log has a patch", "piece", ["ask", "piece", "restart", "piece"]],
+  ["begins after a patch that is not committed yet", "ask", ["ask", "piece"]],
+])("a move %s", async (_, patchedAt, expected) => {
+  using counts = new PatchCounts();
+  const fixture = await StoreFixture.open();
+  const { store } = fixture;
+  const add = (names: number[]) => {
+    store.select(Buffer.from("key"), 0, 3);
+    const changes = names.map((name) => ({ name, value: "1" }));
+    MODELLED_TYPES.hash.change(store, new Map(), changes);
+  };
+  await fixture.run(() => add([0, 1, 2]));
+  const { promise: caughtUp, resolve } = Promise.withResolvers<void>();
+  const documents = {
+    see: () => Promise.resolve({ view: { state: "MIGRATING", owns: true }, sets: [] }),
+    announce: () => new Promise(() => resolve()),
+  } as unknown as MoveDocuments;
+  const told: string[] = [];
+  const services = {
+    ...servicesOf(documents, (message) => void answer(message)),
+    async committed(index: number) {
+      while (store.committed < index) await store.nextTurn();
+      return true;
+    },
+  };
+  const slots = [{ start: slotOfKey("key"), end: slotOfKey("key") }];
+  const source = new SourceMoveDriver({
+    ...{ id: "b".repeat(40), slots, destination: "c".repeat(40), store, services, isFrozen: false },
+  });
+  async function answer(message: MoveMessage): Promise<void> {
+    told.push(message.type === "ask" && message.restart !== undefined ? "restart" : message.type);
+    if (message.type === patchedAt && counts.written === 0) await store.runUnit(() => add([3]));
+    if (message.type !== "piece") {
+      source.onStatus({ state: "importing", pieces: 0, chain: NO_CHAIN, resume: undefined });
+      return;
+    }
+    await services.committed(store.log.newestIndex);
+    const { number, after, resume } = message;
+    source.onStatus({ state: "importing", pieces: number + 1, chain: after, resume });
+  }
+  source.tick();
+  await caughtUp;
+  expect([counts.written, told]).toEqual([1, expected]);
   source.stop();
   await fixture.close();
 });

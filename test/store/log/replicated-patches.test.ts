@@ -3,7 +3,7 @@
  * units that are taken back, deletions, expiries, slow disks, kills, power failures, checkpoints and new writers.
  * DKV_PATCH_SEEDS sets how many worlds are played, DKV_PATCH_SEED the first.
  */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { slotOfKey } from "../../crash/store-session.ts";
@@ -24,6 +24,7 @@ const SEEDS = Number(process.env["DKV_PATCH_SEEDS"] ?? 4);
 const FIRST_SEED = Number(process.env["DKV_PATCH_SEED"] ?? 1);
 const STEPS = 700;
 const POWER_FAILURES = 12;
+const SEGMENT_BYTES = 128 * 1024;
 const DATABASES = [0, 3];
 /** How many names the keys of each type have. */
 const NAME_COUNTS = [4, 40, 900];
@@ -58,6 +59,15 @@ function liveEntry(contents: Contents, key: Key, nowMs: number) {
 }
 
 class CollectionWorld extends ModelWorld<Contents> {
+  /** The first node is the writer, and has `segmentCount` segments. */
+  static async open(seed: number, segmentCount: number, isDiskSlow = false) {
+    const sizes = { segmentBytes: SEGMENT_BYTES, segmentCounts: [segmentCount, 4, 3] };
+    const options = { random: seededRandom(seed), policy: "always", isDiskSlow } as const;
+    const world = new CollectionWorld({ ...options, ...sizes }, new Map());
+    await world.open();
+    return world;
+  }
+
   /** Compares elements, expiries, SCAN and DBSIZE. */
   protected async compare(node: Node, contents: Contents): Promise<void> {
     const { session } = node;
@@ -196,17 +206,7 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
   test(`Every node shows the collections of its applied frame, also after a power failure (DKV_PATCH_SEED=${seed})`, async () => {
     using counts = new PatchCounts();
     const isDiskSlow = seed % 2 === 0;
-    const world = new CollectionWorld(
-      {
-        random: seededRandom(seed),
-        policy: "always",
-        segmentBytes: 128 * 1024,
-        segmentCounts: [3 + (seed % 4) * 2, 4, 3],
-        isDiskSlow,
-      },
-      new Map(),
-    );
-    await world.open();
+    const world = await CollectionWorld.open(seed, 3 + (seed % 4) * 2, isDiskSlow);
     for (let i = 0; i < STEPS; i++) await step(world);
     await world.catchUp();
     for (const node of world.nodes) await world.check(node);
@@ -223,3 +223,80 @@ for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
     if (isDiskSlow) expect(counts.loads).toBeGreaterThan(0);
   });
 }
+
+const fields = (from: number, count: number): ElementChange[] =>
+  Array.from({ length: count }, (_, at) => ({ name: from + at, value: "1".padEnd(40, "v") }));
+
+test("A replica that gets many patches at once ends its segments where the writer has", async () => {
+  const world = await CollectionWorld.open(1, 8);
+  const keys = Array.from({ length: 80 }, (_, at) => ({ ...KEYS[0]!, name: `more ${at}` }));
+  await world.run(keys.slice(0, 40).map((key) => changeElements(key, fields(6, 40))));
+  await world.run(keys.slice(40).map((key) => changeElements(key, fields(6, 40))));
+  await world.catchUp();
+  await world.writer.session.flush();
+  for (const key of keys) await world.run([changeElements(key, fields(0, 1))]);
+  const [replica] = world.replicas as [Node];
+  while (replica.last < world.writer.last) await world.ship(replica, 8 * SEGMENT_BYTES);
+  await world.catchUp();
+  const { residents } = partsOf(replica.session.store).segments;
+  const bytes = residents.map(({ memory }) => memory.imageBytes);
+  expect(bytes.reduce((sum, each) => sum + each)).toBeGreaterThan(1.5 * SEGMENT_BYTES);
+  expect(Math.max(...bytes)).toBeLessThan(1.1 * SEGMENT_BYTES);
+  await world.close();
+});
+
+test("A replica ends a segment that its own images have filled", async () => {
+  const world = await CollectionWorld.open(1, 8);
+  const keys = Array.from({ length: 35 }, (_, at) => ({ ...KEYS[0]!, name: `more ${at}` }));
+  await world.run(keys.map((key) => changeElements(key, fields(6, 40))));
+  await world.catchUp();
+  // The writer's segment has no images, so no frame tells of its end.
+  await world.writer.session.flush();
+  for (const key of keys) {
+    await world.run([changeElements(key, fields(0, 1))]);
+    await world.catchUp();
+  }
+  const { residents } = partsOf(world.replicas[0]!.session.store).segments;
+  const bytes = residents.map(({ segment, memory }) => segment.end + memory.imageBytes);
+  expect(bytes.reduce((sum, each) => sum + each)).toBeGreaterThan(1.3 * SEGMENT_BYTES);
+  expect(Math.max(...bytes)).toBeLessThan(1.1 * SEGMENT_BYTES);
+  await world.close();
+});
+
+/** Changes the header of the key's page in the node's memory. */
+async function spoilImage({ session }: Node, key: Key): Promise<void> {
+  await session.run(() => {
+    select(session.store, key);
+    session.store.findAny();
+    session.store.found.bytes[session.store.found.valueStart + 8]! ^= 1;
+    return [];
+  });
+}
+
+async function spoilTables(node: Node): Promise<void> {
+  const image = node.fileSystem.image();
+  for (const [path, bytes] of image) if (path.endsWith(".table")) bytes[20]! ^= 1;
+  spyOn(node.fileSystem, "image").mockReturnValue(image);
+  await node.kill();
+}
+
+test.each([
+  ["it is not what the log expects", spoilImage],
+  ["its table is damaged", spoilTables],
+])("A replica loses one key and continues if a patch fails since %s", async (cause, spoil) => {
+  const world = await CollectionWorld.open(1, 4);
+  const [replica, other] = world.replicas as [Node, Node];
+  const key = KEYS[0]!;
+  await world.run([changeElements(key, fields(0, 3))]);
+  await world.catchUp();
+  await world.installCheckpoint(replica);
+  await spoil(replica, key);
+  await world.run([changeElements(key, fields(3, 1))]);
+  await world.catchUp();
+  expect(replica.damage.join()).toContain(`"${key.name}" cannot be applied, since ${cause}`);
+  await expect(world.check(replica)).rejects.toThrow("WRONGTYPE");
+  await world.check(other);
+  replica.damage.length = 0;
+  await world.installCheckpoint(replica);
+  await world.close();
+});

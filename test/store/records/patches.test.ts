@@ -4,6 +4,7 @@ import { PATCH_FORMAT } from "../../../src/base/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { IMAGE_PLACES } from "../../../src/lsm/memtable/region.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
+import { areRecords, recordBytesOf } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import type { StoreOptions } from "../../../src/store/store-options.ts";
 import { slotOfKey } from "../../crash/store-session.ts";
@@ -188,13 +189,21 @@ test.each([
   }
 });
 
-test("A unit that has written makes no clean image", async () => {
+test("A unit that has written makes no clean image, nor does a read beside it", async () => {
   await add("key", 0, 3);
   await moveToTables();
   await inFrame(store, () => {
     addTo("other", 0);
     select("key");
     store.findAny();
+  });
+  expect(await isInMemory("key")).toBe(false);
+  await inFrame(store, () => {
+    addTo("other", 1);
+    const takeUp = store.setUnitAside();
+    select("key");
+    store.findAny();
+    takeUp();
   });
   expect(await isInMemory("key")).toBe(false);
 });
@@ -228,23 +237,110 @@ test("A key is removed at its expiry without a read, though patches have followe
   expect(store.expiredKeys).toBe(1);
 });
 
-test("A field is removed at its expiry without a read, though its hash has changed since", async () => {
-  const name = Buffer.from("field");
+test("A field is removed at its expiry without a read, though an earlier expiry has gone", async () => {
+  const putField = (name: string, inMs: number) =>
+    inFrame(store, () => {
+      select("key");
+      const hash = store.collections.hash();
+      hash.has(Buffer.from(name), 0, name.length);
+      hash.put(Buffer.from(name), 0, 1, inMs === 0 ? 0 : store.nowMs + inMs);
+      hash.save();
+    });
   await add("key", 0, 500);
-  await inFrame(store, () => {
-    select("key");
-    const hash = store.collections.hash();
-    hash.has(name, 0, name.length);
-    hash.put(name, 0, 1, store.nowMs + 1000);
-    hash.save();
-  });
-  await add("key", 500);
+  await putField("early", 500);
+  await putField("late", 1000);
+  await moveToTables();
+  await putField("early", 0);
   const { log } = partsOf(store);
   const { nextSequence } = log;
   clock.advance(1200);
   await settle();
   expect(log.nextSequence).toBeGreaterThan(nextSequence);
   expect(await read("key", () => store.collections.hash().expiredCount)).toBe(0);
+});
+
+test("A flush of a part of a group writes an image that a later segment has replaced", async () => {
+  await reopen({ segmentPoolBytes: 2048 * KIB });
+  const { segments } = partsOf(store);
+  await add("key", 0, 3);
+  await add("key", 3);
+  segments.roll();
+  await add("key", 4);
+  expect(new Set(segments.residents.map(({ memory }) => memory.group)).size).toBe(1);
+  await segments.flush();
+  await reopen();
+  expect([counts.basesInTables, await sizeOf("key"), damage]).toEqual([1, 5, []]);
+});
+
+test("A record in the open frame is not patched", async () => {
+  await inFrame(store, () => {
+    for (let name = 0; name < 40; name++) addTo("key", name);
+  });
+  expect(counts.written).toBe(0);
+});
+
+test("A small collection is written whole if its key has changed since its page was copied", async () => {
+  await add("key", 0, 3);
+  await inFrame(store, () => {
+    select("key");
+    const [stale, other] = [store.collections.hash(), store.collections.hash()];
+    stale.keep();
+    for (const [name, hash] of [other, stale].entries()) {
+      hash.has(Buffer.from(`new ${name}`), 0, 5);
+      hash.put(Buffer.alloc(1), 0, 1);
+      hash.save();
+    }
+  });
+  const lines = () => read("key", () => MODELLED_TYPES.hash.read(store));
+  const written = await lines();
+  await reopen();
+  expect([counts.written, await lines()]).toEqual([1, written]);
+});
+
+/** Returns the last element of the list, by the second object of the pool. That keeps its pages for the next command. */
+const lastByOtherObject = (key: string) =>
+  read(key, () => {
+    store.collections.list();
+    const list = store.collections.list();
+    list.show(list.count - 1);
+    return `${Buffer.from(list.bytes.subarray(list.from, list.to))}`;
+  });
+
+const push = (key: string, values: string[]) =>
+  inFrame(store, () => {
+    select(key);
+    const list = store.collections.list();
+    for (const value of values) list.add(list.count, Buffer.from(value), 0, value.length);
+    list.save();
+  });
+
+test("A page that is kept for the next command is read again after a patch", async () => {
+  await push("key", Array(500).fill("old"));
+  expect(await lastByOtherObject("key")).toBe("old");
+  await push("key", ["new"]);
+  expect([counts.written, await lastByOtherObject("key")]).toEqual([1, "new"]);
+});
+
+test("A page that is kept for the next command is read again after its image has gone", async () => {
+  await push("key", Array(500).fill("old"));
+  await put(store, "string", Buffer.alloc(4 * KIB, "s"));
+  await moveToTables();
+  expect(await lastByOtherObject("key")).toBe("old");
+  partsOf(store).memtable.images.dropClean();
+  await read("string", () => store.findAny());
+  expect(await lastByOtherObject("key")).toBe("old");
+});
+
+test("A piece of a move may have no patch", async () => {
+  const slots = [{ start: slotOfKey("key"), end: slotOfKey("key") }];
+  const areTaken: boolean[] = [];
+  for (const name of [0, 3])
+    await inFrame(store, () => {
+      addTo("key", name, 2);
+      const { active, unitStart } = partsOf(store).log;
+      areTaken.push(areRecords(recordBytesOf(active.bytes.subarray(unitStart, active.end)), slots));
+    });
+  expect(areTaken).toEqual([true, false]);
 });
 
 test("SCAN meets a patched key once if its base is in a table, also after a start", async () => {
