@@ -525,9 +525,8 @@ export class ClusterRouter implements Router {
     const set = topology.value.ownerOf(slot);
     const isHere = set?.writer?.id === id;
     const watch = client.routing?.watch;
-    const route = isHere
-      ? this.#here(client, slot)
-      : this.#miss(client, slot, set, watch !== undefined);
+    // WATCH joins no lane: after a deferred unit it would be refused, which breaks the watch.
+    const route = isHere ? this.#here(client, slot) : this.#miss(client, slot, set, false);
     if (route?.kind === "refuse") return this.#refuseWatch(client, slot, route);
     if (route !== undefined) return route;
     const isLost = isHere ? watch !== undefined : client.watchedKeys.size > 0;

@@ -164,9 +164,11 @@ export class PeerSession {
       this.#mayDefer = unit.mayDefer === true;
       this.#routing.isDeferring = this.hasTurnedAway = false;
       this.#replyBytes = 0;
-      const credit = this.#mayDefer ? this.#creditBytes : Number.POSITIVE_INFINITY;
-      this.#routing.creditEnd = this.session.outbox.position + credit;
+      this.#routing.creditEnd = Number.POSITIVE_INFINITY;
     }
+    // The credit begins with the first unit that may be deferred, which may follow a WATCH.
+    if (unit.mayDefer === true && this.#routing.creditEnd === Number.POSITIVE_INFINITY)
+      this.#routing.creditEnd = this.session.outbox.position + this.#creditBytes;
     this.#hasTransacted ||= unit.kind === "transaction";
     this.#arrivedMs[this.#tail] = arrivedMs;
     this.#units[this.#tail++] = unit;
@@ -224,7 +226,7 @@ export class PeerSession {
       this.#outcome = REFUSED;
     if (bytes[start] === BLOB_ERROR) this.#outcome ??= mayDefer === true ? DEFERRED : REFUSED;
     this.#replyBytes += end - start;
-    if (this.#replyBytes >= this.#creditBytes && this.#mayDefer) this.#routing.isDeferring = true;
+    if (this.#replyBytes >= this.#creditBytes && mayDefer === true) this.#routing.isDeferring = true;
     if (++this.#replies < requests) return;
     const outcome = this.#outcome;
     const unit = this.#shift();

@@ -118,6 +118,26 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     socket.destroy();
   });
 
+  test("reads that follow a WATCH at once have a credit, too", async () => {
+    const long = newKey();
+    await ask(await fixture.connect(...far), `SET ${long} ${LONG}`, "CONFIG RESETSTAT");
+    const socket = await slowReader(entry().port, long);
+    const reads = Array.from({ length: 100 }, () => `GET ${long}`);
+    socket.write(encode([`WATCH ${long}`, ...reads, "MULTI", `DEL ${long}`, "EXEC"]));
+    expect(await settledGets()).toBeLessThan(50);
+    expect((await read(socket, 104)).at(-1)).toBe("*1\r\n:1\r\n");
+    socket.destroy();
+  });
+
+  test("a further WATCH after long replies does not break the watch", async () => {
+    const long = newKey();
+    await ask(await fixture.connect(...far), `SET ${long} ${LONG}${LONG}x`);
+    const client = await fixture.named(...near);
+    await ask(client, `WATCH ${long}`, ...Array.from({ length: 20 }, () => `EXISTS ${long}`));
+    await ask(client, `GET ${long}`, `WATCH ${long}`);
+    expect((await ask(client, "MULTI", `DEL ${long}`, "EXEC")).at(-1)).toBe("*1\r\n:1\r\n");
+  });
+
   test("the deferred commands of a client that has gone do not run", async () => {
     const [long, other] = [newKey(), newKey()];
     const owner = await fixture.connect(...far);
