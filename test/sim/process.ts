@@ -81,9 +81,19 @@ export class Life implements ClockHost, NetworkHost, DiskHost {
   after(delayMicros: number, what: string, action: () => void): SimEvent {
     // From the scheduler's time on: during an event the process may be ahead of it.
     const ahead = this.nowMicros() - this.#scheduler.nowMicros;
-    return this.#scheduler.after(ahead + delayMicros, `${this.name} ${what}`, () =>
-      this.run(what, action),
+    // An event that is due may still be in #waiting when it is cancelled.
+    let isCancelled = false;
+    const event = this.#scheduler.after(ahead + delayMicros, `${this.name} ${what}`, () =>
+      this.run(what, () => {
+        if (!isCancelled) action();
+      }),
     );
+    return {
+      cancel: () => {
+        isCancelled = true;
+        event.cancel();
+      },
+    };
   }
 
   /** An event of the outside (a message) for this process, now or when it can run. */
