@@ -226,7 +226,8 @@ export class PeerSession {
       this.#outcome = REFUSED;
     if (bytes[start] === BLOB_ERROR) this.#outcome ??= mayDefer === true ? DEFERRED : REFUSED;
     this.#replyBytes += end - start;
-    if (this.#replyBytes >= this.#creditBytes && mayDefer === true) this.#routing.isDeferring = true;
+    if (this.#replyBytes >= this.#creditBytes && mayDefer === true)
+      this.#routing.isDeferring = true;
     if (++this.#replies < requests) return;
     const outcome = this.#outcome;
     const unit = this.#shift();

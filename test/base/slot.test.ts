@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
+import { slotInSpace, storedSlotOf } from "../../src/base/database.ts";
 import { keySlotOf, slotOf } from "../../src/base/slot.ts";
 
 /** Bit by bit, as XMODEM defines it. */
@@ -43,4 +44,10 @@ test("keySlotOf hashes the tag or the key, and looks at no byte beside the key",
     expect(keySlotOf(...place, "crc32")).toBe(Bun.hash.crc32(hashed) % 1024);
   });
   fc.assert(property, { numRuns: 2000 });
+});
+
+test("storedSlotOf uses crc16 in space 0 only", () => {
+  const key = Buffer.from("123456789");
+  const slots = [0, 1].map((space) => storedSlotOf(space, key, 0, key.length, "crc16"));
+  expect(slots).toEqual([796, slotInSpace(1, 294)]);
 });

@@ -1,8 +1,13 @@
 /** Back-pressure for forwarded commands: the credit of reply bytes, and crowded links. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { connect, type Socket } from "node:net";
+import type { Clock } from "../../src/base/clock.ts";
 import { ReplySplitter } from "../../src/resp/reply-splitter.ts";
+import type { RoutedClient } from "../../src/routing/client-routing.ts";
+import { Deferral } from "../../src/routing/deferral.ts";
 import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
+import { Lane, type LaneUnit } from "../../src/routing/lane.ts";
+import type { PeerLink } from "../../src/server/peer-link.ts";
 import { SimRandom } from "../sim/random.ts";
 import { askText, encodeRequest } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";
@@ -14,6 +19,9 @@ const TIMEOUT_MS = 60_000;
 const MIB = 1 << 20;
 const LONG = "v".repeat(MIB / 2);
 const NAMING = "CLIENT SETINFO LIB-NAME tester";
+
+/** A client's number and the requests of one unit. */
+type ClientUnit = [number, ...string[]];
 
 async function until(what: string, isSo: () => boolean | Promise<boolean>): Promise<void> {
   const deadline = performance.now() + 20_000;
@@ -183,6 +191,60 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     expect({ seed: SEED, wrong }).toEqual({ seed: SEED, wrong: -1 });
   });
 
+  /** Runs one message for the slot of `key`. Returns the outcomes of its units. */
+  function execute(link: PeerLink, key: string, units: ClientUnit[], isCrowded = false) {
+    const place = mode === "plain" ? { slot: 0, database: 0 } : { slot: slotOfKey(key) };
+    const outcomes = units.map(() => Promise.withResolvers<string>());
+    link.execute(
+      units.map(([client, ...requests], at) => ({
+        ...{ ...place, client, epoch: 0, protocol: 2, isWatched: false, watch: undefined },
+        kind: requests.length > 1 ? "transaction" : "command",
+        requests: requests.length,
+        mayDefer: true,
+        bytes: [encode(requests)],
+        settle: ({ kind }) => outcomes[at]!.resolve(kind),
+      })),
+      isCrowded,
+    );
+    return Promise.all(outcomes.map(({ promise }) => promise));
+  }
+
+  function outcomesWithoutCredit(key: string, ...units: ClientUnit[]): Promise<string[]> {
+    const link = cluster.writer(far[0]).server.peerLink();
+    link.creditBytes = 1;
+    return execute(link, key, units).finally(() => link.close());
+  }
+
+  test("a transaction that a crowded link defers does not queue the unit after it", async () => {
+    const key = newKey();
+    const { server } = cluster.writer(far[0]);
+    const link = server.peerLink();
+    server.context.clients.pause(cluster.clock, TIMEOUT_MS, false);
+    const transaction: ClientUnit = [1, "MULTI", `INCR ${key}`, "EXEC"];
+    const outcomes = await execute(link, key, [transaction, [1, `GET ${key}`]], true);
+    server.context.clients.unpause();
+    link.close();
+    expect(outcomes).toEqual(["deferred", "deferred"]);
+  });
+
+  test("a unit does not pass a deferred one, even if its session is idle between them", async () => {
+    const outcomes = await outcomesWithoutCredit(
+      newKey(),
+      [1, "PING"],
+      [1, "PING"],
+      [2, "PING"],
+      [1, "PING"],
+    );
+    expect(outcomes).toEqual(["reply", "deferred", "reply", "deferred"]);
+  });
+
+  test("a transaction that has begun runs to its end, and the next one is deferred whole", async () => {
+    const key = newKey();
+    const unit: ClientUnit = [1, "MULTI", `INCR ${key}`, "EXEC"];
+    expect(await outcomesWithoutCredit(key, unit, unit)).toEqual(["reply", "deferred"]);
+    expect(await ask(await fixture.connect(...far), `GET ${key}`)).toEqual([bulk("1")]);
+  });
+
   test("a client's units stay deferred until their message ends, unless their sender cannot take that", async () => {
     const key = newKey();
     await ask(await fixture.connect(...far), `SET ${key} ${LONG}${LONG}x`);
@@ -230,4 +292,27 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     expect(replies.pop()).toEqual(["+OK\r\n", "+QUEUED\r\n", "*1\r\n:1\r\n"]);
     expect(replies).toEqual(replies.map(() => counts));
   });
+});
+
+test("Deferral sends only the oldest unit while many replies wait behind its hole", () => {
+  const outbox = { isBlocked: false, isGated: false, hasRoom: false };
+  const client = { outbox, routing: { lanes: { size: 2 } } } as RoutedClient;
+  const sent: number[][] = [];
+  const deferral = new Deferral(client, {
+    clock: { immediate: (_) => undefined } as Clock,
+    send: (units) => void sent.push(units.map(({ place }) => place)),
+    giveUp: () => undefined,
+  });
+  const lanes = [new Lane(), new Lane()];
+  for (const place of [1, 2, 3, 4]) {
+    const lane = lanes[place % 2]!;
+    lane.addReturned({ lane, place } as LaneUnit);
+  }
+  for (const lane of lanes) deferral.add(lane);
+  deferral.onSent();
+  deferral.noteReply();
+  deferral.add(lanes[1]!);
+  outbox.hasRoom = true;
+  deferral.onSent();
+  expect(sent).toEqual([[1], [2, 3, 4]]);
 });

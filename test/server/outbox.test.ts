@@ -195,3 +195,18 @@ test("replies leave in order, when they may, and all of them", () => {
     { numRuns: 300 },
   );
 });
+
+test("a copied reply keeps its bytes while it waits behind an open hole", () => {
+  const harness = new Harness();
+  const { outbox } = harness;
+  const holes = [0, 1, 2].map(() => outbox.reply.openHole());
+  for (const [index, text] of [
+    [2, "+third\r\n"],
+    [0, "+first\r\n"],
+    [1, "+second\r\n"],
+  ] as const) {
+    outbox.fillFrom(holes[index]!, Buffer.from(text), 0, text.length);
+    outbox.send(harness);
+  }
+  expect(harness.sent).toBe("+first\r\n+second\r\n+third\r\n");
+});
