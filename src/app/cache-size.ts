@@ -9,7 +9,8 @@
  * The shares of the memory plan are made for the worst case: millions of small keys, large values and merges, all at once.
  * Most data sets need far less, and a block in memory costs a tenth of a block that is read from the page cache.
  *
- * An image is found in half the time of a record in a cached block. So images get what the block cache has grown by, if they need it.
+ * An image is found in half the time of a record in a cached block. And a block holds the keys of one range of hashes, of
+ * which few are in use. So images get what the block cache has grown by and most of its own share, if they need it.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
@@ -29,6 +30,9 @@ const GROWTH_BYTES_MIN = 1024 * 1024;
 /** The largest share of the budget that each cache may take. */
 const CACHE_SHARE_MAX = 0.5;
 
+/** The block cache keeps this much of its own share, for scans and for commands that wait for blocks. */
+const BLOCKS_KEPT_SHARE = 0.25;
+
 export interface SizedCache {
   /** The most bytes that the cache may use. */
   readonly capacityBytes: number;
@@ -37,20 +41,20 @@ export interface SizedCache {
   resize(capacityBytes: number): void;
 }
 
-/** A cache, and its own share, below which it never shrinks. */
+/** A cache, and its own share. */
 class GrownCache {
   readonly #cache: SizedCache;
-  readonly #ownBytes: number;
+  readonly ownBytes: number;
   readonly #mostBytes: number;
 
   constructor(cache: SizedCache, budgetBytes: number) {
     this.#cache = cache;
-    this.#ownBytes = cache.capacityBytes;
-    this.#mostBytes = Math.max(this.#ownBytes, budgetBytes * CACHE_SHARE_MAX);
+    this.ownBytes = cache.capacityBytes;
+    this.#mostBytes = Math.max(this.ownBytes, budgetBytes * CACHE_SHARE_MAX);
   }
 
   get grownBytes(): number {
-    return this.#cache.capacityBytes - this.#ownBytes;
+    return this.#cache.capacityBytes - this.ownBytes;
   }
 
   /** Whether it has at most `freeBytes` left, and may grow. */
@@ -69,7 +73,7 @@ class GrownCache {
   /** Returns the bytes by which it has shrunk. */
   shrink(bytes: number): number {
     const { capacityBytes } = this.#cache;
-    this.#cache.resize(Math.max(this.#ownBytes, capacityBytes - bytes));
+    if (bytes > 0) this.#cache.resize(capacityBytes - bytes);
     return capacityBytes - this.#cache.capacityBytes;
   }
 }
@@ -81,7 +85,7 @@ export class CacheSize {
   readonly #budgetBytes: number;
   readonly #timer: Timer;
 
-  /** The present capacity of each cache becomes its own share. */
+  /** The present capacity of each cache becomes its own share. Together they never shrink below these. */
   constructor(
     caches: { readonly blocks: SizedCache; readonly images: SizedCache },
     memory: ProcessMemory,
@@ -106,16 +110,20 @@ export class CacheSize {
     const step = Math.max(GROWTH_BYTES_MIN, budget * GROWTH_STEP);
     // Images grow before they are full: from then on only a second read makes one.
     const [blocksWant, imagesWant] = [blocks.wantsMore(0), images.wantsMore(step)];
-    if (!blocksWant && !imagesWant && blocks.grownBytes + images.grownBytes <= 0) return;
+    const grownBytes = blocks.grownBytes + images.grownBytes;
+    if (!blocksWant && !imagesWant && grownBytes <= 0) return;
     const resident = this.#memory.residentBytes();
-    if (resident > budget * SHRINK_SHARE) {
-      const bytes = budget * SHRINK_STEP;
-      images.shrink(Math.max(0, bytes - blocks.shrink(bytes)));
-    } else if (resident < budget * GROWTH_SHARE) {
+    if (resident < budget * GROWTH_SHARE) {
       if (blocksWant) blocks.grow(step);
       if (imagesWant) images.grow(step);
-    } else if (imagesWant && blocks.grownBytes > 0) {
-      blocks.shrink(images.grow(Math.min(step, blocks.grownBytes)));
+      return;
+    }
+    const spareBytes = blocks.grownBytes + blocks.ownBytes * (1 - BLOCKS_KEPT_SHARE);
+    if (resident > budget * SHRINK_SHARE && grownBytes > 0) {
+      const bytes = Math.min(grownBytes, budget * SHRINK_STEP);
+      images.shrink(bytes - blocks.shrink(Math.min(bytes, blocks.grownBytes)));
+    } else if (imagesWant && spareBytes >= GROWTH_BYTES_MIN) {
+      blocks.shrink(Math.min(spareBytes, images.grow(Math.min(step, spareBytes))));
     }
   }
 }

@@ -93,7 +93,7 @@ export const copyBytes = (
   else bufferCopy.call(source, to, toStart, start, end);
 };
 
-const LOOPED_BYTES_MAX = 18;
+const LOOPED_BYTES_MAX = 24;
 
 /** As copyBytes(), for ranges that do not overlap and are often short. A loop copies 8 bytes in a quarter of a native call's time. */
 export const copyFewBytes = (

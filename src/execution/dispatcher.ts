@@ -506,7 +506,7 @@ export class Dispatcher {
     client.work.replyStart = start;
     for (;;) {
       store.database = database;
-      store.beginUnit(client.work);
+      store.beginUnit(client.work, client.lastCommand!.has(FLAG_WRITE));
       try {
         this.#executor.call(client, handler, start);
         store.endUnit();

@@ -411,7 +411,8 @@ export class Store {
   }
 
   /** `work` holds the results of prepare() from earlier runs of this unit. */
-  beginUnit(work: UnitWork): void {
+  beginUnit(work: UnitWork, isWriteCommand = false): void {
+    this.#records.isWriteCommand = isWriteCommand;
     this.work = work;
     work.rewind();
     if (work.coldWaits > 0) this.#cold.beginRun(work);

@@ -80,13 +80,14 @@ test("it gives back what others need, down to its own share", () => {
   expect(looks(1000)).toBe(500);
 });
 
-test("images take what the block cache has grown by, as far as they need it, and give it back last", () => {
+test("images take from the block cache as far as they need it, and give it back last", () => {
   const { state, looks, images } = setUp();
+  const both = () => [looks(1000), images.capacityBytes / MIB];
   expect(looks(1000)).toBe(500);
   state.imagesWanted = 200 * MIB;
-  expect([looks(1000), images.capacityBytes / MIB]).toEqual([300, 220]);
-  state.others = 420 * MIB;
-  expect([looks(1000), images.capacityBytes / MIB]).toEqual([80, 200]);
+  expect(both()).toEqual([300, 220]);
+  state.others = 400 * MIB;
+  expect(both()).toEqual([60, 220]);
   state.others = 900 * MIB;
-  expect([looks(1000), images.capacityBytes / MIB]).toEqual([80, 20]);
+  expect(both()).toEqual([20, 80]);
 });

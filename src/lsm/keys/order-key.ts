@@ -189,10 +189,15 @@ const SUB_KEY_MIX = 0x9e3779b1;
 
 /** The hash under which memory finds (key, sub-key): parts of one key must not share a probe run. */
 export const indexHashOf = (query: KeyQuery): number => {
+  const { subBytes, subKeyEnd } = query;
   let hash = query.hash;
-  for (let i = query.subKeyStart; i < query.subKeyEnd; i++) {
-    hash = Math.imul(hash ^ query.subBytes[i]!, SUB_KEY_MIX);
-    hash ^= hash >>> 15;
-  }
+  let at = query.subKeyStart;
+  for (; at + 4 <= subKeyEnd; at += 4) hash = mixWord(hash, wordAt(subBytes, at));
+  for (; at < subKeyEnd; at++) hash = mixWord(hash, subBytes[at]!);
   return hash;
+};
+
+const mixWord = (hash: number, word: number): number => {
+  const mixed = Math.imul(hash ^ word, SUB_KEY_MIX);
+  return mixed ^ (mixed >>> 15);
 };

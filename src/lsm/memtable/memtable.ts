@@ -88,7 +88,7 @@ const LOAD_WITH_CLEAN = 0.68;
 const SEGMENT_PLACES = PLACE_COUNT - IMAGE_PLACES;
 /** All buckets are swept while so many places of images are taken. */
 const SWEEP_IMAGE_PLACES = IMAGE_PLACES / 16;
-/** A dirty image has room for a quarter more, and for some elements at least. */
+/** A record that is copied a second time within a segment gets room for a quarter more, and for some elements at least. */
 const ROOM_SHIFT = 2;
 const ROOM_BYTES_MIN = 48;
 
@@ -524,12 +524,21 @@ export class Memtable implements ImageIndex {
 
   /**
    * Makes a dirty image the newest record of the query, with the type and expiry of `base`, and room for `valueBytes`.
-   * Returns its position. The caller writes the value, and calls stamp().
+   * `basePosition` is that of the record which it replaces, or 0. Returns its position. The caller writes the value, and calls stamp().
    */
-  addImage(query: KeyQuery, indexHash: number, base: RecordView, valueBytes: number): number {
+  addImage(
+    query: KeyQuery,
+    indexHash: number,
+    base: RecordView,
+    valueBytes: number,
+    basePosition: number,
+  ): number {
+    const isGrowing = this.isActive(basePosition);
     const keyBytes = query.keyEnd - query.keyStart;
     const subKeyBytes = query.subKeyEnd - query.subKeyStart;
-    const spareBytes = alignRecord(Math.max(ROOM_BYTES_MIN, valueBytes >>> ROOM_SHIFT));
+    const spareBytes = isGrowing
+      ? alignRecord(Math.max(ROOM_BYTES_MIN, valueBytes >>> ROOM_SHIFT))
+      : 0;
     const room = recordBytes(base.flags, keyBytes, subKeyBytes, valueBytes) + spareBytes;
     const position = this.images.addDirty(this.#active!, room);
     const region = this.regionAt(position);

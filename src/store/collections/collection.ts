@@ -110,6 +110,10 @@ class StoredParts implements PartRecords {
     return this.#records.patches.addPage(position, number, page, wordAt);
   }
 
+  mayPatch(position: number): boolean {
+    return position !== 0 && !this.#records.isInOpenFrame(position);
+  }
+
   endPatch(): void {
     this.#records.patches.end();
   }
@@ -141,7 +145,7 @@ class KeyRecord {
   /** Where the record was found. That holds while the log's next sequence is `#sequence`. */
   #position = 0;
   #sequence = 0;
-  /** Records.stampOf() that position. */
+  /** Records.stampOf() that position, as of beginChange(). */
   #stamp = 0;
   exists = false;
   expiry = 0;
@@ -169,7 +173,13 @@ class KeyRecord {
     this.#sequence = records.nextSequence;
     this.exists = this.#store.find();
     this.#position = records.foundPosition;
-    this.#stamp = this.exists ? records.stampOf(this.#position) : 0;
+  }
+
+  /** Called when the page of the record that find() has met is copied. Returns false if its changes cannot be a patch. */
+  beginChange(): boolean {
+    const records = this.#records;
+    this.#stamp = records.stampOf(this.#position);
+    return this.#position !== 0 && !records.isInOpenFrame(this.#position);
   }
 
   /** Selects the key, unless it or one of its parts is selected: that saves working out its hash and its slot. */
@@ -415,7 +425,7 @@ export abstract class Collection {
   protected edit(): void {
     if (this.root !== undefined || this.page.bytes === this.#scratch) return;
     this.page.moveTo(this.#memory(), 0);
-    this.page.noteChanges();
+    this.page.noteChanges(this.#key.beginChange());
   }
 
   /** Before a body of `size` bytes is written: a small collection becomes a large one if it would outgrow `bytesMax`. */

@@ -37,8 +37,8 @@ import { appendElement, insertInto, type Parts } from "./parts.ts";
 /** Numbers of these pages among all parts of the key. */
 export const ORDERED_BASE = 2 ** 30;
 /** Sizes at which a page is divided. Tuning, not format. */
-export const LEAF_BYTES = 512;
-const NODE_BYTES = 512;
+export const LEAF_BYTES = 1024;
+const NODE_BYTES = 1536;
 export const ENTRY_BYTES = 8;
 /** A node is split into halves of two entries at least, so 2^32 elements need fewer levels. */
 const LEVELS_MAX = 64;

@@ -217,9 +217,10 @@ export class Page {
   #openBody = 0;
   #openBodyBytes = 0;
 
-  /** Begins to note changes, until another page is shown. */
-  noteChanges(): void {
+  /** Begins to note changes if that `isUseful`, until another page is shown. */
+  noteChanges(isUseful = true): void {
     this.operations.begin();
+    this.operations.isComplete = isUseful;
     this.#openBodyBytes = 0;
   }
 

@@ -35,6 +35,8 @@ export interface PartRecords {
   writePage(version: number, number: number, page: Page, position: number): number;
   /** Changes four bytes at offset `at` of the page at `position`. Returns false if the page has to be written as a whole. */
   writeWord(position: number, at: number, word: number): boolean;
+  /** Returns false if changes of the page at `position` cannot be a patch. */
+  mayPatch(position: number): boolean;
   /** As Patches.addPage(), for the patch that the owner of the parts has begun. */
   patchPage(number: number, page: Page, position: number, wordAt: number): number;
   /** Writes that patch. */
@@ -277,7 +279,7 @@ export class Parts {
   change(number: number, at = ANYWHERE): Page {
     const part = this.#known(number) ?? this.#load(number);
     if (!part.isCopy) part.copyPage();
-    if (part.changedAt === UNCHANGED) part.page.noteChanges();
+    if (part.changedAt === UNCHANGED) part.page.noteChanges(this.#records.mayPatch(part.position));
     this.#mark(part, at);
     return part.page;
   }
@@ -356,7 +358,8 @@ export class Parts {
       if (page.isSparse) page.compact();
       page.seal();
     } else if (records.writeWord(position, changedAt, wordAt(page.bytes, changedAt))) return;
-    part.entry = records.patchPage(number, page, position, changedAt);
+    if (page.operations.isComplete)
+      part.entry = records.patchPage(number, page, position, changedAt);
     if (part.entry === NOT_PATCHED)
       part.position = records.writePage(this.#version, number, page, position);
   }

@@ -172,7 +172,9 @@ export class PatchReplay {
     let length = isFound ? patchRecord(applyEntry, entry, base, this.#value) : -1;
     const isInPlace = length >= 0 && position !== 0 && memtable.hasRoomAt(position, length);
     if (length < 0) length = this.#lose(isFound, position === 0 && this.#isDamaged);
-    const image = isInPlace ? position : memtable.addImage(query, indexHash, base, length);
+    const image = isInPlace
+      ? position
+      : memtable.addImage(query, indexHash, base, length, position);
     const region = memtable.regionAt(image);
     const start = valueStartAt(region.words, region.offsetOf(image));
     copyBytes(this.#value, 0, length, region.bytes, start);

@@ -31,7 +31,7 @@ export class KeyParts {
   }
 
   selectKey(): void {
-    this.#records.selectPart(this.#subKey, 0, 0);
+    this.#records.selectKey();
   }
 
   /** Returns a part, valid until the next lookup; undefined if there is none. */

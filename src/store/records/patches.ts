@@ -364,7 +364,13 @@ export class Patches {
     const { query } = this.#records;
     this.#select(entry.target);
     memtable.view(entry.position, this.#base);
-    entry.position = memtable.addImage(query, this.#records.indexHash, this.#base, entry.length);
+    entry.position = memtable.addImage(
+      query,
+      this.#records.indexHash,
+      this.#base,
+      entry.length,
+      entry.position,
+    );
     entry.region = memtable.regionAt(entry.position);
     entry.offset = entry.region.offsetOf(entry.position);
     entry.start = valueStartAt(entry.region.words, entry.offset);

@@ -103,6 +103,8 @@ export class Records {
   readonly patches: Patches;
   /** False while a unit runs again after a wait: cold-reads.ts counts its blocks to see whether it gets on. */
   mayCache = true;
+  /** True within a command that writes. It will replace a string that it reads, as a rule. */
+  isWriteCommand = false;
   /** A deletion is being written, or has been interrupted. It may use the last room on the disk. */
   isFreeing = false;
   /** See Databases.guardOthers(). */
@@ -355,13 +357,20 @@ export class Records {
     return query;
   }
 
-  /** Narrows the selection to one part of the selected key; an empty sub-key selects the key itself again. */
+  /** Narrows the selection to one part of the selected key. */
   selectPart(subBytes: Uint8Array, start: number, end: number): void {
     const query = this.query;
     query.subBytes = subBytes;
     query.subKeyStart = start;
     query.subKeyEnd = end;
     this.#placeAt(groupOffsetAt(subBytes, start, end));
+  }
+
+  /** Selects the key itself again. */
+  selectKey(): void {
+    if (this.query.subKeyEnd === 0) return;
+    this.query.subKeyStart = this.query.subKeyEnd = 0;
+    this.#placeAt(0);
   }
 
   #placeAt(groupOffset: number): void {
@@ -379,7 +388,7 @@ export class Records {
     const position = this.#memtable.find(this.query, this.#indexHash);
     this.foundPosition = position;
     if (position !== 0) {
-      this.#gate(position);
+      if (this.#pipeline.committed < this.#log.newestIndex) this.#gate(position);
       this.#memtable.view(position, view);
       return true;
     }
@@ -394,6 +403,7 @@ export class Records {
   }
 
   #cache(view: RecordView): void {
+    if (this.isWriteCommand && view.type === RecordType.VALUE) return;
     const position = this.#memtable.cache(this.query, this.#indexHash, view);
     if (position === 0) return;
     this.foundPosition = position;

@@ -36,6 +36,10 @@ export class MemoryRecords implements PartRecords {
     return true;
   }
 
+  mayPatch(): boolean {
+    return false;
+  }
+
   patchPage(): number {
     return NOT_PATCHED;
   }

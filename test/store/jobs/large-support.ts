@@ -10,7 +10,7 @@ import { tryUnit } from "../slot-mover.ts";
 export const KEY = Buffer.from("large");
 export const CALLER = { name: () => "test", isGone: () => false };
 /** Each element fills a page, so that two thirds of a list are far parts. */
-export const ELEMENT_BYTES = 300;
+export const ELEMENT_BYTES = 600;
 export const COUNT = 13_000;
 
 const elementOf = (tag: string, index: number): Buffer =>
