@@ -405,7 +405,9 @@ export class Values {
       const old = this.#loadChunk(version, index);
       const at = start + position - offset;
       copyBytes(source, at, at + to - from, this.#chunk, from);
-      const length = Math.max(old, to);
+      // A long unit that keeps lengthening a chunk would hold it again each time. Zeros after the value's end are never read.
+      const isGrowing = to > old && old > 0 && this.#records.unitBytes > CHUNK_BYTES;
+      const length = isGrowing ? Math.min(CHUNK_BYTES, 2 * to) : Math.max(old, to);
       if (this.#mayChangeInPlace(old, length))
         this.#records.parts.putChunk(version, index, this.#chunk, length);
       else this.#appendChunk(version, index, this.#chunk, 0, length);

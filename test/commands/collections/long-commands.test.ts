@@ -270,6 +270,9 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     await expectSame(...reads);
     const lines = [...changes.slice(0, 30), ...reads, ...changes, ...reads];
     expect(await run(dkv, lines)).toEqual(await run(redis, lines));
+    const appends = Array.from({ length: 400 }, (_, at) => `APPEND chunked ${`${at}`.repeat(30)}`);
+    expect(await run(dkv, appends)).toEqual(await run(redis, appends));
+    await expectSame("SETRANGE chunked 80000 end", "BITCOUNT chunked", "BITPOS chunked 1 -9000");
     await expectSame(...reads, "DEL chunked short counted");
   });
 
