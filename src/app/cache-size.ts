@@ -33,6 +33,9 @@ const CACHE_SHARE_MAX = 0.5;
 /** The block cache keeps this much of its own share, for scans and for commands that wait for blocks. */
 const BLOCKS_KEPT_SHARE = 0.25;
 
+/** Rounds down. The block cache loses a whole slab for each part of one that it gives up. */
+const wholeSlabs = (bytes: number): number => bytes - (bytes % GROWTH_BYTES_MIN);
+
 export interface SizedCache {
   /** The most bytes that the cache may use. */
   readonly capacityBytes: number;
@@ -118,12 +121,13 @@ export class CacheSize {
       if (imagesWant) images.grow(step);
       return;
     }
-    const spareBytes = blocks.grownBytes + blocks.ownBytes * (1 - BLOCKS_KEPT_SHARE);
+    const spareBytes = wholeSlabs(blocks.grownBytes + blocks.ownBytes * (1 - BLOCKS_KEPT_SHARE));
     if (resident > budget * SHRINK_SHARE && grownBytes > 0) {
       const bytes = Math.min(grownBytes, budget * SHRINK_STEP);
       images.shrink(bytes - blocks.shrink(Math.min(bytes, blocks.grownBytes)));
     } else if (imagesWant && spareBytes >= GROWTH_BYTES_MIN) {
-      blocks.shrink(Math.min(spareBytes, images.grow(Math.min(step, spareBytes))));
+      const takenBytes = images.grow(Math.min(wholeSlabs(step), spareBytes));
+      blocks.shrink(Math.min(spareBytes, wholeSlabs(takenBytes + GROWTH_BYTES_MIN / 2)));
     }
   }
 }

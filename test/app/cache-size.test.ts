@@ -1,10 +1,16 @@
 import { expect, test } from "bun:test";
 import { CacheSize } from "../../src/app/cache-size.ts";
 import type { Clock } from "../../src/base/clock.ts";
+import { BlockCache } from "../../src/lsm/table/block-cache.ts";
 
 const MIB = 1024 * 1024;
 const BUDGET = 1000 * MIB;
 const OWN = 80 * MIB;
+const NO_MEMORY = {
+  read: () => ({ residentBytes: 0, allocatedBytes: 0, heapUsedBytes: 0 }),
+  collectYoung: () => undefined,
+  collect: () => undefined,
+};
 
 /** A cache that takes all that it may when `wanted` is more, in a process that takes `others` beside it. */
 function setUp() {
@@ -33,10 +39,8 @@ function setUp() {
   const cache = cacheOf(OWN, () => state.wanted);
   const images = cacheOf(OWN / 4, () => state.imagesWanted);
   const memory = {
-    read: () => ({ residentBytes: 0, allocatedBytes: 0, heapUsedBytes: 0 }),
+    ...NO_MEMORY,
     residentBytes: () => state.others + cache.slabBytes + images.slabBytes,
-    collectYoung: () => undefined,
-    collect: () => undefined,
   };
   new CacheSize({ blocks: cache, images }, memory, BUDGET, clock);
   const looks = (count: number) => {
@@ -90,4 +94,29 @@ test("images take from the block cache as far as they need it, and give it back 
   expect(both()).toEqual([60, 220]);
   state.others = 900 * MIB;
   expect(both()).toEqual([20, 80]);
+});
+
+test("images get all that the block cache loses, which has whole slabs", () => {
+  for (const budget of [128 * MIB, 256 * MIB, 320 * MIB]) {
+    let look: () => void = () => undefined;
+    const every = (_intervalMs: number, action: () => void) => {
+      look = action;
+      return { cancel: () => undefined };
+    };
+    const blocks = new BlockCache(budget * 0.08);
+    const images = {
+      capacityBytes: 2 * MIB,
+      slabBytes: 0,
+      resize(bytes: number) {
+        this.capacityBytes = this.slabBytes = bytes;
+      },
+    };
+    images.resize(images.capacityBytes);
+    const own = blocks.capacityBytes;
+    const memory = { ...NO_MEMORY, residentBytes: () => budget * 0.65 };
+    new CacheSize({ blocks, images }, memory, budget, { every });
+    for (let i = 0; i < 100; i++) look();
+    expect(blocks.capacityBytes + images.capacityBytes).toBe(own + 2 * MIB);
+    expect(blocks.capacityBytes / MIB).toBe(Math.ceil(own / 4 / MIB));
+  }
 });
