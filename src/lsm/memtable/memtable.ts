@@ -88,7 +88,7 @@ const LOAD_WITH_CLEAN = 0.68;
 const SEGMENT_PLACES = PLACE_COUNT - IMAGE_PLACES;
 /** All buckets are swept while so many places of images are taken. */
 const SWEEP_IMAGE_PLACES = IMAGE_PLACES / 16;
-/** A record that is copied a second time within a segment gets room for a quarter more, and for some elements at least. */
+/** An image gets room for a quarter more, and for some elements at least, if the active segment has written its base. */
 const ROOM_SHIFT = 2;
 const ROOM_BYTES_MIN = 48;
 
