@@ -15,6 +15,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { copyFewBytes, putWord, wordAt } from "../../base/bytes.ts";
+import { freeBuffer } from "../../base/slab-pool.ts";
 import { MESSAGE_BYTES_MAX } from "./transport.ts";
 
 export const CHANNEL_REQUESTS = 1;
@@ -94,15 +95,18 @@ export class ForwardBatch {
     return bytes;
   }
 
+  /** Frees a long buffer at once: the collector would let hundreds of megabytes of them gather. */
   giveBack(bytes: Buffer): void {
-    if (this.#buffer.length > 0 || bytes.buffer.byteLength > BATCH_BYTES_KEPT) return;
-    this.#buffer = Buffer.from(bytes.buffer);
+    const isLong = bytes.buffer.byteLength > BATCH_BYTES_KEPT;
+    if (isLong) freeBuffer(Buffer.from(bytes.buffer));
+    else if (this.#buffer.length === 0) this.#buffer = Buffer.from(bytes.buffer);
   }
 
   #grow(bytes: number): void {
     const doubled = Math.min(2 * this.#buffer.length, FORWARD_MESSAGE_BYTES_MAX);
     const buffer = Buffer.allocUnsafeSlow(Math.max(bytes, doubled, BATCH_BYTES_MIN));
     this.#buffer.copy(buffer, 0, 0, this.#length);
+    freeBuffer(this.#buffer);
     this.#buffer = buffer;
   }
 }

@@ -241,9 +241,11 @@ export class ForwardServer {
   #sendUnsent(lane: Lane): void {
     for (let bytes = lane.unsent[0]; bytes !== undefined; bytes = lane.unsent[0]) {
       const sent = bytes;
+      // Read before send(), which may free the bytes.
+      const { length } = sent;
       if (!lane.link.send(CHANNEL_REPLIES, [sent], () => lane.batch.giveBack(sent))) return;
       lane.unsent.shift();
-      lane.unsentBytes -= sent.length;
+      lane.unsentBytes -= length;
       if (lane.isAwaited) this.#tellRoom(lane);
     }
     this.#advanceSoon(lane);
