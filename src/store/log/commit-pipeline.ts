@@ -264,7 +264,8 @@ export class CommitPipeline {
   /** For shutdown: waits for the current sync, then writes and syncs everything. */
   async finish(): Promise<void> {
     this.#ticker.cancel();
-    await this.settle();
+    // Not settle(): between its end and the next line, a flush may request a sync, which would outlive the store.
+    while (this.#syncing !== undefined) await this.#syncing;
     if (this.#failed) return;
     if (this.#log.hasOpenRecords) this.closeFrame();
     this.#log.write();
