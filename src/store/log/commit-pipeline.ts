@@ -204,9 +204,11 @@ export class CommitPipeline {
     this.#writtenSequence = this.#log.nextSequence;
   }
 
-  /** Resolves when no sync runs. */
-  async settle(): Promise<void> {
-    while (this.#syncing !== undefined) await this.#syncing;
+  /** Waits until no sync runs, and runs `action` then. By the time the promise resolves, a flush may have requested another. */
+  async settle(action?: () => void): Promise<void> {
+    do await this.#syncing;
+    while (this.#syncing !== undefined);
+    action?.();
   }
 
   /** Stops without closing the open frame. The files stay as they are. */
@@ -264,13 +266,13 @@ export class CommitPipeline {
   /** For shutdown: waits for the current sync, then writes and syncs everything. */
   async finish(): Promise<void> {
     this.#ticker.cancel();
-    // Not settle(): between its end and the next line, a flush may request a sync, which would outlive the store.
-    while (this.#syncing !== undefined) await this.#syncing;
-    if (this.#failed) return;
-    if (this.#log.hasOpenRecords) this.closeFrame();
-    this.#log.write();
-    this.#log.syncNow();
-    this.#replicator.onDurable(this.#log.writtenIndex);
+    await this.settle(() => {
+      if (this.#failed) return;
+      if (this.#log.hasOpenRecords) this.closeFrame();
+      this.#log.write();
+      this.#log.syncNow();
+      this.#replicator.onDurable(this.#log.writtenIndex);
+    });
   }
 
   /** Requests a sync of the written frames, whatever the policy. */

@@ -208,7 +208,10 @@ export class ReplicaLog implements AppendEffects {
 
   /** Drops all frames after `index`, durably. REQUIRES: nothing is appended until this resolves. */
   async truncateAfter(index: number): Promise<void> {
-    await this.#pipeline!.settle();
+    await this.#pipeline!.settle(() => this.#truncateAfter(index));
+  }
+
+  #truncateAfter(index: number): void {
     assert(index >= this.#applied.index, "a truncation of what is applied");
     while (this.#waiting.length > this.#next && this.#waiting.at(-1)!.fields.index > index)
       this.#waiting.pop();

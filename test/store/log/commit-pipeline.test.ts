@@ -166,3 +166,25 @@ describe("CommitPipeline on the ring", () => {
     expect(awaited).toEqual([7, 7, 7]);
   });
 });
+
+describe("CommitPipeline and a sync that is requested as another one ends", () => {
+  test("no sync runs during an action between syncs, at whichever step it was requested", async () => {
+    for (let steps = 0; steps < 12; steps++) {
+      const fixture = new Fixture();
+      const { pipeline } = fixture;
+      pipeline.policy = "everysec";
+      fixture.turn(1);
+      pipeline.requestSync();
+      fixture.turn(1);
+      const seen: boolean[] = [];
+      const waited = pipeline.settle(() => seen.push(pipeline.isSyncing));
+      const ended = fixture.endSync();
+      for (let step = 0; step < steps; step++) await Promise.resolve();
+      pipeline.requestSync();
+      await ended;
+      if (pipeline.isSyncing) await fixture.endSync();
+      await waited;
+      expect(seen).toEqual([false]);
+    }
+  });
+});
