@@ -332,11 +332,16 @@ export class Patches {
     view.setInt32(length, 0);
     view.setInt32(length + 4, 0);
     const offset = records.layPatch(bytes, alignRecord(length), this.#hasKey);
-    try {
-      for (let i = 0; i < this.#count; i++) this.#writeImage(this.#entries[i]!, offset);
-      this.#memtable.insertPatch(offset, this.#isFirst);
-    } catch (error) {
-      throw StoreFault.of(error);
+    for (let i = 0; i < this.#count; i++) {
+      const entry = this.#entries[i]!;
+      // Between two images the unit can still be taken back.
+      if (!entry.isInPlace) this.#select(entry.target);
+      try {
+        this.#writeImage(entry, offset);
+        if (i === this.#count - 1) this.#memtable.insertPatch(offset, this.#isFirst);
+      } catch (error) {
+        throw StoreFault.of(error);
+      }
     }
     this.#count = 0;
     if (this.#hasKey) records.noteWrite(true);
@@ -358,11 +363,10 @@ export class Patches {
     this.#memtable.stamp(entry.position, length, patchOffset);
   }
 
-  /** Makes the entry that of a new image, which has no value yet. */
+  /** Makes the entry that of a new image, which has no value yet. REQUIRES: its record is selected. */
   #addImage(entry: Entry): void {
     const memtable = this.#memtable;
     const { query } = this.#records;
-    this.#select(entry.target);
     memtable.view(entry.position, this.#base);
     entry.position = memtable.addImage(
       query,
