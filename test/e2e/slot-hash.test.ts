@@ -28,7 +28,7 @@ async function runTool(...words: string[]): Promise<{ status: number; output: st
 test("a directory keeps its keys in tables and log, passes check, and refuses the other hash", async () => {
   const root = mkdtempSync(join(tmpdir(), "dkv-slot-hash-"));
   const directory = join(root, "data");
-  const value = "v".repeat(8000);
+  const value = "v".repeat(30_000);
   let server = await DkvProcess.start({ directory, arguments: CRC16 });
   try {
     const sets = KEYS.map((key) => ["SET", key, value]);
