@@ -61,6 +61,16 @@ async function setOdd(node: ClusterProcess): Promise<void> {
   expect(await node.pipeline(commands)).toEqual(ODD.map(() => "OK"));
 }
 
+/** The first replies that are no redirects. A replica that has just started may redirect again after it has answered. */
+async function readOddAt(node: ClusterProcess): Promise<unknown[]> {
+  let values: unknown[] = [];
+  await until(`${node.port} answers reads`, async () => {
+    values = await readAt(node, ODD_KEYS);
+    return !values.some((value) => `${value}`.startsWith("-MOVED "));
+  });
+  return values;
+}
+
 /** Kills a node, and takes its disk away. */
 async function destroy(node: ClusterProcess): Promise<void> {
   await node.kill();
@@ -193,7 +203,7 @@ describe.skipIf(MISSING !== "")("acceptance", () => {
     });
     expect(during.length).toBeGreaterThan(100);
     await untilAllRead(joined, [...before, ...during], "v");
-    for (const node of joined) expect(await readAt(node, ODD_KEYS)).toEqual(ODD_VALUES);
+    for (const node of joined) expect(await readOddAt(node)).toEqual(ODD_VALUES);
     writer.signal("SIGTERM");
     expect(await writer.exited()).toBe(0);
     const successor = await writerOf(cluster);
@@ -245,7 +255,7 @@ describe.skipIf(MISSING !== "")("acceptance: three copies, two asked for", () =>
       await untilAllRead(await replicasOf(cluster), [`new ${round}`], "v");
       killed.launch();
       await untilAllRead([killed], [...keys, `new ${round}`], "v");
-      expect(await readAt(killed, ODD_KEYS)).toEqual(ODD_VALUES);
+      expect(await readOddAt(killed)).toEqual(ODD_VALUES);
       expect(await identityOf(killed)).toEqual({ ...before, flags: "myself,slave", slots: [] });
       await untilMembers(cluster, cluster.nodes);
     }
