@@ -23,7 +23,7 @@
  *
  * Hot: allocates only when a buffer grows.
  */
-import { copyFewBytes, wordAt } from "./bytes.ts";
+import { copyFewBytes, putWord, wordAt } from "./bytes.ts";
 import { readVarint, varintEnd, writeVarint } from "./varint.ts";
 
 export const PatchOp = {
@@ -176,11 +176,7 @@ export class Operations {
   #addWholeWord(offset: number, word: number): void {
     if (!this.add(PatchOp.WORD, 4)) return;
     this.addNumber(offset);
-    const { bytes, length } = this;
-    bytes[length] = word;
-    bytes[length + 1] = word >>> 8;
-    bytes[length + 2] = word >>> 16;
-    bytes[length + 3] = word >>> 24;
-    this.length = length + 4;
+    putWord(this.bytes, this.length, word);
+    this.length += 4;
   }
 }

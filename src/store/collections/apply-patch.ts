@@ -8,10 +8,9 @@
 import { copyBytes, copyFewBytes } from "../../base/bytes.ts";
 import { type ApplyEntry, guardOf, PAGE_ENTRY, PatchOp } from "../../base/patch.ts";
 import { readVarint, varintEnd } from "../../base/varint.ts";
-import { NO_BYTES, NO_ROOM, Page } from "./page.ts";
+import { HEADER_BYTES, NO_BYTES, NO_ROOM, Page } from "./page.ts";
 
 const WRONG = -1;
-const PAGE_HEADER_BYTES = 12;
 
 /** The operations that are left are bytes[at, end). */
 class OperationReader {
@@ -80,7 +79,7 @@ const applyToValue = (value: Buffer, baseLength: number): number => {
 };
 
 const applyToPage = (value: Buffer, length: number): number => {
-  if (length < PAGE_HEADER_BYTES) return WRONG;
+  if (length < HEADER_BYTES) return WRONG;
   page.open(value, 0);
   if (page.length > length) return WRONG;
   try {

@@ -15,7 +15,7 @@
  *
  * Hot: only a split allocates.
  */
-import { compareBytes, copyBytes, wordAt } from "../../base/bytes.ts";
+import { compareBytes, copyBytes, putWord, wordAt } from "../../base/bytes.ts";
 import { varintEnd, writeVarint } from "../../base/varint.ts";
 import {
   CutMark,
@@ -30,7 +30,6 @@ import {
   stringBytes,
   writeCutMark,
   writeString,
-  writeUint32,
 } from "./page.ts";
 import { appendElement, insertInto, type Parts } from "./parts.ts";
 
@@ -127,8 +126,8 @@ export const writeEntry = (
 ): void => {
   const lengthAt = isCut ? writeCutMark(target, start, CutMark.KEY) : start;
   const at = writeVarint(target, lengthAt, ENTRY_BYTES + bytes.length + 1);
-  writeUint32(target, at, number);
-  writeUint32(target, at + 4, count);
+  putWord(target, at, number);
+  putWord(target, at + 4, count);
   copyBytes(bytes, 0, bytes.length, target, at + ENTRY_BYTES);
 };
 

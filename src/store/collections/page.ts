@@ -37,7 +37,14 @@
  *
  * Hot: allocates nothing.
  */
-import { copyBytes, copyFewBytes, equalBytes, uint48At, wordAt } from "../../base/bytes.ts";
+import {
+  copyBytes,
+  copyFewBytes,
+  equalBytes,
+  putWord,
+  uint48At,
+  wordAt,
+} from "../../base/bytes.ts";
 import { orderHash } from "../../base/order-hash.ts";
 import { Operations, PatchOp } from "../../base/patch.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/varint.ts";
@@ -53,7 +60,7 @@ export const EncodingFlag = {
 } as const;
 
 export const PAGE_BYTES_MAX = 32 * 1024;
-const HEADER_BYTES = 12;
+export const HEADER_BYTES = 12;
 /** The highest bit of the encoding, in hashed pages only. */
 const LINKED = 0x80;
 const LINK_BYTES = 4;
@@ -79,13 +86,8 @@ const writeUint16 = (bytes: Uint8Array, at: number, value: number): void => {
   bytes[at + 1] = value >>> 8;
 };
 
-export const writeUint32 = (bytes: Uint8Array, at: number, value: number): void => {
-  writeUint16(bytes, at, value);
-  writeUint16(bytes, at + 2, value >>> 16);
-};
-
 export const writeUint48 = (bytes: Uint8Array, at: number, value: number): void => {
-  writeUint32(bytes, at, value | 0);
+  putWord(bytes, at, value | 0);
   writeUint16(bytes, at + 4, (value / 2 ** 32) | 0);
 };
 
@@ -126,8 +128,8 @@ const scoreWords = new Int32Array(scores.buffer);
 
 export const writeScore = (target: Uint8Array, at: number, score: number): number => {
   scores[0] = score;
-  writeUint32(target, at, scoreWords[0]!);
-  writeUint32(target, at + 4, scoreWords[1]!);
+  putWord(target, at, scoreWords[0]!);
+  putWord(target, at + 4, scoreWords[1]!);
   return at + SCORE_BYTES;
 };
 
@@ -309,7 +311,7 @@ export class Page {
       this.#layOut();
       copyBytes(bytes, start + HEADER_BYTES, start + length, this.bytes, this.#hashes);
     }
-    writeUint32(this.bytes, this.#start + HEADER_BYTES, next);
+    putWord(this.bytes, this.#start + HEADER_BYTES, next);
   }
 
   /** Sets EncodingFlag bits. */
@@ -325,7 +327,7 @@ export class Page {
     this.#endBody();
     if (this.operations.isComplete)
       this.operations.addWord(at - this.#start, word, wordAt(this.bytes, at));
-    writeUint32(this.bytes, at, word);
+    putWord(this.bytes, at, word);
   }
 
   /** Writes a score at bytes[at], within a body. */
@@ -575,7 +577,7 @@ export class Page {
     this.#places = (this.count + PLACES - 1) & ~(PLACES - 1);
     this.#bodyBytes = this.#unusedBytes = 0;
     this.#layOut();
-    if (this.encoding >= LINKED) writeUint32(target, HEADER_BYTES, next);
+    if (this.encoding >= LINKED) putWord(target, HEADER_BYTES, next);
     if (hasNames(content)) copyBytes(bytes, hashes, hashes + this.count, target, this.#hashes);
     this.#zeroFreePlaces();
     // Bodies that follow each other are copied together: bytes[from, to) to `runAt`.

@@ -16,7 +16,7 @@
  */
 
 import { assert, INVARIANTS } from "../../base/assert.ts";
-import { copyBytes, copyFewBytes } from "../../base/bytes.ts";
+import { copyBytes, copyFewBytes, putWord } from "../../base/bytes.ts";
 import {
   hashInSpace,
   STORED_SLOT_COUNT,
@@ -43,6 +43,7 @@ import {
   recordBytesAt,
   subKeyBytesAt,
   valueBytesAt,
+  valueStartAt,
 } from "../../base/record.ts";
 import { isSlotRange, isWellFormed, isWellFormedValue } from "../../base/record-form.ts";
 import { Refusal } from "../../base/reply-errors.ts";
@@ -514,11 +515,10 @@ export class Records {
     if (offset === 0) return false;
     const { words, bytes } = this.#log.active;
     assert(at >= 0 && at + 4 <= valueBytesAt(words, offset), "a word is outside its page");
-    const start =
-      keyStartAt(words, offset) + keyBytesAt(words, offset) + subKeyBytesAt(words, offset) + at;
+    const start = valueStartAt(words, offset) + at;
     this.beginWrites();
     if (offset < this.#log.unitStart && !this.#changes.save(bytes, start, 4)) return false;
-    for (let i = 0; i < 4; i++) bytes[start + i] = word >>> (8 * i);
+    putWord(bytes, start, word);
     this.#memtable.partsStamp++;
     this.tag = this.#log.openIndex;
     return true;
