@@ -14,6 +14,15 @@ async function roleOf(node: ClusterProcess): Promise<readonly unknown[]> {
   return Array.isArray(reply) ? reply : [];
 }
 
+/** A new replica forwards the reads of READONLY clients until it has heard its writer, and has applied the writer's offset. */
+async function readsItself(node: ClusterProcess): Promise<boolean> {
+  const forwards = async () =>
+    /cluster_forwards:(\d+)/.exec(`${await node.ask("INFO", "everything")}`)![1];
+  const before = await forwards();
+  await node.pipeline([["READONLY"], ["EXISTS", "any"]]);
+  return (await forwards()) === before;
+}
+
 export class PlainCluster {
   readonly #cluster: DkvCluster;
   /** The writer first. */
@@ -46,7 +55,7 @@ export class PlainCluster {
     return this.nodes[1]!;
   }
 
-  /** Resolves once one node is the writer, and the others follow it and can forward to it. */
+  /** Resolves once one node is the writer, and the others follow it, can forward to it and can answer reads. */
   async #untilWhole(): Promise<void> {
     const { nodes } = this.#cluster;
     const isWhole = async (): Promise<boolean> => {
@@ -56,7 +65,8 @@ export class PlainCluster {
       this.nodes = [...writers, ...replicas];
       if (writers.length !== 1 || replicas.length !== NODES - 1) return false;
       const replies = await Promise.all(nodes.map((node) => node.ask("EXISTS", "any")));
-      return replies.every((reply) => typeof reply === "number");
+      if (!replies.every((reply) => typeof reply === "number")) return false;
+      return (await Promise.all(replicas.map(readsItself))).every(Boolean);
     };
     await until("a writer has two replicas", isWhole, () =>
       nodes.map(({ output }) => output.slice(-1500)).join("\n---\n"),
