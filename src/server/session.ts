@@ -402,6 +402,7 @@ export class Session extends Client implements RunningClient {
     this.#isRunning = false;
     this.#host.endBatch();
     this.flush(this.#host.batchTag, this.#host.batchRound);
+    this.#host.slice.end();
     this.#admitLarge();
   }
 
@@ -466,7 +467,10 @@ export class Session extends Client implements RunningClient {
   }
 
   #runCommands(): void {
-    this.#host.slice.begin();
+    if (!this.#host.slice.begin()) {
+      this.#letOthersRun();
+      return;
+    }
     for (let count = 1; !this.isClosing && this.#waiting.length > 0; count++) {
       this.request = this.#waiting.shift()!;
       this.batchEnd = 0;

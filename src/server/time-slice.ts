@@ -5,6 +5,10 @@
  *   data ──► run ──► time is over ──► queue ──► run …
  *
  * So a client that sends a single command waits for one such turn, however many clients stream theirs.
+ *
+ * Hundreds of sessions may get input in one turn, each with work for milliseconds. Once they have used up the turn, the other
+ * sessions begin in the queue. Otherwise a writer would send no heartbeats, and lose its role. To spare the clock, only a sample of
+ * the runs is timed; whenever those add up to a millisecond, the rest of that turn is watched.
  */
 import type { Clock } from "../base/clock.ts";
 
@@ -12,6 +16,11 @@ import type { Clock } from "../base/clock.ts";
 const SLICE_MS = 5;
 /** Shortest time of a session from the queue. Changing to the next session costs some microseconds. */
 const SLICE_MS_MIN = 0.25;
+/** Time of a turn from the moment that it is watched. */
+const TURN_MS = 50;
+/** One in so many runs is timed. */
+const SAMPLE_RUNS = 7;
+const SAMPLED_MS_MAX = 1;
 /** Within a batch, a session checks its time after every sixteenth command. Reading the clock costs a tenth of a short one. */
 export const LOOK_MASK = 15;
 
@@ -21,14 +30,48 @@ export class TimeSlice {
   #isDue = false;
   #isServing = false;
   #beginMs = -1;
+  #runsToSample = SAMPLE_RUNS;
+  /** When the current run began; −1 if it is not timed. */
+  #timedSinceMs = -1;
+  #sampledMs = 0;
+  /** −1 if this turn is not watched. */
+  #watchedSinceMs = -1;
+  #isTurnOver = false;
 
   constructor(clock: Clock) {
     this.#clock = clock;
   }
 
-  begin(): void {
+  /** Begins the run of a session. Returns false if the session has to wait() first. */
+  begin(): boolean {
     this.#beginMs = -1;
+    if (this.#isServing) return true;
+    if (this.#isTurnOver) return false;
+    if (--this.#runsToSample === 0 || this.#watchedSinceMs >= 0) {
+      this.#runsToSample = SAMPLE_RUNS;
+      this.#timedSinceMs = this.#clock.monotonicMs();
+    }
+    return true;
   }
+
+  /** Called after a session has run, and has sent its long replies. */
+  end(): void {
+    if (this.#timedSinceMs < 0) return;
+    const nowMs = this.#clock.monotonicMs();
+    this.#sampledMs += nowMs - this.#timedSinceMs;
+    if (this.#watchedSinceMs < 0 && this.#sampledMs >= SAMPLED_MS_MAX) {
+      this.#watchedSinceMs = this.#timedSinceMs;
+      this.#clock.immediate(this.#endWatch);
+    }
+    this.#timedSinceMs = -1;
+    this.#isTurnOver = this.#watchedSinceMs >= 0 && nowMs - this.#watchedSinceMs >= TURN_MS;
+  }
+
+  readonly #endWatch = (): void => {
+    this.#watchedSinceMs = -1;
+    this.#sampledMs = 0;
+    this.#isTurnOver = false;
+  };
 
   /**
    * Whether the running session has used up its share. Its time begins with the first call, so that a session with few

@@ -41,6 +41,25 @@ test("a session runs fewer commands at a time, the more of them wait", () => {
   expect(spentMs[19]).toBeLessThan(1.5);
 });
 
+test("a turn ends in time, however many clients bring work in it", async () => {
+  const clients = new FakeClients(4 * MIB);
+  const readers = Array.from({ length: 300 }, () => clients.open());
+  let sinceMs = clients.clock.monotonicMs();
+  for (const reader of readers) {
+    reader.read(MIB);
+    reader.send(["SPEND", "3"]);
+  }
+  for (let turn = 0; turn < readers.length; turn++) {
+    expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(80);
+    sinceMs = clients.clock.monotonicMs();
+    await clients.turns(1);
+  }
+  expect(readers.every(({ session }) => session.outbox.sentBytes === 5)).toBe(true);
+  // The next turn has its time again.
+  readers[0]!.send(["PING"]);
+  expect(readers[0]!.session.outbox.position).toBe(10);
+});
+
 test("ChunkMemory lets sockets be read on in order, as others give room back", () => {
   const later: (() => void)[] = [];
   const chunkMemory = new ChunkMemory(MIB, (action) => later.push(action));
