@@ -4,7 +4,8 @@
  *     Store.takeHold() ─► turns … ─► Store.releaseHold()
  *
  * Meanwhile other units wait, no frame is closed and no segment begins. Sweeps, counts and a writer's flushes wait as well: they
- * would see records that may be taken back. A replica logs and acknowledges frames, and applies them after the hold.
+ * would see records that may be taken back. A replica logs and acknowledges frames, and applies them after the hold. While
+ * it indexes, it takes no frames (cluster/member/set-member.ts).
  */
 import { assert } from "../../base/assert.ts";
 import type { Refusal } from "../../base/reply-errors.ts";
