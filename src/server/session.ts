@@ -393,6 +393,7 @@ export class Session extends Client implements RunningClient {
   /** Runs commands until one has to wait or no complete request is left. `hasWaited`: begins with the current request. */
   #run(hasWaited = false): void {
     this.#isRunning = true;
+    this.#host.slice.begin();
     this.#host.beginBatch(this);
     try {
       if (!hasWaited || !this.#runRequest()) this.#runCommands();
@@ -467,7 +468,7 @@ export class Session extends Client implements RunningClient {
   }
 
   #runCommands(): void {
-    if (!this.#host.slice.begin()) {
+    if (this.#host.slice.isTurnOver) {
       this.#letOthersRun();
       return;
     }
@@ -593,6 +594,10 @@ export class Session extends Client implements RunningClient {
   }
 
   #unpark(): void {
+    if (this.#host.slice.isTurnOver) {
+      this.#awaitTurn(() => this.#unpark());
+      return;
+    }
     this.isParked = false;
     // No command runs after one in doubt: what a connection has done is a prefix of what it has sent.
     if (this.#isClosed || this.outbox.hasEnd) {

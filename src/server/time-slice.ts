@@ -42,16 +42,19 @@ export class TimeSlice {
     this.#clock = clock;
   }
 
-  /** Begins the run of a session. Returns false if the session has to wait() first. */
-  begin(): boolean {
+  /** True if a session has to wait() before it runs a command. */
+  get isTurnOver(): boolean {
+    return this.#isTurnOver && !this.#isServing;
+  }
+
+  /** Called before a session runs. */
+  begin(): void {
     this.#beginMs = -1;
-    if (this.#isServing) return true;
-    if (this.#isTurnOver) return false;
+    if (this.#isServing || this.#isTurnOver) return;
     if (--this.#runsToSample === 0 || this.#watchedSinceMs >= 0) {
       this.#runsToSample = SAMPLE_RUNS;
       this.#timedSinceMs = this.#clock.monotonicMs();
     }
-    return true;
   }
 
   /** Called after a session has run, and has sent its long replies. */

@@ -57,6 +57,7 @@ import {
   UnitWork,
 } from "./units/interrupt.ts";
 import { Rest } from "./units/rest.ts";
+import { SharedTurns } from "./units/shared-turns.ts";
 import { Housekeeping } from "./upkeep/housekeeping.ts";
 
 const NO_BYTES = Buffer.alloc(0);
@@ -131,6 +132,7 @@ export class Store {
   keepsExpired = false;
   readonly slotHash: SlotHash;
   readonly #rest = new Rest();
+  readonly #turns: SharedTurns;
   /** The tag of a held unit's commands before the current one, and whether that one may wait for a block. */
   #heldTag = 0;
   #mayHeldWait = false;
@@ -141,6 +143,7 @@ export class Store {
 
   constructor(parts: StoreParts) {
     this.#parts = parts;
+    this.#turns = new SharedTurns(parts.options.clock);
     this.#replica = parts.replica;
     this.slotHash = parts.slotHash;
     this.boundary = parts.options.boundary ?? new Boundary();
@@ -662,7 +665,7 @@ export class Store {
 
   /** Resolves in a later turn of the event loop. */
   nextTurn(): Promise<void> {
-    return new Promise((resolve) => this.#parts.options.clock.immediate(resolve));
+    return this.#turns.next();
   }
 
   /** Called after the commit index has grown. */

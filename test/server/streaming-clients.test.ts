@@ -60,6 +60,22 @@ test("a turn ends in time, however many clients bring work in it", async () => {
   expect(readers[0]!.session.outbox.position).toBe(10);
 });
 
+test("a turn ends in time, however many commands end their waits in it", async () => {
+  const clients = new FakeClients(4 * MIB);
+  const readers = Array.from({ length: 300 }, () => clients.open());
+  for (const reader of readers) {
+    reader.read(MIB);
+    reader.send(["HOLD", "3"]);
+  }
+  clients.letGo();
+  for (let turn = 0; turn < readers.length; turn++) {
+    const sinceMs = clients.clock.monotonicMs();
+    await clients.turns(1);
+    expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(80);
+  }
+  expect(readers.every(({ session }) => session.outbox.sentBytes === 5)).toBe(true);
+});
+
 test("ChunkMemory lets sockets be read on in order, as others give room back", () => {
   const later: (() => void)[] = [];
   const chunkMemory = new ChunkMemory(MIB, (action) => later.push(action));

@@ -2,7 +2,7 @@
  * Sessions on sockets of which a test is the other end: how much a client sends and reads, and when, is the test's to
  * say. Of a server there is only what a session needs.
  *
- *     REPLY n   n bytes          HOLD   nothing, until letGo()          SPEND ms   after so long          others   a short reply
+ *     REPLY n   n bytes          HOLD [ms]   nothing until letGo(), then as SPEND          SPEND ms   after so long          others   a short reply
  */
 import type { Socket } from "bun";
 import { ByteBudget } from "../../src/base/byte-budget.ts";
@@ -107,7 +107,8 @@ export class FakeClients {
     if (name === "HOLD" && !this.#letGo.delete(session)) {
       return new Promise((resolve) => this.#held.set(session, resolve));
     }
-    if (name === "SPEND") this.clock.advance(Number(request.latin1(1)));
+    if (name === "SPEND" || (name === "HOLD" && request.count > 1))
+      this.clock.advance(Number(request.latin1(1)));
     if (name === "REPLY") reply.raw(Buffer.alloc(Number(request.latin1(1))));
     else reply.ok();
     return undefined;
