@@ -22,6 +22,8 @@ import { ORDERED_BASE } from "./ordered-pages.ts";
 import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent, type PagePlace } from "./page.ts";
 import { type PartRecords, Parts, type PartValue } from "./parts.ts";
 import {
+  contentOf,
+  LOST_CONTENT,
   newRoot,
   partCount,
   ROOT_CONTENT_OFFSET,
@@ -35,6 +37,14 @@ import {
 export const WRONG_TYPE = new CommandError(
   "WRONGTYPE Operation against a key holding the wrong kind of value",
 );
+const LOST_KEY = new CommandError(
+  "ERR data on the disk is damaged: a change of this key was lost. Delete the key, or restore it from a copy",
+);
+
+/** The error for a command that expects another type than the record has. */
+export const wrongTypeOf = (record: RecordView): CommandError =>
+  contentOf(record) === LOST_CONTENT ? LOST_KEY : WRONG_TYPE;
+
 /** Above this a collection gets pages of its own, and below that it is one page again. Tuning, not format. */
 export const PACKED_BYTES_MAX = 4096;
 const PACKED_BYTES_AGAIN = 1024;
@@ -376,7 +386,7 @@ export abstract class Collection {
       return;
     }
     if (type !== RecordType.PAGED || bytes[valueStart + ROOT_CONTENT_OFFSET] !== this.#content)
-      throw WRONG_TYPE;
+      throw wrongTypeOf(this.store.found);
     this.#openRoot(readRoot(bytes, valueStart, this.#storedRoot));
     if (this.count > 0) return;
     // All its elements have expired.

@@ -9,7 +9,7 @@
  */
 import { RecordType } from "../../base/record.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
-import { WRONG_TYPE } from "../collections/collection.ts";
+import { wrongTypeOf } from "../collections/collection.ts";
 import { KeySweeps, type RunAside } from "../collections/key-sweeps.ts";
 import { PageContent } from "../collections/page.ts";
 import { contentOf } from "../collections/root.ts";
@@ -61,7 +61,7 @@ export class Stream {
 
   /** Shows the selected key. Throws WRONG_TYPE. */
   open(): this {
-    if (!this.tryOpen()) throw WRONG_TYPE;
+    if (!this.tryOpen()) throw wrongTypeOf(this.#host.found);
     return this;
   }
 

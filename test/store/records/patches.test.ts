@@ -458,4 +458,5 @@ test("A start loses a key if the base of its patch is in a damaged block", async
   disk = new Disk(image);
   await open();
   await expectLost("its table is damaged");
+  await expect(sizeOf("key")).rejects.toThrow("a change of this key was lost");
 });
