@@ -174,6 +174,9 @@ export function printBudgets(checks: BudgetCheck[]): number {
   return checks.filter((check) => verdict(check) === "MISSED").length;
 }
 
+/** Paths of this machine stay out of the results. */
+const PATH_OPTIONS = ["peer", "before", "tree", "parent", "out"];
+
 /** Saves the run beside what identifies it; returns the path. Small sizes go to `local/`, which is not kept. */
 export async function saveResults(
   run: RunRecord,
@@ -185,7 +188,10 @@ export async function saveResults(
   const stamp = now.toISOString().slice(0, 16).replace(/[-:]/g, "").replace("T", "-");
   const path = where.path ?? join(folder, `${stamp}-${processorSlug()}${suffix}.json`);
   if (where.path === undefined) mkdirSync(folder, { recursive: true });
-  const record = { date: now.toISOString(), ...machine(), ...run };
+  const settings = Object.fromEntries(
+    Object.entries(run.settings).filter(([name]) => !PATH_OPTIONS.includes(name)),
+  );
+  const record = { date: now.toISOString(), ...machine(), ...run, settings };
   if (run.busyCoresBefore > BUSY_CORES_MAX) {
     const cores = run.busyCoresBefore.toFixed(1);
     console.log(

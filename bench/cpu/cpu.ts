@@ -86,14 +86,7 @@ export async function cpu(options: CpuOptions): Promise<number> {
       benchmark: "cpu",
       busyCoresBefore: workspace.busyCoresBefore,
       ...kinds,
-      // Paths of this machine stay out of the file.
-      settings: {
-        ...options,
-        peer: undefined,
-        before: undefined,
-        parent: undefined,
-        out: undefined,
-      },
+      settings: { ...options },
       budgets,
       ...summary,
     },
