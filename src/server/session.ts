@@ -661,7 +661,11 @@ export class Session extends Client implements RunningClient {
   }
 
   #resumeIfReady(): void {
-    if (!this.inflow.isClosed || this.isParked || this.isClosing) return;
+    if (!this.inflow.isClosed || this.isClosing) return;
+    if (this.isParked) {
+      this.#watchForEnd();
+      return;
+    }
     // Read the socket, though replies are stuck: a client that writes everything before it reads would wait for ever.
     if (this.#isOutputFull && this.outbox.isBlocked) this.inflow.readOn();
     if (this.#isHeldUp || this.#isReadingOn) return;
@@ -671,6 +675,16 @@ export class Session extends Client implements RunningClient {
     }
     this.#isReadingOn = true;
     this.#awaitTurn(() => this.#readOn());
+  }
+
+  /**
+   * Reads the socket again while a command waits, unless much input waits as well. Otherwise the end of the connection would not be
+   * noticed, and BLPOP would take an element for a client that has gone.
+   */
+  #watchForEnd(): void {
+    if (this.#isTurnDue || this.hasEnded || this.#isOutputFull) return;
+    while (!this.parser.isAhead && !this.inflow.isEmpty) this.#take(this.inflow.next()!);
+    if (!this.parser.isAhead) this.inflow.open();
   }
 
   get #isHeldUp(): boolean {

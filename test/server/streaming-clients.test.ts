@@ -76,6 +76,26 @@ test("a turn ends in time, however many commands end their waits in it", async (
   expect(readers.every(({ session }) => session.outbox.sentBytes === 5)).toBe(true);
 });
 
+test("a socket is read while its command waits, also after a wait in the queue", async () => {
+  const clients = new FakeClients(4 * MIB);
+  const [single, twice, ahead, sliced] = [1, 2, 3, 4].map(() => clients.open());
+  sliced!.send(...Array.from({ length: 100 }, () => ["SPEND", "1"]), ["HOLD"]);
+  for (let i = 0; i < 10; i++) clients.open().send(["SPEND", "50"]);
+  single!.send(["HOLD"]);
+  twice!.send(["HOLD"]);
+  // This chunk was under way when the socket was paused.
+  twice!.session.onData(Buffer.from("PING\r\n"));
+  ahead!.send(["HOLD"], ...Array.from({ length: 10_000 }, () => ["PING"]));
+  const all = [single!, twice!, ahead!, sliced!];
+  for (const client of all) client.read(MIB);
+  expect(all.map(({ isPaused }) => isPaused)).toEqual([true, true, true, true]);
+  await clients.turns(30);
+  expect(all.map(({ isPaused }) => isPaused)).toEqual([false, false, true, false]);
+  clients.letGo();
+  await clients.turns(5);
+  expect(all.map(({ session }) => session.outbox.sentBytes / 5)).toEqual([1, 2, 10_001, 101]);
+});
+
 test("ChunkMemory lets sockets be read on in order, as others give room back", () => {
   const later: (() => void)[] = [];
   const chunkMemory = new ChunkMemory(MIB, (action) => later.push(action));
