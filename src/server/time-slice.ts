@@ -8,7 +8,8 @@
  *
  * Hundreds of sessions may get input in one turn, each with work for milliseconds. Once they have used up the turn, the other
  * sessions begin in the queue. Otherwise a writer would send no heartbeats, and lose its role. To spare the clock, only a sample of
- * the runs is timed; whenever those add up to a millisecond, the rest of that turn is watched.
+ * the runs is timed; whenever those add up to a millisecond, the rest of that turn is watched. If the queue is behind already, it
+ * gets as much of such a turn as the others had: the clients that come early in each turn would otherwise have nearly all the time.
  */
 import type { Clock } from "../base/clock.ts";
 
@@ -37,6 +38,10 @@ export class TimeSlice {
   /** −1 if this turn is not watched. */
   #watchedSinceMs = -1;
   #isTurnOver = false;
+  /** Whether sessions were left in the queue after its last turn. */
+  #isBehind = false;
+  /** Time of the queue in its next turn. */
+  #queueMs = SLICE_MS;
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -68,6 +73,7 @@ export class TimeSlice {
     }
     this.#timedSinceMs = -1;
     this.#isTurnOver = this.#watchedSinceMs >= 0 && nowMs - this.#watchedSinceMs >= TURN_MS;
+    if (this.#isTurnOver && this.#isBehind) this.#queueMs = TURN_MS;
   }
 
   readonly #endWatch = (): void => {
@@ -105,7 +111,8 @@ export class TimeSlice {
   }
 
   readonly #serve = (): void => {
-    const endMs = this.#clock.monotonicMs() + SLICE_MS;
+    const endMs = this.#clock.monotonicMs() + this.#queueMs;
+    this.#queueMs = SLICE_MS;
     this.#isServing = true;
     // Serve each waiting session once. One that waits again comes in the next turn.
     for (let left = this.#queue.length; left > 0; left--) {
@@ -113,7 +120,7 @@ export class TimeSlice {
       if (this.#clock.monotonicMs() >= endMs) break;
     }
     this.#isServing = false;
-    this.#isDue = this.#queue.length > 0;
+    this.#isDue = this.#isBehind = this.#queue.length > 0;
     if (this.#isDue) this.#clock.immediate(this.#serve);
   };
 }

@@ -76,6 +76,22 @@ test("a turn ends in time, however many commands end their waits in it", async (
   expect(readers.every(({ session }) => session.outbox.sentBytes === 5)).toBe(true);
 });
 
+test("the queue gets its share while other clients use up every turn", async () => {
+  const clients = new FakeClients(4 * MIB);
+  const open = (count: number) => Array.from({ length: count }, () => clients.open());
+  const [early, late] = [open(30), open(200)];
+  for (const client of [...early, ...late]) client.read(MIB);
+  for (const client of [...early, ...late]) client.send(["SPEND", "3"]);
+  const sinceMs = clients.clock.monotonicMs();
+  while (late.at(-1)!.session.outbox.sentBytes === 0) {
+    const turnSinceMs = clients.clock.monotonicMs();
+    await clients.turns(1);
+    for (const client of early) client.send(["SPEND", "3"]);
+    expect(clients.clock.monotonicMs() - turnSinceMs).toBeLessThan(140);
+  }
+  expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(3 * late.length * 3);
+});
+
 test("a socket is read while its command waits, also after a wait in the queue", async () => {
   const clients = new FakeClients(4 * MIB);
   const [single, twice, ahead, sliced] = [1, 2, 3, 4].map(() => clients.open());
