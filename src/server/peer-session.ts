@@ -201,7 +201,8 @@ export class PeerSession {
     this.#unrunBytes = 0;
     this.#routing.defersWaits = isCrowded && this.#mayDefer;
     const isKept = this.session.onData(chunk.subarray(start, end));
-    this.#routing.defersWaits = false;
+    // A session in the queue has yet to run the units, and resets this itself.
+    if (!this.session.isTurnDue) this.#routing.defersWaits = false;
     input.release(isKept ? end : start);
   }
 

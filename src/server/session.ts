@@ -606,6 +606,7 @@ export class Session extends Client implements RunningClient {
       return;
     }
     this.#run(this.request.count > 0);
+    if (this.routing !== undefined && !this.#isTurnDue) this.routing.defersWaits = false;
     this.#resumeIfReady();
     this.#closeIfAnswered();
   }

@@ -8,6 +8,7 @@ import { Deferral } from "../../src/routing/deferral.ts";
 import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
 import { Lane, type LaneUnit } from "../../src/routing/lane.ts";
 import type { PeerLink } from "../../src/server/peer-link.ts";
+import { TimeSlice } from "../../src/server/time-slice.ts";
 import { SimRandom } from "../sim/random.ts";
 import { askText, encodeRequest } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";
@@ -225,6 +226,22 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     server.context.clients.unpause();
     link.close();
     expect(outcomes).toEqual(["deferred", "deferred"]);
+  });
+
+  test("a crowded link defers a unit that would wait, also if it comes late in a turn", async () => {
+    const key = newKey();
+    const { server } = cluster.writer(far[0]);
+    const link = server.peerLink();
+    server.context.clients.pause(cluster.clock, 2000, false);
+    const { prototype } = TimeSlice;
+    const isTurnOver = Object.getOwnPropertyDescriptor(prototype, "isTurnOver")!;
+    Object.defineProperty(prototype, "isTurnOver", { get: () => true });
+    const settled = execute(link, key, [[1, `INCR ${key}`]], true);
+    Object.defineProperty(prototype, "isTurnOver", isTurnOver);
+    const outcomes = await settled;
+    server.context.clients.unpause();
+    link.close();
+    expect(outcomes).toEqual(["deferred"]);
   });
 
   test("a unit does not pass a deferred one, even if its session is idle between them", async () => {

@@ -459,4 +459,5 @@ test("A start loses a key if the base of its patch is in a damaged block", async
   await open();
   await expectLost("its table is damaged");
   await expect(sizeOf("key")).rejects.toThrow("a change of this key was lost");
+  await expect(read("key", () => store.stream.open())).rejects.toThrow("this key was lost");
 });
