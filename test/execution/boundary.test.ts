@@ -29,12 +29,13 @@ test("an error is answered, counted in INFO and the metrics, and logged once wit
   const replies = await ask(
     ["SELECT", "2"],
     hset(key, 2000),
+    reads[0]!,
     ["ECHO", `poison:${key}`],
     ...reads,
     ["DEL", key],
     ["HGET", key, "f1"],
   );
-  expect(replies.slice(3)).toEqual([INTERNAL_ERROR, INTERNAL_ERROR, INTERNAL_ERROR, 1, null]);
+  expect(replies.slice(4)).toEqual([INTERNAL_ERROR, INTERNAL_ERROR, INTERNAL_ERROR, 1, null]);
   expect(server.errorLines).toMatchObject([{ work: "hget", database: 2, key: "k\\x22\\x0a" }]);
   expect(await infoField("internal_errors")).toBe(3);
   const metrics = await (await fetch(`http://127.0.0.1:${port}/metrics`)).text();

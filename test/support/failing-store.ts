@@ -22,6 +22,7 @@ let order: string[] = [];
 let callsLeft = 0;
 let poisoned: string | undefined;
 let isInUnit = false;
+let memtable: Memtable | undefined;
 
 type Around<T> = (call: () => unknown, self: T, args: unknown[]) => unknown;
 
@@ -53,7 +54,10 @@ for (const name of CALLS)
     return fail();
   });
 
-wrap(Memtable.prototype, "insert", (call) => (order[0] === "core" ? fail() : call()));
+wrap(Memtable.prototype, "insert", (call, self) => {
+  memtable = self;
+  return order[0] === "core" ? fail() : call();
+});
 
 wrap(RequestParser.prototype, "next", (call) => (order[0] === "parser" ? fail() : call()));
 
@@ -70,4 +74,6 @@ for (const name of Object.keys(COMMAND_HANDLERS))
     order = (context as CommandContext).request.latin1(1).split(":");
     callsLeft = Number(order[1] ?? 0);
     if (order[0] === "poison" || order[0] === "cure") poisoned = order[1];
+    // A command would not look up the pages that the last ones have used.
+    if (order[0] === "poison" && memtable !== undefined) memtable.partsStamp++;
   });

@@ -294,7 +294,7 @@ test.each([
   await world.run([changeElements(key, fields(3, 1))]);
   await world.catchUp();
   expect(replica.damage.join()).toContain(`"${key.name}" cannot be applied, since ${cause}`);
-  await expect(world.check(replica)).rejects.toThrow("WRONGTYPE");
+  await expect(world.check(replica)).rejects.toThrow("a change of this key was lost");
   await world.check(other);
   replica.damage.length = 0;
   await world.installCheckpoint(replica);
