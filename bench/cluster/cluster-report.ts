@@ -157,10 +157,7 @@ export function clusterBudgets(
     ),
     none("commands failed at handovers", ofHandovers(handovers, failed)),
     none("acknowledged writes lost", total(lost)),
-    none(
-      "stale reads at handovers",
-      ofHandovers(handovers, ({ wrongReads }) => wrongReads.length),
-    ),
+    none("stale reads", total(all.map(({ wrongReads }) => wrongReads.length))),
   ];
 }
 

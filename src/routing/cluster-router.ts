@@ -425,7 +425,7 @@ export class ClusterRouter implements Router {
     if (client.tracker !== undefined) return false;
     // The replica may be behind the watch. Then EXEC would write a value that was made from an old one.
     if (routing.watch?.slot === slot) return false;
-    const isFresh = this.#node.replication.hearsWriter;
+    const isFresh = this.#node.replication.hearsWriter && !this.redirects.isWriterSought;
     if (!isFresh && !this.#config.get("replica-serve-stale-data")) return false;
     // By this replica's log the slot is moving or has left, which the topology may not show yet.
     if (this.#node.isHeld(slot)) return false;

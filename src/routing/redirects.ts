@@ -38,6 +38,8 @@ import { hostOf, type MapReaders } from "./map-readers.ts";
 const TOLD_MS = 1000;
 /** As TOLD_MS, for other connections of the same address: pools wait up to two seconds before they repeat a command. */
 const ADDRESS_TOLD_MS = 5000;
+/** Cluster clients find a new writer within this time. */
+const FINDING_MS = 1000;
 const TOLD_ADDRESSES_MAX = 16 * 1024;
 /** Bytes around the text of an error reply. */
 const ERROR_FRAME_BYTES = "-\r\n".length;
@@ -65,6 +67,9 @@ export class Redirects {
   readonly slotHash: SlotHash;
   /** Writers that own slots: by id, the monotonic time since which they are writers; 0 for the first ones. */
   readonly #writers = new Map<string, number>();
+  /** The writer of this node's set, and when that last changed after the first one. */
+  #ownWriter: string | undefined = undefined;
+  #ownWriterChangedMs: number | undefined = undefined;
   /** When nameless clients last got MOVED, by address and slot; the oldest first. */
   readonly #toldAddresses = new Map<string, number>();
   /** This node has handed over its role and is about to end. */
@@ -84,6 +89,16 @@ export class Redirects {
   /** The number of MOVED replies. */
   get count(): number {
     return this.#count;
+  }
+
+  /**
+   * True while cluster clients may still look for the new writer of this node's set. Meanwhile ioredis sends any command to a
+   * replica, on a connection that has said READONLY without its user's wish.
+   */
+  get isWriterSought(): boolean {
+    const changedMs = this.#ownWriterChangedMs;
+    if (changedMs === undefined || this.#node.topology.isPlain) return false;
+    return this.#clock.monotonicMs() - changedMs < FINDING_MS;
   }
 
   /** Returns true if a client that has missed a slot of `set` gets MOVED, false if its command is forwarded. */
@@ -162,7 +177,16 @@ export class Redirects {
     routing?.watchedElsewhere.clear();
   }
 
+  #noteOwnWriter(): void {
+    const writer = this.#node.topology.value.setOf(this.#node.id)?.writer?.id;
+    const hadWriter = this.#ownWriter !== undefined || this.#ownWriterChangedMs !== undefined;
+    if (hadWriter && writer !== this.#ownWriter)
+      this.#ownWriterChangedMs = this.#clock.monotonicMs();
+    this.#ownWriter = writer;
+  }
+
   #noteWriters(): void {
+    this.#noteOwnWriter();
     const { sets } = this.#node.topology.value;
     const served = sets.filter((set) => set.slots.length > 0);
     // While a set has no writer, clients still know the last one.

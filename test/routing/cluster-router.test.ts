@@ -493,5 +493,18 @@ describe.each(KINDS)("over %s:", (kind) => {
       replica.config.set([["replica-serve-stale-data", "yes"]]);
       expect(await ask(client, `GET ${here}`)).toEqual(["$-1\r\n"]);
     });
+
+    test("leave READONLY reads to a new writer until clients have found it", async () => {
+      const replica = cluster.nodesOf(0)[1]!;
+      replica.replication.hearsWriter = true;
+      replica.config.set([["replica-serve-stale-data", "no"]]);
+      const client = await named(0, 1);
+      await ask(client, `SET ${here} new`, "READONLY");
+      cluster.elect(0, -1);
+      cluster.elect(0, 0);
+      expect(await ask(client, `GET ${here}`)).toEqual([bulk("new")]);
+      cluster.clock.shiftMs += 1001;
+      expect(await ask(client, `GET ${here}`)).toEqual(["$-1\r\n"]);
+    });
   });
 });
