@@ -122,7 +122,7 @@ test("clusterBudgets judges medians, and everything that was lost", () => {
     [undefined, "not measured"],
     [2, "MISSED"],
     [1, "MISSED"],
-    [0, "ok"],
+    [3, "MISSED"],
   ]);
   expect(percentile([3, 1, 2], 99)).toBe(3);
 });

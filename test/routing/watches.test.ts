@@ -155,6 +155,8 @@ describe.each(KINDS)("over %s:", (kind) => {
   });
 
   test("READONLY: what is read under a WATCH is not older than the watch", async () => {
+    // Earlier tests have changed the writer, and the replica leaves reads to a new one.
+    cluster.clock.shiftMs += 1001;
     const replica = cluster.nodesOf(0)[1]!;
     const bytes = Buffer.from(here);
     await replica.store.runUnit(() => {
