@@ -59,7 +59,15 @@ describe.skipIf(MISSING !== "")("a cluster of two sets with three nodes each", (
   }
 
   async function expectAllAt(node: ClusterProcess): Promise<void> {
-    const read = async (...words: string[]) => (await node.pipeline([["READONLY"], words]))[1];
+    // A replica that has just started may redirect a read after it has answered one.
+    const read = async (...words: string[]) => {
+      let reply: unknown;
+      await until(`${node.port} answers ${words[0]}`, async () => {
+        [, reply] = await node.pipeline([["READONLY"], words]);
+        return !(typeof reply === "string" && reply.startsWith("-MOVED "));
+      });
+      return reply;
+    };
     await until("the last unit", async () => (await read("GET", "{a}count")) === `${units}`);
     const members = Array.from({ length: units }, (_, at) => `${"m".repeat(20_000)}${1001 + at}`);
     expect(await read("ZRANGE", "{a}members", "0", "-1")).toEqual(members);
