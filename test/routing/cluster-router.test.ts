@@ -505,6 +505,14 @@ describe.each(KINDS)("over %s:", (kind) => {
       expect(await ask(client, `GET ${here}`)).toEqual([bulk("new")]);
       cluster.clock.shiftMs += 1001;
       expect(await ask(client, `GET ${here}`)).toEqual(["$-1\r\n"]);
+      // A change in another set does not concern this replica.
+      cluster.elect(1, 0);
+      expect(await ask(client, `GET ${here}`)).toEqual(["$-1\r\n"]);
+      // The second begins with the new writer, however long the set had none.
+      cluster.elect(0, -1);
+      cluster.clock.shiftMs += 1001;
+      cluster.elect(0, 0);
+      expect(await ask(client, `GET ${here}`)).toEqual([bulk("new")]);
     });
   });
 });

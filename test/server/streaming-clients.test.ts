@@ -144,3 +144,31 @@ test("ReplyMemory lets commands run ahead of slow readers less, the more there a
   };
   expect([at(0), at(10), at(64), at(10_000)]).toEqual([MIB, MIB, MIB / 2, MIB / 16]);
 });
+
+test("the queue has its short share again once the other clients leave time", async () => {
+  const clients = new FakeClients(4 * MIB);
+  const all = Array.from({ length: 330 }, () => clients.open());
+  for (const client of all) client.read(MIB);
+  for (const client of all) client.send(["SPEND", "3"]);
+  await clients.turns(2);
+  for (const client of all.slice(0, 30)) client.send(["SPEND", "3"]);
+  await clients.turns(3);
+  const sinceMs = clients.clock.monotonicMs();
+  await clients.turns(1);
+  expect(all.at(-1)!.session.outbox.sentBytes).toBe(0);
+  expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(10);
+});
+
+test("kept chunks stay counted while a command waits and much input waits after it", async () => {
+  const clients = new FakeClients(4 * MIB);
+  const client = clients.open();
+  client.read(MIB);
+  for (let i = 0; i < 10; i++) clients.open().send(["SPEND", "50"]);
+  client.send(["HOLD"]);
+  for (let i = 0; i < 3; i++) client.session.onData(Buffer.from("PING\r\n".repeat(20_000)));
+  await clients.turns(30);
+  expect(client.session.inflow.keptBytes).toBeGreaterThan(2 * 6 * 20_000);
+  clients.letGo();
+  await clients.turns(10);
+  expect(client.session.outbox.sentBytes / 5).toBe(60_001);
+});
