@@ -104,7 +104,7 @@ export class Redirects {
   /** Returns true if a client that has missed a slot of `set` gets MOVED, false if its command is forwarded. */
   applies(client: RoutedClient, slot: number, set: TopologySet): boolean {
     if (client.routing?.kind === "local" || this.#node.topology.isPlain) return false;
-    if (this.alwaysOf(client, set)) return true;
+    if (this.alwaysOf(client, set)) return !this.#hasComeBack(client, slot, set);
     // With CLIENT REPLY OFF the client would not see the MOVED.
     if (client.replyMode.isSilent) return false;
     if (this.isUnderWay(client, slot)) return true;
@@ -117,6 +117,14 @@ export class Redirects {
     // MOVED would make EXEC fail.
     if (client.transaction !== undefined) return false;
     return this.isLeaving || this.#shouldLearnWriter(client, set.writer.id);
+  }
+
+  /** Returns true if a client that wants replica reads has had MOVED while the writer is sought. It would get that until it gives up. */
+  #hasComeBack(client: RoutedClient, slot: number, set: TopologySet): boolean {
+    if (client.routing?.isReadonly !== true || !this.isWriterSought) return false;
+    if (this.#config.get("cluster-redirect") === "moved") return false;
+    const isOwnSet = set === this.#node.topology.value.setOf(this.#node.id);
+    return isOwnSet && this.#wasTold(client, slot) && !this.isUnderWay(client, slot);
   }
 
   /** Returns true if the client's commands are never forwarded. */

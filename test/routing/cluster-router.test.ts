@@ -514,5 +514,17 @@ describe.each(KINDS)("over %s:", (kind) => {
       cluster.elect(0, 0);
       expect(await ask(client, `GET ${here}`)).toEqual([bulk("new")]);
     });
+
+    test("redirect a READONLY client to a new writer once, since it may come back", async () => {
+      const client = await connect(0, 1);
+      await ask(await named(), `SET ${here} new`);
+      await ask(client, "CLIENT SETINFO LIB-NAME crc32", "READONLY");
+      cluster.elect(0, -1);
+      cluster.elect(0, 0);
+      expect(await ask(client, `GET ${here}`)).toEqual([movedTo(here)]);
+      expect(await ask(client, `GET ${here}`)).toEqual([bulk("new")]);
+      redirect("moved");
+      expect(await ask(client, `GET ${here}`)).toEqual([movedTo(here)]);
+    });
   });
 });
