@@ -14,6 +14,7 @@ import {
 } from "bun:test";
 import { rmSync } from "node:fs";
 import {
+  askReplica,
   field,
   identityOf,
   nodeAt,
@@ -44,7 +45,7 @@ const ODD: readonly (readonly [key: string, value: string])[] = [
   ["k".repeat(65_535), "long key"],
   ["large", "L".repeat(3_000_000)],
 ];
-const ODD_KEYS = ODD.map(([key]) => key);
+const ODD_READS = ODD.map(([key]) => ["GET", key]);
 const ODD_VALUES = ODD.map(([, value]) => value);
 
 /** Far less than it takes to notice that a node is gone, let alone to give up. */
@@ -59,16 +60,6 @@ function keysNamed(name: string, count: number): string[] {
 async function setOdd(node: ClusterProcess): Promise<void> {
   const commands = ODD.map(([key, value]) => ["SET", key, value]);
   expect(await node.pipeline(commands)).toEqual(ODD.map(() => "OK"));
-}
-
-/** The first replies that are no redirects. A replica that has just started may redirect again after it has answered. */
-async function readOddAt(node: ClusterProcess): Promise<unknown[]> {
-  let values: unknown[] = [];
-  await until(`${node.port} answers reads`, async () => {
-    values = await readAt(node, ODD_KEYS);
-    return !values.some((value) => `${value}`.startsWith("-MOVED "));
-  });
-  return values;
 }
 
 /** Kills a node, and takes its disk away. */
@@ -203,7 +194,7 @@ describe.skipIf(MISSING !== "")("acceptance", () => {
     });
     expect(during.length).toBeGreaterThan(100);
     await untilAllRead(joined, [...before, ...during], "v");
-    for (const node of joined) expect(await readOddAt(node)).toEqual(ODD_VALUES);
+    for (const node of joined) expect(await askReplica(node, ODD_READS)).toEqual(ODD_VALUES);
     writer.signal("SIGTERM");
     expect(await writer.exited()).toBe(0);
     const successor = await writerOf(cluster);
@@ -255,7 +246,7 @@ describe.skipIf(MISSING !== "")("acceptance: three copies, two asked for", () =>
       await untilAllRead(await replicasOf(cluster), [`new ${round}`], "v");
       killed.launch();
       await untilAllRead([killed], [...keys, `new ${round}`], "v");
-      expect(await readOddAt(killed)).toEqual(ODD_VALUES);
+      expect(await askReplica(killed, ODD_READS)).toEqual(ODD_VALUES);
       expect(await identityOf(killed)).toEqual({ ...before, flags: "myself,slave", slots: [] });
       await untilMembers(cluster, cluster.nodes);
     }

@@ -1,6 +1,7 @@
 /** Wide frames, long members and continued pages through a move of their slot and through a checkpoint, with kills. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { slotOf } from "../../src/base/slot.ts";
+import { askReplica } from "../support/cluster-view.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import type { ReplyValue } from "../support/raw-connection.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
@@ -59,15 +60,7 @@ describe.skipIf(MISSING !== "")("a cluster of two sets with three nodes each", (
   }
 
   async function expectAllAt(node: ClusterProcess): Promise<void> {
-    // A replica that has just started may redirect a read after it has answered one.
-    const read = async (...words: string[]) => {
-      let reply: unknown;
-      await until(`${node.port} answers ${words[0]}`, async () => {
-        [, reply] = await node.pipeline([["READONLY"], words]);
-        return !(typeof reply === "string" && reply.startsWith("-MOVED "));
-      });
-      return reply;
-    };
+    const read = async (...words: string[]) => (await askReplica(node, [words]))[0];
     await until("the last unit", async () => (await read("GET", "{a}count")) === `${units}`);
     const members = Array.from({ length: units }, (_, at) => `${"m".repeat(20_000)}${1001 + at}`);
     expect(await read("ZRANGE", "{a}members", "0", "-1")).toEqual(members);

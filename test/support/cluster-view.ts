@@ -67,6 +67,19 @@ export async function readAt(node: ClusterProcess, keys: readonly string[]): Pro
   return values;
 }
 
+/** The first replies of a replica that have no redirect. After its start it forwards a read until it has the map, and then redirects. */
+export async function askReplica(
+  node: ClusterProcess,
+  commands: readonly (readonly string[])[],
+): Promise<ReplyValue[]> {
+  let replies: ReplyValue[] = [];
+  await until(`${node.port} answers reads`, async () => {
+    [, ...replies] = await node.pipeline([["READONLY"], ...commands]);
+    return !replies.some((reply) => typeof reply === "string" && reply.startsWith("-MOVED "));
+  });
+  return replies;
+}
+
 export async function untilAllRead(
   nodes: readonly ClusterProcess[],
   keys: readonly string[],
