@@ -12,6 +12,7 @@ import {
 import { mkdtempSync, rmSync } from "node:fs";
 import { networkInterfaces, tmpdir } from "node:os";
 import { join } from "node:path";
+import { until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { freePort } from "../support/ports.ts";
 import { HttpServer } from "./http-server.ts";
@@ -187,7 +188,10 @@ describe("GET /metrics", () => {
     const stats = `${await server.ask("INFO", "commandstats")}`;
     expect(stats).toContain("cmdstat_del:calls=1,");
     expect(before).toBe(0);
-    expect(await server.ask("INFO", "clients")).toContain("connected_clients:1\r\n");
+    // The server may see the close of the last ask() after it has run the next.
+    await until("only the client that asks is left", async () =>
+      `${await server.ask("INFO", "clients")}`.includes("connected_clients:1\r\n"),
+    );
   });
 });
 
