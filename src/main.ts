@@ -19,6 +19,7 @@ import { divideMemory } from "./app/memory-plan.ts";
 import { openRing } from "./app/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node-parts.ts";
 import { startStandalone } from "./app/standalone-node.ts";
+import { TlsSetup } from "./app/tls-setup.ts";
 import { reportReady, startInBackground } from "./base/background.ts";
 import { ByteBudget } from "./base/byte-budget.ts";
 import { type Clock, SystemClock } from "./base/clock.ts";
@@ -150,6 +151,8 @@ function announceProcess(config: Config, log: Logger): (state: string) => void {
 async function serve(config: Config, logger: RootLogger): Promise<void> {
   const ring = openRing(config, logger.child("server"));
   const clock = ring?.clock ?? new SystemClock();
+  const tlsSetup = TlsSetup.open({ config, clock, logger: logger.child("tls") });
+  const tls = tlsSetup?.credentials;
   const fileSystem = new DiskFileSystem();
   const directory = config.get("dir");
   makeDataDirectory(directory);
@@ -176,6 +179,7 @@ async function serve(config: Config, logger: RootLogger): Promise<void> {
   const stop = async (): Promise<void> => {
     log.info({}, "stopping");
     tellManager("STOPPING=1");
+    tlsSetup?.stop();
     // Probes say so until the end.
     await http?.drain();
     // Nothing has been promised to anybody before it is ready.
@@ -188,9 +192,12 @@ async function serve(config: Config, logger: RootLogger): Promise<void> {
   const requestStop = onStopRequest(clock, () => {
     stop().catch(onFatal);
   });
-  process.on("SIGHUP", () => logger.reopen());
+  process.on("SIGHUP", () => {
+    logger.reopen();
+    tlsSetup?.reload();
+  });
   node = await startNode(config, {
-    ...{ config, logger, clock, ring, fileSystem, directory, plan, onFatal },
+    ...{ config, logger, clock, ring, tls, fileSystem, directory, plan, onFatal },
     executor: await WorkerExecutor.start(config.memoryBytes, tableFiles),
     largeBytes: new ByteBudget(plan.clientBytes),
     host,

@@ -9,6 +9,7 @@ import { MemoryGuard } from "../base/memory-guard.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
 import { RestingTimers } from "../base/resting-timers.ts";
 import type { SocketRing } from "../base/ring/socket-ring.ts";
+import type { TlsCredentials } from "../base/tls-credentials.ts";
 import type { StoreLogOptions } from "../cluster/member/store-log.ts";
 import type { Config } from "../config/config.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
@@ -25,6 +26,8 @@ export interface NodeParts {
   readonly clock: Clock;
   /** Serves the clients' sockets; `clock` is then the ring's. Undefined: the runtime serves them. */
   readonly ring?: SocketRing | undefined;
+  /** Undefined: nothing uses TLS. */
+  readonly tls?: TlsCredentials | undefined;
   readonly fileSystem: FileSystem;
   /** The data directory. It exists, and no other process uses it. */
   readonly directory: string;

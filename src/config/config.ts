@@ -53,6 +53,14 @@ const NO_TEXT = { error: "argument must be UTF-8" };
 
 type Listener<T> = (value: T) => void;
 
+/** The values of a Config, or those that it would have after a CONFIG SET. */
+export type ConfigValues = Pick<Config, "get">;
+
+interface ChangeCheck {
+  readonly names: readonly string[];
+  apply(planned: ConfigValues): string | undefined;
+}
+
 interface Slot {
   readonly entry: CatalogueEntry;
   value: unknown;
@@ -106,6 +114,7 @@ export class Config {
   /** Canonical names that CONFIG SET changed since the start. */
   readonly #changed = new Set<string>();
   readonly #listeners = new Map<string, Listener<unknown>[]>();
+  readonly #checks: ChangeCheck[] = [];
   /** Why directives that can be set elsewhere cannot be set in this process. */
   readonly #frozen = new Map<string, string>();
   readonly #userLines: Assignment[] = [];
@@ -221,6 +230,8 @@ export class Config {
       if ("error" in parsed) return setFailed(name.toLowerCase(), parsed.error);
       planned.set(slot, parsed.value);
     }
+    const refused = this.#refusalOfValues(planned);
+    if (refused !== undefined) return refused;
     for (const [slot, value] of planned) {
       slot.value = value;
       this.#values[slot.entry.name] = value;
@@ -255,6 +266,28 @@ export class Config {
       if (frozen !== undefined) return setFailed(name, frozen);
       if (seen.has(name.toLowerCase())) return setFailed(name, "duplicate parameter");
       seen.add(name.toLowerCase());
+    }
+    return undefined;
+  }
+
+  /**
+   * Calls `apply` once for a CONFIG SET that has some of `names`, before any value changes. If it returns a problem, CONFIG SET
+   * fails with that.
+   */
+  beforeChange(names: readonly DirectiveName[], apply: ChangeCheck["apply"]): void {
+    this.#checks.push({ names, apply });
+  }
+
+  #refusalOfValues(planned: ReadonlyMap<Slot, unknown>): string | undefined {
+    const changes = Object.fromEntries(
+      [...planned].map(([{ entry }, value]) => [entry.name, value]),
+    );
+    for (const { names, apply } of this.#checks) {
+      const first = Object.keys(changes).find((name) => names.includes(name));
+      if (first === undefined) continue;
+      const values = { ...this.#values, ...changes } as DirectiveValues;
+      const problem = apply({ get: (name) => values[name] });
+      if (problem !== undefined) return setFailed(first, problem);
     }
     return undefined;
   }

@@ -5,6 +5,7 @@ export const SECTIONS = {
   network: "Network",
   process: "Process",
   security: "Security",
+  tls: "TLS",
   data: "Data and durability",
   memory: "Memory",
   clients: "Clients",

@@ -25,6 +25,7 @@ import {
   words,
   yesNo,
 } from "./kinds.ts";
+import { TLS } from "./tls-directives.ts";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
@@ -36,7 +37,7 @@ const ANY_INTEGER = { ...UNBOUNDED, min: -UNBOUNDED.max };
 const NETWORK = {
   port: fixed("network", integer({ min: 0, max: 65535 }), {
     default: "6379",
-    help: "TCP port for clients. 0: none, with `unixsocket`.",
+    help: "TCP port for clients. 0: none, with `tls-port` or `unixsocket`.",
   }),
   bind: fixed("network", words("list of addresses"), {
     default: "* -::*",
@@ -285,6 +286,7 @@ export const DIRECTIVES = {
   ...NETWORK,
   ...PROCESS,
   ...SECURITY,
+  ...TLS,
   ...DATA,
   ...ENCODINGS,
   ...MEMORY,

@@ -49,7 +49,6 @@ set-proc-title yes
 stop-writes-on-bgsave-error yes
 syslog-enabled no
 tls-cluster no
-tls-prefer-server-ciphers no
 tls-replication no
 tls-session-caching yes
 `;
@@ -89,7 +88,6 @@ shutdown-timeout 10
 socket-mark-id 0
 stream-node-max-entries 100
 tcp-backlog 511
-tls-port 0
 tls-session-cache-size 20480
 tls-session-cache-timeout 300
 `;
@@ -135,19 +133,8 @@ shutdown-on-sigint default
 shutdown-on-sigterm default
 syslog-facility local0
 syslog-ident redis
-tls-auth-clients yes
-tls-ca-cert-dir
-tls-ca-cert-file
-tls-cert-file
-tls-ciphers
 tls-ciphersuites
-tls-client-cert-file
-tls-client-key-file
-tls-client-key-file-pass
 tls-dh-params-file
-tls-key-file
-tls-key-file-pass
-tls-protocols
 `;
 
 const ALIASES = `
@@ -207,14 +194,11 @@ aclfile
 min-replicas-to-write 0
 replicaof
 tls-cluster no
-tls-port 0
 tls-replication no
 `;
 
 const SECRETS = `
 masterauth
-tls-client-key-file-pass
-tls-key-file-pass
 `;
 
 /**
@@ -297,8 +281,6 @@ slowlog-entry-max-string-len
 stream-idmp-duration
 stream-idmp-maxsize
 tcp-keepalive-probes
-tls-auth-clients-user
-tls-auto-reload-interval
 unixsocketgroup
 use-exit-on-panic
 vset-force-single-threaded-execution

@@ -101,6 +101,8 @@ export abstract class Client {
   abstract readonly connectedMs: number;
   /** Time of the last batch of commands on the log's clock (Store.nowMs). */
   lastActiveMs = 0;
+  /** Whether the client has connected to `tls-port`. */
+  isOnTls = false;
   /** Set by SELECT. */
   database = 0;
   name = "";

@@ -339,7 +339,10 @@ describe("Config.set", () => {
       failed("maxmemory-clients", "percentage argument must be less or equal to 100"),
     ],
     [[["replicaof", "a 1"]], failed("replicaof", "can't set immutable config")],
-    [[["tls-port", "1"]], failed("tls-port", 'not supported by dkv; only "0" is accepted')],
+    [
+      [["min-replicas-to-write", "1"]],
+      failed("min-replicas-to-write", 'not supported by dkv; only "0" is accepted'),
+    ],
     [
       [
         ["maxclients", "5"],
