@@ -18,6 +18,7 @@ import { ClusteredNode } from "./app/clustered-node.ts";
 import { divideMemory } from "./app/memory-plan.ts";
 import { openRing } from "./app/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node-parts.ts";
+import { openCoordinator } from "./app/open-coordinator.ts";
 import { startStandalone } from "./app/standalone-node.ts";
 import { TlsSetup } from "./app/tls-setup.ts";
 import { reportReady, startInBackground } from "./base/background.ts";
@@ -32,7 +33,6 @@ import { keepPidFile } from "./base/pid-file.ts";
 import { SystemProcessMemory } from "./base/process-memory.ts";
 import { ServiceManager } from "./base/service-manager.ts";
 import { readTextFile } from "./base/text-file.ts";
-import { ZookeeperCoordinator } from "./cluster/coordination/zookeeper-coordinator.ts";
 import { Config } from "./config/config.ts";
 import { informationFor } from "./config/help.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
@@ -70,13 +70,7 @@ function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
   });
   const log = logger.child("cluster");
   log.info({ zookeeper: config.get("zookeeper") }, "joining the cluster");
-  const digest = config.get("zookeeper-auth");
-  const coordinator = new ZookeeperCoordinator({
-    address: settings.zookeeper,
-    sessionTimeoutMs: config.get("cluster-zookeeper-session-timeout"),
-    ...(digest === "" ? {} : { digest }),
-    ...{ clock, logger: log, random: Math.random },
-  });
+  const coordinator = openCoordinator(config, { clock, logger: log, random: Math.random });
   return ClusteredNode.start(parts, settings, coordinator);
 }
 

@@ -10,11 +10,13 @@ import {
   DEFAULT_REPLICATION_OPTIONS,
   type ReplicationOptions,
 } from "../cluster/replication/options.ts";
+import type { PeerTls } from "../cluster/transport/peer-tls.ts";
 import type { Address } from "../cluster/transport/transport.ts";
-import type { Config } from "../config/config.ts";
+import type { Config, ConfigValues } from "../config/config.ts";
 import { isLoopback, listenAddresses } from "../server/network.ts";
 
 const PEER_PORT_OFFSET = 10_000;
+const TLS_PEER_PORT_OFFSET = 1000;
 const PORT_MAX = 65_535;
 const ANY_HOST = "0.0.0.0";
 const ANY_IPV6 = "::";
@@ -30,12 +32,16 @@ export interface NodeSettings {
   readonly peerAddress: Address;
   /** More hosts to listen on, with the same port. */
   readonly otherPeerHosts: readonly string[];
-  /** The address that clients and other nodes get. */
+  /** Undefined without TLS between nodes. */
+  readonly peerTls?: Omit<PeerTls, "credentials"> | undefined;
+  /** The address that clients and other nodes get, as in the node's document. */
   readonly announced: {
     readonly host: string;
     readonly port: number;
     readonly peerPort: number;
     readonly hostname: string;
+    readonly tlsPort?: number;
+    readonly tlsPeerPort?: number;
   };
 }
 
@@ -59,7 +65,7 @@ export function clusterSettings(config: Config, surroundings: Surroundings): Clu
 
 /** Throws StartupError. */
 export function nodeSettings(config: Config, surroundings: Surroundings): NodeSettings {
-  const port = config.get("port");
+  const port = config.get("port") || config.get("tls-port");
   const peerPort = config.get("peer-port") || port + PEER_PORT_OFFSET;
   if (config.get("engine-segment-bytes") > FRAME_BYTES_MAX)
     throw new StartupError(
@@ -67,7 +73,7 @@ export function nodeSettings(config: Config, surroundings: Surroundings): NodeSe
     );
   if (port === 0)
     throw new StartupError(
-      "a node of a cluster needs a port that stays the same: set port to another value than 0",
+      "a node of a cluster needs a port that stays the same: set port or tls-port to another value than 0",
     );
   if (peerPort > PORT_MAX)
     throw new StartupError(
@@ -75,19 +81,72 @@ export function nodeSettings(config: Config, surroundings: Surroundings): NodeSe
     );
   const hosts = hostsOf(config, surroundings.addresses);
   const [peerHost, ...otherPeerHosts] = hosts.filter((host) => !isCovered(host, hosts));
+  const secret = secretOf(config, surroundings);
+  const peerTls = peerTlsSettings(config, peerPort, secret);
   return {
     shape: shapeOf(config),
     replication: { ...DEFAULT_REPLICATION_OPTIONS, ...leaseOf(config), ...patienceOf(config) },
-    secret: secretOf(config, surroundings),
+    secret,
+    peerTls,
     peerAddress: { host: peerHost!, port: peerPort },
     otherPeerHosts,
     announced: {
       host: config.get("cluster-announce-ip") || addressOf(hosts, surroundings.addresses),
-      port: config.get("cluster-announce-port") || port,
-      peerPort: config.get("cluster-announce-peer-port") || peerPort,
+      ...announcedClientPorts(config),
+      ...announcedPeerPorts(config, peerPort, peerTls),
       hostname: config.get("cluster-announce-hostname"),
     },
   };
+}
+
+/** Returns the setting that holds for TLS between nodes. */
+export function peerTlsOf(config: ConfigValues): "no" | "optional" | "yes" {
+  if (!config.get("cluster-enabled")) return "no";
+  const setting = config.get("tls-cluster");
+  return setting === "no" && config.get("tls-replication") ? "yes" : setting;
+}
+
+function peerTlsSettings(
+  config: Config,
+  peerPort: number,
+  secret: Uint8Array,
+): NodeSettings["peerTls"] {
+  const setting = peerTlsOf(config);
+  if (setting === "no") return undefined;
+  if (secret.length === 0)
+    throw new StartupError(
+      "TLS between nodes (tls-cluster, tls-replication) needs a secret, or any client with a certificate could act as a node: give all nodes the same cluster-secret or cluster-secret-file",
+    );
+  const name = config.get("tls-cluster-name");
+  if (setting === "yes") return { name, secondPort: undefined };
+  const secondPort = config.get("tls-peer-port") || peerPort + TLS_PEER_PORT_OFFSET;
+  if (secondPort > PORT_MAX || secondPort === peerPort)
+    throw new StartupError(
+      `tls-peer-port would be ${secondPort}: set it to another port than peer-port, up to ${PORT_MAX}`,
+    );
+  return { name, secondPort };
+}
+
+/** A node with `port 0` announces its TLS port as both. */
+function announcedClientPorts(config: Config): { port: number; tlsPort?: number } {
+  const port = config.get("cluster-announce-port") || config.get("port");
+  if (config.get("tls-port") === 0) return { port };
+  if (config.get("port") !== 0)
+    return { port, tlsPort: config.get("cluster-announce-tls-port") || config.get("tls-port") };
+  // As in Redis, cluster-announce-port names the TLS port if that is the only one.
+  const tlsPort = config.get("cluster-announce-tls-port") || port || config.get("tls-port");
+  return { port: tlsPort, tlsPort };
+}
+
+function announcedPeerPorts(
+  config: Config,
+  listening: number,
+  tls: NodeSettings["peerTls"],
+): { peerPort: number; tlsPeerPort?: number } {
+  const peerPort = config.get("cluster-announce-peer-port") || listening;
+  if (tls === undefined) return { peerPort };
+  if (tls.secondPort === undefined) return { peerPort, tlsPeerPort: peerPort };
+  return { peerPort, tlsPeerPort: config.get("cluster-announce-tls-peer-port") || tls.secondPort };
 }
 
 /** Returns the Sentinel port that clients are told; undefined if this node has none. */

@@ -41,6 +41,10 @@ import { inspectOwnData } from "./own-data.ts";
 
 const NO_SECRET =
   "no cluster-secret: any process that reaches the peer port is accepted as a node of the cluster";
+const SOME_IN_CLEAR =
+  "tls-cluster optional: replication and commands go in clear to nodes without TLS. Set tls-cluster yes once all nodes have optional";
+const ALL_IN_CLEAR =
+  "clients have TLS, but replication and commands go in clear between nodes: set tls-cluster";
 /**
  * The MEMBER file notes at the start whether a power failure may lose acknowledged writes, so the policy must not change.
  */
@@ -132,6 +136,7 @@ export class ClusteredNode implements RunningNode {
     this.#warnOf(settings);
     if (settings.secret.length === 0)
       this.#log.warn({ port: settings.peerAddress.port }, NO_SECRET);
+    this.#warnOfClearLinks(settings);
     this.#node = await ClusterNode.start({
       coordinator,
       fileSystem,
@@ -239,6 +244,13 @@ export class ClusteredNode implements RunningNode {
     }
   }
 
+  #warnOfClearLinks({ peerTls, peerAddress }: NodeSettings): void {
+    const fields = { port: peerAddress.port };
+    if (peerTls?.secondPort !== undefined) this.#log.warn(fields, SOME_IN_CLEAR);
+    if (peerTls === undefined && this.#parts.config.get("tls-port") !== 0)
+      this.#log.warn(fields, ALL_IN_CLEAR);
+  }
+
   /** Warns once if the replica set was formed with other values than are configured now: these apply to new sets only. */
   #compareShape(configured: Copies, formed: Copies): void {
     const isSame =
@@ -260,9 +272,9 @@ export class ClusteredNode implements RunningNode {
 
   #openPeerPort(
     identity: ClusterNode["identity"],
-    { secret, peerAddress: address, otherPeerHosts: otherHosts }: NodeSettings,
+    { secret, peerAddress: address, otherPeerHosts: otherHosts, peerTls }: NodeSettings,
   ): TransportPeers {
-    const { clock, random, onFatal } = this.#parts;
+    const { clock, random, tls, onFatal } = this.#parts;
     const logger = this.#log;
     const sockets = new SocketTransport({
       identity,
@@ -270,6 +282,7 @@ export class ClusteredNode implements RunningNode {
       allowsNoSecret: true,
       address,
       otherHosts,
+      tls: peerTls && { ...peerTls, credentials: tls! },
       clock,
       logger,
       onFatal,

@@ -10,6 +10,7 @@ import { type IdentityFiles, TlsError } from "../base/tls-files.ts";
 import type { Config, ConfigValues } from "../config/config.ts";
 import type { DirectiveName } from "../config/directives.ts";
 import { TLS } from "../config/tls-directives.ts";
+import { peerTlsOf } from "./cluster-settings.ts";
 
 /** Redis's words. The reason names files of the server, so it goes to the log. */
 const SET_FAILED = "Unable to update TLS configuration. Check server logs.";
@@ -25,16 +26,21 @@ export interface TlsSetupOptions {
 }
 
 function isTlsUsed(config: ConfigValues): boolean {
+  if (peerTlsOf(config) !== "no") return true;
   return config.get("tls-port") !== 0 || (config.get("http-tls") && config.get("http-port") !== 0);
 }
 
 function authoritiesNeededBy(config: ConfigValues): string | undefined {
+  if (peerTlsOf(config) !== "no") return "TLS between nodes";
   const clients = config.get("tls-auth-clients");
   if (config.get("tls-port") !== 0 && clients !== "no") return `tls-auth-clients ${clients}`;
   return undefined;
 }
 
-function identityFiles(config: ConfigValues, prefix: "tls" | "tls-client"): IdentityFiles {
+export function identityFiles(
+  config: ConfigValues,
+  prefix: "tls" | "tls-client" | "zookeeper-tls",
+): IdentityFiles {
   return {
     certificate: { name: `${prefix}-cert-file`, path: config.get(`${prefix}-cert-file`) },
     key: { name: `${prefix}-key-file`, path: config.get(`${prefix}-key-file`) },

@@ -4,6 +4,7 @@
  * Positions are indexes of frames, since these mean the same on every node of a set; bytes of log do not.
  */
 import type { SessionState } from "./coordination/coordinator.ts";
+import type { Audience } from "./endpoint.ts";
 import type { Admission, Role } from "./replication/member.ts";
 import type { Takeovers } from "./replication/member-status.ts";
 
@@ -93,7 +94,8 @@ export interface ReplicationStatus {
 }
 
 export interface Replication {
-  status(): ReplicationStatus;
+  /** Hosts and ports are those for `audience`; by default, for operators. */
+  status(audience?: Audience): ReplicationStatus;
   /** Whether clients' writes are taken here. */
   readonly isServing: boolean;
   /** Whether this node, a replica, hears its writer: what it shows is hardly older than what was last committed. */

@@ -25,6 +25,8 @@ export interface TopologyNode {
   readonly host: string;
   readonly port: number;
   readonly peerPort: number;
+  /** Undefined: none. The same as `port` if the node has no port in clear. */
+  readonly tlsPort?: number;
   /** Empty: none. */
   readonly hostname: string;
   readonly health: NodeHealth;
@@ -191,8 +193,9 @@ export function nodesWithAddress(
   present: ReadonlySet<string>,
 ): NodeDocument[] {
   const taken = new Set<string>();
-  const addressesOf = ({ host, port, peerPort }: NodeDocument) => [
+  const addressesOf = ({ host, port, tlsPort = port, peerPort }: NodeDocument) => [
     `${host} ${port}`,
+    `${host} ${tlsPort}`,
     `${host} peer ${peerPort}`,
   ];
   for (const node of nodes)
@@ -215,8 +218,17 @@ export function topologyOf(source: TopologySource): Topology {
 }
 
 function nodeOfDocument(document: NodeDocument, health: NodeHealth): TopologyNode {
-  const { id, host, port, peerPort, hostname, version } = document;
-  return { id, host, port, peerPort, hostname, health, version };
+  const { id, host, port, peerPort, hostname, version, tlsPort } = document;
+  return {
+    id,
+    host,
+    port,
+    peerPort,
+    hostname,
+    health,
+    version,
+    ...(tlsPort !== undefined && { tlsPort }),
+  };
 }
 
 function setOfDocument(

@@ -77,9 +77,46 @@ export const CLUSTER = {
     isSecret: true,
     help: "user:password for ZooKeeper's digest scheme. Documents are made so that only this user may read or change them; all nodes need the same. Empty: whoever reaches the ensemble may.",
   }),
+  "zookeeper-tls": fixed("cluster", yesNo(), {
+    default: "no",
+    help: "Connect to ZooKeeper with TLS; `zookeeper` then names its secureClientPort. Each server's certificate needs the host that is named there.",
+  }),
+  "zookeeper-tls-ca-cert-file": fixed("cluster", text("path"), {
+    default: "",
+    help: "The authorities that sign ZooKeeper's certificates, as PEM. Empty: those of `tls-ca-cert-file` and `tls-ca-cert-dir`.",
+  }),
+  "zookeeper-tls-cert-file": fixed("cluster", text("path"), {
+    default: "",
+    help: "The certificate that this node shows to ZooKeeper. Empty: that of `tls-client-cert-file`, or else of `tls-cert-file`, or else none.",
+  }),
+  "zookeeper-tls-key-file": fixed("cluster", text("path"), {
+    default: "",
+    help: "The key of `zookeeper-tls-cert-file`.",
+  }),
+  "zookeeper-tls-key-file-pass": fixed("cluster", text(), {
+    default: "",
+    isSecret: true,
+    help: "Password of that key; empty: it is not encrypted.",
+  }),
   "peer-port": fixed("cluster", integer(PORT, "integer, 0 = automatic"), {
     default: "0",
-    help: "TCP port for the other nodes. Automatic: port + 10000.",
+    help: "TCP port for the other nodes. Automatic: port + 10000; with `port 0`, tls-port + 10000.",
+  }),
+  "tls-cluster": fixed("cluster", choice("no", "optional", "yes"), {
+    default: "no",
+    help: "TLS between nodes, with certificates on both sides; it needs a cluster-secret. `yes`: peer-port has TLS, and no link is in clear. `optional`: the step between, for a running cluster; TLS on tls-peer-port with the nodes that have it, in clear with the others.",
+  }),
+  "tls-replication": fixed("cluster", yesNo(), {
+    default: "no",
+    help: "Replication uses the links between nodes, so `yes` turns `tls-cluster no` into `yes`. A server by itself replicates nothing.",
+  }),
+  "tls-cluster-name": fixed("cluster", host("name"), {
+    default: "",
+    help: "A name that the certificates of all nodes have. Empty: each certificate needs its node's cluster-announce-hostname, or else its announced address.",
+  }),
+  "tls-peer-port": fixed("cluster", integer(PORT, "integer, 0 = automatic"), {
+    default: "0",
+    help: "Second TCP port for the other nodes, with TLS; only with `tls-cluster optional`. Automatic: peer-port + 1000.",
   }),
   "replication-factor": fixed("cluster", integer(COPIES), {
     default: "3",
@@ -166,9 +203,25 @@ export const CLUSTER = {
     default: "0",
     help: "Port that clients are told. Automatic: port.",
   }),
+  "cluster-announce-tls-port": fixed("cluster", integer(PORT, "integer, 0 = automatic"), {
+    default: "0",
+    help: "Port that clients with TLS are told. Automatic: tls-port.",
+  }),
+  "cluster-preferred-endpoint-type": settable(
+    "cluster",
+    choice("ip", "hostname", "unknown-endpoint"),
+    {
+      default: "ip",
+      help: "How nodes are named to clients. `hostname`: by their cluster-announce-hostname, if they have one; clients with TLS check that name. `unknown-endpoint`: MOVED and the maps of slots name only ports.",
+    },
+  ),
   "cluster-announce-peer-port": fixed("cluster", integer(PORT, "integer, 0 = automatic"), {
     default: "0",
     help: "Port that nodes are told. Automatic: peer-port.",
+  }),
+  "cluster-announce-tls-peer-port": fixed("cluster", integer(PORT, "integer, 0 = automatic"), {
+    default: "0",
+    help: "Port for TLS that nodes are told with `tls-cluster optional`. Automatic: tls-peer-port.",
   }),
   "cluster-announce-sentinel-port": fixed("cluster", integer(PORT, "integer, 0 = automatic"), {
     default: "0",

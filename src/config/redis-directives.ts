@@ -48,8 +48,6 @@ replica-read-only yes
 set-proc-title yes
 stop-writes-on-bgsave-error yes
 syslog-enabled no
-tls-cluster no
-tls-replication no
 tls-session-caching yes
 `;
 
@@ -63,7 +61,6 @@ active-defrag-threshold-upper 100
 active-expire-effort 1
 auto-aof-rewrite-percentage 100
 cluster-announce-bus-port 0
-cluster-announce-tls-port 0
 cluster-migration-barrier 1
 cluster-node-timeout 15000
 cluster-port 0
@@ -111,7 +108,6 @@ bgsave_cpulist
 bind-source-addr
 bio_cpulist
 cluster-config-file nodes.conf
-cluster-preferred-endpoint-type ip
 dbfilename dump.rdb
 enable-debug-command no
 enable-module-command no
@@ -193,8 +189,6 @@ const REQUIRED = `
 aclfile
 min-replicas-to-write 0
 replicaof
-tls-cluster no
-tls-replication no
 `;
 
 const SECRETS = `

@@ -3,10 +3,12 @@
  * the server adds the router and what belongs to it.
  */
 import type { ClusterMode, CurrentTopology } from "../cluster/current-topology.ts";
+import type { Audience } from "../cluster/endpoint.ts";
 import type { Replication } from "../cluster/replication-status.ts";
 import type { MoveRequests } from "../cluster/resharding/move-requests.ts";
 import type { MoveProgress } from "../cluster/resharding/slot-mover.ts";
 import type { TopologySet } from "../cluster/topology.ts";
+import type { Config } from "../config/config.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
 import type { Client } from "./client.ts";
 import type { Authority } from "./node-authority.ts";
@@ -103,6 +105,11 @@ export interface ClusterContext extends NodeView {
   readonly keys: WholeKeys;
   readonly others: OtherNodes;
   readonly shared: SharedScripts;
+}
+
+/** Returns how nodes are named to a client. */
+export function audienceOf({ isOnTls }: { readonly isOnTls: boolean }, config: Config): Audience {
+  return { isOnTls, endpointType: config.get("cluster-preferred-endpoint-type") };
 }
 
 /** Returns the cluster if clients see it as one: undefined on a server by itself, and in a plain cluster. */

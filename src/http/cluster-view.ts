@@ -7,12 +7,13 @@ import type { ClusterContext } from "../execution/cluster-context.ts";
 import type { ServerContext } from "../execution/handler.ts";
 
 function nodeView(node: TopologyNode, set: TopologySet, self: string, status: ReplicationStatus) {
-  const { id, host, port, peerPort, hostname, health } = node;
+  const { id, host, port, tlsPort, peerPort, hostname, health } = node;
   const replica = status.replicas.find((each) => each.nodeId === id);
   return {
     id,
     host,
     port,
+    tlsPort,
     peerPort,
     hostname,
     health,

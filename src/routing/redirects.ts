@@ -25,8 +25,10 @@
 import { CLIENT_SLOT_COUNT, clientSlotOf } from "../base/client-slot.ts";
 import type { Clock } from "../base/clock.ts";
 import { SLOT_COUNT, type SlotHash, slotOfKeySlot } from "../base/slot.ts";
+import { endpointFor, portFor } from "../cluster/endpoint.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
+import { audienceOf } from "../execution/cluster-context.ts";
 import { commandOf } from "../execution/table/command-table.ts";
 import { keySlotOfKeys, NO_SLOT } from "../execution/table/key-slots.ts";
 import type { Request } from "../resp/request.ts";
@@ -156,7 +158,10 @@ export class Redirects {
     if (client.routing?.isPeer === true) return `MOVED ${slot} :0`;
     if (set.writer === undefined) return noWriter(slot, this.#node.topology);
     this.#count++;
-    const { id, host, port } = set.writer;
+    const { id } = set.writer;
+    const audience = audienceOf(client, this.#config);
+    const host = endpointFor(set.writer, audience);
+    const port = portFor(set.writer, audience);
     // As in Redis, an IPv6 address has no brackets: clients cut at the last colon and would take brackets for a part of the
     // name.
     const error = `MOVED ${this.slotHash === "crc16" ? redisSlotOf(client, slot) : slot} ${host}:${port}`;

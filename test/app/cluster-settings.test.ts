@@ -86,3 +86,48 @@ describe("clusterSettings", () => {
     expect(() => settingsOf(flags)).toThrow(message);
   });
 });
+
+describe("clusterSettings with TLS", () => {
+  const SECRET = "--cluster-secret 0123456789abcdef";
+  const of = (flags: string) => settingsOf([...ZOOKEEPER, ...flags.split(" ")]);
+
+  test.each<[string, object]>([
+    ["--port 7000 --tls-port 7100", { port: 7000, tlsPort: 7100, peerPort: 17_000 }],
+    ["--port 0 --tls-port 7100", { port: 7100, tlsPort: 7100, peerPort: 17_100 }],
+    [
+      "--tls-port 7100 --cluster-announce-port 1 --cluster-announce-tls-port 2",
+      { port: 1, tlsPort: 2, peerPort: 16_379 },
+    ],
+    [
+      "--port 0 --tls-port 7100 --cluster-announce-port 1",
+      { port: 1, tlsPort: 1, peerPort: 17_100 },
+    ],
+    ["--cluster-announce-tls-port 2", { port: 6379, peerPort: 16_379 }],
+    ["--tls-cluster optional", { port: 6379, peerPort: 16_379, tlsPeerPort: 17_379 }],
+    [
+      "--tls-cluster optional --cluster-announce-tls-peer-port 3",
+      { port: 6379, peerPort: 16_379, tlsPeerPort: 3 },
+    ],
+    [
+      "--tls-cluster yes --cluster-announce-peer-port 3",
+      { port: 6379, peerPort: 3, tlsPeerPort: 3 },
+    ],
+    ["--tls-replication yes", { port: 6379, peerPort: 16_379, tlsPeerPort: 16_379 }],
+    [
+      "--tls-replication yes --tls-cluster optional --tls-peer-port 4",
+      { port: 6379, peerPort: 16_379, tlsPeerPort: 4 },
+    ],
+  ])("a node with %s announces %j", (flags, ports) => {
+    const announced: object = of(`${SECRET} ${flags}`).announced;
+    expect(announced).toEqual({ host: "10.1.2.3", hostname: "", ...ports });
+  });
+
+  test.each([
+    ["--tls-cluster optional", "give all nodes the same cluster-secret"],
+    ["--tls-replication yes", "give all nodes the same cluster-secret"],
+    [`${SECRET} --tls-cluster optional --peer-port 65000`, "tls-peer-port would be 66000"],
+    [`${SECRET} --tls-cluster optional --tls-peer-port 16379`, "another port than peer-port"],
+  ])("a node with %s does not start", (flags, error) => {
+    expect(() => of(flags)).toThrow(error);
+  });
+});

@@ -265,7 +265,6 @@ describe("a fatal configuration error", () => {
     ],
     ["loadmodule a.so", "not supported by dkv: there are no modules"],
     ["replicaof localhost 6379", 'not supported by dkv; only "" is accepted'],
-    ["tls-cluster yes", 'not supported by dkv; only "no" is accepted'],
     ["write-quorum 33", "argument must be between 1 and 32 inclusive"],
     ["cluster-redirect ask", "argument(s) must be one of the following: auto, moved, forward"],
     ["cluster-announce-ip a/b", "argument must be an address or a host name"],

@@ -128,7 +128,38 @@ const nodeSchema = z.strictObject({
   bootId: z.uuid(),
   /** Of dkv. It tells which formats of the log the node reads (base/formats.ts). */
   version: z.string().min(1).max(TEXT_MAX),
+  /** For clients with TLS; the same as `port` if the node has no port in clear. */
+  tlsPort: port.optional(),
+  /** For nodes with TLS; the same as `peerPort` if the node accepts no other. */
+  tlsPeerPort: port.optional(),
 });
+
+/**
+ * Older nodes refuse a node's document with another field or format, and would lose that node. So the TLS ports are stored
+ * as build metadata of the version, which those nodes ignore: `0.3.0+tls.6380.17379`, with 0 for a port that is missing.
+ */
+const TLS_PORTS = /\+tls\.(\d+)\.(\d+)$/;
+
+function storedNode({ tlsPort = 0, tlsPeerPort = 0, ...node }: NodeDocument): object {
+  if (tlsPort === 0 && tlsPeerPort === 0) return node;
+  return { ...node, version: `${node.version}+tls.${tlsPort}.${tlsPeerPort}` };
+}
+
+const storedNodeSchema = nodeSchema
+  .omit({ tlsPort: true, tlsPeerPort: true })
+  .transform((node): NodeDocument => {
+    const found = TLS_PORTS.exec(node.version);
+    if (found === null) return node;
+    const tlsPort = Number(found[1]);
+    const tlsPeerPort = Number(found[2]);
+    return {
+      ...node,
+      version: node.version.slice(0, found.index),
+      ...(tlsPort !== 0 && { tlsPort }),
+      ...(tlsPeerPort !== 0 && { tlsPeerPort }),
+    };
+  })
+  .pipe(nodeSchema);
 
 const presenceSchema = z.strictObject({
   format,
@@ -227,7 +258,11 @@ export interface DocumentCodec<T> {
 }
 
 export const clusterDocument: DocumentCodec<ClusterDocument> = codec(clusterSchema, CRC16_FORMAT);
-export const nodeDocument: DocumentCodec<NodeDocument> = codec(nodeSchema);
+export const nodeDocument: DocumentCodec<NodeDocument> = codec(
+  storedNodeSchema,
+  DOCUMENT_FORMAT,
+  storedNode,
+);
 export const presenceDocument: DocumentCodec<PresenceDocument> = codec(presenceSchema);
 export const sessionDocument: DocumentCodec<SessionDocument> = codec(sessionSchema);
 export const sentinelDocument: DocumentCodec<SentinelDocument> = codec(sentinelSchema);
@@ -249,13 +284,18 @@ export function withMode(
   return rest.slotHash === "crc16" ? { ...document, format: CRC16_FORMAT } : document;
 }
 
-function codec<T>(schema: z.ZodType<T>, formatMax = DOCUMENT_FORMAT): DocumentCodec<T> {
+function codec<T>(
+  schema: z.ZodType<T>,
+  formatMax = DOCUMENT_FORMAT,
+  toStored: (document: T) => unknown = (document) => document,
+): DocumentCodec<T> {
   /** By their text, oldest first: several parts of a node read each change of a document. */
   const recent = new Map<string, T>();
   return {
     encode(document) {
-      assert(schema.safeParse(document).success, "document that no node could read");
-      const data = new TextEncoder().encode(JSON.stringify(document));
+      const stored = toStored(document);
+      assert(schema.safeParse(stored).success, "document that no node could read");
+      const data = new TextEncoder().encode(JSON.stringify(stored));
       assert(data.length <= DOCUMENT_BYTES_MAX, "document too large");
       return data;
     },

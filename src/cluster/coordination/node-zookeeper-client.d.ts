@@ -57,7 +57,7 @@ declare module "node-zookeeper-client" {
   }
 
   export interface ConnectionManager {
-    readonly socket?: { destroy(): void; readonly destroyed: boolean };
+    socket?: { destroy(): void; readonly destroyed: boolean };
     pendingBuffer: Buffer | null;
     zxid: Buffer;
     /** Of the next request. */
@@ -69,7 +69,12 @@ declare module "node-zookeeper-client" {
       existenceWatchers: Record<string, unknown>;
     };
     queue(request: Request, callback: (error: Error | null) => void): void;
+    connect(): void;
+    setState(state: number): void;
     findNextServer(callback: (server: Server) => void): void;
+    onSocketConnected(): void;
+    onSocketDrain(): void;
+    onSocketClosed(): void;
     onSocketData(bytes: Buffer): void;
     onSocketTimeout(): void;
     onSocketConnectTimeout(): void;

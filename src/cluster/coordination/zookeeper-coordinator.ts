@@ -38,13 +38,15 @@ import { CHROOT_DEFAULT, CLUSTER_PATH } from "./paths.ts";
 import { SessionTracker } from "./session-tracker.ts";
 import { type WatchKind, WatchRegistry } from "./watch-registry.ts";
 import type { ZookeeperAddress } from "./zookeeper-address.ts";
-import { type Reply, ZookeeperSession } from "./zookeeper-session.ts";
+import { type Reply, ZookeeperSession, type ZookeeperTls } from "./zookeeper-session.ts";
 
 export interface ZookeeperCoordinatorOptions {
   readonly address: ZookeeperAddress;
   readonly sessionTimeoutMs: number;
   /** `user:password`: znodes are then made so that only this user may read or change them. */
   readonly digest?: string;
+  /** Undefined: connections are in clear. */
+  readonly tls?: ZookeeperTls | undefined;
   readonly clock: Clock;
   /** From [0, 1), for jitter. */
   readonly random: () => number;
@@ -341,13 +343,14 @@ export class ZookeeperCoordinator implements Coordinator {
   // Sessions.
 
   #begin(newestZxid: Buffer | undefined): ZookeeperSession {
-    const { address, sessionTimeoutMs, digest, clock, random, logger } = this.#options;
+    const { address, sessionTimeoutMs, digest, tls, clock, random, logger } = this.#options;
     this.#isKnown = false;
     this.#begunMs = this.#clock.monotonicMs();
     const session = new ZookeeperSession({
       servers: address.servers,
       timeoutMs: sessionTimeoutMs,
       digest,
+      tls,
       clock,
       random,
       logger,

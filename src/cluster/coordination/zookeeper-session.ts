@@ -13,16 +13,22 @@
  * - drives its timers and choice of server by itself, without back-off: here the clock and the random numbers given;
  * - sends its watches again after a reconnect, in one packet that may be too large for the server: here they are
  *   forgotten, because the Coordinator has everybody read again;
- * - reads version 0 in a transaction as any version: here operations are put into the transaction as they are.
+ * - reads version 0 in a transaction as any version: here operations are put into the transaction as they are;
+ * - knows no TLS, and drops the errors of its socket: here the socket is ours if TLS is wanted.
  *
  * The session ends when the ensemble says so. Its own deadline is the business of SessionTracker; end() then makes
  * the next connection serve only to close the session, so that nothing of it can take effect afterwards.
  */
+import { isIP } from "node:net";
+import { type ConnectionOptions, connect as connectTls } from "node:tls";
 import zookeeper from "node-zookeeper-client";
 import { AssertionError } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { ZookeeperServer } from "./zookeeper-address.ts";
+
+/** Returns the authorities, and the certificate with its key if there is one. Called for each connection. */
+export type ZookeeperTls = () => ConnectionOptions;
 
 export interface ZookeeperSessionOptions {
   readonly servers: readonly ZookeeperServer[];
@@ -30,6 +36,7 @@ export interface ZookeeperSessionOptions {
   readonly timeoutMs: number;
   /** `user:password`. */
   readonly digest: string | undefined;
+  readonly tls?: ZookeeperTls | undefined;
   readonly clock: Clock;
   /** From [0, 1). */
   readonly random: () => number;
@@ -65,6 +72,8 @@ const RETRY_MS_MAX = 500;
  * servers, so that busy ones get their time, and a lost machine costs little.
  */
 const CONNECT_MS_MIN = 500;
+/** With TLS the first limit is longer: a server that has just started takes long over its first handshake. */
+const CONNECT_TLS_MS_MIN = 1500;
 const CONNECT_MS_MAX = 5000;
 /** How often servers may close the connection instead of answering before that is worth a warning. */
 const REFUSALS_TO_WARN = 20;
@@ -77,6 +86,11 @@ const BEAT_MS = 250;
  */
 const UNANSWERED_MAX = 4;
 
+const TLS_FAILED =
+  "no TLS connection to ZooKeeper: check that this is its secureClientPort, that its certificate has this host's name and is from an authority in zookeeper-tls-ca-cert-file or else tls-ca-cert-file, and that it trusts this node's certificate";
+
+/** The state of the library's connection manager. */
+const CONNECTING = 1;
 const CLOSE_SESSION = -11;
 const XID_MAX = 2 ** 30;
 const { CONNECTION_LOSS, SESSION_EXPIRED, OPERATION_TIMEOUT } = zookeeper.Exception;
@@ -100,6 +114,8 @@ export class ZookeeperSession {
   #isConnected = false;
   #isEnding = false;
   #isOver = false;
+  /** The last error of TLS that was logged for each server, since the last session began or resumed. */
+  readonly #tlsProblems = new Map<ZookeeperServer, string>();
 
   constructor(options: ZookeeperSessionOptions) {
     this.#options = options;
@@ -178,6 +194,13 @@ export class ZookeeperSession {
     const manager = this.#client.connectionManager;
     manager.zxid = this.#newestZxid;
     manager.findNextServer = (callback) => this.#attempt(callback);
+    const { tls } = this.#options;
+    if (tls !== undefined) {
+      manager.connect = () => {
+        manager.setState(CONNECTING);
+        this.#attempt((server) => this.#connectTls(server, tls()));
+      };
+    }
     manager.onSocketConnectTimeout = () => undefined;
     manager.onSocketTimeout = () => undefined;
     const onSocketData = manager.onSocketData;
@@ -193,6 +216,29 @@ export class ZookeeperSession {
       }
       this.#keepNewestZxid();
     };
+  }
+
+  /** As the library's own connect(); the session begins once the server's certificate is accepted. */
+  #connectTls(server: ZookeeperServer, options: ConnectionOptions): void {
+    const manager = this.#client.connectionManager;
+    const name = isIP(server.host) === 0 && { servername: server.host };
+    const socket = connectTls({ ...options, ...server, ...name, rejectUnauthorized: true });
+    manager.socket = socket;
+    socket.setNoDelay();
+    socket.on("secureConnect", () => manager.onSocketConnected());
+    socket.on("data", (bytes: Buffer) => manager.onSocketData(bytes));
+    socket.on("drain", () => manager.onSocketDrain());
+    socket.on("close", () => manager.onSocketClosed());
+    socket.on("error", (error: NodeJS.ErrnoException) => this.#onTlsError(server, error));
+  }
+
+  /** A server that is down, or a session's connection that breaks, is no matter of TLS. */
+  #onTlsError(server: ZookeeperServer, error: NodeJS.ErrnoException): void {
+    const isUnreachable = error.syscall === "connect" || error.syscall === "getaddrinfo";
+    const reason = error.message;
+    if (isUnreachable || this.#isConnected || this.#tlsProblems.get(server) === reason) return;
+    this.#tlsProblems.set(server, reason);
+    this.#options.logger.warn({ ...server, reason }, TLS_FAILED);
   }
 
   /** A transaction id is positive: 0 and negative ones are replies that carry none. */
@@ -214,7 +260,7 @@ export class ZookeeperSession {
     if (this.#attempts % (REFUSALS_TO_WARN * servers.length) === 0) {
       logger.warn(
         { attempts: this.#attempts, servers },
-        "no ZooKeeper server takes the session: do they run, and can they be reached from here? A server takes only maxClientCnxns connections from one address, 60 by default: raise that for nodes behind NAT. If they have lost data that this node has seen, as after a restore, start it anew",
+        "no ZooKeeper server takes the session: do they run, can they be reached from here, and does zookeeper-tls fit their port? A server takes only maxClientCnxns connections from one address, 60 by default: raise that for nodes behind NAT. If they have lost data that this node has seen, as after a restore, start it anew",
       );
     }
     this.#attemptTimer?.cancel();
@@ -230,7 +276,8 @@ export class ZookeeperSession {
   }
 
   #connectMs(round: number): number {
-    return Math.min(CONNECT_MS_MAX, CONNECT_MS_MIN * 2 ** round);
+    const firstMs = this.#options.tls === undefined ? CONNECT_MS_MIN : CONNECT_TLS_MS_MIN;
+    return Math.min(CONNECT_MS_MAX, firstMs * 2 ** round);
   }
 
   #onState(state: zookeeper.State): void {
@@ -245,6 +292,7 @@ export class ZookeeperSession {
     this.#attemptTimer?.cancel();
     this.#timeoutMs = this.#client.getSessionTimeout();
     this.#isConnected = true;
+    this.#tlsProblems.clear();
     this.#connectedMs = this.#options.clock.monotonicMs();
     this.#unanswered = 0;
     this.#heartbeat?.cancel();

@@ -31,7 +31,7 @@ import { MoveRequests } from "../resharding/move-requests.ts";
 import { SetBalance } from "../resharding/set-balance.ts";
 import { type MoveLinks, type MovePace, SlotMover } from "../resharding/slot-mover.ts";
 import { Topology } from "../topology.ts";
-import type { Address } from "../transport/transport.ts";
+import type { PeerEndpoint } from "../transport/transport.ts";
 import { DatabaseCount, type DatabaseSetting } from "./database-count.ts";
 import { Formation, type SetShape, setOf } from "./formation.ts";
 import type { FounderLog } from "./founder.ts";
@@ -61,7 +61,7 @@ export interface PeerReceiver extends Pick<SetMember, "receive" | "onLink" | "on
   receiveMove(from: string, head: Uint8Array, records: Uint8Array | undefined): void;
 }
 
-export interface PeerAddress extends Address {
+export interface PeerAddress extends PeerEndpoint {
   /** True for members and learners of this node's own set. */
   readonly isOfSet: boolean;
 }
@@ -100,7 +100,7 @@ export interface ClusterNodeOptions {
   /** Undefined for a node without that directive. */
   readonly databases?: DatabaseSetting;
   /** The address and version that this node announces. */
-  readonly address: Pick<NodeDocument, "host" | "port" | "peerPort" | "hostname" | "version">;
+  readonly address: Omit<NodeDocument, "format" | "id" | "incarnation" | "bootId">;
   /** The Sentinel port that this node announces; undefined if it has none. */
   readonly sentinelPort?: number | undefined;
   /** The kernel's boot id, which changes when the machine restarts. */
@@ -128,7 +128,7 @@ export class ClusterNode {
   #isSeeking = true;
   /** The owners of all slots, as far as this node knows. Its version is 0 until all documents have been read. */
   readonly topology = new CurrentTopology(new Topology(0, []));
-  #addresses: ReadonlyMap<string, Address> = new Map();
+  #addresses: ReadonlyMap<string, PeerEndpoint> = new Map();
   readonly #checkpoints: Checkpoints;
   #mover: SlotMover | undefined = undefined;
   #member: SetMember | undefined = undefined;
@@ -560,8 +560,8 @@ export class ClusterNode {
     const { members = [], learners = [] } = this.#document ?? {};
     const ofSet = new Set([...members, ...learners].map(({ nodeId }) => nodeId));
     const peers = new Map<string, PeerAddress>();
-    for (const [nodeId, { host, port }] of this.#addresses)
-      peers.set(nodeId, { host, port, isOfSet: ofSet.has(nodeId) });
+    for (const [nodeId, endpoint] of this.#addresses)
+      peers.set(nodeId, { ...endpoint, isOfSet: ofSet.has(nodeId) });
     this.#peers.setPeers(peers);
   }
 

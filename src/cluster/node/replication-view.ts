@@ -3,6 +3,7 @@ import type { Clock } from "../../base/clock.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import type { ReplicaSetDocument } from "../coordination/documents.ts";
 import type { CurrentTopology } from "../current-topology.ts";
+import { type Audience, hostFor, OPERATORS, portFor } from "../endpoint.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { MemberStatus, PeerStatus } from "../replication/member-status.ts";
 import type { ReplicationOptions } from "../replication/options.ts";
@@ -66,7 +67,7 @@ export class ReplicationView implements Replication {
     };
   }
 
-  status(): ReplicationStatus {
+  status(audience = OPERATORS): ReplicationStatus {
     const { member, document, coordinator } = this.#options;
     const own = member();
     const set = document();
@@ -85,7 +86,7 @@ export class ReplicationView implements Replication {
       isServing: own.isServing,
       epoch,
       admission: own.isServing ? admission : "not-writer",
-      writer: this.#writerLink(status),
+      writer: this.#writerLink(status, audience),
       isSyncing: !status.isComplete || checkpoints.receiving !== undefined,
       shortfall: isSpare ? undefined : this.#shortfall(status, set),
       checkpoints,
@@ -96,7 +97,7 @@ export class ReplicationView implements Replication {
       learners: learners.length,
       writeQuorum,
       replicationFactor,
-      replicas: status.peers.map((peer) => this.#replica(peer, set)),
+      replicas: status.peers.map((peer) => this.#replica(peer, set, audience)),
       coordination,
       takeovers,
     };
@@ -111,22 +112,27 @@ export class ReplicationView implements Replication {
     return isMember || isSurplus ? undefined : "learner";
   }
 
-  #writerLink(status: MemberStatus): WriterLink | undefined {
+  #writerLink(status: MemberStatus, audience: Audience): WriterLink | undefined {
     const { writer: nodeId, writerHeardMs, isWriterGone } = status;
     if (nodeId === undefined || nodeId === this.#options.nodeId) return undefined;
     const heardMsAgo = this.#since(writerHeardMs);
     const isHeard = heardMsAgo >= 0 && heardMsAgo <= this.#options.replication.suspicionMs;
-    return { nodeId, ...this.#addressOf(nodeId), isUp: isHeard && !isWriterGone, heardMsAgo };
+    return {
+      nodeId,
+      ...this.#addressOf(nodeId, audience),
+      isUp: isHeard && !isWriterGone,
+      heardMsAgo,
+    };
   }
 
-  #replica(peer: PeerStatus, set: ReplicaSetDocument): ReplicaStatus {
+  #replica(peer: PeerStatus, set: ReplicaSetDocument, audience: Audience): ReplicaStatus {
     const { nodeId, matched, durable } = peer;
     const heardMsAgo = this.#since(peer.lastHeardMs);
     const isHeard = heardMsAgo >= 0 && heardMsAgo <= this.#options.replication.lossMs;
     const here = peer.state === "checkpoint" ? "checkpoint" : "online";
     return {
       nodeId,
-      ...this.#addressOf(nodeId),
+      ...this.#addressOf(nodeId, audience),
       matched,
       durable,
       heardMsAgo,
@@ -140,11 +146,12 @@ export class ReplicationView implements Replication {
     return Math.max(0, this.#options.clock.monotonicMs() - thenMs);
   }
 
-  #addressOf(nodeId: string): { host: string; port: number } {
+  #addressOf(nodeId: string, audience: Audience): { host: string; port: number } {
     const set = this.#options.topology.value.setOf(nodeId);
     const nodes = set === undefined ? [] : [set.writer, ...set.replicas];
     const node = nodes.find((each) => each?.id === nodeId);
-    return { host: node?.host ?? "", port: node?.port ?? 0 };
+    if (node === undefined) return { host: "", port: 0 };
+    return { host: hostFor(node, audience), port: portFor(node, audience) };
   }
 
   /** Listens to the member only while there are listeners here, since acknowledgements are frequent. */

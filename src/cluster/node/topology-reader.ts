@@ -23,7 +23,7 @@ import {
 import { NODES_PATH, PRESENCE_PATH, SETS_PATH } from "../coordination/paths.ts";
 import type { CurrentTopology } from "../current-topology.ts";
 import { nodesWithAddress, topologyOf } from "../topology.ts";
-import type { Address } from "../transport/transport.ts";
+import type { PeerEndpoint } from "../transport/transport.ts";
 
 /**
  * The delay after a change of the sets. Nodes that a move concerns learn of it at once, by noteSets(). The other nodes
@@ -44,7 +44,7 @@ export interface TopologyReaderOptions {
    * Called with the addresses of all other nodes' peer ports for each new topology. A node that is neither present nor in a
    * set is left out, since it may be gone for good.
    */
-  onAddresses(addresses: ReadonlyMap<string, Address>): void;
+  onAddresses(addresses: ReadonlyMap<string, PeerEndpoint>): void;
   /** Called for each new topology with the nodes that are gone and had this node's address or name. */
   onPredecessors(nodeIds: readonly string[]): void;
 }
@@ -199,10 +199,14 @@ export class TopologyReader {
 
   #tellAddresses(): void {
     const { node, topology, onAddresses } = this.#options;
-    const addresses = new Map<string, Address>();
-    for (const { id, host, peerPort } of nodesWithAddress(this.#nodes, this.#present)) {
+    const addresses = new Map<string, PeerEndpoint>();
+    for (const { id, host, hostname, peerPort, tlsPeerPort } of nodesWithAddress(
+      this.#nodes,
+      this.#present,
+    )) {
       const isKnown = this.#present.has(id) || topology.value.setOf(id) !== undefined;
-      if (isKnown && id !== node.id) addresses.set(id, { host, port: peerPort });
+      if (isKnown && id !== node.id)
+        addresses.set(id, { host, hostname, port: peerPort, tlsPort: tlsPeerPort });
     }
     onAddresses(addresses);
   }

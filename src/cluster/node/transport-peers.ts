@@ -62,9 +62,9 @@ export class TransportPeers implements PeerPort {
 
   setPeers(peers: ReadonlyMap<string, PeerAddress>): void {
     const targets = new Map<string, PeerTarget>();
-    for (const [nodeId, { host, port, isOfSet }] of peers) {
+    for (const [nodeId, { isOfSet, ...endpoint }] of peers) {
       const purposes = isOfSet ? this.#ofSet : this.#ofAll;
-      if (purposes.length > 0) targets.set(nodeId, { host, port, purposes });
+      if (purposes.length > 0) targets.set(nodeId, { ...endpoint, purposes });
     }
     this.#transport.setPeers(targets);
   }

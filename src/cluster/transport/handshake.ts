@@ -21,6 +21,9 @@
  * HMAC-SHA-256 is keyed by the cluster's secret, over the label, HELLO and CHALLENGE: it covers both nonces, so nothing
  * recorded can be played again, and both names, so nobody speaks for another. The dialer proves itself first: who only
  * connects learns nothing that a guess of the secret could be tried on. Without a secret the key is empty.
+ *
+ * Over TLS the HMAC also covers 32 bytes of the connection's keying material, after CHALLENGE. So a relay that has a valid
+ * certificate and no secret cannot pass the proofs from one TLS connection to another.
  */
 import { createHmac, timingSafeEqual } from "node:crypto";
 import { assert } from "../../base/assert.ts";
@@ -61,6 +64,8 @@ export interface HandshakeOptions {
   readonly secret: Uint8Array;
   readonly windowBytes: number;
   readonly nonce: Uint8Array;
+  /** Returns the keying material of the TLS connection, after its handshake. Undefined for a link in clear. */
+  readonly binding?: (() => Uint8Array) | undefined;
 }
 
 /** What the handshake has found out about the other side. */
@@ -124,11 +129,13 @@ function asBuffer(bytes: Uint8Array): Buffer {
 
 function prove(
   role: keyof typeof LABELS,
-  secret: Uint8Array,
+  { secret, binding }: HandshakeOptions,
   hello: Uint8Array,
   challenge: Uint8Array,
 ): Buffer {
-  return createHmac("sha256", secret).update(LABELS[role]).update(hello).update(challenge).digest();
+  const hmac = createHmac("sha256", secret).update(LABELS[role]).update(hello).update(challenge);
+  if (binding !== undefined) hmac.update(binding());
+  return hmac.digest();
 }
 
 function isEqual(proof: Uint8Array, expected: Buffer): boolean {
@@ -170,17 +177,17 @@ export class DialerHandshake implements Handshake {
   }
 
   #prove(challenge: Buffer): HandshakeStep {
-    const { identity, secret } = this.#options;
+    const { identity } = this.#options;
     const mismatch = findMismatch(challenge, CHALLENGE_BYTES, identity);
     if (mismatch !== undefined) return refuse(mismatch, false);
     if (readId(challenge, 36) !== this.#peer) return refuse("node id", false);
     this.#challenge = Buffer.from(challenge);
-    const payload = prove("dialer", secret, this.hello, challenge);
+    const payload = prove("dialer", this.#options, this.hello, challenge);
     return { kind: "reply", type: FRAME_PROOF, payload };
   }
 
   #accept(proof: Buffer, challenge: Buffer): HandshakeStep {
-    const expected = prove("acceptor", this.#options.secret, this.hello, challenge);
+    const expected = prove("acceptor", this.#options, this.hello, challenge);
     if (!isEqual(proof, expected)) return refuse("secret", false);
     const peer = {
       nodeId: this.#peer,
@@ -226,15 +233,15 @@ export class AcceptorHandshake implements Handshake {
   }
 
   #accept(proof: Buffer, hello: Buffer): HandshakeStep {
-    const { secret } = this.#options;
-    if (!isEqual(proof, prove("dialer", secret, hello, this.#challenge))) return refuse("secret");
+    const options = this.#options;
+    if (!isEqual(proof, prove("dialer", options, hello, this.#challenge))) return refuse("secret");
     const peer = {
       nodeId: readId(hello, 36),
       incarnation: Number(hello.readBigUInt64LE(8)),
       purpose: PURPOSES[hello[2]!]!,
       windowBytes: hello.readUInt32LE(4),
     };
-    return { kind: "done", peer, reply: prove("acceptor", secret, hello, this.#challenge) };
+    return { kind: "done", peer, reply: prove("acceptor", options, hello, this.#challenge) };
   }
 }
 

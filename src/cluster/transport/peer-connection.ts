@@ -103,7 +103,7 @@ export class PeerConnection implements Link {
     this.#lastSentMs = this.#openedMs;
   }
 
-  /** The connection stands. */
+  /** The connection stands, and has finished its TLS handshake if it has one. */
   begin(): void {
     if ("hello" in this.#handshake) this.#sendControl(FRAME_HELLO, this.#handshake.hello);
   }
@@ -194,8 +194,8 @@ export class PeerConnection implements Link {
   }
 
   /** The wire has closed, by whichever side. */
-  onWireClosed(): void {
-    if (this.#shut()) this.#tell("connection closed");
+  onWireClosed(reason = "connection closed"): void {
+    if (this.#shut()) this.#tell(reason);
   }
 
   tick(nowMs: number): void {

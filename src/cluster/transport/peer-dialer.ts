@@ -14,7 +14,8 @@
 import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { PeerConnection } from "./peer-connection.ts";
-import type { Address, Purpose } from "./transport.ts";
+import type { DialedAddress } from "./peer-tls.ts";
+import type { Purpose } from "./transport.ts";
 import type { TransportLimits } from "./transport-limits.ts";
 
 /**
@@ -42,7 +43,7 @@ export interface DialerHost {
   /** At least 0, less than 1. */
   randomFraction(): number;
   /** Calls exactly one of the two, later. */
-  connect(address: Address, onStanding: OnStanding, onFailed: (reason: string) => void): void;
+  connect(address: DialedAddress, onStanding: OnStanding, onFailed: (reason: string) => void): void;
   onFailed(dialer: PeerDialer, reason: string): void;
 }
 
@@ -50,7 +51,7 @@ export class PeerDialer implements DialerSlot {
   readonly peer: string;
   readonly purpose: Purpose;
   readonly #host: DialerHost;
-  #address: Address;
+  #address: DialedAddress;
   #connection: PeerConnection | undefined;
   #timer: Timer | undefined;
   /** Attempts to addresses that are no longer the peer's are not counted. */
@@ -61,14 +62,14 @@ export class PeerDialer implements DialerSlot {
   #upSinceMs: number | undefined;
   #isStopped = false;
 
-  constructor(host: DialerHost, peer: string, purpose: Purpose, address: Address) {
+  constructor(host: DialerHost, peer: string, purpose: Purpose, address: DialedAddress) {
     this.#host = host;
     this.peer = peer;
     this.purpose = purpose;
     this.#address = address;
   }
 
-  get address(): Address {
+  get address(): DialedAddress {
     return this.#address;
   }
 
@@ -91,7 +92,7 @@ export class PeerDialer implements DialerSlot {
     this.#connection?.close(reason);
   }
 
-  moveTo(address: Address): void {
+  moveTo(address: DialedAddress): void {
     this.#address = address;
     this.#addressVersion++;
     this.#attempts = 0;

@@ -1,5 +1,5 @@
 /**
- * Transport over TCP: the peer port.
+ * Transport over TCP: the peer port, in clear or with TLS (peer-tls.ts). Its sockets stay on Bun's loop; the ring never gets them.
  *
  *     listener ─► handshaking (few, short) ─► incoming links, one per peer and purpose: a newer one replaces the older
  *     PeerDialer per peer and purpose ─► outgoing links
@@ -24,6 +24,15 @@ import {
 import { LimitedLog } from "./limited-log.ts";
 import { type ConnectionHost, PeerConnection, type Wire } from "./peer-connection.ts";
 import { type DialerHost, type OnStanding, PeerDialer } from "./peer-dialer.ts";
+import {
+  bindingOf,
+  CLOSED_BY_ACCEPTOR,
+  type DialedAddress,
+  type PeerTls,
+  routeTo,
+  tlsProblemOf,
+  withAdvice,
+} from "./peer-tls.ts";
 import type { Address, Link, LinkHandlers, PeerTarget, Purpose, Transport } from "./transport.ts";
 import { TRANSPORT_LIMITS, type TransportLimits } from "./transport-limits.ts";
 
@@ -36,13 +45,15 @@ export interface TransportRandom {
 
 export interface SocketTransportOptions {
   readonly identity: LinkIdentity;
-  /** Empty is refused unless `allowsNoSecret`: then whoever reaches the port is a member. */
+  /** Empty is refused unless `allowsNoSecret`, without TLS: then whoever reaches the port is a member. */
   readonly secret: Uint8Array;
   readonly allowsNoSecret?: boolean;
   /** To listen on; port 0 lets the system choose. */
   readonly address: Address;
   /** Beside the address's own, on the same port. */
   readonly otherHosts?: readonly string[];
+  /** Undefined: all links are in clear. */
+  readonly tls?: PeerTls | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly random: TransportRandom;
@@ -58,6 +69,7 @@ const TICKS_PER_PING = 4;
 const LATE_TICKS = 4;
 
 type PeerSocket = Socket<PeerConnection | undefined>;
+type PeerListener = TCPSocketListener<PeerConnection | undefined>;
 
 export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   readonly clock: Clock;
@@ -71,14 +83,20 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   readonly #handshaking = new Set<PeerConnection>();
   readonly #incoming = new Map<string, PeerConnection>();
   #unflushed: PeerConnection[] = [];
-  readonly #listeners: TCPSocketListener<PeerConnection | undefined>[] = [];
+  #plainListeners: PeerListener[] = [];
+  readonly #tlsListeners: PeerListener[] = [];
+  #tlsPort: number | undefined;
+  /** The listeners for TLS do not have the newest certificates, or are closed. */
+  #isRenewalDue = false;
+  #stopRenewals: (() => void) | undefined;
   #ticker: Timer | undefined;
   #lastTickMs = 0;
   #generation = 0;
   #isStopped = false;
 
   constructor(options: SocketTransportOptions) {
-    if (options.secret.length === 0 && options.allowsNoSecret !== true)
+    const needsSecret = options.allowsNoSecret !== true || options.tls !== undefined;
+    if (options.secret.length === 0 && needsSecret)
       throw new StartupError("a cluster needs a secret that its nodes share");
     this.#options = options;
     this.clock = options.clock;
@@ -88,33 +106,69 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
 
   /** Accepts peers. Throws StartupError when an address cannot be used. */
   listen(): void {
-    const { address, otherHosts = [] } = this.#options;
-    for (const host of [address.host, ...otherHosts]) this.#listenOn(host, address.port);
+    const { address, tls } = this.#options;
+    if (tls === undefined || tls.secondPort !== undefined)
+      this.#plainListeners = this.#hosts.map((host) => this.#listenOn(host, address.port));
+    if (tls !== undefined) this.#listenForTls(tls.secondPort ?? address.port);
+    this.#stopRenewals = tls?.credentials.onChange(() => this.#renewCertificates());
     this.#startTicks();
   }
 
-  #listenOn(host: string, port: number): void {
+  /** Takes the present certificates for the links that are accepted from now on. Open links continue. */
+  #renewCertificates(): void {
+    // A listener ignores a new certificate in reload().
+    for (const listener of this.#tlsListeners.splice(0)) listener.stop();
+    try {
+      this.#listenForTls(this.#tlsPort!);
+      this.#isRenewalDue = false;
+    } catch (error) {
+      if (!(error instanceof StartupError)) throw error;
+      this.#isRenewalDue = true;
+      this.#log.warn("renewal", { error }, "the peer port is closed for TLS; this is tried again");
+    }
+  }
+
+  get #hosts(): string[] {
+    const { address, otherHosts = [] } = this.#options;
+    return [address.host, ...otherHosts];
+  }
+
+  #listenForTls(port: number): void {
+    for (const host of this.#hosts)
+      this.#tlsListeners.push(this.#listenOn(host, port, this.#options.tls));
+    this.#tlsPort = this.#tlsListeners[0]!.port;
+  }
+
+  #listenOn(host: string, port: number, tls?: PeerTls): PeerListener {
+    const isTls = tls !== undefined;
     // Or the socket of `::` would take IPv4's port as well, which has one of its own.
     const place = { hostname: host, port, ipv6Only: host.includes(":") };
     try {
-      const listener = Bun.listen<PeerConnection | undefined>({
+      return Bun.listen<PeerConnection | undefined>({
         ...place,
         data: undefined,
-        socket: this.#socketHandlers((socket) => this.#onAccepted(socket)),
+        ...(isTls && { tls: tls.credentials.forListening("yes") }),
+        socket: this.#socketHandlers((socket) => this.#onAccepted(socket, isTls), isTls),
       });
-      this.#listeners.push(listener);
     } catch (cause) {
       const reason = (cause as Error).message;
+      const directive = tls?.secondPort === undefined ? "peer-port" : "tls-peer-port";
       throw new StartupError(
-        `cannot listen for peers on ${host}:${port}: ${reason}. The port may be taken, or the address not this machine's: see peer-port and bind`,
+        `cannot listen for peers on ${host}:${port}: ${reason}. The port may be taken, or the address not this machine's: see ${directive} and bind`,
         { cause },
       );
     }
   }
 
   get port(): number {
-    assert(this.#listeners.length > 0, "the port before listen()");
-    return this.#listeners[0]!.port;
+    const port = this.#plainListeners[0]?.port ?? this.#tlsPort;
+    assert(port !== undefined, "the port before listen()");
+    return port;
+  }
+
+  /** Undefined without TLS, and before listen(). */
+  get tlsPort(): number | undefined {
+    return this.#tlsPort;
   }
 
   /** Connections in any state. */
@@ -130,11 +184,16 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     if (this.#isStopped) return;
     this.#startTicks();
     const wanted = new Set<string>();
-    for (const [peer, { host, port, purposes }] of peers) {
+    for (const [peer, target] of peers) {
       if (peer === this.#options.identity.nodeId) continue;
-      for (const purpose of purposes) {
+      const route = routeTo(target, this.#options.tls);
+      if (typeof route === "string") {
+        this.#log.warn(`route ${peer}`, { peer, remote: `${target.host}:${target.port}` }, route);
+        continue;
+      }
+      for (const purpose of target.purposes) {
         wanted.add(keyOf(peer, purpose));
-        this.#setTarget(peer, purpose, { host, port });
+        this.#setTarget(peer, purpose, route);
       }
     }
     for (const [key, dialer] of this.#dialers) {
@@ -170,8 +229,9 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     if (this.#isStopped) return;
     this.flush();
     this.#isStopped = true;
-    for (const listener of this.#listeners) listener.stop();
+    for (const listener of [...this.#plainListeners, ...this.#tlsListeners]) listener.stop();
     this.#ticker?.cancel();
+    this.#stopRenewals?.();
     for (const dialer of this.#dialers.values()) dialer.stop();
     for (const connection of [...this.#connections]) connection.closeNow("stopped");
     this.#dialers.clear();
@@ -219,7 +279,11 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     if (connection.generation === 0) {
       const kind = `incoming ${refusal ?? reason}`;
       const { remote } = connection;
-      this.#log.warn(kind, { remote, reason }, "connection to the peer port closed");
+      this.#log.warn(
+        kind,
+        { remote, reason },
+        withAdvice("connection to the peer port closed", reason),
+      );
       return;
     }
     const key = keyOf(connection.peer, connection.purpose);
@@ -230,7 +294,13 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     return this.#options.random.fraction();
   }
 
-  connect(address: Address, onStanding: OnStanding, onFailed: (reason: string) => void): void {
+  connect(
+    address: DialedAddress,
+    onStanding: OnStanding,
+    onFailed: (reason: string) => void,
+  ): void {
+    const { host, port, tlsName } = address;
+    const isTls = tlsName !== undefined;
     let isOver = false;
     const fail = (reason: string): void => {
       if (isOver) return;
@@ -244,17 +314,19 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
         socket.terminate();
         return;
       }
-      const handshake = new DialerHandshake(this.#handshakeOptions(), slot.peer, slot.purpose);
+      const options = this.#handshakeOptions(socket, isTls);
+      const handshake = new DialerHandshake(options, slot.peer, slot.purpose);
       const connection = new PeerConnection(this, this.#wireOf(socket), handshake);
       slot.take(connection);
       this.#adopt(socket, connection);
     };
     Bun.connect<PeerConnection | undefined>({
-      hostname: address.host,
-      port: address.port,
+      hostname: host,
+      port,
+      ...(isTls && { tls: this.#options.tls!.credentials.forDialling(tlsName) }),
       data: undefined,
       socket: {
-        ...this.#socketHandlers(onOpen),
+        ...this.#socketHandlers(onOpen, isTls),
         connectError: (_socket, error) => fail(error.message),
       },
     }).catch((error: Error) => fail(error.message));
@@ -264,22 +336,26 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     const { peer, purpose, address } = dialer;
     const remote = `${address.host}:${address.port}`;
     const kind = `outgoing ${peer} ${reason}`;
-    this.#log.warn(kind, { peer, purpose, remote, reason }, "no connection to a peer");
+    this.#log.warn(
+      kind,
+      { peer, purpose, remote, reason },
+      withAdvice("no connection to a peer", reason),
+    );
   }
 
-  #setTarget(peer: string, purpose: Purpose, address: Address): void {
+  #setTarget(peer: string, purpose: Purpose, address: DialedAddress): void {
     const key = keyOf(peer, purpose);
     const dialer = this.#dialers.get(key);
     if (dialer === undefined) {
       const fresh = new PeerDialer(this, peer, purpose, address);
       this.#dialers.set(key, fresh);
       fresh.start();
-    } else if (dialer.address.host !== address.host || dialer.address.port !== address.port) {
+    } else if (!isSameAddress(dialer.address, address)) {
       dialer.moveTo(address);
     }
   }
 
-  #onAccepted(socket: PeerSocket): void {
+  #onAccepted(socket: PeerSocket, isTls: boolean): void {
     if (this.#isStopped) {
       socket.terminate();
       return;
@@ -289,7 +365,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
       const [oldest] = this.#handshaking;
       oldest!.closeNow("too many handshakes");
     }
-    const handshake = new AcceptorHandshake(this.#handshakeOptions());
+    const handshake = new AcceptorHandshake(this.#handshakeOptions(socket, isTls));
     const connection = new PeerConnection(this, this.#wireOf(socket), handshake);
     this.#handshaking.add(connection);
     this.#adopt(socket, connection);
@@ -299,23 +375,43 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     socket.setNoDelay(true);
     socket.data = connection;
     this.#connections.add(connection);
-    connection.begin();
   }
 
-  #handshakeOptions(): HandshakeOptions {
+  #handshakeOptions(socket: PeerSocket, isTls: boolean): HandshakeOptions {
     const { identity, secret, random } = this.#options;
     const nonce = random.bytes(NONCE_BYTES);
-    return { identity, secret, nonce, windowBytes: this.limits.windowBytes };
+    const binding = isTls ? () => bindingOf(socket) : undefined;
+    return { identity, secret, nonce, binding, windowBytes: this.limits.windowBytes };
   }
 
-  #socketHandlers(onOpen: (socket: PeerSocket) => void) {
+  /** With TLS, `open` comes before the TLS handshake, so the limits for handshakes cover that, too. */
+  #socketHandlers(onOpen: (socket: PeerSocket) => void, isTls: boolean) {
     return {
-      open: (socket: PeerSocket) => this.#guard(() => onOpen(socket)),
+      open: (socket: PeerSocket) =>
+        this.#guard(() => {
+          onOpen(socket);
+          if (!isTls) socket.data?.begin();
+        }),
+      ...(isTls && {
+        handshake: (socket: PeerSocket, _isDone: boolean, error: Error | null) =>
+          this.#guard(() => this.#onTlsHandshake(socket, error)),
+      }),
       data: (socket: PeerSocket, chunk: Buffer) => this.#guard(() => socket.data?.onData(chunk)),
       drain: (socket: PeerSocket) => this.#guard(() => socket.data?.onDrain()),
-      close: (socket: PeerSocket) => this.#guard(() => socket.data?.onWireClosed()),
+      close: (socket: PeerSocket) => this.#guard(() => this.#onSocketClosed(socket, isTls)),
       error: () => undefined,
     };
+  }
+
+  #onTlsHandshake(socket: PeerSocket, error: Error | null): void {
+    const problem = tlsProblemOf(socket, error);
+    if (problem === undefined) socket.data?.begin();
+    else socket.data?.closeNow(problem);
+  }
+
+  #onSocketClosed({ data: connection }: PeerSocket, isTls: boolean): void {
+    const isRefused = isTls && connection?.isOutgoing === true && !connection.isUp;
+    connection?.onWireClosed(isRefused ? CLOSED_BY_ACCEPTOR : undefined);
   }
 
   /** The runtime would tell a socket's `error` handler and go on. */
@@ -351,11 +447,16 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     const nowMs = this.clock.monotonicMs();
     const lateMs = nowMs - this.#lastTickMs - intervalMs;
     this.#lastTickMs = nowMs;
+    if (this.#isRenewalDue) this.#renewCertificates();
     for (const connection of [...this.#connections]) {
       if (lateMs > intervalMs * LATE_TICKS) connection.forgiveSilence(lateMs);
       connection.tick(nowMs);
     }
   }
+}
+
+function isSameAddress(a: DialedAddress, b: DialedAddress): boolean {
+  return a.host === b.host && a.port === b.port && a.tlsName === b.tlsName;
 }
 
 function keyOf(peer: string, purpose: Purpose): string {

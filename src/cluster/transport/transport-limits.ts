@@ -6,7 +6,7 @@ export interface TransportLimits {
   readonly pingMs: number;
   /** A link that nothing has been heard on for so long is over. */
   readonly silenceMs: number;
-  /** From the first byte of a connection to a link. */
+  /** From the opening of a connection to a link, TLS included. */
   readonly handshakeMs: number;
   /** An attempt to connect counts as failed after so long; the system may still bring it about. */
   readonly connectMs: number;

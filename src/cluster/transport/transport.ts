@@ -20,7 +20,8 @@
  * - Handlers are called one at a time, never from within a call of this interface, except that send() may call
  *   `release` before it returns.
  *
- * Authentication is mutual (handshake.ts), at the beginning of a link. Bytes are neither encrypted nor signed after it.
+ * Authentication is mutual (handshake.ts), at the beginning of a link. After it, bytes are encrypted and signed only over
+ * TLS (peer-tls.ts).
  */
 
 export const PURPOSES = ["replication", "control", "forward", "bulk"] as const;
@@ -40,7 +41,15 @@ export interface Address {
   readonly port: number;
 }
 
-export interface PeerTarget extends Address {
+/** What a node announces of its peer port. */
+export interface PeerEndpoint extends Address {
+  /** Undefined without TLS; the same as `port` if the node accepts only TLS. */
+  readonly tlsPort?: number | undefined;
+  /** Undefined or empty: none. */
+  readonly hostname?: string;
+}
+
+export interface PeerTarget extends PeerEndpoint {
   readonly purposes: readonly Purpose[];
 }
 

@@ -6,6 +6,7 @@
  * newest frame that its readers see. The offset of slaveN is the newest frame that is durable there, as WAIT counts it.
  */
 
+import type { Audience } from "../../cluster/endpoint.ts";
 import type {
   CheckpointStatus,
   ReplicaStatus,
@@ -102,8 +103,11 @@ const ALONE: readonly InfoField[] = [
   ["master_failover_state", "no-failover"],
 ];
 
-export function replicationFields({ cluster, runId, store }: ServerContext): InfoField[] {
-  const status = cluster?.replication.status();
+export function replicationFields(
+  { cluster, runId, store }: ServerContext,
+  audience?: Audience,
+): InfoField[] {
+  const status = cluster?.replication.status(audience);
   const ofRole = status?.isServing === true ? writerFields : replicaFields;
   const id = status === undefined || status.setId === "" ? runId : status.setId;
   const { writtenBytes } = store.log;

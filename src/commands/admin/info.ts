@@ -2,6 +2,8 @@
  * INFO [section …] (https://redis.io/docs/latest/commands/info/). The order of the sections is fixed, whatever the order in the
  * request. Their heads are spelled as in Redis, since tools search for them.
  */
+import type { Audience } from "../../cluster/endpoint.ts";
+import { audienceOf } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
 import { dkvFields, keyspaceFields, persistenceFields } from "./info-engine.ts";
 import { memoryFields } from "./info-memory.ts";
@@ -19,7 +21,7 @@ interface Section {
   readonly head: string;
   /** Shown without an argument. */
   readonly isDefault: boolean;
-  fields(server: ServerContext): InfoField[];
+  fields(server: ServerContext, audience: Audience): InfoField[];
 }
 
 const SECTIONS: readonly Section[] = [
@@ -75,7 +77,10 @@ function info(context: CommandContext): void {
   const sections = SECTIONS.filter((section) => isWanted(section, words));
   // Libraries send INFO without arguments on each new connection, which should not wait.
   if (words.size > 0 && sections.some(({ fields }) => fields === keyspaceFields)) catchUp(context);
-  const texts = sections.map((section) => sectionText(section.head, section.fields(server)));
+  const audience = audienceOf(context.client, server.config);
+  const texts = sections.map((section) =>
+    sectionText(section.head, section.fields(server, audience)),
+  );
   reply.verbatim(texts.join("\r\n"));
 }
 

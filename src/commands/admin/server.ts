@@ -9,6 +9,7 @@ import { type Clock, MicrosecondClock } from "../../base/clock.ts";
 import { replicationOffset } from "../../cluster/replication-status.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
+import { audienceOf } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { connectedReplicas, linkState } from "./info-replication.ts";
 import { whenDurable } from "./server-wait.ts";
@@ -24,8 +25,8 @@ function time({ server: { clock }, reply }: CommandContext): void {
   reply.bulkLatin1(String(micros % 1e6));
 }
 
-function role({ server, store, reply }: CommandContext): void {
-  const status = server.cluster?.replication.status();
+function role({ server, client, store, reply }: CommandContext): void {
+  const status = server.cluster?.replication.status(audienceOf(client, server.config));
   if (status?.isServing === false) {
     reply.array(5);
     reply.bulkString("slave");

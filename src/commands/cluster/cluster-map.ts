@@ -5,6 +5,7 @@
 import { CLIENT_SLOT_COUNT } from "../../base/client-slot.ts";
 import { FORMATS } from "../../base/formats.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
+import { type Audience, endpointFor, portFor } from "../../cluster/endpoint.ts";
 import { nodesBelow } from "../../cluster/format-gate.ts";
 import type { ReplicationStatus } from "../../cluster/replication-status.ts";
 import { replicationOffset } from "../../cluster/replication-status.ts";
@@ -27,18 +28,19 @@ function runsOf(cluster: ClusterContext, set: TopologySet): ClientRange[] {
   return cluster.topology.value.runs.filter((run) => run.set === set).map(clientRange);
 }
 
-function replyNode(reply: ReplyWriter, node: TopologyNode): void {
+/** The map after the id has the names of the node that are not the preferred kind of endpoint. */
+function replyNode(reply: ReplyWriter, node: TopologyNode, audience: Audience): void {
+  const { endpointType } = audience;
   reply.array(4);
-  reply.bulkString(node.host);
-  reply.integer(node.port);
+  if (endpointType === "unknown-endpoint") reply.nullBulk();
+  else reply.bulkString(endpointFor(node, audience));
+  reply.integer(portFor(node, audience));
   reply.bulkString(node.id);
-  if (node.hostname === "") {
-    reply.map(0);
-    return;
-  }
-  reply.map(1);
-  reply.bulkString("hostname");
-  reply.bulkString(node.hostname);
+  const others: string[] = [];
+  if (endpointType !== "ip") others.push("ip", node.host);
+  if (endpointType !== "hostname" && node.hostname !== "") others.push("hostname", node.hostname);
+  reply.map(others.length / 2);
+  for (const word of others) reply.bulkString(word);
 }
 
 /**
@@ -47,10 +49,14 @@ function replyNode(reply: ReplyWriter, node: TopologyNode): void {
  * While a replica set has no writer, one of its replicas takes the first place. It holds commands until there is a writer.
  * Without this the map would have a hole, and stock clients then fail by themselves, or refuse the whole map.
  */
-export function replySlots({ topology }: ClusterContext, reply: ReplyWriter): void {
+export function replySlots(
+  { topology }: ClusterContext,
+  reply: ReplyWriter,
+  audience: Audience,
+): void {
   const runs = topology.value.runs.filter(({ set }) => shownNodes(set).length > 0);
   reply.array(runs.length);
-  for (const run of runs) replyRun(run, reply);
+  for (const run of runs) replyRun(run, reply, audience);
 }
 
 function shownNodes({ writer, replicas }: TopologySet): readonly TopologyNode[] {
@@ -59,17 +65,17 @@ function shownNodes({ writer, replicas }: TopologySet): readonly TopologyNode[] 
   return online.length > 0 ? online : replicas;
 }
 
-function replyRun(run: SlotRun, reply: ReplyWriter): void {
+function replyRun(run: SlotRun, reply: ReplyWriter, audience: Audience): void {
   const { start, end } = clientRange(run);
   const nodes = shownNodes(run.set);
   reply.array(2 + nodes.length);
   reply.integer(start);
   reply.integer(end);
-  for (const node of nodes) replyNode(reply, node);
+  for (const node of nodes) replyNode(reply, node, audience);
 }
 
-/** CLUSTER SHARDS: every replica set with all its nodes, including those that have failed. */
-export function replyShards(cluster: ClusterContext, reply: ReplyWriter): void {
+/** CLUSTER SHARDS: every replica set with all its nodes, including those that have failed. As in Redis, it has both kinds of port. */
+export function replyShards(cluster: ClusterContext, reply: ReplyWriter, audience: Audience): void {
   const { sets } = cluster.topology.value;
   const status = cluster.replication.status();
   reply.array(sets.length);
@@ -85,8 +91,19 @@ export function replyShards(cluster: ClusterContext, reply: ReplyWriter): void {
     reply.bulkString("nodes");
     const nodes = set.writer === undefined ? set.replicas : [set.writer, ...set.replicas];
     reply.array(nodes.length);
-    for (const node of nodes)
-      replyShardNode(reply, node, node === set.writer, offsetOf(node.id, cluster.id, status));
+    for (const node of nodes) {
+      replyFields(reply, {
+        id: node.id,
+        port: node.port === node.tlsPort ? undefined : node.port,
+        "tls-port": node.tlsPort,
+        ip: node.host,
+        endpoint: endpointFor(node, audience),
+        hostname: node.hostname === "" ? undefined : node.hostname,
+        role: node === set.writer ? "master" : "replica",
+        "replication-offset": offsetOf(node.id, cluster.id, status),
+        health: node.health,
+      });
+    }
   }
 }
 
@@ -97,31 +114,18 @@ function offsetOf(nodeId: string, ownId: string, status: ReplicationStatus): num
   return status.replicas.find((each) => each.nodeId === nodeId)?.durable ?? 0;
 }
 
-function replyShardNode(
+/** Replies a map of the fields that have a value. */
+function replyFields(
   reply: ReplyWriter,
-  node: TopologyNode,
-  isWriter: boolean,
-  offset: number,
+  fields: Readonly<Record<string, string | number | undefined>>,
 ): void {
-  reply.map(node.hostname === "" ? 7 : 8);
-  reply.bulkString("id");
-  reply.bulkString(node.id);
-  reply.bulkString("port");
-  reply.integer(node.port);
-  reply.bulkString("ip");
-  reply.bulkString(node.host);
-  reply.bulkString("endpoint");
-  reply.bulkString(node.host);
-  if (node.hostname !== "") {
-    reply.bulkString("hostname");
-    reply.bulkString(node.hostname);
+  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
+  reply.map(entries.length);
+  for (const [name, value] of entries) {
+    reply.bulkString(name);
+    if (typeof value === "number") reply.integer(value);
+    else reply.bulkString(value!);
   }
-  reply.bulkString("role");
-  reply.bulkString(isWriter ? "master" : "replica");
-  reply.bulkString("replication-offset");
-  reply.integer(offset);
-  reply.bulkString("health");
-  reply.bulkString(node.health);
 }
 
 /** The data for the lines of CLUSTER NODES, read once. */
@@ -129,10 +133,11 @@ export interface NodesView {
   readonly cluster: ClusterContext;
   readonly status: ReplicationStatus;
   readonly nowMs: number;
+  readonly audience: Audience;
 }
 
-export function nodesView(cluster: ClusterContext, nowMs: number): NodesView {
-  return { cluster, status: cluster.replication.status(), nowMs };
+export function nodesView(cluster: ClusterContext, nowMs: number, audience: Audience): NodesView {
+  return { cluster, status: cluster.replication.status(), nowMs, audience };
 }
 
 interface Sighting {
@@ -165,7 +170,7 @@ export function nodeLine(view: NodesView, node: TopologyNode): string {
   ];
   const words: (string | number)[] = [
     node.id,
-    `${node.host}:${node.port}@${node.peerPort}${hostname}`,
+    `${node.host}:${portFor(node, view.audience)}@${node.peerPort}${hostname}`,
     flags.join(","),
     isWriter ? "-" : (set.writer?.id ?? "-"),
     0,

@@ -15,7 +15,7 @@ import {
   NOT_AN_INTEGER,
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
-import type { ClusterContext } from "../../execution/cluster-context.ts";
+import { audienceOf, type ClusterContext } from "../../execution/cluster-context.ts";
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { COMMANDS, commandNamed } from "../../execution/table/command-table.ts";
@@ -166,7 +166,7 @@ function nodeArgument(
 }
 
 function replicas(context: CommandContext, cluster: ClusterContext): void {
-  const { server, reply } = context;
+  const { server, client, reply } = context;
   const node = nodeArgument(context, cluster);
   if (node === undefined) return;
   const set = cluster.topology.value.setOf(node.id)!;
@@ -174,7 +174,7 @@ function replicas(context: CommandContext, cluster: ClusterContext): void {
     reply.error("ERR The specified node is not a master");
     return;
   }
-  const view = nodesView(cluster, server.clock.wallMs());
+  const view = nodesView(cluster, server.clock.wallMs(), audienceOf(client, server.config));
   reply.array(set.replicas.length);
   for (const each of set.replicas) reply.bulkString(nodeLine(view, each));
 }
@@ -282,10 +282,14 @@ function links({ reply }: CommandContext, cluster: ClusterContext): void {
 /** The replies that describe the whole cluster, by subcommand. */
 const MAPS = {
   info: ({ reply }, cluster) => reply.verbatim(clusterInfoText(cluster)),
-  nodes: ({ server, reply }, cluster) =>
-    reply.verbatim(nodesText(nodesView(cluster, server.clock.wallMs()))),
-  shards: ({ reply }, cluster) => replyShards(cluster, reply),
-  slots: ({ reply }, cluster) => replySlots(cluster, reply),
+  nodes: ({ server, client, reply }, cluster) =>
+    reply.verbatim(
+      nodesText(nodesView(cluster, server.clock.wallMs(), audienceOf(client, server.config))),
+    ),
+  shards: ({ server, client, reply }, cluster) =>
+    replyShards(cluster, reply, audienceOf(client, server.config)),
+  slots: ({ server, client, reply }, cluster) =>
+    replySlots(cluster, reply, audienceOf(client, server.config)),
 } satisfies Record<string, ClusterHandler>;
 
 function show(context: CommandContext, cluster: ClusterContext): void {

@@ -208,3 +208,20 @@ test("nodeDocument refuses hosts that are none", () => {
     expect(errorOf(nodeDocument, bytes({ ...NODE, host })).field).toBe("host");
   }
 });
+
+describe("the TLS ports of a node", () => {
+  test.each([
+    [{ tlsPort: 6380 }, "0.1.0+tls.6380.0"],
+    [{ tlsPeerPort: 17_379 }, "0.1.0+tls.0.17379"],
+    [{ tlsPort: 6380, tlsPeerPort: 17_379 }, "0.1.0+tls.6380.17379"],
+  ])("%j adds no field that an older node would refuse", (ports, version) => {
+    const data = nodeDocument.encode({ ...NODE, ...ports });
+    expect(JSON.parse(Buffer.from(data).toString())).toEqual({ ...NODE, version });
+    expect(nodeDocument.parse("/node", data)).toEqual({ ...NODE, ...ports });
+  });
+
+  test("a number that is no port is refused", () => {
+    const data = Buffer.from(JSON.stringify({ ...NODE, version: "0.3.0+tls.65536.0" }));
+    expect(() => nodeDocument.parse("/node", data)).toThrow("field tlsPort");
+  });
+});

@@ -1,0 +1,81 @@
+/** Connects to ZooKeeper as the directives say, for a node and for the tools that read its configuration. */
+import type { ConnectionOptions } from "node:tls";
+import type { Clock } from "../base/clock.ts";
+import { StartupError } from "../base/errors.ts";
+import type { Logger } from "../base/logger.ts";
+import { pemOf, readAuthorities, readIdentity, TlsError } from "../base/tls-files.ts";
+import { parseZookeeperAddress } from "../cluster/coordination/zookeeper-address.ts";
+import {
+  ZookeeperCoordinator,
+  type ZookeeperCoordinatorOptions,
+} from "../cluster/coordination/zookeeper-coordinator.ts";
+import type { ZookeeperTls } from "../cluster/coordination/zookeeper-session.ts";
+import type { Config } from "../config/config.ts";
+import { identityFiles } from "./tls-setup.ts";
+
+/** The first of these that names a file is shown to ZooKeeper. */
+const IDENTITIES = ["zookeeper-tls", "tls-client", "tls"] as const;
+
+/** Begins to connect at once. Throws StartupError if the address or the files of TLS cannot be used. */
+export function openCoordinator(
+  config: Config,
+  { clock, logger, random }: Pick<ZookeeperCoordinatorOptions, "clock" | "logger" | "random">,
+): ZookeeperCoordinator {
+  const digest = config.get("zookeeper-auth");
+  return new ZookeeperCoordinator({
+    address: parseZookeeperAddress(config.get("zookeeper")),
+    sessionTimeoutMs: config.get("cluster-zookeeper-session-timeout"),
+    ...(digest === "" ? {} : { digest }),
+    tls: config.get("zookeeper-tls") ? zookeeperTls(config, clock, logger) : undefined,
+    clock,
+    logger,
+    random,
+  });
+}
+
+/** Reads the files now, and again for each connection. Files that cannot be used then leave the last ones in use. */
+export function zookeeperTls(config: Config, clock: Clock, logger: Logger): ZookeeperTls {
+  let options: ConnectionOptions;
+  try {
+    options = readTlsFiles(config, clock.wallMs());
+  } catch (cause) {
+    throw cause instanceof TlsError ? new StartupError(cause.message, { cause }) : cause;
+  }
+  let problem = "";
+  return () => {
+    try {
+      options = readTlsFiles(config, clock.wallMs());
+      problem = "";
+    } catch (error) {
+      if (!(error instanceof TlsError)) throw error;
+      if (error.message !== problem)
+        logger.warn({}, `TLS to ZooKeeper continues as it was: ${error.message}`);
+      problem = error.message;
+    }
+    return options;
+  };
+}
+
+/** Throws TlsError. */
+function readTlsFiles(config: Config, nowMs: number): ConnectionOptions {
+  const named = (name: `${"zookeeper-" | ""}tls-ca-cert-file` | "tls-ca-cert-dir") => ({
+    name,
+    path: config.get(name),
+  });
+  const own = named("zookeeper-tls-ca-cert-file");
+  const authorities =
+    own.path === ""
+      ? readAuthorities(named("tls-ca-cert-file"), named("tls-ca-cert-dir"), nowMs)
+      : readAuthorities(own, undefined, nowMs);
+  if (authorities.length === 0)
+    throw new TlsError(
+      "zookeeper-tls yes needs an authority to check ZooKeeper's certificate: set zookeeper-tls-ca-cert-file or tls-ca-cert-file",
+    );
+  const ca = pemOf(authorities);
+  const files = IDENTITIES.map((prefix) => identityFiles(config, prefix)).find(
+    ({ certificate, key }) => certificate.path !== "" || key.path !== "",
+  );
+  if (files === undefined) return { ca };
+  const { cert, key } = readIdentity(files, nowMs);
+  return { ca, cert, key };
+}
