@@ -41,6 +41,11 @@ export function knowsPlainMode(version: string): boolean {
   return compareVersions(version, "0.3.0") >= 0;
 }
 
+/** Returns true if `version` of dkv can be a node of a cluster that has users. */
+export function knowsUsers(version: string): boolean {
+  return compareVersions(version, "0.3.0") >= 0;
+}
+
 /** Compares major, minor and patch as numbers. A suffix such as "-rc.1" does not count. */
 function compareVersions(left: string, right: string): number {
   const others = numbersOf(right);

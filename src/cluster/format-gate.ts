@@ -8,10 +8,17 @@
  *     moves of slots                  wait while a node of the destination reads less than the source's log
  *
  * A node without the plain mode refuses a plain cluster when it starts. If it has started just before a change, it gets no frames.
+ * The same holds for a node without users in a cluster that has some.
  *
  * A log that has a format goes on with it, so an old node that joins later stops no client.
  */
-import { FORMATS, type FormatRow, formatOfVersion, knowsPlainMode } from "../base/formats.ts";
+import {
+  FORMATS,
+  type FormatRow,
+  formatOfVersion,
+  knowsPlainMode,
+  knowsUsers,
+} from "../base/formats.ts";
 import type { Logger } from "../base/logger.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import type { CurrentTopology } from "./current-topology.ts";
@@ -60,6 +67,8 @@ export interface FormatGateOptions {
   readonly logger: Logger;
   /** Returns the format of this node's log. */
   logFormat(): number;
+  /** Returns true if the cluster has stored users. */
+  hasUsers?(): boolean;
   readonly formats?: readonly FormatRow[];
 }
 
@@ -67,6 +76,7 @@ interface Reader {
   readonly node: TopologyNode;
   readonly format: number;
   readonly knowsMode: boolean;
+  readonly knowsUsers: boolean;
 }
 
 export class FormatGate {
@@ -94,10 +104,13 @@ export class FormatGate {
     const reader = this.#readers.get(nodeId);
     if (reader === undefined) return logFormat === this.#formats[0]!.format;
     const { node } = reader;
-    if (reader.format >= logFormat && reader.knowsMode) return true;
-    const problem = reader.knowsMode
-      ? this.#problemOf(node, logFormat)
-      : `${nameOf(node)} runs dkv ${node.version}, which has no plain mode: ${adviceFor(node)}`;
+    const lacksUsers = !reader.knowsUsers && this.#options.hasUsers?.() === true;
+    if (reader.format >= logFormat && reader.knowsMode && !lacksUsers) return true;
+    const lack = reader.knowsMode ? "users" : "plain mode";
+    const problem =
+      reader.knowsMode && !lacksUsers
+        ? this.#problemOf(node, logFormat)
+        : `${nameOf(node)} runs dkv ${node.version}, which has no ${lack}: ${adviceFor(node)}`;
     if (this.#warnings.get(nodeId) !== problem)
       this.#options.logger.warn({ node: nodeId }, `a node gets no data from here: ${problem}`);
     this.#warnings.set(nodeId, problem);
@@ -156,7 +169,12 @@ export class FormatGate {
     this.#readers = new Map(
       [...nodes, ...spares].map((node) => [
         node.id,
-        { node, format: formatOf(node, this.#formats), knowsMode: knowsMode(node) },
+        {
+          node,
+          format: formatOf(node, this.#formats),
+          knowsMode: knowsMode(node),
+          knowsUsers: node.version === undefined || knowsUsers(node.version),
+        },
       ]),
     );
     for (const id of this.#warnings.keys()) if (!this.#readers.has(id)) this.#warnings.delete(id);

@@ -28,6 +28,7 @@ import {
 import { ForwardServer, type IncomingRequest } from "../cluster/transport/forward-server.ts";
 import { forwardHandlers, TransportForwarder } from "../cluster/transport/forwarder.ts";
 import type { Link, Transport } from "../cluster/transport/transport.ts";
+import { UserLinks } from "../cluster/users/user-links.ts";
 import {
   answerUnit,
   DEFERRED,
@@ -70,6 +71,7 @@ export interface PeerForwardingOptions {
 
 export class PeerForwarding implements Forwarder {
   readonly meshPort: MeshPort;
+  readonly userLinks = new UserLinks();
   readonly #forwarder: TransportForwarder<ForwardUnit>;
   readonly #unitBytesMax: number;
   readonly #messageBytesMax: number;
@@ -117,7 +119,7 @@ export class PeerForwarding implements Forwarder {
     });
     this.meshPort = new MeshPort(transport);
     const handlers = forwardHandlers(this.#forwarder, this.#server);
-    transport.handle("forward", this.meshPort.around(handlers));
+    transport.handle("forward", this.userLinks.around(this.meshPort.around(handlers)));
   }
 
   /** Begins to execute the commands that other nodes forward. Until then they are refused. */

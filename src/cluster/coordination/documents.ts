@@ -24,11 +24,15 @@ export const DOCUMENT_FORMAT = 1;
 const PLAIN_FORMAT = 2;
 /** Likewise for a cluster with the slot hash crc16, in either mode. */
 const CRC16_FORMAT = 3;
+/** Likewise for a cluster that has stored users, with either hash. */
+const USERS_FORMAT = 4;
 /** Members, learners: far more than any replication factor in use, so that documents stay small. */
 const NODES_PER_SET_MAX = 32;
 const TEXT_MAX = 255;
 /** Documents of each kind that are kept as they were understood. */
 const RECENT_MAX = 32;
+/** A larger document is kept without others. */
+const RECENT_BYTES_MAX = 32 * 1024;
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
 
 /** Bytes are not the document that should be there. */
@@ -81,7 +85,7 @@ const slotRanges = z
 
 const clusterSchema = z
   .strictObject({
-    format: z.literal([DOCUMENT_FORMAT, PLAIN_FORMAT, CRC16_FORMAT]),
+    format: z.literal([DOCUMENT_FORMAT, PLAIN_FORMAT, CRC16_FORMAT, USERS_FORMAT]),
     id,
     /** Fixed: keys are routed by it. */
     slotCount: z.literal(SLOT_COUNT),
@@ -101,13 +105,14 @@ const clusterSchema = z
     /** As many of them have been retired: the others must have a document, or documents have been lost. */
     setsRetired: count,
   })
-  .refine(({ format, slotHash }) => (format === CRC16_FORMAT) === (slotHash === "crc16"), {
-    message: "goes with format 3",
-    path: ["slotHash"],
-  })
+  .refine(
+    ({ format, slotHash }) =>
+      format === USERS_FORMAT || (format === CRC16_FORMAT) === (slotHash === "crc16"),
+    { message: "goes with format 3", path: ["slotHash"] },
+  )
   .refine(
     ({ format, mode }) =>
-      format === CRC16_FORMAT || (format === PLAIN_FORMAT) === (mode === "plain"),
+      format >= CRC16_FORMAT || (format === PLAIN_FORMAT) === (mode === "plain"),
     {
       message: "goes with format 2",
       path: ["mode"],
@@ -243,6 +248,26 @@ const slotMoveSchema = z
       context.addIssue({ code: "custom", message: "the source itself", path: ["destination"] });
   });
 
+const holder = z.strictObject({
+  nodeId: id,
+  /** The nodes that may renew its lease (users/user-lease.ts). Empty: it needs no lease, and each change waits for it. */
+  witnesses: z.array(id).max(NODES_PER_SET_MAX),
+  /** The version of the change that found the node absent. Nothing renews its lease until it writes its entry again. */
+  dismissedAt: count.optional(),
+});
+
+const usersSchema = z.strictObject({
+  format,
+  /** Grows with each write. It begins at the wall clock, so it also grows if the document is lost and made again. */
+  version: count,
+  /** The version at which `users` were last written. */
+  usersVersion: count,
+  /** Names and rules, one character a byte. Passwords are hashes. */
+  users: z.array(z.tuple([z.string(), z.string()])),
+  /** The nodes that may admit clients. */
+  holders: z.array(holder),
+});
+
 export type ClusterDocument = z.infer<typeof clusterSchema>;
 export type NodeDocument = z.infer<typeof nodeSchema>;
 export type PresenceDocument = z.infer<typeof presenceSchema>;
@@ -250,6 +275,8 @@ export type SessionDocument = z.infer<typeof sessionSchema>;
 export type SentinelDocument = z.infer<typeof sentinelSchema>;
 export type ReplicaSetDocument = z.infer<typeof replicaSetSchema>;
 export type SlotMoveDocument = z.infer<typeof slotMoveSchema>;
+export type UsersDocument = z.infer<typeof usersSchema>;
+export type UserHolder = z.infer<typeof holder>;
 
 export interface DocumentCodec<T> {
   encode(document: T): Uint8Array;
@@ -257,7 +284,7 @@ export interface DocumentCodec<T> {
   parse(path: string, data: Uint8Array): T;
 }
 
-export const clusterDocument: DocumentCodec<ClusterDocument> = codec(clusterSchema, CRC16_FORMAT);
+export const clusterDocument: DocumentCodec<ClusterDocument> = codec(clusterSchema, USERS_FORMAT);
 export const nodeDocument: DocumentCodec<NodeDocument> = codec(
   storedNodeSchema,
   DOCUMENT_FORMAT,
@@ -268,6 +295,15 @@ export const sessionDocument: DocumentCodec<SessionDocument> = codec(sessionSche
 export const sentinelDocument: DocumentCodec<SentinelDocument> = codec(sentinelSchema);
 export const replicaSetDocument: DocumentCodec<ReplicaSetDocument> = codec(replicaSetSchema);
 export const slotMoveDocument: DocumentCodec<SlotMoveDocument> = codec(slotMoveSchema);
+export const usersDocument: DocumentCodec<UsersDocument> = codec(usersSchema);
+
+export function hasUsers({ format }: ClusterDocument): boolean {
+  return format === USERS_FORMAT;
+}
+
+export function withUsers(cluster: ClusterDocument): ClusterDocument {
+  return { ...cluster, format: USERS_FORMAT };
+}
 
 export function modeOf({ mode }: ClusterDocument): ClusterMode {
   return mode ?? "sharded";
@@ -281,6 +317,7 @@ export function withMode(
     mode === "plain"
       ? { ...rest, format: PLAIN_FORMAT, mode, ...(databases !== undefined && { databases }) }
       : { ...rest, format: DOCUMENT_FORMAT };
+  if (hasUsers(rest)) return withUsers(document);
   return rest.slotHash === "crc16" ? { ...document, format: CRC16_FORMAT } : document;
 }
 
@@ -307,6 +344,7 @@ function codec<T>(
       checkFormat(path, value, formatMax);
       const result = schema.safeParse(value);
       if (result.success) {
+        if (text.length > RECENT_BYTES_MAX) recent.clear();
         if (recent.size === RECENT_MAX) recent.delete(recent.keys().next().value!);
         recent.set(text, deepFreeze(result.data));
         return result.data;

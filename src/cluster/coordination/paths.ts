@@ -9,6 +9,7 @@
  *     /presence/<node id>.plain     empty: the node acts in the plain mode; ephemeral as well
  *     /sets/<set id>        replica-set document: who holds the data, who writes; gone when it is retired
  *     /moves/<move id>      slot-move document: one running move
+ *     /users                users document: made with the first user, and never removed
  *
  * The chroot is the one of the connection string, or else `/dkv`. Clusters whose string names none, and that were made
  * when it was the root then, stay there.
@@ -21,6 +22,7 @@ export const NODES_PATH = "/nodes";
 export const PRESENCE_PATH = "/presence";
 export const SETS_PATH = "/sets";
 export const MOVES_PATH = "/moves";
+export const USERS_PATH = "/users";
 export const SENTINEL_SUFFIX = ".sentinel";
 const PLAIN_MARK = ".plain";
 

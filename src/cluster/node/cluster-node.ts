@@ -17,7 +17,7 @@ import type { Logger } from "../../base/logger.ts";
 import type { Store } from "../../store/store.ts";
 import { type BulkPort, type CheckpointPace, Checkpoints } from "../checkpoints/checkpoints.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
-import type { NodeDocument, ReplicaSetDocument } from "../coordination/documents.ts";
+import { hasUsers, type NodeDocument, type ReplicaSetDocument } from "../coordination/documents.ts";
 import { type ClusterMode, CurrentTopology } from "../current-topology.ts";
 import { FormatGate } from "../format-gate.ts";
 import type { Peers } from "../member/frame-shipper.ts";
@@ -126,6 +126,7 @@ export class ClusterNode {
   readonly #modeChange: ModeChange;
   #formation: Formation;
   #isSeeking = true;
+  #hasUsers = false;
   /** The owners of all slots, as far as this node knows. Its version is 0 until all documents have been read. */
   readonly topology = new CurrentTopology(new Topology(0, []));
   #addresses: ReadonlyMap<string, PeerEndpoint> = new Map();
@@ -154,7 +155,13 @@ export class ClusterNode {
     const { nodeId, incarnation } = this.identity;
     this.#peers = options.openPeerPort(this.identity);
     const logFormat = () => log.format;
-    this.#gate = new FormatGate({ nodeId, topology: this.topology, logger, logFormat });
+    this.#gate = new FormatGate({
+      nodeId,
+      topology: this.topology,
+      logger,
+      logFormat,
+      hasUsers: () => this.#hasUsers,
+    });
     this.#checkpoints = new Checkpoints({
       clock,
       logger,
@@ -210,7 +217,10 @@ export class ClusterNode {
       logger,
       clusterId: joined.clusterId,
       configured,
-      onDocument: (known) => this.#databaseCount?.take(known),
+      onDocument: (known) => {
+        this.#hasUsers = hasUsers(known.document);
+        this.#databaseCount?.take(known);
+      },
     });
     this.#modeChange = new ModeChange({ ...parts, follower: this.#modeFollower });
     this.#formation = this.#seekSet();
@@ -298,6 +308,11 @@ export class ClusterNode {
   /** True if this node is known to have no part in a replica set, and no set waits for it. */
   get isSpare(): boolean {
     return this.#isRetired || (this.#isSeeking && this.#formation.isSpare);
+  }
+
+  /** Resolves when this process is known to be the node, and not a copy of it. */
+  get admitted(): Promise<void> {
+    return this.#registration.admitted;
   }
 
   get isRegistered(): boolean {

@@ -20,6 +20,7 @@ import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { INSTALLATION, STAGING } from "../directory/checkpoint-staging.ts";
 import { type Identity, readIdentity, slotHashOf } from "../directory/identity.ts";
+import { readUsersFile, USERS_FILE } from "../directory/users-file.ts";
 import { CUT_DIRECTORY } from "../log/segment-file.ts";
 import { CollectionsCheck } from "./check-collections.ts";
 import { type CheckedLog, checkLog, type LogReport } from "./check-log.ts";
@@ -81,7 +82,20 @@ export interface CheckReport {
 }
 
 const IDENTITY = "IDENTITY";
-const ROOT_FILES = new Set([IDENTITY, "LOCK", "LOCK.pid", "MEMBER", "FOUNDER", "COPY", STAGING]);
+const ROOT_FILES = new Set([
+  IDENTITY,
+  "LOCK",
+  "LOCK.pid",
+  "MEMBER",
+  "FOUNDER",
+  "COPY",
+  USERS_FILE,
+  STAGING,
+]);
+const LEFTOVERS = new Map([
+  [`${IDENTITY}.new`, "superfluous: the directory's creation was interrupted"],
+  [`${USERS_FILE}.new`, "superfluous: a change of the users was interrupted"],
+]);
 const WAL = "wal";
 const TABLES = "tables";
 
@@ -113,6 +127,7 @@ class DirectoryCheck {
       high: identity.hashSeed[1],
       slotHash: slotHashOf(identity),
     };
+    this.#findings.attempt(() => readUsersFile(this.#options.fileSystem, directory));
     const manifest = this.#manifest();
     const log = this.#log(seed, manifest);
     const counted = this.#tables(seed, manifest, log);
@@ -151,10 +166,7 @@ class DirectoryCheck {
     }
     for (const name of names) {
       if (ROOT_FILES.has(name) || [WAL, TABLES, CUT_DIRECTORY].includes(name)) continue;
-      const isOwn = name === `${IDENTITY}.new`;
-      const message = isOwn
-        ? "superfluous: the directory's creation was interrupted"
-        : "not a part of a data directory";
+      const message = LEFTOVERS.get(name) ?? "not a part of a data directory";
       this.#findings.addNote(message, `${directory}/${name}`);
     }
     return names;

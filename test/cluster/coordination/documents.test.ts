@@ -114,7 +114,7 @@ describe.each(ALL)("%s", (_name, codec, sample) => {
   });
 
   test("parse says that a newer format is newer", () => {
-    const format = Object.is(codec, clusterDocument) ? 4 : 2;
+    const format = Object.is(codec, clusterDocument) ? 5 : 2;
     const error = errorOf(codec, bytes({ ...sample, format, unheard: "of" }));
     expect(error.field).toBe("format");
     expect(error.message).toContain(`format ${format} is of a newer version of dkv`);

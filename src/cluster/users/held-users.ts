@@ -1,0 +1,322 @@
+/**
+ * The users document as one node holds it, and the node's lease on it (user-lease.ts).
+ *
+ *     watch, another topology ──► fresh read ──► take ──► lease ──► write the own entry if its witnesses are others now
+ *     every TICK_MS ──► ask the witnesses ──► take, if one has a newer document ──► lease
+ *                        └─ too few answer: fresh read
+ *
+ * A cluster without the document has no leases, messages or timers. A process holds nothing from before its start.
+ */
+import type { Clock, Timer } from "../../base/clock.ts";
+import { knowsUsers } from "../../base/formats.ts";
+import type { Logger } from "../../base/logger.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import type { StoredLines } from "../../store/directory/users-file.ts";
+import { type Coordinator, DOCUMENT_BYTES_MAX } from "../coordination/coordinator.ts";
+import {
+  DocumentError,
+  type UserHolder,
+  type UsersDocument,
+  usersDocument,
+} from "../coordination/documents.ts";
+import { USERS_PATH } from "../coordination/paths.ts";
+import type { CurrentTopology } from "../current-topology.ts";
+import type { TopologyNode } from "../topology.ts";
+import { chooseWitnesses, LEASE_MS, leaseEndOf } from "./user-lease.ts";
+import type { UserMessage, UserPort } from "./user-links.ts";
+
+const TICK_MS = 500;
+/** The coordinator is asked when less than this is left of the lease. */
+const SHORT_LEASE_MS = LEASE_MS - 2.5 * TICK_MS;
+const NEVER = Number.POSITIVE_INFINITY;
+const LAPSED =
+  "this node reaches neither the coordinator nor enough other nodes, so its users may have changed: it serves no client until it does";
+
+export interface HeldUsersOptions {
+  readonly coordinator: Coordinator;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  readonly nodeId: string;
+  readonly topology: CurrentTopology;
+  readonly port: UserPort;
+  /** Resolves when this process is known to be the node (node/registration.ts). */
+  readonly admitted: Promise<void>;
+  /** Puts the users into effect. Throws CommandError if their rules are not understood. */
+  install(lines: StoredLines): void;
+}
+
+/** Returns the document's next version with other holders. */
+export function withHolders(document: UsersDocument, holders: UserHolder[]): UsersDocument {
+  return { ...document, version: document.version + 1, holders };
+}
+
+export function fitsCoordinator(document: UsersDocument): boolean {
+  return Buffer.byteLength(JSON.stringify(document)) <= DOCUMENT_BYTES_MAX;
+}
+
+export class HeldUsers {
+  readonly #options: HeldUsersOptions;
+  #document: UsersDocument | undefined = undefined;
+  #data: Uint8Array | undefined = undefined;
+  #leaseEndMs = NEVER;
+  /** Witnesses that this node has written with an unknown outcome. A lease needs a majority of these, too. */
+  #proposed: string[] | undefined = undefined;
+  /** By node: when the last question was sent that it has answered, and the newest version that it has reported. */
+  readonly #askedMs = new Map<string, number>();
+  readonly #versions = new Map<string, number>();
+  #news: PromiseWithResolvers<void> | undefined = undefined;
+  #ticker: Timer | undefined = undefined;
+  #retry: Timer | undefined = undefined;
+  #unsubscribe: (() => void) | undefined = undefined;
+  #isAdmitted = false;
+  #isReading = false;
+  #isChanged = false;
+  #isLapsed = false;
+  #isStopped = false;
+  #complaint = "";
+
+  constructor(options: HeldUsersOptions) {
+    this.#options = options;
+  }
+
+  /** REQUIRES: take() has had the result of a fresh read, if there is a document. */
+  start(): void {
+    const { port, topology, admitted } = this.#options;
+    port.start((from, message) => this.#receive(from, message));
+    this.#unsubscribe = topology.onChange(() => this.#onTopology());
+    void admitted.then(() => {
+      this.#isAdmitted = true;
+      this.#read();
+    });
+  }
+
+  /** The lease ends, and no more is read or answered. */
+  stop(): void {
+    this.#isStopped = true;
+    if (this.#document !== undefined) this.#leaseEndMs = Number.NEGATIVE_INFINITY;
+    this.#ticker?.cancel();
+    this.#retry?.cancel();
+    this.#unsubscribe?.();
+    this.#announce();
+  }
+
+  get isStopped(): boolean {
+    return this.#isStopped;
+  }
+
+  get hasDocument(): boolean {
+    return this.#document !== undefined;
+  }
+
+  /** The version of the users that are in effect; 0 without a document. */
+  get usersVersion(): number {
+    return this.#document?.usersVersion ?? 0;
+  }
+
+  /** Whether no complete change is missing here. Hot. */
+  get isCurrent(): boolean {
+    return this.#leaseEndMs === NEVER || this.#options.clock.monotonicMs() < this.#leaseEndMs;
+  }
+
+  /** Resolves when this node or another one may have another version or lease, or within TICK_MS. REQUIRES: a document. */
+  changed(): Promise<void> {
+    if (this.#isStopped) return new Promise((done) => this.#options.clock.after(TICK_MS, done));
+    this.#news ??= Promise.withResolvers();
+    return this.#news.promise;
+  }
+
+  /** Returns the newest version that the node is known to have. */
+  versionAt(nodeId: string): number {
+    if (nodeId === this.#options.nodeId) return this.#document?.version ?? 0;
+    return this.#versions.get(nodeId) ?? 0;
+  }
+
+  /** Sends the document to nodes, which answer with their versions. */
+  offer(nodeIds: readonly string[]): void {
+    for (const nodeId of nodeIds) this.#ask(nodeId, this.#data);
+  }
+
+  /** The nodes that know no users. One can be there only if it has started while the first user was made. */
+  get olderNodes(): TopologyNode[] {
+    const { topology, nodeId } = this.#options;
+    const others = topology.value.othersThan(nodeId);
+    return others.filter(({ version }) => version !== undefined && !knowsUsers(version));
+  }
+
+  /** Puts a document into effect, unless this node has a newer one. Throws DocumentError or CommandError. `data` is borrowed. */
+  take(data: Uint8Array): UsersDocument {
+    const document = usersDocument.parse(USERS_PATH, data);
+    const before = this.#document;
+    if (this.#isStopped || (before !== undefined && before.version >= document.version))
+      return document;
+    if (before?.usersVersion !== document.usersVersion)
+      this.#options.install(new Map(document.users));
+    this.#document = document;
+    this.#data = Uint8Array.from(data);
+    if (this.#leaseEndMs === NEVER) this.#leaseEndMs = Number.NEGATIVE_INFINITY;
+    this.#renewByWitnesses();
+    if (before === undefined) {
+      this.#ticker = this.#options.clock.every(TICK_MS, () => this.#tick());
+      this.#shutOutOlder();
+    }
+    this.#announce();
+    return document;
+  }
+
+  /** As take(), but logs the error and returns undefined. This node then confirms no change, so none counts on it. */
+  #tryToTake(data: Uint8Array): UsersDocument | undefined {
+    try {
+      return this.take(data);
+    } catch (error) {
+      if (!(error instanceof DocumentError || error instanceof CommandError)) throw error;
+      this.#complain(`the cluster's users are not understood: ${error.message}`);
+      return undefined;
+    }
+  }
+
+  #complain(text: string): void {
+    if (text !== this.#complaint) this.#options.logger.error({ path: USERS_PATH }, text);
+    this.#complaint = text;
+  }
+
+  #announce(): void {
+    this.#news?.resolve();
+    this.#news = undefined;
+  }
+
+  /** This node's entry; undefined while nothing may renew its lease. */
+  get #entry(): UserHolder | undefined {
+    const entry = this.#document?.holders.find(({ nodeId }) => nodeId === this.#options.nodeId);
+    const isValid = this.#isAdmitted && !this.#isStopped && entry?.dismissedAt === undefined;
+    return isValid ? entry : undefined;
+  }
+
+  #renew(endMs: number): void {
+    if (this.#entry === undefined || endMs <= this.#leaseEndMs) return;
+    this.#leaseEndMs = endMs;
+    this.#announce();
+  }
+
+  #renewByWitnesses(): void {
+    const witnesses = this.#entry?.witnesses;
+    if (witnesses === undefined) return;
+    const lists = [witnesses, this.#proposed ?? []];
+    this.#renew(Math.min(...lists.map((list) => leaseEndOf(list, this.#askedMs))));
+  }
+
+  #tick(): void {
+    const { clock, logger } = this.#options;
+    const witnesses = [...(this.#entry?.witnesses ?? []), ...(this.#proposed ?? [])];
+    for (const nodeId of new Set(witnesses)) this.#ask(nodeId, undefined);
+    if (this.#leaseEndMs - clock.monotonicMs() < SHORT_LEASE_MS) this.#read();
+    if (this.#isLapsed === this.isCurrent) {
+      this.#isLapsed = !this.#isLapsed;
+      if (this.#isLapsed) logger.warn({}, LAPSED);
+      else logger.info({}, "the users are confirmed: this node serves clients again");
+    }
+    this.#announce();
+  }
+
+  #ask(nodeId: string, document: Uint8Array | undefined): void {
+    const { port, clock } = this.#options;
+    const version = this.#document?.version ?? 0;
+    port.send(nodeId, { isAnswer: false, version, askedMs: clock.monotonicMs(), document });
+  }
+
+  #receive(from: string, message: UserMessage): UserMessage | undefined {
+    if (this.#isStopped) return undefined;
+    const { isAnswer, askedMs, document } = message;
+    if (document !== undefined) this.#tryToTake(document);
+    if (message.version > this.versionAt(from)) {
+      this.#versions.set(from, message.version);
+      this.#announce();
+    }
+    const version = this.#document?.version ?? 0;
+    if (!isAnswer) {
+      const newer = version > message.version ? this.#data : undefined;
+      return { isAnswer: true, version, askedMs, document: newer };
+    }
+    if (message.version <= version) {
+      this.#askedMs.set(from, askedMs);
+      this.#renewByWitnesses();
+    }
+    return undefined;
+  }
+
+  #onTopology(): void {
+    if (this.#document === undefined) return;
+    const { nodes, spares } = this.#options.topology.value;
+    const known = new Set([...nodes, ...spares].map(({ id }) => id));
+    for (const nodeId of this.#versions.keys()) if (!known.has(nodeId)) this.#forget(nodeId);
+    this.#shutOutOlder();
+    if (this.#newWitnesses() !== undefined) this.#read();
+  }
+
+  #forget(nodeId: string): void {
+    this.#versions.delete(nodeId);
+    this.#askedMs.delete(nodeId);
+  }
+
+  #shutOutOlder(): void {
+    this.#options.port.shutOut(new Set(this.olderNodes.map(({ id }) => id)));
+  }
+
+  /** Returns the witnesses that this node has to write; undefined if its entry is right, or if it knows no nodes yet. */
+  #newWitnesses(): string[] | undefined {
+    const { topology, nodeId } = this.#options;
+    if (topology.value.version === 0) return undefined;
+    const witnesses = chooseWitnesses(topology.value, nodeId);
+    return this.#entry?.witnesses.join() === witnesses.join() ? undefined : witnesses;
+  }
+
+  readonly #read = (): void => {
+    if (this.#isReading) this.#isChanged = true;
+    else if (this.#isAdmitted && !this.#isStopped) void this.#readAll();
+  };
+
+  async #readAll(): Promise<void> {
+    this.#isReading = true;
+    this.#retry?.cancel();
+    let isDone: boolean;
+    do {
+      this.#isChanged = false;
+      isDone = await this.#readOnce();
+    } while (this.#isChanged && isDone && !this.#isStopped);
+    this.#isReading = false;
+    if (!isDone && !this.#isStopped) this.#retry = this.#options.clock.after(TICK_MS, this.#read);
+  }
+
+  /** Returns false if the coordinator cannot be reached. */
+  async #readOnce(): Promise<boolean> {
+    const { coordinator, clock } = this.#options;
+    const askedMs = clock.monotonicMs();
+    const read = await coordinator.read(USERS_PATH, { fresh: true, onChange: this.#read });
+    if (read.kind === "unavailable") return false;
+    if (read.kind === "missing") return true;
+    const document = this.#tryToTake(read.data);
+    if (document === undefined || this.#isStopped) return true;
+    this.#proposed = undefined;
+    this.#renew(askedMs + LEASE_MS);
+    this.#renewByWitnesses();
+    // Another node has brought a newer document meanwhile, so the watch fires.
+    if (document.version !== this.#document!.version) return true;
+    const witnesses = this.#newWitnesses();
+    return witnesses === undefined || (await this.#enter(witnesses, read.version));
+  }
+
+  /** Writes this node's entry. Returns false if the coordinator cannot be reached. */
+  async #enter(witnesses: string[], storedVersion: number): Promise<boolean> {
+    const { coordinator, clock, nodeId } = this.#options;
+    const others = this.#document!.holders.filter((each) => each.nodeId !== nodeId);
+    const next = withHolders(this.#document!, [...others, { nodeId, witnesses }]);
+    if (!fitsCoordinator(next)) {
+      this.#complain("the users document has no room for this node: delete some users");
+      return true;
+    }
+    this.#proposed = witnesses;
+    this.#leaseEndMs = Math.min(this.#leaseEndMs, clock.monotonicMs() + LEASE_MS);
+    const { kind } = await coordinator.write(USERS_PATH, usersDocument.encode(next), storedVersion);
+    this.#isChanged = true;
+    return kind === "ok" || kind === "conflict";
+  }
+}

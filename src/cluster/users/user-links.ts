@@ -1,0 +1,103 @@
+/**
+ * The messages about users. They use the links of the purpose `forward`, which join all nodes, in either direction.
+ *
+ *     part 1   JSON: {"isAnswer":false,"version":7,"askedMs":1234.5}
+ *     part 2   the users document, if the receiver may lack it
+ *
+ * `version` is that of the sender's document, 0 without one. An answer repeats `askedMs`, a time on the asking node's clock.
+ * Nothing is sent in a cluster that has no users.
+ */
+import { z } from "zod";
+import type { Link, LinkHandlers } from "../transport/transport.ts";
+
+const CHANNEL_USERS = 4;
+
+const headSchema = z.object({ isAnswer: z.boolean(), version: z.int(), askedMs: z.number() });
+
+export type UserMessage = z.infer<typeof headSchema> & {
+  readonly document?: Uint8Array | undefined;
+};
+
+/** Returns the answer to a message, if it has one. `message.document` is borrowed. */
+export type UserReceiver = (from: string, message: UserMessage) => UserMessage | undefined;
+
+/** Messages may be lost. */
+export interface UserPort {
+  start(receiver: UserReceiver): void;
+  send(to: string, message: UserMessage): void;
+  isLinked(nodeId: string): boolean;
+  /** Sets the nodes whose forwarded commands and published messages are not taken. */
+  shutOut(nodeIds: ReadonlySet<string>): void;
+}
+
+export class UserLinks implements UserPort {
+  readonly #links = new Set<Link>();
+  #receiver: UserReceiver | undefined = undefined;
+  #shutOut: ReadonlySet<string> = new Set();
+
+  /** Returns handlers that take the messages about users, and pass everything else on to `others`. */
+  around(others: LinkHandlers): LinkHandlers {
+    return {
+      onMessage: (message) => {
+        const { link } = message;
+        if (this.#shutOut.size > 0 && this.#shutOut.has(link.peer)) link.close("it has no users");
+        else if (message.channel === CHANNEL_USERS) this.#receive(link, message.parts);
+        else others.onMessage(message);
+      },
+      onUp: (link) => {
+        this.#links.add(link);
+        others.onUp(link);
+      },
+      onDown: (link, reason) => {
+        this.#links.delete(link);
+        others.onDown(link, reason);
+      },
+      onDrain: (link) => others.onDrain(link),
+    };
+  }
+
+  start(receiver: UserReceiver): void {
+    this.#receiver = receiver;
+  }
+
+  send(to: string, message: UserMessage): void {
+    const link = this.#linkTo(to);
+    if (link !== undefined) sendOn(link, message);
+  }
+
+  isLinked(nodeId: string): boolean {
+    return this.#linkTo(nodeId) !== undefined;
+  }
+
+  shutOut(nodeIds: ReadonlySet<string>): void {
+    this.#shutOut = nodeIds;
+  }
+
+  /** Returns the newest link: an older one may lead to a process that has ended. */
+  #linkTo(nodeId: string): Link | undefined {
+    return [...this.#links].findLast(({ peer }) => peer === nodeId);
+  }
+
+  #receive(link: Link, [head, document]: readonly Uint8Array[]): void {
+    const fields = head && parseHead(head);
+    if (fields === undefined) {
+      link.close("a message that cannot be read");
+      return;
+    }
+    const answer = this.#receiver?.(link.peer, { ...fields, document });
+    if (answer !== undefined) sendOn(link, answer);
+  }
+}
+
+function sendOn(link: Link, { document, ...fields }: UserMessage): void {
+  const head = Buffer.from(JSON.stringify(fields));
+  link.send(CHANNEL_USERS, document === undefined ? [head] : [head, document]);
+}
+
+function parseHead(head: Uint8Array): UserMessage | undefined {
+  try {
+    return headSchema.parse(JSON.parse(Buffer.from(head).toString("utf8")));
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,96 @@
+/**
+ * USERS: a file in the data directory with the users that clients have made.
+ *
+ *     {"format":1,"clusterId":"…","users":[["app","on #… ~app:* +@all"],…],"checksum":"<XXH64, 16 hex digits>"}
+ *
+ * The checksum covers the JSON of [clusterId, users]. Names and rules have one character a byte. The file is replaced by rename.
+ *
+ * `clusterId` is empty on a server by itself. A node of a cluster never admits a client by its file: that is a copy for the
+ * day when the directory is used without its cluster.
+ */
+import { z } from "zod";
+import { xxh64 } from "../../base/checksum.ts";
+import { CorruptionError } from "../../base/errors.ts";
+import type { FileSystem } from "../../base/file-system.ts";
+
+export const USERS_FILE = "USERS";
+const FORMAT = 1;
+const FILE_BYTES_MAX = 1024 * 1024;
+/** Leaves a quarter of a cluster's document for its nodes. A server by itself has the same limit, since it may begin a cluster. */
+const USERS_BYTES_MAX = 192 * 1024;
+
+const schema = z.strictObject({
+  format: z.literal(FORMAT),
+  clusterId: z.string(),
+  users: z.array(z.tuple([z.string(), z.string()])),
+  checksum: z.string(),
+});
+
+/** The rules of each user, by name. */
+export type StoredLines = ReadonlyMap<string, string>;
+
+export interface StoredUsers {
+  readonly clusterId: string;
+  readonly lines: StoredLines;
+}
+
+/** The file USERS is damaged. */
+export class UsersFileError extends CorruptionError {}
+
+/** Returns the error for users that are too many to be stored; undefined if they fit. */
+export function refusalOfSize(lines: StoredLines): string | undefined {
+  const bytes = Buffer.byteLength(JSON.stringify([...lines]));
+  if (bytes <= USERS_BYTES_MAX) return undefined;
+  return `ERR the users would take ${bytes} bytes, and at most ${USERS_BYTES_MAX} are stored: delete users, or shorten their rules`;
+}
+
+export function areSameLines(left: StoredLines, right: StoredLines): boolean {
+  return left.size === right.size && [...left].every(([name, rules]) => right.get(name) === rules);
+}
+
+/** Returns undefined if the directory has no such file. Throws UsersFileError or DiskError. */
+export function readUsersFile(fileSystem: FileSystem, directory: string): StoredUsers | undefined {
+  const path = `${directory}/${USERS_FILE}`;
+  if (!fileSystem.exists(path)) return undefined;
+  const file = fileSystem.open(path, "read");
+  let bytes: Buffer;
+  try {
+    bytes = Buffer.alloc(Math.min(file.size(), FILE_BYTES_MAX));
+    file.read(bytes, 0);
+  } finally {
+    file.close();
+  }
+  try {
+    const { clusterId, users, checksum } = schema.parse(JSON.parse(bytes.toString("utf8")));
+    if (checksum === checksumOf(clusterId, users)) return { clusterId, lines: new Map(users) };
+  } catch {
+    // The parser's message may quote the hash of a password.
+  }
+  throw new UsersFileError("the file of users is damaged", { path });
+}
+
+/** Replaces the file durably. Throws DiskError. */
+export function writeUsersFile(
+  fileSystem: FileSystem,
+  directory: string,
+  { clusterId, lines }: StoredUsers,
+): void {
+  const path = `${directory}/${USERS_FILE}`;
+  const users = [...lines];
+  const checksum = checksumOf(clusterId, users);
+  const text = JSON.stringify({ format: FORMAT, clusterId, users, checksum });
+  const file = fileSystem.open(`${path}.new`, "create");
+  try {
+    file.write(Buffer.from(`${text}\n`), 0);
+    file.sync();
+  } finally {
+    file.close();
+  }
+  fileSystem.rename(`${path}.new`, path);
+  fileSystem.syncDirectory(directory);
+}
+
+function checksumOf(clusterId: string, users: readonly (readonly string[])[]): string {
+  const text = JSON.stringify([clusterId, users]);
+  return xxh64(Buffer.from(text)).toString(16).padStart(16, "0");
+}
