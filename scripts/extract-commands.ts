@@ -44,6 +44,7 @@ const SCRIPTS = "eval eval_ro evalsha evalsha_ro fcall fcall_ro";
 
 /** Containers with their subcommands; "*" takes all that Redis has. */
 const CONTAINERS: Record<string, string> = {
+  acl: "*",
   client: `caching getname getredir help id info kill list no-evict pause reply setname tracking trackinginfo unblock unpause`,
   cluster: "*",
   command: "*",

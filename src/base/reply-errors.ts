@@ -8,8 +8,8 @@ export class CommandError extends Error {
   override readonly name = "CommandError";
   readonly reply: string;
 
-  constructor(reply: string) {
-    super(reply);
+  constructor(reply: string, options?: ErrorOptions) {
+    super(reply, options);
     this.reply = reply;
   }
 }

@@ -43,6 +43,12 @@ export function decodeText(bytes: Uint8Array): string {
   return isBinary(bytes) ? text : new TextDecoder("windows-1252").decode(bytes);
 }
 
+/** The bytes without a byte order mark, and in UTF-8 if they were UTF-16. Bytes that are no text stay as they are. */
+export function utf8BytesOf(bytes: Buffer): Buffer {
+  if (encodingOf(bytes) !== "utf-8") return Buffer.from(decodeText(bytes));
+  return bytes.subarray(bytes.toString("hex", 0, 3) === "efbbbf" ? 3 : 0);
+}
+
 /** `file`: a path or an open descriptor. */
 export function readTextFile(file: string | number): string {
   return decodeText(readFileSync(file));

@@ -1,6 +1,8 @@
 /** The handlers of all commands. */
 
 import type { Handlers } from "../execution/handler.ts";
+import { ACL_HANDLERS } from "./access/acl.ts";
+import { USER_CHANGE_HANDLERS } from "./access/user-changes.ts";
 import { COMMAND_INTROSPECTION_HANDLERS } from "./admin/command-introspection.ts";
 import { CONFIG_HANDLERS } from "./admin/config.ts";
 import { DEBUG_HANDLERS } from "./admin/debug.ts";
@@ -48,6 +50,8 @@ import { TRANSACTION_HANDLERS } from "./transactions/transactions.ts";
 export const COMMAND_HANDLERS: Handlers = {
   ...CONNECTION_HANDLERS,
   ...CLIENT_HANDLERS,
+  ...ACL_HANDLERS,
+  ...USER_CHANGE_HANDLERS,
   ...CLUSTER_HANDLERS,
   ...COMMAND_INTROSPECTION_HANDLERS,
   ...CONFIG_HANDLERS,

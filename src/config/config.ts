@@ -14,7 +14,6 @@ import {
   RENAME_COMMAND,
   USER,
 } from "./catalogue.ts";
-import { checkPassword, checkRights, hasOtherPassword } from "./default-user.ts";
 import type { DirectiveName, DirectiveValues } from "./directives.ts";
 import type { Parsed } from "./kinds.ts";
 import {
@@ -38,9 +37,6 @@ import {
   refusal,
   STDIN,
 } from "./sources.ts";
-
-/** A `user` line without `&*` only starts while this directive is allchannels. */
-const DEFAULT_CHANNELS = "acl-pubsub-default";
 
 export interface ConfigSources {
   /** Arguments behind the program's name. */
@@ -108,6 +104,8 @@ export class Config {
   readonly memoryBytes: number;
   /** What `rename-command` gave, in the order in which it applies. The names are not checked against the commands. */
   readonly renamedCommands: readonly RenamedCommand[];
+  /** The `user` lines of all sources. execution/access reads their rules. */
+  readonly userLines: Assignment[] = [];
   readonly #slots = initialSlots();
   /** Invariant: holds the value of every directive in #slots; read by constant name, so a plain object. */
   readonly #values: Record<string, unknown> = {};
@@ -117,7 +115,6 @@ export class Config {
   readonly #checks: ChangeCheck[] = [];
   /** Why directives that can be set elsewhere cannot be set in this process. */
   readonly #frozen = new Map<string, string>();
-  readonly #userLines: Assignment[] = [];
 
   /** Reads all sources. Throws StartupError for whatever is wrong with one of them. */
   static load(sources: ConfigSources): Config {
@@ -145,7 +142,7 @@ export class Config {
     for (const assignment of options.assignments) {
       const name = assignment.name.toLowerCase();
       if (name === RENAME_COMMAND) renames.push(...readRenames(assignment));
-      else if (name === USER) this.#userLines.push(assignment);
+      else if (name === USER) this.userLines.push(assignment);
       else if (isOfOtherRelease(name, assignment.args)) withoutEffect.add(name);
       else {
         const entry = this.#assign(assignment);
@@ -155,17 +152,6 @@ export class Config {
     if (withoutEffect.size > 0)
       warnings.push(`directives without effect in dkv: ${[...withoutEffect].join(", ")}`);
     for (const [name, slot] of this.#slots) this.#values[name] = slot.value;
-    const hasAllChannels = this.getString(DEFAULT_CHANNELS)?.toLowerCase() === "allchannels";
-    for (const line of this.#userLines) {
-      checkRights(line, hasAllChannels);
-      if (hasAllChannels)
-        this.#frozen.set(
-          DEFAULT_CHANNELS,
-          `'user default' (${line.place}) may need it: remove that line`,
-        );
-      const warning = checkPassword(line, this.get("requirepass"));
-      if (warning !== undefined) warnings.push(warning);
-    }
     const wantedBytes = this.get("maxmemory") || defaultBudgetBytes(options.machine);
     if (wantedBytes < BUDGET_BYTES_MIN) warnings.push(BUDGET_RAISED);
     this.memoryBytes = Math.max(wantedBytes, BUDGET_BYTES_MIN);
@@ -305,27 +291,18 @@ export class Config {
   /**
    * CONFIG REWRITE: writes what CONFIG SET changed into the file. Values of the environment and the command line
    * are not copied there: they apply again at the next start. If they will undo a change, that is the error. The error's
-   * text, or undefined.
+   * text, or undefined. `userLines` replace the `user` lines of the file.
    */
-  rewrite(): string | undefined {
+  rewrite(userLines?: readonly string[]): string | undefined {
     if (this.file === undefined) return "ERR The server is running without a config file";
     const changes = new Map<string, Change>();
     for (const name of this.#changed) changes.set(name, this.#changeOf(this.#slots.get(name)!));
     try {
-      replaceFile(this.file, rewriteText(readTextFile(this.file), changes));
+      replaceFile(this.file, rewriteText(readTextFile(this.file), changes, userLines));
     } catch (cause) {
       return `ERR Rewriting config file: ${(cause as Error).message}`;
     }
-    return this.#undoneAtNextStart() ?? this.#refusedAtNextStart();
-  }
-
-  /** A rewrite removes the `user` lines of the configuration file, but cannot reach the others. */
-  #refusedAtNextStart(): string | undefined {
-    const stale = this.#userLines.find(
-      (line) => line.source !== "file" && hasOtherPassword(line, this.get("requirepass")),
-    );
-    if (stale === undefined) return undefined;
-    return `ERR The config file is written, but the next start fails on the old password in 'user default' (${stale.place}): remove that line`;
+    return this.#undoneAtNextStart();
   }
 
   #undoneAtNextStart(): string | undefined {

@@ -92,7 +92,19 @@ const SECURITY = {
   requirepass: settable("security", text(), {
     default: "",
     isSecret: true,
-    help: "Password that clients give with AUTH or HELLO; empty: none.",
+    help: "Password of the user `default`, which clients give with AUTH or HELLO; empty: none.",
+  }),
+  aclfile: fixed("security", text("path"), {
+    default: "",
+    help: "File with a line `user NAME RULE …` for each user. It is read at the start and by ACL LOAD, and written by ACL SAVE.",
+  }),
+  "acl-pubsub-default": settable("security", choice("allchannels", "resetchannels"), {
+    default: "resetchannels",
+    help: "Whether a new user or selector may use all channels, or none.",
+  }),
+  "acllog-max-len": settable("security", integer(UNBOUNDED), {
+    default: "128",
+    help: "Most entries that ACL LOG keeps.",
   }),
 };
 

@@ -120,6 +120,7 @@ and from the command line, in this order; the last value counts.
   form takes values that begin with \`--\`. \`--include file\` reads a file at that place; its path starts at the working directory.
 - **Sizes**: \`1k\` is 1000 bytes, \`1kb\` 1024; likewise \`m\`, \`mb\`, \`g\`, \`gb\`.
 - \`rename-command\` [disables or renames a command](security.md#disabling-and-renaming-commands).
+- \`user NAME RULE …\` [defines a user](users.md#where-users-are-kept).
 - An unknown directive ends the start. In the environment it is only a warning, since other programs set variables too.
 - \`CONFIG SET\` changes the directives marked yes, \`CONFIG REWRITE\` writes such changes into the file and leaves its
   other lines as they are. It answers with an error if the environment or the command line will undo one of them.
@@ -134,13 +135,12 @@ ${codeList(REDIS_DIRECTIVES.keys())}.
 
 Old names of these: ${codeList(REDIS_ALIASES.keys())}.
 
-Refused, because ignoring them would be dangerous, are other values than the default for \`aclfile\`,
+Refused, because ignoring them would be dangerous, are other values than the default for
 \`min-replicas-to-write\` and \`replicaof\`, and these:
 
 ${unsupported.join("\n")}
   The four that come with Redis 8 (\`redisbloom.so\`, \`redisearch.so\`, \`rejson.so\`, \`redistimeseries.so\`) and their directives are
   accepted without effect: their commands are unknown.
-- \`user\`: there are no ACL users. [The line that Redis's CONFIG REWRITE adds](security.md#lines-for-acl-users) is accepted.
 `;
 }
 

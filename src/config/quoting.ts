@@ -83,15 +83,19 @@ export function splitArguments(text: string): string[] | undefined {
 
 /** The same for arguments that may hold any byte. */
 export function splitArgumentBytes(text: string): Buffer[] | undefined {
-  const line = toBytes(text);
-  const out: Buffer[] = [];
+  return splitByteWords(toBytes(text))?.map((word) => Buffer.from(word, "latin1"));
+}
+
+/** The same for a line and words that have one character per byte. */
+export function splitByteWords(line: string): string[] | undefined {
+  const out: string[] = [];
   let at = 0;
   for (;;) {
     while (at < line.length && SPACE.test(line[at]!)) at++;
     if (at === line.length) return out;
     const argument = scanArgument(line, at);
     if (argument === undefined) return undefined;
-    out.push(Buffer.from(argument.text, "latin1"));
+    out.push(argument.text);
     at = argument.end;
   }
 }
@@ -108,6 +112,10 @@ function escapeByte(byte: string): string {
 
 /** `argument` such that splitArguments gives it back. */
 export function quoteArgument(argument: string): string {
-  if (!NEEDS_QUOTES.test(argument)) return argument;
-  return `"${[...toBytes(argument)].map(escapeByte).join("")}"`;
+  return quoteByteWord(toBytes(argument));
+}
+
+/** The same for a word that has one character per byte. */
+export function quoteByteWord(word: string): string {
+  return NEEDS_QUOTES.test(word) ? `"${[...word].map(escapeByte).join("")}"` : word;
 }

@@ -52,7 +52,6 @@ tls-session-caching yes
 `;
 
 const NUMBERS = `
-acllog-max-len 128
 active-defrag-cycle-max 25
 active-defrag-cycle-min 1
 active-defrag-max-scan-fields 1000
@@ -99,8 +98,6 @@ stream-node-max-bytes 4096
 `;
 
 const TEXTS = `
-acl-pubsub-default resetchannels
-aclfile
 aof_rewrite_cpulist
 appenddirname appendonlydir
 appendfilename appendonly.aof
@@ -157,7 +154,6 @@ zset-max-ziplist-value zset-max-listpack-value
 
 /** CONFIG SET refuses these in Redis too. */
 const IMMUTABLE = `
-aclfile
 always-show-logo
 aof_rewrite_cpulist
 appenddirname
@@ -186,7 +182,6 @@ tcp-backlog
 
 /** Only these values are accepted: with another one a user would rely on what is not done. */
 const REQUIRED = `
-aclfile
 min-replicas-to-write 0
 replicaof
 `;

@@ -2,7 +2,7 @@
  * CONFIG REWRITE: puts changed settings into the text of a configuration file. A directive's first line is replaced
  * where it stands, its further lines go, a directive without a line is appended under a heading. So is one that an included
  * file has: only behind all includes does the line count. Every other line, comments and includes among them, stays as it is.
- * Only `user` lines go when `requirepass` has changed: they repeat the old password, and would end the next start.
+ * Only the `user` lines are written again as a whole.
  */
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -27,15 +27,19 @@ function directiveOf(line: string): string | undefined {
   return name === undefined ? undefined : (lookUp(name)?.name ?? name.toLowerCase());
 }
 
-/** `changes` by canonical directive name. Pure. */
-export function rewriteText(original: string, changes: ReadonlyMap<string, Change>): string {
+/** `changes` by canonical directive name. `userLines` replace those of the file. Pure. */
+export function rewriteText(
+  original: string,
+  changes: ReadonlyMap<string, Change>,
+  userLines?: readonly string[],
+): string {
   const written = new Set<string>();
   const lineEnd = original.includes("\r\n") ? "\r\n" : "\n";
   const lines = original === "" ? [] : linesOf(original.replace(/(\r\n?|\n)$/, ""));
   const out: string[] = [];
   for (const line of lines) {
     const name = directiveOf(line);
-    if (name === USER && changes.has("requirepass")) continue;
+    if (name === USER && userLines !== undefined) continue;
     const change = name === undefined ? undefined : changes.get(name);
     if (name === undefined || change === undefined) out.push(line);
     else if (!written.has(name) && !change.isIncluded) {
@@ -46,8 +50,9 @@ export function rewriteText(original: string, changes: ReadonlyMap<string, Chang
   const rest = [...changes].filter(
     ([name, change]) => !written.has(name) && (!change.isDefault || change.isIncluded),
   );
-  if (rest.length > 0 && !out.includes(HEADING)) out.push(HEADING);
-  out.push(...rest.map(([, change]) => change.line));
+  const added = [...rest.map(([, change]) => change.line), ...(userLines ?? [])];
+  if (added.length > 0 && !out.includes(HEADING)) out.push(HEADING);
+  out.push(...added);
   return out.map((line) => line + lineEnd).join("");
 }
 
@@ -61,7 +66,7 @@ function syncDirectory(directory: string): void {
 }
 
 /** Replaces a file's content in one step that survives a crash; a symbolic link goes on pointing to it. */
-export function replaceFile(name: string, content: string): void {
+export function replaceFile(name: string, content: string | Uint8Array): void {
   const target = fs.realpathSync(name);
   const temporary = `${target}.${process.pid}.tmp`;
   const mode = fs.statSync(target).mode & 0o777;

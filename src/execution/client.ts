@@ -3,14 +3,19 @@
  * that answer or disconnect it. server/session.ts adds what the connection needs.
  */
 
+import type { Clock } from "../base/clock.ts";
 import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import { UnitWork } from "../store/units/interrupt.ts";
+import { NO_USER, type User } from "./access/user.ts";
 import type { ElementsMissing } from "./elements-missing.ts";
 import type { Subscriber } from "./pubsub/subscriber.ts";
 import type { Tracker } from "./pubsub/tracker.ts";
 import type { CommandSpec } from "./table/command-table.ts";
 import type { Transaction } from "./transaction.ts";
+
+/** Time that a dismissed client has left to get its last reply. A write is committed or has failed by then. */
+const LEAVE_MS_MAX = 5000;
 
 /** How the wait of a blocking command ended. `timeout` and `error` also come from CLIENT UNBLOCK; `role`: the node's changed. */
 export type UnblockOutcome = "ready" | "timeout" | "error" | "role";
@@ -146,8 +151,9 @@ export abstract class Client {
   /** The request that runs. While EXEC runs, each queued request in turn. */
   abstract request: Request;
 
-  abstract get isAuthenticated(): boolean;
-  abstract set isAuthenticated(value: boolean);
+  /** NO_USER until the client is authenticated. Users.install replaces it when its rights change. */
+  abstract get user(): User;
+  abstract set user(user: User);
   abstract get isClosed(): boolean;
   /** Parsed requests that follow the current one. */
   abstract get upcoming(): readonly Request[];
@@ -161,6 +167,10 @@ export abstract class Client {
   /** Bytes that the parser holds for an incomplete request. */
   abstract get queryBytes(): number;
 
+  get isAuthenticated(): boolean {
+    return this.user !== NO_USER;
+  }
+
   get isSubscribed(): boolean {
     return this.subscriber !== undefined && this.subscriber.names.size > 0;
   }
@@ -169,6 +179,18 @@ export abstract class Client {
   dropReply(start: number): void {
     this.reply.truncate(start);
     this.replyMode.next();
+  }
+
+  /**
+   * Ends the client as Redis does: by closing its connection, so replies already sent still arrive. A reply that waits for its
+   * commit may leave first. A client that does not read, or whose command is blocked, is ended at once.
+   */
+  dismiss(clock: Clock): void {
+    this.isClosing = true;
+    this.sendNow();
+    if (this.isClosed) return;
+    if (this.isParked || this.outbox.isBlocked) this.end();
+    else clock.after(LEAVE_MS_MAX, () => this.isClosed || this.kill());
   }
 
   /** Sends all replies that need not wait for a commit. */

@@ -2,7 +2,7 @@
  * Runs one request: finds the command, makes the checks that Redis makes before any command, runs the handler as a unit of
  * the store, and resolves its interrupts.
  *
- *   request → lookup → arity → authentication → MULTI queue → unit { handler } ─┬─ done: counted, shown to monitors
+ *   request → lookup → arity → user's rights  → MULTI queue → unit { handler } ─┬─ done: counted, shown to monitors
  *                ▲                                                             └─ Interrupt: take back, wait,
  *                └────────────────────────────── run again ◄──────────────────────┘
  *
@@ -21,6 +21,8 @@ import type { Store } from "../store/store.ts";
 import { INTERNAL_ERROR } from "../store/units/boundary.ts";
 import { COLD_READ, damageRefusal, PREPARING } from "../store/units/interrupt.ts";
 import { NO_AUTH } from "./access/authentication.ts";
+import { refuse } from "./access/denials.ts";
+import { NO_USER } from "./access/user.ts";
 import { isDivided, WHOLE_ARGUMENTS_MAX } from "./command-parts.ts";
 import { ElementsMissing } from "./elements-missing.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
@@ -300,11 +302,17 @@ export class Dispatcher {
       const error = `ERR '${spec.name}' has at most ${KEPT_ARGUMENTS_MAX} arguments: send several commands`;
       return this.#reject(client, spec, error);
     }
-    if (!client.isAuthenticated && !spec.has(FLAG_NO_AUTH)) {
-      return this.#reject(client, spec, NO_AUTH);
-    }
+    const { user } = client;
+    if (user === NO_USER && !spec.has(FLAG_NO_AUTH)) return this.#reject(client, spec, NO_AUTH);
     if (client.transaction !== undefined && spec.has(FLAG_NO_MULTI)) {
       return this.#reject(client, spec, NOT_IN_MULTI);
+    }
+    if (!user.isUnrestricted) {
+      const denial = user.denialOf(spec, request);
+      if (denial !== undefined) {
+        const call = { user, spec, request, place: "client" } as const;
+        return this.#reject(client, spec, refuse(client.context, call, denial));
+      }
     }
     const refusal = client.subscriber && subscribedRefusal(client, spec);
     return refusal === undefined ? spec : this.#reject(client, spec, refusal);
@@ -502,7 +510,7 @@ export class Dispatcher {
    */
   #runUnit(client: RunningClient, handler: Handler, start: number): Promise<void> | undefined {
     const store = this.#store;
-    const { database } = client;
+    const { database, user } = client;
     client.work.replyStart = start;
     for (;;) {
       store.database = database;
@@ -514,6 +522,7 @@ export class Dispatcher {
       } catch (error) {
         store.abortUnit(error);
         client.database = database;
+        this.#server.users.restore(client, user);
         this.#server.broker.takeBack();
         client.reply.truncate(start);
         this.#executor.ran = undefined;

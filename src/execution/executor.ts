@@ -1,8 +1,10 @@
 /** Runs commands within an open unit of the store: a single command, or those of a transaction or a script. */
+
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
 import { CommandError, Refusal } from "../base/reply-errors.ts";
 import { Interrupt, PREPARING } from "../store/units/interrupt.ts";
+import { refusalOfRights } from "./access/denials.ts";
 import { isDivided } from "./command-parts.ts";
 import { ElementsMissing } from "./elements-missing.ts";
 import type { Handler, Handlers, RunningClient } from "./handler.ts";
@@ -81,7 +83,9 @@ export class Executor {
         client.context.store.collections.release();
         const start = reply.length;
         const startMicros = this.#clock.monotonicMicros();
-        this.call(client, this.handlers[spec.id]!, start);
+        const refusal = refusalOfRights(client.context, spec, client.request, "exec");
+        if (refusal === undefined) this.call(client, this.handlers[spec.id]!, start);
+        else reply.error(refusal);
         const micros = this.#clock.monotonicMicros() - startMicros;
         spentMicros += micros;
         const error = reply.isErrorAt(start) ? reply.lineAt(start) : undefined;

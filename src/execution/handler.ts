@@ -15,6 +15,8 @@ import type { Config } from "../config/config.ts";
 import type { ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
+import type { DenialLog } from "./access/denials.ts";
+import type { Users } from "./access/users.ts";
 import type { BlockedClients } from "./blocked-clients.ts";
 import type { Client } from "./client.ts";
 import type { ClientRegistry } from "./client-registry.ts";
@@ -45,6 +47,8 @@ export interface ServerContext {
   readonly logger: Logger;
   readonly statistics: Statistics;
   readonly clients: ClientRegistry;
+  readonly users: Users;
+  readonly denials: DenialLog;
   readonly limits: MonitorLimits;
   /** Memory for the large arguments and values of all clients. */
   readonly largeBytes: ByteBudget;

@@ -7,11 +7,13 @@
  * Between leave() and enter() other clients run commands that need no data. So all that belongs to the open unit is set aside:
  * its writes, its messages, and its reply so far. REQUIRES: leave() comes before every `await`.
  */
+
 import { freePiece, type Piece } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
 import type { RevokeHold } from "../store/units/hold.ts";
 import { COLD_READ, Interrupt } from "../store/units/interrupt.ts";
+import type { User } from "./access/user.ts";
 import type { RunningClient, ServerContext } from "./handler.ts";
 import { keyIndexes } from "./table/command-keys.ts";
 import type { CommandSpec } from "./table/command-table.ts";
@@ -28,8 +30,9 @@ export class HeldUnit {
   readonly #server: ServerContext;
   readonly #store: Store;
   readonly #onReleased: () => void;
-  /** The client's database before the command. */
+  /** The client's database and user before the command. */
   readonly #database: number;
+  readonly #user: User;
   #isOpen = true;
   /** Whether the unit is taken back. The store stays held until takeBack(). */
   #isAborted = false;
@@ -56,6 +59,7 @@ export class HeldUnit {
     this.#store = store;
     this.#onReleased = onReleased;
     this.#database = client.database;
+    this.#user = client.user;
     const { nowMs } = store;
     store.takeHold(this.#revoke);
     this.#takeUp = () => {
@@ -227,6 +231,7 @@ export class HeldUnit {
     client.reply.truncate(client.work.replyStart);
     for (const part of this.#reply.splice(0)) if (!Buffer.isBuffer(part)) freePiece(part);
     client.database = this.#database;
+    this.#server.users.restore(client, this.#user);
     client.isWatchBroken = this.#wasWatchBroken;
   }
 

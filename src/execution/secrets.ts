@@ -4,6 +4,10 @@ import type { Request } from "../resp/request.ts";
 export const REDACTED = "(redacted)";
 
 const HELLO_WORDS_MAX = 6;
+const FIRST_SECRETS_OF_ACL = new Map([
+  ["setuser", 2],
+  ["dryrun", 4],
+]);
 const SECRET_DIRECTIVES = new Set([
   "requirepass",
   "sentinel-password",
@@ -23,6 +27,9 @@ export function isSecret(request: Request, index: number): boolean {
   const command = word(request, 0);
   if (command === "auth") return true;
   if (command === "hello") return isHelloSecret(request, index);
+  // DRYRUN may try AUTH or CONFIG SET.
+  if (command === "acl")
+    return index >= (FIRST_SECRETS_OF_ACL.get(word(request, 1)) ?? request.count);
   if (command !== "config" || index < 3 || index % 2 === 0) return false;
   return word(request, 1) === "set" && SECRET_DIRECTIVES.has(word(request, index - 1));
 }

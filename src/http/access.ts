@@ -1,17 +1,14 @@
 /**
- * Access to the HTTP port follows the rules of the port for RESP. The password comes as `Authorization: Basic`, with the user
- * `default` or an empty one. If no password is set, protected mode refuses requests from other machines.
+ * Access to the HTTP port follows the rules of the port for RESP. User and password come as `Authorization: Basic`; an empty
+ * name stands for `default`. While that user needs no password, protected mode refuses requests from other machines.
  */
 
 import type { Config } from "../config/config.ts";
-import {
-  DEFAULT_USER,
-  hasPassword,
-  isAccepted,
-  isProtected,
-  NO_AUTH,
-  WRONG_PASSWORD,
-} from "../execution/access/authentication.ts";
+import { isPasswordAccepted, NO_AUTH, WRONG_PASSWORD } from "../execution/access/authentication.ts";
+import { DEFAULT_USER, NO_USER, type User } from "../execution/access/user.ts";
+import type { Users } from "../execution/access/users.ts";
+import type { ServerContext } from "../execution/handler.ts";
+import { commandNamed } from "../execution/table/command-table.ts";
 import { isLoopback, PROTECTED_MODE_REPLY } from "../server/network.ts";
 import { textResponse } from "./text-response.ts";
 
@@ -29,30 +26,64 @@ export const FOREIGN_HOST =
  * Returns whether the request may come from a web page of another site, whose name now resolves to this machine (DNS rebinding).
  * This matters only if protected mode is the sole protection.
  */
-export function isForeign(config: Config, headers: Headers): boolean {
-  if (!isProtected(config)) return false;
+export function isForeign(users: Users, headers: Headers): boolean {
+  if (!users.isProtected) return false;
   const host = headers.get("host");
   return host !== null && !LOCAL_HOST.test(host);
 }
 
-function isAuthorized(config: Config, header: string | null): boolean {
-  const match = BASIC.exec(header ?? "");
-  if (match === null) return false;
-  const text = Buffer.from(match[1]!, "base64").toString();
+/** Returns name and password, with one character per byte. */
+function loginOf(header: string): [name: string, password: string] | undefined {
+  const text = Buffer.from(BASIC.exec(header)?.[1] ?? "", "base64").toString("latin1");
   const colon = text.indexOf(":");
-  if (colon < 0) return false;
-  return isAccepted(config, text.slice(0, colon) || DEFAULT_USER, text.slice(colon + 1));
+  return colon < 0 ? undefined : [text.slice(0, colon) || DEFAULT_USER, text.slice(colon + 1)];
 }
 
-/** Returns the response that refuses the request, or undefined if access is allowed. */
-export function refuseAccess(
+/** Returns the user of the request, or the response that refuses it. */
+export function userOf(
+  { users, statistics }: ServerContext,
+  headers: Headers,
+  remoteAddress: string,
+): User | Response {
+  if (users.isProtected && !isLoopback(remoteAddress)) return textResponse(403, PROTECTED);
+  const header = headers.get("authorization");
+  const login = header === null ? undefined : loginOf(header);
+  // A name that is no user's may be meant for a proxy. It changes nothing while `default` is open.
+  const isNamed = login !== undefined && users.named(login[0]) !== undefined;
+  const user = isNamed ? (users.authenticate(...login) ?? NO_USER) : users.newcomer;
+  if (user !== NO_USER) return user;
+  if (header !== null) statistics.denied.auth++;
+  return textResponse(401, header === null ? NO_AUTH : WRONG_PASSWORD, CHALLENGE);
+}
+
+/**
+ * Returns the response that refuses a request before the users are known. Every page then only says that the server is loading,
+ * so a request that names a user gets it without a check.
+ */
+export function refuseWhileLoading(
   config: Config,
   headers: Headers,
   remoteAddress: string,
 ): Response | undefined {
-  if (isProtected(config) && !isLoopback(remoteAddress)) return textResponse(403, PROTECTED);
-  if (!hasPassword(config)) return undefined;
+  const required = config.get("requirepass");
   const header = headers.get("authorization");
-  if (isAuthorized(config, header)) return undefined;
+  if (required === "") {
+    const isProtected = config.get("protected-mode") && header === null;
+    return isProtected && !isLoopback(remoteAddress) ? textResponse(403, PROTECTED) : undefined;
+  }
+  const [name = DEFAULT_USER, password = ""] = loginOf(header ?? "") ?? [];
+  if (name !== DEFAULT_USER || isPasswordAccepted(required, name, Buffer.from(password, "latin1")))
+    return undefined;
   return textResponse(401, header === null ? NO_AUTH : WRONG_PASSWORD, CHALLENGE);
+}
+
+/** Returns the response that refuses a page, unless the user may run the command that shows the same. */
+export function refusePage(
+  { statistics }: ServerContext,
+  user: User,
+  command: string,
+): Response | undefined {
+  if (user.mayCall(commandNamed(command)!)) return undefined;
+  statistics.denied.command++;
+  return textResponse(403, `NOPERM this user has no permissions to run the '${command}' command`);
 }

@@ -14,9 +14,10 @@ import { AssertionError } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
 import type { Config } from "../config/config.ts";
+import { NO_USER, type User } from "../execution/access/user.ts";
 import { listenOnAll, type TcpPlace } from "../server/network.ts";
 import type { Server } from "../server/server.ts";
-import { FOREIGN_HOST, isForeign, refuseAccess } from "./access.ts";
+import { FOREIGN_HOST, isForeign, refusePage, refuseWhileLoading, userOf } from "./access.ts";
 import { clusterView } from "./cluster-view.ts";
 import { KEY_ROUTES, whyAmbiguous } from "./key-paths.ts";
 import { decodeKey, serveKv } from "./kv-interface.ts";
@@ -127,19 +128,25 @@ export class HttpPort {
     const path = pathOf(request.url);
     const probe = this.#probe(path);
     if (probe !== undefined) return probe;
-    const refusal = refuseAccess(this.#options.config, request.headers, caller.address);
-    if (refusal !== undefined) return refusal;
+    const server = this.#server;
+    const user =
+      server === undefined
+        ? (refuseWhileLoading(this.#options.config, request.headers, caller.address) ?? NO_USER)
+        : userOf(server.context, request.headers, caller.address);
+    if (user instanceof Response) return user;
     const isValue = path.startsWith(KV_PREFIX);
     if (!isValue && !PAGES.has(path))
       return textResponse(404, `ERR no such page. Use one of: ${INDEX}`);
     if (!isValue && request.method !== "GET" && request.method !== "HEAD")
       return textResponse(405, "ERR use GET or HEAD", { allow: "GET, HEAD" });
-    if (path === "/metrics") return this.#showMetrics();
     if (path === "/") return textResponse(200, INDEX);
-    if (this.#server === undefined) return errorResponse(LOADING);
+    if (path === "/metrics")
+      return (server && refusePage(server.context, user, "info")) ?? this.#showMetrics();
+    if (server === undefined) return errorResponse(LOADING);
     if (this.#isStopping) return errorResponse(STOPPING);
-    if (path === "/cluster") return Response.json(clusterView(this.#server.context));
-    return this.#serveKv(this.#server, request, path.slice(KV_PREFIX.length), caller);
+    if (isValue) return this.#serveKv(server, request, path.slice(KV_PREFIX.length), caller, user);
+    const { context } = server;
+    return refusePage(context, user, "cluster|nodes") ?? Response.json(clusterView(context));
   }
 
   #whyNotReady(): string | undefined {
@@ -166,9 +173,10 @@ export class HttpPort {
     request: Request,
     encodedKey: string,
     caller: Caller,
+    user: User,
   ): Promise<Response> {
-    const { config, store } = server.context;
-    if (isForeign(config, request.headers)) return textResponse(403, FOREIGN_HOST);
+    const { config, store, users } = server.context;
+    if (isForeign(users, request.headers)) return textResponse(403, FOREIGN_HOST);
     if (encodedKey.includes("?"))
       return textResponse(400, "ERR the URL has a query: write ? in a key as %3F");
     const ambiguity = whyAmbiguous(request, encodedKey);
@@ -180,7 +188,7 @@ export class HttpPort {
       return errorResponse("TRYAGAIN max number of clients reached");
     const valueBytesMax = Math.min(config.get("proto-max-bulk-len"), store.valueBytesMax);
     this.#active++;
-    const client = server.localClient(caller.address, caller.port, () => this.#active--);
+    const client = server.localClient(user, caller.address, caller.port, () => this.#active--);
     return await serveKv({ request, key, client, valueBytesMax });
   }
 }

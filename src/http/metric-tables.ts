@@ -129,6 +129,9 @@ export const REDIS_COUNTERS: readonly FieldMetric[] = table(`
   total_error_replies              redis_total_error_replies
   unexpected_error_replies         redis_unexpected_error_replies
   acl_access_denied_auth           redis_acl_access_denied_auth_total
+  acl_access_denied_cmd            redis_acl_access_denied_cmd_total
+  acl_access_denied_key            redis_acl_access_denied_key_total
+  acl_access_denied_channel        redis_acl_access_denied_channel_total
   used_cpu_sys                     redis_cpu_sys_seconds_total
   used_cpu_user                    redis_cpu_user_seconds_total
   used_cpu_sys_children            redis_cpu_sys_children_seconds_total

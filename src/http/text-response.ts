@@ -17,6 +17,7 @@ const STATUS_BY_WORD: Readonly<Record<string, number>> = {
   WRONGTYPE: 409,
   NOAUTH: 401,
   DENIED: 403,
+  NOPERM: 403,
   OOM: 507,
   MISCONF: 507,
   // These requests have certainly not been carried out, so they can be repeated.

@@ -1,13 +1,14 @@
 /** The commands of the Sentinel port that are about the connection or the process: AUTH, HELLO, CLIENT, PING, QUIT, INFO, ROLE. */
+
 import { nameProblem } from "../commands/connection/client-name.ts";
 import { DKV_VERSION, REDIS_VERSION } from "../commands/shared/version.ts";
 import {
-  DEFAULT_USER,
   HELLO_NO_AUTH,
   isPasswordAccepted,
   NO_PASSWORD,
   WRONG_PASSWORD,
 } from "../execution/access/authentication.ts";
+import { DEFAULT_USER } from "../execution/access/user.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../execution/arguments.ts";
 import { echoed } from "../execution/error-text.ts";
 import type { SentinelCommands, SentinelContext, SentinelService } from "./sentinel-client.ts";

@@ -5,7 +5,7 @@
 import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
 import type { Config } from "../config/config.ts";
-import { isProtected } from "../execution/access/authentication.ts";
+import type { Users } from "../execution/access/users.ts";
 import type { ClientRegistry } from "../execution/client-registry.ts";
 import { isLoopback, PROTECTED_MODE_REPLY } from "./network.ts";
 
@@ -32,6 +32,7 @@ export interface AdmissionOptions {
   readonly config: Config;
   readonly host: Host;
   readonly clients: ClientRegistry;
+  readonly users: Pick<Users, "isProtected">;
   readonly logger: Logger;
 }
 
@@ -53,7 +54,7 @@ export class ConnectionAdmission {
   /** The error for a refused client; undefined if it may connect. */
   refusalOf(remoteAddress: string): Buffer | undefined {
     const { config, clients } = this.#options;
-    if (isProtected(config) && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
+    if (this.#options.users.isProtected && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
     const most = Math.min(config.get("maxclients"), this.#clientsMax - this.#takenFiles);
     return clients.count >= most ? MAX_CLIENTS_REPLY : undefined;
   }

@@ -8,7 +8,6 @@ import { StartupError } from "../base/errors.ts";
 import type { SocketRing } from "../base/ring/socket-ring.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
 import type { Config } from "../config/config.ts";
-import { resetAuthentication } from "../execution/access/authentication.ts";
 import type { ClientRegistry } from "../execution/client-registry.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
 import type { ConnectionAdmission } from "./admission.ts";
@@ -104,7 +103,6 @@ export class Listeners {
     if (keepAliveMs > 0) socket.setKeepAlive(true, keepAliveMs);
     const adopted = ring?.adopt(socket);
     const session = makeSession(adopted ?? socket);
-    resetAuthentication(config, session);
     if (adopted === undefined) socket.data = session;
     adopted?.start({
       onData: (chunk) => onData(session, chunk),

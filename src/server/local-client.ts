@@ -9,7 +9,9 @@
  *
  * Commands for other nodes' slots are always forwarded, since an HTTP client cannot follow a redirect.
  */
+
 import type { StreamSocket } from "../base/stream-socket.ts";
+import type { User } from "../execution/access/user.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
 import type { SessionHost } from "./session.ts";
 import { Session } from "./session.ts";
@@ -20,6 +22,7 @@ const WINDOW_BYTES = 256 * 1024;
 export interface LocalClientParts {
   readonly id: number;
   readonly host: SessionHost;
+  readonly user: User;
   /** Address and port of the HTTP client. */
   readonly remoteAddress: string;
   readonly remotePort: number;
@@ -110,7 +113,7 @@ export class LocalClient {
   constructor(parts: LocalClientParts) {
     this.#onClose = parts.onClose;
     this.#socket = new LocalSocket(parts, () => this.close());
-    this.#session = new Session(parts.id, this.#socket, parts.host);
+    this.#session = new Session(parts.id, this.#socket, parts.host, parts.user);
     this.#session.routing = new ClientRouting("local");
   }
 

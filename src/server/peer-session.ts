@@ -8,11 +8,13 @@
  *
  * Hot: requests and replies are ranges of shared buffers.
  */
+
 import type { ByteChunks } from "../base/byte-chunks.ts";
 import { equalBytes } from "../base/bytes.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
 import { forgetSettings } from "../commands/connection/connection.ts";
+import { SYSTEM_USER } from "../execution/access/user.ts";
 import { DEFERRED_REPLY } from "../execution/router.ts";
 import { ReplyScanner } from "../resp/reply-splitter.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
@@ -130,7 +132,7 @@ export class PeerSession {
   ) {
     this.#creditBytes = link.creditBytes;
     this.#onIdle = onIdle;
-    this.session = new Session(id, new PeerSocket(this, () => link.hasRoom()), host);
+    this.session = new Session(id, new PeerSocket(this, () => link.hasRoom()), host, SYSTEM_USER);
     this.session.routing = this.#routing;
   }
 

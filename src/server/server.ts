@@ -14,7 +14,11 @@ import type { SocketRing } from "../base/ring/socket-ring.ts";
 import { slotOfName } from "../base/slot.ts";
 import { refusalOfFormat } from "../cluster/format-gate.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
+import { clientLine } from "../commands/connection/client-line.ts";
 import type { Config } from "../config/config.ts";
+import { DenialLog } from "../execution/access/denials.ts";
+import type { User } from "../execution/access/user.ts";
+import { Users } from "../execution/access/users.ts";
 import { BlockedClients } from "../execution/blocked-clients.ts";
 import { ClientRegistry, firstClientId } from "../execution/client-registry.ts";
 import type { ClusterContext } from "../execution/cluster-context.ts";
@@ -137,6 +141,7 @@ export class Server {
       limits: this.#limits,
       largeBytes: options.largeBytes,
       clients: this.#clients,
+      ...this.#makeAccess(),
       slowLog: new SlowLog(),
       latency: new LatencyMonitor(),
       host: options.host,
@@ -173,10 +178,9 @@ export class Server {
     if (node !== undefined) this.#followTopology(node);
     const { largeBytes, inflowMemory } = this.#host;
     this.#stalled = new StalledClients({ largeBytes, inflowMemory, logger });
-    const clients = this.#clients;
-    this.#eviction = new ClientEviction({ config, clients, statistics, logger });
+    this.#eviction = new ClientEviction({ config, clients: this.#clients, statistics, logger });
     this.#troubles = new TroubleLog(logger);
-    this.admission = new ConnectionAdmission({ config, clients, host: options.host, logger });
+    this.admission = new ConnectionAdmission(this.#context);
     this.#listeners = this.#makeListeners();
     this.#ticker = clock.every(TICK_MS, () => this.#tick());
   }
@@ -237,6 +241,17 @@ export class Server {
       listen,
       onData: (session, chunk) => this.#onData(session, chunk),
     });
+  }
+
+  #makeAccess(): Pick<ServerContext, "users" | "denials"> {
+    const { config, clock, logger } = this.#options;
+    const warn = (message: string) => logger.warn({}, message);
+    return {
+      users: new Users({ config, clock, clients: () => this.#sessions, warn }),
+      denials: new DenialLog(config, clock, (context) =>
+        clientLine(context.client, context).trimEnd(),
+      ),
+    };
   }
 
   #makeMessaging(): ReturnType<typeof makeMessaging> {
@@ -330,7 +345,10 @@ export class Server {
   listen(): void {
     const { ring } = this.#options;
     if (ring !== undefined) ring.preview = new KeyPreview((keys) => this.#context.store.warm(keys));
-    this.#listeners.listen((socket) => new Session(this.#newClientId(), socket, this.#host));
+    this.#listeners.listen(
+      (socket) =>
+        new Session(this.#newClientId(), socket, this.#host, this.#context.users.newcomer),
+    );
   }
 
   /** Opens a PeerLink for the units that another node forwards over one link. REQUIRES: a node of a cluster. */
@@ -343,10 +361,16 @@ export class Server {
   }
 
   /** Opens a client within this process. The caller has authenticated its user, and closes it. */
-  localClient(remoteAddress: string, remotePort: number, onClose: () => void): LocalClient {
+  localClient(
+    user: User,
+    remoteAddress: string,
+    remotePort: number,
+    onClose: () => void,
+  ): LocalClient {
     return new LocalClient({
       id: this.#newClientId(),
       host: this.#host,
+      user,
       remoteAddress,
       remotePort,
       onClose,

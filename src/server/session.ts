@@ -13,6 +13,7 @@ import { assert, INVARIANTS } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
+import { NO_USER, type User } from "../execution/access/user.ts";
 import { Client } from "../execution/client.ts";
 import type { CommandContext, RunningClient, ServerContext } from "../execution/handler.ts";
 import { isLarge, ReplyBudget } from "../execution/reply-memory.ts";
@@ -112,7 +113,7 @@ export class Session extends Client implements RunningClient {
   readonly address: string;
   readonly isOnUnixSocket: boolean;
   readonly connectedMs: number;
-  #isAuthenticated = true;
+  #user: User;
   routing: ClientRouting | undefined = undefined;
   /** Whether a change of the node's role has ended a blocking command that is still to be answered. */
   #isUnblocked = false;
@@ -122,8 +123,9 @@ export class Session extends Client implements RunningClient {
   takenBytes = 0;
   readonly #statistics: Statistics;
 
-  constructor(id: number, socket: StreamSocket, host: SessionHost) {
+  constructor(id: number, socket: StreamSocket, host: SessionHost, user: User) {
     super(id);
+    this.#user = user;
     this.socket = socket;
     this.#host = host;
     this.#statistics = host.server.statistics;
@@ -131,6 +133,7 @@ export class Session extends Client implements RunningClient {
     this.reply = this.outbox.reply;
     this.inflow = new Inflow(socket, host.inflowMemory, host.chunkMemory);
     this.parser = new RequestParser(host.limits, host.largeBytes.slabs);
+    this.parser.isTrusted = user !== NO_USER;
     this.#large = new LargeMemory(host.largeBytes, this.work, this.parser);
     this.address = endOf(host.server, socket.remoteAddress, socket.remotePort);
     this.isOnUnixSocket = socket.remoteAddress === undefined;
@@ -155,13 +158,13 @@ export class Session extends Client implements RunningClient {
     this.context.request = request;
   }
 
-  get isAuthenticated(): boolean {
-    return this.#isAuthenticated;
+  get user(): User {
+    return this.#user;
   }
 
-  set isAuthenticated(value: boolean) {
-    this.#isAuthenticated = value;
-    this.parser.isTrusted = value;
+  set user(user: User) {
+    this.#user = user;
+    this.parser.isTrusted = user !== NO_USER;
   }
 
   get isClosed(): boolean {

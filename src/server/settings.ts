@@ -1,6 +1,5 @@
 /** Applies the directives that the server's parts keep in fields of their own, at the start and after each CONFIG SET. */
 import type { Config } from "../config/config.ts";
-import { followPassword } from "../execution/access/authentication.ts";
 import type { Dispatcher } from "../execution/dispatcher.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { ENCODING_DIRECTIVES } from "../store/collections/collections.ts";
@@ -9,7 +8,7 @@ import type { Store } from "../store/store.ts";
 /** `store` is read at each change: a node of a cluster replaces it. */
 type SettingsContext = Pick<
   ServerContext,
-  "config" | "store" | "clients" | "statistics" | "latency" | "slowLog"
+  "config" | "store" | "statistics" | "latency" | "slowLog"
 >;
 type SlowLogThreshold = Pick<Dispatcher, "slowLogMicros">;
 
@@ -29,7 +28,6 @@ export function followSettings(server: SettingsContext, dispatcher: SlowLogThres
   applyTiming(server, dispatcher);
   for (const name of TIMING_DIRECTIVES)
     config.onChange(name, () => applyTiming(server, dispatcher));
-  followPassword(config, server.clients);
   for (const name of EVICTION_DIRECTIVES)
     config.onChange(name, () => server.store.housekeeping.checkLimits());
   config.onChange("appendfsync", (policy) => {

@@ -10,6 +10,7 @@ test("connections of another port take from the files for clients", () => {
     config: Config.load({ argv: [], environment: {} }),
     host: { openFilesMax: 4 } as Host,
     clients: new ClientRegistry(),
+    users: { isProtected: true },
     logger: createLogger({ level: "nothing", file: "" }),
   });
   expect([admission.takeFile(), admission.takeFile(), admission.takeFile()]).toEqual([

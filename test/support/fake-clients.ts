@@ -4,8 +4,10 @@
  *
  *     REPLY n   n bytes          HOLD [ms]   nothing until letGo(), then as SPEND          SPEND ms   after so long          others   a short reply
  */
+
 import type { Socket } from "bun";
 import { ByteBudget } from "../../src/base/byte-budget.ts";
+import { SYSTEM_USER } from "../../src/execution/access/user.ts";
 import type { ServerContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import { Request } from "../../src/resp/request.ts";
@@ -40,7 +42,7 @@ export class FakeClient {
       end: () => this.#close(),
       terminate: () => this.#close(),
     };
-    this.session = new Session(id, socket as unknown as Socket<Session>, host);
+    this.session = new Session(id, socket as unknown as Socket<Session>, host, SYSTEM_USER);
   }
 
   /** False when the server does not read: nothing has been sent then. */

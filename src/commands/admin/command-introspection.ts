@@ -11,7 +11,7 @@ import { matchesGlob } from "../../base/glob.ts";
 import { namesFit } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import type { RequestWords } from "../../execution/table/command-keys.ts";
-import { keyPlaces } from "../../execution/table/command-keys.ts";
+import { flagsOfKey, keyPlaces } from "../../execution/table/command-keys.ts";
 import {
   COMMANDS,
   type CommandSpec,
@@ -297,32 +297,6 @@ export function replyCommandList(
   for (const spec of specs) reply.bulkString(spec.name);
 }
 
-/** Returns the flags for the key of SET. It reads the old value only with GET. */
-function setKeyFlags(request: RequestWords, start: number): string[] {
-  for (let at = start + 3; at < request.count; at++) {
-    if (request.latin1(at).toLowerCase() === "get") return ["RW", "access", "update"];
-  }
-  return ["OW", "update"];
-}
-
-/** Returns the flags for the key of BITFIELD. It only reads if all its operations are GET. */
-function bitfieldKeyFlags(request: RequestWords, start: number): string[] {
-  for (let at = start + 2; at < request.count; at++) {
-    const operation = request.latin1(at).toLowerCase();
-    const rest = request.count - at - 1;
-    if (operation === "get" && rest >= 2) at += 2;
-    else if (operation === "overflow" && rest >= 1) at += 1;
-    else return ["RW", "access", "update"];
-  }
-  return ["RO", "access"];
-}
-
-function keyFlags(command: CommandSpec, key: KeySpec, request: RequestWords): readonly string[] {
-  if (!key.flags.includes("variable_flags")) return key.flags;
-  // The request in question starts behind the two words COMMAND GETKEYSANDFLAGS.
-  return command.name === "set" ? setKeyFlags(request, 2) : bitfieldKeyFlags(request, 2);
-}
-
 function commandAt(request: RequestWords, index: number): CommandSpec | undefined {
   const spec = commandNamed(request.latin1(index));
   if (spec === undefined || spec.subcommands.length === 0 || index + 1 === request.count) {
@@ -354,7 +328,7 @@ export function replyCommandKeys(
   }
   const found: { at: number; flags: readonly string[] }[] = [];
   for (const key of spec.keySpecs) {
-    const flags = keyFlags(spec, key, request);
+    const flags = flagsOfKey(spec, key, request, 2);
     for (const at of keyPlaces(key, request, 2)) found.push({ at, flags });
   }
   if (found.length === 0 && !spec.has(FLAG_NO_MANDATORY_KEYS)) {

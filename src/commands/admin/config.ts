@@ -1,6 +1,8 @@
 /** CONFIG (https://redis.io/docs/latest/commands/?group=server). The directives and their rules are in src/config. */
+import { rewriteConfiguration } from "../../execution/access/configured-users.ts";
 import { namesFit, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { passOnRequirepass } from "../shared/change-users.ts";
 
 /** CONFIG GET. The reply repeats a name as the request has it, in upper or lower case, unless it is a pattern. */
 function get(context: CommandContext): void {
@@ -29,7 +31,8 @@ function get(context: CommandContext): void {
   }
 }
 
-function set({ server, client, request, reply }: CommandContext): void {
+function set(context: CommandContext): void {
+  const { server, client, request, reply } = context;
   if (request.count % 2 !== 0) {
     reply.error(SYNTAX_ERROR);
     return;
@@ -42,6 +45,8 @@ function set({ server, client, request, reply }: CommandContext): void {
     pairs.push([request.latin1(at), isText ? value : undefined]);
   }
   const error = server.config.set(pairs);
+  if (error === undefined && pairs.some(([name]) => name.toLowerCase() === "requirepass"))
+    passOnRequirepass(context);
   // The other nodes take over notify-keyspace-events (routing/pubsub/shared-state.ts).
   server.broker.holdReplyIfPlain(client);
   if (error === undefined) reply.ok();
@@ -56,7 +61,7 @@ function resetStatistics({ server, store, reply }: CommandContext): void {
 }
 
 function rewrite({ server, reply }: CommandContext): void {
-  const error = server.config.rewrite();
+  const error = rewriteConfiguration(server.config, server.users.configured, server.users.lines);
   if (error === undefined) reply.ok();
   else reply.error(error);
 }

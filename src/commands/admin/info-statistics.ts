@@ -55,7 +55,10 @@ export function statisticsFields({
     ...zeros("reply_buffer_shrinks reply_buffer_expands"),
     ["client_query_buffer_limit_disconnections", statistics.queryBufferDisconnections],
     ["client_output_buffer_limit_disconnections", statistics.outputBufferDisconnections],
-    ["acl_access_denied_auth", statistics.authFailures],
+    ["acl_access_denied_auth", statistics.denied.auth],
+    ["acl_access_denied_cmd", statistics.denied.command],
+    ["acl_access_denied_key", statistics.denied.key],
+    ["acl_access_denied_channel", statistics.denied.channel],
     ["pubsub_dropped_messages", broker.droppedMessages],
     ["internal_errors", store.boundary.count],
   ];

@@ -12,6 +12,7 @@ import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
 import { noteSeveralSlots } from "../../execution/statistics/sharding-obstacles.ts";
+import { commandNamed } from "../../execution/table/command-table.ts";
 import { PageContent } from "../../store/collections/page.ts";
 import { ListBuilder } from "../../store/jobs/builders.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
@@ -34,6 +35,8 @@ import { keyAt, LongReply, runJob } from "../shared/long-replies.ts";
 const NOT_NUMBERS = new CommandError("ERR One or more scores can't be converted into double");
 const BY_IN_CLUSTER = "ERR BY option of SORT denied in cluster mode.";
 const GET_IN_CLUSTER = "ERR GET option of SORT denied in cluster mode.";
+const BY_DENIED = "ERR BY option of SORT denied due to insufficient ACL permissions.";
+const GET_DENIED = "ERR GET option of SORT denied due to insufficient ACL permissions.";
 const STAR = 0x2a;
 const CONTENTS = [PageContent.LIST, PageContent.SET, PageContent.SORTED_SET];
 const NO_BYTES = Buffer.alloc(0);
@@ -81,6 +84,9 @@ const readLimit = ({ request }: CommandContext, options: Options, index: number)
   return isValid ? index + 3 : "ERR value is not an integer or out of range";
 };
 
+const readsAllKeys = ({ client: { user }, request }: CommandContext, mayStore: boolean): boolean =>
+  user.isUnrestricted || user.readsAllKeysIn(commandNamed(mayStore ? "sort" : "sort_ro")!, request);
+
 /** Reads the option at `index`. Returns the index behind it, or the error. */
 const readOption = (
   context: CommandContext,
@@ -99,8 +105,10 @@ const readOption = (
   } else if (isWord(request, index, "by")) {
     options.by = Buffer.from(request.latin1(index + 1), "latin1");
     if (isInCluster && options.by.includes(STAR)) return BY_IN_CLUSTER;
+    if (options.by.includes(STAR) && !readsAllKeys(context, mayStore)) return BY_DENIED;
   } else if (isWord(request, index, "get")) {
     if (isInCluster) return GET_IN_CLUSTER;
+    if (!readsAllKeys(context, mayStore)) return GET_DENIED;
     options.get.push(Buffer.from(request.latin1(index + 1), "latin1"));
   } else return SYNTAX_ERROR;
   return index + 2;

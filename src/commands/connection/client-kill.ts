@@ -1,5 +1,4 @@
 /** CLIENT KILL: the old form names an address, the new one has filters, and ends clients that match all of them. */
-import type { Clock } from "../../base/clock.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import { echoed } from "../../execution/error-text.ts";
@@ -7,9 +6,6 @@ import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import { encodeWords } from "../../resp/request-encoder.ts";
 import { countAtOtherNodes } from "./all-clients.ts";
-
-/** Time that a killed client has left to get its last reply. A write is committed or has failed by then. */
-const LEAVE_MS_MAX = 5000;
 
 export type ClientType = "normal" | "replica" | "pubsub" | "master";
 
@@ -30,11 +26,13 @@ interface Filter {
   type: ClientType | undefined;
   address: string | undefined;
   localAddress: string | undefined;
+  user: string | undefined;
   skipsSelf: boolean;
 }
 
 /** Reads one option of the new form into `filter`. Returns the error if it is wrong. */
-function takeOption(request: Request, at: number, filter: Filter): string | undefined {
+function takeOption(context: CommandContext, at: number, filter: Filter): string | undefined {
+  const { server, request } = context;
   if (at + 1 === request.count) return SYNTAX_ERROR;
   if (isWord(request, at, "id")) {
     filter.id = integerArgument(request, at + 1);
@@ -48,8 +46,8 @@ function takeOption(request: Request, at: number, filter: Filter): string | unde
   if (isWord(request, at, "addr")) filter.address = request.latin1(at + 1);
   else if (isWord(request, at, "laddr")) filter.localAddress = request.latin1(at + 1);
   else if (isWord(request, at, "user")) {
-    const user = request.latin1(at + 1);
-    return user === "default" ? undefined : `ERR No such user '${echoed(request, at + 1)}'`;
+    filter.user = server.users.named(request.latin1(at + 1))?.name;
+    return filter.user !== undefined ? undefined : `ERR No such user '${echoed(request, at + 1)}'`;
   } else if (isWord(request, at, "skipme")) {
     filter.skipsSelf = isWord(request, at + 1, "yes");
     return filter.skipsSelf || isWord(request, at + 1, "no") ? undefined : SYNTAX_ERROR;
@@ -60,20 +58,9 @@ function takeOption(request: Request, at: number, filter: Filter): string | unde
 function matches(client: Client, filter: Filter): boolean {
   if (filter.id !== undefined && client.id !== filter.id) return false;
   if (filter.type !== undefined && !hasType(client, filter.type)) return false;
+  if (filter.user !== undefined && client.user.name !== filter.user) return false;
   if (filter.address !== undefined && client.address !== filter.address) return false;
   return filter.localAddress === undefined || client.localAddress === filter.localAddress;
-}
-
-/**
- * Ends a client as Redis does: by closing its connection, so replies already sent still arrive. A reply that waits for its
- * commit may leave first. A client that does not read, or whose command is blocked, is ended at once.
- */
-function end(client: Client, clock: Clock): void {
-  client.isClosing = true;
-  client.sendNow();
-  if (client.isClosed) return;
-  if (client.isParked || client.outbox.isBlocked) client.end();
-  else clock.after(LEAVE_MS_MAX, () => client.isClosed || client.kill());
 }
 
 /** Ends the clients that match, and returns their number. The client that asks gets its reply first. */
@@ -82,7 +69,7 @@ function killMatching({ server, client }: CommandContext, filter: Filter): numbe
   for (const each of [...server.clients.all()]) {
     if (!matches(each, filter) || (each === client && filter.skipsSelf)) continue;
     if (each === client) client.isClosing = true;
-    else end(each, server.clock);
+    else each.dismiss(server.clock);
     killed++;
   }
   return killed;
@@ -111,6 +98,7 @@ export function clientKill(context: CommandContext): void {
     type: undefined,
     address: undefined,
     localAddress: undefined,
+    user: undefined,
     skipsSelf: true,
   };
   if (request.count === 3) {
@@ -122,7 +110,7 @@ export function clientKill(context: CommandContext): void {
     return;
   }
   for (let at = 2; at < request.count; at += 2) {
-    const error = takeOption(request, at, filter);
+    const error = takeOption(context, at, filter);
     if (error === undefined) continue;
     reply.error(error);
     return;

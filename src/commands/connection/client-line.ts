@@ -79,7 +79,7 @@ export function clientLine(client: Client, context: CommandContext): string {
     ["tot-mem", CONNECTION_BYTES + queryBytes + queuedBytes + replyBytes + pieceBytes],
     ["events", client.outbox.isBlocked ? "rw" : "r"],
     ["cmd", client.lastCommand?.name ?? "NULL"],
-    ["user", "default"],
+    ["user", client.user.name],
     ["redir", client.tracker?.options.redirect ?? -1],
     ["resp", reply.protocol],
     ["lib-name", client.libraryName],

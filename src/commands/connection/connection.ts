@@ -4,14 +4,12 @@
  */
 
 import {
-  DEFAULT_USER,
   HELLO_NO_AUTH,
-  hasPassword,
-  isAccepted,
   NO_PASSWORD,
-  resetAuthentication,
   WRONG_PASSWORD,
 } from "../../execution/access/authentication.ts";
+import { loggedName } from "../../execution/access/denials.ts";
+import { DEFAULT_USER } from "../../execution/access/user.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
@@ -57,23 +55,32 @@ function auth(context: CommandContext): void {
     reply.error(SYNTAX_ERROR);
     return;
   }
-  if (request.count === 2 && !hasPassword(server.config)) {
+  if (request.count === 2 && server.users.named(DEFAULT_USER)!.rules.hasNoPassword) {
     reply.error(NO_PASSWORD);
     return;
   }
-  const user = request.count === 3 ? request.latin1(1) : DEFAULT_USER;
-  if (authenticate(context, user, request.count - 1)) reply.ok();
+  if (authenticate(context, request.count === 3 ? 1 : undefined, request.count - 1)) reply.ok();
 }
 
-/** Authenticates the client with the password at argument `index`. Returns false if it is wrong: the error has been replied. */
-function authenticate(context: CommandContext, user: string, index: number): boolean {
+/** Logs the client in with the arguments at these indexes. Returns false if they are wrong: the error has been replied. */
+function authenticate(
+  context: CommandContext,
+  nameAt: number | undefined,
+  passwordAt: number,
+): boolean {
   const { server, client, request, reply } = context;
-  const password = Buffer.from(request.latin1(index), "latin1");
-  if (isAccepted(server.config, user, password)) {
-    client.isAuthenticated = true;
+  const name = nameAt === undefined ? DEFAULT_USER : request.latin1(nameAt);
+  const user = server.users.authenticate(name, request.latin1(passwordAt));
+  if (user !== undefined) {
+    server.users.logIn(client, user);
     return true;
   }
-  server.statistics.authFailures++;
+  server.denials.add(context, {
+    reason: "auth",
+    context: client.transaction === undefined ? "toplevel" : "multi",
+    object: loggedName(request, 0),
+    username: nameAt === undefined ? DEFAULT_USER : loggedName(request, nameAt),
+  });
   reply.error(WRONG_PASSWORD);
   return false;
 }
@@ -84,7 +91,7 @@ function applyHelloOptions(context: CommandContext): boolean {
   for (let at = 2; at < request.count; at++) {
     const values = request.count - 1 - at;
     if (values >= 2 && isWord(request, at, "auth")) {
-      if (!authenticate(context, request.latin1(at + 1), at + 2)) return false;
+      if (!authenticate(context, at + 1, at + 2)) return false;
       at += 2;
     } else if (values >= 1 && isWord(request, at, "setname")) {
       const problem = nameProblem(request, ++at, "Client names");
@@ -159,7 +166,7 @@ export function forgetSettings(server: ServerContext, client: Client): void {
 
 function reset({ server, client, reply }: CommandContext): void {
   forgetSettings(server, client);
-  resetAuthentication(server.config, client);
+  server.users.logIn(client, server.users.newcomer);
   reply.simple("RESET");
 }
 

@@ -14,19 +14,23 @@ import { type CommandSpec, FLAG_ADMIN, FLAG_NOSCRIPT, FLAG_WRITE } from "../tabl
 export const NOT_LOCAL = "ERR Script attempted to access a non local key in a cluster node";
 export const OTHER_SLOT = "ERR Script attempted to access keys that do not hash to the same slot";
 
-/** Returns the error for a command that the script may not call, whatever its keys are. */
-export const refusalOfCall = (
-  { store }: CommandContext,
-  { isReadOnly, script }: Invocation,
-  spec: CommandSpec,
-  count: number,
-  hasWritten: boolean,
-): string | undefined => {
+/** Returns the error for a command that no script may call. */
+export const refusalOfCommand = (spec: CommandSpec, count: number): string | undefined => {
   if (!spec.acceptsArity(count))
     return "ERR Wrong number of args calling Redis command from script";
   // The commands that change a cluster cannot be taken back, and a script may run again.
   if (spec.has(FLAG_NOSCRIPT) || (spec.has(FLAG_ADMIN) && spec.isOfCluster))
     return "ERR This Redis command is not allowed from script";
+  return undefined;
+};
+
+/** Returns the error for a write that this script may not make now, whatever its keys are. */
+export const refusalOfWrite = (
+  { store }: CommandContext,
+  { isReadOnly, script }: Invocation,
+  spec: CommandSpec,
+  hasWritten: boolean,
+): string | undefined => {
   const isWrite = spec.has(FLAG_WRITE);
   if (isReadOnly && (isWrite || spec.mayReplicate))
     return "ERR Write commands are not allowed from read-only scripts.";

@@ -17,6 +17,7 @@ import type { LuaRandom } from "../../scripting/libraries/random.ts";
 import type { Invocation } from "../../scripting/script.ts";
 import type { DatabaseSummary } from "../../store/keyspace/databases.ts";
 import { Interrupt, PREPARING } from "../../store/units/interrupt.ts";
+import { refusalOfRights } from "../access/denials.ts";
 import { CommandParts, isDivided } from "../command-parts.ts";
 import { TAKES_LONG } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
@@ -244,11 +245,14 @@ export class LongCommand implements LongWork {
     let hasSubscribed = false;
     for (const [place, request] of transaction.requests.entries()) {
       const spec = transaction.specs[place]!;
+      // A refused command has no pause of its own.
+      if (this.#error !== undefined && !hasSubscribed && unit.isDue()) await this.#pause(unit);
       const startMicros = clock.monotonicMicros();
       // Most commands need no `await`, which would end the slice.
       const isPlain =
         !spec.isScript && (hasSubscribed || (!isDivided(spec, request) && !unit.isDue()));
-      let hasRun = isPlain && this.#attempt(unit, spec, request);
+      let hasRun =
+        this.#refuse(unit, spec, request) || (isPlain && this.#attempt(unit, spec, request));
       // A second attempt without a pause reads its blocks synchronously.
       if (isPlain && hasSubscribed) hasRun ||= this.#attempt(unit, spec, request);
       if (!hasRun) await this.#runCommand(unit, spec, request);
@@ -256,6 +260,16 @@ export class LongCommand implements LongWork {
       transaction.note(clock.monotonicMicros() - startMicros, this.#error, client.database);
     }
     unit.leave();
+  }
+
+  /** Returns true if the user may no longer run a queued command. The error has been replied. */
+  #refuse(unit: HeldUnit, spec: CommandSpec, request: Request): boolean {
+    const { context, reply } = this.client;
+    const refusal = refusalOfRights(context, spec, request, "exec");
+    if (refusal === undefined) return false;
+    unit.within(() => reply.error(refusal));
+    this.#error = refusal;
+    return true;
   }
 
   async #runCommand(unit: HeldUnit, spec: CommandSpec, request: Request): Promise<void> {

@@ -14,6 +14,8 @@ import { Request } from "../../resp/request.ts";
 import type { LuaEngine } from "../../scripting/lua-engine.ts";
 import { Tick } from "../../scripting/lua-module.ts";
 import type { Invocation, ScriptHost } from "../../scripting/script.ts";
+import { refuse } from "../access/denials.ts";
+import type { User } from "../access/user.ts";
 import { type Executor, TAKES_LONG } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
 import { PLAIN_SLOT } from "../router.ts";
@@ -28,7 +30,14 @@ import {
 import { keySlotOfKeys, NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../table/key-slots.ts";
 import { Transaction } from "../transaction.ts";
 import { CallAccount } from "./call-account.ts";
-import { NOT_LOCAL, OTHER_SLOT, refusalOfCall, servesSlot, staysInSlot } from "./call-checks.ts";
+import {
+  NOT_LOCAL,
+  OTHER_SLOT,
+  refusalOfCommand,
+  refusalOfWrite,
+  servesSlot,
+  staysInSlot,
+} from "./call-checks.ts";
 
 const NOT_SERVED = new Refusal(
   "TRYAGAIN this node no longer serves the script's keys; nothing was written",
@@ -87,6 +96,8 @@ export class ScriptRun implements ScriptHost {
   readonly #executor: Executor;
   readonly account: CallAccount;
   #client!: RunningClient;
+  /** The script keeps the rights that it began with. */
+  #user!: User;
   #invocation!: Invocation;
   /** The database that the script has selected. */
   #database = 0;
@@ -111,6 +122,7 @@ export class ScriptRun implements ScriptHost {
 
   begin(client: RunningClient, invocation: Invocation): void {
     this.#client = client;
+    this.#user = client.user;
     this.#invocation = invocation;
     this.#database = client.database;
     this.#keySlot = NO_SLOT;
@@ -130,13 +142,10 @@ export class ScriptRun implements ScriptHost {
       if (request === undefined || spec === undefined)
         return this.#refuse(undefined, "ERR Unknown Redis command called from script");
       const refusal =
-        refusalOfCall(
-          this.#client.context,
-          this.#invocation,
-          spec,
-          request.count,
-          this.#hasWritten,
-        ) ?? this.#refusalOfKeys(spec, request);
+        refusalOfCommand(spec, request.count) ??
+        this.#refusalOfRights(spec, request) ??
+        refusalOfWrite(this.#client.context, this.#invocation, spec, this.#hasWritten) ??
+        this.#refusalOfKeys(spec, request);
       if (refusal !== undefined) return this.#refuse(spec, refusal);
       const bytes = this.perform(spec, request, protocol);
       if (bytes === undefined) return undefined;
@@ -159,7 +168,15 @@ export class ScriptRun implements ScriptHost {
 
   permits(given: Request): boolean | undefined {
     const request = this.#restoreName(given);
-    return request === undefined || commandOf(request) === undefined ? undefined : true;
+    const spec = request && commandOf(request);
+    if (request === undefined || spec === undefined) return undefined;
+    return this.#user.denialOf(spec, request) === undefined;
+  }
+
+  #refusalOfRights(spec: CommandSpec, request: Request): string | undefined {
+    const user = this.#user;
+    const denial = user.isUnrestricted ? undefined : user.denialOf(spec, request);
+    return denial && refuse(this.#client.context, { user, spec, request, place: "script" }, denial);
   }
 
   #restoreName(request: Request): Request | undefined {

@@ -44,7 +44,8 @@ export class Statistics {
   crossSlotCommands = 0;
   otherDatabaseCommands = 0;
   /** Calls of AUTH and HELLO with a wrong password. */
-  authFailures = 0;
+  /** Refusals for a wrong password or for lack of rights. */
+  denied = { auth: 0, command: 0, key: 0, channel: 0 };
   /** Clients disconnected because their buffers exceeded a limit. */
   queryBufferDisconnections = 0;
   outputBufferDisconnections = 0;
@@ -139,7 +140,7 @@ export class Statistics {
     this.keyspaceMisses = 0;
     this.expiredKeys = 0;
     this.errorReplies = 0;
-    this.authFailures = 0;
+    this.denied = { auth: 0, command: 0, key: 0, channel: 0 };
     this.#secondCommands = 0;
     this.#secondInput = 0;
     this.#secondOutput = 0;

@@ -100,3 +100,34 @@ export function placesOfKeys(spec: CommandSpec, request: RequestWords): number[]
 /** Indexes of the keys of a request; faster than placesOfKeys if their places are fixed. REQUIRES: spec.acceptsArity(request.count). */
 export const keyIndexes = (spec: CommandSpec, request: RequestWords): number[] =>
   spec.has(FLAG_MOVABLEKEYS) ? placesOfKeys(spec, request) : keysOf(spec, request.count);
+
+/** Returns the flags for the key of SET. It reads the old value only with GET. */
+function setKeyFlags(request: RequestWords, start: number): string[] {
+  for (let at = start + 3; at < request.count; at++) {
+    if (request.latin1(at).toLowerCase() === "get") return ["RW", "access", "update"];
+  }
+  return ["OW", "update"];
+}
+
+/** Returns the flags for the key of BITFIELD. It only reads if all its operations are GET. */
+function bitfieldKeyFlags(request: RequestWords, start: number): string[] {
+  for (let at = start + 2; at < request.count; at++) {
+    const operation = request.latin1(at).toLowerCase();
+    const rest = request.count - at - 1;
+    if (operation === "get" && rest >= 2) at += 2;
+    else if (operation === "overflow" && rest >= 1) at += 1;
+    else return ["RW", "access", "update"];
+  }
+  return ["RO", "access"];
+}
+
+/** Returns the flags of the keys that `key` describes. The command's name is the word at `offset`. */
+export function flagsOfKey(
+  command: CommandSpec,
+  key: KeySpec,
+  request: RequestWords,
+  offset: number,
+): readonly string[] {
+  if (!key.flags.includes("variable_flags")) return key.flags;
+  return command.name === "set" ? setKeyFlags(request, offset) : bitfieldKeyFlags(request, offset);
+}

@@ -9,7 +9,7 @@ import { type CommandSpec, TOP_LEVEL_COMMANDS } from "./command-table.ts";
 
 /** Commands of Redis 7.0 that dkv lacks. Hardened configurations disable them, too. */
 const ABSENT = [
-  ...["acl", "failover", "lolwut", "migrate", "pfdebug", "pfselftest", "psync"],
+  ...["failover", "lolwut", "migrate", "pfdebug", "pfselftest", "psync"],
   ...["replconf", "replicaof", "restore-asking", "slaveof", "sync"],
 ];
 

@@ -19,7 +19,7 @@ import { assert, unreachable } from "../../base/assert.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Effect } from "../withdraw-replies.ts";
 import rawCommands from "./commands.json" with { type: "json" };
-import { withOwnCommands } from "./own-commands.ts";
+import { OWN_COMMANDS, withOwnCommands } from "./own-commands.ts";
 import * as own from "./own-flags.ts";
 import type { RawCommand, RawKeySpec } from "./raw-command.ts";
 
@@ -120,6 +120,10 @@ export class CommandSpec {
   readonly hasScoreMemberPairs: boolean;
   /** Whether it sends a message to a channel. */
   readonly isPublishing: boolean;
+  /** Which arguments are channels, or patterns of channels, that the user needs a right for. */
+  readonly channelUse: own.ChannelUse | undefined;
+  /** False for the commands of later releases of Redis, and for those of dkv. */
+  readonly isInRedis70: boolean;
   /** Whether CLIENT CACHING still applies to the command after it. */
   readonly keepsCachingChoice: boolean;
   /** Whether it causes no `keymiss` event, though its keys have the flag RO. */
@@ -179,6 +183,8 @@ export class CommandSpec {
     this.hasFieldValuePairs = own.hasFieldValuePairs(name);
     this.hasScoreMemberPairs = own.hasScoreMemberPairs(name);
     this.isPublishing = own.isPublishing(name);
+    this.channelUse = own.channelUseOf(name);
+    this.isInRedis70 = !own.isAfterRedis70(name) && !OWN_COMMANDS.some(({ info }) => info === raw);
     this.keepsCachingChoice = own.keepsCachingChoice(name);
     this.hidesMisses = this.isScript || own.hidesMisses(name);
     this.reportsAllMisses = own.reportsAllMisses(name);

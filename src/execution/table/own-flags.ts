@@ -24,6 +24,10 @@ export const keepsArguments = among(`watch subscribe psubscribe ssubscribe
 /** These lack the flag `fast`, but are too frequent for each call to be timed. */
 export const isFrequent = among("set setex psetex del ping echo subscribe unsubscribe");
 
+export const isAfterRedis70 =
+  among(`client|no-touch client|setinfo cluster|myshardid waitaof hexpire hexpireat hexpiretime
+  hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl`);
+
 // Data.
 export const isWritingScript = among("eval evalsha fcall");
 /** These show data, although neither their keys nor their flags say so. */
@@ -87,7 +91,7 @@ export function divisionOf(name: string): Division | undefined {
 // Long commands.
 /** These show no data, but would see a held unit's open frame, or change what the unit relies on. */
 export const waitsForHold = among(`wait waitaof save bgsave debug debug|* client|pause
-  script|load script|flush memory|stats`);
+  script|load script|flush memory|stats acl|setuser acl|deluser acl|load`);
 /** It reads the libraries only if the store is not held. */
 export const ignoresHold = among("function|stats");
 
@@ -98,6 +102,15 @@ export const hidesMisses = among("watch object|* memory|*");
 export const reportsAllMisses = among(
   "getdel getex getset pfcount pfmerge xreadgroup xclaim xautoclaim xack",
 );
+
+export type ChannelUse = "first" | "all" | "patterns";
+
+/** To leave a channel needs no right. */
+export function channelUseOf(name: string): ChannelUse | undefined {
+  if (isPublishing(name)) return "first";
+  if (name === "psubscribe") return "patterns";
+  return name === "subscribe" || name === "ssubscribe" ? "all" : undefined;
+}
 
 // Scripts.
 /** Redis gives these `may_replicate`, a flag that its COMMAND INFO hides. */
@@ -112,10 +125,12 @@ export const waitsForCopies = among("wait waitaof");
 export const showsSharding =
   among(`asking cluster|slots cluster|shards cluster|nodes cluster|info cluster|keyslot
   cluster|countkeysinslot cluster|getkeysinslot cluster|replicas cluster|slaves cluster|myshardid`);
-export const actsOnConnection = among("client|* asking auth hello readonly readwrite monitor");
+export const actsOnConnection = among(
+  "client|* asking auth hello readonly readwrite monitor acl|whoami",
+);
 const isOnNode =
   among(`client client|* memory memory|* cluster cluster|* asking auth hello readonly readwrite
-  info role lastsave flushall flushdb swapdb
+  acl acl|* info role lastsave flushall flushdb swapdb
   script|debug script|exists script|flush script|kill function|kill function|stats`);
 const isOnKeys = among(
   "memory|usage cluster|keyslot cluster|countkeysinslot cluster|getkeysinslot",

@@ -1,0 +1,182 @@
+/**
+ * Reads the users of `aclfile` and of the `user` lines of the configuration, and writes them back.
+ *
+ * CONFIG REWRITE of Redis and Valkey writes a line that gives `default` all rights and repeats `requirepass`. Such a line defines
+ * no user here: `requirepass` stays in charge.
+ */
+
+import { StartupError } from "../../base/errors.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import { readAclFile, writeAclFile } from "../../config/acl-file.ts";
+import type { Config } from "../../config/config.ts";
+import { quoteByteWord } from "../../config/quoting.ts";
+import { type Assignment, configurationError, displayLine } from "../../config/sources.ts";
+import { BAD_SYNTAX, SPACE_OR_NUL } from "./command-rights.ts";
+import { applyRules, BadRule, READ, UserRules, WRITE } from "./rules.ts";
+import { DEFAULT_USER } from "./user.ts";
+import { checkSize, passwordRule, type UserLines } from "./user-lines.ts";
+
+export const BAD_NAME = "Usernames can't contain spaces or null characters";
+const BOTH_SOURCES =
+  "Configuring dkv with users defined in the configuration and at the same setting an ACL file path is invalid. Define the users either in the ACL file or in the configuration, but not in both";
+const DUPLICATE = "Duplicate user found. A user can only be defined once in config files";
+const ERRORS_SHOWN_MAX = 10;
+
+type Warn = (message: string) => void;
+
+export function hasAllChannels(config: Config): boolean {
+  return config.get("acl-pubsub-default") === "allchannels";
+}
+
+/** Throws BadRule. */
+function rulesOf(config: Config, name: string, words: readonly string[]): UserRules {
+  if (SPACE_OR_NUL.test(name)) throw new BadRule("", BAD_NAME);
+  return applyRules(new UserRules(hasAllChannels(config)), words);
+}
+
+/** A word that is no rule may be a password that lacks its `>`, so it is not repeated. */
+function reasonOf({ rule, message }: BadRule): string {
+  if (/^[+\-~%&]/.test(rule)) return `Error in applying operation '${rule}': ${message}`;
+  return message === BAD_SYNTAX ? `${message}: a password begins with >` : message;
+}
+
+/** Redis would open `default` to all clients, or ignore `requirepass`, without a word. */
+function reconcile(config: Config, rules: UserRules, place: string, warn: Warn): void {
+  const password = passwordRule(config.get("requirepass"));
+  if (password === "nopass" || rules.passwords.has(password.slice(1))) return;
+  if (rules.hasNoPassword) {
+    rules.apply(password);
+    warn(
+      `'user default nopass' at ${place} has no effect: clients need the password of requirepass. Remove one of them`,
+    );
+  } else warn(`requirepass has no effect: ${place} defines the user default. Remove one of them`);
+}
+
+function repeatsRequirepass(config: Config, rules: UserRules): boolean {
+  const passwords = rules.hasNoPassword ? "nopass" : `#${[...rules.passwords].join()}`;
+  const [root, ...others] = rules.selectors;
+  const hasAllKeys = root!.hasAllKeys || root!.keys.get("*") === (READ | WRITE);
+  const mayDoAll = hasAllKeys && root!.hasAllChannels && root!.commands.rules().join() === "+@all";
+  const isSame = passwords === passwordRule(config.get("requirepass"));
+  return rules.isOn && mayDoAll && others.length === 0 && isSame;
+}
+
+function readLine(config: Config, line: Assignment, warn: Warn): [string, UserRules] {
+  const [name, ...words] = line.args.map((word) => Buffer.from(word).toString("latin1"));
+  // `--user "name on >password"` arrives as one argument.
+  if (name !== undefined && words.length === 0 && name.includes(" "))
+    return readLine(config, { ...line, args: line.args[0]!.trim().split(/ +/) }, warn);
+  const fail = (reason: string) => configurationError(line.place, displayLine(line), reason);
+  if (name === undefined) throw fail("wrong number of arguments: give a name and its rules");
+  try {
+    const rules = rulesOf(config, name, words);
+    if (name === DEFAULT_USER) reconcile(config, rules, line.place, warn);
+    return [name, rules];
+  } catch (error) {
+    throw error instanceof BadRule ? fail(`Error in user declaration: ${reasonOf(error)}`) : error;
+  }
+}
+
+/** Returns the users of the configuration; undefined if it has none. Throws StartupError. */
+export function readConfiguredUsers(config: Config, warn: Warn): UserLines | undefined {
+  const lines = new Map<string, string>();
+  for (const line of config.userLines) {
+    const [name, rules] = readLine(config, line, warn);
+    if (name === DEFAULT_USER && repeatsRequirepass(config, rules)) continue;
+    if (config.get("aclfile") !== "") throw new StartupError(BOTH_SOURCES);
+    if (lines.has(name)) throw configurationError(line.place, `user ${name} ***`, DUPLICATE);
+    lines.set(name, rules.text());
+  }
+  if (config.get("aclfile") === "") return lines.size === 0 ? undefined : lines;
+  try {
+    return loadUsers(config, warn);
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    const reason = Buffer.from(error.reply.slice("ERR ".length), "latin1").toString();
+    throw new StartupError(`Aborting the start because of ACL errors: ${reason}`, { cause: error });
+  }
+}
+
+const inBytes = (text: string): string => Buffer.from(text).toString("latin1");
+
+/** Returns the users of `aclfile`. Throws a CommandError that names the wrong lines. */
+export function loadUsers(config: Config, warn: Warn): UserLines {
+  const file = config.get("aclfile");
+  const lines = new Map<string, string>();
+  const errors: string[] = [];
+  for (const { place, words } of wordsOf(file)) {
+    const [keyword, name, ...rest] = words;
+    try {
+      if (keyword !== "user" || name === undefined)
+        throw new BadRule("", "The line should start with the user keyword and the username");
+      if (lines.has(name)) throw new BadRule("", `Duplicate user '${name}' found`);
+      const rules = rulesOf(config, name, rest);
+      if (name === DEFAULT_USER) reconcile(config, rules, place, warn);
+      lines.set(name, rules.text());
+    } catch (error) {
+      if (!(error instanceof BadRule)) throw error;
+      errors.push(`${inBytes(place)}: ${reasonOf(error)}. `);
+    }
+  }
+  if (errors.length === 0) return checkSize(lines);
+  throw new CommandError(
+    `ERR ${errors.slice(0, ERRORS_SHOWN_MAX).join("")}WARNING: ACL errors detected, no change to the previously active ACL rules was performed`,
+  );
+}
+
+function wordsOf(file: string): ReturnType<typeof readAclFile> {
+  try {
+    return readAclFile(file);
+  } catch (error) {
+    const reason = `opening file '${file}': ${(error as Error).message}`;
+    throw new CommandError(`ERR Error loading ACLs, ${inBytes(reason)}`, { cause: error });
+  }
+}
+
+/** Replaces the content of `aclfile`. Throws CommandError. */
+export function saveUsers(config: Config, lines: UserLines): void {
+  try {
+    writeAclFile(config.get("aclfile"), lines);
+  } catch (error) {
+    const reason = inBytes((error as Error).message);
+    throw new CommandError(`ERR There was an error trying to save the ACLs: ${reason}`, {
+      cause: error,
+    });
+  }
+}
+
+/** CONFIG REWRITE, with the current `lines` if the configuration has `user` lines. Returns the error, or undefined. */
+export function rewriteConfiguration(
+  config: Config,
+  configured: UserLines | undefined,
+  lines: UserLines,
+): string | undefined {
+  const own = config.get("aclfile") === "" ? configured : undefined;
+  const isInFile = ({ source }: Assignment) => source === "file";
+  const outdated = config.userLines.filter((line) => isOutdated(config, own, line));
+  if (own === undefined) {
+    const error = config.rewrite(outdated.some(isInFile) ? [] : undefined);
+    return error ?? undoneBy(outdated.find((line) => !isInFile(line)));
+  }
+  const outside = config.userLines.find((line) => !isInFile(line));
+  if (outside === undefined)
+    return config.rewrite(
+      [...lines].map(([name, text]) =>
+        ["user", name, ...text.split(" ")].map(quoteByteWord).join(" "),
+      ),
+    );
+  const isSame =
+    lines.size === own.size && [...lines].every(([name, text]) => own.get(name) === text);
+  return config.rewrite() ?? undoneBy(isSame && outdated.length === 0 ? undefined : outside);
+}
+
+function undoneBy(line: Assignment | undefined): string | undefined {
+  if (line === undefined) return undefined;
+  return `ERR The config file is written, but the next start brings back the old users or passwords because of the 'user' line at ${line.place}: move that line into the file`;
+}
+
+/** Returns true for a line that has repeated `requirepass` at the start, and would define `default` at the next one. */
+function isOutdated(config: Config, configured: UserLines | undefined, line: Assignment): boolean {
+  const [name, rules] = readLine(config, line, () => undefined);
+  return configured?.has(name) !== true && !repeatsRequirepass(config, rules);
+}

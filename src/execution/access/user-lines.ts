@@ -1,0 +1,23 @@
+/** The users as text: the form in which they are stored, and in which files have them. */
+import { CommandError } from "../../base/reply-errors.ts";
+import { hashOf } from "./rules.ts";
+
+/** The rules of each user (rules.ts), by name. Both have one character per byte. */
+export type UserLines = ReadonlyMap<string, string>;
+
+const LINES_BYTES_MAX = 4 * 1024 * 1024;
+
+/** Returns the rule that gives a user the password of `requirepass`. */
+export function passwordRule(requirepass: string): string {
+  return requirepass === "" ? "nopass" : `#${hashOf(Buffer.from(requirepass).toString("latin1"))}`;
+}
+
+/** Throws CommandError if the users take too much memory. */
+export function checkSize(lines: UserLines): UserLines {
+  let bytes = 0;
+  for (const [name, text] of lines) bytes += name.length + text.length;
+  if (bytes <= LINES_BYTES_MAX) return lines;
+  throw new CommandError(
+    `ERR the rules of all users would have more than ${LINES_BYTES_MAX} bytes: delete users, or use fewer patterns`,
+  );
+}

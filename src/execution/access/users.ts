@@ -1,0 +1,175 @@
+/**
+ * The users of a server. AUTH, new connections and HTTP ask here, and do not read `requirepass`.
+ *
+ *     ACL SETUSER ─► UserStore.change ─► stored ─► install() ─► each client gets its user's new rights, or is closed
+ *
+ * Until the lines define `default`, that user may do everything and has the password of `requirepass`.
+ */
+import type { Clock } from "../../base/clock.ts";
+import type { Config } from "../../config/config.ts";
+import type { Client } from "../client.ts";
+import { TOPIC_KINDS } from "../pubsub/topics.ts";
+import { readConfiguredUsers } from "./configured-users.ts";
+import { ALL_RIGHTS, DEFAULT_USER, NO_USER, SYSTEM_USER, User } from "./user.ts";
+import { passwordRule, type UserLines } from "./user-lines.ts";
+
+/** Keeps the users of a server or of a cluster. */
+export interface UserStore {
+  /**
+   * Applies `edit` to the newest lines, stores the result, and resolves once it is in effect. `edit` may be called several times.
+   * Rejects with a CommandError, which may be that of `edit`.
+   */
+  change(edit: (lines: UserLines) => UserLines): Promise<void>;
+}
+
+export interface UsersOptions {
+  readonly config: Config;
+  readonly clock: Clock;
+  /** Returns all clients, also those of HTTP and of other nodes. */
+  clients(): Iterable<Client>;
+  warn(message: string): void;
+}
+
+export class Users {
+  readonly #options: UsersOptions;
+  /** The users of `aclfile` or of the `user` lines at the start; undefined if there are none. */
+  readonly configured: UserLines | undefined;
+  /** The first store keeps the users in memory only. */
+  store: UserStore = { change: async (edit) => this.install(edit(this.#lines)) };
+  #lines: UserLines = new Map();
+  #users = new Map<string, User>();
+  #isKnown = true;
+  /** Clients that have not logged in, and are `default` only while that user needs no password. */
+  readonly #admitted = new WeakSet<Client>();
+  /** Clients whose own command changes the users. */
+  readonly #changing = new WeakSet<Client>();
+
+  /** Throws StartupError for a wrong `aclfile` or `user` line. */
+  constructor(options: UsersOptions) {
+    this.#options = options;
+    this.configured = readConfiguredUsers(options.config, options.warn);
+    this.install(this.configured ?? new Map());
+    options.config.onChange("requirepass", () => this.install(this.#lines));
+  }
+
+  get lines(): UserLines {
+    return this.#lines;
+  }
+
+  /** False while a node cannot tell which users there are. No client can log in then. */
+  get isKnown(): boolean {
+    return this.#isKnown;
+  }
+
+  set isKnown(isKnown: boolean) {
+    if (isKnown === this.#isKnown) return;
+    this.#isKnown = isKnown;
+    this.#followAll();
+  }
+
+  named(name: string): User | undefined {
+    return this.#users.get(name);
+  }
+
+  /** Returns the users in the order of their names. */
+  all(): User[] {
+    return [...this.#users.keys()].sort().map((name) => this.#users.get(name)!);
+  }
+
+  /** The text of `default` while the lines do not define it. */
+  get plainDefault(): string {
+    return `on ${passwordRule(this.#options.config.get("requirepass"))} ${ALL_RIGHTS}`;
+  }
+
+  /** Puts the lines into effect. Throws BadRule, and changes nothing then. */
+  install(lines: UserLines): void {
+    const users = new Map<string, User>();
+    for (const [name, text] of new Map([[DEFAULT_USER, this.plainDefault], ...lines])) {
+      const known = this.#users.get(name);
+      users.set(name, known?.text === text ? known : new User(name, text));
+    }
+    this.#lines = lines;
+    this.#users = users;
+    this.#followAll();
+  }
+
+  /** The user of a new connection. */
+  get newcomer(): User {
+    const user = this.#users.get(DEFAULT_USER)!;
+    return this.#isKnown && user.rules.isOn && user.rules.hasNoPassword ? user : NO_USER;
+  }
+
+  /** Whether only clients on this machine are served: protected mode is on, and `default` needs no password. */
+  get isProtected(): boolean {
+    return this.#options.config.get("protected-mode") && this.newcomer !== NO_USER;
+  }
+
+  /** Returns the user if it is on and the password is right. */
+  authenticate(name: string, password: string): User | undefined {
+    const user = this.#users.get(name) ?? NO_USER;
+    return user.accepts(password) && this.#isKnown ? user : undefined;
+  }
+
+  logIn(client: Client, user: User): void {
+    this.#admitted.delete(client);
+    client.user = user;
+  }
+
+  /** Logs the client in as the user `name`, if that exists and is on. REQUIRES: a verified certificate has this name. */
+  logInByCertificate(client: Client, name: string): boolean {
+    const user = this.#users.get(Buffer.from(name).toString("latin1"));
+    if (user?.rules.isOn !== true || !this.#isKnown) return false;
+    this.logIn(client, user);
+    return true;
+  }
+
+  /**
+   * Leaves the client its rights until its current command has ended. That command runs again after the change that it has made,
+   * and has to be answered even if it has taken away the right to run it.
+   */
+  spare(client: Client): void {
+    if (this.#changing.has(client)) return;
+    this.#changing.add(client);
+    client.work.atEnd(() => {
+      this.#changing.delete(client);
+      if (!this.#follow(client)) client.isClosing = true;
+    });
+  }
+
+  /** Takes back a login of a transaction that runs again. `before` was the client's user at its start. */
+  restore(client: Client, before: User): void {
+    if (client.user.name === before.name || client.isClosing) return;
+    client.user = before;
+    if (!this.#changing.has(client) && !this.#follow(client)) client.isClosing = true;
+  }
+
+  #followAll(): void {
+    const { clients, clock } = this.#options;
+    for (const client of [...clients()])
+      if (!this.#changing.has(client) && !this.#follow(client)) client.dismiss(clock);
+  }
+
+  /** Gives the client the current rights of its user. Returns false if it has to be closed. */
+  #follow(client: Client): boolean {
+    const before = client.user;
+    if (before === SYSTEM_USER) return true;
+    // The other node closes its own client.
+    const isPeer = client.routing?.isPeer === true;
+    if (before === NO_USER || this.#admitted.has(client)) {
+      if (isPeer || client.isClosing) return true;
+      this.#admitted.add(client);
+      client.user = this.newcomer;
+    } else {
+      client.user = this.#users.get(before.name) ?? NO_USER;
+      if (client.user === NO_USER) return isPeer;
+    }
+    return client.user === before || keepsSubscriptions(client);
+  }
+}
+
+function keepsSubscriptions({ user, subscriber }: Client): boolean {
+  if (subscriber === undefined || user.isUnrestricted) return true;
+  return TOPIC_KINDS.every((kind) =>
+    [...subscriber.names[kind].keys()].every((name) => user.mayListen(kind, name)),
+  );
+}
