@@ -15,7 +15,7 @@ import type { Config } from "../config/config.ts";
 import type { ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
-import type { DenialLog } from "./access/denials.ts";
+import type { DenialLog } from "./access/denial-log.ts";
 import type { Users } from "./access/users.ts";
 import type { BlockedClients } from "./blocked-clients.ts";
 import type { Client } from "./client.ts";

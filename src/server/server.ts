@@ -16,7 +16,7 @@ import { refusalOfFormat } from "../cluster/format-gate.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
 import { clientLine } from "../commands/connection/client-line.ts";
 import type { Config } from "../config/config.ts";
-import { DenialLog } from "../execution/access/denials.ts";
+import { DenialLog } from "../execution/access/denial-log.ts";
 import type { User } from "../execution/access/user.ts";
 import { Users } from "../execution/access/users.ts";
 import { BlockedClients } from "../execution/blocked-clients.ts";
@@ -141,7 +141,7 @@ export class Server {
       limits: this.#limits,
       largeBytes: options.largeBytes,
       clients: this.#clients,
-      ...this.#makeAccess(),
+      ...this.#makeAccess(statistics),
       slowLog: new SlowLog(),
       latency: new LatencyMonitor(),
       host: options.host,
@@ -243,14 +243,17 @@ export class Server {
     });
   }
 
-  #makeAccess(): Pick<ServerContext, "users" | "denials"> {
+  #makeAccess(statistics: Statistics): Pick<ServerContext, "users" | "denials"> {
     const { config, clock, logger } = this.#options;
     const warn = (message: string) => logger.warn({}, message);
     return {
       users: new Users({ config, clock, clients: () => this.#sessions, warn }),
-      denials: new DenialLog(config, clock, (context) =>
-        clientLine(context.client, context).trimEnd(),
-      ),
+      denials: new DenialLog({
+        config,
+        clock,
+        statistics,
+        describe: (client) => clientLine(client, (client as Session).context).trimEnd(),
+      }),
     };
   }
 

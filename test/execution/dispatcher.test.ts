@@ -1,7 +1,9 @@
 /** What the dispatcher asks the store before a command runs, with a store of which a test says what it answers. */
+
 import { describe, expect, test } from "bun:test";
 import type { Clock } from "../../src/base/clock.ts";
 import { CorruptionError } from "../../src/base/errors.ts";
+import { SYSTEM_USER } from "../../src/execution/access/user.ts";
 import { ReplyMode } from "../../src/execution/client.ts";
 import { Dispatcher } from "../../src/execution/dispatcher.ts";
 import { Executor } from "../../src/execution/executor.ts";
@@ -55,6 +57,7 @@ class Fixture {
         boundary: new Boundary(),
       },
       statistics,
+      users: { restore() {} },
       commandNames: { areChanged: false },
       clients: { pausedUntilMs: 0, monitors: new Set() },
       latency: { thresholdMs: 0 },
@@ -67,7 +70,7 @@ class Fixture {
     this.#dispatcher = new Dispatcher({ server, executor: new Executor(clock, handlers) });
     this.#session = {
       reply: new ReplyWriter(),
-      isAuthenticated: true,
+      user: SYSTEM_USER,
       context: { server, store: server.store },
       work: new UnitWork(),
       replyMode: new ReplyMode(),

@@ -1,5 +1,7 @@
 /** Routing when slots move, writers change and links fail: order, and what may be repeated. */
+
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { NO_USER } from "../../src/execution/access/user.ts";
 import { SimRandom } from "../sim/random.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
 import { MemoryLinks, StaticCluster, slotOfKey } from "../support/static-cluster.ts";
@@ -140,7 +142,7 @@ describe.each(KINDS)("over %s:", (kind) => {
       const large = "x".repeat(2 << 20);
       const replies = ask(connection, `SET ${there} ${large}`, `GET ${fixture.here}`, "PING");
       while (cluster.links.frames.length === 0) await Bun.sleep(1);
-      for (const session of asked.server.context.clients.all()) session.isAuthenticated = false;
+      for (const session of asked.server.context.clients.all()) session.user = NO_USER;
       authority.admission = "accept";
       const refused = "-NOAUTH Authentication required.\r\n";
       expect(await replies).toEqual(["+OK\r\n", refused, refused]);

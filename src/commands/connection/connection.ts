@@ -8,7 +8,7 @@ import {
   NO_PASSWORD,
   WRONG_PASSWORD,
 } from "../../execution/access/authentication.ts";
-import { loggedName } from "../../execution/access/denials.ts";
+import { loggedName } from "../../execution/access/denial-log.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
@@ -75,7 +75,7 @@ function authenticate(
     server.users.logIn(client, user);
     return true;
   }
-  server.denials.add(context, {
+  server.denials.add(client, {
     reason: "auth",
     context: client.transaction === undefined ? "toplevel" : "multi",
     object: loggedName(request, 0),
