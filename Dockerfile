@@ -24,7 +24,8 @@ USER 999:999
 VOLUME /data
 EXPOSE 6379 16379 8080
 STOPSIGNAL SIGTERM
+# With http-tls the first request fails. The certificate is not checked: it need not name 127.0.0.1, and nothing secret is sent.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
-  CMD ["bun", "--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null", "-e", "process.env.NO_PROXY = process.env.no_proxy = '*'; process.exit((await fetch(`http://127.0.0.1:${process.env.DKV_HTTP_PORT}/readyz`)).ok ? 0 : 1)"]
+  CMD ["bun", "--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null", "-e", "process.env.NO_PROXY = process.env.no_proxy = '*'; const ask = (scheme) => fetch(`${scheme}://127.0.0.1:${process.env.DKV_HTTP_PORT}/readyz`, { tls: { rejectUnauthorized: false } }); process.exit((await ask('http').catch(() => ask('https'))).ok ? 0 : 1)"]
 # The options keep Bun from loading .env, bunfig.toml and tsconfig.json of the working directory.
 ENTRYPOINT ["bun", "--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null", "src/main.ts"]

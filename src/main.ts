@@ -168,7 +168,7 @@ async function serve(config: Config, logger: RootLogger): Promise<void> {
   };
   process.on("uncaughtException", onFatal);
   process.on("unhandledRejection", onFatal);
-  const http = await openHttpPort({ config, clock, logger: logger.child("http"), onFatal });
+  const http = await openHttpPort({ config, clock, tls, logger: logger.child("http"), onFatal });
   let node: RunningNode | undefined;
   const stop = async (): Promise<void> => {
     log.info({}, "stopping");
@@ -200,10 +200,8 @@ async function serve(config: Config, logger: RootLogger): Promise<void> {
     onShutdown: requestStop,
   });
   http?.serve(node.server);
-  log.info(
-    { port: node.port, pid: process.pid, maxmemory: config.memoryBytes, dir: directory },
-    "ready",
-  );
+  const ports = { port: node.port, tlsPort: config.get("tls-port") || undefined };
+  log.info({ ...ports, pid: process.pid, maxmemory: config.memoryBytes, dir: directory }, "ready");
   tellManager("READY=1\nSTATUS=Ready to accept connections");
   reportReady();
 }

@@ -211,6 +211,7 @@ export class ClusteredNode implements RunningNode {
       config,
       clock,
       logger: logger.child("sentinel"),
+      tls: this.#parts.tls,
       coordinator,
       node,
       server: this.#server,

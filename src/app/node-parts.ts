@@ -103,6 +103,7 @@ export function serverOptions(parts: NodeParts): Omit<ServerOptions, "store"> {
     onFatal,
     logger: logger.child("server"),
     ring: parts.ring,
+    tls: parts.tls,
     runId: Buffer.from(parts.random(RUN_ID_BYTES)).toString("hex"),
   };
 }

@@ -25,15 +25,22 @@ export interface TlsSetupOptions {
   readonly logger: Logger;
 }
 
+function hasTlsClients(config: ConfigValues): boolean {
+  return (
+    config.get("tls-port") !== 0 ||
+    (config.get("sentinel-tls") && config.get("sentinel-port") !== 0)
+  );
+}
+
 function isTlsUsed(config: ConfigValues): boolean {
   if (peerTlsOf(config) !== "no") return true;
-  return config.get("tls-port") !== 0 || (config.get("http-tls") && config.get("http-port") !== 0);
+  return hasTlsClients(config) || (config.get("http-tls") && config.get("http-port") !== 0);
 }
 
 function authoritiesNeededBy(config: ConfigValues): string | undefined {
   if (peerTlsOf(config) !== "no") return "TLS between nodes";
   const clients = config.get("tls-auth-clients");
-  if (config.get("tls-port") !== 0 && clients !== "no") return `tls-auth-clients ${clients}`;
+  if (hasTlsClients(config) && clients !== "no") return `tls-auth-clients ${clients}`;
   return undefined;
 }
 
@@ -124,9 +131,9 @@ export class TlsSetup {
   }
 
   #logCertificates(): void {
-    const certificates = this.credentials.certificates.map(({ use, serial, endMs }) => [
+    const certificates = this.credentials.certificates.map(({ use, serial, ends }) => [
       use,
-      { serial, ends: new Date(endMs).toISOString() },
+      { serial, ends },
     ]);
     this.#options.logger.info(Object.fromEntries(certificates), "certificates loaded");
   }

@@ -43,6 +43,8 @@ export interface CertificateInUse {
   readonly use: "server" | "client" | "authority";
   readonly serial: string;
   readonly endMs: number;
+  /** The same time, for people. */
+  readonly ends: string;
 }
 
 interface Loaded {
@@ -183,7 +185,14 @@ export class TlsCredentials {
     return uses.flatMap(([use, certificate]) =>
       certificate === undefined
         ? []
-        : [{ use, serial: certificate.serialNumber, endMs: endMsOf(certificate) }],
+        : [
+            {
+              use,
+              serial: certificate.serialNumber,
+              endMs: endMsOf(certificate),
+              ends: certificate.validTo,
+            },
+          ],
     );
   }
 }

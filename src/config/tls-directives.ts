@@ -80,6 +80,10 @@ export const TLS = {
     default: "10",
     help: "Seconds between looks at whether the files of TLS have changed; 0: never. SIGHUP and CONFIG SET read them at once.",
   }),
+  "sentinel-tls": fixed("tls", yesNo(), {
+    default: "no",
+    help: "Serve TLS on `sentinel-port`, as on `tls-port`. It then names the TLS ports of the nodes.",
+  }),
   "http-tls": fixed("tls", yesNo(), {
     default: "no",
     help: "Serve HTTPS on `http-port`, with the certificate of `tls-cert-file`. Its clients are not asked for a certificate.",

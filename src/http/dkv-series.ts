@@ -1,4 +1,5 @@
-/** The series with labels that Redis does not have: replication, levels of tables, parts of memory. */
+/** The series with labels that Redis does not have: replication, levels of tables, parts of memory, certificates. */
+import type { TlsCredentials } from "../base/tls-credentials.ts";
 import type { TransferStatus } from "../cluster/replication-status.ts";
 import { DKV_VERSION } from "../commands/shared/version.ts";
 import type { Scrape } from "./scrape.ts";
@@ -24,6 +25,19 @@ export function registerDkvSeries(registrar: SeriesRegistrar): void {
   );
   registerLevels(registrar);
   registerReplication(registrar);
+}
+
+export function registerTlsSeries(
+  { gauge }: SeriesRegistrar,
+  tls: TlsCredentials | undefined,
+): void {
+  gauge(
+    "dkv_tls_certificate_end_timestamp_seconds",
+    "Time at which a certificate in use expires; for the authorities, the first of them.",
+    ["use"],
+    () =>
+      tls?.certificates.map(({ use, endMs }) => ({ labels: { use }, value: endMs / 1000 })) ?? [],
+  );
 }
 
 function registerLevels({ gauge }: SeriesRegistrar): void {

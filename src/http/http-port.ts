@@ -13,6 +13,8 @@
 import { AssertionError } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
+import type { TlsCredentials } from "../base/tls-credentials.ts";
+import { RenewedListener } from "../base/tls-listening.ts";
 import type { Config } from "../config/config.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
 import { listenOnAll, type TcpPlace } from "../server/network.ts";
@@ -29,6 +31,8 @@ export interface HttpPortOptions {
   readonly config: Config;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Needed for `http-tls yes`. */
+  readonly tls?: TlsCredentials | undefined;
   /** Called after a failed assertion. The process has to end then. */
   onFatal(error: Error): void;
 }
@@ -57,8 +61,8 @@ function pathOf(url: string): string {
 
 export class HttpPort {
   readonly #options: HttpPortOptions;
-  readonly #listeners: readonly Bun.Server<undefined>[];
-  readonly #metrics = new Metrics();
+  readonly #listeners: readonly (Bun.Server<undefined> | RenewedListener)[];
+  readonly #metrics: Metrics;
   #server: Server | undefined = undefined;
   #isStopping = false;
   /** Number of requests for values that have not finished. */
@@ -67,12 +71,17 @@ export class HttpPort {
   /** Listens. Throws StartupError when an address cannot be used. */
   constructor(options: HttpPortOptions) {
     this.#options = options;
-    const { config } = options;
+    const { config, clock, logger, tls } = options;
+    this.#metrics = new Metrics(tls);
     const port = config.get("http-port");
     const own = config.get("http-bind");
     const bind = own.length === 0 ? config.get("bind") : own;
     this.#listeners = listenOnAll({ bind, port, directives: "http-port and http-bind" }, (place) =>
-      this.#listenOn(place),
+      config.get("http-tls")
+        ? new RenewedListener({ credentials: tls!, clock, logger }, () =>
+            this.#listenOn({ ...place, tls: tls!.forListening("no") }),
+          )
+        : this.#listenOn(place),
     );
   }
 
@@ -100,7 +109,7 @@ export class HttpPort {
     await Promise.all(this.#listeners.map((listener) => listener.stop(true)));
   }
 
-  #listenOn(place: TcpPlace): Bun.Server<undefined> {
+  #listenOn(place: TcpPlace & { tls?: Bun.TLSOptions }): Bun.Server<undefined> {
     const answer = (request: Request, listener: Bun.Server<undefined>) => {
       const remote = listener.requestIP(request);
       return this.#answer(request, { address: remote?.address ?? "", port: remote?.port ?? 0 });

@@ -3,8 +3,9 @@
  * between, so metrics cost nothing if they are not read.
  */
 import { Counter, Gauge, Registry } from "prom-client";
+import type { TlsCredentials } from "../base/tls-credentials.ts";
 import type { ServerContext } from "../execution/handler.ts";
-import { registerDkvSeries } from "./dkv-series.ts";
+import { registerDkvSeries, registerTlsSeries } from "./dkv-series.ts";
 import {
   DKV_COUNTERS,
   DKV_GAUGES,
@@ -39,11 +40,12 @@ export class Metrics implements SeriesRegistrar {
   readonly #registry = new Registry();
   #scrape: Scrape | undefined = undefined;
 
-  constructor() {
+  constructor(tls?: TlsCredentials) {
     for (const each of [...REDIS_GAUGES, ...DKV_GAUGES]) this.#addField("gauge", each);
     for (const each of [...REDIS_COUNTERS, ...DKV_COUNTERS]) this.#addField("counter", each);
     registerRedisSeries(this);
     registerDkvSeries(this);
+    registerTlsSeries(this, tls);
   }
 
   get contentType(): string {

@@ -6,6 +6,7 @@
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
+import type { TlsCredentials } from "../base/tls-credentials.ts";
 import type { Coordinator } from "../cluster/coordination/coordinator.ts";
 import { DocumentFolder } from "../cluster/coordination/document-folder.ts";
 import { type SentinelDocument, sentinelDocument } from "../cluster/coordination/documents.ts";
@@ -30,6 +31,7 @@ export interface NodeSentinelOptions {
   readonly config: Config;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly tls?: TlsCredentials | undefined;
   readonly coordinator: Coordinator;
   readonly node: RoutedNode;
   readonly server: Pick<Server, "admission" | "clientSessions">;
@@ -67,6 +69,7 @@ export class NodeSentinel {
       clock,
       logger,
       nodeId: node.id,
+      tls: options.tls,
       admission: server.admission,
       monitored: () => this.#view.refresh(),
       failOver: (set) => failover.begin(set),

@@ -6,9 +6,13 @@
 import type { Socket, SocketListener } from "bun";
 import type { Clock } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
+import type { SocketEvents, StreamSocket } from "../base/stream-socket.ts";
+import type { TlsCredentials } from "../base/tls-credentials.ts";
 import type { Config } from "../config/config.ts";
 import { type ConnectionAdmission, MAX_CLIENTS_REPLY } from "../server/admission.ts";
-import { isLoopback, keepAliveMsOf, listenOnAll, type TcpPlace } from "../server/network.ts";
+import { isLoopback, listenOnAll, type TcpPlace, tuneSocket } from "../server/network.ts";
+import { TlsListener } from "../server/tls-listener.ts";
+import type { TlsSocket } from "../server/tls-socket.ts";
 import type { SentinelService } from "./sentinel-client.ts";
 import { SentinelSession, type SentinelSessionHost } from "./sentinel-session.ts";
 import type { SentinelEvent } from "./sentinel-view.ts";
@@ -26,6 +30,8 @@ export interface SentinelPortOptions
   readonly config: Config;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** Needed for `sentinel-tls yes`. */
+  readonly tls?: TlsCredentials | undefined;
   /** Shares the files for connections with the port for data. */
   readonly admission: Pick<ConnectionAdmission, "takeFile" | "returnFile">;
 }
@@ -33,10 +39,12 @@ export interface SentinelPortOptions
 export class SentinelPort {
   readonly #options: SentinelPortOptions;
   readonly #host: SentinelSessionHost;
-  readonly #listeners: SocketListener<SentinelSession | undefined>[];
+  readonly #listeners: readonly { stop(closesConnections: boolean): void }[];
   /** All sessions, with the bytes that each held when it was last counted. */
   readonly #sessions = new Map<SentinelSession, number>();
   #heldBytes = 0;
+  /** Connections that have a file, but no session yet. */
+  #handshakes = 0;
   #nextId = 1;
 
   /** Throws StartupError if an address cannot be used. */
@@ -55,7 +63,9 @@ export class SentinelPort {
       port: config.get("sentinel-port"),
       directives: "sentinel-port and bind",
     };
-    this.#listeners = listenOnAll(tcp, (place) => this.#listenOn(place));
+    this.#listeners = config.get("sentinel-tls")
+      ? [this.#listenWithTls(tcp)]
+      : listenOnAll(tcp, (place) => this.#listenOn(place));
   }
 
   publish(event: SentinelEvent): void {
@@ -65,7 +75,11 @@ export class SentinelPort {
   /** Closes all connections. Their clients continue with another node's port. */
   stop(): void {
     for (const listener of this.#listeners) listener.stop(true);
-    for (const session of this.#sessions.keys()) session.onClose();
+    for (const session of this.#sessions.keys()) {
+      // A TlsListener leaves open what it has handed over.
+      if (this.#options.config.get("sentinel-tls")) session.kill();
+      else session.onClose();
+    }
   }
 
   #service(): SentinelService {
@@ -94,7 +108,9 @@ export class SentinelPort {
       data: undefined,
       socket: {
         open: (socket) => this.#onOpen(socket),
-        data: (socket, chunk) => socket.data?.onData(chunk),
+        data: (socket, chunk) => {
+          socket.data?.onData(chunk);
+        },
         drain: (socket) => socket.data?.onDrain(),
         end: (socket) => socket.data?.onEnd(),
         close: (socket) => socket.data?.onClose(),
@@ -109,20 +125,58 @@ export class SentinelPort {
       socket.end(refusal);
       return;
     }
-    socket.setNoDelay(true);
-    const keepAliveMs = keepAliveMsOf(this.#options.config.get("tcp-keepalive"));
-    if (keepAliveMs > 0) socket.setKeepAlive(true, keepAliveMs);
-    socket.data = new SentinelSession(this.#nextId++, socket, this.#host);
-    this.#sessions.set(socket.data, 0);
+    tuneSocket(socket, this.#options.config.get("tcp-keepalive"));
+    socket.data = this.#open(socket);
+  }
+
+  #listenWithTls({ port, directives }: { port: number; directives: string }): TlsListener {
+    const { config, clock, logger, tls, admission } = this.#options;
+    return new TlsListener({
+      config,
+      clock,
+      logger,
+      port,
+      directives,
+      credentials: tls!,
+      takePlace: () => {
+        const hasRoom = this.#takeFile();
+        if (hasRoom) this.#handshakes++;
+        return hasRoom;
+      },
+      returnPlace: () => {
+        this.#handshakes--;
+        admission.returnFile();
+      },
+      onSecure: (socket) => this.#onSecure(socket),
+    });
+  }
+
+  #onSecure(socket: TlsSocket): SocketEvents | undefined {
+    const refusal = this.#admit(socket.remoteAddress);
+    if (refusal === undefined) return this.#open(socket);
+    socket.refuse(refusal);
+    return undefined;
+  }
+
+  #open(socket: StreamSocket): SentinelSession {
+    const session = new SentinelSession(this.#nextId++, socket, this.#host);
+    this.#sessions.set(session, 0);
+    return session;
   }
 
   /** Takes a file for the connection. Returns the error for a client that is refused. */
   #admit(remoteAddress: string): Buffer | undefined {
-    const { config, admission } = this.#options;
+    const { config } = this.#options;
     const isProtected = config.get("protected-mode") && config.get("sentinel-password") === "";
     if (isProtected && !isLoopback(remoteAddress)) return PROTECTED_REPLY;
-    const hasRoom = this.#sessions.size < config.get("maxclients") && admission.takeFile();
-    return hasRoom ? undefined : MAX_CLIENTS_REPLY;
+    return this.#takeFile() ? undefined : MAX_CLIENTS_REPLY;
+  }
+
+  #takeFile(): boolean {
+    const { config, admission } = this.#options;
+    return (
+      this.#sessions.size + this.#handshakes < config.get("maxclients") && admission.takeFile()
+    );
   }
 
   #count(session: SentinelSession): void {

@@ -70,10 +70,11 @@ export class SentinelSession implements SentinelClient {
   }
 
   /** Keeps `chunk`. */
-  onData(chunk: Buffer): void {
-    if (this.isClosing) return;
+  onData(chunk: Buffer): boolean {
+    if (this.isClosing) return false;
     this.#parser.feed(chunk);
     this.#advance();
+    return true;
   }
 
   onDrain(): void {

@@ -41,6 +41,8 @@ export class ConnectionAdmission {
   readonly #clientsMax: number;
   /** Files for clients that the connections of another port have taken. */
   #takenFiles = 0;
+  /** Connections to `tls-port` that are not clients yet. */
+  #handshakes = 0;
 
   constructor(options: AdmissionOptions) {
     this.#options = options;
@@ -53,15 +55,33 @@ export class ConnectionAdmission {
 
   /** The error for a refused client; undefined if it may connect. */
   refusalOf(remoteAddress: string): Buffer | undefined {
-    const { config, clients } = this.#options;
     if (this.#options.users.isProtected && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
-    const most = Math.min(config.get("maxclients"), this.#clientsMax - this.#takenFiles);
-    return clients.count >= most ? MAX_CLIENTS_REPLY : undefined;
+    return this.#isFull ? MAX_CLIENTS_REPLY : undefined;
+  }
+
+  get #count(): number {
+    return this.#options.clients.count + this.#handshakes;
+  }
+
+  get #isFull(): boolean {
+    const wanted = this.#options.config.get("maxclients");
+    return this.#count >= Math.min(wanted, this.#clientsMax - this.#takenFiles);
+  }
+
+  /** Counts a connection as a client during its TLS handshake. Returns false if there is no room. */
+  beginHandshake(): boolean {
+    if (this.#isFull) return false;
+    this.#handshakes++;
+    return true;
+  }
+
+  endHandshake(): void {
+    this.#handshakes--;
   }
 
   /** Takes one of the files for clients, for a connection to another port. Returns false if none is left. */
   takeFile(): boolean {
-    const isLeft = this.#options.clients.count + this.#takenFiles < this.#clientsMax;
+    const isLeft = this.#count + this.#takenFiles < this.#clientsMax;
     if (isLeft) this.#takenFiles++;
     return isLeft;
   }

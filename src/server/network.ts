@@ -1,4 +1,5 @@
 /** Opens the listening sockets for `bind` and `unixsocket`, and tells local addresses from others. */
+import type { Socket } from "bun";
 import { StartupError } from "../base/errors.ts";
 import { removeOldSocket, setSocketMode } from "../base/socket-file.ts";
 
@@ -94,4 +95,10 @@ export function isLoopback(address: string): boolean {
 /** Converts tcp-keepalive to milliseconds, cut to 31 bits: the runtime throws for more. */
 export function keepAliveMsOf(seconds: number): number {
   return Math.min(seconds * 1000, 2 ** 31 - 1);
+}
+
+/** Sets the options of an accepted socket. `keepAliveSeconds`: tcp-keepalive. */
+export function tuneSocket(socket: Socket<unknown>, keepAliveSeconds: number): void {
+  socket.setNoDelay(true);
+  if (keepAliveSeconds > 0) socket.setKeepAlive(true, keepAliveMsOf(keepAliveSeconds));
 }

@@ -12,6 +12,7 @@ import type { Logger } from "../base/logger.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
 import type { SocketRing } from "../base/ring/socket-ring.ts";
 import { slotOfName } from "../base/slot.ts";
+import type { TlsCredentials } from "../base/tls-credentials.ts";
 import { refusalOfFormat } from "../cluster/format-gate.ts";
 import { COMMAND_HANDLERS } from "../commands/all.ts";
 import { clientLine } from "../commands/connection/client-line.ts";
@@ -70,6 +71,8 @@ export interface ServerOptions {
   readonly cluster?: RoutedNode;
   /** Serves the clients' sockets; `clock` is then the ring's. Undefined: the runtime serves them. */
   readonly ring?: SocketRing | undefined;
+  /** Undefined: nothing uses TLS. */
+  readonly tls?: TlsCredentials | undefined;
   /** Replaces Bun.listen in simulations. */
   readonly listen?: typeof Bun.listen;
   /** Called for each chunk from a client. */
@@ -230,10 +233,14 @@ export class Server {
   }
 
   #makeListeners(): Listeners {
-    const { config, ring, listen = Bun.listen } = this.#options;
+    const { config, clock, logger, tls, ring, listen = Bun.listen } = this.#options;
     const clients = this.#clients;
     return new Listeners({
       config,
+      clock,
+      logger,
+      tls,
+      users: this.#context.users,
       admission: this.admission,
       clients,
       statistics: this.#context.statistics,

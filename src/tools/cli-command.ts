@@ -13,6 +13,7 @@ import {
   addressesOf,
   type ConnectionFlags,
   clientOptions,
+  databaseOf,
   integerArgument,
 } from "./connection-options.ts";
 import type { ToolEnvironment } from "./environment.ts";
@@ -27,7 +28,7 @@ interface CliFlags extends ConnectionFlags {
 }
 
 /** Lines with passwords are not kept. */
-const UNKEPT = /^\s*(auth|hello)\b|requirepass|\bauth\b/i;
+const UNKEPT = /^\s*(auth|hello)\b|requirepass|-pass(word)?\b|\b(auth|setuser)\b/i;
 
 export function cliCommand(environment: ToolEnvironment): Command {
   const { command } = environment;
@@ -53,6 +54,7 @@ Exit status: 0 done, 1 the server answered an error, 2 no connection or wrong ar
 Examples:
   ${command} cli -p 7000
   ${command} cli -p 7000 SET greeting hello EX 3600
+  ${command} cli -u rediss://db.example:6380 --cacert ca.pem
   ${command} cli slot user:1000
   ${command} cli -x SET picture < picture.png
   seq 1000 | sed 's/.*/SET key:& &/' | ${command} cli -p 7000`,
@@ -68,7 +70,7 @@ export async function runCli(
   const { stdin, stdout } = environment;
   const options = {
     ...clientOptions(flags, environment),
-    database: flags.n,
+    database: flags.n || databaseOf(flags),
     isNewProtocol: flags.resp3 === true,
   };
   const client = await FollowingClient.open(addressesOf(flags), options);

@@ -159,7 +159,8 @@ export class ClusterCamera implements ClusterView {
       const id = `${node.get("id")}`;
       const seen = known.get(id);
       return {
-        ...{ id, host: `${node.get("ip")}`, port: Number(node.get("port")) },
+        id,
+        ...this.#addressOf(node),
         role: at === writerAt ? "writer" : "replica",
         health: `${node.get("health")}`,
         isReachable: infos[at]!.size > 0,
@@ -174,11 +175,17 @@ export class ClusterCamera implements ClusterView {
     return { id, epoch, slots: clientSpans(fields.get("slots")), isDraining, nodes };
   }
 
+  /** The port of the kind that this tool speaks, if the node has one. */
+  #addressOf(node: ReadonlyMap<string, ReplyValue>): ServerAddress {
+    const [plain, secure] = [node.get("port"), node.get("tls-port")];
+    const port = this.#options.tls === undefined ? (plain ?? secure) : (secure ?? plain);
+    return { host: `${node.get("ip")}`, port: Number(port) };
+  }
+
   /** Empty when the node does not answer in time. */
   async #infoOf(node: ReadonlyMap<string, ReplyValue>): Promise<ReadonlyMap<string, string>> {
     try {
-      const address = { host: `${node.get("ip")}`, port: Number(node.get("port")) };
-      const client = await this.clientOf(address);
+      const client = await this.clientOf(this.#addressOf(node));
       return infoFields(textOf(await client.request(["INFO", ...SECTIONS], NODE_MS)));
     } catch (error) {
       if (error instanceof ToolError) return new Map();

@@ -47,7 +47,7 @@ function greetingOf(words: readonly string[]): Partial<ClientOptions> {
   const isNewProtocol = words[1] === "3";
   const at = words[2]?.toUpperCase() === "SETNAME" ? 4 : 2;
   return words[at]?.toUpperCase() === "AUTH"
-    ? { isNewProtocol, password: words[at + 2]! }
+    ? { isNewProtocol, user: words[at + 1]!, password: words[at + 2]! }
     : { isNewProtocol };
 }
 
@@ -139,7 +139,10 @@ export class FollowingClient {
     if (name === "SELECT")
       this.#options = { ...this.#options, database: Number(textOfWord(words[1]!)) };
     if (name === "RESET") this.#options = { ...this.#options, database: 0 };
-    if (name === "AUTH") this.#options = { ...this.#options, password: textOfWord(words.at(-1)!) };
+    if (name === "AUTH") {
+      const user = words.length === 3 ? textOfWord(words[1]!) : undefined;
+      this.#options = { ...this.#options, user, password: textOfWord(words.at(-1)!) };
+    }
     if (name === "HELLO" && words.length > 1)
       this.#options = { ...this.#options, ...greetingOf(words.map(textOfWord)) };
   }

@@ -2,10 +2,11 @@
  * One connection to a server: requests in, replies out in the same order, each as the bytes that have arrived. Who needs
  * values decodes them (reply-value.ts), who shows them to people does not have to (reply-text.ts).
  */
-import type { Socket, SocketOptions } from "bun";
+import type { Socket, SocketOptions, TLSOptions } from "bun";
 import { AssertionError } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
 import { ReplySplitter } from "../resp/reply-splitter.ts";
+import { handshakeHint } from "./tls-options.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, PASSWORD_HINT, ToolError } from "./tool-error.ts";
 
 export interface ServerAddress {
@@ -16,6 +17,10 @@ export interface ServerAddress {
 
 export interface ClientOptions {
   readonly clock: Clock;
+  /** Undefined: no TLS. */
+  readonly tls?: TLSOptions | undefined;
+  /** Undefined: `default`, or the user that the certificate names. */
+  readonly user?: string | undefined;
   /** Empty: none. */
   readonly password: string;
   /** Selected on each new connection. */
@@ -29,6 +34,9 @@ export interface ClientOptions {
 export type Words = readonly (string | Uint8Array)[];
 
 const MAYBE_DONE = "What was asked may or may not have been done.";
+const MAYBE_TLS = "If the port speaks TLS, add --tls.";
+const CERTIFICATE_HINT =
+  "Does the server accept the certificate of --cert and --key? Its log has the reason.";
 const CONNECT_MS = 3000;
 const MINUS = 0x2d;
 const INVALIDATION = Buffer.from(">2\r\n$10\r\ninvalidate\r\n");
@@ -83,6 +91,7 @@ export class RespClient {
   #closed: Error | undefined = undefined;
   /** Requests are carried out from now on. */
   #isGreeted = false;
+  #hasReplied = false;
   /** What comes without having been asked for, after stream(). */
   #stream: ((reply: Buffer) => void) | undefined = undefined;
   /** Messages that have come behind the last reply. stream() begins with them. */
@@ -149,46 +158,84 @@ export class RespClient {
 
   async #connect(): Promise<void> {
     const { host, port } = this.address;
-    const { clock, connectMs = CONNECT_MS } = this.#options;
+    const { clock, tls, connectMs = CONNECT_MS } = this.#options;
     const late = Promise.withResolvers<never>();
     const timer = clock.after(connectMs, () => late.reject(new Error("no answer in time")));
+    /** Resolves with the error, if there is one. */
+    const handshake = Promise.withResolvers<Error | undefined>();
     const options = {
       data: undefined,
       socket: {
+        // With this handler the runtime reports the connection before the handshake.
+        handshake: (socket: Socket<undefined>, isDone: boolean, error: Error | null) => {
+          const isGood = socket.authorized || (tls?.rejectUnauthorized === false && isDone);
+          handshake.resolve(isGood ? undefined : (error ?? new Error("it is not trusted")));
+        },
         data: (_socket: unknown, chunk: Buffer) => this.#onData(chunk),
         drain: () => this.#flush(),
-        close: () => this.#end(`${formatAddress(this.address)} has closed the connection`),
+        close: () => {
+          handshake.resolve(new Error("the server has closed the connection"));
+          this.#onClose();
+        },
         error: () => undefined,
       },
     } satisfies SocketOptions<undefined>;
     const connecting = isSocketPath(host)
       ? Bun.connect<undefined>({ ...options, unix: host })
-      : Bun.connect<undefined>({ ...options, hostname: host, port });
+      : Bun.connect<undefined>({ ...options, hostname: host, port, tls: tls ?? false });
     try {
       this.#socket = await Promise.race([connecting, late.promise]);
       this.#socket.setNoDelay(true);
+      const failure = tls && (await Promise.race([handshake.promise, late.promise]));
+      if (failure !== undefined) throw failure;
     } catch (cause) {
       connecting.then(
         (socket) => socket.terminate(),
         () => undefined,
       );
-      throw new ToolError(`cannot connect to ${formatAddress(this.address)}`, {
-        hint: "Is the server running there? Choose another one with --host and --port.",
-        cause,
-      });
+      throw this.#connectError(cause as NodeJS.ErrnoException);
     } finally {
       timer.cancel();
     }
   }
 
+  #connectError(cause: NodeJS.ErrnoException): ToolError {
+    const address = formatAddress(this.address);
+    if (this.#socket === undefined)
+      return new ToolError(`cannot connect to ${address}`, {
+        hint: "Is the server running there? Choose another one with --host and --port.",
+        cause,
+      });
+    const hint = handshakeHint(cause.code ?? "");
+    return new ToolError(`TLS with ${address} has failed: ${cause.message}`, { hint, cause });
+  }
+
+  #onClose(): void {
+    const problem = `${formatAddress(this.address)} has closed the connection`;
+    if (this.#hasReplied || isSocketPath(this.address.host)) this.#end(problem);
+    else if (this.#options.tls !== undefined) this.#end(problem, CERTIFICATE_HINT);
+    else this.#end(problem, `${MAYBE_DONE} ${MAYBE_TLS}`);
+  }
+
   async #greet(): Promise<void> {
-    const { password, isNewProtocol, database = 0, connectMs = CONNECT_MS } = this.#options;
-    const auth = password === "" ? [] : ["default", password];
+    const {
+      tls,
+      user,
+      password,
+      isNewProtocol,
+      database = 0,
+      connectMs = CONNECT_MS,
+    } = this.#options;
+    const auth = password === "" && user === undefined ? [] : [user ?? "default", password];
     if (isNewProtocol === true) {
       const words = auth.length === 0 ? ["HELLO", "3"] : ["HELLO", "3", "AUTH", ...auth];
       this.#refuse(errorOf(await this.request(words, connectMs)));
     } else if (auth.length > 0) {
       this.#refuse(errorOf(await this.request(["AUTH", ...auth], connectMs)));
+    } else if (tls !== undefined) {
+      // In TLS 1.3 only a reply shows that the server has accepted the client's certificate. Every user may send HELLO.
+      const error = errorOf(await this.request(["HELLO"], connectMs));
+      if (/^(DENIED|ERR max number)/.test(error ?? "")) this.#refuse(error, "");
     }
     if (database !== 0) {
       const error = errorOf(await this.request(["SELECT", `${database}`], connectMs));
@@ -220,6 +267,7 @@ export class RespClient {
   }
 
   #onReply(reply: Buffer): void {
+    this.#hasReplied = true;
     if (this.#stream !== undefined) this.#stream(reply);
     else if (isInvalidation(reply)) return;
     else if (this.#waiting.length === 0) this.#unasked.push(reply);
@@ -251,7 +299,7 @@ export class RespClient {
 
   #end(reason: string, hint = MAYBE_DONE): void {
     if (this.#closed !== undefined) return;
-    const isAsked = this.#isGreeted && this.#waiting.length > 0 && hint === MAYBE_DONE;
+    const isAsked = this.#isGreeted && this.#waiting.length > 0 && hint.startsWith(MAYBE_DONE);
     const exitCode = isAsked ? EXIT_FAILED : EXIT_NOT_DONE;
     this.#closed = new ToolError(reason, { hint, exitCode });
     for (const waiting of this.#waiting.splice(0)) waiting.reject(this.#closed);

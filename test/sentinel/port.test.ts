@@ -2,8 +2,10 @@
 import { heapStats } from "bun:jsc";
 import { afterEach, describe, expect, spyOn, test } from "bun:test";
 import { connect } from "node:net";
+import { serverFlags, type TestCertificate, testCertificates } from "../support/certificates.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { askValue, nextValue, RawConnection, silentClient } from "../support/raw-connection.ts";
+import { visit } from "../support/tls-visit.ts";
 import { NAME, nodeAt, SentinelFixture } from "./sentinel-fixture.ts";
 
 const [A, B, C] = [nodeAt("a", 7001), nodeAt("b", 7002), nodeAt("c", 7003)];
@@ -236,4 +238,23 @@ describe("the port", () => {
     );
     expect(await ask("PING")).toBe("PONG");
   });
+});
+
+test("with sentinel-tls the port serves only clients with a good certificate, and counts their handshakes", async () => {
+  const { authority, server, client, foreign } = testCertificates();
+  const as = ({ cert, key }: TestCertificate) => ({ ca: authority.cert, cert, key });
+  start("--sentinel-tls", "yes", ...serverFlags(server));
+  fixture.files = 1;
+  const untilFiles = (count: number) =>
+    until(`${count} files`, async () => fixture.files === count);
+  expect(await ask("PING")).toBe("undefined");
+  expect((await visit(fixture.port, as(foreign))).reply).toBe("");
+  await untilFiles(1);
+  const silent = await RawConnection.open(fixture.port);
+  await untilFiles(0);
+  expect((await visit(fixture.port, as(client))).reply).toContain("max number of clients");
+  silent.close();
+  await untilFiles(1);
+  expect((await visit(fixture.port, as(client))).reply).toBe("+PONG\r\n");
+  await untilFiles(1);
 });

@@ -1,4 +1,5 @@
 /** A Sentinel port in this process, with a topology that the test sets. */
+import { TlsSetup } from "../../src/app/tls-setup.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { CurrentTopology } from "../../src/cluster/current-topology.ts";
@@ -58,6 +59,8 @@ export class SentinelFixture {
       clock: new SystemClock(),
       logger,
       nodeId,
+      tls: TlsSetup.open({ config: this.config, clock: new SimulatedClock(Date.now()), logger })
+        ?.credentials,
       admission: { takeFile: () => this.#takeFile(), returnFile: () => this.files++ },
       monitored: () => this.view.refresh(),
       failOver: () => this.failOver(),

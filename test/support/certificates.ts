@@ -5,12 +5,20 @@
  *     start([...serverFlags(server), "--tls-port", port]);   connect({ ca: authority.cert, cert: client.cert, key: client.key });
  */
 import { generateKeyPairSync, type KeyObject, randomBytes, sign } from "node:crypto";
-import { mkdtempSync, writeFileSync } from "node:fs";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { isIPv4 } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
 const DAY_MS = 86_400_000;
+
+const directories: string[] = [];
+
+/** Removes the files of all certificates. setup.ts calls it after the tests. */
+export function removeCertificates(): void {
+  for (const directory of directories.splice(0))
+    rmSync(directory, { recursive: true, force: true });
+}
 
 export interface TestCertificate {
   /** PEM. */
@@ -129,6 +137,7 @@ export class TestAuthority {
 
   /** With a `parent` it is an intermediate. */
   constructor(name: string, options: IssueOptions = {}, parent?: TestAuthority) {
+    directories.push(this.#directory);
     const subject = { ...options, name, isAuthority: true };
     const signer = parent === undefined ? undefined : parent.#signer;
     const { certificate, privateKey } = make(this.#directory, subject, signer);

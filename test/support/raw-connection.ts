@@ -95,16 +95,17 @@ export class RawConnection {
   #unsent: Buffer = Buffer.alloc(0);
   #wake: (() => void) | undefined;
 
-  static async open(port: number): Promise<RawConnection> {
+  static async open(port: number, tls?: Bun.TLSOptions): Promise<RawConnection> {
     const connection = new RawConnection();
-    await connection.#connect(port);
+    await connection.#connect(port, tls);
     return connection;
   }
 
-  async #connect(port: number): Promise<void> {
+  async #connect(port: number, tls: Bun.TLSOptions | undefined): Promise<void> {
     this.#socket = await Bun.connect({
       hostname: "127.0.0.1",
       port,
+      tls: tls ?? false,
       socket: {
         drain: () => this.#flush(),
         data: (_socket, chunk) => {

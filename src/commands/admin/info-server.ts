@@ -32,7 +32,7 @@ export function serverFields({
     ["process_id", host.pid],
     ["process_supervised", "no"],
     ["run_id", runId],
-    ["tcp_port", config.get("port")],
+    ["tcp_port", config.get("port") || config.get("tls-port")],
     ["server_time_usec", Math.floor(nowMs * 1000)],
     ["uptime_in_seconds", uptime],
     ["uptime_in_days", Math.floor(uptime / SECONDS_PER_DAY)],
