@@ -1,6 +1,6 @@
 /**
  * Entry of all load benchmarks: `bench` (against redis-server), `bench cpu`, `bench collections`, `bench ycsb`, `bench large`,
- * `bench pubsub`, `bench noisy`, `bench cluster`, `bench forward`.
+ * `bench pubsub`, `bench noisy`, `bench cluster`, `bench forward`, `bench tls`.
  *
  * Without arguments it runs the canonical comparison. Exit status: 0, or 1 when `--assert` is given and a budget was
  * missed, or when moving slots did harm, or 2 when the benchmark could not run.
@@ -26,6 +26,7 @@ import { scripts } from "./scripts/scripts.ts";
 import { SCRIPT_WORKLOADS } from "./scripts/workloads.ts";
 import { longStream } from "./streams/long-stream.ts";
 import { STREAM_WORKLOADS, streams } from "./streams/streams.ts";
+import { TLS_PARTS, tls } from "./tls.ts";
 import { ycsb } from "./ycsb.ts";
 
 type Size = "full" | "quick" | "smoke";
@@ -136,6 +137,17 @@ interface ForwardFlags extends CommonFlags {
   rounds?: number;
   tree?: string;
 }
+
+interface TlsFlags extends CommonFlags {
+  only: string[];
+  rounds?: number;
+}
+
+const TLS_SIZES = {
+  full: { rounds: 5, requests: 50_000, handshakes: 20_000 },
+  quick: { rounds: 3, requests: 20_000, handshakes: 4000 },
+  smoke: { rounds: 1, requests: 100, handshakes: 16 },
+};
 
 const FORWARD_SIZES = {
   full: { rounds: 5, requests: 640_000 },
@@ -445,6 +457,16 @@ async function runExpiry(flags: ExpiryFlags): Promise<number> {
   });
 }
 
+async function runTls(flags: TlsFlags): Promise<number> {
+  const size = TLS_SIZES[sizeOf(flags)];
+  return await tls({
+    ...common(flags),
+    ...size,
+    parts: flags.only,
+    rounds: flags.rounds ?? size.rounds,
+  });
+}
+
 async function runEviction(flags: EvictionFlags): Promise<number> {
   const size = EVICTION_SIZES[sizeOf(flags)];
   const workingSetBytes = sizeBytes(flags.workingSet ?? size.workingSet);
@@ -648,6 +670,12 @@ withTarget(withCommonOptions(program.command("expiry")))
   .option("--seconds <s>", "time for which keys expire", count)
   .option("--load-seconds <s>", "time for loading, before the first key expires", count)
   .action((flags: ExpiryFlags) => run(flags, () => runExpiry(flags)));
+
+withTarget(withCommonOptions(program.command("tls")))
+  .description("server CPU a command and a connection with TLS, against redis-server")
+  .option("--only <parts>", `of ${TLS_PARTS.join(",")}`, words(TLS_PARTS), [...TLS_PARTS])
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .action((flags: TlsFlags) => run(flags, () => runTls(flags)));
 
 withTarget(withCommonOptions(program.command("eviction")))
   .description("a cache smaller than its working set, against redis-server: hits, p99, disk")

@@ -18,6 +18,10 @@ export interface RedisBenchmarkRun {
   connections: number;
   requests: number;
   threads: number;
+  /** The client's certificate; undefined: no TLS. */
+  tls?: { certFile: string; keyFile: string; authorityFile: string } | undefined;
+  /** Each request has a connection of its own. */
+  isReconnecting?: boolean;
 }
 
 export interface LoadResult {
@@ -32,11 +36,16 @@ export async function runRedisBenchmark(run: RedisBenchmarkRun): Promise<LoadRes
   // A multiple of what one turn of all connections sends: none idles at the end.
   const turn = run.connections * run.pipeline;
   const requests = Math.max(1, Math.round(run.requests / turn)) * turn;
+  const { tls } = run;
   const args = [
     ...["-h", "127.0.0.1", "-p", String(run.port), "-n", String(requests)],
     ...["-c", String(run.connections), "-P", String(run.pipeline), "-r", String(run.keyspace)],
     ...["-d", String(run.valueBytes), "--csv"],
     ...(run.threads > 1 ? ["--threads", String(run.threads)] : []),
+    ...(tls
+      ? ["--tls", "--cacert", tls.authorityFile, "--cert", tls.certFile, "--key", tls.keyFile]
+      : []),
+    ...(run.isReconnecting === true ? ["-k", "0"] : []),
     ...(typeof run.test === "string" ? ["-t", run.test] : run.test),
   ];
   const generator = Bun.spawn([run.executable, ...args], { stdout: "pipe", stderr: "pipe" });

@@ -103,53 +103,6 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-describe("clients", () => {
-  test("find no plain port, and INFO names the TLS port as Redis does", async () => {
-    await expect(RawConnection.open(dkv.port)).rejects.toThrow();
-    expect(await info("tcp_port")).toBe(`${port}`);
-    expect(await ask("CONFIG", "GET", "tls-port")).toEqual(["tls-port", `${port}`]);
-  });
-
-  test("ioredis and node-redis write and read", async () => {
-    const value = "v".repeat(MIB);
-    const io = new Redis({ port, host: "127.0.0.1", tls: TLS });
-    const node = await createClient({
-      url: `rediss://localhost:${port}`,
-      socket: { tls: true, ...TLS },
-    }).connect();
-    expect(await io.set("shared", value)).toBe("OK");
-    expect(await node.get("shared")).toBe(value);
-    io.disconnect();
-    node.destroy();
-  });
-
-  test("Glide, which has no client certificates, is served with optional", async () => {
-    Logger.init("off");
-    await ask("CONFIG", "SET", "tls-auth-clients", "optional");
-    const glide = await GlideClient.createClient({
-      addresses: [{ host: "127.0.0.1", port }],
-      useTLS: true,
-      requestTimeout: 30_000,
-      advancedConfiguration: {
-        connectionTimeout: 30_000,
-        tlsAdvancedConfiguration: { rootCertificates: authority.cert },
-      },
-    });
-    expect(await glide.incr("glide")).toBe(1);
-    glide.close();
-  });
-
-  test.skipIf(NO_REDIS_CLI !== "")("redis-cli is served", async () => {
-    expect(await output(["redis-cli", ...TOOL, "INCR", "redis-cli"])).toBe("1\n0");
-  });
-
-  test.skipIf(NO_REDIS_PY !== "")("redis-py is served", async () => {
-    const files = `ssl_ca_certs=${authority.certFile}&ssl_certfile=${client.certFile}&ssl_keyfile=${client.keyFile}`;
-    const script = `import redis; print(redis.from_url("rediss://localhost:${port}?${files}").incr("redis-py"))`;
-    expect(await output([PYTHON, "-c", script])).toBe("1\n0");
-  });
-});
-
 describe("limits", () => {
   /** The client reads nothing until resume(). */
   async function stalled(request: Uint8Array) {
@@ -211,6 +164,54 @@ describe("limits", () => {
     expect(sentMib).toBeLessThan(64);
     await untilAlone();
     socket.terminate();
+  });
+});
+
+// After the limits, which count clients: Glide closes its connection seconds late.
+describe("clients", () => {
+  test("find no plain port, and INFO names the TLS port as Redis does", async () => {
+    await expect(RawConnection.open(dkv.port)).rejects.toThrow();
+    expect(await info("tcp_port")).toBe(`${port}`);
+    expect(await ask("CONFIG", "GET", "tls-port")).toEqual(["tls-port", `${port}`]);
+  });
+
+  test("ioredis and node-redis write and read", async () => {
+    const value = "v".repeat(MIB);
+    const io = new Redis({ port, host: "127.0.0.1", tls: TLS });
+    const node = await createClient({
+      url: `rediss://localhost:${port}`,
+      socket: { tls: true, ...TLS },
+    }).connect();
+    expect(await io.set("shared", value)).toBe("OK");
+    expect(await node.get("shared")).toBe(value);
+    io.disconnect();
+    node.destroy();
+  });
+
+  test("Glide, which has no client certificates, is served with optional", async () => {
+    Logger.init("off");
+    await ask("CONFIG", "SET", "tls-auth-clients", "optional");
+    const glide = await GlideClient.createClient({
+      addresses: [{ host: "127.0.0.1", port }],
+      useTLS: true,
+      requestTimeout: 30_000,
+      advancedConfiguration: {
+        connectionTimeout: 30_000,
+        tlsAdvancedConfiguration: { rootCertificates: authority.cert },
+      },
+    });
+    expect(await glide.incr("glide")).toBe(1);
+    glide.close();
+  });
+
+  test.skipIf(NO_REDIS_CLI !== "")("redis-cli is served", async () => {
+    expect(await output(["redis-cli", ...TOOL, "INCR", "redis-cli"])).toBe("1\n0");
+  });
+
+  test.skipIf(NO_REDIS_PY !== "")("redis-py is served", async () => {
+    const files = `ssl_ca_certs=${authority.certFile}&ssl_certfile=${client.certFile}&ssl_keyfile=${client.keyFile}`;
+    const script = `import redis; print(redis.from_url("rediss://localhost:${port}?${files}").incr("redis-py"))`;
+    expect(await output([PYTHON, "-c", script])).toBe("1\n0");
   });
 });
 
