@@ -5,6 +5,7 @@
  *   bun src/main.ts server [config-file] …                   the same
  *   bun src/main.ts check <dir>                              reads every byte of a data directory and reports
  *   bun src/main.ts repair <dir>                             cuts the log at a frame that cannot be replayed
+ *   bun src/main.ts users reset …                            lets an operator back in
  *   bun src/main.ts playground                               a cluster in this process, to try things out
  *   bun src/main.ts cli | cluster | bench …                  tools that talk to servers (src/tools)
  */
@@ -256,6 +257,24 @@ async function repair(argv: readonly string[]): Promise<void> {
   });
 }
 
+/** Ends the process: an attempt to connect may outlive the command. */
+async function users(argv: readonly string[]): Promise<never> {
+  const { runUsers } = await import("./app/users-command.ts");
+  const status = await runUsers(argv, {
+    fileSystem: new DiskFileSystem(),
+    clock: new SystemClock(),
+    stdout: process.stdout,
+    stderr: process.stderr,
+    command: COMMAND,
+    variables: process.env,
+    userId: process.geteuid!(),
+    ownerOf: (path) => statSync(path).uid,
+    random: Math.random,
+  });
+  await Promise.all([process.stdout, process.stderr].map(endOutput));
+  process.exit(status);
+}
+
 /** It goes with this process, however that ends by itself. */
 function makeTemporaryDirectory(): string {
   const directory = mkdtempSync(join(tmpdir(), "dkv-playground-"));
@@ -282,6 +301,7 @@ const SUBCOMMANDS: Readonly<Record<string, (argv: readonly string[]) => Promise<
   server: ([, ...argv]) => startServer(argv),
   check: ([, ...argv]) => check(argv),
   repair: ([, ...argv]) => repair(argv),
+  users: ([, ...argv]) => users(argv),
   cli: runTool,
   cluster: runTool,
   bench: runTool,

@@ -38,6 +38,7 @@ import {
   storeOptions,
 } from "./node-parts.ts";
 import { inspectOwnData } from "./own-data.ts";
+import { NodeUsers } from "./stored-users.ts";
 
 const NO_SECRET =
   "no cluster-secret: any process that reaches the peer port is accepted as a node of the cluster";
@@ -72,6 +73,7 @@ export class ClusteredNode implements RunningNode {
   #forwarding!: PeerForwarding;
   #servedSets!: ServedSets;
   #arrivals!: SlotArrivals;
+  #users!: NodeUsers;
   #fullDisk!: FullDiskHandover;
   /** Undefined without a sentinel-port. */
   #sentinel: NodeSentinel | undefined = undefined;
@@ -123,6 +125,7 @@ export class ClusteredNode implements RunningNode {
     if (await this.#node.handOver()) await this.#server.sendClientsAway();
     await Promise.all([this.#server.stop(), this.#forwarding.drain()]);
     this.#arrivals.stop();
+    await this.#users.stop();
     await this.#node.stop();
     this.#forwarding.stop();
     this.#transport.stop();
@@ -203,6 +206,8 @@ export class ClusteredNode implements RunningNode {
       store: this.#node.store,
       cluster: node,
     });
+    this.#users = this.#nodeUsers(coordinator);
+    await this.#users.start(this.#server.context.users);
     this.#forwarding.serve(() => this.#server.peerLink());
     if (this.topology.isPlain) await this.#server.joined();
     this.#server.listen();
@@ -216,6 +221,25 @@ export class ClusteredNode implements RunningNode {
       node,
       server: this.#server,
       isLinked: (nodeId) => this.#transport.link(nodeId, "forward") !== undefined,
+    });
+  }
+
+  #nodeUsers(coordinator: Coordinator): NodeUsers {
+    const { config, clock, fileSystem, directory } = this.#parts;
+    const { identity, topology, admitted } = this.#node;
+    return new NodeUsers({
+      coordinator,
+      clock,
+      fileSystem,
+      directory,
+      topology,
+      admitted,
+      logger: this.#log,
+      nodeId: identity.nodeId,
+      clusterId: identity.clusterId,
+      port: this.#forwarding.userLinks,
+      hasCoordinatorAuth: config.get("zookeeper-auth") !== "",
+      timeoutMs: () => config.get("cluster-quorum-timeout"),
     });
   }
 

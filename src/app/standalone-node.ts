@@ -11,6 +11,7 @@ import {
   serverOptions,
   storeOptions,
 } from "./node-parts.ts";
+import { storeUsersInFile } from "./stored-users.ts";
 
 const STORE_RANDOM_BYTES = 24;
 
@@ -30,6 +31,7 @@ export async function startStandalone(parts: NodeParts): Promise<RunningNode> {
   const keeper = new BudgetKeeper(parts, store);
   const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
   server = listening;
+  storeUsersInFile(parts, listening.context.users, logger.child("server"));
   listening.listen();
   return {
     server: listening,

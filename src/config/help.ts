@@ -61,6 +61,7 @@ Commands, each with its own --help:
   bench       a quick measure of throughput and latency
   check       reads every byte of a data directory and reports, changing nothing
   repair      cuts the log at a frame that no start can replay; says first what that gives up
+  users       reset: lets an operator back in when no user can log in
   playground  a cluster in this process, to try things out
 
 Environment:

@@ -21,7 +21,7 @@ import type { Store } from "../store/store.ts";
 import { INTERNAL_ERROR } from "../store/units/boundary.ts";
 import { COLD_READ, damageRefusal, PREPARING } from "../store/units/interrupt.ts";
 import { NO_AUTH } from "./access/authentication.ts";
-import { refuse } from "./access/denials.ts";
+import { refusalOfRights } from "./access/denials.ts";
 import { NO_USER } from "./access/user.ts";
 import { isDivided, WHOLE_ARGUMENTS_MAX } from "./command-parts.ts";
 import { ElementsMissing } from "./elements-missing.ts";
@@ -308,11 +308,8 @@ export class Dispatcher {
       return this.#reject(client, spec, NOT_IN_MULTI);
     }
     if (!user.isUnrestricted) {
-      const denial = user.denialOf(spec, request);
-      if (denial !== undefined) {
-        const call = { user, spec, request, place: "client" } as const;
-        return this.#reject(client, spec, refuse(client.context, call, denial));
-      }
+      const denial = refusalOfRights(client.context, spec, request, "client");
+      if (denial !== undefined) return this.#reject(client, spec, denial);
     }
     const refusal = client.subscriber && subscribedRefusal(client, spec);
     return refusal === undefined ? spec : this.#reject(client, spec, refusal);

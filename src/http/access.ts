@@ -6,7 +6,7 @@
 import type { Config } from "../config/config.ts";
 import { isPasswordAccepted, NO_AUTH, WRONG_PASSWORD } from "../execution/access/authentication.ts";
 import { DEFAULT_USER, NO_USER, type User } from "../execution/access/user.ts";
-import type { Users } from "../execution/access/users.ts";
+import { UNCONFIRMED, type Users } from "../execution/access/users.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { commandNamed } from "../execution/table/command-table.ts";
 import { isLoopback, PROTECTED_MODE_REPLY } from "../server/network.ts";
@@ -46,6 +46,7 @@ export function userOf(
   remoteAddress: string,
 ): User | Response {
   if (users.isProtected && !isLoopback(remoteAddress)) return textResponse(403, PROTECTED);
+  if (!users.lease.isCurrent) return textResponse(503, UNCONFIRMED);
   const header = headers.get("authorization");
   const login = header === null ? undefined : loginOf(header);
   // A name that is no user's may be meant for a proxy. It changes nothing while `default` is open.

@@ -160,7 +160,11 @@ export class HttpPort {
 
   #whyNotReady(): string | undefined {
     if (this.#isStopping) return "stopping";
-    return this.#server === undefined ? "loading" : whyNotReady(this.#server.context);
+    const context = this.#server?.context;
+    if (context === undefined) return "loading";
+    return context.users.lease.isCurrent
+      ? whyNotReady(context)
+      : "this node cannot confirm its users";
   }
 
   #probe(path: string): Response | undefined {

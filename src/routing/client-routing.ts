@@ -1,7 +1,9 @@
 /** The routing state of one connection. It is made when there is something to keep: most connections never miss a slot. */
 import { ByteChunks } from "../base/byte-chunks.ts";
+import type { User } from "../execution/access/user.ts";
 import type { Client, PeerWaitView, RoutingView } from "../execution/client.ts";
 import type { Deferral } from "./deferral.ts";
+import type { UnitUser } from "./forward-unit.ts";
 import { Lanes } from "./lane.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
@@ -49,6 +51,9 @@ export class ClientRouting implements RoutingView {
   ignoresMap = false;
   /** Units in flight, by slot. */
   readonly lanes = new Lanes();
+  /** The user that all units in flight belong to, and what they carry of it. */
+  user: User | undefined = undefined;
+  unitUser: UnitUser | undefined = undefined;
   /** The requests of single commands in the lanes. */
   readonly requests = new ByteChunks(REQUEST_BYTES_KEPT);
   /** The number of units that the client has had. */

@@ -197,7 +197,14 @@ export class ClusterKeys implements WholeKeys {
     own: Pick<ForwardPlan, "bytes" | "whenRefused" | "lostOwners">,
   ): Promise<Buffer> {
     const set = this.#node.topology.value.ownerOf(slot);
-    const plan = { slot, kind: "command", watch: undefined, isWrite: false, requests: 1 } as const;
+    const plan = {
+      slot,
+      kind: "command",
+      watch: undefined,
+      isWrite: false,
+      isChecked: true,
+      requests: 1,
+    } as const;
     assert(client.routing!.lanes.get(slot) === undefined, "a question overtakes a command");
     return new Promise((finish) => this.#forwarding.send(client, { ...plan, ...own, finish }, set));
   }

@@ -10,6 +10,8 @@
  *
  * A command never overtakes an earlier one of the same client and slot that is in flight.
  *
+ * No command of a client runs while this node's users may be out of date (cluster/users/user-lease.ts).
+ *
  * In a plain cluster all keys count as PLAIN_SLOT, and so does every other command that shows or changes data. A client then has one
  * lane, which keeps the order of all its commands. Why not the keys' own slots: `SET a` and `MSET a b` could pass each other after a refusal.
  */
@@ -18,6 +20,7 @@ import type { Clock } from "../base/clock.ts";
 import { type SlotHash, slotOfKeySlot, slotOfName } from "../base/slot.ts";
 import type { SlotRun, TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
+import { UNCONFIRMED, type Users } from "../execution/access/users.ts";
 import type { BlockedClients } from "../execution/blocked-clients.ts";
 import { PLAIN_SLOT, type Route, type Router, type RoutingCounts } from "../execution/router.ts";
 import {
@@ -61,6 +64,7 @@ export interface RouterParts {
   readonly config: Config;
   readonly clock: Clock;
   readonly scripts: KnownScripts;
+  readonly users: Users;
   readonly blockedClients: BlockedClients;
   /** Executes units whose slot this node owns: parts of scattered commands, and units that were refused elsewhere. */
   executeHere(units: readonly ForwardUnit[]): void;
@@ -157,6 +161,7 @@ export class ClusterRouter implements Router {
   readonly #node: RoutedNode;
   readonly #config: Config;
   readonly #clock: Clock;
+  readonly #users: Users;
   readonly #slotHash: SlotHash;
   readonly forwarding: Forwarding;
   readonly waits: RemoteWaits;
@@ -172,6 +177,7 @@ export class ClusterRouter implements Router {
     this.#node = parts.node;
     this.#config = parts.config;
     this.#clock = parts.clock;
+    this.#users = parts.users;
     this.#slotHash = parts.config.get("cluster-slot-hash");
     this.#texts = new ScriptTexts(parts.scripts, parts.node.topology);
     const { clock, config, node, executeHere } = parts;
@@ -186,10 +192,18 @@ export class ClusterRouter implements Router {
       clock,
       topology: node.topology,
       forwarder,
+      users: parts.users,
       endsInDoubt: (client) => endsInDoubt(config, node.topology, client),
     });
     this.#shortRoute = new ShortRoute(this.forwarding);
-    this.waits = new RemoteWaits({ node, clock, forwarder, forwarding: this.forwarding });
+    this.waits = new RemoteWaits({
+      node,
+      clock,
+      forwarder,
+      forwarding: this.forwarding,
+      users: parts.users,
+    });
+    parts.users.onChange = () => this.waits.checkRights();
     this.#blockedClients = parts.blockedClients;
     this.mapReaders = new MapReaders(node);
     this.redirects = new Redirects({ node, config, clock, mapReaders: this.mapReaders });
@@ -206,6 +220,8 @@ export class ClusterRouter implements Router {
   }
 
   route(client: RoutedClient, spec: CommandSpec): Route | undefined {
+    if (!this.#users.lease.isCurrent && client.routing?.isPeer !== true)
+      return this.#waitForUsers();
     if (spec.has(FLAG_PUBSUB)) return this.#routeChannels(client, spec);
     if (!spec.hasKeys) return this.#routeKeyless(client, spec);
     if (spec.name === "watch") return this.#routeWatch(client, spec);
@@ -213,6 +229,14 @@ export class ClusterRouter implements Router {
     if (slot === NO_SLOT) return spec.isScript ? this.#routeKeylessScript(client) : undefined;
     if (slot === SEVERAL_SLOTS) return this.#routeSeveral(client, spec);
     return this.#routeSlot(client, spec, slot);
+  }
+
+  /** Waits for the lease, which a process that was held up gets back at once. Refuses the command if it has long been over. */
+  #waitForUsers(): Route {
+    const { lease } = this.#users;
+    if (lease.lapsedMs >= this.#config.get("cluster-quorum-timeout"))
+      return refuse(() => UNCONFIRMED);
+    return { kind: "wait", wait: () => lease.changed() };
   }
 
   get #isPlain(): boolean {

@@ -41,6 +41,15 @@ export interface RequestBytes {
   readonly end?: number | undefined;
 }
 
+/** The user of a unit whose client may not do everything. Texts have one character per byte. */
+export interface UnitUser {
+  readonly name: string;
+  /** The version of the sender's users. An owner with older ones refuses the unit. */
+  readonly version: number;
+  /** The client's address, for ACL LOG. */
+  readonly address: string;
+}
+
 export interface ForwardUnit extends RequestBytes {
   /**
    * Number of the client at the sending node, or of its watch or wait. Units with the same number and slot run in order.
@@ -60,6 +69,8 @@ export interface ForwardUnit extends RequestBytes {
    */
   readonly watch: WatchLink | undefined;
   readonly protocol: 2 | 3;
+  /** Undefined if the unit needs no check: its client may do everything, or the node sends it of its own. */
+  readonly user?: UnitUser | undefined;
   /** The number of requests. */
   readonly requests: number;
   /** Whether the sender takes the outcome "deferred". */

@@ -10,6 +10,8 @@
  * A lane keeps the order of one client's commands for one slot. No command joins a lane that has been sent: later commands
  * wait until the lane has ended. In a plain cluster all keys count as one slot, and a lane has one database.
  *
+ * All lanes of a client have one user: after AUTH, or after a change of its rights, the next command waits until they have ended.
+ *
  * Invariant: a write is sent again, or answered with an error on which clients retry, only if it is certain that no node has
  * appended it. Reads may be repeated. But no unit is sent again if a later write of its lane may have run.
  *
@@ -21,6 +23,8 @@ import type { Clock } from "../base/clock.ts";
 import { ObjectPool } from "../base/object-pool.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
+import { SYSTEM_USER, type User } from "../execution/access/user.ts";
+import type { Users } from "../execution/access/users.ts";
 import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
 import type { Piece } from "../resp/reply-writer.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
@@ -98,6 +102,8 @@ export interface ForwardPlan {
   readonly ticket?: number;
   readonly isWrite: boolean;
   readonly hasScript?: boolean;
+  /** True for a question that stands for another command, which this node has checked. It carries no user. */
+  readonly isChecked?: boolean;
   /** Undefined for a write, and for a read of constant cost. */
   readonly lostOwners?: LostOwners | undefined;
   readonly bytes: readonly Buffer[];
@@ -148,6 +154,7 @@ export interface ForwardingParts {
   readonly clock: Clock;
   readonly topology: CurrentTopology;
   readonly forwarder: Forwarder;
+  readonly users: Pick<Users, "named" | "lease">;
   /** Whether a write in doubt ends the client's connection (write-in-doubt.ts). */
   endsInDoubt(client: RoutedClient): boolean;
 }
@@ -186,7 +193,10 @@ export class Forwarding implements UnitListener {
    * undefined if the command need not wait.
    */
   blocker(client: RoutedClient, slot: number, isForwarded: boolean): Lane | undefined {
-    const lane = client.routing?.lanes.get(slot);
+    const { routing } = client;
+    if (routing === undefined || routing.lanes.size === 0) return undefined;
+    if (routing.user !== client.user) return routing.lanes.values().next().value!;
+    const lane = routing.lanes.get(slot);
     if (lane === undefined) return undefined;
     const isAlike =
       lane.protocol === client.reply.protocol && (lane.database ?? 0) === client.database;
@@ -264,6 +274,7 @@ export class Forwarding implements UnitListener {
 
   #laneOf(client: RoutedClient, slot: number): Lane {
     const routing = client.routing!;
+    if (routing.user !== client.user) this.#setUser(client, client.user);
     const known = routing.lanes.get(slot);
     if (known !== undefined) return known;
     const { topology } = this.#parts;
@@ -276,6 +287,20 @@ export class Forwarding implements UnitListener {
     routing.turnsInFlight++;
     this.#senders.push(routing);
     return lane;
+  }
+
+  #setUser({ routing, address }: RoutedClient, user: User, isSent = !user.isUnrestricted): void {
+    const version = this.#parts.users.lease.usersVersion;
+    routing!.user = user;
+    routing!.unitUser = isSent ? { name: user.name, version, address } : undefined;
+  }
+
+  /** Gives the client's units the present rights of their user; none if it is deleted. The client may be another user by now. */
+  #renewUser(client: RoutedClient): void {
+    const user = client.routing!.user!;
+    const present = user === SYSTEM_USER ? user : this.#parts.users.named(user.name);
+    if (present === undefined) this.#setUser(client, user, true);
+    else if (present !== user) this.#setUser(client, present);
   }
 
   #add(unit: LaneUnit, set: TopologySet | undefined): void {
@@ -443,6 +468,7 @@ export class Forwarding implements UnitListener {
       if (!brought.has(lane)) {
         brought.set(lane, new Set());
         lane.hasFailed = false;
+        this.#renewUser(lane.client);
         lane.owner = this.#parts.topology.value.ownerOf(lane.slot);
       }
       unit.renewPlan(brought.get(lane)!);

@@ -9,7 +9,7 @@ import type { CommandSpec } from "../execution/table/command-table.ts";
 import type { Piece } from "../resp/reply-writer.ts";
 import { encodedBytesMax, writeRequest } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
-import type { ForwardOutcome, ForwardUnit } from "./forward-unit.ts";
+import type { ForwardOutcome, ForwardUnit, UnitUser } from "./forward-unit.ts";
 import type { ForwardPlan, LostOwners } from "./forwarding.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
@@ -173,6 +173,10 @@ export class LaneUnit implements ForwardUnit {
 
   get protocol(): 2 | 3 {
     return this.lane.protocol;
+  }
+
+  get user(): UnitUser | undefined {
+    return this.plan?.isChecked === true ? undefined : this.lane.client.routing!.unitUser;
   }
 
   get database(): number | undefined {

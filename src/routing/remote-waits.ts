@@ -11,6 +11,8 @@
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
+import type { User } from "../execution/access/user.ts";
+import type { Users } from "../execution/access/users.ts";
 import { deadlineAfter, UNBLOCKED, type WaitTerms } from "../execution/blocked-clients.ts";
 import type { UnblockOutcome } from "../execution/client.ts";
 import { HELD_AT_OWNER } from "../execution/router.ts";
@@ -57,6 +59,8 @@ class RemoteWait {
   lostOwners = new LostOwners();
   /** The set that the last attempt went to. */
   set: TopologySet | undefined = undefined;
+  /** The user of the last attempt. */
+  user: User | undefined = undefined;
   /** The list of waits that has the stand-in. */
   poll: Poll | undefined = undefined;
   isInFlight = false;
@@ -83,6 +87,7 @@ export interface RemoteWaitParts {
   readonly clock: Clock;
   readonly forwarder: Forwarder;
   readonly forwarding: Forwarding;
+  readonly users: Pick<Users, "lease">;
 }
 
 export class RemoteWaits {
@@ -116,6 +121,12 @@ export class RemoteWaits {
     return wait.answered.promise;
   }
 
+  /** Called when the users have changed. The owner refuses the next attempt of a client that has lost its right. */
+  checkRights(): void {
+    for (const wait of [...this.#waits.values()])
+      if (wait.client.user !== wait.user && !wait.client.isClosed) this.#attempt(wait);
+  }
+
   /** Disconnects the waiting clients, since this node stops. An attempt in flight is answered first if it finds elements. */
   stop(): void {
     this.#isStopped = true;
@@ -132,14 +143,18 @@ export class RemoteWaits {
 
   #attempt(wait: RemoteWait): void {
     wait.isDue = wait.isInFlight;
-    if (!wait.isInFlight && !this.#isStopped) this.#send(wait);
+    if (wait.isInFlight || this.#isStopped) return;
+    const { clock, users } = this.#parts;
+    wait.retry?.cancel();
+    if (users.lease.isCurrent) this.#send(wait);
+    else wait.retry = clock.after(RETRY_MS, () => this.#attempt(wait));
   }
 
   #send(wait: RemoteWait): void {
     const { client, slot, ticket, terms } = wait;
     const { node, forwarding, clock } = this.#parts;
-    wait.retry?.cancel();
     wait.isInFlight = true;
+    wait.user = client.user;
     wait.set = node.topology.value.ownerOf(slot);
     // The unit's lane ends after this call, and the next attempt needs a new one.
     const finish = (reply: Buffer) => clock.immediate(() => this.#onReply(wait, reply));

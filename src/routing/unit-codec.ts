@@ -6,13 +6,14 @@
  *        8     8  epoch     of the replica set, as the sender knows it
  *       16     2  slot      with flag 4: the database
  *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts)
- *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster
+ *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster, 8: has a user
  *       20     4  requests  their number, at least one
- *       24     …  requests, in RESP, as a client would send them
+ *       24        with flag 8: the version of the users (8), the lengths of name and address (4 each), name, address
+ *        …     …  requests, in RESP, as a client would send them
  *
  * All integers are little-endian. The response is the reply to the unit's last request.
  *
- * The flags 8 to 128 are free. Such a flag can announce a field between the header and the requests, as for the client's user.
+ * The flags 16 to 128 are free. Such a flag can announce another field between the header and the requests.
  * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/formats.ts).
  */
 import { putWord, wordAt } from "../base/bytes.ts";
@@ -20,7 +21,7 @@ import { DATABASE_COUNT_MAX } from "../base/database.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
 import type { ForwardBatch } from "../cluster/transport/forward-codec.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
-import { copyRequests, type ForwardUnit, lengthOfRequests } from "./forward-unit.ts";
+import { copyRequests, type ForwardUnit, lengthOfRequests, type UnitUser } from "./forward-unit.ts";
 
 export const UNIT_HEADER_BYTES = 24;
 
@@ -35,12 +36,17 @@ const KINDS: readonly ForwardUnit["kind"][] = [
 const FLAG_WATCHED = 1;
 const FLAG_RESP3 = 2;
 const FLAG_PLAIN = 4;
-const FLAGS = FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN;
+const FLAG_USER = 8;
+const FLAGS = FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN | FLAG_USER;
+const USER_FIXED_BYTES = 16;
 const TWO_32 = 2 ** 32;
 
 /** The number of bytes that writeUnit() appends. */
 export function unitLength(unit: ForwardUnit): number {
-  return UNIT_HEADER_BYTES + lengthOfRequests(unit);
+  const { user } = unit;
+  const userBytes =
+    user === undefined ? 0 : USER_FIXED_BYTES + user.name.length + user.address.length;
+  return UNIT_HEADER_BYTES + userBytes + lengthOfRequests(unit);
 }
 
 function putNumber(bytes: Buffer, at: number, value: number): void {
@@ -54,21 +60,44 @@ function numberAt(bytes: Buffer, at: number): number {
   return high === 0 ? low : low + high * TWO_32;
 }
 
+/** Returns where the text ends. For short texts this is faster than Buffer.write. */
+function putText(bytes: Buffer, at: number, text: string): number {
+  for (let i = 0; i < text.length; i++) bytes[at + i] = text.charCodeAt(i);
+  return at + text.length;
+}
+
+/** Returns bytes[start, end) as text; `last` itself if it is that text, which it mostly is. */
+function textAt(bytes: Buffer, start: number, end: number, last = ""): string {
+  let isSame = last.length === end - start;
+  for (let i = 0; isSame && i < last.length; i++) isSame = last.charCodeAt(i) === bytes[start + i];
+  return isSame ? last : bytes.toString("latin1", start, end);
+}
+
+/** Returns where the user ends. */
+function putUser(bytes: Buffer, at: number, { name, version, address }: UnitUser): number {
+  putNumber(bytes, at, version);
+  putWord(bytes, at + 8, name.length);
+  putWord(bytes, at + 12, address.length);
+  return putText(bytes, putText(bytes, at + USER_FIXED_BYTES, name), address);
+}
+
 /** Hot. */
 export function writeUnit(unit: ForwardUnit, batch: ForwardBatch): void {
-  const { database, kind } = unit;
+  const { database, kind, user } = unit;
   const at = batch.extend(unitLength(unit));
   const { buffer } = batch;
   const flags =
     (unit.isWatched ? FLAG_WATCHED : 0) |
     (unit.protocol === 3 ? FLAG_RESP3 : 0) |
+    (user === undefined ? 0 : FLAG_USER) |
     (database === undefined ? 0 : FLAG_PLAIN);
   const kindNumber = kind === "command" ? 0 : KINDS.indexOf(kind);
   putNumber(buffer, at, unit.client);
   putNumber(buffer, at + 8, unit.epoch);
   putWord(buffer, at + 16, (database ?? unit.slot) | (kindNumber << 16) | (flags << 24));
   putWord(buffer, at + 20, unit.requests);
-  copyRequests(unit, buffer, at + UNIT_HEADER_BYTES);
+  const headerEnd = at + UNIT_HEADER_BYTES;
+  copyRequests(unit, buffer, user === undefined ? headerEnd : putUser(buffer, headerEnd, user));
 }
 
 /** The fields of a unit that has arrived. Hot. */
@@ -80,7 +109,10 @@ export class UnitHeader {
   kind: ForwardUnit["kind"] = "command";
   isWatched = false;
   protocol: 2 | 3 = 2;
+  user: UnitUser | undefined = undefined;
   requests = 0;
+  /** The offset of the requests in the bytes that were read. */
+  start = 0;
 
   /** Reads the unit in bytes[start, end). Returns false if they are not a unit. */
   read(bytes: Buffer, start: number, end: number): boolean {
@@ -99,7 +131,26 @@ export class UnitHeader {
     this.isWatched = (flags & FLAG_WATCHED) !== 0;
     this.protocol = (flags & FLAG_RESP3) !== 0 ? 3 : 2;
     this.requests = wordAt(bytes, start + 20) >>> 0;
+    this.start = start + UNIT_HEADER_BYTES;
+    if ((flags & FLAG_USER) === 0) this.user = undefined;
+    else if (!this.#readUser(bytes, end)) return false;
     if (Math.max(this.client, this.epoch) > Number.MAX_SAFE_INTEGER) return false;
     return this.requests > 0 && (!this.isWatched || kind === "transaction");
+  }
+
+  /** Reads the user at `start`, and moves that behind it. Returns false if no request follows. */
+  #readUser(bytes: Buffer, end: number): boolean {
+    const { start, user: last } = this;
+    const nameStart = start + USER_FIXED_BYTES;
+    if (nameStart >= end) return false;
+    const nameEnd = nameStart + (wordAt(bytes, start + 8) >>> 0);
+    this.start = nameEnd + (wordAt(bytes, start + 12) >>> 0);
+    if (this.start >= end) return false;
+    const version = numberAt(bytes, start);
+    const name = textAt(bytes, nameStart, nameEnd, last?.name);
+    const address = textAt(bytes, nameEnd, this.start, last?.address);
+    if (version !== last?.version || name !== last.name || address !== last.address)
+      this.user = { name, version, address };
+    return true;
   }
 }

@@ -5,7 +5,7 @@
 import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
 import type { Config } from "../config/config.ts";
-import type { Users } from "../execution/access/users.ts";
+import { UNCONFIRMED, type Users } from "../execution/access/users.ts";
 import type { ClientRegistry } from "../execution/client-registry.ts";
 import { isLoopback, PROTECTED_MODE_REPLY } from "./network.ts";
 
@@ -14,6 +14,7 @@ const OWN_FILES_MIN = 1024;
 /** Share of these files for tables, for each of the two threads that read tables. */
 const TABLE_SHARE = 0.4;
 const TABLE_FILES_MAX = 16_384;
+const UNCONFIRMED_REPLY = Buffer.from(`-${UNCONFIRMED}\r\n`);
 export const MAX_CLIENTS_REPLY: Buffer = Buffer.from("-ERR max number of clients reached\r\n");
 
 /** Number of files that clients can never use: a quarter of the limit, if `maxclients` leaves that many. */
@@ -32,7 +33,7 @@ export interface AdmissionOptions {
   readonly config: Config;
   readonly host: Host;
   readonly clients: ClientRegistry;
-  readonly users: Pick<Users, "isProtected">;
+  readonly users: Pick<Users, "isProtected" | "lease">;
   readonly logger: Logger;
 }
 
@@ -55,7 +56,10 @@ export class ConnectionAdmission {
 
   /** The error for a refused client; undefined if it may connect. */
   refusalOf(remoteAddress: string): Buffer | undefined {
-    if (this.#options.users.isProtected && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
+    const { users } = this.#options;
+    if (users.isProtected && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
+    // The connection itself may be the login: without a password, or by a certificate.
+    if (!users.lease.isCurrent) return UNCONFIRMED_REPLY;
     return this.#isFull ? MAX_CLIENTS_REPLY : undefined;
   }
 

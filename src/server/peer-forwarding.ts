@@ -41,7 +41,7 @@ import {
   UNWATCHED,
 } from "../routing/forward-unit.ts";
 import { MeshPort } from "../routing/pubsub/mesh-port.ts";
-import { UNIT_HEADER_BYTES, UnitHeader, unitLength, writeUnit } from "../routing/unit-codec.ts";
+import { UnitHeader, unitLength, writeUnit } from "../routing/unit-codec.ts";
 import type { PeerLink } from "./peer-link.ts";
 
 /** Longer than a slot's owner takes to answer when it has lost its quorum. */
@@ -299,10 +299,6 @@ class IncomingUnit extends UnitHeader implements ForwardUnit {
   constructor(respond: Respond) {
     super();
     this.#respond = respond;
-  }
-
-  get start(): number {
-    return this.request.start + UNIT_HEADER_BYTES;
   }
 
   get end(): number {

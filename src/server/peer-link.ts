@@ -214,7 +214,7 @@ export class PeerLink {
     const set = topology.value.ownerOf(unit.slot);
     const isOfOtherMode = unit.database !== undefined && !topology.isPlain;
     // If the sender knows a newer epoch than this node, it may also know a newer writer.
-    if (set === undefined || unit.epoch > set.epoch || isOfOtherMode) {
+    if (set === undefined || unit.epoch > set.epoch || isOfOtherMode || this.#lacksUsersOf(unit)) {
       unit.settle(REFUSED);
       return undefined;
     }
@@ -244,6 +244,10 @@ export class PeerLink {
       peer.isWatching = true;
     }
     return peer;
+  }
+
+  #lacksUsersOf({ user }: ForwardUnit): boolean {
+    return user !== undefined && user.version > this.#parts.server.users.lease.usersVersion;
   }
 
   #take(unit: ForwardUnit): PeerSession {

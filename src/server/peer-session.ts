@@ -14,7 +14,7 @@ import { equalBytes } from "../base/bytes.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
 import { forgetSettings } from "../commands/connection/connection.ts";
-import { SYSTEM_USER } from "../execution/access/user.ts";
+import { NO_USER, SYSTEM_USER } from "../execution/access/user.ts";
 import { DEFERRED_REPLY } from "../execution/router.ts";
 import { ReplyScanner } from "../resp/reply-splitter.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
@@ -27,6 +27,7 @@ import {
   lengthOfRequests,
   REFUSED,
   UNKNOWN,
+  type UnitUser,
 } from "../routing/forward-unit.ts";
 import { Session, type SessionHost } from "./session.ts";
 
@@ -96,6 +97,7 @@ export class PeerSession {
   readonly #routing = new ClientRouting("peer");
   readonly #onIdle: (peer: PeerSession) => void;
   readonly #creditBytes: number;
+  readonly #ownAddress: string;
   /** The units that are not settled are [#head, #tail). Those from #unrun on have not been given to the session. */
   readonly #units: (ForwardUnit | undefined)[] = [];
   readonly #arrivedMs: number[] = [];
@@ -113,6 +115,8 @@ export class PeerSession {
   #hasTransacted = false;
   /** The database of the units that are not settled. */
   #database = 0;
+  /** The name of their user; undefined if they carry none. */
+  #userName: string | undefined = undefined;
   /** Whether a unit has been refused or deferred since the session was idle. */
   hasTurnedAway = false;
   /** Whether the current message may have further units of the client. The session then forgets nothing when it is idle. */
@@ -132,7 +136,8 @@ export class PeerSession {
   ) {
     this.#creditBytes = link.creditBytes;
     this.#onIdle = onIdle;
-    this.session = new Session(id, new PeerSocket(this, () => link.hasRoom()), host, SYSTEM_USER);
+    this.session = new Session(id, new PeerSocket(this, () => link.hasRoom()), host, NO_USER);
+    this.#ownAddress = this.session.address;
     this.session.routing = this.#routing;
   }
 
@@ -145,9 +150,10 @@ export class PeerSession {
     return this.isIdle ? Number.POSITIVE_INFINITY : this.#arrivedMs[this.#head]!;
   }
 
-  /** Whether the unit would run in its database. A lane has one, so only units that the sender has given up are in the way. */
-  accepts({ kind, database = 0 }: ForwardUnit): boolean {
-    return this.isIdle || database === this.#database || kind === "unwatch";
+  /** Whether the unit would run in its database and as its user. The sender does not mix them, so this seldom fails. */
+  accepts({ kind, database = 0, user }: ForwardUnit): boolean {
+    if (this.isIdle || kind === "unwatch") return true;
+    return database === this.#database && user?.name === this.#userName;
   }
 
   /** Returns true if the unit would wait for an earlier one, and may be deferred instead. */
@@ -159,6 +165,7 @@ export class PeerSession {
   add(unit: ForwardUnit, arrivedMs: number): void {
     if (this.#routing.refusedSlots.size > 0 && !this.isReserved) this.#forgetRefusal(unit.slot);
     if (this.isIdle) {
+      this.#actAs(unit.user);
       this.session.reply.protocol = unit.protocol;
       this.#database = this.session.database = unit.database ?? 0;
     }
@@ -175,6 +182,15 @@ export class PeerSession {
     this.#arrivedMs[this.#tail] = arrivedMs;
     this.#units[this.#tail++] = unit;
     this.#unrunBytes += lengthOfRequests(unit);
+  }
+
+  /** The rights are those that the user has at this node, which follows their changes as for its own clients. */
+  #actAs(user: UnitUser | undefined): void {
+    const { session } = this;
+    this.#userName = user?.name;
+    session.address = user?.address ?? this.#ownAddress;
+    session.user =
+      user === undefined ? SYSTEM_USER : (session.context.server.users.named(user.name) ?? NO_USER);
   }
 
   /** The sender has no other message with units of this client and slot under way. So all refused ones are settled. */

@@ -121,16 +121,9 @@ export class Server {
     const executor = new Executor(clock, COMMAND_HANDLERS);
     const scripts = new ScriptRunner(executor, clock, config.memoryBytes);
     this.#functions = node && new FunctionSpread(node, scripts.functions);
-    this.#router =
-      node &&
-      new ClusterRouter({
-        node,
-        config,
-        clock,
-        blockedClients,
-        executeHere,
-        scripts: scripts.cache,
-      });
+    const access = this.#makeAccess(statistics);
+    const routed = { blockedClients, executeHere, scripts: scripts.cache, users: access.users };
+    this.#router = node && new ClusterRouter({ node, config, clock, ...routed });
     this.#limits = new ClientLimits({ config, logger, statistics, valueBytesMax });
     const messaging = this.#makeMessaging();
     const shared = node && this.#makeSharedState(node, messaging.keyEvents, scripts);
@@ -144,7 +137,7 @@ export class Server {
       limits: this.#limits,
       largeBytes: options.largeBytes,
       clients: this.#clients,
-      ...this.#makeAccess(statistics),
+      ...access,
       slowLog: new SlowLog(),
       latency: new LatencyMonitor(),
       host: options.host,

@@ -110,7 +110,8 @@ export class Session extends Client implements RunningClient {
   #isTurnDue = false;
   #isClosed = false;
   readonly context: CommandContext & { store: Store; request: Request };
-  readonly address: string;
+  /** A session for another node's clients takes the address of each restricted one. */
+  address: string;
   readonly isOnUnixSocket: boolean;
   readonly connectedMs: number;
   #user: User;

@@ -31,6 +31,7 @@ import { sharedMicros } from "./shared-clock.ts";
 import { type Interruption, SlotMoves } from "./slot-moves.ts";
 import type { TargetName } from "./target.ts";
 import { type TransactionCounts, Transactions } from "./transactions.ts";
+import { UserChanges } from "./user-changes.ts";
 import { judge, type Verdict } from "./verdict.ts";
 import { generationOf, TAGS } from "./workload.ts";
 
@@ -54,6 +55,8 @@ export interface CampaignOptions {
   readonly once: boolean;
   /** Whether clients also publish, subscribe and cache at every node. */
   readonly hasMessages: boolean;
+  /** Whether users are made and deleted all the time. */
+  readonly hasUsers: boolean;
   /** How likely a second fault comes while the first one lasts. */
   readonly overlap: number;
   /** Whether it goes on when acknowledged writes are missing. */
@@ -166,7 +169,11 @@ export class Campaign {
         ? new Transactions(this.#lab.target.nodes, this.#random.fork("transactions"))
         : undefined;
     const longUnits = this.#options.target === "dkv" ? this.#startLongUnits() : undefined;
+    const users = this.#options.hasUsers
+      ? await UserChanges.start(this.#lab.target.nodes, this.#random.fork("users"))
+      : undefined;
     await this.#torment();
+    this.#failures.push(...((await users?.finish(say)) ?? []));
     this.#failures.push(...((await longUnits?.finish()) ?? []));
     this.#failures.push(...((await transactions?.finish()) ?? []));
     await this.#endMessages();

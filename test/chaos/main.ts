@@ -51,6 +51,7 @@ const values = new Command("npm run chaos --")
   .option("--faults <names>", "only these, with commas")
   .option("--overlap <share>", "of the faults that begin while another one lasts", "0.25")
   .option("--messages", "clients also publish, subscribe and cache at every node", false)
+  .option("--users", "users are made and deleted, and no node may admit a deleted one", false)
   .option("--once", "each fault once", false)
   .option("--json <file>", "the report, for programs")
   .option("--directory <path>", "where logs and histories go")
@@ -75,6 +76,7 @@ const values = new Command("npm run chaos --")
     readonly overlap: string;
     readonly once: boolean;
     readonly messages: boolean;
+    readonly users: boolean;
     readonly json?: string;
     readonly directory?: string;
     readonly keep: boolean;
@@ -103,6 +105,7 @@ function whyNot(target: TargetName): string {
 function optionsOf(target: TargetName, directory: string): CampaignOptions {
   const moves = values.moves === undefined ? undefined : Number(values.moves);
   if (moves !== undefined && target !== "dkv") refuse(`slots of ${target} are not moved`);
+  if (values.users && target !== "dkv") refuse(`each node of ${target} has its own users`);
   const known = faultsFor(target, moves !== undefined, say);
   const faults = values.faults?.split(",") ?? known;
   const strange = faults.filter((name) => !known.includes(name));
@@ -121,6 +124,7 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     rate: Number(values.rate),
     once: values.once,
     hasMessages: values.messages,
+    hasUsers: values.users,
     overlap: moves === undefined ? Number(values.overlap) : 0,
     // A control is there to be counted; of what must not happen the first time is the one to look at.
     goesOn: target === "redis",

@@ -29,10 +29,12 @@ function gateOf(nodeId: string, logFormat: number, sets: TopologySet[]) {
   const lines: string[] = [];
   const topology = new CurrentTopology(new Topology(1, sets));
   const logger = new TraceLogger((line) => lines.push(line));
+  const cluster = { hasUsers: false };
   const gate = new FormatGate({
     ...{ nodeId, topology, logger, logFormat: () => logFormat, formats: TABLE },
+    hasUsers: () => cluster.hasUsers,
   });
-  return { gate, topology, lines };
+  return { gate, topology, cluster, lines };
 }
 
 test("a format is refused for an older node of any set, even a failed one, and for a spare that is present", () => {
@@ -108,4 +110,12 @@ test("a move is judged by the source's log at its nodes, and by its writer's ver
   expect([2, 3].map((format) => gateOf("n3", format, sets).gate.maySendToSet("b"))).toEqual([
     ...[true, false],
   ]);
+});
+
+test("a node without users gets no log of a cluster that has some", () => {
+  const { gate, cluster, lines } = gateOf("n3", 1, [setOf("a", [nodeOf(3), nodeOf(2), nodeOf(4)])]);
+  expect(gate.maySendTo("n2")).toBe(true);
+  cluster.hasUsers = true;
+  expect([gate.maySendTo("n2"), gate.maySendTo("n4")]).toEqual([false, true]);
+  expect(lines).toEqual([expect.stringContaining("runs dkv 0.2.0, which has no users")]);
 });

@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import type { Host } from "../../src/base/host.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { Config } from "../../src/config/config.ts";
+import { NO_LEASE } from "../../src/execution/access/users.ts";
 import { ClientRegistry } from "../../src/execution/client-registry.ts";
 import { ConnectionAdmission, MAX_CLIENTS_REPLY } from "../../src/server/admission.ts";
 
@@ -10,7 +11,7 @@ test("connections of another port take from the files for clients", () => {
     config: Config.load({ argv: [], environment: {} }),
     host: { openFilesMax: 4 } as Host,
     clients: new ClientRegistry(),
-    users: { isProtected: true },
+    users: { isProtected: true, lease: NO_LEASE },
     logger: createLogger({ level: "nothing", file: "" }),
   });
   expect([admission.takeFile(), admission.takeFile(), admission.takeFile()]).toEqual([

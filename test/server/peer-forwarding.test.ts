@@ -6,12 +6,7 @@ import {
   ForwardBatch,
 } from "../../src/cluster/transport/forward-codec.ts";
 import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
-import {
-  UNIT_HEADER_BYTES,
-  UnitHeader,
-  unitLength,
-  writeUnit,
-} from "../../src/routing/unit-codec.ts";
+import { UnitHeader, unitLength, writeUnit } from "../../src/routing/unit-codec.ts";
 import { PeerForwarding } from "../../src/server/peer-forwarding.ts";
 import type { PeerLink } from "../../src/server/peer-link.ts";
 import { ask, bulk, RoutingFixture } from "../routing/routing-fixture.ts";
@@ -39,6 +34,10 @@ function randomUnit(random: SimRandom): ForwardUnit {
     isWatched,
     watch: undefined,
     protocol: random.below(2) === 0 ? 2 : 3,
+    user: random.pick([
+      undefined,
+      { name: "\xff".repeat(random.below(300)), version: 2 ** 41, address: "::1:7" },
+    ]),
     requests: 1 + random.below(2 ** 32 - 1),
     bytes: Array.from({ length: 1 + random.below(3) }, (_, i) => Buffer.alloc(1 + i, 65 + i)),
     settle: () => undefined,
@@ -65,10 +64,11 @@ describe("a unit's bytes", () => {
       const { settle: _, ...fields } = unit;
       const read = new UnitHeader();
       expect(read.read(reader.bytes, reader.start, reader.end)).toBe(true);
-      const bytes = reader.bytes.subarray(reader.start + UNIT_HEADER_BYTES, reader.end);
+      const bytes = reader.bytes.subarray(read.start, reader.end);
       expect<object>({ seed: SEED + run, ...read, bytes }).toEqual({
         seed: SEED + run,
         ...fields,
+        start: read.start,
         bytes: Buffer.concat(unit.bytes),
       });
     }
@@ -81,6 +81,7 @@ describe("a unit's bytes", () => {
       if (random.below(2) === 0 && bytes.length > 20) bytes.fill(0, 5, 20);
       const unit = new UnitHeader();
       if (!unit.read(bytes, 0, bytes.length)) continue;
+      expect(unit.start).toBeLessThan(bytes.length);
       expect(unit.slot).toBeLessThan(1024);
       expect(unit.requests).toBeGreaterThan(0);
       expect(unit.isWatched && unit.kind !== "transaction").toBe(false);

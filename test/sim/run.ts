@@ -8,6 +8,7 @@ import {
   clusterScenario,
   HELD_SCENARIO,
   PATCHES_SCENARIO,
+  USERS_SCENARIO,
 } from "./cluster/cluster-scenario.ts";
 import { kvScenario } from "./example/kv-scenario.ts";
 import { type Scenario, type SeedReport, SimulationError } from "./scenario.ts";
@@ -20,6 +21,7 @@ const SCENARIOS: readonly Scenario[] = [
   HELD_SCENARIO,
   PATCHES_SCENARIO,
   CRC16_SCENARIO,
+  USERS_SCENARIO,
 ];
 const TWICE_EVERY = 100;
 const PROGRESS_MS = 500;

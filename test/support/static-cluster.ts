@@ -224,7 +224,7 @@ export class MemoryLinks implements ClusterLinks {
         setImmediate(() => unit.settle(mode === "lose-reply" ? UNKNOWN : outcome));
       return {
         ...{ client, slot, database, epoch, kind, isWatched, watch: undefined },
-        ...{ protocol, requests, bytes, mayDefer: unit.mayDefer, settle },
+        ...{ protocol, requests, bytes, mayDefer: unit.mayDefer, user: unit.user, settle },
       };
     });
     link.execute(copies);

@@ -71,7 +71,8 @@ export class HeldUsers {
   #isAdmitted = false;
   #isReading = false;
   #isChanged = false;
-  #isLapsed = false;
+  #lapseSeenMs: number | undefined = undefined;
+  #hasWarned = false;
   #isStopped = false;
   #complaint = "";
 
@@ -116,6 +117,14 @@ export class HeldUsers {
   /** Whether no complete change is missing here. Hot. */
   get isCurrent(): boolean {
     return this.#leaseEndMs === NEVER || this.#options.clock.monotonicMs() < this.#leaseEndMs;
+  }
+
+  /** The time since this process has first seen that its lease is over; 0 while it has one. */
+  get lapsedMs(): number {
+    if (this.isCurrent) return 0;
+    const nowMs = this.#options.clock.monotonicMs();
+    this.#lapseSeenMs ??= nowMs;
+    return nowMs - this.#lapseSeenMs;
   }
 
   /** Resolves when this node or another one may have another version or lease, or within TICK_MS. REQUIRES: a document. */
@@ -194,6 +203,7 @@ export class HeldUsers {
   #renew(endMs: number): void {
     if (this.#entry === undefined || endMs <= this.#leaseEndMs) return;
     this.#leaseEndMs = endMs;
+    if (this.isCurrent) this.#lapseSeenMs = undefined;
     this.#announce();
   }
 
@@ -205,13 +215,15 @@ export class HeldUsers {
   }
 
   #tick(): void {
-    const { clock, logger } = this.#options;
+    const { clock, logger, topology, nodeId } = this.#options;
     const witnesses = [...(this.#entry?.witnesses ?? []), ...(this.#proposed ?? [])];
-    for (const nodeId of new Set(witnesses)) this.#ask(nodeId, undefined);
+    // Any node may bring the change for which this one is fenced.
+    const others = this.isCurrent ? [] : topology.value.othersThan(nodeId).map(({ id }) => id);
+    for (const id of new Set([...witnesses, ...others])) this.#ask(id, undefined);
     if (this.#leaseEndMs - clock.monotonicMs() < SHORT_LEASE_MS) this.#read();
-    if (this.#isLapsed === this.isCurrent) {
-      this.#isLapsed = !this.#isLapsed;
-      if (this.#isLapsed) logger.warn({}, LAPSED);
+    if (this.#hasWarned !== this.lapsedMs > 0) {
+      this.#hasWarned = !this.#hasWarned;
+      if (this.#hasWarned) logger.warn({}, LAPSED);
       else logger.info({}, "the users are confirmed: this node serves clients again");
     }
     this.#announce();

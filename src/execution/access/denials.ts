@@ -1,7 +1,7 @@
 /** Refuses commands for lack of rights, with the texts of Redis 7.0. */
 import type { Request } from "../../resp/request.ts";
 import type { CommandContext } from "../handler.ts";
-import type { CommandSpec } from "../table/command-table.ts";
+import { type CommandSpec, commandNamed } from "../table/command-table.ts";
 import { loggedName } from "./denial-log.ts";
 import type { Denial, User } from "./user.ts";
 
@@ -63,5 +63,30 @@ export function refusalOfRights(
 ): string | undefined {
   const { user } = context.client;
   const denial = user.isUnrestricted ? undefined : user.denialOf(spec, request);
-  return denial && refuse(context, { user, spec, request, place }, denial);
+  if (denial === undefined) return undefined;
+  const call = { user, spec, request, place };
+  const isPeer = context.client.routing?.isPeer === true;
+  return isPeer && isOfRouting(context, call) ? undefined : refuse(context, call, denial);
+}
+
+/** Returns true for a forwarded request that has to pass, though its user may not run it. The client's node has checked the original. */
+function isOfRouting({ client }: CommandContext, call: DeniedCall): boolean {
+  const { spec, place } = call;
+  if (place !== "client") return standsForEvalsha(call);
+  // EXEC checks the queued commands. Without their MULTI they would run one by one.
+  if (client.transaction === undefined ? spec.name === "multi" : !spec.isUnqueued) return true;
+  return spec.name === "script|load" || standsForEvalsha(call);
+}
+
+/** Returns true for the EVAL of a script that the user may run by its SHA-1 (routing/script-texts.ts). */
+function standsForEvalsha({ user, spec, request }: DeniedCall): boolean {
+  if (spec.name !== "eval" && spec.name !== "eval_ro") return false;
+  // A rule may allow one SHA-1 only.
+  request.materialize();
+  const call = request.clone();
+  const sha = Bun.SHA1.hash(request.pieces(1)[0]!, "hex");
+  call.starts[1] = call.bytes.length;
+  call.bytes = Buffer.concat([call.bytes, Buffer.from(sha)]);
+  call.ends[1] = call.bytes.length;
+  return user.denialOf(commandNamed(spec.name.replace("eval", "evalsha"))!, call) === undefined;
 }

@@ -22,6 +22,28 @@ export interface UserStore {
   change(edit: (lines: UserLines) => UserLines): Promise<void>;
 }
 
+/** Tells a node of a cluster whether its users are the cluster's (cluster/users/held-users.ts). */
+export interface UserLease {
+  /** False while a change may be missing here. No client connects then, and no command begins. */
+  readonly isCurrent: boolean;
+  /** For how long that has been so. */
+  readonly lapsedMs: number;
+  readonly usersVersion: number;
+  /** Resolves when `isCurrent` may have changed, or after some time. */
+  changed(): Promise<void>;
+}
+
+/** For a server whose users no other one can change. */
+export const NO_LEASE: UserLease = {
+  isCurrent: true,
+  lapsedMs: 0,
+  usersVersion: 0,
+  changed: () => Promise.resolve(),
+};
+
+export const UNCONFIRMED =
+  "TRYAGAIN this node cannot confirm its users, since it reaches neither ZooKeeper nor enough other nodes: use another node";
+
 export interface UsersOptions {
   readonly config: Config;
   readonly clock: Clock;
@@ -36,9 +58,11 @@ export class Users {
   readonly configured: UserLines | undefined;
   /** The first store keeps the users in memory only. */
   store: UserStore = { change: async (edit) => this.install(edit(this.#lines)) };
+  lease = NO_LEASE;
+  /** Called when all clients have their new rights. */
+  onChange: (() => void) | undefined = undefined;
   #lines: UserLines = new Map();
   #users = new Map<string, User>();
-  #isKnown = true;
   /** Clients that have not logged in, and are `default` only while that user needs no password. */
   readonly #admitted = new WeakSet<Client>();
   /** Clients whose own command changes the users. */
@@ -54,17 +78,6 @@ export class Users {
 
   get lines(): UserLines {
     return this.#lines;
-  }
-
-  /** False while a node cannot tell which users there are. No client can log in then. */
-  get isKnown(): boolean {
-    return this.#isKnown;
-  }
-
-  set isKnown(isKnown: boolean) {
-    if (isKnown === this.#isKnown) return;
-    this.#isKnown = isKnown;
-    this.#followAll();
   }
 
   named(name: string): User | undefined {
@@ -91,12 +104,13 @@ export class Users {
     this.#lines = lines;
     this.#users = users;
     this.#followAll();
+    this.onChange?.();
   }
 
   /** The user of a new connection. */
   get newcomer(): User {
     const user = this.#users.get(DEFAULT_USER)!;
-    return this.#isKnown && user.rules.isOn && user.rules.hasNoPassword ? user : NO_USER;
+    return user.rules.isOn && user.rules.hasNoPassword ? user : NO_USER;
   }
 
   /** Whether only clients on this machine are served: protected mode is on, and `default` needs no password. */
@@ -107,7 +121,7 @@ export class Users {
   /** Returns the user if it is on and the password is right. */
   authenticate(name: string, password: string): User | undefined {
     const user = this.#users.get(name) ?? NO_USER;
-    return user.accepts(password) && this.#isKnown ? user : undefined;
+    return user.accepts(password) ? user : undefined;
   }
 
   logIn(client: Client, user: User): void {
@@ -118,7 +132,7 @@ export class Users {
   /** Logs the client in as the user `name`, if that exists and is on. REQUIRES: a verified certificate has this name. */
   logInByCertificate(client: Client, name: string): boolean {
     const user = this.#users.get(Buffer.from(name).toString("latin1"));
-    if (user?.rules.isOn !== true || !this.#isKnown) return false;
+    if (user?.rules.isOn !== true) return false;
     this.logIn(client, user);
     return true;
   }

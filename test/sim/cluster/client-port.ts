@@ -35,7 +35,7 @@ export function listenOn(options: ClientPortOptions): typeof Bun.listen {
 }
 
 type Surface = Pick<
-  Socket<{ readonly id: number }>,
+  Socket<{ readonly id: number } | undefined>,
   | "data"
   | "remoteAddress"
   | "remotePort"
@@ -47,7 +47,8 @@ type Surface = Pick<
 >;
 
 class SimSocket implements Surface {
-  data: { readonly id: number } = { id: 0 };
+  /** Undefined for a connection that is refused. */
+  data: { readonly id: number } | undefined = undefined;
   /** Each client has its own: servers remember whom they have redirected. */
   readonly remoteAddress: string;
   readonly remotePort = 1;
@@ -92,7 +93,7 @@ class SimSocket implements Surface {
       // The session uses its buffer again.
       bytes: Buffer.from(bytes.subarray(start, start + count)),
       node: `${life.name}.${life.process.bootCount}`,
-      forwards: forwardsOf(this.data.id),
+      forwards: forwardsOf(this.data?.id ?? 0),
     };
     // A peer that has closed its end reads nothing any more.
     const isTaken = this.#connection.isClosed || this.#connection.send(answer, count);

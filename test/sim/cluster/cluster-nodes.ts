@@ -171,6 +171,7 @@ export class ClusterNodes {
       slotHash: swarm.slotHash,
       endsInDoubt: swarm.endsInDoubt,
       holdsUnits: swarm.holdsUnits === true,
+      hasUsers: swarm.hasUsers === true,
       version: isOlder ? "0.2.0" : "1",
       shape: { mode: swarm.mode, initialSets, replicationFactor, writeQuorum },
       bootId: bootIdOf(life.process),

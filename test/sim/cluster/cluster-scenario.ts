@@ -1,7 +1,7 @@
 /**
  * The scenario "cluster": replica sets of production's nodes (core, shell, store) with spares, a coordinator, some
  * clients, faults; then no faults, and everything must work, be there, and be the same on every node of a set.
- * The scenario "plain" does the same to one set in the plain mode, "held" with long commands, and "crc16" with that slot hash.
+ * The scenario "plain" does the same to one set in the plain mode, "held" with long commands, "users" while users change, and "crc16" with that slot hash.
  *
  *   safety phase: faults ─► liveness phase: every client is served in time ─► all keys are read ─► nodes agree ─► checks
  */
@@ -35,6 +35,7 @@ import {
   withHeldUnits,
   withOlderNode,
 } from "./cluster-swarm.ts";
+import { UserChanges } from "./user-changes.ts";
 
 const SECOND = 1_000_000;
 /** With no faults left, answers come within that time. */
@@ -80,6 +81,16 @@ export const CRC16_SCENARIO: Scenario = {
     clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", (swarm) => ({
       ...swarm,
       slotHash: "crc16",
+    })).run(seed, options),
+};
+
+/** Users are made and deleted, in a plain cluster for every fourth seed. */
+export const USERS_SCENARIO: Scenario = {
+  name: "users",
+  run: (seed, options) =>
+    clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", (swarm) => ({
+      ...swarm,
+      hasUsers: true,
     })).run(seed, options),
 };
 
@@ -186,6 +197,7 @@ class ClusterRun {
   #play(): void {
     for (const process of this.#world.processes.values()) if (!process.isUp) process.boot();
     this.#faults.start();
+    if (this.#swarm.hasUsers === true) this.#changeUsers();
     this.#runFor(this.#swarm.lengthMicros);
     this.#faults.stop();
     this.#isLivenessPhase = true;
@@ -201,6 +213,16 @@ class ClusterRun {
     this.#compareNodes();
     if (this.#swarm.mode === "plain" && this.#nodes.sets.length > 1)
       throw new Error("a plain cluster has formed a second set");
+  }
+
+  #changeUsers(): void {
+    new UserChanges({
+      ...{ nodes: this.#nodes, scheduler: this.#world.scheduler },
+      ...{ random: this.#random.fork("users"), areClocksWild: this.#swarm.areClocksWild },
+      goesOn: () => this.#goesOn,
+      count: (what) => this.#events.set(what, (this.#events.get(what) ?? 0) + 1),
+      onFailure: (error) => this.#fail(error),
+    }).start();
   }
 
   get #isSettled(): boolean {

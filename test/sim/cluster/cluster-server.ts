@@ -6,6 +6,7 @@
  *                                                     └─► PeerForwarding ══ forward-transport.ts ══ other nodes
  */
 
+import { NodeUsers } from "../../../src/app/stored-users.ts";
 import { ByteBudget } from "../../../src/base/byte-budget.ts";
 import type { Logger } from "../../../src/base/logger.ts";
 import type { SlotHash } from "../../../src/base/slot.ts";
@@ -22,6 +23,7 @@ import type { SetShape } from "../../../src/cluster/node/formation.ts";
 import { ReplicationView } from "../../../src/cluster/node/replication-view.ts";
 import type { ReplicationOptions } from "../../../src/cluster/replication/options.ts";
 import { Config } from "../../../src/config/config.ts";
+import type { Users } from "../../../src/execution/access/users.ts";
 import type { Client } from "../../../src/execution/client.ts";
 import { TAKES_LONG } from "../../../src/execution/executor.ts";
 import type { Authority } from "../../../src/execution/node-authority.ts";
@@ -59,6 +61,7 @@ export interface ServerOptions {
   readonly slotHash: SlotHash;
   readonly endsInDoubt: boolean;
   readonly holdsUnits: boolean;
+  readonly hasUsers: boolean;
   /** The version of dkv that other nodes take this one for. */
   readonly version: string;
   readonly storeShape: StoreShape;
@@ -102,6 +105,8 @@ const DEFERS_OFTEN = { creditBytes: 8, crowdedBytes: 4 * KIB };
 const RUN_ID = "0".repeat(40);
 /** What must hold is over sooner with a short wait for the quorum. */
 const ARGUMENTS = "--bind 127.0.0.1 --maxmemory 256mb --cluster-quorum-timeout 1000".split(" ");
+const USERS = ["--user", "default on nopass ~* &* +@all -latency"];
+const USERS_TIMEOUT_MS = 1000;
 
 export class ClusterServer {
   readonly #life: Life;
@@ -130,7 +135,7 @@ export class ClusterServer {
     const life = this.#life;
     const { clock, random, fileSystem, name } = life;
     const { ensemble, logger, shape, replication, retainBytesMax, bootId } = this.#options;
-    const { observer, rebalances, slotsPerMove, slotHash, version } = this.#options;
+    const { observer, rebalances, slotsPerMove, slotHash, version, hasUsers } = this.#options;
     const coordinator = new MemoryCoordinator(ensemble, {
       clock,
       sessionTimeoutMs: SESSION_MS,
@@ -160,16 +165,32 @@ export class ClusterServer {
       ...{ clock, logger, host: simHost(bootId), processMemory: SIM_MEMORY, runId: RUN_ID },
       ...{ largeBytes: this.#largeBytes, store: this.store, cluster: this.#serverNode() },
       config: Config.load({
-        argv: [...this.#arguments(), "--cluster-slot-hash", slotHash],
+        argv: [...this.#arguments(), "--cluster-slot-hash", slotHash, ...(hasUsers ? USERS : [])],
         environment: {},
       }),
       listen: listenOn({ life, forwardsOf: (session) => this.#forwards.get(session) ?? 0 }),
       onShutdown: () => undefined,
       onFatal: (error) => life.exit(error),
     });
+    if (hasUsers) await this.#startUsers();
     this.#forwarding.serve(() => this.#server!.peerLink());
     if (this.#options.holdsUnits) this.#holdUnits(this.#server);
     this.#server.listen();
+  }
+
+  #startUsers(): Promise<void> {
+    const { clock, fileSystem } = this.#life;
+    const { identity, topology, admitted } = this.#node;
+    return new NodeUsers({
+      ...{ clock, fileSystem, directory: DIRECTORY, logger: this.#options.logger },
+      ...{ ...identity, topology, admitted, coordinator: this.coordinator },
+      ...{ port: this.#forwarding.userLinks, hasCoordinatorAuth: true },
+      timeoutMs: () => USERS_TIMEOUT_MS,
+    }).start(this.users);
+  }
+
+  get users(): Users {
+    return this.#server!.context.users;
   }
 
   /** No simulated time passes within a turn, so no transaction or script would take long by itself. */

@@ -66,6 +66,8 @@ export interface ClusterSwarm extends Swarm {
   readonly holdsUnits?: boolean;
   /** Whether the first node calls itself 0.2.0 until it starts again. No log may take format 3 meanwhile. */
   readonly hasOlderNode?: boolean;
+  /** Whether users change all the time. `default` lacks one command, so all forwarded units carry it. */
+  readonly hasUsers?: boolean;
   readonly initialSets: number;
   readonly spares: number;
   readonly clusterWeights: Partial<Record<ClusterFaultKind, number>>;

@@ -1,0 +1,178 @@
+/** Forwarded commands run as their client's user, by every route. */
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { NO_LEASE } from "../../src/execution/access/users.ts";
+import { until } from "../support/dkv-cluster.ts";
+import { askText, encodeRequest, nextValue } from "../support/raw-connection.ts";
+import type { ClusterMember } from "../support/static-cluster.ts";
+import { ask, bulk, KINDS, RoutingFixture } from "./routing-fixture.ts";
+
+const OK = "+OK\r\n";
+const READ = "return(redis.call('get',ARGV[1]))";
+const NO_KEY = /can't access at least one of the keys/;
+
+describe.each([...KINDS])("links: %s", (kind) => {
+  let fixture: RoutingFixture;
+  let version = 0;
+  /** Two keys of one slot of the second set. Alice has only the first. */
+  let own = "";
+  let secret = "";
+
+  const setUsers = (users: Record<string, string>, members = fixture.cluster.members) => {
+    const lines = Object.entries(users).map(([name, rules]): [string, string] => [
+      name,
+      `on nopass ${rules}`,
+    ]);
+    for (const { server } of members) {
+      server.context.users.lease = { ...NO_LEASE, usersVersion: version + 1 };
+      server.context.users.install(new Map(lines));
+    }
+    if (members.includes(owner())) version++;
+  };
+  const owner = (): ClusterMember => fixture.cluster.writer(1);
+  const logIn = async (name: string) => {
+    const connection = await fixture.connect();
+    expect(await ask(connection, `AUTH ${name} -`)).toEqual([OK]);
+    return connection;
+  };
+
+  beforeAll(async () => {
+    fixture = await RoutingFixture.of(kind, [1, 1]);
+  });
+  afterAll(() => fixture.cluster.stop());
+  beforeEach(async () => {
+    fixture.renew();
+    fixture.redirect("forward");
+    own = `a:{${fixture.there}}`;
+    secret = `b:{${fixture.there}}`;
+    setUsers({ alice: "~a:* +@all", bob: "~b:* +@all", root: "~* &* +@all" });
+    expect(await ask(await fixture.connect(), `MSET ${own} mine ${secret} hidden`)).toEqual([OK]);
+  });
+  afterEach(() => fixture.cluster.links.modes.clear());
+
+  test("a script reads no foreign key, and the owner logs the client's address", async () => {
+    const alice = await logIn("alice");
+    const [mine, foreign, info] = await ask(
+      alice,
+      ...[`EVAL ${READ} 1 ${own} ${own}`, `EVAL ${READ} 1 ${own} ${secret}`, "CLIENT INFO"],
+    );
+    expect(mine).toBe(bulk("mine"));
+    expect(foreign).toMatch(NO_KEY);
+    const [entry] = owner().server.context.denials.entries;
+    expect(entry).toMatchObject({ username: "alice", object: secret, context: "lua" });
+    expect(entry!.client).toContain(/ addr=\S+ /.exec(info!)![0]);
+  });
+
+  test("nor does it in a transaction, under WATCH or as a function", async () => {
+    const library = `#!lua name=reads\nredis.register_function('read', function(_, ARGV) ${READ} end)`;
+    expect(await askText(await fixture.connect(), "FUNCTION", "LOAD", "REPLACE", library)).toMatch(
+      "reads",
+    );
+    const alice = await logIn("alice");
+    const transaction = ["MULTI", `EVAL ${READ} 1 ${own} ${secret}`, "EXEC"];
+    expect((await ask(alice, ...transaction)).at(-1)).toMatch(NO_KEY);
+    expect((await ask(alice, `WATCH ${own}`, ...transaction)).at(-1)).toMatch(NO_KEY);
+    expect((await ask(alice, `FCALL read 1 ${own} ${secret}`))[0]).toMatch(NO_KEY);
+  });
+
+  test("users take turns on one link, and on one connection", async () => {
+    const read = `EVAL ${READ} 1 ${own} ${secret}`;
+    const clients = await Promise.all(["alice", "root", "alice", "default"].map(logIn));
+    const reads = (replies: string[]) => replies.map((reply) => reply === bulk("hidden"));
+    for (let round = 0; round < 20; round++) {
+      const replies = await Promise.all(clients.map((client) => ask(client, read)));
+      expect(reads(replies.flat())).toEqual([false, true, false, true]);
+    }
+    const turns = [read, "AUTH root -", read, "AUTH alice -", read, "RESET", read];
+    const refusedBefore = fixture.cluster.writer(0).server.context.cluster!.router.counts.refusals;
+    const replies = reads(await ask(clients[0]!, ...turns));
+    expect(replies).toEqual([false, false, true, false, false, false, true]);
+    const { counts } = fixture.cluster.writer(0).server.context.cluster!.router;
+    expect(counts.refusals).toBe(refusedBefore);
+  });
+
+  test("a user needs no right for the commands that routing sends in place of its own", async () => {
+    const admin = await fixture.connect();
+    const [loaded] = await ask(admin, `SCRIPT LOAD return(${version})`);
+    await ask(admin, `EVAL return(-${version}) 0`);
+    const results = [`:${version}\r\n`, `:-${version}\r\n`];
+    const evaluated = new Bun.CryptoHasher("sha1").update(`return(-${version})`).digest("hex");
+    const shas = [loaded!.split("\r\n")[1], evaluated];
+    const calls = shas.map((sha) => `EVALSHA ${sha} 1 ${own}`);
+    const rights = shas.map((sha) => `+evalsha|${sha}`).join(" ");
+    setUsers({ alice: `~* ${rights} +multi +exec +randomkey +keys` });
+    const alice = await logIn("alice");
+    expect(await ask(alice, ...calls)).toEqual(results);
+    expect((await ask(alice, "MULTI", ...calls, "EXEC")).at(-1)).toBe(`*2\r\n${results.join("")}`);
+    const [random, keys, script] = await ask(alice, "RANDOMKEY", "KEYS *", `EVAL return 1 ${own}`);
+    expect([random![0], keys!.includes(own), script!.slice(0, 7)]).toEqual(["$", true, "-NOPERM"]);
+  });
+
+  test("the owner runs nothing by users that are older than the sender's", async () => {
+    const narrowed = { root: "~a:* +@all" };
+    setUsers(narrowed, [fixture.cluster.writer(0)]);
+    const { router } = fixture.cluster.writer(0).server.context.cluster!;
+    const { refusals } = router.counts;
+    let isAnswered = false;
+    const reply = ask(await logIn("root"), `EVAL ${READ} 1 ${own} ${secret}`).finally(() => {
+      isAnswered = true;
+    });
+    await until("the owner refuses", async () => isAnswered || router.counts.refusals > refusals);
+    setUsers(narrowed);
+    expect((await reply)[0]).toMatch(NO_KEY);
+  });
+
+  test.each([
+    ["narrowed", { root: "~a:* +@all" }, /^-NOPERM/],
+    ["deleted", {}, /^-NOAUTH/],
+  ])("a command is sent again with the rights of its %s user", async (_, users, refusal) => {
+    const { links } = fixture.cluster;
+    const client = await logIn("root");
+    const { clients } = fixture.cluster.writer(0).server.context;
+    links.modes.set(owner().id, "refuse");
+    const replies = ask(client, `GET ${secret}`, "AUTH default -");
+    await until("the client is another user", async () =>
+      [...clients.all()].every(({ user }) => user.name !== "root"),
+    );
+    setUsers(users);
+    links.modes.clear();
+    expect((await replies)[0]).toMatch(refusal);
+  });
+
+  test("a queued command that has lost its right fails within EXEC", async () => {
+    const client = await logIn("root");
+    await ask(client, "MULTI", `GET ${own}`, `GET ${secret}`);
+    setUsers({ root: "~a:* +@all -multi" });
+    expect((await ask(client, "EXEC"))[0]).toStartWith(`*2\r\n${bulk("mine")}-NOPERM ACLs rules`);
+  });
+
+  test("a client that waits at another node gets NOPERM when it loses its right", async () => {
+    const list = `${secret}:list`;
+    const client = await logIn("root");
+    client.send(encodeRequest(["BLPOP", list, "0"]));
+    const admin = await fixture.connect(1);
+    await until("the client waits", async () => fixture.cluster.links.frames.length >= 3);
+    setUsers({ root: "~a:* +@all" });
+    expect(await nextValue(client)).toMatch(/^-NOPERM/);
+    expect(await ask(admin, `RPUSH ${list} x`, `LLEN ${list}`)).toEqual([":1\r\n", ":1\r\n"]);
+  });
+
+  test("a node without its lease holds commands, then refuses them and new clients", async () => {
+    const { users } = fixture.cluster.writer(0).server.context;
+    const alice = await logIn("alice");
+    const held = Promise.withResolvers<void>();
+    const lease = { ...users.lease, isCurrent: false };
+    lease.changed = () => {
+      held.resolve();
+      return Bun.sleep(1);
+    };
+    users.lease = lease;
+    const reply = ask(alice, `GET ${own}`);
+    await Promise.race([held.promise, reply.then(() => Promise.reject(new Error("not held")))]);
+    lease.isCurrent = true;
+    expect(await reply).toEqual([bulk("mine")]);
+    Object.assign(lease, { isCurrent: false, lapsedMs: 60_000 });
+    const replies = await ask(alice, `GET ${own}`, "AUTH bob -", "PING");
+    replies.push(`${await nextValue(await fixture.connect())}`);
+    for (const each of replies) expect(each).toStartWith("-TRYAGAIN this node cannot confirm");
+  });
+});
