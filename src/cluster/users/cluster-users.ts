@@ -17,6 +17,7 @@ import { HeldUsers, type HeldUsersOptions } from "./held-users.ts";
 import { FENCE_MS, isOutvoted, LEASE_MS } from "./user-lease.ts";
 import {
   CONTENDED,
+  damageOf,
   IN_DOUBT,
   readFresh,
   removeHolders,
@@ -76,16 +77,25 @@ export class ClusterUsers {
 
   /** Returns false if it has to be tried again. */
   async #load(own: () => StoredLines | undefined): Promise<boolean> {
+    const { coordinator, admitted } = this.#options;
     try {
-      await this.#write((lines) => (lines === undefined ? own() : undefined));
-      const stored = await readFresh(this.#options.coordinator, USERS_PATH);
+      let stored = await readFresh(coordinator, USERS_PATH);
+      if (stored === undefined) {
+        const brought = own();
+        // Until then this node's own document may name the version that it had before an upgrade.
+        if (brought !== undefined) await admitted;
+        await this.#write((lines) => (lines === undefined ? brought : undefined));
+        stored = await readFresh(coordinator, USERS_PATH);
+      }
       if (stored !== undefined) this.held.take(stored.data);
       return true;
     } catch (error) {
       if (error === UNREACHABLE || error === IN_DOUBT || error === CONTENDED) return false;
       if (!(error instanceof CommandError || error instanceof DocumentError)) throw error;
-      const problem = error.message.replace(/^ERR /, "");
-      throw new StartupError(`cannot start with the users: ${problem}`, { cause: error });
+      const problem = error instanceof DocumentError ? damageOf(error) : error.reply;
+      throw new StartupError(`cannot start with the users: ${problem.replace(/^ERR /, "")}`, {
+        cause: error,
+      });
     }
   }
 

@@ -142,12 +142,15 @@ function parseStored(
     return usersDocument.parse(USERS_PATH, data);
   } catch (error) {
     if (!(error instanceof DocumentError)) throw error;
-    problem = error.message;
+    problem = damageOf(error);
   }
   if (startsOver === true) return undefined;
-  throw new CommandError(
-    `ERR ${problem}. If the document is damaged, \`dkv users reset --all\` makes an empty one`,
-  );
+  throw new CommandError(problem);
+}
+
+/** Returns the error reply for a users document that cannot be read. */
+export function damageOf({ message }: DocumentError): string {
+  return `ERR ${message}. If the document is damaged, \`dkv users reset --all\` makes an empty one`;
 }
 
 function nextDocument(

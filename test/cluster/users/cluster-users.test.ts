@@ -52,6 +52,20 @@ describe("a cluster without users", () => {
     expect([world.document, clusterOf(world).format]).toEqual([undefined, 1]);
   });
 
+  test("takes the users of its last older node, once that has registered its upgrade", () => {
+    const world = new UsersWorld(1, 1);
+    world.register(1, "0.2.0");
+    const admission = Promise.withResolvers<void>();
+    const started = world.start(1, ALICE, admission.promise);
+    world.pass(1000);
+    world.forget(1);
+    world.register(1);
+    admission.resolve();
+    world.settled(started);
+    world.pass(1000);
+    expect(admitting(world)).toEqual([0, 1]);
+  });
+
   test("gets a format with the first user that a change of the mode keeps", () => {
     const cluster = clusterOf(withAlice(1));
     const changed = [cluster, withMode(cluster, "plain"), withMode(cluster, "sharded")];

@@ -66,13 +66,13 @@ export class UsersWorld extends CoordinatedWorld {
   }
 
   /** Starts a process of the node, with `own` as the users of its configuration. */
-  async start(index: number, own?: StoredLines): Promise<void> {
+  async start(index: number, own?: StoredLines, admitted = Promise.resolve()): Promise<void> {
     const id = idOf(index);
     const { clock, logger } = this;
     const coordinator = this.connect();
     const topology = new CurrentTopology(new Topology(0, []));
     const users = new ClusterUsers({
-      ...{ coordinator, clock, logger, topology, nodeId: id, admitted: Promise.resolve() },
+      ...{ coordinator, clock, logger, topology, nodeId: id, admitted },
       port: {
         start: (receiver) => {
           node.receiver = receiver;

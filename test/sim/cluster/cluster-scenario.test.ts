@@ -12,6 +12,7 @@ import {
   clusterScenario,
   HELD_SCENARIO,
   PATCHES_SCENARIO,
+  USERS_SCENARIO,
 } from "./cluster-scenario.ts";
 import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
 
@@ -85,6 +86,17 @@ test(
         reports.some(({ counts }) => (counts?.get(name) ?? 0) > 1),
         name,
       ).toBe(true);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  `a cluster does so while its users change, and admits no deleted one, ${HELD_SEEDS} seeds`,
+  () => {
+    const reports = Array.from({ length: HELD_SEEDS }, (_, at) =>
+      USERS_SCENARIO.run(FIRST_SEED + at),
+    );
+    expect(reports.some(({ counts }) => (counts?.get("changes of users") ?? 0) > 1)).toBe(true);
   },
   TIMEOUT_MS,
 );
