@@ -3,7 +3,8 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 
 const JARS = "/usr/share/java";
-const SERVER_JARS = ["zookeeper.jar", "slf4j-simple.jar"];
+/** TLS needs Netty's codec, which comes with ZooKeeper's package but is missing in the manifest of its jar. */
+const SERVER_JARS = ["zookeeper.jar", "slf4j-simple.jar", "netty-codec.jar"];
 
 /** Empty: servers can be started here. Else what is missing, and which Debian packages have it. */
 export function missingForZookeeper(): string {

@@ -171,7 +171,9 @@ describe("docker-compose.plain.yml", () => {
     expect(new Set(addresses).size).toBe(3);
     expect([0, 1, 2].map((at) => haproxy.environment[`NODE_${at}`])).toEqual(addresses);
     const used = [...read("docker/haproxy.cfg").matchAll(/\$\{(\w+)\}/g)].map(([, name]) => name);
-    expect(new Set(used)).toEqual(new Set([...Object.keys(haproxy.environment), "PASSWORD"]));
+    expect(new Set(used)).toEqual(
+      new Set([...Object.keys(haproxy.environment), "PASSWORD", "TLS_DIR"]),
+    );
   });
 });
 

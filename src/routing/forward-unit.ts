@@ -71,6 +71,8 @@ export interface ForwardUnit extends RequestBytes {
   readonly protocol: 2 | 3;
   /** Undefined if the unit needs no check: its client may do everything, or the node sends it of its own. */
   readonly user?: UnitUser | undefined;
+  /** The client uses TLS, so replies that name nodes have their TLS ports. */
+  readonly isOnTls?: boolean;
   /** The number of requests. */
   readonly requests: number;
   /** Whether the sender takes the outcome "deferred". */

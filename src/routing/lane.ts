@@ -179,6 +179,11 @@ export class LaneUnit implements ForwardUnit {
     return this.plan?.isChecked === true ? undefined : this.lane.client.routing!.unitUser;
   }
 
+  /** A node that announces a TLS port has a version that knows the flag. */
+  get isOnTls(): boolean {
+    return this.lane.client.isOnTls && this.set?.writer?.tlsPort !== undefined;
+  }
+
   get database(): number | undefined {
     return this.lane.database;
   }

@@ -6,14 +6,15 @@
  *        8     8  epoch     of the replica set, as the sender knows it
  *       16     2  slot      with flag 4: the database
  *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts)
- *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster, 8: has a user
+ *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster, 8: has a user,
+ *                            16: the client uses TLS
  *       20     4  requests  their number, at least one
  *       24        with flag 8: the version of the users (8), the lengths of name and address (4 each), name, address
  *        …     …  requests, in RESP, as a client would send them
  *
  * All integers are little-endian. The response is the reply to the unit's last request.
  *
- * The flags 16 to 128 are free. Such a flag can announce another field between the header and the requests.
+ * The flags 32 to 128 are free. Such a flag can announce another field between the header and the requests.
  * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/formats.ts).
  */
 import { putWord, wordAt } from "../base/bytes.ts";
@@ -37,7 +38,8 @@ const FLAG_WATCHED = 1;
 const FLAG_RESP3 = 2;
 const FLAG_PLAIN = 4;
 const FLAG_USER = 8;
-const FLAGS = FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN | FLAG_USER;
+const FLAG_TLS = 16;
+const FLAGS = FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN | FLAG_USER | FLAG_TLS;
 const USER_FIXED_BYTES = 16;
 const TWO_32 = 2 ** 32;
 
@@ -90,6 +92,7 @@ export function writeUnit(unit: ForwardUnit, batch: ForwardBatch): void {
     (unit.isWatched ? FLAG_WATCHED : 0) |
     (unit.protocol === 3 ? FLAG_RESP3 : 0) |
     (user === undefined ? 0 : FLAG_USER) |
+    (unit.isOnTls === true ? FLAG_TLS : 0) |
     (database === undefined ? 0 : FLAG_PLAIN);
   const kindNumber = kind === "command" ? 0 : KINDS.indexOf(kind);
   putNumber(buffer, at, unit.client);
@@ -110,6 +113,7 @@ export class UnitHeader {
   isWatched = false;
   protocol: 2 | 3 = 2;
   user: UnitUser | undefined = undefined;
+  isOnTls = false;
   requests = 0;
   /** The offset of the requests in the bytes that were read. */
   start = 0;
@@ -130,6 +134,7 @@ export class UnitHeader {
     this.kind = kind;
     this.isWatched = (flags & FLAG_WATCHED) !== 0;
     this.protocol = (flags & FLAG_RESP3) !== 0 ? 3 : 2;
+    this.isOnTls = (flags & FLAG_TLS) !== 0;
     this.requests = wordAt(bytes, start + 20) >>> 0;
     this.start = start + UNIT_HEADER_BYTES;
     if ((flags & FLAG_USER) === 0) this.user = undefined;

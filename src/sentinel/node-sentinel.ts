@@ -12,6 +12,7 @@ import { DocumentFolder } from "../cluster/coordination/document-folder.ts";
 import { type SentinelDocument, sentinelDocument } from "../cluster/coordination/documents.ts";
 import { PRESENCE_PATH, SENTINEL_SUFFIX } from "../cluster/coordination/paths.ts";
 import type { Config } from "../config/config.ts";
+import { audienceOf } from "../execution/cluster-context.ts";
 import type { RoutedNode } from "../routing/forward-unit.ts";
 import type { Server } from "../server/server.ts";
 import { FormerClients } from "./former-clients.ts";
@@ -58,6 +59,7 @@ export class NodeSentinel {
       nodeId: node.id,
       topology: node.topology,
       clock,
+      audience: () => audienceOf({ isOnTls: config.get("sentinel-tls") }, config),
       isServed: (set) => node.unservedMs(set) === 0,
       isLinked: options.isLinked,
       sentinelPortOf: (nodeId) => this.#ports.get(nodeId),

@@ -9,6 +9,7 @@
  */
 import type { Clock } from "../base/clock.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
+import { type Audience, hostFor, portFor } from "../cluster/endpoint.ts";
 import { nodesOf, type TopologyNode, type TopologySet } from "../cluster/topology.ts";
 
 /** A master that is reachable and serves nothing counts as down after this time. A handover takes far less. */
@@ -49,6 +50,8 @@ export interface SentinelViewOptions {
   readonly nodeId: string;
   readonly topology: CurrentTopology;
   readonly clock: Clock;
+  /** Returns how nodes are named to the clients of the port. */
+  audience(): Audience;
   /** Returns true if the set's writer is known to serve. */
   isServed(set: TopologySet): boolean;
   /** Returns true if this node has a connection to the other one. */
@@ -105,10 +108,12 @@ export class SentinelView {
   }
 
   /** A killed node keeps its presence until its session ends, but loses its links at once. */
-  #instanceOf({ id, host, port, health }: TopologyNode): SentinelInstance {
+  #instanceOf(node: TopologyNode): SentinelInstance {
+    const { id, health } = node;
+    const audience = this.#options.audience();
     const { nodeId, isLinked } = this.#options;
     const isDown = id !== nodeId && (health === "fail" || !isLinked(id));
-    return { nodeId: id, host, port, isDown };
+    return { nodeId: id, host: hostFor(node, audience), port: portFor(node, audience), isDown };
   }
 
   /** A node of the set that is down stays in the list with its last port. A failed spare may be gone for good. */

@@ -167,6 +167,7 @@ export class PeerSession {
     if (this.isIdle) {
       this.#actAs(unit.user);
       this.session.reply.protocol = unit.protocol;
+      this.session.isOnTls = unit.isOnTls === true;
       this.#database = this.session.database = unit.database ?? 0;
     }
     if (this.isIdle && !this.isReserved) {

@@ -175,11 +175,12 @@ export class ClusterCamera implements ClusterView {
     return { id, epoch, slots: clientSpans(fields.get("slots")), isDraining, nodes };
   }
 
-  /** The port of the kind that this tool speaks, if the node has one. */
+  /** The port of the kind that this tool speaks, if the node has one. With TLS the host is the one that certificates name. */
   #addressOf(node: ReadonlyMap<string, ReplyValue>): ServerAddress {
     const [plain, secure] = [node.get("port"), node.get("tls-port")];
-    const port = this.#options.tls === undefined ? (plain ?? secure) : (secure ?? plain);
-    return { host: `${node.get("ip")}`, port: Number(port) };
+    const ip = `${node.get("ip")}`;
+    if (this.#options.tls === undefined) return { host: ip, port: Number(plain ?? secure) };
+    return { host: `${node.get("endpoint") || ip}`, port: Number(secure ?? plain) };
   }
 
   /** Empty when the node does not answer in time. */

@@ -40,6 +40,8 @@ export interface CampaignOptions {
   /** plain: clients use several databases, and transactions over many keys (transactions.ts). */
   readonly mode: ClusterMode;
   readonly slotHash?: SlotHash;
+  /** TLS between the nodes of dkv. */
+  readonly hasTls?: boolean;
   readonly seed: number;
   readonly minutes: number;
   /** So many moves of slots under way are interrupted, and then it ends, whatever the time. */

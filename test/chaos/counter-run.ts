@@ -4,6 +4,7 @@
  */
 import { type SlotHash, slotOfName } from "../../src/base/slot.ts";
 import { SimRandom } from "../sim/random.ts";
+import { peerTlsFlags } from "../support/certificates.ts";
 import { type ClusterProcess, DkvCluster } from "../support/dkv-cluster.ts";
 import { Counters, type WrongCounter } from "./counters.ts";
 import { Queues } from "./queues.ts";
@@ -14,6 +15,7 @@ export interface CounterRunOptions {
   readonly disturbances: number;
   readonly clientsPerNode: number;
   readonly slotHash?: SlotHash;
+  readonly hasTls?: boolean;
   readonly say: (line: string) => void;
 }
 
@@ -151,6 +153,7 @@ export async function runCounters(options: CounterRunOptions): Promise<CounterRe
   const startMs = performance.now();
   const cluster = await DkvCluster.start({
     ...{ sets: SETS, slotHash: options.slotHash, nodesPerSet: NODES_PER_SET, writeQuorum: 2 },
+    flags: options.hasTls === true ? peerTlsFlags() : [],
   });
   const ports = cluster.nodes.map(({ port }) => port);
   const queues = new Queues(TAGS.slice(0, ports.length), ports);

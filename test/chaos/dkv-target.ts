@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { CLIENT_SLOT_COUNT } from "../../src/base/client-slot.ts";
 import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
+import { peerTlsFlags } from "../support/certificates.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { setsSeenBy } from "./cluster-view.ts";
 import { LabProcess } from "./lab-process.ts";
@@ -30,11 +31,13 @@ export class DkvTarget implements Target {
   readonly replicationPort = PEER_PORT;
   readonly #options: TargetOptions;
   readonly #slotHash: SlotHash;
+  readonly #tlsFlags: readonly string[];
 
   constructor(options: TargetOptions) {
     this.#options = options;
     this.mode = options.mode;
     this.#slotHash = options.slotHash ?? "crc32";
+    this.#tlsFlags = options.hasTls === true ? peerTlsFlags() : [];
     const { network, directory, coordinators } = options;
     this.coordination = new LabZookeeper(network, directory, coordinators);
     this.nodes = options.hosts.map((host) => {
@@ -77,7 +80,7 @@ export class DkvTarget implements Target {
       "cluster-move-rate": MOVE_RATE,
     };
     const words = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, value]);
-    const program = [...DKV, ...words, ...SMALL];
+    const program = [...DKV, ...words, ...SMALL, ...this.#tlsFlags];
     node.process.start([...network.under(node.host), ...under, ...program]);
   }
 

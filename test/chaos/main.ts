@@ -42,6 +42,7 @@ const values = new Command("npm run chaos --")
       .choices(SLOT_HASHES)
       .default("crc32"),
   )
+  .option("--tls", "the links between dkv's nodes have TLS", false)
   .option("--seed <n>", "of the choice of faults and commands", `${Date.now() % 1_000_000}`)
   .option("--sets <n>", "replica sets (default: 3; plain: 1)")
   .option("--nodes <n>", "of each set, its writer included (default: 3; redis: 2)")
@@ -74,6 +75,7 @@ const values = new Command("npm run chaos --")
     readonly rate: string;
     readonly faults?: string;
     readonly overlap: string;
+    readonly tls: boolean;
     readonly once: boolean;
     readonly messages: boolean;
     readonly users: boolean;
@@ -106,6 +108,7 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
   const moves = values.moves === undefined ? undefined : Number(values.moves);
   if (moves !== undefined && target !== "dkv") refuse(`slots of ${target} are not moved`);
   if (values.users && target !== "dkv") refuse(`each node of ${target} has its own users`);
+  if (values.tls && target !== "dkv") refuse(`--tls is for dkv, not for ${target}`);
   const known = faultsFor(target, moves !== undefined, say);
   const faults = values.faults?.split(",") ?? known;
   const strange = faults.filter((name) => !known.includes(name));
@@ -117,6 +120,7 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     moves,
     mode: values.mode,
     slotHash: values.slotHash,
+    hasTls: values.tls,
     sets: Number(values.sets ?? (values.mode === "plain" ? 1 : 3)),
     nodesPerSet: Number(values.nodes ?? (target === "dkv" ? 3 : 2)),
     writeQuorum: Number(values.quorum),
@@ -184,6 +188,7 @@ async function countDuring(disturbances: number): Promise<number> {
     disturbances,
     clientsPerNode: 4,
     slotHash: values.slotHash,
+    hasTls: values.tls,
     say,
   });
   const text = JSON.stringify(report, null, 2);

@@ -40,6 +40,8 @@ export interface TargetOptions {
   readonly mode: ClusterMode;
   /** Of dkv; crc32 by default. */
   readonly slotHash?: SlotHash;
+  /** TLS between the nodes of dkv. */
+  readonly hasTls?: boolean;
   readonly sets: number;
   readonly nodesPerSet: number;
   readonly writeQuorum: number;

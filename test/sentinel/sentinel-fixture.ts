@@ -1,8 +1,10 @@
 /** A Sentinel port in this process, with a topology that the test sets. */
+
 import { TlsSetup } from "../../src/app/tls-setup.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { CurrentTopology } from "../../src/cluster/current-topology.ts";
+import { OPERATORS } from "../../src/cluster/endpoint.ts";
 import { type NodeHealth, Topology, type TopologyNode } from "../../src/cluster/topology.ts";
 import { Config } from "../../src/config/config.ts";
 import { SentinelPort } from "../../src/sentinel/sentinel-port.ts";
@@ -40,6 +42,7 @@ export class SentinelFixture {
     this.config = Config.load({ argv, environment: {} });
     const nodeId = "f".repeat(40);
     this.view = new SentinelView({
+      audience: () => OPERATORS,
       name: NAME,
       nodeId,
       topology: this.topology,

@@ -38,6 +38,7 @@ function randomUnit(random: SimRandom): ForwardUnit {
       undefined,
       { name: "\xff".repeat(random.below(300)), version: 2 ** 41, address: "::1:7" },
     ]),
+    isOnTls: random.below(2) === 0,
     requests: 1 + random.below(2 ** 32 - 1),
     bytes: Array.from({ length: 1 + random.below(3) }, (_, i) => Buffer.alloc(1 + i, 65 + i)),
     settle: () => undefined,

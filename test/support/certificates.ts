@@ -184,3 +184,11 @@ export function serverFlags({ certFile, keyFile, authorityFile }: TestCertificat
     ...["--tls-ca-cert-file", authorityFile],
   ];
 }
+
+/** The flags for TLS between nodes at any addresses, with a new authority. */
+export function peerTlsFlags(): string[] {
+  const certificate = new TestAuthority("dkv test authority").issue("node", {
+    names: ["dkv-node"],
+  });
+  return ["--tls-cluster", "yes", "--tls-cluster-name", "dkv-node", ...serverFlags(certificate)];
+}

@@ -7,6 +7,7 @@ import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSy
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type SlotHash, slotOf } from "../../src/base/slot.ts";
+import type { TestCertificate } from "./certificates.ts";
 import { dkvWith } from "./dkv-program.ts";
 import { freePort } from "./ports.ts";
 import { decodeReply, encodeRequest, RawConnection, type ReplyValue } from "./raw-connection.ts";
@@ -28,6 +29,8 @@ export interface DkvClusterOptions {
   /** Nodes that are not there yet: nothing is served, and nothing waited for, until a test adds them. */
   readonly absent?: number;
   readonly zookeepers?: 1 | 3;
+  /** The one ZooKeeper server has only TLS, with this certificate. The nodes' flags have to fit. */
+  readonly zookeeperCertificate?: TestCertificate;
   readonly slotHash?: SlotHash | undefined;
   readonly flags?: readonly string[];
   /** Nodes have an HTTP port, too. */
@@ -191,7 +194,7 @@ export class DkvCluster {
 
   /** Resolves once every slot is served, and every node says so. */
   static async start(options: DkvClusterOptions): Promise<DkvCluster> {
-    const zookeeper = await Zookeeper.start(options.zookeepers ?? 1);
+    const zookeeper = await Zookeeper.start(options.zookeepers ?? 1, options.zookeeperCertificate);
     const cluster = new DkvCluster(zookeeper, options);
     try {
       const { sets, nodesPerSet, spares = 0, absent = 0 } = options;

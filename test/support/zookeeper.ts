@@ -8,7 +8,9 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync
 import * as net from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import * as tls from "node:tls";
 import { missingForZookeeper, zookeeperCommand } from "../../scripts/zookeeper-server.ts";
+import type { TestCertificate } from "./certificates.ts";
 import { freePort } from "./ports.ts";
 
 const START_MS_MAX = 60_000;
@@ -33,6 +35,8 @@ export class ZookeeperProcess {
   readonly clientPort = freePort();
   readonly peerPort = freePort();
   readonly electionPort = freePort();
+  /** With it, a server that runs alone has only TLS on its client port, and demands certificates of the same authority. */
+  certificate: TestCertificate | undefined = undefined;
   readonly #directory: string;
   #child: Bun.Subprocess | undefined;
 
@@ -49,7 +53,6 @@ export class ZookeeperProcess {
       const peers = `${address}:${peerPort}:${electionPort}`;
       return `server.${index + 1}=${peers};${address}:${clientPort}`;
     });
-    const alone = [`clientPort=${this.clientPort}`, `clientPortAddress=${this.place.address}`];
     const lines = [
       `tickTime=${TICK_MS}`,
       "initLimit=100",
@@ -58,9 +61,24 @@ export class ZookeeperProcess {
       "maxSessionTimeout=60000",
       "maxClientCnxns=0",
       "admin.enableServer=false",
-      ...(servers.length === 1 ? alone : members),
+      ...(servers.length === 1 ? this.#portLines() : members),
     ];
     writeFileSync(join(this.#directory, "zoo.cfg"), `${lines.join("\n")}\n`);
+  }
+
+  #portLines(): string[] {
+    const { certificate, clientPort, place } = this;
+    if (certificate === undefined)
+      return [`clientPort=${clientPort}`, `clientPortAddress=${place.address}`];
+    const keyStore = join(this.#directory, "server.pem");
+    writeFileSync(keyStore, certificate.key + certificate.cert);
+    return [
+      `secureClientPort=${clientPort}`,
+      `secureClientPortAddress=${place.address}`,
+      "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
+      `ssl.keyStore.location=${keyStore}`,
+      `ssl.trustStore.location=${certificate.authorityFile}`,
+    ];
   }
 
   /** Does not wait until it serves. */
@@ -109,7 +127,7 @@ export class Zookeeper {
   }
 
   /** Starts `count` servers; resolves once each takes sessions. */
-  static async start(count: 1 | 3): Promise<Zookeeper> {
+  static async start(count: 1 | 3, certificate?: TestCertificate): Promise<Zookeeper> {
     const directory = mkdtempSync(join(tmpdir(), "dkv-zookeeper-"));
     const servers = Array.from(
       { length: count },
@@ -117,6 +135,7 @@ export class Zookeeper {
     );
     const zookeeper = new Zookeeper(directory, servers);
     servers.forEach((server, index) => {
+      server.certificate = certificate;
       server.configure(index + 1, servers);
     });
     for (const server of servers) server.launch();
@@ -148,9 +167,19 @@ export class Zookeeper {
 export function modeOf(server: ZookeeperProcess): Promise<string | undefined> {
   return new Promise((resolve) => {
     let answer = "";
-    const socket = net.connect({ port: server.clientPort, host: server.place.address });
-    socket.setTimeout(1000, () => socket.destroy());
-    socket.on("connect", () => socket.write("srvr"));
+    const { certificate: own } = server;
+    const place = { port: server.clientPort, host: server.place.address };
+    const socket =
+      own === undefined
+        ? net.connect(place)
+        : tls.connect({
+            ...place,
+            cert: own.cert,
+            key: own.key,
+            ca: readFileSync(own.authorityFile),
+          });
+    socket.setTimeout(own === undefined ? 1000 : 10_000, () => socket.destroy());
+    socket.on(own === undefined ? "connect" : "secureConnect", () => socket.write("srvr"));
     socket.on("data", (bytes: Buffer) => {
       answer += bytes.toString("latin1");
     });

@@ -38,7 +38,7 @@ const PEER_NEEDS_TLS =
 const PEER_LACKS_TLS =
   "no connection to a peer: it has no TLS for nodes, and this node has tls-cluster yes. Set tls-cluster there, or tls-cluster optional here until all nodes have it";
 const CHECK_CERTIFICATES =
-  "Check both nodes: each needs tls-cluster, and a certificate that has not expired, from an authority in the other's tls-ca-cert-file, for servers and clients, with the name in tls-cluster-name or else its announced host";
+  "If this continues, check both nodes: each needs tls-cluster, and a certificate that has not expired, from an authority in the other's tls-ca-cert-file, for servers and clients, with the name in tls-cluster-name or else its announced host";
 
 /** The reason for a link that the acceptor ended without a word. With TLS 1.3 a refused dialer learns no more. */
 export const CLOSED_BY_ACCEPTOR = `${TLS_PROBLEM}the peer closed the connection, and may have refused this node's certificate`;

@@ -174,8 +174,11 @@ describe("certificates of nodes", () => {
     connect(good, bad);
     connect(bad, good);
     for (const words of ["no connection to a peer", "connection to the peer port closed"])
-      await logged(good, new RegExp(`${reason.source}.* ${words}. Check both nodes`));
-    await logged(bad, /TLS: .* no connection to a peer. Check both nodes/);
+      await logged(
+        good,
+        new RegExp(`${reason.source}.* ${words}. If this continues, check both nodes`),
+      );
+    await logged(bad, /TLS: .* no connection to a peer. If this continues, check both nodes/);
     expect([...good.in.events, ...good.out.events]).toEqual([]);
   });
 
