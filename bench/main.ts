@@ -1,6 +1,6 @@
 /**
  * Entry of all load benchmarks: `bench` (against redis-server), `bench cpu`, `bench collections`, `bench ycsb`, `bench large`,
- * `bench pubsub`, `bench noisy`, `bench cluster`, `bench forward`, `bench tls`.
+ * `bench pubsub`, `bench noisy`, `bench cluster`, `bench forward`, `bench tls`, `bench users`.
  *
  * Without arguments it runs the canonical comparison. Exit status: 0, or 1 when `--assert` is given and a budget was
  * missed, or when moving slots did harm, or 2 when the benchmark could not run.
@@ -27,6 +27,7 @@ import { SCRIPT_WORKLOADS } from "./scripts/workloads.ts";
 import { longStream } from "./streams/long-stream.ts";
 import { STREAM_WORKLOADS, streams } from "./streams/streams.ts";
 import { TLS_PARTS, tls } from "./tls.ts";
+import { users } from "./users.ts";
 import { ycsb } from "./ycsb.ts";
 
 type Size = "full" | "quick" | "smoke";
@@ -467,6 +468,11 @@ async function runTls(flags: TlsFlags): Promise<number> {
   });
 }
 
+async function runUsers(flags: Omit<TlsFlags, "only">): Promise<number> {
+  const { requests, rounds } = TLS_SIZES[sizeOf(flags)];
+  return await users({ ...common(flags), requests, rounds: flags.rounds ?? rounds });
+}
+
 async function runEviction(flags: EvictionFlags): Promise<number> {
   const size = EVICTION_SIZES[sizeOf(flags)];
   const workingSetBytes = sizeBytes(flags.workingSet ?? size.workingSet);
@@ -676,6 +682,11 @@ withTarget(withCommonOptions(program.command("tls")))
   .option("--only <parts>", `of ${TLS_PARTS.join(",")}`, words(TLS_PARTS), [...TLS_PARTS])
   .option("--rounds <n>", "alternating rounds; medians are reported", count)
   .action((flags: TlsFlags) => run(flags, () => runTls(flags)));
+
+withTarget(withCommonOptions(program.command("users")))
+  .description("server CPU for GET by a user with five key patterns, over that for default")
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .action((flags: Omit<TlsFlags, "only">) => run(flags, () => runUsers(flags)));
 
 withTarget(withCommonOptions(program.command("eviction")))
   .description("a cache smaller than its working set, against redis-server: hits, p99, disk")

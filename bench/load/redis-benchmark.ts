@@ -20,6 +20,8 @@ export interface RedisBenchmarkRun {
   threads: number;
   /** The client's certificate; undefined: no TLS. */
   tls?: { certFile: string; keyFile: string; authorityFile: string } | undefined;
+  /** Undefined: the user `default`. */
+  login?: { name: string; password: string } | undefined;
   /** Each request has a connection of its own. */
   isReconnecting?: boolean;
 }
@@ -45,6 +47,7 @@ export async function runRedisBenchmark(run: RedisBenchmarkRun): Promise<LoadRes
     ...(tls
       ? ["--tls", "--cacert", tls.authorityFile, "--cert", tls.certFile, "--key", tls.keyFile]
       : []),
+    ...(run.login ? ["--user", run.login.name, "-a", run.login.password] : []),
     ...(run.isReconnecting === true ? ["-k", "0"] : []),
     ...(typeof run.test === "string" ? ["-t", run.test] : run.test),
   ];
