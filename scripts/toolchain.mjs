@@ -68,6 +68,13 @@ const NEEDS = [
     skips: "smoke runs of the benchmarks, comparison with Redis",
   },
   {
+    program: "openssl",
+    debian: "openssl",
+    usedFor: ["test"],
+    installedFor: ["test"],
+    skips: "the commands of the page on security",
+  },
+  {
     program: "strace",
     debian: "strace",
     usedFor: ["test"],
