@@ -1,5 +1,6 @@
 /** Forwarded commands run as their client's user, by every route. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { clientSlotOf } from "../../src/base/client-slot.ts";
 import { NO_LEASE } from "../../src/execution/access/users.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { askText, encodeRequest, nextValue } from "../support/raw-connection.ts";
@@ -72,6 +73,21 @@ describe.each([...KINDS])("links: %s", (kind) => {
     expect((await ask(alice, ...transaction)).at(-1)).toMatch(NO_KEY);
     expect((await ask(alice, `WATCH ${own}`, ...transaction)).at(-1)).toMatch(NO_KEY);
     expect((await ask(alice, `FCALL read 1 ${own} ${secret}`))[0]).toMatch(NO_KEY);
+  });
+
+  test("the owner checks its part of a scattered command", async () => {
+    const { cluster } = fixture;
+    const here = cluster.keyOf(0, 0, "a:");
+    const slot = clientSlotOf(Buffer.from(here));
+    let there = "";
+    for (let at = 0; there === ""; at++) {
+      const key = `a:there${at}`;
+      if (clientSlotOf(Buffer.from(key)) === slot && cluster.ownerOf(key) === owner()) there = key;
+    }
+    const alice = await logIn("alice");
+    expect(await ask(alice, `EXISTS ${here} ${there}`)).toEqual([":0\r\n"]);
+    setUsers({ alice: `~${here} +@all` }, [owner()]);
+    expect((await ask(alice, `EXISTS ${here} ${there}`))[0]).toStartWith("-NOPERM");
   });
 
   test("users take turns on one link, and on one connection", async () => {
@@ -175,4 +191,26 @@ describe.each([...KINDS])("links: %s", (kind) => {
     replies.push(`${await nextValue(await fixture.connect())}`);
     for (const each of replies) expect(each).toStartWith("-TRYAGAIN this node cannot confirm");
   });
+});
+
+test("in a plain cluster a forwarded SORT reads no foreign key", async () => {
+  const fixture = await RoutingFixture.plain("memory");
+  try {
+    const lines = new Map([["alice", "on nopass ~a:* +@all"]]);
+    for (const { server } of fixture.cluster.members) server.context.users.install(lines);
+    const sort = "SORT a:list BY nosort GET secret:*";
+    const replica = await fixture.connect(0, 1);
+    const replies = await ask(
+      replica,
+      "SET secret:1 x",
+      "RPUSH a:list 1",
+      sort,
+      "AUTH alice -",
+      sort,
+    );
+    expect(replies[2]).toBe(`*1\r\n${bulk("x")}`);
+    expect(replies[4]).toContain("denied due to insufficient ACL permissions");
+  } finally {
+    await fixture.cluster.stop();
+  }
 });

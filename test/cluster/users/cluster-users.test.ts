@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import {
   clusterDocument,
   hasUsers,
+  usersDocument,
   withMode,
 } from "../../../src/cluster/coordination/documents.ts";
 import { CLUSTER_PATH, USERS_PATH } from "../../../src/cluster/coordination/paths.ts";
@@ -202,6 +203,24 @@ describe("a node", () => {
     expect(admitting(world)).toEqual([0, 1]);
     world.pass(1000);
     expect(world.lines.filter((line) => line.includes("serves no client"))).toHaveLength(1);
+  });
+
+  test("does not rely on witnesses that a write of unknown outcome may have replaced", () => {
+    const world = withAlice(3);
+    world.setPresent(2, false);
+    world.pass(1000);
+    world.setCoordinator(1, false);
+    world.nodes[2]!.side = 1;
+    world.setPresent(2, true);
+    world.setPresent(1, false);
+    const isWritten = () =>
+      usersDocument
+        .parse(USERS_PATH, world.ensemble.view.get(USERS_PATH)!.data)
+        .holders.some(({ nodeId, witnesses }) => nodeId === idOf(0) && witnesses[0] === idOf(2));
+    world.until("the write has arrived", isWritten);
+    world.setCoordinator(0, false);
+    world.pass(2 * LEASE_MS);
+    expect(world.admits(0, "alice")).toBe(false);
   });
 
   test("admits no client after a restart until it has read the document", () => {

@@ -3,10 +3,12 @@
  * writer had committed, goes on by log, and is the old or the new one whenever power fails. DKV_CHECKPOINT_SEEDS sets how
  * many worlds are played, DKV_CHECKPOINT_SEED where they begin.
  */
+
 import { describe, expect, test } from "bun:test";
 import { EpochTable } from "../../../src/cluster/replication/epoch-table.ts";
 import type { Checkpoint } from "../../../src/store/directory/checkpoint.ts";
 import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
+import { readUsersFile, writeUsersFile } from "../../../src/store/directory/users-file.ts";
 import { contentsAfter, differences, keysOf, MOVES_KEY } from "../../crash/history.ts";
 import { CrashStates, seededRandom } from "../../support/crash-states.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
@@ -93,10 +95,13 @@ test("A directory that installs a checkpoint shows what was committed and goes o
     await world.writer.session.flush();
     await partsOf(world.writer.session.store).lsm.compactAll();
     await beginAnew(node!);
+    const users = { clusterId: "c", lines: new Map([["app", "on"]]) };
+    writeUsersFile(node!.fileSystem, DIRECTORY, users);
     const staging = new CheckpointStaging(node!.fileSystem, DIRECTORY);
     await stage(checkpoint, staging);
     complete(staging, checkpoint);
     node!.session.store = await node!.replicated.install(staging);
+    expect(readUsersFile(node!.fileSystem, DIRECTORY)).toEqual(users);
     node!.durable = node!.last;
     const { facts } = node!.replicated;
     expect(facts).toMatchObject({ last: checkpoint.last, commit: checkpoint.last });
