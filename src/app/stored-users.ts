@@ -8,6 +8,7 @@ import { DiskError, StartupError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { CommandError } from "../base/reply-errors.ts";
 import { ClusterUsers, type ClusterUsersOptions } from "../cluster/users/cluster-users.ts";
+import { reconciled } from "../execution/access/configured-users.ts";
 import { BadRule } from "../execution/access/rules.ts";
 import type { UserLines } from "../execution/access/user-lines.ts";
 import type { Users } from "../execution/access/users.ts";
@@ -56,8 +57,12 @@ function install(users: Users, lines: UserLines): void {
 }
 
 /** For a server by itself. Throws StartupError. */
-export function storeUsersInFile(place: Place, users: Users, logger: Logger): void {
-  const { fileSystem, directory } = place;
+export function storeUsersInFile(
+  place: Place & Pick<NodeParts, "config">,
+  users: Users,
+  logger: Logger,
+): void {
+  const { fileSystem, directory, config } = place;
   if (users.configured !== undefined) {
     if (fileSystem.exists(`${directory}/${USERS_FILE}`)) logger.warn({}, FILE_UNUSED);
     return;
@@ -70,6 +75,8 @@ export function storeUsersInFile(place: Place, users: Users, logger: Logger): vo
     const problem = `${directory}/${USERS_FILE}: ${error.reply.slice("ERR ".length)}: ${advice}`;
     throw new StartupError(problem, { cause: error });
   }
+  const warn = (message: string) => logger.warn({}, message);
+  users.install(reconciled(config, users.lines, `${directory}/${USERS_FILE}`, warn));
   let isInDoubt = false;
   const store = (lines: UserLines): void => {
     if (!isInDoubt && areSameLines(lines, users.lines)) return;

@@ -31,6 +31,11 @@ export class Transaction {
     return this.#isDirty;
   }
 
+  /** While EXEC runs: the index of the current command. */
+  get place(): number {
+    return this.micros.length;
+  }
+
   /** Called when a command is refused: none of the queued ones will run. */
   fail(): void {
     this.#isDirty = true;

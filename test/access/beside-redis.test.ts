@@ -135,6 +135,29 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
     await expectSame(admins, lengths.map(wordsOf), (reply) => `${reply}`.replace(/[\da-f]/g, "x"));
   });
 
+  test("for a transaction that sets requirepass, of a client that has never logged in", async () => {
+    await expectLines(admins, "CONFIG SET requirepass a");
+    const pair = await open();
+    await expectLines(pair, "PING");
+    await expectLines(admins, "CONFIG SET requirepass ");
+    await expectLines(pair, "MULTI", "CONFIG SET requirepass b", "SET a 1", "EXEC", "PING");
+    await expectLines(admins, "CONFIG SET requirepass ");
+  });
+
+  test("for a transaction that changes users: each change is made once, and a wrong AUTH counts once", async () => {
+    const transaction = (...lines: string[]) => ["MULTI", ...lines, "EXEC"];
+    await expectLines(
+      admins,
+      ...["ACL SETUSER x", "ACL LOG RESET"],
+      ...transaction("CONFIG SET requirepass ", "ACL DELUSER x", "ACL SETUSER y (+get)"),
+      ...transaction("AUTH y wrong", "ACL SETUSER y (+set)", "ACL SETUSER y (+del)"),
+      ...["ACL GETUSER y", "ACL DELUSER y"],
+      ...transaction("CONFIG SET requirepass a", "ACL SETUSER default <a >b"),
+      ...["ACL GETUSER default", "CONFIG SET requirepass "],
+    );
+    await expectSame(admins, [wordsOf("ACL LOG")], (log) => (log as number[][])[0]![1]!);
+  });
+
   test("for acl-pubsub-default, requirepass and RESP3", async () => {
     const pair = await open();
     await expectSame(pair, [["HELLO", "3"]], () => "");
@@ -170,7 +193,8 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
     const check = (call: string) => ["EVAL", `return redis.acl_check_cmd(${call})`, "0"];
     await expectLines(admins, "ACL SETUSER t -exec");
     await expectLines(pair, "EXEC", "DISCARD");
-    await expectSame(pair, ["'get','a:2'", "'get','b'", "'del','a:2'", "'nosuch'"].map(check));
+    const calls = ["'get','a:2'", "'get','b'", "'publish'", "'del','a:2'", "'nosuch'"];
+    await expectSame(pair, calls.map(check));
     await expectLines(admins, "ACL SETUSER t (+sort %R~*)", "ACL SETUSER t off");
     await expectLines(pair, "SORT a:1 BY w* GET #", "SORT_RO a:2 GET #", "AUTH t p", "ACL WHOAMI");
     const timeless = (log: ReplyValue) =>

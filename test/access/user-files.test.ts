@@ -19,6 +19,8 @@ import {
 } from "../../src/execution/access/rules.ts";
 import { NO_USER } from "../../src/execution/access/user.ts";
 import { Users } from "../../src/execution/access/users.ts";
+import { askAll } from "../support/dkv-cluster.ts";
+import { DkvProcess } from "../support/dkv-process.ts";
 import { ManagedDkv, runDkv } from "../support/managed-dkv.ts";
 import { askValue, RawConnection } from "../support/raw-connection.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
@@ -98,6 +100,7 @@ describe("a user line", () => {
 
   test.each([
     [["user"], "wrong number of arguments"],
+    [['user "" on'], "can't be empty"],
     [["user a on -flushal"], "'-flushal': Unknown command"],
     [["user a on hush"], "a password begins with >"],
     [["user a on (>hush)"], "Syntax error"],
@@ -209,8 +212,11 @@ describe("aclfile", () => {
     const client = await RawConnection.open(server.port);
     try {
       await askValue(client, "ACL", "SETUSER", "added");
+      await askValue(client, "CONFIG", "SET", "requirepass", "secret");
       expect(await askValue(client, "ACL", "SAVE")).toBe("OK");
-      expect(fs.readFileSync(file, "utf8")).toStartWith("user added off resetchannels -@all\n");
+      expect(fs.readFileSync(file, "utf8")).toStartWith(
+        `user added off resetchannels -@all\nuser default on ${HASH} ~* &* +@all\n`,
+      );
       fs.writeFileSync(file, bad);
       const error = `${await askValue(client, "ACL", "LOAD")}`;
       expect(error.match(/(?<=conf:)\d/g)).toEqual(["2", "3", "4", "5"]);
@@ -229,4 +235,24 @@ describe("aclfile", () => {
     expect(JSON.stringify(result)).toContain("Aborting the start because of ACL errors");
     expect(JSON.stringify(result)).not.toContain("hush");
   });
+});
+
+test("a requirepass that is added later closes a server whose stored default has no password", async () => {
+  const place = { directory: `${directory}/stored`, arguments: [] };
+  const open = await DkvProcess.start(place);
+  try {
+    expect(await askAll(open.port, ["ACL SETUSER default -flushall".split(" ")])).toEqual(["OK"]);
+  } finally {
+    await open.kill();
+  }
+  const closed = await DkvProcess.start({ ...place, arguments: ["--requirepass", "secret"] });
+  try {
+    expect(await askAll(closed.port, [["PING"], ["AUTH", "secret"], ["FLUSHALL"]])).toEqual([
+      expect.stringContaining("NOAUTH"),
+      "OK",
+      expect.stringContaining("NOPERM"),
+    ]);
+  } finally {
+    await closed.kill();
+  }
 });

@@ -1,7 +1,6 @@
 /** The commands that change users: ACL SETUSER, DELUSER, LOAD and SAVE. */
 import { CommandError } from "../../base/reply-errors.ts";
-import { SPACE_OR_NUL } from "../../execution/access/command-rights.ts";
-import { BAD_NAME, loadUsers, saveUsers } from "../../execution/access/configured-users.ts";
+import { loadUsers, problemOfName, saveUsers } from "../../execution/access/configured-users.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
@@ -20,9 +19,8 @@ function wordsOf(request: Request, first: number): string[] {
 
 function setUser(context: CommandContext): void {
   const [name, ...words] = wordsOf(context.request, 2) as [string, ...string[]];
-  if (SPACE_OR_NUL.test(name)) throw new CommandError(`ERR ${BAD_NAME}`);
-  // Redis takes this name, and then cannot load the file that it saves.
-  if (name === "") throw new CommandError("ERR Usernames can't be empty");
+  const problem = problemOfName(name);
+  if (problem !== undefined) throw new CommandError(`ERR ${problem}`);
   changeUsers(context, (lines) => withRules(context.server, lines, name, words));
   context.reply.ok();
 }
@@ -46,7 +44,10 @@ function load(context: CommandContext): void {
 
 function save({ server: { config, users }, reply }: CommandContext): void {
   if (config.get("aclfile") === "") throw new CommandError(NO_FILE);
-  saveUsers(config, users.lines);
+  // Without its line, `default` would lose a password of CONFIG SET at the next start.
+  const plain =
+    config.get("requirepass") === "" ? [] : [[DEFAULT_USER, users.plainDefault] as const];
+  saveUsers(config, new Map([...plain, ...users.lines]));
   reply.ok();
 }
 

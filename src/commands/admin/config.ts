@@ -44,9 +44,10 @@ function set(context: CommandContext): void {
     const isText = Buffer.from(value).toString("latin1") === request.latin1(at + 1);
     pairs.push([request.latin1(at), isText ? value : undefined]);
   }
+  const setsPassword = pairs.some(([name]) => name.toLowerCase() === "requirepass");
+  if (setsPassword) server.users.spare(client);
   const error = server.config.set(pairs);
-  if (error === undefined && pairs.some(([name]) => name.toLowerCase() === "requirepass"))
-    passOnRequirepass(context);
+  if (error === undefined && setsPassword) passOnRequirepass(context);
   // The other nodes take over notify-keyspace-events (routing/pubsub/shared-state.ts).
   server.broker.holdReplyIfPlain(client);
   if (error === undefined) reply.ok();

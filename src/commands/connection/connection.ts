@@ -75,12 +75,14 @@ function authenticate(
     server.users.logIn(client, user);
     return true;
   }
-  server.denials.add(client, {
-    reason: "auth",
-    context: client.transaction === undefined ? "toplevel" : "multi",
-    object: loggedName(request, 0),
-    username: nameAt === undefined ? DEFAULT_USER : loggedName(request, nameAt),
-  });
+  // A transaction may run again, and its refusals count once.
+  if (client.work.noteLookup())
+    server.denials.add(client, {
+      reason: "auth",
+      context: client.transaction === undefined ? "toplevel" : "multi",
+      object: loggedName(request, 0),
+      username: nameAt === undefined ? DEFAULT_USER : loggedName(request, nameAt),
+    });
   reply.error(WRONG_PASSWORD);
   return false;
 }

@@ -4,32 +4,51 @@ import { hasAllChannels } from "../../execution/access/configured-users.ts";
 import { applyRules, BadRule, parseRules } from "../../execution/access/rules.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
 import { checkSize, passwordRule, type UserLines } from "../../execution/access/user-lines.ts";
+import type { Client } from "../../execution/client.ts";
 import type { CommandContext, ServerContext } from "../../execution/handler.ts";
+
+type Edit = (lines: UserLines) => UserLines;
+type Outcome = { readonly before: UserLines } | { readonly error: CommandError };
+
+/** The changes that a client's current command has made, by their place in the transaction. No run takes them back. */
+const OUTCOMES = new WeakMap<Client, Map<number, Outcome>>();
+
+function outcomesOf(client: Client): Map<number, Outcome> {
+  if (!OUTCOMES.has(client)) {
+    OUTCOMES.set(client, new Map());
+    client.work.atEnd(() => OUTCOMES.delete(client));
+  }
+  return OUTCOMES.get(client)!;
+}
+
+async function outcomeOf({ users }: ServerContext, edit: Edit): Promise<Outcome> {
+  let before = users.lines;
+  try {
+    await users.store.change((lines) => {
+      before = lines;
+      return edit(lines);
+    });
+    return { before };
+  } catch (error) {
+    if (error instanceof CommandError) return { error };
+    throw error;
+  }
+}
 
 /**
  * Has the store of the users apply `edit`, and returns the lines as they were before. The handler runs again when the change is
  * in effect, so it calls this before it replies.
  */
-export function changeUsers(
-  context: CommandContext,
-  edit: (lines: UserLines) => UserLines,
-): UserLines {
-  const { server, client, store } = context;
-  const outcome = store.prepare(async () => {
-    server.users.spare(client);
-    let before = server.users.lines;
-    try {
-      await server.users.store.change((lines) => {
-        before = lines;
-        return edit(lines);
-      });
-      return { before };
-    } catch (error) {
-      if (error instanceof CommandError) return { error };
-      throw error;
-    }
-  }, "users");
-  if (outcome.error !== undefined) throw outcome.error;
+export function changeUsers({ server, client, store }: CommandContext, edit: Edit): UserLines {
+  const outcomes = outcomesOf(client);
+  const place = client.transaction?.place ?? 0;
+  if (!outcomes.has(place))
+    store.prepare(async () => {
+      server.users.spare(client);
+      outcomes.set(place, await outcomeOf(server, edit));
+    }, `users ${place}`);
+  const outcome = outcomes.get(place)!;
+  if ("error" in outcome) throw outcome.error;
   return outcome.before;
 }
 
@@ -58,7 +77,11 @@ export function withRules(
 /** Called after CONFIG SET of `requirepass`. Gives the password to `default`, if the lines define that user. */
 export function passOnRequirepass(context: CommandContext): void {
   const { server, client } = context;
-  if (!server.users.lines.has(DEFAULT_USER) && !client.work.hasPrepared("users")) return;
+  const { lines: before } = server.users;
+  const outcomes = outcomesOf(client);
+  const place = client.transaction?.place ?? 0;
+  // The first run decides: a later command of the transaction may define `default`.
+  if (!outcomes.has(place) && !before.has(DEFAULT_USER)) outcomes.set(place, { before });
   const words = ["resetpass", passwordRule(server.config.get("requirepass"))];
   changeUsers(context, (lines) => withRules(server, lines, DEFAULT_USER, words));
 }

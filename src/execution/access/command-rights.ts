@@ -26,7 +26,8 @@ export function lowerCase(text: string): string {
 }
 
 function mark(allowed: Uint8Array, target: RuleTarget, isAllowed: boolean): void {
-  for (const { id } of [target, ...target.subcommands]) allowed[id] = Number(isAllowed);
+  allowed[target.id] = Number(isAllowed);
+  for (const { id } of target.subcommands) allowed[id] = Number(isAllowed);
 }
 
 export class CommandRights {
@@ -96,7 +97,7 @@ export class CommandRights {
         words.push((isAllowed ? "+" : "-") + target.name);
         mark(described, target, isAllowed);
       }
-      if (isAllowed) continue;
+      if (isAllowed || this.firstArguments.size === 0) continue;
       for (const first of this.firstArguments.get(target.id) ?? [])
         words.push(`+${target.name}|${first}`);
     }
@@ -104,18 +105,22 @@ export class CommandRights {
   }
 }
 
-/**
- * Returns the categories in which most commands differ from `base`, the one with the fewest exceptions first. Only the commands of
- * Redis 7.0 count, so the result is the same as there.
- */
+/** Only the commands of Redis 7.0 count for the nearest categories, so the result is the same as there. */
+const COUNTED = CATEGORIES.map((name) => ({
+  name,
+  ids: targetsIn(name)!.flatMap(({ id, isInRedis70 }) => (isInRedis70 ? [id] : [])),
+}));
+
+/** Returns the categories in which most commands differ from `base`, the one with the fewest exceptions first. */
 function nearestCategories(allowed: Uint8Array, base: boolean): string[] {
   const left = allowed.slice();
   const chosen: string[] = [];
   for (;;) {
-    const [best] = CATEGORIES.map((name) => {
-      const counted = targetsIn(name)!.filter((each) => each.isInRedis70);
-      const misses = counted.filter(({ id }) => left[id] === Number(base)).length;
-      return { name, misses, hits: counted.length - misses };
+    const [best] = COUNTED.map(({ name, ids }) => {
+      let allowedCount = 0;
+      for (let i = 0; i < ids.length; i++) allowedCount += left[ids[i]!]!;
+      const misses = base ? allowedCount : ids.length - allowedCount;
+      return { name, misses, hits: ids.length - misses };
     })
       .filter(({ misses, hits }) => hits > misses)
       .sort((one, other) => one.misses - other.misses || other.hits - one.hits);

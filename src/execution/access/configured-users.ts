@@ -12,11 +12,10 @@ import type { Config } from "../../config/config.ts";
 import { quoteByteWord } from "../../config/quoting.ts";
 import { type Assignment, configurationError, displayLine } from "../../config/sources.ts";
 import { BAD_SYNTAX, SPACE_OR_NUL } from "./command-rights.ts";
-import { applyRules, BadRule, READ, UserRules, WRITE } from "./rules.ts";
+import { applyRules, BadRule, parseRules, READ, UserRules, WRITE } from "./rules.ts";
 import { DEFAULT_USER } from "./user.ts";
 import { checkSize, passwordRule, type UserLines } from "./user-lines.ts";
 
-export const BAD_NAME = "Usernames can't contain spaces or null characters";
 const BOTH_SOURCES =
   "Configuring dkv with users defined in the configuration and at the same setting an ACL file path is invalid. Define the users either in the ACL file or in the configuration, but not in both";
 const DUPLICATE = "Duplicate user found. A user can only be defined once in config files";
@@ -28,9 +27,17 @@ export function hasAllChannels(config: Config): boolean {
   return config.get("acl-pubsub-default") === "allchannels";
 }
 
+/** Returns the reason why no user can have this name. */
+export function problemOfName(name: string): string | undefined {
+  // Redis takes this name, and then cannot load the file that it saves.
+  if (name === "") return "Usernames can't be empty";
+  return SPACE_OR_NUL.test(name) ? "Usernames can't contain spaces or null characters" : undefined;
+}
+
 /** Throws BadRule. */
 function rulesOf(config: Config, name: string, words: readonly string[]): UserRules {
-  if (SPACE_OR_NUL.test(name)) throw new BadRule("", BAD_NAME);
+  const problem = problemOfName(name);
+  if (problem !== undefined) throw new BadRule("", problem);
   return applyRules(new UserRules(hasAllChannels(config)), words);
 }
 
@@ -50,6 +57,15 @@ function reconcile(config: Config, rules: UserRules, place: string, warn: Warn):
       `'user default nopass' at ${place} has no effect: clients need the password of requirepass. Remove one of them`,
     );
   } else warn(`requirepass has no effect: ${place} defines the user default. Remove one of them`);
+}
+
+/** Applies the same to users that were stored at `place`, perhaps before `requirepass` was set. Throws BadRule. */
+export function reconciled(config: Config, lines: UserLines, place: string, warn: Warn): UserLines {
+  const text = lines.get(DEFAULT_USER);
+  if (text === undefined) return lines;
+  const rules = parseRules(text);
+  reconcile(config, rules, place, warn);
+  return new Map(lines).set(DEFAULT_USER, rules.text());
 }
 
 function repeatsRequirepass(config: Config, rules: UserRules): boolean {

@@ -160,7 +160,7 @@ class Selector {
   #denialOfChannels({ channelUse }: CommandSpec, request: Request): Denial | undefined {
     const channels = this.#channels;
     if (channels === undefined) return undefined;
-    const end = channelUse === "first" ? 2 : request.count;
+    const end = channelUse === "first" ? Math.min(2, request.count) : request.count;
     for (let index = 1; index < end; index++) {
       const isAllowed =
         channelUse === "patterns"

@@ -208,7 +208,7 @@ export class LongCommand implements LongWork {
 
   /** The place of the running command in the client's transaction; 0 without one. */
   get #place(): number {
-    return this.client.transaction?.micros.length ?? 0;
+    return this.client.transaction?.place ?? 0;
   }
 
   /** Lets other work run. Rejects if the command cannot continue. */
