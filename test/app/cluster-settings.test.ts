@@ -1,5 +1,9 @@
 import { describe, expect, test } from "bun:test";
-import { type ClusterSettings, clusterSettings } from "../../src/app/cluster-settings.ts";
+import {
+  type ClusterSettings,
+  clusterSettings,
+  peerTlsOf,
+} from "../../src/app/cluster-settings.ts";
 import { Config } from "../../src/config/config.ts";
 
 function settingsOf(
@@ -129,5 +133,10 @@ describe("clusterSettings with TLS", () => {
     [`${SECRET} --tls-cluster optional --tls-peer-port 16379`, "another port than peer-port"],
   ])("a node with %s does not start", (flags, error) => {
     expect(() => of(flags)).toThrow(error);
+  });
+
+  test("a server by itself takes tls-cluster and tls-replication, and needs nothing for them", () => {
+    const argv = ["--tls-cluster", "yes", "--tls-replication", "yes"];
+    expect(peerTlsOf(Config.load({ argv, environment: {} }))).toBe("no");
   });
 });
