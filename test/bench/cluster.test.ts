@@ -54,9 +54,11 @@ test.skipIf(missing !== "")(
 test("ConstantLoad sees a pause, failures, lost writes and wrong reads", async () => {
   const values = new Map<string, string>();
   let isPaused = false;
+  let isWaiting = false;
   let count = 0;
   const client = {
     async set(key: string, value: string) {
+      isWaiting ||= isPaused;
       while (isPaused) await Bun.sleep(1);
       if (++count === 5) throw new Error("no");
       values.set(key, value);
@@ -67,18 +69,18 @@ test("ConstantLoad sees a pause, failures, lost writes and wrong reads", async (
   const load = new ConstantLoad(client, "k");
   load.start();
   await load.nextAcknowledgement();
-  await Bun.sleep(50);
+  while (count < 10) await Bun.sleep(1);
   expect(load.mark().commands).toBeGreaterThan(5);
   isPaused = true;
   const pausedAt = performance.now();
-  await Bun.sleep(100);
+  while (!isWaiting) await Bun.sleep(1);
+  await Bun.sleep(110);
   const next = load.nextAcknowledgement();
   isPaused = false;
   const pausedMs = (await next) - pausedAt;
   expect(pausedMs).toBeGreaterThanOrEqual(100);
   await load.stop();
-  // Of a command that was sent when it began; on a busy machine the first one comes later.
-  expect(load.mark().longestMs).toBeGreaterThanOrEqual(50);
+  expect(load.mark().longestMs).toBeGreaterThanOrEqual(100);
   expect(load.failures).toEqual(["no"]);
   expect(load.wrongReads).toEqual([]);
   expect(await load.readBack(client)).toEqual([]);

@@ -82,8 +82,11 @@ describe.skipIf(MISSING !== "")("acceptance: three copies that must all have a w
   test("both replicas killed while a write waits for them: no OK, and all copies agree after their restart", async () => {
     const { leading, others } = await begin();
     for (const each of others) each.signal("SIGSTOP");
+    const last = Number(await field(leading, "dkv", "cluster_last_frame"));
     const pending = leading.ask("SET", "key", "new");
-    await Bun.sleep(200);
+    await until("the write is in the writer's log", async () => {
+      return Number(await field(leading, "dkv", "cluster_last_frame")) > last;
+    });
     for (const each of others) await each.kill();
     expect(await pending).toMatch(UNANSWERED);
     for (const each of others) each.launch();

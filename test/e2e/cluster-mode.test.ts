@@ -140,7 +140,7 @@ describe.skipIf(MISSING !== "")("a plain cluster of two nodes", () => {
       "OK",
       1,
     ]);
-    expect(replica.output).toMatch(
+    await replica.untilLogged(
       /"configured":"sharded","mode":"plain".*follows the mode of its cluster/,
     );
   });

@@ -46,7 +46,7 @@ describe.skipIf(MISSING !== "")("an emptied replica", () => {
       reasons.add(reason);
       return reason === "ok\n";
     });
-    expect(replica.output).toContain("became a copy");
+    await replica.untilLogged("became a copy");
     expect([...reasons].join()).toContain("starting");
     expect([...reasons].join()).not.toContain("recovery.md");
     // Only a member may ask for this.

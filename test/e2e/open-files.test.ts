@@ -22,7 +22,7 @@ test("a store of many tables does not end for want of files", async () => {
     { stdout: "ignore", stderr: "ignore" },
   );
   let connection: RawConnection | undefined;
-  for (let i = 0; connection === undefined && i < 200; i++) {
+  for (let i = 0; connection === undefined && i < 1200; i++) {
     connection = await RawConnection.open(PORT).catch(() => undefined);
     if (connection === undefined) await Bun.sleep(50);
   }
@@ -33,13 +33,19 @@ test("a store of many tables does not end for want of files", async () => {
     connection!.send(encodeRequest(words));
     if ((await connection!.reply().catch(() => undefined)) === undefined) break;
   }
+  const tableCount = () =>
+    readdirSync(`${directory}/tables`).filter((name) => name.endsWith(".table")).length;
   await Bun.sleep(500);
+  let tables = tableCount();
+  for (let i = 0; tables <= LIMIT / 2 && i < 600; i++) {
+    await Bun.sleep(50);
+    tables = tableCount();
+  }
   const { exitCode } = child;
-  const tables = readdirSync(`${directory}/tables`).filter((name) => name.endsWith(".table"));
   connection!.close();
   child.kill("SIGKILL");
   await child.exited;
   rmSync(directory, { recursive: true });
-  expect(tables.length).toBeGreaterThan(LIMIT / 2);
+  expect(tables).toBeGreaterThan(LIMIT / 2);
   expect({ written, exitCode }).toEqual({ written: KEYS, exitCode: null });
 }, 90_000);

@@ -101,7 +101,7 @@ step("a directory with swapped databases serves at once as the first node", asyn
   await increment(founder);
   await untilAllShow();
   expect(await infoOf(founder, "cluster_write_quorum")).toBe("1");
-  expect(founder.output).toContain("has not reached its write quorum");
+  await founder.untilLogged("has not reached its write quorum");
 });
 
 step("two empty nodes become members under writes, and the write quorum rises to 2", async () => {
@@ -112,7 +112,7 @@ step("two empty nodes become members under writes, and the write quorum rises to
   });
   expect(await infoOf(founder, "cluster_write_quorum")).toBe("2");
   await untilAllShow();
-  for (const node of others) expect(node.output).toContain("became a copy");
+  for (const node of others) await node.untilLogged("became a copy");
   for (const node of cluster!.nodes) expect(node.output).not.toContain("formed with other values");
 });
 

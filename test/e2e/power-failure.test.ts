@@ -76,7 +76,7 @@ test.skipIf(MISSING !== "")(
       await untilTold(b, "OK");
       await until("there is a writer", () => hasWriter(cluster), words);
       await cluster.untilServing();
-      expect(b.output).toContain("is given up");
+      await b.untilLogged("is given up");
       for (const node of cluster.nodes) await expectAll(node);
       await write(c);
     } finally {
@@ -97,7 +97,7 @@ test.skipIf(MISSING !== "")("a node that was its set's only member goes on by it
     await until("it is the writer", () => hasWriter(cluster));
     await cluster.untilServing();
     await expectAll(node);
-    expect(node.output).toContain("is given up");
+    await node.untilLogged("is given up");
   } finally {
     await cluster.stop();
   }

@@ -101,7 +101,7 @@ test.skipIf(MISSING !== "")("a set that joined is retired, and its node used aga
     await first.ask("CLUSTER", "DRAIN", drained);
     await untilMasters(1, ([slots]) => slots === ALL);
     expect(await setIds(cluster)).not.toContain(drained);
-    expect(second.output).toContain("its replica set has been retired");
+    await second.untilLogged("its replica set has been retired");
     expect(await readAll(second)).toEqual(values);
     expect(await readAll(first)).toEqual(values);
 
@@ -112,7 +112,7 @@ test.skipIf(MISSING !== "")("a set that joined is retired, and its node used aga
     await untilMasters(1, ([slots]) => slots === ALL);
     await Bun.sleep(LOOKS_MS);
     expect(await setIds(cluster)).toHaveLength(1);
-    expect(second.output).toContain("data of a replica set that this node has no place in");
+    await second.untilLogged("data of a replica set that this node has no place in");
     expect(await readAll(second)).toEqual(values);
 
     await second.kill();

@@ -20,6 +20,8 @@
  *     @resp3                      HELLO 3 on this connection, its reply dropped
  *     @sleep 20                   milliseconds
  *
+ * A request that has to wait before the script continues follows a PING in one `raw>`: the PONG leaves when it waits.
+ *
  * run() plays a section and returns its text with every expectation that did not hold replaced by what the server
  * said: equal text means success, and the text itself is the rewritten file.
  */

@@ -246,15 +246,20 @@ describe("who may use the port", () => {
 
   test("a request that waits is answered before the process ends, and probes say that it is ending", async () => {
     server = await HttpServer.start();
-    await server.ask("CLIENT", "PAUSE", "600", "WRITE");
-    const put = server.fetch("/kv/late", { method: "PUT", body: "x" });
-    await Bun.sleep(100);
     const pid = Number(/process_id:(\d+)/.exec(`${await server.ask("INFO", "server")}`)![1]);
+    await server.ask("CLIENT", "PAUSE", "60000", "WRITE");
+    const inputBytes = async () =>
+      parseMetrics(await server!.text("/metrics")).get("redis_net_input_bytes_total")!;
+    const before = await inputBytes();
+    const put = server.fetch("/kv/late", { method: "PUT", body: "x" });
+    await until("the request has arrived", async () => (await inputBytes()) > before);
     process.kill(pid, "SIGTERM");
-    await Bun.sleep(100);
+    await until("the signal has arrived", async () => (await server!.text("/readyz")) !== "ok\n");
     const ready = await server.fetch("/readyz");
     expect([ready.status, await ready.text()]).toEqual([503, "stopping\n"]);
     expect((await server.fetch("/kv/late")).status).toBe(503);
+    expect(Bun.peek.status(put)).toBe("pending");
+    await server.ask("CLIENT", "UNPAUSE");
     expect((await put).status).toBe(204);
   });
 });

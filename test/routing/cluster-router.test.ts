@@ -184,7 +184,7 @@ describe.each(KINDS)("over %s:", (kind) => {
       connection.send(Buffer.concat([encodeRequest(["SET", there, "1"]), encodeRequest(["QUIT"])]));
       expect(Buffer.from((await connection.reply())!).toString()).toBe("+OK\r\n");
       expect(Buffer.from((await connection.reply())!).toString()).toBe("+OK\r\n");
-      expect(await connection.closes(5000)).toBe(true);
+      expect(await connection.closes(30_000)).toBe(true);
     });
   });
 

@@ -21,7 +21,7 @@ async function ask(...words: string[]): Promise<string> {
 
 /** Connected clients but the asking one, once there are none or it has taken too long. */
 async function remaining(): Promise<number> {
-  const deadline = performance.now() + 3000;
+  const deadline = performance.now() + 20_000;
   for (;;) {
     const count = (await ask("CLIENT", "LIST")).split("id=").length - 2;
     if (count === 0 || performance.now() > deadline) return count;

@@ -1,5 +1,7 @@
 /** A node that has given its writer role away and is about to end: who is told, and how long it waits. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
+import { clientsGone } from "../../src/routing/departure.ts";
+import { SimulatedClock } from "../support/simulated-clock.ts";
 import { ask, bulk, RoutingFixture } from "./routing-fixture.ts";
 
 const TIMEOUT_MS = 60_000;
@@ -43,18 +45,24 @@ test(
   "it waits as long as clients come, and not for ever",
   async () => {
     const { server } = memberOf(leaving().id);
-    const startMs = performance.now();
     await server.sendClientsAway();
-    const aloneMs = performance.now() - startMs;
+    /** Returns the simulated time until the wait ends. `meanwhile` runs every 100 ms of it. */
+    const waitMs = async (meanwhile: () => Promise<unknown>): Promise<number> => {
+      const clock = new SimulatedClock(0);
+      const startMs = clock.monotonicMs();
+      const gone = clientsGone(server.context.cluster!, clock);
+      while (Bun.peek.status(gone) === "pending" && clock.monotonicMs() - startMs < FOREVER_MS) {
+        await meanwhile();
+        clock.advance(100);
+        await Bun.sleep(0);
+      }
+      return clock.monotonicMs() - startMs;
+    };
+    const aloneMs = await waitMs(() => Promise.resolve());
     const client = await fixture.named(0, 1);
-    let isOver = false;
-    const busy = (async () => {
-      while (!isOver) expect(await ask(client, `SET ${fixture.here} 1`)).toHaveLength(1);
-    })();
-    await server.sendClientsAway();
-    isOver = true;
-    await busy;
-    const busyMs = performance.now() - startMs - aloneMs;
+    const busyMs = await waitMs(async () =>
+      expect(await ask(client, `SET ${fixture.here} 1`)).toHaveLength(1),
+    );
     expect(busyMs).toBeGreaterThan(aloneMs * 2);
     expect(busyMs).toBeLessThan(FOREVER_MS);
   },

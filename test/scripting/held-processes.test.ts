@@ -3,7 +3,13 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 import { PlainCluster } from "../support/plain-cluster.ts";
-import { askText, askValue, RawConnection } from "../support/raw-connection.ts";
+import {
+  askText,
+  askValue,
+  encodeRequest,
+  nextValue,
+  RawConnection,
+} from "../support/raw-connection.ts";
 
 /** A script waits here until the channel `go` has a subscriber. */
 const WAIT = "repeat until redis.call('pubsub','numsub','go')[2]>0";
@@ -54,8 +60,10 @@ describe("in a plain cluster", () => {
     const probes = async () =>
       Number(/cmdstat_role:calls=(\d+)/.exec(`${await writer!.ask("INFO", "commandstats")}`)![1]);
     await writer!.ask("CONFIG", "SET", "busy-reply-threshold", "0");
-    const reply = writer!.ask("EVAL", "while true do end", "0");
-    await Bun.sleep(200);
+    const caller = await RawConnection.open(writer!.port);
+    // The answer to PING leaves when the script has begun.
+    caller.send(Buffer.concat([["PING"], ["EVAL", "while true do end", "0"]].map(encodeRequest)));
+    expect(await nextValue(caller)).toBe("PONG");
     // Each replica passes this on to the writer, and waits 2 s for it.
     const pauses = replicas.map((replica) => replica.ask("CLIENT", "PAUSE", "1"));
     await Bun.sleep(200);
@@ -66,7 +74,8 @@ describe("in a plain cluster", () => {
       ["SCRIPT", "KILL"],
       ["CONFIG", "SET", "busy-reply-threshold", "100"],
     ]);
-    expect(await reply).toContain("Script killed");
+    expect(await nextValue(caller)).toContain("Script killed");
+    caller.close();
     expect(after).toBeGreaterThan(before);
   });
 

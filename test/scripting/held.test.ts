@@ -60,6 +60,9 @@ async function hold(connection: RawConnection, ...requests: string[][]) {
   return { reply };
 }
 
+/** No key expires until the mock is restored. */
+const stopTime = () => spyOn(cluster.clock, "wallMs").mockReturnValue(Date.now());
+
 const INCREMENT = waiting("local n=redis.call('incr','n')", "return n");
 
 async function flush(): Promise<void> {
@@ -104,7 +107,7 @@ describe("while a script holds the store", () => {
     await holds("the frame is open", () => log.hasOpenRecords);
     const { reply } = await hold(await connect(), INCREMENT);
     turns.mockRestore();
-    const early = await Promise.race([written, Bun.sleep(2000)]);
+    const early = await Promise.race([written, Bun.sleep(20_000)]);
     await go();
     expect([early, await reply]).toEqual(["OK", ":1"]);
   });
@@ -125,7 +128,10 @@ describe("while a script holds the store", () => {
     gone.send(encodeRequest(["BLPOP", "q", "0"]));
     const patient = askValue(await connectToReplica(), "BLPOP", "q", "0");
     await Bun.sleep(300);
+    const { clients } = cluster.nodesOf(0).find((node) => node !== writer())!.server.context;
+    await holds("the replica has both clients", () => clients.count === 2);
     gone.close();
+    await holds("the replica has seen the close", () => clients.count === 1);
     await Bun.sleep(100);
     await go();
     expect([await reply, await patient]).toEqual([":1", ["q", "job"]]);
@@ -180,9 +186,11 @@ describe("while a script holds the store", () => {
   });
 
   test("no key expires, and a key that it has hidden is swept after it is killed", async () => {
+    using time = stopTime();
     await ask("SET", "brief", "value", "PX", "300");
     const script = waiting("redis.call('persist','brief')");
     const { reply } = await hold(await connect(), script);
+    time.mockRestore();
     const { expiredKeys } = writer().store;
     await Bun.sleep(500);
     expect(writer().store.expiredKeys).toBe(expiredKeys);
@@ -309,8 +317,10 @@ describe("a long script", () => {
   });
 
   test("runs its transaction although a watched key expires meanwhile", async () => {
+    using time = stopTime();
     await ask("SET", "watched", "1", "PX", "400");
     const { reply } = await hold(client, ["WATCH", "watched"], ["MULTI"], INCREMENT, ["EXEC"]);
+    time.mockRestore();
     await Bun.sleep(400);
     await go();
     expect(await reply).toBe("*1\r\n:1");

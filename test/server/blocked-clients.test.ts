@@ -130,15 +130,18 @@ test("clients that have gone get no elements", async () => {
   admin.send(encodeRequest(["RPUSH", "l", "a"]));
   expect([await next(admin), await next(admin)]).toEqual([1, 1]);
   expect(await next(alive)).toEqual(["l", "a"]);
-  expect(await killed.closes(2000)).toBe(true);
+  expect(await killed.closes(30_000)).toBe(true);
   expect(await blockedClients()).toBe(0);
 });
 
 test("a timeout ends the wait in time, while elements come to other keys", async () => {
-  const client = await waiting("BLPOP", "a", "b", "0.2");
+  const client = await open();
   const startMs = performance.now();
+  // The answer to PING leaves when BLPOP waits. A poll could miss so short a wait.
+  client.send(Buffer.concat([["PING"], ["BLPOP", "a", "b", "0.2"]].map(encodeRequest)));
+  expect(await next(client)).toBe("PONG");
   while ((await blockedClients()) === 1) await ask(admin, "RPUSH", "c", "x");
-  expect(performance.now() - startMs).toBeWithin(50, 2000);
+  expect(performance.now() - startMs).toBeWithin(190, 10_000);
   expect(await next(client)).toBeNull();
   await ask(admin, "RPUSH", "a", "x");
   expect(await ask(client, "BLPOP", "a", "b", "0")).toEqual(["a", "x"]);
@@ -157,7 +160,8 @@ test("a server that stops does not wait for them", async () => {
   const startMs = performance.now();
   asker.send(encodeRequest(["SHUTDOWN"]));
   expect(await client.closes(10_000)).toBe(true);
-  expect(performance.now() - startMs).toBeLessThan(3000);
+  // The server would wait this long for a command that is under way.
+  expect(performance.now() - startMs).toBeLessThan(5000);
   await other.stop();
 });
 

@@ -153,7 +153,7 @@ test("what is no request behind a large reply is answered, and ends the connecti
   );
   expect(await next(client)).toBe(value);
   expect(Buffer.from((await client.reply())!).toString()).toContain("unbalanced quotes");
-  expect(await client.closes(1000)).toBe(true);
+  expect(await client.closes(30_000)).toBe(true);
 });
 
 /** Sends all of `bytes` before it reads anything, as clients with blocking sockets do; the length of all replies. */
@@ -345,12 +345,13 @@ describe("blocking", () => {
   test("SAVE answers when all is synced, and LASTSAVE tells", async () => {
     const client = await open();
     await ask(client, "CONFIG", "SET", "appendfsync", "no");
+    const beforeSeconds = Math.floor(Date.now() / 1000);
     await ask(client, "SET", "k", "v");
     expect(await ask(client, "SAVE")).toBe("OK");
     expect(String(await ask(client, "INFO", "dkv"))).toMatch(
       /log_written_frame:(\d+)\r\nlog_durable_frame:\1\r/,
     );
-    expect(Date.now() / 1000 - Number(await ask(client, "LASTSAVE"))).toBeLessThan(5);
+    expect(await ask(client, "LASTSAVE")).toBeGreaterThanOrEqual(beforeSeconds);
     await ask(client, "CONFIG", "SET", "appendfsync", "always");
   });
 

@@ -17,9 +17,11 @@ test("keys that expire during CLIENT PAUSE are hidden, and removed once it has e
   client = new Redis(dkv.port);
   await client.client("PAUSE", 60_000, "WRITE");
   await client.client("UNPAUSE");
-  for (let i = 0; i < 20; i++) await client.set(`k${i}`, "v", "PX", 3000);
-  await client.client("PAUSE", 60_000, "WRITE");
-  await Bun.sleep(3500);
+  // In one transaction, so that no key expires before the pause.
+  const transaction = client.multi();
+  for (let i = 0; i < 20; i++) transaction.set(`k${i}`, "v", "PX", 1000);
+  await transaction.client("PAUSE", 60_000, "WRITE").exec();
+  await Bun.sleep(1500);
   expect(await client.get("k0")).toBeNull();
   expect(await client.dbsize()).toBe(20);
   expect(await expiredKeys()).toBe(0);

@@ -122,6 +122,16 @@ export class ClusterProcess {
     return readFileSync(`${this.directory}.log`, "utf8");
   }
 
+  /** Waits until its log has `text`. */
+  async untilLogged(text: string | RegExp): Promise<void> {
+    const has = (log: string) => (typeof text === "string" ? log.includes(text) : text.test(log));
+    await until(
+      `the log has ${text}`,
+      async () => has(this.output),
+      () => this.output.slice(-1500),
+    );
+  }
+
   signal(signal: "SIGSTOP" | "SIGCONT" | "SIGTERM"): void {
     this.#child?.kill(signal);
   }

@@ -168,6 +168,7 @@ test("an ensemble that refuses the credentials is asked about once a second", as
   const coordinator = connect([fake], 12_000, "", "dkv:secret");
   await until("a second session", () => coordinator.session.number >= 2);
   const { connections } = fake;
-  await Bun.sleep(1500);
-  expect(fake.connections - connections).toBeWithin(1, 3);
+  const startMs = performance.now();
+  await until("three more attempts", () => fake.connections >= connections + 3);
+  expect(performance.now() - startMs).toBeWithin(1500, 10_000);
 });

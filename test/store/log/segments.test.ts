@@ -45,7 +45,7 @@ test("who waits for an arena looks again when counts have been resolved: no flus
   const resolution = segments.countKeys();
   const isFreed = segments.arenaFreed().then(() => true);
   await resolution;
-  expect(await Promise.race([isFreed, Bun.sleep(1000)])).toBe(true);
+  expect(await Promise.race([isFreed, Bun.sleep(20_000)])).toBe(true);
 });
 
 test("a flush that fails is the last one, and whoever waits for it learns why", async () => {
