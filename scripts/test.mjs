@@ -16,8 +16,11 @@ import { findBun, installNeeds, installPackages, ROOT, say } from "./toolchain.m
 /** For tests and hooks without one of their own: those that start processes take long on a busy machine. */
 const TIMEOUT = "--timeout=60000";
 
-/** Most of the time is spent waiting: three files at a time are what keeps two cores busy. */
-const PARALLEL = ["--parallel=3"];
+/**
+ * Many tests wait for processes: three files at a time keep two cores busy. Slow files start first, or one of them ends the
+ * run beside an idle core. `npm test -- --update-timings` measures them again; a file without an entry counts as slow.
+ */
+const PARALLEL = ["--parallel=3", `--timings=${join("test", "timings.json")}`];
 
 /** Builds the dkv that tests start (test/support/dkv-program.ts) and returns its path. Exits if the build fails. */
 function buildProgram() {
