@@ -12,6 +12,8 @@
  *
  * Integers are signed and little-endian, but for those of 13 bits and lengths of 12.
  */
+import { assert } from "../base/assert.ts";
+import { copyFewBytes } from "../base/bytes.ts";
 import { exactInteger } from "../base/integer.ts";
 import { BAD_FORMAT, ByteReader, textOf } from "./byte-reader.ts";
 
@@ -73,13 +75,30 @@ export class ListpackWriter {
     return this.#length + 1;
   }
 
-  /** Appends an element: an integer, if it looks exactly like one. */
-  add(text: Buffer): void {
-    this.#reserve(text.length + OVERHEAD_BYTES_MAX);
+  /** Appends text[from, to): as an integer, if it looks exactly like one. */
+  add(text: Uint8Array, from = 0, to = text.length): void {
+    this.#reserve(to - from + OVERHEAD_BYTES_MAX);
     const start = this.#length;
-    const value = exactInteger(text, 0, text.length);
-    if (value === undefined) this.#addString(text);
-    else this.#addInteger(value);
+    const value = exactInteger(text, from, to);
+    if (value === undefined) this.#writeString(text, from, to);
+    else this.#writeInteger(value);
+    this.#endElement(start);
+  }
+
+  addInteger(value: number | bigint): void {
+    this.#reserve(OVERHEAD_BYTES_MAX);
+    const start = this.#length;
+    this.#writeInteger(value);
+    this.#endElement(start);
+  }
+
+  /** Changes the first element. REQUIRES: it is an integer from 0 to 127, and so is `value`. */
+  replaceFirst(value: number): void {
+    assert(value < 0x80, "the integer needs a longer encoding");
+    this.#bytes[HEADER_BYTES] = value;
+  }
+
+  #endElement(start: number): void {
     let size = this.#length - start;
     const bytes = lengthBytes(size);
     for (let i = bytes - 1; i >= 0; i--) {
@@ -97,8 +116,8 @@ export class ListpackWriter {
     this.#bytes = larger;
   }
 
-  #addString(text: Buffer): void {
-    const { length } = text;
+  #writeString(text: Uint8Array, from: number, to: number): void {
+    const length = to - from;
     if (length < 64) this.#byte(0x80 | length);
     else if (length < 4096) {
       this.#byte(0xe0 | (length >>> 8));
@@ -107,11 +126,11 @@ export class ListpackWriter {
       this.#byte(0xf0);
       this.#length = this.#bytes.writeUInt32LE(length, this.#length);
     }
-    this.#bytes.set(text, this.#length);
+    copyFewBytes(text, from, to, this.#bytes, this.#length);
     this.#length += length;
   }
 
-  #addInteger(value: number | bigint): void {
+  #writeInteger(value: number | bigint): void {
     if (value >= 0 && value < 128) this.#byte(Number(value));
     else if (value >= -4096 && value < 4096) {
       const bits = Number(value) & 0x1fff;

@@ -3,6 +3,7 @@
  * hashes and sets that Redis keeps as hash tables.
  */
 
+import { copyFewBytes } from "../base/bytes.ts";
 import { formatDouble } from "../base/double.ts";
 import { integerAt } from "../base/integer.ts";
 import { OUT_OF_MEMORY } from "../base/reply-errors.ts";
@@ -104,18 +105,24 @@ export class RdbWriter {
     }
   }
 
-  text(text: Buffer): void {
-    this.#reserve(LENGTH_BYTES_MAX + text.length);
-    if (this.#integer(text)) return;
-    this.length(text.length);
-    this.#buffer.set(text, this.#length);
-    this.#length += text.length;
+  /** Writes bytes[from, to) as they are. */
+  raw(bytes: Uint8Array, from = 0, to = bytes.length): void {
+    this.#reserve(to - from);
+    copyFewBytes(bytes, from, to, this.#buffer, this.#length);
+    this.#length += to - from;
+  }
+
+  text(text: Uint8Array, from = 0, to = text.length): void {
+    this.#reserve(LENGTH_BYTES_MAX + to - from);
+    if (this.#integer(text, from, to)) return;
+    this.length(to - from);
+    this.raw(text, from, to);
   }
 
   /** Writes an integer in the place of its text; false: the text is none that is short enough. */
-  #integer(text: Buffer): boolean {
-    if (text.length > INTEGER_TEXT_BYTES_MAX) return false;
-    const value = integerAt(text, 0, text.length);
+  #integer(text: Uint8Array, from: number, to: number): boolean {
+    if (to - from > INTEGER_TEXT_BYTES_MAX) return false;
+    const value = integerAt(text, from, to);
     if (Number.isNaN(value)) return false;
     const kind = INTEGER_BYTES.findIndex((bytes) => fits(value, bytes));
     if (kind < 0) return false;
@@ -155,12 +162,12 @@ export class RdbWriter {
   }
 
   /** Adds an element to the current part of a list, or to the next one. */
-  listElement(element: Buffer): void {
+  listElement(element: Uint8Array, from = 0, to = element.length): void {
     this.#listPart ??= new ListpackWriter();
     const part = this.#listPart;
-    const next = part.length + element.length + LIST_ELEMENT_OVERHEAD;
+    const next = part.length + (to - from) + LIST_ELEMENT_OVERHEAD;
     if (part.count > 0 && next > LIST_PART_BYTES_MAX) this.endListPart();
-    part.add(element);
+    part.add(element, from, to);
   }
 
   /** Writes the current part of a list. Returns the number of parts so far. */
@@ -172,10 +179,7 @@ export class RdbWriter {
 
   /** The whole payload. */
   finish(): Buffer {
-    const end = footerOf(crc64(this.bytes));
-    this.#reserve(end.length);
-    this.#buffer.set(end, this.#length);
-    this.#length += end.length;
+    this.raw(footerOf(crc64(this.bytes)));
     return this.bytes;
   }
 }

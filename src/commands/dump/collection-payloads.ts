@@ -38,13 +38,13 @@ export const view = (bytes: Uint8Array, from: number, to: number): Buffer =>
 function writeElement(writer: RdbWriter, content: number, elements: SourceElements, index: number) {
   // Redis writes a skip list from its end, and so reads it faster.
   elements.show(content === PageContent.SORTED_SET ? elements.count - 1 - index : index);
-  const name = view(elements.bytes, elements.from, elements.to);
-  if (content === PageContent.LIST) writer.listElement(name);
-  else writer.text(name);
+  const { bytes, from, to } = elements;
+  if (content === PageContent.LIST) writer.listElement(bytes, from, to);
+  else writer.text(bytes, from, to);
   if (content === PageContent.SORTED_SET) writer.double((elements as SortedSet).score);
   if (content !== PageContent.HASH) return;
   const { valueBytes, valueFrom, valueTo } = elements as Hash;
-  writer.text(view(valueBytes, valueFrom, valueTo));
+  writer.text(valueBytes, valueFrom, valueTo);
 }
 
 /** Replies the payload of the collection at argument 1, in the form that Redis has for large ones. */

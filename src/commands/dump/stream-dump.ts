@@ -6,28 +6,16 @@ import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import type { Job } from "../../store/jobs/job.ts";
 import { NODE_BYTES, NODE_ENTRIES, type StreamEntries } from "../../store/streams/entries.ts";
 import type { ConsumerGroup } from "../../store/streams/groups.ts";
-import { LEAST_ID, StreamId } from "../../store/streams/keys.ts";
+import { LEAST_ID, type StreamId } from "../../store/streams/keys.ts";
 import type { Stream } from "../../store/streams/stream.ts";
 import { keyAt, LongReply, runJob } from "../shared/long-replies.ts";
 import { replyPayload, sealPayload } from "./collection-payloads.ts";
-import { bytesOf, ID_PARTS, LENGTH_64, type PayloadEntry, packNode } from "./stream-payload.ts";
-
-function copyEntry(entries: StreamEntries): PayloadEntry {
-  const strings = Array.from({ length: entries.openBody() }, () => {
-    entries.nextString();
-    return Buffer.from(entries.bytes.subarray(entries.from, entries.to));
-  });
-  return { id: new StreamId().set(entries.id), strings };
-}
+import { ID_PARTS, LENGTH_64, NodeWriter } from "./stream-payload.ts";
 
 class StreamWriter extends RdbWriter {
-  readonly #node: PayloadEntry[] = [];
-  #nodeBytes = 0;
+  readonly #node = new NodeWriter();
+  readonly #timeBytes = Buffer.alloc(8);
   nodeCount = 0;
-
-  #raw(bytes: Buffer): void {
-    for (const byte of bytes) this.byte(byte);
-  }
 
   uint64(value: number | bigint): void {
     if (value >= 0 && value < 2 ** 32) {
@@ -36,7 +24,7 @@ class StreamWriter extends RdbWriter {
     }
     const bytes = Buffer.alloc(9, LENGTH_64);
     bytes.writeBigUInt64BE(BigInt.asUintN(64, BigInt(value)), 1);
-    this.#raw(bytes);
+    this.raw(bytes);
   }
 
   id({ view }: StreamId): void {
@@ -44,19 +32,17 @@ class StreamWriter extends RdbWriter {
   }
 
   #time(ms: number): void {
-    const bytes = Buffer.alloc(8);
-    bytes.writeBigInt64LE(BigInt(ms));
-    this.#raw(bytes);
+    this.#timeBytes.writeBigInt64LE(BigInt(ms));
+    this.raw(this.#timeBytes);
   }
 
-  /** Adds an entry to the current node. Returns true if that has completed the node, which is written then. */
-  entry(entry: PayloadEntry, isLast: boolean): boolean {
-    this.#node.push(entry);
-    this.#nodeBytes += bytesOf(entry);
-    if (!isLast && this.#nodeBytes < NODE_BYTES && this.#node.length < NODE_ENTRIES) return false;
-    this.text(this.#node[0]!.id.bytes);
-    this.text(packNode(this.#node.splice(0)));
-    this.#nodeBytes = 0;
+  /** Adds the entry at the position to the current node. Returns true if that has completed the node, which is written then. */
+  entry(entries: StreamEntries, isLast: boolean): boolean {
+    const node = this.#node;
+    node.add(entries);
+    if (!isLast && node.byteLength < NODE_BYTES && node.count < NODE_ENTRIES) return false;
+    this.text(node.firstId.bytes);
+    this.text(node.finish());
     this.nodeCount++;
     return true;
   }
@@ -77,7 +63,7 @@ class StreamWriter extends RdbWriter {
     this.uint64(group.entriesRead);
     this.uint64(group.pendingCount);
     for (let isThere = pending.seek(LEAST_ID); isThere; isThere = pending.next()) {
-      this.#raw(pending.id.bytes);
+      this.raw(pending.id.bytes);
       this.#time(pending.deliveredMs);
       this.uint64(pending.deliveries);
     }
@@ -91,7 +77,7 @@ class StreamWriter extends RdbWriter {
         isThere;
         isThere = pending.next(consumer)
       )
-        this.#raw(pending.id.bytes);
+        this.raw(pending.id.bytes);
     });
   }
 }
@@ -113,7 +99,9 @@ export function dumpStream(context: CommandContext): void {
     };
     const visit = ({ entries }: Stream, rank: number): void => {
       entries.goTo(rank);
-      if (writer.entry(copyEntry(entries), ++body.count === count)) body.writer.raw(writer.take());
+      const isComplete = writer.entry(entries, body.count + 1 === count);
+      body.count++;
+      if (isComplete) body.writer.raw(writer.take());
     };
     yield* job.each({ from: 0, to: count, open, visit }, body);
     yield () => {

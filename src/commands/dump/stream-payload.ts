@@ -11,9 +11,11 @@
  *
  * Numbers without a size are lengths (rdb-reader.ts), and such IDs are two lengths. Times are little-endian.
  */
+import { equalBytes } from "../../base/bytes.ts";
 import { exactlyIntegerAt } from "../../base/integer.ts";
-import { BAD_FORMAT, textOf } from "../../rdb/byte-reader.ts";
+import { BAD_FORMAT } from "../../rdb/byte-reader.ts";
 import { ListpackWriter, readListpack } from "../../rdb/listpack.ts";
+import type { StreamEntries } from "../../store/streams/entries.ts";
 import { ID_BYTES, MS, SEQUENCE, StreamId } from "../../store/streams/keys.ts";
 
 /** As many as a command may have arguments. */
@@ -29,32 +31,80 @@ export interface PayloadEntry {
   readonly strings: readonly Buffer[];
 }
 
-const fieldsOf = ({ strings }: PayloadEntry) => strings.filter((_, index) => index % 2 === 0);
 export const bytesOf = ({ strings }: PayloadEntry) =>
   strings.reduce((sum, each) => sum + each.length + 1, ID_BYTES);
 
-export function packNode(node: readonly PayloadEntry[]): Buffer {
-  const listpack = new ListpackWriter();
-  const add = (elements: readonly (Buffer | number | bigint)[]) => {
-    for (const each of elements) listpack.add(typeof each === "object" ? each : textOf(each));
-  };
-  const first = node[0]!;
-  const shared = fieldsOf(first);
-  add([node.length, 0, shared.length, ...shared, 0]);
-  for (const entry of node) {
-    const fields = fieldsOf(entry);
-    const isSame =
-      fields.length === shared.length &&
-      fields.every((field, index) => field.equals(shared[index]!));
-    const distance = ID_PARTS.map((at) =>
-      BigInt.asIntN(64, entry.id.view.getBigUint64(at) - first.id.view.getBigUint64(at)),
-    );
-    const body = isSame
-      ? entry.strings.filter((_, index) => index % 2 === 1)
-      : [fields.length, ...entry.strings];
-    add([isSame ? SAME_FIELDS : 0, ...distance, ...body, body.length + 3]);
+/** Packs entries into the listpack of one node after the other. */
+export class NodeWriter {
+  readonly firstId = new StreamId();
+  count = 0;
+  /** The size of the entries, as bytesOf() counts it. */
+  byteLength = 0;
+  readonly #listpack = new ListpackWriter();
+  /** The fields of the node's first entry. */
+  #fields: Buffer[] = [];
+  /** Start and end of each string of the current entry: four numbers for a field and its value. */
+  readonly #bounds: number[] = [];
+
+  /** Adds the entry at the position of `entries`. If the read is interrupted, nothing has been added. */
+  add(entries: StreamEntries): void {
+    const bounds = this.#bounds;
+    const listpack = this.#listpack;
+    const fieldCount = entries.openBody() / 2;
+    const end = 4 * fieldCount;
+    for (let at = 0; at < end; at += 2) {
+      entries.nextString();
+      bounds[at] = entries.from;
+      bounds[at + 1] = entries.to;
+      this.byteLength += entries.to - entries.from + 1;
+    }
+    const { id, bytes } = entries;
+    this.byteLength += ID_BYTES;
+    if (this.count++ === 0) this.#begin(id, bytes, fieldCount);
+    const isSame = this.#hasSameFields(bytes, fieldCount);
+    listpack.addInteger(isSame ? SAME_FIELDS : 0);
+    for (const at of ID_PARTS)
+      listpack.addInteger(
+        BigInt.asIntN(64, id.view.getBigUint64(at) - this.firstId.view.getBigUint64(at)),
+      );
+    if (!isSame) listpack.addInteger(fieldCount);
+    for (let at = 0; at < end; at += 4) {
+      if (!isSame) listpack.add(bytes, bounds[at], bounds[at + 1]);
+      listpack.add(bytes, bounds[at + 2], bounds[at + 3]);
+    }
+    listpack.addInteger(isSame ? fieldCount + 3 : 2 * fieldCount + 4);
   }
-  return listpack.finish();
+
+  /** Returns the listpack. The next node begins. REQUIRES: 1 to 127 entries. */
+  finish(): Buffer {
+    this.#listpack.replaceFirst(this.count);
+    this.count = 0;
+    this.byteLength = 0;
+    return this.#listpack.finish();
+  }
+
+  #begin(id: StreamId, bytes: Buffer, fieldCount: number): void {
+    const listpack = this.#listpack;
+    this.firstId.set(id);
+    this.#fields = Array.from({ length: fieldCount }, (_, index) =>
+      Buffer.from(bytes.subarray(this.#bounds[4 * index], this.#bounds[4 * index + 1])),
+    );
+    // finish() sets the number of entries.
+    for (const value of [0, 0, fieldCount]) listpack.addInteger(value);
+    for (const field of this.#fields) listpack.add(field);
+    listpack.addInteger(0);
+  }
+
+  #hasSameFields(bytes: Buffer, fieldCount: number): boolean {
+    if (fieldCount !== this.#fields.length) return false;
+    for (let index = 0; index < fieldCount; index++) {
+      const field = this.#fields[index]!;
+      const from = this.#bounds[4 * index]!;
+      if (this.#bounds[4 * index + 1]! - from !== field.length) return false;
+      if (!equalBytes(bytes, from, field, 0, field.length)) return false;
+    }
+    return true;
+  }
 }
 
 export function ensure(isWellFormed: boolean): asserts isWellFormed {
