@@ -172,7 +172,7 @@ async function measureConnections(
   }
   printTable(
     `${handshakes} connections, each with a handshake and PING`,
-    ["", "CPU µs a connection", "MiB before, and after each quarter"],
+    ["", "CPU µs a connection", "memory before, and after each quarter"],
     results.map(({ server, micros, residentBytes }) => [
       server,
       micros.toFixed(0),

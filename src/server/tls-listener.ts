@@ -153,6 +153,7 @@ export class TlsListener {
   #refusalOfCertificate(socket: AcceptedSocket, error: Error | null): string | undefined {
     const { credentials, clock } = this.#options;
     if (credentials.clientCertificates === "no") return undefined;
+    if (socket.authorized && !socket.isSessionReused()) return undefined;
     const certificate = socket.getPeerX509Certificate();
     if (certificate === undefined)
       return credentials.clientCertificates === "yes" ? NO_CERTIFICATE : undefined;
