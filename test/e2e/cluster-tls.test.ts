@@ -3,6 +3,8 @@
  * closes the clients' ports in clear. The tests depend on their order. All links pass relays, which look for a value.
  */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { Cluster as OneHopCluster } from "dkv/clients/ioredis";
+import { createCluster as createOneHopCluster } from "dkv/clients/node-redis";
 import { Cluster, Redis } from "ioredis";
 import { createCluster } from "redis";
 import { serverFlags, testCertificates } from "../support/certificates.ts";
@@ -10,6 +12,7 @@ import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.t
 import { DKV } from "../support/dkv-program.ts";
 import { freePort } from "../support/ports.ts";
 import { TcpProxy } from "../support/tcp-proxy.ts";
+import { runTool } from "../support/tool.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -341,6 +344,35 @@ describe.skipIf(MISSING !== "")("a cluster with TLS", () => {
     for (const load of loads) await load.stop();
     await expectKept(loads.flatMap(({ answered }) => answered));
     expect(hasRelaySeenValue).toBe(false);
+  });
+
+  test("dkv's own clients, and dkv cli as a user, reach the writer's TLS port from a replica", async () => {
+    await configure("cluster-redirect", "moved");
+    const [writer, { tlsPort: port }] = await byRole();
+    const ioredis = new OneHopCluster([{ host: HOST, port }], { redisOptions: { tls: TLS } });
+    const nodeRedis = createOneHopCluster({
+      rootNodes: [{ socket: { host: HOST, port } }],
+      defaults: { socket: { tls: true, ...TLS } },
+    });
+    await nodeRedis.on("error", () => undefined).connect();
+    expect(await ioredis.set("one-hop", VALUE)).toBe("OK");
+    expect(await nodeRedis.get("one-hop")).toBe(VALUE);
+    ioredis.disconnect();
+    nodeRedis.destroy();
+
+    await writer.connect(true).call("ACL", "SETUSER", "tool", "on", ">secret", "~*", "+@all");
+    const files = [
+      "--cacert",
+      authority.certFile,
+      "--cert",
+      client.certFile,
+      "--key",
+      client.keyFile,
+    ];
+    const lines = "AUTH tool secret\nSET followed 1\nCLIENT INFO\n";
+    const { stdout } = await runTool(["cli", "-u", `rediss://${HOST}:${port}`, ...files], lines);
+    expect(stdout).toMatch(new RegExp(`laddr=${HOST}:${writer.tlsPort} .* user=tool `));
+    await configure("cluster-redirect", "auto");
   });
 
   test("dkv cluster status reaches every node by its host name and TLS port", async () => {
