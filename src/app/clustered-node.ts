@@ -238,7 +238,7 @@ export class ClusteredNode implements RunningNode {
       nodeId: identity.nodeId,
       clusterId: identity.clusterId,
       port: this.#forwarding.userLinks,
-      hasCoordinatorAuth: config.get("zookeeper-auth") !== "",
+      config,
       timeoutMs: () => config.get("cluster-quorum-timeout"),
     });
   }

@@ -10,7 +10,8 @@ import { CommandError } from "../base/reply-errors.ts";
 import { ClusterUsers, type ClusterUsersOptions } from "../cluster/users/cluster-users.ts";
 import { reconciled } from "../execution/access/configured-users.ts";
 import { BadRule } from "../execution/access/rules.ts";
-import type { UserLines } from "../execution/access/user-lines.ts";
+import { DEFAULT_USER } from "../execution/access/user.ts";
+import { passwordRule, type UserLines } from "../execution/access/user-lines.ts";
 import type { Users } from "../execution/access/users.ts";
 import {
   areSameLines,
@@ -27,6 +28,10 @@ const FILE_UNUSED = `the users of the file ${USERS_FILE} have no effect, since t
 const OTHER_USERS =
   "the users of this node's configuration have no effect, since the cluster has stored others: ACL LIST shows those, and ACL LOAD replaces them by the aclfile";
 const OWN_USERS_DROPPED = `the users of the file ${USERS_FILE} are replaced by those of the cluster`;
+const OPEN_DEFAULT =
+  "requirepass has no effect, and clients need no password: the cluster has stored the user default with nopass. CONFIG SET requirepass gives it the password";
+const OTHER_PASSWORD =
+  "requirepass has no effect, since the cluster has stored the user default with other passwords: remove the directive, or use CONFIG SET requirepass";
 const NO_AUTH =
   "no zookeeper-auth: any process that reaches ZooKeeper can read the hashes of the passwords, and change the users";
 
@@ -97,8 +102,8 @@ export function storeUsersInFile(
 }
 
 export interface NodeUsersParts extends Place, Omit<ClusterUsersOptions, "install"> {
+  readonly config: NodeParts["config"];
   readonly clusterId: string;
-  readonly hasCoordinatorAuth: boolean;
 }
 
 /** The users of a node of a cluster. The node's server is made after this, and before start(). */
@@ -122,11 +127,28 @@ export class NodeUsers {
     this.#users = users;
     users.store = this.#cluster;
     users.lease = this.held;
-    await this.#cluster.start(() => users.configured ?? readOwn(this.#parts)?.lines);
+    await this.#cluster.start(() => users.configured ?? this.#fromFile());
   }
 
   stop(): Promise<void> {
     return this.#cluster.stop();
+  }
+
+  /** Returns the users that the directory would have as a server by itself. */
+  #fromFile(): UserLines | undefined {
+    const { config, directory, logger } = this.#parts;
+    const lines = readOwn(this.#parts)?.lines;
+    const warn = (message: string) => logger.warn({}, message);
+    return lines && reconciled(config, lines, `${directory}/${USERS_FILE}`, warn);
+  }
+
+  /** One node's configuration cannot change the cluster's `default`, so a password that is not in effect is only reported. */
+  #compareRequirepass(): void {
+    const { config, logger } = this.#parts;
+    const { rules } = this.#users.named(DEFAULT_USER)!;
+    const password = passwordRule(config.get("requirepass"));
+    if (password === "nopass" || rules.passwords.has(password.slice(1))) return;
+    logger.warn({}, rules.isOn && rules.hasNoPassword ? OPEN_DEFAULT : OTHER_PASSWORD);
   }
 
   #install(lines: UserLines): void {
@@ -146,10 +168,11 @@ export class NodeUsers {
 
   /** Warns of users that have no effect. Returns true if the file has the lines already. */
   #compareAtFirst(lines: UserLines): boolean {
-    const { fileSystem, directory, clusterId, logger, hasCoordinatorAuth } = this.#parts;
+    const { fileSystem, directory, clusterId, logger, config } = this.#parts;
     const { configured } = this.#users;
     this.#hasInstalled = true;
-    if (!hasCoordinatorAuth) logger.warn({}, NO_AUTH);
+    if (config.get("zookeeper-auth") === "") logger.warn({}, NO_AUTH);
+    this.#compareRequirepass();
     if (configured !== undefined && !areSameLines(configured, lines)) logger.warn({}, OTHER_USERS);
     try {
       const stored = readUsersFile(fileSystem, directory);

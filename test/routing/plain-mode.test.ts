@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { SYSTEM_USER } from "../../src/execution/access/user.ts";
 import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { askText, encodeRequest, RawConnection } from "../support/raw-connection.ts";
@@ -347,6 +348,7 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
     test("gets UNKNOWN at the HTTP port", async () => {
       fixture.cluster.links.modes.set(writerId(), "lose-reply");
       const client = fixture.cluster.members[1]!.server.localClient(
+        SYSTEM_USER,
         "127.0.0.1",
         1,
         () => undefined,

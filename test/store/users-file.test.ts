@@ -10,7 +10,6 @@ const STORED = { clusterId: "", lines: new Map([['a\xff"', "on #00 ~\x01* +get"]
 
 function withFile(): MemoryFileSystem {
   const fileSystem = new MemoryFileSystem();
-  fileSystem.makeDirectory("/data");
   expect(readUsersFile(fileSystem, "/data")).toBeUndefined();
   writeUsersFile(fileSystem, "/data", STORED);
   return fileSystem;

@@ -184,7 +184,7 @@ export class ClusterServer {
     return new NodeUsers({
       ...{ clock, fileSystem, directory: DIRECTORY, logger: this.#options.logger },
       ...{ ...identity, topology, admitted, coordinator: this.coordinator },
-      ...{ port: this.#forwarding.userLinks, hasCoordinatorAuth: true },
+      ...{ port: this.#forwarding.userLinks, config: this.#server!.context.config },
       timeoutMs: () => USERS_TIMEOUT_MS,
     }).start(this.users);
   }
