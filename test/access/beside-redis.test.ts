@@ -137,10 +137,12 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
 
   test("for a transaction that sets requirepass, of a client that has never logged in", async () => {
     await expectLines(admins, "CONFIG SET requirepass a");
-    const pair = await open();
-    await expectLines(pair, "PING");
+    const [pair, loggedIn] = [await open(), await open()];
+    for (const each of [pair, loggedIn]) await expectLines(each, "PING");
     await expectLines(admins, "CONFIG SET requirepass ");
+    await expectLines(loggedIn, "AUTH default any");
     await expectLines(pair, "MULTI", "CONFIG SET requirepass b", "SET a 1", "EXEC", "PING");
+    await expectLines(loggedIn, "PING");
     await expectLines(admins, "CONFIG SET requirepass ");
   });
 
@@ -195,6 +197,8 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
     await expectLines(pair, "EXEC", "DISCARD");
     const calls = ["'get','a:2'", "'get','b'", "'publish'", "'del','a:2'", "'nosuch'"];
     await expectSame(pair, calls.map(check));
+    await expectLines(admins, "ACL SETUSER t (+get %R~*)");
+    await expectLines(pair, "SORT a:2 GET #");
     await expectLines(admins, "ACL SETUSER t (+sort %R~*)", "ACL SETUSER t off");
     await expectLines(pair, "SORT a:1 BY w* GET #", "SORT_RO a:2 GET #", "AUTH t p", "ACL WHOAMI");
     const timeless = (log: ReplyValue) =>

@@ -13,6 +13,7 @@ const LIBRARY = `#!lua name=routes
 redis.register_function('call', function(_, words) return redis.pcall(unpack(words)) end)`;
 /** Takes long enough to run in slices. */
 const SPIN = "for i = 1, 1e7 do end ";
+const SLEEP = ["DEBUG", "SLEEP", "0"];
 const GUARDED = COMMANDS.filter((spec) => spec.isRunnable && !spec.has(FLAG_NO_AUTH));
 
 let server: HttpServer;
@@ -135,7 +136,8 @@ test.each(["SUBSCRIBE c1", "PSUBSCRIBE c*", "SSUBSCRIBE c1"])(
     await ask(user, line);
     await ask(admin, "ACL SETUSER listener resetchannels (&c*)");
     expect(await ask(user, "PING")).toEqual(["pong", ""]);
-    await ask(admin, "ACL SETUSER listener clearselectors &d*");
+    // The last pattern matches the text `c*`, which is not enough for PSUBSCRIBE.
+    await ask(admin, "ACL SETUSER listener clearselectors &d* &c[*]");
     expect(await user.closes(CLOSE_MS)).toBe(true);
   },
 );
@@ -164,14 +166,15 @@ test("a user that takes away its own rights gets the reply, and nothing after it
 });
 
 test.each([
-  ["an interrupt", ["DEBUG", "SLEEP", "0"]],
-  ["slices", ["EVAL", SPIN, "0"]],
+  ["an interrupt", [SLEEP]],
+  ["slices", [["EVAL", SPIN, "0"]]],
+  ["an interrupt within slices", [["EVAL", SPIN, "0"], SLEEP]],
 ])("a transaction with AUTH that runs again after %s begins as its first user", async (_, slow) => {
   await logIn("second", "+@all");
   const user = await logIn("first", "~* +@all");
-  const queued = [["SET", "a", "1"], ["AUTH", "second", "p"], slow, ["GET", "a"]];
+  const queued = [["SET", "a", "1"], ["AUTH", "second", "p"], ...slow, ["GET", "a"]];
   const replies = (await askEach(user, [["MULTI"], ...queued, ["EXEC"]])).at(-1) as string[];
-  expect([replies[0], replies[3]]).toEqual(["OK", expect.stringContaining("NOPERM")]);
+  expect([replies[0], replies.at(-1)]).toEqual(["OK", expect.stringContaining("NOPERM")]);
   expect(await ask(user, "ACL WHOAMI")).toBe("second");
 });
 
@@ -226,6 +229,15 @@ test("no password is in an error, SLOWLOG, MONITOR or ACL LOG", async () => {
   while (!seen.endsWith('"ECHO" "end"')) seen += await nextValue(monitor);
   expect(seen).toContain('"SETUSER","(redacted)"');
   expect(seen).not.toContain("hush");
+});
+
+test("SETUSER refuses too many selectors and too many words", async () => {
+  const setUser = (count: number, rule: string) =>
+    askEach(admin, [["ACL", "SETUSER", "large", ...Array(count).fill(rule)]]);
+  expect(await setUser(128, "()")).toEqual(["OK"]);
+  expect(`${await setUser(1, "()")}`).toContain("at most 128 selectors");
+  expect(`${await setUser(65_536, "on")}`).toContain("more than 65536 words");
+  await ask(admin, "ACL DELUSER large");
 });
 
 test("ACL LOG keeps acllog-max-len entries, and cuts long names", async () => {

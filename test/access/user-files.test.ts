@@ -17,8 +17,9 @@ import {
   parseRules,
   UserRules,
 } from "../../src/execution/access/rules.ts";
-import { NO_USER } from "../../src/execution/access/user.ts";
+import { NO_USER, type User } from "../../src/execution/access/user.ts";
 import { Users } from "../../src/execution/access/users.ts";
+import type { Client } from "../../src/execution/client.ts";
 import { askAll } from "../support/dkv-cluster.ts";
 import { DkvProcess } from "../support/dkv-process.ts";
 import { ManagedDkv, runDkv } from "../support/managed-dkv.ts";
@@ -90,6 +91,14 @@ describe("a user line", () => {
     const { users, warnings } = start(writeLines("requirepass a", "user default on >secret"));
     expect(users.authenticate("default", "a")).toBeUndefined();
     expect(warnings).toEqual([expect.stringContaining("requirepass has no effect")]);
+  });
+
+  test.each([
+    ["user other on >secret", true],
+    ["user default on >secret", false],
+    ["user default off", false],
+  ])("ends protected mode only if it closes default: %s", (line, isProtected) => {
+    expect(start(writeLines(line)).users.isProtected).toBe(isProtected);
   });
 
   test("may be a flag, also as one argument", () => {
@@ -179,6 +188,11 @@ describe("aclfile", () => {
     expect([users.configured?.size, users.newcomer]).toEqual([0, NO_USER]);
   });
 
+  test("with more than 4 MiB of rules ends the start", () => {
+    const file = write(`user u ~${"k".repeat(4 * 2 ** 20)}`);
+    expect(() => start("--aclfile", file)).toThrow("more than 4194304 bytes");
+  });
+
   test("takes back what ACL SAVE writes, whatever bytes the rules have", () => {
     const config = start("--aclfile", write("")).config;
     const odd = fc.string({ unit: fc.constantFrom(...`~%&+()"'\\*R \xe4\xff\t#>a`), maxLength: 7 });
@@ -235,6 +249,21 @@ describe("aclfile", () => {
     expect(JSON.stringify(result)).toContain("Aborting the start because of ACL errors");
     expect(JSON.stringify(result)).not.toContain("hush");
   });
+});
+
+test("Users.restore gives a client the current rights of its former user, or closes it", () => {
+  const { users } = start(writeLines("user kept on +get", "user gone on"));
+  const [kept, gone] = [users.named("kept")!, users.named("gone")!];
+  const restored = (before: User) => {
+    const client = { user: users.newcomer, isClosing: false } as Client;
+    users.restore(client, before);
+    return [client.user.text, client.isClosing];
+  };
+  users.install(new Map([["kept", "on +set"]]));
+  expect([restored(kept), restored(gone)]).toEqual([
+    ["on +set", false],
+    [NO_USER.text, true],
+  ]);
 });
 
 test("a requirepass that is added later closes a server whose stored default has no password", async () => {
