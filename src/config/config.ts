@@ -37,6 +37,7 @@ import {
   refusal,
   STDIN,
 } from "./sources.ts";
+import { turnsTlsOn, withoutTls } from "./without-tls.ts";
 
 export interface ConfigSources {
   /** Arguments behind the program's name. */
@@ -78,7 +79,7 @@ function setFailed(name: string, problem: string): string {
   return `ERR CONFIG SET failed (possibly related to argument '${name}') - ${problem}`;
 }
 
-function initialSlots(): Map<string, Slot> {
+function initialSlots(hasTls: boolean): Map<string, Slot> {
   const slots = new Map<string, Slot>();
   for (const name of ALL_NAMES) {
     const entry = lookUp(name)!;
@@ -86,7 +87,7 @@ function initialSlots(): Map<string, Slot> {
     const parsed = parseArguments(entry, defaultArguments(entry), undefined);
     if ("error" in parsed) throw new Error(`default of ${name}: ${parsed.error}`);
     slots.set(entry.name, {
-      entry,
+      entry: hasTls ? entry : withoutTls(entry),
       value: parsed.value,
       isIncluded: false,
       outside: undefined,
@@ -106,7 +107,7 @@ export class Config {
   readonly renamedCommands: readonly RenamedCommand[];
   /** The `user` lines of all sources. execution/access reads their rules. */
   readonly userLines: Assignment[] = [];
-  readonly #slots = initialSlots();
+  readonly #slots: ReadonlyMap<string, Slot>;
   /** Invariant: holds the value of every directive in #slots; read by constant name, so a plain object. */
   readonly #values: Record<string, unknown> = {};
   /** Canonical names that CONFIG SET changed since the start. */
@@ -136,6 +137,7 @@ export class Config {
     machine: MachineView;
   }) {
     this.file = options.file;
+    this.#slots = initialSlots(options.assignments.some(turnsTlsOn));
     const warnings = [...options.warnings];
     const withoutEffect = new Set<string>();
     const renames: RenamedCommand[] = [];
