@@ -81,6 +81,11 @@ function tryOut({ server, client, common }: Loaded): void {
       createSecureContext({ ...common, cert, key });
     } catch (cause) {
       const { message } = cause as Error;
+      if (/INVALID_COMMAND/.test(message))
+        throw new TlsError(
+          `tls-ciphers '${common.ciphers}' cannot be read: name ciphers of TLS 1.2, without @SECLEVEL and PROFILE`,
+          { cause },
+        );
       const noKey = `the certificate cannot be used (${message}): use a key of RSA, P-256 or P-384`;
       throw new TlsError(/cipher/i.test(message) ? noCipher : noKey, { cause });
     }

@@ -36,6 +36,8 @@ export interface TlsIdentity {
 
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
 const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
+/** Of UTF-8, read as Latin-1. Editors on Windows write it. */
+const BYTE_ORDER_MARK = /^\xef\xbb\xbf/;
 const ENCRYPTED_KEY = /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/;
 
 const describe = ({ name, path }: NamedPath): string => `${name} '${path}'`;
@@ -88,7 +90,7 @@ function readCertificates(file: NamedPath): X509Certificate[] {
 }
 
 function readKey({ key: file, passphrase }: IdentityFiles): KeyObject {
-  const key = readPem(file);
+  const key = readPem(file).replace(BYTE_ORDER_MARK, "");
   try {
     return createPrivateKey({ key, passphrase });
   } catch (cause) {

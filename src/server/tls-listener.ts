@@ -32,7 +32,7 @@ const REASONS: readonly (readonly [RegExp, string])[] = [
   [/CERT_NOT_YET_VALID/, "its certificate is not valid yet: check the clocks"],
   [
     /UNABLE_TO_(VERIFY|GET_ISSUER)|SELF_SIGNED|CERT_SIGNATURE_FAILURE/,
-    "its certificate is not signed by an authority of tls-ca-cert-file or tls-ca-cert-dir",
+    "its certificate is not signed by an authority of tls-ca-cert-file or tls-ca-cert-dir: they need the root of its chain, and it has to send the intermediates that they lack",
   ],
   [/INVALID_PURPOSE/, "its certificate is not for clients: issue it with the usage clientAuth"],
   [/WRONG_VERSION_NUMBER|HTTP_REQUEST/, "it does not speak TLS: turn TLS on in the client"],

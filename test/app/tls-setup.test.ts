@@ -95,6 +95,11 @@ describe("the start", () => {
     ["only old versions", ["--tls-protocols", "TLSv1 TLSv1.1"], /^tls-protocols .* cannot be used/],
     ["an unknown cipher", ["--tls-ciphers", "none"], /^tls-ciphers 'none' has no usable/],
     ["only suites of TLS 1.3", ["--tls-ciphers", "TLS_AES_256_GCM_SHA384"], /has no usable cipher/],
+    [
+      "a security level",
+      ["--tls-ciphers", "DEFAULT:@SECLEVEL=2"],
+      /^tls-ciphers .* without @SECLEVEL/,
+    ],
   ])("fails with %s", (_name, flags, message) => {
     expect(() => open(...flags)).toThrow(StartupError);
     expect(() => open(...flags)).toThrow(message);
@@ -108,6 +113,13 @@ describe("the start", () => {
       ...["--tls-prefer-server-ciphers", "yes", "--tls-session-caching", "no"],
     );
     expect(serial()).toBe(encrypted.serial);
+  });
+
+  test("takes files as Windows saves them, and key and certificate in one file", () => {
+    const saved = (text: string) => fileWith(`\uFEFF${text.replaceAll("\n", "\r\n")}`);
+    const both = saved(server.key + server.cert);
+    const files = { certFile: both, keyFile: both, authorityFile: saved(authority.cert) };
+    expect(open(...serverFlags({ ...server, ...files })).serial()).toBe(server.serial);
   });
 
   test("needs no authority if clients show no certificates, and no file without TLS", () => {
