@@ -5,7 +5,7 @@ import { connect } from "node:net";
 import { serverFlags, type TestCertificate, testCertificates } from "../support/certificates.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { askValue, nextValue, RawConnection, silentClient } from "../support/raw-connection.ts";
-import { visit } from "../support/tls-visit.ts";
+import { seeingStrangers, visit } from "../support/tls-visit.ts";
 import { NAME, nodeAt, SentinelFixture } from "./sentinel-fixture.ts";
 
 const [A, B, C] = [nodeAt("a", 7001), nodeAt("b", 7002), nodeAt("c", 7003)];
@@ -257,4 +257,11 @@ test("with sentinel-tls the port serves only clients with a good certificate, an
   await untilFiles(1);
   expect((await visit(fixture.port, as(client))).reply).toBe("+PONG\r\n");
   await untilFiles(1);
+});
+
+test("with sentinel-tls protected mode refuses other machines, also with a good certificate", async () => {
+  const { authority, server, client } = testCertificates();
+  seeingStrangers(() => start("--sentinel-tls", "yes", ...serverFlags(server)));
+  const shown = { ca: authority.cert, cert: client.cert, key: client.key };
+  expect((await visit(fixture.port, shown)).reply).toStartWith("-DENIED");
 });

@@ -1,10 +1,11 @@
 /** Which connections a TLS port hands over. The sockets are real, and the clock is simulated. */
-import { afterEach, describe, expect, test } from "bun:test";
+import { afterEach, describe, expect, spyOn, test } from "bun:test";
 import { TlsSetup } from "../../src/app/tls-setup.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { Config } from "../../src/config/config.ts";
 import { HANDSHAKE_MS_MAX, PLACELESS_MAX, TlsListener } from "../../src/server/tls-listener.ts";
 import {
+  LOCAL_NAMES,
   serverFlags,
   TestAuthority,
   type TestCertificate,
@@ -136,6 +137,32 @@ test("a certificate of an intermediate is good, and its URIs are read whole", as
   });
   const { reply } = await visit(port, as({ cert: cert + intermediate.cert, key }));
   expect(reply).toBe("+app urn:a, URI:urn:b spiffe://x/y\r\n");
+});
+
+test("a listener that cannot listen with a new certificate tries again, and logs that once", async () => {
+  const { port, config, clock, state } = listen();
+  const served = await RawConnection.open(port, as(client));
+  expect(await askValue(served, "PING")).toBe("app");
+  const next = authority.issue("server", { names: LOCAL_NAMES });
+  const refusal = spyOn(Bun, "listen").mockImplementation(() => {
+    throw new Error("too many open files");
+  });
+  try {
+    config.set([
+      ["tls-cert-file", next.certFile],
+      ["tls-key-file", next.keyFile],
+    ]);
+    clock.advance(1000);
+    clock.advance(1000);
+    expect(refusal).toHaveBeenCalledTimes(3);
+  } finally {
+    refusal.mockRestore();
+  }
+  expect(state.log).toEqual([expect.stringContaining("this is tried again")]);
+  expect(await askValue(served, "PING")).toBe("app");
+  clock.advance(1000);
+  expect((await visit(port, as(client))).serial).toBe(next.serial);
+  served.close();
 });
 
 test("the log names each reason once a minute", async () => {

@@ -1,4 +1,5 @@
 /** One short connection with node:tls, which can resume a session and show the server's certificate. */
+import { spyOn } from "bun:test";
 import { type ConnectionOptions, connect } from "node:tls";
 
 export interface TlsVisit {
@@ -30,4 +31,21 @@ export function visit(
     socket.on("error", () => undefined);
     socket.on("close", () => resolve(seen));
   });
+}
+
+/** The TLS listeners that `listen` opens see each client at an address of another machine. */
+export function seeingStrangers(listen: () => void): void {
+  const real = Bun.listen;
+  const spy = spyOn(Bun, "listen").mockImplementation(((options: Bun.TCPSocketListenOptions) => {
+    const open = (socket: Bun.Socket) => {
+      Object.defineProperty(socket, "remoteAddress", { value: "192.0.2.1" });
+      return options.socket.open!(socket);
+    };
+    return real({ ...options, socket: { ...options.socket, open } });
+  }) as typeof Bun.listen);
+  try {
+    listen();
+  } finally {
+    spy.mockRestore();
+  }
 }
