@@ -40,12 +40,18 @@ export function isOutvoted({ witnesses }: UserHolder, lacks: (nodeId: string) =>
   return witnesses.filter(lacks).length < majorityOf(witnesses);
 }
 
-/** Returns present nodes, sorted: those of the node's own set first, since it can serve as long as it reaches them. */
+/**
+ * Returns present nodes, sorted: those of the node's own set first, since it can serve as long as it reaches them. The others
+ * follow it in the ring of all ids, so that no few nodes are the witnesses of all.
+ */
 export function chooseWitnesses(topology: Topology, nodeId: string): string[] {
   const own = topology.setOf(nodeId);
-  const others = topology.othersThan(nodeId).map(({ id }) => id);
+  const ids = topology
+    .othersThan(nodeId)
+    .map(({ id }) => id)
+    .sort();
+  const others = [...ids.filter((id) => id > nodeId), ...ids.filter((id) => id < nodeId)];
   const isOfSet = (id: string) => own !== undefined && topology.setOf(id) === own;
-  others.sort();
   return [...others.filter(isOfSet), ...others.filter((id) => !isOfSet(id))]
     .slice(0, WITNESSES_MAX)
     .sort();

@@ -187,6 +187,19 @@ describe("a node", () => {
     }
   });
 
+  test("is a witness of few others, so its failure concerns only those", () => {
+    const world = withAlice(9);
+    const { version } = world.document!;
+    world.crash(0);
+    world.setPresent(0, false);
+    world.pass(1000);
+    expect(world.document!.version - version).toBe(4);
+    for (const index of world.nodes.keys()) world.setCoordinator(index, false);
+    for (const index of [1, 2, 3]) world.crash(index);
+    world.pass(2 * LEASE_MS);
+    expect(admitting(world)).toEqual([4, 5, 6]);
+  });
+
   test("keeps its users without other nodes while it has the coordinator", () => {
     const world = withAlice(3);
     world.nodes[2]!.side = 1;
