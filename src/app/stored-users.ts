@@ -9,7 +9,7 @@ import type { Logger } from "../base/logger.ts";
 import { CommandError } from "../base/reply-errors.ts";
 import { ClusterUsers, type ClusterUsersOptions } from "../cluster/users/cluster-users.ts";
 import { reconciled } from "../execution/access/configured-users.ts";
-import { BadRule } from "../execution/access/rules.ts";
+import { BadRule, parseRules } from "../execution/access/rules.ts";
 import { DEFAULT_USER } from "../execution/access/user.ts";
 import { passwordRule, type UserLines } from "../execution/access/user-lines.ts";
 import type { Users } from "../execution/access/users.ts";
@@ -18,18 +18,19 @@ import {
   readUsersFile,
   refusalOfSize,
   type StoredUsers,
+  UNUSED_USERS_FILE,
   USERS_FILE,
   UsersFileError,
   writeUsersFile,
 } from "../store/directory/users-file.ts";
 import type { NodeParts } from "./node-parts.ts";
 
-const FILE_UNUSED = `the users of the file ${USERS_FILE} have no effect, since the configuration has aclfile or user lines`;
+const FILE_UNUSED = `the users of the file ${UNUSED_USERS_FILE} have no effect, since the configuration has aclfile or user lines: remove that file if they are not needed`;
 const OTHER_USERS =
   "the users of this node's configuration have no effect, since the cluster has stored others: ACL LIST shows those, and ACL LOAD replaces them by the aclfile";
 const OWN_USERS_DROPPED = `the users of the file ${USERS_FILE} are replaced by those of the cluster`;
 const OPEN_DEFAULT =
-  "requirepass has no effect, and clients need no password: the cluster has stored the user default with nopass. CONFIG SET requirepass gives it the password";
+  "the cluster has stored the user default with nopass, but at this node clients need the password of requirepass: CONFIG SET requirepass stores it for all nodes";
 const OTHER_PASSWORD =
   "requirepass has no effect, since the cluster has stored the user default with other passwords: remove the directive, or use CONFIG SET requirepass";
 const NO_AUTH =
@@ -37,8 +38,23 @@ const NO_AUTH =
 
 type Place = Pick<NodeParts, "fileSystem" | "directory">;
 
-/** Throws StartupError if the file is damaged. */
+/** Renames the file, whose users may be deleted from now on without its knowing. Returns true if there is such a file. */
+function setAside({ fileSystem, directory }: Place): boolean {
+  const unused = `${directory}/${UNUSED_USERS_FILE}`;
+  if (fileSystem.exists(`${directory}/${USERS_FILE}`)) {
+    fileSystem.rename(`${directory}/${USERS_FILE}`, unused);
+    fileSystem.syncDirectory(directory);
+  }
+  return fileSystem.exists(unused);
+}
+
+/** Throws StartupError if the file is damaged or was set aside: without it the server might be open. */
 function readOwn({ fileSystem, directory }: Place): StoredUsers | undefined {
+  const unused = `${directory}/${UNUSED_USERS_FILE}`;
+  if (fileSystem.exists(unused) && !fileSystem.exists(`${directory}/${USERS_FILE}`))
+    throw new StartupError(
+      `${unused} has the users from before the configuration had aclfile or user lines: rename it to ${USERS_FILE} to use them again, or remove it to start without users`,
+    );
   try {
     return readUsersFile(fileSystem, directory);
   } catch (error) {
@@ -51,9 +67,9 @@ function readOwn({ fileSystem, directory }: Place): StoredUsers | undefined {
 }
 
 /** Throws CommandError for rules that only a later version of dkv knows. */
-function install(users: Users, lines: UserLines): void {
+function withKnownRules<T>(action: () => T): T {
   try {
-    users.install(lines);
+    return action();
   } catch (error) {
     throw error instanceof BadRule
       ? new CommandError(`ERR the stored rule '${error.rule}' is not known: ${error.message}`)
@@ -69,11 +85,11 @@ export function storeUsersInFile(
 ): void {
   const { fileSystem, directory, config } = place;
   if (users.configured !== undefined) {
-    if (fileSystem.exists(`${directory}/${USERS_FILE}`)) logger.warn({}, FILE_UNUSED);
+    if (setAside(place)) logger.warn({}, FILE_UNUSED);
     return;
   }
   try {
-    install(users, readOwn(place)?.lines ?? new Map());
+    withKnownRules(() => users.install(readOwn(place)?.lines ?? new Map()));
   } catch (error) {
     if (!(error instanceof CommandError)) throw error;
     const advice = "start the version of dkv that has written it";
@@ -112,6 +128,8 @@ export class NodeUsers {
   readonly #cluster: ClusterUsers;
   #users!: Users;
   #hasInstalled = false;
+  /** The users as the cluster has stored them. */
+  #stored: UserLines = new Map();
 
   constructor(parts: NodeUsersParts) {
     this.#parts = parts;
@@ -125,8 +143,9 @@ export class NodeUsers {
   /** Waits for the coordinator. Throws StartupError. */
   async start(users: Users): Promise<void> {
     this.#users = users;
-    users.store = this.#cluster;
+    users.store = { change: (edit) => this.#cluster.change((lines) => edit(this.#protect(lines))) };
     users.lease = this.held;
+    this.#parts.config.onChange("requirepass", () => users.install(this.#protect(this.#stored)));
     await this.#cluster.start(() => users.configured ?? this.#fromFile());
   }
 
@@ -139,21 +158,36 @@ export class NodeUsers {
     const { config, directory, logger } = this.#parts;
     const lines = readOwn(this.#parts)?.lines;
     const warn = (message: string) => logger.warn({}, message);
-    return lines && reconciled(config, lines, `${directory}/${USERS_FILE}`, warn);
+    if (lines === undefined) return undefined;
+    return withKnownRules(() => {
+      // No node could take a document with an unknown rule.
+      for (const text of lines.values()) parseRules(text);
+      return reconciled(config, lines, `${directory}/${USERS_FILE}`, warn);
+    });
   }
 
-  /** One node's configuration cannot change the cluster's `default`, so a password that is not in effect is only reported. */
-  #compareRequirepass(): void {
+  /** Gives a `default` without a password that of this node's `requirepass`. Throws CommandError. */
+  #protect(lines: UserLines): UserLines {
+    const { config } = this.#parts;
+    if (config.get("requirepass") === "") return lines;
+    return withKnownRules(() => reconciled(config, lines, "", () => undefined));
+  }
+
+  /** Warns if the stored `default` lacks the password of `requirepass`. */
+  #compareRequirepass(lines: UserLines): void {
     const { config, logger } = this.#parts;
-    const { rules } = this.#users.named(DEFAULT_USER)!;
     const password = passwordRule(config.get("requirepass"));
+    const rules = parseRules(lines.get(DEFAULT_USER) ?? password);
     if (password === "nopass" || rules.passwords.has(password.slice(1))) return;
-    logger.warn({}, rules.isOn && rules.hasNoPassword ? OPEN_DEFAULT : OTHER_PASSWORD);
+    logger.warn({}, rules.hasNoPassword ? OPEN_DEFAULT : OTHER_PASSWORD);
   }
 
   #install(lines: UserLines): void {
     const { fileSystem, directory, clusterId, logger } = this.#parts;
-    install(this.#users, lines);
+    withKnownRules(() => this.#users.install(this.#protect(lines)));
+    const isNewDefault = lines.get(DEFAULT_USER) !== this.#stored.get(DEFAULT_USER);
+    this.#stored = lines;
+    if (isNewDefault) this.#compareRequirepass(lines);
     try {
       if (this.#hasInstalled || !this.#compareAtFirst(lines))
         writeUsersFile(fileSystem, directory, { clusterId, lines });
@@ -172,7 +206,6 @@ export class NodeUsers {
     const { configured } = this.#users;
     this.#hasInstalled = true;
     if (config.get("zookeeper-auth") === "") logger.warn({}, NO_AUTH);
-    this.#compareRequirepass();
     if (configured !== undefined && !areSameLines(configured, lines)) logger.warn({}, OTHER_USERS);
     try {
       const stored = readUsersFile(fileSystem, directory);

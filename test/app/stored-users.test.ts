@@ -5,6 +5,7 @@ import { CurrentTopology } from "../../src/cluster/current-topology.ts";
 import { Topology } from "../../src/cluster/topology.ts";
 import { UserLinks } from "../../src/cluster/users/user-links.ts";
 import { Config } from "../../src/config/config.ts";
+import { passwordRule, type UserLines } from "../../src/execution/access/user-lines.ts";
 import { Users } from "../../src/execution/access/users.ts";
 import { writeUsersFile } from "../../src/store/directory/users-file.ts";
 import { idOf, UsersWorld } from "../cluster/users/users-world.ts";
@@ -69,6 +70,14 @@ test("user lines take the place of the file, with a warning", async () => {
     [expect.stringContaining("no effect")],
   ]);
   await server.become("new");
+  expect(start(fileSystem, "--user", "given on").names()).toEqual(["given"]);
+});
+
+test("the users of the file do not come back by themselves when the lines are gone", () => {
+  const fileSystem = withUser();
+  start(fileSystem, "--user", "given on");
+  expect(() => start(fileSystem)).toThrow("/data/USERS.unused has the users from before");
+  fileSystem.rename("/data/USERS.unused", "/data/USERS");
   expect(start(fileSystem).names()).toEqual(["old"]);
 });
 
@@ -79,10 +88,13 @@ test("a rule of a later version ends the start", () => {
 });
 
 /** Starts a node with `requirepass`, whose file has a `default` without a password. */
-function join(world: UsersWorld, requirepass: string): Users {
+function join(world: UsersWorld, requirepass: string, bob = "off"): Users {
   const { clock, logger } = world;
   const fileSystem = new MemoryFileSystem();
-  const lines = new Map([["default", "on nopass +@all"]]);
+  const lines = new Map([
+    ["default", "on nopass +@all"],
+    ["bob", bob],
+  ]);
   writeUsersFile(fileSystem, directory, { clusterId: "", lines });
   const config = Config.load({ argv: ["--requirepass", requirepass], environment: {} });
   const users = new Users({ config, clock, clients: () => [], warn: () => undefined });
@@ -101,13 +113,37 @@ test("a directory that begins a cluster keeps the protection of requirepass", ()
   expect(logins).toEqual(["default", undefined]);
 });
 
-test.each([
-  ["", "clients need no password"],
-  ["first", "with other passwords"],
-])("a node warns that its requirepass has no effect after one with '%s'", (first, warning) => {
+test("a directory with a rule of a later version brings no users to a cluster", () => {
   const world = new UsersWorld(1, 0);
-  join(world, first);
+  expect(() => join(world, "", "on later")).toThrow("the stored rule 'later' is not known");
+  expect(world.document).toBeUndefined();
+});
+
+const passwordsOf = (users: Users) =>
+  ["first", "second", "third"].filter((word) => users.authenticate("default", word));
+
+test("a node warns that its requirepass has no effect if the cluster has another password", () => {
+  const world = new UsersWorld(1, 0);
+  join(world, "first");
   expect(world.lines.join()).not.toContain("requirepass has no effect");
-  join(world, "second");
-  expect(world.lines.join()).toContain(warning);
+  expect(passwordsOf(join(world, "second"))).toEqual(["first"]);
+  expect(world.lines.join()).toContain("with other passwords");
+});
+
+test("requirepass protects a node whose cluster has stored default without a password", () => {
+  const world = new UsersWorld(1, 0);
+  const open = join(world, "");
+  const closed = join(world, "second");
+  expect([passwordsOf(open).length, passwordsOf(closed)]).toEqual([3, ["second"]]);
+  expect(world.lines.join()).toContain("clients need the password of requirepass");
+  world.settled(open.store.change((lines) => new Map(lines).set("bob", "on")));
+  world.pass(1000);
+  expect([closed.lines.get("bob"), passwordsOf(closed)]).toEqual(["on", ["second"]]);
+  // A password that is added joins the one that clients use.
+  const third = passwordRule("third");
+  const edit = (lines: UserLines) =>
+    new Map(lines).set("default", `${lines.get("default")} ${third}`);
+  world.settled(closed.store.change(edit));
+  world.pass(1000);
+  expect(passwordsOf(open)).toEqual(["second", "third"]);
 });

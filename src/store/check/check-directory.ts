@@ -20,7 +20,7 @@ import { EPOCHS_FILE, readEpochs } from "../../wal/epoch-runs.ts";
 import { segmentNumberOf } from "../../wal/segment.ts";
 import { INSTALLATION, STAGING } from "../directory/checkpoint-staging.ts";
 import { type Identity, readIdentity, slotHashOf } from "../directory/identity.ts";
-import { readUsersFile, USERS_FILE } from "../directory/users-file.ts";
+import { readUsersFile, UNUSED_USERS_FILE, USERS_FILE } from "../directory/users-file.ts";
 import { CUT_DIRECTORY } from "../log/segment-file.ts";
 import { CollectionsCheck } from "./check-collections.ts";
 import { type CheckedLog, checkLog, type LogReport } from "./check-log.ts";
@@ -90,6 +90,7 @@ const ROOT_FILES = new Set([
   "FOUNDER",
   "COPY",
   USERS_FILE,
+  UNUSED_USERS_FILE,
   STAGING,
 ]);
 const LEFTOVERS = new Map([

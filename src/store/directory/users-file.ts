@@ -14,6 +14,8 @@ import { CorruptionError } from "../../base/errors.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 
 export const USERS_FILE = "USERS";
+/** The name of that file once users of the configuration have taken its place. */
+export const UNUSED_USERS_FILE = "USERS.unused";
 const FORMAT = 1;
 const FILE_BYTES_MAX = 1024 * 1024;
 /** Leaves a quarter of a cluster's document for its nodes. A server by itself has the same limit, since it may begin a cluster. */
