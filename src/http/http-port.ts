@@ -138,6 +138,9 @@ export class HttpPort {
     const probe = this.#probe(path);
     if (probe !== undefined) return probe;
     const server = this.#server;
+    const users = server?.context.users;
+    if (users?.lease.isCurrent === false && !users.isUnconfirmed && !this.#isStopping)
+      return users.lease.changed().then(() => this.#answer(request, caller));
     const user =
       server === undefined
         ? (refuseWhileLoading(this.#options.config, request.headers, caller.address) ?? NO_USER)

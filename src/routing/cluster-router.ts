@@ -231,12 +231,9 @@ export class ClusterRouter implements Router {
     return this.#routeSlot(client, spec, slot);
   }
 
-  /** Waits for the lease, which a process that was held up gets back at once. Refuses the command if it has long been over. */
   #waitForUsers(): Route {
-    const { lease } = this.#users;
-    if (lease.lapsedMs >= this.#config.get("cluster-quorum-timeout"))
-      return refuse(() => UNCONFIRMED);
-    return { kind: "wait", wait: () => lease.changed() };
+    if (this.#users.isUnconfirmed) return refuse(() => UNCONFIRMED);
+    return { kind: "wait", wait: () => this.#users.lease.changed() };
   }
 
   get #isPlain(): boolean {

@@ -33,7 +33,7 @@ export interface AdmissionOptions {
   readonly config: Config;
   readonly host: Host;
   readonly clients: ClientRegistry;
-  readonly users: Pick<Users, "isProtected" | "lease">;
+  readonly users: Pick<Users, "isProtected" | "isUnconfirmed">;
   readonly logger: Logger;
 }
 
@@ -58,8 +58,7 @@ export class ConnectionAdmission {
   refusalOf(remoteAddress: string): Buffer | undefined {
     const { users } = this.#options;
     if (users.isProtected && !isLoopback(remoteAddress)) return PROTECTED_MODE_REPLY;
-    // The connection itself may be the login: without a password, or by a certificate.
-    if (!users.lease.isCurrent) return UNCONFIRMED_REPLY;
+    if (users.isUnconfirmed) return UNCONFIRMED_REPLY;
     return this.#isFull ? MAX_CLIENTS_REPLY : undefined;
   }
 

@@ -39,6 +39,8 @@ const CERTIFICATE_HINT =
   "Does the server accept the certificate of --cert and --key? Its log has the reason.";
 const CONNECT_MS = 3000;
 const MINUS = 0x2d;
+/** The errors with which a server closes a new connection. */
+const REFUSAL = /^(DENIED|ERR max number|TRYAGAIN this node cannot confirm)/;
 const INVALIDATION = Buffer.from(">2\r\n$10\r\ninvalidate\r\n");
 
 const isInvalidation = (reply: Buffer) =>
@@ -92,6 +94,8 @@ export class RespClient {
   /** Requests are carried out from now on. */
   #isGreeted = false;
   #hasReplied = false;
+  /** The error, if the only reply so far is one. */
+  #firstError = "";
   /** What comes without having been asked for, after stream(). */
   #stream: ((reply: Buffer) => void) | undefined = undefined;
   /** Messages that have come behind the last reply. stream() begins with them. */
@@ -212,7 +216,8 @@ export class RespClient {
 
   #onClose(): void {
     const problem = `${formatAddress(this.address)} has closed the connection`;
-    if (this.#hasReplied || isSocketPath(this.address.host)) this.#end(problem);
+    if (REFUSAL.test(this.#firstError)) this.#end(`${problem}: ${this.#firstError}`);
+    else if (this.#hasReplied || isSocketPath(this.address.host)) this.#end(problem);
     else if (this.#options.tls !== undefined) this.#end(problem, CERTIFICATE_HINT);
     else this.#end(problem, `${MAYBE_DONE} ${MAYBE_TLS}`);
   }
@@ -235,7 +240,7 @@ export class RespClient {
     } else if (tls !== undefined) {
       // In TLS 1.3 only a reply shows that the server has accepted the client's certificate. Every user may send HELLO.
       const error = errorOf(await this.request(["HELLO"], connectMs));
-      if (/^(DENIED|ERR max number)/.test(error ?? "")) this.#refuse(error, "");
+      if (REFUSAL.test(error ?? "")) this.#refuse(error, "");
     }
     if (database !== 0) {
       const error = errorOf(await this.request(["SELECT", `${database}`], connectMs));
@@ -267,6 +272,7 @@ export class RespClient {
   }
 
   #onReply(reply: Buffer): void {
+    this.#firstError = this.#hasReplied ? "" : (errorOf(reply) ?? "");
     this.#hasReplied = true;
     if (this.#stream !== undefined) this.#stream(reply);
     else if (isInvalidation(reply)) return;

@@ -1,8 +1,14 @@
 /** Forwarded commands run as their client's user, by every route. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { clientSlotOf } from "../../src/base/client-slot.ts";
+import { SystemClock } from "../../src/base/clock.ts";
+import { createLogger } from "../../src/base/logger.ts";
+import { Config } from "../../src/config/config.ts";
 import { NO_LEASE } from "../../src/execution/access/users.ts";
+import { HttpPort } from "../../src/http/http-port.ts";
+import { RespClient } from "../../src/tools/resp-client.ts";
 import { until } from "../support/dkv-cluster.ts";
+import { freePort } from "../support/ports.ts";
 import { askText, encodeRequest, nextValue } from "../support/raw-connection.ts";
 import type { ClusterMember } from "../support/static-cluster.ts";
 import { ask, bulk, KINDS, RoutingFixture } from "./routing-fixture.ts";
@@ -172,9 +178,9 @@ describe.each([...KINDS])("links: %s", (kind) => {
     expect(await ask(admin, `RPUSH ${list} x`, `LLEN ${list}`)).toEqual([":1\r\n", ":1\r\n"]);
   });
 
-  test("a node without its lease holds commands, then refuses them and new clients", async () => {
+  /** Ends the lease of the first node. `hold` resolves when `request` waits for it. */
+  const endLease = () => {
     const { users } = fixture.cluster.writer(0).server.context;
-    const alice = await logIn("alice");
     const held = Promise.withResolvers<void>();
     const lease = { ...users.lease, isCurrent: false };
     lease.changed = () => {
@@ -182,14 +188,75 @@ describe.each([...KINDS])("links: %s", (kind) => {
       return Bun.sleep(1);
     };
     users.lease = lease;
-    const reply = ask(alice, `GET ${own}`);
-    await Promise.race([held.promise, reply.then(() => Promise.reject(new Error("not held")))]);
+    const hold = (request: Promise<unknown>) =>
+      Promise.race([held.promise, request.then(() => Promise.reject(new Error("not held")))]);
+    return { users, lease, hold };
+  };
+
+  test("a client that connects just after the lease has ended waits for it", async () => {
+    const { lease, hold } = endLease();
+    const reply = ask(await fixture.connect(), `GET ${own}`);
+    await hold(reply);
     lease.isCurrent = true;
     expect(await reply).toEqual([bulk("mine")]);
-    Object.assign(lease, { isCurrent: false, lapsedMs: 60_000 });
+  });
+
+  test("such a client is closed if the node has missed a change", async () => {
+    const earlier = await logIn("alice");
+    const endedMs = performance.now();
+    const { users, lease, hold } = endLease();
+    const reply = ask(await fixture.connect(), `SET ${fixture.here} x`);
+    await hold(reply);
+    lease.lapsedAtMs = endedMs;
+    users.install(new Map([...users.lines, ["default", "off ~* +@all"]]));
+    lease.isCurrent = true;
+    expect(await reply).toEqual(["(closed)"]);
+    expect(await ask(earlier, "AUTH root -", `EXISTS ${fixture.here}`)).toEqual([OK, ":0\r\n"]);
+  });
+
+  test("HTTP waits for the lease, then answers 503; the node is alive but not ready", async () => {
+    const port = freePort();
+    const argv = ["--http-port", `${port}`, "--bind", "127.0.0.1"];
+    const http = new HttpPort({
+      config: Config.load({ argv, environment: {} }),
+      clock: new SystemClock(),
+      logger: createLogger({ level: "nothing", file: "" }),
+      onFatal: () => undefined,
+    });
+    const statusOf = async (path: string) =>
+      (await fetch(`http://127.0.0.1:${port}${path}`)).status;
+    const value = `/kv/${encodeURIComponent(own)}`;
+    try {
+      http.serve(fixture.cluster.writer(0).server);
+      const { lease, hold } = endLease();
+      const status = statusOf(value);
+      await hold(status);
+      lease.isCurrent = true;
+      expect([await status, await statusOf("/readyz")]).toEqual([200, 200]);
+      Object.assign(lease, { isCurrent: false, lapsedAtMs: Number.NEGATIVE_INFINITY });
+      const paths = [value, "/metrics", "/cluster", "/readyz", "/livez"];
+      expect(await Promise.all(paths.map(statusOf))).toEqual([503, 503, 503, 503, 200]);
+    } finally {
+      await http.stop();
+    }
+  });
+
+  test("a node without its lease holds commands, then refuses them and new clients", async () => {
+    const alice = await logIn("alice");
+    const { lease, hold } = endLease();
+    const reply = ask(alice, `GET ${own}`);
+    await hold(reply);
+    lease.isCurrent = true;
+    expect(await reply).toEqual([bulk("mine")]);
+    Object.assign(lease, { isCurrent: false, lapsedAtMs: Number.NEGATIVE_INFINITY });
     const replies = await ask(alice, `GET ${own}`, "AUTH bob -", "PING");
     replies.push(`${await nextValue(await fixture.connect())}`);
     for (const each of replies) expect(each).toStartWith("-TRYAGAIN this node cannot confirm");
+    const { port } = fixture.cluster.writer(0).server;
+    const options = { clock: new SystemClock(), password: "", connectMs: 60_000 };
+    const tool = await RespClient.open({ host: "127.0.0.1", port }, options);
+    await until("the node has closed the connection", async () => tool.isClosed);
+    await expect(tool.request(["PING"])).rejects.toThrow("cannot confirm its users");
   });
 });
 

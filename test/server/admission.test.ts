@@ -3,7 +3,6 @@ import { TlsSetup } from "../../src/app/tls-setup.ts";
 import type { Host } from "../../src/base/host.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { Config } from "../../src/config/config.ts";
-import { NO_LEASE } from "../../src/execution/access/users.ts";
 import { ClientRegistry } from "../../src/execution/client-registry.ts";
 import { ConnectionAdmission, MAX_CLIENTS_REPLY } from "../../src/server/admission.ts";
 import { Listeners, type ListenersOptions } from "../../src/server/listeners.ts";
@@ -17,7 +16,7 @@ test("connections of another port take from the files for clients", () => {
     config: Config.load({ argv: [], environment: {} }),
     host: { openFilesMax: 4 } as Host,
     clients: new ClientRegistry(),
-    users: { isProtected: true, lease: NO_LEASE },
+    users: { isProtected: true, isUnconfirmed: false },
     logger: createLogger({ level: "nothing", file: "" }),
   });
   expect([admission.takeFile(), admission.takeFile(), admission.takeFile()]).toEqual([

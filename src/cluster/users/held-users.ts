@@ -119,12 +119,11 @@ export class HeldUsers {
     return this.#leaseEndMs === NEVER || this.#options.clock.monotonicMs() < this.#leaseEndMs;
   }
 
-  /** The time since this process has first seen that its lease is over; 0 while it has one. */
-  get lapsedMs(): number {
-    if (this.isCurrent) return 0;
-    const nowMs = this.#options.clock.monotonicMs();
-    this.#lapseSeenMs ??= nowMs;
-    return nowMs - this.#lapseSeenMs;
+  /** When this process has first seen that its lease is over; infinite while it has one. */
+  get lapsedAtMs(): number {
+    if (this.isCurrent) return NEVER;
+    this.#lapseSeenMs ??= this.#options.clock.monotonicMs();
+    return this.#lapseSeenMs;
   }
 
   /** Resolves when this node or another one may have another version or lease, or within TICK_MS. REQUIRES: a document. */
@@ -221,7 +220,7 @@ export class HeldUsers {
     const others = this.isCurrent ? [] : topology.value.othersThan(nodeId).map(({ id }) => id);
     for (const id of new Set([...witnesses, ...others])) this.#ask(id, undefined);
     if (this.#leaseEndMs - clock.monotonicMs() < SHORT_LEASE_MS) this.#read();
-    if (this.#hasWarned !== this.lapsedMs > 0) {
+    if (this.#hasWarned !== (this.lapsedAtMs !== NEVER)) {
       this.#hasWarned = !this.#hasWarned;
       if (this.#hasWarned) logger.warn({}, LAPSED);
       else logger.info({}, "the users are confirmed: this node serves clients again");

@@ -24,10 +24,10 @@ export interface UserStore {
 
 /** Tells a node of a cluster whether its users are the cluster's (cluster/users/held-users.ts). */
 export interface UserLease {
-  /** False while a change may be missing here. No client connects then, and no command begins. */
+  /** False while a change may be missing here. No command begins then. */
   readonly isCurrent: boolean;
-  /** For how long that has been so. */
-  readonly lapsedMs: number;
+  /** When this node has first seen that, on the monotonic clock; infinite while the lease is current. */
+  readonly lapsedAtMs: number;
   readonly usersVersion: number;
   /** Resolves when `isCurrent` may have changed, or after some time. */
   changed(): Promise<void>;
@@ -36,7 +36,7 @@ export interface UserLease {
 /** For a server whose users no other one can change. */
 export const NO_LEASE: UserLease = {
   isCurrent: true,
-  lapsedMs: 0,
+  lapsedAtMs: Number.POSITIVE_INFINITY,
   usersVersion: 0,
   changed: () => Promise.resolve(),
 };
@@ -118,6 +118,12 @@ export class Users {
     return this.#options.config.get("protected-mode") && this.newcomer !== NO_USER;
   }
 
+  /** Whether clients are refused because the lease is over. Until then they wait: a process that was held up gets it back at once. */
+  get isUnconfirmed(): boolean {
+    const { clock, config } = this.#options;
+    return clock.monotonicMs() - this.lease.lapsedAtMs >= config.get("cluster-quorum-timeout");
+  }
+
   /** Returns the user if it is on and the password is right. */
   authenticate(name: string, password: string): User | undefined {
     const user = this.#users.get(name) ?? NO_USER;
@@ -159,8 +165,14 @@ export class Users {
 
   #followAll(): void {
     const { clients, clock } = this.#options;
-    for (const client of [...clients()])
-      if (!this.#changing.has(client) && !this.#follow(client)) client.dismiss(clock);
+    const { lapsedAtMs } = this.lease;
+    for (const client of [...clients()]) {
+      // A connection may be a login: without a password, or by a certificate. This one was made by users that were out of date.
+      if (client.connectedMs >= lapsedAtMs && client.routing?.isPeer !== true) {
+        client.user = NO_USER;
+        client.dismiss(clock);
+      } else if (!this.#changing.has(client) && !this.#follow(client)) client.dismiss(clock);
+    }
   }
 
   /** Gives the client the current rights of its user. Returns false if it has to be closed. */
