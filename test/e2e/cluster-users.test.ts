@@ -9,6 +9,8 @@ import { untilServing, whyNoZookeeper } from "../support/zookeeper.ts";
 const TEST_MS_MAX = 300_000;
 const ADMIN = ["AUTH", "admin", "of-admin"];
 const READ = "return redis.call('get', ARGV[1])";
+/** The errors that a slow machine causes. */
+const PASSING = /(^|,)-(TRYAGAIN|UNKNOWN|CLUSTERDOWN|NOREPLICAS|NOAUTH)/;
 const why = whyNoZookeeper();
 if (why !== "") console.warn(`skipped: the users of a cluster: ${why}`);
 
@@ -28,7 +30,7 @@ describe.skipIf(why !== "")("the users of a cluster", () => {
     let reply: unknown;
     await until(words.join(" "), async () => {
       [, reply] = await node.pipeline([ADMIN, words]);
-      return reply !== undefined && !/^-(TRYAGAIN|UNKNOWN|CLUSTERDOWN|NOAUTH)/.test(`${reply}`);
+      return reply !== undefined && !PASSING.test(`${reply}`);
     });
     return reply;
   };
@@ -51,6 +53,8 @@ describe.skipIf(why !== "")("the users of a cluster", () => {
 
   beforeAll(async () => {
     const flags = ["--cluster-mode", "plain", "--cluster-quorum-timeout", "1000"];
+    // A node that seems absent is no witness. The tests need all of them when they pause a node or end ZooKeeper.
+    flags.push("--cluster-zookeeper-session-timeout", "20000");
     const shape = { sets: 1, nodesPerSet: 3, writeQuorum: 2, absent: 3, hasHttp: true };
     cluster = await DkvCluster.start({ ...shape, flags });
     ({ nodes } = cluster);
@@ -89,7 +93,7 @@ describe.skipIf(why !== "")("the users of a cluster", () => {
         let replies: unknown[] = [];
         await until("the scripts are answered", async () => {
           replies = await node.pipeline([logIn("alice"), ...reads]);
-          return replies.length === 3 && !replies.join().includes("-TRYAGAIN");
+          return replies.length === 3 && !PASSING.test(replies.join());
         });
         expect(replies).toEqual(["OK", "mine", expect.stringContaining("can't access")]);
         const file = readFileSync(`${node.directory}/USERS`, "latin1");
