@@ -5,6 +5,11 @@ import { join } from "node:path";
 import { DkvProcess } from "./dkv-process.ts";
 
 const PRELOAD = join(import.meta.dirname, "failing-store.ts");
+/**
+ * Each internal error replaces the Lua engine. By default the runtime collects all garbage when four engines' memories
+ * exist, which doubles the CPU time of failing-calls.test.ts in scripts.
+ */
+const MANY_ENGINES = "BUN_JSC_maxNumWasmFastMemories=128";
 
 export const INTERNAL_ERROR =
   "-ERR internal error, nothing was written: the server's log has the cause";
@@ -20,7 +25,7 @@ export class FailingServer {
     this.process = await DkvProcess.start({
       directory: this.directory,
       arguments: ["--appendfsync", "no", ...flags],
-      under: ["env", `DKV_INVARIANTS=${isStrict ? 1 : 0}`],
+      under: ["env", `DKV_INVARIANTS=${isStrict ? 1 : 0}`, MANY_ENGINES],
       preload: PRELOAD,
     });
     return this;
