@@ -22,6 +22,12 @@ const TIMEOUT = "--timeout=60000";
  */
 const PARALLEL = ["--parallel=3", `--timings=${join("test", "timings.json")}`];
 
+/**
+ * Most processes of tests end before the last tier of the compiler has paid off. So it takes only code that runs 16 times
+ * as often as it asks by default, which saves 3 to 9 % of the CPU time. The environment can set the default again: 64000.
+ */
+const LATE_COMPILER = { BUN_JSC_thresholdForFTLOptimizeAfterWarmUp: "1000000" };
+
 /** Builds the dkv that tests start (test/support/dkv-program.ts) and returns its path. Exits if the build fails. */
 function buildProgram() {
   const program = join(ROOT, "dist", "test", "dkv");
@@ -40,7 +46,7 @@ function runTests(bun, args, failures) {
     const child = spawn(bun, ["test", TIMEOUT, ...PARALLEL, ...args], {
       cwd: ROOT,
       // Bun gives the servers that tests start its first environment, not what test/support/setup.ts adds.
-      env: { ...process.env, DKV_INVARIANTS: "1", DKV_TEST_PROGRAM: program },
+      env: { ...LATE_COMPILER, ...process.env, DKV_INVARIANTS: "1", DKV_TEST_PROGRAM: program },
       stdio: ["ignore", "inherit", "pipe"],
     });
     let tail = "";
