@@ -386,7 +386,13 @@ describe.skipIf(MISSING !== "")("a cluster with TLS", () => {
       client.keyFile,
     ];
     const words = ["cluster", "status", "--tls", ...files, "-p", `${members[0]!.tlsPort}`];
-    const status = await Bun.spawn([...DKV, ...words], { stderr: "ignore" }).stdout.text();
+    let status = "";
+    // A node that does not answer in time is listed too, with "no answer".
+    const areAllOnline = async () => {
+      status = await Bun.spawn([...DKV, ...words], { stderr: "ignore" }).stdout.text();
+      return status.match(/ online /g)?.length === members.length;
+    };
+    await until("all nodes answer", areAllOnline, () => status);
     for (const { tlsPort } of members) expect(status).toContain(`localhost:${tlsPort} `);
     await configure("cluster-preferred-endpoint-type", "ip");
   });
