@@ -41,7 +41,7 @@ const writeLines = (...lines: string[]) => write(`${lines.join("\n")}\n`);
 function start(...argv: string[]) {
   const config = Config.load({ argv, environment: {} });
   const warnings: string[] = [];
-  const clock = new SimulatedClock();
+  const clock = new SimulatedClock(1);
   const users = new Users({
     config,
     clock,

@@ -42,7 +42,7 @@ test("protected mode refuses other machines on tls-port, also with a good certif
     ...parts,
     host: { openFilesMax: 100_000 } as Host,
     clients: new ClientRegistry(),
-    users: { isProtected: true, lease: NO_LEASE },
+    users: { isProtected: true, isUnconfirmed: false },
   });
   const statistics = { connections: 0, rejectedConnections: 0 };
   const tls = TlsSetup.open(parts)!.credentials;

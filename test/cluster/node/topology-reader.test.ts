@@ -122,7 +122,7 @@ test("the first picture is whole, and shows all nodes' peer ports but the own", 
     new Array(120).fill("online"),
   );
   expect(world.addresses.size).toBe(119);
-  expect(world.addresses.get(idOf(2))).toEqual({ host: "h2", port: 7001 });
+  expect(world.addresses.get(idOf(2))).toEqual({ host: "h2", hostname: "", port: 7001 });
   expect(world.addresses.has(OWN)).toBe(false);
 });
 
@@ -149,7 +149,7 @@ test("a node that is gone has no address any more once another one announces the
   const data = presenceDocument.encode({ ...presence, sessionNonce: NONCE });
   world.create(presencePath(successor.id), data);
   world.until("replaced", () => !world.addresses.has(idOf(2)));
-  expect(world.addresses.get(successor.id)).toEqual({ host: "h2", port: 7001 });
+  expect(world.addresses.get(successor.id)).toEqual({ host: "h2", hostname: "", port: 7001 });
   expect(world.topology.value.nodes.every(({ health }) => health === "online")).toBe(true);
   expect(world.predecessors).toEqual([]);
   const own = { ...node(8), host: "h1" };
@@ -175,7 +175,7 @@ test("one change reads one document, and a burst makes few pictures", () => {
   expect(world.asked.filter((path) => parentOf(path) === "/nodes")).toHaveLength(100);
   expect(world.asked.filter((path) => path === "/presence").length).toBeLessThanOrEqual(4);
   expect(world.versions.length).toBeLessThanOrEqual(6);
-  expect(world.addresses.get(idOf(101))).toEqual({ host: "h101", port: 8001 });
+  expect(world.addresses.get(idOf(101))).toEqual({ host: "h101", hostname: "", port: 8001 });
 });
 
 test("slots that change hands in one write have one of both owners at every moment", () => {
