@@ -120,7 +120,7 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
       ~a_b &a_b word (on) (+get ((+get)) allkeys_x ) %R_`.split(/\s+/);
     await expectLines(
       admins,
-      ...["ACL DELUSER u", "ACL SETUSER v on +get"],
+      ...["ACL DELUSER u", "ACL SETUSER v on +get +ECHO|Ab +echo|aB"],
       ...rules.map((rule) => `ACL SETUSER v +set ${rule}`),
       ...["ACL SETUSER v ~* ~a", "ACL SETUSER v &* &a", "ACL SETUSER a_b", "ACL SETUSER new +x"],
       ...["ACL SETUSER v ( +get ~a ) (+set ~b)", "ACL LIST", "ACL USERS", "ACL GETUSER new"],

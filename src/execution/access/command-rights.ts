@@ -33,8 +33,8 @@ function mark(allowed: Uint8Array, target: RuleTarget, isAllowed: boolean): void
 export class CommandRights {
   /** 1 for each allowed RuleTarget.id. */
   readonly allowed = new Uint8Array(TARGETS.size);
-  /** By id: the first arguments, in lower case, with which a command is allowed although it is not as a whole. */
-  readonly firstArguments = new Map<number, Set<string>>();
+  /** By id: the first arguments with which a command is allowed although it is not as a whole, by their lower case. */
+  readonly firstArguments = new Map<number, Map<string, string>>();
   #beginsWithAll = false;
   /** The rules after `+@all` or `-@all`, by what they name. A later rule for the same name makes the earlier one void. */
   readonly #rules = new Map<string, string>();
@@ -56,25 +56,30 @@ export class CommandRights {
     }
     const command = TARGETS.get(name);
     const targets = name[0] === "@" ? targetsIn(name.slice(1)) : command && [command];
-    if (targets === undefined && !isOfLaterRelease(name)) this.#allowFirstArgument(name, isAllowed);
+    const hasArgument = targets === undefined && !isOfLaterRelease(name);
+    const stored = hasArgument ? this.#allowFirstArgument(rule) : rule[0] + name;
     for (const target of targets ?? []) {
       mark(this.allowed, target, isAllowed);
       this.firstArguments.delete(target.id);
     }
     this.#rules.delete(name);
-    this.#rules.set(name, rule[0] + name);
+    this.#rules.set(name, stored);
   }
 
-  #allowFirstArgument(name: string, isAllowed: boolean): void {
-    const bar = name.lastIndexOf("|");
-    const target = isAllowed && bar >= 0 ? TARGETS.get(name.slice(0, bar)) : undefined;
+  /** Returns the rule to store. An argument keeps the spelling that it had first. */
+  #allowFirstArgument(rule: string): string {
+    const bar = rule.lastIndexOf("|");
+    const isAllowing = rule[0] === "+" && bar >= 0;
+    const target = isAllowing ? TARGETS.get(lowerCase(rule.slice(1, bar))) : undefined;
     if (target === undefined) throw new RuleError(UNKNOWN);
     if (target.name.includes("|")) throw new RuleError(NESTED);
-    const argument = name.slice(bar + 1);
-    if (argument === "" || SPACE_OR_NUL.test(argument)) throw new RuleError(BAD_SYNTAX);
+    const given = rule.slice(bar + 1);
+    if (given === "" || SPACE_OR_NUL.test(given)) throw new RuleError(BAD_SYNTAX);
     if (target.subcommands.length > 0) throw new RuleError(UNKNOWN);
-    const known = this.firstArguments.get(target.id) ?? new Set();
-    this.firstArguments.set(target.id, known.add(argument));
+    const known = this.firstArguments.get(target.id) ?? new Map<string, string>();
+    const argument = known.get(lowerCase(given)) ?? given;
+    this.firstArguments.set(target.id, known.set(lowerCase(given), argument));
+    return `+${target.name}|${argument}`;
   }
 
   /** Returns the rules to store. */
@@ -98,7 +103,7 @@ export class CommandRights {
         mark(described, target, isAllowed);
       }
       if (isAllowed || this.firstArguments.size === 0) continue;
-      for (const first of this.firstArguments.get(target.id) ?? [])
+      for (const first of this.firstArguments.get(target.id)?.values() ?? [])
         words.push(`+${target.name}|${first}`);
     }
     return words;
