@@ -1,8 +1,9 @@
 /** The subcommands of ACL that only show something (https://redis.io/docs/latest/commands/acl/). */
+
+import { lowerCase } from "../../base/byte-text.ts";
 import { formatDouble } from "../../base/double.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { secretBytes } from "../../base/secret-bytes.ts";
-import { lowerCase } from "../../execution/access/command-rights.ts";
 import { CATEGORIES } from "../../execution/access/rule-targets.ts";
 import type { SelectorRules } from "../../execution/access/rules.ts";
 import { integerArgument, isWord, NOT_AN_INTEGER } from "../../execution/arguments.ts";

@@ -1,4 +1,5 @@
 /** CONFIG (https://redis.io/docs/latest/commands/?group=server). The directives and their rules are in src/config. */
+import { toBytes } from "../../base/byte-text.ts";
 import { rewriteConfiguration } from "../../execution/access/configured-users.ts";
 import { namesFit, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
@@ -41,7 +42,7 @@ function set(context: CommandContext): void {
   for (let at = 2; at < request.count; at += 2) {
     const value = request.text(at + 1);
     // Values are stored as text. If a password has bytes that are not UTF-8, it would be changed, so it is refused.
-    const isText = Buffer.from(value).toString("latin1") === request.latin1(at + 1);
+    const isText = toBytes(value) === request.latin1(at + 1);
     pairs.push([request.latin1(at), isText ? value : undefined]);
   }
   const setsPassword = pairs.some(([name]) => name.toLowerCase() === "requirepass");

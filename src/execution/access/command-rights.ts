@@ -4,6 +4,7 @@
  * The rules are kept as they were given, so that a stored `+@read` covers the commands of a later release. ACL LIST and GETUSER
  * show what Redis 7.0 shows instead: the categories that come nearest to the allowed commands, then the differences.
  */
+import { lowerCase } from "../../base/byte-text.ts";
 import {
   CATEGORIES,
   isOfLaterRelease,
@@ -19,11 +20,6 @@ export const BAD_SYNTAX = "Syntax error";
 const UNKNOWN = "Unknown command or category name in ACL";
 const NESTED = "Allowing first-arg of a subcommand is not supported";
 export const SPACE_OR_NUL = /[ \t\n\v\f\r\0]/;
-
-/** Only ASCII letters have a case, as in Redis. */
-export function lowerCase(text: string): string {
-  return text.replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
-}
 
 function mark(allowed: Uint8Array, target: RuleTarget, isAllowed: boolean): void {
   allowed[target.id] = Number(isAllowed);

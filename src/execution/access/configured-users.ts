@@ -5,12 +5,14 @@
  * no user here: `requirepass` stays in charge.
  */
 
+import { toBytes } from "../../base/byte-text.ts";
 import { StartupError } from "../../base/errors.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { readAclFile, writeAclFile } from "../../config/acl-file.ts";
 import type { Config } from "../../config/config.ts";
 import { quoteByteWord } from "../../config/quoting.ts";
 import { type Assignment, configurationError, displayLine } from "../../config/sources.ts";
+import { areSameLines } from "../../store/directory/users-file.ts";
 import { BAD_SYNTAX, SPACE_OR_NUL } from "./command-rights.ts";
 import { applyRules, BadRule, parseRules, READ, UserRules, WRITE } from "./rules.ts";
 import { DEFAULT_USER } from "./user.ts";
@@ -78,7 +80,7 @@ function repeatsRequirepass(config: Config, rules: UserRules): boolean {
 }
 
 function readLine(config: Config, line: Assignment, warn: Warn): [string, UserRules] {
-  const [name, ...words] = line.args.map((word) => Buffer.from(word).toString("latin1"));
+  const [name, ...words] = line.args.map(toBytes);
   // `--user "name on >password"` arrives as one argument.
   if (name !== undefined && words.length === 0 && name.includes(" "))
     return readLine(config, { ...line, args: line.args[0]!.trim().split(/ +/) }, warn);
@@ -113,8 +115,6 @@ export function readConfiguredUsers(config: Config, warn: Warn): UserLines | und
   }
 }
 
-const inBytes = (text: string): string => Buffer.from(text).toString("latin1");
-
 /** Returns the users of `aclfile`. Throws a CommandError that names the wrong lines. */
 export function loadUsers(config: Config, warn: Warn): UserLines {
   const file = config.get("aclfile");
@@ -131,7 +131,7 @@ export function loadUsers(config: Config, warn: Warn): UserLines {
       lines.set(name, rules.text());
     } catch (error) {
       if (!(error instanceof BadRule)) throw error;
-      errors.push(`${inBytes(place)}: ${reasonOf(error)}. `);
+      errors.push(`${toBytes(place)}: ${reasonOf(error)}. `);
     }
   }
   if (errors.length === 0) return checkSize(lines);
@@ -145,7 +145,7 @@ function wordsOf(file: string): ReturnType<typeof readAclFile> {
     return readAclFile(file);
   } catch (error) {
     const reason = `opening file '${file}': ${(error as Error).message}`;
-    throw new CommandError(`ERR Error loading ACLs, ${inBytes(reason)}`, { cause: error });
+    throw new CommandError(`ERR Error loading ACLs, ${toBytes(reason)}`, { cause: error });
   }
 }
 
@@ -154,7 +154,7 @@ export function saveUsers(config: Config, lines: UserLines): void {
   try {
     writeAclFile(config.get("aclfile"), lines);
   } catch (error) {
-    const reason = inBytes((error as Error).message);
+    const reason = toBytes((error as Error).message);
     throw new CommandError(`ERR There was an error trying to save the ACLs: ${reason}`, {
       cause: error,
     });
@@ -181,8 +181,7 @@ export function rewriteConfiguration(
         ["user", name, ...text.split(" ")].map(quoteByteWord).join(" "),
       ),
     );
-  const isSame =
-    lines.size === own.size && [...lines].every(([name, text]) => own.get(name) === text);
+  const isSame = areSameLines(lines, own);
   return config.rewrite() ?? undoneBy(isSame && outdated.length === 0 ? undefined : outside);
 }
 

@@ -2,6 +2,7 @@
  * The commands and categories that a rule of a user can name: those of the command table, and those of Redis that dkv lacks.
  * Files of Redis and Valkey name the latter, and have to load. Any other name is a mistake: `-flushal` must not pass for a ban.
  */
+import { ABSENT_COMMANDS } from "../table/absent-commands.ts";
 import { COMMAND_COUNT, COMMANDS } from "../table/command-table.ts";
 
 /** In the order of ACL CAT. */
@@ -17,26 +18,6 @@ export interface RuleTarget {
   readonly subcommands: RuleTarget[];
   readonly isInRedis70: boolean;
 }
-
-const ADMIN = "admin slow dangerous";
-const MOVING = "keyspace write slow dangerous";
-/** Commands of Redis 7.0 that dkv lacks, with their categories. They count when a user's rights are described. */
-const ABSENT_COMMANDS: Readonly<Record<string, string>> = {
-  failover: ADMIN,
-  lolwut: "read fast",
-  migrate: MOVING,
-  "module|load": ADMIN,
-  "module|loadex": ADMIN,
-  "module|unload": ADMIN,
-  pfdebug: `write hyperloglog ${ADMIN}`,
-  pfselftest: `hyperloglog ${ADMIN}`,
-  psync: ADMIN,
-  replconf: ADMIN,
-  replicaof: ADMIN,
-  "restore-asking": MOVING,
-  slaveof: ADMIN,
-  sync: ADMIN,
-};
 
 /** Commands and categories of Redis 8 and Valkey 9 that dkv lacks. */
 const OF_LATER_RELEASES = new Set(

@@ -7,9 +7,11 @@
  * All strings have one character per byte.
  * Invariant: parseRules(rules.text()) has the same rights as `rules`, whatever acl-pubsub-default is.
  */
+
 import { createHash } from "node:crypto";
+import { lowerCase } from "../../base/byte-text.ts";
 import { splitByteWords } from "../../config/quoting.ts";
-import { BAD_SYNTAX, CommandRights, lowerCase, RuleError, SPACE_OR_NUL } from "./command-rights.ts";
+import { BAD_SYNTAX, CommandRights, RuleError, SPACE_OR_NUL } from "./command-rights.ts";
 
 export const READ = 1;
 export const WRITE = 2;

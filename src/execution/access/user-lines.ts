@@ -1,4 +1,5 @@
 /** The users as text: the form in which they are stored, and in which files have them. */
+import { toBytes } from "../../base/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { hashOf } from "./rules.ts";
 
@@ -9,7 +10,7 @@ const LINES_BYTES_MAX = 4 * 1024 * 1024;
 
 /** Returns the rule that gives a user the password of `requirepass`. */
 export function passwordRule(requirepass: string): string {
-  return requirepass === "" ? "nopass" : `#${hashOf(Buffer.from(requirepass).toString("latin1"))}`;
+  return requirepass === "" ? "nopass" : `#${hashOf(toBytes(requirepass))}`;
 }
 
 /** Throws CommandError if the users take too much memory. */

@@ -4,6 +4,7 @@
  * Hot: denialOf runs once per command of a restricted user (`npm run bench -- users`).
  */
 import { timingSafeEqual } from "node:crypto";
+import { lowerCase } from "../../base/byte-text.ts";
 import { Glob } from "../../base/glob.ts";
 import type { Request } from "../../resp/request.ts";
 import type { TopicKind } from "../pubsub/topics.ts";
@@ -15,7 +16,6 @@ import {
   FLAG_NO_AUTH,
   type KeySpec,
 } from "../table/command-table.ts";
-import { lowerCase } from "./command-rights.ts";
 import { hashOf, parseRules, READ, type SelectorRules, type UserRules, WRITE } from "./rules.ts";
 
 export const DEFAULT_USER = "default";

@@ -5,6 +5,7 @@
  *
  * Until the lines define `default`, that user may do everything and has the password of `requirepass`.
  */
+import { toBytes } from "../../base/byte-text.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { Config } from "../../config/config.ts";
 import type { Client } from "../client.ts";
@@ -137,7 +138,7 @@ export class Users {
 
   /** Logs the client in as the user `name`, if that exists and is on. REQUIRES: a verified certificate has this name. */
   logInByCertificate(client: Client, name: string): boolean {
-    const user = this.#users.get(Buffer.from(name).toString("latin1"));
+    const user = this.#users.get(toBytes(name));
     if (user?.rules.isOn !== true) return false;
     this.logIn(client, user);
     return true;

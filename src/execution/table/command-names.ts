@@ -2,16 +2,12 @@
  * The names of commands on one server, after `rename-command`. The command table is shared by all servers of a process and stays
  * as it is. A request with a new name gets the original one at once, so transactions, other nodes and MONITOR see only that.
  */
+import { lowerCase } from "../../base/byte-text.ts";
 import type { RenamedCommand } from "../../config/renamed-commands.ts";
 import { configurationError } from "../../config/sources.ts";
 import { Request } from "../../resp/request.ts";
+import { ABSENT_COMMANDS } from "./absent-commands.ts";
 import { type CommandSpec, TOP_LEVEL_COMMANDS } from "./command-table.ts";
-
-/** Commands of Redis 7.0 that dkv lacks. Hardened configurations disable them, too. */
-const ABSENT = [
-  ...["failover", "lolwut", "migrate", "pfdebug", "pfselftest", "psync"],
-  ...["replconf", "replicaof", "restore-asking", "slaveof", "sync"],
-];
 
 export class CommandNames {
   /** Whether any command is renamed or disabled. Hot: read once per command. */
@@ -25,7 +21,8 @@ export class CommandNames {
   /** Throws StartupError for a command that does not exist, and for a name that is taken. */
   constructor(renames: readonly RenamedCommand[]) {
     this.areChanged = renames.length > 0;
-    for (const name of ABSENT) this.#specs.set(name, undefined);
+    for (const name of Object.keys(ABSENT_COMMANDS))
+      if (!name.includes("|")) this.#specs.set(name, undefined);
     for (const spec of TOP_LEVEL_COMMANDS) this.#specs.set(spec.name, spec);
     for (const rename of renames) this.#rename(rename);
     this.#nameBytesMax = Math.max(...[...this.#specs.keys()].map((name) => name.length));
@@ -63,9 +60,8 @@ export class CommandNames {
   }
 }
 
-/** Only ASCII letters have a case, as in Redis. */
 function nameOf(bytes: Buffer): string {
-  return bytes.toString("latin1").replace(/[A-Z]+/g, (letters) => letters.toLowerCase());
+  return lowerCase(bytes.toString("latin1"));
 }
 
 /** The copy shares the large arguments. */
