@@ -3,7 +3,8 @@
  * Bun and node_modules. `npm run build -- --target=bun-linux-arm64` builds for another platform, where its Bun can be had.
  */
 import { spawnSync } from "node:child_process";
-import { statSync } from "node:fs";
+import { mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { findBun, installPackages, ROOT, say } from "./toolchain.mjs";
 
@@ -19,12 +20,27 @@ const BYTECODE = ["--bytecode", "--format=esm"];
 const WORKERS = ["src/lsm/worker/storage-worker.ts", "src/backup/archiver/backup-worker.ts"];
 const PROGRAMS = ["--root=src", "src/main.ts", ...WORKERS];
 
+/** Bundles the console's page into a folder that ends with this process. Returns the file (src/http/console/page-files.ts). */
+function bundleConsole() {
+  const folder = mkdtempSync(join(tmpdir(), "dkv-build-"));
+  process.on("exit", () => rmSync(folder, { recursive: true, force: true }));
+  const { status, stdout } = spawnSync(findBun(), ["src/http/console/bundler.ts"], {
+    cwd: ROOT,
+    stdio: ["ignore", "pipe", 2],
+    maxBuffer: Number.POSITIVE_INFINITY,
+  });
+  if (status !== 0) process.exit(status ?? 1);
+  const file = join(folder, "console.json");
+  writeFileSync(file, stdout);
+  return file;
+}
+
 installPackages({ dev: false });
 const options = process.argv.slice(2);
 const given = options.findLast((option) => option.startsWith("--outfile="));
 const output = given?.slice("--outfile=".length) ?? OUTPUT;
 const args = ["build", "--compile", ...CLOSED, ...BYTECODE, `--outfile=${output}`, ...options];
-const { status } = spawnSync(findBun(), [...args, ...PROGRAMS], {
+const { status } = spawnSync(findBun(), [...args, `--asset=${bundleConsole()}`, ...PROGRAMS], {
   cwd: ROOT,
   stdio: ["ignore", 2, 2],
 });

@@ -7,6 +7,7 @@ import { installPackages, ROOT, say } from "./toolchain.mjs";
 
 const CHECKS = [
   { name: "types", script: "typescript/bin/tsc", args: ["--noEmit", "-p", "."] },
+  { name: "types of the console", script: "typescript/bin/tsc", args: ["-p", "src/console"] },
   { name: "lint", script: "@biomejs/biome/bin/biome", args: ["check"] },
 ];
 

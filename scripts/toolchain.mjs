@@ -78,6 +78,13 @@ const NEEDS = [
     skips: "the commands of the page on security",
   },
   {
+    program: "chromium",
+    debian: "chromium",
+    usedFor: ["test"],
+    installedFor: ["test"],
+    skips: "tests of the console in a browser",
+  },
+  {
     program: "strace",
     debian: "strace",
     usedFor: ["test"],

@@ -21,7 +21,7 @@ function listFiles(): string[] {
 
 const FILES = listFiles().sort();
 const read = (name: string) => fs.readFileSync(path.join(ROOT, name), "utf8");
-const isCode = (name: string) => /\.(ts|mjs)$/.test(name);
+const isCode = (name: string) => /\.(tsx?|mjs)$/.test(name);
 const CODE = FILES.filter(isCode);
 const SOURCES = CODE.filter((name) => name.startsWith("src/"));
 
@@ -59,8 +59,8 @@ test(`no code file is longer than ${LINES_MAX} lines`, () => {
   expect(long).toEqual([]);
 });
 
-describe("outside src/base, src/config and src/main.ts", () => {
-  const inner = SOURCES.filter((name) => !/^src\/(base\/|config\/|main\.ts$)/.test(name));
+describe("outside src/base, src/config, src/main.ts and the browser's src/console", () => {
+  const inner = SOURCES.filter((name) => !/^src\/(base\/|config\/|console\/|main\.ts$)/.test(name));
   const forbidden: [string, RegExp][] = [
     ["time", /\bnew Date\b|\bDate\.|\bperformance\.now\b|\bBun\.nanoseconds\b|\bprocess\.hrtime\b/],
     ["chance", /\bMath\.random\b|\bcrypto\.(random|getRandom)/],
@@ -107,7 +107,7 @@ test("nothing is left to do", () => {
 
 test("no tracked file names a path of somebody's machine", () => {
   const text = FILES.filter((name) =>
-    /\.(ts|mjs|json|md|txt|toml|sh|yml|conf)$|^\.ci\//.test(name),
+    /\.(tsx?|css|html|mjs|json|md|txt|toml|sh|yml|conf)$|^\.ci\//.test(name),
   );
   const machine = new RegExp(`(^|[\\s"'\`(=:])/(${["work", "root", "home", "Users"].join("|")})/`);
   expect(occurrences(text, machine)).toEqual([]);
@@ -118,7 +118,7 @@ function referencesOf(name: string): string[] {
   const patterns = [
     /\bfrom\s+["'](\.[^"']+)["']/g,
     /\bimport\s*\(?\s*["'](\.[^"']+)["']/g,
-    /\bnew URL\(\s*["'](\.[^"']+)["']/g,
+    /\b(?:new URL|pathOf)\(\s*["'](\.[^"']+)["']/g,
   ];
   const text = withoutComments(read(name));
   const workers = [...text.matchAll(/\bworkerAddress\("([^"]+)"/g)].map(([, own]) => `src/${own}`);
@@ -139,6 +139,14 @@ test("every file in src is reached from src/main.ts or a test", () => {
   // Declarations of a package without types are reached by the package's name.
   const sources = SOURCES.filter((name) => !name.endsWith(".d.ts"));
   expect(sources.filter((name) => !reached.has(name))).toEqual([]);
+});
+
+test("the browser's code takes only types from the server's, and writes no markup", () => {
+  const browser = SOURCES.filter((name) => name.startsWith("src/console/"));
+  const ofServer = /^import (?!type )[^;]*? from "[./]+\/http\/[^"]+"/m;
+  expect(browser.length).toBeGreaterThan(5);
+  expect(browser.filter((name) => ofServer.test(read(name)))).toEqual([]);
+  expect(occurrences(browser, /(inner|outer|Adjacent)HTML/i)).toEqual([]);
 });
 
 interface LockEntry {
@@ -267,7 +275,8 @@ describe("layers", () => {
     commands: ["base", "cluster", "config", "execution", "rdb", "resp", "scripting", "store"],
     server: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "store"],
     config: ["base"],
-    http: ["base", "cluster", "commands", "config", "execution", "server"],
+    http: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "server"],
+    console: ["base", "http"],
     sentinel: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "server"],
     import: [
       "base",

@@ -13,7 +13,7 @@ import { pieceName } from "../backup/repository/names.ts";
 import type { Repository } from "../backup/repository/repository.ts";
 import { readClusterSpans } from "../backup/restore/cluster-plan.ts";
 import { momentText } from "../backup/restore/moment-text.ts";
-import { bytesText, countText, durationText } from "../tools/figures.ts";
+import { bytesText, countText, durationText } from "../base/figures.ts";
 import type { Style } from "../tools/text-table.ts";
 
 /** The log's clock is always a little ahead of a reading of the system's that was taken before it. */

@@ -19,9 +19,9 @@ import {
 import { momentText } from "../backup/restore/moment-text.ts";
 import { RestoreError } from "../backup/restore/restore-error.ts";
 import { restoreSet } from "../backup/restore/restore-set.ts";
+import { bytesText } from "../base/figures.ts";
 import { makeScratchDirectory, removeTree } from "../base/scratch-files.ts";
 import { checkDirectory } from "../store/check/check-directory.ts";
-import { bytesText } from "../tools/figures.ts";
 import { counted, problemJson } from "./backup-list.ts";
 import { garbageCollector } from "./backup-moment.ts";
 import type { BackupFlags, BackupOutcome, BackupRun } from "./backup-run.ts";

@@ -13,6 +13,7 @@ import { withCutStore } from "../backup/restore/cluster-slots.ts";
 import { MomentError, momentText } from "../backup/restore/moment-text.ts";
 import { DirectoryInUseError, keepUnused } from "../base/directory-lock.ts";
 import { CorruptionError, DiskError, StartupError } from "../base/errors.ts";
+import { bytesText, countText } from "../base/figures.ts";
 import type { File, FileSystem } from "../base/file-system.ts";
 import { MemoryGuard } from "../base/memory-guard.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
@@ -24,7 +25,6 @@ import { type ExportSummary, exportRdb } from "../export/rdb-export.ts";
 import { REDIS_70, REDIS_74, VALKEY_9 } from "../rdb/rdb-dialects.ts";
 import { LaterFormatError } from "../store/directory/identity.ts";
 import type { Output } from "../tools/environment.ts";
-import { bytesText, countText } from "../tools/figures.ts";
 import { ProgressLine } from "../tools/progress-line.ts";
 import {
   addMomentOptions,

@@ -1,8 +1,8 @@
 /** Formats what a repair gives up, and the command line of a repair for other messages. */
 import { SYSTEM_DATABASE } from "../base/database.ts";
+import { quoteBytes } from "../resp/reply-text.ts";
 import type { GivenUp, GivenUpKey } from "../store/repair/given-up.ts";
 import type { CutPlan } from "../store/repair/plan-cut.ts";
-import { quoteBytes } from "../tools/reply-text.ts";
 
 export const SHOWN_KEYS_MAX = 20;
 const SHOWN_KEY_BYTES_MAX = 64;

@@ -13,6 +13,7 @@ import type { Repository } from "../backup/repository/repository.ts";
 import type { ClusterPlan } from "../backup/restore/cluster-plan.ts";
 import { momentText } from "../backup/restore/moment-text.ts";
 import { RestoreError } from "../backup/restore/restore-error.ts";
+import { countText } from "../base/figures.ts";
 import { slotCount } from "../base/slot-ranges.ts";
 import { type Coordinator, DOCUMENT_BYTES_MAX } from "../cluster/coordination/coordinator.ts";
 import { FRAME_BYTES_MAX } from "../cluster/member/frame-shipper.ts";
@@ -26,7 +27,6 @@ import {
 import { readRestoredSetNote, writeRestoredSetNote } from "../cluster/node/restored-set.ts";
 import { setIdOf } from "../cluster/node/retired-set.ts";
 import { RESTORED_FILE } from "../store/directory/restore-marker.ts";
-import { countText } from "../tools/figures.ts";
 import { restoreCutSet, type SetsRestore } from "./restore-sets.ts";
 
 const ID_BYTES = 20;

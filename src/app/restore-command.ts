@@ -18,6 +18,7 @@ import { type RestoreTarget, restoreSet } from "../backup/restore/restore-set.ts
 import { endFeeds, withRestoredStore } from "../backup/restore/restored-store.ts";
 import { DirectoryLock } from "../base/directory-lock.ts";
 import { CorruptionError, DiskError, StartupError } from "../base/errors.ts";
+import { bytesText, durationText } from "../base/figures.ts";
 import type { FileSystem } from "../base/file-system.ts";
 import { FEED_FORMAT } from "../base/formats.ts";
 import { MemoryGuard } from "../base/memory-guard.ts";
@@ -30,7 +31,6 @@ import { readUsersFile } from "../store/directory/users-file.ts";
 import type { FeedSource } from "../store/log/feed-sources.ts";
 import { readOnlyMemoryBytes } from "../store/open-read-only.ts";
 import type { Output } from "../tools/environment.ts";
-import { bytesText, durationText } from "../tools/figures.ts";
 import { ProgressLine } from "../tools/progress-line.ts";
 import {
   addMomentOptions,

@@ -35,7 +35,22 @@ export interface Child {
 }
 
 export function startChild(argv: readonly string[]): Child {
-  const child = spawn(process.execPath, ownArguments(argv), { stdio: ["ignore", "pipe", "pipe"] });
+  return startRuntime(ownArguments(argv));
+}
+
+/** Runs a source file of dkv as a program. REQUIRES: this is not the file of `npm run build`. */
+export function startProgram(path: string): Child {
+  // Files of the working directory must not change the program, as in scripts/bun.mjs.
+  return startRuntime([
+    "--no-env-file",
+    "--config=/dev/null",
+    "--tsconfig-override=/dev/null",
+    path,
+  ]);
+}
+
+function startRuntime(argv: readonly string[]): Child {
+  const child = spawn(process.execPath, argv, { stdio: ["ignore", "pipe", "pipe"] });
   let errors = "";
   child.stderr.setEncoding("utf8").on("data", (text: string) => {
     errors = (errors + text).slice(-ERRORS_LENGTH_MAX);

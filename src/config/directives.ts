@@ -72,6 +72,10 @@ const NETWORK = {
     default: "",
     help: "Addresses to listen on for HTTP. Empty: those of `bind`.",
   }),
+  "http-console": fixed("network", yesNo(), {
+    default: "yes",
+    help: "Serve the console, a page for browsers, under /console/ on `http-port`.",
+  }),
 };
 
 const PROCESS = {

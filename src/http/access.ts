@@ -32,6 +32,16 @@ export function isForeign(users: Users, headers: Headers): boolean {
   return host !== null && !LOCAL_HOST.test(host);
 }
 
+/** Returns the response for a request from another machine or another site, while protected mode is the sole protection. */
+export function refuseStranger(
+  { users }: ServerContext,
+  headers: Headers,
+  remoteAddress: string,
+): Response | undefined {
+  if (users.isProtected && !isLoopback(remoteAddress)) return textResponse(403, PROTECTED);
+  return isForeign(users, headers) ? textResponse(403, FOREIGN_HOST) : undefined;
+}
+
 /** Returns name and password, with one character per byte. */
 function loginOf(header: string): [name: string, password: string] | undefined {
   const text = Buffer.from(BASIC.exec(header)?.[1] ?? "", "base64").toString("latin1");

@@ -1,6 +1,7 @@
 /**
  * The HTTP port, for monitoring, probes and small scripts.
  *
+ *     /console/                 the console, for browsers (console/web-console.ts)
  *     /metrics                  for Prometheus
  *     /cluster                  the topology as JSON
  *     /kv/<key>                 values (kv-interface.ts)
@@ -20,8 +21,17 @@ import type { Config } from "../config/config.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
 import { listenOnAll, type TcpPlace } from "../server/network.ts";
 import type { Server } from "../server/server.ts";
-import { FOREIGN_HOST, isForeign, refusePage, refuseWhileLoading, userOf } from "./access.ts";
+import {
+  FOREIGN_HOST,
+  isForeign,
+  refusePage,
+  refuseStranger,
+  refuseWhileLoading,
+  userOf,
+} from "./access.ts";
 import { clusterView } from "./cluster-view.ts";
+import type { ConsoleRoutes } from "./console/call.ts";
+import type { WebConsole } from "./console/web-console.ts";
 import { KEY_ROUTES, whyAmbiguous } from "./key-paths.ts";
 import { decodeKey, serveKv } from "./kv-interface.ts";
 import { LOADING_TEXT, Metrics } from "./metrics.ts";
@@ -34,6 +44,8 @@ export interface HttpPortOptions {
   readonly logger: Logger;
   /** Needed for `http-tls yes`. */
   readonly tls?: TlsCredentials | undefined;
+  /** Further routes of the console, which only the playground has. */
+  readonly demoRoutes?: ConsoleRoutes | undefined;
   /** Called after a failed assertion. The process has to end then. */
   onFatal(error: Error): void;
 }
@@ -50,6 +62,7 @@ const BODY_BYTES_MAX = 2 ** 40;
 const DRAIN_MS_MAX = 5000;
 const DRAIN_POLL_MS = 5;
 const KV_PREFIX = "/kv/";
+const CONSOLE_PREFIX = "/console/";
 const PAGES: ReadonlySet<string> = new Set(["/", "/metrics", "/cluster"]);
 const LOADING = "LOADING dkv is loading the dataset in memory";
 const STOPPING = "LOADING the server is stopping";
@@ -60,13 +73,22 @@ function pathOf(url: string): string {
   return url.startsWith("/") ? url : url.slice(url.indexOf("/", "https://".length));
 }
 
+/** Returns true for a path that leads a browser to the console. Other programs get the index for `/`. */
+function leadsToConsole(path: string, { method, headers }: Request): boolean {
+  if (method !== "GET" && method !== "HEAD") return false;
+  return (
+    path === "/console" || (path === "/" && /\btext\/html\b/.test(headers.get("accept") ?? ""))
+  );
+}
+
 export class HttpPort {
   readonly #options: HttpPortOptions;
   readonly #listeners: readonly (Bun.Server<undefined> | RenewedListener)[];
   readonly #metrics: Metrics;
   #server: Server | undefined = undefined;
+  #console: Promise<WebConsole> | undefined = undefined;
   #isStopping = false;
-  /** Number of requests for values that have not finished. */
+  /** Number of requests for values, and of the console, that have not finished. */
   #active = 0;
 
   /** Listens. Throws StartupError when an address cannot be used. */
@@ -138,10 +160,15 @@ export class HttpPort {
     const path = pathOf(request.url);
     const probe = this.#probe(path);
     if (probe !== undefined) return probe;
+    if (this.#options.config.get("http-console")) {
+      if (path.startsWith(CONSOLE_PREFIX)) return this.#serveConsole(path, request, caller);
+      // The address is relative, since a proxy may have a prefix.
+      if (leadsToConsole(path, request))
+        return textResponse(302, CONSOLE_PREFIX, { location: "console/", vary: "accept" });
+    }
     const server = this.#server;
-    const users = server?.context.users;
-    if (users?.lease.isCurrent === false && !users.isUnconfirmed && !this.#isStopping)
-      return users.lease.changed().then(() => this.#answer(request, caller));
+    const waiting = this.#waitForUsers();
+    if (waiting !== undefined) return waiting.then(() => this.#answer(request, caller));
     const user =
       server === undefined
         ? (refuseWhileLoading(this.#options.config, request.headers, caller.address) ?? NO_USER)
@@ -160,6 +187,41 @@ export class HttpPort {
     if (isValue) return this.#serveKv(server, request, path.slice(KV_PREFIX.length), caller, user);
     const { context } = server;
     return refusePage(context, user, "cluster|nodes") ?? Response.json(clusterView(context));
+  }
+
+  /** Returns a promise while this node's users may be out of date, and may soon be confirmed. */
+  #waitForUsers(): Promise<void> | undefined {
+    const users = this.#server?.context.users;
+    const waits = users?.lease.isCurrent === false && !users.isUnconfirmed && !this.#isStopping;
+    return waits ? users.lease.changed() : undefined;
+  }
+
+  async #serveConsole(path: string, request: Request, caller: Caller): Promise<Response> {
+    const { logger, demoRoutes } = this.#options;
+    const { headers } = request;
+    const admit = async () => {
+      for (let wait = this.#waitForUsers(); wait !== undefined; wait = this.#waitForUsers())
+        await wait;
+      const server = this.#server;
+      if (server === undefined) return errorResponse(LOADING);
+      if (this.#isStopping) return errorResponse(STOPPING);
+      const { context } = server;
+      const user = refuse() ?? userOf(context, headers, caller.address);
+      return user instanceof Response ? user : { server, user };
+    };
+    const refuse = () =>
+      this.#server && refuseStranger(this.#server.context, headers, caller.address);
+    this.#console ??= import("./console/web-console.ts").then(
+      ({ WebConsole }) => new WebConsole(logger, demoRoutes),
+    );
+    this.#active++;
+    try {
+      const name = path.slice(CONSOLE_PREFIX.length).split("?", 1)[0]!;
+      const gate = { ...caller, admit, refuseStranger: refuse };
+      return await (await this.#console).answer(name, request, gate);
+    } finally {
+      this.#active--;
+    }
   }
 
   #whyNotReady(): string | undefined {

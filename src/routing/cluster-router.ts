@@ -169,6 +169,8 @@ export class ClusterRouter implements Router {
   readonly #clock: Clock;
   readonly #users: Users;
   readonly #slotHash: SlotHash;
+  /** Carries units to any node, this one included. */
+  readonly forwarder: Forwarder;
   readonly forwarding: Forwarding;
   readonly waits: RemoteWaits;
   readonly #blockedClients: BlockedClients;
@@ -194,6 +196,7 @@ export class ClusterRouter implements Router {
       },
       abandon: () => node.forwarder.abandon(),
     };
+    this.forwarder = forwarder;
     this.forwarding = new Forwarding({
       clock,
       topology: node.topology,

@@ -128,7 +128,7 @@ export const NO_CLIENT = 0;
 
 /** Sends a command of this node's own to another node. `slot`: one of the other node's set. */
 export function askNode(
-  forwarder: Forwarder,
+  forwarder: Pick<Forwarder, "forward">,
   to: TopologyNode,
   question: {
     readonly slot: number;
@@ -137,6 +137,7 @@ export function askNode(
     /** The questions of each protocol share one session at the other node, and run in their order. */
     readonly protocol?: 2 | 3;
     readonly database?: number;
+    readonly user?: UnitUser;
     settle(outcome: ForwardOutcome): void;
   } & ({ readonly words: readonly string[] } | { readonly bytes: readonly Buffer[] }),
 ): void {
@@ -144,6 +145,7 @@ export function askNode(
     client: question.client ?? NO_CLIENT,
     slot: question.slot,
     database: question.database,
+    user: question.user,
     epoch: 0,
     kind: question.kind ?? "command",
     protocol: question.protocol ?? 2,

@@ -54,6 +54,7 @@ import { Listeners } from "./listeners.ts";
 import { LocalClient } from "./local-client.ts";
 import { makeMessaging, startMessaging } from "./messaging.ts";
 import { MigrateLinkPool } from "./migrate-links.ts";
+import { NodeVisit, type NodeVisitParts } from "./node-visit.ts";
 import { PeerLink } from "./peer-link.ts";
 import { Session } from "./session.ts";
 import { applyEncodingLimits, followSettings } from "./settings.ts";
@@ -394,6 +395,17 @@ export class Server {
       remoteAddress,
       remotePort,
       onClose,
+    });
+  }
+
+  /** Opens a client whose commands run at one node of the cluster. The caller has authenticated its user. */
+  nodeVisit(visitor: Omit<NodeVisitParts, "id" | "context" | "forwarder">): NodeVisit {
+    const { forwarder } = this.#router!;
+    return new NodeVisit({
+      ...visitor,
+      id: this.#newClientId(),
+      context: this.#context,
+      forwarder,
     });
   }
 

@@ -1,5 +1,6 @@
 /** `bench`: a quick measure of what a server or cluster answers. For comparisons with figures to quote: docs/performance.md. */
 import { Command, InvalidArgumentError } from "commander";
+import { countText } from "../base/figures.ts";
 import { SLOT_COUNT, slotOf } from "../base/slot.ts";
 import {
   type LoadOptions,
@@ -17,7 +18,6 @@ import {
   integerArgument,
 } from "./connection-options.ts";
 import type { ToolEnvironment } from "./environment.ts";
-import { countText } from "./figures.ts";
 import { decodeReply, type ReplyValue } from "./reply-value.ts";
 import { openAny, RespClient, type ServerAddress } from "./resp-client.ts";
 import { CLIENT_SLOTS_PER_SLOT } from "./slot-report.ts";

@@ -2,19 +2,15 @@
  * What `cli` does with one line or one-shot command: its own words (slot, help, clear, quit, connect), or a command for
  * the server, whose reply is printed.
  */
+
+import { bareReply, hasTextReply, terminalReply } from "../resp/reply-text.ts";
 import { CommandDocs } from "./command-docs.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import type { FollowingClient } from "./following-client.ts";
-import { bareReply, terminalReply } from "./reply-text.ts";
 import { errorOf, formatAddress } from "./resp-client.ts";
 import { slotReport } from "./slot-report.ts";
 import { ToolError } from "./tool-error.ts";
 
-/** Commands whose reply is text for people: printed as it is. */
-const TEXTS = [
-  ...["INFO", "CLUSTER INFO", "CLUSTER NODES", "CLIENT LIST", "CLIENT INFO", "LATENCY DOCTOR"],
-  ...["LATENCY GRAPH", "MEMORY DOCTOR", "MEMORY MALLOC-STATS", "CLUSTER SHOW"],
-];
 /** Commands after which the server keeps sending. */
 const LISTENING = ["monitor", "subscribe", "psubscribe", "ssubscribe"];
 const CLEAR_SCREEN = "\u001b[H\u001b[2J";
@@ -149,8 +145,7 @@ export class CliSession {
   }
 
   #show(reply: Buffer, words: readonly Buffer[]): void {
-    const [name, second = ""] = words.map((word) => word.toString().toUpperCase());
-    const isText = TEXTS.includes(name!) || TEXTS.includes(`${name} ${second}`);
+    const isText = hasTextReply(words);
     this.#print(this.#options.isFormatted ? terminalReply(reply, isText) : bareReply(reply));
   }
 

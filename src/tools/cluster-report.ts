@@ -1,6 +1,7 @@
 /** Pictures of a cluster as tables and as JSON. */
 
 import { DOMAIN_KINDS, type DomainKind, domainsOf, risksOf } from "../base/failure-domains.ts";
+import { bytesText, countText, durationText } from "../base/figures.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
 import { slotCount } from "../base/slot-ranges.ts";
 import { shortId, writerOf } from "./cluster-names.ts";
@@ -10,7 +11,6 @@ import {
   type NodePicture,
   type SetPicture,
 } from "./cluster-picture.ts";
-import { bytesText, countText, durationText } from "./figures.ts";
 import { formatAddress } from "./resp-client.ts";
 import { domainName } from "./risk-report.ts";
 import { spansJson, spansText } from "./slot-spans.ts";

@@ -2,6 +2,8 @@
  * `cluster watch`: the state of a cluster, drawn again and again in place. On something that is no terminal it is the
  * headline, a line each time, for logs.
  */
+
+import { bytesText, countText } from "../base/figures.ts";
 import {
   allNodes,
   type ClusterPicture,
@@ -10,7 +12,6 @@ import {
 } from "./cluster-picture.ts";
 import { backupLines, headline, statusTable } from "./cluster-report.ts";
 import type { ToolEnvironment } from "./environment.ts";
-import { bytesText, countText } from "./figures.ts";
 import { openMovesOf, slotsPhrase } from "./move-plan.ts";
 import { barLines, OpenMeter, SourceMeter, sumOf, trafficText } from "./move-progress.ts";
 import { type Style, styleFor } from "./text-table.ts";

@@ -5,6 +5,7 @@
  * run that is interrupted, or two at once, endanger no write. Each step is planned again from the cluster as it is then.
  */
 import type { Command } from "commander";
+import { bytesText } from "../base/figures.ts";
 import type { ReportedLayout, ReportedPlace } from "../base/layout-report.ts";
 import { askAgreement, canAsk } from "./agreement.ts";
 import { askLayout } from "./cluster-map.ts";
@@ -16,7 +17,6 @@ import {
   integerArgument,
 } from "./connection-options.ts";
 import type { ToolEnvironment } from "./environment.ts";
-import { bytesText } from "./figures.ts";
 import { firstMendStep, type MendStep, type MendWish, planMend } from "./mend-plan.ts";
 import { ProgressLine } from "./progress-line.ts";
 import { infoFields, textOf } from "./reply-value.ts";

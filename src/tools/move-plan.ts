@@ -1,8 +1,9 @@
 /** Slots that are to move, as CLUSTER MOVE, REBALANCE and DRAIN plan it, and those on the move, as CLUSTER MOVES says. */
+
+import { bytesText } from "../base/figures.ts";
 import { type SlotRange, slotCount } from "../base/slot-ranges.ts";
 import { idsLike, setName, shortId, writerOf } from "./cluster-names.ts";
 import type { ClusterPicture } from "./cluster-picture.ts";
-import { bytesText } from "./figures.ts";
 import { decodeReply, listOf, mapOf, type ReplyValue } from "./reply-value.ts";
 import { formatAddress } from "./resp-client.ts";
 import { parseSpans, spansJson, spansText } from "./slot-spans.ts";

@@ -8,10 +8,10 @@
  */
 
 import { Format } from "cli-progress";
+import { bytesText, durationText } from "../base/figures.ts";
 import { slotCount, slotsOf } from "../base/slot-ranges.ts";
 import { shortId, writerOf } from "./cluster-names.ts";
 import type { ClusterPicture } from "./cluster-picture.ts";
-import { bytesText, durationText } from "./figures.ts";
 import { isUndecided, type OpenMove, type Pair, type Plan, runningMovesOf } from "./move-plan.ts";
 
 export interface PairProgress extends Pair {

@@ -8,12 +8,13 @@
  *
  * What is on the move already is in no plan: where it does what is asked for, it is followed with the rest.
  */
+
+import { bytesText, durationText } from "../base/figures.ts";
 import { rangesOfSlots, slotsOf } from "../base/slot-ranges.ts";
 import { askAgreement, canAsk } from "./agreement.ts";
 import { setName } from "./cluster-names.ts";
 import type { ClusterPicture, ClusterView } from "./cluster-picture.ts";
 import type { ToolEnvironment } from "./environment.ts";
-import { bytesText, durationText } from "./figures.ts";
 import {
   countOf,
   isUndecided,

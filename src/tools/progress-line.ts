@@ -3,9 +3,10 @@
  *
  *     copying ██████░░░░░░░░░░░░░░░░░░ 25%, 1,204,311 keys, 1m 7s left
  */
+
+import { durationText } from "../base/figures.ts";
 import { TimeLeft } from "../base/time-left.ts";
 import type { ToolEnvironment } from "./environment.ts";
-import { durationText } from "./figures.ts";
 
 const BAR_WIDTH = 24;
 const REDRAW_MS = 200;

@@ -156,6 +156,12 @@ export class CommandSpec {
   readonly showsSharding: boolean;
   /** Whether it changes or describes the connection that sends it. */
   readonly actsOnConnection: boolean;
+  /** Whether it is of use only on a connection that stays open, or changes how that connection is answered. */
+  readonly needsOwnConnection: boolean;
+  /** Whether it leaves a setting or a transaction on its connection, besides the commands with `needsOwnConnection`. */
+  readonly changesConnection: boolean;
+  /** Whether it may remove much data or interrupt many clients. The console asks before it runs. */
+  readonly isDrastic: boolean;
   /** What its reply reveals. EXEC is a read here; the dispatcher counts one with a write as a write. */
   readonly effect: Effect;
   readonly aclCategories: readonly string[];
@@ -207,6 +213,9 @@ export class CommandSpec {
     this.waitsOnlyWithBlock = own.waitsOnlyWithBlock(name);
     this.waitsForCopies = own.waitsForCopies(name);
     this.showsSharding = own.showsSharding(name);
+    this.needsOwnConnection = own.needsOwnConnection(name);
+    this.changesConnection = own.changesConnection(name);
+    this.isDrastic = own.isDrastic(name);
     this.actsOnConnection = own.actsOnConnection(name);
     this.effect = effectOf(this);
     const needsStore = this.effect !== "none" || (this.hasKeys && !this.has(FLAG_PUBSUB));

@@ -145,6 +145,15 @@ export const showsSharding =
 export const actsOnConnection = among(
   "client|* asking auth hello readonly readwrite monitor acl|whoami",
 );
+export const needsOwnConnection =
+  among(`subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe monitor sync psync replconf
+  auth hello quit reset client|reply client|tracking feed|open`);
+export const changesConnection =
+  among(`multi exec discard watch unwatch select asking readonly readwrite script|debug
+  client|setname client|setinfo client|caching client|no-evict client|no-touch`);
+export const isDrastic =
+  among(`flushall flushdb swapdb shutdown debug replicaof slaveof script|flush function|flush function|restore
+  acl|deluser acl|load client|kill client|pause cluster|failover cluster|forget cluster|leave cluster|mode cluster|recover`);
 const isOnNode =
   among(`client client|* memory memory|* cluster cluster|* asking auth hello readonly readwrite
   acl acl|* info role lastsave flushall flushdb swapdb

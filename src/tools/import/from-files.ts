@@ -1,6 +1,7 @@
 /** `import` of Redis's files. All of them are checked before the first write. */
 import { join, resolve } from "node:path";
 import { DiskError } from "../../base/errors.ts";
+import { countText } from "../../base/figures.ts";
 import type { FileSystem } from "../../base/file-system.ts";
 import { bytesOfSources, isCommandAt, readRedisFiles } from "../../psync/aof-reader.ts";
 import type { CommandBatch } from "../../psync/batch.ts";
@@ -18,7 +19,6 @@ import {
   type SourceFile,
   USUAL_NAMES,
 } from "../../rdb/redis-files.ts";
-import { countText } from "../figures.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { ImportPass, untilInterrupted } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";

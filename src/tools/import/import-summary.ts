@@ -1,6 +1,7 @@
 /** The text with which `import` ends: what came in, what was left out, and what stops an import. */
+
+import { countText, durationText } from "../../base/figures.ts";
 import type { ObstacleTally } from "../../rdb/obstacles.ts";
-import { countText, durationText } from "../figures.ts";
 import type { ImportRequest } from "./import-request.ts";
 
 function counted(count: number, one: string, many = `${one}s`): string {

@@ -6,6 +6,8 @@
  *     a small collection    RESTORE
  *     a large one           its parts to a temporary key of the same slot, then RENAME: no client sees a part of it
  */
+
+import { countText } from "../../base/figures.ts";
 import type { File } from "../../base/file-system.ts";
 import { BeyondLimit } from "../../rdb/byte-reader.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
@@ -13,7 +15,6 @@ import { type Obstacle, Obstacles, shownKey } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
 import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
-import { countText } from "../figures.ts";
 import type { Words } from "../resp-client.ts";
 import type { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";

@@ -1,9 +1,9 @@
 /** One follower for each shard of the source. Runs them side by side, shows their progress, and brings them to an end. */
 import { join } from "node:path";
+import { bytesText, countText } from "../../base/figures.ts";
 import { Follower, type FollowStatus } from "../../psync/follower.ts";
 import { SourceRefusal } from "../../psync/link.ts";
 import { Wakeup } from "../../psync/wakeup.ts";
-import { bytesText, countText } from "../figures.ts";
 import { ProgressLine } from "../progress-line.ts";
 import { formatAddress } from "../resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";

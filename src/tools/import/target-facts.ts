@@ -1,7 +1,8 @@
 /** What an import has to know of its target before it writes: its limits, its commands, and whether it has keys. */
+
+import { countText } from "../../base/figures.ts";
 import type { SlotHash } from "../../base/slot.ts";
 import { kindOfCommand } from "../../psync/command-filter.ts";
-import { countText } from "../figures.ts";
 import { decodeReply, infoFields, listOf, type ReplyValue, textOf } from "../reply-value.ts";
 import type { RespClient } from "../resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";

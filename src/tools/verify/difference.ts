@@ -1,7 +1,7 @@
 /** The first thing in which a key differs between the two sides, in words for the report. */
 
+import { quoteBytes } from "../../resp/reply-text.ts";
 import type { TimeSpan } from "../remote/remote-value.ts";
-import { quoteBytes } from "../reply-text.ts";
 
 const SHOWN_BYTES = 40;
 

@@ -1,6 +1,6 @@
 /** One run of `verify`: compares each key of the source, looks up each key of the target in the source, then compares libraries. */
 import { ByteBudget } from "../../base/byte-budget.ts";
-import { countText } from "../figures.ts";
+import { countText } from "../../base/figures.ts";
 import type { ProgressLine } from "../progress-line.ts";
 import { RefusedCommand } from "../remote/byte-reply.ts";
 import { librariesOf } from "../remote/libraries.ts";

@@ -4,7 +4,7 @@
  * has missed is reported again.
  */
 import { sleep } from "../../../base/clock.ts";
-import { countText } from "../../figures.ts";
+import { countText } from "../../../base/figures.ts";
 import { ProgressLine } from "../../progress-line.ts";
 import type { NodeLink } from "../../remote/node-link.ts";
 import type { Pace } from "../../remote/pace.ts";

@@ -154,6 +154,17 @@ function bareBytes(part: Part): Buffer {
   return Buffer.concat(pieces);
 }
 
+/** Commands whose reply is text for people: printed as it is. */
+const TEXTS = [
+  ...["INFO", "CLUSTER INFO", "CLUSTER NODES", "CLIENT LIST", "CLIENT INFO", "LATENCY DOCTOR"],
+  ...["LATENCY GRAPH", "MEMORY DOCTOR", "MEMORY MALLOC-STATS", "CLUSTER SHOW"],
+];
+
+export function hasTextReply(words: readonly (string | Buffer)[]): boolean {
+  const [name, second] = words.slice(0, 2).map((word) => word.toString().toUpperCase());
+  return TEXTS.includes(name!) || TEXTS.includes(`${name} ${second}`);
+}
+
 /** `isText`: a bulk string is printed as it is. REQUIRES: one whole reply. No line end. */
 export function terminalReply(reply: Buffer, isText = false): string {
   const part = new Reader(reply).next();

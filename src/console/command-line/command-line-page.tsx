@@ -1,0 +1,187 @@
+/** The command line. Its output and history last until the page is loaded again or the user changes; neither is stored. */
+import { useEffect, useLayoutEffect, useReducer, useRef, useState } from "preact/hooks";
+import { call, useSession } from "../api.ts";
+import { NodeSelect, useNodes } from "../ui/node-choice.tsx";
+import { Button, Card, Confirm } from "../ui/parts.tsx";
+import { ConsoleTerminal } from "./terminal.ts";
+import "./command-line.css";
+
+interface Question {
+  readonly command: string;
+  answer(isConfirmed: boolean): void;
+}
+
+/** The terminal outlasts the component, which ends with a change of tabs. */
+class KeptTerminal {
+  readonly user: string;
+  question: Question | undefined = undefined;
+  render: () => void = () => undefined;
+  readonly terminal = new ConsoleTerminal({
+    send: (body, signal) => call("lines", body, signal),
+    onChange: () => this.render(),
+    confirm: (command) =>
+      new Promise((resolve) => {
+        const answer = (isConfirmed: boolean) => {
+          this.question = undefined;
+          this.render();
+          resolve(isConfirmed);
+        };
+        this.question = { command, answer };
+        this.render();
+      }),
+  });
+
+  constructor(user: string) {
+    this.user = user;
+  }
+}
+
+let kept: KeptTerminal | undefined;
+
+function LineInput({
+  terminal,
+  prompt,
+}: {
+  readonly terminal: ConsoleTerminal;
+  readonly prompt: string;
+}) {
+  const input = useRef<HTMLInputElement>(null);
+  /** How many lines back the history is shown, and what was typed before. */
+  const recalled = useRef({ back: 0, draft: "" });
+  useEffect(() => input.current!.focus(), []);
+  const recall = (step: number) => {
+    const { history } = terminal;
+    const field = input.current!;
+    const draft = recalled.current.back === 0 ? field.value : recalled.current.draft;
+    const back = Math.max(0, Math.min(history.length, recalled.current.back + step));
+    recalled.current = { back, draft };
+    field.value = back === 0 ? draft : history.at(-back)!;
+  };
+  const onKeyDown = (event: KeyboardEvent) => {
+    if (event.key === "Escape") terminal.stop();
+    if (event.key !== "ArrowUp" && event.key !== "ArrowDown") return;
+    event.preventDefault();
+    recall(event.key === "ArrowUp" ? 1 : -1);
+  };
+  const onSubmit = (event: Event) => {
+    event.preventDefault();
+    const line = input.current!.value.trim();
+    if (line === "" || terminal.isBusy) return;
+    input.current!.value = "";
+    recalled.current.back = 0;
+    void terminal.enter(line, prompt);
+  };
+  return (
+    <form class="terminal-input" onSubmit={onSubmit}>
+      <span class="mono muted">{prompt}</span>
+      <input
+        ref={input}
+        class="mono"
+        aria-label="Command"
+        autocomplete="off"
+        autocapitalize="off"
+        spellcheck={false}
+        onKeyDown={onKeyDown}
+      />
+      {terminal.isBusy && <Button onClick={() => terminal.stop()}>Stop</Button>}
+      <Button type="submit" kind="primary" aria-disabled={terminal.isBusy}>
+        Run
+      </Button>
+    </form>
+  );
+}
+
+function Output({ terminal: { entries } }: { readonly terminal: ConsoleTerminal }) {
+  const log = useRef<HTMLDivElement>(null);
+  const last = entries.at(-1);
+  useLayoutEffect(() => {
+    log.current!.scrollTop = log.current!.scrollHeight;
+  }, [last, last?.reply]);
+  return (
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard has to be able to scroll it.
+    <div ref={log} class="terminal-output" role="log" aria-label="Output" tabIndex={0}>
+      {entries.length === 0 && (
+        <p class="mono muted">Type a command, such as INFO server, or help.</p>
+      )}
+      {entries.map(({ id, prompt, line, reply }) => (
+        <div key={id} class="terminal-entry">
+          <p class="bytes">
+            <span class="muted">{prompt}</span> <strong>{line}</strong>
+          </p>
+          {reply === undefined ? (
+            <p class="mono muted">…</p>
+          ) : (
+            <pre class={reply.isError ? "bytes failed" : "bytes"}>{reply.text}</pre>
+          )}
+        </div>
+      ))}
+    </div>
+  );
+}
+
+export function CommandLinePage() {
+  const { user, mode, databases, address } = useSession();
+  const [own] = useState(() => {
+    if (kept?.user !== user) kept = new KeptTerminal(user);
+    return kept;
+  });
+  const [, render] = useReducer<number, void>((count) => count + 1, 0);
+  own.render = render;
+  const { terminal, question } = own;
+  const chosen =
+    useNodes().find(({ id }) => id === terminal.nodeId)?.address ?? terminal.nodeId.slice(0, 8);
+  const prompt = terminal.promptOf(chosen || "dkv");
+  const choose = (settings: { nodeId: string } | { database: number }) => {
+    Object.assign(terminal, settings);
+    render();
+  };
+  const actions = (
+    <>
+      <NodeSelect
+        none="Any, by the keys"
+        value={terminal.nodeId}
+        onChange={(nodeId) => choose({ nodeId })}
+      />
+      {databases > 1 && (
+        <label class="field inline">
+          Database
+          <input
+            class="terminal-database"
+            type="number"
+            min={0}
+            max={databases - 1}
+            value={terminal.database}
+            onChange={({ currentTarget }) =>
+              choose({
+                database: currentTarget.validity.valid
+                  ? Number(currentTarget.value)
+                  : terminal.database,
+              })
+            }
+          />
+        </label>
+      )}
+      <Button onClick={() => terminal.clear()}>Clear</Button>
+    </>
+  );
+  return (
+    <Card class="terminal" title="Commands" actions={actions}>
+      <Output terminal={terminal} />
+      <LineInput terminal={terminal} prompt={prompt} />
+      {question !== undefined && (
+        <Confirm
+          title={`Run ${question.command}?`}
+          action={`Run ${question.command}`}
+          onConfirm={() => question.answer(true)}
+          onClose={() => question.answer(false)}
+        >
+          <p>
+            It may remove data or interrupt clients, and cannot be taken back. It is sent to{" "}
+            {mode === "single" ? "this server" : chosen || address}
+            {databases > 1 && `, in database ${terminal.database}`}.
+          </p>
+        </Confirm>
+      )}
+    </Card>
+  );
+}

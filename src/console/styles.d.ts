@@ -1,0 +1,2 @@
+/** The bundler collects the style sheets that the code imports. */
+declare module "*.css";
