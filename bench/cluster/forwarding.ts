@@ -8,12 +8,12 @@
  * no work of replication hides the cost. Rounds alternate, and medians are reported.
  */
 import { join } from "node:path";
-import { Zookeeper } from "../../test/support/zookeeper.ts";
+import type { Zookeeper } from "../../test/support/zookeeper.ts";
 import { command } from "../client.ts";
 import { median, Progress, requireProgram, type ServerProcess, Workspace } from "../harness.ts";
 import { runRedisBenchmark } from "../load/redis-benchmark.ts";
 import { atMost, printBudgets, saveResults } from "../report.ts";
-import { clusterNodeKind, requireZookeeper, until } from "./groups.ts";
+import { clusterNodeKind, requireZookeeper, startZookeeper, until } from "./groups.ts";
 
 export const FORWARD_MODES = ["sharded", "plain"] as const;
 type Mode = (typeof FORWARD_MODES)[number];
@@ -162,8 +162,7 @@ function lineOf(cell: Cell): string {
 export async function forwarding(options: ForwardOptions): Promise<number> {
   requireZookeeper();
   const workspace = await Workspace.open(options);
-  const zookeeper = await Zookeeper.start(1);
-  process.on("exit", () => zookeeper.killNow());
+  const zookeeper = await startZookeeper();
   const progress = new Progress();
   const cells: Cell[] = [];
   for (const mode of options.modes) {

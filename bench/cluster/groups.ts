@@ -45,6 +45,13 @@ export function requireZookeeper(): void {
   if (missing !== "") throw new SetupError(`a cluster needs ZooKeeper: ${missing}`);
 }
 
+/** Starts one ZooKeeper server, which ends with this process at the latest. */
+export async function startZookeeper(): Promise<Zookeeper> {
+  const zookeeper = await Zookeeper.start(1);
+  process.on("exit", () => zookeeper.killNow());
+  return zookeeper;
+}
+
 export class DkvGroup implements Group {
   readonly name = "dkv";
   readonly waitReplicas = 0;

@@ -8,7 +8,6 @@
  */
 import { SLOT_COUNT } from "../../src/base/slot.ts";
 import { encodeRequest, RawConnection } from "../../test/support/raw-connection.ts";
-import { Zookeeper } from "../../test/support/zookeeper.ts";
 import { command, info } from "../client.ts";
 import {
   checkoutKind,
@@ -23,7 +22,14 @@ import {
   type WorkspaceOptions,
 } from "../harness.ts";
 import { printTable, saveResults } from "../report.ts";
-import { COPIES, clusterNodeKind, hasAllCopies, requireZookeeper, until } from "./groups.ts";
+import {
+  COPIES,
+  clusterNodeKind,
+  hasAllCopies,
+  requireZookeeper,
+  startZookeeper,
+  until,
+} from "./groups.ts";
 import { writersOf } from "./sets-cluster.ts";
 import { type ZookeeperCounts, ZookeeperMeter } from "./zookeeper-meter.ts";
 
@@ -306,8 +312,7 @@ export async function manySets(options: ManySetsOptions): Promise<number> {
   const { tree, target } = options;
   const kind = tree === undefined ? targetKind(target) : checkoutKind("dkv", tree);
   const workspace = await Workspace.open(options);
-  const zookeeper = await Zookeeper.start(1);
-  process.on("exit", () => zookeeper.killNow());
+  const zookeeper = await startZookeeper();
   const meter = await ZookeeperMeter.start(zookeeper.servers[0]!);
   const result = await new ManySets(options, kind, workspace, meter).run();
   workspace.close();

@@ -10,7 +10,6 @@ import { randomBytes } from "node:crypto";
 import { slotOfName } from "../../src/base/slot.ts";
 import { freePort } from "../../test/support/ports.ts";
 import { TcpProxy } from "../../test/support/tcp-proxy.ts";
-import { Zookeeper } from "../../test/support/zookeeper.ts";
 import { command, encodeCommand, info, pipeline } from "../client.ts";
 import {
   checkoutKind,
@@ -21,7 +20,7 @@ import {
   type WorkspaceOptions,
 } from "../harness.ts";
 import { type BudgetCheck, printBudgets, printTable, saveResults, valueName } from "../report.ts";
-import { clusterNodeKind, requireZookeeper, until } from "./groups.ts";
+import { clusterNodeKind, requireZookeeper, startZookeeper, until } from "./groups.ts";
 import { type EndedMove, endedMoves } from "./move-log.ts";
 
 const MIB = 1024 * 1024;
@@ -61,8 +60,7 @@ interface Cell extends Omit<EndedMove, "slots"> {
 export async function moveRate(options: MoveRateOptions): Promise<number> {
   requireZookeeper();
   const workspace = await Workspace.open(options);
-  const zookeeper = await Zookeeper.start(1);
-  process.on("exit", () => zookeeper.killNow());
+  const zookeeper = await startZookeeper();
   const progress = new Progress();
   const cells: Cell[] = [];
   const budgets: BudgetCheck[] = [];

@@ -354,20 +354,19 @@ export class ZookeeperCoordinator implements Coordinator {
 
   // Sessions.
 
+  get #connection() {
+    const { address, sessionTimeoutMs, digest, tls, clock, random } = this.#options;
+    return { servers: address.servers, timeoutMs: sessionTimeoutMs, digest, tls, clock, random };
+  }
+
   #begin(newestZxid: Buffer | undefined): ZookeeperSession {
-    const { address, sessionTimeoutMs, digest, tls, clock, random, logger } = this.#options;
     this.#isKnown = false;
     // The ensemble may have lost the path, and the cluster that was at the root.
     this.#hasChroot = false;
     this.#begunMs = this.#clock.monotonicMs();
     const session = new ZookeeperSession({
-      servers: address.servers,
-      timeoutMs: sessionTimeoutMs,
-      digest,
-      tls,
-      clock,
-      random,
-      logger,
+      ...this.#connection,
+      logger: this.#options.logger,
       newestZxid,
       events: {
         onConnected: (sentMs, timeoutMs) => void this.#onConnected(session, sentMs, timeoutMs),
@@ -466,15 +465,9 @@ export class ZookeeperCoordinator implements Coordinator {
   }
 
   #beginProbe(): void {
-    const { address, sessionTimeoutMs, digest, tls, clock, random } = this.#options;
     this.#probe?.stop();
     this.#probe = new EnsembleProbe({
-      servers: address.servers,
-      timeoutMs: sessionTimeoutMs,
-      digest,
-      tls,
-      clock,
-      random,
+      ...this.#connection,
       seenZxid: this.#session.newestZxid,
       path: this.#full(CLUSTER_PATH),
       creationId: this.#clusterCreationId,

@@ -8,12 +8,9 @@
  * If the node comes back after all, it registers again with the incarnation in its directory, and is a spare or a learner
  * like any other.
  */
+
 import type { Coordinator } from "../coordination/coordinator.ts";
-import {
-  DocumentError,
-  type ReplicaSetDocument,
-  replicaSetDocument,
-} from "../coordination/documents.ts";
+import { replicaSetDocument } from "../coordination/documents.ts";
 import {
   idsOf,
   NODES_PATH,
@@ -23,21 +20,11 @@ import {
   setPath,
 } from "../coordination/paths.ts";
 import { placeChanges, UNNAMED_PLACE } from "../coordination/places.ts";
-
-/** Attempts. The set's document may change at the same time. */
-const TRIES = 5;
-const TRY_AGAIN = "TRYAGAIN the coordinator cannot be asked now";
+import { TRY_AGAIN, tryChange } from "./operator-change.ts";
 
 /** Returns undefined if it succeeded, otherwise an error reply. */
-export async function forgetNode(
-  coordinator: Coordinator,
-  nodeId: string,
-): Promise<string | undefined> {
-  for (let tried = 0; tried < TRIES; tried++) {
-    const problem = await tryToForget(coordinator, nodeId);
-    if (problem !== TRY_AGAIN) return problem;
-  }
-  return TRY_AGAIN;
+export function forgetNode(coordinator: Coordinator, nodeId: string): Promise<string | undefined> {
+  return tryChange(() => tryToForget(coordinator, nodeId));
 }
 
 async function tryToForget(coordinator: Coordinator, nodeId: string): Promise<string | undefined> {
@@ -63,26 +50,20 @@ async function leaveSets(coordinator: Coordinator, nodeId: string): Promise<stri
   const listed = await coordinator.list(SETS_PATH);
   if (listed.kind !== "ok") return TRY_AGAIN;
   for (const id of idsOf(listed.names)) {
-    const problem = await leaveSet(coordinator, setPath(id), nodeId);
+    const problem = await removeLearner(coordinator, setPath(id), nodeId);
     if (problem !== undefined) return problem;
   }
   return undefined;
 }
 
-async function leaveSet(
+async function removeLearner(
   coordinator: Coordinator,
   path: string,
   nodeId: string,
 ): Promise<string | undefined> {
   const read = await coordinator.read(path);
   if (read.kind !== "ok") return TRY_AGAIN;
-  let set: ReplicaSetDocument;
-  try {
-    set = replicaSetDocument.parse(path, read.data);
-  } catch (error) {
-    if (!(error instanceof DocumentError)) throw error;
-    return `ERR ${error.message}`;
-  }
+  const set = replicaSetDocument.parse(path, read.data);
   if (set.members.some((each) => each.nodeId === nodeId))
     return `ERR the node is still a member of its replica set, whose copy counts: its writer drops it once ${set.writeQuorum} others hold all, or replaces it by a node that has caught up`;
   const learners = set.learners.filter((each) => each.nodeId !== nodeId);

@@ -18,7 +18,7 @@ import { SLOT_COUNT } from "../../base/slot.ts";
 import type { Coordinator, Operation } from "../coordination/coordinator.ts";
 import { type ClusterDocument, replicaSetDocument } from "../coordination/documents.ts";
 import { setPath } from "../coordination/paths.ts";
-import type { SetShape } from "./placement.ts";
+import { newSet, type SetShape } from "./placement.ts";
 import { setIdOf } from "./retired-set.ts";
 
 const FOUNDER_FILE = "FOUNDER";
@@ -82,26 +82,10 @@ export async function isAwaited(
 }
 
 /** Returns the operation that creates the founder's set. */
-export function foundSet(
-  { nodeId, clusterId, epoch }: Founder,
-  { replicationFactor, writeQuorum }: SetShape,
-): Operation {
+export function foundSet({ nodeId, clusterId, epoch }: Founder, shape: SetShape): Operation {
   const id = setIdOf(clusterId, 0);
-  const data = replicaSetDocument.encode({
-    format: 1,
-    id,
-    epoch,
-    phase: "RECOVERING",
-    writer: null,
-    claim: null,
-    members: [{ nodeId, incarnation: 1 }],
-    writeQuorum: 1,
-    targetQuorum: writeQuorum > 1 ? writeQuorum : undefined,
-    replicationFactor,
-    learners: [],
-    slots: [{ start: 0, end: SLOT_COUNT - 1 }],
-    isDraining: false,
-  });
+  const set = newSet(id, [{ nodeId, incarnation: 1 }], [{ start: 0, end: SLOT_COUNT - 1 }], shape);
+  const data = replicaSetDocument.encode({ ...set, epoch });
   return { kind: "create", path: setPath(id), lifetime: "durable", data };
 }
 

@@ -17,23 +17,17 @@ import { IMPORTED_FILE } from "../../store/directory/import-marker.ts";
 import { RESTORED_FILE } from "../../store/directory/restore-marker.ts";
 import { USERS_FILE } from "../../store/directory/users-file.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
-import {
-  DocumentError,
-  type ReplicaSetDocument,
-  replicaSetDocument,
-} from "../coordination/documents.ts";
+import { type ReplicaSetDocument, replicaSetDocument } from "../coordination/documents.ts";
 import { idsOf, PRESENCE_PATH, setPath } from "../coordination/paths.ts";
 import { DOCUMENTS_FILE } from "../orphan/kept-documents.ts";
 import { MEMBER_BYTES_MAX, MEMBER_FILE, parseMemberState } from "./member-file.ts";
+import { TRY_AGAIN, tryChange } from "./operator-change.ts";
 
 const LEFT_FILE = "LEFT";
 /** Only the files in them are removed. They may be links or mounts, and a folder within them is not dkv's. */
 const DATA_FOLDERS = ["wal", "tables", STAGING, BACKUP_DIRECTORY];
 /** Other files of the directory may be the operator's. */
 const DATA_FILES = [USERS_FILE, IMPORTED_FILE, RESTORED_FILE, DOCUMENTS_FILE, "IDENTITY"];
-/** Attempts. The set's document may change at the same time. */
-const TRIES = 5;
-const TRY_AGAIN = "TRYAGAIN the coordinator cannot be asked now";
 
 export interface LeavingNode {
   readonly setId: string;
@@ -43,29 +37,20 @@ export interface LeavingNode {
 }
 
 /** Removes the learner from its set's document. Returns undefined if it is not listed there any more, otherwise an error reply. */
-export async function leaveSet(
-  coordinator: Coordinator,
-  node: LeavingNode,
-): Promise<string | undefined> {
+export function leaveSet(coordinator: Coordinator, node: LeavingNode): Promise<string | undefined> {
   const path = setPath(node.setId);
-  for (let tried = 0; tried < TRIES; tried++) {
+  return tryChange(async () => {
     const read = await coordinator.read(path, { fresh: true });
     const listed = await coordinator.list(PRESENCE_PATH);
-    if (read.kind !== "ok" || listed.kind !== "ok") break;
-    let set: ReplicaSetDocument;
-    try {
-      set = replicaSetDocument.parse(path, read.data);
-    } catch (error) {
-      if (!(error instanceof DocumentError)) throw error;
-      return `ERR ${error.message}`;
-    }
+    if (read.kind !== "ok" || listed.kind !== "ok") return TRY_AGAIN;
+    const set = replicaSetDocument.parse(path, read.data);
     const problem = whyNeeded(set, node, idsOf(listed.names));
     if (problem !== undefined) return problem;
     const learners = set.learners.filter((each) => each.nodeId !== node.nodeId);
     const data = replicaSetDocument.encode({ ...set, learners });
-    if ((await coordinator.write(path, data, read.version)).kind === "ok") return undefined;
-  }
-  return TRY_AGAIN;
+    const outcome = await coordinator.write(path, data, read.version);
+    return outcome.kind === "ok" ? undefined : TRY_AGAIN;
+  });
 }
 
 function whyNeeded(

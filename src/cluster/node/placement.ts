@@ -22,6 +22,7 @@ import {
 } from "../../base/failure-domains.ts";
 import { FORMATS } from "../../base/formats.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
+import type { SlotRange } from "../../base/slot-ranges.ts";
 import type { ClusterDocument, ReplicaSetDocument } from "../coordination/documents.ts";
 import type { ClusterMode } from "../current-topology.ts";
 import type { NodeLife } from "../replication/quorum.ts";
@@ -51,6 +52,30 @@ const DOMAINS_WANTED = 3;
 
 type FormedCluster = Pick<ClusterDocument, "id" | "setsFormed">;
 
+/** Returns the document of a set that has had no writer. With fewer members than its quorum, the quorum grows with the set. */
+export function newSet(
+  id: string,
+  members: readonly NodeLife[],
+  slots: readonly SlotRange[],
+  { replicationFactor, writeQuorum }: Pick<SetShape, "replicationFactor" | "writeQuorum">,
+): ReplicaSetDocument {
+  return {
+    format: 1,
+    id,
+    epoch: 0,
+    phase: "RECOVERING",
+    writer: null,
+    claim: null,
+    members: [...members],
+    writeQuorum: Math.min(writeQuorum, members.length),
+    ...(members.length < writeQuorum && { targetQuorum: writeQuorum }),
+    replicationFactor,
+    learners: [],
+    slots: [...slots],
+    isDraining: false,
+  };
+}
+
 /**
  * Makes one more set, without slots, from spares: nodes that are present, in no set, and without data. Returns undefined if
  * there are too few.
@@ -61,23 +86,10 @@ export function nextSet(
   present: readonly PresentNode[],
   shape: SetShape,
 ): ReplicaSetDocument | undefined {
-  const { replicationFactor, writeQuorum } = shape;
   const spares = sparesOf(sets, present);
-  if (spares.length < replicationFactor) return undefined;
-  return {
-    format: 1,
-    id: setIdOf(id, setsFormed),
-    epoch: 0,
-    phase: "RECOVERING",
-    writer: null,
-    claim: null,
-    writeQuorum,
-    replicationFactor,
-    learners: [],
-    slots: [],
-    members: spread(spares, 1, replicationFactor, writerZones(sets, present))[0]!,
-    isDraining: false,
-  };
+  if (spares.length < shape.replicationFactor) return undefined;
+  const [members] = spread(spares, 1, shape.replicationFactor, writerZones(sets, present));
+  return newSet(setIdOf(id, setsFormed), members!, [], shape);
 }
 
 /** Makes the first sets of a cluster; undefined if there are too few nodes for them. */
@@ -86,24 +98,14 @@ export function firstSets(
   present: readonly PresentNode[],
   shape: SetShape,
 ): ReplicaSetDocument[] | undefined {
-  const { initialSets, replicationFactor, writeQuorum } = shape;
+  const { initialSets, replicationFactor } = shape;
   const nodes = emptyNodes(present);
   if (nodes.length < initialSets * replicationFactor) return undefined;
   const firstSlotOf = (set: number) => Math.floor((SLOT_COUNT * set) / initialSets);
-  return spread(nodes, initialSets, replicationFactor, []).map((members, at) => ({
-    format: 1,
-    id: setIdOf(clusterId, at),
-    epoch: 0,
-    phase: "RECOVERING",
-    writer: null,
-    claim: null,
-    writeQuorum,
-    replicationFactor,
-    learners: [],
-    isDraining: false,
-    members,
-    slots: [{ start: firstSlotOf(at), end: firstSlotOf(at + 1) - 1 }],
-  }));
+  return spread(nodes, initialSets, replicationFactor, []).map((members, at) => {
+    const slots = [{ start: firstSlotOf(at), end: firstSlotOf(at + 1) - 1 }];
+    return newSet(setIdOf(clusterId, at), members, slots, shape);
+  });
 }
 
 /** Returns the members of `count` sets. `writerZones` has the zone of each other set's writer. */

@@ -28,6 +28,7 @@ import {
   USERS_PATH,
 } from "../coordination/paths.ts";
 import type { ClusterMode } from "../current-topology.ts";
+import { newSet } from "./placement.ts";
 import { awaitsData, placeholderOf } from "./restored-set.ts";
 import { setIdOf } from "./retired-set.ts";
 
@@ -136,21 +137,10 @@ function clusterOf(shape: RestoredShape, createdMs: number): ClusterDocument {
 }
 
 function setsOf({ clusterId, sets }: RestoredShape): ReplicaSetDocument[] {
-  return sets.map(({ slots, replicationFactor, writeQuorum }, number) => ({
-    format: 1,
-    id: setIdOf(clusterId, number),
-    epoch: 0,
-    phase: "RECOVERING",
-    writer: null,
-    claim: null,
-    members: [placeholderOf(setIdOf(clusterId, number))],
-    writeQuorum: 1,
-    targetQuorum: writeQuorum > 1 ? writeQuorum : undefined,
-    replicationFactor,
-    learners: [],
-    slots: [...slots],
-    isDraining: false,
-  }));
+  return sets.map((set, number) => {
+    const id = setIdOf(clusterId, number);
+    return newSet(id, [placeholderOf(id)], set.slots, set);
+  });
 }
 
 async function read(coordinator: Coordinator, path: string): Promise<Document | undefined> {

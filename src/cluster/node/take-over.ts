@@ -17,7 +17,6 @@ import type { Logger } from "../../base/logger.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import {
-  DocumentError,
   nodeDocument,
   presenceDocument,
   type ReplicaSetDocument,
@@ -27,10 +26,8 @@ import { nodePath, presencePath, setPath } from "../coordination/paths.ts";
 import { sealsNeeded, TAKEN_OVER } from "../replication/claim.ts";
 import type { SetState } from "../replication/document-register.ts";
 import { isListed, type NodeLife, sealQuorum } from "../replication/quorum.ts";
+import { TRY_AGAIN, tryChange } from "./operator-change.ts";
 
-/** Attempts. The set's document may change at the same time. */
-const TRIES = 5;
-const TRY_AGAIN = "TRYAGAIN the coordinator cannot be asked now";
 const NOT_KNOWN =
   "TRYAGAIN whether it was done is not known: repeat it if the replica set gets no writer";
 const GIVEN_UP =
@@ -51,12 +48,8 @@ export interface TakeOverOptions {
 }
 
 /** Returns undefined if it succeeded, otherwise an error reply. */
-export async function takeOver(options: TakeOverOptions): Promise<string | undefined> {
-  for (let tried = 0; tried < TRIES; tried++) {
-    const problem = await tryToTakeOver(options);
-    if (problem !== TRY_AGAIN) return problem;
-  }
-  return TRY_AGAIN;
+export function takeOver(options: TakeOverOptions): Promise<string | undefined> {
+  return tryChange(() => tryToTakeOver(options));
 }
 
 async function tryToTakeOver(options: TakeOverOptions): Promise<string | undefined> {
@@ -64,19 +57,14 @@ async function tryToTakeOver(options: TakeOverOptions): Promise<string | undefin
   const path = setPath(setId);
   const read = await coordinator.read(path, { fresh: true });
   if (read.kind !== "ok") return TRY_AGAIN;
-  try {
-    const document = replicaSetDocument.parse(path, read.data);
-    const isKept = ({ nodeId }: NodeLife) => !options.without.includes(nodeId);
-    const present = await readPresent(coordinator, document.members.filter(isKept));
-    if (present === undefined) return TRY_AGAIN;
-    const problem =
-      (await whyNotGone(coordinator, document, options.without)) ??
-      whyNot(document, present, options);
-    return problem ?? (await relist(options, { document, version: read.version }, present));
-  } catch (error) {
-    if (!(error instanceof DocumentError)) throw error;
-    return `ERR ${error.message}`;
-  }
+  const document = replicaSetDocument.parse(path, read.data);
+  const isKept = ({ nodeId }: NodeLife) => !options.without.includes(nodeId);
+  const present = await readPresent(coordinator, document.members.filter(isKept));
+  if (present === undefined) return TRY_AGAIN;
+  const problem =
+    (await whyNotGone(coordinator, document, options.without)) ??
+    whyNot(document, present, options);
+  return problem ?? (await relist(options, { document, version: read.version }, present));
 }
 
 /** Returns the members that are present, with their current incarnations; undefined if a document cannot be read now. */

@@ -223,8 +223,8 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "the id of a set that is gone is given again",
     file: "src/cluster/node/placement.ts",
-    correct: "id: setIdOf(id, setsFormed),",
-    wrong: "id: setIdOf(id, sets.length + 0 * setsFormed),",
+    correct: "newSet(setIdOf(id, setsFormed),",
+    wrong: "newSet(setIdOf(id, sets.length + 0 * setsFormed),",
     isRare: true,
   },
   {
