@@ -66,7 +66,7 @@ const NETWORK = {
   }),
   "http-port": fixed("network", integer({ min: 0, max: 65535 }), {
     default: "0",
-    help: "TCP port for HTTP: /metrics for Prometheus, /livez and /readyz for probes, values under /kv/, and /cluster. 0: none.",
+    help: "TCP port for HTTP: /metrics for Prometheus, /livez and /readyz for probes, values under /kv/, /cluster, and the console. 0: none.",
   }),
   "http-bind": fixed("network", words("list of addresses"), {
     default: "",

@@ -21,11 +21,12 @@ async function run(directory: string, ...words: string[]): Promise<string> {
   return result.stdout;
 }
 
-/** Starts `words` as a server in `directory`, writes and reads a key, and ends it; returns its exit code. */
+/** Starts `words` as a server in `directory`, writes and reads a key, loads the console, and ends it; returns its exit code. */
 async function serve(directory: string, words: string[], env = process.env): Promise<number> {
   const port = freePort();
   const args = ["--bind", "127.0.0.1", "--port", `${port}`, "--dir", join(directory, "data")];
-  const server = Bun.spawn([...words, ...args], {
+  const httpPort = freePort();
+  const server = Bun.spawn([...words, ...args, "--http-port", `${httpPort}`], {
     ...{ cwd: directory, env, stdin: "ignore", stdout: "ignore", stderr: "inherit" },
   });
   try {
@@ -41,6 +42,8 @@ async function serve(directory: string, words: string[], env = process.env): Pro
     expect(await askValue(connection, "SET", "key", "value")).toBe("OK");
     expect(await askValue(connection, "GET", "key")).toBe("value");
     expect(await askValue(connection, "EVAL", "return redis.call('get','key')", "0")).toBe("value");
+    const script = await fetch(`http://127.0.0.1:${httpPort}/console/main.js`);
+    expect(await script.text()).toContain("Log in to dkv");
     // A signal would end npx, and say nothing of the server behind it.
     connection.send(encodeRequest(["SHUTDOWN"]));
     return await server.exited;
