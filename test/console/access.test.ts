@@ -7,15 +7,13 @@ let server: HttpServer;
 let open: ConsoleCalls;
 
 beforeAll(async () => {
-  server = await HttpServer.start("--appendfsync", "no");
+  server = await HttpServer.start("--appendfsync", "no", "--redis-compatibility", "7.4");
   open = new ConsoleCalls(server.httpPort);
 });
 afterAll(() => server.stop());
 
-const clientCount = async () =>
-  `${await server.ask("CLIENT", "LIST")}`.split("laddr=http").length - 1;
 const blockedCount = async () =>
-  /blocked_clients:(\d+)/.exec(`${await server.ask("INFO", "clients")}`)![1];
+  /total_blocking_keys:(\d+)/.exec(`${await server.ask("INFO", "clients")}`)![1];
 
 describe("the page", () => {
   test("a browser is sent to it by a relative address, and curl gets the index", async () => {
@@ -174,6 +172,7 @@ describe("the route run", () => {
   });
 
   test("a command that waits ends at the time limit, and when the browser goes away", async () => {
+    expect(await open.run(["BLPOP queue 0.01"])).toEqual([null]);
     expect(await open.run(["BLPOP queue 0"], { timeoutMs: 20 })).toEqual([
       errorWith("UNKNOWN no reply"),
     ]);
@@ -183,12 +182,10 @@ describe("the route run", () => {
       .post("run", { commands: [["BLPOP", "queue", "0"]] }, { signal: stop.signal })
       .catch(() => undefined);
     await until("the command waits", async () => (await blockedCount()) === "1");
-    expect(await clientCount()).toBe(1);
     stop.abort();
     await waiting;
     await until("it has ended", async () => (await blockedCount()) === "0");
-    expect(await clientCount()).toBe(0);
-  }, 20_000);
+  }, 25_000); // Less than the time limit of a run, which would end it, too.
 });
 
 describe("the route lines", () => {

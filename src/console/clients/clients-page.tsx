@@ -25,18 +25,10 @@ function rowOf(line: string, node: ReplyAtNode["node"]) {
 
 type ClientRow = ReturnType<typeof rowOf>;
 
-/** Leaves out the sessions that run other nodes' commands, and the console's own question. */
 function rowsOf({ node, reply }: ReplyAtNode): ClientRow[] {
-  const rows = `${reply}`
-    .split("\n")
-    .filter(Boolean)
-    .map((line) => rowOf(line, node));
-  return rows.filter(({ field }) => {
-    const port = field("laddr");
-    return (
-      !port.startsWith("peer:") && !(port.startsWith("http:") && field("cmd") === "client|list")
-    );
-  });
+  const lines = `${reply}`.split("
+").filter(Boolean);
+  return lines.map((line) => rowOf(line, node));
 }
 
 function ClientCells({ row: { field, states } }: { readonly row: ClientRow }) {

@@ -64,8 +64,8 @@ export function NodeList<Row extends { readonly key: string; readonly text: stri
         onInput={(event) => setFilter(event.currentTarget.value)}
       />
       <NodeSelect none="All nodes" value={list.nodeId} onChange={list.setNodeId} />
-      <Button onClick={list.reload}>Refresh</Button>
       {props.actions}
+      <Button onClick={list.reload}>Refresh</Button>
     </>
   );
   return (
