@@ -150,6 +150,18 @@ export class ClusteredNode implements RunningNode {
     this.#transport.stop();
   }
 
+  /**
+   * Closes all ports and connections at once, as the end of a process does. Nothing is handed over or answered.
+   * REQUIRES: the node's clock and disk have ended (playground-life.ts).
+   */
+  cutOff(): void {
+    this.#transport.stop();
+    this.#sentinel?.stop();
+    // This closes the listeners. The rest of it waits for the clock.
+    void this.#server.stop();
+    for (const session of [...this.#server.context.clients.all()]) session.kill();
+  }
+
   async #start(settings: NodeSettings, coordinator: Coordinator): Promise<void> {
     const { clock, config, fileSystem, directory, host, plan, random, onFatal } = this.#parts;
     const { shape, replication, announced } = settings;

@@ -10,15 +10,18 @@ import { StartupError } from "../base/errors.ts";
 import { SLOT_HASHES, type SlotHash } from "../base/slot.ts";
 import type { SlotRange } from "../base/slot-ranges.ts";
 import type { Topology, TopologySet } from "../cluster/topology.ts";
+import type { HttpPort } from "../http/http-port.ts";
 import { parseArguments } from "./command-arguments.ts";
 import {
   PEER_PORT_OFFSET,
+  PLAYGROUND_HOST,
   Playground,
   type PlaygroundParts,
   type PlaygroundShape,
   sentinelPortOf,
   writeQuorumOf,
 } from "./playground.ts";
+import { openPage, PAGE_PORT_OFFSET } from "./playground-page.ts";
 
 const EXIT_STOPPED = 0;
 const EXIT_FAILED = 1;
@@ -28,7 +31,7 @@ const DEFAULTS = { port: 7000, sets: 2, nodesPerSet: 3 };
 const SENTINEL_PORT_OFFSET = 20_000;
 const PORT_MAX = 65_535;
 /** More nodes than this are slow in one process. */
-const NODES_MAX = 24;
+const NODES_MAX = 60;
 
 interface Output {
   readonly isTTY: boolean;
@@ -51,6 +54,8 @@ export interface PlaygroundEnvironment extends Omit<PlaygroundParts, "onFatal"> 
 interface PlaygroundArguments extends PlaygroundShape {
   /** Undefined for a temporary directory. */
   readonly directory: string | undefined;
+  /** The page's port; 0 for none, undefined for the default. */
+  readonly httpPort: number | undefined;
 }
 
 interface Flags {
@@ -60,6 +65,7 @@ interface Flags {
   readonly sets?: number;
   readonly nodes: number;
   readonly sentinelPort?: number;
+  readonly httpPort?: number;
   readonly dir?: string;
 }
 
@@ -87,6 +93,7 @@ class Run {
   readonly #directory: string;
   readonly #playground: Playground;
   readonly #ended = Promise.withResolvers<number>();
+  #page: HttpPort | undefined = undefined;
   #isStopping = false;
 
   constructor(shape: PlaygroundArguments, environment: PlaygroundEnvironment) {
@@ -111,6 +118,9 @@ class Run {
       },
       {
         onNodeStopped: (port) => this.#onNodeStopped(port),
+        onNodeKilled: (port) => this.#say(`${port} was killed by the demo; Enter starts it again`),
+        onNodesStarted: (ports) => this.#say(`${ports.join(", ")} started again`),
+        onFront: (server) => this.#page?.serve(server),
         onWriter: (set) => this.#onWriter(set),
       },
     );
@@ -121,9 +131,32 @@ class Run {
     // Ctrl-C works before the cluster has started, too.
     const started = await Promise.race([this.#playground.start(), this.#ended.promise]);
     if (typeof started === "number") return started;
+    this.#openPage();
     this.#greet(started);
     this.#environment.onLine(() => this.#startStopped());
     return await this.#ended.promise;
+  }
+
+  /** Opens it after the nodes' ports, so that it takes none of them. */
+  #openPage(): void {
+    const { port, httpPort } = this.#shape;
+    if (httpPort === 0) return;
+    const place = {
+      directory: this.#directory,
+      port: httpPort ?? port + PAGE_PORT_OFFSET,
+      isExact: httpPort !== undefined,
+    };
+    const { clock } = this.#environment;
+    this.#page = openPage(place, { clock, onFatal: (error) => this.#ended.reject(error) });
+    this.#page?.serve(this.#playground.front);
+  }
+
+  #pageLines(): string[] {
+    if (this.#shape.httpPort === 0) return [];
+    if (this.#page === undefined)
+      return ["", "There is no page, since its ports are taken: choose one with --http-port."];
+    const address = this.#styled("bold", `http://${PLAYGROUND_HOST}:${this.#page.port}/console/`);
+    return ["", `Watch it, start a demo load and kill a writer at ${address}`];
   }
 
   #stop(): void {
@@ -151,12 +184,7 @@ class Run {
 
   #startStopped(): void {
     if (this.#isStopping) return;
-    this.#playground.startStopped().then(
-      (ports) => {
-        if (ports.length > 0) this.#say(`${ports.join(", ")} started again`);
-      },
-      (error: unknown) => this.#ended.reject(error),
-    );
+    this.#playground.startStopped().catch((error: unknown) => this.#ended.reject(error));
   }
 
   #greet(topology: Topology): void {
@@ -184,6 +212,7 @@ class Run {
         "",
         ...rows,
         ...(isPlain ? ["", ...waysToConnect(this.#playground.ports, this.#shape)] : []),
+        ...this.#pageLines(),
         "",
         "Try, in another terminal:",
         "",
@@ -318,6 +347,11 @@ function parse(
       `in plain mode, Sentinel port of the first node; the others have the next ones; 0 for none (default: ${SENTINEL_PORT_OFFSET} above --port)`,
       wholeNumber(0, PORT_MAX),
     )
+    .option(
+      "--http-port <port>",
+      `port of the page that shows the cluster and runs the demo; 0 for none (default: ${PAGE_PORT_OFFSET} above --port, or the next free one)`,
+      wholeNumber(0, PORT_MAX),
+    )
     .option("--dir <dir>", "an empty directory for files and logs, kept (default: a temporary one)")
     .addHelpText(
       "after",
@@ -335,7 +369,7 @@ function parse(
 }
 
 function withDefaults(flags: Flags): PlaygroundArguments {
-  const { mode, slotHash, port, sets, nodes, sentinelPort, dir } = flags;
+  const { mode, slotHash, port, sets, nodes, sentinelPort, httpPort, dir } = flags;
   const isPlain = mode === "plain";
   return {
     mode,
@@ -344,6 +378,7 @@ function withDefaults(flags: Flags): PlaygroundArguments {
     sets: sets ?? (isPlain ? 1 : DEFAULTS.sets),
     nodesPerSet: nodes,
     sentinelPort: sentinelPort ?? (isPlain ? port + SENTINEL_PORT_OFFSET : 0),
+    httpPort,
     directory: dir,
   };
 }

@@ -14,7 +14,7 @@ import type { Clock } from "../base/clock.ts";
 import { StartupError } from "../base/errors.ts";
 import type { FileSystem } from "../base/file-system.ts";
 import type { Host } from "../base/host.ts";
-import { createLogger } from "../base/logger.ts";
+import { createLogger, type RootLogger } from "../base/logger.ts";
 import type { MemoryReading, ProcessMemory } from "../base/process-memory.ts";
 import type { SlotHash } from "../base/slot.ts";
 import { readTextFile } from "../base/text-file.ts";
@@ -23,13 +23,15 @@ import { MemoryEnsemble } from "../cluster/coordination/memory-ensemble.ts";
 import type { Topology, TopologySet } from "../cluster/topology.ts";
 import { Config } from "../config/config.ts";
 import { TurnExecutor } from "../lsm/worker/turn-executor.ts";
+import type { Server } from "../server/server.ts";
 import { nodeSettings } from "./cluster-settings.ts";
 import { ClusteredNode } from "./clustered-node.ts";
 import { divideMemory } from "./memory-plan.ts";
 import type { NodeParts } from "./node-parts.ts";
+import { NodeLife } from "./playground-life.ts";
 
 export const PEER_PORT_OFFSET = 10_000;
-const HOST = "127.0.0.1";
+export const PLAYGROUND_HOST = "127.0.0.1";
 const NODE_MEMORY = "128mb";
 const SESSION_TIMEOUT_MS = 4000;
 /** Longer than the default, since all nodes share one thread. */
@@ -61,8 +63,20 @@ export interface PlaygroundParts {
 export interface PlaygroundEvents {
   /** Called when a node has stopped after a client sent SHUTDOWN. */
   onNodeStopped(port: number): void;
+  /** Called after kill(). */
+  onNodeKilled(port: number): void;
+  /** Called when stopped nodes run again. */
+  onNodesStarted(ports: readonly number[]): void;
+  /** Called when `front` is another node's server. */
+  onFront(server: Server): void;
   /** Called when a set has a new writer. */
   onWriter(set: TopologySet): void;
+}
+
+interface LiveNode {
+  readonly node: ClusteredNode;
+  readonly life: NodeLife;
+  readonly coordinator: MemoryCoordinator;
 }
 
 /** Shows each node an equal share of the process's memory as its own. */
@@ -116,10 +130,14 @@ export class Playground {
   readonly #memory: ProcessMemory;
   readonly #secret: string;
   /** The running nodes by port. */
-  readonly #nodes = new Map<number, ClusteredNode>();
+  readonly #nodes = new Map<number, LiveNode>();
+  readonly #starting = new Set<number>();
   readonly #stopping = new Map<number, Promise<void>>();
   /** The newest epoch in which each set had a writer, by set id. */
   readonly #epochs = new Map<string, number>();
+  /** A node's log stays open across its restarts. */
+  readonly #loggers = new Map<number, RootLogger>();
+  #front: ClusteredNode | undefined = undefined;
 
   constructor(
     shape: PlaygroundShape,
@@ -145,33 +163,63 @@ export class Playground {
     return [...this.#nodes.keys()];
   }
 
+  /**
+   * The server that answers the page and the demo's clients: a replica's, as long as a replica runs.
+   * REQUIRES: start() has resolved.
+   */
+  get front(): Server {
+    return this.#front!.server;
+  }
+
+  /** The topology as the front sees it. */
+  get topology(): Topology {
+    return this.#front!.topology.value;
+  }
+
   /** Resolves when every node sees a writer for every slot. Throws StartupError. */
   async start(): Promise<Topology> {
     const { clock } = this.#parts;
     await Promise.all(this.ports.map((port) => this.#startNode(port)));
     const deadline = clock.monotonicMs() + START_MS_MAX;
-    while (![...this.#nodes.values()].every((node) => this.#isServed(node.topology.value))) {
+    while (![...this.#nodes.values()].every(({ node }) => this.#isServed(node.topology.value))) {
       if (clock.monotonicMs() > deadline)
         throw new StartupError(`the cluster did not start: see the logs in ${this.#directory}`);
       await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
     }
-    const topology = this.#nodes.get(this.#shape.port)!.topology.value;
-    for (const node of this.#nodes.values()) this.#follow(node);
+    const topology = this.#nodes.get(this.#shape.port)!.node.topology.value;
+    for (const { node } of this.#nodes.values()) this.#follow(node);
     return topology;
   }
 
-  /** Starts the stopped nodes with the data in their directories. Returns their ports. */
-  async startStopped(): Promise<number[]> {
-    const ports = this.ports.filter((port) => !this.#nodes.has(port) && !this.#stopping.has(port));
-    await Promise.all(ports.map((port) => this.#startNode(port)));
-    for (const port of ports) this.#follow(this.#nodes.get(port)!);
-    return ports;
+  /** Starts the stopped nodes with the data in their directories. Throws StartupError. */
+  async startStopped(): Promise<void> {
+    const isBusy = (port: number) => this.#stopping.has(port) || this.#starting.has(port);
+    const ports = this.ports.filter((port) => !this.#nodes.has(port) && !isBusy(port));
+    await Promise.all(ports.map(async (port) => this.#follow(await this.#startNode(port))));
+    if (ports.length > 0) this.#events.onNodesStarted(ports);
+  }
+
+  /**
+   * Ends a node without warning: no handover, no last reply, no sync. Its connections close, and its session at the
+   * ensemble is left to expire. REQUIRES: the node runs.
+   */
+  kill(port: number): void {
+    const { node, life, coordinator } = this.#nodes.get(port)!;
+    this.#nodes.delete(port);
+    this.#noteStopping(port, life.end());
+    this.#loggers.get(port)!.setLevel("nothing");
+    // Without a connection, close() cannot end the session.
+    coordinator.suspend();
+    void coordinator.close();
+    node.cutOff();
+    this.#chooseFront();
+    this.#events.onNodeKilled(port);
   }
 
   /** Stops all nodes, one after the other. */
   async stop(): Promise<void> {
     await Promise.all(this.#stopping.values());
-    for (const [port, node] of this.#nodes) {
+    for (const [port, { node }] of this.#nodes) {
       this.#nodes.delete(port);
       await node.stop();
     }
@@ -192,29 +240,57 @@ export class Playground {
         this.#epochs.set(set.id, set.epoch);
         if (known !== undefined) this.#events.onWriter(set);
       }
+      if (node === (this.#front ?? node)) this.#chooseFront();
     };
     look();
     node.topology.onChange(look);
   }
 
-  async #startNode(port: number): Promise<void> {
-    const { clock } = this.#parts;
+  /** Keeps the front as long as it runs and is no writer. */
+  #chooseFront(): void {
+    const running = [...this.#nodes.values()].map(({ node }) => node);
+    const isReplica = ({ port, topology }: ClusteredNode) =>
+      topology.value.sets.some(({ replicas }) => replicas.some((each) => each.port === port));
+    const candidates = [...running.filter((node) => node === this.#front), ...running];
+    const front = candidates.find(isReplica) ?? candidates[0];
+    if (front === undefined || front === this.#front) return;
+    this.#front = front;
+    this.#events.onFront(front.server);
+  }
+
+  async #startNode(port: number): Promise<ClusteredNode> {
+    const { clock, fileSystem } = this.#parts;
     const directory = path.join(this.#directory, `${port}`);
-    this.#parts.fileSystem.makeDirectory(directory);
+    fileSystem.makeDirectory(directory);
     const coordinator = new MemoryCoordinator(this.#ensemble, {
       clock,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
     });
-    const parts = this.#partsOf(port, directory);
+    const life = new NodeLife(clock, fileSystem);
+    const parts = this.#partsOf(port, directory, life);
     const settings = nodeSettings(parts.config, { addresses: [], readText: readTextFile });
-    this.#nodes.set(port, await ClusteredNode.start(parts, settings, coordinator));
+    this.#starting.add(port);
+    const node = await ClusteredNode.start(parts, settings, coordinator);
+    this.#starting.delete(port);
+    this.#nodes.set(port, { node, life, coordinator });
+    return node;
   }
 
-  #partsOf(port: number, directory: string): NodeParts {
-    const { clock, fileSystem, host, random, onFatal } = this.#parts;
+  #partsOf(port: number, directory: string, life: NodeLife): NodeParts {
+    const { host, random, onFatal } = this.#parts;
+    const { clock, fileSystem } = life;
     const config = Config.load({
       argv: [
-        ...["--port", `${port}`, "--dir", directory, "--bind", HOST, "--maxmemory", NODE_MEMORY],
+        ...[
+          "--port",
+          `${port}`,
+          "--dir",
+          directory,
+          "--bind",
+          PLAYGROUND_HOST,
+          "--maxmemory",
+          NODE_MEMORY,
+        ],
         ...["--logfile", `${directory}.log`, "--cluster-enabled", "yes"],
         ...["--peer-port", `${port + PEER_PORT_OFFSET}`],
         ...["--cluster-mode", this.#shape.mode, "--cluster-secret", this.#secret],
@@ -227,8 +303,11 @@ export class Playground {
       ],
       environment: {},
     });
-    const logger = createLogger({ level: config.get("loglevel"), file: config.get("logfile") });
-    config.onChange("loglevel", (level) => logger.setLevel(level));
+    const level = config.get("loglevel");
+    const logger = this.#loggers.get(port) ?? createLogger({ level, file: config.get("logfile") });
+    this.#loggers.set(port, logger);
+    logger.setLevel(level);
+    config.onChange("loglevel", (changed) => logger.setLevel(changed));
     const plan = divideMemory(config);
     return {
       config,
@@ -239,7 +318,9 @@ export class Playground {
       plan,
       host,
       random,
-      onFatal,
+      onFatal: (error) => {
+        if (!life.hasEnded) onFatal(error);
+      },
       executor: new TurnExecutor(fileSystem, clock),
       largeBytes: new ByteBudget(plan.clientBytes),
       processMemory: this.#memory,
@@ -248,12 +329,17 @@ export class Playground {
   }
 
   #shutDown(port: number): void {
-    const node = this.#nodes.get(port);
+    const node = this.#nodes.get(port)?.node;
     if (node === undefined) return;
     this.#nodes.delete(port);
-    const stopped = node.stop().then(() => {
+    this.#chooseFront();
+    this.#noteStopping(port, node.stop(), () => this.#events.onNodeStopped(port));
+  }
+
+  #noteStopping(port: number, stopping: Promise<void>, onStopped?: () => void): void {
+    const stopped = stopping.then(() => {
       this.#stopping.delete(port);
-      this.#events.onNodeStopped(port);
+      onStopped?.();
     });
     this.#stopping.set(port, stopped);
     stopped.catch(this.#parts.onFatal);

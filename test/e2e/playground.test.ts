@@ -25,6 +25,10 @@ class PlaygroundProcess extends FollowedProcess {
     return /slots 0-511 +writer (\d+) +replicas (\d+) (\d+)/.exec(this.output)!.slice(1);
   }
 
+  get page(): URL {
+    return new URL(/http:\S+/.exec(this.output)![0]);
+  }
+
   get directory(): string {
     return /Files and logs are in ([^\s,]+)/.exec(this.output)![1]!;
   }
@@ -33,7 +37,8 @@ class PlaygroundProcess extends FollowedProcess {
 const started: PlaygroundProcess[] = [];
 
 async function start(...args: string[]): Promise<PlaygroundProcess> {
-  const playground = new PlaygroundProcess(args);
+  // The page's default port may be one that another test is about to use.
+  const playground = new PlaygroundProcess(["--http-port", `${freePorts(1)}`, ...args]);
   started.push(playground);
   await playground.says(READY);
   return playground;
@@ -97,10 +102,14 @@ test("playground: who does not want to wait for its end leaves no files behind e
   expect(existsSync(playground.directory)).toBe(false);
 });
 
-test("playground: ends when every node has been shut down", async () => {
+test("playground: its page outlives a node, and it ends when every node has been shut down", async () => {
   const port = freePorts(2);
   const playground = await start("--port", `${port}`, "--sets", "2", "--nodes", "1");
-  for (const each of [port, port + 1]) await askAll(each, [["SHUTDOWN"]]);
+  await askAll(port, [["SHUTDOWN"]]);
+  await playground.says(`${port} has stopped`);
+  // The first node has served the page so far.
+  expect((await fetch(new URL("/cluster", playground.page))).status).toBe(200);
+  await askAll(port + 1, [["SHUTDOWN"]]);
   expect(await playground.exited()).toBe(0);
 });
 
@@ -191,7 +200,7 @@ describe("playground", () => {
   test.each([
     [["--port", "70000"], "--port"],
     [["--nodes", "0"], "--nodes"],
-    [["--sets", "9"], "27 nodes in one process are too many"],
+    [["--sets", "21"], "63 nodes in one process are too many"],
     [["--port", "55535"], "no 6 ports from 55535 on"],
     [["--mode", "both"], "sharded, plain"],
     [["--mode", "plain", "--sets", "2"], "one replica set: remove --sets"],
@@ -215,6 +224,7 @@ describe("playground", () => {
       "--dir",
       "--mode",
       "--sentinel-port",
+      "--http-port",
       "Exit status",
       "Examples",
     ])
