@@ -21,6 +21,7 @@ import {
   sentinelPortOf,
   writeQuorumOf,
 } from "./playground.ts";
+import { Demo } from "./playground-demo.ts";
 import { openPage, PAGE_PORT_OFFSET } from "./playground-page.ts";
 
 const EXIT_STOPPED = 0;
@@ -92,6 +93,7 @@ class Run {
   readonly #environment: PlaygroundEnvironment;
   readonly #directory: string;
   readonly #playground: Playground;
+  readonly #demo: Demo;
   readonly #ended = Promise.withResolvers<number>();
   #page: HttpPort | undefined = undefined;
   #isStopping = false;
@@ -105,6 +107,8 @@ class Run {
       throw new StartupError(`${given} is not empty: a playground begins anew each time`);
     this.#directory = given ?? environment.makeTemporaryDirectory();
     const { clock, host, processMemory } = environment;
+    const random = (bytes: number) => environment.random(bytes);
+    const onFatal = (error: Error) => this.#ended.reject(error);
     this.#playground = new Playground(
       shape,
       this.#directory,
@@ -113,8 +117,8 @@ class Run {
         fileSystem,
         host,
         processMemory,
-        random: (bytes) => environment.random(bytes),
-        onFatal: (error) => this.#ended.reject(error),
+        random,
+        onFatal,
       },
       {
         onNodeStopped: (port) => this.#onNodeStopped(port),
@@ -124,6 +128,8 @@ class Run {
         onWriter: (set) => this.#onWriter(set),
       },
     );
+    const { slotHash } = shape;
+    this.#demo = new Demo({ playground: this.#playground, slotHash, clock, random, onFatal });
   }
 
   async run(): Promise<number> {
@@ -147,7 +153,11 @@ class Run {
       isExact: httpPort !== undefined,
     };
     const { clock } = this.#environment;
-    this.#page = openPage(place, { clock, onFatal: (error) => this.#ended.reject(error) });
+    this.#page = openPage(place, {
+      clock,
+      demoRoutes: this.#demo.routes,
+      onFatal: (error) => this.#ended.reject(error),
+    });
     this.#page?.serve(this.#playground.front);
   }
 
@@ -163,6 +173,7 @@ class Run {
     if (this.#isStopping) return;
     this.#isStopping = true;
     this.#say("stopping");
+    this.#demo.stop();
     this.#playground.stop().then(
       () => this.#ended.resolve(EXIT_STOPPED),
       (error: unknown) => this.#ended.reject(error),
@@ -170,6 +181,7 @@ class Run {
   }
 
   #onWriter(set: TopologySet): void {
+    this.#demo.onWriter(set);
     if (!this.#isStopping) this.#say(`${this.#nameOf(set)}: ${set.writer!.port} is the writer now`);
   }
 

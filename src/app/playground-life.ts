@@ -17,7 +17,7 @@ function never<T>(): Promise<T> {
   return new Promise(() => undefined);
 }
 
-export class NodeLife {
+export class NodeLifetime {
   readonly clock: Clock;
   readonly fileSystem: FileSystem;
   readonly #timers = new Set<Timer>();

@@ -15,7 +15,7 @@ export const PAGE_PORT_OFFSET = 80;
 /** So many ports are tried, from the default on. */
 const PORTS_TRIED = 20;
 
-export interface PagePlace {
+export interface HttpPlace {
   readonly directory: string;
   readonly port: number;
   /** False if the next free port will do. */
@@ -24,7 +24,7 @@ export interface PagePlace {
 
 /** Returns undefined if the port is not exact and none is free. Throws StartupError if an exact port is taken. */
 export function openPage(
-  { directory, port, isExact }: PagePlace,
+  { directory, port, isExact }: HttpPlace,
   parts: Omit<HttpPortOptions, "config" | "logger">,
 ): HttpPort | undefined {
   const logger = createLogger({ level: "notice", file: path.join(directory, "http.log") });

@@ -28,7 +28,7 @@ import { nodeSettings } from "./cluster-settings.ts";
 import { ClusteredNode } from "./clustered-node.ts";
 import { divideMemory } from "./memory-plan.ts";
 import type { NodeParts } from "./node-parts.ts";
-import { NodeLife } from "./playground-life.ts";
+import { NodeLifetime } from "./playground-life.ts";
 
 export const PEER_PORT_OFFSET = 10_000;
 export const PLAYGROUND_HOST = "127.0.0.1";
@@ -75,7 +75,7 @@ export interface PlaygroundEvents {
 
 interface LiveNode {
   readonly node: ClusteredNode;
-  readonly life: NodeLife;
+  readonly life: NodeLifetime;
   readonly coordinator: MemoryCoordinator;
 }
 
@@ -266,7 +266,7 @@ export class Playground {
       clock,
       sessionTimeoutMs: SESSION_TIMEOUT_MS,
     });
-    const life = new NodeLife(clock, fileSystem);
+    const life = new NodeLifetime(clock, fileSystem);
     const parts = this.#partsOf(port, directory, life);
     const settings = nodeSettings(parts.config, { addresses: [], readText: readTextFile });
     this.#starting.add(port);
@@ -276,7 +276,7 @@ export class Playground {
     return node;
   }
 
-  #partsOf(port: number, directory: string, life: NodeLife): NodeParts {
+  #partsOf(port: number, directory: string, life: NodeLifetime): NodeParts {
     const { host, random, onFatal } = this.#parts;
     const { clock, fileSystem } = life;
     const config = Config.load({

@@ -2,6 +2,7 @@
 import type { ComponentType } from "preact";
 import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
 import type { ConsoleSession } from "../http/console/answers.ts";
+import { ActionsPage } from "./actions/actions-page.tsx";
 import { messageOf, SessionContext } from "./api.ts";
 import { showBytes } from "./bytes.ts";
 import { ClientsPage } from "./clients/clients-page.tsx";
@@ -21,6 +22,7 @@ interface PageEntry {
 /** In the order of the tabs. The first is the start page. */
 const PAGES: readonly PageEntry[] = [
   // Data and cluster.
+  { path: "actions", title: "Actions", Page: ActionsPage },
 
   // Tools.
   { path: "slowlog", title: "Slow log", Page: SlowLogPage },

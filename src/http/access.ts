@@ -88,13 +88,23 @@ export function refuseWhileLoading(
   return textResponse(401, header === null ? NO_AUTH : WRONG_PASSWORD, CHALLENGE);
 }
 
-/** Returns the response that refuses a page, unless the user may run the command that shows the same. */
-export function refusePage(
+/** Returns the error for a user that may not run the command, and counts the refusal. */
+export function whyNoRight(
   { statistics }: ServerContext,
   user: User,
   command: string,
-): Response | undefined {
+): string | undefined {
   if (user.mayCall(commandNamed(command)!)) return undefined;
   statistics.denied.command++;
-  return textResponse(403, `NOPERM this user has no permissions to run the '${command}' command`);
+  return `NOPERM this user has no permissions to run the '${command}' command`;
+}
+
+/** Returns the response that refuses a page, unless the user may run the command that shows the same. */
+export function refusePage(
+  context: ServerContext,
+  user: User,
+  command: string,
+): Response | undefined {
+  const error = whyNoRight(context, user, command);
+  return error === undefined ? undefined : textResponse(403, error);
 }

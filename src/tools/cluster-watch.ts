@@ -4,6 +4,7 @@
  */
 
 import { bytesText, countText } from "../base/figures.ts";
+import { slotsPhrase } from "../base/slot-moves.ts";
 import {
   allNodes,
   type ClusterPicture,
@@ -12,7 +13,7 @@ import {
 } from "./cluster-picture.ts";
 import { backupLines, headline, statusTable } from "./cluster-report.ts";
 import type { ToolEnvironment } from "./environment.ts";
-import { openMovesOf, slotsPhrase } from "./move-plan.ts";
+import { openMovesOf } from "./move-plan.ts";
 import { barLines, OpenMeter, SourceMeter, sumOf, trafficText } from "./move-progress.ts";
 import { type Style, styleFor } from "./text-table.ts";
 import { ToolError } from "./tool-error.ts";

@@ -1,33 +1,21 @@
 /** Slots that are to move, as CLUSTER MOVE, REBALANCE and DRAIN plan it, and those on the move, as CLUSTER MOVES says. */
 
 import { bytesText } from "../base/figures.ts";
+import {
+  isUndecided,
+  type OpenMove,
+  openMoveOf,
+  type Plan,
+  shownMoveOf,
+} from "../base/slot-moves.ts";
 import { type SlotRange, slotCount } from "../base/slot-ranges.ts";
 import { idsLike, setName, shortId, writerOf } from "./cluster-names.ts";
 import type { ClusterPicture } from "./cluster-picture.ts";
-import { decodeReply, listOf, mapOf, type ReplyValue } from "./reply-value.ts";
+import { decodeReply, listOf, type ReplyValue } from "./reply-value.ts";
 import { formatAddress } from "./resp-client.ts";
 import { parseSpans, spansJson, spansText } from "./slot-spans.ts";
 import { type Style, textTable } from "./text-table.ts";
 import { EXIT_FAILED, ToolError } from "./tool-error.ts";
-
-/** Sets by their ids. */
-export interface Pair {
-  readonly source: string;
-  readonly destination: string;
-}
-
-export interface ShownMove extends Pair {
-  readonly slots: readonly SlotRange[];
-}
-
-export type Plan = readonly ShownMove[];
-
-/** One that has not ended; each has a document of its own. */
-export interface OpenMove extends ShownMove {
-  readonly id: string;
-  /** MIGRATING, FREEZING: not decided. FLIPPED, ABORTED: decided, and about to be cleared away. */
-  readonly state: string;
-}
 
 /** What a source's writer says of a move that it carries out now. */
 export interface RunningMove {
@@ -48,25 +36,11 @@ export function planOf(reply: Buffer): Plan {
       ...{ hint: AGAIN, exitCode: EXIT_FAILED },
     });
   }
-  return (value as readonly ReplyValue[]).map((row) => {
-    const [source, destination, slots] = row as readonly ReplyValue[];
-    return { source: `${source}`, destination: `${destination}`, slots: parseSpans(`${slots}`) };
-  });
+  return (value as readonly ReplyValue[]).map(shownMoveOf);
 }
 
 export function openMovesOf(reply: Buffer): OpenMove[] {
-  return listOf(reply).map((each) => {
-    const fields = mapOf(each);
-    const text = (name: string) => `${fields.get(name)}`;
-    return {
-      ...{ id: text("id"), source: text("source"), destination: text("destination") },
-      ...{ slots: parseSpans(text("slots")), state: text("state") },
-    };
-  });
-}
-
-export function isUndecided({ state }: OpenMove): boolean {
-  return state === "MIGRATING" || state === "FREEZING";
+  return listOf(reply).map(openMoveOf);
 }
 
 /** From the lines of INFO dkv: `cluster_move0:slots=5-5,to=…,phase=sending,bytes=1024`. */
@@ -81,15 +55,6 @@ export function runningMovesOf(info: ReadonlyMap<string, string>): RunningMove[]
       sentBytes: Number(fields.get("bytes") ?? 0),
     };
   });
-}
-
-export function countOf(plan: Plan): number {
-  return plan.reduce((sum, { slots }) => sum + slotCount(slots), 0);
-}
-
-/** `100 slots`, `1 slot`. */
-export function slotsPhrase(count: number): string {
-  return `${count} slot${count === 1 ? "" : "s"}`;
 }
 
 function writerAddress({ sets }: ClusterPicture, id: string): string {

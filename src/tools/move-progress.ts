@@ -9,15 +9,11 @@
 
 import { Format } from "cli-progress";
 import { bytesText, durationText } from "../base/figures.ts";
-import { slotCount, slotsOf } from "../base/slot-ranges.ts";
+import { isUndecided, type OpenMove, type Pair, type PairProgress } from "../base/slot-moves.ts";
+import { slotCount } from "../base/slot-ranges.ts";
 import { shortId, writerOf } from "./cluster-names.ts";
 import type { ClusterPicture } from "./cluster-picture.ts";
-import { isUndecided, type OpenMove, type Pair, type Plan, runningMovesOf } from "./move-plan.ts";
-
-export interface PairProgress extends Pair {
-  readonly total: number;
-  readonly done: number;
-}
+import { runningMovesOf } from "./move-plan.ts";
 
 /** What a set has sent since it was first looked at. */
 export interface SourceProgress {
@@ -99,23 +95,6 @@ export function sumOf(sources: Iterable<SourceProgress>): SourceProgress {
     open: all.reduce((sum, { open }) => sum + open, 0),
     etaSeconds: etas.includes(undefined) ? undefined : Math.max(0, ...(etas as number[])),
   };
-}
-
-/** Slots of the plan that are not where they are to go. */
-export function slotsLeft(plan: Plan, { sets }: ClusterPicture): number[] {
-  return plan.flatMap(({ destination, slots }) => {
-    const owner = sets.find(({ id }) => id === destination);
-    const owned = new Set(slotsOf(owner?.slots ?? []));
-    return slotsOf(slots).filter((slot) => !owned.has(slot));
-  });
-}
-
-export function planProgress(plan: Plan, picture: ClusterPicture): PairProgress[] {
-  return plan.map((move) => {
-    const total = slotCount(move.slots);
-    const done = total - slotsLeft([move], picture).length;
-    return { source: move.source, destination: move.destination, total, done };
-  });
 }
 
 /** Whatever moves, since it was first seen. */

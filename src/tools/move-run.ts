@@ -10,29 +10,22 @@
  */
 
 import { bytesText, durationText } from "../base/figures.ts";
+import {
+  countOf,
+  isUndecided,
+  type OpenMove,
+  type Plan,
+  planProgress,
+  slotsLeft,
+  slotsPhrase,
+} from "../base/slot-moves.ts";
 import { rangesOfSlots, slotsOf } from "../base/slot-ranges.ts";
 import { askAgreement, canAsk } from "./agreement.ts";
 import { setName } from "./cluster-names.ts";
 import type { ClusterPicture, ClusterView } from "./cluster-picture.ts";
 import type { ToolEnvironment } from "./environment.ts";
-import {
-  countOf,
-  isUndecided,
-  type OpenMove,
-  openMovesOf,
-  type Plan,
-  planJson,
-  planOf,
-  planTable,
-  slotsPhrase,
-} from "./move-plan.ts";
-import {
-  planProgress,
-  SourceMeter,
-  type SourceProgress,
-  slotsLeft,
-  sumOf,
-} from "./move-progress.ts";
+import { openMovesOf, planJson, planOf, planTable } from "./move-plan.ts";
+import { SourceMeter, type SourceProgress, sumOf } from "./move-progress.ts";
 import { type MoveScreen, moveScreen, NO_SCREEN } from "./move-screen.ts";
 import { spansJson, spansText } from "./slot-spans.ts";
 import { styleFor } from "./text-table.ts";

@@ -1,14 +1,9 @@
 /** Where a command that follows moves says how far they are: bars in place on a terminal, elsewhere a line now and then. */
+
 import { MultiBar, type SingleBar } from "cli-progress";
+import { type PairProgress, slotsPhrase } from "../base/slot-moves.ts";
 import type { ToolEnvironment } from "./environment.ts";
-import { slotsPhrase } from "./move-plan.ts";
-import {
-  barLines,
-  type PairProgress,
-  type SourceProgress,
-  sumOf,
-  trafficText,
-} from "./move-progress.ts";
+import { barLines, type SourceProgress, sumOf, trafficText } from "./move-progress.ts";
 
 /** Between lines. */
 const LINE_MS = 5000;

@@ -7,32 +7,11 @@ import { join } from "node:path";
 import { Cluster } from "ioredis";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
-import { FollowedProcess } from "../support/followed-process.ts";
 import { runCommand, runDkv } from "../support/managed-dkv.ts";
+import { PLAYGROUND_READY, PlaygroundProcess } from "../support/playground-process.ts";
 import { freePorts } from "../support/ports.ts";
 
-const READY = "Ctrl-C ends all.\n";
-
 setDefaultTimeout(120_000);
-
-class PlaygroundProcess extends FollowedProcess {
-  constructor(args: readonly string[]) {
-    super([...DKV, "playground", ...args]);
-  }
-
-  /** Writer and replicas of the first slots, as printed at the start. */
-  get firstSet(): string[] {
-    return /slots 0-511 +writer (\d+) +replicas (\d+) (\d+)/.exec(this.output)!.slice(1);
-  }
-
-  get page(): URL {
-    return new URL(/http:\S+/.exec(this.output)![0]);
-  }
-
-  get directory(): string {
-    return /Files and logs are in ([^\s,]+)/.exec(this.output)![1]!;
-  }
-}
 
 const started: PlaygroundProcess[] = [];
 
@@ -40,7 +19,7 @@ async function start(...args: string[]): Promise<PlaygroundProcess> {
   // The page's default port may be one that another test is about to use.
   const playground = new PlaygroundProcess(["--http-port", `${freePorts(1)}`, ...args]);
   started.push(playground);
-  await playground.says(READY);
+  await playground.says(PLAYGROUND_READY);
   return playground;
 }
 

@@ -1,6 +1,7 @@
 /** What a route of the console gets, and what it may throw. routes.ts lists the routes. */
 import type { User } from "../../execution/access/user.ts";
 import type { ServerContext } from "../../execution/handler.ts";
+import { whyNoRight } from "../access.ts";
 import type { ConsoleCommands, ConsoleReply, RunOptions } from "./answers.ts";
 
 export type { ConsoleReply, RunOptions };
@@ -37,6 +38,12 @@ export class ConsoleError extends Error {
     super(message);
     this.status = status;
   }
+}
+
+/** Throws ConsoleError unless the user may run the command, such as `cluster|nodes`. */
+export function requireRight({ context, user }: ConsoleCall, command: string): void {
+  const error = whyNoRight(context, user, command);
+  if (error !== undefined) throw new ConsoleError(403, error);
 }
 
 interface BodySchema<T> {

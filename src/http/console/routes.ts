@@ -1,4 +1,5 @@
 /** The routes of the console, by their name in `POST /console/api/<name>`. */
+import { actionCluster, actionMoves, actionPlan, actionRun } from "./actions.ts";
 import { nodes, run, runAt, session } from "./base-routes.ts";
 import type { ConsoleRoutes } from "./call.ts";
 import { runLines } from "./command-line.ts";
@@ -9,4 +10,8 @@ export const ROUTES: ConsoleRoutes = {
   run,
   "run-at": runAt,
   lines: runLines,
+  "action-cluster": actionCluster,
+  "action-moves": actionMoves,
+  "action-plan": actionPlan,
+  "action-run": actionRun,
 };
