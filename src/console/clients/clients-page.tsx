@@ -26,8 +26,7 @@ function rowOf(line: string, node: ReplyAtNode["node"]) {
 type ClientRow = ReturnType<typeof rowOf>;
 
 function rowsOf({ node, reply }: ReplyAtNode): ClientRow[] {
-  const lines = `${reply}`.split("
-").filter(Boolean);
+  const lines = `${reply}`.split("\n").filter(Boolean);
   return lines.map((line) => rowOf(line, node));
 }
 
