@@ -9,6 +9,7 @@ import { ClientsPage } from "./clients/clients-page.tsx";
 import { CommandLinePage } from "./command-line/command-line-page.tsx";
 import { type ConsoleLink, useLink } from "./link.ts";
 import { LoginForm } from "./login.tsx";
+import { OverviewPage } from "./overview/overview-page.tsx";
 import { SlowLogPage } from "./slowlog/slowlog-page.tsx";
 import { switchTheme, useTheme } from "./theme.ts";
 import { Button, Empty, Notice } from "./ui/parts.tsx";
@@ -22,6 +23,7 @@ interface PageEntry {
 /** In the order of the tabs. The first is the start page. */
 const PAGES: readonly PageEntry[] = [
   // Data and cluster.
+  { path: "overview", title: "Overview", Page: OverviewPage },
   { path: "actions", title: "Actions", Page: ActionsPage },
 
   // Tools.

@@ -11,6 +11,7 @@ import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
 import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
+import type { TlsCredentials } from "../base/tls-credentials.ts";
 import type { Config } from "../config/config.ts";
 import type { ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
@@ -73,6 +74,8 @@ export interface ServerContext {
   readonly keyObserver: KeyObserver;
   /** Undefined on a server that is not in a cluster. */
   readonly cluster: ClusterContext | undefined;
+  /** Undefined if nothing uses TLS. */
+  readonly tls?: Pick<TlsCredentials, "certificates"> | undefined;
   readonly migrateLinks: MigrateLinks;
   /** Undefined if the server has no directory on a real disk. */
   readonly rdbSender: RdbSender<CommandContext> | undefined;

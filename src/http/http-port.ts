@@ -31,6 +31,7 @@ import {
 } from "./access.ts";
 import { clusterView } from "./cluster-view.ts";
 import type { ConsoleRoutes } from "./console/call.ts";
+import { watchCluster } from "./console/overview.ts";
 import type { WebConsole } from "./console/web-console.ts";
 import { KEY_ROUTES, whyAmbiguous } from "./key-paths.ts";
 import { decodeKey, serveKv } from "./kv-interface.ts";
@@ -114,6 +115,8 @@ export class HttpPort {
 
   /** Starts to answer requests about the node, once it has recovered. */
   serve(server: Server): void {
+    if (this.#options.config.get("http-console"))
+      watchCluster(server.context, this.#server?.context);
     this.#server = server;
   }
 

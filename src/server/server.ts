@@ -160,6 +160,7 @@ export class Server {
       migrateLinks: this.#migrateLinks,
       rdbSender: options.rdbSender,
       saves: new Saves(() => this.#context, options.dumpWriter, store.log.newestIndex),
+      tls: options.tls,
       runId: options.runId,
       startedMs: clock.monotonicMs(),
       runTransaction: (client) => scripts.runTransaction(client as Session),

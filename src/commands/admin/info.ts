@@ -15,12 +15,15 @@ import {
   latencyStatisticsFields,
   statisticsFields,
 } from "./info-statistics.ts";
+import { summaryFields } from "./info-summary.ts";
 import { type InfoField, sectionText } from "./info-text.ts";
 
 interface Section {
   readonly head: string;
   /** Shown without an argument. */
   readonly isDefault: boolean;
+  /** It repeats fields of other sections, so only its own name shows it. */
+  readonly isExcerpt?: true;
   fields(server: ServerContext, audience: Audience): InfoField[];
 }
 
@@ -39,13 +42,13 @@ const SECTIONS: readonly Section[] = [
   { head: "Cluster", isDefault: true, fields: clusterFields },
   { head: "Keyspace", isDefault: true, fields: keyspaceFields },
   { head: "dkv", isDefault: true, fields: dkvFields },
+  { head: "Summary", isDefault: false, isExcerpt: true, fields: summaryFields },
 ];
 
 /** Returns whether a request asks for a section. `words` are its arguments in lower case. */
 function isWanted(section: Section, words: ReadonlySet<string>): boolean {
-  if (words.has("everything") || words.has("all") || words.has(section.head.toLowerCase())) {
-    return true;
-  }
+  if (words.has(section.head.toLowerCase())) return true;
+  if (words.has("everything") || words.has("all")) return section.isExcerpt !== true;
   return section.isDefault && (words.size === 0 || words.has("default"));
 }
 

@@ -18,4 +18,9 @@ export class MemoryGauge {
     if (reading.allocatedBytes > this.peakBytes) this.peakBytes = reading.allocatedBytes;
     return reading;
   }
+
+  /** Returns the resident memory alone, which costs far less than read(). */
+  residentBytes(): number {
+    return this.#source.residentBytes();
+  }
 }

@@ -15,6 +15,7 @@ const CALLS_MAX = 64;
 const BODY_BYTES_MAX = 8 * 1024 * 1024;
 /** For the bodies of all calls that run. */
 const ALL_BODY_BYTES_MAX = 4 * BODY_BYTES_MAX;
+const NEVER_ABORTED = new AbortController().signal;
 
 /**
  * Returns whether the caller is the user that the page has logged in as, which the header names: `user=<name in base64>`.
@@ -66,6 +67,8 @@ export class ConsoleApi {
         hasDemo: this.#hasDemo,
         signal: caller.signal,
         run: (commands, options) => runner.run(commands, options),
+        runShared: (commands, options) =>
+          new CommandRunner({ ...caller, signal: NEVER_ABORTED }).run(commands, options),
         runEncoded: (commands, options) => runner.runEncoded(commands, options),
       });
       return Response.json(answer ?? null);

@@ -19,8 +19,6 @@ const { outputs } = await Bun.build({
   entrypoints: [pathOf("../../console/main.tsx")],
   target: "browser",
   minify: true,
-  // base/bytes.ts looks up methods of Buffer when it is loaded. The page has no Buffer, and calls none of them.
-  define: { "Buffer.prototype": "Uint8Array.prototype" },
   // Bun reads no tsconfig.json below node_modules.
   jsx: { runtime: "automatic", importSource: "preact", development: false },
 });

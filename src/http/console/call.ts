@@ -20,6 +20,8 @@ export interface ConsoleCall {
    * got none in time. Throws ConsoleError before any has run if one of them is not possible in the console.
    */
   run(commands: ConsoleCommands, options?: RunOptions): Promise<ConsoleReply[]>;
+  /** As run(), but continues when the browser has gone, for replies that other pages wait for, too. */
+  runShared(commands: ConsoleCommands, options?: RunOptions): Promise<ConsoleReply[]>;
   /** As run(), but returns the replies in RESP2, up to 1 MiB. */
   runEncoded(commands: ConsoleCommands, options?: RunOptions): Promise<Buffer[]>;
 }

@@ -3,12 +3,14 @@ import { actionCluster, actionMoves, actionPlan, actionRun } from "./actions.ts"
 import { nodes, run, runAt, session } from "./base-routes.ts";
 import type { ConsoleRoutes } from "./call.ts";
 import { runLines } from "./command-line.ts";
+import { overview } from "./overview.ts";
 
 export const ROUTES: ConsoleRoutes = {
   session,
   nodes,
   run,
   "run-at": runAt,
+  overview,
   lines: runLines,
   "action-cluster": actionCluster,
   "action-moves": actionMoves,

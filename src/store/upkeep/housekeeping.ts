@@ -66,6 +66,8 @@ export class Housekeeping {
   #isClosing = false;
   readonly #tidying: Tidying;
   #isDiskShort = false;
+  /** Free space on the disk at the last check, with the log that a backup would give up. */
+  freeBytes = 0;
   /** The error reply for writes that add data; undefined if they are accepted. Set whenever one of the next two is. */
   refusal: string | undefined = undefined;
   /** The error reply for all other writes but deletions: pops, removals of elements, new expiries. */
@@ -273,6 +275,7 @@ export class Housekeeping {
     const unusedBytes = options.fileSystem.freeBytes(options.directory);
     const minFreeBytes = options.minFreeDiskBytes();
     const freeBytes = unusedBytes + (this.#parts.backupRoom?.look(unusedBytes, minFreeBytes) ?? 0);
+    this.freeBytes = freeBytes;
     this.eviction.configure(freeBytes - minFreeBytes);
     // Evictions need room for their records, too.
     const isFull =

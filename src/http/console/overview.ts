@@ -1,0 +1,209 @@
+/**
+ * The route `overview`: the whole cluster as this node sees it, with the figures of every node.
+ *
+ * Each part needs the right to the command that shows the same: figures INFO, other nodes and events CLUSTER NODES, waiting
+ * moves CLUSTER MOVES. INFO tells every user the same, so users with that right share the nodes' answers.
+ */
+import type { SetRisk } from "../../base/failure-domains.ts";
+import { SLOT_COUNT } from "../../base/slot.ts";
+import { nodesOf, type Topology, type TopologyNode } from "../../cluster/topology.ts";
+import { summaryFields } from "../../commands/admin/info-summary.ts";
+import { sectionText } from "../../commands/admin/info-text.ts";
+import { DKV_VERSION } from "../../commands/shared/version.ts";
+import type { User } from "../../execution/access/user.ts";
+import type { ServerContext } from "../../execution/handler.ts";
+import { commandNamed } from "../../execution/table/command-table.ts";
+import type { ConsoleCall } from "./call.ts";
+import type { Overview, OverviewNode, OverviewRisk, OverviewSet } from "./overview-answer.ts";
+import { addressOf, ClusterHistory } from "./overview-events.ts";
+import { movesUnderWay, PlannedMoves } from "./overview-moves.ts";
+import { type AskNode, everyMsFor, NodeSurvey } from "./overview-survey.ts";
+
+type Right = Overview["lacks"][number];
+/** A node as the topology alone shows it. */
+type ListedNode = Omit<OverviewNode, "problem" | "lagFrames" | "isUnheard" | "figures">;
+
+/** The state that all pages of one node share. */
+interface Watch {
+  readonly history: ClusterHistory;
+  readonly survey: NodeSurvey;
+  readonly planned: PlannedMoves;
+  stop(): void;
+}
+
+const WATCHES = new WeakMap<ServerContext, Watch>();
+const LISTS = new WeakMap<Topology, { sets: OverviewSet[]; nodes: ListedNode[] }>();
+
+/** Begins to note what happens to the cluster. A port that has served `former` so far keeps its events. */
+export function watchCluster(context: ServerContext, former?: ServerContext): void {
+  const { clock, cluster, startedMs } = context;
+  const earlier = former && WATCHES.get(former);
+  earlier?.stop();
+  const history = earlier?.history ?? new ClusterHistory();
+  const survey = new NodeSurvey(clock, (nodeId, { takeover, figures }) => {
+    const sinceMs = clock.wallMs() - 1000 * (figures.uptimeSeconds + 1);
+    if (takeover !== undefined) history.explain(nodeId, takeover, sinceMs);
+  });
+  const startMs = Math.round(clock.wallMs() - (clock.monotonicMs() - startedMs));
+  if (earlier === undefined) history.add({ kind: "started", names: [] }, startMs);
+  const look = () => cluster && history.see(cluster.topology.value, Math.round(clock.wallMs()));
+  look();
+  const stop = cluster?.topology.onChange(look) ?? (() => undefined);
+  WATCHES.set(context, { history, survey, planned: new PlannedMoves(clock), stop });
+}
+
+function riskOf(risk: SetRisk | undefined): OverviewRisk | undefined {
+  return risk && { kind: risk.kind, names: risk.domains.map(([place]) => place![risk.kind]) };
+}
+
+function byAddress(a: TopologyNode, b: TopologyNode): number {
+  return a.host === b.host ? a.port - b.port : a.host < b.host ? -1 : 1;
+}
+
+function listsOf(topology: Topology): { sets: OverviewSet[]; nodes: ListedNode[] } {
+  const documents = new Map(topology.layout.sets.map((set) => [set.id, set]));
+  const sets = topology.sets.toSorted(
+    (a, b) => (a.slots[0]?.start ?? SLOT_COUNT) - (b.slots[0]?.start ?? SLOT_COUNT),
+  );
+  const listed = (node: TopologyNode): ListedNode => {
+    const set = topology.setOf(node.id);
+    const isLearner = documents.get(set?.id ?? "")?.learners.some((it) => it.nodeId === node.id);
+    const role = set?.writer === node ? "writer" : isLearner ? "learner" : "replica";
+    return {
+      id: node.id,
+      address: addressOf(node),
+      setId: set?.id,
+      role: set === undefined ? "spare" : role,
+      zone: topology.zoneOf(node.id),
+      version: node.version ?? DKV_VERSION,
+      health: node.health === "fail" ? "down" : "up",
+    };
+  };
+  return {
+    sets: sets.map(({ id, epoch, slots, isDraining, writer, writeQuorum }) => ({
+      id,
+      epoch,
+      slots,
+      isDraining,
+      writerId: writer?.id,
+      writeQuorum,
+      replicationFactor: documents.get(id)?.replicationFactor ?? writeQuorum,
+      risk: riskOf(topology.risks.find(({ setId }) => setId === id)),
+    })),
+    nodes: [...sets.map(nodesOf), topology.spares].flatMap((nodes) =>
+      nodes.toSorted(byAddress).map(listed),
+    ),
+  };
+}
+
+function listsNow(context: ServerContext): { sets: OverviewSet[]; nodes: ListedNode[] } {
+  const topology = context.cluster?.topology.value;
+  if (topology !== undefined && topology.nodeCount > 0) {
+    if (!LISTS.has(topology)) LISTS.set(topology, listsOf(topology));
+    return LISTS.get(topology)!;
+  }
+  const own: ListedNode = {
+    id: context.cluster?.id ?? context.runId,
+    address: `port ${context.config.get("port") || context.config.get("tls-port")}`,
+    setId: undefined,
+    role: topology === undefined ? "writer" : "spare",
+    zone: context.config.get("availability-zone"),
+    version: DKV_VERSION,
+    health: "up",
+  };
+  return { sets: [], nodes: [own] };
+}
+
+/** Adds what the nodes have reported. A node that was not asked keeps the health that ZooKeeper gives it. */
+function withReadings(
+  nodes: readonly ListedNode[],
+  survey: NodeSurvey | undefined,
+): OverviewNode[] {
+  const writers = nodes.filter(({ role }) => role === "writer");
+  const replicas = writers.flatMap(
+    ({ id }) => survey?.readingOf(id)?.list("cluster_replica") ?? [],
+  );
+  const seenByWriter = new Map(replicas.map((replica) => [replica.get("id"), replica]));
+  return nodes.map((node) => {
+    const reading = survey?.readingOf(node.id);
+    const seen = node.role === "writer" ? undefined : seenByWriter.get(node.id);
+    const isSilent = node.health === "up" && survey?.isSurveyed(node.id) === true;
+    const isUnheard = seen?.get("state") === "offline";
+    return {
+      ...node,
+      health: reading !== undefined ? "up" : isSilent ? "silent" : node.health,
+      problem: reading === undefined ? survey?.problemOf(node.id) : undefined,
+      lagFrames: seen && !isUnheard ? Math.max(0, Number(seen.get("lag_frames"))) : undefined,
+      isUnheard,
+      figures: reading?.figures,
+    };
+  });
+}
+
+function movesOf(call: ConsoleCall, { survey, planned }: Watch, topology: Topology) {
+  const readings = topology.sets.flatMap(({ writer }) => survey.readingOf(writer?.id ?? "") ?? []);
+  const all = (name: string) => readings.map((reading) => reading.number(name) ?? 0);
+  const underWay = readings.flatMap(movesUnderWay);
+  const waiting = all("cluster_moves_waiting").reduce((sum, count) => sum + count, 0);
+  const mayList = may(call.user, "cluster|moves");
+  const list = async () => (await call.runShared([["CLUSTER", "MOVES"]]))[0]!;
+  if (mayList) planned.refresh(waiting, topology.sets.length, list);
+  const etaSeconds = Math.max(0, ...all("cluster_moves_eta_seconds"));
+  return {
+    moves: [...underWay, ...(mayList ? planned.waiting(topology, underWay) : [])],
+    movesEtaSeconds: etaSeconds || undefined,
+    isListRefused: waiting > 0 && !mayList,
+  };
+}
+
+function may(user: User, command: Right): boolean {
+  return user.mayCall(commandNamed(command)!);
+}
+
+function coordinationOf({ cluster }: ServerContext): Overview["coordination"] {
+  if (cluster === undefined) return "connected";
+  if (cluster.topology.isLost) return "lost";
+  return cluster.replication.status().coordination === "connected" ? "connected" : "away";
+}
+
+export async function overview(call: ConsoleCall): Promise<Overview> {
+  const { context, user } = call;
+  const { cluster, clock } = context;
+  if (!WATCHES.has(context)) watchCluster(context);
+  const watch = WATCHES.get(context)!;
+  const nodeId = cluster?.id ?? context.runId;
+  const seesFigures = may(user, "info");
+  const seesCluster = cluster === undefined || may(user, "cluster|nodes");
+  if (seesFigures) {
+    const ask: AskNode = async (id, words) =>
+      id === nodeId
+        ? sectionText("Summary", summaryFields(context))
+        : (await call.runShared([words], { nodeId: id }))[0]!;
+    const asked = listsNow(context).nodes.filter((it) => it.setId || it.health === "up");
+    const ids = asked.map(({ id }) => id);
+    await watch.survey.refresh(ids, ask);
+  }
+  const { sets, nodes } = listsNow(context);
+  const shown = seesCluster ? nodes : nodes.filter(({ id }) => seesFigures && id === nodeId);
+  const hasMoves = seesFigures && seesCluster && cluster !== undefined;
+  const moving = hasMoves ? movesOf(call, watch, cluster.topology.value) : undefined;
+  const lacks: Right[] = [];
+  if (!seesFigures) lacks.push("info");
+  if (!seesCluster) lacks.push("cluster|nodes");
+  if (moving?.isListRefused) lacks.push("cluster|moves");
+  const nowMs = Math.round(clock.wallMs());
+  return {
+    mode: cluster?.topology.mode ?? "single",
+    nodeId,
+    nowMs,
+    askedMs: seesFigures ? watch.survey.askedMs : nowMs,
+    everyMs: everyMsFor(shown.length),
+    lacks,
+    coordination: seesFigures || seesCluster ? coordinationOf(context) : "connected",
+    sets: seesCluster ? sets : [],
+    nodes: withReadings(shown, seesFigures ? watch.survey : undefined),
+    moves: moving?.moves ?? [],
+    movesEtaSeconds: moving?.movesEtaSeconds,
+    events: (cluster === undefined ? seesFigures : seesCluster) ? watch.history.events : [],
+  };
+}
