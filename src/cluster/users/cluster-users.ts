@@ -29,6 +29,7 @@ import {
 
 const RETRY_MS = 200;
 const OFFER_MS = 400;
+const LIST_MS = 500;
 /** The longest wait for the removal of holders. */
 const REMOVAL_MS_MAX = 1000;
 const NAMED_NODES_MAX = 8;
@@ -119,10 +120,9 @@ export class ClusterUsers {
 
   /** Resolves when the change is complete. */
   async #spread({ document, isFirst }: WrittenUsers): Promise<void> {
-    const { coordinator, clock, timeoutMs } = this.#options;
+    const { clock, timeoutMs } = this.#options;
     const endMs = clock.monotonicMs() + timeoutMs();
-    const listed = await coordinator.list(NODES_PATH);
-    const nodeIds = listed.kind === "ok" ? idsOf(listed.names) : undefined;
+    let nodeIds = await this.#listNodes();
     const isForgotten = (nodeId: string) => nodeIds?.includes(nodeId) === false;
     const lacks = (nodeId: string) =>
       this.held.versionAt(nodeId) < document.version && !isForgotten(nodeId);
@@ -132,12 +132,23 @@ export class ClusterUsers {
       ...document.holders.filter(({ nodeId }) => !unleased.includes(nodeId)),
       ...unleased.map((nodeId) => ({ nodeId, witnesses: [] })),
     ];
-    const fenced = await this.#untilFenced(holders, lacks, endMs);
+    // A node may be forgotten meanwhile: after CLUSTER LEAVE its successor does that within seconds.
+    const listAgain = async () => {
+      nodeIds = (await this.#listNodes()) ?? nodeIds;
+    };
+    const ticker = clock.every(LIST_MS, () => void listAgain());
+    const fenced = await this.#untilFenced(holders, lacks, endMs).finally(() => ticker.cancel());
     const ended = [
       ...fenced.filter(({ dismissedAt }) => dismissedAt !== undefined),
       ...holders.filter(({ nodeId }) => isForgotten(nodeId)),
     ].map((holder) => JSON.stringify(holder));
     if (ended.length > 0) await this.#remove((holder) => ended.includes(JSON.stringify(holder)));
+  }
+
+  /** Returns the registered nodes; undefined if the coordinator cannot be asked. */
+  async #listNodes(): Promise<string[] | undefined> {
+    const listed = await this.#options.coordinator.list(NODES_PATH);
+    return listed.kind === "ok" ? idsOf(listed.names) : undefined;
   }
 
   /** Waits until all holders that lack the change are fenced, and returns them. */

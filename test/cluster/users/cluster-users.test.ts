@@ -230,6 +230,17 @@ describe("a change of the users", () => {
     expect(world.document!.holders.map(({ nodeId }) => nodeId)).toEqual([idOf(0)]);
   });
 
+  test("stops waiting for a node that is forgotten meanwhile, as after CLUSTER LEAVE", () => {
+    const world = new UsersWorld(1, 3);
+    world.settled(world.nodes[2]!.users.stop());
+    world.crash(2);
+    const change = world.setUser(0, "alice");
+    world.pass(2500);
+    world.forget(2);
+    world.settled(change);
+    expect(world.document!.holders.map(({ nodeId }) => nodeId)).not.toContain(idOf(2));
+  });
+
   test("names an older node that has slipped in", () => {
     const world = withAlice(2);
     world.register(2, "0.2.0");
