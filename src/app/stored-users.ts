@@ -7,10 +7,11 @@
 import { DiskError, StartupError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { CommandError } from "../base/reply-errors.ts";
+import { hadUsers, readKept } from "../cluster/orphan/kept-documents.ts";
 import { ClusterUsers, type ClusterUsersOptions } from "../cluster/users/cluster-users.ts";
 import { reconciled } from "../execution/access/configured-users.ts";
 import { BadRule, parseRules } from "../execution/access/rules.ts";
-import { DEFAULT_USER } from "../execution/access/user.ts";
+import { DEFAULT_USER, NO_USER } from "../execution/access/user.ts";
 import { passwordRule, type UserLines } from "../execution/access/user-lines.ts";
 import type { Users } from "../execution/access/users.ts";
 import {
@@ -35,6 +36,7 @@ const OTHER_PASSWORD =
   "requirepass has no effect, since the cluster has stored the user default with other passwords: remove the directive, or use CONFIG SET requirepass";
 const NO_AUTH =
   "no zookeeper-auth: any process that reaches ZooKeeper can read the hashes of the passwords, and change the users";
+const NO_COPY = `the cluster had users, and this directory has no copy of them, so the user default is off. To let \`dkv cluster recover\` in, restart this node with the file ${USERS_FILE} of another node, or with requirepass`;
 
 const LOOK_MS = 50;
 
@@ -138,7 +140,10 @@ export class NodeUsers {
 
   constructor(parts: NodeUsersParts) {
     this.#parts = parts;
-    this.#cluster = new ClusterUsers({ ...parts, install: (lines) => this.#install(lines) });
+    this.#cluster = new ClusterUsers({
+      ...parts,
+      install: (lines, version) => this.#install(lines, version),
+    });
   }
 
   get held(): ClusterUsers["held"] {
@@ -158,12 +163,17 @@ export class NodeUsers {
 
   /** Lets the users of the directory decide who may recover the cluster. No data is served by them: they may be out of date. */
   #guardByFile(started: Promise<void>): void {
-    const { clock, clusterId, onFatal } = this.#parts;
+    const { clock, clusterId, logger, onFatal } = this.#parts;
     const users = this.#users;
     const own = readOwn(this.#parts);
-    this.#stored =
-      own?.clusterId === clusterId ? own.lines : (users.configured ?? own?.lines ?? new Map());
+    const hasCopy = own?.clusterId === clusterId;
+    this.#stored = hasCopy ? own.lines : (users.configured ?? own?.lines ?? new Map());
     withKnownRules(() => users.install(this.#protect(this.#stored)));
+    if (!hasCopy && users.newcomer !== NO_USER && hadUsers(readKept(this.#parts, clusterId))) {
+      logger.error({}, NO_COPY);
+      this.#stored = new Map(this.#stored).set(DEFAULT_USER, "off");
+      users.install(this.#stored);
+    }
     users.lease = {
       isCurrent: false,
       lapsedAtMs: clock.monotonicMs(),
@@ -208,15 +218,15 @@ export class NodeUsers {
     logger.warn({}, rules.hasNoPassword ? OPEN_DEFAULT : OTHER_PASSWORD);
   }
 
-  #install(lines: UserLines): void {
+  #install(lines: UserLines, version: number): void {
     const { fileSystem, directory, clusterId, logger } = this.#parts;
     withKnownRules(() => this.#users.install(this.#protect(lines)));
     const isNewDefault = lines.get(DEFAULT_USER) !== this.#stored.get(DEFAULT_USER);
     this.#stored = lines;
     if (isNewDefault) this.#compareRequirepass(lines);
     try {
-      if (this.#hasInstalled || !this.#compareAtFirst(lines))
-        writeUsersFile(fileSystem, directory, { clusterId, lines });
+      if (this.#hasInstalled || !this.#compareAtFirst(lines, version))
+        writeUsersFile(fileSystem, directory, { clusterId, version, lines });
     } catch (error) {
       if (!(error instanceof DiskError)) throw error;
       logger.warn(
@@ -226,8 +236,8 @@ export class NodeUsers {
     }
   }
 
-  /** Warns of users that have no effect. Returns true if the file has the lines already. */
-  #compareAtFirst(lines: UserLines): boolean {
+  /** Warns of users that have no effect. Returns true if the file has the lines and their version already. */
+  #compareAtFirst(lines: UserLines, version: number): boolean {
     const { fileSystem, directory, clusterId, logger, config } = this.#parts;
     const { configured } = this.#users;
     this.#hasInstalled = true;
@@ -238,7 +248,7 @@ export class NodeUsers {
       if (stored === undefined) return false;
       const isSame = areSameLines(stored.lines, lines);
       if (!isSame && stored.clusterId !== clusterId) logger.warn({}, OWN_USERS_DROPPED);
-      return isSame && stored.clusterId === clusterId;
+      return isSame && stored.clusterId === clusterId && stored.version === version;
     } catch (error) {
       if (!(error instanceof UsersFileError)) throw error;
       logger.warn({ error }, OWN_USERS_DROPPED);

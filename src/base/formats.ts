@@ -56,6 +56,11 @@ export function knowsBackups(version: string): boolean {
   return compareVersions(version, "0.4.0") >= 0;
 }
 
+/** Returns true if `version` of dkv tells recovered documents from later versions of the lost ones. */
+export function knowsRecovery(version: string): boolean {
+  return compareVersions(version, "0.4.0") >= 0;
+}
+
 /** A rule for FEED, or for a first argument of another command of 0.4.0. An older version takes the other commands' names. */
 const RULE_SINCE_040 =
   /(?<= "?)[+-](feed(\|\w+)?(?=[ )]|$)|(delex|delifeq|digest|msetex|xackdel|xcfgset|xdelex|xidmprecord|xnack)\|[^ )]*)/;

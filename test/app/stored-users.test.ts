@@ -1,13 +1,22 @@
 /** The users of a server by itself, in the file USERS, and what a cluster makes of them. */
 import { expect, test } from "bun:test";
 import { NodeUsers, storeUsersInFile } from "../../src/app/stored-users.ts";
+import {
+  type ClusterDocument,
+  clusterDocument,
+  withUsers,
+} from "../../src/cluster/coordination/documents.ts";
+import { CLUSTER_PATH } from "../../src/cluster/coordination/paths.ts";
 import { CurrentTopology } from "../../src/cluster/current-topology.ts";
+import { KeptDocuments } from "../../src/cluster/orphan/kept-documents.ts";
 import { Topology } from "../../src/cluster/topology.ts";
 import { UserLinks } from "../../src/cluster/users/user-links.ts";
 import { Config } from "../../src/config/config.ts";
+import { NO_USER } from "../../src/execution/access/user.ts";
 import { passwordRule, type UserLines } from "../../src/execution/access/user-lines.ts";
 import { Users } from "../../src/execution/access/users.ts";
-import { writeUsersFile } from "../../src/store/directory/users-file.ts";
+import { readUsersFile, writeUsersFile } from "../../src/store/directory/users-file.ts";
+import { CLUSTER_ID, clusterOf } from "../cluster/recovery/reports.ts";
 import { idOf, UsersWorld } from "../cluster/users/users-world.ts";
 import { TraceLogger } from "../sim/cluster/trace-logger.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
@@ -87,24 +96,31 @@ test("a rule of a later version ends the start", () => {
   );
 });
 
+/** Starts a node in the directory. It is an orphan if the world's operator has no connection. */
+function startNode(world: UsersWorld, fileSystem: MemoryFileSystem, ...argv: string[]): Users {
+  const { clock, logger } = world;
+  const config = Config.load({ argv, environment: {} });
+  const users = new Users({ config, clock, clients: () => [], warn: () => undefined });
+  const node = new NodeUsers({
+    ...{ fileSystem, directory, config, clock, logger, coordinator: world.operator },
+    ...{ nodeId: idOf(0), clusterId: CLUSTER_ID, port: new UserLinks() },
+    ...{ topology: new CurrentTopology(new Topology(1, [])), timeoutMs: () => 1000 },
+    admitted: Promise.resolve(),
+  });
+  const isLost = world.operator.session.state !== "connected";
+  world.settled(node.start(users, isLost ? Promise.resolve() : undefined));
+  return users;
+}
+
 /** Starts a node with `requirepass`, whose file has a `default` without a password. */
 function join(world: UsersWorld, requirepass: string, bob = "off"): Users {
-  const { clock, logger } = world;
   const fileSystem = new MemoryFileSystem();
   const lines = new Map([
     ["default", "on nopass +@all"],
     ["bob", bob],
   ]);
   writeUsersFile(fileSystem, directory, { clusterId: "", lines });
-  const config = Config.load({ argv: ["--requirepass", requirepass], environment: {} });
-  const users = new Users({ config, clock, clients: () => [], warn: () => undefined });
-  const node = new NodeUsers({
-    ...{ fileSystem, directory, config, clock, logger, coordinator: world.operator },
-    ...{ nodeId: idOf(0), clusterId: "c", admitted: Promise.resolve(), port: new UserLinks() },
-    ...{ topology: new CurrentTopology(new Topology(1, [])), timeoutMs: () => 1000 },
-  });
-  world.settled(node.start(users));
-  return users;
+  return startNode(world, fileSystem, "--requirepass", requirepass);
 }
 
 test("a directory that begins a cluster keeps the protection of requirepass", () => {
@@ -146,4 +162,49 @@ test("requirepass protects a node whose cluster has stored default without a pas
   world.settled(closed.store.change(edit));
   world.pass(1000);
   expect(passwordsOf(open)).toEqual(["second", "third"]);
+});
+
+/** Starts an orphan that has no file USERS, and has kept the cluster's document. */
+function startOrphan(cluster: ClusterDocument, ...argv: string[]) {
+  const world = new UsersWorld(1, 0);
+  const { clock, logger } = world;
+  const fileSystem = new MemoryFileSystem();
+  const place = { fileSystem, directory, clock, logger };
+  const kept = new KeptDocuments(
+    { ...place, setId: () => "", onFatal: () => undefined },
+    undefined,
+  );
+  void kept.note(CLUSTER_PATH, clusterDocument.encode(cluster), 0);
+  world.settled(kept.close());
+  world.operator.suspend();
+  return { users: startNode(world, fileSystem, ...argv), log: world.lines.join() };
+}
+
+test.each([[[]], [["--user", "app on >first +@all"]]])(
+  "an orphan without a copy of its cluster's users admits no client without a password: %j",
+  (argv) => {
+    const { users, log } = startOrphan(withUsers(clusterOf(1)), ...argv);
+    expect([users.newcomer === NO_USER, passwordsOf(users)]).toEqual([true, []]);
+    expect(users.authenticate("app", "first") !== undefined).toBe(argv.length > 0);
+    expect(log).toContain("the file USERS of another node");
+  },
+);
+
+test("an orphan without a copy is open if the cluster had no users, and takes requirepass", () => {
+  expect(startOrphan(clusterOf(1)).users.newcomer.name).toBe("default");
+  const { users } = startOrphan(withUsers(clusterOf(1)), "--requirepass", "second");
+  expect(passwordsOf(users)).toEqual(["second"]);
+});
+
+test("a node's file has the version of its rules, also if 0.3.0 has written the same rules", () => {
+  const world = new UsersWorld(1, 0);
+  const fileSystem = new MemoryFileSystem();
+  writeUsersFile(fileSystem, directory, { clusterId: CLUSTER_ID, lines: new Map([["a", "on"]]) });
+  const users = startNode(world, fileSystem);
+  const versionInFile = () => readUsersFile(fileSystem, directory)?.version;
+  const first = world.document!.usersVersion;
+  expect(versionInFile()).toBe(first);
+  world.settled(users.store.change(() => new Map([["b", "on"]])));
+  expect(versionInFile()).toBeGreaterThan(first);
+  expect(versionInFile()).toBe(world.document!.usersVersion);
 });

@@ -3,13 +3,16 @@
  * recovery runs in this process, so that the test can look at the nodes between its steps.
  */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { copyFileSync, rmSync } from "node:fs";
 import { SystemClock } from "../../src/base/clock.ts";
+import { DiskFileSystem } from "../../src/base/file-system.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { CLUSTER_PATH, ORPHANS_PATH } from "../../src/cluster/coordination/paths.ts";
 import { parseZookeeperAddress } from "../../src/cluster/coordination/zookeeper-address.ts";
 import { ZookeeperCoordinator } from "../../src/cluster/coordination/zookeeper-coordinator.ts";
 import type { NodeReport, RecoverableNode } from "../../src/cluster/orphan/node-report.ts";
 import { recoverCluster } from "../../src/cluster/recovery/recover-cluster.ts";
+import { writeUsersFile } from "../../src/store/directory/users-file.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 
 setDefaultTimeout(300_000);
@@ -126,6 +129,29 @@ test("a restarted node stays up, says what to do, and its stored users guard it"
   expect(users?.users.map(([name]) => name).sort()).toEqual(["admin", "app", "default"]);
 });
 
+test("a restarted node without the file USERS admits no client, until it has another node's", async () => {
+  const path = `${restarted.directory}/USERS`;
+  await restarted.kill();
+  rmSync(path);
+  restarted.launch();
+  await until("it answers", async () => (await restarted.ask("PING")) !== undefined);
+  for (const words of [["CLUSTER", "RECOVER", "REPORT"], ["INFO"], ["SHUTDOWN"]])
+    expect(await restarted.ask(...words)).toStartWith("-NOAUTH");
+  expect(restarted.output).toContain("the file USERS of another node");
+  await restarted.kill();
+  copyFileSync(`${writer.directory}/USERS`, path);
+  restarted.launch();
+  await untilOrphans([restarted]);
+});
+
+test("a node reports the version that its rules have, also if DOCUMENTS has a later one", async () => {
+  const { clusterId, users } = await recoverable(restarted).report();
+  const lines = new Map(users!.users).set("deleted", "on nopass");
+  const version = users!.usersVersion - 1;
+  writeUsersFile(new DiskFileSystem(), restarted.directory, { clusterId, version, lines });
+  expect((await recoverable(restarted).report()).users?.usersVersion).toBe(version);
+});
+
 test("an empty node founds no cluster beside orphans", async () => {
   await until("all orphans show themselves", async () => {
     const listed = await coordinator.list(ORPHANS_PATH);
@@ -140,6 +166,7 @@ test("all nodes take up the new documents without a restart, and do so a second 
   await recover(cluster.nodes.filter((node) => node !== spare));
   for (const node of cluster.nodes) await untilAnswered(node, "meanwhile", "GET", "key");
   expect(await restarted.ask("GET", "key")).toStartWith("-NOAUTH");
+  expect(await ask(restarted, "ACL", "USERS")).toBe("admin,app,default");
   await untilAnswered(restarted, "OK", "SET", "key", "after");
   await loseEnsemble(cluster.nodes);
   await recover(cluster.nodes);

@@ -11,7 +11,7 @@
  *     all other documents                              within LATER_MS
  *
  * A write that fails is tried again. If the node waits for that write, the old file would mislead a recovery, and is removed: a
- * missing one makes the recovery ask for more nodes. The users' rules are in the file USERS.
+ * missing one makes the recovery ask for more nodes. The users' rules are in the file USERS, with their own version.
  */
 import { xxh64 } from "../../base/checksum.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
@@ -23,6 +23,7 @@ import {
   type ClusterDocument,
   clusterDocument,
   DocumentError,
+  hasUsers,
   type NodeDocument,
   nodeDocument,
   type ReplicaSetDocument,
@@ -81,6 +82,11 @@ export function readKept(place: KeptPlace, clusterId: string): KeptContent | und
     place.logger.warn({ path, error }, UNREADABLE);
     return undefined;
   }
+}
+
+/** Returns true if the kept documents show that the cluster had stored users. */
+export function hadUsers(kept: KeptContent | undefined): boolean {
+  return kept !== undefined && (kept.users !== undefined || hasUsers(kept.cluster));
 }
 
 function checksumOf(text: string): string {

@@ -68,8 +68,13 @@ export interface NodeReport {
   };
   /** Undefined if the node has not read the documents since it runs 0.4.0 or later, or its disk had no room for them. */
   readonly kept?: KeptView | undefined;
-  /** Undefined without stored users. Both versions are 0, and there are no holders, if only the file USERS is left. */
+  /**
+   * Undefined without the file USERS. The rules and `usersVersion` are from that file, `version` and the holders from DOCUMENTS.
+   * Either pair may be the newer one. A version that is not known is 0.
+   */
   readonly users?: UsersDocument | undefined;
+  /** The `usersVersion` in DOCUMENTS. The node may lack the rules of that version. */
+  readonly heardUsersVersion?: number | undefined;
 }
 
 /** Orders two documents of one set, also if they are from different ensembles. */

@@ -117,6 +117,7 @@ export class Orphan implements RecoverableNode {
       },
       kept: this.#kept.view,
       users: this.#users(),
+      heardUsersVersion: this.#kept.users?.usersVersion,
     };
   }
 
@@ -149,8 +150,8 @@ export class Orphan implements RecoverableNode {
     try {
       const stored = readUsersFile(fileSystem, directory);
       if (stored?.clusterId !== joined.clusterId) return undefined;
-      const head = this.#kept.users ?? { format: 1, version: 0, usersVersion: 0, holders: [] };
-      return { ...head, users: [...stored.lines] };
+      const head = this.#kept.users ?? { format: 1, version: 0, holders: [] };
+      return { ...head, usersVersion: stored.version ?? 0, users: [...stored.lines] };
     } catch (error) {
       if (!(error instanceof UsersFileError)) throw error;
       return undefined;
@@ -180,7 +181,8 @@ export class Orphan implements RecoverableNode {
   async #show(): Promise<void> {
     const { coordinator, node } = this.#options;
     const { number } = coordinator.session;
-    if (number === this.#shownIn || this.coordinator.standing !== "lost") return;
+    // A node that has just started does not wait for the guard's next look: the recovery may be on its way.
+    if (number === this.#shownIn || (await this.coordinator.confirmStanding()) !== "lost") return;
     if ((await ensurePath(coordinator, ORPHANS_PATH)).kind !== "ok") return;
     const path = orphanPath(node.id);
     // The document of the node's last process may have another address, and ends with that session.

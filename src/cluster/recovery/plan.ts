@@ -17,6 +17,7 @@
  *
  * The new epoch is far above all that the reporters have heard of. So an absent node returns with older frames and promises only.
  */
+import { knowsRecovery } from "../../base/formats.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
 import type { SlotRange } from "../../base/slot-ranges.ts";
 import {
@@ -39,6 +40,7 @@ import {
   knownNodes,
   type RecoveryRefusal,
   type RecoveryWish,
+  shortName,
   Verdict,
 } from "./verdict.ts";
 
@@ -95,10 +97,11 @@ export function planRecovery(
       "Start the nodes that have the data. If the cluster never had any, empty all directories and make a new one.",
     );
   const found = known.sets.map((set) => examineSet(set, verdict));
+  checkOlderNodes(reports, verdict);
   if (verdict.isRefused) return refused();
   const { slots, moves } = decideOwners(found, known.hasLostSet, verdict);
   if (verdict.isRefused) return refused();
-  const users = usersOf(reports, wish, wallMs);
+  const users = usersOf(reports, wallMs, verdict);
   const nodes = knownNodes(reports);
   return {
     kind: "plan",
@@ -137,6 +140,19 @@ function checkReporters(reports: readonly NodeReport[], verdict: Verdict): void 
   }
 }
 
+/** An older node that still runs has cached versions of the lost documents. It could overwrite a new one that reaches such a version. */
+function checkOlderNodes(reports: readonly NodeReport[], verdict: Verdict): void {
+  const older = [...knownNodes(reports).values()]
+    .filter(({ id, version }) => !knowsRecovery(version) && !verdict.isGivenUp(id))
+    .map(({ id }) => id);
+  if (older.length === 0) return;
+  verdict.refuse(
+    `these nodes do not answer, and may still run a dkv older than 0.4.0, which could overwrite the new documents: ${verdict.nameOf(...older)}`,
+    `Restart them with this version. Or make sure that they do not run, and name them: --without ${older.map(shortName).join(",")}`,
+    older,
+  );
+}
+
 function documentOf(set: FoundSet, slots: SlotRange[], epoch: number): ReplicaSetDocument {
   const { members, learners, writeQuorum: wanted } = set;
   const writeQuorum = Math.min(set.quorumSoFar, members.length);
@@ -160,16 +176,22 @@ function documentOf(set: FoundSet, slots: SlotRange[], epoch: number): ReplicaSe
 /** Returns the newest users, with versions that every node takes for news. */
 function usersOf(
   reports: readonly NodeReport[],
-  { without }: RecoveryWish,
   wallMs: number,
+  verdict: Verdict,
 ): UsersDocument | undefined {
-  const [newest] = reports
-    .flatMap(({ users }) => users ?? [])
-    .sort((a, b) => b.version - a.version);
-  if (newest === undefined) return undefined;
+  const copies = reports.flatMap(({ users }) => users ?? []);
+  const [newest] = copies.toSorted((a, b) => b.usersVersion - a.usersVersion);
+  const [listing] = copies.toSorted((a, b) => b.version - a.version);
+  if (newest === undefined || listing === undefined) return undefined;
+  const heard = Math.max(...reports.map(({ heardUsersVersion = 0 }) => heardUsersVersion));
+  if (heard > newest.usersVersion)
+    verdict.note(
+      "The users were changed after the newest copy that a node has kept: check ACL LIST afterwards.",
+    );
+  const known = Math.max(newest.usersVersion, listing.version, heard);
   // An absent node may know a later version, but none that is ahead of the clock.
-  const version = Math.max(newest.version + 1, Math.floor(wallMs));
-  const holders = newest.holders.filter(({ nodeId }) => !without.includes(nodeId));
+  const version = Math.max(known + 1, Math.floor(wallMs));
+  const holders = listing.holders.filter(({ nodeId }) => !verdict.isGivenUp(nodeId));
   return { ...newest, version, usersVersion: version, holders };
 }
 

@@ -49,7 +49,7 @@ export interface HeldUsersOptions {
   /** Resolves when this process is known to be the node (node/registration.ts). */
   readonly admitted: Promise<void>;
   /** Puts the users into effect. Throws CommandError if their rules are not understood. */
-  install(lines: StoredLines): void;
+  install(lines: StoredLines, usersVersion: number): void;
 }
 
 /** Returns the document's next version with other holders. */
@@ -167,7 +167,7 @@ export class HeldUsers {
     if (this.#isStopped || (before !== undefined && before.version >= document.version))
       return document;
     if (before?.usersVersion !== document.usersVersion)
-      this.#options.install(new Map(document.users));
+      this.#options.install(new Map(document.users), document.usersVersion);
     this.#document = document;
     this.#data = Uint8Array.from(data);
     if (this.#leaseEndMs === NEVER) this.#leaseEndMs = Number.NEGATIVE_INFINITY;

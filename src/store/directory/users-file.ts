@@ -5,8 +5,11 @@
  *
  * The checksum covers the JSON of [clusterId, users]. Names and rules have one character a byte. The file is replaced by rename.
  *
- * `clusterId` is empty on a server by itself. A node of a cluster never admits a client by its file: that is a copy for the
- * day when the directory is used without its cluster.
+ * `clusterId` is empty on a server by itself. A node of a cluster serves no data by its file: that is a copy for the day when
+ * the directory is used without its cluster, or the ensemble has lost the users.
+ *
+ * A node writes "<cluster id>/<version of the users>" there, so that no crash parts the rules from their version. dkv 0.3.0 would
+ * take a further field for damage. It takes this for another cluster's id, and writes the file again.
  */
 import { z } from "zod";
 import { xxh64 } from "../../base/checksum.ts";
@@ -33,6 +36,8 @@ export type StoredLines = ReadonlyMap<string, string>;
 
 export interface StoredUsers {
   readonly clusterId: string;
+  /** The `usersVersion` of the cluster's document. Undefined on a server by itself, and in a file of 0.3.0. */
+  readonly version?: number | undefined;
   readonly lines: StoredLines;
 }
 
@@ -56,8 +61,12 @@ export function readUsersFile(fileSystem: FileSystem, directory: string): Stored
   if (!fileSystem.exists(path)) return undefined;
   const bytes = readSmallFile(fileSystem, path, FILE_BYTES_MAX);
   try {
-    const { clusterId, users, checksum } = schema.parse(JSON.parse(bytes.toString("utf8")));
-    if (checksum === checksumOf(clusterId, users)) return { clusterId, lines: new Map(users) };
+    const { clusterId: origin, users, checksum } = schema.parse(JSON.parse(bytes.toString("utf8")));
+    if (checksum === checksumOf(origin, users)) {
+      const [clusterId = "", version] = origin.split("/");
+      const lines = new Map(users);
+      return { clusterId, version: version === undefined ? undefined : Number(version), lines };
+    }
   } catch {
     // The parser's message may quote the hash of a password.
   }
@@ -68,12 +77,13 @@ export function readUsersFile(fileSystem: FileSystem, directory: string): Stored
 export function writeUsersFile(
   fileSystem: FileSystem,
   directory: string,
-  { clusterId, lines }: StoredUsers,
+  { clusterId, version, lines }: StoredUsers,
 ): void {
   const path = `${directory}/${USERS_FILE}`;
   const users = [...lines];
-  const checksum = checksumOf(clusterId, users);
-  const text = JSON.stringify({ format: FORMAT, clusterId, users, checksum });
+  const origin = version === undefined ? clusterId : `${clusterId}/${version}`;
+  const checksum = checksumOf(origin, users);
+  const text = JSON.stringify({ format: FORMAT, clusterId: origin, users, checksum });
   const file = fileSystem.open(`${path}.new`, "create");
   try {
     file.write(Buffer.from(`${text}\n`), 0);

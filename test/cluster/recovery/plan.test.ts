@@ -1,5 +1,6 @@
 /** Single cases of the recovery's decision. The tests beside this one have the random histories. */
 import { expect, test } from "bun:test";
+import type { UsersDocument } from "../../../src/cluster/coordination/documents.ts";
 import { FENCE_EPOCH_MAX, type NodeReport } from "../../../src/cluster/orphan/node-report.ts";
 import type { RecoveryDecision } from "../../../src/cluster/recovery/plan.ts";
 import {
@@ -66,4 +67,36 @@ test("the outcome of a move is in doubt only if a possible writer lacks its docu
     losses: [],
   });
   expect(problemsOf(decide(changed(reports, 6, { kept: undefined })))).toContain("being moved");
+});
+
+/** A node with the user `name` of `usersVersion` in USERS, and the document of `version` in DOCUMENTS. */
+function withUser(node: number, name: string, usersVersion: number, version: number): NodeReport {
+  const holders = [{ nodeId: idOf(version), witnesses: [] }];
+  const users: UsersDocument = { format: 1, version, usersVersion, users: [[name, "on"]], holders };
+  return { ...ONE_SET[node]!, users, heardUsersVersion: version };
+}
+
+test("the newest rules win, whatever version the file DOCUMENTS has beside them", () => {
+  const reports = [withUser(0, "old", 1, 2), withUser(1, "old", 1, 1), withUser(2, "new", 2, 1)];
+  expect(decide(reports)).toMatchObject({
+    users: { users: [["new", "on"]], holders: [{ nodeId: idOf(2) }] },
+    notes: [],
+  });
+});
+
+test("the plan says so if no node has kept the newest rules", () => {
+  const reports = [{ ...ONE_SET[0]!, heardUsersVersion: 9000 }, withUser(1, "old", 1, 1)];
+  expect(decide([...reports, ONE_SET[2]!])).toMatchObject({
+    users: { usersVersion: 9001 },
+    notes: [expect.stringContaining("check ACL LIST")],
+  });
+});
+
+test("an absent node of an older version has to be restarted or given up", () => {
+  const nodes = [nodeOf(0), nodeOf(1), { ...nodeOf(2), version: "0.3.0" }];
+  const all = ONE_SET.map((report) => ({ ...report, kept: { ...report.kept!, nodes } }));
+  const reports = all.slice(0, 2);
+  expect(decide(reports)).toMatchObject({ refusals: [{ missing: [idOf(2)] }] });
+  expect(decide(reports, { without: [idOf(2)] })).toMatchObject({ kind: "plan", losses: [] });
+  expect(decide(all).kind).toBe("plan");
 });
