@@ -128,7 +128,6 @@ const LONG_PAUSE_MOVING_MS = 3000;
 const LOSSLESS = ["hand-over", "cut-coordination", "stop-coordination"];
 
 const ALL_TAGS: readonly number[] = Array.from({ length: TAGS }, (_, tag) => tag);
-const ALL_FAULTS = [...FAULTS, ...MOVE_FAULTS];
 
 export class Campaign {
   readonly #options: CampaignOptions;
@@ -148,7 +147,8 @@ export class Campaign {
   constructor(options: CampaignOptions) {
     this.#options = options;
     this.#random = new SimRandom(options.seed);
-    this.#chosen = options.faults.map((name) => ALL_FAULTS.find((fault) => fault.name === name)!);
+    const faults = options.moves === undefined ? FAULTS : MOVE_FAULTS;
+    this.#chosen = options.faults.map((name) => faults.find((fault) => fault.name === name)!);
     const { sets, nodesPerSet, target: name, coordinators } = options;
     const nodes = Array.from({ length: sets * nodesPerSet }, (_, index) => `n${index + 1}`);
     const others = name === "dkv" ? zookeeperHosts(coordinators) : [];

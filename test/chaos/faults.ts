@@ -112,7 +112,7 @@ async function stopCoordination(lab: Lab): Promise<void> {
 }
 
 /** Kills none, some or all of the nodes, starts everything, and runs `dkv cluster recover`. REQUIRES: the coordination is wiped. */
-async function recoverCoordination(lab: Lab): Promise<void> {
+export async function recoverCoordination(lab: Lab): Promise<void> {
   const share = lab.random.pick([0, 0.3, 1]);
   const killed = lab.target.nodes.filter(() => lab.random.chance(share));
   await Promise.all(killed.map(({ process }) => process.kill()));

@@ -1,6 +1,6 @@
 /**
  * What is done to moves of slots while they are under way: one side's writer dies, or the coordination stops, one server
- * of it or all.
+ * of it or all, or it loses its data.
  *
  *     a random moment ─► a pair of sets with a move that its source's writer is busy with, MIGRATING or FREEZING ─► harm ─►
  *     was it still so? ─► hold
@@ -9,7 +9,7 @@
  * destination, the document would say FLIPPED. When all of the coordination is away, they cannot change; the writer tells that
  * it is still busy with it.
  */
-import type { Fault } from "./faults.ts";
+import { type Fault, recoverCoordination } from "./faults.ts";
 import { FaultImpossible, type Lab } from "./lab.ts";
 import { isOpen, type Move, runningAt } from "./slot-moves.ts";
 import type { LabNode } from "./target.ts";
@@ -115,6 +115,13 @@ async function stopCoordination(
   await lab.target.coordination!.restart();
 }
 
+async function loseCoordination(lab: Lab): Promise<void> {
+  const caught = await catchMoves(lab);
+  await lab.target.coordination!.wipe();
+  note(lab, "lose-coordination", await openBySource(caught));
+  await recoverCoordination(lab);
+}
+
 function anyServer(lab: Lab): number {
   return lab.random.below(lab.target.coordination!.hosts.length);
 }
@@ -129,6 +136,7 @@ export const MOVE_FAULTS: readonly Fault[] = [
   fault("kill-coordination", 1, (lab) =>
     stopCoordination(lab, "kill-coordination", () => lab.target.coordination!.kill()),
   ),
+  fault("lose-coordination", 1, loseCoordination),
   fault("pause-coordination", 1, (lab) =>
     stopCoordination(lab, "pause-coordination", () => {
       const coordination = lab.target.coordination!;
