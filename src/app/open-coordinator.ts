@@ -64,7 +64,7 @@ export function loadToolConfig(
 export async function withToolSession<T>(
   config: Config,
   { clock, random }: Pick<ZookeeperCoordinatorOptions, "clock" | "random">,
-  action: (coordinator: Coordinator) => Promise<T>,
+  action: (coordinator: ZookeeperCoordinator) => Promise<T>,
 ): Promise<T> {
   const logger = createLogger({ level: "nothing", file: "" });
   const coordinator = openCoordinator(config, { clock, logger, random });

@@ -1,12 +1,13 @@
 /** Checks whether a directory that has served alone can begin a cluster. */
+
 import { StartupError } from "../base/errors.ts";
 import { ANY_SIZE_FORMAT } from "../base/formats.ts";
 import type { ClusterMode } from "../cluster/current-topology.ts";
 import { FRAME_BYTES_MAX } from "../cluster/member/frame-shipper.ts";
 import type { FounderLog } from "../cluster/node/founder.ts";
 import { MEMBER_FILE } from "../cluster/node/member-file.ts";
-import { RESTORED_SET_FILE } from "../cluster/node/restored-set.ts";
 import { InlineExecutor } from "../lsm/worker/storage-executor.ts";
+import { RESTORED_SET_FILE } from "../store/directory/restore-marker.ts";
 import { openStore } from "../store/open-store.ts";
 import type { Store } from "../store/store.ts";
 import type { StoreOptions } from "../store/store-options.ts";

@@ -8,6 +8,7 @@ import { sleep } from "../base/clock.ts";
 import { StartupError } from "../base/errors.ts";
 import type { Coordinator } from "../cluster/coordination/coordinator.ts";
 import { DocumentError } from "../cluster/coordination/documents.ts";
+import type { ZookeeperCoordinator } from "../cluster/coordination/zookeeper-coordinator.ts";
 import { readCluster } from "../cluster/node/retired-set.ts";
 import type { RecoveryDecision, RecoveryPlan } from "../cluster/recovery/plan.ts";
 import {
@@ -33,6 +34,8 @@ import { counted, decisionJson, planText, refusalText, surveyText } from "./reco
 
 const POLL_MS = 250;
 const SURVEY_PAUSE_MS = 1000;
+/** Nodes that were started together are taken to announce themselves within this time of each other. */
+const ARRIVALS_MS = 5000;
 const AGAIN = "Run this command again.";
 const FENCED = `Some nodes may be fenced, and serve nothing until a recovery has ended. ${AGAIN}\n`;
 const NEW_PATH =
@@ -120,7 +123,7 @@ class RecoveryRun {
     return STATUS[state];
   }
 
-  async #recover(coordinator: Coordinator): Promise<Outcome> {
+  async #recover(coordinator: ZookeeperCoordinator): Promise<Outcome> {
     try {
       await this.#findNodes(coordinator);
       const outcome = await this.#write(coordinator);
@@ -133,10 +136,15 @@ class RecoveryRun {
     return this.#flags.wait ? await this.#untilServing() : "written";
   }
 
-  /** Waits until all nodes that answer have found the ensemble empty. Throws ToolError or RecoveryError. */
+  /**
+   * Waits until all nodes that answer have found the ensemble empty. Without kept documents a node is found only once it has
+   * announced itself, so this also waits until no more arrive. Throws ToolError or RecoveryError.
+   */
   async #findNodes(coordinator: Coordinator): Promise<void> {
+    const { clock } = this.#environment;
     const isLate = this.#deadline();
-    for (; ; await sleep(this.#environment.clock, SURVEY_PAUSE_MS)) {
+    let most = { length: 0, sinceMs: 0 };
+    for (; ; await sleep(clock, SURVEY_PAUSE_MS)) {
       const survey = await this.#links.survey(this.#named, await readOrphans(coordinator));
       this.#survey = survey;
       const [first] = survey.found;
@@ -146,14 +154,32 @@ class RecoveryRun {
         continue;
       }
       await requireEmpty(coordinator, first.report.clusterId);
-      // ZooKeeper may admit this tool by its certificate. The documents would then be open to everyone.
-      if (!this.#hasAuth && survey.found.some(({ report }) => report.zookeeper?.hasAuth))
-        throw new RecoveryError("denied", "the nodes have zookeeper-auth, and this run has none");
+      this.#requireSameAuth();
       const waiting = survey.found.filter(({ report }) => report.standing !== "lost");
-      if (waiting.length === 0) return;
-      if (isLate()) throw notOrphanedError(waiting);
-      this.#progress(`Waiting for ${counted(waiting.length, "node")} to find ZooKeeper empty.`);
+      if (waiting.length > 0) {
+        if (isLate()) throw notOrphanedError(waiting);
+        this.#progress(`Waiting for ${counted(waiting.length, "node")} to find ZooKeeper empty.`);
+        continue;
+      }
+      const { length } = survey.found;
+      if (length > most.length) most = { length, sinceMs: clock.monotonicMs() };
+      const isQuiet = clock.monotonicMs() - most.sinceMs >= ARRIVALS_MS;
+      if (isQuiet || isLate() || survey.found.some(({ report }) => report.kept !== undefined))
+        return;
+      this.#progress(`Found ${counted(length, "node")}. None knows the others: waiting for more.`);
     }
+  }
+
+  /** A document's access list is that of the session which creates it. Throws ToolError or RecoveryError. */
+  #requireSameAuth(): void {
+    const nodesHaveAuth = this.#survey.found.some(({ report }) => report.zookeeper?.hasAuth);
+    // ZooKeeper may admit this tool by its certificate. The documents would then be open to everyone.
+    if (nodesHaveAuth && !this.#hasAuth)
+      throw new RecoveryError("denied", "the nodes have zookeeper-auth, and this run has none");
+    if (this.#hasAuth && !nodesHaveAuth)
+      throw new ToolError("this run has zookeeper-auth, and the nodes have none", {
+        hint: "They could not read the documents. Leave it out of --config and DKV_ZOOKEEPER_AUTH, or restart the nodes with it.",
+      });
   }
 
   async #refuseNoNodes(coordinator: Coordinator, isLate: boolean): Promise<void> {
@@ -171,7 +197,7 @@ class RecoveryRun {
       });
   }
 
-  async #write(coordinator: Coordinator): Promise<Outcome> {
+  async #write(coordinator: ZookeeperCoordinator): Promise<Outcome> {
     const survey = this.#survey;
     const wish = this.#wish();
     // An older node would take the new documents for later versions of its own.
@@ -186,7 +212,15 @@ class RecoveryRun {
         clock: this.#environment.clock,
         nodes: survey.found.map((node) => this.#links.recoverable(node)),
         wish,
-        approve: (plan, isFenced) => (isFenced ? this.#showFinal(plan) : this.#approve(plan)),
+        approve: async (plan, isFenced) => {
+          if (isFenced) return this.#showFinal(plan);
+          await this.#approve(plan);
+          // The first session makes the path, and that may have been a run without zookeeper-auth.
+          if (!(await coordinator.protect("/")))
+            throw new RecoveryError("unreachable", "ZooKeeper has not protected this path");
+          this.#isFencing = true;
+          this.#say(`Fencing ${counted(survey.found.length, "node")}.\n`);
+        },
       });
     } catch (error) {
       if (!(error instanceof Declined)) throw error;
@@ -208,11 +242,7 @@ class RecoveryRun {
     this.#say(planText(plan, this.#survey, this.#style));
     if (dryRun === true) throw new Declined();
     const isAsked = yes !== true && json !== true && canAsk(this.#environment);
-    if (yes === true || (isAsked && (await askAgreement(this.#environment, "Recover?")))) {
-      this.#isFencing = true;
-      this.#say(`Fencing ${counted(this.#survey.found.length, "node")}.\n`);
-      return;
-    }
+    if (yes === true || (isAsked && (await askAgreement(this.#environment, "Recover?")))) return;
     this.#say(`Nothing was changed.${isAsked ? "" : " To carry this out, add --yes."}\n`);
     throw new Declined();
   }

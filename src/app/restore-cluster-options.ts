@@ -1,7 +1,8 @@
 /** The options of `dkv restore --cluster`, and the connection to the ZooKeeper that they name. */
 import { type Command, InvalidArgumentError } from "commander";
 import { StartupError } from "../base/errors.ts";
-import type { Coordinator } from "../cluster/coordination/coordinator.ts";
+import type { ZookeeperCoordinator } from "../cluster/coordination/zookeeper-coordinator.ts";
+import type { Config } from "../config/config.ts";
 import type { MomentEnvironment } from "./backup-moment.ts";
 import { loadToolConfig, withToolSession } from "./open-coordinator.ts";
 import type { CopiesWish } from "./restore-cluster.ts";
@@ -74,11 +75,11 @@ export function clusterUsageProblem(
   return flags.dir === undefined ? "required option '--dir <dir>' not specified" : undefined;
 }
 
-/** Runs `action` with a session, and with the directive zookeeper. Throws StartupError. */
+/** Runs `action` with a session, and with the directives. Throws StartupError. */
 export async function withCoordinator<T>(
   flags: ClusterFlags,
   { clock, variables, randomBytes }: MomentEnvironment,
-  action: (coordinator: Coordinator, address: string) => Promise<T>,
+  action: (coordinator: ZookeeperCoordinator, config: Config) => Promise<T>,
 ): Promise<T> {
   const config = loadToolConfig(flags, variables);
   if (config.get("zookeeper") === "")
@@ -87,7 +88,7 @@ export async function withCoordinator<T>(
     );
   const random = () => Buffer.from(randomBytes(4)).readUInt32LE() / 2 ** 32;
   return await withToolSession(config, { clock, random }, (coordinator) =>
-    action(coordinator, config.get("zookeeper")),
+    action(coordinator, config),
   );
 }
 

@@ -16,6 +16,14 @@ import { RestoreError } from "../backup/restore/restore-error.ts";
 import { countText } from "../base/figures.ts";
 import { slotCount } from "../base/slot-ranges.ts";
 import { type Coordinator, DOCUMENT_BYTES_MAX } from "../cluster/coordination/coordinator.ts";
+import {
+  CLUSTER_PATH,
+  FOLDER_PATHS,
+  RESTORE_PATH,
+  setPath,
+  USERS_PATH,
+} from "../cluster/coordination/paths.ts";
+import type { ZookeeperCoordinator } from "../cluster/coordination/zookeeper-coordinator.ts";
 import { FRAME_BYTES_MAX } from "../cluster/member/frame-shipper.ts";
 import {
   isAwaitingData,
@@ -32,6 +40,8 @@ import { restoreCutSet, type SetsRestore } from "./restore-sets.ts";
 const ID_BYTES = 20;
 /** For the backup of a server by itself: the defaults of the directives. */
 const DEFAULT_COPIES = { replicationFactor: 3, writeQuorum: 2 };
+const NO_AUTH =
+  "This call has no zookeeper-auth. If the nodes have that directive, repeat it with --config, or set DKV_ZOOKEEPER_AUTH.";
 
 const count = z.int().min(0);
 const recordSchema = z.object({
@@ -70,7 +80,9 @@ export interface CopiesWish {
 }
 
 export interface ClusterRestoreParts extends SetsRestore {
-  readonly coordinator: Coordinator;
+  readonly coordinator: ZookeeperCoordinator;
+  /** True if the coordinator has zookeeper-auth. */
+  readonly hasAuth: boolean;
   readonly history: string;
   /** Empty if no option chose a moment. */
   readonly request: string;
@@ -98,6 +110,7 @@ export class ClusterRestore {
       (await makeCluster(parts, await cut(), copies));
     const restore = new ClusterRestore(parts, cluster);
     restore.#requireSame(copies);
+    if (parts.hasAuth) await restore.#protect();
     return restore;
   }
 
@@ -180,8 +193,26 @@ export class ClusterRestore {
       steps.push(
         `Start ${emptyCount} more ${emptyCount === 1 ? "node" : "nodes"} with empty directories and the same directives, at any time. Until they have their copies, a write is answered by one disk.`,
       );
+    if (waiting.length > 0 && !this.#parts.hasAuth) lines.push(NO_AUTH);
     const next = steps.map((step, at) => `  ${at + 1}. ${step}`);
     return `${[...lines, ...(next.length > 0 ? ["", "Next:", ...next] : [])].join("\n")}\n`;
+  }
+
+  /** Closes the documents that an earlier call without zookeeper-auth has left open. Throws RestoreError. */
+  async #protect(): Promise<void> {
+    const { coordinator } = this.#parts;
+    const numbers = [...this.plan.sets.keys()];
+    if ((await coordinator.isExposed(CLUSTER_PATH)) === true)
+      for (const number of numbers)
+        if (!(await isAwaitingData(coordinator, this.#clusterId, number)))
+          throw new RestoreError(
+            `set ${number + 1} has begun without zookeeper-auth, which all nodes need alike: leave it out here, too, or restore again under a new path`,
+          );
+    const sets = numbers.map((number) => setPath(setIdOf(this.#clusterId, number)));
+    // No node begins a set whose document is open, so these come last.
+    for (const path of ["/", ...FOLDER_PATHS, RESTORE_PATH, USERS_PATH, CLUSTER_PATH, ...sets])
+      if (!(await coordinator.protect(path)))
+        throw new RestoreError(`ZooKeeper has not protected ${path}: run this command again`);
   }
 
   #directives(): string {

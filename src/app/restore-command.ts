@@ -25,8 +25,7 @@ import { MemoryGuard } from "../base/memory-guard.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
 import { removeTree } from "../base/scratch-files.ts";
 import { DocumentError } from "../cluster/coordination/documents.ts";
-import { RESTORED_SET_FILE } from "../cluster/node/restored-set.ts";
-import { RESTORING_FILE } from "../store/directory/restore-marker.ts";
+import { RESTORED_SET_FILE, RESTORING_FILE } from "../store/directory/restore-marker.ts";
 import { readUsersFile } from "../store/directory/users-file.ts";
 import type { FeedSource } from "../store/log/feed-sources.ts";
 import { readOnlyMemoryBytes } from "../store/open-read-only.ts";
@@ -153,7 +152,7 @@ class RestoreRun {
     const note = (text: string): void => this.#note(text);
     const wish = wishOf(flags, environment, note);
     if (flags.dir !== undefined) this.#checkDirectory();
-    await withCoordinator(flags, environment, async (coordinator, zookeeper) => {
+    await withCoordinator(flags, environment, async (coordinator, config) => {
       const recorded = await recordedHistory(coordinator);
       const asked = {
         address: this.#address,
@@ -165,7 +164,13 @@ class RestoreRun {
         const history = backup.history.id;
         const moment = flags.beforeFlush === true ? "--before-flush" : (flags.at ?? "");
         const request = flags.line === undefined ? moment : `${moment} --line ${flags.line}`;
-        const parts = { ...this.#setsRestore(backup), coordinator, history, request };
+        const parts = {
+          ...this.#setsRestore(backup),
+          coordinator,
+          history,
+          request,
+          hasAuth: config.get("zookeeper-auth") !== "",
+        };
         const restore = await ClusterRestore.open(parts, flags, () =>
           planCluster(backup.repository, history, wish, note),
         );
@@ -177,7 +182,9 @@ class RestoreRun {
           await this.#withLock(() => restore.restoreSet(done.number, done.directory));
         this.#progress?.clear();
         if (!flags.quiet)
-          environment.stdout.write(await restore.report({ restore: repeated, zookeeper }, done));
+          environment.stdout.write(
+            await restore.report({ restore: repeated, zookeeper: config.get("zookeeper") }, done),
+          );
       });
     }).finally(() => this.#progress?.clear());
   }

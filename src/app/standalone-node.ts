@@ -2,10 +2,10 @@
 
 import { StartupError } from "../base/errors.ts";
 import { MEMBER_FILE } from "../cluster/node/member-file.ts";
-import { RESTORED_SET_FILE } from "../cluster/node/restored-set.ts";
 import { FirstStart, hasStoreToKeep } from "../import/first-start.ts";
 import { Replicaof } from "../import/replicaof.ts";
 import { Server } from "../server/server.ts";
+import { RESTORED_SET_FILE } from "../store/directory/restore-marker.ts";
 import { openStore } from "../store/open-store.ts";
 import { watchBackup } from "./backup-watch.ts";
 import {

@@ -12,8 +12,9 @@ import type { FileSystem } from "../base/file-system.ts";
 import { createLogger } from "../base/logger.ts";
 import { CommandError } from "../base/reply-errors.ts";
 import { DocumentError } from "../cluster/coordination/documents.ts";
+import { CLUSTER_PATH } from "../cluster/coordination/paths.ts";
 import { MEMBER_FILE } from "../cluster/node/member-file.ts";
-import { writeUsers } from "../cluster/users/write-users.ts";
+import { readFresh, UNREACHABLE, writeUsers } from "../cluster/users/write-users.ts";
 import { Config } from "../config/config.ts";
 import { DEFAULT_USER } from "../execution/access/user.ts";
 import {
@@ -125,6 +126,9 @@ async function resetCluster(
   const coordinator = openCoordinator(config, { clock, logger, random });
   try {
     await untilConnected(coordinator, clock);
+    // ZooKeeper may admit this tool by its certificate alone, or the nodes may have no credentials. So its own do not count.
+    await readFresh(coordinator, CLUSTER_PATH);
+    if (!(await coordinator.adoptAccessOf(CLUSTER_PATH))) throw UNREACHABLE;
     const written = await writeUsers(coordinator, {
       edit: isAll ? () => new Map() : withoutDefault,
       startsOver: isAll,

@@ -6,6 +6,9 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { runRecovery } from "../../src/app/recover-run.ts";
+import { toolEnvironment } from "../../src/app/tool-environment.ts";
+import { SystemClock } from "../../src/base/clock.ts";
 import { slotOf } from "../../src/base/slot.ts";
 import { hasNone } from "../../src/base/slot-ranges.ts";
 import type { NodeReport } from "../../src/cluster/orphan/node-report.ts";
@@ -76,6 +79,32 @@ async function expectRecovery(words: readonly string[] = entry(), verdict = KEPT
   expect(stdout).toContain(verdict);
   await expectWhole();
   return stdout;
+}
+
+/** Runs `recover --dry-run` in this process, on a clock that stands still until end(). That returns the tool's output. */
+function beginPlanInStoppedTime() {
+  const clock = new SystemClock();
+  let output = "";
+  let endMs = Number.POSITIVE_INFINITY;
+  clock.monotonicMs = () => Math.max(0, performance.now() - endMs);
+  const stdout = { write: (text: string | Uint8Array) => (output += text) };
+  const environment = toolEnvironment({ command: "dkv", variables: {}, random: Math.random });
+  const flags = { host: [], port: [], hasAddress: false, wait: false, timeout: 60, dryRun: true };
+  const run = runRecovery(
+    { ...flags, zookeeper: zookeeper()[1]! },
+    { ...environment, clock, stdout, stderr: stdout },
+  );
+  return {
+    hasSaid(text: string): boolean {
+      expect(output).not.toContain("reported");
+      return output.includes(text);
+    },
+    async end(): Promise<string> {
+      endMs = performance.now();
+      await run;
+      return output;
+    },
+  };
 }
 
 async function expectWhole(): Promise<void> {
@@ -431,10 +460,40 @@ describe("a plain cluster with users, a password, TLS, and a ZooKeeper with auth
   );
 });
 
-describe("a set of three whose ensemble a new node has reached first", () => {
+describe("a set of three", () => {
   useCluster({ sets: 1, nodesPerSet: 3, writeQuorum: 2 });
 
-  test("the other cluster's documents are refused, and an emptied ensemble is not", async () => {
+  test("a run with zookeeper-auth is refused, since the nodes have none", async () => {
+    await untilMembers(2);
+    await loseEnsemble();
+    writeFileSync(join(root, "auth.conf"), "zookeeper-auth dkv:secret\n");
+    await until("a node has made the path", async () =>
+      `${await running()[0]!.ask("CLUSTER", "RECOVER", "REPORT")}`.includes('"standing":"lost"'),
+    );
+    const { status, stderr } = await recover(
+      "--yes",
+      ...entry(),
+      "--config",
+      join(root, "auth.conf"),
+    );
+    expect([status, stderr]).toEqual([2, expect.stringContaining("the nodes have none")]);
+    await expectRecovery();
+  });
+
+  test("the tool waits for nodes that announce themselves late, if none knows the others", async () => {
+    await untilMembers(2);
+    await loseEnsemble(cluster.nodes);
+    for (const { directory } of cluster.nodes) rmSync(join(directory, "DOCUMENTS"));
+    const run = beginPlanInStoppedTime();
+    for (const [at, node] of cluster.nodes.entries()) {
+      await launch([node]);
+      await until("the tool has found it", async () => run.hasSaid(`Found ${at + 1} node`));
+    }
+    expect(await run.end()).toContain("3 nodes of cluster");
+    await expectRecovery([...zookeeper(), "--sets", "1"]);
+  });
+
+  test("the cluster that a new node has begun first is refused, and an emptied ensemble is not", async () => {
     await expectWhole();
     const old = [...cluster.nodes];
     await loseEnsemble(old);

@@ -151,6 +151,12 @@ export interface Coordinator {
   /** All or nothing. */
   multi(operations: readonly Operation[]): Promise<MultiOutcome>;
 
+  /**
+   * Returns true if this Coordinator has credentials, and the document can be changed without any; undefined if that cannot be
+   * asked now. A Coordinator without access control lacks this method.
+   */
+  isExposed?(path: string): Promise<boolean | undefined>;
+
   /** Ends the session, and with it its ephemeral documents, as far as the ensemble can be reached. Bounded. */
   close(): Promise<void>;
 }

@@ -22,6 +22,7 @@ declare module "node-zookeeper-client" {
 
   export interface Acl {
     readonly permission: number;
+    readonly id: { readonly scheme: string };
   }
 
   export interface TransactionResult {
@@ -99,6 +100,13 @@ declare module "node-zookeeper-client" {
       path: string,
       watcher: Watcher | undefined,
       callback: (error: Error | null, data: Buffer | undefined, stat: Stat) => void,
+    ): void;
+    getACL(path: string, callback: (error: Error | null, acls: readonly Acl[]) => void): void;
+    setACL(
+      path: string,
+      acls: readonly Acl[],
+      version: number,
+      callback: (error: Error | null, stat: Stat) => void,
     ): void;
     getChildren(
       path: string,

@@ -71,6 +71,8 @@ const CLOSE_MS_MAX = 2000;
 /** After a session that the ensemble would not even begin. */
 const RETRY_MS = 1000;
 const ANY_VERSION = -1;
+/** The lowest bit of a permission. */
+const MAY_READ = 1;
 
 const OP = { create: 1, remove: 2, write: 5, check: 13, error: -1 } as const;
 
@@ -117,6 +119,8 @@ export class ZookeeperCoordinator implements Coordinator {
   /** Runs from the end of a session until the next one is connected. */
   #probe: EnsembleProbe | undefined;
   #onClosed: (() => void) | undefined;
+  /** The access list of new documents. */
+  #access: readonly zookeeper.Acl[];
 
   /** Begins to connect at once; the first session is told to onSession's listeners. */
   constructor(options: ZookeeperCoordinatorOptions) {
@@ -126,6 +130,8 @@ export class ZookeeperCoordinator implements Coordinator {
     const { clock, sessionTimeoutMs } = options;
     this.#tracker = new SessionTracker(clock, sessionTimeoutMs, () => this.#onDeadline());
     this.#chroot = options.address.chroot;
+    const { OPEN_ACL_UNSAFE, CREATOR_ALL_ACL } = zookeeper.ACL;
+    this.#access = options.digest === undefined ? OPEN_ACL_UNSAFE : CREATOR_ALL_ACL;
     this.#session = this.#begin(undefined);
   }
 
@@ -181,6 +187,41 @@ export class ZookeeperCoordinator implements Coordinator {
     this.#session.end();
     await ended;
     this.#session.abandon();
+  }
+
+  // Access lists.
+
+  async isExposed(path: string): Promise<boolean | undefined> {
+    // The ensemble's root is not the cluster's own.
+    if (this.#options.digest === undefined || this.#full(path) === "/") return false;
+    const access = await this.#readAccess(path);
+    return access?.some(({ id, permission }) => id.scheme === "world" && permission > MAY_READ);
+  }
+
+  /** Leaves an exposed document to this Coordinator's credentials. Returns false if that cannot be done now. */
+  async protect(path: string): Promise<boolean> {
+    const isExposed = await this.isExposed(path);
+    if (isExposed !== true) return isExposed === false;
+    const reply = await this.#ask<zookeeper.Stat>((client, callback) =>
+      client.setACL(this.#full(path), zookeeper.ACL.CREATOR_ALL_ACL, ANY_VERSION, callback),
+    );
+    return reply.kind === "ok";
+  }
+
+  /** Gives the documents that are created from now on the access list of this one. Returns false if that cannot be read now. */
+  async adoptAccessOf(path: string): Promise<boolean> {
+    const access = await this.#readAccess(path);
+    if (access !== undefined && access.length > 0) this.#access = access;
+    return access !== undefined;
+  }
+
+  /** Returns an empty list for a missing document, and undefined if it cannot be read. */
+  async #readAccess(path: string): Promise<readonly zookeeper.Acl[] | undefined> {
+    const reply = await this.#ask<readonly zookeeper.Acl[]>((client, callback) =>
+      client.getACL(this.#full(path), callback),
+    );
+    if (reply.kind === "ok") return reply.value;
+    return reply.kind === "failed" && reply.code === NO_NODE ? [] : undefined;
   }
 
   // Requests.
@@ -346,8 +387,7 @@ export class ZookeeperCoordinator implements Coordinator {
     isShared = false,
   ): zookeeper.TransactionOperation {
     const { ACL, CreateMode } = zookeeper;
-    const isOpen = isShared || this.#options.digest === undefined;
-    const acls = isOpen ? ACL.OPEN_ACL_UNSAFE : ACL.CREATOR_ALL_ACL;
+    const acls = isShared ? ACL.OPEN_ACL_UNSAFE : this.#access;
     const mode = lifetime === "ephemeral" ? CreateMode.EPHEMERAL : CreateMode.PERSISTENT;
     return { type: OP.create, path, data: Buffer.from(data), acls, mode };
   }

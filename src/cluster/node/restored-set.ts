@@ -13,14 +13,16 @@
  */
 import { CorruptionError, StartupError } from "../../base/errors.ts";
 import { type FileSystem, readSmallFile } from "../../base/file-system.ts";
+import { RESTORED_SET_FILE } from "../../store/directory/restore-marker.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import { type ReplicaSetDocument, replicaSetDocument } from "../coordination/documents.ts";
 import { setPath } from "../coordination/paths.ts";
 import type { NodeLife } from "../replication/quorum.ts";
 
-export const RESTORED_SET_FILE = "RESTORED_SET";
 const NOTE = /^([0-9a-f]{40}) ([0-9a-f]{40}) ([0-9a-f]{40})\n$/;
 const NOTE_BYTES = 123;
+const EXPOSED =
+  "this node has zookeeper-auth, but the cluster was restored without it, so any process can change its documents: run dkv restore --cluster again with --config and without --dir, which protects them";
 
 export interface RestoredSetNote {
   readonly nodeId: string;
@@ -76,7 +78,7 @@ export function removeRestoredSetNote(fileSystem: FileSystem, directory: string)
 
 /**
  * Makes the node the only member of its set, which continues the epochs of the log. Returns false if it has to be tried again.
- * Throws StartupError if another directory has that place.
+ * Throws StartupError if another directory has that place, or if the restore has left the documents open.
  */
 export async function takePlace(
   coordinator: Coordinator,
@@ -94,6 +96,9 @@ export async function takePlace(
     throw new StartupError(
       `${directory} was restored for replica set ${setId}, which has its data from another directory already. Start this node with an empty directory: it gets a copy`,
     );
+  const isExposed = coordinator.isExposed === undefined ? false : await coordinator.isExposed(path);
+  if (isExposed === undefined) return false;
+  if (isExposed) throw new StartupError(EXPOSED);
   const data = replicaSetDocument.encode({ ...set!, epoch, members: [{ nodeId, incarnation: 1 }] });
   return (await coordinator.write(path, data, read.version)).kind === "ok";
 }

@@ -24,7 +24,11 @@ import { INSTALLATION, STAGING } from "../directory/checkpoint-staging.ts";
 import { EXPORTED_FILE } from "../directory/export-marker.ts";
 import { type Identity, readIdentity, slotHashOf } from "../directory/identity.ts";
 import { IMPORTED_FILE, IMPORTING_FILE } from "../directory/import-marker.ts";
-import { RESTORED_FILE, refuseUnfinishedRestore } from "../directory/restore-marker.ts";
+import {
+  RESTORED_FILE,
+  RESTORED_SET_FILE,
+  refuseUnfinishedRestore,
+} from "../directory/restore-marker.ts";
 import { SNAPSHOT_DIRECTORY } from "../directory/snapshot.ts";
 import { readUsersFile, UNUSED_USERS_FILE, USERS_FILE } from "../directory/users-file.ts";
 import { SPOOL_DIRECTORY } from "../log/feed-sources.ts";
@@ -96,7 +100,7 @@ const ROOT_FILES = new Set([
   "LOCK.pid",
   "MEMBER",
   "DOCUMENTS",
-  "RESTORED_SET",
+  RESTORED_SET_FILE,
   "FOUNDER",
   "COPY",
   BACKLOG_FILE,

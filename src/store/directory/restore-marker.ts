@@ -11,6 +11,8 @@ import type { FileSystem } from "../../base/file-system.ts";
 
 export const RESTORING_FILE = "RESTORING";
 export const RESTORED_FILE = "RESTORED";
+/** Names the replica set that the directory was restored for. cluster/node/restored-set.ts has its format. */
+export const RESTORED_SET_FILE = "RESTORED_SET";
 
 /** Throws StartupError if a restore into the directory has not finished. */
 export function refuseUnfinishedRestore(fileSystem: FileSystem, directory: string): void {

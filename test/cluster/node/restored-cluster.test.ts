@@ -1,4 +1,5 @@
 /** The documents that a restore makes, and the directories that may bring a set's data. */
+
 import { describe, expect, test } from "bun:test";
 import {
   clusterDocument,
@@ -13,9 +14,10 @@ import {
   makeRestoredCluster,
   type RestoredShape,
 } from "../../../src/cluster/node/restored-cluster.ts";
-import { RESTORED_SET_FILE, writeRestoredSetNote } from "../../../src/cluster/node/restored-set.ts";
+import { writeRestoredSetNote } from "../../../src/cluster/node/restored-set.ts";
 import { setIdOf } from "../../../src/cluster/node/retired-set.ts";
 import { openIdentity } from "../../../src/store/directory/identity.ts";
+import { RESTORED_SET_FILE } from "../../../src/store/directory/restore-marker.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";
 
