@@ -1,6 +1,6 @@
 /**
  * Entry of all load benchmarks: `bench` (against redis-server), `bench cpu`, `bench collections`, `bench ycsb`, `bench large`,
- * `bench pubsub`, `bench noisy`, `bench cluster`, `bench sets`, `bench forward`, `bench tls`, `bench users`.
+ * `bench pubsub`, `bench noisy`, `bench cluster`, `bench sets`, `bench forward`, `bench tls`, `bench users`, `bench start`.
  *
  * Without arguments it runs the canonical comparison. Exit status: 0, or 1 when `--assert` is given and a budget was
  * missed, or when moving slots did harm, or 2 when the benchmark could not run.
@@ -30,6 +30,7 @@ import { PUBSUB_PARTS, pubsub, USUAL_PUBSUB_PARTS } from "./pubsub/pubsub.ts";
 import { scan } from "./scan.ts";
 import { scripts } from "./scripts/scripts.ts";
 import { SCRIPT_WORKLOADS } from "./scripts/workloads.ts";
+import { startTimes } from "./start.ts";
 import { longStream } from "./streams/long-stream.ts";
 import { STREAM_WORKLOADS, streams } from "./streams/streams.ts";
 import { TLS_PARTS, tls } from "./tls.ts";
@@ -883,5 +884,14 @@ withCommonOptions(program.command("move-rate"))
   .option("--move-rate <size>", "cluster-move-rate of the nodes", "64mb")
   .option("--tree <path>", "measure the nodes of this checkout instead")
   .action((flags: MoveRateFlags) => run(flags, () => runMoveRate(flags)));
+
+withCommonOptions(program.command("start"))
+  .description("start() of the package: time and CPU until a server, or a set of three, is ready")
+  .option("--rounds <n>", "starts of each; medians are reported (default: 11; smoke 1)", count)
+  .option("--tree <path>", "measure the package that is installed in this folder instead")
+  .action((flags: CommonFlags & { rounds?: number; tree?: string }) => {
+    const { rounds = flags.smoke ? 1 : 11, tree } = flags;
+    return run(flags, () => startTimes({ ...common(flags), rounds, tree }));
+  });
 
 await program.parseAsync();

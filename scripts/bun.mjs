@@ -2,13 +2,7 @@
  * `node scripts/bun.mjs <arguments>`: bun with these arguments, after installing what running dkv needs.
  * `npm start` is this with src/main.ts.
  */
-import { findBun, installPackages, replaceBy } from "./toolchain.mjs";
-
-/**
- * Bun would load .env, bunfig.toml and tsconfig.json of the working directory. Those of an application would change dkv's
- * settings, run code inside it and redirect its imports. The Dockerfile and the systemd unit have the same options.
- */
-const CLOSED = ["--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null"];
+import { CLOSED, findBun, installPackages, replaceBy } from "./toolchain.mjs";
 
 const args = process.argv.slice(2);
 installPackages({ dev: false });

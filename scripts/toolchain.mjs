@@ -25,6 +25,12 @@ import { fileURLToPath } from "node:url";
 
 export const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
 
+/**
+ * Bun would load .env, bunfig.toml and tsconfig.json of the working directory. Those of an application would change dkv's
+ * settings, run code inside it and redirect its imports. The Dockerfile and the systemd unit have the same options.
+ */
+export const CLOSED = ["--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null"];
+
 const MODULES = join(ROOT, "node_modules");
 /** Installed by npm, which puts the packages that it needs into its own folder or beside it. */
 const IS_PACKAGE =
@@ -255,8 +261,8 @@ export function installPackages({ dev }) {
   }
 }
 
-function versionOf(binary) {
-  const result = spawnSync(binary, ["--version"], { encoding: "utf8", timeout: 30_000 });
+function versionOf(binary, env) {
+  const result = spawnSync(binary, ["--version"], { env, encoding: "utf8", timeout: 30_000 });
   return result.status === 0 ? result.stdout.trim() : undefined;
 }
 
@@ -272,7 +278,8 @@ function bunCandidates() {
     ];
   };
   const folders = IS_PACKAGE ? [MODULES, dirname(ROOT)] : [MODULES];
-  return [...folders.flatMap(inFolder), ...pathLookup("bun")];
+  const running = process.versions.bun === undefined ? [] : [process.execPath];
+  return [...folders.flatMap(inFolder), ...running, ...pathLookup("bun")];
 }
 
 function pathLookup(program) {
@@ -289,8 +296,8 @@ function pathLookup(program) {
     });
 }
 
-/** Path of a Bun that runs here and has exactly the version that package.json pins. */
-export function findBun() {
+/** Returns the path of a Bun that runs here with the variables `env` and has the version that package.json pins, or throws. */
+export function locateBun(env) {
   const pin = readJson(join(ROOT, "package.json")).dependencies.bun;
   const seen = [];
   for (const candidate of bunCandidates()) {
@@ -304,15 +311,24 @@ export function findBun() {
         continue;
       }
     }
-    const version = versionOf(candidate);
+    const version = versionOf(candidate, env);
     if (version === pin) return realpathSync(candidate);
     seen.push(`${candidate}: ${version ?? "does not run"}`);
   }
-  return fail(
+  throw new Error(
     `no working Bun ${pin} for ${process.platform}-${process.arch}.\n` +
       `${seen.map((line) => `  ${line}\n`).join("")}` +
       "Remove node_modules and try again, or put that version of bun on PATH.",
   );
+}
+
+/** Like locateBun(), but ends the process if there is none. */
+export function findBun() {
+  try {
+    return locateBun(process.env);
+  } catch (error) {
+    return fail(error.message);
+  }
 }
 
 const FORWARDED = ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"];

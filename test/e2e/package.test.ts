@@ -52,6 +52,16 @@ async function serve(directory: string, words: string[], env = process.env): Pro
   }
 }
 
+/** Compiles a user's program against the types of the package in `consumer`, and runs it in Node and in Bun. */
+async function expectStartWorks(consumer: string): Promise<void> {
+  cpSync(join(ROOT, "test/start/consumer.mts"), join(consumer, "consumer.mts"));
+  const tsc = ["node", join(ROOT, "node_modules/typescript/bin/tsc"), "--strict", "--types", ""];
+  await run(consumer, ...tsc, "--module", "nodenext", "--target", "es2022", "consumer.mts");
+  const expected = { refusal: "TypeError", timeout: ["timeout", "99"], unlike: [] };
+  expect(JSON.parse(await run(consumer, "node", "consumer.mjs"))).toEqual(expected);
+  expect(JSON.parse(await run(consumer, process.execPath, "consumer.mts"))).toEqual(expected);
+}
+
 describe("the package", () => {
   let folder = "";
   /** What is committed, or would be, as a repository of its own. */
@@ -88,24 +98,22 @@ describe("the package", () => {
     expect([...tops].sort()).toEqual(expected);
   });
 
-  test.each(["tarball", "git URL"])(
-    "npx dkv and the client modules work from a %s",
-    async (source) => {
-      const consumer = join(folder, source.replace(" ", "-"));
-      mkdirSync(consumer);
-      let from = `git+file://${repository}`;
-      if (source === "tarball")
-        from = join(repository, (await run(repository, "npm", "pack", "--silent")).trim());
-      await run(consumer, "npm", "init", "--yes");
-      const { ioredis, redis } = packageJson.devDependencies;
-      const quiet = ["--no-audit", "--no-fund", "--loglevel=error", "--prefer-offline"];
-      await run(consumer, "npm", "install", ...quiet, from, `ioredis@${ioredis}`, `redis@${redis}`);
-      const load = (name: string) => `import("dkv/clients/${name}")`;
-      const script = `Promise.all([${load("ioredis")}, ${load("node-redis")}]).then((all) => console.log(all.flatMap(Object.keys).join()))`;
-      expect(await run(consumer, "node", "-e", script)).toBe("Cluster,createCluster\n");
-      expect(await serve(consumer, ["npx", "--no-install", "dkv"])).toBe(0);
-    },
-  );
+  test.each(["tarball", "git URL"])("npx dkv and the modules work from a %s", async (source) => {
+    const consumer = join(folder, source.replace(" ", "-"));
+    mkdirSync(consumer);
+    let from = `git+file://${repository}`;
+    if (source === "tarball")
+      from = join(repository, (await run(repository, "npm", "pack", "--silent")).trim());
+    await run(consumer, "npm", "init", "--yes");
+    const { ioredis, redis } = packageJson.devDependencies;
+    const quiet = ["--no-audit", "--no-fund", "--loglevel=error", "--prefer-offline"];
+    await run(consumer, "npm", "install", ...quiet, from, `ioredis@${ioredis}`, `redis@${redis}`);
+    const load = (name: string) => `import("dkv/clients/${name}")`;
+    const script = `Promise.all([${load("ioredis")}, ${load("node-redis")}]).then((all) => console.log(all.flatMap(Object.keys).join()))`;
+    expect(await run(consumer, "node", "-e", script)).toBe("Cluster,createCluster\n");
+    expect(await serve(consumer, ["npx", "--no-install", "dkv"])).toBe(0);
+    if (source === "tarball") await expectStartWorks(consumer);
+  });
 
   test("npm run build makes one file that serves without Node, Bun and packages, also in the background", async () => {
     await run(ROOT, "npm", "run", "build", "--", `--outfile=${join(folder, "alone", "dkv")}`);

@@ -25,7 +25,7 @@ export class AnsweredWrites {
     return this.#exists.size;
   }
 
-  start(nodes: readonly ClusterProcess[]): void {
+  start(nodes: readonly Pick<ClusterProcess, "port">[]): void {
     this.#isRunning = true;
     this.#workers = nodes.map(({ port }) => this.#work(port));
   }

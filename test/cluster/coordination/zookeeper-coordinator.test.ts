@@ -1,94 +1,23 @@
 /** ZookeeperCoordinator: the contract against a real server, and what only real servers do. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { SystemClock } from "../../../src/base/clock.ts";
-import { createLogger } from "../../../src/base/logger.ts";
 import { clusterDocument } from "../../../src/cluster/coordination/documents.ts";
-import { parseZookeeperAddress } from "../../../src/cluster/coordination/zookeeper-address.ts";
-import {
-  ZookeeperCoordinator,
-  type ZookeeperCoordinatorOptions,
-} from "../../../src/cluster/coordination/zookeeper-coordinator.ts";
+import type { ZookeeperCoordinator } from "../../../src/cluster/coordination/zookeeper-coordinator.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 import { untilServing, whyNoZookeeper, Zookeeper } from "../../support/zookeeper.ts";
 import { bytes, type Harness, SHORT_MS, text } from "./contract-context.ts";
 import { describeContract } from "./coordinator-contract.ts";
+import { connect, connected, harnessAt, until } from "./zookeeper-harness.ts";
 
 const MISSING = whyNoZookeeper();
 if (MISSING !== "") console.warn(`skipped: tests with a real ZooKeeper: ${MISSING}`);
 
-const WAIT_MS_MAX = 40_000;
 const TEST_MS_MAX = 60_000;
-const LONG_MS = 20_000;
-const MULTI = 14;
 
 setDefaultTimeout(TEST_MS_MAX);
 
-function connect(
-  address: string,
-  options: Partial<ZookeeperCoordinatorOptions> = {},
-): ZookeeperCoordinator {
-  return new ZookeeperCoordinator({
-    address: parseZookeeperAddress(address),
-    sessionTimeoutMs: LONG_MS,
-    clock: new SystemClock(),
-    random: () => 0.5,
-    logger: createLogger({ level: "nothing", file: "" }),
-    ...options,
-  });
-}
-
-async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + WAIT_MS_MAX;
-  while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`never: ${what}`);
-    await Bun.sleep(5);
-  }
-}
-
-async function connected(coordinator: ZookeeperCoordinator): Promise<ZookeeperCoordinator> {
-  await until("connected", () => coordinator.session.state === "connected");
-  return coordinator;
-}
-
-/** The first change that passes is lost, or its reply is. */
-function loseReply(proxy: TcpProxy, isApplied: boolean): void {
-  proxy.filter = (packet) => {
-    if (packet.length < 12 || packet.readInt32BE(8) !== MULTI) return "pass";
-    proxy.filter = undefined;
-    return isApplied ? "cut on reply" : "cut";
-  };
-}
-
 async function startHarness(): Promise<Harness> {
   const zookeeper = await Zookeeper.start(1);
-  const proxies: TcpProxy[] = [];
-  return {
-    async open(sessionTimeoutMs) {
-      const proxy = await TcpProxy.start(zookeeper.servers[0]!.clientPort);
-      proxies.push(proxy);
-      const coordinator = connect(`127.0.0.1:${proxy.port}/dkv/contract`, { sessionTimeoutMs });
-      await connected(coordinator);
-      return {
-        coordinator,
-        suspend() {
-          proxy.refuse(true);
-          proxy.cut();
-        },
-        stall: () => proxy.silence("toServer", "toClient"),
-        resume() {
-          proxy.refuse(false);
-          proxy.speak();
-        },
-        loseReply: (isApplied) => loseReply(proxy, isApplied),
-      };
-    },
-    until,
-    settled: (promise) => promise,
-    async close() {
-      for (const proxy of proxies) proxy.stop();
-      await zookeeper.stop();
-    },
-  };
+  return harnessAt(zookeeper.servers[0]!.clientPort, () => zookeeper.stop());
 }
 
 describe.skipIf(MISSING !== "")("ZookeeperCoordinator", () => describeContract(startHarness));

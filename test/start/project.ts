@@ -1,0 +1,87 @@
+/** A user's project in a temporary folder, with links to dkv and ioredis, and settings that must not reach a server. */
+import { expect } from "bun:test";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { until } from "../support/dkv-cluster.ts";
+
+export const ROOT = join(import.meta.dir, "../..");
+
+const FILES = {
+  ".env": "DKV_MAXCLIENTS=77\n",
+  "bunfig.toml": 'preload = ["./preload.js"]\n',
+  "preload.js": 'process.env.DKV_DATABASES = "77";\n',
+};
+/** Starts dkv with the options in its argument, and kills the writer at each input. It reports after each, and ends with its input. */
+const PARENT = `import { start } from "dkv";
+const { port, nodes, killWriter } = await start(JSON.parse(process.argv[2]));
+const report = () => console.log(JSON.stringify({ port, pids: nodes.map(({ pid }) => pid) }));
+report();
+process.stdin.on("data", () => killWriter().then(report));`;
+
+/** Returns the fields of /proc/<pid>/stat from the state on; none if the process is gone. */
+function statOf(pid: number): string[] {
+  try {
+    return fs.readFileSync(`/proc/${pid}/stat`, "utf8").split(") ")[1]!.split(" ");
+  } catch {
+    return [];
+  }
+}
+
+export const isRunning = (pid: number) => (statOf(pid)[0] ?? "Z") !== "Z";
+export const parentOf = (pid: number) => Number(statOf(pid)[1]);
+
+export class Project {
+  readonly folder = fs.mkdtempSync(join(tmpdir(), "dkv-project-"));
+  readonly #temporary = join(this.folder, "tmp");
+  readonly #children: Bun.Subprocess[] = [];
+
+  constructor() {
+    const modules = join(this.folder, "node_modules");
+    for (const folder of [modules, this.#temporary]) fs.mkdirSync(folder);
+    fs.symlinkSync(ROOT, join(modules, "dkv"));
+    fs.symlinkSync(join(ROOT, "node_modules/ioredis"), join(modules, "ioredis"));
+    for (const [name, text] of Object.entries({ ...FILES, "parent.mjs": PARENT }))
+      fs.writeFileSync(join(this.folder, name), text);
+  }
+
+  /** The directories of deployments that are left. */
+  get leftovers(): string[] {
+    return fs.readdirSync(this.#temporary).filter((name) => name.startsWith("dkv-"));
+  }
+
+  /** Runs PARENT in a process group of its own. `pids` has the nodes and their supervisor. */
+  async startParent(runtime: string, options: object = {}) {
+    const stray = { DKV_TIMEOUT: "77", DKV_BIND: "none", BUN_OPTIONS: "--preload=./preload.js" };
+    const child = Bun.spawn([runtime, "parent.mjs", JSON.stringify(options)], {
+      cwd: this.folder,
+      env: { ...process.env, ...stray, TMPDIR: this.#temporary },
+      stdio: ["pipe", "pipe", "inherit"],
+      detached: true,
+    });
+    this.#children.push(child);
+    const reader = child.stdout.getReader();
+    const nextReport = async (): Promise<{ port: number; pids: number[] }> => {
+      const { port, pids } = JSON.parse(Buffer.from((await reader.read()).value!).toString());
+      return { port, pids: [...pids, parentOf(pids[0])] };
+    };
+    const killWriter = async (): Promise<number[]> => {
+      await child.stdin.write("\n");
+      await child.stdin.flush();
+      return (await nextReport()).pids;
+    };
+    const report = await nextReport();
+    expect(this.leftovers).toHaveLength(1);
+    return { ...report, child, killWriter };
+  }
+
+  async expectNothingLeft(pids: readonly number[]): Promise<void> {
+    await until("all processes have ended", async () => !pids.some(isRunning));
+    expect(this.leftovers).toEqual([]);
+  }
+
+  [Symbol.dispose](): void {
+    for (const child of this.#children) child.kill("SIGKILL");
+    fs.rmSync(this.folder, { recursive: true, force: true, maxRetries: 3 });
+  }
+}

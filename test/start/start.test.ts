@@ -1,0 +1,70 @@
+import { expect, setDefaultTimeout, test } from "bun:test";
+import { start } from "dkv";
+import { configurationText } from "../../scripts/start/configuration.ts";
+import { reservePort } from "../../scripts/start/ports.ts";
+import { AnsweredWrites } from "../support/answered-writes.ts";
+import { askAll } from "../support/dkv-cluster.ts";
+import { isRunning, Project } from "./project.ts";
+
+setDefaultTimeout(180_000);
+
+// The three parts share one parent, since each start costs a second of CPU.
+test("a server ignores the project's settings, keeps answered writes through killWriter, and ends with a parent that gets kill -9", async () => {
+  using project = new Project();
+  const parent = await project.startParent("node");
+  const asked = ["timeout", "maxclients", "databases"].map((name) => ["CONFIG", "GET", name]);
+  const replies = await askAll(parent.port, asked);
+  expect(replies.map((reply) => reply[1])).toEqual(["0", "10000", "16"]);
+
+  const writes = new AnsweredWrites();
+  writes.start([parent]);
+  const pids = await writes
+    .untilMore(20)
+    .then(parent.killWriter)
+    .finally(() => writes.stop());
+  expect([isRunning(parent.pids[0]), isRunning(pids[0])]).toEqual([false, true]);
+  await writes.expectAll(parent);
+
+  parent.child.kill("SIGKILL");
+  await project.expectNothingLeft(pids);
+});
+
+test.each([
+  [3, "takes an object"],
+  [{ node: 3 }, "has no option 'node'"],
+  [{ nodes: 2 }, "'nodes' must be 1 or 3"],
+  [{ password: 1 }, "'password' must be a string"],
+  [{ directives: ["maxmemory"] }, "'directives' must be an object"],
+  [{ directives: { timeout: null } }, "'timeout' must be a string, a number"],
+  [{ directives: { PORT: 1 } }, "sets the directive 'port' itself"],
+])("start refuses %j", async (options, message) => {
+  await expect(start(options)).rejects.toThrow(message);
+});
+
+test("configurationText keeps a value one argument, unless its directive takes a list", () => {
+  const text = configurationText(
+    [["maxmemory", "1gb"]],
+    [
+      ["requirepass", "a b\nport 1"],
+      ["user", "ann on\nnopass"],
+      ["latency-tracking-info-percentiles", "50 99"],
+      ["save", ""],
+    ],
+  );
+  expect(text.split("\n")).toEqual([
+    "maxmemory 1gb",
+    'requirepass "a b\\nport 1"',
+    "user ann on nopass",
+    "latency-tracking-info-percentiles 50 99",
+    'save ""',
+    "",
+  ]);
+});
+
+test("reservePort passes over ports that are reserved or listened on", async () => {
+  const first = await reservePort(0.5);
+  const second = await reservePort(0.5);
+  expect(second).toBeGreaterThan(first);
+  using listener = Bun.listen({ hostname: "127.0.0.1", port: second + 1, socket: { data() {} } });
+  expect(await reservePort(0.5)).toBeGreaterThan(listener.port);
+});
