@@ -118,6 +118,11 @@ function Frame({
             {link.trouble} What you see may be out of date.
           </Notice>
         )}
+        {session.isLoading && link.trouble === undefined && (
+          <Notice tone="warn">
+            This node is loading data. Its keys can be read when that has ended.
+          </Notice>
+        )}
         <GuardedPage key={page.path} Page={page.Page} />
       </main>
     </SessionContext.Provider>

@@ -70,9 +70,15 @@ describe("ConsoleTerminal", () => {
 
   test("a transaction is sent as a whole, or not at all", async () => {
     expect(await typed(["multi", "a", "discard", "MULTI", "b", "exec", "c"])).toEqual([
+      "0: multi",
+      "0: MULTI",
       "0: MULTI, b, exec",
       "0: c",
     ]);
+  });
+
+  test("no transaction begins if MULTI is refused", async () => {
+    expect(await typed(["multi 99", "a"])).toEqual(["0: multi 99", "0: a"]);
   });
 
   test("SELECT applies to later lines if it has succeeded", async () => {

@@ -175,10 +175,12 @@ export function CommandLinePage() {
           onConfirm={() => question.answer(true)}
           onClose={() => question.answer(false)}
         >
+          <pre class="bytes">{`${prompt} ${terminal.entries.at(-1)?.line ?? ""}`}</pre>
           <p>
-            It may remove data or interrupt clients, and cannot be taken back. It is sent to{" "}
-            {mode === "single" ? "this server" : chosen || address}
-            {databases > 1 && `, in database ${terminal.database}`}.
+            It may remove data or interrupt clients, and cannot be taken back.
+            {mode !== "single" &&
+              chosen === "" &&
+              ` No node is chosen, so it runs as for a client of ${address}.`}
           </p>
         </Confirm>
       )}

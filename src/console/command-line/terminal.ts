@@ -6,6 +6,8 @@
 import type { LinesAnswer } from "../../http/console/answers.ts";
 
 const ENTRIES_MAX = 200;
+/** Earlier replies are dropped beyond this number of characters. */
+const OUTPUT_LENGTH_MAX = 2_000_000;
 const HELP = `Type a command as in redis-cli; "…" takes \\n and \\xNN. Up and down recall earlier lines.
   SELECT n         changes the database
   MULTI … EXEC     the lines wait in this page, and EXEC sends them together
@@ -71,6 +73,12 @@ export class ConsoleTerminal {
     const entry: TerminalEntry = { id: this.#nextId++, prompt, line, reply: undefined };
     this.entries = [...this.entries, entry].slice(-ENTRIES_MAX);
     entry.reply = this.#answerHere(name, line) ?? (await this.#run(name, line));
+    let length = 0;
+    const dropped = this.entries.findLastIndex(({ reply }) => {
+      length += reply?.text.length ?? 0;
+      return length > OUTPUT_LENGTH_MAX && reply !== entry.reply;
+    });
+    this.entries = this.entries.slice(dropped + 1);
     this.#host.onChange();
   }
 
@@ -87,12 +95,7 @@ export class ConsoleTerminal {
   #answerHere(name: string, line: string): TerminalReply | undefined {
     if (name === "help") return said(HELP);
     if (name === "watch") return said(NO_WATCH, true);
-    if (this.queued === undefined) {
-      if (name !== "multi" || /\s/.test(line)) return undefined;
-      this.queued = [line];
-      return said("OK");
-    }
-    if (name === "exec") return undefined;
+    if (this.queued === undefined || name === "exec") return undefined;
     if (name === "multi") return said("(error) ERR MULTI calls can not be nested", true);
     if (name === "discard") this.queued = undefined;
     else this.queued.push(line);
@@ -116,6 +119,8 @@ export class ConsoleTerminal {
       if ("drastic" in answer) return said("(not run)");
       const last = answer.replies.at(-1)!;
       if (selected !== undefined && !last.isError) this.database = selected;
+      // MULTI is sent by itself, too: if the user may not run it, the lines after it would run one by one.
+      if (name === "multi" && !last.isError) this.queued = [line];
       // The errors of queued lines say why EXEC has failed.
       const shown = answer.replies.filter((reply) => reply.isError || reply === last);
       return said(shown.map(({ text }) => text).join("\n"), last.isError);

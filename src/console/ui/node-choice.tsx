@@ -7,6 +7,7 @@ import { Notice } from "./parts.tsx";
 
 const NODES_EVERY_MS = 10_000;
 const NAMED_MAX = 5;
+const IS_SILENT = /^UNKNOWN (no reply|the link)|^TRYAGAIN .* cannot be reached/;
 
 export const useNodes = (): readonly ConsoleNode[] =>
   usePoll((signal) => call<ConsoleNode[]>("nodes", {}, signal), NODES_EVERY_MS).value ?? [];
@@ -89,14 +90,20 @@ export function useNodeReplies<Row>(
 /** Shows each error among the replies once, with its nodes. */
 export function NodeErrors({
   replies = [],
+  isOfReading,
 }: {
   readonly replies: readonly ReplyAtNode[] | undefined;
+  /** The command has changed nothing, so it does not matter whether it has run. */
+  readonly isOfReading?: boolean;
 }) {
   const isCluster = useSession().mode !== "single";
   const errors = new Map<string, string[]>();
   for (const { node, reply } of replies) {
     if (!isErrorReply(reply)) continue;
-    const text = node.isDown ? "down, so nothing of it is shown." : showBytes(reply.error);
+    const isSilent = IS_SILENT.test(reply.error);
+    const silence = node.isDown ? "down." : "no answer.";
+    const text =
+      isSilent && isOfReading ? `${silence} The list is incomplete.` : showBytes(reply.error);
     errors.set(text, [...(errors.get(text) ?? []), node.address]);
   }
   const namesOf = (addresses: string[]) =>

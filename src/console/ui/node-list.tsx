@@ -71,7 +71,7 @@ export function NodeList<Row extends { readonly key: string; readonly text: stri
   return (
     <Card class="stack" title={title} actions={actions}>
       {error !== undefined && <Notice tone="bad">{error}</Notice>}
-      <NodeErrors replies={value?.replies} />
+      <NodeErrors replies={value?.replies} isOfReading />
       {props.children}
       {value === undefined && error === undefined && <Empty>Loading…</Empty>}
       {hasAnswers && found.length === 0 && (

@@ -32,6 +32,8 @@ export interface ConsoleSession {
   readonly nodeId: string;
   readonly address: string;
   readonly version: string;
+  /** Whether the node loads a copy of Redis's data, and refuses commands on keys. */
+  readonly isLoading: boolean;
   readonly hasDemo: boolean;
 }
 

@@ -61,6 +61,7 @@ export function session({ context, user, hasDemo }: ConsoleCall): ConsoleSession
     nodeId,
     address: allNodes(context).find(({ id }) => id === nodeId)?.address ?? nodeId.slice(0, 8),
     version: DKV_VERSION,
+    isLoading: context.loading !== undefined || context.store.feeds.sources.isLoading,
     hasDemo,
   };
 }
