@@ -8,6 +8,7 @@ import { showBytes } from "./bytes.ts";
 import { ClientsPage } from "./clients/clients-page.tsx";
 import { CommandLinePage } from "./command-line/command-line-page.tsx";
 import { type ConsoleLink, useLink } from "./link.ts";
+import { KeysPage } from "./keys/keys-page.tsx";
 import { LoginForm } from "./login.tsx";
 import { OverviewPage } from "./overview/overview-page.tsx";
 import { SlowLogPage } from "./slowlog/slowlog-page.tsx";
@@ -25,6 +26,7 @@ const PAGES: readonly PageEntry[] = [
   // Data and cluster.
   { path: "overview", title: "Overview", Page: OverviewPage },
   { path: "actions", title: "Actions", Page: ActionsPage },
+  { path: "keys", title: "Keys", Page: KeysPage },
 
   // Tools.
   { path: "slowlog", title: "Slow log", Page: SlowLogPage },

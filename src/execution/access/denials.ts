@@ -37,6 +37,10 @@ export interface DeniedCall {
   readonly place: DenialPlace;
 }
 
+export function denialText(place: DenialPlace, spec: CommandSpec, { reason }: Denial): string {
+  return TEXTS[place][reason].replace("%s", spec.name);
+}
+
 /** Logs the denial, and returns its error. */
 export function refuse(context: CommandContext, call: DeniedCall, denial: Denial): string {
   const { client, server } = context;
@@ -51,7 +55,7 @@ export function refuse(context: CommandContext, call: DeniedCall, denial: Denial
       username: user.name,
     });
   }
-  return TEXTS[place][denial.reason].replace("%s", spec.name);
+  return denialText(place, spec, denial);
 }
 
 /** Returns the error if the client's user may not run `request`, and logs the denial. */

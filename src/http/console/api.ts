@@ -6,6 +6,7 @@
  * its own without a preflight, which this port never grants. So each call needs the header X-Dkv-Console.
  */
 import { WRONG_PASSWORD } from "../../execution/access/authentication.ts";
+import { SYSTEM_USER } from "../../execution/access/user.ts";
 import { errorResponse, textResponse } from "../text-response.ts";
 import { ConsoleError, type ConsoleRoutes } from "./call.ts";
 import { CommandRunner, type ConsoleCaller } from "./command-runner.ts";
@@ -70,6 +71,8 @@ export class ConsoleApi {
         runShared: (commands, options) =>
           new CommandRunner({ ...caller, signal: NEVER_ABORTED }).run(commands, options),
         runEncoded: (commands, options) => runner.runEncoded(commands, options),
+        runAsSystem: (commands, options) =>
+          new CommandRunner({ ...caller, user: SYSTEM_USER }).run(commands, options),
       });
       return Response.json(answer ?? null);
     } catch (error) {

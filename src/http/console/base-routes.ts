@@ -11,7 +11,7 @@ import { RUN_MS_MAX } from "./command-runner.ts";
 const COMMANDS_MAX = 10_000;
 const NODES_MAX = 1024;
 
-const bytes = z.string().regex(/^[^\u0100-\uffff]*$/, "a character stands for one byte");
+export const bytes = z.string().regex(/^[^\u0100-\uffff]*$/, "a character stands for one byte");
 export const runOptions = z.object({
   nodeId: z.string().optional(),
   database: z.int().min(0).optional(),

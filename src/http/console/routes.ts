@@ -3,6 +3,8 @@ import { actionCluster, actionMoves, actionPlan, actionRun } from "./actions.ts"
 import { nodes, run, runAt, session } from "./base-routes.ts";
 import type { ConsoleRoutes } from "./call.ts";
 import { runLines } from "./command-line.ts";
+import { editKey } from "./keys-edit.ts";
+import { scanKeys } from "./keys-scan.ts";
 import { overview } from "./overview.ts";
 
 export const ROUTES: ConsoleRoutes = {
@@ -12,6 +14,8 @@ export const ROUTES: ConsoleRoutes = {
   "run-at": runAt,
   overview,
   lines: runLines,
+  "keys-scan": scanKeys,
+  "keys-edit": editKey,
   "action-cluster": actionCluster,
   "action-moves": actionMoves,
   "action-plan": actionPlan,

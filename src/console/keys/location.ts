@@ -1,0 +1,57 @@
+/** What the key browser shows, as the URL's hash: `#/keys?db=1&match=user%3A*&type=hash&key=user%3A7`. */
+
+export const KEY_TYPES = {
+  string: "String",
+  hash: "Hash",
+  list: "List",
+  set: "Set",
+  zset: "Sorted set",
+  stream: "Stream",
+} as const;
+export type KeyTypeName = keyof typeof KEY_TYPES;
+
+export const isKeyType = (name: unknown): name is KeyTypeName =>
+  typeof name === "string" && Object.hasOwn(KEY_TYPES, name);
+
+export interface KeysLocation {
+  readonly database: number;
+  /** The text of the search box, in UTF-8. */
+  readonly match: string;
+  readonly type: KeyTypeName | undefined;
+  /** The open key. The empty string is a key, too. */
+  readonly key: string | undefined;
+}
+
+export const hexOfByte = (byte: string): string => byte.charCodeAt(0).toString(16).padStart(2, "0");
+export const byteOfHex = (digits: string): string =>
+  String.fromCharCode(Number.parseInt(digits, 16));
+
+const encode = (bytes: string) => bytes.replace(/[^\w.:*-]/g, (byte) => `%${hexOfByte(byte)}`);
+
+/** Browsers percent-encode what is typed into the address beyond ASCII, so the result has one character per byte. */
+const decode = (text: string) =>
+  text.replace(/%([\da-f]{2})/gi, (_, digits: string) => byteOfHex(digits));
+
+export function hashOfLocation({ database, match, type, key }: KeysLocation): string {
+  const parts = [
+    ...(database === 0 ? [] : [`db=${database}`]),
+    ...(match === "" ? [] : [`match=${encode(match)}`]),
+    ...(type === undefined ? [] : [`type=${type}`]),
+    ...(key === undefined ? [] : [`key=${encode(key)}`]),
+  ];
+  return parts.length === 0 ? "#/keys" : `#/keys?${parts.join("&")}`;
+}
+
+export function locationOfHash(hash: string): KeysLocation {
+  const part = (name: string) => {
+    const text = new RegExp(`[?&]${name}=([^&]*)`).exec(hash)?.[1];
+    return text === undefined ? undefined : decode(text);
+  };
+  const type = part("type");
+  return {
+    database: Number(/^\d{1,3}$/.exec(part("db") ?? "")?.[0] ?? 0),
+    match: part("match") ?? "",
+    type: isKeyType(type) ? type : undefined,
+    key: part("key"),
+  };
+}

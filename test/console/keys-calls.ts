@@ -1,0 +1,24 @@
+/** The key browser's reads without a browser. */
+import { BrowsedDatabase } from "../../src/console/keys/database.ts";
+import { Pager, type RowSource } from "../../src/console/keys/pager.ts";
+import { ConsoleCalls } from "./calls.ts";
+
+/** `login` is `name:password`. */
+export function databaseAt(httpPort: number, number = 0, login?: string): BrowsedDatabase {
+  const calls = new ConsoleCalls(httpPort, login);
+  return new BrowsedDatabase((name, body) => calls.call(name, body), number);
+}
+
+/** Returns the rows of each page. Throws the error of a page. */
+export async function pagesOf<Row>(source: RowSource<Row>, count: number): Promise<Row[][]> {
+  const pager = new Pager(source, count, () => {});
+  const pages: Row[][] = [];
+  for (await pager.reload(); ; await pager.next()) {
+    if (pager.state.status === "failed") throw new Error(pager.state.error);
+    pages.push([...pager.state.rows]);
+    if (pager.state.next === undefined) return pages;
+  }
+}
+
+export const numbered = (count: number, prefix = "", first = 0): string[] =>
+  Array.from({ length: count }, (_, index) => `${prefix}${first + index}`);
