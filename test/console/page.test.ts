@@ -3,6 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, setDefaultTimeout, test } fro
 import type { Page } from "playwright-core";
 import { HttpServer } from "../http/http-server.ts";
 import { ConsoleBrowser, HAS_CHROMIUM } from "./browser.ts";
+import { editsKey } from "./keys-scenarios.ts";
 import { logsInAndOut, runsCommands, showsSlowLogAndClients } from "./tool-scenarios.ts";
 
 setDefaultTimeout(180_000);
@@ -27,4 +28,5 @@ describe.skipIf(!HAS_CHROMIUM)("the console in a browser", () => {
   test("the command line answers as redis-cli, and asks before FLUSHDB", () =>
     runsCommands(page, server));
   test("the slow log is reset, and a client is killed", () => showsSlowLogAndClients(page, server));
+  test("a key shows as text and is edited, but not by a reader", () => editsKey(page, server));
 });

@@ -357,8 +357,10 @@ export async function placeOf(
   signal: AbortSignal,
 ): Promise<string> {
   if (type === "stream") {
-    if (/^\d+(-\d+)?$/.test(typed)) return typed;
-    if (Date.parse(typed) >= 0) return `${Date.parse(typed)}`;
+    if (!isReversed && /^0(-0)?$/.test(typed)) return "-";
+    if (/^\d+-\d+$/.test(typed)) return typed;
+    const ms = /^\d+$/.test(typed) ? typed : Date.parse(typed);
+    if (Number(ms) >= 0) return `${ms}-${isReversed ? 2n ** 64n - 1n : 0}`;
     throw new Error("Write an ID such as 1700000000000-0, or a time such as 2030-01-31 12:00.");
   }
   if (type === "zset") {
