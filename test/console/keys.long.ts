@@ -1,5 +1,13 @@
 /** The key browser in Chromium: every type, every change, a million fields and keys, and real clusters. `npm run test:console` runs it. */
-import { afterAll, afterEach, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import {
+  afterAll,
+  afterEach,
+  beforeAll,
+  describe,
+  expect,
+  setDefaultTimeout,
+  test,
+} from "bun:test";
 import type { Page } from "playwright-core";
 import { bytesOfText } from "../../src/console/bytes.ts";
 import type { BrowsedDatabase } from "../../src/console/keys/database.ts";
@@ -8,7 +16,15 @@ import { keySource } from "../../src/console/keys/sources.ts";
 import { HttpServer } from "../http/http-server.ts";
 import { DkvCluster, until } from "../support/dkv-cluster.ts";
 import { PlainCluster } from "../support/plain-cluster.ts";
-import { ConsoleBrowser, expectAccessible, expectFitsNarrow, HAS_CHROMIUM, logIn, NARROW, screenshot } from "./browser.ts";
+import {
+  ConsoleBrowser,
+  expectAccessible,
+  expectFitsNarrow,
+  HAS_CHROMIUM,
+  logIn,
+  NARROW,
+  screenshot,
+} from "./browser.ts";
 import { databaseAt, numbered, pagesOf } from "./keys-calls.ts";
 import { MARKUP, press, saveForm, searchKeys, sendForm } from "./keys-scenarios.ts";
 
@@ -27,7 +43,8 @@ async function open(httpPort: number, key?: string, database = 0): Promise<void>
 }
 
 const see = (text: string | RegExp) => page.getByText(text).first().waitFor();
-const rowWith = (text: string) => page.getByRole("row").filter({ has: page.getByText(text, { exact: true }) });
+const rowWith = (text: string) =>
+  page.getByRole("row").filter({ has: page.getByText(text, { exact: true }) });
 const pressIn = (text: string, name: string) => rowWith(text).getByRole("button", { name }).click();
 const content = () => page.getByRole("region", { name: "Content" });
 
@@ -52,7 +69,10 @@ async function createKey(name: string, type: string, texts: Record<string, strin
 /** Runs `command` with a million numbered names and their values. */
 async function fillMillion(database: BrowsedDatabase, command: string[], prefix: string) {
   for (let first = 0; first < MILLION; first += 4000)
-    await database.read([...command, ...numbered(4000, prefix, first).flatMap((name) => [name, "v"])]);
+    await database.read([
+      ...command,
+      ...numbered(4000, prefix, first).flatMap((name) => [name, "v"]),
+    ]);
 }
 
 describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
@@ -65,7 +85,8 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
   describe("at one server", () => {
     let server: HttpServer;
     let database: BrowsedDatabase;
-    const ask = (...words: string[]) => database.read(words, undefined, { stringBytesMax: undefined });
+    const ask = (...words: string[]) =>
+      database.read(words, undefined, { stringBytesMax: undefined });
     const show = (key?: string, number = 0) => open(server.httpPort, key, number);
 
     beforeAll(async () => {
@@ -107,10 +128,14 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
     });
 
     test("a string shows as JSON, text and hex, and a long one in pieces", async () => {
-      const json = bytesOfText('{"id":12345678901234567890,"city":"Zürich","items":[{"sku":"a-1","count":2}]}');
+      const json = bytesOfText(
+        '{"id":12345678901234567890,"city":"Zürich","items":[{"sku":"a-1","count":2}]}',
+      );
       await ask("SET", "order:1", json, "EX", "5000");
       await show("order:1");
-      expect(await content().textContent()).toContain('  "id": 12345678901234567890,\n  "city": "Zürich"');
+      expect(await content().textContent()).toContain(
+        '  "id": 12345678901234567890,\n  "city": "Zürich"',
+      );
       await look("json");
       await press(page, "Hex");
       await see("7b 22 69 64");
@@ -164,12 +189,18 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
 
     test("a hash is created, changed, given expiries, renamed and deleted", async () => {
       await show();
-      await createKey("cart", "hash", { Field: "note", Value: "a".repeat(2000), "Time to live": "2h" });
+      await createKey("cart", "hash", {
+        Field: "note",
+        Value: "a".repeat(2000),
+        "Time to live": "2h",
+      });
       await press(page, "Add field");
       await saveForm(page, { Field: MARKUP, Value: "" });
       await pressIn("note", "Change the expiry");
       await saveForm(page, { "Time to live": "90m" });
-      await rowWith("note").getByText(/^1h \d+m/).waitFor();
+      await rowWith("note")
+        .getByText(/^1h \d+m/)
+        .waitFor();
       await look("hash");
       await pressIn("note", "Edit");
       expect(await page.getByLabel("Value", { exact: true }).inputValue()).toBe("a".repeat(2000));
@@ -222,7 +253,11 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       expect(await ask("SMEMBERS", "colours")).toEqual(["green"]);
 
       await createKey("scores", "zset", { Member: "best", Score: "inf" });
-      await ask("ZADD", "scores", ...numbered(300, "player-").flatMap((name, at) => [`${at / 10}`, name]));
+      await ask(
+        "ZADD",
+        "scores",
+        ...numbered(300, "player-").flatMap((name, at) => [`${at / 10}`, name]),
+      );
       await enter("Go to score", "20");
       await pressIn("player-200", "Edit");
       await sendForm(page, { Score: "many" });
@@ -232,7 +267,10 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await enter("Filter members", "player-29?");
       await pressIn("player-295", "Delete");
       await saveForm(page);
-      expect(await ask("ZMSCORE", "scores", "player-200", "player-295")).toEqual(["20.050000000000001", null]);
+      expect(await ask("ZMSCORE", "scores", "player-200", "player-295")).toEqual([
+        "20.050000000000001",
+        null,
+      ]);
     });
 
     test("a stream shows entries, groups, consumers and pending entries", async () => {
@@ -254,7 +292,11 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await see("121 entries");
       await press(page, "Groups");
       await press(page, "billing");
-      await page.getByRole("region", { name: "The pending entries" }).getByText("worker-1").nth(2).waitFor();
+      await page
+        .getByRole("region", { name: "The pending entries" })
+        .getByText("worker-1")
+        .nth(2)
+        .waitFor();
       await look("groups");
     });
 
@@ -266,7 +308,9 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
         [bytesOfText("abc\u202egpj.exe"), "abc\\xe2\\x80\\xaegpj.exe"],
         ["n".repeat(65_535), "64.0 KiB"],
       ]);
-      await databaseAt(server.httpPort, 2).run([...names.keys()].map((name, at) => ["SET", name, `value ${at}`]));
+      await databaseAt(server.httpPort, 2).run(
+        [...names.keys()].map((name, at) => ["SET", name, `value ${at}`]),
+      );
       await show(undefined, 2);
       for (const [at, text] of [...names.values()].entries()) {
         await page.getByRole("link", { name: text }).click();
@@ -333,7 +377,9 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await page.getByRole("link", { name: /^k777777/ }).waitFor();
       // The second call waits, so the search is still running whatever the machine's speed.
       let calls = 0;
-      await page.route("**/api/keys-scan", (route) => (++calls === 2 ? undefined : route.continue()));
+      await page.route("**/api/keys-scan", (route) =>
+        ++calls === 2 ? undefined : route.continue(),
+      );
       await searchKeys(page, "k12345?");
       await until("the search waits", () => Promise.resolve(calls === 2));
       await look("searching");
@@ -346,10 +392,17 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
   });
 
   test("a sharded cluster is searched and edited through one replica", async () => {
-    const cluster = await DkvCluster.start({ sets: 2, nodesPerSet: 2, writeQuorum: 2, hasHttp: true });
+    const cluster = await DkvCluster.start({
+      sets: 2,
+      nodesPerSet: 2,
+      writeQuorum: 2,
+      hasHttp: true,
+    });
     try {
       const keys = numbered(500, "k");
-      const writers = new Set(await Promise.all(keys.slice(0, 20).map((key) => cluster.writerOf(key))));
+      const writers = new Set(
+        await Promise.all(keys.slice(0, 20).map((key) => cluster.writerOf(key))),
+      );
       expect(writers.size).toBe(2);
       const node = cluster.nodes.find((each) => !writers.has(each))!;
       // A cluster client at the browser's address must not narrow the search to one set.
@@ -363,7 +416,9 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await logIn(page, "editor", "word");
       await page.getByRole("heading", { name: "Keys 500" }).waitFor();
       for (const writer of writers) {
-        const isOwn = await Promise.all(keys.slice(0, 20).map(async (key) => (await cluster.writerOf(key)) === writer));
+        const isOwn = await Promise.all(
+          keys.slice(0, 20).map(async (key) => (await cluster.writerOf(key)) === writer),
+        );
         const key = keys[isOwn.indexOf(true)]!;
         await searchKeys(page, key);
         await page.getByRole("link", { name: `${key} Hash` }).click();
@@ -392,7 +447,11 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await searchKeys(page, "j*");
       await press(page, "Search again");
       await page.getByRole("link", { name: "jobs List" }).waitFor();
-      const replies = await cluster.writer.pipeline([["DBSIZE"], ["SELECT", "5"], ["LINDEX", "jobs", "0"]]);
+      const replies = await cluster.writer.pipeline([
+        ["DBSIZE"],
+        ["SELECT", "5"],
+        ["LINDEX", "jobs", "0"],
+      ]);
       expect(replies).toEqual([0, "OK", "edited"]);
     } finally {
       await page?.close();

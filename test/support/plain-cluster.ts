@@ -32,12 +32,13 @@ export class PlainCluster {
     this.#cluster = cluster;
   }
 
-  static async start(flags: readonly string[] = []): Promise<PlainCluster> {
+  static async start(flags: readonly string[] = [], hasHttp = false): Promise<PlainCluster> {
     const cluster = await DkvCluster.start({
       sets: 1,
       nodesPerSet: NODES,
       writeQuorum: 2,
       flags: [...FLAGS, ...flags],
+      hasHttp,
     });
     const plain = new PlainCluster(cluster);
     await plain.#untilWhole().catch(async (error) => {

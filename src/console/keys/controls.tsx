@@ -57,7 +57,7 @@ interface SwitchProps<Value extends string> {
   readonly label: string;
   readonly choices: readonly Value[];
   readonly value: Value;
-  onChange(value: Value): void;
+  onChange(value: NoInfer<Value>): void;
 }
 
 export function ViewSwitch<Value extends string>(props: SwitchProps<Value>) {
