@@ -25,8 +25,8 @@ interface PageEntry {
 const PAGES: readonly PageEntry[] = [
   // Data and cluster.
   { path: "overview", title: "Overview", Page: OverviewPage },
-  { path: "actions", title: "Actions", Page: ActionsPage },
   { path: "keys", title: "Keys", Page: KeysPage },
+  { path: "actions", title: "Actions", Page: ActionsPage },
 
   // Tools.
   { path: "slowlog", title: "Slow log", Page: SlowLogPage },

@@ -264,7 +264,7 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await see("not a valid float");
       await saveForm(page, { Score: "20.05" });
       await look("zset");
-      await enter("Filter members", "player-29?");
+      await enter("Filter", "player-29?");
       await pressIn("player-295", "Delete");
       await saveForm(page);
       expect(await ask("ZMSCORE", "scores", "player-200", "player-295")).toEqual([
@@ -366,7 +366,7 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       const session = await page.context().newCDPSession(page);
       await session.send("HeapProfiler.collectGarbage");
       expect((await session.send("Runtime.getHeapUsage")).usedSize).toBeLessThan(40 * 2 ** 20);
-      await enter("Filter fields", "f99999?");
+      await enter("Filter", "f99999?");
       await see(/^10 shown/);
     });
 

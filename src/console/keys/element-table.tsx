@@ -199,7 +199,7 @@ export function ElementTable(props: ValueProps & { readonly type: keyof typeof C
     <div class="stack keys-tight">
       <div class="row keys-tools">
         {type !== "list" && type !== "stream" && (
-          <SearchBox label={`Filter ${noun}: name or pattern*`} onEnter={setFilter} />
+          <SearchBox label="Filter: name or pattern*" onEnter={setFilter} />
         )}
         {jump !== undefined && <SearchBox label={jump} onEnter={goTo} />}
         {orders !== undefined && (

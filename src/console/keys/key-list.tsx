@@ -1,4 +1,5 @@
 /** The keys that a search has found. The list is one stop of the Tab key; arrow keys move within it. */
+import { useMemo } from "preact/hooks";
 import { countOf } from "../ui/figures.ts";
 import { ttlText } from "./forms.tsx";
 import { hashOfLocation, KEY_TYPES, type KeysLocation, type KeyTypeName } from "./location.ts";
@@ -10,6 +11,16 @@ import { Preview } from "./string-views.tsx";
 
 export function TypeBadge({ type }: { readonly type: KeyTypeName | undefined }) {
   return <span class={`keys-type of-${type}`}>{type === undefined ? "Key" : KEY_TYPES[type]}</span>;
+}
+
+const BY_NAME = new Intl.Collator("en", { numeric: true });
+
+/** Sorts one page by name. A key whose name is the very search comes first. */
+function sorted(rows: readonly KeyRow[], typed: string): KeyRow[] {
+  const rank = ({ key }: KeyRow) => (key === typed ? 0 : 1);
+  return rows.toSorted(
+    (one, other) => rank(one) - rank(other) || BY_NAME.compare(one.key, other.key),
+  );
 }
 
 function moveFocus(event: KeyboardEvent): void {
@@ -41,7 +52,8 @@ export function KeyList({
   readonly pager: Pager<KeyRow>;
   readonly at: KeysLocation;
 }) {
-  const { rows, hidden = 0, status } = pager.state;
+  const { hidden = 0, status } = pager.state;
+  const rows = useMemo(() => sorted(pager.state.rows, at.match), [pager.state.rows, at.match]);
   const isExact = at.match !== "" && searchOf(at.match).pattern === undefined;
   const stop = Math.max(
     0,
@@ -56,7 +68,7 @@ export function KeyList({
       {rows.length > 0 && (
         <ul key={pager.state.number} class="keys-list" aria-label="Keys" onKeyDown={moveFocus}>
           {rows.map(({ key, type, ttlMs }, index) => (
-            <li key={index}>
+            <li key={key}>
               <a
                 href={hashOfLocation({ ...at, key })}
                 aria-current={key === at.key}
