@@ -27,6 +27,7 @@ import {
 import type { DemoBounds, DemoState } from "../http/console/demo-state.ts";
 import { ReplySplitter } from "../resp/reply-splitter.ts";
 import type { LocalClient } from "../server/local-client.ts";
+import type { Server } from "../server/server.ts";
 import { decodeReply, type ReplyValue } from "../tools/reply-value.ts";
 import { encodeWords } from "../tools/resp-client.ts";
 import { PLAYGROUND_HOST, type Playground } from "./playground.ts";
@@ -47,15 +48,18 @@ export interface DemoParts {
   onFatal(error: Error): void;
 }
 
-/** A connection to the front. It connects again, to the front of that time, after its node has stopped. */
+/** A connection to the front. It moves with the front between two requests. `open` has it until close(). */
 class FrontLink implements DemoLink {
   readonly #playground: Playground;
   readonly #userName: string;
+  readonly #open: Set<FrontLink>;
+  #server: Server | undefined = undefined;
   #client: LocalClient | undefined = undefined;
 
-  constructor(playground: Playground, userName: string) {
+  constructor(playground: Playground, userName: string, open: Set<FrontLink>) {
     this.#playground = playground;
     this.#userName = userName;
+    this.#open = open.add(this);
   }
 
   async ask(commands: readonly (readonly string[])[]): Promise<ReplyValue[]> {
@@ -75,13 +79,20 @@ class FrontLink implements DemoLink {
   }
 
   close(): void {
+    this.#open.delete(this);
     this.#client?.close();
   }
 
+  /** A LocalClient has no socket that would end with its node. */
+  onKilled(server: Server): void {
+    if (server === this.#server) this.#client?.close();
+  }
+
   #connect(): LocalClient | undefined {
-    if (this.#client?.hasEnded === false) return this.#client;
-    this.close();
     const { front } = this.#playground;
+    if (front === this.#server && this.#client?.hasEnded === false) return this.#client;
+    this.#client?.close();
+    this.#server = front;
     const user = front.context.users.named(this.#userName);
     this.#client = user && front.localClient(user, PLAYGROUND_HOST, 0, () => undefined);
     return this.#client;
@@ -90,6 +101,7 @@ class FrontLink implements DemoLink {
 
 export class Demo {
   readonly #parts: DemoParts;
+  readonly #links = new Set<FrontLink>();
   #load: DemoLoad | undefined = undefined;
 
   constructor(parts: DemoParts) {
@@ -147,7 +159,7 @@ export class Demo {
       id: Buffer.from(random(LOAD_ID_BYTES)).toString("hex"),
       bounds: BOUNDS,
       clock,
-      connect: () => new FrontLink(playground, userName),
+      connect: () => new FrontLink(playground, userName, this.#links),
       setIdOf: (key) => playground.topology.ownerOf(slotOfName(key, slotHash))?.id ?? "",
       onFatal,
     });
@@ -163,7 +175,8 @@ export class Demo {
       throw new ConsoleError(CONFLICT, "The load measures the failover: start it first.");
     const { port } = set.writer!;
     this.#load.noteKill(set.id, port);
-    playground.kill(port);
+    const killed = playground.kill(port);
+    for (const link of this.#links) link.onKilled(killed);
   }
 
   /** A writer is killed only if its set can replace it. So a node is always left for the page. */

@@ -201,9 +201,9 @@ export class Playground {
 
   /**
    * Ends a node without warning: no handover, no last reply, no sync. Its connections close, and its session at the
-   * ensemble is left to expire. REQUIRES: the node runs.
+   * ensemble is left to expire. Returns its server. REQUIRES: the node runs.
    */
-  kill(port: number): void {
+  kill(port: number): Server {
     const { node, life, coordinator } = this.#nodes.get(port)!;
     this.#nodes.delete(port);
     this.#noteStopping(port, life.end());
@@ -214,6 +214,7 @@ export class Playground {
     node.cutOff();
     this.#chooseFront();
     this.#events.onNodeKilled(port);
+    return node.server;
   }
 
   /** Stops all nodes, one after the other. */

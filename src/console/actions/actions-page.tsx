@@ -98,7 +98,7 @@ function Shares({ sets, onRequest }: SectionProps) {
             </tr>
           </thead>
           <tbody>
-            {sets.map((set, at) => (
+            {sets.map((set) => (
               <tr key={set.id}>
                 <td class="mono">
                   {shortId(set.id)} {set.isDraining && <Badge tone="warn">draining</Badge>}
@@ -109,7 +109,6 @@ function Shares({ sets, onRequest }: SectionProps) {
                     <i
                       style={{
                         width: `${(70 * slotCount(set.slots)) / largest}%`,
-                        background: `var(--series-${(at % 8) + 1})`,
                       }}
                     />
                   </div>
@@ -168,6 +167,7 @@ function ClusterActions() {
   const { sets, isPlain } = cluster;
   return (
     <>
+      <p class="muted">Every action shows its plan first. Nothing happens until you confirm it.</p>
       {problem}
       <HandoverProgress cluster={cluster} followed={handover} />
       {!isPlain && <MoveProgress cluster={cluster} followed={moves} />}
@@ -185,7 +185,6 @@ function ClusterActions() {
           <Shares sets={sets} onRequest={setRequest} />
         )}
       </div>
-      <p class="muted">Every action shows its plan first. Nothing happens until you confirm it.</p>
       {request !== undefined && (
         <PlanDialog request={request} onBegun={onBegun} onClose={() => setRequest(undefined)} />
       )}

@@ -1,4 +1,4 @@
-/** How the page of actions names replica sets and slots. */
+/** How the console names replica sets and slots. */
 import { rangeText, type SlotRange } from "../../base/slot-ranges.ts";
 import type { ActionSet } from "../../http/console/actions-answers.ts";
 

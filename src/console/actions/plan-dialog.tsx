@@ -80,8 +80,8 @@ function MoveSteps({
             <tbody>
               {moves.map(({ source, destination, slots }) => (
                 <tr key={source + destination}>
-                  <td class="mono nowrap">{setName(sets, source)}</td>
-                  <td class="mono nowrap">{setName(sets, destination)}</td>
+                  <td class="mono actions-set">{setName(sets, source)}</td>
+                  <td class="mono actions-set">{setName(sets, destination)}</td>
                   <td class="number">{slotCount(slots)}</td>
                   <td class="mono actions-slots">{slotsText(slots)}</td>
                 </tr>

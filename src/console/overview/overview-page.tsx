@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import type { ConsoleSession } from "../../http/console/answers.ts";
 import type { Overview } from "../../http/console/overview-answer.ts";
 import { call, usePoll, useSession } from "../api.ts";
+import { DemoPanel } from "../demo/demo-panel.tsx";
 import { ageText, countOf, countText } from "../ui/figures.ts";
 import { Badge, Card, Empty, Notice } from "../ui/parts.tsx";
 import { type Concern, concernsOf } from "./attention.ts";
@@ -170,7 +171,8 @@ function Events({
 }
 
 export function OverviewPage() {
-  const kept = keptFor(useSession());
+  const session = useSession();
+  const kept = keptFor(session);
   const [everyMs, setEveryMs] = useState(FIRST_EVERY_MS);
   const { value, error, ageMs } = usePoll((signal) => load(kept, signal), everyMs, [kept.user]);
   if (value === undefined)
@@ -185,6 +187,8 @@ export function OverviewPage() {
   const { colours, samples } = kept;
   return (
     <>
+      {/* It comes first, so that its buttons stay in place when warnings come and go. */}
+      {session.hasDemo && <DemoPanel colours={colours} />}
       {isStale ? (
         <section class="attention bad" aria-label="Attention">
           <div class="attention-head">
