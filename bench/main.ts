@@ -1,6 +1,10 @@
 /**
  * Entry of all load benchmarks: `bench` (against redis-server), `bench cpu`, `bench collections`, `bench ycsb`, `bench large`,
+<<<<<<< HEAD
  * `bench pubsub`, `bench noisy`, `bench cluster`, `bench sets`, `bench forward`, `bench tls`, `bench users`, `bench start`.
+=======
+ * `bench pubsub`, `bench noisy`, `bench cluster`, `bench sets`, `bench forward`, `bench tls`, `bench users`, `bench console`.
+>>>>>>> 7535e567 (console: the overview has its tests, its page of the manual and a benchmark of its cost)
  *
  * Without arguments it runs the canonical comparison. Exit status: 0, or 1 when `--assert` is given and a budget was
  * missed, or when moving slots did harm, or 2 when the benchmark could not run.
@@ -16,6 +20,7 @@ import { moveRate } from "./cluster/move-rate.ts";
 import { COLLECTION_PARTS, type CollectionsOptions, collections } from "./collections.ts";
 import { COLLECTION_COMMANDS } from "./collections-load.ts";
 import { CANONICAL_WORKLOADS, compare } from "./compare/compare.ts";
+import { consoleCost } from "./console.ts";
 import { CELL_NAMES, GROUPS } from "./cpu/cells.ts";
 import { cpu } from "./cpu/cpu.ts";
 import { eviction } from "./eviction.ts";
@@ -864,6 +869,22 @@ withTarget(withCommonOptions(program.command("sets"), "128mb"))
   .action((flags: CommonFlags & { sets?: number; tree?: string }) => {
     const { sets, restSeconds } = { ...SETS_SIZES[sizeOf(flags)], ...flags };
     return run(flags, () => manySets({ ...common(flags), sets, restSeconds, tree: flags.tree }));
+  });
+
+const CONSOLE_SIZES = {
+  full: { sets: [2, 20], rounds: 3, seconds: 30 },
+  quick: { sets: [2], rounds: 1, seconds: 20 },
+  smoke: { sets: [], rounds: 1, seconds: 2 },
+};
+
+withCommonOptions(program.command("console"), "128mb")
+  .description("CPU that open pages of the console cost a server by itself, and nodes of clusters")
+  .option("--sets <counts>", "replica sets of three nodes in each cluster, e.g. 2,20", counts)
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .option("--seconds <s>", "time of one measurement", count)
+  .action((flags: CommonFlags) => {
+    const { sets, rounds, seconds } = { ...CONSOLE_SIZES[sizeOf(flags)], ...flags };
+    return run(flags, () => consoleCost({ ...common(flags), sets, rounds, seconds }));
   });
 
 withCommonOptions(program.command("forward"), "2gb")

@@ -26,6 +26,8 @@ setDefaultTimeout(300_000);
 const ZONES = ["eu-1a", "eu-1b", "<img/src=x>"];
 /** A node that is stopped keeps its session for this long. */
 const SESSION_MS = 20_000;
+/** A busy machine must not cause failovers of its own. */
+const PATIENCE = ["--cluster-writer-timeout", "4000"];
 
 describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a cluster", () => {
   let cluster: DkvCluster;
@@ -45,7 +47,7 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
   const untilWell = () => attention(page).getByText("All is well").waitFor({ timeout: 120_000 });
 
   beforeAll(async () => {
-    const flags = ["--cluster-zookeeper-session-timeout", `${SESSION_MS}`];
+    const flags = ["--cluster-zookeeper-session-timeout", `${SESSION_MS}`, ...PATIENCE];
     const shape = { sets: 2, nodesPerSet: 3, writeQuorum: 2, absent: 6 };
     cluster = await DkvCluster.start({ ...shape, hasHttp: true, flags });
     for (let count = 0; count < 6; count++) launch(cluster.prepare());
@@ -143,7 +145,7 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
   test("a spare is shown with its figures", async () => {
     const spare = cluster.prepare();
     launch(spare);
-    await nodeRow(page, spare.port).getByText("spare").waitFor();
+    await nodeRow(page, spare.port).getByText("spare", { exact: true }).waitFor();
     await nodeRow(page, spare.port).getByText("MiB").first().waitFor();
     await events(page).getByText(`127.0.0.1:${spare.port} joined`).waitFor();
   });

@@ -12,7 +12,9 @@ import { clusterNodeFields } from "./info-replication.ts";
 import type { InfoField } from "./info-text.ts";
 
 /** The commands by which nodes are watched. They are left out, so that watching does not show as load. */
-const WATCHING = COMMANDS.filter(({ name }) => /^(info$|cluster\|)/.test(name)).map(({ id }) => id);
+const WATCHING = COMMANDS.filter(({ name }) => /^(info$|role$|cluster\|)/.test(name)).map(
+  ({ id }) => id,
+);
 
 function workFields({ commands, calls, micros }: Statistics): InfoField[] {
   const watched = (counts: Float64Array) => WATCHING.reduce((sum, id) => sum + counts[id]!, 0);

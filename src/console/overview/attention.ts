@@ -3,6 +3,7 @@
  * share one concern. Text between backticks is a command or a directive.
  */
 import { SLOT_COUNT } from "../../base/slot.ts";
+import { countOf as countSlots } from "../../base/slot-moves.ts";
 import { slotCount } from "../../base/slot-ranges.ts";
 import type {
   NodeFigures,
@@ -151,7 +152,7 @@ const NODE_RULES: readonly Rule<OverviewNode>[] = [
   {
     tone: "warn",
     says: ["is down", "are down"],
-    advice: "Start what is down. `CLUSTER FORGET` removes a node that is gone for good.",
+    advice: "Start dkv there again, or remove a node that is gone for good with `CLUSTER FORGET`.",
     finds: ({ health }) => health === "down",
   },
   {
@@ -326,7 +327,8 @@ function apply<Subject>(
   });
 }
 
-function clusterConcerns({ mode, coordination, sets, nodes, lacks, nodeId }: Overview): Concern[] {
+function clusterConcerns(overview: Overview): Concern[] {
+  const { mode, coordination, sets, nodes, lacks, nodeId } = overview;
   const concerns: Concern[] = [];
   const add = (tone: Concern["tone"], title: string, advice: string) =>
     concerns.push({ tone, title, advice });
@@ -349,6 +351,13 @@ function clusterConcerns({ mode, coordination, sets, nodes, lacks, nodeId }: Ove
       "bad",
       `No set has ${countOf(unowned, "slot")}.`,
       "If this lasts, follow docs/recovery.md.",
+    );
+  const moving = countSlots(overview.moves);
+  if (moving > 0)
+    add(
+      "neutral",
+      `${countOf(moving, "slot")} to move.`,
+      "Clients continue. The map below shows the progress.",
     );
   const running = nodes.filter(({ health }) => health !== "down");
   const versions = [...new Set(running.map(({ version }) => version))].toSorted();

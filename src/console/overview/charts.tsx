@@ -5,21 +5,22 @@ import "uplot/dist/uPlot.min.css";
 import type { Overview } from "../../http/console/overview-answer.ts";
 import { shortId } from "../actions/names.ts";
 import { useTheme } from "../theme.ts";
-import { bytesText, countText, durationText, microsText } from "../ui/figures.ts";
+import { bytesText, countOf, countText, durationText, microsText } from "../ui/figures.ts";
 import type { SetColours } from "./names.ts";
 import {
+  type ChartSample,
   highestOf,
   linesOf,
   type Measure,
   type Measures,
   meanLatency,
-  type Sample,
   sumOf,
 } from "./samples.ts";
 
-const HEIGHT = 96;
+/** overview.css has the same two sizes. */
+const HEIGHT = 84;
+const AXIS_WIDTH = 52;
 const SPAN_SECONDS_MIN = 60;
-const FILLED_LINES_MAX = 3;
 const STEPS = [1, 2, 5];
 const POWERS_OF_TEN = Array.from({ length: 10 }, (_, at) =>
   STEPS.map((it) => it * 10 ** at),
@@ -57,11 +58,8 @@ const KINDS: readonly ChartKind[] = [
     axisText: compact.format,
     whole: (lines) => sumOf(lines.map(({ commands }) => commands)),
     note(overview) {
-      const lines = [...linesOf(overview).values()];
-      const counted = lines.filter(({ commands }) => commands !== undefined).length;
-      if (counted > 0 && counted < lines.length) return `in ${counted} of ${lines.length} sets`;
       const clients = sumOf(allFigures(overview).map((it) => it.clients)) ?? 0;
-      return `${countText(clients)} connected`;
+      return `${countOf(clients, "client")} connected`;
     },
   },
   {
@@ -71,11 +69,8 @@ const KINDS: readonly ChartKind[] = [
     text: latencyText,
     axisText: latencyText,
     whole: meanLatency,
-    note(overview, value) {
-      const sync = highestOf(allFigures(overview).map(({ syncMicros }) => syncMicros));
-      if (value === undefined) return "no commands to time";
-      return `mean work${sync === undefined ? "" : `; a sync ${microsText(sync)}`}`;
-    },
+    note: (_, value) =>
+      value === undefined ? "nothing timed just now" : "mean work, without waits",
   },
   {
     measure: "memory",
@@ -87,7 +82,7 @@ const KINDS: readonly ChartKind[] = [
     note(overview, value) {
       const fullest = allFigures(overview).find(({ memoryBytes }) => memoryBytes === value);
       const budget = fullest ? `of ${roundBytes(fullest.memoryBudgetBytes)}` : "";
-      return overview.nodes.length > 1 ? `${budget}, on the fullest node` : budget;
+      return overview.nodes.length > 1 ? `${budget}, fullest node` : budget;
     },
   },
   {
@@ -128,6 +123,11 @@ interface Pointed {
   readonly value: number;
 }
 
+const spanOf = (from: number, to: number): [number, number] => [
+  Math.min(from, to - SPAN_SECONDS_MIN),
+  to,
+];
+
 /** Returns the distance between the lines of the axis, of which there are three. */
 function stepFor(steps: readonly number[], highest: number): number {
   return steps.find((step) => 2 * step >= 1.05 * highest) ?? highest;
@@ -147,41 +147,30 @@ function pointedIn(plot: UPlot, ids: readonly string[]): Pointed | undefined {
 function optionsOf(kind: ChartKind, ids: readonly string[], colours: SetColours): UPlot.Options {
   const style = getComputedStyle(document.documentElement);
   const colour = (variable: string) => style.getPropertyValue(variable).trim();
-  const axis = {
-    stroke: colour("--muted"),
-    font: "11px system-ui, sans-serif",
-    ticks: { show: false },
-  };
   const lines = ids.map((id): UPlot.Series => {
     const stroke = colour(colours.variableOf(id));
     const fill = `color-mix(in srgb, ${stroke} 9%, transparent)`;
     const points = { show: false, size: 4, fill: stroke, filter: lonePoints };
-    return { stroke, width: 1.5, points, ...(ids.length <= FILLED_LINES_MAX && { fill }) };
+    return { stroke, width: 1.5, points, ...(ids.length === 1 && { fill }) };
   });
   return {
     width: 0,
     height: HEIGHT,
-    padding: [8, 4, 0, 0],
+    padding: [8, 2, 6, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { size: 6 } },
     series: [{}, ...lines],
     scales: {
-      x: { time: false, range: (_, from, to) => [Math.min(from, to - SPAN_SECONDS_MIN), to] },
+      x: { time: false, range: (_, from, to) => spanOf(from, to) },
       y: { range: (_, __, highest) => [0, 2 * stepFor(kind.steps, highest ?? 0)] },
     },
     axes: [
+      { show: false },
       {
-        ...axis,
-        size: 20,
-        space: 60,
-        incrs: [30, 60, 120, 300, 600],
-        grid: { show: false },
-        values: (_, all, __, ___, step) =>
-          all.map((it) => clockText(it * 1000).slice(0, step < 60 ? 8 : 5)),
-      },
-      {
-        ...axis,
-        size: kind.steps === POWERS_OF_TWO ? 54 : 44,
+        stroke: colour("--muted"),
+        font: "11px system-ui, sans-serif",
+        ticks: { show: false },
+        size: AXIS_WIDTH,
         grid: { stroke: colour("--border"), width: 1 },
         splits: (_, __, ___, top) => [0, top / 2, top],
         values: (_, all) => all.map((it) => (it === 0 ? "0" : kind.axisText(it))),
@@ -198,7 +187,7 @@ function lonePoints({ data }: UPlot, line: number): number[] {
 
 interface ChartsProps {
   readonly overview: Overview;
-  readonly samples: readonly Sample[];
+  readonly samples: readonly ChartSample[];
   readonly colours: SetColours;
 }
 
@@ -236,18 +225,31 @@ function Plot({ kind, samples, colours, onPoint }: PlotProps) {
       samples.map(({ lines }) => lines.get(id)?.[kind.measure] ?? null);
     plot.current!.setData([samples.map(({ atSeconds }) => atSeconds), ...ids.map(lineOf)]);
   }, [look, samples]);
+  const [from, to] = spanOf(samples[0]?.atSeconds ?? 0, samples.at(-1)?.atSeconds ?? 0);
   return (
-    <div ref={box} class="chart-plot" role="img" aria-label={`Chart: ${kind.title}, lately`} />
+    <>
+      <div ref={box} class="chart-plot" role="img" aria-label={`Chart: ${kind.title}, lately`} />
+      <p class="chart-times">
+        <span>{clockText(from * 1000)}</span> <span>{clockText(to * 1000)}</span>
+      </p>
+    </>
   );
 }
 
 function Chart({ kind, overview, ...plotted }: ChartsProps & { readonly kind: ChartKind }) {
   const [pointed, setPointed] = useState<Pointed | undefined>(undefined);
   const isKnown = allFigures(overview).length > 0;
-  const now = kind.whole([...linesOf(overview).values()]);
+  const lines = [...linesOf(overview).values()];
+  const now = kind.whole(lines);
+  // A set without commands has no latency, and yet is not missing.
+  const counted = lines.filter(
+    (it) => it[kind.measure === "latency" ? "commands" : kind.measure] !== undefined,
+  ).length;
+  const part =
+    counted > 0 && counted < lines.length ? `only ${counted} of ${lines.length} sets` : undefined;
   const value = pointed?.value ?? now;
   const place = pointed?.setId ? `set ${shortId(pointed.setId)} ` : "";
-  const note = isKnown ? kind.note(overview, now) : "not known";
+  const note = isKnown ? (part ?? kind.note(overview, now)) : "not known";
   const isUnused = kind.measure === "backup" && isKnown && !hasBackup(overview);
   return (
     <section class="card chart" aria-label={kind.title}>
@@ -259,7 +261,7 @@ function Chart({ kind, overview, ...plotted }: ChartsProps & { readonly kind: Ch
       {isUnused ? (
         <p class="chart-unused">
           <span>
-            <code>backup-to</code> names a directory or S3 for it.
+            To get one, set <code>backup-to</code> to a directory or a bucket.
           </span>
         </p>
       ) : (

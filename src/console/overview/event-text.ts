@@ -49,7 +49,7 @@ export function eventText(change: ClusterChange): EventText {
     return {
       label: "Start",
       tone: "neutral",
-      text: "This node started. It knows nothing earlier.",
+      text: "This node started; its list of events begins here.",
     };
   const isOfSets = kind === "formed" || kind === "draining" || kind === "retired";
   const [label, tone, one, several] = isOfSets ? OF_SETS[kind] : OF_NODES[kind];

@@ -35,8 +35,9 @@ const shown = (value: number | undefined, text: (value: number) => string): stri
 
 const COLUMNS: readonly (readonly [head: string, text: (figures: NodeFigures) => string])[] = [
   ["Keys", ({ keys }) => countText(keys)],
-  ["Commands/s", ({ commandsPerSecond }) => shown(commandsPerSecond, countText)],
+  ["Ops/s", ({ commandsPerSecond }) => shown(commandsPerSecond, countText)],
   ["Latency", ({ commandMicros }) => shown(commandMicros, latencyText)],
+  ["Last sync", ({ syncMicros }) => shown(syncMicros, latencyText)],
   ["Clients", ({ clients }) => countText(clients)],
   ["Memory", ({ memoryBytes }) => bytesText(memoryBytes)],
   ["Data", ({ dataBytes }) => bytesText(dataBytes)],
@@ -121,12 +122,13 @@ function NodeTable(props: ListProps) {
   const hasSets = overview.sets.length > 0;
   const hasZones = overview.nodes.some(({ zone }) => zone !== "");
   const columns = overview.lacks.includes("info") ? [] : COLUMNS;
+  const hasVersions = overview.nodes.some(({ version }) => version !== overview.nodes[0]!.version);
   const hasLag = hasSets && columns.length > 0;
   const heads = [hasSets && "Set", "Node", "Role", "Health", hasZones && "Zone"].filter(Boolean);
   const numberHeads = [
-    ...(hasLag ? ["Lag, frames"] : []),
+    ...(hasLag ? ["Lag"] : []),
     ...columns.map(([head]) => head),
-    "Version",
+    ...(hasVersions ? ["Version"] : []),
   ];
   return (
     <Table label="Table of nodes" class="node-table">
@@ -175,7 +177,7 @@ function NodeTable(props: ListProps) {
                   {node.figures ? text(node.figures) : "–"}
                 </td>
               ))}
-              <td class="number muted">{node.version}</td>
+              {hasVersions && <td class="number">{node.version}</td>}
             </tr>
           ))}
         </tbody>
@@ -190,7 +192,7 @@ function TileRow({ node, overview, isStale }: ListProps & { readonly node: Overv
     <li class="tile-row" data-node={node.address}>
       <span class="tile-node">
         <Address node={node} overview={overview} />{" "}
-        <span class="muted" title={node.zone}>
+        <span class="zone muted" title={node.zone}>
           {node.zone}
         </span>
       </span>
@@ -210,7 +212,7 @@ function TileRow({ node, overview, isStale }: ListProps & { readonly node: Overv
 
 function SetTiles(props: ListProps) {
   return (
-    <ul class="tiles">
+    <ul class={props.overview.nodes.some(({ zone }) => zone) ? "tiles zoned" : "tiles"}>
       {groupsOf(props.overview).map((group) => (
         <li key={group.set?.id}>
           <GroupHead group={group} {...props} />

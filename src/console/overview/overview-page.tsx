@@ -11,7 +11,7 @@ import { Charts, clockText } from "./charts.tsx";
 import { eventText } from "./event-text.ts";
 import { SetColours } from "./names.ts";
 import { NodeList } from "./node-list.tsx";
-import { type Sample, sumOf, withSample } from "./samples.ts";
+import { type ChartSample, sumOf, withSample } from "./samples.ts";
 import { SlotMap } from "./slot-map.tsx";
 import "./overview.css";
 
@@ -29,7 +29,7 @@ const LACKS = {
 interface Kept {
   readonly user: string;
   readonly colours: SetColours;
-  samples: readonly Sample[];
+  samples: readonly ChartSample[];
 }
 
 let lastKept: Kept | undefined;
@@ -75,11 +75,13 @@ function shapeText({ mode, sets, nodes, lacks }: Overview): string {
   const isCounted = writers.length >= sets.length && writers.every(({ figures }) => figures);
   const keys = isCounted ? sumOf(writers.map(({ figures }) => figures!.keys)) : undefined;
   const isListed = mode !== "single" && !lacks.includes("cluster|nodes");
+  const versions = new Set(nodes.map(({ version }) => version));
   const parts = [
     MODES[mode],
     mode === "sharded" && isListed && countOf(sets.length, "replica set"),
     isListed && countOf(nodes.length, "node"),
     keys !== undefined && (isListed || mode === "single") && countOf(keys, "key"),
+    versions.size === 1 && `dkv ${nodes[0]!.version}`,
   ];
   return parts.filter(Boolean).join(" · ");
 }

@@ -11,7 +11,7 @@ const INTERVALS_MAX = 2.5;
 export type Measure = "commands" | "latency" | "memory" | "disk" | "backup";
 export type Measures = Readonly<Record<Measure, number | undefined>>;
 
-export interface Sample {
+export interface ChartSample {
   /** On the browser's clock. */
   readonly atSeconds: number;
   /** By set id, which is empty for a server by itself. No entries: a gap. */
@@ -65,7 +65,7 @@ export function linesOf({ sets, nodes, mode }: Overview): Map<string, Measures> 
 }
 
 /** Returns the samples with one more for this answer, if it has new figures. */
-export function withSample(samples: readonly Sample[], overview: Overview, nowMs: number) {
+export function withSample(samples: readonly ChartSample[], overview: Overview, nowMs: number) {
   const atSeconds = (nowMs - (overview.nowMs - overview.askedMs)) / 1000;
   const everySeconds = overview.everyMs / 1000;
   const last = samples.at(-1);

@@ -1,6 +1,7 @@
 /** The 1,024 slots as rows of cells in the colours of their sets, with the moves that wait, run, or have just ended. */
 import { useState } from "preact/hooks";
 import { SLOT_COUNT } from "../../base/slot.ts";
+import { countOf as countSlots } from "../../base/slot-moves.ts";
 import { hasSlot, type SlotRange, slotCount, slotsOf } from "../../base/slot-ranges.ts";
 import type { Overview, OverviewMove } from "../../http/console/overview-answer.ts";
 import { shortId } from "../actions/names.ts";
@@ -97,7 +98,7 @@ function Moves({ overview: { moves, lacks }, colours }: MapProps) {
 
 /** `arrived` are the slots that are marked as just moved. */
 function summaryOf({ moves, movesEtaSeconds }: Overview, arrived: readonly SlotRange[]): string {
-  const count = moves.reduce((sum, { slots }) => sum + slotCount(slots), 0);
+  const count = countSlots(moves);
   const eta = movesEtaSeconds === undefined ? "" : `, about ${durationText(movesEtaSeconds)}`;
   if (count > 0) return `${countOf(count, "slot")} to move${eta}`;
   if (arrived.length > 0)
@@ -140,9 +141,9 @@ export function SlotMap({ overview, colours }: MapProps) {
             key={`${destination}${slots[0]?.start}`}
             class={sentBytes === undefined ? "slots-waiting" : "slots-moving"}
           >
-            <path class="slots-hole" d={squares(slots, 1)} />
+            <path class="slots-hole" d={squares(slots, sentBytes === undefined ? 1.25 : 0)} />
             <path
-              d={squares(slots, sentBytes === undefined ? 2.75 : 1.75)}
+              d={squares(slots, sentBytes === undefined ? 2.25 : 1)}
               style={{ fill: colours.of(destination) }}
             />
           </g>

@@ -136,7 +136,7 @@ export class ClusterHistory {
       const kind = kindOfNodeChange(left.get(id), node);
       const isNew = kind === "back" && !this.#seen.has(id);
       if (kind) changes.push({ kind: isNew ? "joined" : kind, names: [addressOf(node)] });
-      if (node.health !== "fail" || before === after) this.#seen.add(id);
+      if (node.health !== "fail" || (before === after && after.setOf(id))) this.#seen.add(id);
       left.delete(id);
     }
     for (const node of left.values()) {

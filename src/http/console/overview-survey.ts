@@ -36,7 +36,7 @@ export function everyMsFor(nodeCount: number): number {
   return Math.max(EVERY_MS_MIN, nodeCount * EVERY_MS_PER_NODE);
 }
 
-export class NodeSurvey {
+export class FigureSurvey {
   readonly #clock: Clock;
   readonly #onReading: (nodeId: string, reading: NodeReading) => void;
   #nodes = new Map<string, Surveyed>();

@@ -17,7 +17,7 @@ import type { ConsoleCall } from "./call.ts";
 import type { Overview, OverviewNode, OverviewRisk, OverviewSet } from "./overview-answer.ts";
 import { addressOf, ClusterHistory } from "./overview-events.ts";
 import { movesUnderWay, PlannedMoves } from "./overview-moves.ts";
-import { type AskNode, everyMsFor, NodeSurvey } from "./overview-survey.ts";
+import { type AskNode, everyMsFor, FigureSurvey } from "./overview-survey.ts";
 
 type Right = Overview["lacks"][number];
 /** A node as the topology alone shows it. */
@@ -26,7 +26,7 @@ type ListedNode = Omit<OverviewNode, "problem" | "lagFrames" | "isUnheard" | "fi
 /** The state that all pages of one node share. */
 interface Watch {
   readonly history: ClusterHistory;
-  readonly survey: NodeSurvey;
+  readonly survey: FigureSurvey;
   readonly planned: PlannedMoves;
   stop(): void;
 }
@@ -40,7 +40,7 @@ export function watchCluster(context: ServerContext, former?: ServerContext): vo
   const earlier = former && WATCHES.get(former);
   earlier?.stop();
   const history = earlier?.history ?? new ClusterHistory();
-  const survey = new NodeSurvey(clock, (nodeId, { takeover, figures }) => {
+  const survey = new FigureSurvey(clock, (nodeId, { takeover, figures }) => {
     const sinceMs = clock.wallMs() - 1000 * (figures.uptimeSeconds + 1);
     if (takeover !== undefined) history.explain(nodeId, takeover, sinceMs);
   });
@@ -117,7 +117,7 @@ function listsNow(context: ServerContext): { sets: OverviewSet[]; nodes: ListedN
 /** Adds what the nodes have reported. A node that was not asked keeps the health that ZooKeeper gives it. */
 function withReadings(
   nodes: readonly ListedNode[],
-  survey: NodeSurvey | undefined,
+  survey: FigureSurvey | undefined,
 ): OverviewNode[] {
   const writers = nodes.filter(({ role }) => role === "writer");
   const replicas = writers.flatMap(
@@ -197,7 +197,7 @@ export async function overview(call: ConsoleCall): Promise<Overview> {
     nodeId,
     nowMs,
     askedMs: seesFigures ? watch.survey.askedMs : nowMs,
-    everyMs: everyMsFor(shown.length),
+    everyMs: everyMsFor(nodes.length),
     lacks,
     coordination: seesFigures || seesCluster ? coordinationOf(context) : "connected",
     sets: seesCluster ? sets : [],

@@ -1,0 +1,160 @@
+/**
+ * `bench console`: the CPU time that open overview pages cost the node that serves them, and each other node.
+ *
+ * A page is played by its calls, at the interval that the node asks for. Spans without a page, with one and with several
+ * alternate, on a cluster without clients. An idle node is the worst case: each call finds its caches cold.
+ */
+import type { Overview } from "../src/http/console/overview-answer.ts";
+import { ConsoleCalls } from "../test/console/calls.ts";
+import { freePort } from "../test/support/ports.ts";
+import { Zookeeper } from "../test/support/zookeeper.ts";
+import { COPIES, clusterNodeKind, requireZookeeper, until } from "./cluster/groups.ts";
+import {
+  median,
+  Progress,
+  type ServerKind,
+  type ServerProcess,
+  targetKind,
+  Workspace,
+  type WorkspaceOptions,
+} from "./harness.ts";
+import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
+
+const PAGE_COUNTS = [1, 5];
+const PERCENT_MAX = 1;
+
+export interface ConsoleBenchOptions extends WorkspaceOptions {
+  /** The replica sets of three nodes in each cluster. A server by itself is measured, too. */
+  sets: number[];
+  rounds: number;
+  seconds: number;
+  maxmemory: string;
+  out: string | undefined;
+  isLocal: boolean;
+}
+
+/** Percent of one core, at the serving node and at the median of the others. */
+interface Cost {
+  readonly serving: number;
+  readonly other: number;
+}
+
+/** Calls as a page does: again one interval after each answer. */
+async function poll(calls: ConsoleCalls, startMs: number, endMs: number): Promise<void> {
+  for (let waitMs = startMs; performance.now() + waitMs < endMs; ) {
+    await Bun.sleep(waitMs);
+    waitMs = (await calls.call<Overview>("overview")).everyMs;
+  }
+}
+
+async function costOf(
+  nodes: readonly ServerProcess[],
+  seconds: number,
+  pages: (endMs: number) => Promise<void>[],
+): Promise<Cost> {
+  const before = nodes.map((node) => node.cpuSeconds());
+  const startMs = performance.now();
+  await Promise.all([Bun.sleep(1000 * seconds), ...pages(startMs + 1000 * seconds)]);
+  const spanSeconds = (performance.now() - startMs) / 1000;
+  const [serving, ...others] = nodes.map(
+    (node, at) => (100 * (node.cpuSeconds() - before[at]!)) / spanSeconds,
+  );
+  return { serving: serving!, other: others.length === 0 ? 0 : median(others) };
+}
+
+async function startNodes(
+  workspace: Workspace,
+  options: ConsoleBenchOptions,
+  kinds: readonly ServerKind[],
+  httpPort: number,
+) {
+  const nodes: ServerProcess[] = [];
+  for (const [at, kind] of kinds.entries()) {
+    const http = at === 0 ? ["--http-port", `${httpPort}`] : [];
+    const own: ServerKind = { ...kind, commandLine: (it) => [...kind.commandLine(it), ...http] };
+    nodes.push(await workspace.start(own, { fsync: "everysec", maxmemory: options.maxmemory }));
+  }
+  return nodes;
+}
+
+async function measure(
+  workspace: Workspace,
+  options: ConsoleBenchOptions,
+  kinds: readonly ServerKind[],
+) {
+  const httpPort = freePort();
+  const nodes = await startNodes(workspace, options, kinds, httpPort);
+  const calls = new ConsoleCalls(httpPort);
+  const progress = new Progress();
+  let everyMs = 0;
+  await until("every node answers the overview", async () => {
+    await Bun.sleep(everyMs);
+    const overview = await calls.call<Overview>("overview");
+    everyMs = overview.everyMs;
+    const answering = overview.nodes.filter(({ figures, role }) => figures && role !== "spare");
+    return answering.length === nodes.length;
+  });
+  const costWith = (count: number) =>
+    costOf(nodes, options.seconds, (endMs) =>
+      Array.from({ length: count }, (_, at) => poll(calls, (at * everyMs) / count, endMs)),
+    );
+  // The nodes' start, and the first compilation of the console's code, are not measured.
+  await costWith(1);
+  const rounds: Cost[][] = [];
+  for (let round = 1; round <= options.rounds; round++) {
+    progress.show(`${nodes.length} nodes, round ${round}`);
+    rounds.push([]);
+    for (const count of [0, ...PAGE_COUNTS]) rounds.at(-1)!.push(await costWith(count));
+  }
+  progress.done();
+  await Promise.all(nodes.map((node) => node.stop()));
+  const added = (at: number, of: keyof Cost) =>
+    median(rounds.map((it) => it[at + 1]![of] - it[0]![of]));
+  return PAGE_COUNTS.map((pages, at) => ({
+    nodes: nodes.length,
+    pages,
+    everyMs,
+    atRest: median(rounds.map(([rest]) => rest!.serving)),
+    serving: added(at, "serving"),
+    other: added(at, "other"),
+  }));
+}
+
+async function measureSets(workspace: Workspace, options: ConsoleBenchOptions, sets: number) {
+  requireZookeeper();
+  const zookeeper = await Zookeeper.start(1);
+  process.on("exit", () => zookeeper.killNow());
+  const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/dkv`;
+  const kind = () => clusterNodeKind(address, ["--cluster-initial-sets", `${sets}`]);
+  const cells = await measure(workspace, options, Array.from({ length: sets * COPIES }, kind));
+  await zookeeper.stop();
+  return cells;
+}
+
+/** Returns the number of missed budgets. */
+export async function consoleCost(options: ConsoleBenchOptions): Promise<number> {
+  const workspace = await Workspace.open(options);
+  const cells = await measure(workspace, options, [targetKind(undefined)]);
+  for (const sets of options.sets) cells.push(...(await measureSets(workspace, options, sets)));
+  printTable(
+    "Percent of one core",
+    ["nodes", "pages", "asks every", "at rest", "more at the serving node", "more at another"],
+    cells.map(({ nodes, pages, everyMs, atRest, serving, other }) => [
+      ...[`${nodes}`, `${pages}`, `${everyMs / 1000} s`],
+      ...[atRest.toFixed(2), serving.toFixed(2), nodes === 1 ? "" : other.toFixed(2)],
+    ]),
+  );
+  const budgets = cells.map(({ nodes, pages, serving, other }) =>
+    atMost(
+      `nodes ${nodes}, pages ${pages}: percent of a core`,
+      Math.max(serving, other),
+      PERCENT_MAX,
+    ),
+  );
+  const { busyCoresBefore } = workspace;
+  await saveResults(
+    { benchmark: "console", busyCoresBefore, settings: { ...options }, budgets, cells },
+    { path: options.out, isLocal: options.isLocal },
+  );
+  return printBudgets(budgets);
+}
