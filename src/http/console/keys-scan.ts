@@ -4,7 +4,7 @@
  */
 import { z } from "zod";
 import { endSlotOf, firstSlotOf } from "../../base/database.ts";
-import { shardedCluster, WHOLE } from "../../execution/cluster-context.ts";
+import { WHOLE } from "../../execution/cluster-context.ts";
 import { commandNamed } from "../../execution/table/command-table.ts";
 import type { ConsoleReply, CutString } from "./answers.ts";
 import { bytes } from "./base-routes.ts";
@@ -71,9 +71,7 @@ export async function scanKeys(call: ConsoleCall): Promise<ScanAnswer> {
     database: asked.database,
     stringBytesMax: isOfKeys ? undefined : asked.stringBytesMax,
   };
-  // The cursor 0 would scan one set only if a cluster client runs at the browser's address.
-  const beginsCluster = isOfKeys && asked.cursor === "0" && shardedCluster(call.context);
-  let cursor = beginsCluster ? `${WHOLE}` : asked.cursor;
+  let { cursor } = asked;
   const endMs = clock.monotonicMs() + SLICE_MS;
   const batches: ScanBatch[] = [];
   let [examined, found, hidden, byteCount] = [0, 0, 0, 0];
