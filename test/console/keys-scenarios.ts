@@ -24,7 +24,8 @@ export async function sendForm(page: Page, texts: Record<string, string> = {}): 
 
 export async function saveForm(page: Page, texts: Record<string, string> = {}): Promise<void> {
   await sendForm(page, texts);
-  await page.getByRole("dialog").waitFor({ state: "detached" });
+  await page.locator("dialog:not(:has(.notice))").waitFor({ state: "detached" });
+  expect(await page.locator("dialog .notice").allTextContents()).toEqual([]);
 }
 
 export async function editsKey(page: Page, server: HttpServer): Promise<void> {

@@ -9,6 +9,7 @@ import {
   test,
 } from "bun:test";
 import type { Page } from "playwright-core";
+import { countText } from "../../src/base/figures.ts";
 import { bytesOfText } from "../../src/console/bytes.ts";
 import type { BrowsedDatabase } from "../../src/console/keys/database.ts";
 import { hashOfLocation } from "../../src/console/keys/location.ts";
@@ -31,7 +32,46 @@ import { MARKUP, press, saveForm, searchKeys, sendForm } from "./keys-scenarios.
 setDefaultTimeout(1_200_000);
 
 const MILLION = 1_000_000;
+/** A busy machine must not cause a failover. */
+const PATIENCE = ["zookeeper-session", "quorum", "writer"].flatMap((name) => [
+  `--cluster-${name}-timeout`,
+  "20000",
+]);
 const BINARY = "line\r\nbytes \xff\0 \\x41 \xe2\x80\xae";
+
+interface Walk {
+  readonly pages: number;
+  readonly count: number;
+  readonly distinct: number;
+  readonly longest: number;
+  readonly beforeLast: string[];
+}
+
+const FIELDS =
+  "[...document.querySelectorAll('.keys-table td:first-child')].map((cell) => cell.textContent)";
+/** Clicks "Next page" and reads each page's fields. The table is hidden meanwhile, which saves the layout of a million rows. */
+const WALK_TO_THE_END = `(async () => {
+  const bar = document.querySelector("nav[aria-label='Pages of fields']");
+  const next = bar.querySelector("[aria-label='Next page']");
+  const table = document.querySelector(".keys-table");
+  const seen = new Uint8Array(${MILLION});
+  const walk = { pages: 0, count: 0, longest: 0 };
+  table.hidden = true;
+  for (;;) {
+    const fields = ${FIELDS};
+    for (const field of fields) seen[field.slice(1)] = 1;
+    walk.pages++;
+    walk.count += fields.length;
+    walk.longest = Math.max(walk.longest, fields.length);
+    if (next.ariaDisabled === "true") break;
+    walk.beforeLast = fields;
+    next.click();
+    do await new Promise((resolve) => setTimeout(resolve, 10));
+    while (bar.ariaBusy === "true");
+  }
+  table.hidden = false;
+  return { ...walk, distinct: seen.reduce((sum, each) => sum + each, 0) };
+})()`;
 
 let browser: ConsoleBrowser;
 let page: Page;
@@ -262,7 +302,8 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await pressIn("player-200", "Edit");
       await sendForm(page, { Score: "many" });
       await see("not a valid float");
-      await saveForm(page, { Score: "20.05" });
+      await sendForm(page, { Score: "20.05" });
+      await rowWith("20.05").waitFor();
       await look("zset");
       await enter("Filter", "player-29?");
       await pressIn("player-295", "Delete");
@@ -340,29 +381,13 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await see("1,000,000 fields");
       await page.getByLabel("Size of a page").selectOption("1000 a page");
       const bar = page.locator("nav[aria-label='Pages of fields'][aria-busy=false]");
-      const fieldsOf = async (number: number) => {
-        await bar.filter({ hasText: `Page ${number.toLocaleString("en-US")} ·` }).waitFor();
-        return page.evaluate<string[]>(
-          "[...document.querySelectorAll('.keys-table td:first-child')].map((cell) => cell.textContent)",
-        );
-      };
       await bar.filter({ hasText: /1,\d{3} shown/ }).waitFor();
-      const seen = new Set<string>();
-      let [number, count, longest, former] = [1, 0, 0, [] as string[]];
-      for (; ; number++) {
-        const fields = await fieldsOf(number);
-        for (const field of fields) seen.add(field);
-        count += fields.length;
-        longest = Math.max(longest, fields.length);
-        const next = bar.locator("[aria-label='Next page']");
-        if ((await next.getAttribute("aria-disabled")) === "true") break;
-        former = fields;
-        await next.dispatchEvent("click");
-      }
-      expect([seen.size, count]).toEqual([MILLION, MILLION]);
-      expect(longest).toBeLessThan(2000);
+      const walk = await page.evaluate<Walk>(WALK_TO_THE_END);
+      expect(walk).toMatchObject({ distinct: MILLION, count: MILLION });
+      expect(walk.longest).toBeLessThan(2000);
       await bar.locator("[aria-label='Previous page']").click();
-      expect(await fieldsOf(number - 1)).toEqual(former);
+      await bar.filter({ hasText: `Page ${countText(walk.pages - 1)} ·` }).waitFor();
+      expect(await page.evaluate<string[]>(FIELDS)).toEqual(walk.beforeLast);
       const session = await page.context().newCDPSession(page);
       await session.send("HeapProfiler.collectGarbage");
       expect((await session.send("Runtime.getHeapUsage")).usedSize).toBeLessThan(40 * 2 ** 20);
@@ -397,6 +422,7 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       nodesPerSet: 2,
       writeQuorum: 2,
       hasHttp: true,
+      flags: PATIENCE,
     });
     try {
       const keys = numbered(500, "k");
@@ -405,10 +431,13 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       );
       expect(writers.size).toBe(2);
       const node = cluster.nodes.find((each) => !writers.has(each))!;
-      // A cluster client at the browser's address must not narrow the search to one set.
+      // A cluster client at the browser's address must not narrow the search or the count to one set.
       await node.ask("CLUSTER", "SLOTS");
       const database = databaseAt(node.httpPort);
-      await database.run(keys.map((key) => ["HSET", key, "f", "v"]));
+      await until("all keys are written", async () => {
+        const replies = await database.run(keys.map((key) => ["HSET", key, "f", "v"]));
+        return replies.every((reply) => typeof reply === "number");
+      });
       const found = (await pagesOf(keySource(database, "k*", "hash"), 100)).flat();
       expect(found.map(({ key }) => key).sort()).toEqual(keys.toSorted());
       await database.read(["ACL", "SETUSER", "editor", "on", ">word", "~k*", "+@read", "+@write"]);

@@ -17,6 +17,7 @@ import {
 import type { KeyTypeName } from "./location.ts";
 import { PagerBar, PagerStatus, usePager } from "./paging.tsx";
 import { type BrowsedKey, type ElementRow, elementSource, placeOf } from "./sources.ts";
+import { scoreText } from "./spelling.ts";
 import { Preview, StringViewer } from "./string-views.tsx";
 
 const PAGE_SIZES = [50, 200, 1000];
@@ -114,7 +115,7 @@ function Row(props: RowProps) {
           <EntryFields key={row.place} {...props} />
         </td>
       )}
-      {type === "zset" && <td class="number mono">{row.score}</td>}
+      {type === "zset" && <td class="number mono">{scoreText(row.score!)}</td>}
       {type === "hash" && (
         <td class="number">
           <Button

@@ -21,7 +21,7 @@ import {
 } from "./edits.ts";
 import { KEY_TYPES, type KeyTypeName } from "./location.ts";
 import type { BrowsedKey, KeyFacts } from "./sources.ts";
-import { ttlMsOf } from "./spelling.ts";
+import { scoreText, ttlMsOf } from "./spelling.ts";
 import { Preview } from "./string-views.tsx";
 
 export const ELEMENT_NOUNS: Readonly<Record<KeyTypeName, string>> = {
@@ -201,7 +201,7 @@ export async function changeForm(target: BrowsedKey, shown: ShownElement): Promi
   const initials: Record<string, string | undefined> = {
     member: row.name?.bytes,
     value: row.value?.bytes,
-    score: row.score,
+    score: row.score && scoreText(row.score),
   };
   const fields = ELEMENT_FIELDS[type].filter((field) => field !== FIELD);
   return {

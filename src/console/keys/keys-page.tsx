@@ -126,8 +126,8 @@ function Search({ at, pager, again }: SearchProps) {
   );
 }
 
-/** Gives the focus a place when its element has gone: the key was deleted, or a narrow window has changed sides. */
-function useFocusRescue(key: string | undefined) {
+/** Scrolls to a key that was opened. Gives the focus a place if its element has gone, as when a narrow window changes sides. */
+function useKeyInView(key: string | undefined) {
   const root = useRef<HTMLDivElement>(null);
   const former = useRef(key);
   useEffect(() => {
@@ -136,6 +136,8 @@ function useFocusRescue(key: string | undefined) {
     const place = key === undefined ? ".keys-search input" : ".keys-open h2";
     if (isLost && former.current !== key) root.current!.querySelector<HTMLElement>(place)?.focus();
     former.current = key;
+    root.current!.querySelector("[aria-current=true]")?.scrollIntoView({ block: "nearest" });
+    if (key !== undefined) scrollTo(0, 0);
   }, [key]);
   return root;
 }
@@ -178,7 +180,7 @@ export function KeysPage() {
     </Button>
   );
   return (
-    <div ref={useFocusRescue(key)} class={key === undefined ? "keys" : "keys has-key"}>
+    <div ref={useKeyInView(key)} class={key === undefined ? "keys" : "keys has-key"}>
       <Card class="stack keys-tight keys-side" title={title} actions={create}>
         <Search at={at} pager={pager} again={() => setRound(round + 1)} />
       </Card>

@@ -84,6 +84,10 @@ export function indentJson(bytes: string): string | undefined {
   return showLines(indented);
 }
 
+/** The shortest digits that mean the same number: 20.1 for the 20.100000000000001 of Redis 7.0. */
+export const scoreText = (score: string): string =>
+  Number.isFinite(Number(score)) ? `${Number(score)}` : score;
+
 const UNIT_MS: Readonly<Record<string, number>> = {
   ms: 1,
   s: 1000,
