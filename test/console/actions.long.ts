@@ -170,7 +170,11 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
     expect(await calls.run([`ACL SETUSER reader ${rights}`])).toEqual(["OK"]);
     await logIn(page, "reader", "secret");
     const { id, writer, replicas } = (await sets())[0]!;
-    const buttons = { failover: replicas[0]!.address, rebalance: "Plan a", drain: "Drain set" };
+    const buttons = {
+      failover: replicas[0]!.address,
+      rebalance: "Plan a",
+      drain: `Drain set ${id.slice(0, 8)}`,
+    };
     for (const [command, name] of Object.entries(buttons)) {
       await press(page, name);
       await shows(
