@@ -131,6 +131,8 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
       .getByText(/^[1-9]\d* of \d+ slots$/)
       .first()
       .waitFor();
+    // The rest must not arrive before the abort, however slow the browser is.
+    await setRate("100");
     await page.reload();
     await shows(page, "Slots are moving");
     expect(await totals()).toEqual(planned);

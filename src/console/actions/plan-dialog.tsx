@@ -12,7 +12,7 @@ import type {
 import { CallError, call, messageOf } from "../api.ts";
 import { countOf } from "../ui/figures.ts";
 import { Button, Dialog, Notice, Table } from "../ui/parts.tsx";
-import { setName, shortId, slotsText } from "./names.ts";
+import { shortId, slotsText } from "./names.ts";
 
 const TITLES = { handover: "Hand over", rebalance: "Rebalance", drain: "Drain" } as const;
 
@@ -49,6 +49,15 @@ function HandoverSteps({ plan: { set, successor, lag } }: { readonly plan: Hando
   );
 }
 
+function SetCell({ sets, id }: { readonly sets: MovePlan["sets"]; readonly id: string }) {
+  return (
+    <td class="mono nowrap">
+      {shortId(id)}{" "}
+      <span class="actions-writer muted">{sets.find((set) => set.id === id)?.writer?.address}</span>
+    </td>
+  );
+}
+
 function MoveSteps({
   plan,
   drainedId,
@@ -80,8 +89,8 @@ function MoveSteps({
             <tbody>
               {moves.map(({ source, destination, slots }) => (
                 <tr key={source + destination}>
-                  <td class="mono actions-set">{setName(sets, source)}</td>
-                  <td class="mono actions-set">{setName(sets, destination)}</td>
+                  <SetCell sets={sets} id={source} />
+                  <SetCell sets={sets} id={destination} />
                   <td class="number">{slotCount(slots)}</td>
                   <td class="mono actions-slots">{slotsText(slots)}</td>
                 </tr>

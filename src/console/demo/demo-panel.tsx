@@ -96,7 +96,7 @@ function Explanation() {
       <p>
         The clients are connected to a replica, which forwards each write. The count reads every
         answered key <code>demo:N</code> from the writers and compares its value. Delete one, count
-        again, and it shows as lost. <code>npm run cluster</code> has processes for a real kill -9.
+        again, and it shows as lost. <code>npm run cluster</code> has real processes to kill.
       </p>
     </details>
   );
