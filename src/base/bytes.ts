@@ -77,9 +77,7 @@ const sliceOf = Uint8Array.prototype.slice;
 /** A copy of its own memory. A Buffer's slice() is a view, and every Buffer is a Uint8Array. */
 export const copyOf = (bytes: Uint8Array): Uint8Array => sliceOf.call(bytes);
 
-/** The console imports this file through slot.ts, and a browser has no Buffer. */
-const bufferPrototype = globalThis.Buffer?.prototype;
-const bufferCopy = bufferPrototype?.copy;
+const bufferCopy = Buffer.prototype.copy;
 
 /** Copies from[start, end) to `to` at `toStart`, without a view. The time is flat up to 256 bytes, and half as long from a Buffer. */
 export const copyBytes = (
@@ -109,7 +107,7 @@ export const copyFewBytes = (
   else for (let at = start, toAt = toStart; at < end; at++) to[toAt++] = from[at]!;
 };
 
-const bufferText = bufferPrototype?.toString;
+const bufferText = Buffer.prototype.toString;
 
 /** bytes[start, end) as a string with one character per byte. */
 export const latin1Of = (bytes: Uint8Array, start: number, end: number): string =>

@@ -13,8 +13,8 @@
  * (https://redis.io/docs/latest/operate/oss_and_stack/reference/cluster-spec/#hash-tags).
  *
  * Hot: slicing-by-4 costs 9 ns for a 16-byte key, a byte-wise table 14 ns.
+ * The console's page imports this file, so it imports nothing that needs Buffer.
  */
-import { wordAt } from "./bytes.ts";
 
 export const SLOT_COUNT = 1024;
 
@@ -50,7 +50,7 @@ export const crc32 = (bytes: Uint8Array, start: number, end: number): number => 
   let crc = -1;
   let i = start;
   for (; i + 4 <= end; i += 4) {
-    crc ^= wordAt(bytes, i);
+    crc ^= bytes[i]! | (bytes[i + 1]! << 8) | (bytes[i + 2]! << 16) | (bytes[i + 3]! << 24);
     crc =
       TABLES[768 + (crc & 0xff)]! ^
       TABLES[512 + ((crc >>> 8) & 0xff)]! ^
