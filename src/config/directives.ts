@@ -72,9 +72,9 @@ const NETWORK = {
     default: "",
     help: "Addresses to listen on for HTTP. Empty: those of `bind`.",
   }),
-  "http-console": fixed("network", yesNo(), {
-    default: "yes",
-    help: "Serve the console, a page for browsers, under /console/ on `http-port`.",
+  "http-console": fixed("network", choice("auto", "yes", "no"), {
+    default: "auto",
+    help: "Serve the console, a page for browsers that runs commands, under /console/ on `http-port`. `auto`: unless `port` is 0, or `http-bind` reaches further than `bind`.",
   }),
 };
 

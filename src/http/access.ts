@@ -19,27 +19,35 @@ const PROTECTED = PROTECTED_MODE_REPLY.toString().slice(1).trimEnd();
 
 /** `localhost` or an address, with or without a port. */
 const LOCAL_HOST = /^(localhost|[\d.]+|\[[\da-f:.]+\])(:\d+)?$/i;
-export const FOREIGN_HOST =
-  "DENIED no password is set, so the URL must name localhost or an IP address: use one, or set requirepass or protected-mode no";
+const NEEDS_ADDRESS =
+  "DENIED no password is set, so the URL must name localhost or an IP address: use one, or set requirepass";
+export const FOREIGN_HOST = `${NEEDS_ADDRESS} or protected-mode no`;
 
 /**
  * Returns whether the request may come from a web page of another site, whose name now resolves to this machine (DNS rebinding).
  * This matters only if protected mode is the sole protection.
  */
 export function isForeign(users: Users, headers: Headers): boolean {
-  if (!users.isProtected) return false;
+  return users.isProtected && hasForeignHost(headers);
+}
+
+function hasForeignHost(headers: Headers): boolean {
   const host = headers.get("host");
   return host !== null && !LOCAL_HOST.test(host);
 }
 
-/** Returns the response for a request from another machine or another site, while protected mode is the sole protection. */
+/**
+ * Returns the response for a caller that the console refuses while `default` needs no password. Another site is refused also
+ * without protected mode: it could run every command, which it cannot on the port for RESP.
+ */
 export function refuseStranger(
   { users }: ServerContext,
   headers: Headers,
   remoteAddress: string,
 ): Response | undefined {
   if (users.isProtected && !isLoopback(remoteAddress)) return textResponse(403, PROTECTED);
-  return isForeign(users, headers) ? textResponse(403, FOREIGN_HOST) : undefined;
+  const isOfOtherSite = users.newcomer !== NO_USER && hasForeignHost(headers);
+  return isOfOtherSite ? textResponse(403, NEEDS_ADDRESS) : undefined;
 }
 
 /** Returns name and password, with one character per byte. */

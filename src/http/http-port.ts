@@ -32,12 +32,13 @@ import {
 import { clusterView } from "./cluster-view.ts";
 import type { ConsoleRoutes } from "./console/call.ts";
 import { watchCluster } from "./console/overview.ts";
+import { whyConsoleIsOff } from "./console/switch.ts";
 import type { WebConsole } from "./console/web-console.ts";
 import { KEY_ROUTES, whyAmbiguous } from "./key-paths.ts";
 import { decodeKey, serveKv } from "./kv-interface.ts";
 import { LOADING_TEXT, Metrics } from "./metrics.ts";
 import { whyNotReady } from "./readiness.ts";
-import { errorResponse, textResponse } from "./text-response.ts";
+import { errorResponse, STOPPING, textResponse } from "./text-response.ts";
 
 export interface HttpPortOptions {
   readonly config: Config;
@@ -66,7 +67,6 @@ const KV_PREFIX = "/kv/";
 const CONSOLE_PREFIX = "/console/";
 const PAGES: ReadonlySet<string> = new Set(["/", "/metrics", "/cluster"]);
 const LOADING = "LOADING dkv is loading the dataset in memory";
-const STOPPING = "LOADING the server is stopping";
 const INDEX = `/metrics   /cluster   /kv/<key>   /livez   /readyz`;
 
 /** Returns the path of a URL. The runtime gives absolute URLs, except for HTTP/1.0 requests without a host. */
@@ -86,6 +86,7 @@ export class HttpPort {
   readonly #options: HttpPortOptions;
   readonly #listeners: readonly (Bun.Server<undefined> | RenewedListener)[];
   readonly #metrics: Metrics;
+  readonly #whyNoConsole: string | undefined;
   #server: Server | undefined = undefined;
   #console: Promise<WebConsole> | undefined = undefined;
   #isStopping = false;
@@ -97,6 +98,7 @@ export class HttpPort {
     this.#options = options;
     const { config, clock, logger, tls } = options;
     this.#metrics = new Metrics(tls);
+    this.#whyNoConsole = whyConsoleIsOff(config);
     const port = config.get("http-port");
     const own = config.get("http-bind");
     const bind = own.length === 0 ? config.get("bind") : own;
@@ -115,8 +117,7 @@ export class HttpPort {
 
   /** Starts to answer requests about the node, once it has recovered. */
   serve(server: Server): void {
-    if (this.#options.config.get("http-console"))
-      watchCluster(server.context, this.#server?.context);
+    if (this.#whyNoConsole === undefined) watchCluster(server.context, this.#server?.context);
     this.#server = server;
   }
 
@@ -163,12 +164,10 @@ export class HttpPort {
     const path = pathOf(request.url);
     const probe = this.#probe(path);
     if (probe !== undefined) return probe;
-    if (this.#options.config.get("http-console")) {
-      if (path.startsWith(CONSOLE_PREFIX)) return this.#serveConsole(path, request, caller);
-      // The address is relative, since a proxy may have a prefix.
-      if (leadsToConsole(path, request))
-        return textResponse(302, CONSOLE_PREFIX, { location: "console/", vary: "accept" });
-    }
+    if (path.startsWith(CONSOLE_PREFIX)) return this.#serveConsole(path, request, caller);
+    // The address is relative, since a proxy may have a prefix. With `auto` the page says why the console is off.
+    if (leadsToConsole(path, request) && this.#options.config.get("http-console") !== "no")
+      return textResponse(302, CONSOLE_PREFIX, { location: "console/", vary: "accept" });
     const server = this.#server;
     const waiting = this.#waitForUsers();
     if (waiting !== undefined) return waiting.then(() => this.#answer(request, caller));
@@ -200,7 +199,7 @@ export class HttpPort {
   }
 
   async #serveConsole(path: string, request: Request, caller: Caller): Promise<Response> {
-    const { logger, demoRoutes } = this.#options;
+    if (this.#whyNoConsole !== undefined) return textResponse(404, this.#whyNoConsole);
     const { headers } = request;
     const admit = async () => {
       for (let wait = this.#waitForUsers(); wait !== undefined; wait = this.#waitForUsers())
@@ -215,12 +214,12 @@ export class HttpPort {
     const refuse = () =>
       this.#server && refuseStranger(this.#server.context, headers, caller.address);
     this.#console ??= import("./console/web-console.ts").then(
-      ({ WebConsole }) => new WebConsole(logger, demoRoutes),
+      ({ WebConsole }) => new WebConsole(this.#options),
     );
     this.#active++;
     try {
       const name = path.slice(CONSOLE_PREFIX.length).split("?", 1)[0]!;
-      const gate = { ...caller, admit, refuseStranger: refuse };
+      const gate = { ...caller, admit, refuseStranger: refuse, isStopping: () => this.#isStopping };
       return await (await this.#console).answer(name, request, gate);
     } finally {
       this.#active--;

@@ -1,5 +1,7 @@
 /** Responses with one line of text. An error starts with its word in Redis, so that programs can read it, too. */
 
+export const STOPPING = "LOADING the server is stopping";
+
 export function textResponse(
   status: number,
   text: string,

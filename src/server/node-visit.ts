@@ -3,10 +3,11 @@
  * as a unit over the peer port, so it concerns that node alone and is never passed on.
  *
  * The other node takes the names of commands as they come, and lends a session for one unit. So this side applies
- * `rename-command`, and the caller must not send a command that changes the connection. Both sides check the user's rights.
+ * `rename-command`, and the caller must not send a command with `changesConnection` or `trustsNodes`. Both sides check the user's rights.
  */
 import { SLOT_COUNT } from "../base/slot.ts";
 import type { Topology, TopologyNode } from "../cluster/topology.ts";
+import { denialText } from "../execution/access/denials.ts";
 import type { User } from "../execution/access/user.ts";
 import { shardedCluster, WHOLE } from "../execution/cluster-context.ts";
 import { unknownCommand } from "../execution/error-text.ts";
@@ -28,7 +29,6 @@ export interface NodeVisitParts {
   readonly context: ServerContext;
   readonly forwarder: Pick<Forwarder, "forward">;
   readonly to: TopologyNode;
-  readonly user: User;
   /** The client's address, for the other node's logs. */
   readonly address: string;
   readonly database: number;
@@ -58,26 +58,27 @@ export class NodeVisit {
   }
 
   /** Returns the reply in RESP2. REQUIRES: the command before it has its reply. */
-  async run(given: Request): Promise<Buffer> {
-    const { context, user } = this.#parts;
+  async run(given: Request, user: User): Promise<Buffer> {
+    const { context } = this.#parts;
     const request = context.commandNames.restore(given);
     if (request === undefined) return errorReply(unknownCommand({ request: given }));
     const spec = commandOf(request);
     // The other node has the error for these, and runs nothing.
     if (spec === undefined || !spec.acceptsArity(request.count))
-      return await this.#send(undefined, PLAIN_SLOT, encodeRequest(request));
+      return await this.#send(user, undefined, PLAIN_SLOT, encodeRequest(request));
     // The other node allows a few commands to all users, because routing sends them in place of others.
-    if (user.denialOf(spec, request)?.reason === "command") {
-      context.statistics.denied.command++;
-      return errorReply(`NOPERM this user has no permissions to run the '${spec.name}' command`);
+    const denial = user.denialOf(spec, request);
+    if (denial !== undefined && (denial.reason === "command" || spec.isScript)) {
+      context.statistics.denied[denial.reason]++;
+      return errorReply(denialText("client", spec, denial));
     }
     if (shardedCluster(context) === undefined)
-      return await this.#send(spec, PLAIN_SLOT, encodeRequest(request));
+      return await this.#send(user, spec, PLAIN_SLOT, encodeRequest(request));
     if (spec.name === "scan" && /^\d{1,15}$/.test(request.latin1(1)))
-      return await this.#scan(spec, request);
+      return await this.#scan(user, spec, request);
     const hash = context.config.get("cluster-slot-hash");
     const slot = spec.hasKeys ? Math.max(0, slotOfKeys(spec, request, hash)) : 0;
-    return await this.#send(spec, slot, encodeRequest(request));
+    return await this.#send(user, spec, slot, encodeRequest(request));
   }
 
   /** Ends a long script of this client at the other node. */
@@ -88,13 +89,13 @@ export class NodeVisit {
   }
 
   /** A node answers another node's SCAN only within its own slots (routing/cluster-keys.ts), so the cursor skips the others. */
-  async #scan(spec: CommandSpec, request: Request): Promise<Buffer> {
+  async #scan(user: User, spec: CommandSpec, request: Request): Promise<Buffer> {
     const { context, to } = this.#parts;
     const topology = context.cluster!.topology.value;
     const position = ownPosition(topology, to.id, Number(request.latin1(1)) % WHOLE);
     if (position === undefined) return pageReply(0, NO_KEYS);
     const bytes = encodeReplacing(request, new Map([[1, `${position}`]]));
-    const reply = await this.#send(spec, Math.floor(position / SLOT_POSITIONS), [bytes]);
+    const reply = await this.#send(user, spec, Math.floor(position / SLOT_POSITIONS), [bytes]);
     if (reply[0] !== ASTERISK) return reply;
     const [cursor, keys] = elementsOf(reply);
     const given = Number(bulkOf(cursor!).toString("latin1"));
@@ -102,8 +103,13 @@ export class NodeVisit {
     return pageReply(next === 0 ? 0 : (ownPosition(topology, to.id, next) ?? 0), keys!);
   }
 
-  async #send(spec: CommandSpec | undefined, slot: number, bytes: Buffer[]): Promise<Buffer> {
-    const { context, forwarder, to, id, user, address, database } = this.#parts;
+  async #send(
+    user: User,
+    spec: CommandSpec | undefined,
+    slot: number,
+    bytes: Buffer[],
+  ): Promise<Buffer> {
+    const { context, forwarder, to, id, address, database } = this.#parts;
     const version = context.users.lease.usersVersion;
     const outcome = await new Promise<ForwardOutcome>((settle) =>
       askNode(forwarder, to, {

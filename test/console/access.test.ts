@@ -1,7 +1,11 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { connect } from "node:net";
+import { text } from "node:stream/consumers";
+import { Config } from "../../src/config/config.ts";
+import { whyConsoleIsOff } from "../../src/http/console/switch.ts";
 import { HttpServer } from "../http/http-server.ts";
 import { until } from "../support/dkv-cluster.ts";
-import { ConsoleCalls, errorWith } from "./calls.ts";
+import { ConsoleCalls, errorWith, openHttpPort } from "./calls.ts";
 
 let server: HttpServer;
 let open: ConsoleCalls;
@@ -14,6 +18,15 @@ afterAll(() => server.stop());
 
 const blockedCount = async () =>
   /total_blocking_keys:(\d+)/.exec(`${await server.ask("INFO", "clients")}`)![1];
+
+/** Sends the head of a call, on a connection that reads nothing yet. */
+function beginCall({ headers }: ConsoleCalls, name: string, bodyBytes: number) {
+  const all = { ...headers, host: "127.0.0.1", connection: "close", "content-length": bodyBytes };
+  const lines = Object.entries(all).map((header) => `${header.join(": ")}\r\n`);
+  const socket = connect(server.httpPort, "127.0.0.1").pause();
+  socket.write(`POST /console/api/${name} HTTP/1.1\r\n${lines.join("")}\r\n`);
+  return socket;
+}
 
 describe("the page", () => {
   test("a browser is sent to it by a relative address, and curl gets the index", async () => {
@@ -40,19 +53,43 @@ describe("the page", () => {
       headers: { "accept-encoding": "identity" },
     });
     expect(script).toMatch(/\/\*! preact\s+The MIT License[\s\S]*\/\*! uplot\s+The MIT License/);
+    expect(/\bBuffer\.|\bprocess\.env/.exec(script)?.[0]).toBeUndefined();
     expect(await server.text("/console/main.js")).toBe(script);
     expect((await server.fetch("/console/main.tsx")).status).toBe(404);
     expect((await server.fetch("/console/", { method: "POST" })).status).toBe(405);
   });
 
-  test("http-console no removes the page and its calls", async () => {
-    const without = await HttpServer.start("--http-console", "no");
+  test.each([
+    ["", undefined],
+    ["--http-bind 0.0.0.0 ::1", undefined],
+    ["--bind 192.0.2.1 --http-bind 192.0.2.1 127.0.0.1", undefined],
+    ["--bind 127.0.0.1 --http-bind *", "http-bind"],
+    ["--bind 192.0.2.1 --http-bind 192.0.2.1 -192.0.2.2", "http-bind"],
+    ["--bind * --http-bind ::*", "http-bind"],
+    ["--bind 127.0.0.1 --http-bind * --http-console yes", undefined],
+    ["--port 0 --unixsocket dkv.sock", "port 0"],
+    ["--port 0 --tls-port 6379 --tls-cert-file a --tls-key-file b --tls-ca-cert-file c", "port 0"],
+    ["--port 0 --unixsocket dkv.sock --http-console yes", undefined],
+    ["--http-console no", "http-console is no"],
+  ])("with '%s' the reason for no console is %p", (flags, reason) => {
+    const config = Config.load({ argv: flags.split(" ").filter(Boolean), environment: {} });
+    expect(whyConsoleIsOff(config)).toEqual(reason && expect.stringContaining(reason));
+  });
+
+  test("a console that is off has no calls, and its page says how to turn it on", async () => {
+    const argv = ["--port", "0", "--unixsocket", "dkv.sock"];
+    const http = openHttpPort(...argv);
     try {
-      expect((await without.fetch("/console/")).status).toBe(404);
-      expect((await new ConsoleCalls(without.httpPort).post("session")).status).toBe(404);
-      expect(await without.text("/", { headers: { accept: "text/html" } })).toStartWith("/metrics");
+      const page = await fetch(`http://127.0.0.1:${http.port}/`, {
+        headers: { accept: "text/html" },
+      });
+      expect([page.status, await page.text()]).toEqual([
+        404,
+        expect.stringContaining("http-console yes"),
+      ]);
+      expect((await new ConsoleCalls(http.port).post("session")).status).toBe(404);
     } finally {
-      await without.stop();
+      await http.stop();
     }
   });
 });
@@ -103,6 +140,26 @@ describe("access", () => {
     ).toBe(401);
   });
 
+  test("without a password another site is refused, also without protected mode", async () => {
+    await server.ask("CONFIG", "SET", "protected-mode", "no");
+    const headers = { ...open.headers, host: "elsewhere.example" };
+    const { status } = await open.post("run", write, { headers });
+    await server.ask("CONFIG", "SET", "protected-mode", "yes");
+    expect(status).toBe(403);
+  });
+
+  test("a call fails if its user loses the password while the body arrives", async () => {
+    await server.ask("ACL", "SETUSER", "slow", "on", ">word", "~*", "+set");
+    const slow = new ConsoleCalls(server.httpPort, "slow:word");
+    const body = JSON.stringify(write);
+    const socket = beginCall(slow, "run", body.length);
+    await new Promise((resolve) => socket.write(body.slice(0, 1), resolve));
+    await slow.call("session");
+    await server.ask("ACL", "SETUSER", "slow", "resetpass");
+    socket.write(body.slice(1));
+    expect(await text(socket)).toStartWith("HTTP/1.1 401");
+  });
+
   test("with a password the calls need it, and any host name is served", async () => {
     await server.ask("CONFIG", "SET", "requirepass", "secret");
     const admin = new ConsoleCalls(server.httpPort, "default:secret");
@@ -142,9 +199,39 @@ describe("the route run", () => {
     ["no commands", "{}", 400],
     ["a command without words", '{"commands":[[]]}', 400],
     ["a character that is no byte", '{"commands":[["GET","€"]]}', 400],
+    ["a body with too many values", `{"commands":[[${"0,".repeat(100_000)}0]]}`, 413],
     ["a body that is too long", " ".repeat(8 * 1024 * 1024 + 1), 413],
   ])("%s is refused", async (_, body, status) => {
     expect((await open.post("run", {}, { body, keepalive: false })).status).toBe(status);
+  });
+
+  test("commas in a string are no values", async () => {
+    const value = '\\",'.repeat(110_000);
+    expect(await open.run([`ECHO ${value}`])).toEqual([value]);
+  });
+
+  test("run-at multiplies no command", async () => {
+    const { nodeId } = await open.call<{ nodeId: string }>("session");
+    const at = (word: string, ...nodeIds: string[]) =>
+      open.call("run-at", { command: ["ECHO", word], nodeIds });
+    expect(await at("a", nodeId, "other")).toEqual(["a", errorWith("no such node")]);
+    await expect(at("a", nodeId, nodeId)).rejects.toThrow("named twice");
+    await expect(at("a".repeat(5000), nodeId)).rejects.toThrow("too long");
+  });
+
+  test("an answer that is not read holds back long calls, until its browser goes away", async () => {
+    // In JSON a zero byte has six characters.
+    await open.run([`SETRANGE zeros ${7 << 20} x`]);
+    const body = JSON.stringify({ commands: [["GET", "zeros"]] });
+    const socket = beginCall(open, "run", body.length);
+    socket.write(body);
+    const long = async () => (await open.run(["GETRANGE zeros 0 99999"]))[0];
+    await until("long calls are refused", async () => typeof (await long()) !== "string");
+    expect(await long()).toEqual(errorWith("too much memory"));
+    expect(await open.run(["DEL none"])).toEqual([0]);
+    socket.destroy();
+    await until("they pass again", async () => typeof (await long()) === "string");
+    await open.run(["DEL zeros"]);
   });
 
   test("a name that is no route is not found", async () => {
@@ -203,6 +290,7 @@ describe("the route lines", () => {
       ],
     });
     await expect(lines('GET "a')).rejects.toThrow("close each quote");
+    await expect(lines(`DEL${" a".repeat(100_000)}`)).rejects.toThrow("413");
   });
 
   test("a drastic command runs only when it is confirmed, however it is spelled", async () => {

@@ -1,6 +1,24 @@
 /** Calls to the console's routes, as its page makes them. */
 import { expect } from "bun:test";
+import { SystemClock } from "../../src/base/clock.ts";
+import { createLogger } from "../../src/base/logger.ts";
+import { Config } from "../../src/config/config.ts";
 import type { ConsoleReply, RunOptions } from "../../src/http/console/answers.ts";
+import { HttpPort } from "../../src/http/http-port.ts";
+import { freePort } from "../support/ports.ts";
+
+/** Opens an HTTP port in this process. It has no server yet. */
+export function openHttpPort(...flags: string[]): HttpPort {
+  const argv = ["--bind", "127.0.0.1", "--http-port", `${freePort()}`, ...flags];
+  return new HttpPort({
+    config: Config.load({ argv, environment: {} }),
+    clock: new SystemClock(),
+    logger: createLogger({ level: "nothing", file: "" }),
+    onFatal: (error) => {
+      throw error;
+    },
+  });
+}
 
 export class ConsoleCalls {
   readonly #origin: string;

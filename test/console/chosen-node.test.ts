@@ -1,15 +1,13 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { SystemClock } from "../../src/base/clock.ts";
-import { createLogger } from "../../src/base/logger.ts";
-import { Config } from "../../src/config/config.ts";
+import { Loading } from "../../src/execution/loading.ts";
 import { CommandNames } from "../../src/execution/table/command-names.ts";
 import { refuseStranger } from "../../src/http/access.ts";
 import type { ConsoleNode } from "../../src/http/console/answers.ts";
-import { HttpPort } from "../../src/http/http-port.ts";
+import type { HttpPort } from "../../src/http/http-port.ts";
 import { askAll } from "../support/dkv-cluster.ts";
-import { freePort } from "../support/ports.ts";
 import { StaticCluster } from "../support/static-cluster.ts";
-import { ConsoleCalls, errorWith } from "./calls.ts";
+import { ConsoleCalls, errorWith, openHttpPort } from "./calls.ts";
 
 describe.each(["sharded", "plain"] as const)(
   "commands at a chosen node of a %s cluster",
@@ -25,15 +23,7 @@ describe.each(["sharded", "plain"] as const)(
 
     beforeAll(async () => {
       cluster = await StaticCluster.start({ mode, sets: isPlain ? [2] : [2, 1] });
-      const argv = ["--bind", "127.0.0.1", "--http-port", `${freePort()}`];
-      http = new HttpPort({
-        config: Config.load({ argv, environment: {} }),
-        clock: new SystemClock(),
-        logger: createLogger({ level: "nothing", file: "" }),
-        onFatal: (error) => {
-          throw error;
-        },
-      });
+      http = openHttpPort();
       calls = new ConsoleCalls(http.port);
       await expect(calls.call("session")).rejects.toThrow("503 LOADING");
       http.serve(own().server);
@@ -87,13 +77,16 @@ describe.each(["sharded", "plain"] as const)(
       expect(found.sort()).toEqual(keys.filter((key) => cluster.ownerOf(key) === writer()).sort());
     });
 
-    test("commands that would change the lent session, or wait in it, are refused", async () => {
+    test("commands that would change the lent session, wait in it, or pass for a node's, are refused", async () => {
       for (const line of [
         "MULTI",
         "SELECT 1",
         "WATCH a",
         "CLIENT SETNAME a",
         "BLPOP a 0",
+        "WAIT 9 0",
+        "CLUSTER FUNCTIONS []",
+        "BGSAVE",
         "XREAD BLOCK 0 STREAMS a $",
       ])
         await expect(calls.run([line], { nodeId: writer().id })).rejects.toThrow(
@@ -123,6 +116,34 @@ describe.each(["sharded", "plain"] as const)(
         errorWith(isPlain ? "NOPERM" : "SELECT"),
       ]);
       expect(await reader.call("nodes")).toMatchObject([{ id: own().id }]);
+    });
+
+    test("the right to EVALSHA on a key lets no new script reach it", async () => {
+      const rules = ["on", ">word", "~other", "+eval", "(~* +evalsha)"];
+      for (const { port } of cluster.members)
+        await askAll(port, [["ACL", "SETUSER", "caller", ...rules]]);
+      const caller = new ConsoleCalls(http.port, "caller:word");
+      expect(await caller.run([`EVAL return 1 ${keyAtWriter()}`], { nodeId: writer().id })).toEqual(
+        [errorWith("NOPERM")],
+      );
+    });
+
+    test("a user with all rights loses them between two commands of a call", async () => {
+      await askAll(own().port, [["ACL", "SETUSER", "boss", "on", ">word", "~*", "&*", "+@all"]]);
+      const boss = new ConsoleCalls(http.port, "boss:word");
+      expect(await boss.run(["ACL DELUSER boss", "PING"], { nodeId: own().id })).toEqual([
+        1,
+        errorWith("NOAUTH"),
+      ]);
+    });
+
+    test("an edit is refused while the node loads", async () => {
+      const { context } = own().server;
+      const edit = { database: 0, key: "edited", checks: [], writes: [["SADD", "a"]] };
+      context.loading = new Loading(new SystemClock(), 1);
+      const answer = await calls.call("keys-edit", edit);
+      context.loading = undefined;
+      expect(answer).toEqual(errorWith("LOADING"));
     });
 
     test("rename-command of the console's node applies", async () => {

@@ -1,8 +1,12 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
+import { SystemClock } from "../../src/base/clock.ts";
 import { bytesOfText, isText, showBytes, textOfBytes } from "../../src/console/bytes.ts";
 import { ConsoleTerminal } from "../../src/console/command-line/terminal.ts";
 import { microsText } from "../../src/console/ui/figures.ts";
+import { SYSTEM_USER } from "../../src/execution/access/user.ts";
+import { CommandNames } from "../../src/execution/table/command-names.ts";
+import { CommandRunner, type ConsoleCaller } from "../../src/http/console/command-runner.ts";
 import { ReplyDecoder } from "../../src/http/console/reply-decoder.ts";
 
 test.each([
@@ -47,6 +51,44 @@ test("ReplyDecoder gives the same values wherever chunks end", () => {
     expect(decoder.replies).toEqual(expected);
   });
   fc.assert(property);
+});
+
+describe("CommandRunner", () => {
+  function runnerOf(read: () => Promise<Buffer>, isStopping = false) {
+    const client = { send: () => Promise.resolve(true), read, close: () => undefined };
+    const context = { clock: new SystemClock(), commandNames: new CommandNames([]) };
+    return new CommandRunner({
+      server: { context, localClient: () => client },
+      user: SYSTEM_USER,
+      signal: new AbortController().signal,
+      isStopping: () => isStopping,
+    } as unknown as ConsoleCaller);
+  }
+
+  test("keeps no chunk of a string that it cuts", async () => {
+    const length = 100;
+    const sent: WeakRef<Buffer>[] = [];
+    let kept = length;
+    const read = async () => {
+      const isEnd = sent.length > length;
+      if (isEnd) {
+        await Bun.sleep(0);
+        Bun.gc(true);
+        kept = sent.filter((each) => each.deref() !== undefined).length;
+      }
+      const chunk = Buffer.from(isEnd ? "\r\n" : sent.length === 0 ? `$${length}\r\n` : "x");
+      sent.push(new WeakRef(chunk));
+      return chunk;
+    };
+    const replies = await runnerOf(read).run([["GET", "a"]], { stringBytesMax: 1 });
+    expect(replies).toEqual([{ cut: "x", length }]);
+    expect(kept).toBeLessThan(length / 2);
+  });
+
+  test("begins no run at a server that stops", async () => {
+    const runner = runnerOf(() => Promise.resolve(Buffer.from("+PONG\r\n")), true);
+    expect(await runner.run([["PING"]])).toEqual([{ error: "LOADING the server is stopping" }]);
+  });
 });
 
 describe("ConsoleTerminal", () => {

@@ -8,11 +8,13 @@ import {
   setDefaultTimeout,
   test,
 } from "bun:test";
+import { Loading } from "../../src/execution/loading.ts";
 import type { ConsoleNode } from "../../src/http/console/answers.ts";
 import { HttpServer } from "../http/http-server.ts";
 import { serverFlags, testCertificates } from "../support/certificates.ts";
 import { DkvCluster, until } from "../support/dkv-cluster.ts";
 import { askValue, RawConnection } from "../support/raw-connection.ts";
+import { StaticCluster } from "../support/static-cluster.ts";
 import {
   ConsoleBrowser,
   expectAccessible,
@@ -22,7 +24,7 @@ import {
   openTab,
   screenshot,
 } from "./browser.ts";
-import { ConsoleCalls, errorWith } from "./calls.ts";
+import { ConsoleCalls, errorWith, openHttpPort } from "./calls.ts";
 import { replyTo } from "./tool-scenarios.ts";
 
 setDefaultTimeout(400_000);
@@ -77,6 +79,32 @@ test.skipIf(!HAS_CHROMIUM)(
     }
   },
 );
+
+test.skipIf(!HAS_CHROMIUM)("the page says that its node recovers, loads and stops", async () => {
+  const cluster = await StaticCluster.start({ mode: "plain", sets: [1] });
+  const http = openHttpPort();
+  try {
+    const page = await browser.open(`http://127.0.0.1:${http.port}/console/#/keys`);
+    await page.getByText("The page continues when it is ready").waitFor();
+    await screenshot(page, "recovering");
+    const { server } = cluster.writer(0);
+    server.context.loading = new Loading(server.context.clock, 1);
+    http.serve(server);
+    const notice = page.getByText("This node is loading data");
+    await notice.waitFor();
+    await screenshot(page, "loading");
+    await expectAccessible(page);
+    server.context.loading = undefined;
+    await notice.waitFor({ state: "detached" });
+    await http.drain();
+    await page.getByText("This node is stopping").waitFor();
+    await screenshot(page, "stopping");
+    await page.close();
+  } finally {
+    await http.stop();
+    await cluster.stop();
+  }
+});
 
 describe.skipIf(!HAS_CHROMIUM).each(["sharded", "plain"])("a %s cluster with a spare", (mode) => {
   let cluster: DkvCluster;

@@ -160,6 +160,8 @@ export class CommandSpec {
   readonly needsOwnConnection: boolean;
   /** Whether it leaves a setting or a transaction on its connection, besides the commands with `needsOwnConnection`. */
   readonly changesConnection: boolean;
+  /** Whether it has another meaning when it comes from another node. Routing never forwards it for a client. */
+  readonly trustsNodes: boolean;
   /** Whether it may remove much data or interrupt many clients. The console asks before it runs. */
   readonly isDrastic: boolean;
   /** What its reply reveals. EXEC is a read here; the dispatcher counts one with a write as a write. */
@@ -215,6 +217,7 @@ export class CommandSpec {
     this.showsSharding = own.showsSharding(name);
     this.needsOwnConnection = own.needsOwnConnection(name);
     this.changesConnection = own.changesConnection(name);
+    this.trustsNodes = own.trustsNodes(name);
     this.isDrastic = own.isDrastic(name);
     this.actsOnConnection = own.actsOnConnection(name);
     this.effect = effectOf(this);

@@ -151,6 +151,7 @@ export const needsOwnConnection =
 export const changesConnection =
   among(`multi exec discard watch unwatch select asking readonly readwrite script|debug
   client|setname client|setinfo client|caching client|no-evict client|no-touch`);
+export const trustsNodes = among("cluster|functions bgsave");
 export const isDrastic =
   among(`flushall flushdb swapdb shutdown debug replicaof slaveof script|flush function|flush function|restore
   acl|deluser acl|load client|kill client|pause cluster|failover cluster|forget cluster|leave cluster|mode cluster|recover`);

@@ -10,6 +10,8 @@ import { RUN_MS_MAX } from "./command-runner.ts";
 
 const COMMANDS_MAX = 10_000;
 const NODES_MAX = 1024;
+/** Each node gets a copy of the command of `run-at`. */
+const COPIED_BYTES_MAX = 4096;
 
 export const bytes = z.string().regex(/^[^\u0100-\uffff]*$/, "a character stands for one byte");
 export const runOptions = z.object({
@@ -21,8 +23,14 @@ export const runOptions = z.object({
 });
 const runBody = runOptions.extend({ commands: z.array(z.array(bytes).min(1)).max(COMMANDS_MAX) });
 const runAtBody = runOptions.extend({
-  command: z.array(bytes).min(1),
-  nodeIds: z.array(z.string()).max(NODES_MAX),
+  command: z
+    .array(bytes)
+    .min(1)
+    .refine((words) => words.join(" ").length <= COPIED_BYTES_MAX, "the command is too long"),
+  nodeIds: z
+    .array(z.string())
+    .max(NODES_MAX)
+    .refine((ids) => new Set(ids).size === ids.length, "a node is named twice"),
 });
 
 /** Returns the nodes set by set, each writer first, then the spares. */

@@ -44,6 +44,15 @@ export class ConsoleError extends Error {
   }
 }
 
+/** Each value of a body takes memory and time, however short it is. */
+const VALUES_MAX = 100_000;
+
+/** Throws ConsoleError if a call has too many values or words. */
+export function checkValueCount(count: number): void {
+  if (count > VALUES_MAX)
+    throw new ConsoleError(413, `ERR the console takes ${VALUES_MAX} words a call: use dkv cli`);
+}
+
 /** Throws ConsoleError unless the user may run the command, such as `cluster|nodes`. */
 export function requireRight({ context, user }: ConsoleCall, command: string): void {
   const error = whyNoRight(context, user, command);

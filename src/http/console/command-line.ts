@@ -6,7 +6,7 @@ import { hasTextReply, terminalReply } from "../../resp/reply-text.ts";
 import { Request } from "../../resp/request.ts";
 import type { LinesAnswer } from "./answers.ts";
 import { runOptions } from "./base-routes.ts";
-import { bodyOf, type ConsoleCall, ConsoleError } from "./call.ts";
+import { bodyOf, type ConsoleCall, ConsoleError, checkValueCount } from "./call.ts";
 import { RUN_MS_MAX } from "./command-runner.ts";
 
 const LINES_MAX = 1000;
@@ -29,6 +29,7 @@ const wordsOf = (request: Request): string[] =>
 export async function runLines(call: ConsoleCall): Promise<LinesAnswer> {
   const { lines, isConfirmed, ...options } = bodyOf(call, linesBody);
   const requests = lines.map(requestOfLine);
+  checkValueCount(requests.reduce((sum, { count }) => sum + count, 0));
   for (const given of isConfirmed ? [] : requests) {
     const request = call.context.commandNames.restore(given);
     const spec = request && commandOf(request);

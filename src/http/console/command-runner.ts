@@ -3,8 +3,9 @@
  *
  * Each run has a connection of its own, which ends with the last reply, at the time limit, when the replies of the call have
  * grown too long, or when the browser goes away. Commands that have no reply by then get an error in its place.
+ * The user's rights are those of the moment, as on a connection.
  */
-import type { User } from "../../execution/access/user.ts";
+import { SYSTEM_USER, type User } from "../../execution/access/user.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import { type CommandSpec, commandNamed, commandOf } from "../../execution/table/command-table.ts";
 import { ReplySplitter } from "../../resp/reply-splitter.ts";
@@ -12,8 +13,10 @@ import { Request } from "../../resp/request.ts";
 import { encodeRequest } from "../../resp/request-encoder.ts";
 import { mayWait } from "../../routing/remote-waits.ts";
 import type { Server } from "../../server/server.ts";
+import { STOPPING } from "../text-response.ts";
 import type { ConsoleCommands, ConsoleReply, RunOptions } from "./answers.ts";
 import { ConsoleError } from "./call.ts";
+import type { CallShare } from "./call-memory.ts";
 import { ReplyDecoder } from "./reply-decoder.ts";
 
 export const RUN_MS_MAX = 30_000;
@@ -21,6 +24,12 @@ const NODE_MS = 5000;
 /** These replies are for people, and printing them holds up the node. */
 const ENCODED_BYTES_MAX = 1024 * 1024;
 const CUT_OFF = "UNKNOWN the connection was closed, and the command may have run";
+const NO_MEMORY =
+  "UNKNOWN the console's calls hold too much memory at this node, and the command may have run: try again";
+const NO_NODE = "ERR the cluster has no such node: choose another one";
+const USER_GONE = "NOAUTH the user has been deleted: log in again";
+/** The limits are checked after each piece of this size, since another node's reply arrives as a whole. */
+const PIECE_BYTES = 256 * 1024;
 const MINUS = 0x2d;
 
 export interface ConsoleCaller {
@@ -29,6 +38,9 @@ export interface ConsoleCaller {
   readonly address: string;
   readonly port: number;
   readonly signal: AbortSignal;
+  /** Undefined for runs that outlast their call. */
+  readonly share: CallShare | undefined;
+  isStopping(): boolean;
 }
 
 interface ReplyReader<Reply> {
@@ -75,9 +87,10 @@ export function requestOf(words: readonly string[]): Request {
 function whyImpossible(spec: CommandSpec, request: Request, isAtNode: boolean): string | undefined {
   if (spec.needsOwnConnection) return "needs a connection that stays open: use dkv cli";
   if (!isAtNode) return undefined;
-  if (mayWait(spec, request))
+  if (mayWait(spec, request) || spec.waitsForCopies)
     return "may wait, which is not possible at a chosen node: choose none";
-  return spec.changesConnection ? "is not possible at a chosen node: choose none" : undefined;
+  const isImpossible = spec.changesConnection || spec.trustsNodes;
+  return isImpossible ? "is not possible at a chosen node: choose none" : undefined;
 }
 
 export class CommandRunner {
@@ -105,13 +118,10 @@ export class CommandRunner {
     errorOf: (error: string) => Reply,
   ): Promise<Reply[]> {
     const { context } = this.#caller.server;
-    // A server by itself is its only node.
     const isAtNode = nodeId !== undefined && context.cluster !== undefined;
     const requests = commands.map(requestOf);
     for (const request of requests) this.#check(request, isAtNode);
-    const exchange = isAtNode
-      ? this.#openAt(nodeId, requests, database)
-      : this.#openHere(requests, database);
+    const exchange = this.#open(nodeId, requests, database);
     const limitMs = Math.min(timeoutMs ?? (isAtNode ? NODE_MS : RUN_MS_MAX), RUN_MS_MAX);
     const error =
       typeof exchange === "string"
@@ -140,25 +150,26 @@ export class CommandRunner {
     limitMs: number,
   ): Promise<string | undefined> {
     const { server, signal } = this.#caller;
-    const ended = Promise.withResolvers<IteratorReturnResult<string>>();
-    const end = (value: string) => ended.resolve({ done: true, value });
+    // Why not Promise.race() with one promise for the end: that promise would keep every chunk.
+    let step = Promise.withResolvers<IteratorResult<Buffer, string | undefined>>();
+    let ending = signal.aborted ? CUT_OFF : undefined;
+    const end = (value: string) => {
+      ending = value;
+      step.resolve({ done: true, value });
+    };
     const late = `UNKNOWN no reply within ${limitMs / 1000} s, and the command may still run`;
     const timer = server.context.clock.after(limitMs, () => end(late));
     const onAbort = () => end(CUT_OFF);
     signal.addEventListener("abort", onAbort);
     try {
-      while (reader.replies.length < count && !signal.aborted) {
-        if (this.#replyBytes > reader.bytesMax)
-          return `UNKNOWN the replies are longer than the ${reader.bytesMax >> 20} MiB that the console takes, and the command may have run: ask for less, or use dkv cli`;
-        const next = await Promise.race([ended.promise, exchange.chunks.next()]);
+      while (reader.replies.length < count && ending === undefined) {
+        step = Promise.withResolvers();
+        exchange.chunks.next().then(step.resolve, step.reject);
+        const next = await step.promise;
         if (next.done === true) return next.value;
-        const { keptBytes, replies } = reader;
-        const before = replies.length;
-        reader.push(next.value);
-        this.#replyBytes += reader.keptBytes - keptBytes;
-        if (this.#replyBytes > reader.bytesMax) replies.length = before;
+        ending = this.#decode(reader, next.value) ?? ending;
       }
-      return undefined;
+      return ending;
     } finally {
       timer.cancel();
       signal.removeEventListener("abort", onAbort);
@@ -166,8 +177,43 @@ export class CommandRunner {
     }
   }
 
-  #openHere(requests: readonly Request[], database: number): Exchange {
-    const { server, user, address, port } = this.#caller;
+  /** Returns the error for the remaining commands if the replies take too much memory. */
+  #decode(reader: ReplyReader<unknown>, chunk: Buffer): string | undefined {
+    for (let at = 0; at < chunk.length; at += PIECE_BYTES) {
+      const { keptBytes, replies, bytesMax } = reader;
+      const before = replies.length;
+      reader.push(chunk.subarray(at, at + PIECE_BYTES));
+      this.#replyBytes += reader.keptBytes - keptBytes;
+      const hasRoom = this.#caller.share?.add(reader.keptBytes - keptBytes) ?? true;
+      if (hasRoom && this.#replyBytes <= bytesMax) continue;
+      replies.length = before;
+      return this.#replyBytes > bytesMax
+        ? `UNKNOWN the replies are longer than the ${bytesMax >> 20} MiB that the console takes, and the command may have run: ask for less, or use dkv cli`
+        : NO_MEMORY;
+    }
+    return undefined;
+  }
+
+  /** Returns the user with its present rights, or the error if no further command may begin. */
+  #presentUser(): User | string {
+    const { server, user, isStopping } = this.#caller;
+    if (isStopping()) return STOPPING;
+    return user === SYSTEM_USER ? user : (server.context.users.named(user.name) ?? USER_GONE);
+  }
+
+  /** Returns the error for all commands if they cannot be sent. */
+  #open(nodeId: string | undefined, requests: readonly Request[], database: number) {
+    const { cluster, runId } = this.#caller.server.context;
+    const user = this.#presentUser();
+    if (typeof user === "string") return user;
+    if (nodeId !== undefined && cluster !== undefined)
+      return this.#openAt(nodeId, user, requests, database);
+    // A server by itself is its only node.
+    return (nodeId ?? runId) === runId ? this.#openHere(user, requests, database) : NO_NODE;
+  }
+
+  #openHere(user: User, requests: readonly Request[], database: number): Exchange {
+    const { server, address, port } = this.#caller;
     const client = server.localClient(user, address, port, () => undefined);
     async function* chunks() {
       if (database !== 0) {
@@ -186,25 +232,32 @@ export class CommandRunner {
     return { chunks: chunks(), close: () => client.close() };
   }
 
-  /** Returns the error for all commands if they cannot be sent. */
-  #openAt(nodeId: string, requests: readonly Request[], database: number): Exchange | string {
-    const { server, user, address, port } = this.#caller;
+  #openAt(
+    nodeId: string,
+    user: User,
+    requests: readonly Request[],
+    database: number,
+  ): Exchange | string {
+    const { server, address, port } = this.#caller;
     const { context } = server;
     const { nodes, spares } = context.cluster!.topology.value;
     const to = [...nodes, ...spares].find(({ id }) => id === nodeId);
-    if (to === undefined) return "ERR the cluster has no such node: choose another one";
+    if (to === undefined) return NO_NODE;
     if (database !== 0) {
       if (shardedCluster(context) !== undefined) return "ERR SELECT is not allowed in cluster mode";
       if (database >= context.config.get("databases")) return "ERR DB index is out of range";
       if (!user.mayCall(commandNamed("select")!))
         return "NOPERM this user has no permissions to run the 'select' command";
     }
-    const visit = server.nodeVisit({ to, user, database, address: `${address}:${port}` });
+    const visit = server.nodeVisit({ to, database, address: `${address}:${port}` });
+    const presentUser = () => this.#presentUser();
     let isWaiting = false;
     async function* chunks() {
       for (const request of requests) {
+        const present = presentUser();
+        if (typeof present === "string") return present;
         isWaiting = true;
-        const reply = await visit.run(request);
+        const reply = await visit.run(request, present);
         isWaiting = false;
         yield reply;
       }

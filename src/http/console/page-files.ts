@@ -2,11 +2,14 @@
 import { extname } from "node:path";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
+import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import { startProgram } from "../../base/own-program.ts";
 import { readProgramFile } from "../../base/program-file.ts";
 import { textResponse } from "../text-response.ts";
 
+/** The page needs no login, so requests must not keep a failing bundler running. */
+const RETRY_MS = 10_000;
 const TYPES: Readonly<Record<string, string>> = {
   ".html": "text/html; charset=utf-8",
   ".js": "text/javascript; charset=utf-8",
@@ -42,20 +45,29 @@ async function loadFiles(): Promise<Map<string, PageFile>> {
 
 export class PageFiles {
   readonly #logger: Logger;
+  readonly #clock: Clock;
+  #retryAtMs = Number.POSITIVE_INFINITY;
   #files: Promise<Map<string, PageFile> | undefined> | undefined = undefined;
 
-  constructor(logger: Logger) {
+  constructor(logger: Logger, clock: Clock) {
+    this.#clock = clock;
     this.#logger = logger;
+  }
+
+  #load(): Promise<Map<string, PageFile> | undefined> {
+    this.#retryAtMs = Number.POSITIVE_INFINITY;
+    return loadFiles().catch((error: unknown) => {
+      this.#logger.warn({ error }, "the console cannot be bundled: install dkv's packages again");
+      this.#retryAtMs = this.#clock.monotonicMs() + RETRY_MS;
+      return undefined;
+    });
   }
 
   async answer(name: string, { method, headers }: Request): Promise<Response> {
     if (method !== "GET" && method !== "HEAD")
       return textResponse(405, "ERR use GET or HEAD", { allow: "GET, HEAD" });
-    this.#files ??= loadFiles().catch((error: unknown) => {
-      this.#logger.warn({ error }, "the console cannot be bundled: install dkv's packages again");
-      this.#files = undefined;
-      return undefined;
-    });
+    if (this.#files === undefined || this.#clock.monotonicMs() >= this.#retryAtMs)
+      this.#files = this.#load();
     const files = await this.#files;
     if (files === undefined)
       return textResponse(500, "ERR the console cannot be bundled: see the server's log");

@@ -6,11 +6,9 @@
  *
  * The node keeps no sessions. So a call fails as soon as its user is deleted or has another password.
  */
+import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { User } from "../../execution/access/user.ts";
-import type { Server } from "../../server/server.ts";
-import { textResponse } from "../text-response.ts";
-import { ConsoleApi } from "./api.ts";
+import { ConsoleApi, type ConsoleGate } from "./api.ts";
 import type { ConsoleRoutes } from "./call.ts";
 import { PageFiles } from "./page-files.ts";
 
@@ -32,31 +30,19 @@ const HEADERS = {
   "cache-control": "no-store",
 };
 
-/** The HTTP port's decisions about one request. */
-export interface ConsoleGate {
-  readonly address: string;
-  readonly port: number;
-  /** Returns the response for a caller that protected mode keeps out. */
-  refuseStranger(): Response | undefined;
-  /** Returns the server and the caller's user, or the response that refuses the caller. */
-  admit(): Promise<{ server: Server; user: User } | Response>;
-}
-
-/** Returns the response for a request that the console's own page cannot have made. */
-function refuseCall({ method, headers }: Request): Response | undefined {
-  if (method !== "POST") return textResponse(405, "ERR use POST", { allow: "POST" });
-  const site = headers.get("sec-fetch-site") ?? "same-origin";
-  if (headers.has("x-dkv-console") && site === "same-origin") return undefined;
-  return textResponse(403, "DENIED only the console's own page may call this: open /console/");
+interface WebConsoleParts {
+  readonly logger: Logger;
+  readonly clock: Clock;
+  readonly demoRoutes?: ConsoleRoutes | undefined;
 }
 
 export class WebConsole {
   readonly #files: PageFiles;
   readonly #api: ConsoleApi;
 
-  constructor(logger: Logger, demoRoutes: ConsoleRoutes | undefined) {
+  constructor({ logger, clock, demoRoutes }: WebConsoleParts) {
     this.#api = new ConsoleApi(demoRoutes);
-    this.#files = new PageFiles(logger);
+    this.#files = new PageFiles(logger, clock);
   }
 
   /** `path` is the part after /console/, without a query. */
@@ -69,11 +55,9 @@ export class WebConsole {
     return response;
   }
 
-  async #route(path: string, request: Request, gate: ConsoleGate): Promise<Response> {
-    if (!path.startsWith(API_PREFIX)) return this.#files.answer(path || "index.html", request);
-    const admitted = refuseCall(request) ?? (await gate.admit());
-    if (admitted instanceof Response) return admitted;
-    const caller = { ...admitted, address: gate.address, port: gate.port, signal: request.signal };
-    return this.#api.answer(path.slice(API_PREFIX.length), request, caller);
+  #route(path: string, request: Request, gate: ConsoleGate): Promise<Response> {
+    return path.startsWith(API_PREFIX)
+      ? this.#api.answer(path.slice(API_PREFIX.length), request, gate)
+      : this.#files.answer(path || "index.html", request);
   }
 }
