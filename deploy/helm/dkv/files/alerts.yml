@@ -1,0 +1,156 @@
+# dkv's alarms, as a rule file of Prometheus. docs/monitoring.md explains them.
+# They watch the job "dkv". The Helm chart puts its release's job in that place.
+groups:
+  - name: dkv
+    rules:
+      - alert: DkvDown
+        expr: up{job="dkv"} == 0 or absent(up{job="dkv"})
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus gets no metrics from {{ or $labels.instance $labels.job }}."
+          description: Look whether the node runs, and at the target's error in Prometheus.
+      - alert: DkvNotReady
+        expr: dkv_ready{job="dkv"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is not ready for clients."
+          description: Ask its /readyz for the reason.
+      - alert: DkvNoQuorum
+        expr: dkv_replication_info{job="dkv",writes="no-replicas"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The replica set {{ $labels.set }} has no quorum, and refuses writes."
+          description: Start its missing nodes. `dkv cluster status` names them.
+      - alert: DkvSlotsUnserved
+        expr: redis_cluster_state{job="dkv"} == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} knows of slots that no writer serves."
+          description: Start the missing nodes. `dkv cluster status` names them.
+      - alert: DkvCopyMissing
+        expr: 0 < dkv_replication_members{job="dkv"} < dkv_replication_factor{job="dkv"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The replica set of {{ $labels.instance }} has only {{ $value }} members."
+          description: Start the missing node, or an empty one.
+      - alert: DkvSetAtRisk
+        expr: max by (job, domain) (dkv_cluster_sets_at_risk{job="dkv"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The loss of one {{ $labels.domain }} would stop a replica set."
+          description: "`dkv cluster mend --dry-run` shows what helps."
+      - alert: DkvZooKeeperLost
+        expr: dkv_coordination_connected{job="dkv"} == 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has no session with ZooKeeper."
+          description: There is no failover until it is back. Look at the ensemble.
+      - alert: DkvReplicaLagging
+        expr: dkv_replication_lag_frames{job="dkv"} > 1000 and deriv(dkv_replication_lag_frames{job="dkv"}[5m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The replica {{ $labels.host }} cannot follow {{ $labels.instance }}."
+          description: Look at its disk and its network.
+      - alert: DkvWritesRefused
+        expr: dkv_writes_refused{job="dkv"} == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full, and it refuses writes."
+          description: Enlarge the disk, or delete keys.
+      - alert: DkvDataNearLimit
+        expr: >-
+          dkv_data_bytes{job="dkv"} > 0.8 * (dkv_data_limit_bytes{job="dkv"} > 0)
+          and on (job, instance) redis_instance_info{job="dkv",maxmemory_policy="noeviction"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The data of {{ $labels.instance }} is above 80 % of its limit."
+          description: Writes get -OOM at 90 %. Enlarge the disk, raise max-data, or delete keys.
+      - alert: DkvWritesSlowed
+        expr: dkv_lsm_write_pressure{job="dkv"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} cannot follow the writes."
+          description: Give it a faster disk, or add a replica set.
+      - alert: DkvSlowDisk
+        expr: dkv_log_last_fsync_seconds{job="dkv"} > 0.1 and rate(dkv_log_fsyncs_total{job="dkv"}[2m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A sync takes {{ $value | humanizeDuration }} on {{ $labels.instance }}."
+          description: Every write waits for a sync. Look at the disk.
+      - alert: DkvInternalErrors
+        expr: increase(dkv_internal_errors_total{job="dkv"}[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A command or sweep on {{ $labels.instance }} has met a bug, and was taken back."
+          description: Report the line `internal error` of its log.
+      - alert: DkvMessagesDropped
+        expr: increase(dkv_pubsub_dropped_messages_total{job="dkv"}[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has dropped published messages."
+          description: Look for a slow node, or a writer without a quorum.
+      - alert: DkvCertificateExpires
+        expr: dkv_tls_certificate_end_timestamp_seconds{job="dkv"} - time() < 14 * 86400
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          description: Renew it. The node reads the new files by itself.
+      - alert: DkvNotFollowing
+        expr: dkv_replicaof_up{job="dkv"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not follow its master."
+          description: INFO replication has the reason.
+      - alert: DkvImportLeftOpen
+        expr: dkv_feeds{job="dkv"} > 0 unless on (job) dkv_replicaof_up{job="dkv"}
+        for: 6h
+        labels: { severity: info }
+        annotations:
+          summary: "An import into {{ $labels.instance }} is open, so nothing is evicted and no slot moves."
+          description: If the tool has ended, run `dkv import --end`.
+      - alert: DkvBackupBehind
+        expr: time() - dkv_backup_restorable_timestamp_seconds{job="dkv"} > 300
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The backup of {{ $labels.instance }} is more than five minutes behind."
+          description: backup_error in INFO persistence has the reason.
+      - alert: DkvBackupMissing
+        expr: absent(dkv_backup_restorable_timestamp_seconds{job="dkv"})
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "No node of {{ $labels.job }} has a backup."
+          description: Set backup-to on every node.
+      - alert: DkvBackupLogFilling
+        expr: dkv_backup_pending_bytes{job="dkv"} > 0.5 * dkv_backup_log_max_bytes{job="dkv"}
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "The log that waits for the repository on {{ $labels.instance }} is at half of its limit."
+          description: The backup gets a gap at the limit. Bring the repository back, or raise backup-log-max.
+      - alert: DkvBackupGap
+        expr: increase(dkv_backup_gaps_total{job="dkv"}[1h]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup of {{ $labels.instance }} has a gap."
+          description: "`dkv backup list` shows the moments that cannot be restored."
+      - alert: DkvBackupUnverified
+        expr: time() - (dkv_backup_verified_timestamp_seconds{job="dkv"} > 0) > 3 * 3600
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has not verified its backup for three hours."
+          description: Run `dkv backup verify`.

@@ -1,0 +1,146 @@
+{{/* Refuses values that contradict each other, or the release that runs. values.schema.json checks each value by itself. */}}
+
+{{- define "dkv.check" -}}
+{{- $problems := list (include "dkv.valueProblems" .) (include "dkv.upgradeProblems" .) | join "\n" | splitList "\n" | compact -}}
+{{- if $problems }}{{ fail (printf "\n\n- %s" (join "\n- " $problems)) }}{{ end -}}
+{{- end -}}
+
+{{/* One problem a line. */}}
+{{- define "dkv.valueProblems" -}}
+{{- $v := .Values -}}
+{{- $isCluster := include "dkv.isCluster" . -}}
+{{- $name := include "dkv.name" . -}}
+{{- if not $v.image.repository }}
+dkv has no public image. Build the Dockerfile, push the image to your registry, and set image.repository.
+{{- end }}
+{{- if or (gt (len $name) 42) (not (regexMatch "^[a-z]([-a-z0-9]*[a-z0-9])?$" $name)) }}
+The name {{ $name }} does not fit into the names of Services and pods. Set fullnameOverride to at most 42 letters, digits and dashes, beginning with a letter.
+{{- end }}
+{{- if lt (include "dkv.maxmemory" . | int64) 134217728 }}
+maxmemory would be below the 128 MiB that dkv needs. Raise resources.limits.memory to 256Mi or more, or raise maxmemoryPercent.
+{{- end }}
+
+{{- if and (ne $v.shape "sharded") (gt (int $v.cluster.sets) 1) }}
+The shape {{ $v.shape }} cannot have {{ $v.cluster.sets }} replica sets. Set shape=sharded, or remove cluster.sets.
+{{- end }}
+{{- if and (not $isCluster) (or $v.cluster.spares $v.zookeeper.servers) }}
+A server has no spares and no ZooKeeper. Set shape=plain, or remove cluster.spares and zookeeper.servers.
+{{- end }}
+{{- if $isCluster }}
+{{- if gt (int $v.cluster.writeQuorum) (int $v.cluster.replicationFactor) }}
+No write could be answered. Lower cluster.writeQuorum to at most cluster.replicationFactor, which is {{ $v.cluster.replicationFactor }}.
+{{- else if and $v.podDisruptionBudget.enabled (eq (int $v.cluster.writeQuorum) (int $v.cluster.replicationFactor)) }}
+Every write needs all copies, so no disruption budget can protect it. Raise cluster.replicationFactor, or set podDisruptionBudget.enabled=false.
+{{- end }}
+{{- if and (eq $v.shape "sharded") $v.cluster.autoRebalance (ge (int $v.cluster.spares) (int $v.cluster.replicationFactor)) }}
+{{ $v.cluster.spares }} spares would form another replica set. Lower cluster.spares, or set cluster.autoRebalance=false.
+{{- end }}
+{{- if and (eq $v.zones.source "podLabel") (ne $v.zones.topologyKey "topology.kubernetes.io/zone") }}
+Kubernetes does not copy the label {{ $v.zones.topologyKey }} to pods. Set zones.source=nodeLookup.
+{{- end }}
+{{- end }}
+{{- if and $v.sentinel.enabled (ne $v.shape "plain") }}
+Sentinel names the writer of a plain cluster. Set shape=plain, or sentinel.enabled=false.
+{{- end }}
+{{- if and (ne $v.service.type "ClusterIP") (or (eq $v.shape "sharded") $v.sentinel.enabled) }}
+Clients of a sharded cluster or of Sentinel are sent to pods, which they cannot reach from outside. Set service.type=ClusterIP, or use shape=plain without Sentinel.
+{{- end }}
+
+{{- if and (not $v.zookeeper.servers) (or $v.zookeeper.tls.enabled $v.zookeeper.tls.caSecret) }}
+zookeeper.tls is for an ensemble in zookeeper.servers. Remove it: the included ensemble has TLS with tls.enabled=true.
+{{- else if and $v.zookeeper.tls.enabled (not $v.zookeeper.tls.caSecret) (not $v.tls.enabled) }}
+The nodes need the authority of ZooKeeper's certificates. Set zookeeper.tls.caSecret.
+{{- else if and $v.zookeeper.tls.caSecret (not $v.zookeeper.tls.enabled) }}
+zookeeper.tls.caSecret has no effect. Set zookeeper.tls.enabled=true.
+{{- end }}
+{{- if and $v.tls.enabled (eq (empty $v.tls.existingSecret) (empty $v.tls.certManager.issuerRef)) }}
+TLS needs one source of its certificate. Set either tls.existingSecret or tls.certManager.issuerRef.name.
+{{- else if and (not $v.tls.enabled) (or $v.tls.existingSecret $v.tls.certManager.issuerRef) }}
+A certificate is named, but all ports would be in clear. Set tls.enabled=true.
+{{- end }}
+
+{{- if and (not $v.auth.enabled) $v.auth.users }}
+Without a password for the user default, every client has all rights. Set auth.enabled=true, or remove auth.users.
+{{- end }}
+{{- if and (not $v.auth.enabled) (ne $v.service.type "ClusterIP") }}
+A Service of type {{ $v.service.type }} would open the data to the outside without a password. Set auth.enabled=true.
+{{- end }}
+{{- $users := list }}
+{{- range $v.auth.users }}
+{{- if eq .name "default" }}
+The user default has all rights, and the Secret's key `password`. Remove it from auth.users.
+{{- else if has .name $users }}
+auth.users has {{ .name }} twice. Remove one.
+{{- end }}
+{{- if regexMatch "(^| )([>#]|nopass( |$))" .rules }}
+The rules of the user {{ .name }} have a password or nopass, and would be readable in a ConfigMap. Use passwordSecret.
+{{- end }}
+{{- $users = append $users .name }}
+{{- end }}
+{{- with $v.metrics.serviceMonitor.user }}
+{{- if not (has . $users) }}
+metrics.serviceMonitor.user is not one of auth.users. Add { name: {{ . }}, rules: "+info" } there.
+{{- end }}
+{{- end }}
+{{- $alerts := .Files.Get "files/alerts.yml" }}
+{{- range $v.metrics.prometheusRule.disabled }}
+{{- if not (contains (printf "alert: %s\n" .) $alerts) }}
+There is no alarm {{ . }}. Give metrics.prometheusRule.disabled names of files/alerts.yml.
+{{- end }}
+{{- end }}
+
+{{- with $v.backup }}
+{{- if .enabled }}
+{{- if eq (empty .s3.url) (empty .existingClaim) }}
+The backup needs one repository. Set either backup.s3.url or backup.existingClaim.
+{{- end }}
+{{- if and .s3.url (not .s3.credentialsSecret) (not (contains "\"AWS_" (toJson $v.extraEnv))) }}
+dkv needs keys for S3, and takes no role from the cloud. Set backup.s3.credentialsSecret, or AWS's variables in extraEnv.
+{{- end }}
+{{- if and .encrypt (not .keySecret) }}
+The backup needs a key. Make a Secret whose `key` is the output of `openssl rand -hex 32`, keep a copy elsewhere, and set backup.keySecret. Or set backup.encrypt=false.
+{{- else if and (not .encrypt) .keySecret }}
+backup.keySecret contradicts backup.encrypt=false. Remove one of them.
+{{- end }}
+{{- else if or .s3.url .existingClaim }}
+A repository is named, but no backup would be made. Set backup.enabled=true, or remove the repository.
+{{- end }}
+{{- end }}
+
+{{- $owners := dict
+  "port" "service.port" "tls-port" "tls.enabled" "peer-port" "the default" "bind" "the default" "daemonize" "the default" "dir" "persistence"
+  "requirepass" "auth.existingSecret" "user" "auth.users" "aclfile" "auth.users" "maxmemory" "resources.limits.memory and maxmemoryPercent"
+  "cluster-enabled" "shape" "cluster-secret" "auth.existingSecret" "zookeeper-auth" "auth.existingSecret" "availability-zone" "zones"
+  "sentinel-port" "sentinel.enabled" "sentinel-password" "auth.existingSecret" "backup-to" "backup" "masterauth" "DKV_MASTERAUTH in extraEnv" }}
+{{- $own := include "dkv.directives" . | fromYaml }}
+{{- range $directive, $_ := $v.config }}
+{{- if or (hasKey $owners $directive) (hasKey $own $directive) }}
+The chart does not take {{ $directive }} from `config`. Remove it, and use {{ get $owners $directive | default "the chart's value for it in values.yaml" }}.
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "dkv.upgradeProblems" -}}
+{{- with include "dkv.formerRecord" . | fromJson }}
+{{- $next := include "dkv.record" $ | fromJson }}
+{{- $exec := printf "kubectl -n %s exec %s-0 -- dkv" $.Release.Namespace (include "dkv.name" $) }}
+{{- if ne (eq .shape "server") (eq $next.shape "server") }}
+An upgrade cannot change the shape {{ .shape }} to {{ $next.shape }}. Install another release, and copy the data with `dkv import`.
+{{- else }}
+{{- if and (ne .shape $next.shape) (not (has (printf "shape=%s" $next.shape) $.Values.confirm)) }}
+The cluster keeps its mode by itself. Run `{{ $exec }} cluster mode {{ $next.shape }}`, then upgrade with --set 'confirm={shape={{ $next.shape }}}'.
+{{- end }}
+{{- if and (lt (int $next.nodes) (int .nodes)) (not (has (printf "nodes=%d" (int $next.nodes)) $.Values.confirm)) }}
+The pods from number {{ $next.nodes }} on would be removed, with the copies that they hold. Look at `{{ $exec }} cluster status`, drain their sets (docs/helm.md), then upgrade with --set 'confirm={nodes={{ $next.nodes }}}'.
+{{- end }}
+{{- range $value, $was := .fixed }}
+{{- if ne $was (get $next.fixed $value) }}
+An upgrade cannot change {{ $value }} of a cluster. Leave it {{ $was }}, or install another release and copy the data with `dkv import`.
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and (ne (toJson .persistence) (toJson $next.persistence)) (lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "dkv.name" $)) }}
+Kubernetes cannot change `persistence` of a StatefulSet. Enlarge each PersistentVolumeClaim, run `kubectl -n {{ $.Release.Namespace }} delete statefulset {{ include "dkv.name" $ }} --cascade=orphan`, and upgrade again.
+{{- end }}
+{{- end }}
+{{- end -}}

@@ -1,0 +1,254 @@
+/** Lints and renders the chart, and has a real API server judge the result. No pod runs here. `npm run test:helm` runs this file. */
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { join } from "node:path";
+import { parseAllDocuments } from "yaml";
+import { until } from "../support/dkv-cluster.ts";
+import { ALARMS, type Alarm, DASHBOARD } from "../support/monitoring-files.ts";
+import { CHART, ControlPlane, outputOf, ROOT } from "./control-plane.ts";
+import type { KubernetesObject, StatefulSet } from "./objects.ts";
+
+const plane = new ControlPlane();
+beforeAll(async () => {
+  await plane.start();
+  await plane.addNamespace("strict");
+});
+afterAll(() => plane.stop());
+
+const SHAPES = ["server", "plain", "sharded"];
+const on = { enabled: true };
+const S3 = { url: "s3://bucket/dkv", credentialsSecret: "s3" };
+const ENSEMBLE = ["zk1:2281", "zk2:2281"];
+const USER = { name: "shop", rules: "~shop:* +@all" };
+const TOLERATIONS = [{ key: "dedicated", operator: "Exists" }];
+const EVERYTHING = {
+  imagePullSecrets: [{ name: "login" }],
+  commonLabels: { team: "1" },
+  persistence: { size: "1Ti", storageClass: "fast" },
+  auth: { users: [USER, { name: "1", rules: "+info", passwordSecret: { name: "2", key: "3" } }] },
+  tls: {
+    ...on,
+    authClients: true,
+    certManager: { issuerRef: { name: "ca" }, extraDnsNames: ["db.example"] },
+  },
+  zones: { spread: "required", machineSpread: "required" },
+  zookeeper: {
+    replicas: 5,
+    podAnnotations: { a: "b" },
+    nodeSelector: { a: "b" },
+    tolerations: TOLERATIONS,
+  },
+  backup: {
+    ...on,
+    keySecret: "key",
+    s3: { ...S3, region: "eu", endpoint: "https://s3.example", caSecret: "ca" },
+  },
+  service: { port: 7000, http: true, annotations: { a: "b" } },
+  networkPolicy: { ...on, from: [{ podSelector: { matchLabels: { a: "b" } } }] },
+  metrics: {
+    serviceMonitor: { ...on, user: "1", labels: { release: "monitoring" } },
+    prometheusRule: { ...on, disabled: ["DkvSlowDisk"] },
+    dashboard: { ...on, annotations: { grafana_folder: "data" } },
+  },
+  preStopSeconds: 0,
+  podLabels: { a: "b" },
+  podAnnotations: { a: "b" },
+  nodeSelector: { a: "b" },
+  nodeAffinity: {
+    requiredDuringSchedulingIgnoredDuringExecution: {
+      nodeSelectorTerms: [{ matchExpressions: TOLERATIONS }],
+    },
+  },
+  tolerations: TOLERATIONS,
+  extraEnv: [{ name: "A", value: "b" }],
+  extraVolumes: [{ name: "more", emptyDir: {} }],
+  extraVolumeMounts: [{ name: "more", mountPath: "/more" }],
+};
+
+/** The examples of the page, which has them as blocks of YAML. */
+const EXAMPLES = [
+  ...readFileSync(join(ROOT, "docs", "helm.md"), "utf8").matchAll(/^```yaml\n(.*?)^```/gms),
+].map(([, text]) => Bun.YAML.parse(text!) as object);
+
+const ACCEPTED: [string, object][] = [
+  ...SHAPES.map((shape): [string, object] => [`${shape} by default`, { shape }]),
+  ...SHAPES.map((shape): [string, object] => [
+    `${shape} with every option`,
+    { shape, ...EVERYTHING },
+  ]),
+  ...EXAMPLES.map((values): [string, object] => [`the page's ${Object.keys(values)}`, values]),
+  [
+    "a server without a password",
+    { shape: "server", auth: { enabled: false }, metrics: { serviceMonitor: on } },
+  ],
+  ["Sentinel and spares", { sentinel: on, cluster: { spares: 2 }, zones: { source: "none" } }],
+  [
+    "a load balancer",
+    { service: { type: "LoadBalancer", loadBalancerSourceRanges: ["192.0.2.0/24"] } },
+  ],
+  [
+    "a given ensemble with TLS",
+    { zookeeper: { servers: ENSEMBLE, path: "/a", tls: { ...on, caSecret: "ca" } } },
+  ],
+  ["a backup without a key", { backup: { ...on, existingClaim: "nfs", encrypt: false } }],
+  [
+    "one copy",
+    { cluster: { replicationFactor: 1, writeQuorum: 1 }, podDisruptionBudget: { enabled: false } },
+  ],
+  ["users that the platform chooses", { podSecurityContext: { runAsUser: null, fsGroup: null } }],
+  ["the longest name", { ...EVERYTHING, fullnameOverride: "n".repeat(42) }],
+];
+
+const template = (values: object, version = "1.34.0") =>
+  plane.helm(["template", "db", CHART, "-n", "strict", `--kube-version=${version}`], values);
+
+async function render<Item extends KubernetesObject>(
+  kind: string,
+  values: object,
+  version?: string,
+) {
+  const documents = parseAllDocuments(await outputOf(template(values, version)));
+  return documents.map((each) => each.toJS() as Item).filter((each) => each?.kind === kind);
+}
+
+const STRICTLY = ["apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors"];
+
+test.each(SHAPES)("helm lint accepts the shape %s", async (shape) => {
+  const words = ["lint", "--strict", "--kube-version=1.34.0", CHART];
+  await outputOf(plane.helm(words, { shape, ...EVERYTHING }));
+});
+
+test.each(ACCEPTED)("a restricted namespace accepts %s", async (_name, values) => {
+  const manifests = await outputOf(template(values));
+  expect(await outputOf(plane.kubectl([...STRICTLY, "-f", "-"], manifests))).toContain(
+    "statefulset.apps/",
+  );
+});
+
+test.each([
+  ["minReadySeconds:", "minReadySecond:", "unknown field"],
+  ["dnsNames:", "dnsName:", "unknown field"],
+  ["allowPrivilegeEscalation: false", "allowPrivilegeEscalation: true", "violate"],
+])("the same check refuses %p written as %p", async (right, wrong, error) => {
+  const manifests = (await outputOf(template(EVERYTHING))).replaceAll(right, wrong);
+  await expect(outputOf(plane.kubectl([...STRICTLY, "-f", "-"], manifests))).rejects.toThrow(error);
+});
+
+test.each(["kubernetes", "kubernetes-tls"])("the API server accepts deploy/%s", async (name) => {
+  await plane.addNamespace(name, "baseline");
+  await outputOf(plane.kubectl([...STRICTLY, "-n", name, "-k", join(ROOT, "deploy", name)]));
+});
+
+test.each<[object, string]>([
+  [{ image: { repository: "" } }, "set image.repository"],
+  [{ shape: "cluster" }, "sharded"],
+  [{ replicas: 3 }, "replicas"],
+  [{ zookeeper: { replicas: 2 } }, "replicas"],
+  [{ resources: { limits: { memory: "2GB" } } }, "memory"],
+  [{ resources: { limits: { memory: "200Mi" } } }, "Raise resources.limits.memory"],
+  [{ fullnameOverride: "n".repeat(43) }, "Set fullnameOverride"],
+  [{ cluster: { sets: 2 } }, "Set shape=sharded"],
+  [{ shape: "server", cluster: { spares: 1 } }, "Set shape=plain"],
+  [{ cluster: { writeQuorum: 4 } }, "Lower cluster.writeQuorum"],
+  [{ cluster: { writeQuorum: 3 } }, "podDisruptionBudget.enabled=false"],
+  [{ shape: "sharded", cluster: { spares: 3 } }, "cluster.autoRebalance=false"],
+  [{ zones: { source: "podLabel", topologyKey: "rack" } }, "zones.source=nodeLookup"],
+  [{ shape: "sharded", sentinel: on }, "sentinel.enabled=false"],
+  [{ shape: "sharded", service: { type: "NodePort" } }, "service.type=ClusterIP"],
+  [{ zookeeper: { tls: on } }, "the included ensemble has TLS with tls.enabled"],
+  [{ zookeeper: { servers: ENSEMBLE, tls: on } }, "Set zookeeper.tls.caSecret"],
+  [{ zookeeper: { servers: ENSEMBLE, tls: { caSecret: "ca" } } }, "zookeeper.tls.enabled=true"],
+  [{ tls: on }, "Set either tls.existingSecret"],
+  [{ tls: { ...EVERYTHING.tls, existingSecret: "a" } }, "Set either tls.existingSecret"],
+  [{ tls: { existingSecret: "a" } }, "Set tls.enabled=true"],
+  [{ auth: { enabled: false, users: [USER] } }, "remove auth.users"],
+  [{ auth: { enabled: false }, service: { type: "LoadBalancer" } }, "Set auth.enabled=true"],
+  [{ auth: { users: [USER, USER] } }, "shop twice"],
+  [{ auth: { users: [{ ...USER, name: "default" }] } }, "Remove it from auth.users"],
+  [{ auth: { users: [{ ...USER, rules: "+get >secret" }] } }, "Use passwordSecret"],
+  [{ metrics: { serviceMonitor: { user: "shop" } } }, "is not one of auth.users"],
+  [{ metrics: { prometheusRule: { disabled: ["Dkv"] } } }, "There is no alarm Dkv."],
+  [{ backup: { ...on, keySecret: "key" } }, "Set either backup.s3.url"],
+  [{ backup: { ...on, s3: S3 } }, "set backup.keySecret"],
+  [{ backup: { ...on, s3: S3, keySecret: "key", encrypt: false } }, "Remove one of them"],
+  [{ backup: { ...on, s3: { url: S3.url } } }, "Set backup.s3.credentialsSecret"],
+  [{ backup: { s3: S3 } }, "Set backup.enabled=true"],
+  [{ config: { maxmemory: "1gb" } }, "use resources.limits.memory"],
+  [{ config: { "write-quorum": 1 } }, "does not take write-quorum"],
+])("the chart refuses %j", async (values, advice) => {
+  await expect(outputOf(template(values))).rejects.toThrow(advice);
+});
+
+test.each([
+  ["1.34.2", ["zone"], 1],
+  ["1.35.0-eks-1", [], 0],
+])("on Kubernetes %s the init containers are %j", async (version, names, roles) => {
+  const sets = await render<StatefulSet>("StatefulSet", {}, version);
+  const { spec } = sets.find(({ metadata }) => metadata.name === "db-dkv")!.spec.template;
+  expect((spec.initContainers ?? []).map(({ name }) => name)).toEqual(names);
+  expect(spec.containers[0].env!.some(({ name }) => name === "DKV_AVAILABILITY_ZONE")).toBe(
+    roles === 0,
+  );
+  expect(await render("ClusterRole", {}, version)).toHaveLength(roles);
+});
+
+test("the chart offers the alarms for its own job, and the dashboard as it is", async () => {
+  type Rules = KubernetesObject<{ groups: [{ rules: Alarm[] }] }>;
+  const [rule] = await render<Rules>("PrometheusRule", EVERYTHING);
+  const wanted = ALARMS.filter(({ alert }) => alert !== "DkvSlowDisk");
+  expect(rule!.spec.groups[0].rules.map(({ expr }) => expr)).toEqual(
+    wanted.map(({ expr }) => expr.replaceAll('job="dkv"', 'job="strict/db-dkv"')),
+  );
+  const maps = await render("ConfigMap", EVERYTHING);
+  const { data } = maps.find(({ metadata }) => metadata.labels?.["grafana_dashboard"] === "1")!;
+  expect(JSON.parse(data!["dkv.json"]!)).toEqual(DASHBOARD);
+});
+
+describe("an installed release", () => {
+  const upgrade = (values: object) =>
+    outputOf(
+      plane.helm(["upgrade", "--install", "db", CHART, "-n", "strict", "--no-hooks"], values),
+    );
+  const SHARDED = { shape: "sharded" };
+
+  test("gets its pods in a restricted namespace, and notes that name its address", async () => {
+    expect(await upgrade(SHARDED)).toContain("redis://db-dkv.strict.svc:6379");
+    const pods = () => plane.list("/api/v1/namespaces/strict/pods");
+    await until("six nodes and three servers", async () => (await pods()).length === 9);
+  });
+
+  test.each<[object, string]>([
+    [{ shape: "server" }, "Install another release"],
+    [{ shape: "plain" }, "cluster mode plain"],
+    [{ cluster: { sets: 1 } }, "confirm={nodes=3}"],
+    [{ cluster: { sets: 1 }, confirm: ["nodes=4"] }, "confirm={nodes=3}"],
+    [{ cluster: { slotHash: "crc16" } }, "Leave it crc32"],
+    [{ cluster: { replicationFactor: 5 } }, "cannot change cluster.replicationFactor"],
+    [{ tls: { ...on, existingSecret: "a" } }, "cannot change tls.enabled"],
+    [{ zookeeper: { servers: ENSEMBLE } }, "cannot change zookeeper.servers"],
+    [{ zookeeper: { path: "/other" } }, "Leave it /dkv/strict/db-dkv"],
+    [{ persistence: { size: "30Gi" } }, "--cascade=orphan"],
+  ])("refuses an upgrade to %j", async (values, advice) => {
+    await expect(upgrade({ ...SHARDED, ...values })).rejects.toThrow(advice);
+  });
+
+  test("keeps its secrets through upgrades and a rollback", async () => {
+    const secret = await plane.secret("strict", "db-dkv");
+    expect(Object.keys(secret)).toEqual(["cluster-secret", "password", "zookeeper-auth"]);
+    await upgrade({
+      ...SHARDED,
+      auth: { users: [USER] },
+      metrics: { serviceMonitor: on, prometheusRule: on },
+    });
+    await upgrade({ shape: "plain", confirm: ["shape=plain", "nodes=3"] });
+    await outputOf(plane.helm(["rollback", "db", "1", "-n", "strict"]));
+    expect(await plane.secret("strict", "db-dkv")).toMatchObject(secret);
+  });
+
+  test("takes larger volumes after the steps that its refusal names", async () => {
+    await outputOf(
+      plane.kubectl(["-n", "strict", "delete", "statefulset", "db-dkv", "--cascade=orphan"]),
+    );
+    await upgrade({ ...SHARDED, persistence: { size: "30Gi" } });
+  });
+});

@@ -1,0 +1,196 @@
+/** A real etcd, API server, scheduler and controller manager on loopback. helm and kubectl get a kubeconfig that names only them. */
+import { randomUUID } from "node:crypto";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { LOCAL_NAMES, TestAuthority } from "../support/certificates.ts";
+import { until } from "../support/dkv-cluster.ts";
+import { freePort } from "../support/ports.ts";
+import type { ToolResult } from "../support/tool.ts";
+import { CUSTOM_RESOURCES } from "./custom-resources.ts";
+import type { KubernetesObject, SecretKey, Texts } from "./objects.ts";
+
+export const ROOT = join(import.meta.dirname, "..", "..");
+export const CHART = join(ROOT, "deploy", "helm", "dkv");
+const PROGRAM_MS_MAX = 600_000;
+/** Without the controller of nodes, which would take machines without a kubelet for dead. */
+const CONTROLLERS =
+  "statefulset,job,disruption,serviceaccount,root-ca-cert-publisher,persistentvolume-binder,garbagecollector";
+
+export async function runProgram(words: readonly string[], input = "", env = process.env) {
+  const child = Bun.spawn([...words], {
+    env,
+    stdin: Buffer.from(input),
+    stdout: "pipe",
+    stderr: "pipe",
+    timeout: PROGRAM_MS_MAX,
+    killSignal: "SIGKILL",
+  });
+  const [stdout, stderr] = await Promise.all([child.stdout.text(), child.stderr.text()]);
+  return { status: await child.exited, stdout, stderr } satisfies ToolResult;
+}
+
+/** Returns the standard output. Throws if the program has failed. */
+export async function outputOf(running: Promise<ToolResult>): Promise<string> {
+  const { status, stdout, stderr } = await running;
+  if (status !== 0) throw new Error(`exit code ${status}\n${stdout}${stderr}`);
+  return stdout;
+}
+
+export class ControlPlane {
+  readonly directory = fs.mkdtempSync(join(tmpdir(), "dkv-helm-"));
+  readonly port = freePort();
+  readonly #kubeconfig = join(this.directory, "kubeconfig");
+  readonly #authority = new TestAuthority("control plane");
+  readonly #token = randomUUID();
+  readonly #children: Bun.Subprocess[] = [];
+
+  constructor() {
+    const cluster = {
+      server: `https://127.0.0.1:${this.port}`,
+      "certificate-authority": this.#authority.certFile,
+    };
+    const config = {
+      apiVersion: "v1",
+      kind: "Config",
+      clusters: [{ name: "test", cluster }],
+      users: [{ name: "test", user: { token: this.#token } }],
+      contexts: [{ name: "test", context: { cluster: "test", user: "test" } }],
+      "current-context": "test",
+    };
+    fs.writeFileSync(this.#kubeconfig, JSON.stringify(config), { mode: 0o600 });
+  }
+
+  async start(): Promise<void> {
+    const [clients, peers] = [freePort(), freePort()].map((port) => `http://127.0.0.1:${port}`);
+    const { certFile, keyFile } = this.#authority.issue("api", { names: LOCAL_NAMES });
+    const tokens = join(this.directory, "tokens");
+    fs.writeFileSync(tokens, `${this.#token},test,test,system:masters\n`);
+    this.launch("etcd", [
+      ...[`--listen-client-urls=${clients}`, `--advertise-client-urls=${clients}`],
+      ...[`--listen-peer-urls=${peers}`, "--data-dir=etcd"],
+    ]);
+    const server = this.launch("kube-apiserver", [
+      ...[`--etcd-servers=${clients}`, `--secure-port=${this.port}`, "--bind-address=127.0.0.1"],
+      ...["--advertise-address=127.0.0.1", "--endpoint-reconciler-type=none"],
+      ...[`--tls-cert-file=${certFile}`, `--tls-private-key-file=${keyFile}`],
+      ...[`--token-auth-file=${tokens}`, "--authorization-mode=RBAC"],
+      ...[
+        `--service-account-key-file=${certFile}`,
+        `--service-account-signing-key-file=${keyFile}`,
+      ],
+      ...["--service-account-issuer=https://127.0.0.1", "--service-cluster-ip-range=10.0.0.0/24"],
+      "--disable-admission-plugins=TaintNodesByCondition,StorageObjectInUseProtection",
+      // On by default since 1.35.
+      "--feature-gates=PodTopologyLabelsAdmission=true",
+    ]);
+    const isUp = () => {
+      if (server.exitCode !== null) throw new Error(this.logOf("kube-apiserver"));
+      return this.request("GET", "/api/v1/namespaces/default").then(Boolean, () => false);
+    };
+    await until("the API server answers", isUp, () => this.logOf("kube-apiserver"));
+    const shared = [`--kubeconfig=${this.#kubeconfig}`, "--leader-elect=false", "--secure-port=0"];
+    this.launch("kube-scheduler", shared);
+    this.launch("kube-controller-manager", [
+      ...[...shared, `--controllers=${CONTROLLERS}`, "--pvclaimbinder-sync-period=1s"],
+      `--root-ca-file=${this.#authority.certFile}`,
+    ]);
+    await this.apply(...CUSTOM_RESOURCES);
+    await outputOf(this.kubectl(["wait", "--for=condition=established", "crd", "--all"]));
+  }
+
+  /** Starts a server that ends with this one. */
+  launch(program: string, flags: readonly string[]): Bun.Subprocess {
+    const log = fs.openSync(join(this.directory, `${program}.log`), "w");
+    const child = Bun.spawn([program, ...flags], {
+      cwd: this.directory,
+      env: this.#environment,
+      stdout: log,
+      stderr: log,
+    });
+    fs.closeSync(log);
+    this.#children.push(child);
+    return child;
+  }
+
+  logOf(program: string): string {
+    return fs.readFileSync(join(this.directory, `${program}.log`), "utf8").slice(-3000);
+  }
+
+  /** Keeps the programs away from the user's settings, caches and proxies. */
+  get #environment() {
+    return { PATH: process.env["PATH"], HOME: this.directory };
+  }
+
+  kubectl(words: readonly string[], input = ""): Promise<ToolResult> {
+    const command = ["kubectl", `--kubeconfig=${this.#kubeconfig}`, ...words];
+    return runProgram(command, input, this.#environment);
+  }
+
+  /** Runs helm with these values, and with an image unless they have one. */
+  helm(words: readonly string[], values?: object): Promise<ToolResult> {
+    const command = ["helm", `--kubeconfig=${this.#kubeconfig}`, ...words];
+    if (values === undefined) return runProgram(command, "", this.#environment);
+    const file = join(this.directory, `${randomUUID()}.json`);
+    fs.writeFileSync(file, JSON.stringify({ image: { repository: "dkv" }, ...values }));
+    return runProgram([...command, `--values=${file}`], "", this.#environment);
+  }
+
+  async apply(...items: object[]): Promise<void> {
+    const list = JSON.stringify({ apiVersion: "v1", kind: "List", items });
+    await outputOf(this.kubectl(["apply", "-f", "-"], list));
+  }
+
+  async request<Reply = KubernetesObject>(method: string, path: string, body?: object) {
+    const response = await fetch(`https://127.0.0.1:${this.port}${path}`, {
+      method,
+      headers: {
+        authorization: `Bearer ${this.#token}`,
+        "content-type": method === "PATCH" ? "application/merge-patch+json" : "application/json",
+      },
+      body: JSON.stringify(body),
+      tls: { ca: this.#authority.cert },
+    });
+    if (!response.ok) throw new Error(`${method} ${path}: ${await response.text()}`);
+    return (await response.json()) as Reply;
+  }
+
+  async list<Item>(path: string): Promise<Item[]> {
+    return (await this.request<{ items: Item[] }>("GET", path)).items;
+  }
+
+  /** Makes a namespace that refuses pods below this level of pod security, and warns of other objects. */
+  async addNamespace(name: string, level = "restricted"): Promise<void> {
+    const labels = {
+      "pod-security.kubernetes.io/enforce": level,
+      "pod-security.kubernetes.io/warn": level,
+    };
+    await this.request("POST", "/api/v1/namespaces", { metadata: { name, labels } });
+    const path = `/api/v1/namespaces/${name}/serviceaccounts`;
+    await until("the namespace has its account", async () => (await this.list(path)).length > 0);
+  }
+
+  putSecret(namespace: string, name: string, stringData: Texts): Promise<void> {
+    return this.apply({
+      apiVersion: "v1",
+      kind: "Secret",
+      metadata: { namespace, name },
+      stringData,
+    });
+  }
+
+  async secret(namespace: string, name: string): Promise<Texts> {
+    const { data } = await this.request("GET", `/api/v1/namespaces/${namespace}/secrets/${name}`);
+    return Object.fromEntries(Object.entries(data!).map(([key, value]) => [key, atob(value)]));
+  }
+
+  async secretKey(namespace: string, { name, key }: SecretKey): Promise<string> {
+    return (await this.secret(namespace, name))[key]!;
+  }
+
+  async stop(): Promise<void> {
+    for (const child of this.#children) child.kill("SIGKILL");
+    await Promise.all(this.#children.map((child) => child.exited));
+    fs.rmSync(this.directory, { recursive: true });
+  }
+}
