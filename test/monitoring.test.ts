@@ -12,8 +12,7 @@ import { whyNoZookeeper } from "./support/zookeeper.ts";
 
 /** Prometheus adds these to every series. */
 const TARGET_LABELS = ["job", "instance"];
-/** No healthy node has this matcher, so only its label is looked up. */
-const RARE_MATCHER = 'writes="no-replicas"';
+const SCRAPE_MS = 200;
 const NOT_SERIES = new Set(["and", "or", "unless", "up"]);
 const GROUPING = /\b(?:by|on|group_left) \(([^)]*)\)/g;
 
@@ -39,7 +38,7 @@ function unknownIn(query: string, text = ""): string[] {
     if (known === undefined) unknown.push(name!);
     for (const label of known ?? []) labels.add(label);
     for (const [matcher, label] of matchers.matchAll(/(\w+)[=!~]+"[^"]*"/g)) {
-      const isAnyValue = TARGET_LABELS.includes(label!) || matcher === RARE_MATCHER;
+      const isAnyValue = TARGET_LABELS.includes(label!);
       if (known?.has(isAnyValue ? label! : matcher) === false) unknown.push(matcher);
     }
   }
@@ -96,8 +95,14 @@ describe.skipIf(MISSING !== "")("/metrics of a plain cluster with TLS and a back
     await writer.pipeline([["SET", "a", "b"], ["INCR", "a"], ["SAVE"]]);
     await scrape();
     expect(await writer.ask("REPLICAOF", "127.0.0.1", `${freePort()}`)).toBe("OK");
+    // The writer then has no quorum.
+    await cluster.nodes.find((node) => node !== writer)!.kill();
     const unknown = () => QUERIES.flatMap(([query, text]) => unknownIn(query, text));
-    const hasAll = () => scrape().then(() => unknown().length === 0);
+    const hasAll = async () => {
+      await Bun.sleep(SCRAPE_MS);
+      await scrape();
+      return unknown().length === 0;
+    };
     await until("all series are there", hasAll, () => `unknown: ${unknown()}`);
     expect(QUERIES.length).toBeGreaterThan(70);
     const wrong = 'sum by (parts) (rate(dkv_redy[1m])) + dkv_memory_bytes{part="heaps",db="0"}';

@@ -134,10 +134,13 @@ test.each([
   await expect(outputOf(plane.kubectl([...STRICTLY, "-f", "-"], manifests))).rejects.toThrow(error);
 });
 
-test.each(["kubernetes", "kubernetes-tls"])("the API server accepts deploy/%s", async (name) => {
-  await plane.addNamespace(name, "baseline");
-  await outputOf(plane.kubectl([...STRICTLY, "-n", name, "-k", join(ROOT, "deploy", name)]));
-});
+test.each(["kubernetes", "kubernetes-tls"])(
+  "a restricted namespace accepts deploy/%s",
+  async (name) => {
+    await plane.addNamespace(name);
+    await outputOf(plane.kubectl([...STRICTLY, "-n", name, "-k", join(ROOT, "deploy", name)]));
+  },
+);
 
 test.each<[object, string]>([
   [{ image: { repository: "" } }, "set image.repository"],

@@ -12,6 +12,7 @@ import type { KubernetesObject, SecretKey, Texts } from "./objects.ts";
 
 export const ROOT = join(import.meta.dirname, "..", "..");
 export const CHART = join(ROOT, "deploy", "helm", "dkv");
+const POLL_MS = 500;
 const PROGRAM_MS_MAX = 600_000;
 /** Without the controller of nodes, which would take machines without a kubelet for dead. */
 const CONTROLLERS =
@@ -81,12 +82,18 @@ export class ControlPlane {
       ],
       ...["--service-account-issuer=https://127.0.0.1", "--service-cluster-ip-range=10.0.0.0/24"],
       "--disable-admission-plugins=TaintNodesByCondition,StorageObjectInUseProtection",
+      // The cache needs a newer etcd than conda-forge has.
+      "--watch-cache=false",
       // On by default since 1.35.
       "--feature-gates=PodTopologyLabelsAdmission=true",
     ]);
-    const isUp = () => {
+    const isUp = async () => {
+      await Bun.sleep(POLL_MS);
       if (server.exitCode !== null) throw new Error(this.logOf("kube-apiserver"));
-      return this.request("GET", "/api/v1/namespaces/default").then(Boolean, () => false);
+      return this.#send("GET", "/readyz").then(
+        ({ ok }) => ok,
+        () => false,
+      );
     };
     await until("the API server answers", isUp, () => this.logOf("kube-apiserver"));
     const shared = [`--kubeconfig=${this.#kubeconfig}`, "--leader-elect=false", "--secure-port=0"];
@@ -141,8 +148,8 @@ export class ControlPlane {
     await outputOf(this.kubectl(["apply", "-f", "-"], list));
   }
 
-  async request<Reply = KubernetesObject>(method: string, path: string, body?: object) {
-    const response = await fetch(`https://127.0.0.1:${this.port}${path}`, {
+  #send(method: string, path: string, body?: object): Promise<Response> {
+    return fetch(`https://127.0.0.1:${this.port}${path}`, {
       method,
       headers: {
         authorization: `Bearer ${this.#token}`,
@@ -151,6 +158,10 @@ export class ControlPlane {
       body: JSON.stringify(body),
       tls: { ca: this.#authority.cert },
     });
+  }
+
+  async request<Reply = KubernetesObject>(method: string, path: string, body?: object) {
+    const response = await this.#send(method, path, body);
     if (!response.ok) throw new Error(`${method} ${path}: ${await response.text()}`);
     return (await response.json()) as Reply;
   }
@@ -159,11 +170,11 @@ export class ControlPlane {
     return (await this.request<{ items: Item[] }>("GET", path)).items;
   }
 
-  /** Makes a namespace that refuses pods below this level of pod security, and warns of other objects. */
-  async addNamespace(name: string, level = "restricted"): Promise<void> {
+  /** Makes a namespace that refuses pods below the security level "restricted", and warns of other objects. */
+  async addNamespace(name: string): Promise<void> {
     const labels = {
-      "pod-security.kubernetes.io/enforce": level,
-      "pod-security.kubernetes.io/warn": level,
+      "pod-security.kubernetes.io/enforce": "restricted",
+      "pod-security.kubernetes.io/warn": "restricted",
     };
     await this.request("POST", "/api/v1/namespaces", { metadata: { name, labels } });
     const path = `/api/v1/namespaces/${name}/serviceaccounts`;

@@ -25,6 +25,7 @@ const BASE = {
   preStopSeconds: 1,
   config: {
     "cluster-writer-timeout": 10_000,
+    "max-data": "1gb",
     "cluster-lease": 3000,
     "cluster-quorum-timeout": 30_000,
     "cluster-zookeeper-session-timeout": 30_000,
@@ -306,9 +307,10 @@ describe("a sharded cluster with a given ZooKeeper and Secret, and a backup in S
   let values: object;
   const status = () => release.dkv("cluster", "status").catch(String);
   beforeAll(async () => {
-    [zookeeper, s3] = await Promise.all([Zookeeper.start(1), S3Server.moto()]);
+    s3 = await S3Server.moto();
+    zookeeper = await Zookeeper.start(1);
   });
-  afterAll(() => Promise.all([machines.powerOff("sharded"), zookeeper.stop(), s3.stop()]));
+  afterAll(() => Promise.all([machines.powerOff("sharded"), zookeeper?.stop(), s3?.stop()]));
 
   test("forms two sets, each in three zones, by the pods' labels", async () => {
     await plane.addNamespace("sharded");

@@ -47,7 +47,7 @@ export class Prometheus {
       })),
     };
     const config = {
-      global: { scrape_interval: "2s", evaluation_interval: "2s" },
+      global: { scrape_interval: "10s", evaluation_interval: "5s" },
       rule_files: [write("rules.yml", JSON.stringify(rules!.spec))],
       scrape_configs: [job],
     };
