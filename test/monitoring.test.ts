@@ -94,6 +94,7 @@ describe.skipIf(MISSING !== "")("/metrics of a plain cluster with TLS and a back
       learn(await (await fetch(`http://127.0.0.1:${writer.httpPort}/metrics`)).text());
     await writer.pipeline([["SET", "a", "b"], ["INCR", "a"], ["SAVE"]]);
     await scrape();
+    await writer.ask("FLUSHALL");
     expect(await writer.ask("REPLICAOF", "127.0.0.1", `${freePort()}`)).toBe("OK");
     // The writer then has no quorum.
     await cluster.nodes.find((node) => node !== writer)!.kill();
