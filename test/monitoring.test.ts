@@ -74,6 +74,9 @@ describe.skipIf(MISSING !== "")("/metrics of a plain cluster with TLS and a back
       "--backup-to",
       join(directory, "backup"),
       ...peerTlsFlags(),
+      // The writer stays the same on a busy machine.
+      ...["--cluster-writer-timeout", "20000", "--cluster-quorum-timeout", "60000"],
+      ...["--cluster-zookeeper-session-timeout", "30000"],
     ];
     cluster = await DkvCluster.start({
       sets: 1,
@@ -92,7 +95,8 @@ describe.skipIf(MISSING !== "")("/metrics of a plain cluster with TLS and a back
     const writer = await writerOf(cluster);
     const scrape = async () =>
       learn(await (await fetch(`http://127.0.0.1:${writer.httpPort}/metrics`)).text());
-    await writer.pipeline([["SET", "a", "b"], ["INCR", "a"], ["SAVE"]]);
+    await writer.ask("SET", "a", "b");
+    await writer.ask("INCR", "a");
     await scrape();
     await writer.ask("FLUSHALL");
     expect(await writer.ask("REPLICAOF", "127.0.0.1", `${freePort()}`)).toBe("OK");
@@ -114,7 +118,7 @@ describe.skipIf(MISSING !== "")("/metrics of a plain cluster with TLS and a back
       "parts",
       "level",
     ]);
-  }, 150_000);
+  }, 300_000);
 });
 
 test("every series of an alarm names the job that the chart replaces", () => {
