@@ -4,6 +4,7 @@ import type { Page } from "playwright-core";
 import { HttpServer } from "../http/http-server.ts";
 import { ConsoleBrowser, HAS_CHROMIUM } from "./browser.ts";
 import { editsKey } from "./keys-scenarios.ts";
+import { warnsOfFullDisk } from "./overview-scenarios.ts";
 import { logsInAndOut, runsCommands, showsSlowLogAndClients } from "./tool-scenarios.ts";
 
 setDefaultTimeout(180_000);
@@ -29,4 +30,5 @@ describe.skipIf(!HAS_CHROMIUM)("the console in a browser", () => {
     runsCommands(page, server));
   test("the slow log is reset, and a client is killed", () => showsSlowLogAndClients(page, server));
   test("a key shows as text and is edited, but not by a reader", () => editsKey(page, server));
+  test("the overview has figures, and warns of a full disk", () => warnsOfFullDisk(page, server));
 });

@@ -6,7 +6,7 @@ import type { Overview } from "../../http/console/overview-answer.ts";
 import { shortId } from "../actions/names.ts";
 import { useTheme } from "../theme.ts";
 import { bytesText, countOf, countText, durationText, microsText } from "../ui/figures.ts";
-import type { SetColours } from "./names.ts";
+import { COLOUR_COUNT, type SetColours } from "./names.ts";
 import {
   type ChartSample,
   highestOf,
@@ -69,8 +69,7 @@ const KINDS: readonly ChartKind[] = [
     text: latencyText,
     axisText: latencyText,
     whole: meanLatency,
-    note: (_, value) =>
-      value === undefined ? "nothing timed just now" : "mean work, without waits",
+    note: (_, value) => (value === undefined ? "nothing timed just now" : "mean work, no waits"),
   },
   {
     measure: "memory",
@@ -151,7 +150,12 @@ function optionsOf(kind: ChartKind, ids: readonly string[], colours: SetColours)
     const stroke = colour(colours.variableOf(id));
     const fill = `color-mix(in srgb, ${stroke} 9%, transparent)`;
     const points = { show: false, size: 4, fill: stroke, filter: lonePoints };
-    return { stroke, width: 1.5, points, ...(ids.length === 1 && { fill }) };
+    return {
+      stroke,
+      width: ids.length > COLOUR_COUNT ? 1 : 1.5,
+      points,
+      ...(ids.length === 1 && { fill }),
+    };
   });
   return {
     width: 0,
@@ -253,7 +257,10 @@ function Chart({ kind, overview, ...plotted }: ChartsProps & { readonly kind: Ch
   const isUnused = kind.measure === "backup" && isKnown && !hasBackup(overview);
   return (
     <section class="card chart" aria-label={kind.title}>
-      <h2>{kind.title}</h2>
+      <div class="chart-head">
+        <h2>{kind.title}</h2>
+        {lines.length > 1 && !isUnused && <span>lines: sets</span>}
+      </div>
       <p class="chart-value">{value === undefined ? "–" : kind.text(value)}</p>
       <p class="chart-note">
         {pointed ? `${place}at ${clockText(pointed.atSeconds * 1000)}` : note}
@@ -261,7 +268,7 @@ function Chart({ kind, overview, ...plotted }: ChartsProps & { readonly kind: Ch
       {isUnused ? (
         <p class="chart-unused">
           <span>
-            To get one, set <code>backup-to</code> to a directory or a bucket.
+            The directive <code>backup-to</code> turns it on.
           </span>
         </p>
       ) : (

@@ -14,7 +14,7 @@ import { latencyText } from "./charts.tsx";
 import { nodesIn, type SetColours, slotsText } from "./names.ts";
 import { SetLabel } from "./slot-map.tsx";
 
-const TABLE_NODES_MAX = 15;
+export const TABLE_NODES_MAX = 15;
 const NARROW = "(max-width: 720px)";
 
 interface ListProps {

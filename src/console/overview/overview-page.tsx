@@ -10,7 +10,7 @@ import { type Concern, concernsOf } from "./attention.ts";
 import { Charts, clockText } from "./charts.tsx";
 import { eventText } from "./event-text.ts";
 import { SetColours } from "./names.ts";
-import { NodeList } from "./node-list.tsx";
+import { NodeList, TABLE_NODES_MAX } from "./node-list.tsx";
 import { type ChartSample, sumOf, withSample } from "./samples.ts";
 import { SlotMap } from "./slot-map.tsx";
 import "./overview.css";
@@ -187,6 +187,11 @@ export function OverviewPage() {
   const isStale = error !== undefined;
   const overview = isStale ? withoutFigures(value) : value;
   const { colours, samples } = kept;
+  // A long list would push the map and the events off the screen.
+  const isLarge = overview.nodes.length > TABLE_NODES_MAX;
+  const nodeList = overview.nodes.length > 0 && (
+    <NodeList overview={overview} colours={colours} isStale={isStale} />
+  );
   return (
     <>
       {/* It comes first, so that its buttons stay in place when warnings come and go. */}
@@ -207,15 +212,14 @@ export function OverviewPage() {
       {!overview.lacks.includes("info") && (
         <Charts overview={overview} samples={samples} colours={colours} />
       )}
-      {overview.nodes.length > 0 && (
-        <NodeList overview={overview} colours={colours} isStale={isStale} />
-      )}
+      {!isLarge && nodeList}
       <div class="overview-end">
         {overview.mode === "sharded" && overview.sets.length > 0 && (
           <SlotMap overview={overview} colours={colours} />
         )}
         {overview.events.length > 0 && <Events overview={overview} nowMs={value.nowMs + ageMs} />}
       </div>
+      {isLarge && nodeList}
     </>
   );
 }
