@@ -143,8 +143,10 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
   });
 
   test("a spare is shown with its figures", async () => {
+    await untilWell();
     const spare = cluster.prepare();
     launch(spare);
+    await until("the spare runs", async () => (await field(spare, "cluster_role")) === "spare");
     await nodeRow(page, spare.port).getByText("spare", { exact: true }).waitFor();
     await nodeRow(page, spare.port).getByText("MiB").first().waitFor();
     await events(page).getByText(`127.0.0.1:${spare.port} joined`).waitFor();
@@ -152,7 +154,7 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
 
   test("a user is told which right a missing part needs", async () => {
     for (const [name, rule] of Object.entries({ map: "+cluster|nodes", figures: "+info" }))
-      expect(await serving.ask("ACL", "SETUSER", name, "on", ">secret", rule)).toBe("+OK");
+      expect(await serving.ask("ACL", "SETUSER", name, "on", ">secret", rule)).toBe("OK");
     await logIn(page, "map", "secret");
     await attention(page).getByText("may not run INFO").waitFor();
     expect(await page.locator("[data-node]").count()).toBe(7);
