@@ -202,7 +202,6 @@ export function OverviewPage() {
             <h2 aria-live="polite">The state is not known</h2>
             <p>
               {error} Its last answer came {ageText(ageMs)}.
-              {value.nodes.length > 1 && " Any other node's console shows the cluster, too."}
             </p>
           </div>
         </section>

@@ -13,8 +13,8 @@ import { NodeReading } from "./overview-reading.ts";
 
 export const WAIT_MS = 1000;
 const EVERY_MS_MIN = 2000;
-/** A node's answer costs the asking node about half a millisecond (`npm run bench -- console`). */
-const EVERY_MS_PER_NODE = 100;
+/** The asking node reads four answers a second at most, whatever the size of the cluster (`npm run bench -- console`). */
+const EVERY_MS_PER_NODE = 250;
 /** A page's timer may be early by this share of the interval, and still gets a new round. */
 const EARLY_SHARE = 0.1;
 
