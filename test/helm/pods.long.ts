@@ -348,9 +348,14 @@ describe("a sharded cluster with a given ZooKeeper and Secret, and a backup in S
     const before = release.nodes;
     await release.upgrade({ ...values, cluster: { sets: 3 } });
     expect(release.nodes.slice(0, 6).every((pod, at) => pod === before[at])).toBe(true);
-    await release.until(
-      "the third set has its slots",
-      async () => (await status()).match(/ 34[12] /g)?.length === 3,
+    await release.until("the third set has slots", async () => {
+      const { sets } = JSON.parse(await release.dkv("cluster", "status", "--json")) as {
+        sets: { slots: unknown[] }[];
+      };
+      return sets.filter(({ slots }) => slots.length > 0).length === 3;
+    });
+    await release.until("no slot moves", async () =>
+      /^(\(empty.*)?$/.test(await release.dkv("cli", "CLUSTER", "MOVES")),
     );
     await expect(release.upgrade(values)).rejects.toThrow("confirm={nodes=6}");
     const id = await outputOf(release.nodes[8]!.exec("dkv", "cli", "CLUSTER", "MYID"));
