@@ -17,12 +17,9 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve as resolvePath } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
-import { clusterSettings } from "./app/cluster-settings.ts";
-import { ClusteredNode } from "./app/clustered-node.ts";
 import { divideMemory } from "./app/memory-plan.ts";
 import { openRing } from "./app/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node-parts.ts";
-import { openCoordinator } from "./app/open-coordinator.ts";
 import { startStandalone } from "./app/standalone-node.ts";
 import { TlsSetup } from "./app/tls-setup.ts";
 import { reportReady, startInBackground } from "./base/background.ts";
@@ -57,7 +54,7 @@ const SERVER_NAMES = /(^|\/)(redis|valkey)-server$/;
 const COMMAND = process.env["DKV_COMMAND"] ?? "dkv";
 
 /** The node that `config` describes. Its parts are made here, from the real clock, disk and network. */
-function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
+async function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
   if (!config.get("cluster-enabled")) {
     if (config.get("zookeeper") !== "")
       parts.logger.child("server").warn({}, "zookeeper has no effect without cluster-enabled yes");
@@ -67,6 +64,12 @@ function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
         .warn({}, "sentinel-port has no effect without cluster-enabled yes");
     return startStandalone(parts);
   }
+  // Loaded only here: a server by itself starts sooner (`npm run bench -- start`).
+  const [{ clusterSettings }, { openCoordinator }, { ClusteredNode }] = await Promise.all([
+    import("./app/cluster-settings.ts"),
+    import("./app/open-coordinator.ts"),
+    import("./app/clustered-node.ts"),
+  ]);
   passRedisFiles(parts);
   const { clock, logger, host } = parts;
   const settings = clusterSettings(config, {
