@@ -2,7 +2,8 @@
  * `node scripts/bun.mjs <arguments>`: bun with these arguments, after installing what running dkv needs.
  * `npm start` is this with src/main.ts.
  */
-import { CLOSED, findBun, installPackages, replaceBy } from "./toolchain.mjs";
+import { CLOSED } from "./locate-bun.cjs";
+import { findBun, installPackages, replaceBy } from "./toolchain.mjs";
 
 const args = process.argv.slice(2);
 installPackages({ dev: false });

@@ -6,35 +6,13 @@
  * Everything said here goes to stderr: the stdout of `npm start` belongs to the server.
  */
 import { spawn, spawnSync } from "node:child_process";
-import {
-  accessSync,
-  chmodSync,
-  constants,
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  realpathSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { constants as osConstants } from "node:os";
-import { basename, delimiter, dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
+import { delimiter, dirname, join } from "node:path";
+import { IS_PACKAGE, locateBun, MODULES, pathLookup } from "./locate-bun.cjs";
 
-export const ROOT = dirname(dirname(fileURLToPath(import.meta.url)));
+export const ROOT = dirname(MODULES);
 
-/**
- * Bun would load .env, bunfig.toml and tsconfig.json of the working directory. Those of an application would change dkv's
- * settings, run code inside it and redirect its imports. The Dockerfile and the systemd unit have the same options.
- */
-export const CLOSED = ["--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null"];
-
-const MODULES = join(ROOT, "node_modules");
-/** Installed by npm, which puts the packages that it needs into its own folder or beside it. */
-const IS_PACKAGE =
-  basename(dirname(ROOT)) === "node_modules" && !existsSync(join(ROOT, "package-lock.json"));
 /** Programs under names that the machine's packages do not give them. */
 const NAMED_PROGRAMS = join(MODULES, ".programs");
 /** A virtual environment of Python. It gets a copy of the requirements last, which marks it as whole. */
@@ -259,67 +237,6 @@ export function installPackages({ dev }) {
   } finally {
     rmSync(INSTALL_LOCK, { force: true });
   }
-}
-
-function versionOf(binary, env) {
-  const result = spawnSync(binary, ["--version"], { env, encoding: "utf8", timeout: 30_000 });
-  return result.status === 0 ? result.stdout.trim() : undefined;
-}
-
-/** npm's bun package is a stub until its install script has run; the platform package has the program itself. */
-function bunCandidates() {
-  const suffixes = ["bun", "bun.exe"];
-  const inFolder = (modules) => {
-    const platforms = join(modules, "@oven");
-    const names = existsSync(platforms) ? readdirSync(platforms).sort() : [];
-    return [
-      join(modules, "bun", "bin", "bun.exe"),
-      ...names.flatMap((name) => suffixes.map((file) => join(platforms, name, "bin", file))),
-    ];
-  };
-  const folders = IS_PACKAGE ? [MODULES, dirname(ROOT)] : [MODULES];
-  const running = process.versions.bun === undefined ? [] : [process.execPath];
-  return [...folders.flatMap(inFolder), ...running, ...pathLookup("bun")];
-}
-
-function pathLookup(program) {
-  return (process.env.PATH ?? "")
-    .split(delimiter)
-    .map((directory) => join(directory, program))
-    .filter((path) => {
-      try {
-        accessSync(path, constants.X_OK);
-        return true;
-      } catch {
-        return false;
-      }
-    });
-}
-
-/** Returns the path of a Bun that runs here with the variables `env` and has the version that package.json pins, or throws. */
-export function locateBun(env) {
-  const pin = readJson(join(ROOT, "package.json")).dependencies.bun;
-  const seen = [];
-  for (const candidate of bunCandidates()) {
-    if (!existsSync(candidate)) continue;
-    try {
-      accessSync(candidate, constants.X_OK);
-    } catch {
-      try {
-        chmodSync(candidate, 0o755);
-      } catch {
-        continue;
-      }
-    }
-    const version = versionOf(candidate, env);
-    if (version === pin) return realpathSync(candidate);
-    seen.push(`${candidate}: ${version ?? "does not run"}`);
-  }
-  throw new Error(
-    `no working Bun ${pin} for ${process.platform}-${process.arch}.\n` +
-      `${seen.map((line) => `  ${line}\n`).join("")}` +
-      "Remove node_modules and try again, or put that version of bun on PATH.",
-  );
 }
 
 /** Like locateBun(), but ends the process if there is none. */

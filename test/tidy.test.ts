@@ -21,7 +21,7 @@ function listFiles(): string[] {
 
 const FILES = listFiles().sort();
 const read = (name: string) => fs.readFileSync(path.join(ROOT, name), "utf8");
-const isCode = (name: string) => /\.(tsx?|mjs)$/.test(name);
+const isCode = (name: string) => /\.(tsx?|[cm]js)$/.test(name);
 const CODE = FILES.filter(isCode);
 const SOURCES = CODE.filter((name) => name.startsWith("src/"));
 
@@ -107,7 +107,7 @@ test("nothing is left to do", () => {
 
 test("no tracked file names a path of somebody's machine", () => {
   const text = FILES.filter((name) =>
-    /\.(tsx?|css|html|mjs|json|md|txt|toml|sh|yml|conf)$|^\.ci\//.test(name),
+    /\.(tsx?|css|html|[cm]js|json|md|txt|toml|sh|yml|conf)$|^\.ci\//.test(name),
   );
   const machine = new RegExp(`(^|[\\s"'\`(=:])/(${["work", "root", "home", "Users"].join("|")})/`);
   expect(occurrences(text, machine)).toEqual([]);

@@ -9,6 +9,8 @@ const RESERVED: readonly (readonly [names: RegExp, advice: string])[] = [
   [/^(port|bind|peer-port|cluster-announce-.*)$/, "read the address from its result"],
   [/^http-(port|bind|tls)$/, "use the option http"],
   [/^dir$/, "read the directory from its result's nodes"],
+  // The file could have any directive of this table.
+  [/^include$/, "put the file's directives into the option directives"],
   [/^(daemonize|cluster-secret(-file)?)$/, "remove it"],
   [
     /^(cluster-(enabled|mode|initial-sets)|zookeeper.*|replication-factor|write-quorum)$/,
@@ -19,7 +21,7 @@ const RESERVED: readonly (readonly [names: RegExp, advice: string])[] = [
 function lineOf([name, value]: Setting): string {
   const advice = RESERVED.find(([names]) => names.test(name))?.[1];
   if (advice !== undefined)
-    throw new Error(`start() sets the directive '${name}' itself: ${advice}`);
+    throw new Error(`start() does not take the directive '${name}': ${advice}`);
   const isList = name === USER || name === RENAME_COMMAND || lookUp(name)?.kind.isList === true;
   const words = isList && value !== "" ? value.replace(/[\r\n]/g, " ") : quoteArgument(value);
   return `${quoteArgument(name)} ${words}\n`;

@@ -11,9 +11,8 @@ import type { NodeDocument, ReplicaSetDocument } from "../../src/cluster/coordin
 import { MemoryEnsemble } from "../../src/cluster/coordination/memory-ensemble.ts";
 import { childrenOf } from "../../src/cluster/coordination/memory-tree.ts";
 import { idsOf, nodePath, SETS_PATH, setPath } from "../../src/cluster/coordination/paths.ts";
-import { openBalancer } from "./balancer.ts";
 import { configurationText, type Setting } from "./configuration.ts";
-import { EnsemblePort } from "./ensemble-port.ts";
+import type { EnsemblePort } from "./ensemble-port.ts";
 import { NodeProcess } from "./node-process.ts";
 import { HOST, reservePort } from "./ports.ts";
 
@@ -28,7 +27,7 @@ const DEFAULTS: readonly Setting[] = [["maxmemory", "256mb"]];
 /** A busy machine must not cause failovers. The replicas notice a kill at once, by their connections. */
 const SET_DEFAULTS: readonly Setting[] = [["cluster-writer-timeout", "5000"]];
 const WAIT_MS_MAX = 60_000;
-const POLL_MS = 10;
+const POLL_MS = 25;
 const NO_QUORUM = "too few nodes run to have a writer: call start() of a node that is down";
 
 export class Deployment {
@@ -68,7 +67,7 @@ export class Deployment {
     const configuration = configurationText(own, directives);
     const secret = crypto.randomUUID();
     for (let index = 0; index < nodeCount; index++) {
-      const ensemblePort = isSet ? await EnsemblePort.open(this.#ensemble) : undefined;
+      const ensemblePort = isSet ? await this.#openEnsemblePort() : undefined;
       const node = new NodeProcess({
         directory: join(this.#directory, `node-${index}`),
         configuration,
@@ -141,7 +140,13 @@ export class Deployment {
     if (!this.#isClosed && !node.isRunning) await node.start(WAIT_MS_MAX);
   }
 
+  /** This and the balancer are loaded only for a set: a single server starts sooner without node:net. */
+  async #openEnsemblePort(): Promise<EnsemblePort> {
+    return (await import("./ensemble-port.ts")).EnsemblePort.open(this.#ensemble);
+  }
+
   async #openBalancers() {
+    const { openBalancer } = await import("./balancer.ts");
     // Without a writer any node will do: it holds commands until there is one.
     const target = () => this.#findWriter() ?? this.#running[0];
     return {

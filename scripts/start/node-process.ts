@@ -70,9 +70,14 @@ export class NodeProcess {
       this.#isRunning = false;
       this.#options.onExit();
     });
-    const timer = setTimeout(() => void this.kill(), waitMsMax);
-    await Promise.race([ready.promise, this.#ended]);
+    const late = Promise.withResolvers<"late">();
+    const timer = setTimeout(late.resolve, waitMsMax, "late");
+    const outcome = await Promise.race([ready.promise, this.#ended, late.promise]);
     clearTimeout(timer);
+    if (outcome === "late") {
+      await this.kill();
+      throw this.#errorOf(`the server was not ready after ${waitMsMax / 1000} s`);
+    }
     if (!this.#isRunning) throw this.#endError();
   }
 
@@ -107,9 +112,11 @@ export class NodeProcess {
   #endError(): Error {
     const { signalCode, exitCode } = this.#child!;
     const how = signalCode ?? `exit status ${exitCode}`;
-    return new Error(
-      `the server has ended before it was ready (${how})\n${this.complaints()}`.trim(),
-    );
+    return this.#errorOf(`the server has ended before it was ready (${how})`);
+  }
+
+  #errorOf(problem: string): Error {
+    return new Error(`${problem}\n${this.complaints()}`.trim());
   }
 
   #commandLine(): string[] {

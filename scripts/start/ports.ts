@@ -5,8 +5,6 @@
  * connections, so reserved ports are outside its range. Another supervisor could choose the same number, so each holds the UDP
  * port of that number as a lock. The kernel releases the lock when its process ends.
  */
-import { createSocket, type Socket } from "node:dgram";
-import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 
 export const HOST = "127.0.0.1";
@@ -17,7 +15,7 @@ const RANGE_PORTS_MIN = 2000;
 /** Below the default ranges of Linux and macOS. */
 const LOW_RANGE = { start: 20_000, end: 32_768 };
 
-const locks: Socket[] = [];
+const locks: Bun.udp.Socket<"buffer">[] = [];
 
 /** Prefers the ports above the kernel's range, which few programs are configured to use. */
 function findRange(): { start: number; end: number } {
@@ -27,14 +25,15 @@ function findRange(): { start: number; end: number } {
 }
 
 async function tryReserve(port: number): Promise<boolean> {
-  const lock = createSocket("udp4").unref();
+  let lock: Bun.udp.Socket<"buffer"> | undefined;
   try {
-    await once(lock.bind(port, HOST), "listening");
+    lock = await Bun.udpSocket({ hostname: HOST, port });
+    lock.unref();
     Bun.listen({ hostname: HOST, port, exclusive: true, socket: { data() {} } }).stop(true);
     locks.push(lock);
     return true;
   } catch (error) {
-    lock.close();
+    lock?.close();
     if ((error as NodeJS.ErrnoException).code === "EADDRINUSE") return false;
     throw error;
   }

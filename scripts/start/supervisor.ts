@@ -1,12 +1,13 @@
 /**
- * The process behind start() of clients/start.mjs: `bun supervisor.ts <directory to make>`.
+ * The process behind start() of clients/start.cjs: `bun supervisor.ts <folder for temporary files>`.
  *
- * Each line of its standard input is a Request as JSON, and gets one line of reply: the state of the deployment, or
- * `{ error }`. The input ends with stop() or with the parent, however that dies. Then the nodes are killed and the directory
- * is removed.
+ * It makes a directory there and prints its path. Then each line of its standard input is a Request, and gets one line of reply:
+ * the state of the deployment, or `{ error }`. All lines are JSON.
+ *
+ * The input ends with stop() or with the parent, however that dies. Then the nodes are killed and the directory is removed.
  */
-import { mkdirSync, rmSync } from "node:fs";
-import { createInterface } from "node:readline";
+import { mkdtempSync, rmSync } from "node:fs";
+import { join } from "node:path";
 import { Deployment, type Plan } from "./deployment.ts";
 
 type Request =
@@ -14,9 +15,22 @@ type Request =
   | { readonly kind: "writer" | "killWriter" }
   | { readonly kind: "kill" | "start"; readonly index: number };
 
-const OWNER_ONLY = 0o700;
+const print = (value: unknown) => console.log(JSON.stringify(value));
 
-const directory = process.argv[2]!;
+/** Ends the process if it cannot. */
+function makeDirectory(folder: string): string {
+  try {
+    return mkdtempSync(join(folder, "dkv-"));
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    console.error(
+      `cannot make a directory in '${folder}' (${code}): set TMPDIR to a folder that this user may write`,
+    );
+    process.exit(1);
+  }
+}
+
+const directory = makeDirectory(process.argv[2]!);
 const deployment = new Deployment(directory);
 
 /** Resolves with the index of the node that the request has found, if it looks for one. */
@@ -27,7 +41,6 @@ async function run(request: Request): Promise<number | undefined> {
     case "killWriter":
       return deployment.killWriter();
     case "open":
-      mkdirSync(directory, { mode: OWNER_ONLY });
       await deployment.open(request.plan);
       break;
     case "kill":
@@ -45,7 +58,7 @@ async function answer(line: string): Promise<void> {
     (index) => ({ ...deployment.state, index }),
     (error: Error) => ({ error: error.message }),
   );
-  if (!deployment.isClosed) process.stdout.write(`${JSON.stringify(reply)}\n`);
+  if (!deployment.isClosed) print(reply);
 }
 
 async function end(status: number): Promise<never> {
@@ -56,14 +69,15 @@ async function end(status: number): Promise<never> {
 
 for (const signal of ["SIGTERM", "SIGINT", "SIGHUP"]) process.on(signal, () => void end(0));
 process.on("uncaughtException", (error) => {
-  process.stderr.write(`${error.stack}\n`);
+  console.error(`its supervisor has failed: ${error.stack}`);
   void end(1);
 });
-for (const output of [process.stdout, process.stderr]) output.on("error", () => void end(0));
 
+print(directory);
 let queue = Promise.resolve();
-createInterface({ input: process.stdin })
-  .on("line", (line) => {
-    queue = queue.then(() => answer(line));
-  })
-  .on("close", () => void end(0));
+try {
+  // Bun's console yields the lines of standard input, and loads faster than node:readline.
+  for await (const line of console) if (line !== "") queue = queue.then(() => answer(line));
+} finally {
+  await end(0);
+}

@@ -4,9 +4,12 @@ import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "../support/dkv-cluster.ts";
+import { runCommand } from "../support/managed-dkv.ts";
 
 export const ROOT = join(import.meta.dir, "../..");
 
+const STATE_LISTEN = "0A";
+const PROGRAM_MS_MAX = 150_000;
 const FILES = {
   ".env": "DKV_MAXCLIENTS=77\n",
   "bunfig.toml": 'preload = ["./preload.js"]\n',
@@ -31,6 +34,30 @@ function statOf(pid: number): string[] {
 export const isRunning = (pid: number) => (statOf(pid)[0] ?? "Z") !== "Z";
 export const parentOf = (pid: number) => Number(statOf(pid)[1]);
 
+/** Returns the addresses on which the process listens for TCP, each once. Any but 127.0.0.1 is in the kernel's hexadecimal. */
+export function listenersOf(pid: number): string[] {
+  const folder = `/proc/${pid}/fd`;
+  const isOwn = (inode: string) =>
+    fs.readdirSync(folder).some((name) => targetOf(join(folder, name)) === `socket:[${inode}]`);
+  const addresses = ["tcp", "tcp6"]
+    .map((name) => `/proc/${pid}/net/${name}`)
+    .filter((file) => fs.existsSync(file))
+    .flatMap((file) => fs.readFileSync(file, "utf8").split("\n"))
+    .map((line) => line.trim().split(/\s+/))
+    .filter((fields) => fields[3] === STATE_LISTEN && isOwn(fields[9]!))
+    .map((fields) => fields[1]!.split(":")[0]!.replace(/^0100007F$/, "127.0.0.1"));
+  return [...new Set(addresses)];
+}
+
+/** Returns undefined if the descriptor has been closed meanwhile. */
+function targetOf(link: string): string | undefined {
+  try {
+    return fs.readlinkSync(link);
+  } catch {
+    return undefined;
+  }
+}
+
 export class Project {
   readonly folder = fs.mkdtempSync(join(tmpdir(), "dkv-project-"));
   readonly #temporary = join(this.folder, "tmp");
@@ -48,6 +75,13 @@ export class Project {
   /** The directories of deployments that are left. */
   get leftovers(): string[] {
     return fs.readdirSync(this.#temporary).filter((name) => name.startsWith("dkv-"));
+  }
+
+  /** Runs a CommonJS program to its end. */
+  run(runtime: string, program: string, temporary = this.#temporary) {
+    fs.writeFileSync(join(this.folder, "program.cjs"), program);
+    const words = ["env", "-C", this.folder, `TMPDIR=${temporary}`, runtime, "program.cjs"];
+    return runCommand(words, { msMax: PROGRAM_MS_MAX });
   }
 
   /** Runs PARENT in a process group of its own. `pids` has the nodes and their supervisor. */

@@ -4,10 +4,12 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { start } from "dkv";
 import { createClient } from "redis";
+import { NodeProcess } from "../../scripts/start/node-process.ts";
+import { reservePort } from "../../scripts/start/ports.ts";
 import { AnsweredWrites } from "../support/answered-writes.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { runCommand } from "../support/managed-dkv.ts";
-import { isRunning, Project, parentOf, ROOT } from "./project.ts";
+import { isRunning, listenersOf, Project, parentOf, ROOT } from "./project.ts";
 
 const TEST_MS_MAX = 400_000;
 
@@ -36,6 +38,8 @@ test("a single server comes back from killWriter with its port and data", async 
 test("killWriter loses no answered write, and the set's address leads to the next writer", async () => {
   await using dkv = await start({ nodes: 3 });
   const writer = await dkv.writer();
+  expect(listenersOf(writer.pid)).toEqual(["127.0.0.1"]);
+  expect(listenersOf(parentOf(writer.pid))).toEqual(["127.0.0.1"]);
   const writes = new AnsweredWrites();
   writes.start([dkv, ...dkv.nodes]);
   try {
@@ -118,12 +122,69 @@ describe.each([
     await project.expectNothingLeft(pids);
   });
 
-  test("leaves nothing of a set when its whole process group gets kill -9", async () => {
+  test.each([
+    ["SIGKILL", 3],
+    ["SIGINT", 1],
+  ])("leaves nothing when its whole process group gets %s", async (signal, nodes) => {
     using project = new Project();
-    const { child, pids } = await project.startParent(runtime, { nodes: 3 });
-    process.kill(-child.pid, "SIGKILL");
+    const { child, pids } = await project.startParent(runtime, { nodes });
+    process.kill(-child.pid, signal);
     await project.expectNothingLeft(pids);
   });
+
+  test("leaves nothing when it dies during start()", async () => {
+    using project = new Project();
+    const program = `require("dkv").start();
+      while (require("node:fs").readdirSync(process.env.TMPDIR).every((name) => !name.startsWith("dkv-")));
+      process.kill(process.pid, "SIGKILL");`;
+    expect((await project.run(runtime, program)).stderr).toBe("");
+    await until("the directory is gone", async () => project.leftovers.length === 0);
+  });
+
+  test("has nothing left when a start rejects", async () => {
+    using project = new Project();
+    const program = `require("dkv").start({ directives: { timeout: "x" } }).catch(() =>
+      console.log(require("node:fs").readdirSync(process.env.TMPDIR).filter((name) => name.startsWith("dkv-")).length));`;
+    expect((await project.run(runtime, program)).stdout).toBe("0\n");
+  });
+
+  test("loses the server of a worker thread that it terminates", async () => {
+    using project = new Project();
+    const program = `const { Worker, isMainThread, parentPort } = require("node:worker_threads");
+      if (isMainThread) {
+        const worker = new Worker(__filename).on("message", async (directory) => {
+          await worker.terminate();
+          while (require("node:fs").existsSync(directory)) await new Promise((resolve) => setTimeout(resolve, 20));
+          console.log("gone");
+        });
+      } else {
+        setInterval(() => undefined, 1000);
+        require("dkv").start().then(({ nodes }) => parentPort.postMessage(nodes[0].directory));
+      }`;
+    expect((await project.run(runtime, program)).stdout).toBe("gone\n");
+  });
+});
+
+test("a TMPDIR that is a file is refused, and stays", async () => {
+  using project = new Project();
+  const file = join(project.folder, "preload.js");
+  const program = 'require("dkv").start().catch(({ message }) => console.log(message));';
+  expect((await project.run("node", program, file)).stdout).toContain("(ENOTDIR): set TMPDIR");
+  expect(existsSync(file)).toBe(true);
+});
+
+test("a node that is not ready in time is killed, and the error says so", async () => {
+  using project = new Project();
+  const node = new NodeProcess({
+    directory: join(project.folder, "node"),
+    configuration: "",
+    port: await reservePort(),
+    httpPort: undefined,
+    flags: [],
+    onExit: () => undefined,
+  });
+  await expect(node.start(0)).rejects.toThrow("the server was not ready after 0 s");
+  expect(isRunning(node.pid!)).toBe(false);
 });
 
 test("a supervisor that gets kill -9 leaves nothing", async () => {

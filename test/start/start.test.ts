@@ -1,10 +1,12 @@
 import { expect, setDefaultTimeout, test } from "bun:test";
+import * as fs from "node:fs";
+import { dirname, join } from "node:path";
 import { start } from "dkv";
 import { configurationText } from "../../scripts/start/configuration.ts";
 import { reservePort } from "../../scripts/start/ports.ts";
 import { AnsweredWrites } from "../support/answered-writes.ts";
 import { askAll } from "../support/dkv-cluster.ts";
-import { isRunning, Project } from "./project.ts";
+import { isRunning, listenersOf, Project, ROOT } from "./project.ts";
 
 setDefaultTimeout(180_000);
 
@@ -15,6 +17,7 @@ test("a server ignores the project's settings, keeps answered writes through kil
   const asked = ["timeout", "maxclients", "databases"].map((name) => ["CONFIG", "GET", name]);
   const replies = await askAll(parent.port, asked);
   expect(replies.map((reply) => reply[1])).toEqual(["0", "10000", "16"]);
+  expect(listenersOf(parent.pids[0])).toEqual(["127.0.0.1"]);
 
   const writes = new AnsweredWrites();
   writes.start([parent]);
@@ -36,10 +39,16 @@ test.each([
   [{ password: 1 }, "'password' must be a string"],
   [{ directives: ["maxmemory"] }, "'directives' must be an object"],
   [{ directives: { timeout: null } }, "'timeout' must be a string, a number"],
-  [{ directives: { PORT: 1 } }, "sets the directive 'port' itself"],
+  [{ directives: new Map() }, "'directives' must be an object"],
+  [{ directives: { PORT: 1 } }, "does not take the directive 'port'"],
 ])("start refuses %j", async (options, message) => {
   await expect(start(options)).rejects.toThrow(message);
 });
+
+test.each(["dir", "bind", "http-bind", "daemonize", "include", "zookeeper"])(
+  "configurationText refuses %s, which would take a node out of the supervisor's hands",
+  (name) => expect(() => configurationText([], [[name, "x"]])).toThrow(`directive '${name}'`),
+);
 
 test("configurationText keeps a value one argument, unless its directive takes a list", () => {
   const text = configurationText(
@@ -59,6 +68,22 @@ test("configurationText keeps a value one argument, unless its directive takes a
     'save ""',
     "",
   ]);
+});
+
+test("locateBun finds the platform's package in pnpm's layout, where bun's install script has not run", async () => {
+  using project = new Project();
+  const own = join(project.folder, "store/dkv/node_modules");
+  const bun = join(project.folder, "store/bun/node_modules");
+  const program = join(bun, "@oven/bun-any/bin/bun");
+  for (const name of ["package.json", "scripts/locate-bun.cjs"])
+    fs.cpSync(join(ROOT, name), join(own, "dkv", name));
+  for (const folder of [dirname(program), join(bun, "bun")])
+    fs.mkdirSync(folder, { recursive: true });
+  fs.writeFileSync(program, `#!/bin/sh\necho ${Bun.version}\n`);
+  fs.writeFileSync(join(bun, "bun/package.json"), "{}");
+  fs.symlinkSync(join(bun, "bun"), join(own, "bun"));
+  const locate = `console.log(require("${own}/dkv/scripts/locate-bun.cjs").locateBun({}))`;
+  expect((await project.run("node", locate)).stdout).toBe(`${fs.realpathSync(program)}\n`);
 });
 
 test("reservePort passes over ports that are reserved or listened on", async () => {

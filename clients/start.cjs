@@ -5,23 +5,33 @@
  *
  * The supervisor does all the work, and cleans up when its standard input ends. So this process needs no handler for
  * signals or exit, and no timer that a test's fake clock could stop.
+ *
+ * This is CommonJS, which `import` loads too: Jest loads no ES module unless it is configured to.
  */
-import { spawn } from "node:child_process";
-import { randomBytes } from "node:crypto";
-import { rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join, resolve as resolvePath } from "node:path";
-import { createInterface } from "node:readline";
-import { CLOSED, locateBun, ROOT } from "../scripts/toolchain.mjs";
+"use strict";
+const { spawn } = require("node:child_process");
+const { rmSync } = require("node:fs");
+const { tmpdir } = require("node:os");
+const { join, resolve: resolvePath } = require("node:path");
+const { createInterface } = require("node:readline");
+const { CLOSED, locateBun } = require("../scripts/locate-bun.cjs");
 
 const HOST = "127.0.0.1";
-const SUPERVISOR = join(ROOT, "scripts", "start", "supervisor.ts");
+const SUPERVISOR = join(__dirname, "..", "scripts", "start", "supervisor.ts");
 /** Other variables, such as DKV_PORT, BUN_OPTIONS or HTTP_PROXY, are meant for the application. */
-const INHERITED = ["PATH", "HOME", "TMPDIR", "TZ", "LD_LIBRARY_PATH", "XDG_CACHE_HOME"];
+const INHERITED = [
+  "PATH",
+  "HOME",
+  "TMPDIR",
+  "TZ",
+  "LD_LIBRARY_PATH",
+  "XDG_CACHE_HOME",
+  "BUN_RUNTIME_TRANSPILER_CACHE_PATH",
+];
 const ERRORS_LENGTH_MAX = 8192;
 const STOPPED = "it has been stopped: call start() for a new one";
 
-const isObject = (value) => typeof value === "object" && value !== null && !Array.isArray(value);
+const isObject = (value) => Object.prototype.toString.call(value) === "[object Object]";
 const isValue = (value) => ["string", "number", "boolean"].includes(typeof value);
 
 /** For each option: the test of its value, and what the test expects. */
@@ -73,13 +83,15 @@ class Supervisor {
   /** Why no request can be made any more; undefined while the supervisor serves. */
   #endReason;
   #isReferenced = true;
+  /** The directory that the supervisor has made; undefined before its first line. */
+  #directory;
 
-  constructor(directory) {
+  constructor() {
     const names = INHERITED.filter((name) => process.env[name] !== undefined);
     const env = Object.fromEntries(names.map((name) => [name, process.env[name]]));
     bun ??= locateBun(env);
     // Detached, it outlives a signal to this process's whole group and can clean up.
-    const child = spawn(bun, [...CLOSED, "--no-install", SUPERVISOR, directory], {
+    const child = spawn(bun, [...CLOSED, "--no-install", SUPERVISOR, resolvePath(tmpdir())], {
       env,
       detached: true,
     });
@@ -90,17 +102,20 @@ class Supervisor {
       errors = (errors + text).slice(-ERRORS_LENGTH_MAX);
     });
     createInterface({ input: child.stdout }).on("line", (line) => {
-      this.#waiting.shift()?.(JSON.parse(line));
+      const reply = JSON.parse(line);
+      if (this.#directory === undefined) this.#directory = reply;
+      else this.#waiting.shift()?.(reply);
       this.#updateRef();
     });
     this.#ended = new Promise((resolve) => {
       child.on("error", (error) => resolve(error.message));
       child.on("close", (status, signal) => resolve(signal ?? `exit status ${status}`));
     }).then((how) => {
-      this.#endReason ??= `its supervisor has ended (${how}): call start() again\n${errors}`.trim();
+      this.#endReason ??= errors.trim() || `its supervisor has ended (${how}): call start() again`;
       for (const settle of this.#waiting.splice(0)) settle({ error: this.#endReason });
       // A supervisor that was killed has left it.
-      rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
+      if (this.#directory !== undefined)
+        rmSync(this.#directory, { recursive: true, force: true, maxRetries: 3 });
     });
   }
 
@@ -146,11 +161,11 @@ function addressOf({ port, httpPort }, password) {
   };
 }
 
-export async function start(options = {}) {
+async function start(options = {}) {
   checkOptions(options);
   const directives = directivesOf(options);
   const password = directives.findLast(([name]) => name === "requirepass")?.[1] ?? "";
-  const supervisor = new Supervisor(resolvePath(tmpdir(), `dkv-${randomBytes(8).toString("hex")}`));
+  const supervisor = new Supervisor();
   const stop = () => supervisor.stop();
   let state;
   const ask = async (request) => {
@@ -184,3 +199,5 @@ export async function start(options = {}) {
     [Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose")]: stop,
   };
 }
+
+module.exports = { start };

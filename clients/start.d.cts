@@ -1,4 +1,4 @@
-/** Types of start.mjs. docs/in-tests.md has examples. */
+/** Types of start.cjs. docs/in-tests.md has examples. */
 /// <reference lib="esnext.disposable" />
 
 export type DirectiveValue = string | number | boolean;
