@@ -180,8 +180,10 @@ function usersOf(
   verdict: Verdict,
 ): UsersDocument | undefined {
   const copies = reports.flatMap(({ users }) => users ?? []);
-  const [newest] = copies.toSorted((a, b) => b.usersVersion - a.usersVersion);
-  const [listing] = copies.toSorted((a, b) => b.version - a.version);
+  const byListing = copies.toSorted((a, b) => b.version - a.version);
+  const [listing] = byListing;
+  // An older file USERS has no version. The listing decides between such copies.
+  const [newest] = byListing.toSorted((a, b) => b.usersVersion - a.usersVersion);
   if (newest === undefined || listing === undefined) return undefined;
   const heard = Math.max(...reports.map(({ heardUsersVersion = 0 }) => heardUsersVersion));
   if (heard > newest.usersVersion)

@@ -84,6 +84,11 @@ test("the newest rules win, whatever version the file DOCUMENTS has beside them"
   });
 });
 
+test("the file DOCUMENTS decides between rules that have no version", () => {
+  const reports = [withUser(0, "old", 0, 1), withUser(1, "new", 0, 2), withUser(2, "old", 0, 1)];
+  expect(decide(reports)).toMatchObject({ users: { users: [["new", "on"]] } });
+});
+
 test("the plan says so if no node has kept the newest rules", () => {
   const reports = [{ ...ONE_SET[0]!, heardUsersVersion: 9000 }, withUser(1, "old", 1, 1)];
   expect(decide([...reports, ONE_SET[2]!])).toMatchObject({
