@@ -61,6 +61,8 @@ export interface CampaignOptions {
   readonly hasMessages: boolean;
   /** Whether users are made and deleted all the time. */
   readonly hasUsers: boolean;
+  /** Whether clients of dkv also send long scripts and wide units. */
+  readonly hasLongUnits: boolean;
   /** Whether the nodes make a backup, from which all keys are read in the end. */
   readonly hasBackup?: boolean;
   /** Whether dkv follows a redis-server. No client writes to it then. */
@@ -91,7 +93,7 @@ export interface CampaignResult {
   readonly moves: MovesResult | undefined;
   /** Undefined in a sharded cluster. */
   readonly transactions: TransactionCounts | undefined;
-  /** Undefined for Redis. */
+  /** Undefined if there were none. */
   readonly longUnits: LongUnitCounts | undefined;
   readonly availability: Availability;
   /** The cluster did not do what it must, apart from what clients saw. */
@@ -116,7 +118,7 @@ const CALM_MS = [300, 2000] as const;
 const OVERLAP_MS = [0, 3000] as const;
 /** Clients that have just started take their time. */
 const FIRST_ANSWERS = 200;
-const FIRST_MS_MAX = 30_000;
+const FIRST_MS_MAX = 120_000;
 /** A fault may come when the last move has just been decided. */
 const ATTEMPTS_PER_MOVE = 2;
 
@@ -173,19 +175,18 @@ export class Campaign {
       ? await Following.start(this.#lab, directory, this.#random.fork("following"))
       : undefined;
     const clients = hasFeed ? undefined : this.#startClients();
-    if (!hasFeed) await this.#untilBusy();
+    const isBusy = hasFeed || (await this.#attempt("before the faults", () => this.#untilBusy()));
     if (this.#options.hasMessages) this.#messages = new Messages(this.#lab.target.nodes);
     await this.#messages?.catchUp();
     const transactions =
       this.#options.mode === "plain" && !hasFeed
         ? new Transactions(this.#lab.target.nodes, this.#random.fork("transactions"))
         : undefined;
-    const longUnits =
-      this.#options.target === "dkv" && !hasFeed ? this.#startLongUnits() : undefined;
+    const longUnits = this.#options.hasLongUnits ? this.#startLongUnits() : undefined;
     const users = this.#options.hasUsers
       ? await UserChanges.start(this.#lab.target.nodes, this.#random.fork("users"))
       : undefined;
-    await this.#torment();
+    if (isBusy) await this.#attempt("between the faults", () => this.#torment());
     this.#failures.push(...((await users?.finish(say)) ?? []));
     this.#failures.push(...((await following?.finish(say)) ?? []));
     this.#failures.push(...((await longUnits?.finish()) ?? []));
@@ -193,10 +194,11 @@ export class Campaign {
     await this.#endMessages();
     await Bun.sleep(this.#random.between(...CALM_MS));
     await this.#endMoves();
-    await clients?.stop();
-    if (this.#failures.length === 0) await this.#readAll();
+    await this.#attempt("at the end", async () => await clients?.stop());
+    if (this.#failures.length === 0) await this.#attempt("the last reads", () => this.#readAll());
     await monitor.stop();
-    if (this.#options.hasBackup === true && this.#failures.length === 0) await this.#readBackup();
+    if (this.#options.hasBackup === true && this.#failures.length === 0)
+      await this.#attempt("the backup", () => this.#readBackup());
     await this.#killAll();
     say(`${this.#history.keys.size} keys to check after ${this.#elapsed()} s`);
     return {
@@ -219,14 +221,21 @@ export class Campaign {
   }
 
   async #readBackup(): Promise<void> {
+    await untilArchived(this.#lab);
+    await this.#killAll();
+    const keys = [...this.#history.keys.keys()];
+    for (const record of await readRestored(this.#lab, keys, this.#options))
+      this.#history.add(record);
+  }
+
+  /** Notes an error of `step` as a failure, so that the history is still judged. Returns true if there was none. */
+  async #attempt(when: string, step: () => Promise<void>): Promise<boolean> {
     try {
-      await untilArchived(this.#lab);
-      await this.#killAll();
-      const keys = [...this.#history.keys.keys()];
-      for (const record of await readRestored(this.#lab, keys, this.#options))
-        this.#history.add(record);
+      await step();
+      return true;
     } catch (error) {
-      this.#failures.push(`the backup: ${error instanceof Error ? error.message : error}`);
+      this.#failures.push(`${when}: ${error instanceof Error ? error.message : error}`);
+      return false;
     }
   }
 
@@ -278,7 +287,10 @@ export class Campaign {
   async #untilBusy(): Promise<void> {
     const deadline = performance.now() + FIRST_MS_MAX;
     while (this.#history.counts.ok < FIRST_ANSWERS) {
-      if (performance.now() > deadline) throw new Error("clients get no answers");
+      if (performance.now() > deadline)
+        throw new Error(
+          `clients got ${this.#history.counts.ok} of ${FIRST_ANSWERS} answers in time: is the machine busy?`,
+        );
       await Bun.sleep(100);
     }
   }
@@ -300,32 +312,31 @@ export class Campaign {
   async #endMoves(): Promise<void> {
     const { moves, target } = this.#lab;
     if (moves === undefined) return;
-    try {
+    await this.#attempt("moves of slots", async () => {
       await moves.stop();
       await this.#lab.untilWhole();
       this.#failures.push(...(await auditDocuments(target.coordination!.address)));
-    } catch (error) {
-      this.#failures.push(`moves of slots: ${error instanceof Error ? error.message : error}`);
-    }
+    });
     const hits = moves.interruptions.length;
     const wanted = this.#options.moves!;
     if (hits < wanted) this.#failures.push(`${hits} moves were interrupted, not ${wanted}`);
   }
 
-  /** Whether there is another fault after `count`. */
-  #goesOn(count: number): boolean {
+  /** Whether there is another fault after `count`. The first one began at `firstMicros`. */
+  #goesOn(count: number, firstMicros: number): boolean {
     const { minutes, moves, once } = this.#options;
     if (moves !== undefined) {
       const isDone = this.#lab.moves!.interruptions.length >= moves;
       return !isDone && count < moves * ATTEMPTS_PER_MOVE;
     }
     if (once) return count < this.#chosen.length;
-    return sharedMicros() < this.#startMicros + minutes * 60e6;
+    return sharedMicros() < firstMicros + minutes * 60e6;
   }
 
   /** Fault after fault, until there were enough or something is wrong. */
   async #torment(): Promise<void> {
-    for (let i = 0; this.#goesOn(i); i++) {
+    const firstMicros = sharedMicros();
+    for (let i = 0; this.#goesOn(i, firstMicros); i++) {
       await this.#inflict(this.#next(i));
       if (this.#failures.length > 0) return;
       if (this.#missing.size > 0 && !this.#options.goesOn) return;
@@ -363,13 +374,11 @@ export class Campaign {
     );
     const healedMicros = sharedMicros();
     this.#failures.push(...this.#lab.crashes());
-    try {
+    const isWhole = await this.#attempt(`after ${name}`, async () => {
       await this.#lab.heal();
       await this.#lab.untilWhole();
-    } catch (error) {
-      this.#failures.push(`after ${name}: ${error instanceof Error ? error.message : error}`);
-      return;
-    }
+    });
+    if (!isWhole) return;
     this.#failures.push(...this.#lab.crashes());
     const wholeMicros = sharedMicros();
     for (const each of faults)

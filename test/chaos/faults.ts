@@ -125,6 +125,8 @@ export async function recoverCoordination(lab: Lab): Promise<void> {
     const tool = Bun.spawn([...PROGRAM, ...words, "--no-wait"], {
       stdin: "ignore",
       stderr: "pipe",
+      timeout: RECOVERY_MS_MAX,
+      killSignal: "SIGKILL",
     });
     const [code, ...output] = await Promise.all([
       tool.exited,

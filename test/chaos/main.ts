@@ -55,6 +55,7 @@ const values = new Command("npm run chaos --")
   .option("--users", "users are made and deleted, and no node may admit a deleted one", false)
   .option("--feed", "in place of clients, a redis-server writes, and dkv follows it", false)
   .option("--backup", "in the end all disks are wiped, and the backup must have every write", false)
+  .option("--no-long-units", "no long scripts or wide units: on a busy machine they stop writers")
   .option("--once", "each fault once", false)
   .option("--json <file>", "the report, for programs")
   .option("--directory <path>", "where logs and histories go")
@@ -79,6 +80,7 @@ const values = new Command("npm run chaos --")
     readonly overlap: string;
     readonly tls: boolean;
     readonly once: boolean;
+    readonly longUnits: boolean;
     readonly messages: boolean;
     readonly users: boolean;
     readonly feed: boolean;
@@ -134,6 +136,7 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     once: values.once,
     hasMessages: values.messages,
     hasUsers: values.users,
+    hasLongUnits: values.longUnits && target === "dkv" && !values.feed,
     hasFeed: values.feed,
     hasBackup: values.backup,
     overlap: moves === undefined ? Number(values.overlap) : 0,

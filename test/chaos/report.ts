@@ -22,7 +22,7 @@ export interface Report {
   readonly moves: MovesSummary | undefined;
   /** Undefined in a sharded cluster. */
   readonly transactions: TransactionCounts | undefined;
-  /** Undefined for Redis. */
+  /** Undefined if there were none. */
   readonly longUnits: LongUnitCounts | undefined;
   readonly outages: number;
   readonly outageMsMax: number;
