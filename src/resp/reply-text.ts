@@ -86,7 +86,7 @@ const EMPTY: Readonly<Record<string, string>> = {
 };
 const NUMBERED: Readonly<Record<string, string>> = { "*": ")", "~": "~", "%": "#", ">": ")" };
 
-function terminalText(part: Part, indent: string): string {
+function terminalText(part: Part, indent: string, indentMax: number): string {
   const { marker, line, bytes, elements } = part;
   if (part.isNil) return "(nil)";
   switch (marker) {
@@ -109,29 +109,30 @@ function terminalText(part: Part, indent: string): string {
       // Three letters say which kind of text it is.
       return bytes.toString("utf8", 4);
     default:
-      return elements.length === 0 ? EMPTY[marker]! : numbered(part, indent);
+      return elements.length === 0 ? EMPTY[marker]! : numbered(part, indent, indentMax);
   }
 }
 
-function numbered({ marker, elements }: Part, indent: string): string {
+function numbered({ marker, elements }: Part, indent: string, indentMax: number): string {
   const step = marker === "%" ? 2 : 1;
   const count = elements.length / step;
   const width = `${count}`.length;
-  const inner = indent + " ".repeat(width + 2);
+  const inner = " ".repeat(Math.min(indent.length + width + 2, indentMax));
   const lines: string[] = [];
   for (let at = 0; at < count; at++) {
     const number = `${`${at + 1}`.padStart(width)}${NUMBERED[marker]} `;
-    const first = terminalText(elements[at * step]!, inner);
-    const text = step === 1 ? first : `${first} => ${mapValue(elements[at * step + 1]!, inner)}`;
+    const first = terminalText(elements[at * step]!, inner, indentMax);
+    const text =
+      step === 1 ? first : `${first} => ${mapValue(elements[at * step + 1]!, inner, indentMax)}`;
     lines.push(`${at === 0 ? "" : indent}${number}${text}`);
   }
   return lines.join("\n");
 }
 
 /** One that has elements begins on a line of its own, unless it is a map of one pair. */
-function mapValue(part: Part, indent: string): string {
+function mapValue(part: Part, indent: string, indentMax: number): string {
   const { marker, elements } = part;
-  const text = terminalText(part, indent);
+  const text = terminalText(part, indent, indentMax);
   const isShort = elements.length === 0 || (marker === "%" && elements.length === 2);
   return isShort ? text : `\n${indent}${text}`;
 }
@@ -166,10 +167,14 @@ export function hasTextReply(words: readonly (string | Buffer)[]): boolean {
 }
 
 /** `isText`: a bulk string is printed as it is. REQUIRES: one whole reply. No line end. */
-export function terminalReply(reply: Buffer, isText = false): string {
+export function terminalReply(
+  reply: Buffer,
+  isText = false,
+  indentMax = Number.POSITIVE_INFINITY,
+): string {
   const part = new Reader(reply).next();
   if (isText && part.marker === "$" && !part.isNil) return part.bytes.toString().trimEnd();
-  return terminalText(part, "");
+  return terminalText(part, "", indentMax);
 }
 
 /** REQUIRES: one whole reply. No line end. */

@@ -220,8 +220,8 @@ describe("the route run", () => {
   });
 
   test("an answer that is not read holds back long calls, until its browser goes away", async () => {
-    // In JSON a zero byte has six characters.
-    await open.run([`SETRANGE zeros ${7 << 20} x`]);
+    // As JSON this is just below 16 MiB.
+    await open.run(["SETRANGE zeros 2790000 x"]);
     const body = JSON.stringify({ commands: [["GET", "zeros"]] });
     const socket = beginCall(open, "run", body.length);
     socket.write(body);
@@ -231,7 +231,10 @@ describe("the route run", () => {
     expect(await open.run(["DEL none"])).toEqual([0]);
     socket.destroy();
     await until("they pass again", async () => typeof (await long()) === "string");
-    await open.run(["DEL zeros"]);
+    expect(await open.run(["SETRANGE zeros 2800000 x", "GET zeros"])).toEqual([
+      2_800_001,
+      errorWith("16 MiB"),
+    ]);
   });
 
   test("a name that is no route is not found", async () => {
@@ -291,6 +294,13 @@ describe("the route lines", () => {
     });
     await expect(lines('GET "a')).rejects.toThrow("close each quote");
     await expect(lines(`DEL${" a".repeat(100_000)}`)).rejects.toThrow("413");
+  });
+
+  test("the text of a deeply nested reply stays short", async () => {
+    const script = "local t = {1, 2} for i = 1, 100 do t = {t} end return t";
+    expect(await lines(`EVAL "${script}" 0`)).toMatchObject({
+      replies: [{ text: expect.stringMatching(/\n {40}2\) \(integer\) 2$/) }],
+    });
   });
 
   test("a drastic command runs only when it is confirmed, however it is spelled", async () => {

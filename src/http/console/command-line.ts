@@ -10,6 +10,8 @@ import { bodyOf, type ConsoleCall, ConsoleError, checkValueCount } from "./call.
 import { RUN_MS_MAX } from "./command-runner.ts";
 
 const LINES_MAX = 1000;
+/** Without this limit each line of a deeply nested reply would have thousands of spaces. */
+const INDENT_MAX = 40;
 const MINUS = 0x2d;
 
 const linesBody = runOptions.extend({
@@ -40,7 +42,7 @@ export async function runLines(call: ConsoleCall): Promise<LinesAnswer> {
   const replies = await call.runEncoded(commands, { timeoutMs: RUN_MS_MAX, ...options });
   return {
     replies: replies.map((reply, at) => ({
-      text: terminalReply(reply, hasTextReply(commands[at]!)),
+      text: terminalReply(reply, hasTextReply(commands[at]!), INDENT_MAX),
       isError: reply[0] === MINUS,
     })),
   };

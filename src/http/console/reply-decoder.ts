@@ -9,7 +9,7 @@ const VALUE_BYTES = 16;
 export class ReplyDecoder {
   readonly replies: ConsoleReply[] = [];
   readonly bytesMax = 16 * 1024 * 1024;
-  /** The memory of all values so far. */
+  /** About the size of all values so far as JSON. */
   keptBytes = 0;
   readonly #stringBytesMax: number;
   readonly #cutFrom: number;
@@ -40,7 +40,8 @@ export class ReplyDecoder {
     const within = (offset: number) => Math.max(at, Math.min(end, start + offset));
     const kept = chunk.toString("latin1", within(from), within(to));
     this.#text += kept;
-    this.keptBytes += kept.length;
+    // A control byte has six characters in JSON.
+    this.keptBytes += JSON.stringify(kept).length;
     this.#bytesLeft -= end - at;
     if (this.#bytesLeft > 0) return end;
     const text = this.#takeText();
