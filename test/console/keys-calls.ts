@@ -9,16 +9,18 @@ export function databaseAt(httpPort: number, number = 0, login?: string): Browse
   return new BrowsedDatabase((name, body) => calls.call(name, body), number);
 }
 
-/** Returns the rows of each page. Throws the error of a page. */
-export async function pagesOf<Row>(source: RowSource<Row>, count: number): Promise<Row[][]> {
+/** Yields the rows of each page. Throws the error of a page. */
+export async function* walk<Row>(source: RowSource<Row>, count: number) {
   const pager = new Pager(source, count, () => {});
-  const pages: Row[][] = [];
   for (await pager.reload(); ; await pager.next()) {
     if (pager.state.status === "failed") throw new Error(pager.state.error);
-    pages.push([...pager.state.rows]);
-    if (pager.state.next === undefined) return pages;
+    yield pager.state.rows;
+    if (pager.state.next === undefined) return;
   }
 }
+
+export const pagesOf = <Row>(source: RowSource<Row>, count: number) =>
+  Array.fromAsync(walk(source, count));
 
 export const numbered = (count: number, prefix = "", first = 0): string[] =>
   Array.from({ length: count }, (_, index) => `${prefix}${first + index}`);

@@ -9,11 +9,10 @@ import {
   test,
 } from "bun:test";
 import type { Page } from "playwright-core";
-import { countText } from "../../src/base/figures.ts";
 import { bytesOfText } from "../../src/console/bytes.ts";
 import type { BrowsedDatabase } from "../../src/console/keys/database.ts";
 import { hashOfLocation } from "../../src/console/keys/location.ts";
-import { keySource } from "../../src/console/keys/sources.ts";
+import { elementSource, keySource } from "../../src/console/keys/sources.ts";
 import { HttpServer } from "../http/http-server.ts";
 import { DkvCluster, until } from "../support/dkv-cluster.ts";
 import { PlainCluster } from "../support/plain-cluster.ts";
@@ -26,7 +25,7 @@ import {
   NARROW,
   screenshot,
 } from "./browser.ts";
-import { databaseAt, numbered, pagesOf } from "./keys-calls.ts";
+import { databaseAt, numbered, pagesOf, walk } from "./keys-calls.ts";
 import { MARKUP, press, saveForm, searchKeys, sendForm } from "./keys-scenarios.ts";
 
 setDefaultTimeout(1_200_000);
@@ -39,39 +38,8 @@ const PATIENCE = ["zookeeper-session", "quorum", "writer"].flatMap((name) => [
 ]);
 const BINARY = "line\r\nbytes \xff\0 \\x41 \xe2\x80\xae";
 
-interface Walk {
-  readonly pages: number;
-  readonly count: number;
-  readonly distinct: number;
-  readonly longest: number;
-  readonly beforeLast: string[];
-}
-
 const FIELDS =
   "[...document.querySelectorAll('.keys-table td:first-child')].map((cell) => cell.textContent)";
-/** Clicks "Next page" and reads each page's fields. The table is hidden meanwhile, which saves the layout of a million rows. */
-const WALK_TO_THE_END = `(async () => {
-  const bar = document.querySelector("nav[aria-label='Pages of fields']");
-  const next = bar.querySelector("[aria-label='Next page']");
-  const table = document.querySelector(".keys-table");
-  const seen = new Uint8Array(${MILLION});
-  const walk = { pages: 0, count: 0, longest: 0 };
-  table.hidden = true;
-  for (;;) {
-    const fields = ${FIELDS};
-    for (const field of fields) seen[field.slice(1)] = 1;
-    walk.pages++;
-    walk.count += fields.length;
-    walk.longest = Math.max(walk.longest, fields.length);
-    if (next.ariaDisabled === "true") break;
-    walk.beforeLast = fields;
-    next.click();
-    do await new Promise((resolve) => setTimeout(resolve, 10));
-    while (bar.ariaBusy === "true");
-  }
-  table.hidden = false;
-  return { ...walk, distinct: seen.reduce((sum, each) => sum + each, 0) };
-})()`;
 
 let browser: ConsoleBrowser;
 let page: Page;
@@ -214,7 +182,8 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
     test("a write whose answer is lost is reported as unknown, and is not sent again", async () => {
       await show("queue:1");
       await press(page, "Add element");
-      await page.route("**/api/keys-edit", async (route) => {
+      await page.route("**/api/run", async (route) => {
+        if (!route.request().postData()!.includes("RPUSH")) return route.continue();
         await route.fetch();
         await route.abort();
       });
@@ -255,6 +224,10 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       expect(await ask("HGETALL", "basket")).toEqual(["note", "short"]);
       expect(await ask("HTTL", "basket", "FIELDS", "1", "note")).not.toEqual([-1]);
       await see(/Expires in [12]h/);
+      const expiry = await ask("PEXPIRETIME", "basket");
+      await press(page, "Expiry");
+      await saveForm(page);
+      expect(await ask("PEXPIRETIME", "basket")).toBe(expiry);
       await press(page, "Expiry");
       await saveForm(page, { "Time to live": "" });
       await see("No expiry");
@@ -375,24 +348,35 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       expect(await ask("SCARD", "tags:12")).toBe(2);
     });
 
-    test("a hash of a million fields is paged to its end, and back", async () => {
-      await fillMillion(databaseAt(server.httpPort, 3), ["HSET", "million"], "f");
+    test("a hash of a million fields is paged in the browser, and to its end by the page's pager", async () => {
+      const target = { database: databaseAt(server.httpPort, 3), key: "million" };
+      await fillMillion(target.database, ["HSET", "million"], "f");
       await show("million", 3);
       await see("1,000,000 fields");
-      await page.getByLabel("Size of a page").selectOption("1000 a page");
       const bar = page.locator("nav[aria-label='Pages of fields'][aria-busy=false]");
-      await bar.filter({ hasText: /1,\d{3} shown/ }).waitFor();
-      const walk = await page.evaluate<Walk>(WALK_TO_THE_END);
-      expect(walk).toMatchObject({ distinct: MILLION, count: MILLION });
-      expect(walk.longest).toBeLessThan(2000);
+      const fieldsOfPage = async (number: number) => {
+        await bar.filter({ hasText: `Page ${number} ·` }).waitFor();
+        return page.evaluate<string[]>(FIELDS);
+      };
+      const pages = [await fieldsOfPage(1)];
+      while (pages.length < 5) {
+        await bar.locator("[aria-label='Next page']").click();
+        pages.push(await fieldsOfPage(pages.length + 1));
+      }
+      expect(new Set(pages.flat()).size).toBe(pages.flat().length);
+      expect(pages.flat().length).toBeWithin(250, 500);
       await bar.locator("[aria-label='Previous page']").click();
-      await bar.filter({ hasText: `Page ${countText(walk.pages - 1)} ·` }).waitFor();
-      expect(await page.evaluate<string[]>(FIELDS)).toEqual(walk.beforeLast);
-      const session = await page.context().newCDPSession(page);
-      await session.send("HeapProfiler.collectGarbage");
-      expect((await session.send("Runtime.getHeapUsage")).usedSize).toBeLessThan(40 * 2 ** 20);
-      await enter("Filter", "f99999?");
-      await see(/^10 shown/);
+      expect(await fieldsOfPage(4)).toEqual(pages[3]!);
+      await enter("Filter", "f999999");
+      await rowWith("f999999").waitFor();
+
+      const source = elementSource(target, { type: "hash", filter: "", isReversed: false });
+      const timesSeen = new Uint8Array(MILLION);
+      for await (const rows of walk(source, 1000)) {
+        expect(rows.length).toBeLessThan(2000);
+        for (const { name } of rows) timesSeen[Number(name!.bytes.slice(1))]!++;
+      }
+      expect(timesSeen.findIndex((times) => times !== 1)).toBe(-1);
     });
 
     test("a search among a million keys shows its progress, stops and continues", async () => {
@@ -414,6 +398,22 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await page.getByRole("progressbar").waitFor({ state: "detached", timeout: 600_000 });
       await see(/^10 shown/);
     });
+  });
+
+  test("a list is paged although a full page would exceed the node's memory for replies", async () => {
+    const server = await HttpServer.start("--appendfsync", "no", "--maxmemory", "128mb");
+    try {
+      const database = databaseAt(server.httpPort);
+      await database.read(["RPUSH", "l", "short", "short"]);
+      const long = "x".repeat(2 ** 20);
+      for (let count = 0; count < 48; count++) await server.ask("RPUSH", "l", long);
+      await expect(database.read(["LRANGE", "l", "0", "50"])).rejects.toThrow("OOM");
+      const view = { type: "list", filter: "", isReversed: false } as const;
+      const pages = await pagesOf(elementSource({ database, key: "l" }, view), 50);
+      expect(pages.flat().map(({ place }) => place)).toEqual(numbered(50));
+    } finally {
+      await server.stop();
+    }
   });
 
   test("a sharded cluster is searched and edited through one replica", async () => {
@@ -440,7 +440,17 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       });
       const found = (await pagesOf(keySource(database, "k*", "hash"), 100)).flat();
       expect(found.map(({ key }) => key).sort()).toEqual(keys.toSorted());
-      await database.read(["ACL", "SETUSER", "editor", "on", ">word", "~k*", "+@read", "+@write"]);
+      await database.read([
+        "ACL",
+        "SETUSER",
+        "editor",
+        "on",
+        ">word",
+        "~k*",
+        "+@read",
+        "+@write",
+        "+eval",
+      ]);
       await open(node.httpPort);
       await logIn(page, "editor", "word");
       await page.getByRole("heading", { name: "Keys 500" }).waitFor();

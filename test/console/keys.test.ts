@@ -1,5 +1,6 @@
 /** The key browser's reads and edits against a server. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { sendEdit } from "../../src/console/keys/checked-edit.ts";
 import { BrowsedDatabase, PIECE_BYTES } from "../../src/console/keys/database.ts";
 import {
   addElement,
@@ -19,6 +20,7 @@ import {
   placeOf,
 } from "../../src/console/keys/sources.ts";
 import { HttpServer } from "../http/http-server.ts";
+import { errorWith } from "./calls.ts";
 import { databaseAt, numbered, pagesOf } from "./keys-calls.ts";
 
 const DONE = { kind: "done" } as const;
@@ -121,6 +123,25 @@ describe("the elements", () => {
       await pager.previous();
       expect(pager.state.rows[0]!.place).toBe(before);
     }
+  });
+
+  test("come in shorter ranges after a reply was too long, but after no other error", async () => {
+    await ask("RPUSH", "l", ...numbered(60));
+    const rowsIfRefused = async (error: string, countMax: number) => {
+      const call = (route: string, body: { commands: string[][] }) => {
+        const [, , first, last] = body.commands[0]!;
+        return Number(last) - Number(first) < countMax ? database.call(route, body) : [{ error }];
+      };
+      const target = { database: new BrowsedDatabase(call as never, 0), key: "l" };
+      return (await pagesOf(elementSource(target, viewOf("list")), 50)).flat();
+    };
+    for (const error of ["OOM the values", "ERR it is too large", "UNKNOWN longer than"]) {
+      expect((await rowsIfRefused(error, 20)).map(({ value }) => value!.bytes)).toEqual(
+        numbered(60),
+      );
+      await expect(rowsIfRefused(error, 0)).rejects.toThrow(error);
+    }
+    await expect(rowsIfRefused("NOPERM", 20)).rejects.toThrow("NOPERM");
   });
 
   test("that are long come in pieces, and are not edited", async () => {
@@ -226,37 +247,88 @@ describe("an edit", () => {
     expect(await ask("LRANGE", "l", "0", "-1")).toEqual([..."xabya"]);
   });
 
-  test("needs the rights for itself, and for no script or transaction", async () => {
+  test("of a value that is shown cut compares its start and its length", async () => {
+    const long = "a".repeat(2000);
+    for (const rules of ["~* +@all", "~* +@read +@write"]) {
+      const target = { database: await userWith(rules), key: "h" };
+      await ask("HSET", "h", "f", long);
+      const field = await shown("h", "hash", 0);
+      for (const other of [`b${long.slice(1)}`, `${long}a`]) {
+        await ask("HSET", "h", "f", other);
+        expect(await deleteElement(target, field)).toMatchObject(CONFLICT);
+      }
+      await ask("HSET", "h", "f", long);
+      expect(await deleteElement(target, field)).toEqual(DONE);
+    }
+  });
+
+  test("finds a score unchanged that a scan has shown", async () => {
+    await ask("ZADD", "z", "1.1", "a", "-inf", "b", "1e30", "c");
+    const page = await rowsOf("z", viewOf("zset", "*"));
+    for (const row of page) {
+      const typed = { name: row.name!.bytes, score: "2" };
+      expect(await changeElement(keyNamed("z"), { type: "zset", row, page }, typed)).toEqual(DONE);
+    }
+    expect(await ask("ZCOUNT", "z", "2", "2")).toBe(3);
+  });
+
+  test("runs with the user's rights, and is logged under the user's name", async () => {
     await ask("HSET", "h", "f", "1");
     const field = await shown("h", "hash", 0);
     const editAs = async (rules: string, number = 0) =>
       changeElement({ database: await userWith(rules, number), key: "h" }, field, { value: "2" });
-    expect(await editAs("~* +@read")).toEqual(
-      refusedWith("NOPERM this user has no permissions to run the 'hset' command"),
-    );
+    expect(await editAs("~* +@read")).toEqual(refusedWith("run the 'hsetex' command"));
     for (const keys of ["~other", "%R~h", "%W~h"])
       expect(await editAs(`${keys} +@all`)).toEqual(refusedWith("access one of the keys"));
-    expect(await editAs("~* +type +hset")).toEqual(refusedWith("'hget'"));
     expect(await editAs("~* +@all -select +select|2", 1)).toEqual(refusedWith("'select'"));
+    for (const command of ["hget", "hsetex"]) {
+      await ask("ACL", "LOG", "RESET");
+      expect(await editAs(`~* +@all -${command}`)).toEqual(refusedWith(command.toUpperCase()));
+      expect(await ask("ACL", "LOG")).toEqual([expect.arrayContaining([command, "u"])]);
+    }
     expect(await ask("HGET", "h", "f")).toBe("1");
-    expect(await editAs("~h +type +hscan +hset")).toEqual(DONE);
+    expect(await editAs("~h +@read +@write +eval")).toEqual(DONE);
   });
 
-  test("runs no other command, and none that is disabled", async () => {
+  test("without EVAL is checked first, and refused if it has an index or two writes", async () => {
+    const user = await userWith("~* +@read +@write");
+    const as = (key: string) => ({ database: user, key });
+    await createKey(as("h"), "hash", { name: "f", value: "1" }, undefined);
+    await createKey(as("l"), "list", { value: "a" }, undefined);
+    const field = await shown("h", "hash", 0);
+    expect(await changeElement(as("h"), field, { value: "2" })).toEqual(DONE);
+    expect(await changeElement(as("h"), field, { value: "3" })).toMatchObject(CONFLICT);
+    expect(await addElement(as("h"), "hash", { name: "f" })).toEqual(refusedWith("exists"));
+    const element = await shown("l", "list", 0);
+    const needsScript = refusedWith("a user with EVAL");
+    expect(await changeElement(as("l"), element, { value: "b" })).toEqual(needsScript);
+    expect(await createKey(as("s"), "set", { name: "m" }, 500_000)).toEqual(needsScript);
+    expect(await database.run([["HGET", "h", "f"], ["LINDEX", "l", "0"], ["DBSIZE"]])).toEqual([
+      "2",
+      "a",
+      2,
+    ]);
+  });
+
+  test("of two writes makes neither if one is forbidden, disabled or fails", async () => {
     await ask("ZADD", "z", "1", "m");
+    await ask("RPUSH", "l", "a");
     const renamed = { name: "n", score: "1" };
     expect(await changeElement(keyNamed("z"), await shown("z", "zset", 0), renamed)).toEqual(
-      refusedWith("unknown command"),
+      refusedWith("needs ZREM"),
     );
-    const copy = { key: "z", checks: [], writes: [["COPY", "other"]] };
-    await expect(database.call("keys-edit", copy)).rejects.toThrow("400");
-    const read = {
-      key: "z",
-      checks: [{ read: ["DEL"], expected: "1" }],
-      writes: [["ZADD", "2", "m"]],
-    };
-    await expect(database.call("keys-edit", read)).rejects.toThrow("400");
-    expect(await ask("ZRANGE", "z", "0", "-1", "WITHSCORES")).toEqual(["m", "1"]);
+    const user = await userWith("~* +@all -pexpire");
+    expect(await createKey({ database: user, key: "s" }, "set", { name: "m" }, 500_000)).toEqual(
+      refusedWith("needs PEXPIRE"),
+    );
+    const writes = [
+      ["LSET", "0", "marker"],
+      ["LREM", "no number", "marker"],
+    ];
+    expect(await sendEdit(keyNamed("l"), { checks: [], writes })).toEqual(errorWith("LREM"));
+    expect(
+      await database.run([["ZRANGE", "z", "0", "-1"], ["LINDEX", "l", "0"], ["DBSIZE"]]),
+    ).toEqual([["m"], "a", 2]);
   });
 
   test("without an answer has an unknown outcome", async () => {

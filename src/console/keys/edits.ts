@@ -1,11 +1,11 @@
 /**
- * The changes that the key browser makes. Each is sent once, and depends on what the page has shown: if another client has
- * changed that, nothing is written. None changes the expiry of a key or field, unless that is its purpose.
+ * The changes that the key browser makes. Each is sent once. A change of a value or element depends on what the page has shown: if
+ * another client has changed that, nothing is written. None changes the expiry of a key or field, unless that is its purpose.
  */
 import type { ConsoleReply } from "../../http/console/answers.ts";
-import type { CheckedEdit, EditCheck } from "../../http/console/keys-answers.ts";
+import { type CheckedEdit, type EditCheck, sendEdit } from "./checked-edit.ts";
 import { errorOf, isWhole, type StringStart } from "./database.ts";
-import type { KeyTypeName } from "./location.ts";
+import { hexOfByte, type KeyTypeName } from "./location.ts";
 import type { BrowsedKey, ElementRow } from "./sources.ts";
 
 /** `conflict`: the data is not as the page has shown it. `unknown`: the change may have been made. */
@@ -69,19 +69,22 @@ function send({ database }: BrowsedKey, command: readonly string[], otherwise: E
 }
 
 function sendChecked(
-  { database, key }: BrowsedKey,
+  target: BrowsedKey,
   conditions: readonly Condition[],
   writes: CheckedEdit["writes"],
 ): Promise<EditOutcome> {
-  const checks = conditions.map(({ read, expected }) => ({ read, expected }));
-  return attempt(database.call("keys-edit", { key, checks, writes }), (reply) =>
+  return attempt(sendEdit(target, { checks: conditions, writes }), (reply) =>
     reply === 0 ? DONE : conditions[(reply as number) - 1]!.otherwise,
   );
 }
 
-const must = (read: string[], expected: EditCheck["expected"], otherwise = CHANGED): Condition => ({
+const must = (
+  read: string[],
+  reply: StringStart | string | null,
+  otherwise = CHANGED,
+): Condition => ({
   read,
-  expected,
+  expected: typeof reply === "string" ? { bytes: reply, length: reply.length } : reply,
   otherwise,
 });
 
@@ -114,7 +117,7 @@ function isInPlace(row: ElementRow, page: readonly ElementRow[]): Condition[] {
     !row.value!.bytes.startsWith(value!.bytes) || value!.length !== row.value!.length;
   const others = [page.slice(0, at).findLast(differs), page.slice(at + 1).find(differs), page[0]];
   return [row, ...others.filter((each) => each !== undefined)].map(({ place, value }) =>
-    must(["LINDEX", place!], { cut: value!.bytes, length: value!.length }, SHIFTED),
+    must(["LINDEX", place!], value!, SHIFTED),
   );
 }
 
@@ -123,10 +126,7 @@ function isUnchanged(type: KeyTypeName, row: ElementRow, page: readonly ElementR
   const name = row.name!.bytes;
   if (type === "set") return [must(["SISMEMBER", name], "1")];
   if (type === "zset") return [must(["ZSCORE", name], row.score!)];
-  const value = row.value!;
-  return [
-    isWhole(value) ? must(["HGET", name], value.bytes) : must(["HSTRLEN", name], `${value.length}`),
-  ];
+  return [must(["HGET", name], row.value!)];
 }
 
 export function createKey(
@@ -189,20 +189,34 @@ export function changeElement(target: BrowsedKey, shown: ShownElement, element: 
   if (type === "list")
     return sendChecked(target, conditions, [["LSET", row.place!, element.value!]]);
   const old = row.name!.bytes;
-  const name = type === "hash" ? old : element.name!;
-  const addition = additionOf(type, { ...element, name });
+  if (type === "hash")
+    return sendChecked(target, conditions, [
+      ["HSETEX", "KEEPTTL", "FIELDS", "1", old, element.value!],
+    ]);
+  const name = element.name!;
+  const addition = additionOf(type, element);
   if (name === old) return sendChecked(target, conditions, [addition]);
   // The addition comes first: it may fail, and a key that became empty would lose its expiry.
   const writes = [addition, [type === "set" ? "SREM" : "ZREM", old]];
   return sendChecked(target, [...conditions, ...isAbsent(type, name)], writes);
 }
 
-export function deleteElement(target: BrowsedKey, { type, row, page }: ShownElement) {
+/** No command deletes by index, so the element first gets a value that no other has. LREM searches for it from the nearer end. */
+async function removalAt({ database, key }: BrowsedKey, index: string): Promise<string[][]> {
+  const random = String.fromCharCode(...crypto.getRandomValues(new Uint8Array(16)));
+  const marker = `deleted:${[...random].map(hexOfByte).join("")}`;
+  const length = await database.read(["LLEN", key]).catch(() => undefined);
+  const count = typeof length === "number" && 2 * Number(index) >= length ? "-1" : "1";
+  return [
+    ["LSET", index, marker],
+    ["LREM", count, marker],
+  ];
+}
+
+export async function deleteElement(target: BrowsedKey, { type, row, page }: ShownElement) {
   if (type === "stream") return send(target, ["XDEL", target.key, row.place!], GONE);
-  const command = { hash: "HDEL", set: "SREM", zset: "ZREM" }[type as string] ?? "LREM";
-  const write = [command, type === "list" ? row.place! : row.name!.bytes];
-  return (
-    refuseCut(row.name) ??
-    sendChecked(target, [hasType(type), ...isUnchanged(type, row, page)], [write])
-  );
+  const conditions = [hasType(type), ...isUnchanged(type, row, page)];
+  if (type === "list") return sendChecked(target, conditions, await removalAt(target, row.place!));
+  const command = type === "hash" ? "HDEL" : type === "set" ? "SREM" : "ZREM";
+  return refuseCut(row.name) ?? sendChecked(target, conditions, [[command, row.name!.bytes]]);
 }

@@ -161,7 +161,9 @@ export function expiryForm(
     fields: [{ ...TTL, initial: now ?? "" }],
     action: "Save",
     done: "The expiry was saved.",
-    submit: ({ ttl }) => setExpiry(target, ttlMsOf(ttl!), field),
+    // The time that is shown is rounded down by up to an hour, and is not current. Saving it would move the expiry.
+    submit: ({ ttl }) =>
+      ttl === now ? Promise.resolve({ kind: "done" }) : setExpiry(target, ttlMsOf(ttl!), field),
   };
 }
 

@@ -1,5 +1,5 @@
-/** The JSON of the key browser's routes. */
-import type { ConsoleReply, CutString } from "./answers.ts";
+/** The JSON of the route `keys-scan`. */
+import type { CutString } from "./answers.ts";
 
 export interface ScanQuestion {
   readonly database: number;
@@ -28,18 +28,3 @@ export interface ScanAnswer {
   /** The number of keys that match, and are outside the user's key patterns. */
   readonly hidden: number;
 }
-
-/** A read, without its key, and the reply that it must have. Integers count as their digits. */
-export interface EditCheck {
-  readonly read: readonly string[];
-  readonly expected: string | CutString | null;
-}
-
-/** Writes to one key, which run only if all checks hold. Commands are given without the key. */
-export interface CheckedEdit {
-  readonly checks: readonly EditCheck[];
-  readonly writes: readonly (readonly string[])[];
-}
-
-/** 0 if the edit was made, the number of the first check that failed (from 1), or an error. */
-export type EditAnswer = ConsoleReply;

@@ -3,7 +3,6 @@ import { actionCluster, actionMoves, actionPlan, actionRun } from "./actions.ts"
 import { nodes, run, runAt, session } from "./base-routes.ts";
 import type { ConsoleRoutes } from "./call.ts";
 import { runLines } from "./command-line.ts";
-import { editKey } from "./keys-edit.ts";
 import { scanKeys } from "./keys-scan.ts";
 import { overview } from "./overview.ts";
 
@@ -15,7 +14,6 @@ export const ROUTES: ConsoleRoutes = {
   overview,
   lines: runLines,
   "keys-scan": scanKeys,
-  "keys-edit": editKey,
   "action-cluster": actionCluster,
   "action-moves": actionMoves,
   "action-plan": actionPlan,
