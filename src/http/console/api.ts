@@ -6,8 +6,7 @@
  * its own without a preflight, which this port never grants. So each call needs the header X-Dkv-Console.
  */
 import { WRONG_PASSWORD } from "../../execution/access/authentication.ts";
-import { SYSTEM_USER, type User } from "../../execution/access/user.ts";
-import { LOADING_ERROR } from "../../execution/loading.ts";
+import type { User } from "../../execution/access/user.ts";
 import type { Server } from "../../server/server.ts";
 import { errorResponse, textResponse } from "../text-response.ts";
 import { type ConsoleCall, ConsoleError, type ConsoleRoutes, checkValueCount } from "./call.ts";
@@ -109,11 +108,6 @@ function callOf(caller: ConsoleCaller, body: unknown, hasDemo: boolean): Console
     run: (commands, options) => runner.run(commands, options),
     runShared: (commands, options) => new CommandRunner(shared).run(commands, options),
     runEncoded: (commands, options) => runner.runEncoded(commands, options),
-    // The system user's commands would pass a load, since the loader is that user.
-    runAsSystem: (commands, options) =>
-      server.context.loading === undefined
-        ? new CommandRunner({ ...caller, user: SYSTEM_USER }).run(commands, options)
-        : Promise.resolve(commands.map(() => ({ error: LOADING_ERROR }))),
   };
 }
 

@@ -24,8 +24,6 @@ export interface ConsoleCall {
   runShared(commands: ConsoleCommands, options?: RunOptions): Promise<ConsoleReply[]>;
   /** As run(), but returns the replies in RESP2, up to 1 MiB. */
   runEncoded(commands: ConsoleCommands, options?: RunOptions): Promise<Buffer[]>;
-  /** As run(), with all rights. REQUIRES: the route has checked that the user may do what the commands do. */
-  runAsSystem(commands: ConsoleCommands, options?: RunOptions): Promise<ConsoleReply[]>;
 }
 
 /** Returns the answer, which is sent as JSON. */

@@ -5,7 +5,7 @@
  * grown too long, or when the browser goes away. Commands that have no reply by then get an error in its place.
  * The user's rights are those of the moment, as on a connection.
  */
-import { SYSTEM_USER, type User } from "../../execution/access/user.ts";
+import type { User } from "../../execution/access/user.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import { type CommandSpec, commandNamed, commandOf } from "../../execution/table/command-table.ts";
 import { ReplySplitter } from "../../resp/reply-splitter.ts";
@@ -198,7 +198,7 @@ export class CommandRunner {
   #presentUser(): User | string {
     const { server, user, isStopping } = this.#caller;
     if (isStopping()) return STOPPING;
-    return user === SYSTEM_USER ? user : (server.context.users.named(user.name) ?? USER_GONE);
+    return server.context.users.named(user.name) ?? USER_GONE;
   }
 
   /** Returns the error for all commands if they cannot be sent. */
