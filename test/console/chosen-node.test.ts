@@ -137,11 +137,10 @@ describe.each(["sharded", "plain"] as const)(
       ]);
     });
 
-    test("an edit is refused while the node loads", async () => {
+    test("a command that runs at this node is refused while it loads", async () => {
       const { context } = own().server;
-      const edit = { database: 0, key: "edited", checks: [], writes: [["SADD", "a"]] };
       context.loading = new Loading(new SystemClock(), 1);
-      const answer = await calls.call("keys-edit", edit);
+      const [answer] = await calls.run(["PING"]);
       context.loading = undefined;
       expect(answer).toEqual(errorWith("LOADING"));
     });
