@@ -1,10 +1,14 @@
 /**
  * `bench console`: the CPU time that open overview pages cost the node that serves them, and each other node.
  *
- * A page is played by its calls, at the interval that the node asks for. Spans without a page, with one and with several
- * alternate, on a cluster without clients. An idle node is the worst case: each call finds its caches cold.
+ * A page is played by its calls. Spans with pages and without alternate, on a cluster without clients. The span without comes
+ * last, so that what is left of the nodes' start counts against the pages. An idle node is the worst case: each call finds its caches cold.
  */
-import type { Overview } from "../src/http/console/overview-answer.ts";
+import {
+  type Overview,
+  POLL_MS,
+  type UnchangedOverview,
+} from "../src/http/console/overview-answer.ts";
 import { ConsoleCalls } from "../test/console/calls.ts";
 import { freePort } from "../test/support/ports.ts";
 import { Zookeeper } from "../test/support/zookeeper.ts";
@@ -14,18 +18,20 @@ import {
   Progress,
   type ServerKind,
   type ServerProcess,
+  SetupError,
   targetKind,
   Workspace,
   type WorkspaceOptions,
 } from "./harness.ts";
 import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
 
-const PAGE_COUNTS = [1, 5];
+const WARM_UP_SECONDS = 4;
 const PERCENT_MAX = 1;
 
 export interface ConsoleBenchOptions extends WorkspaceOptions {
-  /** The replica sets of three nodes in each cluster. A server by itself is measured, too. */
-  sets: number[];
+  /** The size of each cluster, in sets of three nodes; 1 is a server by itself. */
+  nodes: number[];
+  pages: number[];
   rounds: number;
   seconds: number;
   maxmemory: string;
@@ -41,9 +47,10 @@ interface Cost {
 
 /** Calls as a page does: again one interval after each answer. */
 async function poll(calls: ConsoleCalls, startMs: number, endMs: number): Promise<void> {
-  for (let waitMs = startMs; performance.now() + waitMs < endMs; ) {
+  let stamp = "";
+  for (let waitMs = startMs; performance.now() + waitMs < endMs; waitMs = POLL_MS) {
     await Bun.sleep(waitMs);
-    waitMs = (await calls.call<Overview>("overview")).everyMs;
+    ({ stamp } = await calls.call<UnchangedOverview>("overview", { stamp }));
   }
 }
 
@@ -88,57 +95,61 @@ async function measure(
   const progress = new Progress();
   let everyMs = 0;
   await until("every node answers the overview", async () => {
-    await Bun.sleep(everyMs);
+    if (everyMs > 0) await Bun.sleep(POLL_MS);
     const overview = await calls.call<Overview>("overview");
-    everyMs = overview.everyMs;
+    everyMs = overview.figuresEveryMs;
     const answering = overview.nodes.filter(({ figures, role }) => figures && role !== "spare");
     return answering.length === nodes.length;
   });
-  const costWith = (count: number) =>
-    costOf(nodes, options.seconds, (endMs) =>
-      Array.from({ length: count }, (_, at) => poll(calls, (at * everyMs) / count, endMs)),
+  const costWith = (count: number, seconds = options.seconds) =>
+    costOf(nodes, seconds, (endMs) =>
+      Array.from({ length: count }, (_, at) => poll(calls, (at * POLL_MS) / count, endMs)),
     );
   // The nodes' start, and the first compilation of the console's code, are not measured.
-  await costWith(1);
+  await costWith(1, WARM_UP_SECONDS);
   const rounds: Cost[][] = [];
   for (let round = 1; round <= options.rounds; round++) {
     progress.show(`${nodes.length} nodes, round ${round}`);
     rounds.push([]);
-    for (const count of [0, ...PAGE_COUNTS]) rounds.at(-1)!.push(await costWith(count));
+    for (const count of [...options.pages, 0]) rounds.at(-1)!.push(await costWith(count));
   }
   progress.done();
   await Promise.all(nodes.map((node) => node.stop()));
   const added = (at: number, of: keyof Cost) =>
-    median(rounds.map((it) => it[at + 1]![of] - it[0]![of]));
-  return PAGE_COUNTS.map((pages, at) => ({
+    median(rounds.map((it) => it[at]![of] - it.at(-1)![of]));
+  return options.pages.map((pages, at) => ({
     nodes: nodes.length,
     pages,
     everyMs,
-    atRest: median(rounds.map(([rest]) => rest!.serving)),
+    atRest: median(rounds.map((it) => it.at(-1)!.serving)),
     serving: added(at, "serving"),
     other: added(at, "other"),
   }));
 }
 
-async function measureSets(workspace: Workspace, options: ConsoleBenchOptions, sets: number) {
+async function measureNodes(workspace: Workspace, options: ConsoleBenchOptions, count: number) {
+  if (count === 1) return await measure(workspace, options, [targetKind(undefined)]);
+  const sets = count / COPIES;
   requireZookeeper();
   const zookeeper = await Zookeeper.start(1);
   process.on("exit", () => zookeeper.killNow());
   const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/dkv`;
   const kind = () => clusterNodeKind(address, ["--cluster-initial-sets", `${sets}`]);
-  const cells = await measure(workspace, options, Array.from({ length: sets * COPIES }, kind));
+  const cells = await measure(workspace, options, Array.from({ length: count }, kind));
   await zookeeper.stop();
   return cells;
 }
 
 /** Returns the number of missed budgets. */
 export async function consoleCost(options: ConsoleBenchOptions): Promise<number> {
+  if (options.nodes.some((count) => count !== 1 && count % COPIES !== 0))
+    throw new SetupError(`give --nodes as 1 or as multiples of ${COPIES}`);
   const workspace = await Workspace.open(options);
-  const cells = await measure(workspace, options, [targetKind(undefined)]);
-  for (const sets of options.sets) cells.push(...(await measureSets(workspace, options, sets)));
+  const cells = [];
+  for (const count of options.nodes) cells.push(...(await measureNodes(workspace, options, count)));
   printTable(
     "Percent of one core",
-    ["nodes", "pages", "asks every", "at rest", "more at the serving node", "more at another"],
+    ["nodes", "pages", "figures every", "at rest", "more at the serving node", "more at another"],
     cells.map(({ nodes, pages, everyMs, atRest, serving, other }) => [
       ...[`${nodes}`, `${pages}`, `${everyMs / 1000} s`],
       ...[atRest.toFixed(2), serving.toFixed(2), nodes === 1 ? "" : other.toFixed(2)],

@@ -1,10 +1,7 @@
 /**
  * Entry of all load benchmarks: `bench` (against redis-server), `bench cpu`, `bench collections`, `bench ycsb`, `bench large`,
-<<<<<<< HEAD
- * `bench pubsub`, `bench noisy`, `bench cluster`, `bench sets`, `bench forward`, `bench tls`, `bench users`, `bench start`.
-=======
- * `bench pubsub`, `bench noisy`, `bench cluster`, `bench sets`, `bench forward`, `bench tls`, `bench users`, `bench console`.
->>>>>>> 7535e567 (console: the overview has its tests, its page of the manual and a benchmark of its cost)
+ * `bench pubsub`, `bench noisy`, `bench cluster`, `bench sets`, `bench forward`, `bench tls`, `bench users`, `bench start`,
+ * `bench console`.
  *
  * Without arguments it runs the canonical comparison. Exit status: 0, or 1 when `--assert` is given and a budget was
  * missed, or when moving slots did harm, or 2 when the benchmark could not run.
@@ -872,19 +869,20 @@ withTarget(withCommonOptions(program.command("sets"), "128mb"))
   });
 
 const CONSOLE_SIZES = {
-  full: { sets: [2, 20], rounds: 3, seconds: 30 },
-  quick: { sets: [2], rounds: 1, seconds: 20 },
-  smoke: { sets: [], rounds: 1, seconds: 2 },
+  full: { nodes: [1, 6, 60], pages: [1, 5], rounds: 3, seconds: 32 },
+  quick: { nodes: [1, 6, 60], pages: [1], rounds: 1, seconds: 16 },
+  smoke: { nodes: [1], pages: [1], rounds: 1, seconds: 2 },
 };
 
 withCommonOptions(program.command("console"), "128mb")
   .description("CPU that open pages of the console cost a server by itself, and nodes of clusters")
-  .option("--sets <counts>", "replica sets of three nodes in each cluster, e.g. 2,20", counts)
+  .option("--nodes <counts>", "1 for a server by itself, or multiples of 3, e.g. 1,6,60", counts)
+  .option("--pages <counts>", "pages that are open at once, e.g. 1,5", counts)
   .option("--rounds <n>", "alternating rounds; medians are reported", count)
-  .option("--seconds <s>", "time of one measurement", count)
+  .option("--seconds <s>", "time of one measurement; for 60 nodes a multiple of 16", count)
   .action((flags: CommonFlags) => {
-    const { sets, rounds, seconds } = { ...CONSOLE_SIZES[sizeOf(flags)], ...flags };
-    return run(flags, () => consoleCost({ ...common(flags), sets, rounds, seconds }));
+    const { nodes, pages, rounds, seconds } = { ...CONSOLE_SIZES[sizeOf(flags)], ...flags };
+    return run(flags, () => consoleCost({ ...common(flags), nodes, pages, rounds, seconds }));
   });
 
 withCommonOptions(program.command("forward"), "2gb")

@@ -69,7 +69,8 @@ function cluster(
     }),
   );
   return {
-    ...{ mode: "sharded", nodeId: "a1", nowMs: NOW_MS, askedMs: NOW_MS, everyMs: 2000, lacks: [] },
+    ...{ mode: "sharded", nodeId: "a1", nowMs: NOW_MS, lacks: [] },
+    ...{ stamp: "", figuresAgeMs: 0, figuresEveryMs: 2000 },
     ...{
       coordination: "connected",
       sets,
@@ -97,6 +98,16 @@ describe("concernsOf", () => {
       "bad: Set A has no writer that answers.",
       "warn: Node a0 does not answer.",
     ]);
+  });
+
+  test("a node that reaches no other says so, and does not call the sets lost", () => {
+    const silent = { health: "silent", ...AWAY } as const;
+    const others = { a0: silent, a2: silent, b0: silent, b1: silent };
+    expect(said(cluster({ ...others, b2: silent }))).toEqual([
+      "bad: This node reaches no other node.",
+      "warn: Nodes a0, a2, b0 and 2 more do not answer.",
+    ]);
+    expect(said(cluster(others))[0]).toBe("bad: Sets A and B have no writer that answers.");
   });
 
   test("a writer that says it is none does not count", () => {
@@ -215,6 +226,12 @@ describe("samples", () => {
   test("a set whose writer is silent has a gap in its commands, and no zero", () => {
     const lines = linesOf(cluster({ a0: { health: "silent", ...AWAY } }));
     expect([...lines.values()].map(({ commands }) => commands)).toEqual([undefined, 30]);
+  });
+
+  test("a sample has the time of its round on the browser's clock, whatever the node's clock says", () => {
+    const first = withSample([], cluster(), 10_000);
+    const stepped = { ...cluster(), nowMs: NOW_MS + 3_600_000, figuresAgeMs: 500 };
+    expect(withSample(first, stepped, 12_500).map(({ atSeconds }) => atSeconds)).toEqual([10, 12]);
   });
 
   test("a pause is a gap, a repeated answer is no sample, and old samples go", () => {

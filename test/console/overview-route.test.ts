@@ -33,3 +33,25 @@ test("a user without INFO gets none of the figures that another user's page has 
   expect(part).toMatchObject({ lacks: ["info"], events: [], nodes: [{ health: "up" }] });
   expect(part.nodes[0]!.figures).toBeUndefined();
 });
+
+test("a page gets a short answer while nothing is new, and a whole one when its user's rights change", async () => {
+  await ask("ACL SETUSER growing on >secret");
+  const calls = new ConsoleCalls(server.httpPort, "growing:secret");
+  const { stamp } = await calls.call<Overview>("overview");
+  expect(await calls.call("overview", { stamp })).not.toHaveProperty("nodes");
+  await ask("ACL SETUSER growing +info");
+  const grown = await calls.call<Overview>("overview", { stamp });
+  expect(grown.lacks).toEqual([]);
+  await ask("ACL SETUSER growing -info");
+  expect(await calls.call("overview", { stamp: grown.stamp })).toMatchObject({ lacks: ["info"] });
+});
+
+test("a server whose INFO is renamed shows no figures", async () => {
+  const hiding = await HttpServer.start("--rename-command", "INFO", "hidden");
+  try {
+    const answer = await new ConsoleCalls(hiding.httpPort).call("overview");
+    expect(answer).toMatchObject({ lacks: ["info"] });
+  } finally {
+    await hiding.stop();
+  }
+});

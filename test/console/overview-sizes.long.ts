@@ -24,7 +24,7 @@ import {
   HAS_CHROMIUM,
   screenshot,
 } from "./browser.ts";
-import { attention, chart, startLoad, warnsOfFullDisk } from "./overview-scenarios.ts";
+import { attention, chart, events, startLoad, warnsOfFullDisk } from "./overview-scenarios.ts";
 
 setDefaultTimeout(400_000);
 
@@ -46,6 +46,16 @@ async function showsAll(page: Page, nodeCount: number, port: number): Promise<vo
   }
   await expectAccessible(page);
   await expectFitsNarrow(page);
+}
+
+/** The figures from before the failover would show the old writer as up, and the new one as no writer. */
+async function showsFailoverBetweenRounds(page: Page): Promise<void> {
+  await attention(page).getByText("figures every 16 s").waitFor();
+  await page.getByRole("button", { name: "Start the load" }).click();
+  await page.getByRole("button", { name: "Kill the writer" }).click();
+  await events(page).getByText("took over").first().waitFor();
+  expect(await attention(page).textContent()).toContain("lacks a copy");
+  await screenshot(page, "overview-60-failover");
 }
 
 describe.skipIf(!HAS_CHROMIUM)("the overview", () => {
@@ -83,6 +93,7 @@ describe.skipIf(!HAS_CHROMIUM)("the overview", () => {
     try {
       const page = await browser.open(`${playground.page}`);
       await showsAll(page, nodeCount, playground.writers[0]!);
+      if (nodeCount === 60) await showsFailoverBetweenRounds(page);
       await page.close();
     } finally {
       await playground.end("SIGINT");

@@ -4,10 +4,16 @@ import type { NodeDocument, ReplicaSetDocument } from "../../src/cluster/coordin
 import { type Topology, topologyOf } from "../../src/cluster/topology.ts";
 import { eventText } from "../../src/console/overview/event-text.ts";
 import type { ConsoleReply } from "../../src/http/console/answers.ts";
+import { POLL_MS } from "../../src/http/console/overview-answer.ts";
 import { ClusterHistory, EVENTS_MAX } from "../../src/http/console/overview-events.ts";
-import { PlannedMoves } from "../../src/http/console/overview-moves.ts";
+import { PlannedMoves, restOf } from "../../src/http/console/overview-moves.ts";
 import { NodeReading } from "../../src/http/console/overview-reading.ts";
-import { everyMsFor, FigureSurvey, WAIT_MS } from "../../src/http/console/overview-survey.ts";
+import {
+  everyMsFor,
+  FigureSurvey,
+  SETTLE_MS,
+  WAIT_MS,
+} from "../../src/http/console/overview-survey.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 
 const MINUTE_MS = 60_000;
@@ -125,17 +131,18 @@ describe("NodeReading", () => {
 });
 
 describe("FigureSurvey", () => {
-  function surveyed(reply: (id: string, section: string) => ConsoleReply | undefined) {
+  function surveyed(reply: (id: string, section: string) => ConsoleReply | undefined, count = 2) {
     const clock = new SimulatedClock(0);
     const survey = new FigureSurvey(clock, () => undefined);
     const asked: string[] = [];
+    const standings = new Map(Array.from({ length: count }, (_, at) => [`${at + 1}`, "first"]));
     const refresh = () =>
-      survey.refresh(["1", "2"], (id, [, section]) => {
+      survey.refresh(standings, (id, [, section]) => {
         asked.push(`${id} ${section}`);
         const given = reply(id, section!);
         return given === undefined ? new Promise(() => undefined) : Promise.resolve(given);
       });
-    return { clock, survey, asked, refresh };
+    return { clock, survey, asked, standings, refresh };
   }
 
   test("pages share a round", async () => {
@@ -147,6 +154,46 @@ describe("FigureSurvey", () => {
     clock.advance(1000);
     await refresh();
     expect(asked).toHaveLength(4);
+  });
+
+  test("between the rounds of 60 nodes, only a node with a new standing is asked, until it has settled", async () => {
+    const { clock, survey, asked, standings, refresh } = surveyed(() => "run_id:r", 60);
+    const poll = async () => {
+      asked.length = 0;
+      clock.advance(POLL_MS);
+      await refresh();
+      return asked.length;
+    };
+    const counts = [await poll()];
+    const { revision } = survey;
+    counts.push(await poll());
+    expect(survey.revision).toBe(revision);
+    standings.set("7", "second");
+    while (counts.length < 9) counts.push(await poll());
+    expect(SETTLE_MS / POLL_MS).toBe(4);
+    expect(counts).toEqual([60, 0, 1, 1, 1, 1, 1, 0, 60]);
+  });
+
+  test("a reading does not outlast its node's standing, or its node", async () => {
+    let reply: ConsoleReply = "run_id:r";
+    const { clock, survey, standings, refresh } = surveyed(() => reply, 60);
+    await refresh();
+    reply = { error: "TRYAGAIN" };
+    standings.set("1", "second").delete("2");
+    clock.advance(1);
+    await refresh();
+    const known = ["1", "2", "3"].map((id) => survey.readingOf(id) !== undefined);
+    expect(known).toEqual([false, false, true]);
+  });
+
+  test("the refusal of one user is not shown to the next, whose page asks again", async () => {
+    let reply: ConsoleReply = { error: "NOPERM User ann has no permissions" };
+    const { survey, refresh } = surveyed(() => reply);
+    await refresh();
+    expect(survey.problemOf("1")).toBeUndefined();
+    reply = "run_id:r";
+    await refresh();
+    expect(survey.readingOf("1")).toBeDefined();
   });
 
   test("a silent node loses its figures, is waited for once, and gets no second question", async () => {
@@ -184,6 +231,12 @@ describe("FigureSurvey", () => {
       commandMicros: undefined,
     });
   });
+});
+
+test("a move that a writer has reported ends with the topology that has its slots moved", () => {
+  const move = { source: "A", destination: "B", slots: [{ start: 510, end: 511 }], sentBytes: 1 };
+  expect(restOf(move, topology())).toEqual([move]);
+  expect(restOf(move, topology({ border: 510 }))).toEqual([]);
 });
 
 test("PlannedMoves leaves out the slots that have moved or are moving, and asks seldom", async () => {

@@ -327,11 +327,22 @@ function apply<Subject>(
   });
 }
 
+/** Returns true if no other node answers, though some seem to run. Then the fault is likely at this node. */
+function isIsolated({ nodes, nodeId }: Overview): boolean {
+  const others = nodes.filter(({ id }) => id !== nodeId).map(({ health }) => health);
+  return !others.includes("up") && others.filter((health) => health === "silent").length > 1;
+}
+
 function clusterConcerns(overview: Overview): Concern[] {
   const { mode, coordination, sets, nodes, lacks, nodeId } = overview;
   const concerns: Concern[] = [];
   const add = (tone: Concern["tone"], title: string, advice: string) =>
     concerns.push({ tone, title, advice });
+  if (isIsolated(overview)) {
+    const advice =
+      "It is cut off, or all others have stopped. Open the console of another node before you change anything.";
+    add("bad", "This node reaches no other node.", advice);
+  }
   if (coordination === "lost") {
     const advice =
       "Correct the directive `zookeeper`, or run `dkv cluster recover` if its data is lost.";
@@ -382,7 +393,8 @@ export function concernsOf(overview: Overview): Concern[] {
     : sets.map(([name, { backup }]) => [name, backup] as const);
   return [
     ...clusterConcerns(overview),
-    ...apply(SET_RULES, "Set", sets, overview),
+    // An isolated node knows nothing of the sets, and must not send the operator to a recovery.
+    ...apply(SET_RULES, "Set", isIsolated(overview) ? [] : sets, overview),
     ...apply(NODE_RULES, "Node", named, overview),
     ...apply(FIGURE_RULES, "Node", figures, overview),
     ...apply(BACKUP_RULES, isAlone ? "Node" : "Set", backups, overview),

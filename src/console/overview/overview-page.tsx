@@ -1,7 +1,10 @@
 /** The overview: what needs attention, charts, the sets with their nodes, the map of slots, and what has happened lately. */
-import { useState } from "preact/hooks";
 import type { ConsoleSession } from "../../http/console/answers.ts";
-import type { Overview } from "../../http/console/overview-answer.ts";
+import {
+  type Overview,
+  POLL_MS,
+  type UnchangedOverview,
+} from "../../http/console/overview-answer.ts";
 import { call, usePoll, useSession } from "../api.ts";
 import { DemoPanel } from "../demo/demo-panel.tsx";
 import { ageText, countOf, countText } from "../ui/figures.ts";
@@ -15,8 +18,7 @@ import { type ChartSample, sumOf, withSample } from "./samples.ts";
 import { SlotMap } from "./slot-map.tsx";
 import "./overview.css";
 
-const FIRST_EVERY_MS = 2000;
-/** The node answers within a second, even if other nodes do not. */
+/** The node answers within two seconds, even if other nodes do not. */
 const ANSWER_MS_MAX = 5000;
 const MODES = { single: "A server by itself", plain: "Plain cluster", sharded: "Sharded cluster" };
 const LACKS = {
@@ -30,6 +32,7 @@ interface Kept {
   readonly user: string;
   readonly colours: SetColours;
   samples: readonly ChartSample[];
+  overview?: Overview;
 }
 
 let lastKept: Kept | undefined;
@@ -42,7 +45,11 @@ function keptFor({ user }: ConsoleSession): Kept {
 async function load(kept: Kept, signal: AbortSignal): Promise<Overview> {
   const late = AbortSignal.timeout(ANSWER_MS_MAX);
   try {
-    const overview = await call<Overview>("overview", {}, AbortSignal.any([signal, late]));
+    const last = kept.overview;
+    const body = { stamp: last?.stamp };
+    const news = await call<UnchangedOverview>("overview", body, AbortSignal.any([signal, late]));
+    const overview = (news.stamp === last?.stamp ? { ...last, ...news } : news) as Overview;
+    kept.overview = overview;
     kept.colours.update(overview.sets);
     kept.samples = withSample(kept.samples, overview, Date.now());
     return overview;
@@ -70,7 +77,7 @@ function Words({ text }: { readonly text: string }) {
   );
 }
 
-function shapeText({ mode, sets, nodes, lacks }: Overview): string {
+function shapeText({ mode, sets, nodes, lacks, figuresEveryMs }: Overview): string {
   const writers = nodes.filter(({ role }) => role === "writer");
   const isCounted = writers.length >= sets.length && writers.every(({ figures }) => figures);
   const keys = isCounted ? sumOf(writers.map(({ figures }) => figures!.keys)) : undefined;
@@ -82,6 +89,7 @@ function shapeText({ mode, sets, nodes, lacks }: Overview): string {
     isListed && countOf(nodes.length, "node"),
     keys !== undefined && (isListed || mode === "single") && countOf(keys, "key"),
     versions.size === 1 && `dkv ${nodes[0]!.version}`,
+    figuresEveryMs > POLL_MS && `figures every ${figuresEveryMs / 1000} s`,
   ];
   return parts.filter(Boolean).join(" · ");
 }
@@ -128,7 +136,8 @@ function Attention({ overview }: { readonly overview: Overview }) {
               <p>
                 <Words text={LACKS[right]} />{" "}
                 <span class="muted">
-                  Log in as another user, or add the rule <code>+{right}</code>.
+                  Log in as another user, or add the rule <code>+{right}</code>. A renamed command
+                  counts as forbidden.
                 </span>
               </p>
             </li>
@@ -175,15 +184,13 @@ function Events({
 export function OverviewPage() {
   const session = useSession();
   const kept = keptFor(session);
-  const [everyMs, setEveryMs] = useState(FIRST_EVERY_MS);
-  const { value, error, ageMs } = usePoll((signal) => load(kept, signal), everyMs, [kept.user]);
+  const { value, error, ageMs } = usePoll((signal) => load(kept, signal), POLL_MS, [kept.user]);
   if (value === undefined)
     return error === undefined ? (
       <Empty>Asking the nodes…</Empty>
     ) : (
       <Notice tone="bad">{error}</Notice>
     );
-  if (value.everyMs !== everyMs) setEveryMs(value.everyMs);
   const isStale = error !== undefined;
   const overview = isStale ? withoutFigures(value) : value;
   const { colours, samples } = kept;

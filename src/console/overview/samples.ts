@@ -66,8 +66,8 @@ export function linesOf({ sets, nodes, mode }: Overview): Map<string, Measures> 
 
 /** Returns the samples with one more for this answer, if it has new figures. */
 export function withSample(samples: readonly ChartSample[], overview: Overview, nowMs: number) {
-  const atSeconds = (nowMs - (overview.nowMs - overview.askedMs)) / 1000;
-  const everySeconds = overview.everyMs / 1000;
+  const atSeconds = (nowMs - overview.figuresAgeMs) / 1000;
+  const everySeconds = overview.figuresEveryMs / 1000;
   const last = samples.at(-1);
   const sinceSeconds = atSeconds - (last?.atSeconds ?? Number.NEGATIVE_INFINITY);
   if (Math.abs(sinceSeconds) < everySeconds / 2) return samples;

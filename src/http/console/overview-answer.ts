@@ -1,6 +1,9 @@
-/** The answer of the route `overview`. This file has only types, so the browser's code can import it. */
+/** The answer of the route `overview`. The browser's code imports this file, too. */
 import type { DomainKind } from "../../base/failure-domains.ts";
 import type { SlotRange } from "../../base/slot-ranges.ts";
+
+/** The time between an answer and the page's next call. */
+export const POLL_MS = 2000;
 
 export interface BackupFigures {
   /** Age of the newest moment that can be restored; undefined before the first base is complete. */
@@ -143,10 +146,11 @@ export interface Overview {
   /** The node that has answered, and its wall clock. */
   readonly nodeId: string;
   readonly nowMs: number;
-  /** The time at which the nodes were asked for their figures. Answers with the same time have the same figures. */
-  readonly askedMs: number;
-  /** The page should ask this often. */
-  readonly everyMs: number;
+  /** A page sends this back as `stamp`, and gets UnchangedOverview while there is nothing new. */
+  readonly stamp: string;
+  /** The time since all nodes were asked for their figures, and the time between two such rounds. */
+  readonly figuresAgeMs: number;
+  readonly figuresEveryMs: number;
   /** The commands that the user would need for the parts that are missing. */
   readonly lacks: readonly ("info" | "cluster|nodes" | "cluster|moves")[];
   /** `lost`: ZooKeeper lacks this cluster. `away`: this node has no session, so its topology may be old. */
@@ -161,3 +165,6 @@ export interface Overview {
   /** The newest first. */
   readonly events: readonly ClusterEvent[];
 }
+
+/** The rest is as in the answer with the same stamp. */
+export type UnchangedOverview = Pick<Overview, "stamp" | "nowMs" | "figuresAgeMs">;

@@ -36,7 +36,21 @@ function plannedIn(reply: readonly ConsoleReply[]): OverviewMove[] {
   return [...pairs.values()];
 }
 
+/** Returns the move with those slots that its source still has, and that are not `excepted`; nothing if there are none. */
+export function restOf(
+  move: OverviewMove,
+  topology: Topology,
+  excepted?: ReadonlySet<number>,
+): OverviewMove[] {
+  const left = slotsOf(move.slots).filter(
+    (slot) => !excepted?.has(slot) && topology.ownerOf(slot)?.id === move.source,
+  );
+  return left.length === 0 ? [] : [{ ...move, slots: rangesOfSlots(left) }];
+}
+
 export class PlannedMoves {
+  /** Grows with each list that arrives. */
+  revision = 0;
   readonly #clock: Clock;
   #moves: readonly OverviewMove[] = [];
   #dueMs = 0;
@@ -54,6 +68,7 @@ export class PlannedMoves {
     this.#dueMs = nowMs + everyMs;
     const take = (reply: unknown) => {
       this.#moves = Array.isArray(reply) ? plannedIn(reply) : [];
+      this.revision++;
     };
     void list().then(take, take);
   }
@@ -61,11 +76,6 @@ export class PlannedMoves {
   /** Returns the moves that wait: the listed ones, without the slots that have moved since, or are moving. */
   waiting(topology: Topology, underWay: readonly OverviewMove[]): OverviewMove[] {
     const moving = new Set(underWay.flatMap(({ slots }) => slotsOf(slots)));
-    return this.#moves.flatMap((move) => {
-      const left = slotsOf(move.slots).filter(
-        (slot) => !moving.has(slot) && topology.ownerOf(slot)?.id === move.source,
-      );
-      return left.length === 0 ? [] : { ...move, slots: rangesOfSlots(left) };
-    });
+    return this.#moves.flatMap((move) => restOf(move, topology, moving));
   }
 }

@@ -3,6 +3,9 @@
  *
  * Each part needs the right to the command that shows the same: figures INFO, other nodes and events CLUSTER NODES, waiting
  * moves CLUSTER MOVES. INFO tells every user the same, so users with that right share the nodes' answers.
+ *
+ * A page calls often, so that it shows a change of the topology soon. Most calls to a large cluster find nothing new, and get
+ * a short answer.
  */
 import type { SetRisk } from "../../base/failure-domains.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
@@ -10,14 +13,19 @@ import { nodesOf, type Topology, type TopologyNode } from "../../cluster/topolog
 import { summaryFields } from "../../commands/admin/info-summary.ts";
 import { sectionText } from "../../commands/admin/info-text.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
-import type { User } from "../../execution/access/user.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import { commandNamed } from "../../execution/table/command-table.ts";
 import type { ConsoleCall } from "./call.ts";
-import type { Overview, OverviewNode, OverviewRisk, OverviewSet } from "./overview-answer.ts";
+import type {
+  Overview,
+  OverviewNode,
+  OverviewRisk,
+  OverviewSet,
+  UnchangedOverview,
+} from "./overview-answer.ts";
 import { addressOf, ClusterHistory } from "./overview-events.ts";
-import { movesUnderWay, PlannedMoves } from "./overview-moves.ts";
-import { type AskNode, everyMsFor, FigureSurvey } from "./overview-survey.ts";
+import { movesUnderWay, PlannedMoves, restOf } from "./overview-moves.ts";
+import { type AskNode, everyMsFor, FigureSurvey, type Standings } from "./overview-survey.ts";
 
 type Right = Overview["lacks"][number];
 /** A node as the topology alone shows it. */
@@ -31,8 +39,15 @@ interface Watch {
   stop(): void;
 }
 
+interface Lists {
+  readonly sets: readonly OverviewSet[];
+  readonly nodes: readonly ListedNode[];
+  /** The nodes that are asked for their figures: all but the spares that are gone. */
+  readonly standings: Standings;
+}
+
 const WATCHES = new WeakMap<ServerContext, Watch>();
-const LISTS = new WeakMap<Topology, { sets: OverviewSet[]; nodes: ListedNode[] }>();
+const LISTS = new WeakMap<Topology, Lists>();
 
 /** Begins to note what happens to the cluster. A port that has served `former` so far keeps its events. */
 export function watchCluster(context: ServerContext, former?: ServerContext): void {
@@ -60,7 +75,17 @@ function byAddress(a: TopologyNode, b: TopologyNode): number {
   return a.host === b.host ? a.port - b.port : a.host < b.host ? -1 : 1;
 }
 
-function listsOf(topology: Topology): { sets: OverviewSet[]; nodes: ListedNode[] } {
+function standingsOf({ sets, spares }: Topology): Standings {
+  const members = sets.flatMap((set) => {
+    const nodes = nodesOf(set);
+    const standing = [set.epoch, set.writer?.id, ...nodes.map((it) => it.id + it.health)].join();
+    return nodes.map(({ id }) => [id, standing] as const);
+  });
+  const present = spares.filter(({ health }) => health !== "fail");
+  return new Map([...members, ...present.map(({ id }) => [id, "spare"] as const)]);
+}
+
+function listsOf(topology: Topology): Lists {
   const documents = new Map(topology.layout.sets.map((set) => [set.id, set]));
   const sets = topology.sets.toSorted(
     (a, b) => (a.slots[0]?.start ?? SLOT_COUNT) - (b.slots[0]?.start ?? SLOT_COUNT),
@@ -93,17 +118,22 @@ function listsOf(topology: Topology): { sets: OverviewSet[]; nodes: ListedNode[]
     nodes: [...sets.map(nodesOf), topology.spares].flatMap((nodes) =>
       nodes.toSorted(byAddress).map(listed),
     ),
+    standings: standingsOf(topology),
   };
 }
 
-function listsNow(context: ServerContext): { sets: OverviewSet[]; nodes: ListedNode[] } {
+function ownIdOf({ cluster, runId }: ServerContext): string {
+  return cluster?.id ?? runId;
+}
+
+function listsNow(context: ServerContext): Lists {
   const topology = context.cluster?.topology.value;
   if (topology !== undefined && topology.nodeCount > 0) {
     if (!LISTS.has(topology)) LISTS.set(topology, listsOf(topology));
     return LISTS.get(topology)!;
   }
   const own: ListedNode = {
-    id: context.cluster?.id ?? context.runId,
+    id: ownIdOf(context),
     address: `port ${context.config.get("port") || context.config.get("tls-port")}`,
     setId: undefined,
     role: topology === undefined ? "writer" : "spare",
@@ -111,7 +141,7 @@ function listsNow(context: ServerContext): { sets: OverviewSet[]; nodes: ListedN
     version: DKV_VERSION,
     health: "up",
   };
-  return { sets: [], nodes: [own] };
+  return { sets: [], nodes: [own], standings: new Map([[own.id, "alone"]]) };
 }
 
 /** Adds what the nodes have reported. A node that was not asked keeps the health that ZooKeeper gives it. */
@@ -143,9 +173,9 @@ function withReadings(
 function movesOf(call: ConsoleCall, { survey, planned }: Watch, topology: Topology) {
   const readings = topology.sets.flatMap(({ writer }) => survey.readingOf(writer?.id ?? "") ?? []);
   const all = (name: string) => readings.map((reading) => reading.number(name) ?? 0);
-  const underWay = readings.flatMap(movesUnderWay);
+  const underWay = readings.flatMap(movesUnderWay).flatMap((move) => restOf(move, topology));
   const waiting = all("cluster_moves_waiting").reduce((sum, count) => sum + count, 0);
-  const mayList = may(call.user, "cluster|moves");
+  const mayList = may(call, "cluster|moves");
   const list = async () => (await call.runShared([["CLUSTER", "MOVES"]]))[0]!;
   if (mayList) planned.refresh(waiting, topology.sets.length, list);
   const etaSeconds = Math.max(0, ...all("cluster_moves_eta_seconds"));
@@ -156,8 +186,10 @@ function movesOf(call: ConsoleCall, { survey, planned }: Watch, topology: Topolo
   };
 }
 
-function may(user: User, command: Right): boolean {
-  return user.mayCall(commandNamed(command)!);
+/** A command that `rename-command` hides stays hidden. */
+function may({ user, context }: ConsoleCall, command: Right): boolean {
+  const spec = commandNamed(command)!;
+  return user.mayCall(spec) && context.commandNames.hasOwnName(spec);
 }
 
 function coordinationOf({ cluster }: ServerContext): Overview["coordination"] {
@@ -166,24 +198,44 @@ function coordinationOf({ cluster }: ServerContext): Overview["coordination"] {
   return cluster.replication.status().coordination === "connected" ? "connected" : "away";
 }
 
-export async function overview(call: ConsoleCall): Promise<Overview> {
-  const { context, user } = call;
-  const { cluster, clock } = context;
-  if (!WATCHES.has(context)) watchCluster(context);
-  const watch = WATCHES.get(context)!;
-  const nodeId = cluster?.id ?? context.runId;
-  const seesFigures = may(user, "info");
-  const seesCluster = cluster === undefined || may(user, "cluster|nodes");
-  if (seesFigures) {
-    const ask: AskNode = async (id, words) =>
-      id === nodeId
-        ? sectionText("Summary", summaryFields(context))
-        : (await call.runShared([words], { nodeId: id }))[0]!;
-    const asked = listsNow(context).nodes.filter((it) => it.setId || it.health === "up");
-    const ids = asked.map(({ id }) => id);
-    await watch.survey.refresh(ids, ask);
-  }
-  const { sets, nodes } = listsNow(context);
+async function refreshFigures(call: ConsoleCall, survey: FigureSurvey) {
+  const { context } = call;
+  const ask: AskNode = async (id, words) =>
+    id === ownIdOf(context)
+      ? Buffer.from(sectionText("Summary", summaryFields(context))).toString("latin1")
+      : (await call.runShared([words], { nodeId: id }))[0]!;
+  const before = context.cluster?.topology.value;
+  await survey.refresh(listsNow(context).standings, ask);
+  // A writer that was elected meanwhile has answered as a replica.
+  if (context.cluster?.topology.value !== before)
+    await survey.refresh(listsNow(context).standings, ask);
+}
+
+interface Sight {
+  readonly seesFigures: boolean;
+  readonly seesCluster: boolean;
+}
+
+/** Returns a text with everything that the answer follows from, the user's rights included. */
+function stampOf(call: ConsoleCall, watch: Watch, { seesFigures, seesCluster }: Sight): string {
+  const { cluster, runId } = call.context;
+  if (!seesFigures && !seesCluster) return "none";
+  return [
+    runId,
+    cluster?.topology.mode,
+    cluster?.topology.value.version,
+    coordinationOf(call.context),
+    may(call, "cluster|moves"),
+    seesCluster && watch.planned.revision,
+    seesFigures && watch.survey.revision,
+  ].join();
+}
+
+function partsOf(call: ConsoleCall, watch: Watch, { seesFigures, seesCluster }: Sight) {
+  const { context } = call;
+  const { cluster } = context;
+  const nodeId = ownIdOf(context);
+  const { sets, nodes, standings } = listsNow(context);
   const shown = seesCluster ? nodes : nodes.filter(({ id }) => seesFigures && id === nodeId);
   const hasMoves = seesFigures && seesCluster && cluster !== undefined;
   const moving = hasMoves ? movesOf(call, watch, cluster.topology.value) : undefined;
@@ -191,13 +243,10 @@ export async function overview(call: ConsoleCall): Promise<Overview> {
   if (!seesFigures) lacks.push("info");
   if (!seesCluster) lacks.push("cluster|nodes");
   if (moving?.isListRefused) lacks.push("cluster|moves");
-  const nowMs = Math.round(clock.wallMs());
   return {
     mode: cluster?.topology.mode ?? "single",
     nodeId,
-    nowMs,
-    askedMs: seesFigures ? watch.survey.askedMs : nowMs,
-    everyMs: everyMsFor(nodes.length),
+    figuresEveryMs: everyMsFor(seesFigures ? standings.size : 0),
     lacks,
     coordination: seesFigures || seesCluster ? coordinationOf(context) : "connected",
     sets: seesCluster ? sets : [],
@@ -205,5 +254,23 @@ export async function overview(call: ConsoleCall): Promise<Overview> {
     moves: moving?.moves ?? [],
     movesEtaSeconds: moving?.movesEtaSeconds,
     events: (cluster === undefined ? seesFigures : seesCluster) ? watch.history.events : [],
+  } as const;
+}
+
+export async function overview(call: ConsoleCall): Promise<Overview | UnchangedOverview> {
+  const { context } = call;
+  if (!WATCHES.has(context)) watchCluster(context);
+  const watch = WATCHES.get(context)!;
+  const sight = {
+    seesFigures: may(call, "info"),
+    seesCluster: context.cluster === undefined || may(call, "cluster|nodes"),
   };
+  if (sight.seesFigures) await refreshFigures(call, watch.survey);
+  const head = {
+    stamp: stampOf(call, watch, sight),
+    nowMs: Math.round(context.clock.wallMs()),
+    figuresAgeMs: sight.seesFigures ? Math.round(watch.survey.ageMs) : 0,
+  };
+  const isUnchanged = (call.body as { stamp?: unknown } | null)?.stamp === head.stamp;
+  return isUnchanged ? head : { ...head, ...partsOf(call, watch, sight) };
 }
