@@ -147,6 +147,27 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
     await setRate("0");
   });
 
+  test("a plan names the drain that it calls off, and is not confirmed again after a lost answer", async () => {
+    await setRate("100");
+    const { id } = (await sets()).at(-1)!;
+    const name = id.slice(0, 8);
+    await calls.run([`CLUSTER DRAIN ${id}`]);
+    await shows(page, /^draining$/);
+    await page.getByLabel(`Weight of set ${name}`).fill("5");
+    await press(page, "Plan a rebalance");
+    await shows(page, `This calls off the drain of set ${name}.`);
+    await look(page, "undrain");
+    await page.route("**/api/action-run", (route) => route.abort(), { times: 1 });
+    await press(page, /^Move \d+ slots$/);
+    await shows(page, "The action may have begun.");
+    const buttons = page.getByRole("dialog").getByRole("button");
+    expect(await buttons.allTextContents()).toEqual(["Close"]);
+    await press(page, "Close");
+    await calls.run(["CLUSTER ABORT ALL"]);
+    await setRate("0");
+    await shows(page, /\d+ of \d+ slots did not move/);
+  });
+
   test("a drain retires its set and keeps every key", async () => {
     const { id } = (await sets()).at(-1)!;
     const name = id.slice(0, 8);

@@ -158,7 +158,8 @@ function ClusterActions() {
     if (plan.kind === "handover")
       handover.update(() => ({ successor: plan.successor, begunMs: Date.now(), state: "running" }));
     else moves.update((old) => beginMoves(old, { plan: plan.moves, drainedId }, Date.now()));
-    setRequest(undefined);
+    // The user may have closed the dialog meanwhile, and opened another one.
+    setRequest((shown) => (shown === request ? undefined : shown));
     polled.reload();
     scrollTo({ top: 0 });
   };

@@ -101,6 +101,11 @@ function MoveSteps({
             Clients continue. The old owner serves a slot while its keys are sent; then commands for
             it wait some tens of milliseconds. Moves can be aborted.
           </p>
+          {plan.undrainedIds.map((id) => (
+            <Notice key={id} tone="warn">
+              This calls off the drain of set {shortId(id)}. To keep it, give the set the weight 0.
+            </Notice>
+          ))}
         </>
       )}
       {drainedId !== undefined && (
@@ -139,7 +144,7 @@ export function PlanDialog({ request, onBegun, onClose }: PlanDialogProps) {
   const confirm = async () => {
     if (isSending) return;
     setSending(true);
-    setProblem(undefined);
+    setChanged(false);
     try {
       const outcome = await call<ActionOutcome>("action-run", { request, mark: plan!.mark });
       setChanged(!outcome.hasBegun);
@@ -151,7 +156,8 @@ export function PlanDialog({ request, onBegun, onClose }: PlanDialogProps) {
     }
     setSending(false);
   };
-  const action = plan && confirmText(plan);
+  // An action that has failed may have run, in whole or in part. So it needs a new plan.
+  const action = problem === undefined ? plan && confirmText(plan) : undefined;
   const actions = (
     <>
       <Button onClick={onClose}>{action === undefined || isSending ? "Close" : "Cancel"}</Button>

@@ -75,7 +75,7 @@ function endText({ plan, drainedId, state, leftCount }: FollowedMoves, { sets }:
   const all = slotsPhrase(countOf(plan));
   if (state === "incomplete")
     return `${leftCount} of ${all} did not move: their moves were aborted, or the slots were sent elsewhere. A new plan has what is left.`;
-  const moved = plan.length === 0 ? "" : `${all} moved.`;
+  const moved = plan.length === 0 ? "No slot was left to move." : `${all} moved.`;
   if (drainedId === undefined) return moved;
   return sets.some(({ id }) => id === drainedId)
     ? `${moved} Set ${shortId(drainedId)} is not retired yet.`

@@ -35,7 +35,7 @@ export type ActionRequest =
   | { readonly kind: "drain"; readonly setId: string };
 
 interface AnyPlan {
-  /** Equal for two plans of one request if they do the same. */
+  /** Equal for two plans if they do the same. */
   readonly mark: string;
   readonly command: readonly string[];
 }
@@ -51,6 +51,8 @@ export interface HandoverPlan extends AnyPlan {
 export interface MovePlan extends AnyPlan {
   readonly kind: "rebalance" | "drain";
   readonly moves: Plan;
+  /** The sets whose drain a weight of this rebalance calls off. */
+  readonly undrainedIds: readonly string[];
   /** The sets when the plan was made. */
   readonly sets: readonly ActionSet[];
 }

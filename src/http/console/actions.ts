@@ -19,7 +19,6 @@ import type {
   ActionPlan,
   ActionRequest,
   HandoverPlan,
-  MovePlan,
 } from "./actions-answers.ts";
 import { bodyOf, type ConsoleCall, ConsoleError, type ConsoleReply, requireRight } from "./call.ts";
 
@@ -102,7 +101,7 @@ async function planHandover(call: ConsoleCall, nodeId: string): Promise<Handover
   const frames = new RegExp(`id=${nodeId},.*lag_frames=(\\d+)`).exec(`${info}`)?.[1];
   return {
     kind: "handover",
-    mark: JSON.stringify([set.id, set.epoch, set.writer?.id, successor.health]),
+    mark: JSON.stringify([nodeId, successor.health, set.epoch, set.writer?.id]),
     command: ["CLUSTER", "FAILOVER"],
     set,
     successor,
@@ -110,20 +109,22 @@ async function planHandover(call: ConsoleCall, nodeId: string): Promise<Handover
   };
 }
 
-function movePlanOf(plan: Omit<MovePlan, "mark" | "moves">, rows: ConsoleReply[]): MovePlan {
-  const moves = rows.map(shownMoveOf);
-  return { ...plan, moves, mark: JSON.stringify(moves) };
-}
-
 async function planOf(call: ConsoleCall, request: ActionRequest): Promise<ActionPlan> {
   if (request.kind === "handover") return await planHandover(call, request.nodeId);
+  const { kind } = request;
+  const weights = kind === "rebalance" ? request.weights : {};
   const words =
-    request.kind === "drain"
+    kind === "drain"
       ? [request.setId]
-      : Object.entries(request.weights).flatMap(([setId, share]) => ["WEIGHT", setId, `${share}`]);
-  const command = ["CLUSTER", request.kind.toUpperCase(), ...words];
-  const rows = await askRows(call, [...command, "DRYRUN"]);
-  return movePlanOf({ kind: request.kind, command, sets: actionCluster(call).sets }, rows);
+      : Object.entries(weights).flatMap(([setId, weight]) => ["WEIGHT", setId, `${weight}`]);
+  const command = ["CLUSTER", kind.toUpperCase(), ...words];
+  const moves = (await askRows(call, [...command, "DRYRUN"])).map(shownMoveOf);
+  const { sets } = actionCluster(call);
+  const undrainedIds = sets
+    .filter(({ id, isDraining }) => isDraining && (weights[id] ?? 0) > 0)
+    .map(({ id }) => id);
+  const mark = JSON.stringify([command, moves, undrainedIds]);
+  return { kind, mark, command, moves, undrainedIds, sets };
 }
 
 export function actionPlan(call: ConsoleCall): Promise<ActionPlan> {
@@ -134,8 +135,10 @@ export async function actionRun(call: ConsoleCall): Promise<ActionOutcome> {
   const { request, mark } = bodyOf(call, runBody);
   const plan = await planOf(call, request);
   if (plan.mark !== mark) return { hasBegun: false, plan };
-  if (plan.kind !== "handover")
-    return { hasBegun: true, plan: movePlanOf(plan, await askRows(call, plan.command)) };
-  await ask(call, plan.command, plan.successor.id);
-  return { hasBegun: true, plan };
+  if (plan.kind === "handover") {
+    await ask(call, plan.command, plan.successor.id);
+    return { hasBegun: true, plan };
+  }
+  const moves = (await askRows(call, plan.command)).map(shownMoveOf);
+  return { hasBegun: true, plan: { ...plan, moves } };
 }
