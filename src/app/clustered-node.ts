@@ -159,7 +159,7 @@ export class ClusteredNode implements RunningNode {
     this.#sentinel?.stop();
     // This closes the listeners. The rest of it waits for the clock.
     void this.#server.stop();
-    for (const session of [...this.#server.context.clients.all()]) session.kill();
+    this.#server.killSessions();
   }
 
   async #start(settings: NodeSettings, coordinator: Coordinator): Promise<void> {

@@ -96,7 +96,6 @@ class Run {
   readonly #demo: Demo;
   readonly #ended = Promise.withResolvers<number>();
   #page: HttpPort | undefined = undefined;
-  #isStopping = false;
 
   constructor(shape: PlaygroundArguments, environment: PlaygroundEnvironment) {
     this.#shape = shape;
@@ -170,10 +169,9 @@ class Run {
   }
 
   #stop(): void {
-    if (this.#isStopping) return;
-    this.#isStopping = true;
+    if (this.#playground.isStopping) return;
     this.#say("stopping");
-    this.#demo.stop();
+    void this.#page?.stop();
     this.#playground.stop().then(
       () => this.#ended.resolve(EXIT_STOPPED),
       (error: unknown) => this.#ended.reject(error),
@@ -182,7 +180,8 @@ class Run {
 
   #onWriter(set: TopologySet): void {
     this.#demo.onWriter(set);
-    if (!this.#isStopping) this.#say(`${this.#nameOf(set)}: ${set.writer!.port} is the writer now`);
+    if (this.#playground.isStopping) return;
+    this.#say(`${this.#nameOf(set)}: ${set.writer!.port} is the writer now`);
   }
 
   #nameOf(set: TopologySet): string {
@@ -195,7 +194,6 @@ class Run {
   }
 
   #startStopped(): void {
-    if (this.#isStopping) return;
     this.#playground.startStopped().catch((error: unknown) => this.#ended.reject(error));
   }
 

@@ -48,21 +48,21 @@ export interface DemoParts {
   onFatal(error: Error): void;
 }
 
-/** A connection to the front. It moves with the front between two requests. `open` has it until close(). */
+/** A connection to the front. It moves with the front between two requests. */
 class FrontLink implements DemoLink {
   readonly #playground: Playground;
   readonly #userName: string;
-  readonly #open: Set<FrontLink>;
   #server: Server | undefined = undefined;
   #client: LocalClient | undefined = undefined;
 
-  constructor(playground: Playground, userName: string, open: Set<FrontLink>) {
+  constructor(playground: Playground, userName: string) {
     this.#playground = playground;
     this.#userName = userName;
-    this.#open = open.add(this);
   }
 
   async ask(commands: readonly (readonly string[])[]): Promise<ReplyValue[]> {
+    // The front may have closed its store.
+    if (this.#playground.isStopping) return [];
     const client = this.#connect();
     if (client === undefined)
       return commands.map(() => new Error("NOPERM the user of the load does not exist any more"));
@@ -79,13 +79,7 @@ class FrontLink implements DemoLink {
   }
 
   close(): void {
-    this.#open.delete(this);
     this.#client?.close();
-  }
-
-  /** A LocalClient has no socket that would end with its node. */
-  onKilled(server: Server): void {
-    if (server === this.#server) this.#client?.close();
   }
 
   #connect(): LocalClient | undefined {
@@ -101,7 +95,6 @@ class FrontLink implements DemoLink {
 
 export class Demo {
   readonly #parts: DemoParts;
-  readonly #links = new Set<FrontLink>();
   #load: DemoLoad | undefined = undefined;
 
   constructor(parts: DemoParts) {
@@ -113,25 +106,21 @@ export class Demo {
     return {
       demo: this.#route("cluster|nodes", () => undefined),
       "demo-start": this.#route("set", ({ user }) => this.#start(user.name)),
-      "demo-stop": this.#route("set", () => this.stop()),
+      "demo-stop": this.#route("set", () => this.#load?.stop()),
       "demo-count": this.#route("get", () => this.#load?.count()),
       "demo-kill": this.#route("shutdown", (call) => this.#kill(bodyOf(call, killBody).setId)),
       "demo-restart": this.#route("shutdown", () => playground.startStopped().catch(onFatal)),
     };
   }
 
-  stop(): void {
-    this.#load?.stop();
-  }
-
   onWriter({ id, writer }: TopologySet): void {
     this.#load?.noteWriter(id, writer!.port);
   }
 
-  /** Returns a route for the users that may run `command`. */
+  /** Returns a route for the users that may run `command`, and CLUSTER NODES: the answer names the sets and their writers. */
   #route(command: string, act: (call: ConsoleCall) => unknown): ConsoleRoute {
     return async (call) => {
-      requireRight(call, command);
+      for (const needed of [command, "cluster|nodes"]) requireRight(call, needed);
       await act(call);
       return this.#state();
     };
@@ -159,7 +148,7 @@ export class Demo {
       id: Buffer.from(random(LOAD_ID_BYTES)).toString("hex"),
       bounds: BOUNDS,
       clock,
-      connect: () => new FrontLink(playground, userName, this.#links),
+      connect: () => new FrontLink(playground, userName),
       setIdOf: (key) => playground.topology.ownerOf(slotOfName(key, slotHash))?.id ?? "",
       onFatal,
     });
@@ -175,8 +164,7 @@ export class Demo {
       throw new ConsoleError(CONFLICT, "The load measures the failover: start it first.");
     const { port } = set.writer!;
     this.#load.noteKill(set.id, port);
-    const killed = playground.kill(port);
-    for (const link of this.#links) link.onKilled(killed);
+    playground.kill(port);
   }
 
   /** A writer is killed only if its set can replace it. So a node is always left for the page. */

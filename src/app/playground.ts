@@ -10,7 +10,7 @@
 
 import * as path from "node:path";
 import { ByteBudget } from "../base/byte-budget.ts";
-import type { Clock } from "../base/clock.ts";
+import { type Clock, sleep } from "../base/clock.ts";
 import { StartupError } from "../base/errors.ts";
 import type { FileSystem } from "../base/file-system.ts";
 import type { Host } from "../base/host.ts";
@@ -138,6 +138,7 @@ export class Playground {
   /** A node's log stays open across its restarts. */
   readonly #loggers = new Map<number, RootLogger>();
   #front: ClusteredNode | undefined = undefined;
+  #isStopping = false;
 
   constructor(
     shape: PlaygroundShape,
@@ -157,6 +158,10 @@ export class Playground {
   get ports(): number[] {
     const { port, sets, nodesPerSet } = this.#shape;
     return Array.from({ length: sets * nodesPerSet }, (_, index) => port + index);
+  }
+
+  get isStopping(): boolean {
+    return this.#isStopping;
   }
 
   get runningPorts(): number[] {
@@ -184,7 +189,7 @@ export class Playground {
     while (![...this.#nodes.values()].every(({ node }) => this.#isServed(node.topology.value))) {
       if (clock.monotonicMs() > deadline)
         throw new StartupError(`the cluster did not start: see the logs in ${this.#directory}`);
-      await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+      await sleep(clock, POLL_MS);
     }
     const topology = this.#nodes.get(this.#shape.port)!.node.topology.value;
     for (const { node } of this.#nodes.values()) this.#follow(node);
@@ -193,6 +198,7 @@ export class Playground {
 
   /** Starts the stopped nodes with the data in their directories. Throws StartupError. */
   async startStopped(): Promise<void> {
+    if (this.#isStopping) return;
     const isBusy = (port: number) => this.#stopping.has(port) || this.#starting.has(port);
     const ports = this.ports.filter((port) => !this.#nodes.has(port) && !isBusy(port));
     await Promise.all(ports.map(async (port) => this.#follow(await this.#startNode(port))));
@@ -201,9 +207,9 @@ export class Playground {
 
   /**
    * Ends a node without warning: no handover, no last reply, no sync. Its connections close, and its session at the
-   * ensemble is left to expire. Returns its server. REQUIRES: the node runs.
+   * ensemble is left to expire. REQUIRES: the node runs.
    */
-  kill(port: number): Server {
+  kill(port: number): void {
     const { node, life, coordinator } = this.#nodes.get(port)!;
     this.#nodes.delete(port);
     this.#noteStopping(port, life.end());
@@ -214,11 +220,11 @@ export class Playground {
     node.cutOff();
     this.#chooseFront();
     this.#events.onNodeKilled(port);
-    return node.server;
   }
 
   /** Stops all nodes, one after the other. */
   async stop(): Promise<void> {
+    this.#isStopping = true;
     await Promise.all(this.#stopping.values());
     for (const [port, { node }] of this.#nodes) {
       this.#nodes.delete(port);
@@ -282,16 +288,8 @@ export class Playground {
     const { clock, fileSystem } = life;
     const config = Config.load({
       argv: [
-        ...[
-          "--port",
-          `${port}`,
-          "--dir",
-          directory,
-          "--bind",
-          PLAYGROUND_HOST,
-          "--maxmemory",
-          NODE_MEMORY,
-        ],
+        ...["--port", `${port}`, "--dir", directory, "--bind", PLAYGROUND_HOST],
+        ...["--maxmemory", NODE_MEMORY],
         ...["--logfile", `${directory}.log`, "--cluster-enabled", "yes"],
         ...["--peer-port", `${port + PEER_PORT_OFFSET}`],
         ...["--cluster-mode", this.#shape.mode, "--cluster-secret", this.#secret],
@@ -334,7 +332,9 @@ export class Playground {
     if (node === undefined) return;
     this.#nodes.delete(port);
     this.#chooseFront();
-    this.#noteStopping(port, node.stop(), () => this.#events.onNodeStopped(port));
+    // The page's and the demo's clients have no socket that would end with the node.
+    const stopping = node.stop().then(() => node.server.killSessions());
+    this.#noteStopping(port, stopping, () => this.#events.onNodeStopped(port));
   }
 
   #noteStopping(port: number, stopping: Promise<void>, onStopped?: () => void): void {

@@ -314,6 +314,11 @@ export class Server {
     return this.#context;
   }
 
+  /** Ends every session without a reply, also those of the HTTP port and of other nodes. */
+  killSessions(): void {
+    for (const session of [...this.#sessions]) session.kill();
+  }
+
   /** The connections to the port and to the Unix socket. */
   get clientSessions(): Iterable<Session> {
     return this.#clients.all();

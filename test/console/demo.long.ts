@@ -141,6 +141,30 @@ describe("the playground's page", () => {
     expect(await playground.end("SIGINT")).toBe(0);
   });
 
+  test("keeps its load through a new mode, a password and the shutdown of the page's node", async () => {
+    const { playground, calls: open } = await start(3, "--mode", "plain", "--sentinel-port", "0");
+    await open.call("demo-start");
+    const [writer] = playground.writers;
+    expect(await askAll(writer!, [["CLUSTER", "MODE", "SHARDED"]])).toEqual(["OK"]);
+    expect(await askAll(writer!, [["ACL", "SETUSER", "default", ">secret"]])).toEqual(["OK"]);
+    expect((await open.post("demo-stop")).status).toBe(401);
+    const calls = new ConsoleCalls(Number(playground.page.port), "default:secret");
+    const { address } = await calls.call<{ address: string }>("session");
+    const port = Number(address.split(":")[1]);
+    await askAll(port, [["AUTH", "secret"], ["SHUTDOWN"]]);
+    await playground.says(`${port} has stopped`);
+    await calls.call("demo-restart");
+    const { sets } = await untilState(calls, "the set is whole", (state) => {
+      return state.sets[0]!.obstacle === undefined;
+    });
+    await calls.call("demo-kill", { setId: sets[0]!.id });
+    const { load } = await untilState(calls, "it has counted", (state) => {
+      return state.load!.count !== undefined;
+    });
+    expect(load!.count).toMatchObject({ found: load!.count!.answered, lost: 0, unread: 0 });
+    expect(await playground.end("SIGINT")).toBe(0);
+  });
+
   test("kills no writer that cannot be replaced, and none for a reader", async () => {
     const { playground, calls } = await start(2, "--sets", "1", "--nodes", "2");
     const { sets } = await calls.call<DemoState>("demo-start");
@@ -148,7 +172,12 @@ describe("the playground's page", () => {
     await expect(calls.call("demo-kill", body)).rejects.toThrow("409 The set is too small");
     await expect(calls.call("demo-kill", {})).rejects.toThrow("400");
     await expect(calls.call("demo-start")).rejects.toThrow("409 A load is running");
-    await calls.run(["ACL SETUSER reader on >secret ~* +@read"]);
+    await calls.run([
+      "ACL SETUSER reader on >secret ~* +@read +cluster|nodes",
+      "ACL SETUSER keys on >secret ~* +@read",
+    ]);
+    const ofKeys = new ConsoleCalls(Number(playground.page.port), "keys:secret");
+    await expect(ofKeys.call("demo-count")).rejects.toThrow("'cluster|nodes'");
     const reader = new ConsoleCalls(Number(playground.page.port), "reader:secret");
     for (const route of ["demo-start", "demo-stop", "demo-kill", "demo-restart"])
       await expect(reader.call(route, body)).rejects.toThrow("403 NOPERM");

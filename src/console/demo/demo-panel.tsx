@@ -45,7 +45,8 @@ function Steps({ state: { bounds, sets, stoppedPorts, load }, act }: StepsProps)
       <Step number={1} note={`It ends after ${limit}.`}>
         <Button
           kind={isRunning ? undefined : "primary"}
-          onClick={() => act(isRunning ? "demo-stop" : "demo-start")}
+          // The second click of a double click would undo the first.
+          onClick={({ detail }) => detail < 2 && act(isRunning ? "demo-stop" : "demo-start")}
         >
           {isRunning ? "Stop the load" : "Start the load"}
         </Button>
