@@ -103,7 +103,8 @@ function MoveSteps({
           </p>
           {plan.undrainedIds.map((id) => (
             <Notice key={id} tone="warn">
-              This calls off the drain of set {shortId(id)}. To keep it, give the set the weight 0.
+              This calls off the drain of set {shortId(id)}. Slots that are already leaving it still
+              leave, unless you abort their moves first.
             </Notice>
           ))}
         </>
