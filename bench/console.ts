@@ -25,7 +25,7 @@ import {
 } from "./harness.ts";
 import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
 
-const WARM_UP_SECONDS = 4;
+const WARM_UP_SECONDS_MAX = 16;
 const PERCENT_MAX = 1;
 
 export interface ConsoleBenchOptions extends WorkspaceOptions {
@@ -106,7 +106,7 @@ async function measure(
       Array.from({ length: count }, (_, at) => poll(calls, (at * POLL_MS) / count, endMs)),
     );
   // The nodes' start, and the first compilation of the console's code, are not measured.
-  await costWith(1, WARM_UP_SECONDS);
+  await costWith(1, Math.min(WARM_UP_SECONDS_MAX, 2 * options.seconds));
   const rounds: Cost[][] = [];
   for (let round = 1; round <= options.rounds; round++) {
     progress.show(`${nodes.length} nodes, round ${round}`);

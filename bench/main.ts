@@ -870,7 +870,7 @@ withTarget(withCommonOptions(program.command("sets"), "128mb"))
 
 const CONSOLE_SIZES = {
   full: { nodes: [1, 6, 60], pages: [1, 5], rounds: 3, seconds: 32 },
-  quick: { nodes: [1, 6, 60], pages: [1], rounds: 1, seconds: 16 },
+  quick: { nodes: [1, 6], pages: [1], rounds: 3, seconds: 8 },
   smoke: { nodes: [1], pages: [1], rounds: 1, seconds: 2 },
 };
 
