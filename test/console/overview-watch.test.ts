@@ -4,13 +4,13 @@ import type { NodeDocument, ReplicaSetDocument } from "../../src/cluster/coordin
 import { type Topology, topologyOf } from "../../src/cluster/topology.ts";
 import { eventText } from "../../src/console/overview/event-text.ts";
 import type { ConsoleReply } from "../../src/http/console/answers.ts";
-import { POLL_MS } from "../../src/http/console/overview-answer.ts";
 import { ClusterHistory, EVENTS_MAX } from "../../src/http/console/overview-events.ts";
 import { PlannedMoves, restOf } from "../../src/http/console/overview-moves.ts";
 import { NodeReading } from "../../src/http/console/overview-reading.ts";
 import {
   everyMsFor,
   FigureSurvey,
+  POLL_MS,
   SETTLE_MS,
   WAIT_MS,
 } from "../../src/http/console/overview-survey.ts";

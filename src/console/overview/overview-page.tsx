@@ -1,10 +1,6 @@
 /** The overview: what needs attention, charts, the sets with their nodes, the map of slots, and what has happened lately. */
 import type { ConsoleSession } from "../../http/console/answers.ts";
-import {
-  type Overview,
-  POLL_MS,
-  type UnchangedOverview,
-} from "../../http/console/overview-answer.ts";
+import type { Overview, UnchangedOverview } from "../../http/console/overview-answer.ts";
 import { call, usePoll, useSession } from "../api.ts";
 import { DemoPanel } from "../demo/demo-panel.tsx";
 import { ageText, countOf, countText } from "../ui/figures.ts";
@@ -18,6 +14,8 @@ import { type ChartSample, sumOf, withSample } from "./samples.ts";
 import { SlotMap } from "./slot-map.tsx";
 import "./overview.css";
 
+/** The node's rounds are multiples of this (overview-survey.ts). */
+const POLL_MS = 2000;
 /** The node answers within two seconds, even if other nodes do not. */
 const ANSWER_MS_MAX = 5000;
 const MODES = { single: "A server by itself", plain: "Plain cluster", sharded: "Sharded cluster" };

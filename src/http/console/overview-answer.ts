@@ -1,9 +1,6 @@
-/** The answer of the route `overview`. The browser's code imports this file, too. */
+/** The answer of the route `overview`. This file has only types, so the browser's code can import it. */
 import type { DomainKind } from "../../base/failure-domains.ts";
 import type { SlotRange } from "../../base/slot-ranges.ts";
-
-/** The time between an answer and the page's next call. */
-export const POLL_MS = 2000;
 
 export interface BackupFigures {
   /** Age of the newest moment that can be restored; undefined before the first base is complete. */

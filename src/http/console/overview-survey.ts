@@ -11,9 +11,10 @@
  */
 import type { Clock } from "../../base/clock.ts";
 import type { ConsoleReply } from "./call.ts";
-import { POLL_MS } from "./overview-answer.ts";
 import { NodeReading } from "./overview-reading.ts";
 
+/** The time between an answer and a page's next call, as in overview-page.tsx. */
+export const POLL_MS = 2000;
 export const WAIT_MS = 1000;
 export const SETTLE_MS = 8000;
 /** A round takes four nodes a second at most, whatever the size of the cluster (`npm run bench -- console`). */
