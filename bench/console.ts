@@ -4,11 +4,8 @@
  * A page is played by its calls. Spans with pages and without alternate, on a cluster without clients. The span without comes
  * last, so that what is left of the nodes' start counts against the pages. An idle node is the worst case: each call finds its caches cold.
  */
-import {
-  type Overview,
-  POLL_MS,
-  type UnchangedOverview,
-} from "../src/http/console/overview-answer.ts";
+import type { Overview, UnchangedOverview } from "../src/http/console/overview-answer.ts";
+import { POLL_MS } from "../src/http/console/overview-survey.ts";
 import { ConsoleCalls } from "../test/console/calls.ts";
 import { freePort } from "../test/support/ports.ts";
 import { Zookeeper } from "../test/support/zookeeper.ts";
