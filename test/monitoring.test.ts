@@ -3,12 +3,14 @@ import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { EnsemblePort } from "../scripts/start/ensemble-port.ts";
+import { SystemClock } from "../src/base/clock.ts";
+import { MemoryEnsemble } from "../src/cluster/coordination/memory-ensemble.ts";
 import { peerTlsFlags } from "./support/certificates.ts";
 import { writerOf } from "./support/cluster-view.ts";
-import { DkvCluster, until } from "./support/dkv-cluster.ts";
+import { ClusterProcess, until } from "./support/dkv-cluster.ts";
 import { ALARMS, DASHBOARD } from "./support/monitoring-files.ts";
 import { freePort } from "./support/ports.ts";
-import { whyNoZookeeper } from "./support/zookeeper.ts";
 
 /** Prometheus adds these to every series. */
 const TARGET_LABELS = ["job", "instance"];
@@ -60,39 +62,33 @@ const QUERIES = [
     ),
 ];
 
-const MISSING = whyNoZookeeper();
-if (MISSING !== "") console.warn(`skipped: the series of the dashboard and the alarms: ${MISSING}`);
-
-describe.skipIf(MISSING !== "")("/metrics of a plain cluster with TLS and a backup", () => {
-  let directory: string;
-  let cluster: DkvCluster;
+describe("/metrics of a plain cluster with TLS and a backup", () => {
+  const directory = fs.mkdtempSync(join(tmpdir(), "dkv-monitoring-"));
+  const nodes: ClusterProcess[] = [];
+  let ensemble: EnsemblePort;
   beforeAll(async () => {
-    directory = fs.mkdtempSync(join(tmpdir(), "dkv-monitoring-"));
+    ensemble = await EnsemblePort.open(new MemoryEnsemble(new SystemClock()));
     const flags = [
-      "--cluster-mode",
-      "plain",
-      "--backup-to",
-      join(directory, "backup"),
-      ...peerTlsFlags(),
+      ...["--cluster-enabled", "yes", "--zookeeper", `127.0.0.1:${ensemble.port}/`],
+      ...["--cluster-mode", "plain", "--replication-factor", "2", "--write-quorum", "2"],
+      ...["--bind", "127.0.0.1", "--maxmemory", "256mb", "--engine-segment-bytes", "4mb"],
+      ...["--backup-to", join(directory, "backup")],
+      ...["--cluster-secret", "of the tests' nodes", ...peerTlsFlags()],
       // The writer stays the same on a busy machine.
       ...["--cluster-writer-timeout", "20000", "--cluster-quorum-timeout", "60000"],
       ...["--cluster-zookeeper-session-timeout", "30000"],
     ];
-    cluster = await DkvCluster.start({
-      sets: 1,
-      nodesPerSet: 2,
-      writeQuorum: 2,
-      hasHttp: true,
-      flags,
-    });
-  }, 300_000);
+    for (const name of "ab") nodes.push(new ClusterProcess(join(directory, name), flags, true));
+    for (const node of nodes) node.launch();
+  });
   afterAll(async () => {
-    await cluster?.stop();
+    for (const node of nodes) await node.kill();
+    ensemble.close();
     fs.rmSync(directory, { recursive: true });
   });
 
   test("has all that the dashboard and the alarms ask for, and shows mistakes in a query", async () => {
-    const writer = await writerOf(cluster);
+    const writer = await writerOf({ nodes });
     const scrape = async () =>
       learn(await (await fetch(`http://127.0.0.1:${writer.httpPort}/metrics`)).text());
     await writer.ask("SET", "a", "b");
@@ -101,7 +97,7 @@ describe.skipIf(MISSING !== "")("/metrics of a plain cluster with TLS and a back
     await writer.ask("FLUSHALL");
     expect(await writer.ask("REPLICAOF", "127.0.0.1", `${freePort()}`)).toBe("OK");
     // The writer then has no quorum.
-    await cluster.nodes.find((node) => node !== writer)!.kill();
+    await nodes.find((node) => node !== writer)!.kill();
     const unknown = () => QUERIES.flatMap(([query, text]) => unknownIn(query, text));
     const hasAll = async () => {
       await Bun.sleep(SCRAPE_MS);

@@ -6,30 +6,17 @@ import { join } from "node:path";
 import { LOCAL_NAMES, TestAuthority } from "../support/certificates.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/ports.ts";
-import type { ToolResult } from "../support/tool.ts";
+import { runProgram, type ToolResult } from "../support/tool.ts";
 import { CUSTOM_RESOURCES } from "./custom-resources.ts";
 import type { KubernetesObject, SecretKey, Texts } from "./objects.ts";
 
 export const ROOT = join(import.meta.dirname, "..", "..");
 export const CHART = join(ROOT, "deploy", "helm", "dkv");
 const POLL_MS = 500;
-const PROGRAM_MS_MAX = 600_000;
+export const PROGRAM_MS_MAX = 600_000;
 /** Without the controller of nodes, which would take machines without a kubelet for dead. */
 const CONTROLLERS =
   "statefulset,job,disruption,serviceaccount,root-ca-cert-publisher,persistentvolume-binder,garbagecollector";
-
-export async function runProgram(words: readonly string[], input = "", env = process.env) {
-  const child = Bun.spawn([...words], {
-    env,
-    stdin: Buffer.from(input),
-    stdout: "pipe",
-    stderr: "pipe",
-    timeout: PROGRAM_MS_MAX,
-    killSignal: "SIGKILL",
-  });
-  const [stdout, stderr] = await Promise.all([child.stdout.text(), child.stderr.text()]);
-  return { status: await child.exited, stdout, stderr } satisfies ToolResult;
-}
 
 /** Returns the standard output. Throws if the program has failed. */
 export async function outputOf(running: Promise<ToolResult>): Promise<string> {
@@ -129,18 +116,21 @@ export class ControlPlane {
     return { PATH: process.env["PATH"], HOME: this.directory };
   }
 
+  #run(program: string, words: readonly string[], input = ""): Promise<ToolResult> {
+    const command = [program, `--kubeconfig=${this.#kubeconfig}`, ...words];
+    return runProgram(command, { input, env: this.#environment, timeoutMs: PROGRAM_MS_MAX });
+  }
+
   kubectl(words: readonly string[], input = ""): Promise<ToolResult> {
-    const command = ["kubectl", `--kubeconfig=${this.#kubeconfig}`, ...words];
-    return runProgram(command, input, this.#environment);
+    return this.#run("kubectl", words, input);
   }
 
   /** Runs helm with these values, and with an image unless they have one. */
   helm(words: readonly string[], values?: object): Promise<ToolResult> {
-    const command = ["helm", `--kubeconfig=${this.#kubeconfig}`, ...words];
-    if (values === undefined) return runProgram(command, "", this.#environment);
+    if (values === undefined) return this.#run("helm", words);
     const file = join(this.directory, `${randomUUID()}.json`);
     fs.writeFileSync(file, JSON.stringify({ image: { repository: "dkv" }, ...values }));
-    return runProgram([...command, `--values=${file}`], "", this.#environment);
+    return this.#run("helm", [...words, `--values=${file}`]);
   }
 
   async apply(...items: object[]): Promise<void> {

@@ -7,8 +7,8 @@
  */
 import * as fs from "node:fs";
 import { join } from "node:path";
-import type { ToolResult } from "../support/tool.ts";
-import { type ControlPlane, ROOT, runProgram } from "./control-plane.ts";
+import { runProgram, type ToolResult } from "../support/tool.ts";
+import { type ControlPlane, PROGRAM_MS_MAX, ROOT } from "./control-plane.ts";
 import type { Container, FileSource, Pod, Texts, Volume } from "./objects.ts";
 
 const DOCKERFILE = fs.readFileSync(join(ROOT, "Dockerfile"), "utf8");
@@ -120,7 +120,9 @@ export class LocalPod {
 
   /** As `kubectl exec`. */
   exec(...words: string[]): Promise<ToolResult> {
-    return runProgram(this.#commandOf(this.pod.spec.containers[0], words));
+    return runProgram(this.#commandOf(this.pod.spec.containers[0], words), {
+      timeoutMs: PROGRAM_MS_MAX,
+    });
   }
 
   async passes(kind: "readinessProbe" | "livenessProbe"): Promise<boolean> {

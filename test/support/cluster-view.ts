@@ -36,7 +36,7 @@ export function nodeAt(cluster: DkvCluster, port: number): ClusterProcess {
 }
 
 /** Of a cluster of one set, once a node that runs is its writer. */
-export async function writerOf(cluster: DkvCluster): Promise<ClusterProcess> {
+export async function writerOf(cluster: Pick<DkvCluster, "nodes">): Promise<ClusterProcess> {
   let found: ClusterProcess | undefined;
   await until("one of the nodes that run is the writer", async () => {
     for (const node of cluster.nodes.filter(({ isRunning }) => isRunning)) {

@@ -9,20 +9,29 @@ export interface ToolResult {
   readonly stderr: string;
 }
 
-/** Runs `dkv <words>` to its end, with `input` on its standard input. Nothing is a terminal. */
-export async function runTool(words: readonly string[], input: string | Uint8Array = "") {
-  const child = Bun.spawn([...DKV, ...words], {
+/** Runs a program to its end, with `input` on its standard input. Nothing is a terminal. */
+export async function runProgram(
+  words: readonly string[],
+  { input = "" as string | Uint8Array, env = process.env, timeoutMs = TOOL_MS_MAX } = {},
+): Promise<ToolResult> {
+  const child = Bun.spawn([...words], {
     stdin: Buffer.from(input),
     stdout: "pipe",
     stderr: "pipe",
-    timeout: TOOL_MS_MAX,
+    timeout: timeoutMs,
     killSignal: "SIGKILL",
-    env: { ...process.env, DKV_CLI_HISTORY: "/dev/null" },
+    env,
   });
   const [stdout, stderr, status] = await Promise.all([
     child.stdout.text(),
     child.stderr.text(),
     child.exited,
   ]);
-  return { status, stdout, stderr } satisfies ToolResult;
+  return { status, stdout, stderr };
+}
+
+/** Runs `dkv <words>`. */
+export function runTool(words: readonly string[], input: string | Uint8Array = "") {
+  const env = { ...process.env, DKV_CLI_HISTORY: "/dev/null" };
+  return runProgram([...DKV, ...words], { input, env });
 }
