@@ -1,6 +1,6 @@
 /** Lints and renders the chart, and has a real API server judge the result. No pod runs here. `npm run test:helm` runs this file. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { readFileSync } from "node:fs";
+import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { parseAllDocuments } from "yaml";
 import { until } from "../support/dkv-cluster.ts";
@@ -50,6 +50,7 @@ const EVERYTHING = {
     prometheusRule: { ...on, disabled: ["DkvSlowDisk"] },
     dashboard: { ...on, annotations: { grafana_folder: "data" } },
   },
+  console: true,
   preStopSeconds: 0,
   podLabels: { a: "b" },
   podAnnotations: { a: "b" },
@@ -96,11 +97,15 @@ const ACCEPTED: [string, object][] = [
     { cluster: { replicationFactor: 1, writeQuorum: 1 }, podDisruptionBudget: { enabled: false } },
   ],
   ["users that the platform chooses", { podSecurityContext: { runAsUser: null, fsGroup: null } }],
+  ["a given Secret, as Argo CD needs it", { auth: { existingSecret: "given" }, confirm: [] }],
   ["the longest name", { ...EVERYTHING, fullnameOverride: "n".repeat(42) }],
 ];
 
 const template = (values: object, version = "1.34.0") =>
-  plane.helm(["template", "db", CHART, "-n", "strict", `--kube-version=${version}`], values);
+  plane.helm(["template", "db", CHART, "-n", "strict", `--kube-version=${version}`], {
+    confirm: ["new-secrets"],
+    ...values,
+  });
 
 async function render<Item extends KubernetesObject>(
   kind: string,
@@ -115,7 +120,7 @@ const STRICTLY = ["apply", "--dry-run=server", "--validate=strict", "--warnings-
 
 test.each(SHAPES)("helm lint accepts the shape %s", async (shape) => {
   const words = ["lint", "--strict", "--kube-version=1.34.0", CHART];
-  await outputOf(plane.helm(words, { shape, ...EVERYTHING }));
+  await outputOf(plane.helm(words, { shape, ...EVERYTHING, confirm: ["new-secrets"] }));
 });
 
 test.each(ACCEPTED)("a restricted namespace accepts %s", async (_name, values) => {
@@ -144,6 +149,8 @@ test.each(["kubernetes", "kubernetes-tls"])(
 
 test.each<[object, string]>([
   [{ image: { repository: "" } }, "set image.repository"],
+  [{ confirm: [] }, "Set auth.existingSecret"],
+  [{ config: { "http-console": true } }, "use console"],
   [{ shape: "cluster" }, "sharded"],
   [{ replicas: 3 }, "replicas"],
   [{ zookeeper: { replicas: 2 } }, "replicas"],
@@ -195,6 +202,43 @@ test.each([
   expect(await render("ClusterRole", {}, version)).toHaveLength(roles);
 });
 
+const TLS = { tls: { ...on, existingSecret: "a" } };
+test.each<[object, string | undefined, string | undefined]>([
+  [{}, undefined, "is at http://"],
+  [TLS, undefined, "is off with"],
+  [{ ...TLS, console: "yes" }, "yes", "is at https://"],
+  [{ console: false }, "no", undefined],
+])("with %j http-console is %p, and the notes say that it %p", async (values, directive, note) => {
+  const words = ["install", "db", CHART, "-n", "strict", "--dry-run=server"];
+  const output = await outputOf(plane.helm(words, values));
+  expect(/DKV_HTTP_CONSOLE, value: "(\w+)"/.exec(output)?.[1]).toBe(directive);
+  expect(/^The console (is \w+ \w+(?::\/\/)?)/m.exec(output)?.[1]).toBe(note);
+});
+
+test("an installation into a namespace that is not there yet generates its Secret", async () => {
+  const words = ["install", "db", CHART, "-n", "new", "--create-namespace", "--dry-run=server"];
+  expect(await outputOf(plane.helm(words, {}))).toContain("kind: Secret");
+});
+
+test("a chart that has this one under two aliases gets two of each object", async () => {
+  const parent = join(plane.directory, "parent");
+  cpSync(CHART, join(parent, "charts", "dkv"), { recursive: true });
+  const dependencies = ["cache", "jobs"].map((alias) => ({ name: "dkv", version: "*", alias }));
+  const chart = { apiVersion: "v2", name: "shop", version: "1.0.0", dependencies };
+  writeFileSync(join(parent, "Chart.yaml"), JSON.stringify(chart));
+  const own = { image: { repository: "dkv" }, shape: "server", auth: { existingSecret: "a" } };
+  const words = ["template", "shop", parent, "--kube-version=1.34.0"];
+  const output = await outputOf(plane.helm(words, { cache: own, jobs: own }));
+  const sets = parseAllDocuments(output)
+    .map((each) => each.toJS() as KubernetesObject | null)
+    .filter((each) => each?.kind === "StatefulSet")
+    .map((each) => [each!.metadata.name, each!.metadata.labels!["app.kubernetes.io/name"]]);
+  expect(sets).toEqual([
+    ["shop-cache", "cache"],
+    ["shop-jobs", "jobs"],
+  ]);
+});
+
 test("the chart offers the alarms for its own job, and the dashboard as it is", async () => {
   type Rules = KubernetesObject<{ groups: [{ rules: Alarm[] }] }>;
   const [rule] = await render<Rules>("PrometheusRule", EVERYTHING);
@@ -223,8 +267,12 @@ describe("an installed release", () => {
   test.each<[object, string]>([
     [{ shape: "server" }, "Install another release"],
     [{ shape: "plain" }, "cluster mode plain"],
-    [{ cluster: { sets: 1 } }, "confirm={nodes=3}"],
-    [{ cluster: { sets: 1 }, confirm: ["nodes=4"] }, "confirm={nodes=3}"],
+    [{ shape: "plain" }, "confirm={shape=plain@2,nodes=3@2}"],
+    [{ cluster: { sets: 1 }, confirm: ["nodes=4@2"] }, "confirm={nodes=3@2}"],
+    [{ cluster: { sets: 1 }, confirm: ["nodes=3@1"] }, "confirm={nodes=3@2}"],
+    [{ fullnameOverride: "other" }, "Set fullnameOverride=db-dkv."],
+    [{ auth: { existingSecret: "missing" } }, "does not have the cluster's cluster-secret"],
+    [{ zookeeper: { persistence: { size: "3Gi" } } }, "statefulset db-dkv-zookeeper --cascade"],
     [{ cluster: { slotHash: "crc16" } }, "Leave it crc32"],
     [{ cluster: { replicationFactor: 5 } }, "cannot change cluster.replicationFactor"],
     [{ tls: { ...on, existingSecret: "a" } }, "cannot change tls.enabled"],
@@ -243,15 +291,33 @@ describe("an installed release", () => {
       auth: { users: [USER] },
       metrics: { serviceMonitor: on, prometheusRule: on },
     });
-    await upgrade({ shape: "plain", confirm: ["shape=plain", "nodes=3"] });
+    await upgrade({ shape: "plain", confirm: ["shape=plain@3", "nodes=3@3"] });
     await outputOf(plane.helm(["rollback", "db", "1", "-n", "strict"]));
     expect(await plane.secret("strict", "db-dkv")).toMatchObject(secret);
+  });
+
+  test("gives up its spares one at a time", async () => {
+    await upgrade({ ...SHARDED, cluster: { spares: 2 } });
+    await expect(upgrade({ ...SHARDED, confirm: ["nodes=6@6"] })).rejects.toThrow("by one");
+    await upgrade({ ...SHARDED, cluster: { spares: 1 }, confirm: ["nodes=7@6"] });
+    await upgrade({ ...SHARDED, confirm: ["nodes=6@7"] });
+  });
+
+  test("takes another Secret only with the cluster's secrets, and does not replace a deleted one", async () => {
+    const secret = await plane.secret("strict", "db-dkv");
+    const given = { ...SHARDED, auth: { existingSecret: "given" } };
+    await plane.putSecret("strict", "given", { ...secret, "zookeeper-auth": "dkv:other" });
+    await expect(upgrade(given)).rejects.toThrow("the cluster's zookeeper-auth");
+    await plane.request("DELETE", "/api/v1/namespaces/strict/secrets/db-dkv");
+    await expect(upgrade(SHARDED)).rejects.toThrow("the cluster's zookeeper-auth");
+    await plane.putSecret("strict", "given", secret);
+    await upgrade(given);
   });
 
   test("takes larger volumes after the steps that its refusal names", async () => {
     await outputOf(
       plane.kubectl(["-n", "strict", "delete", "statefulset", "db-dkv", "--cascade=orphan"]),
     );
-    await upgrade({ ...SHARDED, persistence: { size: "30Gi" } });
+    await upgrade({ ...SHARDED, auth: { existingSecret: "given" }, persistence: { size: "30Gi" } });
   });
 });

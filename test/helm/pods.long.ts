@@ -18,6 +18,7 @@ import { Prometheus } from "./prometheus.ts";
 const plane = new ControlPlane();
 const machines = new Machines(plane);
 const authority = new TestAuthority("issuer");
+const POLL_MS = 1000;
 const BACKUP_KEY = { key: "0123456789abcdef".repeat(4) };
 /** Short waits in upgrades, and no failover because this machine is busy. */
 const BASE = {
@@ -81,7 +82,8 @@ class Release {
   }
 
   async until(what: string, isDone: () => Promise<boolean>): Promise<void> {
-    await until(what, isDone, () => machines.describe(this.namespace));
+    const isDoneSoon = () => Bun.sleep(POLL_MS).then(isDone);
+    await until(what, isDoneSoon, () => machines.describe(this.namespace));
   }
 
   zones(): Promise<(string | undefined)[]> {
@@ -190,6 +192,7 @@ const PLAIN = {
   },
   zones: { source: "nodeLookup", topologyKey: "example.com/rack", spread: "required" },
   sentinel: { enabled: true },
+  console: "yes",
   metrics: {
     serviceMonitor: { enabled: true, user: "prometheus" },
     prometheusRule: { enabled: true },
@@ -199,7 +202,9 @@ const PLAIN = {
 /** Does cert-manager's part, with the names that the chart asks for. */
 async function issueAsAsked(values: object): Promise<void> {
   const words = ["template", "dkv", CHART, "-n", "plain", "-s", "templates/certificate.yaml"];
-  const parsed = Bun.YAML.parse(await outputOf(plane.helm(words, values)));
+  const parsed = Bun.YAML.parse(
+    await outputOf(plane.helm(words, { ...values, confirm: ["new-secrets"] })),
+  );
   const { spec } = [parsed].flat().at(-1) as KubernetesObject<{
     secretName: string;
     dnsNames: string[];
@@ -235,6 +240,9 @@ describe("a plain set with TLS, users, Sentinel and the included ZooKeeper", () 
     expect((await plain.zones()).sort()).toEqual(["rack-a", "rack-b", "rack-c"]);
     expect(await plain.dkv("cluster", "status")).toMatch(/^cluster ok: .*3 nodes.*plain mode/);
     expect(await plain.askAs("shop", "with space", "SET", "shop:1", "paid")).toBe("OK");
+    const page = `https://${plain.nodes[0]!.addressOf("http")}/console/`;
+    const tls = { ca: authority.cert, serverName: "dkv.plain.svc" };
+    expect((await fetch(page, { tls })).status).toBe(200);
     expect(await plain.askAs("shop", "with space", "GET", "other")).toContain("NOPERM");
     const password = await plane.secretKey("plain", { name: "dkv", key: "sentinel-password" });
     const ask = ["dkv", "cli", "-a", password, "SENTINEL", "get-master-addr-by-name", "mymaster"];
@@ -245,8 +253,12 @@ describe("a plain set with TLS, users, Sentinel and the included ZooKeeper", () 
     await plain.dkv("backup", "verify", "/backup/dkv");
   });
 
-  test("replaces every node in an upgrade, which keeps data and secrets and changes the users", async () => {
-    const before = await plane.secret("plain", "dkv");
+  test("replaces every node in an upgrade, which keeps data and secrets, and changes the users and the password", async () => {
+    const generated = await plane.secret("plain", "dkv");
+    const before = { ...generated, password: "changed" };
+    await plane.request("PATCH", "/api/v1/namespaces/plain/secrets/dkv", {
+      stringData: { password: before.password },
+    });
     const addresses = plain.nodes.map(({ address }) => address);
     const users = [MONITORED, { name: "reader", rules: "+ping (~shop:* +get)" }];
     await plain.upgrade({ ...values, auth: { users } });
@@ -255,6 +267,7 @@ describe("a plain set with TLS, users, Sentinel and the included ZooKeeper", () 
     expect(plain.nodes.filter(({ address }) => addresses.includes(address))).toEqual([]);
     expect(await plain.askAs("reader", after["user-reader"]!, "GET", "shop:1")).toBe("paid");
     expect(await plain.askAs("shop", "with space", "PING")).toContain("WRONGPASS");
+    expect(await plain.askAs("default", generated["password"]!, "PING")).toContain("WRONGPASS");
     await plain.expectHealthy();
   });
 
@@ -278,6 +291,7 @@ describe("a plain set with TLS, users, Sentinel and the included ZooKeeper", () 
     const expected = ["Block cache hits"];
     let [empty, alarms] = [[""], [""]];
     const isComplete = async () => {
+      await Bun.sleep(POLL_MS);
       await plain.askAs("default", "wrong", "PING");
       [empty, alarms] = [await emptyPanels(prometheus), await prometheus.alarms()];
       return Bun.deepEquals([empty, alarms], [expected, []]);
@@ -306,6 +320,11 @@ describe("a sharded cluster with a given ZooKeeper and Secret, and a backup in S
   let s3: S3Server;
   let values: object;
   const status = () => release.dkv("cluster", "status").catch(String);
+  /** Costs less than `dkv cli`, which starts from its source. */
+  async function ask(pod: LocalPod, name: string, ...words: string[]) {
+    const client = new Bun.RedisClient(`redis://:sesame@${pod.addressOf("redis")}`);
+    return await client.send(name, words).finally(() => client.close());
+  }
   beforeAll(async () => {
     s3 = await S3Server.moto();
     zookeeper = await Zookeeper.start(1);
@@ -331,16 +350,18 @@ describe("a sharded cluster with a given ZooKeeper and Secret, and a backup in S
       backup: {
         enabled: true,
         keySecret: "backup",
+        interval: "1s",
         s3: { url, endpoint: s3.endpoint, credentialsSecret: "s3" },
       },
     };
     await release.upgrade(values);
     await release.expectHealthy();
     expect((await release.zones()).sort()).toEqual([...ZONES, ...ZONES].sort());
-    expect(await status()).toMatch(/^cluster ok: 1024 of 1024 slots served, 2 replica sets/);
-    expect(await status()).not.toContain("at risk");
+    const report = await status();
+    expect(report).toMatch(/^cluster ok: 1024 of 1024 slots served, 2 replica sets/);
+    expect(report).not.toContain("at risk");
     for (const key of "abcd") expect(await release.dkv("cli", "SET", key, key)).toBe("OK");
-    for (const pod of release.nodes) await outputOf(pod.exec("dkv", "cli", "SAVE"));
+    await Promise.all(release.nodes.map((pod) => ask(pod, "SAVE")));
     await release.dkv("backup", "verify", url);
   });
 
@@ -348,24 +369,25 @@ describe("a sharded cluster with a given ZooKeeper and Secret, and a backup in S
     const before = release.nodes;
     await release.upgrade({ ...values, cluster: { sets: 3 } });
     expect(release.nodes.slice(0, 6).every((pod, at) => pod === before[at])).toBe(true);
-    await release.until("the third set has slots", async () => {
-      const { sets } = JSON.parse(await release.dkv("cluster", "status", "--json")) as {
-        sets: { slots: unknown[] }[];
-      };
-      return sets.filter(({ slots }) => slots.length > 0).length === 3;
-    });
-    await release.until("no slot moves", async () =>
-      /^(\(empty.*)?$/.test(await release.dkv("cli", "CLUSTER", "MOVES")),
+    await release.until("the third set has slots", async () =>
+      (await ask(before[0]!, "CLUSTER", "INFO")).includes("cluster_size:3"),
     );
-    await expect(release.upgrade(values)).rejects.toThrow("confirm={nodes=6}");
-    const id = await outputOf(release.nodes[8]!.exec("dkv", "cli", "CLUSTER", "MYID"));
-    await release.dkv("cluster", "drain", id.trim(), "--yes");
+    await release.until(
+      "no slot moves",
+      async () => (await ask(before[0]!, "CLUSTER", "MOVES")).length === 0,
+    );
+    await expect(release.upgrade(values)).rejects.toThrow("confirm={nodes=6@3}");
+    const id = await ask(release.nodes[8]!, "CLUSTER", "MYID");
+    await release.dkv("cluster", "drain", id, "--yes");
     await release.until("the set has retired", async () =>
       (await status()).includes("2 replica sets"),
     );
-    await release.upgrade({ ...values, confirm: ["nodes=6"] });
+    await release.upgrade({ ...values, confirm: ["nodes=6@3"] });
     await release.until("three pods have gone", async () => release.nodes.length === 6);
     for (const key of "abcd") expect(await release.dkv("cli", "GET", key)).toBe(key);
+    await release.until("it is ok", async () =>
+      /^cluster ok: .*2 replica sets/.test(await status()),
+    );
   });
 });
 

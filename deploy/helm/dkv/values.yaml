@@ -15,6 +15,7 @@ image:
 imagePullSecrets: []
 
 # The beginning of all objects' names. Empty: the release's name, and "-dkv" unless it has that word.
+# It cannot change later: the volumes go by it.
 fullnameOverride: ""
 # Labels for all objects.
 commonLabels: {}
@@ -59,7 +60,7 @@ auth:
   enabled: true
   # A Secret with the keys `password` (of the user `default`), in a cluster `cluster-secret` and `zookeeper-auth`
   # (user:password), and with Sentinel `sentinel-password`. Empty: the chart generates one, and keeps it.
-  # Required with Argo CD and `helm template`, which would generate new passwords each time.
+  # Required with Argo CD and `helm template`, which cannot read the generated one.
   existingSecret: ""
   # Further users. Without `passwordSecret` the chart generates a password, under the key `user-<name>`.
   #   - name: shop
@@ -146,6 +147,10 @@ backup:
   interval: 10s
   keep: 7d
 
+# The page for browsers on the HTTP port: "auto", "yes" or "no". It runs commands with the rights of the user that logs in.
+# It asks for no client certificate, so "auto" turns it off with tls.enabled.
+console: auto
+
 # Plain only: each node also answers as Redis Sentinel, on port 26379.
 sentinel:
   enabled: false
@@ -155,7 +160,7 @@ sentinel:
 service:
   type: ClusterIP
   port: 6379
-  # Also offer the HTTP port, 8080: the console and /kv/.
+  # Also offer the HTTP port, 8080: /kv/, and the console if it is on.
   http: false
   annotations: {}
   loadBalancerSourceRanges: []
@@ -178,7 +183,7 @@ metrics:
     interval: 15s
     # One of auth.users, which needs only `+info`. Empty: Prometheus gets the password of `default`.
     user: ""
-  # The alarms of files/alerts.yml.
+  # The alarms of files/alerts.yml. They watch the ServiceMonitor's job, <namespace>/<name>.
   prometheusRule:
     enabled: false
     labels: {}
@@ -227,4 +232,5 @@ extraVolumes: []
 extraVolumeMounts: []
 
 # An upgrade that needs a step of yours first is refused. Its message names the step, and the word to put here afterwards.
+# That word has the release's next revision, so it holds for one upgrade.
 confirm: []

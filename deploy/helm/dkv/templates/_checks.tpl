@@ -108,10 +108,10 @@ A repository is named, but no backup would be made. Set backup.enabled=true, or 
 {{- end }}
 
 {{- $owners := dict
-  "port" "service.port" "tls-port" "tls.enabled" "peer-port" "the default" "bind" "the default" "daemonize" "the default" "dir" "persistence"
+  "port" "service.port" "tls-port" "tls.enabled" "peer-port" "the default" "bind" "the default" "http-bind" "the default" "daemonize" "the default" "dir" "persistence"
   "requirepass" "auth.existingSecret" "user" "auth.users" "aclfile" "auth.users" "maxmemory" "resources.limits.memory and maxmemoryPercent"
   "cluster-enabled" "shape" "cluster-secret" "auth.existingSecret" "zookeeper-auth" "auth.existingSecret" "availability-zone" "zones"
-  "sentinel-port" "sentinel.enabled" "sentinel-password" "auth.existingSecret" "backup-to" "backup" "masterauth" "DKV_MASTERAUTH in extraEnv" }}
+  "sentinel-port" "sentinel.enabled" "sentinel-password" "auth.existingSecret" "backup-to" "backup" "http-console" "console" "masterauth" "DKV_MASTERAUTH in extraEnv" }}
 {{- $own := include "dkv.directives" . | fromYaml }}
 {{- range $directive, $_ := $v.config }}
 {{- if or (hasKey $owners $directive) (hasKey $own $directive) }}
@@ -120,27 +120,63 @@ The chart does not take {{ $directive }} from `config`. Remove it, and use {{ ge
 {{- end }}
 {{- end -}}
 
+{{/* Compares the values with the release that runs. One problem a line. */}}
 {{- define "dkv.upgradeProblems" -}}
+{{- $name := include "dkv.name" . }}
+{{- $kubectl := printf "kubectl -n %s" .Release.Namespace }}
+{{- /* Even an empty list has its `kind`. Only a Helm without a cluster gets nothing. */}}
+{{- $maps := lookup "v1" "ConfigMap" .Release.Namespace "" }}
+{{- if and (not $maps) (not .Values.auth.existingSecret) (include "dkv.secretKeys" . | fromJsonArray) (not (has "new-secrets" .Values.confirm)) }}
+Helm cannot read the cluster here, so each run would replace the passwords, and lock the nodes out. Set auth.existingSecret (docs/helm.md), or use --dry-run=server. To only look at the result, add --set 'confirm={new-secrets}'.
+{{- end }}
+{{- $selector := include "dkv.selector" (list . "node") | fromYaml }}
+{{- range $maps.items }}
+{{- if and (dig "data" "release.json" "" .) .metadata.labels (ne .metadata.name $name) (deepEqual $selector (pick .metadata.labels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component")) }}
+Under the name {{ $name }} the nodes would get new, empty volumes. Set fullnameOverride={{ .metadata.name }}.
+{{- end }}
+{{- end }}
+
 {{- with include "dkv.formerRecord" . | fromJson }}
 {{- $next := include "dkv.record" $ | fromJson }}
-{{- $exec := printf "kubectl -n %s exec %s-0 -- dkv" $.Release.Namespace (include "dkv.name" $) }}
+{{- $exec := printf "%s exec %s-0 -- dkv" $kubectl $name }}
 {{- if ne (eq .shape "server") (eq $next.shape "server") }}
 An upgrade cannot change the shape {{ .shape }} to {{ $next.shape }}. Install another release, and copy the data with `dkv import`.
-{{- else }}
-{{- if and (ne .shape $next.shape) (not (has (printf "shape=%s" $next.shape) $.Values.confirm)) }}
-The cluster keeps its mode by itself. Run `{{ $exec }} cluster mode {{ $next.shape }}`, then upgrade with --set 'confirm={shape={{ $next.shape }}}'.
+{{- else if ne .shape "server" }}
+{{- /* With the revision, a word that stays in the values confirms no later upgrade. */}}
+{{- $shapeWord := printf "shape=%s@%d" $next.shape $.Release.Revision }}
+{{- $nodesWord := printf "nodes=%d@%d" (int $next.nodes) $.Release.Revision }}
+{{- $words := list }}
+{{- if ne .shape $next.shape }}{{ $words = append $words $shapeWord }}{{ end }}
+{{- if lt (int $next.nodes) (int .nodes) }}{{ $words = append $words $nodesWord }}{{ end }}
+{{- $again := printf "then upgrade with --set 'confirm={%s}'" (join "," $words) }}
+{{- if and (has $shapeWord $words) (not (has $shapeWord $.Values.confirm)) }}
+The cluster keeps its mode by itself. Run `{{ $exec }} cluster mode {{ $next.shape }}`, {{ $again }}.
 {{- end }}
-{{- if and (lt (int $next.nodes) (int .nodes)) (not (has (printf "nodes=%d" (int $next.nodes)) $.Values.confirm)) }}
-The pods from number {{ $next.nodes }} on would be removed, with the copies that they hold. Look at `{{ $exec }} cluster status`, drain their sets (docs/helm.md), then upgrade with --set 'confirm={nodes={{ $next.nodes }}}'.
+{{- if and (has $nodesWord $words) (gt (sub .spares $next.spares) 1) }}
+The last pods need not be the spares, and a set that loses two nodes at once stops. Lower cluster.spares by one in each upgrade.
+{{- else if and (has $nodesWord $words) (not (has $nodesWord $.Values.confirm)) }}
+The pods from number {{ $next.nodes }} on would be removed, with the copies that they hold. Prepare that as docs/helm.md says, check with `{{ $exec }} cluster status`, {{ $again }}.
 {{- end }}
 {{- range $value, $was := .fixed }}
 {{- if ne $was (get $next.fixed $value) }}
 An upgrade cannot change {{ $value }} of a cluster. Leave it {{ $was }}, or install another release and copy the data with `dkv import`.
 {{- end }}
 {{- end }}
+{{- $formerName := .secret }}
+{{- $former := lookup "v1" "Secret" $.Release.Namespace .secret | dig "data" dict }}
+{{- $secret := lookup "v1" "Secret" $.Release.Namespace $next.secret | dig "data" dict }}
+{{- range list "cluster-secret" "zookeeper-auth" }}
+{{- if or (not (get $secret .)) (and (get $former .) (ne (get $former .) (get $secret .))) }}
+The Secret {{ $next.secret }} does not have the cluster's {{ . }}, so restarted nodes would be locked out. Put it there: the running pods have it from the Secret {{ $formerName }}, in /run/secrets/dkv.
 {{- end }}
-{{- if and (ne (toJson .persistence) (toJson $next.persistence)) (lookup "apps/v1" "StatefulSet" $.Release.Namespace (include "dkv.name" $)) }}
-Kubernetes cannot change `persistence` of a StatefulSet. Enlarge each PersistentVolumeClaim, run `kubectl -n {{ $.Release.Namespace }} delete statefulset {{ include "dkv.name" $ }} --cascade=orphan`, and upgrade again.
+{{- end }}
+{{- end }}
+
+{{- $record := . }}
+{{- range $value, $set := dict "persistence" $name "zookeeper.persistence" (printf "%s-zookeeper" $name) }}
+{{- if and (get $next $value) (ne (toJson (get $record $value)) (toJson (get $next $value))) (lookup "apps/v1" "StatefulSet" $.Release.Namespace $set) }}
+Kubernetes cannot change `{{ $value }}` of a StatefulSet. Enlarge each PersistentVolumeClaim, run `{{ $kubectl }} delete statefulset {{ $set }} --cascade=orphan`, and upgrade again.
+{{- end }}
 {{- end }}
 {{- end }}
 {{- end -}}

@@ -3,6 +3,10 @@
 {{- $isCluster := include "dkv.isCluster" . -}}
 dir: /data/dkv
 http-port: "8080"
+{{- /* An image before 0.4.0 does not know the directive. */}}
+{{- if ne (toString .Values.console) "auto" }}
+http-console: {{ include "dkv.word" .Values.console | quote }}
+{{- end }}
 maxmemory: {{ include "dkv.maxmemory" . | quote }}
 {{- if .Values.auth.enabled }}
 requirepass-file: /run/secrets/dkv/password

@@ -1,7 +1,7 @@
 {{/* Names, labels and figures that follow from the values. A template that answers yes or no returns "true" or nothing. */}}
 
 {{- define "dkv.name" -}}
-{{- .Values.fullnameOverride | default (ternary .Release.Name (printf "%s-dkv" .Release.Name) (contains "dkv" .Release.Name)) -}}
+{{- .Values.fullnameOverride | default (ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) (contains .Chart.Name .Release.Name)) -}}
 {{- end -}}
 
 {{/* The Service's name, which the certificate has. Nodes, tools and Prometheus check it. */}}
@@ -12,9 +12,9 @@
 {{- define "dkv.secret" -}}{{ .Values.auth.existingSecret | default (include "dkv.name" .) }}{{- end -}}
 {{- define "dkv.tlsSecret" -}}{{ .Values.tls.existingSecret | default (printf "%s-tls" (include "dkv.name" .)) }}{{- end -}}
 
-{{/* Takes (list $ component). */}}
+{{/* Takes (list $ component). A chart that has this one twice gives each an alias, which becomes Chart.Name. */}}
 {{- define "dkv.selector" -}}
-app.kubernetes.io/name: dkv
+app.kubernetes.io/name: {{ (first .).Chart.Name }}
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end -}}
@@ -94,6 +94,9 @@ labels: {{- merge $labels (index (append . dict) 3) $.Values.commonLabels | toYa
 {{- $users := list -}}
 {{- range .Values.auth.users }}{{ $users = append $users .name }}{{ end -}}
 {{- $_ := set $record "users" $users -}}
+{{- $_ := set $record "spares" (int .Values.cluster.spares) -}}
+{{- $_ := set $record "secret" (include "dkv.secret" .) -}}
+{{- $_ := set $record "zookeeper.persistence" .Values.zookeeper.persistence -}}
 {{- $_ := set $record "initialSets" (include "dkv.initialSets" . | int) -}}
 {{- $_ := set $record "fixed" (dict
   "cluster.slotHash" .Values.cluster.slotHash
