@@ -128,20 +128,20 @@ export class ServedSets {
   /** Returns true if nothing has happened that casts doubt on the writer's last answer. */
   #isTrusted({ set, link }: Term): boolean {
     const { nodeId, topology, linkTo } = this.#options;
-    const { writer, slots } = set;
-    if (link === undefined || writer?.health !== "online" || slots.length === 0) return false;
+    const { writer } = set;
+    if (link === undefined || writer?.health !== "online") return false;
     return link === linkTo(writer.id) && topology.value.setOf(nodeId) !== set;
   }
 
   #ask(term: Term): void {
     const { nodeId, forwarder, clock } = this.#options;
     const { writer, slots } = term.set;
-    const [range] = slots;
-    if (writer === undefined || writer.id === nodeId || range === undefined) return;
+    if (writer === undefined || writer.id === nodeId) return;
     term.isAsked = true;
     term.askedMs = clock.monotonicMs();
     askNode(forwarder, writer, {
-      slot: range.start,
+      // A set without slots is asked, too. Otherwise it would count as unserved just after its first move.
+      slot: slots[0]?.start ?? 0,
       // Other questions may wait for a long script. The reply is the same in both protocols.
       protocol: 3,
       words: ["ROLE"],

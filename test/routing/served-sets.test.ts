@@ -120,6 +120,16 @@ test.each([10, 100])("a node among %d sets asks its own writer and one other a s
   expect(sets.every((set) => served.isServed(set))).toBe(true);
 });
 
+test("a set serves from the moment at which it gets its first slot", () => {
+  const { served, sets, run, topology } = amongSets(3);
+  const empty = { ...sets[2]!, epoch: 2, slots: [] };
+  topology.update(new Topology(2, [sets[0]!, sets[1]!, empty]));
+  run(10_000);
+  const grown = { ...empty, slots: [{ start: 2, end: 2 }] };
+  topology.update(new Topology(3, [sets[0]!, sets[1]!, grown]));
+  expect(served.unservedMs(grown)).toBe(0);
+});
+
 test.each(["its link", "its session"])("a writer that loses %s is asked out of turn", (what) => {
   const { served, sets, run, links, topology } = amongSets(100);
   run(10_000);
