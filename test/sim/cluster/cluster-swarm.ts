@@ -206,6 +206,12 @@ function withMovePace(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm {
   return { ...swarm, movePace };
 }
 
+/** Several sets move slots all the time, in pieces so small and slow that windows fill. */
+export function withSlowMoves(swarm: ClusterSwarm): ClusterSwarm {
+  const movePace = { pieceBytesMax: 32, bytesPerSecond: 20_000, receivedBytesPerSecond: 0 };
+  return swarm.initialSets === 1 ? swarm : { ...swarm, moveMs: 50, movePace };
+}
+
 function withStagedValues(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm {
   if (swarm.moveMs === undefined || !random.chance(STAGED_SHARE)) return swarm;
   // A reply with such a value is on its way for a quarter of a second.

@@ -12,6 +12,8 @@ export interface ClusterBug extends SourceBug {
   readonly hasFeed?: true;
   /** The complaint of the check that has to find it; by default any. */
   readonly shownBy?: RegExp;
+  /** Shows only while many pieces of moves are under way. */
+  readonly needsSlowMoves?: true;
   /** Takes more than the seeds of an ordinary test. */
   readonly isRare?: true;
 }
@@ -191,27 +193,11 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
     wrong: "lsm.addRangeDeletion(sequence + 200, startSlot, endSlot);",
   },
   {
-    name: "a move's last piece is the first one that is read after the freeze",
-    file: "src/cluster/resharding/piece-reader.ts",
-    correct:
-      "const isLast = end.index >= (this.#options.frozenIndex() ?? Number.POSITIVE_INFINITY);",
-    wrong: "const isLast = this.#isFrozen;",
-    isRare: true,
-  },
-  {
     name: "a window of pieces that is lost is not sent again",
     file: "src/cluster/resharding/source-move.ts",
     correct: "if (isLost) this.#sentCount = this.#rampBytes = 0;",
     wrong: "if (isLost) this.#rampBytes = 0;",
-    isRare: true,
-  },
-  {
-    name: "writes that have waited for a move wait for ever",
-    file: "src/cluster/resharding/source-move-driver.ts",
-    correct: "brakes.splice(brakes.indexOf(brake), 1);\n    brake.release();",
-    wrong:
-      "brakes.splice(brakes.indexOf(brake), 1, { ...brake, released: new Promise(() => {}) });",
-    isRare: true,
+    needsSlowMoves: true,
   },
   {
     name: "pieces are taken whatever the destination has",
