@@ -56,7 +56,8 @@ test("ReplyDecoder gives the same values wherever chunks end", () => {
 describe("CommandRunner", () => {
   function runnerOf(read: () => Promise<Buffer>, isStopping = false) {
     const client = { send: () => Promise.resolve(true), read, close: () => undefined };
-    const context = { clock: new SystemClock(), commandNames: new CommandNames([]) };
+    const users = { named: () => SYSTEM_USER };
+    const context = { clock: new SystemClock(), commandNames: new CommandNames([]), users };
     return new CommandRunner({
       server: { context, localClient: () => client },
       user: SYSTEM_USER,
