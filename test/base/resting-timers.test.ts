@@ -16,13 +16,18 @@ test("RestingTimers slow down at rest, and are fast again after wake() or a sign
   expect(callsIn(500)).toBe(50);
   callsIn(1000);
   expect(callsIn(500)).toBe(5);
-  timers.wake();
-  expect(callsIn(500)).toBe(50);
-  callsIn(1000);
+  for (let chunk = 0; chunk < 20; chunk++) {
+    timers.wake();
+    expect(callsIn(50)).toBe(5);
+  }
+  callsIn(200);
+  expect(callsIn(500)).toBe(5);
   hasWorked = true;
   callsIn(100);
   expect(callsIn(5000)).toBe(500);
-  timer.cancel();
   hasWorked = false;
+  timers.wake();
+  expect(callsIn(900)).toBe(90);
+  timer.cancel();
   expect(callsIn(5000)).toBe(0);
 });
