@@ -8,8 +8,13 @@ import type { Overview, UnchangedOverview } from "../src/http/console/overview-a
 import { POLL_MS } from "../src/http/console/overview-survey.ts";
 import { ConsoleCalls } from "../test/console/calls.ts";
 import { freePort } from "../test/support/ports.ts";
-import { Zookeeper } from "../test/support/zookeeper.ts";
-import { COPIES, clusterNodeKind, requireZookeeper, until } from "./cluster/groups.ts";
+import {
+  COPIES,
+  clusterNodeKind,
+  requireZookeeper,
+  startZookeeper,
+  until,
+} from "./cluster/groups.ts";
 import {
   median,
   Progress,
@@ -128,8 +133,7 @@ async function measureNodes(workspace: Workspace, options: ConsoleBenchOptions, 
   if (count === 1) return await measure(workspace, options, [targetKind(undefined)]);
   const sets = count / COPIES;
   requireZookeeper();
-  const zookeeper = await Zookeeper.start(1);
-  process.on("exit", () => zookeeper.killNow());
+  const zookeeper = await startZookeeper();
   const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/dkv`;
   const kind = () => clusterNodeKind(address, ["--cluster-initial-sets", `${sets}`]);
   const cells = await measure(workspace, options, Array.from({ length: count }, kind));
