@@ -12,7 +12,7 @@ import {
 } from "../cluster/coordination/zookeeper-coordinator.ts";
 import type { ZookeeperTls } from "../cluster/coordination/zookeeper-session.ts";
 import { Config } from "../config/config.ts";
-import { identityFiles } from "./tls-setup.ts";
+import { fileOf, identityFiles } from "../config/paths.ts";
 
 const CONNECT_MS_MAX = 10_000;
 const POLL_MS = 20;
@@ -101,14 +101,14 @@ export function zookeeperTls(config: Config, clock: Clock, logger: Logger): Zook
 
 /** Throws TlsError. */
 function readTlsFiles(config: Config, nowMs: number): ConnectionOptions {
-  const named = (name: `${"zookeeper-" | ""}tls-ca-cert-file` | "tls-ca-cert-dir") => ({
-    name,
-    path: config.get(name),
-  });
-  const own = named("zookeeper-tls-ca-cert-file");
+  const own = fileOf(config, "zookeeper-tls-ca-cert-file");
   const authorities =
     own.path === ""
-      ? readAuthorities(named("tls-ca-cert-file"), named("tls-ca-cert-dir"), nowMs)
+      ? readAuthorities(
+          fileOf(config, "tls-ca-cert-file"),
+          fileOf(config, "tls-ca-cert-dir"),
+          nowMs,
+        )
       : readAuthorities(own, undefined, nowMs);
   if (authorities.length === 0)
     throw new TlsError(

@@ -6,9 +6,10 @@ import type { Clock, Timer } from "../base/clock.ts";
 import { StartupError } from "../base/errors.ts";
 import type { Logger } from "../base/logger.ts";
 import { TlsCredentials, type TlsSettings } from "../base/tls-credentials.ts";
-import { type IdentityFiles, TlsError } from "../base/tls-files.ts";
+import { TlsError } from "../base/tls-files.ts";
 import type { Config, ConfigValues } from "../config/config.ts";
 import type { DirectiveName } from "../config/directives.ts";
+import { fileOf, identityFiles } from "../config/paths.ts";
 import { TLS } from "../config/tls-directives.ts";
 import { peerTlsOf } from "./cluster-settings.ts";
 
@@ -44,24 +45,13 @@ function authoritiesNeededBy(config: ConfigValues): string | undefined {
   return undefined;
 }
 
-export function identityFiles(
-  config: ConfigValues,
-  prefix: "tls" | "tls-client" | "zookeeper-tls",
-): IdentityFiles {
-  return {
-    certificate: { name: `${prefix}-cert-file`, path: config.get(`${prefix}-cert-file`) },
-    key: { name: `${prefix}-key-file`, path: config.get(`${prefix}-key-file`) },
-    passphrase: config.get(`${prefix}-key-file-pass`),
-  };
-}
-
 function tlsSettings(config: ConfigValues): TlsSettings {
   const client = identityFiles(config, "tls-client");
   return {
     server: identityFiles(config, "tls"),
     client: client.certificate.path === "" && client.key.path === "" ? undefined : client,
-    authorityFile: { name: "tls-ca-cert-file", path: config.get("tls-ca-cert-file") },
-    authorityDirectory: { name: "tls-ca-cert-dir", path: config.get("tls-ca-cert-dir") },
+    authorityFile: fileOf(config, "tls-ca-cert-file"),
+    authorityDirectory: fileOf(config, "tls-ca-cert-dir"),
     authoritiesNeededBy: authoritiesNeededBy(config),
     clientCertificates: config.get("tls-auth-clients"),
     protocols: config.get("tls-protocols"),

@@ -13,6 +13,7 @@ export interface CatalogueEntry {
   readonly default: string;
   readonly isImmutable: boolean;
   readonly isSecret: boolean;
+  readonly isShownByRedis?: boolean;
   /** False: Redis knows it, here it has no effect. */
   readonly hasEffect: boolean;
 }
@@ -76,4 +77,17 @@ export function nearestName(name: string): string | undefined {
     }
   }
   return best;
+}
+
+/** Replies show this in place of a secret. */
+export const REDACTED = "(redacted)";
+
+/** Other programs take keys under such names. */
+const GUESSED_SECRET = /secret|password|passphrase|token|key$/i;
+
+/** Returns true if the value that is given for `name` has to be hidden, also if the name is an alias or mistyped. */
+export function namesSecret(name: string): boolean {
+  const entry = lookUp(name);
+  if (entry !== undefined) return entry.isSecret;
+  return GUESSED_SECRET.test(name) || lookUp(nearestName(name) ?? "")?.isSecret === true;
 }

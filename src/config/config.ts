@@ -13,6 +13,7 @@ import {
   type CatalogueEntry,
   defaultArguments,
   lookUp,
+  REDACTED,
   RENAME_COMMAND,
   USER,
 } from "./catalogue.ts";
@@ -25,6 +26,7 @@ import {
   type MachineView,
   thisMachine,
 } from "./memory-limit.ts";
+import { pathWarnings } from "./paths.ts";
 import { quoteArgument } from "./quoting.ts";
 import { isOfOtherRelease } from "./redis-directives.ts";
 import { type RenamedCommand, readRenames } from "./renamed-commands.ts";
@@ -53,7 +55,7 @@ const NO_TEXT = { error: "argument must be UTF-8" };
 type Listener<T> = (value: T) => void;
 
 /** The values of a Config, or those that it would have after a CONFIG SET. */
-export type ConfigValues = Pick<Config, "get">;
+export type ConfigValues = Pick<Config, "get" | "isGiven">;
 
 interface ChangeCheck {
   readonly names: readonly string[];
@@ -157,7 +159,8 @@ export class Config {
     machine: MachineView;
   }) {
     this.file = options.file;
-    this.#slots = initialSlots(options.assignments.some(turnsTlsOn));
+    const hasTls = options.assignments.some(turnsTlsOn);
+    this.#slots = initialSlots(hasTls);
     const warnings = [...options.warnings];
     const withoutEffect = new Set<string>();
     const renames: RenamedCommand[] = [];
@@ -179,7 +182,7 @@ export class Config {
     if (wantedBytes < BUDGET_BYTES_MIN) warnings.push(BUDGET_RAISED);
     this.memoryBytes = Math.max(wantedBytes, BUDGET_BYTES_MIN);
     this.renamedCommands = renames;
-    this.warnings = warnings;
+    this.warnings = [...warnings, ...pathWarnings(this, hasTls)];
   }
 
   #assign(assignment: Assignment): CatalogueEntry {
@@ -219,10 +222,13 @@ export class Config {
     return this.get("redis-compatibility") === "7.4";
   }
 
-  /** What CONFIG GET prints for a name, an alias included; undefined for a name that is none. */
+  /** What CONFIG GET prints for a name, an alias included; undefined for a name that is none. Secrets are masked. */
   getString(name: string): string | undefined {
     const slot = this.#slotOf(name);
-    return slot === undefined ? undefined : slot.entry.kind.format(slot.value);
+    if (slot === undefined) return undefined;
+    const { kind, isSecret, isShownByRedis } = slot.entry;
+    const text = kind.format(slot.value);
+    return isSecret && !isShownByRedis && text !== "" ? REDACTED : text;
   }
 
   /** CONFIG GET: names and values for patterns in any case; each once, like Redis. */
@@ -305,7 +311,7 @@ export class Config {
       const first = Object.keys(changes).find((name) => names.includes(name));
       if (first === undefined) continue;
       const values = { ...this.#values, ...changes } as DirectiveValues;
-      const problem = apply({ get: (name) => values[name] });
+      const problem = apply({ get: (name) => values[name], isGiven: (name) => this.isGiven(name) });
       if (problem !== undefined) return setFailed(first, problem);
     }
     return undefined;

@@ -25,8 +25,10 @@ export interface Directive<T> {
   readonly default: string;
   /** Only read at start; CONFIG SET refuses it. */
   readonly isImmutable: boolean;
-  /** Never printed in messages; may come from a file named by DKV_<NAME>_FILE. */
+  /** Hidden in messages, CONFIG GET, SLOWLOG, MONITOR and histories. It may come from a file named by DKV_<NAME>_FILE. */
   readonly isSecret: boolean;
+  /** CONFIG GET shows this secret all the same, because Redis does. */
+  readonly isShownByRedis?: boolean;
   readonly help: string;
 }
 
@@ -34,6 +36,7 @@ interface Details {
   readonly default: string;
   readonly help: string;
   readonly isSecret?: boolean;
+  readonly isShownByRedis?: boolean;
 }
 
 function define<T>(section: Section, kind: Kind<T>, details: Details, isImmutable: boolean) {

@@ -101,6 +101,7 @@ const SECURITY = {
   requirepass: settable("security", text(), {
     default: "",
     isSecret: true,
+    isShownByRedis: true,
     help: "Password of the user `default`, which clients give with AUTH or HELLO; empty: none.",
   }),
   aclfile: fixed("security", text("path"), {
@@ -163,11 +164,14 @@ const IMPORT = {
   }),
   masteruser: settable("import", looseText("name"), {
     default: "",
+    isSecret: true,
+    isShownByRedis: true,
     help: "The user with which REPLICAOF logs in at its master; empty: `default`.",
   }),
   masterauth: settable("import", looseText(), {
     default: "",
     isSecret: true,
+    isShownByRedis: true,
     help: "That user's password; empty: none.",
   }),
   "import-skip": settable("import", choices(...OBSTACLE_KINDS), {

@@ -124,6 +124,8 @@ and from the command line, in this order; the last value counts.
   may also come from the file that \`DKV_<NAME>_FILE\` names; a line break at its end is dropped.
 - **Command line**: \`--name value …\`, \`--name=value\`, or one argument \`"--name value"\`, as manifests often have it. The second
   form takes values that begin with \`--\`. \`--include file\` reads a file at that place; its path starts at the working directory.
+- **Relative paths** of \`aclfile\` and the \`tls-\` files start at \`dir\` if that is given, as in Redis. A file that is only in the working
+  directory is used, with a warning. All other paths start at the working directory, also \`logfile\`, \`pidfile\` and \`unixsocket\`.
 - **Sizes**: \`1k\` is 1000 bytes, \`1kb\` 1024; likewise \`m\`, \`mb\`, \`g\`, \`gb\`.
 - \`rename-command\` [disables or renames a command](security.md#disabling-and-renaming-commands).
 - \`user NAME RULE …\` [defines a user](users.md#where-users-are-kept).

@@ -267,9 +267,28 @@ primaryuser masteruser
 server-cpulist server_cpulist
 `;
 
+/** The first word of the lines of a sentinel.conf, and the flag that starts Redis as a sentinel. */
+export const SENTINEL = "sentinel";
+const NO_SENTINELS =
+  "each node of a plain cluster answers as a sentinel, so start no separate ones. Give the nodes `sentinel-port`, `sentinel-master-name` and `sentinel-password`: see docs/sentinel.md";
+const NO_CHECKER =
+  "`dkv check` reads a data directory, and `dkv import --dry-run` a file of Redis: see docs/import.md";
+
+/** Redis's other programs, which a manifest may have as its command, with what to do instead. */
+export const REPLACED_PROGRAMS: ReadonlyMap<string, string> = new Map([
+  ["redis-sentinel", NO_SENTINELS],
+  ["redis-benchmark", "run `dkv bench`, or Redis's own program against dkv"],
+  ["redis-check-aof", NO_CHECKER],
+  ["redis-check-rdb", NO_CHECKER],
+  ["redis-stack-server", "dkv has no modules. If clients use none, start it as redis-server"],
+]);
+
 /** Directives that CONFIG GET never shows, with what to say when a file has one. */
 export const UNSUPPORTED: ReadonlyMap<string, string> = new Map([
-  ["loadmodule", "there are no modules"],
+  [SENTINEL, NO_SENTINELS],
+  ["check-system", "there is no check of the system. Start without this flag"],
+  ["test-memory", "there is no test of the memory. Start without this flag"],
+  ["loadmodule", "there are no modules. Remove the line if no client needs this one"],
 ]);
 
 function pairs(table: string): [string, string][] {

@@ -10,9 +10,17 @@ import * as fs from "node:fs";
 import * as path from "node:path";
 import { StartupError } from "../base/errors.ts";
 import { linesOf, readTextFile, readValueFile } from "../base/text-file.ts";
-import { ALL_NAMES, INCLUDE, lookUp, nearestName, RENAME_COMMAND, USER } from "./catalogue.ts";
+import {
+  ALL_NAMES,
+  INCLUDE,
+  lookUp,
+  namesSecret,
+  nearestName,
+  RENAME_COMMAND,
+  USER,
+} from "./catalogue.ts";
 import { quoteArgument, splitArguments } from "./quoting.ts";
-import { UNSUPPORTED } from "./redis-directives.ts";
+import { REPLACED_PROGRAMS, SENTINEL, UNSUPPORTED } from "./redis-directives.ts";
 
 export interface Assignment {
   readonly name: string;
@@ -38,16 +46,14 @@ export function configurationError(place: string, line: string, reason: string):
 const URL_KEYS = /^(\w+:\/\/)?[^:/]*:.*@/;
 /** The query of a URL, which may be a signature. */
 const URL_QUERY = /^(\w+:\/\/[^?]*\?).+/;
-/** Other programs take keys under such names. */
-const GUESSED_SECRET = /secret|password|passphrase|token|key$/i;
 
 /** The line of an assignment as messages may show it: without a secret, however its name was mistyped. */
 export function displayLine(assignment: Assignment): string {
   const { name, args } = assignment;
   const meant = lookUp(name)?.name ?? nearestName(name) ?? "";
-  const isGuessed = lookUp(name) === undefined && GUESSED_SECRET.test(name);
-  const isSecret = isGuessed || lookUp(meant)?.isSecret === true;
-  const hasSecretRest = meant === RENAME_COMMAND || meant === USER;
+  const isSecret = namesSecret(name);
+  const hasSecretRest =
+    meant === RENAME_COMMAND || meant === USER || name.toLowerCase() === SENTINEL;
   const shown = args.map((argument, index) =>
     isSecret || (hasSecretRest && index > 0)
       ? "***"
@@ -230,6 +236,10 @@ function readFlag(argument: string): { name: string; args: string[] } {
 /** Command line: `[file | -] --name value value … --name=value "--name value"`. */
 export function readFlags(argv: readonly string[]): FlagSource {
   const [first] = argv;
+  const replacement = REPLACED_PROGRAMS.get(
+    path.basename(first ?? "").replace(/^valkey-/, "redis-"),
+  );
+  if (replacement !== undefined) throw new StartupError(`there is no ${first}: ${replacement}`);
   const hasFile = first !== undefined && (first === STDIN || !first.startsWith("-"));
   const file = !hasFile || first === STDIN ? first : path.resolve(first);
   const assignments: Assignment[] = [];

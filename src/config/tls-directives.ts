@@ -33,6 +33,7 @@ export const TLS = {
   "tls-key-file-pass": settable("tls", text(), {
     default: "",
     isSecret: true,
+    isShownByRedis: true,
     help: "Password of that key; empty: it is not encrypted.",
   }),
   "tls-client-cert-file": settable("tls", text("path"), {
@@ -46,6 +47,7 @@ export const TLS = {
   "tls-client-key-file-pass": settable("tls", text(), {
     default: "",
     isSecret: true,
+    isShownByRedis: true,
     help: "Password of that key; empty: it is not encrypted.",
   }),
   "tls-ca-cert-file": settable("tls", text("path"), {

@@ -2,10 +2,12 @@
  * MONITOR: sends each monitoring client a line for every command, without passwords
  * (https://redis.io/docs/latest/commands/monitor/).
  */
+
+import { REDACTED } from "../config/catalogue.ts";
 import type { Request } from "../resp/request.ts";
 import type { Client } from "./client.ts";
 import type { ServerContext } from "./handler.ts";
-import { isSecret, REDACTED } from "./secrets.ts";
+import { isSecret } from "./secrets.ts";
 
 export function feedMonitors(
   server: Pick<ServerContext, "clients" | "limits">,

@@ -1,8 +1,7 @@
 /** Finds passwords among the arguments of a request. MONITOR and SLOWLOG show them as "(redacted)", as Redis does. */
+import { namesSecret } from "../config/catalogue.ts";
 import type { Request } from "../resp/request.ts";
 import { MIGRATE_OPTIONS } from "./table/command-keys.ts";
-
-export const REDACTED = "(redacted)";
 
 const HELLO_WORDS_MAX = 6;
 const MIGRATE_FIRST_OPTION = 6;
@@ -11,17 +10,11 @@ const FIRST_SECRETS_OF_ACL = new Map([
   ["setuser", 2],
   ["dryrun", 4],
 ]);
-const SECRET_DIRECTIVES = new Set([
-  "requirepass",
-  "sentinel-password",
-  "masterauth",
-  "masteruser",
-  "tls-key-file-pass",
-  "tls-client-key-file-pass",
-]);
+/** No command, option or directive has a longer name. */
+const WORD_BYTES_MAX = 64;
 
 function word(request: Request, index: number): string {
-  return request.byteLength(index) > 32 ? "" : request.latin1(index).toLowerCase();
+  return request.byteLength(index) > WORD_BYTES_MAX ? "" : request.latin1(index).toLowerCase();
 }
 
 /** Whether argument `index` must not be shown. */
@@ -35,7 +28,7 @@ export function isSecret(request: Request, index: number): boolean {
   if (command === "acl")
     return index >= (FIRST_SECRETS_OF_ACL.get(word(request, 1)) ?? request.count);
   if (command !== "config" || index < 3 || index % 2 === 0) return false;
-  return word(request, 1) === "set" && SECRET_DIRECTIVES.has(word(request, index - 1));
+  return word(request, 1) === "set" && namesSecret(word(request, index - 1));
 }
 
 /**

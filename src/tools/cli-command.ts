@@ -6,6 +6,7 @@
  */
 import * as readline from "node:readline";
 import { Command } from "commander";
+import { lookUp } from "../config/catalogue.ts";
 import { splitArgumentBytes } from "../config/quoting.ts";
 import { CliSession } from "./cli-session.ts";
 import {
@@ -27,8 +28,12 @@ interface CliFlags extends ConnectionFlags {
   readonly resp3?: boolean;
 }
 
-/** Lines with passwords are not kept. */
-const UNKEPT = /^\s*(auth|hello)\b|requirepass|-pass(word)?\b|\b(auth|setuser)\b/i;
+const PASSWORD_WORDS = /^\s*(auth|hello)\b|-pass(word)?\b|\b(auth2?|setuser)\b/i;
+
+/** Lines with passwords stay out of the history. */
+function hasSecret(line: string): boolean {
+  return PASSWORD_WORDS.test(line) || line.split(/[\s"']+/).some((word) => lookUp(word)?.isSecret);
+}
 
 export function cliCommand(environment: ToolEnvironment): Command {
   const { command } = environment;
@@ -149,7 +154,7 @@ async function talk(
   lines.setPrompt(session.prompt);
   lines.prompt();
   for await (const line of lines) {
-    if (line.trim() !== "" && !UNKEPT.test(line)) history.append(line);
+    if (line.trim() !== "" && !hasSecret(line)) history.append(line);
     if ((await runLine(session, line, environment)) === "quit") break;
     lines.setPrompt(session.prompt);
     lines.prompt();

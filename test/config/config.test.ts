@@ -263,7 +263,10 @@ describe("a fatal configuration error", () => {
       "client-output-buffer-limit normal 0 x 0",
       "Error in hard, soft or soft_seconds setting in buffer limit configuration.",
     ],
-    ["loadmodule a.so", "not supported by dkv: there are no modules"],
+    [
+      "loadmodule a.so",
+      "not supported by dkv: there are no modules. Remove the line if no client needs this one",
+    ],
     ["replicaof localhost", "give a host and a port, with a space between them"],
     ["write-quorum 33", "argument must be between 1 and 32 inclusive"],
     ["cluster-redirect ask", "argument(s) must be one of the following: auto, moved, forward"],

@@ -3,6 +3,7 @@ import { afterAll, describe, expect, test } from "bun:test";
 import * as fs from "node:fs";
 import * as os from "node:os";
 import * as path from "node:path";
+import { ALL_NAMES, lookUp } from "../../src/config/catalogue.ts";
 import { Config } from "../../src/config/config.ts";
 
 const directory = fs.mkdtempSync(path.join(os.tmpdir(), "dkv-usual-"));
@@ -80,4 +81,33 @@ test("a maxmemory below 128mb counts as 128mb, with a warning", () => {
   expect(small.memoryBytes).toBe(128 * 2 ** 20);
   expect(small.warnings).toEqual([expect.stringContaining("counts as 128mb")]);
   expect(load("--maxmemory", "128mb").warnings).toEqual([]);
+});
+
+describe("a way to start Redis that dkv has replaced ends with what to do", () => {
+  const sentinels = writeFile("port 26379", "SENTINEL auth-pass mymaster hush");
+  const advice = /`sentinel-port`, `sentinel-master-name` and `sentinel-password`/;
+
+  test.each([
+    ["a sentinel.conf", [sentinels], advice],
+    ["--sentinel", [writeFile("port 26379"), "--sentinel"], advice],
+    ["redis-sentinel", ["redis-sentinel", sentinels], advice],
+    ["valkey-sentinel", ["/usr/bin/valkey-sentinel", sentinels], advice],
+    ["redis-check-aof", ["redis-check-aof", "--fix", "a.aof"], /dkv import --dry-run/],
+    ["--test-memory", ["--test-memory", "100"], /Start without this flag/],
+  ])("%s", (_, argv, expected) => {
+    expect(() => load(...argv)).toThrow(expected);
+    expect(() => load(...argv)).not.toThrow("hush");
+  });
+});
+
+test("CONFIG GET masks each secret that is set, but for those that Redis shows", () => {
+  const secrets = ALL_NAMES.filter((name) => lookUp(name)!.isSecret);
+  const config = load(...secrets.flatMap((name) => [`--${name}`, "hush:hush-hush-hush"]));
+  const shown = config.match(["*"]).filter(([, value]) => value.includes("hush"));
+  expect(shown.map(([name]) => name).sort()).toEqual([
+    ...["masterauth", "masteruser", "requirepass"],
+    ...["tls-client-key-file-pass", "tls-key-file-pass"],
+  ]);
+  expect(config.getString("Cluster-Secret")).toBe("(redacted)");
+  expect(load().getString("cluster-secret")).toBe("");
 });

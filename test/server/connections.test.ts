@@ -290,7 +290,14 @@ describe("SLOWLOG", () => {
     await ask(client, "CONFIG", "SET", "slowlog-log-slower-than", "0");
     await ask(client, "SLOWLOG", "RESET");
     await ask(client, "CONFIG", "SET", "masterauth", "hush");
-    await ask(client, "CONFIG", "SET", "sentinel-password", "hush");
+    const names = [
+      "sentinel-password",
+      "cluster-secret",
+      "ZooKeeper-Auth",
+      "primaryauth",
+      "requirepas",
+    ];
+    for (const name of names) await ask(client, "CONFIG", "SET", "hz", "10", name, "hush");
     await ask(client, "MULTI");
     await ask(client, "SET", "k", "v");
     await ask(client, "EXEC");
@@ -298,6 +305,7 @@ describe("SLOWLOG", () => {
     const entries = (await ask(client, "SLOWLOG", "GET", "-1")) as ReplyValue[][];
     const commands = entries.map((entry) => (entry[3] as string[]).join(" "));
     expect(commands).toContain("CONFIG SET masterauth (redacted)");
+    expect(commands).toContain("CONFIG SET hz 10 cluster-secret (redacted)");
     expect(commands).toContain("SET k v");
     expect(commands.join()).not.toContain("hush");
   });

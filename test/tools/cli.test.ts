@@ -239,7 +239,11 @@ test("on a terminal: prompt, history over runs, completion, MONITOR until Ctrl-C
     first.type('set typed "a b"\r');
     await first.until("OK");
     await first.until(prompt);
-    for (const line of ["auth", "ACL SETUSER u x", "config set tls-key-file-pass x"]) {
+    for (const line of [
+      "auth",
+      "ACL SETUSER u x",
+      ...["tls-key-file-pass", "primaryauth"].map((name) => `config set ${name} x`),
+    ]) {
       first.type(`${line} secret\r`);
       await first.until("(error) ERR");
       await first.until(prompt);

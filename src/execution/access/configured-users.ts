@@ -10,6 +10,7 @@ import { StartupError } from "../../base/errors.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { readAclFile, writeAclFile } from "../../config/acl-file.ts";
 import type { Config } from "../../config/config.ts";
+import { fileOf } from "../../config/paths.ts";
 import { quoteByteWord } from "../../config/quoting.ts";
 import { type Assignment, configurationError, displayLine } from "../../config/sources.ts";
 import { areSameLines } from "../../store/directory/users-file.ts";
@@ -117,7 +118,7 @@ export function readConfiguredUsers(config: Config, warn: Warn): UserLines | und
 
 /** Returns the users of `aclfile`. Throws a CommandError that names the wrong lines. */
 export function loadUsers(config: Config, warn: Warn): UserLines {
-  const file = config.get("aclfile");
+  const file = fileOf(config, "aclfile").path;
   const lines = new Map<string, string>();
   const errors: string[] = [];
   for (const { place, words } of wordsOf(file)) {
@@ -152,7 +153,7 @@ function wordsOf(file: string): ReturnType<typeof readAclFile> {
 /** Replaces the content of `aclfile`. Throws CommandError. */
 export function saveUsers(config: Config, lines: UserLines): void {
   try {
-    writeAclFile(config.get("aclfile"), lines);
+    writeAclFile(fileOf(config, "aclfile").path, lines);
   } catch (error) {
     const reason = toBytes((error as Error).message);
     throw new CommandError(`ERR There was an error trying to save the ACLs: ${reason}`, {

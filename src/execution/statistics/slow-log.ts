@@ -2,8 +2,10 @@
  * SLOWLOG: the recent slow commands without passwords. Their arguments are cut as Redis cuts them: 32 arguments of 128 bytes
  * (https://redis.io/docs/latest/commands/slowlog-get/).
  */
+
+import { REDACTED } from "../../config/catalogue.ts";
 import type { Request } from "../../resp/request.ts";
-import { isSecret, REDACTED } from "../secrets.ts";
+import { isSecret } from "../secrets.ts";
 
 const ARGUMENTS_MAX = 32;
 const ARGUMENT_BYTES_MAX = 128;
