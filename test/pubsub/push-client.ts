@@ -37,6 +37,16 @@ export class PushClient {
     }
   }
 
+  /** Waits for `count` replies. Returns them with the pushes before and between them. */
+  async inOrder(count: number): Promise<string[]> {
+    const all: string[] = [];
+    for (let left = count; left > 0; left--) {
+      const reply = await this.reply();
+      all.push(...this.#pushes.splice(0), reply);
+    }
+    return all;
+  }
+
   /** Waits for the next `count` pushes. */
   async pushes(count: number): Promise<string[]> {
     while (this.#pushes.length < count) {

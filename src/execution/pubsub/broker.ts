@@ -304,6 +304,8 @@ export class Broker {
       notice.send();
       this.deliveries.sendIfFull();
     }
+    // The replies to forwarded writes take the same links, and have to follow their invalidations.
+    if (notices.some((notice) => notice.isSentInDoubt)) this.peers?.flush();
     if (this.#queue.bytes > QUEUED_BYTES_MAX) return;
     this.#room?.resolve();
     this.#room = undefined;

@@ -1,10 +1,10 @@
 /** Tells a client that keys in its cache are no longer valid: by a push, or by a message to the client of its REDIRECT. */
+import type { Clock } from "../../base/clock.ts";
+import { newHole } from "../../resp/reply-writer.ts";
 import type { Client } from "../client.ts";
 import type { ClientRegistry } from "../client-registry.ts";
 import type { Broker } from "./broker.ts";
-
-/** Keys, or all keys. */
-export type InvalidKeys = readonly string[] | "all";
+import type { InvalidKeys } from "./tracker.ts";
 
 interface Recipients {
   readonly broker: Broker;
@@ -20,6 +20,33 @@ export function sendInvalidation(
   const target = redirect === 0 ? client : clients.get(redirect);
   if (target === undefined) reportBrokenRedirect(broker, client);
   else if (redirect !== 0 || target.reply.protocol === 3) deliver(broker, target, keys);
+}
+
+/**
+ * Puts an invalidation before the first reply that is still to come from another node. Those of one turn share a hole.
+ * Returns false if no reply is to come, or the client takes no pushes.
+ */
+export function sendAhead(clock: Clock, client: Client, keys: InvalidKeys): boolean {
+  const { reply } = client;
+  const tracker = client.tracker!;
+  if (reply.openHoles === 0 || reply.protocol !== 3) return false;
+  if (tracker.ahead === undefined) {
+    const first = reply.pieces.findIndex(({ hole }) => hole === "open");
+    const hole = newHole(reply.pieces[first]!.at);
+    reply.pieces.splice(first, 0, hole);
+    reply.openHoles++;
+    tracker.ahead = [];
+    clock.immediate(() => {
+      const pushes = tracker.ahead!.flatMap((each) => [
+        PUSH_HEAD_3,
+        each === "all" ? NULL_3 : encodeKeys(each),
+      ]);
+      tracker.ahead = undefined;
+      client.fill(hole, Buffer.concat(pushes));
+    });
+  }
+  tracker.ahead.push(keys);
+  return true;
 }
 
 /** Encodes keys for another node: an array in RESP, or no bytes for all keys. */
@@ -57,6 +84,8 @@ function deliver(broker: Broker, target: Client, keys: InvalidKeys | Buffer): vo
 }
 
 const PUSH_HEAD = Buffer.from("*2\r\n$10\r\ninvalidate\r\n");
+/** Deliveries makes a push of an array. This one does not pass through it. */
+const PUSH_HEAD_3 = Buffer.from(">2\r\n$10\r\ninvalidate\r\n");
 const MESSAGE_HEAD = Buffer.from("*3\r\n$7\r\nmessage\r\n$20\r\n__redis__:invalidate\r\n");
 const NULL_2 = Buffer.from("$-1\r\n");
 const NULL_3 = Buffer.from("_\r\n");

@@ -73,7 +73,7 @@ export class KeyObserver implements StoreObserver {
     tracking.stageWrites(written, client);
     if (client.tracker !== undefined) tracking.stageRead(client, spec, command.request);
     if (command.reply.isErrorAt(start)) return;
-    if (spec.changesAllKeys) tracking.stageFlush();
+    if (spec.changesAllKeys) tracking.stageFlush(client);
     if (outcome === undefined) return;
     outcome.written = written;
     rule!(outcome);

@@ -1,5 +1,8 @@
 /** The settings of a client that has turned CLIENT TRACKING on. */
 
+/** Keys, or all keys. */
+export type InvalidKeys = readonly string[] | "all";
+
 export interface TrackerOptions {
   readonly mode: "default" | "bcast" | "optin" | "optout";
   /** NOLOOP: the client is not told of its own writes. */
@@ -19,6 +22,11 @@ export class Tracker {
   isRedirectBroken = false;
   /** The keys that the last forwarded command has read. */
   forwardedKeys: readonly string[] = [];
+  /** While replies of other nodes are to come: whether a read, and a forwarded write, may be among them or behind them. */
+  mayAwaitRead = true;
+  mayAwaitWrite = false;
+  /** The invalidations of this turn that go before those replies; undefined if there are none. */
+  ahead: InvalidKeys[] | undefined = undefined;
 
   constructor(options: TrackerOptions) {
     this.options = options;

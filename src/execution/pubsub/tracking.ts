@@ -5,8 +5,13 @@
  *     read  ─► the unit ends ─► key and reader enter the table
  *     write ─► the unit ends ─► the key leaves the table ─► committed ─► invalidations ─► the reply to the write
  *
- * A forwarded read enters the tables of both nodes before it runs. Its reply has a place in the client's buffer by then, so an
- * invalidation never overtakes it. In every doubt more is invalidated, never less.
+ * A client must not find the old value in its cache once its own write is answered, whatever later replies wait for:
+ *
+ * - If the write runs here, its invalidation follows the reply at once, and both wait for the same commit.
+ * - If it is forwarded, its invalidation arrives first on the link, and is put before the replies that are still to come.
+ *
+ * A forwarded read enters the tables of both nodes before it runs. Its reply has a place in the client's buffer by then, and an
+ * invalidation always follows that place, if need be a second time. In every doubt more is invalidated, never less.
  */
 import type { Clock } from "../../base/clock.ts";
 import type { Config } from "../../config/config.ts";
@@ -17,14 +22,9 @@ import { type CommandSpec, FLAG_READONLY } from "../table/command-table.ts";
 import { AffixMap } from "./affix-map.ts";
 import { type Broker, NOTICE_BYTES } from "./broker.ts";
 import { keysOfRequest } from "./command-outcome.ts";
-import {
-  encodeKeys,
-  type InvalidKeys,
-  reportBrokenRedirect,
-  sendInvalidation,
-} from "./invalidations.ts";
+import { encodeKeys, reportBrokenRedirect, sendAhead, sendInvalidation } from "./invalidations.ts";
 import { TrackedKeys } from "./tracked-keys.ts";
-import { Tracker, type TrackerOptions } from "./tracker.ts";
+import { type InvalidKeys, Tracker, type TrackerOptions } from "./tracker.ts";
 
 /** Share of maxmemory that the table of keys may take. */
 const TABLE_SHARE = 0.05;
@@ -199,6 +199,7 @@ export class Tracking {
 
   /** Called after a command of a tracking client has run here. A script's own commands say what it has read. */
   stageRead({ id, tracker }: Client, spec: CommandSpec, request: Request): void {
+    tracker!.mayAwaitRead ||= spec.has(FLAG_READONLY);
     const isRemembered = tracker!.isCaching && tracker!.options.mode !== "bcast";
     if (!isRemembered || !spec.has(FLAG_READONLY) || spec.isScript) return;
     const keys = keysOfRequest(spec, request);
@@ -216,6 +217,9 @@ export class Tracking {
       return isRead && tracker.isCaching ? keysOfRequest(each, requests.at(index)!) : [];
     });
     tracker.forwardedKeys = keys;
+    if (client.reply.openHoles === 0) tracker.mayAwaitRead = tracker.mayAwaitWrite = false;
+    tracker.mayAwaitRead ||= specs.some((each) => each.has(FLAG_READONLY) || each.isScript);
+    tracker.mayAwaitWrite ||= specs.some((each) => each.mayWrite);
     this.#parts.broker.stage(() => {
       for (const key of keys) {
         if (this.peers?.canFollow(key) !== true) this.#tell(client.id, [key]);
@@ -245,15 +249,16 @@ export class Tracking {
     const writerId = writer?.id ?? NO_READER;
     this.#parts.broker.stage((tag) => {
       for (const key of keys) {
-        this.#tellAfter(tag, this.#takeReaders(key, writerId), [key]);
+        this.#tellOfWrite(tag, this.#takeReaders(key, writerId), [key], writerId);
         if (this.prefixes.size + this.#nodePrefixes.size > 0) this.#broadcast(tag, key, writerId);
       }
+      if (this.#isToldWithReply(writerId)) this.#tellOwnPrefixes(writer!, keys);
       this.#afterKeysLeft();
     });
   }
 
-  stageFlush(): void {
-    this.#parts.broker.stage((tag) => this.#tellAfter(tag, this.#takeAll(), "all"));
+  stageFlush(writer: Client): void {
+    this.#parts.broker.stage((tag) => this.#tellOfWrite(tag, this.#takeAll(), "all", writer.id));
   }
 
   /** Invalidates all keys of all readers now, because this node may miss changes of them. */
@@ -309,11 +314,11 @@ export class Tracking {
   /** Tells this node's clients that a key of another node has changed; without a key, that any may have. */
   onChangeElsewhere(key?: string): void {
     if (key === undefined) {
-      for (const id of this.#clients.keys()) this.#tell(id, "all");
+      for (const id of this.#clients.keys()) this.#tellOfChange(id, "all");
       return;
     }
     for (const readers of [this.#takeReaders(key, NO_READER), ...this.prefixes.matching(key)])
-      for (const id of readers) this.#tell(id, [key]);
+      for (const id of readers) this.#tellOfChange(id, [key]);
   }
 
   /** Called when another node has got an invalidation for a client that it no longer has. */
@@ -366,8 +371,9 @@ export class Tracking {
       for (const [readers, writers] of broadcast) {
         const keys = [...writers.keys()].sort();
         for (const id of readers) {
-          const told = keys.filter((key) => !this.#skips(id, writers.get(key)!));
-          if (told.length > 0) this.#tell(id, told);
+          const knowsOwn = this.#isToldWithReply(id) || this.#skips(id, id);
+          const told = knowsOwn ? keys.filter((key) => writers.get(key) !== id) : keys;
+          if (told.length > 0) this.#tellOfChange(id, told);
           this.#parts.broker.deliveries.sendIfFull();
         }
       }
@@ -375,11 +381,37 @@ export class Tracking {
     return broadcast;
   }
 
-  #tellAfter(tag: number, ids: readonly number[], keys: InvalidKeys): void {
-    if (ids.length === 0) return;
+  /** Whether the invalidations for the client's own writes take the same connection as its replies. */
+  #isToldWithReply(id: number): boolean {
+    return this.#clients.get(id)?.tracker?.options.redirect === 0;
+  }
+
+  #tellOwnPrefixes({ id, tracker }: Client, keys: readonly string[]): void {
+    if (tracker!.options.skipsOwn) return;
+    for (const prefix of tracker!.prefixes) {
+      const told = keys.filter((key) => key.startsWith(prefix));
+      if (told.length > 0) this.#tell(id, told.sort());
+    }
+  }
+
+  #tellOfWrite(tag: number, ids: readonly number[], keys: InvalidKeys, writerId: number): void {
+    const isOwn = this.#isToldWithReply(writerId) && ids.includes(writerId);
+    if (isOwn) this.#tell(writerId, keys);
+    const others = isOwn ? ids.filter((id) => id !== writerId) : ids;
+    if (others.length === 0) return;
     this.#sendAfter(tag, () => {
-      for (const id of ids) this.#tell(id, keys);
+      for (const id of others) this.#tellOfChange(id, keys);
     });
+  }
+
+  /** Tells of a committed change, which may be that of a write that the reader has forwarded. */
+  #tellOfChange(id: number, keys: InvalidKeys): void {
+    const client = this.#clients.get(id);
+    const isAhead =
+      client?.tracker?.mayAwaitWrite === true &&
+      this.#isToldWithReply(id) &&
+      sendAhead(this.#parts.clock, client, keys);
+    if (!isAhead || client.tracker!.mayAwaitRead) this.#tell(id, keys);
   }
 
   #sendAfter(tag: number, send: () => void): void {
