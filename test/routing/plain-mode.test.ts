@@ -57,6 +57,13 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
       );
     });
 
+    test("CONFIG GET says that cluster-enabled is off", async () => {
+      const requests = ["CONFIG GET cluster-enabled", "CONFIG GET cluster-enabl*"];
+      const expected = array(bulk("cluster-enabled"), bulk("no"));
+      expect(await ask(await connect(), ...requests)).toEqual([expected, expected]);
+      expect(fixture.cluster.writer(0).config.get("cluster-enabled")).toBe(true);
+    });
+
     test("commands, transactions and scripts have any keys, whatever cluster-redirect says", async () => {
       fixture.redirect("moved");
       const script = "#!lua flags=no-cluster\nreturn redis.call('incr','a')+redis.call('incr','b')";
@@ -436,6 +443,12 @@ describe("a sharded cluster of one set", () => {
   });
   afterAll(() => fixture.cluster.stop());
   beforeEach(() => fixture.renew());
+
+  test("CONFIG GET says that cluster-enabled is on", async () => {
+    expect(await ask(await fixture.connect(), "CONFIG GET cluster-enabled")).toEqual([
+      array(bulk("cluster-enabled"), bulk("yes")),
+    ]);
+  });
 
   test("a replica answers WAIT after a forwarded write", async () => {
     expect(await ask(await fixture.named(0, 1), "SET a 1", "WAIT 1 1000")).toEqual([OK, ":1\r\n"]);

@@ -446,6 +446,7 @@ export class StaticCluster {
     fileSystem.makeDirectory(directory);
     const config = Config.load({
       argv: ["--bind", "127.0.0.1", "--port", `${port}`, "--dir", directory].concat(
+        ["--cluster-enabled", "yes"],
         ["--cluster-redirect", options.redirect ?? "auto"],
         ["--cluster-slot-hash", options.slotHash ?? "crc32"],
         ["--maxmemory", "256mb", "--proto-max-bulk-len", "64mb"],

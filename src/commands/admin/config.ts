@@ -25,10 +25,12 @@ function get(context: CommandContext): void {
   for (const each of server.config.match([...patterns])) {
     if (!found.has(each[0])) found.set(each[0], each);
   }
+  // Programs choose their cluster client by cluster-enabled, so it agrees with INFO. CONFIG REWRITE keeps the node's own value.
+  const isPlain = server.cluster?.topology.isPlain === true;
   reply.map(found.size);
-  for (const [name, value] of found.values()) {
+  for (const [key, [name, value]] of found) {
     reply.bulkString(name);
-    reply.bulkString(value);
+    reply.bulkString(isPlain && key === "cluster-enabled" ? "no" : value);
   }
 }
 
