@@ -203,10 +203,15 @@ export class Server {
   #followTopology({ id, topology }: RoutedNode): void {
     let epoch = topology.value.setOf(id)?.epoch;
     let { mode } = topology;
+    let pauseEpoch = epochOfPause(topology, id);
     this.#gateFormat();
     topology.onChange(() => {
       if (topology.mode !== mode) this.#closeForMode(topology.isPlain);
       mode = topology.mode;
+      // Tools pause a writer in order to replace it. In Redis its successor is not paused.
+      const lastEpoch = pauseEpoch;
+      pauseEpoch = epochOfPause(topology, id);
+      if (lastEpoch !== undefined && pauseEpoch !== lastEpoch) this.#clients.unpause();
       const { value } = topology;
       const { slotHash } = this.#context.store;
       const isHere = (key: string) => value.ownerOf(slotOfName(key, slotHash))?.writer?.id === id;
@@ -534,4 +539,9 @@ function clusterContext(
     others: new NodeQuestions(node, clock),
     shared,
   };
+}
+
+/** Returns the epoch that a CLIENT PAUSE at this node belongs to. In a plain cluster a pause covers the spares, too. */
+function epochOfPause({ isPlain, value }: RoutedNode["topology"], id: string): number | undefined {
+  return (isPlain ? value.sets[0] : value.setOf(id))?.epoch;
 }
