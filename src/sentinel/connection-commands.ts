@@ -9,6 +9,7 @@ import {
   WRONG_PASSWORD,
 } from "../execution/access/authentication.ts";
 import { DEFAULT_USER } from "../execution/access/user.ts";
+import { UNCONFIRMED } from "../execution/access/users.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../execution/arguments.ts";
 import { echoed } from "../execution/error-text.ts";
 import type { SentinelCommands, SentinelContext, SentinelService } from "./sentinel-client.ts";
@@ -48,13 +49,23 @@ function quit({ client, reply }: SentinelContext): void {
 }
 
 /** Returns false if the password at argument `index` is wrong: the error has been replied. */
-function authenticate(context: SentinelContext, user: string, index: number): boolean {
+function authenticate(context: SentinelContext, name: string, index: number): boolean {
   const { service, client, request, reply } = context;
-  const password = Buffer.from(request.latin1(index), "latin1");
-  const isAccepted = isPasswordAccepted(service.password, user, password);
-  if (isAccepted) client.isAuthenticated = true;
-  else reply.error(WRONG_PASSWORD);
-  return isAccepted;
+  const password = request.latin1(index);
+  const isOfCluster = name !== DEFAULT_USER;
+  if (isOfCluster && !service.users.lease.isCurrent) {
+    reply.error(UNCONFIRMED);
+    return false;
+  }
+  const user = isOfCluster ? service.users.authenticate(name, password) : undefined;
+  const bytes = Buffer.from(password, "latin1");
+  if (user === undefined && !isPasswordAccepted(service.password, name, bytes)) {
+    reply.error(WRONG_PASSWORD);
+    return false;
+  }
+  client.isAuthenticated = true;
+  client.user = user;
+  return true;
 }
 
 function auth(context: SentinelContext): void {

@@ -23,6 +23,7 @@ import { SentinelView } from "./sentinel-view.ts";
 /** Links and the answers of a new writer have no listeners. Clients hear of them at most this much later. */
 const LOOK_MS = 50;
 const FORMER_CLIENTS_MS = 1000;
+const USERS_MS = 1000;
 /** Many nodes may start at once. */
 const PORTS_DELAY_MS = 50;
 const SHARDED =
@@ -35,7 +36,7 @@ export interface NodeSentinelOptions {
   readonly tls?: TlsCredentials | undefined;
   readonly coordinator: Coordinator;
   readonly node: RoutedNode;
-  readonly server: Pick<Server, "admission" | "clientSessions">;
+  readonly server: Pick<Server, "admission" | "clientSessions" | "context">;
   /** Returns true if this node has a connection to the other one. */
   isLinked(nodeId: string): boolean;
 }
@@ -73,6 +74,7 @@ export class NodeSentinel {
       nodeId: node.id,
       tls: options.tls,
       admission: server.admission,
+      users: server.context.users,
       monitored: () => this.#view.refresh(),
       failOver: (set) => failover.begin(set),
     });
@@ -90,6 +92,7 @@ export class NodeSentinel {
     this.#timers = [
       clock.every(LOOK_MS, () => this.#view.refresh()),
       clock.every(FORMER_CLIENTS_MS, () => this.#checkFormerClients()),
+      clock.every(USERS_MS, () => this.#port.checkUsers()),
     ];
     if (!node.topology.isPlain) logger.warn({}, SHARDED);
   }

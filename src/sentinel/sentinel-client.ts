@@ -1,4 +1,6 @@
 /** One client of the Sentinel port as its commands see it, and the form of those commands. */
+import type { User } from "../execution/access/user.ts";
+import type { Users } from "../execution/access/users.ts";
 import type { ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import type { MonitoredSet } from "./sentinel-view.ts";
@@ -7,6 +9,8 @@ export interface SentinelClient {
   readonly id: number;
   name: string;
   isAuthenticated: boolean;
+  /** The user of the cluster that the client has logged in as; undefined for the port's own `default`, which may do everything. */
+  user: User | undefined;
   /** Whether the connection closes once all replies have been sent. No more commands run. */
   isClosing: boolean;
   /** One byte a character, as are `patterns`. */
@@ -20,6 +24,8 @@ export interface SentinelService {
   readonly port: number;
   /** Empty: none. */
   readonly password: string;
+  /** The users of the data port. Their `default` does not apply here. */
+  readonly users: Pick<Users, "authenticate" | "named" | "lease">;
   readonly redisVersion: string;
   readonly uptimeMs: number;
   readonly clientCount: number;

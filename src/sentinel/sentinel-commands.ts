@@ -2,12 +2,17 @@
  * SENTINEL and its subcommands. An instance has those fields of Redis that apply to a node, in Redis's order: some clients read
  * the first five by position. All values are strings.
  */
+import { UNCONFIRMED } from "../execution/access/users.ts";
+import { COMMANDS } from "../execution/table/command-table.ts";
 import type { ReplyWriter } from "../resp/reply-writer.ts";
 import { replyHelpLines } from "./connection-commands.ts";
 import type { SentinelCommand, SentinelCommands, SentinelContext } from "./sentinel-client.ts";
 import { addressName, type MonitoredSet, type SentinelInstance } from "./sentinel-view.ts";
 
 const NO_SUCH_MASTER = "ERR No such master with that name";
+const NO_RIGHT =
+  "NOPERM this user has no permissions to run the 'sentinel|failover' command: it needs the rule +cluster|failover";
+const CLUSTER_FAILOVER = COMMANDS.find(({ name }) => name === "cluster|failover")!;
 const HELP = [
   "SENTINEL <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
   "CKQUORUM <master-name>",
@@ -34,6 +39,7 @@ const REFUSED = {
   flushconfig: 2,
   "info-cache": -3,
   "is-master-down-by-addr": 6,
+  "is-primary-down-by-addr": 6,
   monitor: 6,
   "pending-scripts": 2,
   remove: 3,
@@ -116,14 +122,14 @@ function masters({ service, reply }: SentinelContext): void {
 
 function masterAddress(context: SentinelContext): void {
   const { reply } = context;
-  const master = namedSet(context)?.master;
-  if (master === undefined) {
+  const address = namedSet(context)?.master;
+  if (address === undefined) {
     reply.nullArray();
     return;
   }
   reply.array(2);
-  reply.bulkString(master.host);
-  reply.bulkString(`${master.port}`);
+  reply.bulkString(address.host);
+  reply.bulkString(`${address.port}`);
 }
 
 /** The members of the set stand for Redis's sentinels, since they elect the writer (cluster/replication/quorum.ts). */
@@ -140,8 +146,16 @@ function checkQuorum({ reply }: SentinelContext, set: MonitoredSet): void {
   else reply.simple(`OK ${count} Quorum and failover authorization can be reached`);
 }
 
-async function failOver({ service, reply }: SentinelContext, set: MonitoredSet): Promise<void> {
-  const problem = await service.failOver(set);
+/** Returns the error for a user of the cluster that may not begin a handover at the data port either. */
+function denialOfFailover({ service, client: { user } }: SentinelContext): string | undefined {
+  if (user === undefined) return undefined;
+  if (!service.users.lease.isCurrent) return UNCONFIRMED;
+  return user.mayCall(CLUSTER_FAILOVER) ? undefined : NO_RIGHT;
+}
+
+async function failOver(context: SentinelContext, set: MonitoredSet): Promise<void> {
+  const { service, reply } = context;
+  const problem = denialOfFailover(context) ?? (await service.failOver(set));
   if (problem === undefined) reply.ok();
   else reply.error(problem);
 }
@@ -151,17 +165,22 @@ function refused([name, arity]: [string, number]): [string, SentinelCommand] {
   return [`sentinel|${name}`, { arity, run: ({ reply }) => reply.error(text) }];
 }
 
+const master = ofMaster(({ reply }, set) => replyFields(reply, masterFields(set)));
 const replicas = ofMaster(({ reply }, set) => replyList(reply, replicaFields(set)));
 
+/** The names with "primary" are Valkey's. */
 export const SENTINEL_SUBCOMMANDS: SentinelCommands = {
   ...Object.fromEntries(Object.entries(REFUSED).map(refused)),
   "sentinel|ckquorum": ofMaster(checkQuorum),
   "sentinel|failover": ofMaster(failOver),
   "sentinel|get-master-addr-by-name": { arity: 3, run: masterAddress },
+  "sentinel|get-primary-addr-by-name": { arity: 3, run: masterAddress },
   "sentinel|help": { arity: 2, run: (context) => replyHelpLines(context, HELP) },
-  "sentinel|master": ofMaster(({ reply }, set) => replyFields(reply, masterFields(set))),
+  "sentinel|master": master,
   "sentinel|masters": { arity: 2, run: masters },
   "sentinel|myid": { arity: 2, run: ({ service, reply }) => reply.bulkString(service.nodeId) },
+  "sentinel|primaries": { arity: 2, run: masters },
+  "sentinel|primary": master,
   "sentinel|replicas": replicas,
   "sentinel|sentinels": ofMaster(({ reply }, set) => replyList(reply, sentinelFields(set))),
   "sentinel|slaves": replicas,

@@ -1,7 +1,7 @@
 /**
  * The Sentinel port: it listens on the addresses of `bind`, admits connections, bounds their memory, and sends them events.
  *
- * It is not the port for data: clients take the kind of server from INFO and HELLO, and send no password of the data here.
+ * It is not the port for data: clients take the kind of server from INFO and HELLO, and `default` has a password of its own.
  */
 
 import type { Socket, SocketListener } from "bun";
@@ -28,7 +28,7 @@ const PROTECTED_REPLY = Buffer.from(
 );
 
 export interface SentinelPortOptions
-  extends Pick<SentinelService, "nodeId" | "monitored" | "failOver"> {
+  extends Pick<SentinelService, "nodeId" | "users" | "monitored" | "failOver"> {
   readonly config: Config;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -74,6 +74,11 @@ export class SentinelPort {
     for (const session of this.#sessions.keys()) session.send(event);
   }
 
+  /** Closes idle connections of changed users. A subscriber would otherwise end just when it needs an event. */
+  checkUsers(): void {
+    for (const session of this.#sessions.keys()) session.checkUser();
+  }
+
   /** Closes all connections. Their clients continue with another node's port. */
   stop(): void {
     for (const listener of this.#listeners) listener.stop(true);
@@ -85,13 +90,14 @@ export class SentinelPort {
   }
 
   #service(): SentinelService {
-    const { config, clock, nodeId, monitored, failOver } = this.#options;
+    const { config, clock, nodeId, users, monitored, failOver } = this.#options;
     const startedMs = clock.monotonicMs();
     const sessions = this.#sessions;
     return {
       nodeId,
       port: config.get("sentinel-port"),
       password: config.get("sentinel-password"),
+      users,
       get redisVersion() {
         return redisVersion(config);
       },

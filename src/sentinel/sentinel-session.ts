@@ -8,6 +8,7 @@
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
+import type { User } from "../execution/access/user.ts";
 import { ReplyWriter } from "../resp/reply-writer.ts";
 import { Request } from "../resp/request.ts";
 import { ParseStatus, RequestParser } from "../resp/request-parser.ts";
@@ -37,6 +38,7 @@ export class SentinelSession implements SentinelClient {
   readonly id: number;
   name = "";
   isAuthenticated: boolean;
+  user: User | undefined = undefined;
   isClosing = false;
   readonly channels = new Set<string>();
   readonly patterns = new Set<string>();
@@ -100,8 +102,15 @@ export class SentinelSession implements SentinelClient {
     this.#socket.terminate();
   }
 
+  /** Ends the connection if its user has been changed or deleted since the login. */
+  checkUser(): void {
+    const { user } = this;
+    if (user !== undefined && this.#host.service.users.named(user.name) !== user) this.kill();
+  }
+
   /** REQUIRES: no reply is half written. */
   send(event: SentinelEvent): void {
+    this.checkUser();
     if (this.isClosing || subscriptionCount(this) === 0) return;
     const isBlocked = this.#reply.length > 0;
     writeEvent(this, this.#reply, event);
@@ -111,6 +120,7 @@ export class SentinelSession implements SentinelClient {
   }
 
   #advance(): void {
+    this.checkUser();
     this.#flush();
     if (!this.#isParked && this.#reply.length === 0) {
       try {

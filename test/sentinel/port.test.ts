@@ -110,6 +110,17 @@ describe("the port", () => {
       );
   });
 
+  test("answers to Valkey's names as to Redis's", async () => {
+    start();
+    for (const words of [`get-master-addr-by-name ${NAME}`, `master ${NAME}`, "masters"]) {
+      const expected = await ask(`SENTINEL ${words}`);
+      expect(expected).toContain("7001");
+      const renamed = words.replace("masters", "primaries").replace(/\bmaster\b/, "primary");
+      expect(await ask(`SENTINEL ${renamed}`)).toBe(expected);
+    }
+    expect(await ask("SENTINEL is-primary-down-by-addr a 1 1 *")).toContain("is not supported");
+  });
+
   test("takes CLIENT SETINFO and QUIT, and does not ask for requirepass", async () => {
     start("--requirepass", "of the data");
     const replies = await askAll(fixture.port, [

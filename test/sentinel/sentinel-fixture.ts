@@ -7,6 +7,7 @@ import { CurrentTopology } from "../../src/cluster/current-topology.ts";
 import { OPERATORS } from "../../src/cluster/endpoint.ts";
 import { type NodeHealth, Topology, type TopologyNode } from "../../src/cluster/topology.ts";
 import { Config } from "../../src/config/config.ts";
+import { Users } from "../../src/execution/access/users.ts";
 import { SentinelPort } from "../../src/sentinel/sentinel-port.ts";
 import { type SentinelEvent, SentinelView } from "../../src/sentinel/sentinel-view.ts";
 import { freePort } from "../support/ports.ts";
@@ -33,6 +34,7 @@ export class SentinelFixture {
   isServed = true;
   files = Number.POSITIVE_INFINITY;
   failOver = (): Promise<string | undefined> => Promise.resolve(undefined);
+  readonly users: Users;
   readonly view: SentinelView;
   readonly sentinel: SentinelPort;
 
@@ -40,6 +42,12 @@ export class SentinelFixture {
   constructor(flags: readonly string[] = []) {
     const argv = ["--bind", "127.0.0.1", "--sentinel-port", `${this.port}`, ...flags];
     this.config = Config.load({ argv, environment: {} });
+    this.users = new Users({
+      config: this.config,
+      clock: this.clock,
+      clients: () => [],
+      warn: () => undefined,
+    });
     const nodeId = "f".repeat(40);
     this.view = new SentinelView({
       audience: () => OPERATORS,
@@ -65,6 +73,7 @@ export class SentinelFixture {
       tls: TlsSetup.open({ config: this.config, clock: new SimulatedClock(Date.now()), logger })
         ?.credentials,
       admission: { takeFile: () => this.#takeFile(), returnFile: () => this.files++ },
+      users: this.users,
       monitored: () => this.view.refresh(),
       failOver: () => this.failOver(),
     });
