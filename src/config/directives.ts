@@ -277,7 +277,7 @@ const CLIENTS = {
   }),
   "notify-keyspace-events": settable("clients", eventClasses(), {
     default: "",
-    help: "Key events that the subscribers of this node get; in a plain cluster CONFIG SET changes it on all nodes. K: on the channel of the key; E: on that of the event. Classes: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, x expired, e evicted, A all of these; n new keys, m misses. Empty: none.",
+    help: "Key events that the subscribers of this node get. K: on the channel of the key; E: on that of the event. Classes: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, x expired, e evicted, A all of these; n new keys, m misses. Empty: none.",
   }),
   "tracking-table-max-keys": settable("clients", integer(UNBOUNDED), {
     default: "1000000",

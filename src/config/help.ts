@@ -1,12 +1,13 @@
 /** Texts for people, made from the directive table: --help and docs/configuration.md. */
 import { type Directive, SECTIONS } from "./directive.ts";
-import { DIRECTIVE_NAMES, DIRECTIVES } from "./directives.ts";
+import { DIRECTIVE_NAMES, DIRECTIVES, type DirectiveName } from "./directives.ts";
 import { REDIS_ALIASES, REDIS_DIRECTIVES, UNSUPPORTED } from "./redis-directives.ts";
+import { SHARED_DIRECTIVES } from "./shared-directives.ts";
 
 const WIDTH = 96;
 const INDENT = "      ";
 
-type Named = readonly [name: string, directive: Directive<unknown>];
+type Named = readonly [name: DirectiveName, directive: Directive<unknown>];
 
 function inSection(section: string): Named[] {
   return DIRECTIVE_NAMES.map((name): Named => [name, DIRECTIVES[name]]).filter(
@@ -91,7 +92,8 @@ const escapeCell = (text: string) => text.replaceAll("|", "\\|");
 
 function tableRow([name, directive]: Named): string {
   const shown = directive.default === "" ? "" : `\`${directive.default}\``;
-  const change = directive.isImmutable ? "no" : "yes";
+  const isShared = SHARED_DIRECTIVES.has(name);
+  const change = directive.isImmutable ? "no" : `yes${isShared ? ", shared" : ""}`;
   const cells = [`\`${name}\``, directive.kind.label, shown, change, directive.help].map(
     escapeCell,
   );
@@ -132,6 +134,7 @@ and from the command line, in this order; the last value counts.
 - An unknown directive ends the start. In the environment it is only a warning, since other programs set variables too.
 - \`CONFIG SET\` changes the directives marked yes, \`CONFIG REWRITE\` writes such changes into the file and leaves its
   other lines as they are. It answers with an error if the environment or the command line will undo one of them.
+- In a plain cluster \`CONFIG SET\` changes the directives marked shared [on all nodes](high-availability.md#config-set).
 
 ${sections.join("\n")}
 ## Redis's other directives

@@ -155,11 +155,35 @@ describe("notify-keyspace-events in a plain cluster", () => {
     await Promise.all(clients.map((each, at) => each.ask(`CONFIG SET ${EVENTS} E${"lsh"[at]}`)));
     expect(new Set(await askEach(`CONFIG GET ${EVENTS}`)).size).toBe(1);
   });
+});
 
-  test("other directives stay with their node", async () => {
-    await (await connect(1)).ask("CONFIG SET slowlog-max-len 7");
-    const values = await askEach("CONFIG GET slowlog-max-len");
-    expect(values.map((each) => each.split(" ")[1])).toEqual(["128", "7", "128"]);
+describe("CONFIG SET in a plain cluster", () => {
+  const POLICY = "maxmemory-policy";
+  afterEach(async () => {
+    await (await connect(0)).ask(`CONFIG SET ${POLICY} noeviction hash-max-listpack-entries 512`);
+  });
+
+  test.each(NODES)("at node %d applies to the commands that the writer runs", async (node) => {
+    const client = await connect(node);
+    const set = `CONFIG SET ${POLICY} allkeys-lfu hash-max-listpack-entries 1`;
+    expect(await client.ask(set, "HSET h a 1 b 2", "OBJECT ENCODING h")).toBe("hashtable");
+    expect(await askEach(`CONFIG GET ${POLICY}`)).toEqual(thrice(`${POLICY} allkeys-lfu`));
+  });
+
+  test("reaches a node that joins later, which keeps the value as the next writer", async () => {
+    await withoutLastNode(async () => {
+      await (await connect(1)).ask("CONFIG SET hash-max-listpack-entries 1");
+      expect(cluster.members[2]!.config.get("hash-max-listpack-entries")).toBe(512);
+    });
+    await allJoined();
+    cluster.elect(0, 2);
+    expect(await (await connect(0)).ask("HSET h a 1 b 2", "OBJECT ENCODING h")).toBe("hashtable");
+  });
+
+  test("leaves the directives of one node with that node", async () => {
+    await (await connect(1)).ask("CONFIG SET maxclients 700");
+    const values = await askEach("CONFIG GET maxclients");
+    expect(values.map((each) => each.split(" ")[1])).toEqual(["10000", "700", "10000"]);
   });
 });
 

@@ -51,7 +51,7 @@ function set(context: CommandContext): void {
   if (setsPassword) server.users.spare(client);
   const error = server.config.set(pairs);
   if (error === undefined && setsPassword) passOnRequirepass(context);
-  // The other nodes take over notify-keyspace-events (routing/pubsub/shared-state.ts).
+  // The other nodes take over the shared directives (routing/pubsub/shared-settings.ts).
   server.broker.holdReplyIfPlain(client);
   if (error === undefined) reply.ok();
   else reply.error(error);

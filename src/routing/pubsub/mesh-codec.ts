@@ -29,6 +29,7 @@
  * Only the nodes of a plain cluster send these (shared-state.ts explains stamps):
  *
  *   setting   listener                           stamp    notify-keyspace-events
+ *   directive listener  1 as a link begins       stamp    name, value and replaced value in hex, divided by spaces; since 0.5
  *   script    listener  2 * flags, + 1 if loaded stamp    text
  *   unscript  listener                           stamp              SCRIPT FLUSH
  *   monitor   listener  1 wanted, 0 no longer                       a client has sent MONITOR
@@ -62,6 +63,7 @@ const ENTRY_TYPES = [
   "line",
   "redirect",
   "gone",
+  "directive",
 ] as const;
 export type MeshEntryType = (typeof ENTRY_TYPES)[number];
 
@@ -79,6 +81,8 @@ export interface MeshEntry extends MeshBody {
   readonly number: number;
   readonly name: string;
 }
+
+export type Tell = (type: MeshEntryType, number: number, name: string, body?: MeshBody) => void;
 
 export function bodyOf(bytes: Buffer): MeshBody {
   return { bytes, start: 0, end: bytes.length };

@@ -165,6 +165,7 @@ export class MeshListeners {
         listener.readerId = undefined;
         break;
       case "setting":
+      case "directive":
       case "script":
       case "unscript":
         this.#users.shared.adopt(entry);
