@@ -8,7 +8,7 @@ import * as path from "node:path";
 import type { Command } from "commander";
 import { overlapProblem } from "../backup/objects/directory-objects.ts";
 import type { ObjectsOptions } from "../backup/objects/open-objects.ts";
-import type { S3ObjectsOptions } from "../backup/objects/s3-bucket.ts";
+import type { S3Encryption, S3ObjectsOptions } from "../backup/objects/s3-bucket.ts";
 import { areKeysPrintable, parseS3Keys } from "../backup/objects/s3-keys.ts";
 import { StartupError } from "../base/errors.ts";
 import { readTextFile } from "../base/text-file.ts";
@@ -35,6 +35,17 @@ const OPTIONS = {
     "<file>",
     "the keys for S3 (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)",
   ],
+  s3Role: [
+    "s3-role",
+    "<yes|no>",
+    "take the keys from AWS's profiles, or the role of this pod, task or instance (default: no)",
+  ],
+  s3Sse: [
+    "s3-sse",
+    "<name>",
+    "the server-side encryption of uploads: AES256, aws:kms or aws:kms:dsse",
+  ],
+  s3KmsId: ["s3-kms-id", "<id>", "the KMS key of that encryption: an ARN, an id or alias/name"],
   s3CaFile: ["s3-ca-file", "<file>", "the authorities of the S3 server's certificate, as PEM"],
   s3Style: ["s3-style", "<style>", "the bucket's place in URLs: auto, path or virtual-host"],
 } as const;
@@ -150,8 +161,19 @@ function s3Options(address: string, settings: Settings): S3ObjectsOptions {
     prefix: folders.map((folder) => `${folder}/`).join(""),
     isVirtualHost,
     keys: s3Keys(address, settings),
+    encryption: s3Encryption(settings),
     authorities: caFile === "" ? undefined : readAuthorities(caFile),
   };
+}
+
+function s3Encryption({ get, prefix }: Settings): S3Encryption | undefined {
+  const kmsId = get("s3-kms-id") || undefined;
+  const algorithm = get("s3-sse") || (kmsId && "aws:kms");
+  if (algorithm === "AES256" && kmsId !== undefined)
+    throw new StartupError(
+      `AES256 takes no KMS key. Give ${prefix}s3-sse aws:kms, or remove ${prefix}s3-kms-id`,
+    );
+  return algorithm === undefined ? undefined : { algorithm, kmsId };
 }
 
 function readFile(what: string, file: string): string {
@@ -176,6 +198,13 @@ function s3Keys(address: string, settings: Settings): S3ObjectsOptions["keys"] {
   const accessKeyId = variable("AWS_ACCESS_KEY_ID");
   const secretAccessKey = variable("AWS_SECRET_ACCESS_KEY");
   const given = settings.get("s3-credentials-file");
+  const { prefix } = settings;
+  if (settings.get("s3-role") === "yes") {
+    if (given === "") return "role";
+    throw new StartupError(
+      `${prefix}s3-role and ${prefix}s3-credentials-file both name the keys for S3. Remove one of them`,
+    );
+  }
   if (given === "" && accessKeyId !== undefined && secretAccessKey !== undefined) {
     const keys = { accessKeyId, secretAccessKey, sessionToken: variable("AWS_SESSION_TOKEN") };
     if (areKeysPrintable(keys)) return keys;
@@ -186,7 +215,7 @@ function s3Keys(address: string, settings: Settings): S3ObjectsOptions["keys"] {
   const name = given || variable("AWS_SHARED_CREDENTIALS_FILE");
   if (name === undefined)
     throw new StartupError(
-      `no keys for ${address}. Give ${settings.prefix}s3-credentials-file, or set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY`,
+      `no keys for ${address}. Give ${prefix}s3-credentials-file, or set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a role on EKS, ECS or EC2, give ${prefix}s3-role yes`,
     );
   const file = { path: path.resolve(name), profile: variable("AWS_PROFILE") };
   const parsed = parseS3Keys(Buffer.from(readFile("the credentials file", file.path)), file);

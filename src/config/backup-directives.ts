@@ -52,6 +52,20 @@ function parseRegion(given: string): Parsed<string> {
   return /^[\w-]*$/.test(given) ? { value: given } : { error: "give a name such as eu-west-1" };
 }
 
+/** The values of the header `x-amz-server-side-encryption`. */
+const SSE_ALGORITHMS = ["AES256", "aws:kms", "aws:kms:dsse"];
+
+function parseSse(given: string): Parsed<string> {
+  const value = ["", ...SSE_ALGORITHMS].find((each) => each.toLowerCase() === given.toLowerCase());
+  if (value !== undefined) return { value };
+  return { error: `give ${SSE_ALGORITHMS.join(", ")}, or "" for the bucket's default` };
+}
+
+/** It goes into a header. */
+function parseKmsId(given: string): Parsed<string> {
+  return /^[!-~]*$/.test(given) ? { value: given } : { error: "give an ARN, an id or alias/name" };
+}
+
 /** A value that may have spaces in it without quotes: `7 days`, `4 GB`. */
 function spaced<T>(label: string, parse: (text: string) => Parsed<T>, format: Kind<T>["format"]) {
   const kind = single(label, parse, format);
@@ -142,6 +156,18 @@ export const BACKUP = {
   "backup-s3-credentials-file": fixed("backup", text("path"), {
     default: "",
     help: "File with the keys for S3, read again when it changes: AWS's credentials file (AWS_PROFILE chooses), its CSV or JSON, or lines that set the variables. Empty: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN, or else AWS_SHARED_CREDENTIALS_FILE.",
+  }),
+  "backup-s3-role": fixed("backup", choice("yes", "no"), {
+    default: "no",
+    help: "Whether AWS's own library finds and renews the keys for S3: from its variables and profiles, or the role of the pod (EKS), task (ECS) or instance (EC2). Only then does dkv ask a metadata service.",
+  }),
+  "backup-s3-sse": fixed("backup", single(SSE_ALGORITHMS.join(" | "), parseSse, String), {
+    default: "",
+    help: "The server-side encryption that each upload asks for, if the bucket's policy demands that. Empty: aws:kms with `backup-s3-kms-id`, or else the bucket's default.",
+  }),
+  "backup-s3-kms-id": fixed("backup", single("ARN, id or alias", parseKmsId, String), {
+    default: "",
+    help: "The KMS key of the server-side encryption. Empty with aws:kms: the key aws/s3.",
   }),
   "backup-s3-ca-file": fixed("backup", text("path"), {
     default: "",

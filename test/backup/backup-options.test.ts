@@ -40,6 +40,7 @@ describe("the directives", () => {
     ["backup-to", "S3://bucket//a/b/", "s3://bucket/a/b"],
     ["backup-to", "file:///mnt/a%20b/", "/mnt/a b"],
     ["backup-to", "/mnt/nas:1", "/mnt/nas:1"],
+    ["backup-s3-sse", "aes256", "AES256"],
     ["backup-s3-endpoint", "s3.example.com:9000/", "https://s3.example.com:9000"],
   ])("%s %s is %s", (name, given, shown) => {
     expect(load(`--${name} ${given}`).getString(name)).toBe(shown);
@@ -54,6 +55,8 @@ describe("the directives", () => {
     ["backup-keep 6m2w", "minutes or months"],
     ["backup-interval 0", "between 10ms and 1d"],
     ["backup-interval 10 parsecs", "give a duration"],
+    ["backup-s3-sse kms", "aws:kms"],
+    ["backup-s3-kms-id ü", "give an ARN"],
     ["backup-rate 50", "with a unit"],
     ["backup-log-max -1", "give a size"],
     ["backup-log-max 0", "0 would keep no log"],
@@ -118,6 +121,26 @@ describe("backupPlace", () => {
     expect(() => optionsOf("bucket --backup-s3-style virtual-host", variables)).toThrow(
       "backup-s3-style path",
     );
+  });
+
+  test("takes a role only if it is asked to, and never beside a file of keys", () => {
+    const line = "--backup-to s3://bucket";
+    expect(() => placeOf(line, { AWS_ROLE_ARN: "made-up" })).toThrow("backup-s3-role yes");
+    expect(placeOf(`${line} --backup-s3-role yes`).objects).toMatchObject({ keys: "role" });
+    expect(() => placeOf(`${line} --backup-s3-role yes --backup-s3-credentials-file /f`)).toThrow(
+      "Remove one of them",
+    );
+  });
+
+  test("takes a KMS key for aws:kms, and refuses one for AES256", () => {
+    const optionsOf = (line: string) => placeOf(`--backup-to s3://bucket ${line}`, KEYS).objects;
+    expect(optionsOf("--backup-s3-kms-id alias/a")).toMatchObject({
+      encryption: { algorithm: "aws:kms", kmsId: "alias/a" },
+    });
+    expect(optionsOf("--backup-s3-sse AES256")).toMatchObject({
+      encryption: { algorithm: "AES256", kmsId: undefined },
+    });
+    expect(() => optionsOf("--backup-s3-sse AES256 --backup-s3-kms-id a")).toThrow("no KMS key");
   });
 
   test("says where keys come from if there are none", () => {

@@ -4,6 +4,7 @@ import * as os from "node:os";
 import * as path from "node:path";
 import { openObjects } from "../../src/backup/objects/open-objects.ts";
 import type { S3ObjectsOptions } from "../../src/backup/objects/s3-bucket.ts";
+import { S3Role } from "../../src/backup/objects/s3-role.ts";
 import { authorization } from "../../src/backup/objects/s3-signature.ts";
 import { SystemClock, type Timer } from "../../src/base/clock.ts";
 import { testCertificates } from "../support/certificates.ts";
@@ -15,16 +16,20 @@ import { failureOf, testObjectContract } from "./object-contract.ts";
 /** Skips the pauses between attempts. A time limit ends only when a test advances the clock. */
 class HastyClock extends SimulatedClock {
   readonly pausesMs: number[] = [];
+  onPause = (): unknown => undefined;
 
   override after(delayMs: number, action: () => void): Timer {
     if (delayMs >= 10_000) return super.after(delayMs, action);
     this.pausesMs.push(delayMs);
+    this.onPause();
     return new SystemClock().after(0, action);
   }
 }
 
 const DATA = Buffer.from("data");
 const STORED = { status: 200, headers: { etag: '"1"' } };
+const MISSING = s3Error(404, "NoSuchKey");
+const EXISTS = s3Error(412, "PreconditionFailed");
 const BUSY = s3Error(503, "SlowDown", "Please reduce your request rate.");
 
 function page(keys: readonly string[], next?: string) {
@@ -39,6 +44,7 @@ describe("S3Objects before a mock", () => {
   let mock: MockS3;
   let clock: HastyClock;
   let requests: MockRequest[];
+  let warnings: string[];
   beforeAll(async () => {
     mock = await MockS3.start();
   });
@@ -46,6 +52,7 @@ describe("S3Objects before a mock", () => {
   beforeEach(() => {
     clock = new HastyClock(Date.now());
     requests = [];
+    warnings = [];
     mock.otherwise = BUSY;
     mock.onRequest = (request) => requests.push(request);
   });
@@ -53,7 +60,7 @@ describe("S3Objects before a mock", () => {
   function open(answers: MockAnswer[], changes: Partial<S3ObjectsOptions> = {}) {
     mock.answers = answers;
     const options = { ...s3Options(mock.endpoint, "p/"), ...changes };
-    return openObjects(options, { clock, random: () => 0.5 });
+    return openObjects(options, { clock, random: () => 0.5, warn: (text) => warnings.push(text) });
   }
 
   test("signs as Bun's client does", async () => {
@@ -121,6 +128,19 @@ describe("S3Objects before a mock", () => {
     expect(message).toContain("no whole answer within 20s");
   });
 
+  test("gives up a role's lookup that hangs, at its time limit and at close", async () => {
+    using _keys = spyOn(S3Role.prototype, "keys").mockReturnValue(new Promise(() => undefined));
+    using forget = spyOn(S3Role.prototype, "forget");
+    const store = open([], { keys: "role" });
+    const late = failureOf(store.get("a"));
+    clock.advance(20_000);
+    expect((await late).message).toContain("role for s3://backups/p: no answer within 20s");
+    expect(forget).toHaveBeenCalledTimes(1);
+    const closed = failureOf(store.get("a"));
+    store.close();
+    expect((await closed).message).toContain("is closed");
+  });
+
   test("close ends a request that is under way", async () => {
     const store = open(["silence"]);
     mock.onRequest = () => store.close();
@@ -161,25 +181,70 @@ describe("S3Objects before a mock", () => {
   });
 
   test("putIfAbsent recognizes its own object after a lost reply", async () => {
-    const exists = s3Error(412, "PreconditionFailed");
     const putAfterLoss = (body: string) =>
-      open([{ status: 500 }, exists, { status: 200, body }]).putIfAbsent("a", DATA);
+      open([MISSING, { status: 500 }, EXISTS, { status: 200, body }]).putIfAbsent("a", DATA);
     expect(await putAfterLoss("data")).toBe(true);
     expect(await putAfterLoss("other")).toBe(false);
   });
 
-  test("putIfAbsent looks first on a server without conditional writes", async () => {
-    const lacking = s3Error(501, "NotImplemented");
-    expect(await open([lacking, s3Error(404, "NoSuchKey"), STORED]).putIfAbsent("a", DATA)).toBe(
-      true,
-    );
-    expect(await open([lacking, { status: 200, body: "1" }]).putIfAbsent("a", DATA)).toBe(false);
-    expect(requests.map(({ method }) => method)).toEqual(["PUT", "GET", "PUT", "PUT", "GET"]);
+  test("putIfAbsent tries the condition once, and neither waits nor warns if it holds", async () => {
+    const store = open([MISSING, STORED, EXISTS, MISSING, STORED, MISSING, EXISTS]);
+    const results = [];
+    for (const name of ["a", "b", "c"]) results.push(await store.putIfAbsent(name, DATA));
+    expect(results).toEqual([true, true, false]);
+    expect([mock.answers, clock.pausesMs, warnings]).toEqual([[], [], []]);
+  });
+
+  describe.each(["ignores", "refuses"])("on a server that %s the condition", (way) => {
+    let stored: Map<string, string>;
+    beforeEach(() => {
+      stored = new Map();
+      mock.onRequest = ({ method, url: { pathname }, headers, body }) => {
+        const found = stored.get(pathname);
+        if (method === "GET") mock.answers = [found ? { status: 200, body: found } : MISSING];
+        else if (way === "refuses" && headers["if-none-match"])
+          mock.answers = [s3Error(501, "NotImplemented")];
+        else {
+          stored.set(pathname, `${body}`);
+          mock.answers = [STORED];
+        }
+      };
+    });
+
+    test("putIfAbsent replaces no object, and warns once", async () => {
+      const store = open([]);
+      for (const name of ["a", "b"]) expect(await store.putIfAbsent(name, DATA)).toBe(true);
+      expect(await open([]).putIfAbsent("a", Buffer.from("late"))).toBe(false);
+      expect([...stored.values()]).toEqual(["data", "data"]);
+      expect(warnings).toEqual([expect.stringContaining("has no conditional writes")]);
+    });
+
+    test("putIfAbsent loses to a racer whose write arrives after its own", async () => {
+      clock.onPause = () => stored.set("/backups/p/a", "the racer's");
+      expect(await open([]).putIfAbsent("a", DATA)).toBe(false);
+    });
+  });
+
+  test("asks for server-side encryption in signed headers of its writes alone", async () => {
+    const encryption = { algorithm: "aws:kms", kmsId: "alias/made-up" };
+    const store = open([MISSING, STORED, EXISTS, STORED, page([]), STORED], { encryption });
+    await store.putIfAbsent("a", DATA);
+    await store.put("a", DATA);
+    await store.list("");
+    await store.delete("a");
+    const name = "x-amz-server-side-encryption";
+    for (const { method, headers } of requests) {
+      const sent = [headers[name], headers[`${name}-aws-kms-key-id`]];
+      expect(sent).toEqual(method === "PUT" ? Object.values(encryption) : [undefined, undefined]);
+      expect(headers["authorization"]!.includes(name)).toBe(method === "PUT");
+    }
   });
 
   test.each([
     [s3Error(404, "NoSuchBucket"), "Create the bucket"],
     [s3Error(403, "AccessDenied"), "s3:ListBucket"],
+    [s3Error(403, "AccessDenied"), "backup-s3-sse"],
+    [s3Error(400, "KMS.DisabledException"), "Check the KMS key"],
     [
       s3Error(403, "SignatureDoesNotMatch", `${S3_KEYS.secretAccessKey}?`),
       "(***?). Check the keys",

@@ -182,6 +182,8 @@ test.each<[object, string]>([
   [{ backup: { ...on, s3: S3 } }, "set backup.keySecret"],
   [{ backup: { ...on, s3: S3, keySecret: "key", encrypt: false } }, "Remove one of them"],
   [{ backup: { ...on, s3: { url: S3.url } } }, "Set backup.s3.credentialsSecret"],
+  [{ backup: { ...on, s3: { ...S3, role: true } } }, "both name the keys"],
+  [{ backup: { ...on, s3: { ...S3, sse: "AES256", kmsId: "a" } } }, "takes no KMS key"],
   [{ backup: { s3: S3 } }, "Set backup.enabled=true"],
   [{ config: { maxmemory: "1gb" } }, "use resources.limits.memory"],
   [{ config: { "write-quorum": 1 } }, "does not take write-quorum"],
@@ -200,6 +202,22 @@ test.each([
     roles === 0,
   );
   expect(await render("ClusterRole", {}, version)).toHaveLength(roles);
+});
+
+test("a backup with a role has the account's annotation and the directives, and no file of keys", async () => {
+  const annotations = { "eks.amazonaws.com/role-arn": "arn:aws:iam::111122223333:role/made-up" };
+  const s3 = { url: S3.url, role: true, sse: "aws:kms", kmsId: "alias/made-up" };
+  const values = { serviceAccount: { annotations }, backup: { ...on, keySecret: "key", s3 } };
+  const [account] = await render("ServiceAccount", values);
+  expect(account!.metadata).toMatchObject({ name: "db-dkv", annotations });
+  const words = ["install", "db", CHART, "-n", "strict", "--dry-run=server"];
+  const output = await outputOf(plane.helm(words, values));
+  const variables = [...output.matchAll(/DKV_BACKUP_S3_(\w+), value: "(.*?)"/g)];
+  expect(Object.fromEntries(variables.map(([, name, value]) => [name, value]))).toEqual({
+    ROLE: "yes",
+    SSE: "aws:kms",
+    KMS_ID: "alias/made-up",
+  });
 });
 
 const TLS = { tls: { ...on, existingSecret: "a" } };

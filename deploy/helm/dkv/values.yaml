@@ -136,6 +136,11 @@ backup:
     endpoint: ""
     # A Secret whose key `credentials` is AWS's credentials file.
     credentialsSecret: ""
+    # true: the keys are those of the pod's role, by EKS Pod Identity or by serviceAccount.annotations.
+    role: false
+    # For a bucket whose policy demands it: AES256, aws:kms or aws:kms:dsse, and the KMS key's ARN.
+    sse: ""
+    kmsId: ""
     # A Secret whose key `ca.crt` is the authority of a private endpoint.
     caSecret: ""
   # A PersistentVolumeClaim. All nodes of a cluster mount it, so it needs ReadWriteMany there.
@@ -219,6 +224,10 @@ securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: { drop: [ALL] }
+
+# The nodes' account. For IRSA: { eks.amazonaws.com/role-arn: "arn:aws:iam::…" }, with backup.s3.role.
+serviceAccount:
+  annotations: {}
 
 # For the nodes' pods.
 podLabels: {}

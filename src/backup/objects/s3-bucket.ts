@@ -11,12 +11,22 @@ import { parseS3Keys, type S3Keys, type S3KeysFile } from "./s3-keys.ts";
 import {
   AWAY_ADVICE,
   ENDPOINT_ADVICE,
+  isAboutKeys,
+  ROLE_ADVICE,
   type S3Reply,
   type S3Trouble,
   troubleOf,
   troubleOfFetch,
 } from "./s3-replies.ts";
+import { S3Role } from "./s3-role.ts";
 import { authorization, canonicalQuery, encodeForS3, signatureTime } from "./s3-signature.ts";
+
+export interface S3Encryption {
+  /** As its header has it: `AES256`, `aws:kms`. */
+  readonly algorithm: string;
+  /** Undefined for S3's own key. */
+  readonly kmsId: string | undefined;
+}
 
 export interface S3ObjectsOptions {
   readonly kind: "s3";
@@ -27,8 +37,10 @@ export interface S3ObjectsOptions {
   /** Stands before all names: "", or folders with a slash at the end. */
   readonly prefix: string;
   readonly isVirtualHost: boolean;
-  /** Secret: never log these options. */
-  readonly keys: S3Keys | S3KeysFile;
+  /** Secret: never log these options. "role": those that AWS's library finds. */
+  readonly keys: S3Keys | S3KeysFile | "role";
+  /** How the server is to encrypt each object; undefined for the bucket's default. */
+  readonly encryption?: S3Encryption | undefined;
   /** PEM; undefined for the public authorities. */
   readonly authorities?: string | undefined;
 }
@@ -38,6 +50,8 @@ export interface S3Parts {
   readonly disk: Pick<AsyncDisk, "read">;
   readonly clock: Clock;
   random(): number;
+  /** Called with a sentence for the operator's log. */
+  warn(text: string): void;
 }
 
 export interface S3Request<T> {
@@ -72,6 +86,7 @@ export class S3Bucket {
   readonly #base: string;
   /** Ends a request or a pause that is under way. */
   readonly #stops = new Set<() => void>();
+  readonly #role: S3Role;
   /** The last keys that the credentials file has held. */
   #fileKeys: S3Keys | undefined = undefined;
   #isClosed = false;
@@ -81,6 +96,7 @@ export class S3Bucket {
     this.address = `s3://${bucket}/${prefix}`.slice(0, -1);
     this.#options = options;
     this.#parts = parts;
+    this.#role = new S3Role(options.region, parts.warn);
     this.#base = isVirtualHost ? endpoint.replace("://", `://${bucket}.`) : `${endpoint}/${bucket}`;
   }
 
@@ -95,10 +111,10 @@ export class S3Bucket {
       const result = "status" in reply ? request.accept(reply, attempt > 1) : undefined;
       if (result !== undefined) return result;
       if (this.#isClosed) throw closedStore(this.address);
-      const trouble = "status" in reply ? this.#troubleOf(reply, keys) : reply;
+      const trouble = "status" in reply ? this.#troubleOf(reply, keys, attempt) : reply;
       if (trouble.kind === "refused" || attempt === ATTEMPTS_MAX || clock.monotonicMs() >= endMs)
         throw this.errorOf(request.what, trouble);
-      await this.#pause(FIRST_PAUSE_MS * 2 ** (attempt - 1) * (1 - random() / 2));
+      await this.pause(FIRST_PAUSE_MS * 2 ** (attempt - 1) * (1 - random() / 2));
     }
   }
 
@@ -107,22 +123,51 @@ export class S3Bucket {
     return new ObjectStoreError(kind, `cannot ${what} in ${place}: ${cause}. ${advice}`);
   }
 
+  /** Resolves after the delay, or at close(). */
+  async pause(delayMs: number): Promise<void> {
+    if (!this.#isClosed) await this.#wait(delayMs).ended;
+  }
+
   close(): void {
     this.#isClosed = true;
     for (const stop of this.#stops) stop();
   }
 
-  #troubleOf(reply: S3Reply, { secretAccessKey, sessionToken }: S3Keys): S3Trouble {
+  #troubleOf(
+    reply: S3Reply,
+    { secretAccessKey, sessionToken }: S3Keys,
+    attempt: number,
+  ): S3Trouble {
     if (reply.status < 300)
       return { kind: "away", cause: "the reply is cut or not S3's", advice: ENDPOINT_ADVICE };
     const secrets = sessionToken ? [secretAccessKey, sessionToken] : [secretAccessKey];
-    return troubleOf(reply, this.#options.region, secrets);
+    const trouble = troubleOf(reply, this.#options.region, secrets);
+    if (this.#options.keys !== "role" || !isAboutKeys(reply)) return trouble;
+    // A role's keys may be revoked, or expire early by this machine's clock. The next attempt has new ones.
+    this.#role.forget();
+    return { kind: attempt === 1 ? "away" : "refused", cause: trouble.cause, advice: ROLE_ADVICE };
+  }
+
+  async #keys(): Promise<S3Keys> {
+    const { keys } = this.#options;
+    if (this.#isClosed) throw closedStore(this.address);
+    if (keys === "role") return await this.#keysOfRole();
+    return "path" in keys ? await this.#keysOfFile(keys) : keys;
+  }
+
+  async #keysOfRole(): Promise<S3Keys> {
+    const limit = this.#wait(ANSWER_MS_MAX);
+    const keys = await Promise.race([this.#role.keys(), limit.ended]).finally(limit.stop);
+    if (typeof keys === "object") return keys;
+    if (this.#isClosed) throw closedStore(this.address);
+    if (keys === undefined) this.#role.forget();
+    const reason = keys ?? `no answer within ${formatDuration(ANSWER_MS_MAX)}`;
+    const problem = `no keys of a role for ${this.address}: ${reason}`;
+    throw new ObjectStoreError("away", `${problem}. ${ROLE_ADVICE}`);
   }
 
   /** Reads the file for each request. While another program replaces it, the keys before stay in use. */
-  async #keys(): Promise<S3Keys> {
-    const { keys } = this.#options;
-    if (!("path" in keys)) return keys;
+  async #keysOfFile(keys: S3KeysFile): Promise<S3Keys> {
     const parsed = await this.#parts.disk.read(keys.path, KEYS_FILE_BYTES_MAX).then(
       (bytes) => parseS3Keys(bytes, keys),
       ({ code }) => `cannot read the credentials file ${keys.path} (${code}). Check its path`,
@@ -132,16 +177,16 @@ export class S3Bucket {
     throw new ObjectStoreError("refused", `no keys for ${this.address}: ${parsed}`);
   }
 
-  #pause(delayMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const stop = (): void => {
-        timer.cancel();
-        this.#stops.delete(stop);
-        resolve();
-      };
-      const timer = this.#parts.clock.after(delayMs, stop);
-      this.#stops.add(stop);
-    });
+  #wait(delayMs: number): { ended: Promise<undefined>; stop(): void } {
+    const { promise: ended, resolve } = Promise.withResolvers<undefined>();
+    const stop = (): void => {
+      timer.cancel();
+      this.#stops.delete(stop);
+      resolve(undefined);
+    };
+    const timer = this.#parts.clock.after(delayMs, stop);
+    this.#stops.add(stop);
+    return { ended, stop };
   }
 
   #sign(request: S3Request<unknown>, keys: S3Keys): { url: URL; headers: Record<string, string> } {
@@ -149,8 +194,12 @@ export class S3Bucket {
     const key = name === undefined ? "" : `/${this.#options.prefix}${name}`;
     const url = new URL(this.#base + key.split("/").map(encodeForS3).join("/"));
     url.search = canonicalQuery(query);
+    // S3 refuses a read that has these headers.
+    const { algorithm, kmsId } = (method === "PUT" && this.#options.encryption) || {};
     const headers: Record<string, string> = {
       ...request.headers,
+      ...(algorithm && { "x-amz-server-side-encryption": algorithm }),
+      ...(kmsId && { "x-amz-server-side-encryption-aws-kms-key-id": kmsId }),
       host: url.host,
       "x-amz-date": signatureTime(this.#parts.clock.wallMs()),
       // The signed Content-MD5 covers the body.

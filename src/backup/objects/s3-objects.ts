@@ -20,6 +20,8 @@ const PAGE_BYTES_MAX = 8 * MIB;
 const NOTICE_BYTES_MAX = MIB;
 const PAGE_KEYS_MAX = 1000;
 const LISTING_MS_MAX = 15 * 60_000;
+/** Covers two writes of one name at a server that takes one a second, with their repeats. */
+const RACE_MS = 5000;
 
 const isNoSuchKey = (reply: S3Reply) => reply.status === 404 && errorCodeOf(reply) === "NoSuchKey";
 /** A web server that answers 200 to everything sends no ETag for a PUT. */
@@ -34,12 +36,17 @@ export class S3Objects implements ObjectStore {
   readonly #bucket: S3Bucket;
   readonly #prefix: string;
   readonly #clock: Clock;
+  readonly #warn: (text: string) => void;
+  /** Whether the server refuses to replace an object under `If-None-Match`; undefined until that has been tried. */
+  #hasConditions: boolean | undefined = undefined;
+  #hasWarned = false;
 
   constructor(options: S3ObjectsOptions, parts: S3Parts) {
     this.#bucket = new S3Bucket(options, parts);
     this.address = this.#bucket.address;
     this.#prefix = options.prefix;
     this.#clock = parts.clock;
+    this.#warn = parts.warn;
   }
 
   async put(name: string, bytes: Uint8Array): Promise<void> {
@@ -49,9 +56,33 @@ export class S3Objects implements ObjectStore {
     });
   }
 
-  /** On a server without conditional writes, two machines that race may both succeed. */
+  /**
+   * Some servers refuse the condition, and some ignore it and answer 200. So this reads first, and repeats its first write to see
+   * whether that is refused. Without the condition, racers wait and read again: the last write wins, unless it is slower than the wait.
+   */
   async putIfAbsent(name: string, bytes: Uint8Array): Promise<boolean> {
-    const outcome = await this.#bucket.send({
+    if ((await this.#find(name)) !== undefined) return false;
+    const outcome = await this.#putNew(name, bytes);
+    if (outcome === "exists") return false;
+    if (outcome === "stored") {
+      this.#hasConditions ??= (await this.#putNew(name, bytes)) !== "stored";
+      if (this.#hasConditions) return true;
+    }
+    if (outcome === "unsupported") await this.put(name, bytes);
+    if (outcome !== "perhaps own") await this.#awaitRacers();
+    return (await this.get(name)).equals(bytes);
+  }
+
+  #find(name: string): Promise<Buffer | undefined> {
+    return this.get(name).catch((error) => {
+      if (!isMissingObject(error)) throw error;
+      return undefined;
+    });
+  }
+
+  /** "perhaps own": an earlier attempt may have stored it and lost its reply. */
+  #putNew(name: string, bytes: Uint8Array) {
+    return this.#bucket.send({
       ...putRequest(name, bytes),
       headers: { "if-none-match": "*" },
       accept(reply, isRepeat) {
@@ -60,14 +91,15 @@ export class S3Objects implements ObjectStore {
         return isStored(reply) ? "stored" : undefined;
       },
     });
-    if (outcome === "stored" || outcome === "exists") return outcome === "stored";
-    const found = await this.get(name).catch((error) => {
-      if (!isMissingObject(error)) throw error;
-    });
-    // An earlier attempt may have stored it and lost its reply.
-    if (found !== undefined) return outcome === "perhaps own" && found.equals(bytes);
-    await this.put(name, bytes);
-    return true;
+  }
+
+  #awaitRacers(): Promise<void> {
+    if (!this.#hasWarned)
+      this.#warn(
+        `the server of ${this.address} has no conditional writes, so nodes that begin a repository together may replace each other's key. Run dkv backup verify once all nodes have started`,
+      );
+    this.#hasWarned = true;
+    return this.#bucket.pause(RACE_MS);
   }
 
   async get(name: string, bytesMax?: number): Promise<Buffer> {

@@ -70,6 +70,10 @@ export const ENDPOINT_ADVICE = "Check that the S3 endpoint is the URL of the ser
 export const AWAY_ADVICE = "Check the S3 endpoint, the network and the server";
 const KEYS_ADVICE = "Check the keys in the credentials file or the AWS_* variables";
 const TOKEN_ADVICE = "Renew the keys; dkv reads a credentials file again without a restart";
+export const ROLE_ADVICE =
+  "Check that this pod, task or instance has a role, and that it reaches STS or its metadata service";
+const KMS_ADVICE =
+  "Check the KMS key, and allow these keys kms:GenerateDataKey and kms:Decrypt on it";
 
 const ADVICE: Record<string, string> = {
   NoSuchBucket: "Create the bucket, or correct its name",
@@ -81,14 +85,21 @@ const ADVICE: Record<string, string> = {
   TokenRefreshRequired: TOKEN_ADVICE,
   RequestTimeTooSkewed: "Set this machine's clock",
   AccessDenied:
-    "Allow these keys s3:ListBucket, s3:GetObject, s3:PutObject and, for pruning, s3:DeleteObject",
+    "Allow these keys s3:ListBucket, s3:GetObject, s3:PutObject and, for pruning, s3:DeleteObject; with KMS also kms:GenerateDataKey and kms:Decrypt. If the bucket's policy demands encryption, set backup-s3-sse (for a tool: --s3-sse)",
   InvalidObjectState: "Bring the object back from its archive storage class",
   AuthorizationHeaderMalformed: "Check the S3 region",
   PermanentRedirect: "Check the S3 region and endpoint",
 };
 
+/** Returns true if the server does not take the keys themselves, whatever their rights. */
+export function isAboutKeys(reply: S3Reply): boolean {
+  const advice = ADVICE[errorCodeOf(reply)];
+  return advice === KEYS_ADVICE || advice === TOKEN_ADVICE;
+}
+
 /** Errors below 500 that a repeat may cure. */
-const PASSING = /^(RequestTimeout|BadDigest|IncompleteBody|SlowDown|OperationAborted|Conditional)/;
+const PASSING =
+  /^(RequestTimeout|BadDigest|IncompleteBody|SlowDown|OperationAborted|Conditional|KMS\.Throttling)/;
 const MESSAGE_LENGTH_MAX = 200;
 
 /** Describes a reply that is no success. A server may echo the request, so `secrets` are removed from its words. */
@@ -108,6 +119,7 @@ export function troubleOf(reply: S3Reply, region: string, secrets: readonly stri
   const actual = headers.get("x-amz-bucket-region") ?? textOf(root?.["Region"]);
   if (/^[\w-]{1,40}$/.test(actual) && actual !== region && status <= 400)
     return { kind: "refused", cause, advice: `Set the S3 region to ${actual}` };
+  if (code.startsWith("KMS.")) return { kind: "refused", cause, advice: KMS_ADVICE };
   const fallback = code === "" ? ENDPOINT_ADVICE : "Check the bucket's settings";
   return { kind: "refused", cause, advice: Object.hasOwn(ADVICE, code) ? ADVICE[code]! : fallback };
 }

@@ -94,8 +94,13 @@ There is no alarm {{ . }}. Give metrics.prometheusRule.disabled names of files/a
 {{- if eq (empty .s3.url) (empty .existingClaim) }}
 The backup needs one repository. Set either backup.s3.url or backup.existingClaim.
 {{- end }}
-{{- if and .s3.url (not .s3.credentialsSecret) (not (contains "\"AWS_" (toJson $v.extraEnv))) }}
-dkv needs keys for S3, and takes no role from the cloud. Set backup.s3.credentialsSecret, or AWS's variables in extraEnv.
+{{- if and .s3.url (not .s3.credentialsSecret) (not .s3.role) (not (contains "\"AWS_" (toJson $v.extraEnv))) }}
+dkv needs keys for S3. Set backup.s3.credentialsSecret, or backup.s3.role=true for the pod's role, or AWS's variables in extraEnv.
+{{- else if and .s3.role .s3.credentialsSecret }}
+backup.s3.role and backup.s3.credentialsSecret both name the keys for S3. Remove one of them.
+{{- end }}
+{{- if and .s3.kmsId (eq (toString .s3.sse) "AES256") }}
+AES256 takes no KMS key. Set backup.s3.sse=aws:kms, or remove backup.s3.kmsId.
 {{- end }}
 {{- if and .encrypt (not .keySecret) }}
 The backup needs a key. Make a Secret whose `key` is the output of `openssl rand -hex 32`, keep a copy elsewhere, and set backup.keySecret. Or set backup.encrypt=false.

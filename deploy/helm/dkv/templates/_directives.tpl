@@ -82,6 +82,15 @@ backup-s3-endpoint: {{ quote .s3.endpoint }}
 {{- if .s3.credentialsSecret }}
 backup-s3-credentials-file: /run/secrets/s3/credentials
 {{- end }}
+{{- if .s3.role }}
+backup-s3-role: "yes"
+{{- end }}
+{{- if .s3.sse }}
+backup-s3-sse: {{ quote .s3.sse }}
+{{- end }}
+{{- if .s3.kmsId }}
+backup-s3-kms-id: {{ quote .s3.kmsId }}
+{{- end }}
 {{- if .s3.caSecret }}
 backup-s3-ca-file: /run/secrets/s3-authority/ca.crt
 {{- end }}

@@ -1,6 +1,9 @@
 apiVersion: v1
 kind: ServiceAccount
 metadata: {{- include "dkv.metadata" (list . "" "node") | nindent 2 }}
+  {{- with (.Values.serviceAccount).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 automountServiceAccountToken: false
 {{- if eq (include "dkv.zoneSource" .) "nodeLookup" }}
 {{- /* These two objects are in no namespace, so their name has it. */}}
