@@ -99,7 +99,7 @@ export abstract class Client {
   abstract readonly reply: ReplyWriter;
   abstract readonly outbox: ReplyQueue;
   /** Slow work of the current command. */
-  readonly work = new UnitWork();
+  readonly work = new UnitWork(() => this.transaction?.place ?? 0);
   /** Address and port, as Redis prints them. */
   abstract readonly address: string;
   /** Time of the connection on the monotonic clock. */

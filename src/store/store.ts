@@ -425,9 +425,12 @@ export class Store {
     return this.hold.isTaken && this.#parts.lsm.pace.isUrgent === undefined;
   }
 
-  /** Whether the open unit is held, and should do slow work at once where it can, instead of calling prepare() once more. */
+  /**
+   * Whether the running command should do slow work at once where it can, instead of calling prepare(): its unit is held and has
+   * waited often, or its script would not come back for the result.
+   */
   get hasWaitedEnough(): boolean {
-    return this.work.next >= HELD_PREPARED_MAX && this.hold.isTaken;
+    return (this.work.next >= HELD_PREPARED_MAX && this.hold.isTaken) || this.work.hasStrayed;
   }
 
   /** `work` holds the results of prepare() from earlier runs of this unit. */
@@ -470,18 +473,20 @@ export class Store {
    * Returns the result of slow work without blocking other clients. The first run of the unit starts the work and is
    * interrupted; the next run gets the result. The work may see data of any moment between the two runs.
    *
-   * A later run may find other values and ask for other work. `kind` keeps it from getting the wrong result.
+   * Only a command with the same arguments gets the result. It may find other data in a later run, and ask for other work: `kind`
+   * has to tell that apart. `before` is called if the work is to start, while the data is still as this run has seen it.
    */
-  prepare<T>(start: () => Promise<T>, kind = ""): T {
+  prepare<T>(start: () => Promise<T>, kind = "", before?: () => void): T {
     const work = this.work;
-    const prepared = work.results[work.next];
-    if (prepared !== undefined && prepared.kind === kind) {
-      work.next++;
-      if (prepared.value instanceof Refusal) throw prepared.value;
-      return prepared.value as T;
+    if (work.hasPrepared(kind)) {
+      const value = work.take();
+      if (value instanceof Refusal) throw value;
+      return value as T;
     }
-    work.dropRest();
+    work.expectResult();
+    before?.();
     const { space } = this;
+    const { call } = work;
     // Start later: the work runs units of its own, and this unit has not been taken back yet.
     work.pending = Promise.resolve()
       .then(() => {
@@ -489,7 +494,7 @@ export class Store {
         return start();
       })
       .catch((error) => this.boundary.refusalOf(error, work.source))
-      .then((value) => ({ kind, value }));
+      .then((value) => ({ call, kind, value }));
     throw PREPARING;
   }
 

@@ -21,7 +21,7 @@ import { audienceOf, type ClusterContext } from "../../execution/cluster-context
 import { echoed } from "../../execution/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { COMMANDS, commandNamed } from "../../execution/table/command-table.ts";
-import { POSITIONS, type ScanPage } from "../../store/keyspace/scan.ts";
+import { POSITIONS } from "../../store/keyspace/scan.ts";
 import type { Store } from "../../store/store.ts";
 import { replyHelp } from "../shared/help.ts";
 import {
@@ -94,13 +94,16 @@ function countKeysInSlot(context: CommandContext): void {
     return;
   }
   // The store counts the keys of a slot only, which has 16 key slots.
-  const count = store.prepare(() => countKeysOf(store, keySlot), `count of slot ${keySlot}`);
+  const count =
+    client.transaction === undefined
+      ? store.prepare(() => countKeysOf(store, keySlot), `count of slot ${keySlot}`)
+      : keysNow(store, keySlot).reduce((sum) => sum + 1, 0);
   store.tagNewest();
   reply.integer(count);
 }
 
 function getKeysInSlot(context: CommandContext): void {
-  const { store, request, reply } = context;
+  const { store, client, request, reply } = context;
   const count = integerArgument(request, 3);
   if (Number.isNaN(integerArgument(request, 2)) || Number.isNaN(count)) {
     reply.error(NOT_AN_INTEGER);
@@ -113,28 +116,53 @@ function getKeysInSlot(context: CommandContext): void {
     reply.error(invalid);
     return;
   }
-  const keys = store.prepare(() => keysOfSlot(store, slot, count), `slot ${slot}`);
+  const keys =
+    client.transaction === undefined
+      ? store.prepare(() => keysOfSlot(store, slot, count), `slot ${slot}`)
+      : keysNow(store, slot).take(count).toArray();
   store.tagNewest();
   reply.array(keys.length);
   for (const key of keys) reply.bulkBytes(key);
 }
 
+interface SlotPage {
+  readonly keys: Buffer[];
+  /** Undefined after the last page. */
+  readonly next: number | undefined;
+}
+
+/** Returns a page of the keys of a key slot; without `cursor` the first one. REQUIRES: a unit is open. */
+function pageOf(store: Store, keySlot: number, pageKeys: number, cursor?: number): SlotPage {
+  const { slotHash } = store;
+  const start = slotOfKeySlot(keySlot, slotHash) * SLOT_POSITIONS;
+  const { keys, next } = store.keyspace.scan(cursor ?? start, pageKeys);
+  return {
+    keys: keys
+      .map(({ key }) => key)
+      .filter((key) => keySlotOf(key, 0, key.length, slotHash) === keySlot),
+    next: next === 0 || next >= start + SLOT_POSITIONS ? undefined : next,
+  };
+}
+
+/** Yields the keys of a key slot within the open unit: a transaction or a script has to see its own writes. */
+function* keysNow(store: Store, keySlot: number): Generator<Buffer> {
+  let page: SlotPage | undefined;
+  do {
+    page = pageOf(store, keySlot, PAGE_KEYS, page?.next);
+    yield* page.keys;
+  } while (page.next !== undefined);
+}
+
 /** Yields the keys of a key slot, one page in each turn of the event loop. */
 async function* pagesOf(store: Store, keySlot: number, pageKeys: number): AsyncGenerator<Buffer[]> {
-  const { slotHash } = store;
-  const slot = slotOfKeySlot(keySlot, slotHash);
-  const end = (slot + 1) * SLOT_POSITIONS;
-  let cursor = slot * SLOT_POSITIONS;
-  while (cursor < end) {
-    let page: ScanPage = { next: 0, keys: [] };
+  let page: SlotPage = { keys: [], next: undefined };
+  for (;;) {
+    const cursor = page.next;
     await store.runUnit(() => {
-      page = store.keyspace.scan(cursor, pageKeys);
+      page = pageOf(store, keySlot, pageKeys, cursor);
     });
-    yield page.keys
-      .map(({ key }) => key)
-      .filter((key) => keySlotOf(key, 0, key.length, slotHash) === keySlot);
-    if (page.next === 0) return;
-    cursor = page.next;
+    yield page.keys;
+    if (page.next === undefined) return;
     await store.nextTurn();
   }
 }

@@ -4,6 +4,7 @@
  */
 
 import { SlabWriter } from "../../base/slab-pool.ts";
+import { digestOfRequest } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import { bulkOf, ELEMENT_BYTES } from "../../store/jobs/copy.ts";
@@ -18,13 +19,9 @@ export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
   Buffer.from(request.bytes.subarray(request.starts[index]!, request.ends[index]!));
 
 /** Returns the result of a job for the current command. Collections that the command has opened are not valid afterwards. */
-export function runJob<T>({ store, client, request }: CommandContext, plan: JobPlan<T>): T {
-  const name = (): string => {
-    let hash = 0n;
-    for (let index = 0; index < request.count; index++)
-      for (const piece of request.pieces(index)) hash = Bun.hash.xxHash64(piece, hash);
-    return `${hash}`;
-  };
+export function runJob<T>(context: CommandContext, plan: JobPlan<T>): T {
+  const { store, client, request, reply } = context;
+  const name = (): string => `${reply.protocol} ${digestOfRequest(request)}`;
   return store.jobs.run(plan, { name, isGone: () => client.isClosed });
 }
 

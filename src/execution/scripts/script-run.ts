@@ -16,6 +16,7 @@ import { Tick } from "../../scripting/lua-module.ts";
 import type { Invocation, ScriptHost } from "../../scripting/script.ts";
 import { refuse } from "../access/denials.ts";
 import type { User } from "../access/user.ts";
+import { digestOfRequest } from "../arguments.ts";
 import { type Executor, TAKES_LONG } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
 import { PLAIN_SLOT } from "../router.ts";
@@ -229,9 +230,11 @@ export class ScriptRun implements ScriptHost {
     if (this.#database !== database) this.#select(this.#database);
     this.#server.store.collections.release();
     try {
+      client.work.beginScriptCall(this.#nameCall);
       this.#executor.call(client, this.#executor.handlers[spec.id]!, start);
       this.#database = client.database;
     } finally {
+      client.work.endScriptCall();
       client.request = ownRequest;
       client.transaction = transaction;
       reply.protocol = ownProtocol;
@@ -245,6 +248,11 @@ export class ScriptRun implements ScriptHost {
     reply.length = start;
     return reply.buffer;
   }
+
+  readonly #nameCall = (): string => {
+    const { reply, request } = this.#client;
+    return `${this.#database} ${reply.protocol} ${digestOfRequest(request)}`;
+  };
 
   #select(database: number): void {
     this.#client.database = database;

@@ -56,7 +56,7 @@ export interface JobsParts extends JobParts {
       readonly changeRefusal: string | undefined;
       logRoom(bytes: number): Promise<void>;
     };
-    prepare<T>(start: () => Promise<T>, kind: string): T;
+    prepare<T>(start: () => Promise<T>, kind: string, before: () => void): T;
     runUnit(action: () => void): Promise<void>;
     nextTurn(): Promise<void>;
   };
@@ -101,17 +101,19 @@ export class Jobs {
     const attemptsMax = store.replica === undefined ? ATTEMPTS_MAX : REPLICA_ATTEMPTS_MAX;
     let last: Attempt<T> | undefined;
     for (let count = 0; count < attemptsMax; count++) {
-      const work = this.#parts.work();
+      let next: Attempt<T>;
       // The attempt begins now: the plan rests on what this run of the unit has seen.
-      const next = work.hasPrepared(KIND) ? undefined : this.#begin(plan, name, last);
-      last = store.prepare(() => this.#runInTurns(next!, plan, caller), KIND);
+      const begin = (): void => {
+        next = this.#begin(plan, name, last);
+      };
+      last = store.prepare(() => this.#runInTurns(next, plan, caller), KIND, begin);
       if (last.guard.isBroken || last.name !== name) {
         last.abandon();
         continue;
       }
       values.guards.use(last.guard);
       records.tagNewest();
-      work.own(last.job.slabs.splice(0), true);
+      this.#parts.work().own(last.job.slabs.splice(0), true);
       if (last.outcome instanceof CommandError) throw last.outcome;
       return last.outcome!.value;
     }

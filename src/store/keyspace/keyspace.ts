@@ -8,6 +8,8 @@ import type { KeyScan, ScanPage } from "./scan.ts";
 
 /** Most marks that DBSIZE resolves at once; the Worker resolves more of them. */
 const INLINE_MARKS_MAX = 256;
+/** RANDOMKEY searches within its unit after so many searches in turns have found a key that was then deleted. */
+const SEARCHES_MAX = 8;
 
 /** What the keyspace needs of the store. */
 interface KeyspaceHost {
@@ -120,7 +122,9 @@ export class Keyspace {
     this.noteExpired();
     if (key !== undefined || next === 0) return key;
     // Rare: tables still hold thousands of deleted or expired keys in a row.
-    for (;;) {
+    for (let count = 0; count < SEARCHES_MAX; count++) {
+      // A search in turns does not see the writes of this unit.
+      if (this.#records.hasWrites || this.#store.hasWaitedEnough) break;
       const later = this.#store.prepare(
         () => this.#firstKeyFrom(next),
         `randomkey ${this.#records.space}`,
@@ -129,6 +133,14 @@ export class Keyspace {
       this.#records.select(later, 0, later.length);
       if (this.#store.findAny()) return later;
     }
+    return this.#firstKeyNow(next) ?? this.#firstKeyNow(0);
+  }
+
+  #firstKeyNow(cursor: number): Buffer | undefined {
+    let page: ScanPage = { next: cursor, keys: [] };
+    do page = this.scan(page.next, 1);
+    while (page.keys.length === 0 && page.next !== 0);
+    return page.keys[0]?.key;
   }
 
   /** The first key from `cursor` on, or else the first key of all. Searches over several turns. */

@@ -2,23 +2,23 @@
  * The string of the selected key, as commands read and write it. Decides what fits the open unit, and what is staged or copied
  * over several turns first (values.ts). Reads need a find() of the store that was true.
  */
-import type { ByteBudget } from "../../base/byte-budget.ts";
 import { CHUNK_BYTES, RecordType } from "../../base/record.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import type { Records } from "../records/records.ts";
-import type { UnitWork } from "../units/interrupt.ts";
-import { forceLarge, holdLarge } from "../units/large-hold.ts";
+import type { KeyGuard } from "../units/key-guards.ts";
+import { admitLarge, forceLarge, type LargeHost } from "../units/large-hold.ts";
 import { PiecesFold } from "./pieces-fold.ts";
-import { type Fold, SYNC_BYTES_MAX, type Values } from "./values.ts";
+import { type Fold, type StagedValue, SYNC_BYTES_MAX, type Values } from "./values.ts";
 
 /** What strings need of the store. */
-interface StringsHost {
+interface StringsHost extends LargeHost {
   readonly found: RecordView;
-  readonly work: UnitWork;
-  readonly largeBytes: ByteBudget;
-  readonly hasWaitedEnough: boolean;
-  prepare<T>(start: () => Promise<T>, kind: string): T;
+  readonly unitBytesMax: number;
+  prepare<T>(start: () => Promise<T>, kind: string, before?: () => void): T;
 }
+
+/** Share of a unit's limit up to which it writes large values itself if it must. The rest is for the headers of their chunks. */
+const UNSTAGED_SHARE = 0.9;
 
 export class Strings {
   readonly #store: StringsHost;
@@ -66,24 +66,17 @@ export class Strings {
     if (length <= SYNC_BYTES_MAX) return [this.copy()];
     const { slabs } = this.#store.largeBytes;
     const key = this.#records.copySelectedKey();
-    this.#admit(length);
+    if (this.#records.hasWrites) forceLarge(this.#store.largeBytes, this.#store.work, length);
+    else admitLarge(this.#store, length);
     const isPrepared = !this.#isAtOnce;
-    const fold = this.fold([key], { from: 0, to: length }, () => new PiecesFold(slabs));
+    const fold = this.#fold("pieces", [key], { from: 0, to: length }, () => new PiecesFold(slabs));
     this.#store.work.own(fold.giveAway(), isPrepared);
     return fold.pieces;
   }
 
-  /** Whether the unit cannot wait for a value: it has written, or it is held and has waited often. */
+  /** Whether the unit cannot wait for a value: it has written, or it has waited enough. */
   get #isAtOnce(): boolean {
     return this.#records.hasWrites || this.#store.hasWaitedEnough;
-  }
-
-  /** Waits until `length` bytes of memory are free for a copy of a large value. */
-  #admit(length: number): void {
-    const work = this.#store.work;
-    if (this.#isAtOnce) forceLarge(this.#store.largeBytes, work, length);
-    else
-      this.#store.prepare(() => holdLarge(this.#store.largeBytes, work, length), `admit ${length}`);
   }
 
   /**
@@ -91,8 +84,18 @@ export class Strings {
    * again if one of the values is written meanwhile. Selects another key.
    *
    * A unit that has written already, as EXEC may, folds within one turn: its own writes are visible to no other unit.
+   * REQUIRES: the command's arguments and the values of `keys` decide what `begin` returns.
    */
   fold<T extends Fold>(
+    keys: readonly Buffer[],
+    range: { from: number; to: number },
+    begin: () => T,
+  ): T {
+    return this.#fold("fold", keys, range, begin);
+  }
+
+  #fold<T extends Fold>(
+    purpose: string,
     keys: readonly Buffer[],
     range: { from: number; to: number },
     begin: () => T,
@@ -102,9 +105,15 @@ export class Strings {
       this.#values.foldNow(keys, range, fold);
       return fold;
     }
-    const kind = `fold ${this.#records.space} ${keys.map((key) => key.toString("latin1")).join(" ")}`;
-    const start = () => this.#values.fold(keys, range, begin());
-    return this.#values.guards.unbroken(() => this.#store.prepare(start, kind)).fold;
+    const names = JSON.stringify(keys.map((key) => key.toString("latin1")));
+    const kind = `${purpose} ${this.#records.space} ${range.from} ${range.to} ${names}`;
+    let guard: KeyGuard;
+    // The guard begins now: the fold rests on the lengths that this run of the unit has seen.
+    const watch = (): void => {
+      guard = this.#values.beginGuard(keys);
+    };
+    const start = () => this.#values.fold(guard, keys, range, begin());
+    return this.#values.guards.unbroken(() => this.#store.prepare(start, kind, watch)).fold;
   }
 
   /** Writes value[start, end) for the selected key. `expiry` is in milliseconds since the epoch; 0 means never. Hot. */
@@ -127,19 +136,28 @@ export class Strings {
   /** Writes a value in pieces for the selected key. A large value is written over several turns before the unit ends. */
   putPieces(pieces: readonly Uint8Array[], expiry: number): void {
     const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
-    if (this.#fitsUnit(length)) {
-      const bytes = Buffer.concat(pieces);
-      this.#values.put(bytes, 0, bytes.length, expiry);
-      return;
-    }
+    const version = this.#fitsUnit(length) ? undefined : this.#stage(pieces, length);
+    if (version === undefined) this.#values.put(Buffer.concat(pieces), 0, length, expiry);
+    else this.#values.putStaged(version, length, expiry);
+  }
+
+  /** Returns the version of the staged chunks. Undefined: the next run would have another value, so the unit has to write it. */
+  #stage(pieces: readonly Uint8Array[], length: number): number | undefined {
+    const { work, unitBytesMax } = this.#store;
+    const hasRoom = this.#records.unitBytes + length <= unitBytesMax * UNSTAGED_SHARE;
+    if (hasRoom && work.hasStrayed) return undefined;
+    // A copy may differ because of the unit's own writes, such as that of a time.
+    const takesAny = hasRoom && this.#records.hasWrites;
+    let isSame = false;
+    const isWanted = (earlier: StagedValue): boolean => {
+      isSame = earlier.isOf(pieces);
+      return isSame || takesAny;
+    };
     const key = this.#records.copySelectedKey();
     const kind = `stage ${this.#records.space} ${key.toString("latin1")}`;
     const stage = () => this.#values.stage(key, pieces);
-    const staged = this.#values.guards.unbroken(
-      () => this.#store.prepare(stage, kind),
-      (earlier) => earlier.isOf(pieces),
-    );
-    this.#values.putStaged(staged.version, length, expiry);
+    const staged = this.#values.guards.unbroken(() => this.#store.prepare(stage, kind), isWanted);
+    return isSame ? staged.version : undefined;
   }
 
   /**

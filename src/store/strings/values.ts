@@ -260,13 +260,13 @@ export class Values {
     this.#records.parts.selectKey();
   }
 
-  /** Passes bytes [from, to) of the keys' values to a fold, over several turns. */
+  /** Passes bytes [from, to) of the keys' values to a fold, over several turns. `guard` has the keys. */
   async fold<T extends Fold>(
+    guard: KeyGuard,
     keys: readonly Buffer[],
     range: { from: number; to: number },
     fold: T,
   ): Promise<FoldedValues<T>> {
-    const guard = this.beginGuard(keys);
     const abandon = () => {
       this.guards.end(guard);
       fold.discard?.();

@@ -35,8 +35,12 @@ export class Postponed extends Interrupt {
   }
 }
 
-/** A result of slow work; `kind` tells it from what another run of the unit may ask for in its place. */
+/** A command of a unit: its place in the transaction, or for a script's command a digest of all that the script has passed. */
+type CallName = number | string;
+
+/** A result of slow work. Only `call` gets it, and only if it asks for that `kind` again. */
 export interface Prepared {
+  readonly call: CallName;
   readonly kind: string;
   readonly value: unknown;
 }
@@ -50,15 +54,36 @@ export interface ErrorSource {
   readonly key?: string | undefined;
 }
 
+/** A call may discard its results so often, because the data has changed what it needs. */
+const DISCARDS_MAX = 8;
+/** A script may have so many calls with results that its latest run has not made. */
+const UNMADE_CALLS_MAX = 4;
+
+export const KEEPS_CHANGING = new Refusal("TRYAGAIN other clients keep changing this large value");
+const KEEPS_STRAYING = new Refusal(
+  "TRYAGAIN the script's large writes differ each time that it runs, and nothing was written: pass times and random numbers as arguments, or write less in one script",
+);
+
 /**
- * The slow work of one unit. prepare() starts it, and the next run of the unit takes the results in the same order. Each
- * session has its own, so that other units can run in between.
+ * The slow work of one unit. prepare() starts it, and in the next run of the unit each call takes its own results in the same
+ * order. Each session has its own, so that other units can run in between.
+ *
+ * A script need not repeat its calls: it may use TIME, random numbers, or data that has changed. A run that has left out a call
+ * with results has strayed, and does its slow work at once. The limits above end a unit for which that is impossible.
  */
 export class UnitWork {
+  /** The first `next` have been taken by this run. */
   readonly results: Prepared[] = [];
   /** Results that no run will take. They are released only when the unit ends: its next run may write the same keys. */
-  readonly #unwanted: Prepared[] = [];
+  readonly #unwanted: Pick<Prepared, "value">[] = [];
   next = 0;
+  readonly #placeOf: () => number;
+  /** Returns the name of the script's current call; undefined outside of one. */
+  #nameScriptCall: (() => string) | undefined = undefined;
+  #scriptCall: string | undefined = undefined;
+  /** The calls of scripts that have results, and that this run has made. */
+  #madeCalls: Set<CallName> | undefined = undefined;
+  #discards: Map<CallName, number> | undefined = undefined;
   /** Whether the owner is a feed (keyspace/feeds.ts). */
   isOfFeed = false;
   /** Whether lookups find expired keys and fields: those of a feed, and of work that may be done for one. */
@@ -102,6 +127,11 @@ export class UnitWork {
   #draws = 0;
   #endedDraws = 0;
 
+  /** `placeOf` returns the place of the running command in its transaction. */
+  constructor(placeOf: () => number = () => 0) {
+    this.#placeOf = placeOf;
+  }
+
   /** Returns the place of the next random number in its sequence. Each run of a unit gets the same ones. */
   draw(): number {
     this.#draws = (this.#draws + 1) | 0;
@@ -113,6 +143,7 @@ export class UnitWork {
     this.isRunning = true;
     this.#draws = this.#endedDraws;
     this.next = 0;
+    this.#madeCalls = undefined;
     this.source = undefined;
     this.#lookups = 0;
     this.replyBytes = 0;
@@ -156,16 +187,83 @@ export class UnitWork {
 
   /** Calls `step` when the unit has ended, or will not run again. */
   atEnd(step: () => void): void {
-    this.#unwanted.push({ kind: "", value: { abandon: step } });
+    this.#unwanted.push({ value: { abandon: step } });
+  }
+
+  /** Called before each command of a script. `name` is called only if the unit has slow work. Hot. */
+  beginScriptCall(name: () => string): void {
+    this.#nameScriptCall = name;
+    this.#scriptCall = undefined;
+    if (this.next === this.results.length || this.#indexOfNext() < 0) return;
+    this.#madeCalls ??= new Set();
+    this.#madeCalls.add(this.call);
+  }
+
+  endScriptCall(): void {
+    this.#nameScriptCall = undefined;
+  }
+
+  /** The running command. */
+  get call(): CallName {
+    if (this.#nameScriptCall === undefined) return this.#placeOf();
+    this.#scriptCall ??= this.#nameScriptCall();
+    return this.#scriptCall;
+  }
+
+  /** Whether a script makes a call without results, where an earlier run has made another one. */
+  get hasStrayed(): boolean {
+    return this.#countUnmadeCalls() > 0;
+  }
+
+  /** Returns 0 unless the running command is a script's, and has no results. */
+  #countUnmadeCalls(): number {
+    if (this.#nameScriptCall === undefined || this.next === this.results.length) return 0;
+    const isMade = (call: CallName) => typeof call === "number" || this.#madeCalls?.has(call);
+    if (isMade(this.call)) return 0;
+    const calls = this.results.slice(this.next).map(({ call }) => call);
+    return new Set(calls.filter((call) => !isMade(call))).size;
+  }
+
+  /** Returns the index of the running command's next result, or -1. */
+  #indexOfNext(): number {
+    const { results, call } = this;
+    for (let at = this.next; at < results.length; at++) if (results[at]!.call === call) return at;
+    return -1;
   }
 
   /** Whether the next prepare() of this kind gets a result. */
   hasPrepared(kind: string): boolean {
-    return this.results[this.next]?.kind === kind;
+    return this.results[this.#indexOfNext()]?.kind === kind;
+  }
+
+  /** Returns the running command's next result. REQUIRES: hasPrepared(). */
+  take(): unknown {
+    const { results } = this;
+    const at = this.#indexOfNext();
+    const prepared = results[at]!;
+    if (at > this.next) results.splice(this.next, 0, ...results.splice(at, 1));
+    this.next++;
+    return prepared.value;
+  }
+
+  /**
+   * Called before the running command starts new work. Discards its later results, which may rest on what it had in this place.
+   * Throws a Refusal if the unit has waited in vain too often.
+   */
+  expectResult(): void {
+    if (this.#countUnmadeCalls() >= UNMADE_CALLS_MAX) throw KEEPS_STRAYING;
+    if (this.#indexOfNext() < 0) return;
+    const { results, call } = this;
+    for (const each of results.splice(this.next))
+      (each.call === call ? this.#unwanted : results).push(each);
+    this.#discards ??= new Map();
+    const discards = (this.#discards.get(call) ?? 0) + 1;
+    this.#discards.set(call, discards);
+    if (discards >= DISCARDS_MAX) throw KEEPS_CHANGING;
   }
 
   /** Discards the results that this run has not taken. */
-  dropRest(): void {
+  #dropRest(): void {
     this.#unwanted.push(...this.results.splice(this.next));
   }
 
@@ -175,7 +273,7 @@ export class UnitWork {
    */
   giveUp(): void {
     this.next = 0;
-    this.dropRest();
+    this.#dropRest();
     this.pending = undefined;
   }
 
@@ -190,8 +288,9 @@ export class UnitWork {
   clear(): void {
     this.isRunning = false;
     if (this.results.length > 0 || this.#unwanted.length > 0) {
-      this.dropRest();
+      this.#dropRest();
       this.results.length = 0;
+      this.#discards = undefined;
       for (const { value } of this.#unwanted.splice(0))
         (value as { abandon?: () => void } | undefined)?.abandon?.();
     }

@@ -9,14 +9,11 @@ import {
   qualifiedKey,
   storedSlotOf,
 } from "../../base/database.ts";
-import { Refusal } from "../../base/reply-errors.ts";
 import type { SlotHash } from "../../base/slot.ts";
-import { Postponed } from "./interrupt.ts";
+import { KEEPS_CHANGING, Postponed } from "./interrupt.ts";
 
 /** Attempts at staging or copying a large value that other clients keep changing. */
 const ATTEMPTS_MAX = 8;
-
-const CHANGED = new Refusal("TRYAGAIN other clients keep changing this large value");
 
 export interface KeyGuard {
   readonly space: number;
@@ -138,7 +135,7 @@ export class KeyGuards {
         return result;
       }
     }
-    throw CHANGED;
+    throw KEEPS_CHANGING;
   }
 
   /** A key was written: guards of its value are broken, unless the unit is aborted. Postpones the unit if the key is held. */

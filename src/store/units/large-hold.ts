@@ -3,6 +3,22 @@ import type { ByteBudget } from "../../base/byte-budget.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import type { UnitWork } from "./interrupt.ts";
 
+/** What admitLarge() needs of the store. */
+export interface LargeHost {
+  readonly work: UnitWork;
+  readonly largeBytes: ByteBudget;
+  readonly hasWaitedEnough: boolean;
+  prepare<T>(start: () => Promise<T>, kind: string): T;
+}
+
+/** Interrupts the open unit until it holds the memory. A later run that needs more takes only the difference. */
+export function admitLarge(store: LargeHost, bytes: number): void {
+  const { largeBytes, work } = store;
+  const hold = () => holdLarge(largeBytes, work, bytes).then(() => bytes);
+  const held = store.hasWaitedEnough ? 0 : store.prepare(hold, "memory");
+  if (bytes > held) forceLarge(largeBytes, work, bytes - held);
+}
+
 /** Waits until the memory is free. */
 export async function holdLarge(budget: ByteBudget, work: UnitWork, bytes: number): Promise<void> {
   // A unit that already holds memory must not wait: the others may wait for that.

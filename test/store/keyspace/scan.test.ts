@@ -264,6 +264,14 @@ describe("Keyspace.randomKey", () => {
     while (!(await tryUnit(store, work, pick)));
     expect(runs).toBeGreaterThan(1);
     expect(key?.toString()).toBe(last);
+    // A search in turns would find the deleted key again and again.
+    const removeAndPick = () => {
+      store.inDatabase(1, () => remove(store, last));
+      pick();
+    };
+    work.clear();
+    expect(await tryUnit(store, work, removeAndPick)).toBe(true);
+    expect(key).toBeUndefined();
   });
 
   test("finds none where less than none is known: a new key has gone, and tables may have had it", async () => {
