@@ -31,6 +31,7 @@ const RARE_TEMPLATES = `
   HGETALL|HKEYS|HVALS hash ; LRANGE list 0 -1 ; SMEMBERS set|DIFF ; ZRANGE zset 0 -1 WITHSCORES ; LTRIM list few|index -1|-9|index
   SINTER|SUNION|SDIFF set set ; SINTERSTORE|SUNIONSTORE set set set ; SDIFFSTORE DIFF set set ; SINTERCARD 2 set set _|LIMIT+few
   ZUNION|ZINTER 2 zset zset|set _|WEIGHTS+2+quarter _|AGGREGATE+MIN|AGGREGATE+MAX WITHSCORES ; ZDIFF 2 zset zset _|WITHSCORES
+  ZUNION|ZINTER 3 zset zset zset|set WEIGHTS 0.1 0.7 0.3 WITHSCORES
   ZUNIONSTORE|ZINTERSTORE|ZDIFFSTORE zset 2 zset zset|set ; ZINTERCARD 2 zset zset ; ZRANGESTORE zset zset bound bound BYSCORE _|REV
   ZREMRANGEBYRANK zset index index ; ZREMRANGEBYSCORE zset bound bound ; ZREMRANGEBYLEX LEX edge edge
   SORT|SORT_RO list|set|LEX ALPHA _|DESC LIMIT few few ; SORT list|set ALPHA STORE list

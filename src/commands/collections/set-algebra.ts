@@ -24,6 +24,7 @@ export type SetOperation = "union" | "inter" | "diff";
 
 export interface Combination {
   readonly operation: SetOperation;
+  /** Scores are aggregated in this order. */
   readonly inputs: readonly JobSource[];
   /** One for each input. A member of a set has its weight as score. */
   readonly weights: readonly number[];
@@ -38,14 +39,14 @@ function leadOf({ operation, inputs }: Combination): number {
   return inputs.reduce((best, { count }, at) => (count < inputs[best]!.count ? at : best), 0);
 }
 
-/** Returns the score that a member has in input `at`, times its weight. As in Redis, 0 × infinity is 0. */
+/** Returns the score that a member has in input `at`, times its weight. NaN for 0 × infinity. */
 function weighted(
   { inputs, weights, ignoresScores }: Combination,
   at: number,
   score: number,
 ): number {
   const isCounted = ignoresScores === true || inputs[at]!.content === PageContent.SET;
-  return (isCounted ? weights[at]! : score * weights[at]!) || 0;
+  return isCounted ? weights[at]! : score * weights[at]!;
 }
 
 /** Returns the member's score, 0 in a set; undefined if it is not there. */
@@ -69,14 +70,15 @@ function* probe(job: Job, combination: Combination, sink: ElementSink, countMax 
       const score = at === lead ? member.score : scoreIn(opened[at]!, member);
       if (score === undefined) return undefined;
       const next = weighted(combination, at, score);
-      total = at === 0 ? next : aggregate(total, next);
+      // As in Redis, NaN counts as 0 in the first input only. `aggregate` decides on the others.
+      total = at === 0 ? next || 0 : aggregate(total, next);
     }
     return total;
   };
   const inFirstOnly = (member: JobElement): number | undefined => {
     for (let at = 1; at < opened.length; at++)
       if (scoreIn(opened[at]!, member) !== undefined) return undefined;
-    return weighted(combination, 0, member.score);
+    return weighted(combination, 0, member.score) || 0;
   };
   const loop = {
     from: 0,
@@ -102,7 +104,7 @@ function* probe(job: Job, combination: Combination, sink: ElementSink, countMax 
 function* concatenate(job: Job, combination: Combination, sink: ElementSink): Steps {
   for (const [at, input] of combination.inputs.entries()) {
     const add = (member: JobElement): void => {
-      member.score = weighted(combination, at, member.score);
+      member.score = weighted(combination, at, member.score) || 0;
       sink.add(member);
     };
     yield* readSource(job, input, new Relay(sink, add));

@@ -35,12 +35,12 @@ const CONTENTS = [PageContent.SORTED_SET, PageContent.SET];
 
 type Aggregate = (a: number, b: number) => number;
 
-/** As in Redis, infinity and −infinity add up to 0. */
+/** As in Redis, a sum that is NaN becomes 0, and the other aggregates pass over a `b` that is NaN. */
 const sum: Aggregate = (a, b) => (Number.isNaN(a + b) ? 0 : a + b);
 const AGGREGATES: Readonly<Record<string, Aggregate>> = {
   sum,
-  min: Math.min,
-  max: Math.max,
+  min: (a, b) => (b < a ? b : a),
+  max: (a, b) => (b > a ? b : a),
   count: sum,
 };
 
@@ -157,6 +157,17 @@ const replyCombination = (
   members.appendTo(reply);
 };
 
+/** Redis adds the scores of the smallest input first, and the rounding of a sum depends on that. Equal sizes keep their order. */
+const smallestFirst = (combination: Combination): Combination => {
+  const { inputs, weights } = combination;
+  const order = [...inputs.keys()].sort((a, b) => inputs[a]!.count - inputs[b]!.count);
+  return {
+    ...combination,
+    inputs: order.map((at) => inputs[at]!),
+    weights: order.map((at) => weights[at]!),
+  };
+};
+
 const operate =
   (form: Form): Handler =>
   (context) => {
@@ -176,7 +187,8 @@ const operate =
       return;
     }
     const { weights, aggregate, ignoresScores } = query;
-    const combination = { operation: form.operation, inputs, weights, aggregate, ignoresScores };
+    const given = { operation: form.operation, inputs, weights, aggregate, ignoresScores };
+    const combination = form.operation === "diff" ? given : smallestFirst(given);
     if (form.isStored) storeCombination(context, combination, PageContent.SORTED_SET);
     else if (form.isCount === true) countIntersection(context, combination, query.limit);
     else replyCombination(context, combination, query.withScores);
