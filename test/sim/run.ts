@@ -4,6 +4,7 @@
  */
 import { Command, Option } from "commander";
 import {
+  BUSY_SCENARIO,
   backupScenario,
   CRC16_SCENARIO,
   clusterScenario,
@@ -23,6 +24,7 @@ const SCENARIOS: readonly Scenario[] = [
   clusterScenario(undefined, "plain"),
   HELD_SCENARIO,
   PATCHES_SCENARIO,
+  BUSY_SCENARIO,
   CRC16_SCENARIO,
   USERS_SCENARIO,
   ZONES_SCENARIO,

@@ -81,6 +81,8 @@ const STAGED_BYTES = 64 * 1024 + 1;
 const STAGED_BYTES_MAX = 256 * 1024;
 const SCRIPT_CALLS_MAX = 300;
 const PIPELINE_SHARE = 0.05;
+const BUSY_SHARE = 0.8;
+const BUSY_PIPELINE_MAX = 20;
 const DATABASES_SHARE = 0.15;
 const PIPELINE_MAX = 100;
 const QUEUE_SHARE = 0.1;
@@ -144,8 +146,9 @@ export class ClusterClient {
     this.#options = options;
     this.#random = life.random;
     const { id, mix, areReadsStale, onKey } = options;
-    const { valueBytes } = mix;
-    this.#ownKeys = new OwnKeys({ id, random: life.random, valueBytes, areReadsStale, onKey });
+    const { valueBytes, busyTag: tag } = mix;
+    const { random } = life;
+    this.#ownKeys = new OwnKeys({ id, random, valueBytes, tag, areReadsStale, onKey });
     this.#ownCollections = new OwnCollections({ id, random: life.random, onKey });
     this.#isPlain = options.mode === "plain";
     if (this.#isPlain && !areReadsStale)
@@ -161,27 +164,34 @@ export class ClusterClient {
   }
 
   async run(): Promise<void> {
-    const { mix } = this.#options;
-    const random = this.#random;
     while (this.#options.goesOn()) {
       await this.#think();
-      const isReadonly = random.chance(mix.replicaShare);
-      if (this.#isChosen(mix.collectionShare))
-        await this.#pipeline(this.#ownCollections, random.magnitude(2, PIPELINE_MAX));
-      else if (this.#ownDatabases !== undefined && random.chance(DATABASES_SHARE))
-        await this.#pipeline(this.#ownDatabases, random.magnitude(2, PIPELINE_MAX));
-      else if (random.chance(PIPELINE_SHARE))
-        await this.#pipeline(this.#ownKeys, random.magnitude(2, PIPELINE_MAX));
-      else if (random.chance(MGET_SHARE)) await this.#readSeveral(isReadonly);
-      else if (random.chance(PAUSE_SHARE)) await this.#pauseOthers();
-      else if (random.chance(QUEUE_SHARE)) await this.#useQueue();
-      else if (random.chance(mix.updateShare))
-        await this.#update(this.#chooseKey("watched"), isReadonly);
-      else await this.#useKey(this.#chooseKey(random.pick(KINDS)), isReadonly);
+      await this.#step();
     }
     await this.#readOwn(this.#ownKeys);
     await this.#readOwn(this.#ownCollections);
     if (this.#ownDatabases !== undefined) await this.#readOwn(this.#ownDatabases);
+  }
+
+  async #step(): Promise<void> {
+    const { mix } = this.#options;
+    const random = this.#random;
+    const busyShare = mix.busyTag === undefined ? undefined : BUSY_SHARE;
+    const isReadonly = random.chance(mix.replicaShare);
+    if (this.#isChosen(mix.collectionShare))
+      await this.#pipeline(this.#ownCollections, random.magnitude(2, PIPELINE_MAX));
+    else if (this.#ownDatabases !== undefined && random.chance(DATABASES_SHARE))
+      await this.#pipeline(this.#ownDatabases, random.magnitude(2, PIPELINE_MAX));
+    else if (this.#isChosen(busyShare))
+      await this.#pipeline(this.#ownKeys, random.between(2, BUSY_PIPELINE_MAX));
+    else if (random.chance(PIPELINE_SHARE))
+      await this.#pipeline(this.#ownKeys, random.magnitude(2, PIPELINE_MAX));
+    else if (random.chance(MGET_SHARE)) await this.#readSeveral(isReadonly);
+    else if (random.chance(PAUSE_SHARE)) await this.#pauseOthers();
+    else if (random.chance(QUEUE_SHARE)) await this.#useQueue();
+    else if (random.chance(mix.updateShare))
+      await this.#update(this.#chooseKey("watched"), isReadonly);
+    else await this.#useKey(this.#chooseKey(random.pick(KINDS)), isReadonly);
   }
 
   async #useKey(key: string, isReadonly: boolean): Promise<void> {

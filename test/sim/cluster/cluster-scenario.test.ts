@@ -8,6 +8,7 @@ import { describe, expect, spyOn, test } from "bun:test";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 import {
+  BUSY_SCENARIO,
   CRC16_SCENARIO,
   clusterScenario,
   HELD_SCENARIO,
@@ -24,6 +25,8 @@ const HELD_SEEDS = Math.ceil(SEEDS / 16);
 const FIRST_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 31);
 const FIRST_PLAIN_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 9);
 const FIRST_PATCHES_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 7);
+/** It has several sets. */
+const BUSY_SEED = 9;
 const TIMEOUT_MS = 24 * 3_600_000;
 
 test(
@@ -87,6 +90,15 @@ test(
         reports.some(({ counts }) => (counts?.get(name) ?? 0) > 1),
         name,
       ).toBe(true);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a cluster does so while a slot moves that is written faster than it moves",
+  () => {
+    const { counts } = BUSY_SCENARIO.run(BUSY_SEED);
+    expect(counts?.get("slots moved")).toBeGreaterThan(1);
   },
   TIMEOUT_MS,
 );

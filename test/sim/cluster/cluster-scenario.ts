@@ -37,6 +37,7 @@ import {
   choosePlainSwarm,
   describeSwarm,
   withBackup,
+  withBusySlot,
   withCollections,
   withHeldUnits,
   withLostEnsemble,
@@ -93,6 +94,12 @@ export const PATCHES_SCENARIO: Scenario = {
       seed,
       options,
     ),
+};
+
+/** In the seeds with several sets, a slot moves back and forth while all clients write to it. */
+export const BUSY_SCENARIO: Scenario = {
+  ...clusterScenario(undefined, "sharded", withBusySlot),
+  name: "busy",
 };
 
 /** The slot hash crc16, in a plain cluster for every fourth seed. */
@@ -295,6 +302,8 @@ class ClusterRun {
     this.#runUntil(() => !this.#isFeeding, "the last import ends");
     this.#runFor(this.#swarm.restMicros);
     this.#runUntil(() => this.#isSettled, "moves of slots end, and sets that drain are gone");
+    // Clients do not show such a wait: they give up, and are served at other slots.
+    this.#runUntil(() => !this.#nodes.up.some(hasBrakes), "no write waits for a move");
     this.#readAll();
     this.#readFedKeys();
     const { areClocksWild, areClocksRight } = this.#swarm;
@@ -401,12 +410,14 @@ class ClusterRun {
 
   #addMover(): void {
     const { moveMs, drainMs, slotsPerMove, slotHash } = this.#swarm;
+    const { busyTag } = this.#swarm.clients;
+    const usedKeys = () => [...this.#history.keys, ...this.#ownKeys, this.#queue.tag];
     this.#world.addProcess("operator", {
       boot: (life) =>
         new ClusterMover(life, {
           ...{ ensemble: this.#ensemble, nodes: this.#nodes },
           ...{ moveMs, drainMs, slotsPerMove, slotHash },
-          keys: () => [...this.#history.keys, ...this.#ownKeys, this.#queue.tag],
+          keys: busyTag === undefined ? usedKeys : () => [busyTag],
           goesOn: () => this.#goesOn,
         }).run(),
       onExit: (_, error) => this.#fail(error),
@@ -555,6 +566,10 @@ function checkFormat({ name, store }: ClusterServer, older: SimProcess): void {
   const isOlder = older.isUp && older.bootCount === 1;
   if (isOlder && partsOf(store).log.format >= ANY_SIZE_FORMAT)
     throw new Error(`${name} has a format that ${older.name} cannot read`);
+}
+
+function hasBrakes({ store }: ClusterServer): boolean {
+  return store.slots.brakes.length > 0;
 }
 
 function endOf({ name, member }: ClusterServer): string {

@@ -45,6 +45,8 @@ export interface ClientMix {
   readonly scriptShare?: number;
   /** Share of a client's steps that are pipelines over collections of its own. */
   readonly collectionShare?: number;
+  /** A hash tag for all keys of pipelines, which are then frequent. The operator moves only that slot. */
+  readonly busyTag?: string;
   /** Of the commands, those that are made updates under WATCH whatever they would have been. */
   readonly updateShare: number;
   /** Keys of each kind: more sets need more keys. */
@@ -210,6 +212,20 @@ function withMovePace(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm {
 export function withSlowMoves(swarm: ClusterSwarm): ClusterSwarm {
   const movePace = { pieceBytesMax: 32, bytesPerSecond: 20_000, receivedBytesPerSecond: 0 };
   return swarm.initialSets === 1 ? swarm : { ...swarm, moveMs: 50, movePace };
+}
+
+/**
+ * Clients write to one slot, faster than it moves; other seeds move mostly slots whose keys are no longer used. The size of a piece
+ * scales the limit of the lag, so writes soon wait. Syncs are slower than the coordinator, so the writes that are let go when
+ * the freeze is announced are not committed when it begins. They leave several pieces for after it.
+ */
+export function withBusySlot(swarm: ClusterSwarm): ClusterSwarm {
+  if (swarm.initialSets === 1) return swarm;
+  const movePace = { pieceBytesMax: 1, bytesPerSecond: 10_000, receivedBytesPerSecond: 0 };
+  const busy = { busyTag: "{busy}", count: 3, thinkMicros: 10_000, valueBytes: 16, stagedShare: 0 };
+  const clients = { ...swarm.clients, ...busy };
+  const syncs = { syncPolicy: "always", disk: { ...swarm.disk, syncMicros: 10_000 } } as const;
+  return { ...swarm, ...syncs, moveMs: 200, movePace, clients, restMicros: SECOND };
 }
 
 function withStagedValues(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm {

@@ -31,6 +31,8 @@ export interface OwnKeysOptions {
   readonly id: number;
   readonly random: SimRandom;
   readonly valueBytes: number;
+  /** A hash tag for all keys. */
+  readonly tag: string | undefined;
   /** Clocks are so wrong that reads may be stale. */
   readonly areReadsStale: boolean;
   /** A key is used from now on. */
@@ -93,11 +95,11 @@ export class OwnKeys {
   }
 
   #pick(): OwnKey {
-    const { id, random, onKey } = this.#options;
+    const { id, random, onKey, tag = "" } = this.#options;
     const at = random.below(KEYS);
     let key = this.#keys.get(at);
     if (key === undefined) {
-      key = { at, name: `own-${id}-${++this.#generation}`, state: STRING_MODEL.initial };
+      key = { at, name: `own-${id}-${++this.#generation}${tag}`, state: STRING_MODEL.initial };
       this.#keys.set(at, key);
       onKey(key.name);
     }

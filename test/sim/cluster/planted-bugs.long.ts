@@ -5,7 +5,6 @@
 import { expect, test } from "bun:test";
 import { importWithBug } from "../planted-source.ts";
 import type { clusterScenario } from "./cluster-scenario.ts";
-import { withSlowMoves } from "./cluster-swarm.ts";
 import { CLUSTER_BUGS, type ClusterBug } from "./planted-bugs.ts";
 
 const SEEDS_MAX = Number(process.env["DKV_PLANTED_SEEDS"] ?? 0);
@@ -19,8 +18,7 @@ interface PlantedModule {
 /** The first seed whose run shows the bug. */
 async function seedsNeeded(bug: ClusterBug, max: number): Promise<number | undefined> {
   const planted = await importWithBug(bug, "test/sim/cluster/cluster-scenario.ts");
-  const adjust = bug.needsSlowMoves ? withSlowMoves : undefined;
-  const scenario = (planted as PlantedModule).clusterScenario(bug.theme, bug.mode, adjust);
+  const scenario = (planted as PlantedModule).clusterScenario(bug.theme, bug.mode, bug.adjust);
   for (let seed = 1; seed <= max; seed++) {
     try {
       scenario.run(seed, { hasFeed: bug.hasFeed === true });

@@ -4,7 +4,12 @@
  */
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import type { SourceBug } from "../planted-source.ts";
-import type { AnyFaultKind } from "./cluster-swarm.ts";
+import {
+  type AnyFaultKind,
+  type ClusterSwarm,
+  withBusySlot,
+  withSlowMoves,
+} from "./cluster-swarm.ts";
 
 export interface ClusterBug extends SourceBug {
   readonly theme?: AnyFaultKind;
@@ -12,8 +17,8 @@ export interface ClusterBug extends SourceBug {
   readonly hasFeed?: true;
   /** The complaint of the check that has to find it; by default any. */
   readonly shownBy?: RegExp;
-  /** Shows only while many pieces of moves are under way. */
-  readonly needsSlowMoves?: true;
+  /** Changes each seed to the kind in which it shows. */
+  readonly adjust?: (swarm: ClusterSwarm) => ClusterSwarm;
   /** Takes more than the seeds of an ordinary test. */
   readonly isRare?: true;
 }
@@ -193,11 +198,29 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
     wrong: "lsm.addRangeDeletion(sequence + 200, startSlot, endSlot);",
   },
   {
+    name: "a move's last piece is the first one that is read after the freeze",
+    file: "src/cluster/resharding/piece-reader.ts",
+    correct:
+      "const isLast = end.index >= (this.#options.frozenIndex() ?? Number.POSITIVE_INFINITY);",
+    wrong: "const isLast = this.#isFrozen;",
+    shownBy: /alone uses, was/,
+    adjust: withBusySlot,
+  },
+  {
     name: "a window of pieces that is lost is not sent again",
     file: "src/cluster/resharding/source-move.ts",
     correct: "if (isLost) this.#sentCount = this.#rampBytes = 0;",
     wrong: "if (isLost) this.#rampBytes = 0;",
-    needsSlowMoves: true,
+    adjust: withSlowMoves,
+  },
+  {
+    name: "writes that have waited for a move wait for ever",
+    file: "src/cluster/resharding/source-move-driver.ts",
+    correct: "brakes.splice(brakes.indexOf(brake), 1);\n    brake.release();",
+    wrong:
+      "brakes.splice(brakes.indexOf(brake), 1, { ...brake, released: new Promise(() => {}) });",
+    shownBy: /no write waits for a move/,
+    adjust: withBusySlot,
   },
   {
     name: "pieces are taken whatever the destination has",
