@@ -269,6 +269,7 @@ export class BlockedClients {
     const { client, parked } = wait;
     if (wait.isAwake) return false;
     // The client has gone, or will: it gets no elements.
+    if (client.hasLeft) this.#answer(wait, "timeout");
     if (client.isClosing) return true;
     wait.servedKey = key;
     const writtenCount = this.#written.size;
@@ -346,11 +347,15 @@ export class BlockedClients {
     const { client, keys, isAwake } = wait;
     this.#forget(wait);
     client.work.abandon();
-    if (!client.isClosed) this.#count(client, outcome);
-    client.answerParked((reply) => {
-      if (outcome === "error") reply.error(UNBLOCKED);
-      else reply.nullArray();
-    });
+    if (client.hasLeft) {
+      client.dropParked();
+    } else {
+      this.#count(client, outcome);
+      client.answerParked((reply) => {
+        if (outcome === "error") reply.error(UNBLOCKED);
+        else reply.nullArray();
+      });
+    }
     wait.parked.resolve();
     if (isAwake) this.#wakeNext(keys);
   }

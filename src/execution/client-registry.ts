@@ -103,7 +103,7 @@ export class ClientRegistry<C extends Client = Client> {
   unpaused(client: C): Promise<void> {
     return new Promise((resolve) => {
       this.#paused.set(client, resolve);
-      if (client.hasEnded) client.kill();
+      if (client.hasEnded) this.leavePause(client);
     });
   }
 
@@ -112,7 +112,11 @@ export class ClientRegistry<C extends Client = Client> {
    * command never runs, as in Redis.
    */
   leavePause(client: C): void {
-    if (this.#paused.has(client)) client.kill();
+    const resolve = this.#paused.get(client);
+    if (resolve === undefined) return;
+    this.#paused.delete(client);
+    client.dropParked();
+    resolve();
   }
 
   /** Called if the client does not wait for the promise of unpaused() after all. */
@@ -127,6 +131,7 @@ export class ClientRegistry<C extends Client = Client> {
     this.pausesReads = false;
     this.#pauseTimer?.cancel();
     this.#pauseTimer = undefined;
+    for (const client of this.#paused.keys()) if (client.hasLeft) this.leavePause(client);
     const held = [...this.#paused.values()];
     this.#paused.clear();
     for (const resolve of held) resolve();

@@ -133,7 +133,7 @@ export abstract class Client {
   isNoTouch = false;
   /** Whether the client's commands wait: for the current one to go on, or for other clients to have their turn. */
   isParked = false;
-  /** Ends the wait of a blocking command (WAIT, BLPOP, DEBUG SLEEP); undefined while none waits. */
+  /** Ends the wait of a blocking command (WAIT, BLPOP, DEBUG SLEEP); undefined while none waits. Also called when the client leaves. */
   unblock: ((outcome: UnblockOutcome) => void) | undefined = undefined;
   /** Set by a command that waits for elements, but keeps what it has written. Its reply is dropped. */
   missingAfterWrite: ElementsMissing | undefined = undefined;
@@ -157,6 +157,8 @@ export abstract class Client {
   abstract get user(): User;
   abstract set user(user: User);
   abstract get isClosed(): boolean;
+  /** Whether the client has closed the connection or its sending side, even if that has not been read yet. May ask the kernel. */
+  abstract get hasLeft(): boolean;
   /** Parsed requests that follow the current one. */
   abstract get upcoming(): readonly Request[];
   /** Address and port of this server's end. */
@@ -218,6 +220,11 @@ export abstract class Client {
   abstract endAt(hole: Piece): void;
   /** Answers the command that waits. Later commands run once its wait has ended. */
   abstract answerParked(write: (reply: ReplyWriter) => void): void;
+  /**
+   * Drops the command that waits and all later ones, since the client has left. The caller ends the wait; the connection then
+   * closes after the earlier replies.
+   */
+  abstract dropParked(): void;
   /** Closes the connection; the client still receives the bytes that the socket has taken. */
   abstract end(): void;
   /** Ends the connection at once; replies that have not been sent are lost. */

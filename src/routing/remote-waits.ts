@@ -8,6 +8,8 @@
  * Only an attempt takes elements, and this node makes one only while the client is there. So a client that has gone gets no
  * element, and the loss of the owner leaves no doubt: the wait goes on at the next one. One poll for each owner is in flight,
  * however many clients wait. wait-messages.ts has the messages.
+ *
+ * The first attempt is made even for a client that has left: a command that finds elements has not waited.
  */
 import type { Clock, Timer } from "../base/clock.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
@@ -144,6 +146,10 @@ export class RemoteWaits {
   #attempt(wait: RemoteWait): void {
     wait.isDue = wait.isInFlight;
     if (wait.isInFlight || this.#isStopped) return;
+    if (wait.client.hasLeft) {
+      this.#unblock(wait, "timeout");
+      return;
+    }
     const { clock, users } = this.#parts;
     wait.retry?.cancel();
     if (users.lease.isCurrent) this.#send(wait);
@@ -189,6 +195,8 @@ export class RemoteWaits {
     const code = TRANSIENT.exec(reply.toString("latin1", 0, ERROR_CODE_BYTES))?.[1];
     if (wait.terms !== undefined) return code !== undefined;
     if (code !== undefined && reply.includes(HELD_AT_OWNER)) return true;
+    // The command might have waited, so the later ones must not run.
+    if (code === "TRYAGAIN" && wait.client.hasLeft) return true;
     return code === "TRYAGAIN" && wait.ending === undefined && ++wait.refusals <= REFUSALS_MAX;
   }
 
@@ -252,17 +260,20 @@ export class RemoteWaits {
   #unblock(wait: RemoteWait, outcome: UnblockOutcome): void {
     if (outcome === "role") return;
     if (wait.isInFlight) wait.ending ??= outcome;
+    else if (wait.client.hasLeft) this.#answer(wait, undefined);
     else if (outcome === "error") this.#answer(wait, Buffer.from(`-${UNBLOCKED}\r\n`));
     else this.#answer(wait, nilOf(wait.client.reply.protocol));
   }
 
-  #answer(wait: RemoteWait, reply: Buffer): void {
+  /** Ends the wait. `reply` is undefined if the client has left. */
+  #answer(wait: RemoteWait, reply: Buffer | undefined): void {
     this.#waits.delete(wait.ticket);
     wait.deadline?.cancel();
     wait.retry?.cancel();
     this.#leavePoll(wait);
     wait.client.unblock = undefined;
-    wait.client.routing!.answer = reply;
+    if (reply === undefined) wait.client.dropParked();
+    else wait.client.routing!.answer = reply;
     wait.answered.resolve();
   }
 }

@@ -54,7 +54,8 @@ export class ClientLimits {
       const { softBytes, softSeconds } = this.#limitOf(session);
       // The runtime does not always report that a connection broke during a write. A Unix socket never has a port.
       const mayBeBroken = session.outbox.isBlocked && !session.isOnUnixSocket;
-      if (mayBeBroken && session.socket.remotePort === undefined) session.kill();
+      if (mayBeBroken && session.socket.remotePort === undefined) session.socket.terminate();
+      session.lookForEnd();
       const pending = session.reply.pendingBytes;
       if (this.#isOverHardLimit(session, pending)) this.#end(session, pending);
       else if (softBytes > 0 && pending > softBytes) {
@@ -92,8 +93,8 @@ export class ClientLimits {
   #idleMs(session: Session, nowMs: number): number {
     const { movedBytes } = session;
     const last = this.#activity.get(session);
-    if (last?.movedBytes === movedBytes && !session.isHeldBack && !isListening(session))
-      return nowMs - last.sinceMs;
+    const isWaiting = session.isHeldBack || session.isReplyDue || isListening(session);
+    if (last?.movedBytes === movedBytes && !isWaiting) return nowMs - last.sinceMs;
     this.#activity.set(session, { sinceMs: nowMs, movedBytes });
     return 0;
   }

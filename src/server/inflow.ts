@@ -6,6 +6,9 @@
  * A socket is not read while commands that have arrived over it wait. But a client that reads no replies may first write its
  * whole pipeline. It would wait for ever if its socket were never read. So its bytes are kept here as long as there is room;
  * after that, the socket is not read.
+ *
+ * A blocked client may close its connection. The close arrives only after the bytes before it have been read, so these are kept
+ * here too (watch()). Such clients get half of the room.
  */
 import type { StreamSocket } from "../base/stream-socket.ts";
 
@@ -97,6 +100,10 @@ export class Inflow {
   isClosed = false;
   /** Whether the socket is not read because InflowMemory is full. */
   isStuck = false;
+  /** Whether the socket is read only to find its end. */
+  isWatching = false;
+  /** Whether the end of the connection may have arrived without being reported. */
+  isBehind = false;
   keptBytes = 0;
   /** Unread bytes of the session's current chunk, as ChunkMemory has counted them. */
   countedBytes = 0;
@@ -117,8 +124,8 @@ export class Inflow {
 
   /** Stops reading the socket. `unreadBytes`: bytes of the current chunk whose commands have not run. */
   close(unreadBytes: number): void {
-    this.isClosed = true;
-    this.isStuck = false;
+    this.isClosed = this.isBehind = true;
+    this.isStuck = this.isWatching = false;
     this.#chunkMemory.forget(this);
     this.#countChunk(unreadBytes);
     this.#socket.pause();
@@ -126,8 +133,16 @@ export class Inflow {
 
   /** Reads the socket of a client that reads no replies, and keeps the chunks while there is room. REQUIRES: isClosed. */
   readOn(): void {
+    this.isWatching = false;
     this.isStuck = this.#memory.isFull;
     if (this.isStuck) this.#socket.pause();
+    else this.#socket.resume();
+  }
+
+  /** Reads the socket of a blocked client, and keeps the chunks while room is not scarce. REQUIRES: isClosed. */
+  watch(): void {
+    this.isWatching = true;
+    if (this.#memory.isScarce) this.#socket.pause();
     else this.#socket.resume();
   }
 
@@ -137,7 +152,8 @@ export class Inflow {
     if (!this.isClosed) return false;
     this.#chunks.push(chunk);
     this.#count(chunk.length + CHUNK_OVERHEAD_BYTES);
-    if (this.#memory.isFull) this.readOn();
+    if (this.isWatching) this.watch();
+    else if (this.#memory.isFull) this.readOn();
     return true;
   }
 
@@ -150,20 +166,21 @@ export class Inflow {
 
   /** Reads the socket again; the session gets its chunks at once. REQUIRES: isEmpty. */
   open(): void {
-    this.isClosed = false;
-    this.isStuck = false;
+    this.isClosed = this.isStuck = this.isWatching = false;
     this.#countChunk(0);
     this.#chunkMemory.admit(this);
   }
 
   /** Called by ChunkMemory when there is memory for a chunk. */
   read(): void {
+    this.isBehind = false;
     this.#socket.resume();
   }
 
   /** Reads the socket again if other sessions have made room. */
   retry(): void {
     if (this.isStuck) this.readOn();
+    else if (this.isWatching) this.watch();
   }
 
   /**
@@ -178,7 +195,7 @@ export class Inflow {
 
   /** Drops everything after the connection has closed. */
   clear(): void {
-    this.isStuck = false;
+    this.isStuck = this.isWatching = false;
     this.#chunks.length = 0;
     this.#count(-this.keptBytes);
     this.#chunkMemory.forget(this);

@@ -145,7 +145,7 @@ export class LocalClient {
   close(): void {
     if (this.#session.isClosed) return;
     this.#socket.end();
-    this.#session.onClose();
+    this.#session.close();
     this.#session.context.server.watchedKeys.removeAll(this.#session);
     this.#onClose();
   }

@@ -46,6 +46,8 @@ const TRIM_MARKS = 1024;
 /** Room for so many marks is kept between batches. */
 const KEPT_MARKS = 64;
 
+const NOWHERE: Pick<StreamSocket, "write"> = { write: (_bytes, _start, count) => count };
+
 /** The progress of everything that replies wait for. */
 export interface Passed {
   /** Highest frame index that is committed. */
@@ -74,7 +76,7 @@ export class ReplyMemory {
 
 export class Outbox {
   readonly reply = new ReplyWriter();
-  readonly #socket: StreamSocket;
+  #socket: Pick<StreamSocket, "write">;
   readonly #statistics: Statistics;
   readonly #memory: ReplyMemory;
   readonly #gateEnds: number[] = [];
@@ -304,6 +306,11 @@ export class Outbox {
       else this.#writePiece(piece);
     }
     if (ready > 0 && !this.isBlocked) this.#write(ready);
+  }
+
+  /** Called when the socket has closed and the session continues. Replies wait as before, and are dropped when they may leave. */
+  discard(): void {
+    this.#socket = NOWHERE;
   }
 
   /** Drops all replies after the connection has closed. */

@@ -228,7 +228,7 @@ export class PeerSession {
   close(): void {
     if (this.isEnded) return;
     this.isEnded = true;
-    this.session.onClose();
+    this.session.close();
     this.session.context.server.watchedKeys.removeAll(this.session);
     while (!this.isIdle) this.#shift().settle(UNKNOWN);
     this.#onIdle(this);

@@ -7,17 +7,23 @@
  * A session is parked while its current command waits, for example for a block from disk, a free segment or CLIENT PAUSE.
  * Later commands wait, too, since replies keep the order of requests. After the wait the command runs again from its start.
  * If the client does not read its replies, the session runs no more commands, and keeps what arrives (inflow.ts).
+ *
+ * A client may close its connection at any time. As in Redis, the commands that have been read still run, up to the first one that
+ * waits for other clients: a blocking command, or one that CLIENT PAUSE holds. That command and all later ones are dropped.
+ * Other parks change nothing, since Redis does not have them. If the socket has closed, the session continues without it.
  */
 
 import { assert, INVARIANTS } from "../base/assert.ts";
 import type { ByteBudget } from "../base/byte-budget.ts";
 import { freeBuffer } from "../base/slab-pool.ts";
+import { hasPeerEnded } from "../base/socket-end.ts";
 import type { StreamSocket } from "../base/stream-socket.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
 import { Client } from "../execution/client.ts";
 import type { CommandContext, RunningClient, ServerContext } from "../execution/handler.ts";
 import { isLarge, ReplyBudget } from "../execution/reply-memory.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
+import { commandOf, FLAG_READONLY } from "../execution/table/command-table.ts";
 import { WITHDRAWN, WITHDRAWN_FROM_PEER } from "../execution/withdraw-replies.ts";
 import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
 import { Request } from "../resp/request.ts";
@@ -29,6 +35,7 @@ import {
   TOO_MANY_ARGUMENTS,
 } from "../resp/request-parser.ts";
 import type { ClientRouting } from "../routing/client-routing.ts";
+import { mayWait } from "../routing/remote-waits.ts";
 import { endsInDoubt } from "../routing/write-in-doubt.ts";
 import type { Store } from "../store/store.ts";
 import { type ChunkMemory, Inflow, type InflowMemory } from "./inflow.ts";
@@ -108,7 +115,11 @@ export class Session extends Client implements RunningClient {
   #isReadingOn = false;
   /** Whether the session waits in the queue for its turn. */
   #isTurnDue = false;
+  /** lost: the socket has closed, and commands are left to run. ending: this side has closed it. */
+  #socketState: "open" | "lost" | "ending" = "open";
   #isClosed = false;
+  /** Whether the command that waits will not run again, since its client has left. */
+  #isParkedDropped = false;
   readonly context: CommandContext & { store: Store; request: Request };
   /** A session for another node's clients takes the address of each restricted one. */
   address: string;
@@ -172,6 +183,11 @@ export class Session extends Client implements RunningClient {
     return this.#isClosed;
   }
 
+  get hasLeft(): boolean {
+    if (this.hasEnded || this.#isClosed) return true;
+    return this.inflow.isBehind && hasPeerEnded(this.descriptor);
+  }
+
   get localAddress(): string {
     return endOf(this.#host.server, this.socket.localAddress, this.socket.localPort);
   }
@@ -189,6 +205,11 @@ export class Session extends Client implements RunningClient {
   }
 
   end(): void {
+    if (this.#socketState === "lost") {
+      this.close();
+      return;
+    }
+    this.#socketState = "ending";
     this.socket.end();
   }
 
@@ -200,6 +221,15 @@ export class Session extends Client implements RunningClient {
   /** Whether the client can only wait: for its current command, or for memory for its request. */
   get isHeldBack(): boolean {
     return this.isParked || this.#large.isWaiting;
+  }
+
+  /** Whether a command has run here or was forwarded, and its reply waits for a commit or for another node. */
+  get isReplyDue(): boolean {
+    return !this.outbox.isBlocked && (this.outbox.isGated || this.#hasForwarded);
+  }
+
+  get #hasForwarded(): boolean {
+    return this.routing !== undefined && this.routing.lanes.size > 0;
   }
 
   /** Whether the session holds memory for large values, and waits only for its client. */
@@ -243,23 +273,70 @@ export class Session extends Client implements RunningClient {
     this.sendNow();
   }
 
-  /** Called when the client has closed its sending side. Its commands are still answered. */
+  /** Called when the client has closed its sending side. Its commands are still answered, up to the first that waits. */
   onEnd(): void {
     this.hasEnded = true;
+    this.#endWait();
+    this.#closeIfAnswered();
+  }
+
+  /** Ends the wait of a client whose close has arrived, but is not read yet. Called once a second, and before a command runs again. */
+  lookForEnd(): void {
+    if (this.inflow.isBehind && this.#isBlocked && this.hasLeft) this.#endWait();
+  }
+
+  /** Whether the current command is in a wait that the client can leave. */
+  get #isBlocked(): boolean {
+    return this.#host.server.clients.isBlocked(this);
+  }
+
+  #endWait(): void {
     this.#host.server.clients.leavePause(this);
     this.unblock?.("timeout");
-    this.#closeIfAnswered();
+  }
+
+  dropParked(): void {
+    this.#isParkedDropped = true;
+    this.isClosing = true;
+  }
+
+  /** Whether bytes have arrived whose commands have not begun. */
+  get #hasInput(): boolean {
+    return !this.inflow.isEmpty || this.parser.hasUnread || this.#waiting.length > 0;
   }
 
   /** Closes the connection if the client has closed its sending side and all its commands have run. */
   #closeIfAnswered(): void {
-    if (!this.hasEnded || this.isParked || this.#isClosed) return;
-    const isDone = this.inflow.isEmpty && !this.parser.hasUnread && this.#waiting.length === 0;
-    if (this.inflow.isClosed && !isDone) return;
+    if (!this.hasEnded || this.isParked || this.#isRunning || this.#isClosed) return;
+    if (this.inflow.isClosed && this.#hasInput) return;
     this.closeAfterReplies();
   }
 
+  /** Called when the socket has closed. If the client has closed it, its commands continue, and their replies are dropped. */
   onClose(): void {
+    if (this.#socketState === "ending" || !this.#hasWorkLeft) {
+      this.close();
+      return;
+    }
+    this.#socketState = "lost";
+    this.outbox.discard();
+    this.onEnd();
+    // This call may come within a write to the socket.
+    this.#host.server.clock.immediate(() => {
+      this.onDrain();
+      this.#closeIfAnswered();
+    });
+  }
+
+  /** Whether commands are left that may have an effect. A feed's sender repeats its commands on the next connection. */
+  get #hasWorkLeft(): boolean {
+    if (this.isFeed) return false;
+    if (this.#isRunning || this.#hasForwarded || (this.#hasInput && !this.isClosing)) return true;
+    return this.isParked && this.request.count > 0 && this.lastCommand?.has(FLAG_READONLY) !== true;
+  }
+
+  /** Ends the session at once: nothing more runs or is sent. REQUIRES: the socket has closed. */
+  close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.isClosing = true;
@@ -275,11 +352,16 @@ export class Session extends Client implements RunningClient {
   closeAfterReplies(): void {
     this.isClosing = true;
     // A waiting command is still answered.
-    if (this.outbox.isEmpty && !this.isParked) this.socket.end();
+    if (this.outbox.isEmpty && !this.isParked) this.end();
   }
 
   kill(): void {
     this.isClosing = true;
+    if (this.#socketState === "lost") {
+      this.close();
+      return;
+    }
+    this.#socketState = "ending";
     this.socket.terminate();
   }
 
@@ -437,7 +519,11 @@ export class Session extends Client implements RunningClient {
     }
     if (wait === undefined) return;
     this.inflow.close(0);
-    const goOn = () => (this.#isClosed ? this.#releaseLarge() : this.#resumeIfReady());
+    const goOn = (): void => {
+      if (this.#isClosed) this.#releaseLarge();
+      else this.#resumeIfReady();
+      this.#closeIfAnswered();
+    };
     wait.then(goOn).catch((error: Error) => this.#host.onFatal(error));
   }
 
@@ -536,13 +622,19 @@ export class Session extends Client implements RunningClient {
   /** Stops reading the socket, because commands that have arrived wait. */
   #stopReading(): void {
     this.inflow.close(this.parser.unreadBytes);
+    if (!this.isParked) return;
     // The command may wait for deferred ones, which wait for a client that writes everything before it reads.
-    if (this.isParked && this.outbox.isBlocked && this.routing?.deferral !== undefined)
-      this.inflow.readOn();
+    if (this.outbox.isBlocked && this.routing?.deferral !== undefined) this.inflow.readOn();
+    else if (this.#isBlocked) this.inflow.watch();
   }
 
   /** Runs the current request. Returns true if no further one may run now. */
   #runRequest(): boolean {
+    if (this.hasEnded && this.#wouldLoseElements) {
+      this.work.abandon();
+      this.isClosing = true;
+      return true;
+    }
     const wait = this.#host.execute(this);
     if (wait !== undefined) {
       this.#park(wait);
@@ -553,6 +645,19 @@ export class Session extends Client implements RunningClient {
     if (this.work.heldBytes > 0 && this.transaction === undefined) this.#releaseLarge();
     if (this.outbox.isShort && !this.routing?.isFull) return this.isClosing;
     return this.isClosing || (this.#isOutputFull && this.#isOutputStuck());
+  }
+
+  /**
+   * Whether the current request is a blocking pop that must not run for a client that has left: its reply could not be sent, or
+   * it has waited for a writer, and could find elements that came long after the close.
+   */
+  get #wouldLoseElements(): boolean {
+    if (this.#socketState !== "lost" && this.heldSinceMs === 0) return false;
+    const { request, transaction, routing } = this;
+    if (transaction !== undefined || routing?.answer !== undefined || request.isLarge(0))
+      return false;
+    const spec = commandOf(request);
+    return spec?.mayWrite === true && mayWait(spec, request);
   }
 
   /** Parses up to a batch of requests and returns their number. #status tells why parsing stopped. */
@@ -602,13 +707,16 @@ export class Session extends Client implements RunningClient {
       this.#awaitTurn(() => this.#unpark());
       return;
     }
+    this.lookForEnd();
     this.isParked = false;
     // No command runs after one in doubt: what a connection has done is a prefix of what it has sent.
-    if (this.#isClosed || this.outbox.hasEnd) {
+    if (this.#isClosed || this.outbox.hasEnd || this.#isParkedDropped) {
       this.work.abandon();
       this.#releaseLarge();
+      if (this.#isParkedDropped && !this.#isClosed) this.closeAfterReplies();
       return;
     }
+    if (this.inflow.isWatching) this.#stopReading();
     this.#run(this.request.count > 0);
     if (this.routing !== undefined && !this.#isTurnDue) this.routing.defersWaits = false;
     this.#resumeIfReady();
@@ -621,7 +729,7 @@ export class Session extends Client implements RunningClient {
     if (outbox.isEmpty) {
       this.#silentTag = Math.max(this.#silentTag, tag);
       this.#releaseLarge();
-      if (this.isClosing && !this.isParked && !this.#isClosed) this.socket.end();
+      if (this.isClosing && !this.isParked && !this.#isClosed) this.end();
       return;
     }
     if (outbox.tag(tag, round, this.#host)) this.#host.gate(this);
@@ -640,7 +748,7 @@ export class Session extends Client implements RunningClient {
       if (this.isParked && this.inflow.isClosed) this.#stopReading();
     }
     if (this.isClosing && (this.outbox.isAtEnd || (this.outbox.isEmpty && !this.isParked)))
-      this.socket.end();
+      this.end();
   }
 
   /** Whether the session can go on with commands that have waited for replies to leave. */
@@ -683,11 +791,15 @@ export class Session extends Client implements RunningClient {
   }
 
   /**
-   * Reads the socket again while a command waits, unless much input waits as well. Otherwise the end of the connection would not be
-   * noticed, and BLPOP would take an element for a client that has gone.
+   * Reads the socket again while a command waits. Otherwise the end of the connection would not be noticed, and BLPOP would take
+   * an element for a client that has gone. If much input waits as well, only a blocked client's socket is read.
    */
   #watchForEnd(): void {
-    if (this.#isTurnDue || this.hasEnded || this.#isOutputFull) return;
+    if (this.#isTurnDue || this.hasEnded) return;
+    if (this.#isOutputFull) {
+      if (this.#isBlocked) this.#stopReading();
+      return;
+    }
     while (!this.parser.isAhead && !this.inflow.isEmpty) this.#take(this.inflow.next()!);
     if (!this.parser.isAhead) this.inflow.open();
   }

@@ -147,7 +147,7 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     expect((await ask(client, "MULTI", `DEL ${long}`, "EXEC")).at(-1)).toBe("*1\r\n:1\r\n");
   });
 
-  test("the deferred commands of a client that has gone do not run", async () => {
+  test("the deferred commands of a client that has gone still run", async () => {
     const [long, other] = [newKey(), newKey()];
     const owner = await fixture.connect(...far);
     await ask(owner, `SET ${long} ${LONG}`);
@@ -155,8 +155,7 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     socket.write(encode([...Array.from({ length: 100 }, () => `GET ${long}`), `SET ${other} 1`]));
     await settledGets();
     socket.resetAndDestroy();
-    await settledGets();
-    expect(await ask(owner, `GET ${other}`)).toEqual(["$-1\r\n"]);
+    await until("the SET", async () => (await ask(owner, `EXISTS ${other}`))[0] === ":1\r\n");
   });
 
   test("replies of any length, transactions and scripts keep their order", async () => {

@@ -16,9 +16,9 @@ test("ClientLimits ends connections that have broken while they were written to"
   const killed: string[] = [];
   const session = (name: string, isBlocked: boolean, remotePort: number | undefined) =>
     ({
-      ...{ outbox: { isBlocked }, socket: { remotePort }, reply: { pendingBytes: 0 } },
+      ...{ outbox: { isBlocked }, reply: { pendingBytes: 0 }, lookForEnd: () => undefined },
+      socket: { remotePort, terminate: () => killed.push(name) },
       isOnUnixSocket: name === "slow on a Unix socket",
-      kill: () => killed.push(name),
     }) as unknown as Session;
   const sessions = [session("slow", true, 1), session("idle", false, 1)];
   sessions.push(session("slow on a Unix socket", true, undefined));
@@ -32,6 +32,7 @@ test("ClientLimits ends a client that has done nothing for the time-out, not one
   const session = (name: string, isHeldBack = false) => ({
     ...{ outbox: { isBlocked: false }, movedBytes: 0, socket: {} },
     ...{ reply: { pendingBytes: 0 }, isHeldBack, isMonitor: false },
+    lookForEnd: () => undefined,
     closeAfterReplies: () => ended.push(name),
   });
   const [idle, waiting, reading] = [session("idle"), session("waiting", true), session("reading")];

@@ -112,9 +112,11 @@ function reached(server: ServerContext, client: Client, goal: Goal): Omit<Blocke
 function block({ server, store, client }: CommandContext, timeoutMs: number, goal: Goal): Blocked {
   const begin = (resolve: (blocked: Blocked) => void): void => {
     const stops: (() => void)[] = [];
+    let hasWaited = false;
     client.unblock = (outcome) => {
       client.unblock = undefined;
       for (const stop of stops) stop();
+      if (hasWaited && client.hasLeft) client.dropParked();
       resolve({ outcome, ...reached(server, client, goal) });
     };
     if (timeoutMs > 0 && timeoutMs <= TIMER_MS_MAX) {
@@ -129,6 +131,7 @@ function block({ server, store, client }: CommandContext, timeoutMs: number, goa
     if (replication !== undefined) stops.push(replication.onProgress(check));
     // The goal may have been met since the command ran.
     check();
+    hasWaited = true;
     if (client.hasEnded) client.unblock?.("timeout");
   };
   return store.prepare<Blocked>(() => {
