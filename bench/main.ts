@@ -886,8 +886,10 @@ withCommonOptions(program.command("console"), "128mb")
   });
 
 withCommonOptions(program.command("forward"), "2gb")
-  .description("two nodes and ZooKeeper: the CPU of a forwarded GET or SET against a direct one")
-  .option("--only <modes>", "of sharded,plain", words(FORWARD_MODES), [...FORWARD_MODES])
+  .description(
+    "two nodes and ZooKeeper: the CPU of a forwarded GET or SET, and of a GET at a replica, against a direct one",
+  )
+  .option("--only <modes>", "of sharded,plain,replica", words(FORWARD_MODES), [...FORWARD_MODES])
   .option("--pipeline <depths>", "commands in flight on a connection", counts, [1, 16])
   .option("--rounds <n>", "alternating rounds; medians are reported", count)
   .option("--tree <path>", "measure the nodes of this checkout instead")

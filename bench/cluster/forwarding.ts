@@ -5,20 +5,23 @@
  *     forwarded   redis-benchmark ──► entry node ══► owner
  *
  * The owner has all slots and no replica, and the entry node is a spare. So every command is forwarded, keys have any slot, and
- * no work of replication hides the cost. Rounds alternate, and medians are reported.
+ * no work of replication hides the cost. In the mode "replica" the entry node is the replica of a plain set, and answers GET
+ * itself after a confirmation. Rounds alternate, and medians are reported.
  */
 import { join } from "node:path";
 import type { Zookeeper } from "../../test/support/zookeeper.ts";
-import { command } from "../client.ts";
+import { command, info } from "../client.ts";
 import { median, Progress, requireProgram, type ServerProcess, Workspace } from "../harness.ts";
 import { runRedisBenchmark } from "../load/redis-benchmark.ts";
 import { atMost, printBudgets, saveResults } from "../report.ts";
 import { clusterNodeKind, requireZookeeper, startZookeeper, until } from "./groups.ts";
 
-export const FORWARD_MODES = ["sharded", "plain"] as const;
+export const FORWARD_MODES = ["sharded", "plain", "replica"] as const;
 type Mode = (typeof FORWARD_MODES)[number];
 
 const RATIO_MAX = 2;
+/** For a confirmed GET with a pipeline. */
+const CONFIRMED_RATIO_MAX = 1.5;
 const KEYSPACE = 100_000;
 const VALUE_BYTES = 64;
 /** Commands without a pipeline are so many times slower. */
@@ -71,20 +74,26 @@ async function startPair(
   { tree, maxmemory }: ForwardOptions,
 ): Promise<Pair> {
   const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/${mode}`;
-  const flags = mode === "plain" ? ["--cluster-mode", "plain"] : ["--cluster-redirect", "forward"];
+  const flags =
+    mode === "sharded" ? ["--cluster-redirect", "forward"] : ["--cluster-mode", "plain"];
   const start = async (): Promise<ServerProcess> => {
-    const kind = clusterNodeKind(address, flags, 1);
+    const kind = clusterNodeKind(address, flags, mode === "replica" ? 2 : 1);
     const commandLine: typeof kind.commandLine = (launch) =>
       tree === undefined
         ? kind.commandLine(launch)
         : kind.commandLine(launch).with(1, join(tree, "src/main.ts"));
-    const node = await workspace.start({ ...kind, commandLine }, { fsync: "everysec", maxmemory });
-    const takesWrites = async () =>
-      (await command(node.port, "SET", "k", "v").catch(String)) === "OK";
-    await until("the node takes a write", takesWrites);
-    return node;
+    return await workspace.start({ ...kind, commandLine }, { fsync: "everysec", maxmemory });
   };
-  return { mode, owner: await start(), entry: await start() };
+  const untilWritable = (node: ServerProcess) =>
+    until("the node takes a write", async () => {
+      return (await command(node.port, "SET", "k", "v").catch(String)) === "OK";
+    });
+  const first = await start();
+  if (mode !== "replica") await untilWritable(first);
+  const second = await start();
+  await untilWritable(second);
+  const isFirstOwner = (await info(first.port, "replication")).get("role") === "master";
+  return { mode, owner: isFirstOwner ? first : second, entry: isFirstOwner ? second : first };
 }
 
 async function sample(
@@ -145,6 +154,18 @@ async function measureCell(
   };
 }
 
+async function fill(pair: Pair, { connections }: ForwardOptions): Promise<void> {
+  await sample(pair, pair.owner, {
+    test: "set",
+    pipeline: 16,
+    requests: 5 * KEYSPACE,
+    connections,
+  });
+}
+
+const ratioMaxOf = ({ mode, pipeline }: Cell) =>
+  mode === "replica" && pipeline > 1 ? CONFIRMED_RATIO_MAX : RATIO_MAX;
+
 const nameOf = ({ mode, test, pipeline }: Cell) => `${mode} ${test.toUpperCase()} P${pipeline}`;
 
 function lineOf(cell: Cell): string {
@@ -153,7 +174,7 @@ function lineOf(cell: Cell): string {
   return [
     nameOf(cell).padEnd(16),
     `direct ${direct.ownerMicros.toFixed(2)} µs, ${rateOf(direct)};`,
-    `forwarded ${forwarded.entryMicros.toFixed(2)} + ${forwarded.ownerMicros.toFixed(2)} µs, ${rateOf(forwarded)};`,
+    `${cell.mode === "replica" ? "confirmed" : "forwarded"} ${forwarded.entryMicros.toFixed(2)} + ${forwarded.ownerMicros.toFixed(2)} µs, ${rateOf(forwarded)};`,
     `${ratio.toFixed(2)} times`,
   ].join(" ");
 }
@@ -170,7 +191,9 @@ export async function forwarding(options: ForwardOptions): Promise<number> {
     for (const pipeline of options.pipelines.toSorted((a, b) => b - a)) {
       for (const test of ["set", "get"] as const) {
         progress.show(`${mode}: ${test}, pipeline ${pipeline}`);
-        cells.push(await measureCell(pair, test, pipeline, options));
+        // A replica forwards SET as a spare does. The writes only fill the keys.
+        if (mode === "replica" && test === "set") await fill(pair, options);
+        else cells.push(await measureCell(pair, test, pipeline, options));
       }
     }
     await pair.entry.crash();
@@ -181,7 +204,9 @@ export async function forwarding(options: ForwardOptions): Promise<number> {
   progress.done();
   console.log("CPU a command; forwarded: at the entry node + at the owner");
   for (const cell of cells) console.log(lineOf(cell));
-  const budgets = cells.map((cell) => atMost(`${nameOf(cell)}: times`, cell.ratio, RATIO_MAX));
+  const budgets = cells.map((cell) =>
+    atMost(`${nameOf(cell)}: times`, cell.ratio, ratioMaxOf(cell)),
+  );
   const missed = printBudgets(budgets);
   const { busyCoresBefore } = workspace;
   const run = { benchmark: "forward", busyCoresBefore, settings: { ...options }, budgets, cells };

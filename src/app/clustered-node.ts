@@ -61,6 +61,8 @@ const OTHER_SHAPE =
   "its replica set was formed with other values of replication-factor and write-quorum, and keeps them";
 const GROWING =
   "its replica set began with one directory and has not reached its write quorum: an answered write can be lost with that directory. Start the other nodes with empty directories";
+const SERVES_STALE =
+  "replica-serve-stale-data is yes: a replica that does not hear its writer answers READONLY connections with old data, and client libraries send READONLY unasked. Remove the directive, or add replica-reads confirmed";
 const LEFT =
   "has left its replica set by CLUSTER LEAVE: it removes its data and restarts as a spare";
 /** The log kept for nodes that are behind, as a multiple of the segments in memory. */
@@ -173,6 +175,8 @@ export class ClusteredNode implements RunningNode {
     this.#parts.config.freeze("appendfsync", FIXED_POLICY);
     this.#warnOf(settings);
     this.#warnOfOpenLinks(settings);
+    if (config.get("replica-serve-stale-data") && !config.isSet("replica-reads"))
+      this.#log.warn({}, SERVES_STALE);
     const archiver = await openArchiver(this.#parts);
     this.#archiver = archiver;
     this.#node = await ClusterNode.start({
@@ -467,6 +471,7 @@ export class ClusteredNode implements RunningNode {
       topology: node.topology,
       forwarder: this.#forwarding,
       authority: this.#authority(),
+      readIndex: node.readIndex,
       replication: this.#replication(coordinator, replication),
       moves: this.#moveControl(),
       requestHandover: () => this.#requestHandover(coordinator),

@@ -61,13 +61,21 @@ export function knowsRecovery(version: string): boolean {
   return compareVersions(version, "0.4.0") >= 0;
 }
 
+/** Returns true if `version` of dkv answers a replica's question for the read index. */
+export function knowsReadIndex(version: string): boolean {
+  return compareVersions(version, "0.5.0") >= 0;
+}
+
+const RULE_SINCE_050 = /(?<= "?)[+-]client\|reads(?=[ )]|$)/;
 /** A rule for FEED, or for a first argument of another command of 0.4.0. An older version takes the other commands' names. */
 const RULE_SINCE_040 =
   /(?<= "?)[+-](feed(\|\w+)?(?=[ )]|$)|(delex|delifeq|digest|msetex|xackdel|xcfgset|xdelex|xidmprecord|xnack)\|[^ )]*)/;
 
 /** Returns a rule in a user's stored text that `version` of dkv does not know. A node with such a user serves no client. */
 export function ruleUnknownTo(version: string, text: string): string | undefined {
-  return compareVersions(version, "0.4.0") < 0 ? RULE_SINCE_040.exec(text)?.[0] : undefined;
+  const unknown = (since: string, rule: RegExp) =>
+    compareVersions(version, since) < 0 ? rule.exec(text)?.[0] : undefined;
+  return unknown("0.4.0", RULE_SINCE_040) ?? unknown("0.5.0", RULE_SINCE_050);
 }
 
 /** Compares major, minor and patch as numbers. A suffix such as "-rc.1" does not count. */

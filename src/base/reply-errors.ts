@@ -25,6 +25,11 @@ export class Refusal extends Error {
   }
 }
 
+/** A replica has met a key or field that has expired by the writer's clock, but not by the log's. The read goes to the writer. */
+export const EXPIRY_UNDECLARED = new Refusal(
+  "TRYAGAIN the key expires just now, and only the writer can tell whether it has",
+);
+
 export const OUT_OF_MEMORY = new Refusal(
   "OOM the values of this command need more memory than maxmemory leaves for them (a quarter of it for all clients): use fewer or shorter values at once, or raise maxmemory",
 );

@@ -183,9 +183,13 @@ export const CLUSTER = {
     default: "lease",
     help: "How a writer makes sure that its reads are the newest. `lease`: replicas have promised it for a while. `quorum`: it asks them each time, so that not even a clock that runs wrong makes a read stale.",
   }),
+  "replica-reads": settable("cluster", choice("confirmed", "stale"), {
+    default: "confirmed",
+    help: "How a replica answers READONLY connections. `confirmed`: after it has applied all that its writer has committed, so no read goes back in time. `stale`: at once, with data that may be some milliseconds old. CLIENT READS chooses for one connection.",
+  }),
   "replica-serve-stale-data": settable("cluster", yesNo(), {
     default: "no",
-    help: "Whether a replica that does not hear its writer answers READONLY connections. `no`: it forwards their reads to the next writer, as soon as there is one. Client libraries repeat commands at such connections when a writer fails.",
+    help: "Whether a replica that does not hear its writer answers READONLY connections, with old data. `no`: it forwards their reads to the next writer, as soon as there is one. Client libraries repeat commands at such connections when a writer fails. An explicit `replica-reads confirmed` overrides `yes`.",
   }),
   "cluster-quorum-timeout": settable("cluster", integer({ min: 100, max: 600_000 }), {
     default: "5000",

@@ -217,6 +217,11 @@ export class Config {
     return this.#given.has(name);
   }
 
+  /** Whether the directive was given, or changed by CONFIG SET. */
+  isSet(name: DirectiveName): boolean {
+    return this.#given.has(name) || this.#changed.has(name);
+  }
+
   /** Whether replies are those of Redis 7.4, where they differ from those of 7.0. */
   get isRedis74(): boolean {
     return this.get("redis-compatibility") === "7.4";

@@ -141,6 +141,9 @@ export abstract class Client {
   heldSinceMs = 0;
   /** What the current command has used, in a plain cluster (statistics/sharding-obstacles.ts). */
   footprint = 0;
+  /** Positions in the client's input: the end of all that the parser has got, and a bound for the end of all parsed requests. */
+  receivedEnd = 0;
+  parsedEnd = 0;
   /** Whether the client has closed its sending side. */
   hasEnded = false;
   /** Whether the connection closes once all replies have been sent. No more commands run. */

@@ -14,7 +14,7 @@
 
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
-import type { Refusal } from "../base/reply-errors.ts";
+import { EXPIRY_UNDECLARED, type Refusal } from "../base/reply-errors.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import { LARGE_ARGUMENT_BYTES, type Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
@@ -146,7 +146,31 @@ export class Dispatcher {
     const spec = this.#specOf(client);
     if (spec === undefined) return undefined;
     const route = this.#router?.route(client, spec);
-    if (route !== undefined) return this.#follow(client, spec, route);
+    if (route === undefined) return this.#runHere(client, spec, long);
+    return route.kind === "read"
+      ? this.#runAtReplica(client, spec, route)
+      : this.#follow(client, spec, route);
+  }
+
+  #runAtReplica(
+    client: RunningClient,
+    spec: CommandSpec,
+    route: Extract<Route, { kind: "read" }>,
+  ): Promise<void> | undefined {
+    const store = this.#store;
+    const { nowMs } = store;
+    if (route.clockMs > nowMs && store.replica !== undefined) store.nowMs = route.clockMs;
+    const wait = this.#runHere(client, spec, this.#server.scripts.long);
+    store.nowMs = nowMs;
+    if (wait === undefined) route.count++;
+    return wait;
+  }
+
+  #runHere(
+    client: RunningClient,
+    spec: CommandSpec,
+    long: LongWork | undefined,
+  ): Promise<void> | undefined {
     if (this.#isRefusingWrites && this.#refuseWrite(client, spec)) return undefined;
     const busy = this.#refusalWhenBusy(client, spec);
     if (busy !== undefined && !isProbe(client, spec)) return this.#reject(client, spec, busy);
@@ -365,7 +389,11 @@ export class Dispatcher {
   }
 
   /** Handles a command that does not run here now. Returns a promise if it has to wait. */
-  #follow(client: RunningClient, spec: CommandSpec, route: Route): Promise<void> | undefined {
+  #follow(
+    client: RunningClient,
+    spec: CommandSpec,
+    route: Exclude<Route, { kind: "read" }>,
+  ): Promise<void> | undefined {
     // The command may have waited for this node to accept writes. That wait is over.
     if (route.kind !== "wait") client.heldSinceMs = 0;
     switch (route.kind) {
@@ -552,6 +580,7 @@ export class Dispatcher {
         this.#server.broker.takeBack();
         client.reply.truncate(start);
         this.#executor.ran = undefined;
+        if (error === EXPIRY_UNDECLARED) return this.#routeAgain(client);
         if (this.#answerAborted(client, error)) return undefined;
         const wait = this.#waitFor(error, client);
         if (wait !== undefined) return wait;
@@ -564,10 +593,19 @@ export class Dispatcher {
     return this.#answerAborted(client, missing) ? undefined : this.#block(client, missing);
   }
 
-  #answerLong(client: RunningClient, long: LongWork): undefined {
+  #answerLong(client: RunningClient, long: LongWork): Promise<void> | undefined {
     const error = long.answer();
     if (error === undefined) return this.#endCommand(client, long.database);
+    if (error === EXPIRY_UNDECLARED) return this.#routeAgain(client);
     this.#answerAborted(client, error);
+    return undefined;
+  }
+
+  /** Gives up a read at a replica that has met an expiry which the log does not have yet. */
+  #routeAgain(client: RunningClient): Promise<void> {
+    client.work.abandon();
+    this.#router!.hasMetExpiry(client);
+    return Promise.resolve();
   }
 
   /** Called after the command's unit has ended. `database` is the client's before the command. */

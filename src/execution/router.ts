@@ -5,13 +5,18 @@ import type { CommandSpec } from "./table/command-table.ts";
 /** In a plain cluster all keys are routed as this slot. */
 export const PLAIN_SLOT = 0;
 
+/** Whether a replica makes sure that a read is current before it answers (routing/reads/replica-reads.ts). */
+export type ReadMode = "confirmed" | "stale";
+
 /**
- * Tells the dispatcher how to handle a command that does not run here now. Choosing a route changes nothing: the dispatcher
+ * Tells the dispatcher how to handle a command that does not simply run here now. Choosing a route changes nothing: the dispatcher
  * asks again after every wait, and may get another one. The effects are in the route's function, which is called once.
  */
 export type Route =
   /** The command waits. Call route() again once the promise resolves. */
   | { readonly kind: "wait"; wait(): Promise<void> }
+  /** The command runs at this replica, at the time `clockMs` unless the log's is later. `count` grows when it has run. */
+  | { readonly kind: "read"; readonly clockMs: number; count: number }
   /** The command joins a transaction that another node will run. */
   | { readonly kind: "queue" }
   /** EXEC answers nil, since a watched key may have changed. */
@@ -34,6 +39,11 @@ export interface Router {
   forget(client: Client): void;
   setReadonly(client: Client, isReadonly: boolean): void;
   isReadonly(client: Client): boolean;
+  setReadMode(client: Client, mode: ReadMode): void;
+  /** Returns true if the client's running script may read keys of a slot of which this node is not the writer. */
+  servesScript(client: Client, slot: number): boolean;
+  /** Called after the client's read was taken back by EXPIRY_UNDECLARED. It is routed again. */
+  hasMetExpiry(client: Client): void;
   readonly counts: RoutingCounts;
 }
 
@@ -44,6 +54,10 @@ export interface RoutingCounts {
   readonly refusals: number;
   /** Commands whose keys were on several nodes, which have executed them in parts. */
   readonly scatters: number;
+  /** Reads for this replica: answered after a confirmation, forwarded for lack of one, and answered without one. */
+  readonly confirmedReads: number;
+  readonly forwardedReads: number;
+  readonly staleReads: number;
 }
 
 /** Takes the place of the reply to a deferred request, within the owner. No command or script answers with a blob error. */

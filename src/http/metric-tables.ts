@@ -204,6 +204,9 @@ export const DKV_COUNTERS: readonly FieldMetric[] = table(`
   cluster_redirects                dkv_cluster_redirects_total
   cluster_forwards                 dkv_cluster_forwards_total
   cluster_forwards_refused         dkv_cluster_forwards_refused_total
+  replica_reads_confirmed          dkv_replica_reads_confirmed_total
+  replica_reads_forwarded          dkv_replica_reads_forwarded_total
+  replica_reads_stale              dkv_replica_reads_stale_total
   cluster_scattered_commands       dkv_cluster_scattered_commands_total
   cluster_cross_slot_commands      dkv_cluster_cross_slot_commands_total
   cluster_other_database_commands  dkv_cluster_other_database_commands_total

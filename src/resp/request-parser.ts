@@ -145,10 +145,13 @@ export class RequestParser {
 
   /** So much has come behind the last request that the rest may wait in the client. */
   get isAhead(): boolean {
+    return this.#large !== undefined || this.unparsedBytes > KEPT_BUFFER_BYTES_MAX;
+  }
+
+  /** Bytes that were fed, and that next() has not looked at. */
+  get unparsedBytes(): number {
     const restBytes = this.#rest === undefined ? 0 : this.#rest.length - this.#restAt;
-    return (
-      this.#large !== undefined || this.#end - this.#position + restBytes > KEPT_BUFFER_BYTES_MAX
-    );
+    return this.#end - this.#position + restBytes;
   }
 
   /** Whether next() may tell something new, be it what is wrong. */

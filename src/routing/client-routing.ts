@@ -2,9 +2,11 @@
 import { ByteChunks } from "../base/byte-chunks.ts";
 import type { User } from "../execution/access/user.ts";
 import type { Client, PeerWaitView, RoutingView } from "../execution/client.ts";
+import type { ReadMode } from "../execution/router.ts";
 import type { Deferral } from "./deferral.ts";
 import type { UnitUser } from "./forward-unit.ts";
 import { Lanes } from "./lane.ts";
+import type { Confirmation } from "./reads/replica-reads.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Bytes of forwarded commands that one client may have in flight; beyond them, its next commands wait. */
@@ -35,6 +37,10 @@ export interface RoutedClient extends Client {
 export class ClientRouting implements RoutingView {
   /** The client has sent READONLY. */
   isReadonly = false;
+  /** Set by CLIENT READS. */
+  readMode: ReadMode | undefined = undefined;
+  /** The question to the writer that the client's reads have joined last. */
+  confirmation: Confirmation | undefined = undefined;
   readonly kind: ConnectionKind;
   /** The last MOVED by slot. */
   readonly told = new Map<number, Told>();
@@ -79,7 +85,7 @@ export class ClientRouting implements RoutingView {
    * node does not know how many nodes hold those writes.
    */
   forwardedQuorum = Number.POSITIVE_INFINITY;
-  /** When the current request began to wait for a slot that moves; 0 if it does not wait. */
+  /** When the current request began to wait for a slot that moves, or for a writer; 0 if it does not wait. */
   heldSinceMs = 0;
   /** The reply to the current request, if the client was parked until it came. */
   answer: Buffer | undefined = undefined;

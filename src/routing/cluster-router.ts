@@ -5,7 +5,8 @@
  *     command ─► slot of its keys ─┬─ several ─────────────► scattered (scatter.ts), or CROSSSLOT
  *                                  ├─ without an owner ────► held, as without a writer; CLUSTERDOWN in the end
  *                                  ├─ this node's ─────────► here
- *                                  └─ another node's ─┬────► MOVED (redirects.ts decides)
+ *                                  └─ another node's ─┬────► a read at its replica: here, once confirmed (reads/replica-reads.ts)
+ *                                                     ├────► MOVED (redirects.ts decides)
  *                                                     └────► forwarded (forwarding.ts)
  *
  * A command never overtakes an earlier one of the same client and slot that is in flight.
@@ -26,6 +27,7 @@ import type { BlockedClients } from "../execution/blocked-clients.ts";
 import {
   PLAIN_SLOT,
   READ_ONLY,
+  type ReadMode,
   type Route,
   type Router,
   type RoutingCounts,
@@ -53,6 +55,7 @@ import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
 import { Forwarding, type ForwardPlan, SLOT_NOT_SERVED } from "./forwarding.ts";
 import type { Lane } from "./lane.ts";
 import { MapReaders } from "./map-readers.ts";
+import { ReplicaReads } from "./reads/replica-reads.ts";
 import { Redirects } from "./redirects.ts";
 import { mayWait, RemoteWaits } from "./remote-waits.ts";
 import { RemoteWatch } from "./remote-watch.ts";
@@ -72,6 +75,8 @@ export interface RouterParts {
   readonly scripts: KnownScripts;
   readonly users: Users;
   readonly blockedClients: BlockedClients;
+  /** Index of the newest frame that reads see. */
+  appliedIndex(): number;
   /** Executes units whose slot this node owns: parts of scattered commands, and units that were refused elsewhere. */
   executeHere(units: readonly ForwardUnit[]): void;
 }
@@ -79,6 +84,16 @@ export interface RouterParts {
 /** Returns true if the writer of a plain cluster has to run the command. */
 function needsWriter(spec: CommandSpec): boolean {
   return spec.effect !== "none" || spec.waitsForCopies || spec.usesScriptCache;
+}
+
+/** Returns true if the command gives the same reply on every node. Scripts are cached and killed where they run. */
+function isOrdinaryRead(spec: CommandSpec): boolean {
+  return spec.has(FLAG_READONLY) && !spec.isScript;
+}
+
+/** Returns true if the command shows whatever keys the node has, such as SCAN. */
+function readsAllKeys(spec: CommandSpec): boolean {
+  return !spec.hasKeys && spec.effect === "read" && spec.has(FLAG_READONLY);
 }
 
 function hasLarge(request: Request): boolean {
@@ -176,6 +191,7 @@ export class ClusterRouter implements Router {
   readonly #blockedClients: BlockedClients;
   readonly mapReaders: MapReaders;
   readonly redirects: Redirects;
+  readonly reads: ReplicaReads;
   readonly #texts: ScriptTexts;
   readonly #shortRoute: ShortRoute;
   #scatters = 0;
@@ -216,6 +232,8 @@ export class ClusterRouter implements Router {
     this.#blockedClients = parts.blockedClients;
     this.mapReaders = new MapReaders(node);
     this.redirects = new Redirects({ node, config, clock, mapReaders: this.mapReaders });
+    const { appliedIndex } = parts;
+    this.reads = new ReplicaReads({ node, config, clock, appliedIndex, redirects: this.redirects });
   }
 
   get counts(): RoutingCounts {
@@ -225,10 +243,23 @@ export class ClusterRouter implements Router {
       forwards: sent,
       refusals: refused,
       scatters: this.#scatters,
+      confirmedReads: this.reads.confirmed.count,
+      forwardedReads: this.reads.forwarded,
+      staleReads: this.reads.stale.count,
     };
   }
 
   route(client: RoutedClient, spec: CommandSpec): Route | undefined {
+    const route = this.#route(client, spec);
+    const { routing } = client;
+    if (routing?.confirmation === undefined || route?.kind === "read") return route;
+    // The next read has to see what this command sees or does. A queued command does nothing yet.
+    const isQueued = client.transaction === undefined ? spec.name === "multi" : !spec.isUnqueued;
+    if (!isQueued) routing.confirmation = undefined;
+    return route;
+  }
+
+  #route(client: RoutedClient, spec: CommandSpec): Route | undefined {
     if (!this.#users.lease.isCurrent && client.routing?.isPeer !== true)
       return this.#waitForUsers(spec);
     if (client.isFeed) return routeFeed(this.#node, client, spec, this.#slotHash);
@@ -259,9 +290,15 @@ export class ClusterRouter implements Router {
     if (set?.writer?.id === this.#node.id) return this.#here(client, slot);
     if (client.transaction === undefined && mayWait(spec, client.request))
       return this.#miss(client, slot, set, false) ?? this.#waitElsewhere(client, slot);
-    if (this.#isReplicaRead(client, slot, set, spec.has(FLAG_READONLY))) return undefined;
-    const route = this.#miss(client, slot, set);
+    const isReplicas =
+      spec.has(FLAG_READONLY) && this.reads.areHere(client, slot, set, !spec.isScript);
+    if (isReplicas && client.transaction !== undefined) return undefined;
+    // No MOVED for a read that is not confirmed: a client that wants replicas would come back at once.
+    const route = isReplicas
+      ? (this.reads.route(client) ?? this.#afterForwarded(client, slot, true))
+      : this.#miss(client, slot, set);
     if (route !== undefined) return route;
+    if (isReplicas) this.reads.forwarded++;
     const isLarge = hasLarge(client.request);
     if (isLarge || client.replyMode.isSilent || this.#texts.concerns(spec))
       return this.#forwardCommand(client, slot, set, isLarge);
@@ -284,12 +321,14 @@ export class ClusterRouter implements Router {
   #routeKeylessScript(client: RoutedClient): Route | undefined {
     const { runs } = this.#node.topology.value;
     const { routing, transaction } = client;
-    if (runs.length !== 1 || transaction !== undefined) return undefined;
+    if (transaction !== undefined) return undefined;
+    if (routing?.isReadonly === true || routing?.readMode === "stale")
+      return this.#afterAllForwarded(client) ?? this.reads.routeUnbound(client, false);
+    if (runs.length !== 1) return undefined;
     const [{ start, set }] = runs as [SlotRun];
     if (set.writer?.id === this.#node.id) return undefined;
     if (routing?.isPeer === true) return refusePeer(routing, start);
-    const staysHere = routing?.isReadonly === true || this.redirects.always(client);
-    if (staysHere || set.writer === undefined) return undefined;
+    if (this.redirects.always(client) || set.writer === undefined) return undefined;
     // Later commands must not pass it either, whatever their slots: so the client is parked.
     return this.#afterAllForwarded(client) ?? this.#forwardCommand(client, start, set, true);
   }
@@ -299,6 +338,7 @@ export class ClusterRouter implements Router {
     this.unwatch(client);
     if (client.isClosed) this.forwarding.leave(client);
     client.routing.isReadonly = false;
+    client.routing.readMode = undefined;
     this.redirects.forget(client);
   }
 
@@ -308,6 +348,18 @@ export class ClusterRouter implements Router {
 
   isReadonly(client: RoutedClient): boolean {
     return client.routing?.isReadonly === true;
+  }
+
+  setReadMode(client: RoutedClient, mode: ReadMode): void {
+    this.#routingOf(client).readMode = mode;
+  }
+
+  servesScript(client: RoutedClient, slot: number): boolean {
+    return this.reads.servesScript(client, slot);
+  }
+
+  hasMetExpiry({ routing }: RoutedClient): void {
+    if (routing?.confirmation !== undefined) routing.confirmation.hasMetExpiry = true;
   }
 
   unwatch(client: RoutedClient): void {
@@ -351,7 +403,12 @@ export class ClusterRouter implements Router {
     // In a plain cluster CONFIG SET, CLIENT PAUSE and their like reach the writer, and must not overtake forwarded commands.
     if (spec.effect === "none" && !(this.#isPlain && spec.has(FLAG_ADMIN))) return undefined;
     if (spec.mayWrite && !this.#isWriter) return refuse(() => READ_ONLY);
-    return client.transaction === undefined ? this.#afterAllForwarded(client) : undefined;
+    if (client.transaction !== undefined) return undefined;
+    // A client that uses only this node is shown the keys of all writers.
+    const isOwn = readsAllKeys(spec) && !this.redirects.isServedAlone(client);
+    return (
+      this.#afterAllForwarded(client) ?? (isOwn ? this.reads.routeUnbound(client, true) : undefined)
+    );
   }
 
   /**
@@ -449,25 +506,6 @@ export class ClusterRouter implements Router {
     return isTransient && this.#config.get("cluster-redirect") !== "moved";
   }
 
-  #isReplicaRead(
-    client: RoutedClient,
-    slot: number,
-    set: TopologySet | undefined,
-    isRead: boolean,
-  ): boolean {
-    const { routing } = client;
-    if (!isRead || routing?.isReadonly !== true || set === undefined) return false;
-    // The replica may be behind an invalidation. Then the client would cache an old value for ever.
-    if (client.tracker !== undefined) return false;
-    // The replica may be behind the watch. Then EXEC would write a value that was made from an old one.
-    if (routing.watch?.slot === slot) return false;
-    const isFresh = this.#node.replication.hearsWriter && !this.redirects.isWriterSought;
-    if (!isFresh && !this.#config.get("replica-serve-stale-data")) return false;
-    // By this replica's log the slot is moving or has left, which the topology may not show yet.
-    if (this.#node.isHeld(slot)) return false;
-    return set.replicas.some((each) => each.id === this.#node.id && each.health !== "loading");
-  }
-
   #routeSeveral(client: RoutedClient, spec: CommandSpec): Route | undefined {
     const { id, topology } = this.#node;
     const plan = client.transaction === undefined ? scatter(client, spec) : undefined;
@@ -479,11 +517,13 @@ export class ClusterRouter implements Router {
       if (route !== undefined) return route;
     }
     if (isHere) return undefined;
-    const isReplicas = sets.every((set, index) =>
-      this.#isReplicaRead(client, plan.slots[index]!, set, spec.has(FLAG_READONLY)),
-    );
-    if (isReplicas) return undefined;
-    if (this.redirects.always(client)) return refuse(() => CROSS_SLOT);
+    const isReplicas =
+      spec.has(FLAG_READONLY) &&
+      sets.every((set, index) => this.reads.areHere(client, plan.slots[index]!, set, false));
+    const read = isReplicas ? this.reads.route(client) : undefined;
+    if (read !== undefined) return read;
+    if (isReplicas) this.reads.forwarded++;
+    else if (this.redirects.always(client)) return refuse(() => CROSS_SLOT);
     if (!sets.every((set) => set !== undefined) && !this.#holdsUnowned)
       return refuse(() => SLOT_NOT_SERVED);
     return this.#answerLater(client, hasLarge(client.request), (finish) => {
@@ -626,7 +666,13 @@ export class ClusterRouter implements Router {
       (spec) => (this.#isPlain || !hasSlot(spec)) && (spec.effect !== "none" || spec.isPublishing),
     );
     const route = isOfNode ? this.#afterAllForwarded(client) : undefined;
-    return route ?? (slot === NO_SLOT ? undefined : this.#placeTransaction(client, slot));
+    if (route !== undefined || slot !== NO_SLOT)
+      return route ?? this.#placeTransaction(client, slot);
+    const { specs } = transaction;
+    if (!specs.some((spec) => readsAllKeys(spec) || spec.isScript)) return undefined;
+    return (
+      this.#afterAllForwarded(client) ?? this.reads.routeUnbound(client, specs.some(readsAllKeys))
+    );
   }
 
   #placeTransaction(client: RoutedClient, slot: number): Route | undefined {
@@ -644,7 +690,12 @@ export class ClusterRouter implements Router {
       (spec) => !(isPlain ? needsWriter(spec) : spec.hasKeys) || spec.has(FLAG_READONLY),
     );
     const watches = watch !== undefined || client.watchedKeys.size > 0;
-    if (!watches && this.#isReplicaRead(client, slot, set, isRead)) return undefined;
+    if (isRead && !watches && this.reads.areHere(client, slot, set, specs.every(isOrdinaryRead))) {
+      const read = this.reads.route(client);
+      if (read !== undefined) return read;
+      this.reads.forwarded++;
+      return this.#forwardTransaction(client, slot, set);
+    }
     if (routing?.isPeer === true) return refusePeer(routing, slot);
     // The keys were watched here, and another node owns them now.
     if (client.watchedKeys.size > 0) return VOID;

@@ -11,6 +11,7 @@
  */
 
 import { copyBytes } from "../base/bytes.ts";
+import type { ReadIndexPort } from "../cluster/member/read-index-port.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import type { NodeView } from "../execution/cluster-context.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
@@ -121,6 +122,8 @@ export interface Forwarder {
 /** This node, as routing sees it; the program in src/app provides it. */
 export interface RoutedNode extends NodeView {
   readonly forwarder: Forwarder;
+  /** Undefined for a node without replication: it confirms no reads. */
+  readonly readIndex?: ReadIndexPort;
 }
 
 /** Client ids begin at 1. */

@@ -174,9 +174,10 @@ export class BatchHost implements SessionHost {
 
   /** Fetches the memory that the next requests need. Takes their first arguments for keys, which most of them are. */
   warm(count: number): void {
-    // A node that is no writer forwards the commands.
+    // A node that is no writer forwards the commands, unless the client reads here.
+    const { routing } = this.#running!;
     const isAway = this.#authority !== undefined && !this.#isWriters;
-    if (isAway && this.#running!.routing?.isReadonly !== true) return;
+    if (isAway && routing?.isReadonly !== true && routing?.confirmation === undefined) return;
     const keys = this.#keys;
     const { batch } = this;
     keys.bytes = batch[0]!.bytes;

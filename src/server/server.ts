@@ -44,6 +44,7 @@ import { FunctionSpread } from "../routing/function-spread.ts";
 import { NodeQuestions } from "../routing/node-questions.ts";
 import type { MessageMesh } from "../routing/pubsub/message-mesh.ts";
 import { SharedState } from "../routing/pubsub/shared-state.ts";
+import { ReadAnswers } from "../routing/reads/read-answers.ts";
 import type { Store } from "../store/store.ts";
 import { ConnectionAdmission } from "./admission.ts";
 import { BatchHost } from "./batch-host.ts";
@@ -112,6 +113,7 @@ export class Server {
   readonly #ticker: Timer;
   readonly #functions: FunctionSpread | undefined;
   readonly #router: ClusterRouter | undefined;
+  readonly #readAnswers: ReadAnswers | undefined;
   readonly #mesh: MessageMesh | undefined;
   /** Executes units that routing sends to this node itself. */
   #loopback: PeerLink | undefined = undefined;
@@ -124,14 +126,12 @@ export class Server {
     const statistics = new Statistics(clock.wallMs());
     const { valueBytesMax } = store;
     const node = options.cluster;
-    const executeHere = (units: readonly ForwardUnit[]) => this.#executeHere(units);
     const blockedClients = new BlockedClients(clock, statistics);
     const executor = new Executor(clock, COMMAND_HANDLERS);
     const scripts = new ScriptRunner(executor, clock, config);
     this.#functions = node && new FunctionSpread(node, scripts.functions);
     const access = this.#makeAccess(statistics);
-    const routed = { blockedClients, executeHere, scripts: scripts.cache, users: access.users };
-    this.#router = node && new ClusterRouter({ node, config, clock, ...routed });
+    this.#router = node && this.#makeRouter(node, { blockedClients, scripts, ...access });
     this.#limits = new ClientLimits({ config, logger, statistics, valueBytesMax });
     this.#migrateLinks = new MigrateLinkPool(options);
     const messaging = this.#makeMessaging();
@@ -167,6 +167,8 @@ export class Server {
       shutdown: () => options.onShutdown(),
     };
     this.#authority = node && this.#makeAuthority(node);
+    this.#readAnswers =
+      node?.readIndex && new ReadAnswers(node.readIndex, this.#context, this.#authority!);
     this.#dispatcher = new Dispatcher({
       server: this.#context,
       executor,
@@ -193,6 +195,22 @@ export class Server {
     this.admission = new ConnectionAdmission(this.#context);
     this.#listeners = this.#makeListeners();
     this.#ticker = clock.every(TICK_MS, () => this.#tick());
+  }
+
+  #makeRouter(
+    node: RoutedNode,
+    parts: { blockedClients: BlockedClients; scripts: ScriptRunner; users: Users },
+  ): ClusterRouter {
+    return new ClusterRouter({
+      node,
+      config: this.#options.config,
+      clock: this.#options.clock,
+      blockedClients: parts.blockedClients,
+      scripts: parts.scripts.cache,
+      users: parts.users,
+      executeHere: (units) => this.#executeHere(units),
+      appliedIndex: () => this.#context.store.committed,
+    });
   }
 
   #executeHere(units: readonly ForwardUnit[]): void {
@@ -306,7 +324,10 @@ export class Server {
       onFatal,
       quorumTimeoutMs: () => config.get("cluster-quorum-timeout"),
       confirmsAllReads: () => config.get("read-mode") === "quorum",
-      onConfirmed: () => this.onCommitted(),
+      onConfirmed: () => {
+        this.#readAnswers?.onConfirmed();
+        this.onCommitted();
+      },
       onTick: (since) => this.#host.withdrawBefore(since),
     });
   }
@@ -428,6 +449,7 @@ export class Server {
   /** Sends the replies that have waited for the frames committed since the last call. */
   onCommitted(): void {
     this.#host.release();
+    this.#router?.reads.onApplied();
   }
 
   /** Moves clients to other nodes before stop(), after this node has handed over its writer role (routing/departure.ts). */

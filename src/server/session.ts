@@ -262,6 +262,7 @@ export class Session extends Client implements RunningClient {
   }
 
   #take(chunk: Buffer): void {
+    this.receivedEnd += chunk.length;
     if (this.parser.feed(chunk)) freeBuffer(chunk);
     // Stop reading only if necessary: a socket that is not read does not report that its client has gone.
     if (this.#isRunning || (this.isParked && this.parser.isAhead)) this.#stopReading();
@@ -581,6 +582,7 @@ export class Session extends Client implements RunningClient {
   #runBatch(): boolean {
     const { batch } = this.#host;
     const count = this.#parseBatch(batch);
+    this.parsedEnd = this.receivedEnd - this.parser.unparsedBytes;
     if (count > 1) this.#host.warm(count);
     this.batchEnd = count;
     for (let i = 0; i < count; i++) {

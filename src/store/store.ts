@@ -17,7 +17,7 @@ import { latin1Of } from "../base/bytes.ts";
 import { SYSTEM_DATABASE, spaceOfSlot } from "../base/database.ts";
 import { StoreFault } from "../base/errors.ts";
 import { RecordType } from "../base/record.ts";
-import { Refusal } from "../base/reply-errors.ts";
+import { EXPIRY_UNDECLARED, Refusal } from "../base/reply-errors.ts";
 import type { SlotHash } from "../base/slot.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
 import type { Images } from "../lsm/memtable/images.ts";
@@ -485,12 +485,14 @@ export class Store {
     }
     work.expectResult();
     before?.();
-    const { space } = this;
+    const { space, nowMs } = this;
     const { call } = work;
     // Start later: the work runs units of its own, and this unit has not been taken back yet.
     work.pending = Promise.resolve()
       .then(() => {
         this.space = space;
+        // A confirmed read at a replica is ahead of the log's clock.
+        this.nowMs = Math.max(this.nowMs, nowMs);
         return start();
       })
       .catch((error) => this.boundary.refusalOf(error, work.source))
@@ -649,9 +651,12 @@ export class Store {
     if (!this.#records.find(found) || !isLiveType(found.type)) return false;
     this.#records.uses?.noteRead(found.hash);
     if (found.expiry === 0 || found.expiry > this.expiryMs) return true;
-    // A read must not wait for room on the disk. A replica writes nothing, nor does a writer during CLIENT PAUSE.
-    const { segments } = this.#parts;
-    if (segments.isDiskFull || this.#replica !== undefined || this.keepsExpired) return false;
+    if (this.#replica !== undefined) {
+      if (found.expiry > this.#replica.clockMs) throw EXPIRY_UNDECLARED;
+      return false;
+    }
+    // A read must not wait for room on the disk. A writer writes nothing during CLIENT PAUSE.
+    if (this.#parts.segments.isDiskFull || this.keepsExpired) return false;
     if (this.feeds.sources.areSome) return false;
     this.#records.removeExpired();
     this.announce("expired");

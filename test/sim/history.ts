@@ -2,13 +2,13 @@
  * What clients asked and were told, key by key, and what must hold of it.
  *
  *   begin(client, key, call) → Asked: answered(result) | refused() | nothing: the outcome is unknown
- *                                     seenAt(node, result): a replica read, which says what is committed
+ *                                     seenAt(node, result): a stale read, which says what is committed
  *
  * check() demands linearizability, and before that, because their messages say more: every acknowledged write is
  * there or overwritten, reads never go back, and what was replaced or has expired does not come back. Writers use every
  * value once, so that a value names its write.
  *
- * A replica may be behind, but it shows nothing that is not committed: a write that was seen has taken effect by then,
+ * A stale read may be behind, but it shows nothing that is not committed: a write that was seen has taken effect by then,
  * whatever its writer was told, and what a replica has seen replaced nobody may read later.
  */
 import { assert } from "../../src/base/assert.ts";

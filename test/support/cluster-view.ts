@@ -61,10 +61,13 @@ export function slotOfKey(key: string): number {
   return slotOf(bytes, 0, bytes.length, "crc32");
 }
 
-/** What `node` itself has, as READONLY shows it. */
+/** Makes a replica answer from its own copy, whatever its writer has. */
+const OWN_COPY = [["READONLY"], ["CLIENT", "READS", "STALE"]];
+
+/** What `node` itself has. */
 export async function readAt(node: ClusterProcess, keys: readonly string[]): Promise<ReplyValue[]> {
-  const [, ...values] = await node.pipeline([["READONLY"], ...keys.map((key) => ["GET", key])]);
-  return values;
+  const replies = await node.pipeline([...OWN_COPY, ...keys.map((key) => ["GET", key])]);
+  return replies.slice(OWN_COPY.length);
 }
 
 /** The first replies of a replica that have no redirect. After its start it forwards a read until it has the map, and then redirects. */
@@ -74,7 +77,7 @@ export async function askReplica(
 ): Promise<ReplyValue[]> {
   let replies: ReplyValue[] = [];
   await until(`${node.port} answers reads`, async () => {
-    [, ...replies] = await node.pipeline([["READONLY"], ...commands]);
+    replies = (await node.pipeline([...OWN_COPY, ...commands])).slice(OWN_COPY.length);
     return !replies.some((reply) => typeof reply === "string" && reply.startsWith("-MOVED "));
   });
   return replies;

@@ -14,6 +14,7 @@ import { SystemProcessMemory } from "../../src/base/process-memory.ts";
 import { CommandError } from "../../src/base/reply-errors.ts";
 import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slot.ts";
 import { type ClusterMode, CurrentTopology } from "../../src/cluster/current-topology.ts";
+import type { ReadIndexPort } from "../../src/cluster/member/read-index-port.ts";
 import type { Admission } from "../../src/cluster/replication/member.ts";
 import type {
   ReplicaStatus,
@@ -21,6 +22,7 @@ import type {
   ReplicationStatus,
 } from "../../src/cluster/replication-status.ts";
 import { Topology, type TopologyNode, type TopologySet } from "../../src/cluster/topology.ts";
+import { DKV_VERSION } from "../../src/commands/shared/version.ts";
 import { Config } from "../../src/config/config.ts";
 import type { Client } from "../../src/execution/client.ts";
 import type { LinkDescription, MoveControl } from "../../src/execution/cluster-context.ts";
@@ -139,9 +141,15 @@ export class FakeReplication implements Replication {
 class TestClock extends SystemClock {
   shiftMs = 0;
   speed = 1;
+  /** While this is set, the monotonic time moves only by shiftMs. Timers still run. */
+  stoppedMs: number | undefined = undefined;
+
+  stop(): void {
+    this.stoppedMs ??= super.monotonicMs();
+  }
 
   override monotonicMs(): number {
-    return super.monotonicMs() + this.shiftMs;
+    return (this.stoppedMs ?? super.monotonicMs()) + this.shiftMs;
   }
 
   override after(delayMs: number, action: () => void): Timer {
@@ -281,6 +289,8 @@ export interface StaticClusterOptions {
   readonly slotHash?: SlotHash;
   /** In memory by default. */
   readonly links?: ClusterLinks;
+  /** Gives a node a link for confirmed reads. Without it READONLY reads are stale, since no replication could confirm them. */
+  readIndexOf?(id: string): ReadIndexPort;
   /** Index of the owning set by slot; by default equal runs. */
   ownerOf?(slot: number): number;
 }
@@ -314,8 +324,11 @@ export class StaticCluster {
   readonly #writers: number[];
   readonly #epochs: number[];
   #version = 1;
+  /** Whether the topology shows the nodes' version. */
+  readonly #isVersioned: boolean;
 
   private constructor(options: StaticClusterOptions) {
+    this.#isVersioned = options.readIndexOf !== undefined;
     this.links = options.links ?? new MemoryLinks();
     const count = options.sets.length;
     const ownerOf = options.ownerOf ?? ((slot: number) => Math.floor((slot * count) / SLOT_COUNT));
@@ -414,6 +427,7 @@ export class StaticCluster {
           peerPort: port + 10_000,
           hostname: "",
           health: "online",
+          ...(this.#isVersioned ? { version: DKV_VERSION } : {}),
           ...(this.oldNodes.has(id) ? { version: "0.1.0" } : {}),
         }),
       );
@@ -449,6 +463,7 @@ export class StaticCluster {
         ["--cluster-enabled", "yes"],
         ["--cluster-redirect", options.redirect ?? "auto"],
         ["--cluster-slot-hash", options.slotHash ?? "crc32"],
+        options.readIndexOf === undefined ? ["--replica-reads", "stale"] : [],
         ["--maxmemory", "256mb", "--proto-max-bulk-len", "64mb"],
       ),
       environment: {},
@@ -506,6 +521,7 @@ export class StaticCluster {
         topology,
         forwarder: this.links.forwarderOf(id),
         authority: member.authority,
+        ...(options.readIndexOf && { readIndex: options.readIndexOf(id) }),
         requestHandover: () => {
           member.handovers++;
           return undefined;

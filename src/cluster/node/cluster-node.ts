@@ -29,6 +29,7 @@ import {
 } from "../member/archive-notices.ts";
 import type { Peers } from "../member/frame-shipper.ts";
 import { unitBytesMaxOf } from "../member/frame-shipper.ts";
+import { ReadIndexPort } from "../member/read-index-port.ts";
 import { SetMember, type SetMemberEvents } from "../member/set-member.ts";
 import { StoreLog, type StoreLogOptions } from "../member/store-log.ts";
 import { Orphan, type OrphanOptions } from "../orphan/orphan.ts";
@@ -141,6 +142,7 @@ export class ClusterNode {
   readonly orphan: Orphan;
   readonly #log: StoreLog;
   readonly #peers: PeerPort;
+  readonly readIndex: ReadIndexPort;
   readonly #gate: FormatGate;
   readonly #reader: TopologyReader;
   readonly #predecessors: Predecessors;
@@ -184,6 +186,11 @@ export class ClusterNode {
     this.#log = log;
     this.topology.setMode(joined.mode);
     this.#peers = options.openPeerPort(this.identity);
+    this.readIndex = new ReadIndexPort({
+      peers: this.#peers,
+      member: () => this.member,
+      random: options.random,
+    });
     const logFormat = () => log.format;
     this.#gate = new FormatGate({
       nodeId,
@@ -582,7 +589,9 @@ export class ClusterNode {
     });
     this.#notices = notices;
     this.#peers.start({
-      receive: (from, message, frames) => member.receive(from, message, frames),
+      receive: (from, message, frames) => {
+        if (!this.readIndex.receive(from, message)) member.receive(from, message, frames);
+      },
       onLink: (node, isUp) => member.onLink(node, isUp),
       onRoom: (node) => member.onRoom(node),
       receiveBulk: (from, parts) => this.#checkpoints.receive(from, parts),

@@ -316,6 +316,10 @@ export class Member {
       case "handover-request":
         if (message.epoch === this.#writer?.epoch) this.#onHandover(from, nowMs);
         break;
+      case "read-index-reply":
+        this.#replica.onReadIndex(from, message);
+        break;
+      case "read-index":
       case "refusal":
         break;
     }

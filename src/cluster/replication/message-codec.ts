@@ -42,6 +42,8 @@ const TYPES = [
   "lease-revoked",
   "handover",
   "handover-request",
+  "read-index",
+  "read-index-reply",
 ] as const satisfies readonly Message["type"][];
 
 type Runs = Pick<Extract<Message, { type: "append" }>, "runs" | "last">;
@@ -93,6 +95,14 @@ function fieldsOf(message: Message): Field[] {
       return [
         ...[message.epoch, message.incarnation, message.last.epoch, message.last.index].map(varint),
         boolean(message.isStalled),
+      ];
+    case "read-index":
+      return [message.epoch, message.number].map(varint);
+    case "read-index-reply":
+      return [
+        ...[message.epoch, message.number, message.commit].map(varint),
+        boolean(message.isConfirmed),
+        time(message.clockMs),
       ];
     case "seal":
     case "refusal":
@@ -219,6 +229,17 @@ function readFields(type: Message["type"], reader: FieldReader): Message {
       const last = readPosition(reader);
       return { type, epoch, incarnation, last, isStalled: reader.boolean() };
     }
+    case "read-index":
+      return { type, epoch, number: reader.varint() };
+    case "read-index-reply":
+      return {
+        type,
+        epoch,
+        number: reader.varint(),
+        commit: reader.varint(),
+        isConfirmed: reader.boolean(),
+        clockMs: reader.float64(),
+      };
     case "seal":
     case "refusal":
     case "lease-revoked":
@@ -238,6 +259,8 @@ function isWellFormed(message: Message): boolean {
       return isEpochTable(message.runs, message.last);
     case "append-ack":
       return message.durable <= message.matched;
+    case "read-index-reply":
+      return Number.isFinite(message.clockMs);
     default:
       return true;
   }

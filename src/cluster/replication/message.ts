@@ -12,6 +12,7 @@
  *   member ⇄ member    Suspicion      I do not hear the writer
  *   writer → members   LeaseRevoked   I shall not read under a lease of this epoch any more
  *   writer → successor Handover       claim now; also from a claimant that cannot catch up to the best log's holder
+ *   replica ⇄ writer   ReadIndex, ReadIndexReply    what is committed now? For confirmed reads (routing/reads)
  *
  * Messages may be lost, delayed, repeated and overtake each other: each is an absolute statement, true of the
  * epoch that it names.
@@ -133,6 +134,24 @@ export interface HandoverRequest {
   readonly epoch: number;
 }
 
+export interface ReadIndex {
+  readonly type: "read-index";
+  readonly epoch: number;
+  /** Tells the questions of a replica apart. */
+  readonly number: number;
+}
+
+export interface ReadIndexReply {
+  readonly type: "read-index-reply";
+  readonly epoch: number;
+  readonly number: number;
+  /** False if the sender does not serve reads in this epoch. `commit` and `clockMs` are then 0. */
+  readonly isConfirmed: boolean;
+  /** The writer's commit index and clock, at a time after the question at which no other node was the writer. */
+  readonly commit: number;
+  readonly clockMs: number;
+}
+
 export type Message =
   | Append
   | AppendAck
@@ -145,7 +164,9 @@ export type Message =
   | Suspicion
   | LeaseRevoked
   | Handover
-  | HandoverRequest;
+  | HandoverRequest
+  | ReadIndex
+  | ReadIndexReply;
 
 /** Messages that are followed by the frames (previous.index, last]. */
 export type FrameMessage = Append | FetchReply;

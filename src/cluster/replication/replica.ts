@@ -32,6 +32,7 @@ import {
   epochInMessage,
   type Fetch,
   NO_GRANT,
+  type ReadIndexReply,
   type Seal,
 } from "./message.ts";
 import { grantMs } from "./options.ts";
@@ -49,6 +50,8 @@ export class Replica {
   #round = 0;
   #sendTime = NO_GRANT;
   #durableOnAll = 0;
+  /** The highest commit index that the leader has told for a read. Frames that were on their way then have an older one. */
+  #readIndex = 0;
   /** No seal is answered before. */
   #grantedUntilMs: number;
   /** The claimant waits for an answer to its seal of the promised epoch. */
@@ -106,10 +109,18 @@ export class Replica {
     this.#matched = Math.max(this.#matched, message.last);
     this.#round = Math.max(this.#round, message.round);
     this.#durableOnAll = Math.max(this.#durableOnAll, message.durableOnAll);
-    log.advanceCommit(Math.min(message.commit, this.#matched));
+    log.advanceCommit(Math.min(Math.max(message.commit, this.#readIndex), this.#matched));
     // A writer does not know all that is committed before it has committed in its own epoch.
     if (log.table.epochAt(log.commit) === message.epoch) this.lag.onCommitted(log.commit, nowMs);
     this.#acknowledge();
+  }
+
+  /** Commits what a read waits for. The next append may be a heartbeat away. */
+  onReadIndex(from: string, { epoch, commit }: ReadIndexReply): void {
+    const { log } = this.#context;
+    if (epoch !== this.#promise.epoch || from !== this.#leader || !log.isSteady) return;
+    this.#readIndex = Math.max(this.#readIndex, commit);
+    log.advanceCommit(Math.min(commit, this.#matched));
   }
 
   onSeal(from: string, message: Seal, nowMs: number): void {
@@ -205,6 +216,7 @@ export class Replica {
 
   #forgetLeader(): void {
     this.#matched = 0;
+    this.#readIndex = 0;
     this.#sequence = 0;
     this.#round = 0;
     this.#sendTime = NO_GRANT;

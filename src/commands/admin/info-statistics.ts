@@ -1,12 +1,22 @@
 /** INFO stats, commandstats, errorstats and latencystats. Fields for things that dkv does not have, such as forks, are 0. */
 
 import type { ServerContext } from "../../execution/handler.ts";
+import type { RoutingCounts } from "../../execution/router.ts";
 import type { Statistics } from "../../execution/statistics/statistics.ts";
 import { COMMANDS, type CommandSpec } from "../../execution/table/command-table.ts";
 import { type InfoField, zeros } from "./info-text.ts";
 
 function kilobytes(bytes: number): string {
   return (bytes / 1024).toFixed(2);
+}
+
+function replicaReadFields(counts: RoutingCounts | undefined): InfoField[] {
+  if (counts === undefined) return [];
+  return [
+    ["replica_reads_confirmed", counts.confirmedReads],
+    ["replica_reads_forwarded", counts.forwardedReads],
+    ["replica_reads_stale", counts.staleReads],
+  ];
 }
 
 export function statisticsFields({
@@ -16,6 +26,7 @@ export function statisticsFields({
   broker,
   tracking,
   migrateLinks,
+  cluster,
 }: ServerContext): InfoField[] {
   return [
     ["total_connections_received", statistics.connections],
@@ -41,6 +52,7 @@ export function statisticsFields({
     ...zeros("total_eviction_exceeded_time current_eviction_exceeded_time"),
     ["keyspace_hits", statistics.keyspaceHits],
     ["keyspace_misses", statistics.keyspaceMisses],
+    ...replicaReadFields(cluster?.router.counts),
     ["pubsub_channels", broker.topics.of("channel").size],
     ["pubsub_patterns", broker.topics.of("pattern").size],
     ["pubsubshard_channels", broker.topics.of("shard").size],

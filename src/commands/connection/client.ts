@@ -137,6 +137,17 @@ function unpause(context: CommandContext): void {
   reply.ok();
 }
 
+/** A server by itself has no old data, and accepts both words. */
+function readMode({ server, client, request, reply }: CommandContext): void {
+  const mode = (["confirmed", "stale"] as const).find((word) => isWord(request, 2, word));
+  if (mode === undefined) {
+    reply.error(SYNTAX_ERROR);
+    return;
+  }
+  server.cluster?.router.setReadMode(client, mode);
+  reply.ok();
+}
+
 function replyMode({ client, request, reply }: CommandContext): void {
   // The connection belongs to another node, which forwards a transaction and waits for every reply.
   if (client.routing?.isPeer === true) {
@@ -204,6 +215,7 @@ export const CLIENT_HANDLERS: Handlers = {
   "client|no-evict": toggle("isNoEvict"),
   "client|no-touch": toggle("isNoTouch"),
   "client|pause": pause,
+  "client|reads": readMode,
   "client|reply": replyMode,
   "client|setinfo": setInfo,
   "client|setname": setName,

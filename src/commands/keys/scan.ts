@@ -212,11 +212,12 @@ type ReadPage = (position: number) => Promise<KeyPage>;
 function pagesFor({ server, client, store, request }: CommandContext): ReadPage {
   const cluster = shardedCluster(server);
   if (cluster?.keys.isListedWhole(client) !== true) {
-    const { space } = store;
+    const { space, nowMs } = store;
     return async (position) => {
       let page: ScanPage = { next: 0, keys: [] };
       await store.runUnit(() => {
         store.space = space;
+        store.nowMs = Math.max(store.nowMs, nowMs);
         page = store.keyspace.scan(position, SLICE_KEYS);
       });
       return page;

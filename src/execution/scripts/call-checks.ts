@@ -57,19 +57,12 @@ export const staysInSlot = ({ script }: Invocation): boolean =>
 
 /** Whether this node answers the client for the slot. If the slot is moving, the whole script is refused. */
 export const servesSlot = (
-  { client, server }: CommandContext,
+  { client }: CommandContext,
   cluster: ClusterContext,
   slot: number,
 ): boolean => {
-  const set = cluster.topology.value.ownerOf(slot);
-  if (set?.writer?.id !== cluster.id) {
-    const isReplica = set?.replicas.some(
-      ({ id, health }) => id === cluster.id && health !== "loading",
-    );
-    const isFresh =
-      cluster.replication.hearsWriter || server.config.get("replica-serve-stale-data");
-    if (!(isReplica && isFresh && client.routing?.isReadonly)) return false;
-  }
+  const isWriter = cluster.topology.value.ownerOf(slot)?.writer?.id === cluster.id;
+  if (!isWriter && !cluster.router.servesScript(client, slot)) return false;
   if (cluster.isHeld(slot))
     throw new Refusal(`TRYAGAIN slot ${slot} is moving to another replica set`);
   return true;

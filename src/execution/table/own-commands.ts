@@ -170,7 +170,19 @@ const CLUSTER_COMMANDS: readonly OwnCommand[] = OF_CLUSTER.map(
   }),
 );
 
-export const OWN_COMMANDS: readonly OwnCommand[] = [...CLUSTER_COMMANDS, ...FEED_COMMANDS];
+const READS_SUMMARY = "Choose whether a replica may answer this connection with old data.";
+
+const CLIENT_READS: OwnCommand = {
+  info: { name: "client|reads", arity: 3, flags: "noscript loading stale", acl: "slow connection" },
+  docs: { summary: READS_SUMMARY, since: "0.5.0", group: "connection", complexity: "O(1)" },
+  help: ["READS (CONFIRMED|STALE)", `    ${READS_SUMMARY}`],
+};
+
+export const OWN_COMMANDS: readonly OwnCommand[] = [
+  CLIENT_READS,
+  ...CLUSTER_COMMANDS,
+  ...FEED_COMMANDS,
+];
 
 function subcommandsOf(container: string, own: readonly OwnCommand[]): OwnCommand[] {
   return own.filter(({ info }) => info.name.startsWith(`${container}|`));

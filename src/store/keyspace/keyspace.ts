@@ -1,5 +1,7 @@
 /** Operations on all keys of a database, within the open unit: count, scan, pick one, delete all. */
+
 import { DATABASE_COUNT_MAX } from "../../base/database.ts";
+import { EXPIRY_UNDECLARED } from "../../base/reply-errors.ts";
 import type { Records } from "../records/records.ts";
 import type { StoreParts } from "../store-parts.ts";
 import { SEGMENT_FULL } from "../units/interrupt.ts";
@@ -17,7 +19,7 @@ interface KeyspaceHost {
   readonly work: { readonly isOfFeed: boolean };
   readonly hasWaitedEnough: boolean;
   /** Undefined if this node is the writer. */
-  readonly replica: unknown;
+  readonly replica: { readonly clockMs: number } | undefined;
   readonly databases: Databases;
   readonly slots: { decided(): Promise<void>; removeVisible(): void };
   readonly housekeeping: { readonly deletionRefusal: string | undefined };
@@ -108,7 +110,9 @@ export class Keyspace {
   /** Writes the time to the log if expired keys or fields were skipped: they stay expired if the system clock is set back. */
   noteExpired(latest = this.#scan.latestExpired): void {
     const { log, pipeline } = this.#parts;
-    if (this.#store.replica !== undefined || latest <= log.clockMs) return;
+    const { replica, nowMs } = this.#store;
+    if (replica !== undefined && Math.min(latest, nowMs) > replica.clockMs) throw EXPIRY_UNDECLARED;
+    if (replica !== undefined || latest <= log.clockMs) return;
     if (this.#store.housekeeping.deletionRefusal !== undefined) return;
     if (!log.hasRoomForFrame) throw SEGMENT_FULL;
     pipeline.noteShown(this.#store.nowMs);

@@ -48,6 +48,15 @@ const MESSAGES: readonly Message[] = [
   { type: "lease-revoked", epoch: 7 },
   { type: "handover", epoch: 7 },
   { type: "handover-request", epoch: 7 },
+  { type: "read-index", epoch: 7, number: 2 ** 48 + 1 },
+  {
+    type: "read-index-reply",
+    epoch: 7,
+    number: 9,
+    isConfirmed: true,
+    commit: 300,
+    clockMs: 1.8e12,
+  },
 ];
 
 test("every message survives encoding", () => {

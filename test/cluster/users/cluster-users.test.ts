@@ -120,6 +120,7 @@ describe("a cluster without users", () => {
     expect(world.document!.usersVersion).toBe(usersVersion);
     world.forget(2);
     world.register(2, "0.4.0");
+    expect(() => set("+client|reads")).toThrow("does not know the rule '+client|reads'");
     set("+@all -feed");
     expect(world.document!.users).toEqual([["alice", "on +@all -feed"]]);
   });

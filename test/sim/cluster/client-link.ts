@@ -29,6 +29,8 @@ export interface Reply {
 export interface LinkKind {
   /** It has sent READONLY. */
   readonly isReadonly: boolean;
+  /** It has sent CLIENT READS STALE. */
+  readonly isStale?: boolean;
   /** It has said which library it is: what is for another node is forwarded. */
   readonly isNamed: boolean;
   /** It has read the map of slots, so it is told of new writers even so. */
@@ -147,11 +149,12 @@ export class ClientLink {
   }
 
   #introduce(): void {
-    const { isNamed, hasMap, isAlone, isReadonly } = this.#kind;
+    const { isNamed, hasMap, isAlone, isReadonly, isStale } = this.#kind;
     const commands: Command[] = [
       ...(isNamed ? [["CLIENT", "SETINFO", "LIB-NAME", isAlone ? "alone" : "simulated"]] : []),
       ...(hasMap ? [["CLUSTER", "SLOTS"]] : []),
       ...(isReadonly ? [["READONLY"]] : []),
+      ...(isStale ? [["CLIENT", "READS", "STALE"]] : []),
     ];
     this.#ignored = commands.length;
     if (commands.length > 0) this.#send(commands);

@@ -17,6 +17,8 @@
  *   (own-collections.ts)                       long pipelines over collections; in the scenario "patches" only
  *   (own-databases.ts)                         long pipelines over many keys and databases; in a plain cluster only
  *
+ * Reads at replicas are part of the history like all others. Only every third client accepts stale reads with READONLY.
+ *
  * In a plain cluster the history calls a key `name@database`. Each name is used in all shared databases, so a command in a
  * wrong one disturbs two histories. The keys of a pair, of the queue and of one watch have different slots there.
  */
@@ -137,6 +139,8 @@ export class ClusterClient {
   /** Undefined in a sharded cluster, and if reads may be stale. */
   readonly #ownDatabases: OwnDatabases | undefined = undefined;
   readonly #isPlain: boolean;
+  /** Whether its READONLY connections say CLIENT READS STALE. */
+  readonly #acceptsStale: boolean;
   /** Who was named as the writer of a slot. */
   readonly #named = new Map<number, string>();
   #lastValue = 0;
@@ -151,6 +155,7 @@ export class ClusterClient {
     this.#ownKeys = new OwnKeys({ id, random, valueBytes, tag, areReadsStale, onKey });
     this.#ownCollections = new OwnCollections({ id, random: life.random, onKey });
     this.#isPlain = options.mode === "plain";
+    this.#acceptsStale = id % 3 === 2;
     if (this.#isPlain && !areReadsStale)
       this.#ownDatabases = new OwnDatabases(id, life.random, options.count);
     if (options.way !== "documents") return;
@@ -185,7 +190,7 @@ export class ClusterClient {
     else if (this.#isChosen(busyShare))
       await this.#pipeline(this.#ownKeys, random.between(2, BUSY_PIPELINE_MAX));
     else if (random.chance(PIPELINE_SHARE))
-      await this.#pipeline(this.#ownKeys, random.magnitude(2, PIPELINE_MAX));
+      await this.#pipeline(this.#ownKeys, random.magnitude(2, PIPELINE_MAX), isReadonly);
     else if (random.chance(MGET_SHARE)) await this.#readSeveral(isReadonly);
     else if (random.chance(PAUSE_SHARE)) await this.#pauseOthers();
     else if (random.chance(QUEUE_SHARE)) await this.#useQueue();
@@ -330,7 +335,7 @@ export class ClusterClient {
     }
     const value = read!.value as string | null;
     // A replica may answer once the watch is broken, and another node before: nothing can be said of the order.
-    if (isReadonly) asked.seenAt(`${id}.${++this.#lastValue}`, value);
+    if (isReadonly && this.#acceptsStale) asked.seenAt(`${id}.${++this.#lastValue}`, value);
     else this.#answer(asked, read!, value, isReadonly);
     return value;
   }
@@ -388,8 +393,8 @@ export class ClusterClient {
     }
   }
 
-  async #pipeline(own: Own, length: number): Promise<void> {
-    const link = await this.#connect(undefined, false);
+  async #pipeline(own: Own, length: number, isReadonly = false): Promise<void> {
+    const link = await this.#connect(undefined, isReadonly && !this.#acceptsStale);
     if (link === undefined) return;
     const { commands, check } = own.pipeline(length);
     const replies = await link.ask(commands, 0);
@@ -421,7 +426,7 @@ export class ClusterClient {
   }
 
   #answer(asked: Asked, reply: Reply, result: StringResult, isReadonly: boolean): void {
-    if (isReadonly && reply.node !== undefined) {
+    if (isReadonly && this.#acceptsStale && reply.node !== undefined) {
       asked.seenAt(reply.node, result);
       return;
     }
@@ -450,7 +455,8 @@ export class ClusterClient {
     const isNamed = isAlone || way === "forwarding" || (hasMap && this.#options.id % 2 === 1);
     const neverTold = this.#isPlain ? neverIfPlain(this.#options) : undefined;
     const kind = { isReadonly, isNamed, isAlone, hasMap: hasMap && !this.#isPlain, neverTold };
-    const link = new ClientLink(this.#life, server, kind, mix.timeoutMs);
+    const isStale = isReadonly && this.#acceptsStale;
+    const link = new ClientLink(this.#life, server, { ...kind, isStale }, mix.timeoutMs);
     this.#links.set(place, link);
     if (await link.open()) return link;
     if (slot !== undefined) this.#named.delete(slot);

@@ -44,6 +44,8 @@ export class ClusterNodes {
   readonly #options: NodesOptions;
   readonly processes: SimProcess[] = [];
   readonly servers = new Map<string, ClusterServer>();
+  /** Confirmed reads of lives that have ended. */
+  #endedReads = 0;
   /** The node id in each machine's directory, by name, once a process has started from it. */
   readonly joined = new Map<string, string>();
   /** Nodes that took another one's tables. */
@@ -57,6 +59,11 @@ export class ClusterNodes {
     const { initialSets, replicationFactor, spares } = options.swarm;
     const count = initialSets * replicationFactor + spares;
     for (let at = 1; at <= count; at++) this.#add(`node-${at}`);
+  }
+
+  get confirmedReads(): number {
+    const living = [...this.servers.values()];
+    return living.reduce((sum, { confirmedReads }) => sum + confirmedReads, this.#endedReads);
   }
 
   get names(): string[] {
@@ -194,6 +201,7 @@ export class ClusterNodes {
     const { initialSets, replicationFactor, writeQuorum } = swarm;
     const isFirst = life.process === this.processes[0] && life.process.bootCount === 1;
     const isOlder = swarm.hasOlderNode === true && isFirst;
+    this.#endedReads += this.servers.get(life.name)?.confirmedReads ?? 0;
     this.servers.delete(life.name);
     const server = await ClusterServer.boot(life, {
       ...{ ensemble, syncPolicy, storeShape, replication, logger },

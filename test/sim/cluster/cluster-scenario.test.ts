@@ -73,7 +73,7 @@ test(
     const sumOf = (name: string) =>
       reports.reduce((sum, { counts }) => sum + (counts?.get(name) ?? 0), 0);
     expect(sumOf("writers")).toBeGreaterThan(PLAIN_SEEDS);
-    for (const name of ["pipelines cut short", "databases swapped", "replica reads"])
+    for (const name of ["pipelines cut short", "databases swapped", "confirmed reads"])
       expect(sumOf(name), name).toBeGreaterThan(0);
   },
   TIMEOUT_MS,

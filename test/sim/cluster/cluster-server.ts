@@ -10,6 +10,7 @@ import { SetBackup } from "../../../src/app/set-backup.ts";
 import { NodeUsers } from "../../../src/app/stored-users.ts";
 import type { Archiver } from "../../../src/backup/archiver/archiver.ts";
 import { ByteBudget } from "../../../src/base/byte-budget.ts";
+import { knowsReadIndex } from "../../../src/base/formats.ts";
 import type { Logger } from "../../../src/base/logger.ts";
 import type { SlotHash } from "../../../src/base/slot.ts";
 import type { ReplicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
@@ -243,7 +244,9 @@ export class ClusterServer {
       // In a third of the seeds, without a random choice of its own: that would change all seeds.
       ...(Math.floor(forwardMs) % 3 === 0 ? DEFERS_OFTEN : {}),
     });
-    return new SimPeerPort(life, nodeId, (peers) => this.#transport.setPeers(peers));
+    const port = new SimPeerPort(life, nodeId, (peers) => this.#transport.setPeers(peers));
+    port.knowsReadIndex = knowsReadIndex(this.#options.version);
+    return port;
   }
 
   #serverNode(): RoutedNode {
@@ -254,6 +257,7 @@ export class ClusterServer {
       ...{ id: node.identity.nodeId, topology: node.topology },
       moves: Object.assign(node.moveRequests, { progress: () => node.mover?.progress }),
       ...{ forwarder: this.#countedForwarder(), authority: this.#watchedAuthority() },
+      readIndex: node.readIndex,
       replication: new ReplicationView({
         ...{ coordinator, replication, nodeId: node.identity.nodeId },
         ...{ clock: this.#life.clock, topology: node.topology },
@@ -312,6 +316,11 @@ export class ClusterServer {
       },
       confirm: () => node.member?.confirm() ?? Promise.resolve(false),
     };
+  }
+
+  /** Reads that this life of the node has answered as a replica, after a confirmation. */
+  get confirmedReads(): number {
+    return this.#server?.context.cluster?.router.counts.confirmedReads ?? 0;
   }
 
   get name(): string {

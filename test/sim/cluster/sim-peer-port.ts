@@ -14,6 +14,8 @@ export class SimPeerPort implements PeerPort {
   readonly #nodeId: string;
   readonly #onPeers: (peers: ReadonlyMap<string, Address>) => void;
   #addresses: ReadonlyMap<string, Address> = new Map();
+  /** False for a node of an older version, which would close the link at such a message. */
+  knowsReadIndex = true;
 
   /** `onPeers`: others have links to the same nodes. */
   constructor(life: Life, nodeId: string, onPeers: (peers: ReadonlyMap<string, Address>) => void) {
@@ -40,6 +42,8 @@ export class SimPeerPort implements PeerPort {
       }
       const message = decodeMessage(bytes);
       if (message === undefined) throw new Error("a message that cannot be read");
+      if (message.type === "read-index" && !this.knowsReadIndex)
+        throw new Error("an older node is asked for its read index");
       receiver.receive(from, message, frames);
     });
   }

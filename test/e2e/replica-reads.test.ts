@@ -1,0 +1,80 @@
+/** A replica of a real plain cluster answers reads itself, and shows all that the writer has answered. */
+import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
+import { field, range } from "../support/cluster-view.ts";
+import { until } from "../support/dkv-cluster.ts";
+import { PlainCluster } from "../support/plain-cluster.ts";
+import { askValue, RawConnection, type ReplyValue } from "../support/raw-connection.ts";
+import { whyNoZookeeper } from "../support/zookeeper.ts";
+
+const MISSING = whyNoZookeeper();
+if (MISSING !== "") console.warn(`skipped: clusters with a real ZooKeeper: ${MISSING}`);
+
+setDefaultTimeout(120_000);
+
+describe.skipIf(MISSING !== "")("a replica of a plain cluster", () => {
+  let cluster: PlainCluster;
+  let writer: RawConnection;
+  let replica: RawConnection;
+  const count = async (name: string) =>
+    Number(await field(cluster.replica, "stats", `replica_reads_${name}`));
+
+  beforeAll(async () => {
+    cluster = await PlainCluster.start();
+    writer = await RawConnection.open(cluster.writer.port);
+    replica = await RawConnection.open(cluster.replica.port);
+  });
+  afterAll(() => cluster?.stop());
+
+  test.each(["lease", "quorum"])("shows each answered write, with read-mode %s", async (mode) => {
+    await askValue(writer, "CONFIG", "SET", "read-mode", mode);
+    const before = await count("confirmed");
+    for (const round of range(200)) {
+      await askValue(writer, "SET", "key", `${mode} ${round}`);
+      expect(await askValue(replica, "GET", "key")).toBe(`${mode} ${round}`);
+    }
+    // A busy machine makes some questions late.
+    expect((await count("confirmed")) - before).toBeGreaterThan(100);
+    await askValue(writer, "CONFIG", "SET", "read-mode", "lease");
+  });
+
+  test("counts a time to live by the writer's clock while nothing is written", async () => {
+    await askValue(writer, "SET", "lasting", "v", "EX", "100");
+    await Bun.sleep(50);
+    const atWriter = (await askValue(writer, "PTTL", "lasting")) as number;
+    expect(await askValue(replica, "PTTL", "lasting")).toBeLessThanOrEqual(atWriter);
+  });
+
+  const LONG_SCRIPT = "for i=1,3e6 do end return redis.call('exists',KEYS[1])";
+  const READS: [string, string[][], ReplyValue][] = [
+    ["EXISTS", [["EXISTS", "brief"]], 0],
+    ["HLEN", [["HLEN", "fields"]], 1],
+    ["KEYS", [["KEYS", "brief"]], []],
+    ["SCAN", [["SCAN", "0", "MATCH", "brief", "COUNT", "1000"]], ["0", []]],
+    ["EXEC", [["MULTI"], ["EXISTS", "key"], ["EXISTS", "brief"], ["EXEC"]], [1, 0]],
+    ["a job", [["SINTERCARD", "2", "large", "brief"]], 0],
+    ["a script", [["EVAL_RO", "return redis.pcall('exists',KEYS[1])", "1", "brief"]], 0],
+    ["a long script", [["EVAL_RO", LONG_SCRIPT, "1", "brief"]], 0],
+  ];
+
+  test.each(READS)("leaves it to the writer to tell %s of an expiry", async (_, read, expected) => {
+    await cluster.writer.pipeline([
+      ["SET", "key", "v"],
+      ["SADD", "large", ...range(5000).map(String)],
+      ["HSET", "fields", "stays", "v"],
+    ]);
+    const before = await count("forwarded");
+    // The writer may notice the expiry first, by itself.
+    await until("a read is forwarded", async () => {
+      await cluster.writer.pipeline([
+        ["SADD", "brief", ...range(5000).map(String)],
+        ["HSET", "fields", "brief", "v"],
+        ["HPEXPIRE", "fields", "100", "FIELDS", "1", "brief"],
+        ["PEXPIRE", "brief", "100"],
+      ]);
+      await Bun.sleep(102);
+      const replies = await cluster.replica.pipeline([["READONLY"], ...read]);
+      expect(replies.at(-1)).toEqual(expected);
+      return (await count("forwarded")) > before;
+    });
+  });
+});
