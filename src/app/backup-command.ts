@@ -2,7 +2,7 @@
  * The commands `backup list | verify | prune | rekey <repository>`: arguments, progress, reports and exit status. The work itself
  * is in src/backup/repository.
  *
- *   0 done    1 the backup is damaged, or lacks a base    2 not done: wrong arguments, no repository, a wrong key
+ *   0 done    1 the backup is damaged, or cannot be restored    2 not done: wrong arguments, no repository, a wrong key
  */
 import * as path from "node:path";
 import { Command, CommanderError, InvalidArgumentError, Option } from "commander";
@@ -267,8 +267,8 @@ function describeVerify(inner: Command, command: string): Command {
   return inner
     .summary("reads every byte, and names each object that is changed, swapped or missing")
     .description(
-      "Reads every byte of a repository, and names each object that is changed, swapped or missing. A gap that the server has " +
-        "reported is no damage. Servers and prunes may run meanwhile.",
+      "Reads every byte of a repository, and names each object that is changed, swapped or missing. It then plans a " +
+        "restore, and fails if that does, or if the replica sets have no moment in common. A gap that the server has reported is no damage. Servers and prunes may run meanwhile.",
     )
     .addOption(historyOption())
     .option("--quick", "check only that all objects are there: list, and read the bases", false)
@@ -294,7 +294,7 @@ function describeVerify(inner: Command, command: string): Command {
     .addHelpText(
       "after",
       afterHelp(
-        ["0 whole", "1 damaged, or a base is lacking", "2 cannot verify"],
+        ["0 whole", "1 damaged, or it cannot be restored", "2 cannot verify"],
         [
           `${command} backup verify /mnt/backup`,
           `${command} backup verify s3://bucket/dkv --key-file backup.key --restore --scratch /var/tmp`,

@@ -11,6 +11,7 @@ import type { BackupHistory } from "../backup/repository/documents.ts";
 import { DamagedObjectError } from "../backup/repository/format.ts";
 import { pieceName } from "../backup/repository/names.ts";
 import type { Repository } from "../backup/repository/repository.ts";
+import { mapSideBySide, SETS_AT_ONCE } from "../backup/repository/side-by-side.ts";
 import { readClusterSpans } from "../backup/restore/cluster-plan.ts";
 import { momentText } from "../backup/restore/moment-text.ts";
 import { bytesText, countText, durationText } from "../base/figures.ts";
@@ -59,12 +60,12 @@ export async function listHistory(
   const facts = await repository.history(id).catch(noteDamage);
   const layout = await repository.layoutAt(id, Infinity).catch(noteDamage);
   const mode = facts?.isCluster === false ? "server" : layout?.mode;
-  const sets: ListedSet[] = [];
-  for (const catalog of await readCatalog(repository, id)) {
+  const catalogs = await readCatalog(repository, id);
+  const sets = await mapSideBySide(catalogs, SETS_AT_ONCE, async (catalog): Promise<ListedSet> => {
     const flushes = (await flushesOf(repository, catalog, flushesMax + 1).catch(noteDamage)) ?? [];
     let tableBytes = 0;
     for await (const { bytes } of repository.list(pieceName(catalog, ""))) tableBytes += bytes;
-    sets.push({
+    return {
       catalog,
       isRetired: mode === "sharded" && !layout!.sets.some((set) => set.id === catalog.set),
       flushes: flushes.slice(Math.max(0, flushes.length - flushesMax)),
@@ -72,8 +73,8 @@ export async function listHistory(
       tableBytes,
       logBytes: catalog.lines.reduce((sum, { logBytes }) => sum + logBytes, 0),
       clockAhead: await clockAheadIn(repository, catalog.spans, noteDamage),
-    });
-  }
+    };
+  });
   const allSlots = mode === "sharded" ? await allSlotsOf(repository, sets, noteDamage) : undefined;
   return { id, facts, mode, sets, allSlots, problems };
 }

@@ -63,11 +63,12 @@ export function garbageCollector(memory: ProcessMemory): (doneBytes: number) => 
 
 export function addMomentOptions(command: Command): Command {
   command
-    .option("--at <time>", "the moment of the backup (default: its newest)")
+    .option("--at <time>", "the moment of the backup (default: the last write of each replica set)")
     .addOption(
-      new Option("--before-flush", "the moment before the last FLUSHALL or FLUSHDB").conflicts(
-        "at",
-      ),
+      new Option(
+        "--before-flush",
+        "the moment before the last FLUSHALL or FLUSHDB that removed keys",
+      ).conflicts("at"),
     )
     .option(
       "--history <id>",

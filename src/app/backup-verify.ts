@@ -1,24 +1,25 @@
-/** The command `backup verify`: checks each history (backup/repository/verify.ts), tries a restore if asked to, and reports. */
+/**
+ * The command `backup verify`: checks the objects of each history (backup/repository/verify.ts), makes the plan of a restore, carries
+ * it out if asked to, and reports. It has no opinion of its own on what can be restored, so it succeeds only if `restore` would.
+ */
 import * as path from "node:path";
 import type { ListedObject } from "../backup/objects/object-store.ts";
-import { readCatalog, type SetCatalog } from "../backup/repository/catalog.ts";
-import { DamagedObjectError } from "../backup/repository/format.ts";
+import { DamagedObjectError, RepositoryError } from "../backup/repository/format.ts";
 import { holdHistory } from "../backup/repository/hold.ts";
-import {
-  ignoreDamage,
-  listObjects,
-  type Repository,
-  requireDocument,
-} from "../backup/repository/repository.ts";
+import { listObjects, type Repository, requireDocument } from "../backup/repository/repository.ts";
+import { mapSideBySide, SETS_AT_ONCE } from "../backup/repository/side-by-side.ts";
 import {
   hasEnvelope,
   removeDamagedPieces,
   verifyEnvelopes,
   verifyHistory,
 } from "../backup/repository/verify.ts";
+import { type CutSet, latestMsOf, planCluster } from "../backup/restore/cluster-plan.ts";
+import { withCutStore } from "../backup/restore/cluster-slots.ts";
 import { momentText } from "../backup/restore/moment-text.ts";
 import { RestoreError } from "../backup/restore/restore-error.ts";
-import { restoreSet } from "../backup/restore/restore-set.ts";
+import { checkPoint, restoreSet } from "../backup/restore/restore-set.ts";
+import { CorruptionError } from "../base/errors.ts";
 import { bytesText } from "../base/figures.ts";
 import { makeScratchDirectory, removeTree } from "../base/scratch-files.ts";
 import { checkDirectory } from "../store/check/check-directory.ts";
@@ -55,10 +56,8 @@ class Findings {
   readonly notes: string[] = [];
   readObjects = 0;
   readBytes = 0;
-  /** Undefined if it is not known. */
-  canRestore: boolean | undefined = undefined;
-  /** True if a cluster has slots in a set without a base, beside sets with one. */
-  lacksSet = false;
+  /** True if a history cannot be restored, or not to one moment. A note says why. */
+  isIncomplete = false;
 }
 
 export async function verifyBackup(run: BackupRun, flags: VerifyFlags): Promise<BackupOutcome> {
@@ -80,7 +79,7 @@ export async function verifyBackup(run: BackupRun, flags: VerifyFlags): Promise<
     const count = await removeDamagedPieces(repository, findings.problems);
     findings.notes.push(`removed ${counted(count, "damaged piece")}`);
   }
-  findings.canRestore = false;
+  findings.isIncomplete = ids.length === 0;
   for (const id of ids) {
     const { clock } = run.environment;
     const hold = flags.restore ? await holdHistory(repository, id, clock) : undefined;
@@ -116,17 +115,29 @@ async function trySets(
   flags: VerifyFlags,
   findings: Findings,
 ): Promise<void> {
-  const sets = (await readCatalog(repository, history)).filter(({ spans }) => spans.length > 0);
-  if (sets.length === 0) {
-    findings.notes.push(`history ${history} has no whole base`);
-    return;
-  }
-  findings.canRestore = true;
-  const layout = await repository.layoutAt(history, Infinity).catch(ignoreDamage);
-  for (const { id, slots } of layout?.sets ?? []) {
-    if (slots.length === 0 || sets.some(({ set }) => set === id)) continue;
-    findings.lacksSet = true;
-    findings.notes.push(`set ${id} of history ${history} has slots, but no whole base`);
+  const note = (text: string) => findings.notes.push(`history ${history}: ${text}`);
+  const refuse = (text: string) => {
+    findings.isIncomplete = true;
+    note(text);
+  };
+  let sets: readonly CutSet[] = [];
+  try {
+    const plan = await planCluster(repository, history, {}, note);
+    await mapSideBySide(plan.sets, SETS_AT_ONCE, ({ point }) => checkPoint(repository, point));
+    if (plan.lacksSharedMoment === true)
+      refuse("its replica sets have no moment in common: check their clocks, and their backups");
+    await repository.layoutAt(history, latestMsOf(plan));
+    const based = new Set((await repository.bases({ history })).map(({ set }) => set));
+    for (const { id, slots } of (await repository.layoutAt(history, Infinity))?.sets ?? [])
+      if (slots.length > 0 && !based.has(id)) refuse(`set ${id} has slots, but no whole base`);
+    ({ sets } = plan);
+  } catch (error) {
+    if (!(error instanceof RestoreError || error instanceof RepositoryError)) throw error;
+    if (run.environment.signal.aborted) throw error;
+    const isNew = (found: DamagedObjectError) =>
+      findings.problems.every(({ object }) => object !== found.object);
+    if (error instanceof DamagedObjectError && isNew(error)) findings.problems.push(error);
+    refuse(`a restore would fail: ${error.message}`);
   }
   if (flags.restore)
     for (const set of sets) findings.restores.push(await tryRestore(run, repository, set, flags));
@@ -135,12 +146,12 @@ async function trySets(
 async function tryRestore(
   run: BackupRun,
   repository: Repository,
-  { spans }: SetCatalog,
+  cut: CutSet,
   { scratch }: VerifyFlags,
 ): Promise<TrialRestore> {
-  const { fileSystem, processMemory } = run.environment;
-  const { history, set, line, lastIndex, untilMs } = spans.at(-1)!;
-  const trial = { history, set, at: momentText(untilMs) };
+  const { fileSystem, processMemory, clock } = run.environment;
+  const { point } = cut;
+  const trial = { history: point.history, set: point.set, at: momentText(point.timeMs!) };
   const directory = makeScratchDirectory(scratch && path.resolve(scratch));
   const progress = (title: string) => {
     const show = run.beginProgress(title);
@@ -151,9 +162,8 @@ async function tryRestore(
     };
   };
   try {
-    const point = { history, set, line, index: lastIndex, timeMs: untilMs };
     const failures: string[] = [];
-    await restoreSet(repository, point, {
+    const { segmentBytes } = await restoreSet(repository, point, {
       fileSystem,
       directory,
       // Each note names a damaged object.
@@ -162,10 +172,13 @@ async function tryRestore(
     });
     const checked = checkDirectory({ fileSystem, directory, onProgress: progress("checking") });
     for (const damage of checked.damage) failures.push(`${damage.path}: ${damage.message}`);
+    if (failures.length === 0)
+      await withCutStore({ fileSystem, directory, clock, segmentBytes }, cut);
     return { ...trial, keys: checked.keys?.total ?? null, failure: failures[0] ?? null };
   } catch (error) {
     // A scratch directory without room says nothing about the backup.
-    if (!(error instanceof RestoreError && error.cause instanceof DamagedObjectError)) throw error;
+    const isDamage = error instanceof RestoreError && error.cause instanceof DamagedObjectError;
+    if (!(isDamage || error instanceof CorruptionError)) throw error;
     return { ...trial, keys: null, failure: error.message };
   } finally {
     await removeTree(directory);
@@ -173,9 +186,9 @@ async function tryRestore(
 }
 
 function report(findings: Findings, verdict: string): BackupOutcome {
-  const { problems, restores, notes, readObjects, readBytes, canRestore } = findings;
+  const { problems, restores, notes, readObjects, readBytes } = findings;
   const isDamaged = problems.length > 0 || restores.some(({ failure }) => failure !== null);
-  const undamaged = canRestore === false || findings.lacksSet ? "incomplete" : "whole";
+  const undamaged = findings.isIncomplete ? "incomplete" : "whole";
   const outcome = isDamaged ? "damaged" : undamaged;
   const verdicts = {
     whole: verdict,

@@ -10,9 +10,10 @@ import { z } from "zod";
 import { chainTo } from "../backup/repository/catalog.ts";
 import type { BackupLayout } from "../backup/repository/documents.ts";
 import type { Repository } from "../backup/repository/repository.ts";
-import type { ClusterPlan } from "../backup/restore/cluster-plan.ts";
+import { type ClusterPlan, latestMsOf } from "../backup/restore/cluster-plan.ts";
 import { momentText } from "../backup/restore/moment-text.ts";
 import { RestoreError } from "../backup/restore/restore-error.ts";
+import { countKeys } from "../backup/restore/restored-store.ts";
 import { countText } from "../base/figures.ts";
 import { slotCount } from "../base/slot-ranges.ts";
 import { type Coordinator, DOCUMENT_BYTES_MAX } from "../cluster/coordination/coordinator.ts";
@@ -35,6 +36,7 @@ import {
 import { readRestoredSetNote, writeRestoredSetNote } from "../cluster/node/restored-set.ts";
 import { setIdOf } from "../cluster/node/retired-set.ts";
 import { RESTORED_FILE } from "../store/directory/restore-marker.ts";
+import { counted } from "./backup-list.ts";
 import { restoreCutSet, type SetsRestore } from "./restore-sets.ts";
 
 const ID_BYTES = 20;
@@ -88,6 +90,12 @@ export interface ClusterRestoreParts extends SetsRestore {
   readonly request: string;
 }
 
+interface DoneSet {
+  readonly number: number;
+  readonly directory: string;
+  readonly keyCount?: number | undefined;
+}
+
 export class ClusterRestore {
   readonly #parts: ClusterRestoreParts;
   readonly #clusterId: string;
@@ -129,8 +137,8 @@ export class ClusterRestore {
     return number;
   }
 
-  /** Does nothing if the directory has that set already. Throws RestoreError. */
-  async restoreSet(number: number, directory: string): Promise<void> {
+  /** Returns the number of the set's keys, or undefined if the directory has that set already. Throws RestoreError. */
+  async restoreSet(number: number, directory: string): Promise<number | undefined> {
     const { fileSystem, repository } = this.#parts;
     const clusterId = this.#clusterId;
     const set = this.plan.sets[number - 1]!;
@@ -139,14 +147,19 @@ export class ClusterRestore {
       fileSystem.exists(`${directory}/${RESTORED_FILE}`) &&
       readRestoredSetNote(fileSystem, directory)?.setId === setId
     )
-      return;
+      return undefined;
     const nodeId = newId(repository);
+    let keyCount = 0;
     // The users are in ZooKeeper.
     await restoreCutSet({ ...this.#parts, skipsUsers: true, request: setId }, set, {
       directory,
       name: `set ${number}`,
-      use: () => writeRestoredSetNote(fileSystem, directory, { nodeId, clusterId, setId }),
+      use: async (store) => {
+        keyCount = await countKeys(store);
+        await writeRestoredSetNote(fileSystem, directory, { nodeId, clusterId, setId });
+      },
     });
+    return keyCount;
   }
 
   /**
@@ -155,7 +168,7 @@ export class ClusterRestore {
    */
   async report(
     words: { readonly restore: string; readonly zookeeper: string },
-    done: { readonly number: number; readonly directory: string } | undefined,
+    done: DoneSet | undefined,
   ): Promise<string> {
     const { sets, momentMs, mode, hasUsers } = this.plan;
     const lines = [
@@ -167,7 +180,7 @@ export class ClusterRestore {
       const isWaiting = await isAwaitingData(this.#parts.coordinator, this.#clusterId, at);
       const isHere = done?.number === at + 1;
       const state = isHere
-        ? `restored into ${done.directory}`
+        ? doneText(done)
         : isWaiting
           ? "waits for a node with its data"
           : "has its data";
@@ -256,6 +269,10 @@ export async function recordedHistory(coordinator: Coordinator): Promise<string 
   return cluster && parsePlan(cluster.plan).history;
 }
 
+function doneText({ directory, keyCount }: DoneSet): string {
+  return `restored into ${directory}${keyCount === undefined ? "" : `, ${counted(keyCount, "key")}`}`;
+}
+
 function parsePlan(data: Uint8Array): RecordedPlan {
   try {
     return recordSchema.parse(JSON.parse(Buffer.from(data).toString()));
@@ -278,7 +295,7 @@ async function makeCluster(
 ): Promise<RestoredCluster> {
   const { repository, coordinator, clock, request } = parts;
   const { hashSeed, slotHash } = await repository.history(plan.history);
-  const layout = await repository.layoutAt(plan.history, plan.momentMs);
+  const layout = await repository.layoutAt(plan.history, latestMsOf(plan));
   if (layout === undefined)
     throw new RestoreError(
       "the backup does not have the cluster's mode and users yet: restore into one server, without --cluster",
@@ -301,7 +318,8 @@ async function makeCluster(
     format: 1,
     repository: repository.id,
     request,
-    ...plan,
+    history: plan.history,
+    momentMs: plan.momentMs,
     mode,
     slotHash,
     databases,

@@ -10,17 +10,17 @@ import { overlapProblem } from "../backup/objects/directory-objects.ts";
 import { SERVER_SET } from "../backup/repository/names.ts";
 import { ignoreDamage } from "../backup/repository/repository.ts";
 import { choosePoint, type RestoreWish } from "../backup/restore/choose-point.ts";
-import { planCluster } from "../backup/restore/cluster-plan.ts";
+import { latestMsOf, planCluster } from "../backup/restore/cluster-plan.ts";
 import { MomentError, momentText } from "../backup/restore/moment-text.ts";
 import { inspectTarget, type RestoredSet } from "../backup/restore/restore-directory.ts";
 import { RestoreError } from "../backup/restore/restore-error.ts";
 import { type RestoreTarget, restoreSet } from "../backup/restore/restore-set.ts";
-import { endFeeds, withRestoredStore } from "../backup/restore/restored-store.ts";
+import { countKeys, endFeeds, withRestoredStore } from "../backup/restore/restored-store.ts";
+import { stoppedAt } from "../base/clock.ts";
 import { DirectoryLock } from "../base/directory-lock.ts";
 import { CorruptionError, DiskError, StartupError } from "../base/errors.ts";
-import { bytesText, durationText } from "../base/figures.ts";
+import { bytesText, countText, durationText } from "../base/figures.ts";
 import type { FileSystem } from "../base/file-system.ts";
-import { FEED_FORMAT } from "../base/formats.ts";
 import { MemoryGuard } from "../base/memory-guard.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
 import { removeTree } from "../base/scratch-files.ts";
@@ -178,12 +178,15 @@ class RestoreRun {
           flags.dir === undefined
             ? undefined
             : { number: await restore.chooseSet(flags.set), directory: this.#directory };
-        if (done !== undefined)
-          await this.#withLock(() => restore.restoreSet(done.number, done.directory));
+        const keyCount =
+          done && (await this.#withLock(() => restore.restoreSet(done.number, done.directory)));
         this.#progress?.clear();
         if (!flags.quiet)
           environment.stdout.write(
-            await restore.report({ restore: repeated, zookeeper: config.get("zookeeper") }, done),
+            await restore.report(
+              { restore: repeated, zookeeper: config.get("zookeeper") },
+              done && { ...done, keyCount },
+            ),
           );
       });
     }).finally(() => this.#progress?.clear());
@@ -229,15 +232,19 @@ class RestoreRun {
       this.#note(
         `${directory} has an unfinished restore: continuing to ${momentText(point.timeMs!)}`,
       );
+    let keyCount = 0;
+    const settle = async (restored: RestoredSet) => {
+      keyCount = await this.#settle(restored, point.timeMs ?? restored.clockMs);
+    };
     const restored = await this.#withLock(() =>
-      restoreSet(repository, point, this.#target(request)),
+      restoreSet(repository, point, { ...this.#target(request), settle }),
     );
     const lastWrite =
       point.index === 0 ? "none" : `${momentText(restored.clockMs)}, frame ${point.index}`;
     await this.#report(
       backup,
       point.timeMs ?? restored.clockMs,
-      restored.bytes,
+      { bytes: restored.bytes, keyCount },
       `last write  ${lastWrite}`,
     );
   }
@@ -263,10 +270,12 @@ class RestoreRun {
         `${directory} has an unfinished restore: continuing to ${momentText(plan.momentMs)}`,
       );
     const request = `${words}${atMs} ${Bun.hash.xxHash64(JSON.stringify(plan.sets))}`;
-    const bytes = await this.#withLock(() =>
+    const size = await this.#withLock(() =>
       restoreAsServer({ ...this.#setsRestore(backup), request }, plan, directory),
     );
-    await this.#report(backup, plan.momentMs, bytes, `sets        ${plan.sets.length}`);
+    const latestMs = latestMsOf(plan);
+    const ends = latestMs > plan.momentMs ? `, the latest of them to ${momentText(latestMs)}` : "";
+    await this.#report(backup, plan.momentMs, size, `sets        ${plan.sets.length}${ends}`);
   }
 
   async #withLock<T>(action: () => Promise<T>): Promise<T> {
@@ -308,7 +317,6 @@ class RestoreRun {
       directory: this.#directory,
       skipsUsers: !this.#flags.users,
       note: (text) => this.#note(text),
-      settle: (restored) => this.#settle(restored),
       onProgress: (done, total) => {
         collect(done);
         show(done, total);
@@ -316,10 +324,10 @@ class RestoreRun {
     };
   }
 
-  /** Only a log of FEED_FORMAT can have a feed. */
-  async #settle({ format, segmentBytes }: RestoredSet): Promise<void> {
-    if (format < FEED_FORMAT || this.#flags.keepFeeds) return;
-    const { fileSystem, clock, processMemory } = this.#environment;
+  /** Ends the feeds, and returns the number of keys. */
+  async #settle({ segmentBytes }: RestoredSet, timeMs: number): Promise<number> {
+    const { fileSystem, processMemory } = this.#environment;
+    const clock = stoppedAt(this.#environment.clock, timeMs);
     const guard = new MemoryGuard(processMemory, readOnlyMemoryBytes(segmentBytes));
     const show = this.#beginProgress("replaying the log");
     const onRecovering = (done: number, total: number): void => {
@@ -327,9 +335,10 @@ class RestoreRun {
       show(done, total);
     };
     const place = { fileSystem, clock, segmentBytes, onRecovering, directory: this.#directory };
-    await withRestoredStore(place, (store) =>
-      endFeeds(store, (feed) => this.#note(feedText(feed))),
-    );
+    return await withRestoredStore(place, async (store) => {
+      if (!this.#flags.keepFeeds) await endFeeds(store, (feed) => this.#note(feedText(feed)));
+      return await countKeys(store);
+    });
   }
 
   #beginProgress(title: string): (doneBytes: number, totalBytes: number) => void {
@@ -345,11 +354,13 @@ class RestoreRun {
   async #report(
     { repository, history }: HeldBackup,
     timeMs: number,
-    bytes: number,
+    { bytes, keyCount }: { readonly bytes: number; readonly keyCount: number },
     detail: string,
   ) {
     const { fileSystem, clock, stdout, command, zone } = this.#environment;
     const directory = this.#directory;
+    if (keyCount === 0)
+      this.#note("this moment is empty, with 0 keys: dkv backup list shows the flushes before it");
     if (this.#flags.quiet) return;
     const layout = await repository.layoutAt(history.id, timeMs).catch(ignoreDamage);
     const users = [...(readUsersFile(fileSystem, directory)?.lines.keys() ?? [])];
@@ -364,6 +375,7 @@ class RestoreRun {
     const lines = [
       `restored ${bytesText(bytes)} to ${directory} in ${durationText(seconds)}`,
       `moment      ${momentText(timeMs)}${local}`,
+      `keys        ${countText(keyCount)}`,
       detail,
       `history     ${history.id}`,
       `users       ${users.join(", ") || "none stored: the server's configuration decides"}`,

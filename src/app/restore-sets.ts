@@ -7,11 +7,11 @@
  * After a crash, the sets that were copied completely are not copied again.
  */
 import type { Repository } from "../backup/repository/repository.ts";
-import type { ClusterPlan, CutSet } from "../backup/restore/cluster-plan.ts";
+import { type ClusterPlan, type CutSet, latestMsOf } from "../backup/restore/cluster-plan.ts";
 import { copySlots, hasCopy, openCopies, withCutStore } from "../backup/restore/cluster-slots.ts";
 import type { RestoredSet } from "../backup/restore/restore-directory.ts";
 import { restoreSet } from "../backup/restore/restore-set.ts";
-import { endFeeds } from "../backup/restore/restored-store.ts";
+import { countKeys, endFeeds } from "../backup/restore/restored-store.ts";
 import type { Clock } from "../base/clock.ts";
 import type { FileSystem } from "../base/file-system.ts";
 import { slotCount } from "../base/slot-ranges.ts";
@@ -33,6 +33,7 @@ export interface SetsRestore {
   /** See RestoreTarget. */
   readonly request?: string;
   readonly skipsUsers?: boolean;
+  readonly usersMs?: number;
   /** Called with each feed that is ended. Undefined: feeds stay. */
   readonly onFeed: ((feed: FeedSource) => void) | undefined;
   removeTree(path: string): Promise<void>;
@@ -73,16 +74,18 @@ export function restoreCutSet(run: SetsRestore, set: CutSet, work: SetWork): Pro
   });
 }
 
-/** Restores all sets into the directory of one server. Returns the bytes that this call has brought there. Throws the errors of restoreSet(). */
+/** Restores all sets into the directory of one server. Returns its keys, and the bytes of this call. Throws the errors of restoreSet(). */
 export async function restoreAsServer(
   run: SetsRestore,
-  { sets }: ClusterPlan,
+  plan: ClusterPlan,
   directory: string,
-): Promise<number> {
+): Promise<{ bytes: number; keyCount: number }> {
+  const { sets } = plan;
   const [largest, ...others] = sets.toSorted((a, b) => slotCount(b.slots) - slotCount(a.slots));
   const nameOf = (number: number) => `set ${number} of ${sets.length}`;
   const scratch = `${directory}/${MERGING_FOLDER}`;
   let bytes = 0;
+  let keyCount = 0;
   const merge = async (target: Store): Promise<void> => {
     for (const [at, set] of others.entries()) {
       // A kill during a removal leaves any of the files.
@@ -91,14 +94,15 @@ export async function restoreAsServer(
     }
     await run.removeTree(scratch);
     await openCopies(target);
+    keyCount = await countKeys(target);
   };
-  const restored = await restoreCutSet(run, largest!, {
+  const restored = await restoreCutSet({ ...run, usersMs: latestMsOf(plan) }, largest!, {
     directory,
     name: nameOf(1),
     copied: others,
     use: merge,
   });
-  return restored.bytes + bytes;
+  return { bytes: restored.bytes + bytes, keyCount };
 }
 
 async function copySet(

@@ -155,6 +155,30 @@ test("verify ends with 0 for a whole backup, and with 1 for a damaged or incompl
   expect(await verify(copyOf(objects))).toEqual([1, "incomplete"]);
 });
 
+test("verify fails where a restore would, and if the sets have no moment in common", async () => {
+  const { objects, repository } = await newRepository();
+  const verify = async () => {
+    const { status, stdout } = await backup(["verify", copyOf(objects), "--quick"]);
+    return `${status} ${stdout}`;
+  };
+  const addLine = async (set: string, hours: number, start: number, end: number, format = 1) => {
+    const line = await MadeUpLine.begin(repository, { set, nowMs: START_MS + hours * HOUR_MS });
+    const upload = await BaseUpload.begin(repository, line.ref);
+    const slots = { index: 0, owned: [{ start, end }], moves: [] };
+    await upload.commit({ ...(await line.send(upload, [])), slots, format });
+    await line.advance(1, HOUR_MS);
+  };
+  await addLine("a", 0, 0, 511);
+  await addLine("b", 2, 513, 1023);
+  expect(await verify()).toMatch(/^1 .*a restore would fail: .*no moment at which all slots/);
+  await addLine("b", 4, 512, 1023);
+  expect(await verify()).toMatch(/^1 .*no moment in common/);
+  await addLine("a", 4, 0, 511);
+  expect(await verify()).toBe("0 no object is missing\n");
+  await addLine("a", 6, 0, 511, 99);
+  expect(await verify()).toMatch(/^1 .*data of format 99/s);
+});
+
 test("after verify --remove-damaged, the next base mends a piece for all bases that share it", async () => {
   const { objects, repository } = await newRepository();
   const line = await MadeUpLine.begin(repository);

@@ -138,16 +138,17 @@ test("steps of moves come once and in order, from the log if their own object is
   for (const id of ["a", "a", "b", "c", "d"]) line.freeze(id);
   await line.archive(1, 3);
   const entry = await line.archive(3, 5);
-  const steps = await moveStepsOf(repository, line.ref, 1, 4);
+  const listed = (await readSetCatalog(repository, line.ref)).lines[0]!;
+  const steps = await moveStepsOf(repository, listed, 1, 4);
   expect(steps.map(({ index, moves }) => `${index} ${moves[0]!.id}`)).toEqual([
     "1 a",
     "3 b",
     "4 c",
   ]);
   await objects.delete(logName(entry, "moves"));
-  expect(await moveStepsOf(repository, line.ref, 1, 4)).toEqual(steps);
+  expect(await moveStepsOf(repository, listed, 1, 4)).toEqual(steps);
   await objects.put(logName(entry), Buffer.from("damaged"));
-  await expect(moveStepsOf(repository, line.ref, 1, 4)).rejects.toThrow(logName(entry));
+  await expect(moveStepsOf(repository, listed, 1, 4)).rejects.toThrow(logName(entry));
 });
 
 test("the catalog of 2,050 log objects takes three listings of them, and a late chain one", async () => {

@@ -120,9 +120,10 @@ class World {
 
   /** Returns what is wrong with a cut: each slot has one owner, with a whole copy that has every write within any cut. */
   faultsOf({ sets, atMs }: ClusterCut): string[] {
-    const ends = sets.map(({ span, before, slots }) => {
+    const ends = sets.map(({ span, before, timeMs, slots }) => {
       const { frames, skewMs } = this.sets[Number(span.set)]!;
-      const index = before === undefined ? Math.floor((atMs - skewMs) / TICK_MS) : before.index - 1;
+      const index =
+        before === undefined ? Math.floor((timeMs - skewMs) / TICK_MS) : before.index - 1;
       return { slots, frame: index >= span.start.index ? frames[index] : undefined };
     });
     return MOVING.flatMap((slot) => {
@@ -256,6 +257,36 @@ describe("ClusterSpans.newest", () => {
     ];
     const cut = new ClusterSpans(all).newest();
     expect([cut?.reachedMs, Object.keys(ownersOf(cut))]).toEqual([5000, ["0", "2"]]);
+  });
+});
+
+describe("ClusterSpans.ends", () => {
+  test(`gives each slot one whole copy, wherever the archives end (seed ${SEED})`, () => {
+    const random = new SimRandom(SEED);
+    let furtherCount = 0;
+    for (let left = 100; left > 0; left--) {
+      const world = randomWorld(random);
+      const spanOf = (number: number) =>
+        world.span(number, random.between(0, 30), random.between(31, world.now - 1));
+      const spans = new ClusterSpans([0, 1, 2].map(spanOf));
+      const cut = spans.ends(spans.newest());
+      if (cut === undefined) continue;
+      expect(world.faultsOf(cut)).toEqual([]);
+      if (cut.sets.some(({ timeMs }) => timeMs > cut.reachedMs)) furtherCount++;
+    }
+    expect(furtherCount).toBeGreaterThan(30);
+  });
+
+  test("takes a set back to before a move that its stalled source has not archived", () => {
+    const world = new World([0, 0]);
+    world.move(1, 1, "opens first");
+    world.pass(20);
+    const stalled = world.span(0);
+    world.move(0, 1, "opens first");
+    world.pass(500);
+    const spans = new ClusterSpans([stalled, world.span(1)]);
+    const cut = spans.ends(spans.newest())!;
+    expect([world.faultsOf(cut), ownersOf(cut)[1]]).toEqual([[], only(1)]);
   });
 });
 

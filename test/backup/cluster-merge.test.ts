@@ -240,7 +240,7 @@ test("a restore into one server that is killed at any time continues to the same
     const failure = await restoreAsServer(runOn(repository, fileSystem), plan, DIRECTORY).catch(
       (error) => error,
     );
-    if (typeof failure === "number") break;
+    if (!(failure instanceof Error)) break;
     expect(failure).toBeInstanceOf(DiskError);
     expect(await restore(repository, wish, filesLeftIn(fileSystem))).toEqual({
       ...WHOLE,

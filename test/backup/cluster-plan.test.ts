@@ -5,6 +5,7 @@ import { baseName, logName } from "../../src/backup/repository/names.ts";
 import type { RestoreWish } from "../../src/backup/restore/choose-point.ts";
 import { planCluster } from "../../src/backup/restore/cluster-plan.ts";
 import { MadeUpLine, newRepository, START_MS } from "./archive-fixture.ts";
+import { BusyWeek, LAST_INDEX } from "./busy-week.ts";
 
 const OWNED = { a: [{ start: 0, end: 511 }], b: [{ start: 512, end: 1023 }] };
 const ALL_SLOTS = [0, 1024] as const;
@@ -53,6 +54,8 @@ test.each(["base", "log"])(
     const name = kind === "base" ? firstBase : logName(entry);
     await damage(name);
     expect(await endsOf({})).toEqual([10, 10]);
+    expect(notes).toEqual([]);
+    expect(await endsOf({ atMs: START_MS + 6000 })).toEqual([6, 6]);
     expect(notes).toEqual([expect.stringContaining(name)]);
     await expect(endsOf({ atMs: START_MS + 3000 })).rejects.toThrow(
       new RegExp(`${name}.* lacks slots 0-511 .* --at 2026-01-01T00:00:05.000Z$`),
@@ -91,6 +94,76 @@ test("--before-flush takes no earlier flush for a last one that follows a gap", 
   a.write(1000, ALL_SLOTS);
   await a.archive(a.last);
   await expect(endsOf({ isBeforeFlush: true })).rejects.toThrow("lacks the moment before the");
+});
+
+test("--before-flush passes over the flushes that have removed nothing in any set", async () => {
+  const { a, b, notes, endsOf } = await newScene();
+  for (const line of [a, b]) {
+    line.write();
+    line.write(1000, ALL_SLOTS);
+  }
+  // Only this set has a key for the second flush.
+  a.write(100);
+  for (let count = 0; count < 6; count++)
+    for (const line of [a, b]) {
+      line.write(1000, ALL_SLOTS);
+      await line.archive();
+    }
+  expect(await endsOf({ isBeforeFlush: true })).toEqual([3, 2]);
+  expect(notes).toEqual([
+    expect.stringContaining("the last 5 flushes have removed nothing"),
+    expect.stringMatching(/stays in effect .* --at .*00:00:01.999Z$/),
+  ]);
+});
+
+test("--before-flush undoes a flush of slots that the one before has left alone", async () => {
+  const { a, b, endsOf } = await newScene();
+  await b.advance(9);
+  a.write();
+  a.write(1000, [1024, 1056]);
+  a.write(1000, ALL_SLOTS);
+  await a.archive();
+  expect(await endsOf({ isBeforeFlush: true })).toEqual([2, 3]);
+});
+
+test("the newest plan has the last frame of each set, and names a set that is far behind", async () => {
+  const { a, b, notes, endsOf } = await newScene();
+  await a.advance(50);
+  await b.advance(5);
+  expect([await endsOf({}), notes]).toEqual([[50, 5], []]);
+  await a.advance(1, 3_600_000);
+  await addBase(a);
+  expect(await endsOf({})).toEqual([51, 5]);
+  expect(notes).toEqual([
+    expect.stringMatching(/^replica set b ends at .* clock .* --at 2026-01-01T00:00:05.000Z$/),
+  ]);
+});
+
+test("sets without a moment in common are restored to their own ends, and to no moment", async () => {
+  const { repository } = await newRepository();
+  for (const [set, nowMs] of [
+    ["a", START_MS],
+    ["b", START_MS - 45_000],
+  ] as const) {
+    const line = await MadeUpLine.begin(repository, { set, nowMs });
+    await addBase(line);
+    await line.advance(2);
+  }
+  const plan = (wish: RestoreWish) => planCluster(repository, "h1", wish, () => undefined);
+  expect(await plan({})).toMatchObject({
+    lacksSharedMoment: true,
+    sets: [{ point: { index: 2 } }, { point: { index: 2 } }],
+  });
+  await expect(plan({ atMs: START_MS })).rejects.toThrow("no moment in common");
+});
+
+test("the newest plan lists the sets side by side, once, and from their newest bases", async () => {
+  const week = await BusyWeek.of(8);
+  const { sets } = await planCluster(week.repository, "h1", {}, () => undefined);
+  expect(sets.map(({ point }) => point.index)).toEqual(Array(8).fill(LAST_INDEX));
+  // A day of log has 9 pages.
+  expect(week.requests).toBeLessThan(8 * 16);
+  expect(week.waves).toBeLessThan(20);
 });
 
 test("the plan for a server's backup follows --line", async () => {

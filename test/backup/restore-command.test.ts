@@ -14,6 +14,7 @@ const scene = new ExportScene();
 const BACKUP = scene.path("backup");
 /** A moment after the first writes. */
 let firstMs = 0;
+let emptyMs = 0;
 
 async function restoreHere(
   argv: readonly string[],
@@ -44,11 +45,13 @@ beforeAll(async () => {
   const server = await scene.dkv("original", "--backup-to", BACKUP);
   const { port } = server;
   await run(port, "ACL SETUSER app on nopass ~* +@all", "SAVE");
+  emptyMs = Date.now();
+  await until("the clock has moved", async () => Date.now() > emptyMs + 2);
   await run(port, "SET key first", "SET brief since-expired EX 3600");
   firstMs = Date.now();
   await until("the clock has moved", async () => Date.now() > firstMs + 2);
   await run(port, "SET key second", "DEL brief");
-  await run(port, "FLUSHALL");
+  for (let count = 0; count < 3; count++) await run(port, "FLUSHALL");
   await run(port, "SET key third", "FEED OPEN migration READONLY");
   expect(await run(port, "SAVE")).toEqual(["OK"]);
   await server.kill();
@@ -62,9 +65,12 @@ test("dkv restore --before-flush brings back keys and users after all of the dis
   const { status, output, errors } = await restoreHere(["--dir", directory, "--before-flush"]);
   expect([status, errors]).toEqual([
     0,
-    expect.stringMatching(/^note: the last flush is the .*\n$/),
+    expect.stringMatching(
+      /^note: the last 2 flushes have removed nothing. The one before is .*\n$/,
+    ),
   ]);
   expect(output).toMatch(/^moment +\S+Z \(\S+\+09:00 in Asia\/Tokyo\)$/m);
+  expect(output).toContain("keys        1\n");
   expect(output).toContain(`start       dkv --dir ${directory}\n`);
   expect(await ask(directory, "GET key", "ACL USERS")).toEqual(["second", ["app", "default"]]);
 });
@@ -76,6 +82,11 @@ test("dkv restore ends the feeds of the original and says so, unless it is to ke
   const kept = await restoreHere(["--dir", scene.path("kept"), "--keep-feeds", "-q"]);
   expect(kept).toEqual({ status: 0, output: "", errors: "" });
   expect(`${await ask(scene.path("kept"), "SET key new")}`).toStartWith("-READONLY");
+});
+
+test("dkv restore says that a moment is empty, also with --quiet", async () => {
+  const { errors } = await restoreHere(["--dir", scene.path("empty"), "-q", "--at", `${emptyMs}`]);
+  expect(errors).toContain("this moment is empty");
 });
 
 test("dkv restore says which zone it has assumed", async () => {

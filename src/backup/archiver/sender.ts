@@ -101,7 +101,9 @@ export class Sender {
   async readLine(line: LineRef): Promise<FoundLine> {
     const repository = await this.#opened();
     const base = (await repository.bases(line)).at(-1);
-    const { runs, spans, seen, logBytes } = await readLineCatalog(repository, line, base?.index);
+    const { runs, spans, seen, logBytes } = await readLineCatalog(repository, line, {
+      fromIndex: base?.index,
+    });
     const run = runs.at(-1);
     const end = run === undefined ? base : { index: run.last, link: run.link };
     const span = spans.at(-1);

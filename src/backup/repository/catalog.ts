@@ -7,7 +7,7 @@
  *
  * A span begins at the first base of a run that counts, and ends with the run, or at `seen` if that names the run's last frame.
  * Listings are folded page by page, so memory grows with bases and holes, not with log objects. A week of objects at one each
- * 10 s takes 61 requests.
+ * 10 s takes 61 requests. Sets are read side by side, and a caller that needs only recent moments begins at a later base.
  */
 import { readFrame } from "../../wal/frame.ts";
 import type { ArchivedFlush, ArchivedMoveStep, SeenMark } from "./documents.ts";
@@ -27,6 +27,9 @@ import {
   type SetRef,
 } from "./names.ts";
 import { ignoreDamage, type Repository } from "./repository.ts";
+import { mapSideBySide, SETS_AT_ONCE } from "./side-by-side.ts";
+
+const MOVE_READS_MAX = 4;
 
 /** Frames of a line that follow each other. */
 export type FrameRun = Pick<LogEntry, "first" | "last" | "lastMs" | "previousLink" | "link">;
@@ -53,6 +56,10 @@ export interface LineCatalog extends LineRef {
   readonly runs: readonly FrameRun[];
   readonly seen: SeenMark | undefined;
   readonly spans: readonly RestorableSpan[];
+  /** The log objects that have flushes, steps of moves, or parts. */
+  readonly marked: readonly LogEntry[];
+  /** `fromMs` has left out the moments before this one; -Infinity if it has left out none. */
+  readonly listedFromMs: number;
   readonly logObjects: number;
   /** As stored. */
   readonly logBytes: number;
@@ -84,24 +91,41 @@ export interface ListedFlush extends ArchivedFlush, LineRef {
   readonly canUndo: boolean;
 }
 
+export interface ListingPart {
+  /** Leaves out the bases and the log objects before this frame. */
+  readonly fromIndex?: number | undefined;
+  /** Leaves out what only earlier moments need. With Infinity, each line is listed from its newest base on. */
+  readonly fromMs?: number | undefined;
+  /** Leaves out what only later moments need. A span may then end too early. */
+  readonly untilMs?: number | undefined;
+  /** Called with each log object, and the time at which it was stored. */
+  onEntry?(entry: LogEntry, modifiedMs: number): void;
+}
+
 /** Returns the sets of a history that have a base or a log object, by id. */
-export async function readCatalog(repository: Repository, history: string): Promise<SetCatalog[]> {
+export async function readCatalog(
+  repository: Repository,
+  history: string,
+  part: ListingPart = {},
+): Promise<SetCatalog[]> {
   const ids = new Set<string>();
   for (const folder of ["bases", "log"] as const)
     for (const id of await repository.objects.listFolders(prefixIn(folder, { history })))
       if (isId(id)) ids.add(id);
-  const sets: SetCatalog[] = [];
-  for (const set of [...ids].sort()) sets.push(await readSetCatalog(repository, { history, set }));
+  const sets = await mapSideBySide([...ids].sort(), SETS_AT_ONCE, (set) =>
+    readSetCatalog(repository, { history, set }, part),
+  );
   return sets.filter(({ lines }) => lines.length > 0);
 }
 
 export async function readSetCatalog(
   repository: Repository,
   { history, set }: SetRef,
+  part: ListingPart = {},
 ): Promise<SetCatalog> {
   const lines: LineCatalog[] = [];
   for (const line of await repository.lines({ history, set }))
-    lines.push(await readLineCatalog(repository, line));
+    lines.push(await readLineCatalog(repository, line, part));
   if (set === SERVER_SET) lines.sort((left, right) => newestMsOf(left) - newestMsOf(right));
   const spans = lines.flatMap((line) => line.spans);
   return { history, set, lines, spans, gaps: gapsBetween(spans) };
@@ -112,31 +136,39 @@ export function newestMsOf({ bases, runs, seen }: LineCatalog): number {
   return times.reduce((most, timeMs) => Math.max(most, timeMs), seen?.timeMs ?? 0);
 }
 
-/** Leaves out the bases and the log objects before `fromIndex`. */
 export async function readLineCatalog(
   repository: Repository,
   { history, set, line }: LineRef,
-  fromIndex = 0,
-  onEntry?: (entry: LogEntry) => void,
+  part: ListingPart = {},
 ): Promise<LineCatalog> {
   const ref = { history, set, line };
   // In this order, since a writer beside it stores `seen` after the frames and the base that it names.
   const seen = await repository.seen(ref).catch(ignoreDamage);
-  const bases = (await repository.bases(ref)).filter(({ index }) => index >= fromIndex);
+  const all = await repository.bases(ref);
+  const { fromMs = -Infinity, untilMs = Infinity } = part;
+  const first = all.slice(1).findLast(({ takenMs }) => takenMs <= fromMs);
+  const fromIndex = part.fromIndex ?? first?.index ?? 0;
+  const bases = all.filter(({ index, takenMs }) => index >= fromIndex && takenMs <= untilMs);
   const runs: FrameRun[] = [];
+  const marked: LogEntry[] = [];
   let logObjects = 0;
   let logBytes = 0;
   const from = logNamesFrom(ref, fromIndex, "log");
-  for await (const { name, bytes } of repository.list(prefixIn("log", ref), from)) {
+  for await (const { name, bytes, modifiedMs } of repository.list(prefixIn("log", ref), from)) {
     const entry = parseLogName(name);
     if (entry === undefined) continue;
     addToRuns(runs, entry);
-    onEntry?.(entry);
+    if (entry.hasFlushes || entry.hasMoves || entry.parts > 0) marked.push(entry);
+    part.onEntry?.(entry, modifiedMs);
     logObjects++;
     logBytes += bytes;
+    if (entry.firstMs > untilMs) break;
   }
   const spans = spansOf(ref, bases, runs, seen);
-  return { ...ref, bases, runs, seen, spans, logObjects, logBytes };
+  if (first !== undefined && !spans.some((span) => span.bases.includes(first)))
+    return await readLineCatalog(repository, ref, { ...part, fromMs: undefined });
+  const listedFromMs = first?.takenMs ?? -Infinity;
+  return { ...ref, bases, runs, seen, spans, marked, listedFromMs, logObjects, logBytes };
 }
 
 /** Returns true if `next` has the frame after `end`. Names show a link only where the two meet without overlap. */
@@ -355,19 +387,19 @@ async function newestFlushes(
 /** Returns the steps of moves in the frames `first` to `last` of a line, in order. Throws DamagedObjectError if some are lost. */
 export async function moveStepsOf(
   repository: Repository,
-  line: LineRef,
+  { marked }: Pick<LineCatalog, "marked">,
   first: number,
   last: number,
 ): Promise<ArchivedMoveStep[]> {
-  const byIndex = new Map<number, ArchivedMoveStep>();
+  const entries = marked.filter(
+    (each) => each.hasMoves && each.last >= first && each.first <= last,
+  );
   // The log's names tell of a missing object with steps, and its frames have those steps, too.
-  for await (const entry of repository.logEntries(line, first)) {
-    if (!entry.hasMoves || entry.first > last) continue;
-    const steps =
-      (await repository.readMoves(entry).catch(ignoreDamage)) ??
-      summarizeLog((await repository.readLog(entry)).bytes).steps;
-    for (const step of steps)
-      if (step.index >= first && step.index <= last) byIndex.set(step.index, step);
-  }
+  const read = async (entry: LogEntry) =>
+    (await repository.readMoves(entry).catch(ignoreDamage)) ??
+    summarizeLog((await repository.readLog(entry)).bytes).steps;
+  const byIndex = new Map<number, ArchivedMoveStep>();
+  for (const step of (await mapSideBySide(entries, MOVE_READS_MAX, read)).flat())
+    if (step.index >= first && step.index <= last) byIndex.set(step.index, step);
   return [...byIndex.values()].sort((left, right) => left.index - right.index);
 }

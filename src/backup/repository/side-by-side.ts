@@ -1,5 +1,21 @@
 /** Runs requests to a store side by side, since most of their time is the way there and back. */
 
+/** A plan reads so many replica sets at a time. */
+export const SETS_AT_ONCE = 32;
+
+/** Like sideBySide(), and returns the results in the order of the items. */
+export async function mapSideBySide<T, Result>(
+  items: readonly T[],
+  count: number,
+  action: (item: T) => Promise<Result>,
+): Promise<Result[]> {
+  const results = new Array<Result>(items.length);
+  await sideBySide(items.entries(), count, async ([at, item]) => {
+    results[at] = await action(item);
+  });
+  return results;
+}
+
 /** Calls `action` for each item, at most `count` at a time. After a failure it begins no more, and throws once all have ended. */
 export async function sideBySide<T>(
   items: Iterable<T> | AsyncIterable<T>,

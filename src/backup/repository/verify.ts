@@ -169,15 +169,12 @@ async function checkLine(
 ): Promise<DamagedObjectError[]> {
   for (let attempt = 1; ; attempt++) {
     const problems = new Problems();
-    const marked: LogEntry[] = [];
-    const catalog = await readLineCatalog(repository, line, fromIndex, (entry) => {
-      if (entry.hasFlushes || entry.hasMoves || entry.parts > 0) marked.push(entry);
-    });
+    const catalog = await readLineCatalog(repository, line, { fromIndex });
     const seen = await problems.note(repository.seen(line));
     if (seen !== undefined) checkNewestBase(catalog, problems);
     await checkBases(repository, catalog, problems);
     checkRuns(catalog, problems);
-    await checkMarked(repository, catalog, marked, problems);
+    await checkMarked(repository, catalog, problems);
     if (problems.all.length === 0 || attempt === ATTEMPTS_MAX) return problems.all;
     const names = new Set((await repository.bases(line)).map(baseName));
     if (catalog.bases.every((base) => names.has(baseName(base)))) return problems.all;
@@ -222,10 +219,10 @@ function checkRuns(catalog: LineCatalog, problems: Problems): void {
 async function checkMarked(
   repository: Repository,
   catalog: LineCatalog,
-  marked: readonly LogEntry[],
   problems: Problems,
 ): Promise<void> {
-  const needed = marked.filter(({ last }) => last >= (catalog.bases[0]?.index ?? Infinity));
+  const { marked, bases } = catalog;
+  const needed = marked.filter(({ last }) => last >= (bases[0]?.index ?? Infinity));
   if (needed.length === 0) return;
   const wanted = new Set(needed.flatMap(namesPromisedBy));
   for (const folder of ["flushes", "moves", "parts"] as const) {

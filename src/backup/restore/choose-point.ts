@@ -2,6 +2,7 @@
 import {
   flushesOf,
   type ListedFlush,
+  type ListingPart,
   missingFrames,
   pointAt,
   type RestorableSpan,
@@ -14,7 +15,9 @@ import {
 import { DamagedObjectError } from "../repository/format.ts";
 import type { SetRef } from "../repository/names.ts";
 import { ignoreDamage, type Repository } from "../repository/repository.ts";
+import { mapSideBySide } from "../repository/side-by-side.ts";
 import { Damage } from "./damage.ts";
+import { findLastFlushes, type LastFlushes } from "./last-flushes.ts";
 import { momentText } from "./moment-text.ts";
 import { nearestText, RestoreError, type SpanOfTime } from "./restore-error.ts";
 
@@ -46,15 +49,17 @@ export async function chooseHistory(
     );
   const named = all.filter((id) => id.startsWith(start ?? ""));
   if (named.length === 1) return named[0]!;
-  const histories = [];
-  for (const id of named.length === 0 ? all : named) {
-    const sets = await readCatalog(repository, id);
-    histories.push({ id, spans: sets.flatMap(({ spans }) => spans) });
-  }
-  const fitting = histories.filter(({ spans }) =>
+  const read = (part: ListingPart) =>
+    mapSideBySide(named.length === 0 ? all : named, 1, async (id) => ({
+      id,
+      spans: (await readCatalog(repository, id, part)).flatMap(({ spans }) => spans),
+    }));
+  const near = start === undefined ? await read({ fromMs: atMs ?? Infinity, untilMs: atMs }) : [];
+  const fitting = near.filter(({ spans }) =>
     atMs === undefined ? spans.length > 0 : spanAt(spans, atMs) !== undefined,
   );
-  if (start === undefined && fitting.length === 1) return fitting[0]!.id;
+  if (fitting.length === 1) return fitting[0]!.id;
+  const histories = await read({});
   const problem =
     named.length === 0
       ? `has no history ${start}`
@@ -116,7 +121,7 @@ async function pointIn(
       "the backup has no whole base yet, so nothing can be restored: send BGSAVE to its server, and see dkv backup verify",
     );
   if (isBeforeFlush === true)
-    return beforeFlush(catalog, await flushesOf(repository, catalog, 2), note);
+    return beforeFlush(catalog, await findLastFlushes(repository, [catalog]), note);
   if (atMs === undefined) return newestPoint(catalog, note);
   const span = spanAt(catalog.spans, atMs);
   if (span === undefined) throw outsideError(catalog, atMs);
@@ -181,12 +186,8 @@ function outsideError({ spans }: SetCatalog, atMs: number): RestoreError {
   );
 }
 
-function beforeFlush(
-  catalog: SetCatalog,
-  flushes: readonly ListedFlush[],
-  note: (text: string) => void,
-) {
-  const flush = flushes.at(-1);
+function beforeFlush(catalog: SetCatalog, flushes: LastFlushes, note: (text: string) => void) {
+  const [flush] = flushes.undone;
   if (flush === undefined)
     throw new RestoreError(
       `the backup has no FLUSHALL or FLUSHDB up to ${momentText(catalog.spans.at(-1)!.untilMs)}. If one has just happened, send BGSAVE and try again; or name a moment with --at`,
@@ -198,13 +199,20 @@ function beforeFlush(
       `the backup lacks the moment before the ${flushText(flush)}. ${nearestText(earlier, clockMs)}`,
     );
   }
-  note(`the last flush is the ${flushText(flush)}`);
-  const earlier = flushes.at(-2);
+  note(`${lastFlushText(flushes)} is the ${flushText(flush)}`);
+  const [earlier] = flushes.earlier;
   if (earlier !== undefined)
     note(
       `the ${flushText(earlier)} stays in effect: to undo that too, use --at ${momentText(earlier.clockMs - 1)}`,
     );
   return { history, set, line, index: index - 1, timeMs: clockMs };
+}
+
+/** Returns the subject of a sentence about the flush that is undone. */
+export function lastFlushText({ emptyCount }: LastFlushes): string {
+  if (emptyCount === 0) return "the last flush";
+  const later = emptyCount === 1 ? "the last flush has" : `the last ${emptyCount} flushes have`;
+  return `${later} removed nothing. The one before`;
 }
 
 export function flushText({ databases, clockMs }: ListedFlush): string {

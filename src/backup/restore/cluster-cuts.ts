@@ -53,10 +53,13 @@ export interface SetCut<Span extends SetSpan = SetSpan> {
   readonly span: Span;
   /** The cut ends before this frame. Undefined: it has all frames up to the cluster's moment. */
   readonly before: TimedFrame | undefined;
+  /** The set's own moment: the clock of `before`, or the cluster's moment, or the end of the span. */
+  readonly timeMs: number;
   readonly slots: readonly SlotRange[];
 }
 
 export interface ClusterCut<Span extends SetSpan = SetSpan> {
+  /** Infinity if each set is taken to its own end. */
   readonly atMs: number;
   /** The earliest moment at which a set with slots is cut. */
   readonly reachedMs: number;
@@ -82,6 +85,15 @@ export function isCut<Span extends SetSpan>(
   result: ClusterCut<Span> | NoCut,
 ): result is ClusterCut<Span> {
   return "sets" in result;
+}
+
+/** Returns the flushes that the last FLUSHALL or FLUSHDB has caused, one for each set that it has reached. */
+export function lastFlushParts<Flush extends TimedFrame & { readonly set: string }>(
+  flushes: readonly Flush[],
+): Flush[] {
+  const all = flushes.toSorted((a, b) => b.clockMs - a.clockMs || b.index - a.index);
+  const recent = all.filter(({ clockMs }) => clockMs >= all[0]!.clockMs - FLUSH_SPREAD_MS);
+  return [...Map.groupBy(recent, ({ set }) => set).values()].map((own) => own[0]!);
 }
 
 /** Turns the states of a span's moves into steps. Moves that run at its start have their first step there. */
@@ -151,6 +163,19 @@ export class ClusterSpans<Span extends SetSpan> {
     return best;
   }
 
+  /**
+   * Takes each set to its last frame, whatever its clock says, unless a move forbids it. `shared` is the result of newest(): a set
+   * that ends before it has been retired. Returns undefined if there is no such cut, or if it reaches less far than `shared`.
+   */
+  ends(shared: ClusterCut<Span> | undefined): ClusterCut<Span> | undefined {
+    const { atMs, reachedMs } = shared ?? { atMs: -Infinity, reachedMs: -Infinity };
+    const running = this.all.filter(({ untilMs }) => untilMs >= atMs).map(({ set }) => set);
+    const last = new Map(this.all.map((span) => [span.set, span]));
+    const spans = [...new Set(running)].map((set) => last.get(set)!);
+    const cut = new Cutting(this.#steps, spans, Infinity).run();
+    return isCut(cut) && cut.reachedMs >= reachedMs ? cut : undefined;
+  }
+
   /** Returns the first moment after `afterMs` that has a cut; undefined if there is none. */
   nextMs(afterMs: number): number | undefined {
     return this.#moments((span) => span.fromMs, 0).find((ms) => ms > afterMs && isCut(this.at(ms)));
@@ -158,14 +183,14 @@ export class ClusterSpans<Span extends SetSpan> {
 
   /** Cuts each set before its part of the last FLUSHALL or FLUSHDB. Returns undefined if there was none. */
   beforeFlush(): ClusterCut<Span> | NoCut | undefined {
-    const all = this.all.flatMap((span) => span.flushes.map((flush) => ({ ...flush, span })));
-    all.sort((a, b) => b.clockMs - a.clockMs || b.index - a.index);
-    if (all.length === 0) return undefined;
-    const recent = all.filter(({ clockMs }) => clockMs >= all[0]!.clockMs - FLUSH_SPREAD_MS);
-    const bySet = Map.groupBy(recent, ({ span }) => span.set);
-    const firsts = [...bySet.values()].map((flushes) => flushes[0]!);
+    const firsts = lastFlushParts(
+      this.all.flatMap((span) => span.flushes.map((flush) => ({ ...flush, span, set: span.set }))),
+    );
+    if (firsts.length === 0) return undefined;
     const atMs = Math.min(...firsts.map(({ clockMs }) => clockMs));
-    const others = this.#spansAt(atMs).filter(({ set }) => !bySet.has(set));
+    const others = this.#spansAt(atMs).filter(
+      ({ set }) => !firsts.some((part) => part.set === set),
+    );
     const cutting = new Cutting(this.#steps, [...firsts.map(({ span }) => span), ...others], atMs);
     for (const flush of firsts) cutting.endBefore(flush);
     return cutting.run();
@@ -224,7 +249,9 @@ class Cutting<Span extends SetSpan> {
         ? this.#unmatchedRemovals(slot)
         : owners[slot]!.flatMap((span) => this.#unmatchedOpen(span, slot) ?? []);
       const last = unmatched.sort((a, b) => a.clockMs - b.clockMs).at(-1);
-      if (last === undefined || last.clockMs < this.#atMs - UNMATCHED_MS_MAX) {
+      // The ends of the sets are no moment, so there is no gap to hide.
+      const earliestMs = this.#atMs === Infinity ? 0 : this.#atMs - UNMATCHED_MS_MAX;
+      if (last === undefined || last.clockMs < earliestMs) {
         const slots = rangesWhere((each) =>
           isOrphan ? owners[each]!.length === 0 : owners[each]!.length > 1,
         );
@@ -327,9 +354,10 @@ class Cutting<Span extends SetSpan> {
     const sets = [...new Set(owners.flat())].map((span) => ({
       span,
       before: this.#before.get(span),
+      timeMs: this.#before.get(span)?.clockMs ?? Math.min(this.#atMs, span.untilMs),
       slots: rangesWhere((slot) => owners[slot]![0] === span),
     }));
-    const reachedMs = Math.min(...sets.map(({ before }) => before?.clockMs ?? this.#atMs));
+    const reachedMs = Math.min(...sets.map(({ timeMs }) => timeMs));
     return { atMs: this.#atMs, reachedMs, sets };
   }
 }

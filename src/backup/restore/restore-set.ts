@@ -38,6 +38,8 @@ export interface RestoreTarget extends DirectoryPlace {
   readonly request?: string;
   /** Whether the file USERS is left out. */
   readonly skipsUsers?: boolean;
+  /** The moment whose users are restored; by default that of the point. */
+  readonly usersMs?: number;
   /** Counts only the work of this run. The total is an estimate until the log has been read. May throw. */
   onProgress?(doneBytes: number, totalBytes: number): void;
   /** Called with a thing that the operator should know, though the restore continues. */
@@ -65,6 +67,18 @@ export async function restoreSet(
   return restored;
 }
 
+/** Makes the checks of restoreSet() that need no table and no frame. Throws RestoreError and RepositoryError. */
+export async function checkPoint(repository: Repository, point: RestorePoint): Promise<void> {
+  requireFormat(await repository.readBaseObject((await chainTo(repository, point)).base));
+}
+
+function requireFormat({ format }: BaseContent): void {
+  if (format > FORMAT_MAX)
+    throw new RestoreError(
+      `the backup has data of format ${format}, and this dkv reads up to ${FORMAT_MAX}: restore it with a newer version`,
+    );
+}
+
 class SetFiles {
   readonly #repository: Repository;
   readonly #point: RestorePoint;
@@ -84,8 +98,8 @@ class SetFiles {
     const damage = this.#damage;
     const history = await this.#repository.history(point.history);
     const { base, end } = await this.#writeFromNewestGoodBase(directory, history);
-    const { fileSystem } = this.#target;
-    if (this.#target.skipsUsers !== true) await this.#writeUsers(point.timeMs ?? end.clockMs);
+    const { fileSystem, skipsUsers, usersMs } = this.#target;
+    if (skipsUsers !== true) await this.#writeUsers(usersMs ?? point.timeMs ?? end.clockMs);
     const restored = {
       clockMs: end.clockMs,
       format: end.format,
@@ -111,10 +125,7 @@ class SetFiles {
       const chain = await this.#nextChain();
       try {
         const base = await damage.readBase(chain.base);
-        if (base.format > FORMAT_MAX)
-          throw new RestoreError(
-            `the backup has data of format ${base.format}, and this dkv reads up to ${FORMAT_MAX}: restore it with a newer version`,
-          );
+        requireFormat(base);
         await directory.begin(point, baseName(chain.base), this.#target.request);
         return { base, end: await this.#writeChain(chain, base, history) };
       } catch (error) {

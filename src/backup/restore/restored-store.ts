@@ -1,9 +1,7 @@
-/**
- * Changes the data of a restore before any server sees it. The store replays the whole log for that, so it is opened only where
- * something has to change.
- */
+/** Counts and changes the data of a restore before any server sees it. The store replays the whole log for that. */
 import { ByteBudget } from "../../base/byte-budget.ts";
 import type { Clock } from "../../base/clock.ts";
+import { firstSlotOf, SYSTEM_DATABASE } from "../../base/database.ts";
 import { InlineExecutor } from "../../lsm/worker/storage-executor.ts";
 import { readIdentity, slotHashOf } from "../../store/directory/identity.ts";
 import type { FeedSource } from "../../store/log/feed-sources.ts";
@@ -59,6 +57,12 @@ export async function withRestoredStore<T>(
     onRecovering: (done, total) => place.onRecovering?.(done, total),
   });
   return await Promise.race([failure.promise, action(store).finally(() => store.close())]);
+}
+
+/** Returns the number of keys in all databases. As in DBSIZE, an expired key counts until it is removed. */
+export async function countKeys(store: Store): Promise<number> {
+  const bySlot = await store.databases.countBySlot();
+  return bySlot.subarray(0, firstSlotOf(SYSTEM_DATABASE)).reduce((sum, keys) => sum + keys, 0);
 }
 
 /**
