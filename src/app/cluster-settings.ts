@@ -5,6 +5,7 @@ import {
   type ZookeeperAddress,
 } from "../cluster/coordination/zookeeper-address.ts";
 import { FRAME_BYTES_MAX } from "../cluster/member/frame-shipper.ts";
+import type { WriterPreference } from "../cluster/node/candidacy.ts";
 import type { SetShape } from "../cluster/node/placement.ts";
 import {
   DEFAULT_REPLICATION_OPTIONS,
@@ -235,4 +236,11 @@ function addressOf(hosts: readonly string[], interfaces: readonly string[]): str
   throw new StartupError(
     "this machine has no address that other nodes could reach: set cluster-announce-ip, or bind 127.0.0.1 for a cluster on this machine alone",
   );
+}
+
+export function preferenceOf(config: Config): WriterPreference {
+  return {
+    priority: config.get("replica-priority"),
+    isManualOnly: config.get("cluster-replica-no-failover"),
+  };
 }

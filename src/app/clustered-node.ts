@@ -32,7 +32,7 @@ import { NodeSentinel } from "../sentinel/node-sentinel.ts";
 import { PeerForwarding } from "../server/peer-forwarding.ts";
 import { Server } from "../server/server.ts";
 import { watchBackup } from "./backup-watch.ts";
-import { announcedSentinelPort, type NodeSettings } from "./cluster-settings.ts";
+import { announcedSentinelPort, type NodeSettings, preferenceOf } from "./cluster-settings.ts";
 import { FullDiskHandover } from "./full-disk.ts";
 import {
   BudgetKeeper,
@@ -138,6 +138,7 @@ export class ClusteredNode implements RunningNode {
     this.#keeper.stop();
     this.#servedSets.stop();
     this.#fullDisk.stop();
+    this.#node.candidacy.withdraw();
     // The successor would continue the archive, but all nodes may be stopping.
     await this.#archiver?.drain(LAST_ARCHIVE_MS);
     if (await this.#node.handOver()) await this.#server.sendClientsAway();
@@ -204,6 +205,7 @@ export class ClusteredNode implements RunningNode {
       address: { ...announced, version: DKV_VERSION },
       place: { zone: config.get("availability-zone"), machine: config.get("cluster-machine") },
       spreadWaitMs: () => config.get("cluster-spread-wait"),
+      preference: preferenceOf(config),
       sentinelPort: announcedSentinelPort(config),
       bootId: host.bootId,
       checkpoints: { bytesPerSecond: () => config.get("cluster-checkpoint-rate") },
@@ -234,7 +236,9 @@ export class ClusteredNode implements RunningNode {
 
   /** Starts the parts that follow the node's store and topology. */
   #watchNode(): void {
-    const { clock, onFatal } = this.#parts;
+    const { clock, config, onFatal } = this.#parts;
+    for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
+      config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     this.#keeper = new BudgetKeeper(this.#parts, this.#node.store);
     this.#fullDisk = new FullDiskHandover({
       node: this.#node,
@@ -409,8 +413,9 @@ export class ClusteredNode implements RunningNode {
       return "ERR this node is not a member of its replica set yet";
     const isLed = document?.phase === "ACTIVE" && document.writer !== null;
     if (!isLed) return "ERR Master is down or failed, please wait until it is replaced";
-    member.requestHandover();
-    return undefined;
+    const refusal = this.#node.candidacy.request(document);
+    if (refusal === undefined) member.requestHandover();
+    return refusal;
   }
 
   #takeOver(coordinator: Coordinator, without: readonly string[]): Promise<string | undefined> {

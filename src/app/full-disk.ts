@@ -2,11 +2,12 @@
  * Hands over the writer role if this node's disk is nearly full and another member has room. Without that, the set would
  * refuse writes until the disk has room again.
  *
- *     writes refused for a while ──► ask each replica for INFO persistence ──► hand over to the most advanced one with room
+ *     writes refused for a while ──► ask each replica for INFO persistence ──► hand over to the best one with room
  */
 
 import type { Clock, Timer } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
+import { comparePriorities } from "../base/replica-priority.ts";
 import type { ClusterNode } from "../cluster/node/cluster-node.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import { askNode, type Forwarder } from "../routing/forward-unit.ts";
@@ -19,7 +20,7 @@ const TAKES_WRITES = "aof_last_write_status:ok";
 export interface FullDiskOptions {
   readonly node: Pick<
     ClusterNode,
-    "document" | "handOver" | "identity" | "member" | "store" | "topology"
+    "candidacy" | "document" | "handOver" | "identity" | "member" | "store" | "topology"
   >;
   readonly forwarder: Forwarder;
   readonly clock: Clock;
@@ -46,9 +47,10 @@ export class FullDiskHandover {
 
   #check(): void {
     const { node, onFatal } = this.#options;
-    const isServing = node.member?.isServing === true;
     // Replicas hold the same data, so a handover does not help at max-data.
-    const isFull = isServing && (node.store.housekeeping.refusal ?? DATA_FULL) !== DATA_FULL;
+    const hasNoRoom = (node.store.housekeeping.refusal ?? DATA_FULL) !== DATA_FULL;
+    node.candidacy.setFull(hasNoRoom);
+    const isFull = hasNoRoom && node.member?.isServing === true;
     if (isFull && this.#wasFull && !this.#isAtWork) {
       this.#isAtWork = true;
       this.#giveAway()
@@ -71,7 +73,7 @@ export class FullDiskHandover {
     await node.handOver(successor);
   }
 
-  /** Returns the member that has most of the log among those whose disk has room. */
+  /** Returns the best member by priority and log among those whose disk has room. */
   async #findSuccessor(): Promise<string | undefined> {
     const { node } = this.#options;
     const set = node.topology.value.setOf(node.identity.nodeId);
@@ -85,10 +87,15 @@ export class FullDiskHandover {
     const durableOf = new Map(
       node.member?.status().peers.map(({ nodeId, durable }) => [nodeId, durable]),
     );
+    const priorityOf = (id: string) => node.topology.value.priorityOf(id);
     return replicas
       .filter((_, at) => haveRoom[at])
       .map(({ id }) => id)
-      .sort((a, b) => (durableOf.get(b) ?? 0) - (durableOf.get(a) ?? 0))[0];
+      .sort(
+        (a, b) =>
+          comparePriorities(priorityOf(a), priorityOf(b)) ||
+          (durableOf.get(b) ?? 0) - (durableOf.get(a) ?? 0),
+      )[0];
   }
 
   #takesWrites(replica: TopologyNode, slot: number): Promise<boolean> {

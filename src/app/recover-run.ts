@@ -20,7 +20,12 @@ import {
 import { addressOf, knownNodes, type RecoveryWish } from "../cluster/recovery/verdict.ts";
 import { askAgreement, canAsk } from "../tools/agreement.ts";
 import { idsLike, writerOf } from "../tools/cluster-names.ts";
-import { allNodes, ClusterCamera, type ClusterPicture } from "../tools/cluster-picture.ts";
+import {
+  allNodes,
+  ClusterCamera,
+  type ClusterPicture,
+  servesAsWriter,
+} from "../tools/cluster-picture.ts";
 import { headline } from "../tools/cluster-report.ts";
 import { addressesOf, clientOptions } from "../tools/connection-options.ts";
 import type { ToolEnvironment } from "../tools/environment.ts";
@@ -309,7 +314,7 @@ class RecoveryRun {
         const picture = await camera.take().catch(unlessToolError);
         if (picture === undefined) continue;
         if (!isSettled(picture)) {
-          const led = picture.sets.filter((set) => writerOf(set)?.info.get("role") === "master");
+          const led = picture.sets.filter((set) => servesAsWriter(writerOf(set)?.info));
           this.#progress(`${led.length} of ${picture.sets.length} replica sets have a writer.`);
           continue;
         }

@@ -82,6 +82,8 @@ export function domainsOf(places: readonly NodePlace[], kind: DomainKind): NodeP
 
 export interface LayoutNode extends NodePlace {
   readonly isPresent: boolean;
+  /** As announced (replica-priority.ts). Missing: the default, or the node is absent. */
+  readonly priority?: number;
 }
 
 export interface LayoutSet {

@@ -18,6 +18,7 @@ import {
   risksOf,
   type SetRisk,
 } from "../base/failure-domains.ts";
+import { DEFAULT_PRIORITY } from "../base/replica-priority.ts";
 import { SLOT_COUNT } from "../base/slot.ts";
 import type { SlotRange } from "../base/slot-ranges.ts";
 import type { NodeDocument, ReplicaSetDocument } from "./coordination/documents.ts";
@@ -127,6 +128,11 @@ export class Topology {
     return this.layout.nodes.get(nodeId)?.zone ?? "";
   }
 
+  /** Returns the priority that the node announces; the default for an absent one. */
+  priorityOf(nodeId: string): number {
+    return this.layout.nodes.get(nodeId)?.priority ?? DEFAULT_PRIORITY;
+  }
+
   /** The sets that the loss of one zone or machine would stop. */
   get risks(): readonly SetRisk[] {
     this.#risks ??= risksOf(this.layout);
@@ -211,6 +217,8 @@ export interface TopologySource {
   readonly present: ReadonlySet<string>;
   /** By node id. */
   readonly places?: ReadonlyMap<string, NodePlace>;
+  /** By node id; only those that are not the default. */
+  readonly priorities?: ReadonlyMap<string, number>;
   readonly past?: TopologyPast;
 }
 
@@ -249,10 +257,13 @@ export function topologyOf(source: TopologySource): Topology {
   return new Topology(source.version, sets, source.past, spares, layoutOf(source));
 }
 
-function layoutOf({ sets, places, present }: TopologySource): ClusterLayout<ReplicaSetDocument> {
-  const nodes = [...(places ?? [])].map(
-    ([id, { zone, machine }]) => [id, { zone, machine, isPresent: present.has(id) }] as const,
-  );
+function layoutOf(source: TopologySource): ClusterLayout<ReplicaSetDocument> {
+  const { sets, places, present, priorities } = source;
+  const nodes = [...(places ?? [])].map(([id, { zone, machine }]) => {
+    const node = { zone, machine, isPresent: present.has(id) };
+    const priority = priorities?.get(id);
+    return [id, priority === undefined ? node : { ...node, priority }] as const;
+  });
   return { sets, nodes: new Map(nodes) };
 }
 

@@ -139,6 +139,14 @@ export const CLUSTER = {
     default: "2",
     help: "Copies that must hold a write before it is answered, the writer's included; at most replication-factor. 1: a write that was answered can be lost with its writer.",
   }),
+  "replica-priority": settable("cluster", integer({ min: 0, max: 2 ** 31 - 1 }), {
+    default: "100",
+    help: "When a replica set needs a writer, the member with the lowest number comes first. 0: this node is the writer only while no other member can be, and hands over as soon as one can.",
+  }),
+  "cluster-replica-no-failover": settable("cluster", yesNo(), {
+    default: "no",
+    help: "`yes`: the same as replica-priority 0, except that CLUSTER FAILOVER makes this node the writer, and it then stays so.",
+  }),
   "cluster-initial-sets": fixed("cluster", integer({ min: 1, max: SETS_MAX }), {
     default: "1",
     help: "Replica sets among which the slots are divided when the cluster is made.",
@@ -223,6 +231,10 @@ export const CLUSTER = {
   "cluster-secret-file": fixed("cluster", text("path"), {
     default: "",
     help: "File with the cluster-secret, instead of it.",
+  }),
+  "cluster-announce-role": settable("cluster", choice("actual", "primary"), {
+    default: "actual",
+    help: "The role in INFO and HELLO of a plain cluster's node. `primary`: every node says that it is a master without replicas, for clients that look for one behind a balancer, such as Valkey GLIDE. HAProxy's check and Sentinel clients need `actual`. ROLE, INFO dkv and the metrics always show the actual role.",
   }),
   "cluster-announce-ip": fixed("cluster", host("address"), {
     default: "",

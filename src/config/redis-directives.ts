@@ -18,7 +18,6 @@ aof-use-rdb-preamble yes
 cluster-allow-pubsubshard-when-down yes
 cluster-allow-reads-when-down no
 cluster-allow-replica-migration yes
-cluster-replica-no-failover no
 cluster-require-full-coverage yes
 crash-log-enabled yes
 crash-memcheck-enabled yes
@@ -75,7 +74,6 @@ repl-diskless-sync-max-replicas 0
 repl-ping-replica-period 10
 repl-timeout 60
 replica-announce-port 0
-replica-priority 100
 shutdown-timeout 10
 socket-mark-id 0
 stream-node-max-entries 100

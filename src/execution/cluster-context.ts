@@ -127,3 +127,15 @@ export function shardedCluster({
 }): ClusterContext | undefined {
   return cluster?.topology.isPlain === false ? cluster : undefined;
 }
+
+/**
+ * Returns true if INFO and HELLO present the replica set as one primary. ROLE never does: nodes ask each other with it whether a
+ * writer serves, and so do clients of Sentinel.
+ */
+export function isShownAsPrimary(server: {
+  readonly cluster: ClusterContext | undefined;
+  readonly config: Config;
+}): boolean {
+  const isPlain = server.cluster?.topology.isPlain === true;
+  return isPlain && server.config.get("cluster-announce-role") === "primary";
+}

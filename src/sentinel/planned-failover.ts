@@ -4,6 +4,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
+import { comparePriorities, LAST_RESORT } from "../base/replica-priority.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../cluster/replication/options.ts";
 import { askNode, type ForwardOutcome, type RoutedNode } from "../routing/forward-unit.ts";
 import type { MonitoredReplica, MonitoredSet } from "./sentinel-view.ts";
@@ -38,16 +39,20 @@ export class PlannedFailover {
     return problem;
   }
 
-  /** Returns this node if it can be the writer. Otherwise the member that has most of the log, which only the writer knows. */
+  /** Of the members with the best priority, returns this node, or else the one with most of the log, which only the writer knows. */
   #successorIn({ replicas }: MonitoredSet): MonitoredReplica | undefined {
-    const members = replicas.filter(({ isDown, isLearner }) => !isDown && !isLearner);
+    const members = replicas.filter(
+      ({ isDown, isLearner, priority }) => !isDown && !isLearner && priority !== LAST_RESORT,
+    );
     const { replicas: progress } = this.#node.replication.status();
     const rankOf = ({ nodeId }: MonitoredReplica): number => {
       if (nodeId === this.#node.id) return Number.MAX_SAFE_INTEGER;
       const known = progress.find((each) => each.nodeId === nodeId);
       return known?.state === "online" ? known.durable : -1;
     };
-    return members.toSorted((a, b) => rankOf(b) - rankOf(a))[0];
+    return members.toSorted(
+      (a, b) => comparePriorities(a.priority, b.priority) || rankOf(b) - rankOf(a),
+    )[0];
   }
 
   #ask({ nodeId }: MonitoredReplica): Promise<string | undefined> {

@@ -78,6 +78,7 @@ function replicaFields({ master, replicas }: MonitoredSet): Fields[] {
     "master-link-status": replica.isDown || replica.isLearner || master.isDown ? "err" : "ok",
     "master-host": master.host,
     "master-port": master.port,
+    "slave-priority": replica.priority,
   }));
 }
 

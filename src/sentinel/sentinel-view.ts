@@ -25,6 +25,7 @@ export interface SentinelInstance {
 export interface MonitoredReplica extends SentinelInstance {
   /** True for a node that catches up, and cannot be the writer yet. */
   readonly isLearner: boolean;
+  readonly priority: number;
 }
 
 export interface MonitoredSet {
@@ -102,7 +103,11 @@ export class SentinelView {
       writeQuorum: set.writeQuorum,
       replicas: nodes
         .filter(({ id }) => id !== writer.id)
-        .map((node) => ({ ...this.#instanceOf(node), isLearner: node.health === "loading" })),
+        .map((node) => ({
+          ...this.#instanceOf(node),
+          isLearner: node.health === "loading",
+          priority: topology.value.priorityOf(node.id),
+        })),
       sentinels: this.#sentinelsAmong(nodes, topology.value.spares),
     };
   }

@@ -217,7 +217,12 @@ export async function withCamera<T>(
 
 /** Documents may still name a writer that is gone, or that has just been started anew: it must say so itself. */
 function isServed({ nodes }: SetPicture): boolean {
-  return nodes.some(({ role, info }) => role === "writer" && info.get("role") === "master");
+  return nodes.some(({ role, info }) => role === "writer" && servesAsWriter(info));
+}
+
+/** With `cluster-announce-role primary` every node says role:master. REQUIRES: the sections replication and dkv. */
+export function servesAsWriter(info: ReadonlyMap<string, string> | undefined): boolean {
+  return info?.get("role") === "master" && info.get("cluster_writes") !== "not-writer";
 }
 
 function firstSlot({ slots }: SetPicture): number {

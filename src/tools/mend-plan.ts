@@ -13,6 +13,7 @@
 import { bestSwap, type ListedNode, type MemberSwap, risksOf } from "../base/failure-domains.ts";
 import { formatOfVersion } from "../base/formats.ts";
 import type { ReportedCopies, ReportedLayout, ReportedPlace } from "../base/layout-report.ts";
+import { comparePriorities } from "../base/replica-priority.ts";
 import { formatAddress } from "./resp-client.ts";
 
 export type MendStep =
@@ -153,6 +154,7 @@ class Draft {
         return members.map((node) => ({ set, node, from, gap: countIn(from) - countIn(node) }));
       })
       .filter(({ node, from, gap }) => gap >= 2 && node.zone !== "" && from.zone !== "")
+      .filter(({ node, from }) => comparePriorities(node.priority, from.priority) <= 0)
       .toSorted((a, b) => b.gap - a.gap);
     if (best === undefined) return undefined;
     const { set, node, from } = best;

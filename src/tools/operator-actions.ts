@@ -1,8 +1,14 @@
 /** What `cluster failover`, `cluster stop` and `cluster forget` do. */
 import type { Clock } from "../base/clock.ts";
 import { findNode, nodeName } from "./cluster-names.ts";
-import { allNodes, type ClusterCamera, type NodePicture } from "./cluster-picture.ts";
+import {
+  allNodes,
+  type ClusterCamera,
+  type NodePicture,
+  servesAsWriter,
+} from "./cluster-picture.ts";
 import type { ToolEnvironment } from "./environment.ts";
+import { infoFields } from "./reply-value.ts";
 import { errorOf } from "./resp-client.ts";
 import { EXIT_FAILED, ToolError } from "./tool-error.ts";
 
@@ -59,8 +65,8 @@ async function isWriter(
   limitMs: number,
 ): Promise<boolean> {
   const client = await camera.clientOf(node);
-  const reply = await client.request(["INFO", "replication"], limitMs);
-  return reply.includes("role:master");
+  const reply = await client.request(["INFO", "replication", "dkv"], limitMs);
+  return servesAsWriter(infoFields(`${reply}`));
 }
 
 /** What is to be printed once the node has ended, as by SIGTERM: it hands its role over first. */

@@ -57,6 +57,18 @@ describe.each([...KINDS])("a plain cluster, with links in %s", (kind) => {
       );
     });
 
+    test("cluster-announce-role primary changes the role in INFO and HELLO, and not ROLE", async () => {
+      const client = await connect();
+      const actual = await ask(client, "ROLE", "INFO replication");
+      expect(actual[1]).toContain(connect === writer ? "connected_slaves:2" : "role:slave");
+      await ask(client, "CONFIG SET cluster-announce-role primary");
+      const [role, info, hello] = await ask(client, "ROLE", "INFO replication", "HELLO 2");
+      await ask(client, "CONFIG SET cluster-announce-role actual");
+      expect(role).toBe(actual[0]!);
+      expect(info).toContain("role:master\r\nconnected_slaves:0\r\n");
+      expect(hello).toContain(bulk("role") + bulk("master"));
+    });
+
     test("CONFIG GET says that cluster-enabled is off", async () => {
       const requests = ["CONFIG GET cluster-enabled", "CONFIG GET cluster-enabl*"];
       const expected = array(bulk("cluster-enabled"), bulk("no"));
@@ -443,6 +455,11 @@ describe("a sharded cluster of one set", () => {
   });
   afterAll(() => fixture.cluster.stop());
   beforeEach(() => fixture.renew());
+
+  test("a replica says so whatever cluster-announce-role is", async () => {
+    const requests = ["CONFIG SET cluster-announce-role primary", "INFO replication"];
+    expect((await ask(await fixture.connect(0, 1), ...requests))[1]).toContain("role:slave");
+  });
 
   test("CONFIG GET says that cluster-enabled is on", async () => {
     expect(await ask(await fixture.connect(), "CONFIG GET cluster-enabled")).toEqual([

@@ -8,8 +8,8 @@ import { SimulatedClock } from "../support/simulated-clock.ts";
 
 const IN_PROGRESS = "INPROG Failover already in progress";
 
-function instance(nodeId: string): MonitoredReplica {
-  return { nodeId, host: "127.0.0.1", port: 1, isDown: false, isLearner: false };
+function instance(nodeId: string, priority = 100): MonitoredReplica {
+  return { nodeId, host: "127.0.0.1", port: 1, isDown: false, isLearner: false, priority };
 }
 
 const SET: MonitoredSet = {
@@ -73,4 +73,18 @@ test("a failover that the replica refuses or does not answer is an error, and ma
   expect(await failover.begin(SET)).toBe(refusal);
   expect(await failover.begin(SET)).toContain("did not answer");
   expect(await failover.begin(SET)).toBeUndefined();
+});
+
+test.each([
+  [1, 100, ["b"]],
+  [100, 0, ["b"]],
+  [0, 0, []],
+])("with the priorities %d and %d a failover asks %j", async (ofB, ofC, expected) => {
+  const { asked, failover } = start();
+  const problem = await failover.begin({
+    ...SET,
+    replicas: [instance("b", ofB), instance("c", ofC)],
+  });
+  expect(asked).toEqual(expected);
+  expect(problem?.split(" ")[0]).toBe(expected.length === 0 ? "NOGOODSLAVE" : undefined);
 });

@@ -113,3 +113,11 @@ test("the status has a line for each of the first ten sets at risk", () => {
   expect(lines[0]).toBe("set s0 is at risk: it stops without zone a, which has 2 of its 3 copies");
   expect(lines[10]).toBe("2 more sets are at risk; `cluster mend --dry-run` shows what helps");
 });
+
+test("writers are spread over zones only among the members with the best priority", () => {
+  const plan = (changes: Record<string, Partial<ReportedPlace>>) =>
+    planOf(clusterOf(["abc", "abc"], "", changes), false).steps.map(textOf);
+  expect(plan({})).toEqual(["handover b1 for a0"]);
+  expect(plan({ b1: { priority: 0 } })).toEqual(["handover c2 for a0"]);
+  expect(plan({ a0: { priority: 1 }, a3: { priority: 1 } })).toEqual([]);
+});

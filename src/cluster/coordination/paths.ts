@@ -8,6 +8,7 @@
  *     /presence/<node id>.session   how long that session lasts without a word; ephemeral as well
  *     /presence/<node id>.sentinel  the node's Sentinel port, if it has one; ephemeral as well
  *     /presence/<node id>.plain     empty: the node acts in the plain mode; ephemeral as well
+ *     /presence/<node id>.priority.<number>   empty: its replica-priority, unless that is the default (priorities.ts); ephemeral as well
  *     /sets/<set id>        replica-set document: who holds the data, who writes; gone when it is retired
  *     /moves/<move id>      slot-move document: one running move
  *     /users                users document: made with the first user, and never removed

@@ -41,6 +41,7 @@ import { SetBalance } from "../resharding/set-balance.ts";
 import { type MoveLinks, type MovePace, SlotMover } from "../resharding/slot-mover.ts";
 import { Topology } from "../topology.ts";
 import type { PeerEndpoint } from "../transport/transport.ts";
+import { Candidacy, type WriterPreference } from "./candidacy.ts";
 import { DatabaseCount, type DatabaseSetting } from "./database-count.ts";
 import { Formation } from "./formation.ts";
 import type { FounderLog } from "./founder.ts";
@@ -122,6 +123,8 @@ export interface ClusterNodeOptions {
   readonly place?: NodePlace | undefined;
   /** Returns how long a crowded set waits for nodes of other zones and machines; by default it does not. */
   spreadWaitMs?(): number;
+  /** The preference at the start; Candidacy.configure changes it. */
+  readonly preference?: WriterPreference | undefined;
   /** The Sentinel port that this node announces; undefined if it has none. */
   readonly sentinelPort?: number | undefined;
   /** The kernel's boot id, which changes when the machine restarts. */
@@ -140,6 +143,7 @@ export class ClusterNode {
   readonly #joined: JoinedCluster;
   /** Reports and fences for a recovery. Its coordinator is the one for everything that belongs to this node. */
   readonly orphan: Orphan;
+  readonly candidacy: Candidacy;
   readonly #log: StoreLog;
   readonly #peers: PeerPort;
   readonly readIndex: ReadIndexPort;
@@ -219,17 +223,14 @@ export class ClusterNode {
       },
       onPredecessors: (nodeIds) => this.#predecessors.update(nodeIds),
     });
-    this.#registration = new Registration({
-      coordinator,
+    this.candidacy = new Candidacy({
       clock,
       logger,
-      node,
-      place: options.place,
-      sentinelPort: options.sentinelPort,
-      setId: joined.file.state.setId,
-      newNonce: () => this.#newNonce(),
-      onRival: () => options.events.onFatal(markAsCopy(options.fileSystem, options.directory)),
+      topology: this.topology,
+      preference: options.preference,
+      onPriority: () => this.#registration.announce(),
     });
+    this.#registration = this.#newRegistration(node);
     void this.#registration.admitted.then(() => this.#showPeers());
     const parts = { coordinator, clock, nodeId, topology: this.topology };
     const configured = options.shape.mode ?? "sharded";
@@ -349,7 +350,7 @@ export class ClusterNode {
   }
 
   /**
-   * Hands over the writer role to `successor`, or to the most advanced member. Returns false if no member can take it.
+   * Hands over the writer role to `successor`, or to the best member by priority and log. Returns false if no member can take it.
    * Waits until the successor serves, or should: it may need this node's seal, and its copy.
    */
   async handOver(successor?: string): Promise<boolean> {
@@ -401,6 +402,7 @@ export class ClusterNode {
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#registration.stop();
+    this.candidacy.withdraw();
     this.#predecessors.stop();
     this.#modeFollower.stop();
     this.#databaseCount?.stop();
@@ -444,6 +446,33 @@ export class ClusterNode {
       member: () => this.#member,
       onFatal: (error) => options.events.onFatal(error),
     });
+  }
+
+  #newRegistration(node: NodeDocument): Registration {
+    const { coordinator, clock, logger, place, sentinelPort } = this.#options;
+    const { events, fileSystem, directory } = this.#options;
+    return new Registration({
+      coordinator,
+      clock,
+      logger,
+      node,
+      place,
+      sentinelPort,
+      priority: () => this.candidacy.priority,
+      setId: this.formerSetId,
+      newNonce: () => this.#newNonce(),
+      onRival: () => events.onFatal(markAsCopy(fileSystem, directory)),
+    });
+  }
+
+  #replicationOptions(): ReplicationOptions {
+    const { nodeId } = this.identity;
+    return {
+      ...this.#options.replication,
+      placeOf: (id) => this.topology.value.layout.nodes.get(id),
+      priorityOf: (id) =>
+        id === nodeId ? this.candidacy.priority : this.topology.value.priorityOf(id),
+    };
   }
 
   #newCheckpoints(): Checkpoints {
@@ -504,7 +533,7 @@ export class ClusterNode {
 
   #join(setId: string): void {
     if (this.#isStopped) return;
-    const { clock, logger, replication, events, archive } = this.#options;
+    const { clock, logger, events, archive } = this.#options;
     const { file } = this.#joined;
     const { nodeId, incarnation, promise } = file.state;
     const mover = this.#newMover(setId);
@@ -514,7 +543,7 @@ export class ClusterNode {
       incarnation,
       setId,
       promise,
-      replication: { ...replication, placeOf: (id) => this.topology.value.layout.nodes.get(id) },
+      replication: this.#replicationOptions(),
       log: this.#log,
       coordinator: this.#modeFollower.guard(),
       peers: this.#gate.guard(this.#peers),
@@ -529,6 +558,7 @@ export class ClusterNode {
           this.#reader.setServing(epoch);
           mover.serve();
           balance.serve();
+          this.candidacy.beginTerm(member, epoch);
           if (!this.#isStopped) archive?.serve(this.#termOf(setId, member));
           events.onServe(epoch);
         },
@@ -544,6 +574,7 @@ export class ClusterNode {
           this.#endHandover(true);
           mover.stop();
           balance.stop();
+          this.candidacy.endTerm();
           this.#modeChange.stop();
           this.#reader.setServing(undefined);
           return this.#leaveStore();
@@ -678,6 +709,7 @@ export class ClusterNode {
   #onDocument(document: ReplicaSetDocument, version: number): void {
     this.#document = document;
     this.#noteMembership(document);
+    this.candidacy.onDocument(document);
     const isInSet = setOf([document], this.identity.nodeId) !== undefined;
     // The node was removed from its set while it was away.
     if (!isInSet && !this.#isSeeking && !this.#isLeaving) this.#formation = this.#seekSet();

@@ -5,7 +5,7 @@
  *
  *     1. choose   S × N of the nodes, each from the zone and machine that are least used so far
  *     2. deal     them to the sets like cards, in the order of zone and machine. So no set has more of a domain than it must
- *     3. order    each set's members. The first one claims first, so it is taken from the zone with the fewest writers
+ *     3. order    each set's members. The first one claims first: of those with the best priority, the one whose zone has the fewest writers
  *
  * Nodes often start zone by zone. So a crowded set may be held back for a while (spread-wait.ts).
  *
@@ -21,6 +21,7 @@ import {
   type NodePlace,
 } from "../../base/failure-domains.ts";
 import { FORMATS } from "../../base/formats.ts";
+import { comparePriorities, DEFAULT_PRIORITY } from "../../base/replica-priority.ts";
 import { SLOT_COUNT } from "../../base/slot.ts";
 import type { SlotRange } from "../../base/slot-ranges.ts";
 import type { ClusterDocument, ReplicaSetDocument } from "../coordination/documents.ts";
@@ -45,6 +46,8 @@ export interface PresentNode extends NodeLife {
   /** The latest format that the node reads. */
   readonly format: number;
   readonly place: NodePlace;
+  /** Undefined: the default. */
+  readonly priority?: number | undefined;
 }
 
 /** A set is spread well if it would fit into this many domains of equal size. */
@@ -120,7 +123,11 @@ function spread(
   const writers = new Tally(writerZones);
   return Array.from({ length: count }, (_, set) => {
     const members = deck.filter((_, at) => at % count === set).toSorted(byId);
-    const first = leastOf(members, ({ place }) => [writers.of(place.zone)]);
+    const best = members
+      .map(({ priority = DEFAULT_PRIORITY }) => priority)
+      .sort(comparePriorities)[0];
+    const preferred = members.filter(({ priority }) => comparePriorities(priority, best) === 0);
+    const first = leastOf(preferred, ({ place }) => [writers.of(place.zone)]);
     writers.add(first.place.zone, 1);
     const ordered = [first, ...members.filter((each) => each !== first)];
     return ordered.map(({ nodeId, incarnation }) => ({ nodeId, incarnation }));

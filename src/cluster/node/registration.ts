@@ -26,6 +26,7 @@
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { NodePlace } from "../../base/failure-domains.ts";
 import type { Logger } from "../../base/logger.ts";
+import { DEFAULT_PRIORITY } from "../../base/replica-priority.ts";
 import type { Coordinator, Operation, Subscription } from "../coordination/coordinator.ts";
 import {
   DocumentError,
@@ -38,11 +39,13 @@ import {
 import {
   NODES_PATH,
   nodePath,
+  PRESENCE_PATH,
   presencePath,
   sentinelPath,
   sessionPath,
 } from "../coordination/paths.ts";
 import { placeChanges, UNNAMED_PLACE } from "../coordination/places.ts";
+import { priorityChanges } from "../coordination/priorities.ts";
 
 const RETRY_MS = 500;
 /** The number of no session. */
@@ -63,6 +66,8 @@ export interface RegistrationOptions {
   readonly place?: NodePlace | undefined;
   /** Announced with the presence; undefined if the node has none. */
   readonly sentinelPort?: number | undefined;
+  /** Returns the priority to announce; by default DEFAULT_PRIORITY. Call announce() when it changes. */
+  priority?(): number;
   /** The set whose data the directory has when the process starts; empty if there is none. */
   readonly setId: string;
   /** Returns 32 new hexadecimal digits. */
@@ -85,6 +90,7 @@ export class Registration {
   #setId: string;
   /** The set that the presence announces. */
   #toldSetId = "";
+  #toldPriority = DEFAULT_PRIORITY;
   readonly #onTold: (() => void)[] = [];
   readonly #admission = Promise.withResolvers<void>();
   #isAdmitted = false;
@@ -137,6 +143,11 @@ export class Registration {
     });
   }
 
+  /** Announces the priority, if it has changed. */
+  announce(): void {
+    this.#run();
+  }
+
   stop(): void {
     this.#isStopped = true;
     this.#subscription.cancel();
@@ -145,7 +156,8 @@ export class Registration {
 
   #run(): void {
     const { state } = this.#options.coordinator.session;
-    const isDone = this.isRegistered && this.#toldSetId === this.#setId;
+    const isTold = this.#toldSetId === this.#setId && this.#toldPriority === this.#priority;
+    const isDone = this.isRegistered && isTold;
     if (this.#isRunning || this.#isStopped || state !== "connected" || isDone) return;
     this.#isRunning = true;
     this.#retry?.cancel();
@@ -156,6 +168,10 @@ export class Registration {
       if (isDone) this.#run();
       else this.#retry = this.#options.clock.after(RETRY_MS, () => this.#run());
     });
+  }
+
+  get #priority(): number {
+    return this.#options.priority?.() ?? DEFAULT_PRIORITY;
   }
 
   async #register(): Promise<boolean> {
@@ -170,6 +186,9 @@ export class Registration {
       this.#nonce = newNonce();
     }
     const setId = this.#setId;
+    const priority = this.#priority;
+    // A change with an unknown outcome may have been made. Then the next round must run, whatever the priority is by then.
+    this.#toldPriority = Number.NaN;
     const presence = { format: 1, nodeId: node.id, incarnation: node.incarnation, setId } as const;
     const data = presenceDocument.encode({ ...presence, sessionNonce: this.#nonce });
     const path = presencePath(node.id);
@@ -183,8 +202,13 @@ export class Registration {
         data: sessionDocument.encode({ format: 1, timeoutMs: coordinator.session.timeoutMs }),
       },
       ...this.#sentinelCreation(),
+      ...priorityChanges([], node.id, priority),
     ]);
-    if (outcome.kind !== "ok" && !(await this.#rewrite(path, data))) return false;
+    const isTold =
+      outcome.kind === "ok" ||
+      ((await this.#rewrite(path, data)) && (await this.#replacePriority(priority)));
+    if (!isTold) return false;
+    this.#toldPriority = priority;
     this.#presentIn = number;
     this.#toldSetId = setId;
     if (setId === this.#setId) for (const resolve of this.#onTold.splice(0)) resolve();
@@ -210,6 +234,15 @@ export class Registration {
       return false;
     }
     return (await coordinator.write(path, data, read.version)).kind === "ok";
+  }
+
+  /** REQUIRES: this session has made the presence. */
+  async #replacePriority(priority: number): Promise<boolean> {
+    const { coordinator, node } = this.#options;
+    const listed = await coordinator.list(PRESENCE_PATH);
+    if (listed.kind !== "ok") return false;
+    const changes = priorityChanges(listed.names, node.id, priority);
+    return changes.length === 0 || (await coordinator.multi(changes)).kind === "ok";
   }
 
   #nonceIn(path: string, data: Uint8Array): string | undefined {

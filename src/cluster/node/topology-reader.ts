@@ -27,6 +27,7 @@ import {
 } from "../coordination/documents.ts";
 import { hasPlainMark, NODES_PATH, PRESENCE_PATH, SETS_PATH } from "../coordination/paths.ts";
 import { placesOf } from "../coordination/places.ts";
+import { prioritiesOf } from "../coordination/priorities.ts";
 import type { CurrentTopology } from "../current-topology.ts";
 import { nodesWithAddress, topologyOf } from "../topology.ts";
 import type { PeerEndpoint } from "../transport/transport.ts";
@@ -71,6 +72,7 @@ export class TopologyReader {
   #nodes: readonly NodeDocument[] = [];
   #places: ReadonlyMap<string, NodePlace> = new Map();
   #present: ReadonlySet<string> = new Set();
+  #priorities: ReadonlyMap<string, number> = new Map();
   #ownSetId: string | undefined = undefined;
   #servedEpoch: number | undefined = undefined;
   #isPlanned = false;
@@ -119,6 +121,7 @@ export class TopologyReader {
       this.#nodeFolder.documents.map(({ document }) => [document.id, document]),
     );
     const places = placesOf([...nodes.values()], this.#nodeFolder.names);
+    const priorities = prioritiesOf(this.#presenceFolder.names);
     return this.#presenceFolder.documents.flatMap(({ document: { nodeId, setId } }) => {
       const node = nodes.get(nodeId);
       if (node === undefined) return [];
@@ -129,6 +132,7 @@ export class TopologyReader {
         setId,
         format: formatOfVersion(version),
         place: places.get(nodeId)!,
+        priority: priorities.get(nodeId),
       };
     });
   }
@@ -235,6 +239,7 @@ export class TopologyReader {
   #onPresence(): void {
     // This node is present even without a session.
     this.#present = new Set([...this.#presenceFolder.ids, this.#options.node.id]);
+    this.#priorities = prioritiesOf(this.#presenceFolder.names);
     this.#publishSoon();
   }
 
@@ -262,6 +267,7 @@ export class TopologyReader {
         nodes: nodesWithAddress(this.#nodes, this.#present),
         present: this.#present,
         places: this.#places,
+        priorities: this.#priorities,
         past: { topology: topology.value, ownSetId },
       }),
     );

@@ -71,7 +71,7 @@ export type Event =
     }
   /** A reader whose lease has lapsed wants to know that this is still the writer. */
   | { readonly type: "confirm"; readonly token: number }
-  /** Give the writer role to `successor`, or to the member that is furthest. */
+  /** Give the writer role to `successor`, or to the best member by priority and log. */
   | { readonly type: "handover"; readonly successor: string | undefined }
   /** Ask the writer to give its role to this member. */
   | { readonly type: "request-handover" }

@@ -1,5 +1,5 @@
 /**
- * A picture of a member at one time, for people and tools that watch it. Nothing is decided by it.
+ * A picture of a member at one time, for people and tools that watch it. No safety depends on it.
  *
  * Times are of the member's own monotonic clock; −∞: never.
  */
@@ -45,5 +45,7 @@ export interface MemberStatus {
   readonly isWriterGone: boolean;
   /** The other members and learners; of a writer only. */
   readonly peers: readonly PeerStatus[];
+  /** The member that a handover would choose, if it could take over at once; of a writer only. */
+  readonly successor?: string | undefined;
   readonly takeovers: Takeovers;
 }

@@ -161,6 +161,7 @@ export class Member {
       writerHeardMs: this.#suspicion.heardMs,
       isWriterGone: this.#suspicion.isDisconnected,
       peers: this.#writer?.peers ?? [],
+      successor: this.#writer?.readySuccessor(nowMs),
       takeovers: { handovers: this.#handovers, failovers: this.#failovers },
     };
   }

@@ -6,6 +6,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { NodePlace } from "../../base/failure-domains.ts";
+import { comparePriorities } from "../../base/replica-priority.ts";
 
 /**
  * A replica's grant outlasts the lease that the writer takes from it by this factor: enough for clocks whose rates
@@ -20,7 +21,7 @@ export interface ReplicationOptions {
   readonly heartbeatMs: number;
   /** Silence after which a writer is suspected; a writer that misses its quorum for twice as long says so. */
   readonly suspicionMs: number;
-  /** The member with the best log claims at once, each next one this much later. */
+  /** The first member in the order of suspicion.ts claims at once, each next one this much later. */
   readonly rankDelayMs: number;
   /** Between attempts at a document write whose outcome is open, and the least pause between two claims. */
   readonly retryMs: number;
@@ -39,6 +40,8 @@ export interface ReplicationOptions {
   readonly learnerLagMax: number;
   /** Returns the zone and machine of a node, if they are known. Without it, no member is swapped for a learner. */
   readonly placeOf?: (nodeId: string) => NodePlace | undefined;
+  /** Returns the priority of a node (base/replica-priority.ts). Without it, all nodes have the same. */
+  readonly priorityOf?: (nodeId: string) => number;
 }
 
 export const DEFAULT_REPLICATION_OPTIONS: ReplicationOptions = {
@@ -55,6 +58,11 @@ export const DEFAULT_REPLICATION_OPTIONS: ReplicationOptions = {
   windowFramesMax: 1024,
   learnerLagMax: 64,
 };
+
+/** Returns a negative number if node `a` has a better priority than `b`, and 0 if they have the same. */
+export function byPriority({ priorityOf }: ReplicationOptions, a: string, b: string): number {
+  return comparePriorities(priorityOf?.(a), priorityOf?.(b));
+}
 
 /** How long a replica keeps a grant for a lease of `leaseMs`. */
 export function grantMs(leaseMs: number): number {

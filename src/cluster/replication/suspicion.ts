@@ -8,14 +8,19 @@
  *   2. It tells the other members, with where its log ends, and again with every heartbeat.
  *   3. |M| − Q + 1 members suspect, this one included: enough to seal. If the writer is stalled and so still alive, Q
  *      must, or the next one would stall as well.
- *   4. Of them the one with the best log claims at once, the next ones each rankDelayMs later, should it not succeed.
+ *   4. They are ranked by priority, then by log. The first claims at once, the next ones each rankDelayMs later, should it
+ *      not succeed. A claimant fetches a better log (claim.ts), so no write depends on the order.
  *      In a new set the order of the members decides, which spreads writers over zones (node/placement.ts).
  */
 import type { Context } from "./context.ts";
 import type { SetState } from "./document-register.ts";
 import { comparePositions, type Position } from "./epoch-table.ts";
 import type { Suspicion } from "./message.ts";
+import { byPriority } from "./options.ts";
 import { isListed, sealQuorum } from "./quorum.ts";
+
+/** A member with a better priority gets a lead of this many ranks: it may suspect later, or write the document more slowly. */
+const PRIORITY_RANKS = 6;
 
 interface Report {
   readonly last: Position;
@@ -167,12 +172,23 @@ export class SuspicionDetector {
     this.#sharedSinceMs ??= nowMs;
     const seatOf = (node: string) => document.members.findIndex((each) => each.nodeId === node);
     const isAhead = ([node, { last }]: [string, Report]) => {
-      const order = comparePositions(last, log.table.last);
+      const order = byPriority(options, nodeId, node) || comparePositions(last, log.table.last);
       if (order !== 0) return order > 0;
       return document.writer === null ? seatOf(node) < seatOf(nodeId) : node < nodeId;
     };
-    const rank = reports.filter(isAhead).length;
+    const rank = reports.filter(isAhead).length + this.#ranksYielded(document);
     const dueMs = this.#sharedSinceMs + rank * options.rankDelayMs;
     return nowMs >= Math.max(dueMs, this.#notBeforeMs);
+  }
+
+  #ranksYielded({ members, writer, phase }: SetState): number {
+    const { nodeId, options } = this.#context;
+    const orders = members
+      .filter((member) => member.nodeId !== writer || this.#reports.has(writer))
+      .map((member) => byPriority(options, member.nodeId, nodeId));
+    // A preferred member may be unable to lead, for example to fetch the log. After a claim in vain it lets the others try.
+    const hasFailed = writer === nodeId && phase === "RECOVERING";
+    if (hasFailed && orders.some((order) => order > 0)) return 2 * PRIORITY_RANKS + members.length;
+    return orders.some((order) => order < 0) ? PRIORITY_RANKS : 0;
   }
 }

@@ -31,6 +31,7 @@ import {
   withSwap,
 } from "./membership.ts";
 import { type Append, type AppendAck, type AppendReject, describeFrames } from "./message.ts";
+import { byPriority } from "./options.ts";
 import { Progress } from "./progress.ts";
 import { isListed, jointlyReached, type Membership, type NodeLife } from "./quorum.ts";
 
@@ -186,11 +187,17 @@ export class Writer {
     this.#context.out.push({ type: "serve", epoch: this.epoch });
   }
 
+  /** Returns the member that a handover would choose, if it could take over at once. */
+  readySuccessor(nowMs: number): string | undefined {
+    const best = this.#bestSuccessor(nowMs);
+    return best !== undefined && this.#isNear(best, nowMs) ? best.nodeId : undefined;
+  }
+
   /** Starts a handover; why it cannot, or undefined. */
   beginHandover(wanted: string | undefined, nowMs: number): string | undefined {
     if (this.#phase !== "serving" || this.#handover !== undefined)
       return "this node is not a serving writer";
-    const successor = wanted ?? this.#bestSuccessor(nowMs);
+    const successor = wanted ?? this.#bestSuccessor(nowMs)?.nodeId;
     const members = this.#document().members;
     if (successor === undefined || !members.some((each) => each.nodeId === successor))
       return "no other member can take over";
@@ -319,13 +326,24 @@ export class Writer {
     };
   }
 
-  #bestSuccessor(nowMs: number): string | undefined {
-    const { suspicionMs } = this.#context.options;
+  /** A member that is far behind comes last, whatever its priority: writes wait until the successor has caught up. */
+  #bestSuccessor(nowMs: number): Progress | undefined {
+    const { options } = this.#context;
     const alive = this.#document()
       .members.map((member) => this.#listed(member))
       .filter((peer) => peer !== undefined)
-      .filter((peer) => nowMs - peer.lastHeardMs < suspicionMs);
-    return alive.toSorted((a, b) => b.durable - a.durable)[0]?.nodeId;
+      .filter((peer) => nowMs - peer.lastHeardMs < options.suspicionMs);
+    const farness = (peer: Progress) => Number(!this.#isNear(peer, nowMs));
+    return alive.toSorted(
+      (a, b) =>
+        farness(a) - farness(b) || byPriority(options, a.nodeId, b.nodeId) || b.durable - a.durable,
+    )[0];
+  }
+
+  #isNear({ state, durable, lastGainMs }: Progress, nowMs: number): boolean {
+    const { log, options } = this.#context;
+    const isGaining = state === "replicate" && nowMs - lastGainMs < options.suspicionMs;
+    return isGaining && log.commit - durable <= options.windowFramesMax;
   }
 
   /** Progress of a member, if it is the incarnation that the document lists. */

@@ -17,7 +17,7 @@ import type {
 } from "../../cluster/replication-status.ts";
 import { replicationOffset } from "../../cluster/replication-status.ts";
 import type { ClusterContext } from "../../execution/cluster-context.ts";
-import { shardedCluster } from "../../execution/cluster-context.ts";
+import { isShownAsPrimary, shardedCluster } from "../../execution/cluster-context.ts";
 import type { ServerContext } from "../../execution/handler.ts";
 import { feedFields, masterLink, masterLinkFields } from "./info-following.ts";
 import { type InfoField, zeros } from "./info-text.ts";
@@ -78,7 +78,7 @@ function syncFields(receiving: TransferStatus | undefined): InfoField[] {
   ];
 }
 
-function replicaFields(status: ReplicationStatus): InfoField[] {
+function replicaFields(status: ReplicationStatus, priority: number): InfoField[] {
   const { writer } = status;
   const isDown = writer?.isUp !== true;
   return [
@@ -91,7 +91,7 @@ function replicaFields(status: ReplicationStatus): InfoField[] {
     ...(isDown
       ? [["master_link_down_since_seconds", wholeSeconds(writer?.heardMsAgo ?? -1)] as const]
       : []),
-    ["slave_priority", 100],
+    ["slave_priority", priority],
     ["slave_read_only", 1],
     ["replica_announced", 1],
     ["connected_slaves", 0],
@@ -105,16 +105,22 @@ const ALONE: readonly InfoField[] = [
   ["master_failover_state", "no-failover"],
 ];
 
+function roleFields(server: ServerContext, status: ReplicationStatus, audience?: Audience) {
+  if (audience !== undefined && isShownAsPrimary(server)) return ALONE;
+  if (status.isServing) return writerFields(status);
+  return replicaFields(status, server.config.get("replica-priority"));
+}
+
+/** Without `audience` the fields are for metrics, which show the actual role. */
 export function replicationFields(server: ServerContext, audience?: Audience): InfoField[] {
   const { cluster, runId, store, clock } = server;
   const link = masterLink(server);
   const alone = link === undefined ? ALONE : masterLinkFields(link, clock.monotonicMs());
   const status = cluster?.replication.status(audience);
-  const ofRole = status?.isServing === true ? writerFields : replicaFields;
   const id = status === undefined || status.setId === "" ? runId : status.setId;
   const offset = link?.appliedOffset ?? store.log.writtenBytes;
   return [
-    ...(status === undefined ? alone : ofRole(status)),
+    ...(status === undefined ? alone : roleFields(server, status, audience)),
     ["master_replid", link?.id || id],
     ["master_replid2", NO_REPLICATION_ID],
     ["master_repl_offset", status === undefined ? offset : replicationOffset(status)],

@@ -13,7 +13,7 @@ import { loggedName } from "../../execution/access/denial-log.ts";
 import { DEFAULT_USER } from "../../execution/access/user.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
-import { shardedCluster } from "../../execution/cluster-context.ts";
+import { isShownAsPrimary, shardedCluster } from "../../execution/cluster-context.ts";
 import { echoed } from "../../execution/error-text.ts";
 import { followedSource } from "../../execution/following.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
@@ -150,7 +150,7 @@ function replyServer(server: ServerContext, reply: ReplyWriter, clientId: number
   reply.bulkString("role");
   const isMaster =
     server.cluster?.replication.isServing ?? followedSource(server.store) === undefined;
-  reply.bulkString(isMaster ? "master" : "replica");
+  reply.bulkString(isMaster || isShownAsPrimary(server) ? "master" : "replica");
   reply.bulkString("modules");
   reply.array(0);
   if (zone === "") return;

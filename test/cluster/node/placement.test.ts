@@ -301,3 +301,11 @@ describe("nodes with zones", () => {
     expect(names()).toEqual([`${nodeIdOf(1)}@a@m0`]);
   });
 });
+
+test("the first writers are spread over the zones whose nodes have the best priority", () => {
+  const nodes = nodesAt(inZones("aaaabbbbcccc")).map((node) =>
+    node.place.zone === "a" ? { ...node, priority: 0 } : node,
+  );
+  const sets = firstSets(CLUSTER, nodes, shapeOf(4))!;
+  expect(sets.map((set) => placesIn(set, nodes)[0]!.zone).sort()).toEqual([..."bbcc"]);
+});

@@ -6,12 +6,15 @@ import {
   presenceDocument,
   sentinelDocument,
 } from "../../../src/cluster/coordination/documents.ts";
+import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
 import {
   idsOf,
   nodePath,
+  PRESENCE_PATH,
   presencePath,
   sentinelPath,
 } from "../../../src/cluster/coordination/paths.ts";
+import { prioritiesOf } from "../../../src/cluster/coordination/priorities.ts";
 import { forgetNode } from "../../../src/cluster/node/forget-node.ts";
 import { Registration } from "../../../src/cluster/node/registration.ts";
 import { CoordinatedWorld, SESSION_MS } from "./coordinated-world.ts";
@@ -26,6 +29,7 @@ const NODE: NodeDocument = {
 function start(seed = SEED) {
   const world = new CoordinatedWorld(seed);
   world.makeFolders();
+  const own = { priority: 100 };
   const register = (
     node: NodeDocument,
     setId = "",
@@ -38,6 +42,7 @@ function start(seed = SEED) {
       coordinator,
       rivals: 0,
       registration: new Registration({
+        priority: () => own.priority,
         ...{ coordinator, clock, logger, node, setId, sentinelPort },
         newNonce: () => world.nonce(),
         onRival: () => registered.rivals++,
@@ -50,7 +55,7 @@ function start(seed = SEED) {
     const found = world.ensemble.view.get(presencePath(ID));
     return found && presenceDocument.parse(presencePath(ID), found.data);
   };
-  return { world, register, node, presence };
+  return { world, register, node, presence, own };
 }
 
 test("a node says where it is, and that it is there", () => {
@@ -317,4 +322,22 @@ test("a node that comes back while it is forgotten has both of its documents", (
     expect(presence()?.nodeId).toBe(ID);
     expect(node()).toEqual(NODE);
   }
+});
+
+test("a node is never present without its priority, and announces each change of it", () => {
+  const { world, register, presence, own } = start();
+  const names = () => childrenOf(world.ensemble.view, PRESENCE_PATH);
+  own.priority = 0;
+  const { registration } = register(NODE);
+  world.until("present", () => presence() !== undefined);
+  expect([...prioritiesOf(names())]).toEqual([[ID, 0]]);
+  for (const priority of [7, 0, 100]) {
+    own.priority = priority;
+    registration.announce();
+    world.until("announced", () => (prioritiesOf(names()).get(ID) ?? 100) === priority);
+    expect(names().filter((name) => name.includes("priority"))).toHaveLength(
+      priority === 100 ? 0 : 1,
+    );
+  }
+  expect(idsOf(names())).toEqual([ID]);
 });
