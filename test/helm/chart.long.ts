@@ -220,6 +220,17 @@ test("a backup with a role has the account's annotation and the directives, and 
   });
 });
 
+test.each<[object, string | undefined]>([
+  [{}, "primary"],
+  [{ sentinel: on }, undefined],
+  [{ sentinel: on, cluster: { announceRole: "primary" } }, "primary"],
+  [{ cluster: { announceRole: "actual" } }, undefined],
+  [{ shape: "sharded" }, undefined],
+])("with %j cluster-announce-role is %p", async (values, role) => {
+  const manifests = await outputOf(template(values));
+  expect(/DKV_CLUSTER_ANNOUNCE_ROLE, value: "(\w+)"/.exec(manifests)?.[1]).toBe(role);
+});
+
 const TLS = { tls: { ...on, existingSecret: "a" } };
 test.each<[object, string | undefined, string | undefined]>([
   [{}, undefined, "is at http://"],

@@ -115,7 +115,7 @@ A repository is named, but no backup would be made. Set backup.enabled=true, or 
 {{- $owners := dict
   "port" "service.port" "tls-port" "tls.enabled" "peer-port" "the default" "bind" "the default" "http-bind" "the default" "daemonize" "the default" "dir" "persistence"
   "requirepass" "auth.existingSecret" "user" "auth.users" "aclfile" "auth.users" "maxmemory" "resources.limits.memory and maxmemoryPercent"
-  "cluster-enabled" "shape" "cluster-secret" "auth.existingSecret" "zookeeper-auth" "auth.existingSecret" "availability-zone" "zones"
+  "cluster-enabled" "shape" "cluster-announce-role" "cluster.announceRole" "cluster-secret" "auth.existingSecret" "zookeeper-auth" "auth.existingSecret" "availability-zone" "zones"
   "sentinel-port" "sentinel.enabled" "sentinel-password" "auth.existingSecret" "backup-to" "backup" "http-console" "console" "masterauth" "DKV_MASTERAUTH in extraEnv" }}
 {{- $own := include "dkv.directives" . | fromYaml }}
 {{- range $directive, $_ := $v.config }}
