@@ -51,6 +51,11 @@ export function knowsUsers(version: string): boolean {
   return compareVersions(version, "0.3.0") >= 0;
 }
 
+/** Returns true if `version` of dkv takes the address and name of a forwarded command's client, and can end its WAIT early. */
+export function knowsForwardedClients(version: string): boolean {
+  return compareVersions(version, "0.5.0") >= 0;
+}
+
 /** Returns true if `version` of dkv understands what its writer says about the backup. */
 export function knowsBackups(version: string): boolean {
   return compareVersions(version, "0.4.0") >= 0;

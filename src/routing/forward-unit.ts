@@ -11,6 +11,7 @@
  */
 
 import { copyBytes } from "../base/bytes.ts";
+import { knowsForwardedClients } from "../base/formats.ts";
 import type { ReadIndexPort } from "../cluster/member/read-index-port.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import type { NodeView } from "../execution/cluster-context.ts";
@@ -72,6 +73,12 @@ export interface ForwardUnit extends RequestBytes {
   readonly protocol: 2 | 3;
   /** Undefined if the unit needs no check: its client may do everything, or the node sends it of its own. */
   readonly user?: UnitUser | undefined;
+  /**
+   * The client's address and name, for the owner's slow log, monitors and logs. The address is undefined for a unit of the
+   * node's own, and for an owner that fails knowsClients().
+   */
+  readonly address?: string | undefined;
+  readonly clientName?: string | undefined;
   /** The client uses TLS, so replies that name nodes have their TLS ports. */
   readonly isOnTls?: boolean;
   /** The number of requests. */
@@ -141,6 +148,8 @@ export function askNode(
     readonly protocol?: 2 | 3;
     readonly database?: number;
     readonly user?: UnitUser;
+    /** The client that the command is sent for. */
+    readonly sender?: { readonly address: string; readonly name: string };
     settle(outcome: ForwardOutcome): void;
   } & ({ readonly words: readonly string[] } | { readonly bytes: readonly Buffer[] }),
 ): void {
@@ -149,6 +158,8 @@ export function askNode(
     slot: question.slot,
     database: question.database,
     user: question.user,
+    address: knowsClients(to) ? question.sender?.address : undefined,
+    clientName: question.sender?.name,
     epoch: 0,
     kind: question.kind ?? "command",
     protocol: question.protocol ?? 2,
@@ -159,6 +170,17 @@ export function askNode(
     settle: question.settle,
   };
   forwarder.forward(to, [unit]);
+}
+
+let lastVersion: string | undefined;
+let isLastKnowing = true;
+
+/** Returns true if `node` passes knowsForwardedClients(). Hot: the last result is kept, since nodes mostly have one version. */
+export function knowsClients({ version }: TopologyNode): boolean {
+  if (version === lastVersion) return isLastKnowing;
+  lastVersion = version;
+  isLastKnowing = version === undefined || knowsForwardedClients(version);
+  return isLastKnowing;
 }
 
 /** Returns true if the unit may use `link`. Binds the unit's watch to that link if it has none. */

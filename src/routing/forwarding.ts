@@ -35,6 +35,7 @@ import {
   type Forwarder,
   type ForwardOutcome,
   type ForwardUnit,
+  knowsClients,
   lengthOfRequests,
   REFUSED,
   replyOutcome,
@@ -135,10 +136,14 @@ class Unwatch implements ForwardUnit {
   readonly protocol = 2;
   readonly bytes = [UNWATCH];
   readonly requests = 1;
+  readonly address: string | undefined;
+  readonly clientName: string;
   attempts = 0;
   readonly #onRefused: (unit: Unwatch) => void;
 
-  constructor(watch: RemoteWatch, onRefused: (unit: Unwatch) => void) {
+  constructor(client: RoutedClient, watch: RemoteWatch, onRefused: (unit: Unwatch) => void) {
+    this.address = knowsClients(watch.set!.writer!) ? client.address : undefined;
+    this.clientName = client.name;
     this.client = watch.number;
     this.slot = watch.slot;
     this.epoch = watch.set!.epoch;
@@ -201,7 +206,7 @@ export class Forwarding implements UnitListener {
     if (lane === undefined) return undefined;
     const isAlike =
       lane.protocol === client.reply.protocol && (lane.database ?? 0) === client.database;
-    const isOpen = lane.turn === this.#turn && isAlike;
+    const isOpen = lane.turn === this.#turn && isAlike && lane.clientName === client.name;
     // All units of a lane go to one node: another node would not wait for the earlier units.
     if (isForwarded && isOpen && !this.#hasNewOwner(lane)) return undefined;
     return lane;
@@ -251,7 +256,7 @@ export class Forwarding implements UnitListener {
       if (++unit.attempts > ATTEMPTS_MAX || this.#isStopped) return;
       this.#parts.clock.after(FIRST_WAIT_MS * 2 ** unit.attempts, () => this.#address(node, unit));
     };
-    this.#address(node, new Unwatch(watch, onRefused));
+    this.#address(node, new Unwatch(client, watch, onRefused));
   }
 
   /** Tells the owners that run scripts of a client that its connection has ended. They end a long script, as this node would. */
@@ -323,6 +328,7 @@ export class Forwarding implements UnitListener {
     unit.set = set;
     noteQuorum(unit);
     const node = set?.writer;
+    unit.address = node !== undefined && knowsClients(node) ? unit.lane.client.address : undefined;
     if (node !== undefined) this.#address(node, unit);
     else this.#refuseSoon(unit);
   }

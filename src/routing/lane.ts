@@ -30,6 +30,8 @@ export class Lane {
   protocol: 2 | 3 = 2;
   /** Undefined in a sharded cluster. */
   database: number | undefined = undefined;
+  /** The client's name when the lane began. */
+  clientName = "";
   /** Units may join the lane in this turn only, since it is sent at its end. */
   turn = CLOSED;
   /** Whether the lane counts in ClientRouting.turnsInFlight. */
@@ -59,6 +61,7 @@ export class Lane {
     this.slot = slot;
     this.database = database;
     this.protocol = client.reply.protocol;
+    this.clientName = client.name;
     this.turn = turn;
     this.bytes = this.lastWrite = this.attempts = 0;
     this.isFirstOfTurn = this.hasScript = this.isInDoubt = this.hasFailed = false;
@@ -109,6 +112,7 @@ export class LaneUnit implements ForwardUnit {
   end: number | undefined = undefined;
   /** The set that the unit was last sent to. */
   set: TopologySet | undefined = undefined;
+  address: string | undefined = undefined;
   isSettled = true;
   readonly #listener: UnitListener;
 
@@ -177,6 +181,10 @@ export class LaneUnit implements ForwardUnit {
 
   get user(): UnitUser | undefined {
     return this.plan?.isChecked === true ? undefined : this.lane.client.routing!.unitUser;
+  }
+
+  get clientName(): string {
+    return this.lane.clientName;
   }
 
   /** A node that announces a TLS port has a version that knows the flag. */

@@ -22,6 +22,7 @@ import { type CommandSpec, FLAG_BLOCKING } from "../execution/table/command-tabl
 import type { Request } from "../resp/request.ts";
 import { encodeReplacing } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
+import { CopyWait } from "./copy-wait.ts";
 import { commandPlan, nilOf } from "./forward-plans.ts";
 import { askNode, type Forwarder, type ForwardOutcome, type RoutedNode } from "./forward-unit.ts";
 import { type Forwarding, isSameOwner, LostOwners, noWriter } from "./forwarding.ts";
@@ -35,9 +36,9 @@ const REFUSALS_MAX = 15;
 const TRANSIENT = /^-(TRYAGAIN|NOREPLICAS|BUSY) /;
 const ERROR_CODE_BYTES = 12;
 
-/** Returns true if the request waits when it finds no elements. */
+/** Returns true if the request waits when it finds no elements, or too few copies. */
 export function mayWait(spec: CommandSpec, request: Request): boolean {
-  if (!spec.has(FLAG_BLOCKING) || spec.waitsForCopies) return false;
+  if (!spec.has(FLAG_BLOCKING)) return spec.waitsForCopies;
   if (!spec.waitsOnlyWithBlock) return true;
   for (let at = 1; at < request.count && !request.isLarge(at); at++) {
     const word = request.latin1(at).toLowerCase();
@@ -114,6 +115,8 @@ export class RemoteWaits {
    * the command has waited at this node. REQUIRES: the client has a `routing`, and no unit of the slot in flight.
    */
   begin(client: RoutedClient, slot: number, terms: WaitTerms | undefined): Promise<void> {
+    if (client.lastCommand!.waitsForCopies)
+      return new CopyWait(this.#parts, client, slot, this.#nextTicket++).begin();
     const wait = new RemoteWait(this.#nextTicket++, client, slot);
     this.#waits.set(wait.ticket, wait);
     if (terms !== undefined) this.#setTerms(wait, terms);

@@ -7,14 +7,15 @@
  *       16     2  slot      with flag 4: the database
  *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts)
  *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster, 8: has a user,
- *                            16: the client uses TLS
+ *                            16: the client uses TLS, 32: names its client (since 0.5.0)
  *       20     4  requests  their number, at least one
  *       24        with flag 8: the version of the users (8), the lengths of name and address (4 each), name, address
+ *        …        with flag 32: the lengths of the client's address and name (2 each), address, name
  *        …     …  requests, in RESP, as a client would send them
  *
  * All integers are little-endian. The response is the reply to the unit's last request.
  *
- * The flags 32 to 128 are free. Such a flag can announce another field between the header and the requests.
+ * The flags 64 and 128 are free. Such a flag can announce another field between the header and the requests.
  * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/formats.ts).
  */
 import { putWord, wordAt } from "../base/bytes.ts";
@@ -39,16 +40,22 @@ const FLAG_RESP3 = 2;
 const FLAG_PLAIN = 4;
 const FLAG_USER = 8;
 const FLAG_TLS = 16;
-const FLAGS = FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN | FLAG_USER | FLAG_TLS;
+const FLAG_CLIENT = 32;
+const FLAGS = FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN | FLAG_USER | FLAG_TLS | FLAG_CLIENT;
+const CLIENT_FIXED_BYTES = 4;
 const USER_FIXED_BYTES = 16;
 const TWO_32 = 2 ** 32;
 
 /** The number of bytes that writeUnit() appends. */
 export function unitLength(unit: ForwardUnit): number {
-  const { user } = unit;
+  const { user, address } = unit;
+  const clientBytes =
+    address === undefined
+      ? 0
+      : CLIENT_FIXED_BYTES + address.length + (unit.clientName?.length ?? 0);
   const userBytes =
     user === undefined ? 0 : USER_FIXED_BYTES + user.name.length + user.address.length;
-  return UNIT_HEADER_BYTES + userBytes + lengthOfRequests(unit);
+  return UNIT_HEADER_BYTES + userBytes + clientBytes + lengthOfRequests(unit);
 }
 
 function putNumber(bytes: Buffer, at: number, value: number): void {
@@ -83,9 +90,15 @@ function putUser(bytes: Buffer, at: number, { name, version, address }: UnitUser
   return putText(bytes, putText(bytes, at + USER_FIXED_BYTES, name), address);
 }
 
+/** Returns where the client ends. CLIENT SETNAME takes no name that is too long for its field. */
+function putClient(bytes: Buffer, at: number, address: string, name: string): number {
+  putWord(bytes, at, address.length | (name.length << 16));
+  return putText(bytes, putText(bytes, at + CLIENT_FIXED_BYTES, address), name);
+}
+
 /** Hot. */
 export function writeUnit(unit: ForwardUnit, batch: ForwardBatch): void {
-  const { database, kind, user } = unit;
+  const { database, kind, user, address } = unit;
   const at = batch.extend(unitLength(unit));
   const { buffer } = batch;
   const flags =
@@ -93,15 +106,23 @@ export function writeUnit(unit: ForwardUnit, batch: ForwardBatch): void {
     (unit.protocol === 3 ? FLAG_RESP3 : 0) |
     (user === undefined ? 0 : FLAG_USER) |
     (unit.isOnTls === true ? FLAG_TLS : 0) |
+    (address === undefined ? 0 : FLAG_CLIENT) |
     (database === undefined ? 0 : FLAG_PLAIN);
   const kindNumber = kind === "command" ? 0 : KINDS.indexOf(kind);
   putNumber(buffer, at, unit.client);
   putNumber(buffer, at + 8, unit.epoch);
   putWord(buffer, at + 16, (database ?? unit.slot) | (kindNumber << 16) | (flags << 24));
   putWord(buffer, at + 20, unit.requests);
-  const headerEnd = at + UNIT_HEADER_BYTES;
-  copyRequests(unit, buffer, user === undefined ? headerEnd : putUser(buffer, headerEnd, user));
+  let end = at + UNIT_HEADER_BYTES;
+  if (user !== undefined) end = putUser(buffer, end, user);
+  if (address !== undefined) end = putClient(buffer, end, address, unit.clientName ?? "");
+  copyRequests(unit, buffer, end);
 }
+
+/** The texts that units have had last, by the low bits of their client. A unit then seldom needs new strings. */
+const KNOWN_MASK = 1023;
+const knownAddresses = new Array<string>(KNOWN_MASK + 1).fill("");
+const knownNames = new Array<string>(KNOWN_MASK + 1).fill("");
 
 /** The fields of a unit that has arrived. Hot. */
 export class UnitHeader {
@@ -117,6 +138,26 @@ export class UnitHeader {
   requests = 0;
   /** The offset of the requests in the bytes that were read. */
   start = 0;
+  /** The bytes that were read, if they name the client. The name lies between the address and the requests. */
+  #named: Buffer | undefined = undefined;
+  #addressStart = 0;
+  #nameStart = 0;
+
+  /** Read on demand, as is the name: only a client's first unit in a message needs them. REQUIRES: the bytes are still there. */
+  get address(): string | undefined {
+    return this.#knownText(knownAddresses, this.#addressStart, this.#nameStart);
+  }
+
+  get clientName(): string | undefined {
+    return this.#knownText(knownNames, this.#nameStart, this.start);
+  }
+
+  #knownText(known: string[], start: number, end: number): string | undefined {
+    if (this.#named === undefined) return undefined;
+    const at = this.client & KNOWN_MASK;
+    known[at] = textAt(this.#named, start, end, known[at]);
+    return known[at];
+  }
 
   /** Reads the unit in bytes[start, end). Returns false if they are not a unit. */
   read(bytes: Buffer, start: number, end: number): boolean {
@@ -139,8 +180,21 @@ export class UnitHeader {
     this.start = start + UNIT_HEADER_BYTES;
     if ((flags & FLAG_USER) === 0) this.user = undefined;
     else if (!this.#readUser(bytes, end)) return false;
+    this.#named = undefined;
+    if ((flags & FLAG_CLIENT) !== 0 && !this.#readClient(bytes, end)) return false;
     if (Math.max(this.client, this.epoch) > Number.MAX_SAFE_INTEGER) return false;
     return this.requests > 0 && (!this.isWatched || kind === "transaction");
+  }
+
+  /** Finds the client's address and name at `start`, and moves that behind them. Returns false if no request follows. */
+  #readClient(bytes: Buffer, end: number): boolean {
+    this.#addressStart = this.start + CLIENT_FIXED_BYTES;
+    if (this.#addressStart >= end) return false;
+    const lengths = wordAt(bytes, this.start);
+    this.#nameStart = this.#addressStart + (lengths & 0xffff);
+    this.start = this.#nameStart + (lengths >>> 16);
+    this.#named = bytes;
+    return this.start < end;
   }
 
   /** Reads the user at `start`, and moves that behind it. Returns false if no request follows. */

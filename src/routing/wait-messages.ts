@@ -4,11 +4,11 @@
  *     unit, and its `client`      reply
  *     command   the ticket        the command's own, or  +WAITS <link> <timeout in ms> [<argument index>=<text> …]
  *     poll      0                 +READY <link> [<ticket> …]
- *     unwait    the ticket        +READY <link>
+ *     unwait    the ticket        +READY <link>. A WAIT with that ticket is answered now (copy-wait.ts); versions before 0.5 let it run on
  *     unwait    a client's id     the same; that client has gone (peer-link.ts). Version 0.2 ignores it
  *
  * A ticket names one wait. `link` names the owner's list of the sender's waits: another name means that the list was lost.
- * No command that can wait answers with a simple string. A node sends poll and unwait only to a node that has answered WAITS.
+ * No command that can wait answers with a simple string. A node sends poll only to a node that has answered WAITS.
  */
 import type { ResolvedArguments } from "../execution/elements-missing.ts";
 

@@ -122,6 +122,11 @@ export class LocalClient {
     return this.#socket.isEnded;
   }
 
+  /** Has the effect of CLIENT SETNAME. */
+  setName(name: string): void {
+    this.#session.name = name;
+  }
+
   /** Sends a part of a request. Resolves to true when the next part may be sent, to false if the session takes no more. */
   async send(bytes: Buffer): Promise<boolean> {
     await this.#socket.resumed();

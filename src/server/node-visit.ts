@@ -29,8 +29,9 @@ export interface NodeVisitParts {
   readonly context: ServerContext;
   readonly forwarder: Pick<Forwarder, "forward">;
   readonly to: TopologyNode;
-  /** The client's address, for the other node's logs. */
+  /** The client's address and name, for the other node's logs. */
   readonly address: string;
+  readonly name: string;
   readonly database: number;
 }
 
@@ -109,7 +110,7 @@ export class NodeVisit {
     slot: number,
     bytes: Buffer[],
   ): Promise<Buffer> {
-    const { context, forwarder, to, id, address, database } = this.#parts;
+    const { context, forwarder, to, id, address, name, database } = this.#parts;
     const version = context.users.lease.usersVersion;
     const outcome = await new Promise<ForwardOutcome>((settle) =>
       askNode(forwarder, to, {
@@ -117,6 +118,7 @@ export class NodeVisit {
         bytes,
         settle,
         client: id,
+        sender: { address, name },
         ...(context.cluster!.topology.isPlain && { database }),
         ...(!user.isUnrestricted && { user: { name: user.name, version, address } }),
       }),

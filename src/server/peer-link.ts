@@ -143,12 +143,12 @@ export class PeerLink {
     if (peer.isIdle) this.#onIdle(peer);
   }
 
-  /** Ends the sessions with a unit that arrived more than `waitMsMax` ago, and long scripts of clients that have gone. */
+  /** Ends the sessions with a unit that arrived more than `waitMsMax` ago, and work that clients no longer wait for. */
   expire(waitMsMax: number): void {
     const beforeMs = this.#parts.server.clock.monotonicMs() - waitMsMax;
     for (const peer of [...this.#sessions]) {
       if (peer.waitsSinceMs < beforeMs) peer.close();
-      else this.#endDesertedScript(peer);
+      else this.#endUnwanted(peer);
     }
   }
 
@@ -169,16 +169,19 @@ export class PeerLink {
   }
 
   #noteGone({ kind, client }: ForwardUnit): void {
-    if (kind !== "unwait" || isTicket(client)) return;
+    if (kind !== "unwait") return;
     for (const protocol of [2, 3] as const) {
       const peer = this.#busy.get(keyOf({ client, protocol }));
       if (peer === undefined) continue;
-      peer.isClientGone = true;
-      this.#endDesertedScript(peer);
+      if (isTicket(client)) peer.isWaitOver = true;
+      else peer.isClientGone = true;
+      this.#endUnwanted(peer);
     }
   }
 
-  #endDesertedScript(peer: PeerSession): void {
+  /** Ends a WAIT whose reply is wanted now, and a long script whose client has gone. */
+  #endUnwanted(peer: PeerSession): void {
+    if (peer.isWaitOver) peer.session.unblock?.("timeout");
     const { long } = this.#parts.server.scripts;
     if (peer.isClientGone && long?.client === peer.session && long.invocation !== undefined)
       peer.close();

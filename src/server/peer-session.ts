@@ -27,7 +27,6 @@ import {
   lengthOfRequests,
   REFUSED,
   UNKNOWN,
-  type UnitUser,
 } from "../routing/forward-unit.ts";
 import { Session, type SessionHost } from "./session.ts";
 
@@ -125,6 +124,8 @@ export class PeerSession {
   isEnded = false;
   /** The other node has reported that the client's connection has ended. */
   isClientGone = false;
+  /** The other node has asked for the reply to the client's WAIT. */
+  isWaitOver = false;
   /** Its key in PeerLink's map of busy sessions. */
   key = 0;
 
@@ -165,7 +166,7 @@ export class PeerSession {
   add(unit: ForwardUnit, arrivedMs: number): void {
     if (this.#routing.refusedSlots.size > 0 && !this.isReserved) this.#forgetRefusal(unit.slot);
     if (this.isIdle) {
-      this.#actAs(unit.user);
+      this.#actAs(unit);
       this.session.reply.protocol = unit.protocol;
       this.session.isOnTls = unit.isOnTls === true;
       this.#database = this.session.database = unit.database ?? 0;
@@ -186,10 +187,11 @@ export class PeerSession {
   }
 
   /** The rights are those that the user has at this node, which follows their changes as for its own clients. */
-  #actAs(user: UnitUser | undefined): void {
+  #actAs({ user, address, clientName }: ForwardUnit): void {
     const { session } = this;
     this.#userName = user?.name;
-    session.address = user?.address ?? this.#ownAddress;
+    session.address = address ?? user?.address ?? this.#ownAddress;
+    session.name = clientName ?? "";
     session.user =
       user === undefined ? SYSTEM_USER : (session.context.server.users.named(user.name) ?? NO_USER);
   }
@@ -203,7 +205,7 @@ export class PeerSession {
 
   /** Prepares the session for another client: resets the settings that a transaction's commands may have changed. */
   renew(): void {
-    this.isClientGone = false;
+    this.isClientGone = this.isWaitOver = false;
     if (!this.#hasTransacted) return;
     this.#hasTransacted = false;
     forgetSettings(this.session.context.server, this.session);

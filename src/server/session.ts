@@ -121,7 +121,7 @@ export class Session extends Client implements RunningClient {
   /** Whether the command that waits will not run again, since its client has left. */
   #isParkedDropped = false;
   readonly context: CommandContext & { store: Store; request: Request };
-  /** A session for another node's clients takes the address of each restricted one. */
+  /** A session for another node's clients takes the address and the name of each. */
   address: string;
   readonly isOnUnixSocket: boolean;
   readonly connectedMs: number;

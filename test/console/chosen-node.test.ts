@@ -48,6 +48,16 @@ describe.each(["sharded", "plain"] as const)(
       expect(await calls.run(["PING"], { nodeId: "none" })).toEqual([errorWith("no such node")]);
     });
 
+    test("the slow log names the console", async () => {
+      const { config, server } = own();
+      config.set([["slowlog-log-slower-than", "0"]]);
+      await calls.run(["INFO summary"], { nodeId: own().id });
+      await calls.run(["INFO summary"]);
+      config.set([["slowlog-log-slower-than", "10000"]]);
+      const named = { address: expect.stringContaining("127.0.0.1:"), clientName: "dkv-console" };
+      expect(server.context.slowLog.entries.slice(0, 2)).toMatchObject([named, named]);
+    });
+
     test("keys are served by their writer, and refused clearly by other nodes", async () => {
       const key = keyAtWriter();
       expect(await calls.run([`SET ${key} 1`, `GET ${key}`], { nodeId: writer().id })).toEqual([

@@ -38,6 +38,10 @@ function randomUnit(random: SimRandom): ForwardUnit {
       undefined,
       { name: "\xff".repeat(random.below(300)), version: 2 ** 41, address: "::1:7" },
     ]),
+    ...random.pick<Pick<ForwardUnit, "address" | "clientName">>([
+      { address: undefined, clientName: undefined },
+      { address: `[::1]:${random.below(3)}`, clientName: "n".repeat(random.below(1025)) },
+    ]),
     isOnTls: random.below(2) === 0,
     requests: 1 + random.below(2 ** 32 - 1),
     bytes: Array.from({ length: 1 + random.below(3) }, (_, i) => Buffer.alloc(1 + i, 65 + i)),
@@ -66,7 +70,8 @@ describe("a unit's bytes", () => {
       const read = new UnitHeader();
       expect(read.read(reader.bytes, reader.start, reader.end)).toBe(true);
       const bytes = reader.bytes.subarray(read.start, reader.end);
-      expect<object>({ seed: SEED + run, ...read, bytes }).toEqual({
+      const { address, clientName } = read;
+      expect<object>({ seed: SEED + run, ...read, address, clientName, bytes }).toEqual({
         seed: SEED + run,
         ...fields,
         start: read.start,
@@ -80,6 +85,7 @@ describe("a unit's bytes", () => {
       const random = new SimRandom(SEED + run);
       const bytes = Buffer.from(random.bytes(random.below(40)));
       if (random.below(2) === 0 && bytes.length > 20) bytes.fill(0, 5, 20);
+      if (random.below(4) === 0 && bytes.length > 28) bytes.fill(0, 25, 28)[19] = 32;
       const unit = new UnitHeader();
       if (!unit.read(bytes, 0, bytes.length)) continue;
       expect(unit.start).toBeLessThan(bytes.length);

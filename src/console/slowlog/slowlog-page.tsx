@@ -28,7 +28,7 @@ function showWord(word: string): string {
 function rowsOf({ node, reply }: ReplyAtNode) {
   return (reply as Entry[]).map(([id, seconds, micros, words, address, name]) => {
     const command = words.map(showWord).join(" ");
-    const client = address === "peer:0" ? "forwarded" : showBytes(`${address} ${name}`.trim());
+    const client = address === "peer:0" ? "another node" : showBytes(`${address} ${name}`.trim());
     const text = `${command} ${client} ${node.address}`.toLowerCase();
     return { key: `${node.id} ${id}`, text, id, seconds, micros, command, client, node };
   });

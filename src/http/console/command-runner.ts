@@ -30,6 +30,8 @@ const NO_NODE = "ERR the cluster has no such node: choose another one";
 const USER_GONE = "NOAUTH the user has been deleted: log in again";
 /** The limits are checked after each piece of this size, since another node's reply arrives as a whole. */
 const PIECE_BYTES = 256 * 1024;
+/** Tells the console's commands from those of programs in the slow log. */
+const CLIENT_NAME = "dkv-console";
 const MINUS = 0x2d;
 
 export interface ConsoleCaller {
@@ -87,7 +89,7 @@ export function requestOf(words: readonly string[]): Request {
 function whyImpossible(spec: CommandSpec, request: Request, isAtNode: boolean): string | undefined {
   if (spec.needsOwnConnection) return "needs a connection that stays open: use dkv cli";
   if (!isAtNode) return undefined;
-  if (mayWait(spec, request) || spec.waitsForCopies)
+  if (mayWait(spec, request))
     return "may wait, which is not possible at a chosen node: choose none";
   const isImpossible = spec.changesConnection || spec.trustsNodes;
   return isImpossible ? "is not possible at a chosen node: choose none" : undefined;
@@ -215,6 +217,7 @@ export class CommandRunner {
   #openHere(user: User, requests: readonly Request[], database: number): Exchange {
     const { server, address, port } = this.#caller;
     const client = server.localClient(user, address, port, () => undefined);
+    client.setName(CLIENT_NAME);
     async function* chunks() {
       if (database !== 0) {
         // The commands must not run in another database if this fails.
@@ -249,7 +252,12 @@ export class CommandRunner {
       if (!user.mayCall(commandNamed("select")!))
         return "NOPERM this user has no permissions to run the 'select' command";
     }
-    const visit = server.nodeVisit({ to, database, address: `${address}:${port}` });
+    const visit = server.nodeVisit({
+      to,
+      database,
+      address: `${address}:${port}`,
+      name: CLIENT_NAME,
+    });
     const presentUser = () => this.#presentUser();
     let isWaiting = false;
     async function* chunks() {
