@@ -6,6 +6,9 @@
  *
  * Memory holds one window of the file and one string, so a collection may be larger than `maxmemory`. The checksum comes last:
  * the caller keeps clients from the keys until the load has ended, and deletes them if it fails.
+ *
+ * A dry run meets the same obstacles, and changes no key. It reads each value whole. One that may be beyond a limit of the store
+ * gets a trial: it is loaded under another key, and its last unit is taken back.
  */
 
 import { assert } from "../base/assert.ts";
@@ -24,6 +27,7 @@ import { buildStream } from "../commands/dump/stream-restore.ts";
 import { LibraryChange, mergeLibraries } from "../commands/scripts/library-change.ts";
 import { lengthMax } from "../commands/shared/string-length.ts";
 import type { ServerContext } from "../execution/handler.ts";
+import { encodeVersions, type LibraryVersion } from "../execution/scripts/function-libraries.ts";
 import { BeyondLimit } from "../rdb/byte-reader.ts";
 import type { ImportReport } from "../rdb/import-report.ts";
 import { shownKey } from "../rdb/obstacles.ts";
@@ -31,10 +35,11 @@ import { RdbFile, type RdbKey, StringBatch } from "../rdb/rdb-file.ts";
 import type { Job, Steps } from "../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../store/jobs/jobs.ts";
 import { KeyBatch } from "../store/records/key-batch.ts";
-import { KEY_TOO_LONG } from "../store/records/long-keys.ts";
+import { KEY_TOO_LONG, refuseLongKey } from "../store/records/long-keys.ts";
 import type { Store } from "../store/store.ts";
 import { SUSPENDED } from "../store/units/interrupt.ts";
 import { forceLarge } from "../store/units/large-hold.ts";
+import { type CopySurvey, ValueSurvey } from "./copy-survey.ts";
 
 const BATCH_STRINGS_MAX = 256;
 const BATCH_BYTES_MAX = 64 * 1024;
@@ -52,6 +57,8 @@ const FILE_BYTES_PER_FILTER_BYTE = 4;
 const AUX_FIELDS_MAX = 64;
 /** Takes the place of an error of the file on its way through a job, which would log it as a bug. */
 const JOB_FAILED = new Refusal("ERR the value cannot be loaded");
+/** Takes back a unit of a dry run. */
+const TRIED = new Refusal("ERR the unit was only a trial");
 
 export interface LoadProgress {
   readonly bytes: number;
@@ -69,8 +76,8 @@ export interface LoadPlan {
   readonly report: ImportReport;
   /** For an RDB that commands follow: they may prolong a key or a field that has expired by now. */
   readonly keepsExpired: boolean;
-  /** Reads and counts all keys, and writes none. */
-  readonly isDry?: boolean;
+  /** Makes it a dry run, and gets the sizes of the values. */
+  readonly survey?: CopySurvey;
   readonly signal?: AbortSignal | undefined;
   /** Called every few milliseconds. */
   onProgress?(progress: LoadProgress): void;
@@ -118,6 +125,8 @@ class RdbLoad {
   #shownBytes = 0;
   /** The error for which JOB_FAILED stands. */
   #jobError: unknown = undefined;
+  /** In a dry run: the libraries that the store would have by now. */
+  #libraries: readonly LibraryVersion[] | undefined = undefined;
 
   constructor(plan: LoadPlan) {
     const { server, file, report, start = 0, end = file.size() } = plan;
@@ -166,7 +175,7 @@ class RdbLoad {
     this.#showProgress();
     await this.#store.nextTurn();
     await this.#store.housekeeping.throttled;
-    if (this.#plan.isDry !== true) await this.#awaitRoom();
+    if (this.#plan.survey === undefined) await this.#awaitRoom();
     this.#checkRole();
     this.#turnEndMicros = this.#plan.server.clock.monotonicMicros() + TURN_MICROS;
   }
@@ -201,11 +210,16 @@ class RdbLoad {
     return this.#plan.keepsExpired ? 0 : this.#store.nowMs;
   }
 
-  #runUnit(action: () => void): Promise<void> {
-    return this.#store.runPreparingUnit(() => {
-      this.#checkRole();
-      action();
-    });
+  async #runUnit(action: () => void): Promise<void> {
+    try {
+      await this.#store.runPreparingUnit(() => {
+        this.#checkRole();
+        action();
+        if (this.#plan.survey !== undefined) throw TRIED;
+      });
+    } catch (error) {
+      if (error !== TRIED) throw error;
+    }
   }
 
   get #databaseCount(): number {
@@ -224,7 +238,10 @@ class RdbLoad {
         this.#meetDatabase(database, bytes.subarray(starts[index], ends[index]));
       return;
     }
-    if (this.#plan.isDry === true) {
+    const { survey } = this.#plan;
+    if (survey !== undefined) {
+      for (let index = 0; index < count; index++)
+        survey.addString(ends[index]! - starts[index]!, starts[index + 1]! - ends[index]!);
       this.#report.keys += count;
       return;
     }
@@ -262,10 +279,11 @@ class RdbLoad {
 
   async #loadKey(item: RdbKey): Promise<void> {
     const { database, key, expiresAtMs, type } = item;
+    const { survey } = this.#plan;
     try {
       if (database >= this.#databaseCount) this.#meetDatabase(database, key);
       else if (expiresAtMs !== 0 && expiresAtMs <= this.#expiredMs) this.#report.expiredKeys++;
-      else if (this.#plan.isDry === true) this.#report.keys++;
+      else if (survey !== undefined) return await this.#surveyKey(item, survey);
       else return await (type === "string" ? this.#loadString(item) : this.#loadElements(item));
     } catch (thrown) {
       const error = thrown === JOB_FAILED ? this.#jobError : thrown;
@@ -280,15 +298,39 @@ class RdbLoad {
   /** Passes a large value that is left out, which next() would do within one turn. */
   async #passElements(): Promise<void> {
     const { elements } = this.#rdb.value() as { elements: Iterable<unknown> };
-    let count = 0;
     try {
-      for (const _ of elements) {
-        this.#rdb.recycle();
-        if (++count % PASSED_PER_LOOK === 0 && this.#isTurnOver) await this.#nextTurn();
-      }
+      await this.#walk(elements);
     } catch (error) {
       if (!(error instanceof BeyondLimit)) throw error;
     }
+  }
+
+  async #walk(elements: Iterable<unknown>): Promise<void> {
+    let count = 0;
+    for (const _ of elements) {
+      this.#rdb.recycle();
+      if (++count % PASSED_PER_LOOK === 0 && this.#isTurnOver) await this.#nextTurn();
+    }
+  }
+
+  async #surveyKey(item: RdbKey, survey: CopySurvey): Promise<void> {
+    const keyBytes = item.key.length;
+    const seen = new ValueSurvey(this.#store, keyBytes);
+    this.#rdb.onLongText = (bytes) => seen.noteLength(bytes);
+    const value = this.#rdb.value();
+    if (value.type === "string") {
+      refuseLongKey(keyBytes, value.text.length);
+      survey.addString(keyBytes, value.text.length);
+      this.#report.keys++;
+      return;
+    }
+    await this.#walk(seen.read(value));
+    if (seen.needsTrial) {
+      // Staged parts beside a large value would stay as long as that does.
+      const key = Buffer.from(`dkv-trial:${this.#plan.server.runId}`.padEnd(keyBytes));
+      await this.#loadElements({ ...item, key });
+    } else if (!seen.isEmpty) this.#report.keys++;
+    survey.addValue(seen);
   }
 
   #select({ database, key }: RdbKey): void {
@@ -386,10 +428,10 @@ class RdbLoad {
   }
 
   async #loadLibrary(code: Buffer): Promise<void> {
-    if (this.#plan.isDry === true) return;
     const context = { server: this.#plan.server, store: this.#store };
     try {
       await this.#runUnit(() => {
+        if (this.#plan.survey !== undefined) return this.#tryLibrary(code);
         const known = context.server.scripts.functions.read(context.store);
         const change = new LibraryChange(context, known);
         change.load(Buffer.from(code), undefined);
@@ -402,5 +444,15 @@ class RdbLoad {
       const reason = `the library that begins with ${start}: ${reasonOf(error)}`;
       this.#report.obstacles.meet({ kind: "libraries", reason });
     }
+  }
+
+  /** The libraries of the store do not count: they are deleted before the load. */
+  #tryLibrary(code: Buffer): void {
+    const context = { server: this.#plan.server, store: this.#store };
+    const change = new LibraryChange(context, this.#libraries ?? []);
+    if (this.#libraries === undefined) change.flush();
+    change.load(Buffer.from(code), undefined);
+    encodeVersions(this.#store, change.versions);
+    this.#libraries = change.versions;
   }
 }

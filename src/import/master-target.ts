@@ -6,6 +6,7 @@
  * Both `isLoading` and the mark are in the log. So after a crash or a failover at any step, no node shows a part of a copy, and
  * the next follower asks for a new one. The check keeps a damaged, empty or unfit copy from destroying keys that are here.
  */
+import { bytesText } from "../base/figures.ts";
 import type { File, FileSystem } from "../base/file-system.ts";
 import type { Logger } from "../base/logger.ts";
 import { followedSource, REPLICAOF } from "../execution/following.ts";
@@ -21,10 +22,13 @@ import { RdbFile } from "../rdb/rdb-file.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
 import type { Server } from "../server/server.ts";
 import type { Store } from "../store/store.ts";
+import { CopySurvey } from "./copy-survey.ts";
 import { loadRdb } from "./load-rdb.ts";
 import { commandFilter, connectLocally, LoadLog } from "./local-feed.ts";
 
 const COPY_MARK = { id: "copy", offset: 0, database: 0 };
+/** The disk also holds the log, and the output of a merge beside its input. */
+const DISK_FACTOR = 1.2;
 const EMPTY_COPY =
   "the master has no keys, as after a restart without its data, and dkv keeps its own. REPLICAOF NO ONE serves them; FLUSHALL after that gives them up";
 
@@ -123,9 +127,23 @@ export class MasterTarget implements FollowTarget {
   async #check(file: File, signal: AbortSignal): Promise<void> {
     const report = new ImportReport(new Obstacles(this.#context.config.get("import-skip")));
     this.isKeepingKeys = true;
-    await loadRdb({ server: this.#context, file, report, keepsExpired: true, signal, isDry: true });
+    const survey = new CopySurvey();
+    await loadRdb({ server: this.#context, file, report, keepsExpired: true, signal, survey });
     if (report.keys === 0) throw new Error(EMPTY_COPY);
+    this.#checkRoom(survey.peakBytes);
     this.isKeepingKeys = false;
+  }
+
+  #checkRoom(bytes: number): void {
+    const { limitBytes, diskBytes } = this.#store.housekeeping.measureRoom();
+    const refuse = (needed: number, place: string, room: number, advice: string): never => {
+      throw new Error(
+        `the master's copy needs about ${bytesText(needed)}, ${place} has room for ${bytesText(Math.max(0, Math.floor(room)))}, and dkv keeps its keys. ${advice}, and repeat REPLICAOF`,
+      );
+    };
+    if (bytes > limitBytes) refuse(bytes, "max-data", limitBytes, "Raise max-data");
+    if (bytes * DISK_FACTOR > diskBytes)
+      refuse(Math.ceil(bytes * DISK_FACTOR), "the disk", diskBytes, "Free some space");
   }
 
   #setLoading(isLoading: boolean, signal: AbortSignal): Promise<void> {

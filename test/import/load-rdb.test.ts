@@ -4,6 +4,7 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { OBSTACLE_KINDS } from "../../src/base/obstacle-kinds.ts";
+import { CopySurvey } from "../../src/import/copy-survey.ts";
 import { loadRdb } from "../../src/import/load-rdb.ts";
 import { RdbReader } from "../../src/rdb/rdb-reader.ts";
 import { readStream } from "../../src/rdb/rdb-stream.ts";
@@ -246,6 +247,11 @@ test.each(OBSTACLES)("%s stop a load unless they are skipped (%#)", async (kind,
   const bytes = rdbOf(MAGIC, text("a"), expiring(LATER_MS, text("b")), item, text("z"));
   const others = OBSTACLE_KINDS.filter((each) => each !== kind);
   await expect(dkv.load(bytes, { skipped: others })).rejects.toThrow(message);
+  await expect(dkv.load(bytes, { skipped: others, survey: new CopySurvey() })).rejects.toThrow(
+    message,
+  );
+  const dry = await dkv.load(bytes, { skipped: OBSTACLE_KINDS, survey: new CopySurvey() });
+  expect(dry.report.lines()).toEqual(["keys: 3", `skipped as ${kind}: 1`]);
   const { report } = await dkv.load(bytes, { skipped: OBSTACLE_KINDS });
   expect(report.lines()).toEqual(["keys: 3", `skipped as ${kind}: 1`]);
   expect(await names()).toEqual(["a", "b", "z"]);

@@ -11,12 +11,12 @@ import { ImportReport } from "../../src/rdb/import-report.ts";
 import { type ObstacleKind, Obstacles } from "../../src/rdb/obstacles.ts";
 import { Server } from "../../src/server/server.ts";
 import { checkDirectory } from "../../src/store/check/check-directory.ts";
-import { openStore } from "../../src/store/open-store.ts";
 import type { StoreOptions } from "../../src/store/store-options.ts";
 import { memoryStoreOptions } from "../store/memory-store.ts";
 import { freePort } from "../support/dkv-process.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 import { askValue, RawConnection, type ReplyValue } from "../support/raw-connection.ts";
+import { openStore } from "../support/store-parts.ts";
 import { fileOf } from "./rdb-bytes.ts";
 
 const MIB = 1 << 20;

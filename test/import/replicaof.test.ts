@@ -122,6 +122,31 @@ test("a copy that is loaded in part is not shown, also after a restart", async (
   expect(await ask(dkv, "SELECT 3", "STRLEN long")).toBe(2_000_001);
 });
 
+test.each([
+  ["a value", "proto-max-bulk-len 1mb", "proto-max-bulk-len 8mb", /"long" in database 3/],
+  ["max-data", "max-data 2mb", "max-data 0", /needs about 2\.\d MiB, max-data has room for 1\.8/],
+])("a new copy is refused before the keys are deleted: %s", async (_name, limit, relief, error) => {
+  await write("SET kept old");
+  await ask(dkv, `CONFIG SET ${limit}`);
+  await breakHistory("SET kept new", `SET filler ${"x".repeat(200_000)}`);
+  await untilField("replicaof_error", error);
+  expect(await ask(dkv, "GET kept")).toBe("old");
+  expect(await ask(dkv, `CONFIG SET ${relief}`, follow)).toBe("OK");
+  await until("the copy is loaded", async () => (await ask(dkv, "GET kept")) === "new");
+});
+
+test("a new copy with a string that is too long for its key is refused before the keys are deleted", async () => {
+  const key = "k".repeat(60_000);
+  await write("SET kept old");
+  await ask(dkv, "CONFIG SET proto-max-bulk-len 32mb");
+  await breakHistory("SET kept new", `SETRANGE ${key} 19000000 x`);
+  await untilField("replicaof_error", /the key is too long for a value of this length/);
+  expect(await ask(dkv, "GET kept")).toBe("old");
+  await ask(redis, `DEL ${key}`);
+  expect(await ask(dkv, follow)).toBe("OK");
+  await until("the copy is loaded", async () => (await ask(dkv, "GET kept")) === "new");
+});
+
 test("a command that dkv refuses stops it there, and keeps the cut-over from losing the rest", async () => {
   await ask(dkv, "CONFIG SET proto-max-bulk-len 1mb");
   await ask(redis, "SET one 1", "SETRANGE longer 2000000 x", "SET two 2");

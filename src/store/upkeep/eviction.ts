@@ -90,6 +90,11 @@ export class Eviction {
     return this.#parts.lsm.bytes + this.#parts.segments.unflushedBytes;
   }
 
+  /** Bytes of tables at which writes are refused if no key can be evicted. */
+  get fullBytes(): number {
+    return this.limitBytes * STOP;
+  }
+
   /** Whether writes need not be refused for lack of space, since keys will go. */
   get canEvict(): boolean {
     return this.#hasPolicy && this.#exhaustedAt === undefined;

@@ -267,6 +267,14 @@ export class Housekeeping {
     });
   }
 
+  /** Returns the bytes of tables that `max-data` and the disk would have room for after FLUSHALL. */
+  measureRoom(): { readonly limitBytes: number; readonly diskBytes: number } {
+    this.checkDisk();
+    const { dataBytes, fullBytes } = this.eviction;
+    const diskBytes = dataBytes + this.freeBytes - this.#parts.options.minFreeDiskBytes();
+    return { limitBytes: fullBytes, diskBytes };
+  }
+
   /** Decides from the free disk space and the settings whether writes are refused. */
   checkDisk(): void {
     const { lsm, options, segments } = this.#parts;
