@@ -77,6 +77,7 @@ interface Own {
 
 const RETRY_MS = 50;
 const READ_SHARE = 0.35;
+const NARROW_READ_SHARE = 0.8;
 const SESSION_MS = 4000;
 /** More than a unit writes of one value with segments of any size here (store.ts). */
 const STAGED_BYTES = 64 * 1024 + 1;
@@ -183,7 +184,8 @@ export class ClusterClient {
     const random = this.#random;
     const busyShare = mix.busyTag === undefined ? undefined : BUSY_SHARE;
     const isReadonly = random.chance(mix.replicaShare);
-    if (this.#isChosen(mix.collectionShare))
+    if (mix.isNarrow === true) await this.#useNarrowKey(isReadonly);
+    else if (this.#isChosen(mix.collectionShare))
       await this.#pipeline(this.#ownCollections, random.magnitude(2, PIPELINE_MAX));
     else if (this.#ownDatabases !== undefined && random.chance(DATABASES_SHARE))
       await this.#pipeline(this.#ownDatabases, random.magnitude(2, PIPELINE_MAX));
@@ -202,6 +204,13 @@ export class ClusterClient {
   async #useKey(key: string, isReadonly: boolean): Promise<void> {
     if (this.#random.chance(READ_SHARE)) await this.operate(key, { kind: "get" }, isReadonly);
     else if (kindOf(key) === "watched") await this.#update(key, isReadonly);
+    else await this.operate(key, this.#chooseWrite(key));
+  }
+
+  async #useNarrowKey(isReadonly: boolean): Promise<void> {
+    const key = this.#chooseKey(this.#random.chance(0.8) ? "register" : "expiring");
+    if (this.#random.chance(NARROW_READ_SHARE))
+      await this.operate(key, { kind: "get" }, isReadonly);
     else await this.operate(key, this.#chooseWrite(key));
   }
 

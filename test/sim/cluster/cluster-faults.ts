@@ -108,18 +108,24 @@ function coordinatorFaults(nodes: ClusterNodes): Pick<Begins, CoordinatorKind> {
   };
 }
 
-/** A node's clients still reach it, and nobody else does: the case that leases are for. */
+/**
+ * A node's clients still reach it, and no other node does: the case that leases are for. A writer of five copies takes a replica
+ * along, whose reads it must not confirm.
+ */
 function cutOff(nodes: ClusterNodes, network: Network, random: SimRandom): () => void {
   const writers = nodes.up.filter(({ member }) => member?.isServing).map(({ name }) => name);
   const isWriter = writers.length > 0 && random.chance(0.5);
   const name = random.pick(isWriter ? writers : nodes.names);
-  const coordinator = nodes.servers.get(name)?.coordinator;
-  const others = nodes.names.filter((other) => other !== name);
-  const heal = network.partition([name], others);
-  coordinator?.suspend();
+  const setId = nodes.servers.get(name)?.setId;
+  const replicas = nodes.up.filter((each) => each.setId === setId && each.name !== name);
+  const cut = isWriter && replicas.length >= 4 ? [name, random.pick(replicas).name] : [name];
+  const coordinators = cut.map((each) => nodes.servers.get(each)?.coordinator);
+  const others = nodes.names.filter((other) => !cut.includes(other));
+  const heal = network.partition(cut, others);
+  for (const coordinator of coordinators) coordinator?.suspend();
   return () => {
     heal();
-    coordinator?.resume();
+    for (const coordinator of coordinators) coordinator?.resume();
   };
 }
 

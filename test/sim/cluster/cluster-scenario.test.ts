@@ -13,6 +13,7 @@ import {
   clusterScenario,
   HELD_SCENARIO,
   PATCHES_SCENARIO,
+  READS_SCENARIO,
   recoveryScenario,
   USERS_SCENARIO,
 } from "./cluster-scenario.ts";
@@ -99,6 +100,17 @@ test(
   () => {
     const { counts } = BUSY_SCENARIO.run(BUSY_SEED);
     expect(counts?.get("slots moved")).toBeGreaterThan(1);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  `a cluster does so while most reads are at replicas, ${HELD_SEEDS} seeds`,
+  () => {
+    let confirmed = 0;
+    for (let at = 0; at < HELD_SEEDS; at++)
+      confirmed += READS_SCENARIO.run(FIRST_SEED + at).counts?.get("confirmed reads") ?? 0;
+    expect(confirmed).toBeGreaterThan(50 * HELD_SEEDS);
   },
   TIMEOUT_MS,
 );

@@ -42,6 +42,7 @@ import {
   withHeldUnits,
   withLostEnsemble,
   withOlderNode,
+  withReplicaReads,
   withPrunes,
   withTakeOvers,
   withZones,
@@ -75,6 +76,17 @@ export function clusterScenario(
     run: (seed, options) => new ClusterRun(seed, theme, mode, { ...options, adjust }).run(),
   };
 }
+
+/** Reads at replicas, while links are slow or the writer is cut off with a replica. Every third seed has a plain cluster. */
+export const READS_SCENARIO: Scenario = {
+  name: "reads",
+  run: (seed, options) =>
+    clusterScenario(
+      seed % 2 === 0 ? "slow link" : "cut off",
+      seed % 3 === 0 ? "plain" : "sharded",
+      withReplicaReads,
+    ).run(seed, options),
+};
 
 /** Held and wide units. Of three seeds one has a plain cluster, and one an older node. */
 export const HELD_SCENARIO: Scenario = {

@@ -47,6 +47,8 @@ export interface ClientMix {
   readonly collectionShare?: number;
   /** A hash tag for all keys of pipelines, which are then frequent. The operator moves only that slot. */
   readonly busyTag?: string;
+  /** Clients do nothing but write and read a register and an expiring key. */
+  readonly isNarrow?: boolean;
   /** Of the commands, those that are made updates under WATCH whatever they would have been. */
   readonly updateShare: number;
   /** Keys of each kind: more sets need more keys. */
@@ -226,6 +228,19 @@ export function withBusySlot(swarm: ClusterSwarm): ClusterSwarm {
   const clients = { ...swarm.clients, ...busy };
   const syncs = { syncPolicy: "always", disk: { ...swarm.disk, syncMicros: 10_000 } } as const;
   return { ...swarm, ...syncs, moveMs: 200, movePace, clients, restMicros: SECOND };
+}
+
+/** Many clients read a few keys at the replicas of one set of five. Clocks are right, so the check knows when a key has expired. */
+export function withReplicaReads(swarm: ClusterSwarm): ClusterSwarm {
+  const { "clock rate": _rate, "clock jump": _jump, ...weights } = swarm.weights;
+  const clocks = { clockRateError: 0, wallOffsetMs: 0, areClocksWild: false, areClocksRight: true };
+  const reads = { isNarrow: true, count: 8, replicaShare: 1, thinkMicros: 20_000, keysPerKind: 1 };
+  const rest = { keyMs: 1000, valueBytes: 16, stagedShare: 0, expiryMs: 50, timeoutMs: 300 };
+  return {
+    ...{ ...swarm, ...clocks, weights, clients: { ...swarm.clients, ...reads, ...rest } },
+    ...{ initialSets: 1, replicationFactor: 5, writeQuorum: 3, spares: 0, rebalances: false },
+    ...{ moveMs: undefined, drainMs: undefined, lengthMicros: 6 * SECOND, restMicros: SECOND },
+  };
 }
 
 function withStagedValues(swarm: ClusterSwarm, random: SimRandom): ClusterSwarm {

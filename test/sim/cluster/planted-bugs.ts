@@ -8,6 +8,7 @@ import {
   type AnyFaultKind,
   type ClusterSwarm,
   withBusySlot,
+  withReplicaReads,
   withSlowMoves,
 } from "./cluster-swarm.ts";
 
@@ -23,7 +24,46 @@ export interface ClusterBug extends SourceBug {
   readonly isRare?: true;
 }
 
+/** The complaints of the history about a read that is too old. */
+const OLD_READ = /goes back|comes back|no order of these/;
+
 export const CLUSTER_BUGS: readonly ClusterBug[] = [
+  {
+    name: "a read at a replica joins a question that has left",
+    file: "src/routing/reads/read-questions.ts",
+    correct: "if (this.#open !== undefined) return this.#open;",
+    wrong: "if (this.#open ?? this.#asked[0]) return this.#open ?? this.#asked[0];",
+    theme: "slow link",
+    shownBy: OLD_READ,
+    adjust: withReplicaReads,
+  },
+  {
+    name: "a writer confirms a replica's reads without a lease",
+    file: "src/routing/reads/read-answers.ts",
+    correct: "const round = isConfirmed ? this.#authority.roundOfReads() : 0;",
+    wrong: "const round = 0;",
+    theme: "cut off",
+    shownBy: OLD_READ,
+    adjust: withReplicaReads,
+  },
+  {
+    name: "a read at a replica runs before the index is applied",
+    file: "src/routing/reads/read-questions.ts",
+    correct: "({ index }) => index <= applied",
+    wrong: "({ index }) => Number.isFinite(index)",
+    theme: "slow link",
+    shownBy: OLD_READ,
+    adjust: withReplicaReads,
+  },
+  {
+    name: "a read at a replica ignores the writer's clock",
+    file: "src/routing/reads/read-questions.ts",
+    correct: "question.clockMs = clockMs;",
+    wrong: "question.clockMs = 0;",
+    theme: "slow link",
+    shownBy: /outlives its time/,
+    adjust: withReplicaReads,
+  },
   {
     name: "a read is answered without a lease",
     file: "src/execution/node-authority.ts",
