@@ -1,6 +1,6 @@
 /**
  * The disk as the engine sees it. Production uses DiskFileSystem; tests use one that injects faults or simulates crashes.
- * All paths are absolute. Failures are thrown as DiskError; if the disk has no room, as DiskFullError.
+ * All paths are absolute. Failures are thrown as DiskError; if there is no room for a file or for its descriptor, as DiskFullError.
  *
  * Durability contract: bytes survive power loss only after sync() or syncAsync() of their file; a file's name
  * (created, renamed, removed) only after syncDirectory() of its directory.
@@ -9,7 +9,14 @@
  * another thread, one file at a time, so that other threads stay free for syncs.
  */
 import * as fs from "node:fs";
+import { promisify } from "node:util";
 import { DiskError, DiskFullError } from "./errors.ts";
+import {
+  DESCRIPTOR_RETRY_MS,
+  keepSpares,
+  lacksDescriptor,
+  withDescriptor,
+} from "./spare-descriptors.ts";
 
 export type OpenMode = "read" | "create" | "read-write";
 
@@ -66,7 +73,7 @@ function attemptToGrow<T>(what: string, path: string, action: () => T): T {
     return action();
   } catch (cause) {
     const { code = "", message } = cause as NodeJS.ErrnoException;
-    const Kind = FULL.has(code) ? DiskFullError : DiskError;
+    const Kind = FULL.has(code) || lacksDescriptor(cause) ? DiskFullError : DiskError;
     throw new Kind(`cannot ${what}: ${message}`, { path, cause });
   }
 }
@@ -141,13 +148,18 @@ class DiskFile implements File {
   close(): void {
     // Where they are closed faster than that is done, they must not add up.
     if (closing.length < CLOSING_MAX) closeSoon(this.#descriptor);
-    else attempt("close", this.path, () => fs.closeSync(this.#descriptor));
+    else attempt("close", this.path, () => closeNow(this.#descriptor));
   }
 }
 
 /** Descriptors that wait to be closed; the first one is being closed. */
 const closing: number[] = [];
 const CLOSING_MAX = 16;
+
+function closeNow(descriptor: number): void {
+  fs.closeSync(descriptor);
+  keepSpares();
+}
 
 function closeSoon(descriptor: number): void {
   if (closing.push(descriptor) === 1) closeNext();
@@ -156,6 +168,7 @@ function closeSoon(descriptor: number): void {
 function closeNext(): void {
   fs.close(closing[0]!, () => {
     closing.shift();
+    keepSpares();
     if (closing.length > 0) closeNext();
   });
 }
@@ -164,13 +177,26 @@ const OPEN_FLAGS: Record<OpenMode, string> = { read: "r", create: "w+", "read-wr
 const FILE_MODE = 0o600;
 const DIRECTORY_MODE = 0o700;
 
+const openDescriptor = (path: string, mode: OpenMode): number =>
+  withDescriptor(() => fs.openSync(path, OPEN_FLAGS[mode], FILE_MODE));
+
+/** Returns undefined if there is no descriptor. */
+function openIfPossible(path: string): number | undefined {
+  try {
+    return openDescriptor(path, "read");
+  } catch (error) {
+    if (lacksDescriptor(error)) return undefined;
+    throw error;
+  }
+}
+
 export class DiskFileSystem implements FileSystem {
+  constructor() {
+    keepSpares();
+  }
+
   open(path: string, mode: OpenMode): File {
-    return attemptToGrow(
-      "open",
-      path,
-      () => new DiskFile(path, fs.openSync(path, OPEN_FLAGS[mode], FILE_MODE)),
-    );
+    return attemptToGrow("open", path, () => new DiskFile(path, openDescriptor(path, mode)));
   }
 
   exists(path: string): boolean {
@@ -183,7 +209,7 @@ export class DiskFileSystem implements FileSystem {
   }
 
   list(directory: string): string[] {
-    return attempt("list", directory, () => fs.readdirSync(directory).sort());
+    return attempt("list", directory, () => withDescriptor(() => fs.readdirSync(directory)).sort());
   }
 
   makeDirectory(path: string): void {
@@ -198,30 +224,33 @@ export class DiskFileSystem implements FileSystem {
 
   remove(path: string): void {
     attempt("remove", path, () => {
-      const descriptor = fs.openSync(path, "r");
-      closeSoon(descriptor);
+      const descriptor = openIfPossible(path);
+      if (descriptor !== undefined) closeSoon(descriptor);
       fs.unlinkSync(path);
     });
   }
 
   syncDirectory(path: string): void {
     attempt("sync directory", path, () => {
-      const descriptor = fs.openSync(path, "r");
+      const descriptor = openDescriptor(path, "read");
       try {
         fs.fsyncSync(descriptor);
       } finally {
-        fs.closeSync(descriptor);
+        closeNow(descriptor);
       }
     });
   }
 
+  /** Waits for a descriptor if there is none. */
   async syncDirectoryAsync(path: string): Promise<void> {
     try {
-      const directory = await fs.promises.open(path, "r");
+      let descriptor = openIfPossible(path);
+      for (; descriptor === undefined; descriptor = openIfPossible(path))
+        await Bun.sleep(DESCRIPTOR_RETRY_MS);
       try {
-        await directory.sync();
+        await promisify(fs.fsync)(descriptor);
       } finally {
-        await directory.close();
+        closeNow(descriptor);
       }
     } catch (cause) {
       throw new DiskError(`cannot sync directory: ${(cause as Error).message}`, { path, cause });
