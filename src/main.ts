@@ -174,7 +174,11 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
   };
   process.on("uncaughtException", onFatal);
   process.on("unhandledRejection", onFatal);
-  const http = await openHttpPort({ config, clock, tls, logger: logger.child("http"), onFatal });
+  const http = await openHttpPort({
+    ...{ config, clock, tls, onFatal },
+    logger: logger.child("http"),
+    openFilesMax: host.openFilesMax,
+  });
   let node: RunningNode | undefined;
   let hasLeftSet = false;
   let isEnding = false;
@@ -185,7 +189,7 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
     await http?.drain();
     // Nothing has been promised to anybody before it is ready.
     await node?.stop();
-    await http?.stop();
+    http?.stop();
     if (hasLeftSet) giveUpData(fileSystem, directory);
     lock.release();
     log.info({}, "stopped");

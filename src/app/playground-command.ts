@@ -171,7 +171,7 @@ class Run {
   #stop(): void {
     if (this.#playground.isStopping) return;
     this.#say("stopping");
-    void this.#page?.stop();
+    this.#page?.stop();
     this.#playground.stop().then(
       () => this.#ended.resolve(EXIT_STOPPED),
       (error: unknown) => this.#ended.reject(error),

@@ -15,11 +15,10 @@ import { AssertionError } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
 import type { TlsCredentials } from "../base/tls-credentials.ts";
-import { RenewedListener } from "../base/tls-listening.ts";
 import { CLUSTER_LOST } from "../cluster/current-topology.ts";
 import type { Config } from "../config/config.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
-import { listenOnAll, type TcpPlace } from "../server/network.ts";
+import { HTTP_RESERVED, httpConnectionsMax } from "../server/admission.ts";
 import type { Server } from "../server/server.ts";
 import {
   FOREIGN_HOST,
@@ -34,16 +33,20 @@ import type { ConsoleRoutes } from "./console/call.ts";
 import { watchCluster } from "./console/overview.ts";
 import { whyConsoleIsOff } from "./console/switch.ts";
 import type { WebConsole } from "./console/web-console.ts";
-import { KEY_ROUTES, whyAmbiguous } from "./key-paths.ts";
 import { decodeKey, serveKv } from "./kv-interface.ts";
 import { LOADING_TEXT, Metrics } from "./metrics.ts";
+import { GUARD_HEADERS, refuseOtherSite } from "./other-sites.ts";
 import { whyNotReady } from "./readiness.ts";
 import { errorResponse, STOPPING, textResponse } from "./text-response.ts";
+import type { Caller } from "./wire/http-connection.ts";
+import { HttpListener } from "./wire/http-listener.ts";
 
 export interface HttpPortOptions {
   readonly config: Config;
   readonly clock: Clock;
   readonly logger: Logger;
+  /** The limit of the process. Undefined: there is none. */
+  readonly openFilesMax?: number;
   /** Needed for `http-tls yes`. */
   readonly tls?: TlsCredentials | undefined;
   /** Further routes of the console, which only the playground has. */
@@ -52,15 +55,6 @@ export interface HttpPortOptions {
   onFatal(error: Error): void;
 }
 
-interface Caller {
-  readonly address: string;
-  readonly port: number;
-}
-
-/** A connection without traffic is closed after this time. A forwarded command takes less. */
-const IDLE_SECONDS = 60;
-/** In effect no limit: the length of a body is checked by its Content-Length before it is read. */
-const BODY_BYTES_MAX = 2 ** 40;
 const DRAIN_MS_MAX = 5000;
 const DRAIN_POLL_MS = 5;
 const KV_PREFIX = "/kv/";
@@ -68,11 +62,6 @@ const CONSOLE_PREFIX = "/console/";
 const PAGES: ReadonlySet<string> = new Set(["/", "/metrics", "/cluster"]);
 const LOADING = "LOADING dkv is loading the dataset in memory";
 const INDEX = `/metrics   /cluster   /kv/<key>   /livez   /readyz`;
-
-/** Returns the path of a URL. The runtime gives absolute URLs, except for HTTP/1.0 requests without a host. */
-function pathOf(url: string): string {
-  return url.startsWith("/") ? url : url.slice(url.indexOf("/", "https://".length));
-}
 
 /** Returns true for a path that leads a browser to the console. Other programs get the index for `/`. */
 function leadsToConsole(path: string, { method, headers }: Request): boolean {
@@ -84,7 +73,7 @@ function leadsToConsole(path: string, { method, headers }: Request): boolean {
 
 export class HttpPort {
   readonly #options: HttpPortOptions;
-  readonly #listeners: readonly (Bun.Server<undefined> | RenewedListener)[];
+  readonly #listener: HttpListener;
   readonly #metrics: Metrics;
   readonly #whyNoConsole: string | undefined;
   #server: Server | undefined = undefined;
@@ -102,23 +91,31 @@ export class HttpPort {
     const port = config.get("http-port");
     const own = config.get("http-bind");
     const bind = own.length === 0 ? config.get("bind") : own;
-    this.#listeners = listenOnAll({ bind, port, directives: "http-port and http-bind" }, (place) =>
-      config.get("http-tls")
-        ? new RenewedListener({ credentials: tls!, clock, logger }, () =>
-            this.#listenOn({ ...place, tls: tls!.forListening("no") }),
-          )
-        : this.#listenOn(place),
-    );
+    this.#listener = new HttpListener({
+      bind,
+      port,
+      credentials: config.get("http-tls") ? tls : undefined,
+      clock,
+      logger,
+      routes: {
+        headers: GUARD_HEADERS,
+        answer: (path, request, caller) =>
+          refuseOtherSite(request) ?? this.#answer(path, request, caller),
+        onError: (error) => this.#onError(error),
+      },
+      hasRoom: (count) => this.#hasRoom(count),
+    });
   }
 
   get port(): number {
-    return this.#listeners[0]!.port!;
+    return this.#listener.port;
   }
 
   /** Starts to answer requests about the node, once it has recovered. */
   serve(server: Server): void {
     if (this.#whyNoConsole === undefined) watchCluster(server.context, this.#server?.context);
     this.#server = server;
+    server.admission.httpPort = this.#listener;
   }
 
   /** Refuses new requests, and waits up to DRAIN_MS_MAX until those that run have finished. */
@@ -131,37 +128,24 @@ export class HttpPort {
   }
 
   /** Ends all connections. */
-  async stop(): Promise<void> {
+  stop(): void {
     this.#isStopping = true;
-    await Promise.all(this.#listeners.map((listener) => listener.stop(true)));
+    this.#listener.stop();
   }
 
-  #listenOn(place: TcpPlace & { tls?: Bun.TLSOptions }): Bun.Server<undefined> {
-    const answer = (request: Request, listener: Bun.Server<undefined>) => {
-      const remote = listener.requestIP(request);
-      return this.#answer(request, { address: remote?.address ?? "", port: remote?.port ?? 0 });
-    };
-    return Bun.serve({
-      ...place,
-      idleTimeout: IDLE_SECONDS,
-      maxRequestBodySize: BODY_BYTES_MAX,
-      development: false,
-      // Otherwise a second server could listen on the same port, and get some of the requests.
-      reusePort: false,
-      routes: Object.fromEntries(KEY_ROUTES.map((route) => [route, answer])),
-      fetch: answer,
-      error: (error) => this.#failed(error),
-    });
+  #hasRoom(count: number): boolean {
+    const { config, openFilesMax = Number.POSITIVE_INFINITY } = this.#options;
+    if (count < HTTP_RESERVED) return true;
+    const hasFile = this.#server?.admission.hasFile ?? true;
+    return hasFile && count < httpConnectionsMax(openFilesMax, config);
   }
 
-  #failed(error: Error): Response {
+  #onError(error: Error): void {
     if (error instanceof AssertionError) this.#options.onFatal(error);
     this.#options.logger.warn({ error }, "an HTTP request failed");
-    return textResponse(500, "ERR internal error");
   }
 
-  #answer(request: Request, caller: Caller): Response | Promise<Response> {
-    const path = pathOf(request.url);
+  #answer(path: string, request: Request, caller: Caller): Response | Promise<Response> {
     const probe = this.#probe(path);
     if (probe !== undefined) return probe;
     if (path.startsWith(CONSOLE_PREFIX)) return this.#serveConsole(path, request, caller);
@@ -170,7 +154,7 @@ export class HttpPort {
       return textResponse(302, CONSOLE_PREFIX, { location: "console/", vary: "accept" });
     const server = this.#server;
     const waiting = this.#waitForUsers();
-    if (waiting !== undefined) return waiting.then(() => this.#answer(request, caller));
+    if (waiting !== undefined) return waiting.then(() => this.#answer(path, request, caller));
     const user =
       server === undefined
         ? (refuseWhileLoading(this.#options.config, request.headers, caller.address) ?? NO_USER)
@@ -260,8 +244,6 @@ export class HttpPort {
     if (isForeign(users, request.headers)) return textResponse(403, FOREIGN_HOST);
     if (encodedKey.includes("?"))
       return textResponse(400, "ERR the URL has a query: write ? in a key as %3F");
-    const ambiguity = whyAmbiguous(request, encodedKey);
-    if (ambiguity !== undefined) return textResponse(400, ambiguity);
     const key = decodeKey(encodedKey);
     if (key === undefined)
       return textResponse(400, "ERR the percent-encoding of the key is not valid: write % as %25");

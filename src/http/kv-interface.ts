@@ -137,8 +137,7 @@ class LongValue {
   ) {
     this.#client = client;
     this.#replies = replies;
-    // There is no Content-Length: the runtime sends every stream with chunked encoding.
-    this.#headers = headers;
+    this.#headers = { ...headers, "content-length": `${length}` };
     this.#left = length;
   }
 
@@ -196,20 +195,13 @@ function setOptions(headers: Headers): string[] | Response {
   return options;
 }
 
-/** Returns the length of the body by its header, or undefined if there is no valid one. */
-function declaredLength({ headers, body }: Request): number | undefined {
-  const text = headers.get("content-length");
-  if (text !== null) return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
-  return body === null ? 0 : undefined;
-}
-
 async function put({ request, client, key, valueBytesMax }: KvRequest): Promise<Response> {
   if (request.headers.has("content-range"))
     return textResponse(400, "ERR Content-Range is not supported: send the whole value");
   const options = setOptions(request.headers);
   if (options instanceof Response) return options;
-  const length = declaredLength(request);
-  if (length === undefined) return textResponse(411, LENGTH_MISSING);
+  if (request.headers.has("transfer-encoding")) return textResponse(411, LENGTH_MISSING);
+  const length = Number(request.headers.get("content-length"));
   if (length > valueBytesMax) {
     const reason = `ERR the value is longer than ${valueBytesMax} bytes`;
     return textResponse(413, reason, { connection: "close" });

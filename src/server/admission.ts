@@ -1,6 +1,7 @@
 /**
  * Decides whether a client may connect. In protected mode, clients on other machines may not. The number of clients is limited
  * by `maxclients` and by the open files that the system allows: without a file for it, a connection cannot even be refused.
+ * The Sentinel port and the HTTP port take their files from the clients'.
  */
 import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
@@ -21,6 +22,10 @@ const PEER_SHARE = 0.1;
 /** Links to and from a node of another set: for commands, and for a move. */
 const FILES_PER_NODE = 4;
 const TABLE_FILES_MAX = 16_384;
+/** Connections that the HTTP port may always have, so that probes reach a full server. Their files are the server's own. */
+export const HTTP_RESERVED = 16;
+/** Connections to the HTTP port beyond `maxclients`. That limits only the requests that run commands. */
+const HTTP_SPARE = 1024;
 const UNCONFIRMED_REPLY = Buffer.from(`-${UNCONFIRMED}\r\n`);
 export const MAX_CLIENTS_REPLY: Buffer = Buffer.from("-ERR max number of clients reached\r\n");
 
@@ -42,6 +47,13 @@ export const backupFilesMax = (openFilesMax: number, config: Config): number =>
     ? openFilesMax
     : Math.floor(ownFiles(openFilesMax, config) * BACKUP_SHARE);
 
+/** Number of connections that the HTTP port may have. It leaves half of the clients' files to the other ports. */
+export const httpConnectionsMax = (openFilesMax: number, config: Config): number =>
+  Math.min(
+    config.get("maxclients") + HTTP_SPARE,
+    Math.floor((openFilesMax - ownFiles(openFilesMax, config)) / 2),
+  );
+
 export interface AdmissionOptions {
   readonly config: Config;
   readonly host: Host;
@@ -54,9 +66,11 @@ export interface AdmissionOptions {
 }
 
 export class ConnectionAdmission {
+  /** That port listens before the server exists, so it counts its connections itself. */
+  httpPort: { readonly connectionCount: number } | undefined = undefined;
   readonly #options: AdmissionOptions;
   readonly #ownFiles: number;
-  /** Files for clients that the connections of another port have taken. */
+  /** Files for clients that the connections of the Sentinel port have taken. */
   #takenFiles = 0;
   /** Connections to `tls-port` that are not clients yet. */
   #handshakes = 0;
@@ -89,9 +103,14 @@ export class ConnectionAdmission {
     return this.#options.clients.count + this.#handshakes;
   }
 
+  /** Whether one of the files for clients is left. */
+  get hasFile(): boolean {
+    const httpFiles = Math.max(0, (this.httpPort?.connectionCount ?? 0) - HTTP_RESERVED);
+    return this.#count + this.#takenFiles + httpFiles < this.#clientsMax;
+  }
+
   get #isFull(): boolean {
-    const wanted = this.#options.config.get("maxclients");
-    return this.#count >= Math.min(wanted, this.#clientsMax - this.#takenFiles);
+    return this.#count >= this.#options.config.get("maxclients") || !this.hasFile;
   }
 
   /** Counts a connection as a client during its TLS handshake. Returns false if there is no room. */
@@ -107,7 +126,7 @@ export class ConnectionAdmission {
 
   /** Takes one of the files for clients, for a connection to another port. Returns false if none is left. */
   takeFile(): boolean {
-    const isLeft = this.#count + this.#takenFiles < this.#clientsMax;
+    const isLeft = this.hasFile;
     if (isLeft) this.#takenFiles++;
     return isLeft;
   }

@@ -89,7 +89,7 @@ describe("the page", () => {
       ]);
       expect((await new ConsoleCalls(http.port).post("session")).status).toBe(404);
     } finally {
-      await http.stop();
+      http.stop();
     }
   });
 });

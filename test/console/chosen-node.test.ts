@@ -29,7 +29,7 @@ describe.each(["sharded", "plain"] as const)(
       http.serve(own().server);
     });
     afterAll(async () => {
-      await http.stop();
+      http.stop();
       await cluster.stop();
     });
 

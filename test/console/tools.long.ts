@@ -101,7 +101,7 @@ test.skipIf(!HAS_CHROMIUM)("the page says that its node recovers, loads and stop
     await screenshot(page, "stopping");
     await page.close();
   } finally {
-    await http.stop();
+    http.stop();
     await cluster.stop();
   }
 });

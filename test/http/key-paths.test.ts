@@ -1,4 +1,4 @@
-/** A request for a value is refused, or it means the key that its path spells. */
+/** A request for a value means the key that its path spells. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { HttpServer } from "./http-server.ts";
 
@@ -18,24 +18,11 @@ function send(method: string, path: string, host = "Host: localhost\r\n"): Promi
 }
 
 test.each([
-  ["a\\b", "%5C"],
-  ["a%5Cb\\c", "%5C"],
-  ["a/b\\c/", "%5C"],
-  ["a\\b//c", "%5C"],
-  [`${"a/".repeat(31)}b\\c/d`, "%5C"],
-  ["caf\xe9", "not UTF-8"],
-  ["a//\xff\xfe", "not UTF-8"],
-])("the path %j is refused, and changes nothing", async (path, advice) => {
-  await server.ask("FLUSHALL");
-  for (const method of advice === "%5C" ? ["PUT", "GET", "DELETE"] : ["PUT", "DELETE"]) {
-    const answer = await send(method, path);
-    expect(answer).toStartWith("HTTP/1.1 400");
-    expect(answer).toContain(advice);
-  }
-  expect(await server.ask("DBSIZE")).toBe(0);
-});
-
-test.each([
+  ["a\\b//c\\d", "a\\b//c\\d"],
+  ["caf\xe9", "caf\xe9"],
+  ["a#b", "a#b"],
+  ["%EF%BF%BD", "\xef\xbf\xbd"],
+  ["a/../b", "b"],
   ["a%5Cb/c%5cd", "a\\b/c\\d"],
   ["a%255Cb", "a%5Cb"],
   ["caf\xc3\xa9", "caf\xc3\xa9"],
@@ -54,8 +41,7 @@ test("a key with U+FFFD is read in the spelling of encodeURIComponent", async ()
   expect(await send("GET", encodeURIComponent("\uFFFD"))).toEndWith("old");
 });
 
-test("without a Host the runtime keeps a backslash, but not a byte that is not UTF-8", async () => {
+test("a request without a Host keeps a backslash, too", async () => {
   expect(await send("PUT", "old\\client", "")).toContain(" 204 ");
   expect(await server.ask("GET", "old\\client")).toBe("x");
-  expect(await send("PUT", "caf\xe9", "")).toContain(" 400 ");
 });

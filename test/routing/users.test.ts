@@ -237,7 +237,7 @@ describe.each([...KINDS])("links: %s", (kind) => {
       const paths = [value, "/metrics", "/cluster", "/readyz", "/livez"];
       expect(await Promise.all(paths.map(statusOf))).toEqual([503, 503, 503, 503, 200]);
     } finally {
-      await http.stop();
+      http.stop();
     }
   });
 

@@ -38,8 +38,7 @@ export interface ConsoleGate {
 /** Returns the response for a request that the console's own page cannot have made. */
 function refuseCall({ method, headers }: Request): Response | undefined {
   if (method !== "POST") return textResponse(405, "ERR use POST", { allow: "POST" });
-  const site = headers.get("sec-fetch-site") ?? "same-origin";
-  if (headers.has("x-dkv-console") && site === "same-origin") return undefined;
+  if (headers.has("x-dkv-console")) return undefined;
   return textResponse(403, "DENIED only the console's own page may call this: open /console/");
 }
 
@@ -92,7 +91,7 @@ function longResponse(json: Buffer, share: CallShare, signal: AbortSignal): Resp
     },
     cancel: share.end,
   });
-  return new Response(body, { headers: JSON_TYPE });
+  return new Response(body, { headers: { ...JSON_TYPE, "content-length": `${json.length}` } });
 }
 
 function callOf(caller: ConsoleCaller, body: unknown, hasDemo: boolean): ConsoleCall {

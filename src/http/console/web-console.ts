@@ -13,22 +13,6 @@ import type { ConsoleRoutes } from "./call.ts";
 import { PageFiles } from "./page-files.ts";
 
 const API_PREFIX = "api/";
-const POLICY = [
-  "default-src 'none'",
-  ...["script", "style", "img", "connect"].map((kind) => `${kind}-src 'self'`),
-  "base-uri 'none'",
-  "form-action 'none'",
-  "frame-ancestors 'none'",
-  "require-trusted-types-for 'script'",
-];
-const HEADERS = {
-  "content-security-policy": POLICY.join("; "),
-  "x-frame-options": "DENY",
-  "x-content-type-options": "nosniff",
-  "cross-origin-resource-policy": "same-origin",
-  "referrer-policy": "no-referrer",
-  "cache-control": "no-store",
-};
 
 interface WebConsoleParts {
   readonly logger: Logger;
@@ -48,8 +32,6 @@ export class WebConsole {
   /** `path` is the part after /console/, without a query. */
   async answer(path: string, request: Request, gate: ConsoleGate): Promise<Response> {
     const response = gate.refuseStranger() ?? (await this.#route(path, request, gate));
-    for (const [name, value] of Object.entries(HEADERS))
-      if (!response.headers.has(name)) response.headers.set(name, value);
     // The browser would ask for a password itself, and keep it.
     response.headers.delete("www-authenticate");
     return response;

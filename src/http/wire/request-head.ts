@@ -1,0 +1,58 @@
+/**
+ * Reads the head of a request of HTTP/1.0 or 1.1 (RFC 9112). A head that a proxy might read in another way is refused: a bare LF,
+ * a folded line, a space before a colon, two lengths.
+ *
+ * The path is resolved as a browser would, but keeps every byte: `/../` is resolved, while `\`, `#` and bytes beyond ASCII are
+ * percent-encoded.
+ */
+import { textResponse } from "../text-response.ts";
+
+export interface RequestHead {
+  readonly method: string;
+  /** Path and query. */
+  readonly target: string;
+  readonly headers: Headers;
+  /** Undefined for a body in chunks. No route reads such a body, and the connection ends after the answer. */
+  readonly bodyBytes: number | undefined;
+  readonly isLast: boolean;
+  readonly expectsContinue: boolean;
+}
+
+const REQUEST_LINE = /^([A-Z-]+) (https?:\/\/[!-.0-~]*)?(\/[!-~\x80-\xff]*)? HTTP\/1\.([01])$/;
+const FIELD = /^([\w!#$%&'*+.^`|~-]+):([\t -~\x80-\xff]*)$/;
+const CHANGED_BY_URL = /[\\#\x80-\xff]/g;
+/** The runtime's Request would take an unknown method for GET. */
+const METHODS = new Set(["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE"]);
+
+const percentEncode = (character: string): string =>
+  `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
+
+/** Returns the head, or the response that refuses it. `text` has one character per byte, and ends before the empty line. */
+export function parseHead(text: string): RequestHead | Response {
+  const [first, ...fields] = text.split("\r\n");
+  const [, method, origin, path, minor] = REQUEST_LINE.exec(first!) ?? [];
+  if (method === undefined || (origin ?? path) === undefined)
+    return textResponse(400, "ERR this is no request of HTTP/1.1: check the port and the URL");
+  if (!METHODS.has(method)) return textResponse(501, "ERR no such method: use GET, PUT or DELETE");
+  const headers = new Headers();
+  for (const field of fields) {
+    const [, name, value] = FIELD.exec(field) ?? [];
+    if (name === undefined)
+      return textResponse(400, "ERR a header is not valid: write each as one line, Name: value");
+    headers.append(name, value!);
+  }
+  const isOld = minor === "0";
+  if (!isOld && !headers.has("host")) return textResponse(400, "ERR the request needs a Host");
+  const length = headers.get("content-length");
+  const isChunked = headers.has("transfer-encoding");
+  if (length !== null && (isChunked || !/^\d{1,15}$/.test(length)))
+    return textResponse(400, "ERR give one Content-Length in digits, and no Transfer-Encoding");
+  return {
+    method,
+    target: (path ?? "/").replace(CHANGED_BY_URL, percentEncode),
+    headers,
+    bodyBytes: isChunked ? undefined : Number(length),
+    isLast: isOld || isChunked || /\bclose\b/i.test(headers.get("connection") ?? ""),
+    expectsContinue: !isOld && headers.get("expect")?.toLowerCase() === "100-continue",
+  };
+}
