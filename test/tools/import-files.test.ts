@@ -143,6 +143,22 @@ test("keys that exist stop an import; --replace replaces those of the same name"
   expect(await served()).toBe("a=new own=1");
 });
 
+test("--keep-existing adds the keys that are missing, of any size, and changes no other", async () => {
+  const own = ["1", "list3", "zset100"];
+  await ask("MSET", ...own.flatMap((key) => [key, "own"]));
+  expect(await startImport(SAVED, ["--keep-existing"]).ended).toStartWith("0 Imported 30 keys");
+  expect(await ask("MGET", ...own)).toEqual(["own", "own", "own"]);
+  for (const key of own) expect(await ask("PTTL", key)).toBe(-1);
+  expect(await ask("DBSIZE")).toBe(30);
+  await ask("DEL", ...own);
+  expect(await startImport(SAVED, ["--keep-existing"]).ended).toStartWith("0 ");
+  expect(await contentsOf(client)).toEqual(saved);
+  expect(await startImport(SAVED, ["--keep-existing", "--replace"]).ended).toStartWith("2 ");
+  expect(await startImport(`redis://127.0.0.1:${dkv.port}`, ["--keep-existing"]).ended).toContain(
+    "is for an RDB file",
+  );
+});
+
 test("a dry run lists all obstacles; an import meets them before its first write", async () => {
   const long = keyOf(1, "long", length(1), string("x".repeat(1_100_000)));
   const items = [text("a"), keyOf(7, "m", MODULE), keyOf(28, "r", ARRAY), long];

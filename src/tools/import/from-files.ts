@@ -190,7 +190,8 @@ async function writeAll(
   } catch (cause) {
     await target.abandon();
     if (!(cause instanceof ToolError)) throw cause;
-    const again = request.counts.commands > 0 ? "empty it with FLUSHALL" : "add --replace";
+    const option = request.keepsExisting === true ? "keep --keep-existing" : "add --replace";
+    const again = request.counts.commands > 0 ? "empty it with FLUSHALL" : option;
     const hint = `${cause.hint} The target has a part of the data: ${again} for the next attempt.`;
     throw new ToolError(cause.message, { hint: hint.trim(), exitCode: EXIT_FAILED, cause });
   }

@@ -2,7 +2,7 @@
 
 import { tmpdir } from "node:os";
 import { resolve } from "node:path";
-import { Command, InvalidArgumentError } from "commander";
+import { Command, InvalidArgumentError, Option } from "commander";
 import { Glob } from "../../base/glob.ts";
 import { OBSTACLE_KINDS } from "../../base/obstacle-kinds.ts";
 import {
@@ -45,6 +45,7 @@ interface ImportFlags extends ConnectionFlags, SourceFlags {
   readonly scan?: boolean;
   readonly rate?: number;
   readonly replace?: boolean;
+  readonly keepExisting?: boolean;
   readonly aofLoadTruncated: boolean;
   readonly match?: string;
   readonly skip?: readonly ObstacleKind[];
@@ -79,6 +80,7 @@ Examples:
   ${command} import dump.rdb -p 7000 --dry-run
   ${command} import /var/lib/redis/appendonlydir -p 7000
   ${command} import dump.rdb -p 7000 --match 'user:*' --replace --skip modules
+  ${command} import lost.rdb -p 7000 --keep-existing
   DKV_SOURCE_AUTH=secret ${command} import redis://10.0.0.5:6379 -p 7000 --follow
   ${command} import rediss://managed.example.com:6380 -p 7000 --scan --follow
   ${command} import --end -p 7000`;
@@ -112,6 +114,12 @@ export function importCommand(
     )
     .option("--match <pattern>", "import only the keys that match, as in SCAN")
     .option("--replace", "import although the target has keys; those of the same name are replaced")
+    .addOption(
+      new Option(
+        "--keep-existing",
+        "import an RDB file although the target has keys; those of the same name stay as they are",
+      ).conflicts("replace"),
+    )
     .option("--no-aof-load-truncated", "refuse an AOF that ends within a command or transaction")
     .option("--skip <kinds>", `leave out: ${OBSTACLE_KINDS.join(", ")}`, skippedKinds);
   addSourceOptions(addConnectionOptions(command));
@@ -149,6 +157,10 @@ function chooseWay(
     }
     return (request) => importFiles(source, flags.aofLoadTruncated, request);
   }
+  if (flags.keepExisting === true)
+    throw new ToolError("--keep-existing is for an RDB file, not for a running server", {
+      hint: "Fetch a file with redis-cli --rdb, and import that.",
+    });
   const server = sourceServer(source, flags, environment);
   if (flags.scan === true)
     return (request) =>
@@ -197,7 +209,8 @@ async function runImport(
     connection: clientOptions(flags, environment),
     isDryRun,
     isFollowing: flags.follow === true,
-    isReplacing: flags.replace === true,
+    isReplacing: flags.replace === true || flags.keepExisting === true,
+    keepsExisting: flags.keepExisting === true,
     match: (flags.match ?? "*") === "*" ? undefined : new Glob(Buffer.from(flags.match!)),
     obstacles: new Obstacles(flags.skip ?? [], { isListing: isDryRun }),
     counts: new ImportCounts(),

@@ -15,6 +15,8 @@ export interface ImportRequest {
   readonly isFollowing: boolean;
   /** The target may have keys; a key of the source replaces one with its name. Otherwise the target has to be empty. */
   readonly isReplacing: boolean;
+  /** With `isReplacing`, for files: a key of the target stays, and that of the source is left out. */
+  readonly keepsExisting?: boolean;
   /** Selects the keys to import; undefined: all. */
   readonly match: Glob | undefined;
   readonly obstacles: Obstacles;

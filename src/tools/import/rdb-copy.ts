@@ -5,6 +5,8 @@
  *     a string              SET
  *     a small collection    RESTORE
  *     a large one           its parts to a temporary key of the same slot, then RENAME: no client sees a part of it
+ *
+ * If the target's keys are to stay, these are SET NX, a script around RESTORE, and RENAMENX.
  */
 
 import { countText } from "../../base/figures.ts";
@@ -41,6 +43,11 @@ export interface RdbCopyPlan {
 /** RESTORE writes each page once, while parts write most pages many times. A payload is in memory whole, here and at the target. */
 const PAYLOAD_BYTES_MAX = 64 << 20;
 const PAYLOAD_SHARE = 0.25;
+/** RESTORE alone answers an existing key with an error, which would stop the import. */
+const RESTORE_IF_MISSING =
+  "if redis.call('EXISTS', KEYS[1]) == 0 then redis.call('RESTORE', KEYS[1], ARGV[1], ARGV[2], 'ABSTTL') end";
+/** A script copies its arguments, and other clients wait for it. */
+const SCRIPT_PAYLOAD_BYTES_MAX = 256 << 10;
 /** Each page of a collection repeats its key, and a longer key limits the number of pages. */
 const FREE_KEY_BYTES_MAX = 2048;
 /** A key's length times the bytes of its short elements that fit those pages, about. */
@@ -128,7 +135,8 @@ export class RdbCopy {
   }
 
   get #payloadBytesMax(): number {
-    return Math.min(PAYLOAD_BYTES_MAX, this.#plan.facts.valueBytesMax * PAYLOAD_SHARE);
+    const bytesMax = this.#request.keepsExisting ? SCRIPT_PAYLOAD_BYTES_MAX : PAYLOAD_BYTES_MAX;
+    return Math.min(bytesMax, this.#plan.facts.valueBytesMax * PAYLOAD_SHARE);
   }
 
   #hasExpired({ expiresAtMs }: RdbKey): boolean {
@@ -203,6 +211,8 @@ export class RdbCopy {
     const { notes } = this.#request.counts;
     // The summary counts the keys itself.
     for (const line of report.lines()) if (!line.startsWith("keys:")) notes.add(line);
+    if (this.#request.keepsExisting === true)
+      notes.add("The count includes the keys that the target had already, and has kept.");
     if (version > RDB_VERSION && this.#plan.facts.isRedis70)
       notes.add(`note: ${NEWER_SOURCE_HINT}`);
   }
@@ -210,21 +220,24 @@ export class RdbCopy {
   /** Returns false if the value is too large for one command. */
   #writeWhole(sink: CommandSink, rdb: RdbFile, item: RdbKey): boolean {
     const { database, key, expiresAtMs } = item;
+    const { keepsExisting = false } = this.#request;
     if (item.type === "string") {
       const { text } = rdb.value() as { text: Buffer };
       const expiry = expiresAtMs === 0 ? [] : ["PXAT", `${expiresAtMs}`];
-      sink.write(database, ["SET", key, text, ...expiry]);
+      sink.write(database, ["SET", key, text, ...expiry, ...(keepsExisting ? ["NX"] : [])]);
       return true;
     }
     const payload = rdb.payload(this.#payloadBytesMax);
     if (payload === undefined) return false;
-    sink.write(database, ["RESTORE", key, `${expiresAtMs}`, payload, "REPLACE", "ABSTTL"]);
+    const rest = [key, `${expiresAtMs}`, payload];
+    if (keepsExisting) sink.write(database, ["EVAL", RESTORE_IF_MISSING, "1", ...rest]);
+    else sink.write(database, ["RESTORE", ...rest, "REPLACE", "ABSTTL"]);
     return true;
   }
 
   async #writeParts(sink: CommandSink, rdb: RdbFile, item: RdbKey, pass: ImportPass) {
     const { database, key, expiresAtMs } = item;
-    const { temporaryKeys } = this.#request;
+    const { temporaryKeys, keepsExisting = false } = this.#request;
     const temporary = { database, key: temporaryKey(key, this.#plan.facts.slotHash) };
     temporaryKeys.add(temporary);
     // An import that was killed may have left it.
@@ -235,7 +248,8 @@ export class RdbCopy {
       if (pass.isDue()) await pass.turn(rdb.offset);
     }
     if (expiresAtMs !== 0) sink.write(database, ["PEXPIREAT", temporary.key, `${expiresAtMs}`]);
-    sink.write(database, ["RENAME", temporary.key, key]);
+    sink.write(database, [keepsExisting ? "RENAMENX" : "RENAME", temporary.key, key]);
+    if (keepsExisting) sink.write(database, ["DEL", temporary.key]);
     await sink.flush();
     temporaryKeys.delete(temporary);
   }

@@ -63,7 +63,8 @@ export function stopImport(request: ImportRequest, problem: string, hint: string
 export function refuseKeys(request: ImportRequest, { keyCount }: TargetFacts): void {
   if (keyCount === 0 || request.isReplacing) return;
   const problem = `the target is not empty (keys: ${countText(keyCount)})`;
-  const hint = "Empty it with FLUSHALL; or add --replace, which replaces keys of the same name.";
+  const hint =
+    "Empty it with FLUSHALL; or add --replace, which replaces keys of the same name. For a file, --keep-existing keeps them.";
   stopImport(request, problem, hint);
 }
 
