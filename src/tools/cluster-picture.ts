@@ -117,9 +117,10 @@ export class ClusterCamera implements ClusterView {
     const clusterInfo = infoFields(info);
     // The guide may be the only node that can be reached from here. Older nodes show no mode, and INFO may be refused.
     const isPlain = (await ask(["INFO", "dkv"])).includes("cluster_mode:plain");
-    const layout = await askLayout(ask);
+    const answer = await askLayout(ask);
+    const layout = typeof answer === "string" ? undefined : answer;
     const epochs = epochsOf(nodesText);
-    const sets = await Promise.all(shards.map((shard) => this.#set(shard, epochs)));
+    const sets = await Promise.all(shards.map((shard) => this.#set(shard, epochs, layout)));
     const slotsServed = sets.filter(isServed).reduce((sum, set) => sum + slotCount(set.slots), 0);
     return {
       isOk: slotsServed === SLOT_COUNT && clusterInfo.get("cluster_state") === "ok",
@@ -127,7 +128,7 @@ export class ClusterCamera implements ClusterView {
       epoch: Number(clusterInfo.get("cluster_current_epoch")),
       slotsServed,
       sets: sets.toSorted((a, b) => firstSlot(a) - firstSlot(b)),
-      layout: typeof layout === "string" ? undefined : layout,
+      layout,
     };
   }
 
@@ -153,7 +154,11 @@ export class ClusterCamera implements ClusterView {
     return other;
   }
 
-  async #set(shard: ReplyValue, epochs: ReadonlyMap<string, number>): Promise<SetPicture> {
+  async #set(
+    shard: ReplyValue,
+    epochs: ReadonlyMap<string, number>,
+    layout: ReportedLayout | undefined,
+  ): Promise<SetPicture> {
     const fields = mapOf(shard);
     const described = (fields.get("nodes") as readonly ReplyValue[]).map(mapOf);
     const infos = await Promise.all(described.map((node) => this.#infoOf(node)));
@@ -175,7 +180,11 @@ export class ClusterCamera implements ClusterView {
         info: infos[at]!,
       };
     });
-    const id = infos.map((info) => info.get("cluster_set_id")).find((each) => each) ?? "";
+    // The id of a set whose nodes are all gone is needed to give it up.
+    const listed = layout?.sets.find(({ members }) =>
+      members.some(({ nodeId }) => nodes.some(({ id }) => id === nodeId)),
+    );
+    const id = infos.map((info) => info.get("cluster_set_id")).find(Boolean) ?? listed?.id ?? "";
     const epoch = epochs.get(nodes[0]?.id ?? "") ?? 0;
     const isDraining = infos.some((info) => info.get("cluster_set_draining") === "1");
     return { id, epoch, slots: clientSpans(fields.get("slots")), isDraining, nodes };
