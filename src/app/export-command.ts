@@ -4,12 +4,8 @@
  *   0 the file is complete    1 the export has failed    2 wrong arguments
  */
 import * as path from "node:path";
-import { Command, Option } from "commander";
+import { Command, InvalidArgumentError, Option } from "commander";
 import { REPOSITORY_OBJECT } from "../backup/repository/keys.ts";
-import { SERVER_SET } from "../backup/repository/names.ts";
-import { choosePoint, type RestoreWish } from "../backup/restore/choose-point.ts";
-import { planCluster } from "../backup/restore/cluster-plan.ts";
-import { withCutStore } from "../backup/restore/cluster-slots.ts";
 import { MomentError, momentText } from "../backup/restore/moment-text.ts";
 import { DirectoryInUseError, keepUnused } from "../base/directory-lock.ts";
 import { CorruptionError, DiskError, StartupError } from "../base/errors.ts";
@@ -18,9 +14,12 @@ import type { File, FileSystem } from "../base/file-system.ts";
 import { MemoryGuard } from "../base/memory-guard.ts";
 import type { ProcessMemory } from "../base/process-memory.ts";
 import { isOtherThanFile, makeScratchDirectory, removeTree } from "../base/scratch-files.ts";
+import { SLOT_COUNT } from "../base/slot.ts";
+import { addSlots, parseRange, type SlotRange } from "../base/slot-ranges.ts";
 import { type DirectoryParts, directorySources } from "../export/directory-sources.ts";
 import { ExportError } from "../export/export-error.ts";
 import type { ExportSource } from "../export/export-source.ts";
+import { KeySelection, type SelectionWish } from "../export/key-selection.ts";
 import { type ExportSummary, exportRdb } from "../export/rdb-export.ts";
 import { REDIS_70, REDIS_74, VALKEY_9 } from "../rdb/rdb-dialects.ts";
 import { LaterFormatError } from "../store/directory/identity.ts";
@@ -30,15 +29,15 @@ import {
   addMomentOptions,
   BACKUP_ERRORS,
   garbageCollector,
-  type HeldBackup,
   type MomentEnvironment,
   type MomentFlags,
   TIMES_HELP,
   wishOf,
   withHeldBackup,
 } from "./backup-moment.ts";
-import { backupSources, type ExportedSet } from "./backup-sources.ts";
+import { backupSources } from "./backup-sources.ts";
 import { parseArguments } from "./command-arguments.ts";
+import { planExport } from "./export-plan.ts";
 
 const EXIT_DONE = 0;
 const EXIT_FAILED = 1;
@@ -48,6 +47,11 @@ const DIALECTS = { "redis-7.0": REDIS_70, "redis-7.4": REDIS_74, "valkey-9": VAL
 const EXPIRY_ADVICE = "Add --for redis-7.4, --for valkey-9 or --aof";
 const SYNC_EXPIRY_ADVICE =
   "Send CONFIG SET redis-compatibility 7.4, or run dkv export with --for valkey-9 or --aof";
+const PARTS_HELP = `
+A part of the data:
+  A key has to fit all of --set, --slots and --match. The file then has no libraries of functions. Only the sets of a backup that can have
+  such keys are restored: one for a pattern that begins with its {tag}. dkv import brings the file into a server or cluster that runs.
+`;
 
 export interface ExportEnvironment extends MomentEnvironment {
   readonly fileSystem: FileSystem;
@@ -63,7 +67,7 @@ export interface ExportEnvironment extends MomentEnvironment {
   readonly signal: AbortSignal;
 }
 
-interface ExportFlags extends MomentFlags {
+interface ExportFlags extends MomentFlags, SelectionWish {
   readonly for: keyof typeof DIALECTS;
   readonly aof: boolean;
   readonly functionsOnly: boolean;
@@ -79,6 +83,8 @@ interface ExportArguments extends ExportFlags {
   readonly repository: string | undefined;
   /** Undefined for the standard output. */
   readonly file: string | undefined;
+  /** Undefined for all data. */
+  readonly selection: KeySelection | undefined;
 }
 
 /** Runs the command with the arguments after its name. Returns the exit status. */
@@ -116,27 +122,6 @@ function adviceFor(error: unknown, command: string): string {
   return error instanceof CorruptionError ? `. ${command} check <dir> lists all damage` : "";
 }
 
-async function exportedSets(
-  { repository, history }: HeldBackup,
-  wish: RestoreWish,
-  note: (text: string) => void,
-): Promise<{ sets: ExportedSet[]; momentMs: number }> {
-  if (!history.isCluster) {
-    const point = await choosePoint(
-      repository,
-      { history: history.id, set: SERVER_SET },
-      wish,
-      note,
-    );
-    return { sets: [{ point }], momentMs: point.timeMs };
-  }
-  const { sets, momentMs } = await planCluster(repository, history.id, wish, note);
-  return {
-    sets: sets.map((set) => ({ point: set.point, settle: (place) => withCutStore(place, set) })),
-    momentMs,
-  };
-}
-
 class ExportRun {
   readonly #arguments: ExportArguments;
   readonly #environment: ExportEnvironment;
@@ -153,7 +138,7 @@ class ExportRun {
 
   async write(): Promise<ExportSummary> {
     const { fileSystem, clock } = this.#environment;
-    const { directories, repository, file, scratch } = this.#arguments;
+    const { directories, repository, file, scratch, selection } = this.#arguments;
     if (file !== undefined && isOtherThanFile(file))
       throw new ExportError(
         `${file} is not a regular file: name the file to write last, or - for the standard output`,
@@ -167,7 +152,8 @@ class ExportRun {
     };
     if (repository !== undefined) return await this.#writeBackup(repository, parts);
     for (const directory of directories) this.#cleanUps.push(keepUnused(directory));
-    return await this.#writeFile(await directorySources(directories, parts), clock.wallMs());
+    const sources = await directorySources(directories, parts, selection);
+    return await this.#writeFile(sources, clock.wallMs());
   }
 
   /** Keys are judged by the time of the backup's moment, so those that have expired since are in the file. */
@@ -183,7 +169,7 @@ class ExportRun {
     };
     const request = { address, flags, wish, note };
     return withHeldBackup(request, environment, async (backup) => {
-      const { sets, momentMs } = await exportedSets(backup, wish, note);
+      const { sets, momentMs } = await planExport(backup, wish, flags.selection, note);
       const sources = backupSources(backup.repository, sets, { ...parts, onRestoring });
       const summary = await this.#writeFile(sources, momentMs);
       note(
@@ -195,7 +181,7 @@ class ExportRun {
 
   async #writeFile(sources: readonly ExportSource[], nowMs: number): Promise<ExportSummary> {
     const { fileSystem } = this.#environment;
-    const { file, scratch, aof, functionsOnly, forSync } = this.#arguments;
+    const { file, scratch, aof, functionsOnly, forSync, selection } = this.#arguments;
     const beside = file === undefined ? undefined : path.dirname(file);
     const note = (text: string): void => this.#note(text);
     const output = file === undefined ? undefined : this.#createTemporary(beside);
@@ -204,6 +190,7 @@ class ExportRun {
       dialect: DIALECTS[this.#arguments.for],
       commandSpool: aof ? this.#createTemporary(scratch ?? beside) : undefined,
       isFunctionsOnly: functionsOnly,
+      selection,
       nowMs,
       expiryAdvice: forSync ? SYNC_EXPIRY_ADVICE : EXPIRY_ADVICE,
       note,
@@ -262,6 +249,24 @@ class ExportRun {
   }
 }
 
+function parseSets(text: string, before: readonly string[] = []): string[] {
+  const names = text.toLowerCase().split(/\s*,\s*/);
+  // `dkv restore --set` takes a number, which must not pass for an id.
+  if (names.every((name) => /^[0-9a-f]{4,40}$/.test(name))) return [...before, ...names];
+  throw new InvalidArgumentError("Give four or more digits that a set's id begins with.");
+}
+
+function parseSlots(text: string, before: readonly SlotRange[] = []): SlotRange[] {
+  const ranges = text
+    .trim()
+    .split(/[,\s]+/)
+    .map(parseRange);
+  if (ranges.every((range) => range !== undefined)) return addSlots(before, ranges);
+  throw new InvalidArgumentError(
+    `Give dkv's slots, from 0 to ${SLOT_COUNT - 1}, as dkv cluster slots shows them: 0-99,200.`,
+  );
+}
+
 function describeCommand(command: string): Command {
   const program = new Command(`${command} export`)
     .description(
@@ -292,19 +297,35 @@ function describeCommand(command: string): Command {
         .default(false)
         .conflicts("for"),
     )
-    .option("--functions-only", "write the libraries of functions, and no keys", false)
+    .addOption(
+      new Option("--functions-only", "write the libraries of functions, and no keys")
+        .default(false)
+        .conflicts(["set", "slots", "match"]),
+    )
+    .option(
+      "--set <ids>",
+      "only the keys of these replica sets: the beginnings of their ids, with commas, as dkv backup list shows them",
+      parseSets,
+    )
+    .option(
+      "--slots <ranges>",
+      `only the keys of these slots, from 0 to ${SLOT_COUNT - 1}: 0-99,200`,
+      parseSlots,
+    )
+    .option("--match <pattern>", "only the keys that match, as in SCAN")
     .option(
       "--scratch <dir>",
-      "the place for temporary files, about as large as the log, and for a backup as all data (default: beside the file, or the system's)",
+      "the place for temporary files, about as large as the log, and for a backup as the data of the sets that it reads (default: beside the file, or the system's)",
     );
   return addMomentOptions(program)
     .option("-q, --quiet", "print only notes and errors", false)
     .addOption(new Option("--for-sync").default(false).hideHelp())
     .addHelpText(
       "after",
-      `${TIMES_HELP}\nExit status: ${EXIT_DONE} the file is complete, ${EXIT_FAILED} the export has failed, ${EXIT_USAGE} wrong arguments.\n` +
+      `${PARTS_HELP}${TIMES_HELP}\nExit status: ${EXIT_DONE} the file is complete, ${EXIT_FAILED} the export has failed, ${EXIT_USAGE} wrong arguments.\n` +
         `\nExamples:\n  ${command} export /var/lib/dkv dump.rdb\n  ${command} export --for valkey-9 node1 node2 node3 dump.rdb\n` +
-        `  ${command} export /var/lib/dkv - | gzip > dump.rdb.gz\n  ${command} export s3://bucket/dkv --at 'yesterday 14:00' dump.rdb`,
+        `  ${command} export /var/lib/dkv - | gzip > dump.rdb.gz\n  ${command} export s3://bucket/dkv --at 'yesterday 14:00' dump.rdb\n` +
+        `  ${command} export s3://bucket/dkv --set 3f9a41c2 lost.rdb\n  ${command} export s3://bucket/dkv --match 'cart:*' --at -2h carts.rdb`,
     );
 }
 
@@ -328,7 +349,9 @@ function parse(argv: readonly string[], environment: ExportEnvironment): ExportA
   const flags = program.opts<ExportFlags>();
   const repository = program.args.slice(0, -1).find((each) => isRepository(each, environment));
   const problem = problemOf(flags, repository, program.args);
-  if (problem === undefined) return { ...flags, directories, repository, file };
+  const isPart = (flags.set ?? flags.slots ?? flags.match) !== undefined;
+  const selection = isPart ? new KeySelection(flags) : undefined;
+  if (problem === undefined) return { ...flags, directories, repository, file, selection };
   stderr.write(`error: ${problem}\n`);
   return EXIT_USAGE;
 }

@@ -12,6 +12,7 @@ import { refuseUnfinishedRestore } from "../store/directory/restore-marker.ts";
 import { openReadOnly } from "../store/open-read-only.ts";
 import { ExportError } from "./export-error.ts";
 import type { ExportSource } from "./export-source.ts";
+import type { KeySelection } from "./key-selection.ts";
 
 export interface DirectoryParts {
   readonly fileSystem: FileSystem;
@@ -71,13 +72,15 @@ async function newestOf(sources: readonly DirectorySource[]): Promise<DirectoryS
   return logs.sort((a, b) => b.epoch - a.epoch || b.lastIndex - a.lastIndex)[0]!.source;
 }
 
-/** Returns one source for a server by itself, or one for each replica set. REQUIRES: no server uses the directories. */
+/** Returns one source for a server by itself, or one for each selected replica set. REQUIRES: no server uses the directories. */
 export async function directorySources(
   directories: readonly string[],
   parts: DirectoryParts,
+  selection?: KeySelection,
 ): Promise<ExportSource[]> {
   const all = directories.map((directory) => sourceOf(directory, parts));
   const first = all[0]!;
+  const named = selection?.setsAmong([...new Set(all.flatMap(({ setId }) => setId || []))]);
   if (all.length === 1 && first.member === undefined) return all;
   const clusterId = first.member?.clusterId;
   const other = all.slice(1).find(({ member }) => !member || member.clusterId !== clusterId);
@@ -92,6 +95,7 @@ export async function directorySources(
     throw new ExportError("no directory has data of a replica set: name those of other nodes");
   const sources: ExportSource[] = [];
   for (const [setId, nodes] of sets) {
+    if (named?.includes(setId) === false) continue;
     const newest = await newestOf(nodes);
     sources.push(newest);
     const among =

@@ -32,6 +32,7 @@ import type { Store } from "../store/store.ts";
 import { ExpiryCommands } from "./expiry-commands.ts";
 import { describeKey, ExportError } from "./export-error.ts";
 import type { ExportSource } from "./export-source.ts";
+import type { KeySelection } from "./key-selection.ts";
 
 const PARTIAL_COPY =
   "the copy of REPLICAOF's master is loaded only in part: let the server finish it first";
@@ -50,6 +51,8 @@ export interface ExportOptions {
   readonly commandSpool: File | undefined;
   /** Whether keys are left out. */
   readonly isFunctionsOnly: boolean;
+  /** If given, libraries are left out, too: an import would put older ones in the place of a whole cluster's. */
+  readonly selection?: KeySelection | undefined;
   readonly nowMs: number;
   /** What to do about a field that expires, as a sentence. */
   readonly expiryAdvice: string;
@@ -83,6 +86,7 @@ class RdbExport {
   #crc: Crc64 | undefined = undefined;
   #bytes = 0;
   #keyCount = 0;
+  #unselectedCount = 0;
   #releasedCount = 0;
   #consumerCount = 0;
   #highestDatabase = 0;
@@ -108,7 +112,7 @@ class RdbExport {
   }
 
   async run(sources: readonly ExportSource[]): Promise<ExportSummary> {
-    const { dialect, nowMs } = this.#options;
+    const { dialect, nowMs, selection } = this.#options;
     const writer = this.#writer;
     writer.raw(Buffer.from(dialect.magic));
     writer.byte(Opcode.AUX);
@@ -121,7 +125,7 @@ class RdbExport {
       await this.#runSteps(opened, source, shareOfAll).finally(() => opened.close());
       doneBytes += source.bytes + 1;
     }
-    const codes = this.#libraries.flatMap(({ code }) => code ?? []);
+    const codes = selection === undefined ? this.#libraries.flatMap(({ code }) => code ?? []) : [];
     for (const code of codes) {
       writer.byte(Opcode.LIBRARY);
       writer.text(Buffer.from(code, "latin1"));
@@ -131,7 +135,8 @@ class RdbExport {
     await this.#write(checksumBytes(this.#crc!));
     for (const piece of this.#commands?.pieces() ?? []) await this.#write(piece);
     this.#noteChanges();
-    if (sources[0]?.setId !== undefined) this.#noteEmptySlots();
+    if (sources[0]?.setId !== undefined && selection?.wish.set === undefined)
+      this.#noteEmptySlots();
     return { keyCount: this.#keyCount, libraryCount: codes.length, bytes: this.#bytes };
   }
 
@@ -152,7 +157,8 @@ class RdbExport {
     if (store.feeds.sources.isLoading) throw new ExportError(PARTIAL_COPY);
     const steps = this.#storeSteps(store, source);
     const nowMs = Math.max(this.#options.nowMs, store.log.clockMs);
-    const [keysBefore, keysInStore] = [this.#keyCount, store.keyspace.approximateSize];
+    const countKeys = () => this.#keyCount + this.#unselectedCount;
+    const [keysBefore, keysInStore] = [countKeys(), store.keyspace.approximateSize];
     let step: JobStep;
     let isDone = false;
     const runSome = (): void => {
@@ -171,7 +177,7 @@ class RdbExport {
       await store.runUnit(runSome);
       opened.check();
       if (this.#outlet.isFull) await this.#writePiece();
-      const share = (this.#keyCount - keysBefore + this.#valueShare()) / (keysInStore || 1);
+      const share = (countKeys() - keysBefore + this.#valueShare()) / (keysInStore || 1);
       this.#options.onProgress(scale(Math.min(1, share)), this.#keyCount, opened.memoryBytes);
       await store.nextTurn();
     }
@@ -199,20 +205,25 @@ class RdbExport {
   }
 
   *#databaseSteps(store: Store, source: ExportSource, database: number): Steps {
+    const { slotHash } = store.archive.facts;
     let values: ValueWriter | undefined;
     let page: ScanPage = { next: 0, keys: [] };
     do {
       yield () => {
         store.database = database;
         page = store.keyspace.scan(page.next, PAGE_KEYS);
-        if (page.keys.length > 0) values ??= this.#beginDatabase(store, database);
       };
       for (const { key, position } of page.keys) {
         if (database === 0) this.#claimSlot(slotOfPosition(position), source);
+        if (this.#options.selection?.hasKey(key, slotHash) === false) {
+          this.#unselectedCount++;
+          continue;
+        }
         let facts: ValueFacts | undefined;
         yield () => {
           store.database = database;
           facts = this.#factsOf(store, key, database);
+          values ??= this.#beginDatabase(store, database);
         };
         if (facts !== undefined) yield* this.#keySteps(values!, facts);
       }
