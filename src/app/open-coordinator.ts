@@ -3,7 +3,7 @@ import type { ConnectionOptions } from "node:tls";
 import type { Clock } from "../base/clock.ts";
 import { StartupError } from "../base/errors.ts";
 import { createLogger, type Logger } from "../base/logger.ts";
-import { pemOf, readAuthorities, readIdentity, TlsError } from "../base/tls-files.ts";
+import { readAuthorities, readIdentity, TlsError, trustedFor } from "../base/tls-files.ts";
 import type { Coordinator } from "../cluster/coordination/coordinator.ts";
 import { parseZookeeperAddress } from "../cluster/coordination/zookeeper-address.ts";
 import {
@@ -114,7 +114,7 @@ function readTlsFiles(config: Config, nowMs: number): ConnectionOptions {
     throw new TlsError(
       "zookeeper-tls yes needs an authority to check ZooKeeper's certificate: set zookeeper-tls-ca-cert-file or tls-ca-cert-file",
     );
-  const ca = pemOf(authorities);
+  const ca = trustedFor("serverAuth", authorities);
   const files = IDENTITIES.map((prefix) => identityFiles(config, prefix)).find(
     ({ certificate, key }) => certificate.path !== "" || key.path !== "",
   );

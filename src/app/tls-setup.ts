@@ -53,6 +53,8 @@ function tlsSettings(config: ConfigValues): TlsSettings {
     authorityFile: fileOf(config, "tls-ca-cert-file"),
     authorityDirectory: fileOf(config, "tls-ca-cert-dir"),
     authoritiesNeededBy: authoritiesNeededBy(config),
+    // MIGRATE dials with tls-cluster yes, also in a server by itself.
+    dials: peerTlsOf(config) !== "no" || config.get("tls-cluster") === "yes",
     clientCertificates: config.get("tls-auth-clients"),
     protocols: config.get("tls-protocols"),
     ciphers: config.get("tls-ciphers"),

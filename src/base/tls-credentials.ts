@@ -13,11 +13,11 @@ import {
   endMsOf,
   type IdentityFiles,
   type NamedPath,
-  pemOf,
   readAuthorities,
   readIdentity,
   TlsError,
   type TlsIdentity,
+  trustedFor,
 } from "./tls-files.ts";
 
 /** Whether the other side has to show a certificate. `optional`: it need not, but one that it shows has to be valid. */
@@ -31,6 +31,8 @@ export interface TlsSettings {
   readonly authorityDirectory: NamedPath;
   /** The directive that makes the authorities necessary; undefined if no certificate of another side is checked. */
   readonly authoritiesNeededBy: string | undefined;
+  /** False: forDialling() is never called, so the authorities need not be trusted for servers. */
+  readonly dials: boolean;
   readonly clientCertificates: ClientCertificates;
   /** As `tls-protocols`. Empty: 1.2 and 1.3. */
   readonly protocols: readonly string[];
@@ -52,7 +54,10 @@ interface Loaded {
   readonly client: TlsIdentity | undefined;
   readonly authorities: readonly X509Certificate[];
   readonly clientCertificates: ClientCertificates;
-  readonly common: { ca?: string; ciphers?: string; secureOptions: number };
+  /** The option `ca` for the certificates of clients, and for those of servers. Undefined: none is checked. */
+  readonly clientCa: string | undefined;
+  readonly serverCa: string | undefined;
+  readonly common: { ciphers?: string; secureOptions: number };
 }
 
 const PROTOCOLS = ["tlsv1", "tlsv1.1", "tlsv1.2", "tlsv1.3"];
@@ -93,7 +98,7 @@ function tryOut({ server, client, common }: Loaded): void {
 }
 
 function read(settings: TlsSettings, nowMs: number): Loaded {
-  const { authorityFile, authorityDirectory, authoritiesNeededBy, ciphers } = settings;
+  const { authorityFile, authorityDirectory, authoritiesNeededBy, ciphers, dials } = settings;
   const server = readIdentity(settings.server, nowMs);
   const client = settings.client && readIdentity(settings.client, nowMs);
   const authorities = readAuthorities(authorityFile, authorityDirectory, nowMs);
@@ -105,18 +110,19 @@ function read(settings: TlsSettings, nowMs: number): Loaded {
   return {
     server,
     client,
-    authorities,
+    authorities: authorities.map(({ certificate }) => certificate),
     clientCertificates: settings.clientCertificates,
+    clientCa: authoritiesNeededBy === undefined ? undefined : trustedFor("clientAuth", authorities),
+    serverCa: dials && authorities.length > 0 ? trustedFor("serverAuth", authorities) : undefined,
     common: {
-      ...(authorities.length === 0 ? {} : { ca: pemOf(authorities) }),
       ...(ciphers === "" ? {} : { ciphers }),
       secureOptions: protocolOptions(settings.protocols) | preference,
     },
   };
 }
 
-const textOf = ({ server, client, clientCertificates, common }: Loaded): string =>
-  JSON.stringify([server.cert, client?.cert, clientCertificates, common]);
+const textOf = ({ server, client, authorities, ...rest }: Loaded): string =>
+  JSON.stringify([server.cert, client?.cert, authorities.map(String), rest]);
 
 export class TlsCredentials {
   #loaded: Loaded;
@@ -154,10 +160,13 @@ export class TlsCredentials {
    * reports success even then: trust `socket.authorized` alone.
    */
   forListening(clientCertificates: ClientCertificates): TLSOptions {
-    const { server, common } = this.#loaded;
-    if (clientCertificates !== "no") assert(common.ca !== undefined, "authorities are given");
+    const { server, common, clientCa, authorities } = this.#loaded;
+    if (clientCertificates !== "no") assert(clientCa !== undefined, "authorities are given");
+    // The runtime also completes the server's own chain from `ca`.
+    const ca = clientCa ?? authorities.join("");
     return {
       ...common,
+      ...(ca === "" ? {} : { ca }),
       cert: server.cert,
       key: server.key,
       requestCert: clientCertificates !== "no",
@@ -167,10 +176,11 @@ export class TlsCredentials {
 
   /** The option `tls` of Bun.connect. The other side's certificate has to be for `serverName`, or else for the dialled host. */
   forDialling(serverName?: string): TLSOptions {
-    const { server, client = server, common } = this.#loaded;
-    assert(common.ca !== undefined, "authorities are given");
+    const { server, client = server, common, serverCa } = this.#loaded;
+    assert(serverCa !== undefined, "authorities are given");
     return {
       ...common,
+      ca: serverCa,
       ...(serverName === undefined ? {} : { serverName }),
       cert: client.cert,
       key: client.key,

@@ -5,6 +5,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { readdirSync, readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
+import { deniedUses, type TrustUse } from "./tls-trust.ts";
 
 /** The files or settings of TLS cannot be used. The message says which, and what to do. */
 export class TlsError extends Error {
@@ -34,11 +35,27 @@ export interface TlsIdentity {
   readonly leaf: X509Certificate;
 }
 
+export interface FiledCertificate {
+  readonly certificate: X509Certificate;
+  readonly file: NamedPath;
+  readonly deniedUses: readonly TrustUse[];
+}
+
 const FILE_BYTES_MAX = 4 * 1024 * 1024;
-const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g;
+const CERTIFICATE = /-----BEGIN ((?:TRUSTED |X509 )?CERTIFICATE)-----([^-]*)-----END \1-----/g;
+const CERTIFICATE_START = /-----BEGIN (?:TRUSTED |X509 )?CERTIFICATE-----/;
 /** Of UTF-8, read as Latin-1. Editors on Windows write it. */
 const BYTE_ORDER_MARK = /^\xef\xbb\xbf/;
 const ENCRYPTED_KEY = /BEGIN ENCRYPTED PRIVATE KEY|Proc-Type: 4,ENCRYPTED/;
+/** By the runtime's code. */
+const UNSUPPORTED_ENCRYPTIONS: readonly (readonly [RegExp, string])[] = [
+  [/UNSUPPORTED_KEY_DERIVATION/, "scrypt or the like"],
+  [/UNSUPPORTED_PRF/, "PBKDF2 and a hash such as SHA-512"],
+  [
+    /UNSUPPORTED_(CIPHER|ENCRYPTION)|UNKNOWN_(ALGORITHM|CIPHER)/,
+    "a cipher such as Camellia or ARIA",
+  ],
+];
 
 const describe = ({ name, path }: NamedPath): string => `${name} '${path}'`;
 
@@ -70,18 +87,24 @@ function readPem(file: NamedPath): string {
   return text;
 }
 
-function parseCertificates(text: string, file: NamedPath): X509Certificate[] {
-  const blocks = text.match(CERTIFICATE) ?? [];
+function parseCertificates(text: string, file: NamedPath): FiledCertificate[] {
+  const blocks = [...text.matchAll(CERTIFICATE)];
   try {
-    if (blocks.length === text.split("-----BEGIN CERTIFICATE-----").length - 1)
-      return blocks.map((block) => new X509Certificate(block));
+    if (blocks.length === text.split(CERTIFICATE_START).length - 1)
+      return blocks.map(([, label, base64]) => {
+        const der = Buffer.from(base64!, "base64");
+        const certificate = new X509Certificate(der);
+        const settings = der.subarray(certificate.raw.length);
+        const isTrusted = label === "TRUSTED CERTIFICATE";
+        return { certificate, file, deniedUses: isTrusted ? deniedUses(settings) : [] };
+      });
   } catch {
     // Reported below, like a certificate that is cut off.
   }
   throw new TlsError(`${describe(file)} has a damaged certificate: write the file again`);
 }
 
-function readCertificates(file: NamedPath): X509Certificate[] {
+function readCertificates(file: NamedPath): FiledCertificate[] {
   const certificates = parseCertificates(readPem(file), file);
   if (certificates.length > 0) return certificates;
   throw new TlsError(
@@ -89,14 +112,30 @@ function readCertificates(file: NamedPath): X509Certificate[] {
   );
 }
 
-function readKey({ key: file, passphrase }: IdentityFiles): KeyObject {
+/** Tells a key that is not supported from one that is missing or damaged, and from a wrong password. */
+function problemOfKey(text: string, code: string, { key, passphrase }: IdentityFiles): string {
+  if (!text.includes("PRIVATE KEY-----"))
+    return "has no private key: name a PEM file with a line BEGIN PRIVATE KEY";
+  if (text.includes("BEGIN OPENSSH PRIVATE KEY"))
+    return "is a key of OpenSSH, which is not supported: name the certificate's key as PEM";
+  const encryption = UNSUPPORTED_ENCRYPTIONS.find(([pattern]) => pattern.test(code))?.[1];
+  if (encryption !== undefined)
+    return `is encrypted with ${encryption}, which is not supported: convert it with openssl pkcs8 -topk8 -v2 aes256 -v2prf hmacWithSHA256 -in '${key.path}' -out new.key`;
+  if (/UNSUPPORTED_ALGORITHM|UNKNOWN_GROUP/.test(code))
+    return "is a key of RSA-PSS, Ed448, a rare curve or the like, which is not supported: make one with openssl genpkey -algorithm RSA -out new.key, and get a certificate for it";
+  // One wrong password in 256 gives valid padding, and then a key that cannot be decoded.
+  if (ENCRYPTED_KEY.test(text) && /BAD_DECRYPT|EVP_DECODE_ERROR|PASSWORD/.test(code))
+    return `is encrypted, and its password is ${passphrase === "" ? "missing" : "wrong"}: give the password, or a key without one`;
+  return "has a damaged key: write the file again";
+}
+
+function readKey(files: IdentityFiles): KeyObject {
+  const { key: file, passphrase } = files;
   const key = readPem(file).replace(BYTE_ORDER_MARK, "");
   try {
     return createPrivateKey({ key, passphrase });
   } catch (cause) {
-    const problem = ENCRYPTED_KEY.test(key)
-      ? `is encrypted, and its password is ${passphrase === "" ? "missing" : "wrong"}: give the password, or a key without one`
-      : "has no private key: name a PEM file with a line BEGIN PRIVATE KEY";
+    const problem = problemOfKey(key, (cause as NodeJS.ErrnoException).code ?? "", files);
     throw new TlsError(`${describe(file)} ${problem}`, { cause });
   }
 }
@@ -104,12 +143,12 @@ function readKey({ key: file, passphrase }: IdentityFiles): KeyObject {
 /** The end of a certificate's validity, in milliseconds since 1970. */
 export const endMsOf = (certificate: X509Certificate): number => Date.parse(certificate.validTo);
 
-export const pemOf = (certificates: readonly X509Certificate[]): string =>
+const pemOf = (certificates: readonly X509Certificate[]): string =>
   certificates.map((certificate) => certificate.toString()).join("");
 
 /** Throws TlsError unless the certificate is valid at `nowMs` and belongs to the key. */
 export function readIdentity(files: IdentityFiles, nowMs: number): TlsIdentity {
-  const chain = readCertificates(files.certificate);
+  const chain = readCertificates(files.certificate).map(({ certificate }) => certificate);
   const leaf = chain[0]!;
   const key = readKey(files);
   const certificate = describe(files.certificate);
@@ -129,7 +168,7 @@ export function readIdentity(files: IdentityFiles, nowMs: number): TlsIdentity {
 }
 
 /** Files that hold no certificate are skipped, and so are links that lead nowhere. */
-function readDirectory(directory: NamedPath): X509Certificate[] {
+function readDirectory(directory: NamedPath): FiledCertificate[] {
   let names: string[];
   try {
     names = readdirSync(directory.path).sort();
@@ -152,19 +191,45 @@ function readDirectory(directory: NamedPath): X509Certificate[] {
   );
 }
 
-/** Returns each authority once; none if neither path is given. Throws TlsError, also if all have expired. */
+/** Returns the authorities; none if neither path is given. Throws TlsError, also if all have expired. */
 export function readAuthorities(
   file: NamedPath,
   directory: NamedPath | undefined,
   nowMs: number,
-): X509Certificate[] {
+): FiledCertificate[] {
   const all = [
     ...(file.path === "" ? [] : readCertificates(file)),
     ...(directory === undefined || directory.path === "" ? [] : readDirectory(directory)),
   ];
-  if (all.length > 0 && all.every((authority) => endMsOf(authority) < nowMs))
+  if (all.length > 0 && all.every(({ certificate }) => endMsOf(certificate) < nowMs))
     throw new TlsError(
       `every authority in ${describe(file.path === "" ? directory! : file)} has expired: renew it`,
     );
-  return [...new Map(all.map((authority) => [authority.fingerprint256, authority])).values()];
+  return all;
+}
+
+/**
+ * Returns the runtime's option `ca`: each authority that is trusted for `use`, once. Throws TlsError if none is, since the runtime
+ * would then trust the system's. REQUIRES: there are authorities.
+ */
+export function trustedFor(use: TrustUse, authorities: readonly FiledCertificate[]): string {
+  const denied = authorities.filter((authority) => authority.deniedUses.includes(use));
+  const byPrint = new Map(
+    authorities.map(({ certificate }) => [certificate.fingerprint256, certificate]),
+  );
+  for (const { certificate } of denied) byPrint.delete(certificate.fingerprint256);
+  const trusted = [...byPrint.values()];
+  if (trusted.length === 0)
+    throw new TlsError(
+      `no authority in ${describe(denied[0]!.file)} is trusted for ${use}: allow that with openssl x509 -clrreject -addtrust ${use}`,
+    );
+  // The other side could send this intermediate itself.
+  const inner = denied.find(({ certificate }) =>
+    trusted.some((root) => certificate.checkIssued(root)),
+  );
+  if (inner !== undefined)
+    throw new TlsError(
+      `${describe(inner.file)} denies ${use} to an intermediate of a trusted authority, which is not supported: remove one of the two`,
+    );
+  return pemOf(trusted);
 }

@@ -1,6 +1,6 @@
 /** TLS to a server that is no node of this cluster. It needs no tls-port, and reads the files for each connection. */
 import type { TLSOptions } from "bun";
-import { pemOf, readAuthorities, readIdentity } from "../base/tls-files.ts";
+import { readAuthorities, readIdentity, trustedFor } from "../base/tls-files.ts";
 import type { Config } from "./config.ts";
 import { fileOf, identityFiles } from "./paths.ts";
 
@@ -13,7 +13,7 @@ export function diallingTls(config: Config, nowMs: number): TLSOptions {
   );
   const trust = {
     rejectUnauthorized: true,
-    ...(authorities.length > 0 && { ca: pemOf(authorities) }),
+    ...(authorities.length > 0 && { ca: trustedFor("serverAuth", authorities) }),
   };
   const files = [identityFiles(config, "tls-client"), identityFiles(config, "tls")].find(
     ({ certificate }) => certificate.path !== "",

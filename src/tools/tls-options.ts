@@ -1,7 +1,7 @@
 /** The tools' options for TLS, named as in redis-cli. Unlike redis-cli, the tools also check the name in a server's certificate. */
 import type { TLSOptions } from "bun";
 import type { Command } from "commander";
-import { pemOf, readAuthorities, readIdentity, TlsError } from "../base/tls-files.ts";
+import { readAuthorities, readIdentity, TlsError, trustedFor } from "../base/tls-files.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import { ToolError } from "./tool-error.ts";
 
@@ -51,7 +51,7 @@ function readFiles(
     path: flags[option] ?? "",
   });
   const authorities = readAuthorities(named("cacert"), named("cacertdir"), clock.wallMs());
-  const trust = authorities.length === 0 ? {} : { ca: pemOf(authorities) };
+  const trust = authorities.length === 0 ? {} : { ca: trustedFor("serverAuth", authorities) };
   if (flags.cert === undefined && flags.key === undefined) return trust;
   const passphrase = variables[names.variable] ?? "";
   const files = { certificate: named("cert"), key: named("key"), passphrase };

@@ -62,7 +62,7 @@ test("the files of TLS are found in dir at the start, by CONFIG SET and for dial
   fs.writeFileSync("data/a.pem", server.cert + server.key);
   fs.writeFileSync("data/b.pem", client.cert + client.key);
   const config = load(
-    "--dir data --tls-port 1 --tls-cert-file a.pem --tls-key-file a.pem --tls-ca-cert-dir cas",
+    "--dir data --tls-port 1 --tls-cluster yes --tls-cert-file a.pem --tls-key-file a.pem --tls-ca-cert-dir cas",
   );
   const clock = new SimulatedClock(Date.now());
   const logger = createLogger({ level: "nothing", file: "" });

@@ -24,7 +24,8 @@ function settingsOf({ certFile, keyFile }: TestCertificate): TlsSettings {
     client: undefined,
     authorityFile: file(authority.certFile),
     authorityDirectory: file(""),
-    authoritiesNeededBy: undefined,
+    authoritiesNeededBy: "TLS between nodes",
+    dials: true,
     // The setting for clients does not apply to nodes.
     clientCertificates: "no",
     protocols: [],
