@@ -15,7 +15,7 @@ export interface StreamSocket {
    * once. After a short write, onDrain() reports that there is room again.
    */
   write(bytes: Buffer, start: number, count: number): number;
-  /** Stops the calls of onData() until resume(). */
+  /** Stops the calls of onData() until resume(). If the connection breaks meanwhile, the bytes that have arrived come before onClose(). */
   pause(): void;
   resume(): void;
   /** Closes the connection after the bytes that write() has taken. */

@@ -193,6 +193,12 @@ export class Inflow {
     this.#sentBytes = sentBytes;
   }
 
+  /** Called when the connection has broken. Its last bytes came without regard to the room: drops those that have none. */
+  dropExcess(): void {
+    while (this.#memory.isFull && !this.isEmpty)
+      this.#count(-this.#chunks.pop()!.length - CHUNK_OVERHEAD_BYTES);
+  }
+
   /** Drops everything after the connection has closed. */
   clear(): void {
     this.isStuck = this.isWatching = false;

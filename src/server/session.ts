@@ -321,6 +321,7 @@ export class Session extends Client implements RunningClient {
     }
     this.#socketState = "lost";
     this.outbox.discard();
+    this.inflow.dropExcess();
     this.onEnd();
     // This call may come within a write to the socket.
     this.#host.server.clock.immediate(() => {

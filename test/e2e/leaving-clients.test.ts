@@ -134,6 +134,27 @@ function leaving(api: string, isOnTls: boolean): void {
     await untilAlone();
   });
 
+  test("commands that have arrived run after a reset, though the socket was not read", async () => {
+    const socket = await Bun.connect({
+      hostname: "127.0.0.1",
+      ...(isOnTls ? { port: tlsPort, tls: { ca: authority.cert } } : { port: dkv.port }),
+      socket: { data: () => undefined },
+    });
+    await ask("CONFIG SET busy-reply-threshold 0");
+    const before = await bytesRead();
+    const endless = encodeRequest(["EVAL", "while true do end", "0"]);
+    await until("the handshake is over", async () => socket.write(endless) > 0);
+    await until("the script runs", async () => `${await ask("CLIENT LIST")}`.includes("cmd=eval"));
+    socket.write(filler("k", 70));
+    await until("the socket is paused", async () => (await bytesRead()) - before > 66_000);
+    socket.write(encode(...Array(1000).fill("INCR count")));
+    socket.terminate();
+    await until("the reset", async () => (await bytesRead()) - before > 95_000);
+    expect(await ask("SCRIPT KILL")).toBe("OK");
+    await untilAlone();
+    expect(await ask("GETDEL count")).toBe("1000");
+  });
+
   test("commands that were read run after a reset, up to a blocking pop", async () => {
     await ask("RPUSH kept job");
     const socket = await Bun.connect({

@@ -4,6 +4,7 @@ import type { Socket } from "bun";
 import { ChunkMemory, Inflow, InflowMemory } from "../../src/server/inflow.ts";
 import type { Session } from "../../src/server/session.ts";
 import { FakeClients } from "../support/fake-clients.ts";
+import { encodeRequest } from "../support/raw-connection.ts";
 
 const MIB = 1 << 20;
 
@@ -28,6 +29,19 @@ test("Session leaves in the client what comes behind a command that waits, also 
   clients.letGo();
   await clients.turns(20);
   expect(loader.send(load)).toBe(true);
+});
+
+test("Session keeps no more of a broken connection's last bytes than there is room for, and runs those", async () => {
+  const clients = new FakeClients(MIB);
+  const { session } = clients.open();
+  const chunk = () => Buffer.from(encodeRequest(["SET", "k", "v".repeat(100_000)]));
+  session.onData(Buffer.from(encodeRequest(["HOLD"])));
+  for (let i = 0; i < 30; i++) session.onData(chunk());
+  session.onClose();
+  expect(clients.inflowMemory.usedBytes).toBeWithin(0.8 * MIB, MIB);
+  clients.letGo();
+  await clients.turns(50);
+  expect([session.isClosed, session.outbox.sentBytes]).toEqual([true, 12 * "+OK\r\n".length]);
 });
 
 test("Inflow is stuck only while there is no room for what it would read", () => {

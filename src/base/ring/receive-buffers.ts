@@ -95,6 +95,11 @@ export class ReceiveBuffers {
     return chunk;
   }
 
+  /** Returns a chunk of the bytes that have arrived on `descriptor`, if there are any. REQUIRES: it has no receive under way. */
+  takeNow(descriptor: number): Buffer | undefined {
+    return this.take(-Errno.ENOBUFS, 0, descriptor);
+  }
+
   /** Hands a buffer to the kernel, and returns its offset. */
   #provide(number: number): number {
     const start = offsetOf(number);

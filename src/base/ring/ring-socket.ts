@@ -21,6 +21,8 @@ const SOL_SOCKET = 1;
 const SO_LINGER = 13;
 /** struct linger that makes close() reset the connection. */
 const NO_LINGER = new Int32Array([1, 0]);
+/** More than Linux keeps for a socket by default. */
+const REST_BYTES_MAX = 8 * 1024 * 1024;
 
 export interface RingSocketParts {
   readonly loop: RingLoop;
@@ -141,7 +143,7 @@ export class RingSocket implements StreamSocket, QueuedSender {
     if (this.#isClosed) return;
     const isHungUp = (events & Readiness.HUNG_UP) !== 0;
     // A Unix socket hangs up while its last commands may still be unread.
-    if ((events & Readiness.FAILED) !== 0 || (isHungUp && this.#hasPeerEnded)) this.#close();
+    if ((events & Readiness.FAILED) !== 0 || (isHungUp && this.#hasPeerEnded)) this.#break();
     else if (this.#isBlocked) this.#onWritable();
   }
 
@@ -212,7 +214,19 @@ export class RingSocket implements StreamSocket, QueuedSender {
   /** Closes the socket after the current call, whose caller does not expect onClose(). */
   #fail(): void {
     this.#isEnding = true;
-    this.#parts.loop.immediate(() => this.#close());
+    this.#parts.loop.immediate(() => this.#break());
+  }
+
+  /** Closes a connection that has broken. A paused socket first delivers the bytes that have arrived, as the runtime's sockets do. */
+  #break(): void {
+    for (let left = REST_BYTES_MAX; left > 0 && !this.#isClosed && !this.#isReceiving; ) {
+      const chunk = this.#unread ?? this.#parts.buffers.takeNow(this.fd);
+      if (chunk === undefined) break;
+      this.#unread = undefined;
+      left -= chunk.length;
+      this.#events?.onData(chunk);
+    }
+    this.#close();
   }
 
   #close(): void {
