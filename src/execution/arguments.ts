@@ -166,9 +166,9 @@ export const invalidExpireTime = (command: string): string =>
   `ERR invalid expire time in '${command}' command`;
 
 /** Returns a hash of all arguments. */
-export function digestOfRequest(request: Request): bigint {
+export const digestOfRequest = (request: Request): bigint => {
   let hash = 0n;
   for (let index = 0; index < request.count; index++)
     for (const piece of request.pieces(index)) hash = Bun.hash.xxHash64(piece, hash);
   return hash;
-}
+};
