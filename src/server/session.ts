@@ -667,12 +667,22 @@ export class Session extends Client implements RunningClient {
   #parseBatch(batch: Request[]): number {
     // Parse one request at a time before AUTH, since it changes the limits of the next one. Do the same while requests lie in
     // the parser's own buffer, whose bytes move when more arrive.
-    const most = this.parser.isTrusted && this.parser.isBorrowing ? batch.length : 1;
+    const isWhole = this.parser.isTrusted && this.parser.isBorrowing && !this.#expectsQuestion;
+    const most = isWhole ? batch.length : 1;
     for (let count = 0; count < most; count++) {
       this.#status = this.parser.next(batch[count]!);
       if (this.#status !== ParseStatus.COMPLETE) return count;
     }
     return most;
+  }
+
+  /**
+   * Whether the next request will probably wait for a replica's question to its writer. The requests after it are then parsed
+   * only after the wait: keeping them would cost more than running them (`bench forward --only replica`).
+   */
+  get #expectsQuestion(): boolean {
+    const confirmation = this.routing?.confirmation;
+    return confirmation !== undefined && this.parsedEnd >= confirmation.inputEnd;
   }
 
   /** Whether commands wait until the client has read some replies or other nodes have answered. */
