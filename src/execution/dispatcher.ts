@@ -78,6 +78,11 @@ const WARNING_MS = 60_000;
 const isProbe = (client: RunningClient, spec: CommandSpec): boolean =>
   client.routing?.isPeer === true && spec.name === "role";
 
+/** Returns true for a command that has run at the client's node, and that this node gets with the forwarded ones. */
+const isShownBySender = (client: RunningClient, spec: CommandSpec): boolean =>
+  client.routing?.isPeer === true &&
+  (spec.name === "multi" || (spec.name === "unwatch" && client.lastCommand === spec));
+
 /** Stands in for the handler of a command that runs in parts. */
 const takeLong: Handler = () => {
   throw TAKES_LONG;
@@ -248,13 +253,14 @@ export class Dispatcher {
       return wait;
     }
     if (isPlain) countObstacle(this.#server, client, spec);
-    if (this.#executor.ran !== undefined) this.#accountTransaction(client);
+    const database =
+      this.#executor.ran === undefined ? client.database : this.#accountTransaction(client);
     if (isTimed) {
       const micros = this.#clock.monotonicMicros() - startMicros;
       this.#endTimed(client, spec, request, micros);
     }
     if (reply.isErrorAt(start)) this.#countError(spec, reply.lineAt(start));
-    if (this.#server.clients.isMonitored) this.#feedMonitors(client, spec, request);
+    if (this.#server.clients.isMonitored) this.#feedMonitors(client, spec, request, database);
     if (client.replyMode.isSilent) client.dropReply(start);
     return undefined;
   }
@@ -283,8 +289,8 @@ export class Dispatcher {
     this.#store = store;
   }
 
-  /** Counts the commands of an EXEC that has run to its end, and shows them to monitors. */
-  #accountTransaction(client: RunningClient): void {
+  /** Counts the commands of an EXEC that has run to its end, and shows them to monitors. Returns the database that it ended in. */
+  #accountTransaction(client: RunningClient): number {
     const { specs, requests, micros, errors, databases } = this.#executor.ran!;
     this.#executor.ran = undefined;
     for (let i = 0; i < specs.length; i++) {
@@ -297,6 +303,7 @@ export class Dispatcher {
       if (this.#server.clients.isMonitored)
         this.#feedMonitors(client, spec, requests.at(i), databases[i]);
     }
+    return databases[specs.length - 1] ?? client.database;
   }
 
   #feedMonitors(
@@ -306,6 +313,7 @@ export class Dispatcher {
     database = client.database,
   ): void {
     if (spec.has(FLAG_SKIP_MONITOR | FLAG_ADMIN) || isProbe(client, spec)) return;
+    if (this.#topology?.isPlain === true && isShownBySender(client, spec)) return;
     // Shown when it began to wait.
     if (this.#server.blockedClients.isWaiting(client)) return;
     feedMonitors(this.#server, { address: client.address, database }, request, this.#store.nowMs);
@@ -378,6 +386,7 @@ export class Dispatcher {
       client,
       `EXECABORT Transaction discarded because of: ${error.replace(/^ERR /, "")}`,
     );
+    if (this.#server.clients.isMonitored) this.#feedMonitors(client, spec, client.request);
     this.#discard(client);
     return undefined;
   }
@@ -443,6 +452,8 @@ export class Dispatcher {
     this.#discard(client);
     const start = client.reply.length;
     client.reply.nullArray();
+    if (this.#server.clients.isMonitored)
+      this.#feedMonitors(client, client.lastCommand!, client.request);
     if (client.replyMode.isSilent) client.dropReply(start);
   }
 

@@ -81,6 +81,8 @@ export interface ForwardUnit extends RequestBytes {
   readonly clientName?: string | undefined;
   /** The client uses TLS, so replies that name nodes have their TLS ports. */
   readonly isOnTls?: boolean;
+  /** The client has sent CLIENT NO-TOUCH ON. */
+  readonly isNoTouch?: boolean;
   /** The number of requests. */
   readonly requests: number;
   /** Whether the sender takes the outcome "deferred". */

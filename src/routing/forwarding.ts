@@ -206,7 +206,8 @@ export class Forwarding implements UnitListener {
     if (lane === undefined) return undefined;
     const isAlike =
       lane.protocol === client.reply.protocol && (lane.database ?? 0) === client.database;
-    const isOpen = lane.turn === this.#turn && isAlike && lane.clientName === client.name;
+    const isSameClient = lane.clientName === client.name && lane.isNoTouch === client.isNoTouch;
+    const isOpen = lane.turn === this.#turn && isAlike && isSameClient;
     // All units of a lane go to one node: another node would not wait for the earlier units.
     if (isForwarded && isOpen && !this.#hasNewOwner(lane)) return undefined;
     return lane;

@@ -30,8 +30,9 @@ export class Lane {
   protocol: 2 | 3 = 2;
   /** Undefined in a sharded cluster. */
   database: number | undefined = undefined;
-  /** The client's name when the lane began. */
+  /** The client's name and CLIENT NO-TOUCH when the lane began. */
   clientName = "";
+  isNoTouch = false;
   /** Units may join the lane in this turn only, since it is sent at its end. */
   turn = CLOSED;
   /** Whether the lane counts in ClientRouting.turnsInFlight. */
@@ -62,6 +63,7 @@ export class Lane {
     this.database = database;
     this.protocol = client.reply.protocol;
     this.clientName = client.name;
+    this.isNoTouch = client.isNoTouch;
     this.turn = turn;
     this.bytes = this.lastWrite = this.attempts = 0;
     this.isFirstOfTurn = this.hasScript = this.isInDoubt = this.hasFailed = false;
@@ -185,6 +187,11 @@ export class LaneUnit implements ForwardUnit {
 
   get clientName(): string {
     return this.lane.clientName;
+  }
+
+  /** A node that takes the client's address has a version that knows the flag. */
+  get isNoTouch(): boolean {
+    return this.lane.isNoTouch && this.address !== undefined;
   }
 
   /** A node that announces a TLS port has a version that knows the flag. */

@@ -7,7 +7,7 @@
  *       16     2  slot      with flag 4: the database
  *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts)
  *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster, 8: has a user,
- *                            16: the client uses TLS, 32: names its client (since 0.5.0)
+ *                            16: the client uses TLS, 32: names its client, 64: CLIENT NO-TOUCH (both since 0.5.0)
  *       20     4  requests  their number, at least one
  *       24        with flag 8: the version of the users (8), the lengths of name and address (4 each), name, address
  *        …        with flag 32: the lengths of the client's address and name (2 each), address, name
@@ -15,7 +15,7 @@
  *
  * All integers are little-endian. The response is the reply to the unit's last request.
  *
- * The flags 64 and 128 are free. Such a flag can announce another field between the header and the requests.
+ * The flag 128 is free. It can announce another field between the header and the requests.
  * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/formats.ts).
  */
 import { putWord, wordAt } from "../base/bytes.ts";
@@ -41,7 +41,9 @@ const FLAG_PLAIN = 4;
 const FLAG_USER = 8;
 const FLAG_TLS = 16;
 const FLAG_CLIENT = 32;
-const FLAGS = FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN | FLAG_USER | FLAG_TLS | FLAG_CLIENT;
+const FLAG_NO_TOUCH = 64;
+const FLAGS =
+  FLAG_WATCHED | FLAG_RESP3 | FLAG_PLAIN | FLAG_USER | FLAG_TLS | FLAG_CLIENT | FLAG_NO_TOUCH;
 const CLIENT_FIXED_BYTES = 4;
 const USER_FIXED_BYTES = 16;
 const TWO_32 = 2 ** 32;
@@ -106,6 +108,7 @@ export function writeUnit(unit: ForwardUnit, batch: ForwardBatch): void {
     (unit.protocol === 3 ? FLAG_RESP3 : 0) |
     (user === undefined ? 0 : FLAG_USER) |
     (unit.isOnTls === true ? FLAG_TLS : 0) |
+    (unit.isNoTouch === true ? FLAG_NO_TOUCH : 0) |
     (address === undefined ? 0 : FLAG_CLIENT) |
     (database === undefined ? 0 : FLAG_PLAIN);
   const kindNumber = kind === "command" ? 0 : KINDS.indexOf(kind);
@@ -135,6 +138,7 @@ export class UnitHeader {
   protocol: 2 | 3 = 2;
   user: UnitUser | undefined = undefined;
   isOnTls = false;
+  isNoTouch = false;
   requests = 0;
   /** The offset of the requests in the bytes that were read. */
   start = 0;
@@ -176,6 +180,7 @@ export class UnitHeader {
     this.isWatched = (flags & FLAG_WATCHED) !== 0;
     this.protocol = (flags & FLAG_RESP3) !== 0 ? 3 : 2;
     this.isOnTls = (flags & FLAG_TLS) !== 0;
+    this.isNoTouch = (flags & FLAG_NO_TOUCH) !== 0;
     this.requests = wordAt(bytes, start + 20) >>> 0;
     this.start = start + UNIT_HEADER_BYTES;
     if ((flags & FLAG_USER) === 0) this.user = undefined;

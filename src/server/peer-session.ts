@@ -169,6 +169,7 @@ export class PeerSession {
       this.#actAs(unit);
       this.session.reply.protocol = unit.protocol;
       this.session.isOnTls = unit.isOnTls === true;
+      this.session.isNoTouch = unit.isNoTouch === true;
       this.#database = this.session.database = unit.database ?? 0;
     }
     if (this.isIdle && !this.isReserved) {

@@ -415,6 +415,36 @@ describe("clients of a plain cluster", () => {
     await until("it makes lines", isMonitored);
   });
 
+  test("a client of a replica that has read nothing is told of FLUSHALL", async () => {
+    const client = await connect(1);
+    await client.ask("CLIENT TRACKING on");
+    await (await connect(0)).ask("FLUSHALL");
+    expect(await client.pushes(1)).toEqual(["invalidate null"]);
+  });
+
+  test("MONITOR shows a forwarded transaction as its client has sent it, and an unknown script", async () => {
+    const [monitor, client] = [await connect(2), await connect(1)];
+    await monitor.ask("MONITOR");
+    const sha = "0".repeat(40);
+    const requests = [
+      "WATCH k",
+      "UNWATCH",
+      "MULTI",
+      "SELECT 1",
+      "INCR k",
+      "EXEC",
+      `EVALSHA ${sha} 0`,
+      "GET end",
+    ];
+    await client.ask(...requests);
+    const shown: string[] = [];
+    for (const _ of requests)
+      shown.push((await monitor.reply()).replace(/^.*\[(\d+) .*\] "(\w+)".*$/, "$1 $2"));
+    expect(shown.sort().join()).toBe(
+      "0 MULTI,0 UNWATCH,0 WATCH,1 EVALSHA,1 EXEC,1 GET,1 INCR,1 SELECT",
+    );
+  });
+
   test("a client of a replica is told of changes in its database, and of FLUSHDB", async () => {
     const [reader, user] = [await connect(1), await connect(2)];
     await reader.ask("SELECT 5", "CLIENT TRACKING on", "MGET a b");

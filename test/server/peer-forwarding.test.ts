@@ -43,6 +43,7 @@ function randomUnit(random: SimRandom): ForwardUnit {
       { address: `[::1]:${random.below(3)}`, clientName: "n".repeat(random.below(1025)) },
     ]),
     isOnTls: random.below(2) === 0,
+    isNoTouch: random.below(2) === 0,
     requests: 1 + random.below(2 ** 32 - 1),
     bytes: Array.from({ length: 1 + random.below(3) }, (_, i) => Buffer.alloc(1 + i, 65 + i)),
     settle: () => undefined,

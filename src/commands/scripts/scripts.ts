@@ -8,6 +8,7 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { monitorLine, sendToMonitors } from "../../execution/monitor.ts";
 import { busyError } from "../../execution/scripts/long-command.ts";
 import { noteSeveralSlots } from "../../execution/statistics/sharding-obstacles.ts";
 import type { Request } from "../../resp/request.ts";
@@ -70,11 +71,19 @@ const evaluate = (context: CommandContext, isReadCommand: boolean): void => {
   run(context, scriptOf(context, false), keyCount, isReadCommand);
 };
 
+/** A script shows itself to monitors when it runs. This one does not get so far. */
+const refuseUnknown = ({ server, client, store, request, reply }: CommandContext): void => {
+  reply.error(NO_SCRIPT);
+  if (!server.clients.isMonitored) return;
+  const line = monitorLine(client, request, store.nowMs);
+  server.broker.stage(() => sendToMonitors(server, line));
+};
+
 const evaluateSha = (context: CommandContext, isReadCommand: boolean): void => {
-  const { server, request, reply } = context;
+  const { server, request } = context;
   const keyCount = request.byteLength(1) === SHA_BYTES ? keyCountOf(request, NOT_AN_INTEGER) : 0;
   const script = server.scripts.cache.find(request.bytes, request.starts[1]!, request.ends[1]!);
-  if (script === undefined) reply.error(NO_SCRIPT);
+  if (script === undefined) refuseUnknown(context);
   else run(context, script, keyCount, isReadCommand);
 };
 

@@ -49,6 +49,8 @@ export interface TrackingPeers {
   canFollow(key: string): boolean;
   /** Asks the key's writer to tell of its next change. */
   follow(key: string): void;
+  /** Asks the writer of a plain cluster to tell of FLUSHALL and its like, before any key is followed. */
+  followFlushes(): void;
   /** Tells all nodes that no client tracks here any more. */
   followNothing(): void;
   wantPrefix(prefix: string, isWanted: boolean): void;
@@ -114,6 +116,7 @@ export class Tracking {
       client.tracker.prefixes.add(prefix);
       this.addPrefix(client.id, prefix);
     }
+    if (this.#clients.size === 0) this.peers?.followFlushes();
     this.#clients.set(client.id, client);
     this.#formerIds.delete(client.id);
     this.onSwitch();

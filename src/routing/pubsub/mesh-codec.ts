@@ -32,6 +32,7 @@
  *   directive listener  1 as a link begins       stamp    name, value and replaced value in hex, divided by spaces; since 0.5
  *   script    listener  2 * flags, + 1 if loaded stamp    text
  *   unscript  listener                           stamp              SCRIPT FLUSH
+ *   track     listener                                              its first tracking client has come; since 0.5
  *   monitor   listener  1 wanted, 0 no longer                       a client has sent MONITOR
  *   line      source                                      line of MONITOR
  *   redirect  listener                           id       keys      an invalidation for the source's client; see invalidations.ts
@@ -64,6 +65,7 @@ const ENTRY_TYPES = [
   "redirect",
   "gone",
   "directive",
+  "track",
 ] as const;
 export type MeshEntryType = (typeof ENTRY_TYPES)[number];
 

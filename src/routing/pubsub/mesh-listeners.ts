@@ -156,6 +156,9 @@ export class MeshListeners {
       case "follow":
         tracking.remember(this.#readerIdOf(listener), name);
         break;
+      case "track":
+        this.#readerIdOf(listener);
+        break;
       case "prefix":
         if (number === 1) tracking.addPrefix(this.#readerIdOf(listener), name);
         else tracking.removePrefix(this.#readerIdOf(listener), name);

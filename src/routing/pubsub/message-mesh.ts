@@ -186,6 +186,11 @@ export class MessageMesh
     this.#sources.get(this.#writerOf(key))?.add("follow", 0, key);
   }
 
+  followFlushes(): void {
+    if (!this.isPlain) return;
+    for (const source of this.#sources.values()) this.#wish(source, "track", 0, "");
+  }
+
   followNothing(): void {
     for (const source of this.#sources.values()) source.add("untrack", 0);
   }
@@ -368,7 +373,8 @@ export class MessageMesh
   }
 
   #greet(source: MeshSender): void {
-    const { clients, shared } = this.#parts;
+    const { clients, shared, tracking } = this.#parts;
+    if (tracking.clientCount > 0) this.#wish(source, "track", 0, "");
     if (clients.monitors.size > 0) this.#wish(source, "monitor", 1, "");
     shared.greet((type, number, name, body) => this.#wish(source, type, number, name, body));
   }
