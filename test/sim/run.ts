@@ -10,6 +10,7 @@ import {
   clusterScenario,
   HELD_SCENARIO,
   PATCHES_SCENARIO,
+  PRIORITIES_SCENARIO,
   READS_SCENARIO,
   recoveryScenario,
   USERS_SCENARIO,
@@ -30,6 +31,7 @@ const SCENARIOS: readonly Scenario[] = [
   CRC16_SCENARIO,
   USERS_SCENARIO,
   ZONES_SCENARIO,
+  PRIORITIES_SCENARIO,
   backupScenario(),
   recoveryScenario(),
 ];

@@ -48,6 +48,7 @@ import {
   withZones,
 } from "./cluster-swarm.ts";
 import { EnsembleLosses } from "./ensemble-losses.ts";
+import { areWritersChosen, changePriorities, demoteWriters } from "./priority-changes.ts";
 import type { NodeContents } from "./store-contents.ts";
 import { writeBlindly } from "./take-overs.ts";
 import { UserChanges } from "./user-changes.ts";
@@ -150,6 +151,16 @@ export const ZONES_SCENARIO: Scenario = {
   name: "zones",
   run: (seed, options) =>
     clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withZones).run(seed, options),
+};
+
+/** Priorities change, in a plain cluster for every fourth seed. */
+export const PRIORITIES_SCENARIO: Scenario = {
+  name: "priorities",
+  run: (seed, options) =>
+    clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", (swarm) => ({
+      ...swarm,
+      hasPriorities: true,
+    })).run(seed, options),
 };
 
 /** Every fourth seed has a plain cluster. Without a theme, every seventh one has takeovers, and every fifth one prunes. */
@@ -303,6 +314,7 @@ class ClusterRun {
     this.#faults.start();
     if (this.#swarm.hasUsers === true) this.#changeUsers();
     if (this.#swarm.hasZones === true) this.#changeZones();
+    if (this.#swarm.hasPriorities === true) this.#changePriorities();
     this.#runFor(this.#swarm.lengthMicros);
     this.#faults.stop();
     this.#isLivenessPhase = true;
@@ -317,6 +329,7 @@ class ClusterRun {
     this.#runUntil(() => this.#isSettled, "moves of slots end, and sets that drain are gone");
     // Clients do not show such a wait: they give up, and are served at other slots.
     this.#runUntil(() => !this.#nodes.up.some(hasBrakes), "no write waits for a move");
+    if (this.#swarm.hasPriorities === true) this.#demoteWriters();
     this.#readAll();
     this.#readFedKeys();
     const { areClocksWild, areClocksRight } = this.#swarm;
@@ -363,6 +376,22 @@ class ClusterRun {
       goesOn: () => !this.#isLivenessPhase,
       count: (what) => this.#count(what),
     });
+  }
+
+  #changePriorities(): void {
+    changePriorities({
+      nodes: this.#nodes,
+      scheduler: this.#world.scheduler,
+      random: this.#random.fork("priorities"),
+      goesOn: () => !this.#isLivenessPhase,
+      count: (what) => this.#count(what),
+    });
+  }
+
+  #demoteWriters(): void {
+    demoteWriters(this.#nodes);
+    this.#runFor(SECOND);
+    this.#runUntil(() => areWritersChosen(this.#nodes), "writers with priority 0 hand over");
   }
 
   #changeUsers(): void {

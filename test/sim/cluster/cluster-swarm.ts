@@ -95,6 +95,8 @@ export interface ClusterSwarm extends Swarm {
   readonly lossMs?: number;
   /** Whether nodes change their zones all the time, and sets are mended (zone-changes.ts). */
   readonly hasZones?: boolean;
+  /** Whether nodes change their priorities all the time (priority-changes.ts). */
+  readonly hasPriorities?: boolean;
   /** Undefined: no node has backup-to. */
   readonly backup?: BackupMix;
   readonly initialSets: number;
