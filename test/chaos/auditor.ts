@@ -160,6 +160,8 @@ async function answersAt(
   const socket = await RespSocket.open(node.address, REPLY_MS_MAX);
   try {
     await socket.call([mode]);
+    // A confirmed read may be forwarded, and would not show what the replica has. Redis refuses this, and needs none.
+    if (mode === "READONLY") await socket.call(["CLIENT", "READS", "STALE"]);
     const values: ReplyValue[] = [];
     let selected = 0;
     const read = async ({ key, database }: PlacedKey): Promise<ReplyValue> => {

@@ -1,7 +1,7 @@
 /**
  * A campaign: a cluster in a lab, clients that never stop, one fault after the other, and a judgement.
  *
- *     start ─► clients ─► { fault ─► heal ─► until whole ─► audit } … ─► clients stop ─► read all, compare replicas ─► judge
+ *     start ─► clients ─► { fault ─► heal ─► until whole ─► audit, check clients } … ─► clients stop ─► read all, compare replicas ─► judge
  *
  * The seed chooses faults, their victims and lengths and what clients do; the timing is the machine's.
  */
@@ -19,7 +19,7 @@ import { FAULTS, type Fault } from "./faults.ts";
 import { lostOf } from "./findings.ts";
 import { Following } from "./following.ts";
 import { FaultImpossible, Lab } from "./lab.ts";
-import { CLIENT_HOSTS, LabClients } from "./lab-clients.ts";
+import { CLIENT_HOSTS, clientsFor, LabClients } from "./lab-clients.ts";
 import { LabNetwork } from "./lab-network.ts";
 import { zookeeperHosts } from "./lab-zookeeper.ts";
 import { type LongUnitCounts, LongUnits } from "./long-units.ts";
@@ -28,7 +28,9 @@ import { auditCounts, auditDocuments } from "./move-audit.ts";
 import { MOVE_FAULTS } from "./move-faults.ts";
 import { RecordedHistory } from "./recorded-history.ts";
 import { RedisTarget } from "./redis-target.ts";
+import { type ReplicaReadCounts, ReplicaReads } from "./replica-reads.ts";
 import { readRestored, untilArchived } from "./restored-reads.ts";
+import { RollingUpgrade } from "./rolling-upgrade.ts";
 import { sharedMicros } from "./shared-clock.ts";
 import { type Interruption, SlotMoves } from "./slot-moves.ts";
 import type { TargetName } from "./target.ts";
@@ -44,6 +46,10 @@ export interface CampaignOptions {
   readonly slotHash?: SlotHash;
   /** TLS between the nodes of dkv. */
   readonly hasTls?: boolean;
+  /** The nodes of a plain cluster have `cluster-announce-role primary`. */
+  readonly announcesPrimary?: boolean;
+  /** All nodes begin with this program of an earlier release, and are upgraded between the faults. */
+  readonly oldProgram?: string | undefined;
   readonly seed: number;
   readonly minutes: number;
   /** So many moves of slots under way are interrupted, and then it ends, whatever the time. */
@@ -95,6 +101,8 @@ export interface CampaignResult {
   readonly transactions: TransactionCounts | undefined;
   /** Undefined if there were none. */
   readonly longUnits: LongUnitCounts | undefined;
+  /** Undefined for Redis, and with a feed. */
+  readonly replicaReads: ReplicaReadCounts | undefined;
   readonly availability: Availability;
   /** The cluster did not do what it must, apart from what clients saw. */
   readonly failures: readonly string[];
@@ -144,7 +152,9 @@ export class Campaign {
   readonly #faults: FaultRun[] = [];
   readonly #failures: string[] = [];
   readonly #startMicros = sharedMicros();
+  readonly #upgrade: RollingUpgrade | undefined = undefined;
   #messages: Messages | undefined = undefined;
+  #clients: LabClients | undefined = undefined;
 
   constructor(options: CampaignOptions) {
     this.#options = options;
@@ -161,6 +171,8 @@ export class Campaign {
         : new RedisTarget({ ...options, network, hosts: nodes });
     this.#lab = new Lab(target, network, this.#random.fork("lab"), options);
     this.#auditor = new Auditor(this.#lab);
+    if (options.oldProgram !== undefined)
+      this.#upgrade = new RollingUpgrade(target.nodes, this.#random.fork("upgrade"));
   }
 
   async run(): Promise<CampaignResult> {
@@ -174,7 +186,9 @@ export class Campaign {
     const following = hasFeed
       ? await Following.start(this.#lab, directory, this.#random.fork("following"))
       : undefined;
-    const clients = hasFeed ? undefined : this.#startClients();
+    if (!hasFeed) this.#clients = this.#startClients();
+    const isCounted = this.#options.target === "dkv" && !hasFeed;
+    const counter = isCounted ? new ReplicaReads(this.#lab.target.nodes) : undefined;
     const isBusy = hasFeed || (await this.#attempt("before the faults", () => this.#untilBusy()));
     if (this.#options.hasMessages) this.#messages = new Messages(this.#lab.target.nodes);
     await this.#messages?.catchUp();
@@ -194,7 +208,8 @@ export class Campaign {
     await this.#endMessages();
     await Bun.sleep(this.#random.between(...CALM_MS));
     await this.#endMoves();
-    await this.#attempt("at the end", async () => await clients?.stop());
+    await this.#attempt("at the end", async () => await this.#clients?.stop());
+    const replicaReads = await counter?.stop();
     if (this.#failures.length === 0) await this.#attempt("the last reads", () => this.#readAll());
     await monitor.stop();
     if (this.#options.hasBackup === true && this.#failures.length === 0)
@@ -209,6 +224,7 @@ export class Campaign {
       moves: this.#lab.moves,
       transactions: transactions?.counts,
       longUnits: longUnits?.counts,
+      replicaReads,
       availability: this.#availability,
       failures: this.#failures,
       seconds: this.#elapsed(),
@@ -257,13 +273,14 @@ export class Campaign {
     const { rate, seed, mode } = this.#options;
     const plan = {
       ...{ seed, mode, rate, timeoutMs: CLIENT_TIMEOUT_MS },
+      clients: clientsFor(this.#options),
       hasNewerCommands: this.#options.target === "dkv",
       ...{ startMicros: sharedMicros(), generationMs: GENERATION_MS },
       nodes: this.#lab.target.nodes.map(({ address }) => address),
       tagSets: this.#lab.moves === undefined ? this.#tagSets() : [ALL_TAGS],
     };
     return new LabClients(this.#lab.network, plan, (record) => {
-      this.#history.add(record);
+      this.#history.add(record, this.#upgrade?.mayBeStale(record));
       if (record.outcome === "ok" && record.call.kind !== "get")
         this.#availability.answered(this.#groupOf(record.key), record.returnMicros);
     });
@@ -293,6 +310,11 @@ export class Campaign {
         );
       await Bun.sleep(100);
     }
+    await this.#checkClients();
+  }
+
+  async #checkClients(): Promise<void> {
+    this.#failures.push(...((await this.#clients?.check()) ?? []));
   }
 
   /** The tags of each replica set, and all of them. */
@@ -333,11 +355,20 @@ export class Campaign {
     return sharedMicros() < firstMicros + minutes * 60e6;
   }
 
+  /** REQUIRES: no slots move. */
+  #shareDone(count: number, firstMicros: number): number {
+    const { minutes, once } = this.#options;
+    return once ? count / this.#chosen.length : (sharedMicros() - firstMicros) / (minutes * 60e6);
+  }
+
   /** Fault after fault, until there were enough or something is wrong. */
   async #torment(): Promise<void> {
     const firstMicros = sharedMicros();
-    for (let i = 0; this.#goesOn(i, firstMicros); i++) {
-      await this.#inflict(this.#next(i));
+    const upgrade = this.#upgrade;
+    let count = 0;
+    while (this.#goesOn(count, firstMicros) || upgrade?.isDone === false) {
+      const isDue = upgrade?.isDueAt(this.#shareDone(count, firstMicros)) === true;
+      await this.#inflict(isDue ? upgrade.step : this.#next(count++));
       if (this.#failures.length > 0) return;
       if (this.#missing.size > 0 && !this.#options.goesOn) return;
       await Bun.sleep(this.#random.between(...CALM_MS));
@@ -384,6 +415,7 @@ export class Campaign {
     for (const each of faults)
       this.#faults.push({ name: each.name, startMicros, healedMicros, wholeMicros });
     await this.#audit();
+    await this.#checkClients();
     await this.#messages?.catchUp();
     const lasted = ((healedMicros - startMicros) / 1e6).toFixed(1);
     const healing = ((wholeMicros - healedMicros) / 1e6).toFixed(1);

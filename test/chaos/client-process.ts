@@ -1,16 +1,15 @@
 /**
- * A process with stock clients on one host of the lab. Its only argument is a ClientPlan in JSON; it prints an
- * OperationRecord a line, and ends by itself once a line comes in and all operations have ended.
+ * A process with clients on one host of the lab. Its only argument is a ClientPlan in JSON, and it prints a ClientLine a line.
+ *
+ *     "check" comes in   idle clients read, and caches have to equal the servers; it answers with its failures
+ *     "stop" comes in    it ends once all operations have ended
  */
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { SimRandom } from "../sim/random.ts";
 import type { ReplyValue } from "../support/raw-connection.ts";
-import type { ClientKind, ClientOptions, ClusterClient } from "./clients/cluster-client.ts";
-import { IoredisClient } from "./clients/ioredis-client.ts";
-import { NodeRedisClient } from "./clients/node-redis-client.ts";
+import { type ClientKind, openClient } from "./clients/client-kinds.ts";
+import { type CallNotes, type ClusterClient, NotConnected } from "./clients/cluster-client.ts";
 import { isRefusal } from "./clients/outcome.ts";
-import { PlainClient } from "./clients/plain-client.ts";
-import { RawClient } from "./clients/raw-client.ts";
 import type { Address } from "./clients/resp-socket.ts";
 import type { OperationRecord } from "./operation-record.ts";
 import { sharedMicros } from "./shared-clock.ts";
@@ -18,10 +17,14 @@ import { newerWordsOf, resultOf, type Step, Workload, wordsOf } from "./workload
 
 export interface ClientShare {
   readonly kind: ClientKind;
-  /** Users of the client, each of which does one operation after the other. */
+  /** Users of the client, each of which does one operation after the other. A client with a cache has one. */
   readonly lanes: number;
   /** The share of reads in what they do. */
   readonly reads: number;
+  /** The share of writes whose key is read at once. A replica or a cache is behind for only milliseconds. */
+  readonly rereads: number;
+  /** It works only during checks, so it is idle through every fault. */
+  readonly isIdle?: boolean;
 }
 
 export interface ClientPlan {
@@ -33,9 +36,9 @@ export interface ClientPlan {
   readonly clients: readonly ClientShare[];
   /** Number of the first lane; every lane of a campaign has its own. */
   readonly firstLane: number;
-  /** A lane uses one of these sets of hash tags, the next lane the next one. */
+  /** A lane uses one of these sets of hash tags, the next lane the next one. A client with one lane of a library uses the last. */
   readonly tagSets: readonly (readonly number[])[];
-  /** Operations a second of one lane, at most. */
+  /** Steps a second of one lane, at most. */
   readonly rate: number;
   readonly timeoutMs: number;
   /** Generations of keys are counted from here. */
@@ -43,48 +46,79 @@ export interface ClientPlan {
   readonly generationMs: number;
 }
 
-/** Failures in a row after which a user would restart the program: a client's connection may hang for minutes. */
-const FAILURES_MAX = 6;
+export type ClientLine = OperationRecord | { readonly failures: readonly string[] };
 
-const CLIENTS: Record<ClientKind, new (options: ClientOptions) => ClusterClient> = {
-  ioredis: IoredisClient,
-  "node-redis": NodeRedisClient,
-  raw: RawClient,
-};
+/** A user would restart a program that has failed for so long: a client's connection may hang for minutes. Most faults are shorter. */
+const FAILING_MS_MAX = 12_000;
+/** Each write with an unknown outcome widens the search for an order, and some clients fail at once. */
+const FAILED_WRITE_MS_MIN = 1000;
+const IDLE_STEPS = 20;
+/** An idle client stops early, so that a check does not take many timeouts. */
+const IDLE_MS_MAX = 5000;
+/** After a cut TCP waits up to as long again before it sends what was lost. */
+const CONVERGENCE_MS_MAX = 40_000;
+const CONVERGENCE_POLL_MS = 100;
 
 const plan = JSON.parse(process.argv[2]!) as ClientPlan;
 let isStopping = false;
 
-/** A client that is made anew when it does not get over a failure by itself. */
+function print(line: ClientLine): void {
+  process.stdout.write(`${JSON.stringify(line)}\n`);
+}
+
+async function inTime<T>(reply: Promise<T>): Promise<T> {
+  let timer: Timer | undefined;
+  const late = new Promise<never>((_, reject) => {
+    timer = setTimeout(() => reject(new Error("no reply in time")), plan.timeoutMs);
+  });
+  try {
+    return await Promise.race([reply, late]);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** A client that is made again when it does not get over a failure by itself. */
 class SharedClient {
-  readonly #kind: ClientKind;
+  readonly kind: ClientKind;
   readonly #random: SimRandom;
   #client: ClusterClient;
-  #failures = 0;
+  #failingSinceMs: number | undefined = undefined;
 
   constructor(kind: ClientKind, random: SimRandom) {
-    this.#kind = kind;
+    this.kind = kind;
     this.#random = random;
     this.#client = this.#make();
   }
 
-  async call(step: Step): Promise<ReplyValue> {
-    let timer: Timer | undefined;
-    const late = new Promise<never>((_, reject) => {
-      timer = setTimeout(() => reject(new Error("no reply in time")), plan.timeoutMs);
-    });
+  async call(step: Step, notes: CallNotes): Promise<ReplyValue> {
+    const client = this.#client;
+    const startMs = performance.now();
     try {
       const words = (plan.hasNewerCommands && newerWordsOf(step, plan.mode)) || wordsOf(step);
-      const reply = this.#client.call(words, step.call.kind === "get");
-      const answer = await Promise.race([reply, late]);
-      this.#failures = 0;
+      const answer = await inTime(client.call(words, notes));
+      this.#failingSinceMs = undefined;
       return answer;
     } catch (error) {
-      if (++this.#failures >= FAILURES_MAX) this.#restart();
+      this.#failingSinceMs ??= startMs;
+      const isLong = performance.now() - this.#failingSinceMs >= FAILING_MS_MAX;
+      if ((isLong || error instanceof NotConnected) && client === this.#client) this.#restart();
       throw error;
-    } finally {
-      clearTimeout(timer);
     }
+  }
+
+  /** Waits until each cached key has once been dropped, or has equalled the server's value. Returns the failures. */
+  async converge(): Promise<string[]> {
+    const deadline = performance.now() + CONVERGENCE_MS_MAX;
+    let left: string[] | undefined;
+    while (performance.now() < deadline) {
+      const looking = this.#client.differingKeys?.() ?? Promise.resolve([]);
+      const keys: string[] | undefined = await inTime(looking).catch(() => undefined);
+      if (keys !== undefined) left = (left ?? keys).filter((key) => keys.includes(key));
+      if (left?.length === 0) return [];
+      await Bun.sleep(CONVERGENCE_POLL_MS);
+    }
+    return [`${this.kind} keeps old values: ${left?.join(", ") ?? "its server does not answer"}`];
   }
 
   close(): void {
@@ -92,72 +126,117 @@ class SharedClient {
   }
 
   #restart(): void {
-    this.#failures = 0;
+    this.#failingSinceMs = undefined;
     this.#client.close();
     this.#client = this.#make();
   }
 
   #make(): ClusterClient {
-    const { nodes, timeoutMs } = plan;
-    const shuffled = this.#random.shuffle(nodes);
-    const options = { nodes: shuffled, timeoutMs, random: () => this.#random.unit() };
-    return plan.mode === "plain"
-      ? new PlainClient(this.#kind, options)
-      : new CLIENTS[this.#kind](options);
+    const { nodes, mode, timeoutMs } = plan;
+    const anyNode = () => this.#random.pick(nodes);
+    return openClient(this.kind, mode, { nodes: this.#random.shuffle(nodes), anyNode, timeoutMs });
   }
 }
 
-async function perform(client: SharedClient, lane: number, step: Step): Promise<OperationRecord> {
-  const callMicros = sharedMicros();
-  const { key, call } = step;
-  const what = { client: lane, key, call, callMicros };
-  try {
-    const result = resultOf(step, await client.call(step));
-    return { ...what, outcome: "ok", result, returnMicros: sharedMicros() };
-  } catch (thrown) {
-    const error = thrown instanceof Error ? thrown.message : String(thrown);
-    const outcome = isRefusal(error) ? "refused" : "unknown";
-    return { ...what, outcome, error, returnMicros: sharedMicros() };
-  }
-}
+class Lane {
+  readonly share: ClientShare;
+  readonly #client: SharedClient;
+  readonly #number: number;
+  readonly #random: SimRandom;
+  readonly #workload: Workload;
 
-async function runLane(
-  client: SharedClient,
-  lane: number,
-  reads: number,
-  random: SimRandom,
-): Promise<void> {
-  const tags = plan.tagSets[lane % plan.tagSets.length]!;
-  const workload = new Workload(random.fork("workload"), { client: lane, tags, reads });
-  const pauseMs = 1000 / plan.rate;
-  while (!isStopping) {
+  constructor(client: SharedClient, share: ClientShare, number: number, random: SimRandom) {
+    this.share = share;
+    this.#client = client;
+    this.#number = number;
+    this.#random = random;
+    const isAlone = share.lanes === 1 && share.kind !== "raw";
+    const tags = plan.tagSets.at(isAlone ? -1 : number % plan.tagSets.length)!;
+    const { reads } = share;
+    this.#workload = new Workload(random.fork("workload"), { client: number, tags, reads });
+  }
+
+  async run(): Promise<void> {
+    while (!isStopping) {
+      const startMs = performance.now();
+      const isFailedWrite = await this.#step();
+      const pauseMs = isFailedWrite
+        ? FAILED_WRITE_MS_MIN
+        : (2000 / plan.rate) * this.#random.unit();
+      await Bun.sleep(Math.max(1, startMs + pauseMs - performance.now()));
+    }
+  }
+
+  async wake(): Promise<void> {
+    const deadline = performance.now() + IDLE_MS_MAX;
+    for (let left = IDLE_STEPS; left > 0 && performance.now() < deadline; left--)
+      await this.#step();
+  }
+
+  /** Returns true after a write with an unknown outcome. */
+  async #step(): Promise<boolean> {
     const sinceStartMs = (sharedMicros() - plan.startMicros) / 1000;
-    const step = workload.next(Math.floor(sinceStartMs / plan.generationMs));
-    const record = await perform(client, lane, step);
-    process.stdout.write(`${JSON.stringify(record)}\n`);
-    const tookMs = (record.returnMicros - record.callMicros) / 1000;
-    await Bun.sleep(Math.max(1, pauseMs * random.unit() * 2 - tookMs));
+    const step = this.#workload.next(Math.floor(sinceStartMs / plan.generationMs));
+    const { outcome } = await this.#perform(step);
+    if (step.call.kind === "get") return false;
+    if (outcome === "ok" && this.#random.chance(this.share.rereads))
+      await this.#perform({ key: step.key, call: { kind: "get" } });
+    return outcome === "unknown";
+  }
+
+  async #perform(step: Step): Promise<OperationRecord> {
+    const { kind } = this.share;
+    const what = { ...step, client: this.#number, kind, callMicros: sharedMicros() };
+    const onResend = () => {
+      if (step.call.kind !== "get")
+        print({ ...what, outcome: "unknown", isCopy: true, returnMicros: sharedMicros() });
+    };
+    const notes: CallNotes = { onResend, isCached: false, readonlyAt: undefined };
+    let record: OperationRecord;
+    try {
+      const result = resultOf(step, await this.#client.call(step, notes));
+      const { isCached, readonlyAt } = notes;
+      record = {
+        ...what,
+        outcome: "ok",
+        result,
+        isCached,
+        readonlyAt,
+        returnMicros: sharedMicros(),
+      };
+    } catch (thrown) {
+      const error = thrown instanceof Error ? thrown.message : String(thrown);
+      const outcome = thrown instanceof NotConnected || isRefusal(error) ? "refused" : "unknown";
+      record = { ...what, outcome, error, returnMicros: sharedMicros() };
+    }
+    print(record);
+    return record;
   }
 }
 
 // What stock clients reject in the background concerns no operation: every operation has its own promise.
 process.on("unhandledRejection", () => undefined);
 process.on("uncaughtException", (error) => process.stderr.write(`${error.stack}\n`));
-process.stdin.once("data", () => {
-  isStopping = true;
-});
 
 const random = new SimRandom(plan.seed);
-let lane = plan.firstLane;
-const lanes: Promise<void>[] = [];
-const clients = plan.clients.map(({ kind, lanes: count, reads }) => {
-  const client = new SharedClient(kind, random.fork(`${kind} ${lane}`));
-  for (let i = 0; i < count; i++) {
-    lanes.push(runLane(client, lane, reads, random.fork(`lane ${lane}`)));
-    lane++;
-  }
+const lanes: Lane[] = [];
+const clients = plan.clients.map((share) => {
+  const next = () => plan.firstLane + lanes.length;
+  const client = new SharedClient(share.kind, random.fork(`${share.kind} ${next()}`));
+  for (let i = 0; i < share.lanes; i++)
+    lanes.push(new Lane(client, share, next(), random.fork(`lane ${next()}`)));
   return client;
 });
-await Promise.all(lanes);
+const idle = lanes.filter(({ share }) => share.isIdle === true);
+const running = lanes.filter((lane) => !idle.includes(lane)).map((lane) => lane.run());
+for await (const line of console) {
+  if (line !== "check") break;
+  await Promise.all(idle.map((lane) => lane.wake()));
+  print({ failures: (await Promise.all(clients.map((client) => client.converge()))).flat() });
+}
+isStopping = true;
+await Promise.all(running);
 for (const client of clients) client.close();
+// Exiting would cut off what a pipe has not taken yet.
+await new Promise((resolve) => process.stdout.write("", resolve));
 process.exit(0);

@@ -10,7 +10,7 @@ import { setsSeenBy } from "./cluster-view.ts";
 import { LabProcess } from "./lab-process.ts";
 import { LabZookeeper } from "./lab-zookeeper.ts";
 import { repositoryIn } from "./restored-reads.ts";
-import type { LabNode, Target, TargetOptions } from "./target.ts";
+import { type LabNode, SENTINEL_PORT, type Target, type TargetOptions } from "./target.ts";
 
 const PORT = 7000;
 const PEER_PORT = 17_000;
@@ -45,7 +45,8 @@ export class DkvTarget implements Target {
       const own = join(directory, host);
       mkdirSync(own, { recursive: true });
       const address = { host: network.addressOf(host), port: PORT };
-      return { host, address, directory: own, process: new LabProcess(`${own}.log`) };
+      const process = new LabProcess(`${own}.log`);
+      return { host, address, directory: own, process, program: options.oldProgram };
     });
   }
 
@@ -79,11 +80,14 @@ export class DkvTarget implements Target {
       "cluster-zookeeper-session-timeout": `${SESSION_MS}`,
       "cluster-redirect": "auto",
       "cluster-move-rate": MOVE_RATE,
+      ...(this.mode === "plain" && { "sentinel-port": `${SENTINEL_PORT}` }),
+      ...(this.#options.announcesPrimary === true && { "cluster-announce-role": "primary" }),
       ...(hasBackup === true && { "backup-to": repositoryIn(directory), "backup-interval": "1s" }),
     };
     const words = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, value]);
-    const program = [...DKV, ...words, ...SMALL, ...this.#tlsFlags];
-    node.process.start([...network.under(node.host), ...under, ...program]);
+    const program = node.program === undefined ? DKV : [node.program];
+    const flags = [...words, ...SMALL, ...this.#tlsFlags];
+    node.process.start([...network.under(node.host), ...under, ...program, ...flags]);
   }
 
   /** A node without a directory registers as a new one, and is taken in where a member is missing. */

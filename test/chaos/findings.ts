@@ -24,8 +24,8 @@ function isAnswered(operation: StringOperation): boolean {
   return operation.result !== undefined;
 }
 
-/** What it changed, if it is known that it did. */
-function hasEffect({ call, result }: StringOperation): boolean {
+/** Returns true if the operation is known to have changed its key. */
+export function hasEffect({ call, result }: StringOperation): boolean {
   return call.kind !== "get" && result !== undefined && !(call.kind === "setnx" && !result);
 }
 
@@ -88,8 +88,8 @@ function overwrittenBy(
   seen: StringResult,
   writes: Operations,
 ): StringOperation[] {
-  const writer = operations.find(({ call }) => call.kind === "set" && call.value === seen);
-  return writes.filter((write) => writer === undefined || endOf(writer) < write.callMicros);
+  const copies = operations.filter(({ call }) => call.kind === "set" && call.value === seen);
+  return writes.filter((write) => copies.every((copy) => endOf(copy) < write.callMicros));
 }
 
 /** Reads that lack what was acknowledged before they began. */
@@ -100,17 +100,21 @@ export function staleOf(operations: Operations): StringOperation[] {
   );
 }
 
-/** Appended values that a read shows more than once. */
-export function duplicatesOf(operations: Operations): StringOperation[] {
-  const reads = operations.filter(({ call, result }) => call.kind === "get" && result !== null);
-  return operations.filter(
-    ({ call }) =>
-      call.kind === "append" &&
-      reads.some(({ result }) => String(result ?? "").split(call.value).length > 2),
-  );
+function copiesOf(value: string, operations: Operations): number {
+  return operations.filter(({ call }) => writtenBy(call) === value).length;
 }
 
-/** Refused writes that somebody has read. */
+/** Appended values that a read shows more often than they were sent. */
+export function duplicatesOf(operations: Operations): StringOperation[] {
+  const reads = operations.filter(({ call, result }) => call.kind === "get" && result !== null);
+  return operations.filter(({ call }) => {
+    if (call.kind !== "append") return false;
+    const copies = copiesOf(call.value, operations);
+    return reads.some(({ result }) => String(result ?? "").split(call.value).length > copies + 1);
+  });
+}
+
+/** Refused writes that a read shows, and that have no earlier copy. */
 export function appliedOf(
   refused: readonly OperationRecord[],
   operations: Operations,
@@ -118,6 +122,7 @@ export function appliedOf(
   const reads = operations.filter((each) => each.call.kind === "get" && isAnswered(each));
   return refused.filter(({ call }) => {
     const value = writtenBy(call);
-    return value !== "" && reads.some(({ result }) => String(result ?? "").includes(value));
+    if (value === "" || copiesOf(value, operations) > 0) return false;
+    return reads.some(({ result }) => String(result ?? "").includes(value));
   });
 }

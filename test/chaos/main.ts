@@ -6,7 +6,7 @@
 
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { Command, Option } from "commander";
 import { SLOT_HASHES, type SlotHash } from "../../src/base/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
@@ -42,6 +42,12 @@ const values = new Command("npm run chaos --")
       .choices(SLOT_HASHES)
       .default("crc32"),
   )
+  .option(
+    "--announce-primary",
+    "plain: cluster-announce-role primary, and GLIDE at any node",
+    false,
+  )
+  .option("--upgrade-from <program>", "nodes begin with this dkv, and are upgraded one by one")
   .option("--tls", "the links between dkv's nodes have TLS", false)
   .option("--seed <n>", "of the choice of faults and commands", `${Date.now() % 1_000_000}`)
   .option("--sets <n>", "replica sets (default: 3; plain: 1)")
@@ -78,6 +84,8 @@ const values = new Command("npm run chaos --")
     readonly rate: string;
     readonly faults?: string;
     readonly overlap: string;
+    readonly announcePrimary: boolean;
+    readonly upgradeFrom?: string;
     readonly tls: boolean;
     readonly once: boolean;
     readonly longUnits: boolean;
@@ -128,6 +136,8 @@ function optionsOf(target: TargetName, directory: string): CampaignOptions {
     mode: values.mode,
     slotHash: values.slotHash,
     hasTls: values.tls,
+    announcesPrimary: values.announcePrimary,
+    oldProgram: values.upgradeFrom && resolve(values.upgradeFrom),
     sets: Number(values.sets ?? (values.mode === "plain" ? 1 : 3)),
     nodesPerSet: Number(values.nodes ?? (target === "dkv" ? 3 : 2)),
     writeQuorum: Number(values.quorum),
@@ -207,7 +217,18 @@ async function countDuring(disturbances: number): Promise<number> {
   return report.wrong.length + report.queueFaults.length === 0 ? 0 : 1;
 }
 
+function checkUpgrade(program: string): void {
+  const isOther = (values.moves ?? values.counters) !== undefined || values.target !== "dkv";
+  if (isOther || values.announcePrimary)
+    refuse("with --upgrade-from, leave out --moves, --counters, --target and --announce-primary");
+  if (Bun.which(resolve(program)) === null)
+    refuse(`${program} is no program: name the dist/dkv of an earlier release`);
+}
+
 async function run(): Promise<number> {
+  if (values.upgradeFrom !== undefined) checkUpgrade(values.upgradeFrom);
+  if (values.announcePrimary && values.mode !== "plain")
+    refuse("--announce-primary is for a plain cluster: add --mode plain");
   const isOfSets = (values.moves ?? values.counters) !== undefined || (values.sets ?? "1") !== "1";
   if (values.mode === "plain" && (isOfSets || values.target !== "dkv"))
     refuse("--mode plain is one set of dkv: leave out --sets, --moves, --counters and --target");
@@ -223,5 +244,5 @@ async function run(): Promise<number> {
 
 const code = await run();
 // Exiting would cut off what a pipe has not taken yet.
-await new Promise((resolve) => process.stdout.write("", resolve));
+await new Promise((done) => process.stdout.write("", done));
 process.exit(code);

@@ -2,7 +2,10 @@
 import Table from "cli-table3";
 import { msOf, type Outage } from "./availability.ts";
 import type { CampaignOptions, CampaignResult, FaultRun, MovesResult } from "./campaign.ts";
+import { clientsFor } from "./lab-clients.ts";
 import type { LongUnitCounts } from "./long-units.ts";
+import type { ClientCounts } from "./recorded-history.ts";
+import { complaintsAboutReads, type ReplicaReadCounts } from "./replica-reads.ts";
 import type { TransactionCounts } from "./transactions.ts";
 
 export interface Report {
@@ -16,6 +19,10 @@ export interface Report {
   readonly refused: number;
   readonly unknown: number;
   readonly errors: Record<string, number>;
+  /** By kind. */
+  readonly clients: Record<string, ClientCounts & { readonly stale: number }>;
+  /** As the nodes have counted them. Undefined for Redis, and with a feed. */
+  readonly replicaReads: ReplicaReadCounts | undefined;
   readonly faults: Record<string, FaultSummary>;
   readonly failovers: number;
   /** Undefined: slots stayed where they were. */
@@ -56,7 +63,7 @@ export interface FaultSummary {
 }
 
 export function summarize(options: CampaignOptions, result: CampaignResult): Report {
-  const { verdict, history, faults, failures, failovers, seconds } = result;
+  const { verdict, history, failures, failovers, seconds } = result;
   const { ok, refused, unknown } = history.counts;
   const outages = result.availability.outages();
   return {
@@ -65,6 +72,8 @@ export function summarize(options: CampaignOptions, result: CampaignResult): Rep
     operations: ok + refused + unknown,
     ...{ acknowledged: ok, refused, unknown },
     errors: Object.fromEntries(history.errors),
+    clients: summarizeClients(result),
+    replicaReads: result.replicaReads,
     faults: summarizeFaults(result),
     failovers,
     moves: result.moves === undefined ? undefined : summarizeMoves(result.moves),
@@ -80,8 +89,32 @@ export function summarize(options: CampaignOptions, result: CampaignResult): Rep
     refusedButApplied: verdict.applied,
     inexplicable: verdict.inexplicable,
     undecided: verdict.undecided,
-    failures: [...failures, ...(faults.length === 0 ? ["no fault was inflicted"] : [])],
+    failures: [...failures, ...omissionsOf(options, result)],
   };
+}
+
+/** Returns what the run has not exercised. Its verdict says nothing about that. */
+function omissionsOf(options: CampaignOptions, result: CampaignResult): string[] {
+  const { faults, history, replicaReads } = result;
+  const kinds = new Set(options.hasFeed ? [] : clientsFor(options).map(({ kind }) => kind));
+  const unserved = [...kinds].filter((kind) => {
+    const { reads = 0, writes = 0, cached = 0 } = history.clients.get(kind) ?? {};
+    return reads === 0 || writes === 0 || (kind === "node-redis, cache" && cached === 0);
+  });
+  return [
+    ...(faults.length === 0 ? ["no fault was inflicted"] : []),
+    ...unserved.map((kind) => `${kind}: its reads or its writes were never answered`),
+    ...(replicaReads === undefined ? [] : complaintsAboutReads(replicaReads)),
+  ];
+}
+
+function summarizeClients({ history, verdict }: CampaignResult): Report["clients"] {
+  const staleKinds = verdict.staleReaders.map((client) => history.kinds.get(client));
+  const rows = [...history.clients].map(([kind, counts]) => {
+    const stale = staleKinds.filter((each) => each === kind).length;
+    return [kind, { ...counts, stale }] as const;
+  });
+  return Object.fromEntries(rows.sort(([a], [b]) => a.localeCompare(b)));
 }
 
 function summarizeMoves({ count, interruptions }: MovesResult): MovesSummary {
@@ -143,6 +176,10 @@ export function textOf(report: Report): string {
     ["  outcome unknown", report.unknown],
     ...rowsOfTransactions(report.transactions),
     ...rowsOfLongUnits(report.longUnits),
+    ...Object.entries(report.replicaReads ?? {}).map(([way, count]): [string, number] => [
+      `reads at replicas, ${way}`,
+      count,
+    ]),
     ["failovers", report.failovers],
     [
       `outages of a ${report.moves === undefined ? "set" : "slot"} (≥ 1 s without an answered write)`,
@@ -168,10 +205,20 @@ export function textOf(report: Report): string {
   return [
     `${target}, ${sets} sets of ${nodesPerSet}, ${seconds} s, seed ${seed}`,
     tableOf(["", ""], rows),
+    textOfClients(report.clients),
     ...(report.moves === undefined ? [] : [textOfMoves(report.moves)]),
     tableOf(["fault", "times", "writes lost", "longest outage, ms", "whole again, ms"], faults),
     tableOf(["what clients were told", "times"], errors),
   ].join("\n");
+}
+
+function textOfClients(clients: Report["clients"]): string {
+  const columns = ["reads", "cached", "excused", "stale", "writes", "resent", "failed"] as const;
+  const rows = Object.entries(clients).map(([kind, counts]) => [
+    kind,
+    ...columns.map((column) => counts[column]),
+  ]);
+  return tableOf(["client", ...columns], rows);
 }
 
 function rowsOfTransactions(counts: TransactionCounts | undefined): [string, number][] {

@@ -11,11 +11,16 @@ import type { LabProcess } from "./lab-process.ts";
 export const TARGETS = ["dkv", "redis"] as const;
 export type TargetName = (typeof TARGETS)[number];
 
+/** Of the nodes of a plain cluster. */
+export const SENTINEL_PORT = 26_379;
+
 export interface LabNode {
   readonly host: string;
   readonly address: Address;
   readonly directory: string;
   readonly process: LabProcess;
+  /** What it starts with next; undefined: the target's own program. */
+  program?: string | undefined;
 }
 
 /** Servers that the nodes agree with each other by, if the target has any. */
@@ -46,6 +51,10 @@ export interface TargetOptions {
   readonly hasTls?: boolean;
   /** The nodes of dkv archive to one directory. */
   readonly hasBackup?: boolean;
+  /** The nodes of a plain cluster have `cluster-announce-role primary`. */
+  readonly announcesPrimary?: boolean;
+  /** The program of an earlier release, with which all nodes of dkv begin. */
+  readonly oldProgram?: string | undefined;
   readonly sets: number;
   readonly nodesPerSet: number;
   readonly writeQuorum: number;

@@ -12,6 +12,8 @@ const CONFIGURATIONS_MAX = 2_000_000;
 export interface Verdict {
   readonly lost: readonly Lost[];
   readonly stale: number;
+  /** The client of each stale read. */
+  readonly staleReaders: readonly number[];
   readonly duplicates: number;
   /** Refused, and made all the same. */
   readonly applied: number;
@@ -38,11 +40,13 @@ export function isClean(verdict: Verdict): boolean {
 export function judge(history: RecordedHistory): Verdict {
   const lost: Lost[] = [];
   const complaints: Complaint[] = [];
+  const staleReaders: number[] = [];
   const counts = { stale: 0, duplicates: 0, applied: 0, inexplicable: 0, undecided: 0 };
   for (const [key, own] of history.keys) {
     const found = findingsOf(own);
     lost.push(...found.lost);
     counts.stale += found.stale.length;
+    staleReaders.push(...found.stale.map(({ client }) => client));
     counts.duplicates += found.duplicates.length;
     counts.applied += found.applied.length;
     const text = describeFindings(found);
@@ -52,7 +56,7 @@ export function judge(history: RecordedHistory): Verdict {
       complaints.push({ key, text: `${text}${explanation}`, history: describeHistory(own) });
     }
   }
-  return { lost, ...counts, complaints, checkedKeys: history.keys.size };
+  return { lost, ...counts, staleReaders, complaints, checkedKeys: history.keys.size };
 }
 
 function findingsOf({ operations, refused }: KeyHistory) {

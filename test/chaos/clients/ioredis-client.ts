@@ -1,36 +1,47 @@
 /**
- * ioredis. By default it sends again what a broken connection left without a reply; here it does not, since an
- * APPEND would then be made twice without anybody to blame.
+ * ioredis, which sends again what a broken connection has left without a reply. Each command is watched on its way to the
+ * sockets, so that only the writes that were really sent again may take effect twice.
  */
-import { Cluster } from "ioredis";
+import { Cluster, Command, type Redis } from "ioredis";
 import type { ReplyValue } from "../../support/raw-connection.ts";
-import type { ClientOptions, ClusterClient } from "./cluster-client.ts";
+import type { CallNotes, ClusterClient } from "./cluster-client.ts";
+import { isRefusal } from "./outcome.ts";
 
 export class IoredisClient implements ClusterClient {
-  readonly #cluster: Cluster;
+  readonly #client: Redis | Cluster;
 
-  constructor({ nodes, timeoutMs }: ClientOptions) {
-    this.#cluster = new Cluster([...nodes], {
-      retryDelayOnFailover: 0,
-      slotsRefreshTimeout: timeoutMs,
-      slotsRefreshInterval: 5000,
-      clusterRetryStrategy: () => 200,
-      redisOptions: {
-        autoResendUnfulfilledCommands: false,
-        maxRetriesPerRequest: 0,
-        connectTimeout: timeoutMs,
-        commandTimeout: timeoutMs,
-      },
-    });
-    this.#cluster.on("error", () => undefined);
+  constructor(client: Redis | Cluster) {
+    this.#client = client;
+    client.on("error", () => undefined);
   }
 
-  call(words: readonly string[]): Promise<ReplyValue> {
-    const [name, ...rest] = words;
-    return this.#cluster.call(name!, ...rest) as Promise<ReplyValue>;
+  call([name, ...rest]: readonly string[], notes: CallNotes): Promise<ReplyValue> {
+    const command = new Command(name!.toLowerCase(), rest, { replyEncoding: "utf8" });
+    let mayHaveRun = false;
+    const toWritable = command.toWritable.bind(command);
+    command.toWritable = (socket) => {
+      if (mayHaveRun) notes.onResend();
+      mayHaveRun = true;
+      notes.readonlyAt = this.#readonlyHostOf(socket);
+      return toWritable(socket);
+    };
+    this.#client.sendCommand(command);
+    // The cluster client has just put its retries here.
+    const { reject } = command;
+    command.reject = (error) => {
+      if (error.name === "ReplyError" && isRefusal(error.message)) mayHaveRun = false;
+      reject.call(command, error);
+    };
+    return command.promise as Promise<ReplyValue>;
   }
 
   close(): void {
-    this.#cluster.disconnect();
+    this.#client.disconnect();
+  }
+
+  #readonlyHostOf(socket: object): string | undefined {
+    if (!(this.#client instanceof Cluster)) return undefined;
+    const options = this.#client.nodes().find(({ stream }) => stream === socket)?.options;
+    return options?.readOnly === true ? options.host : undefined;
   }
 }

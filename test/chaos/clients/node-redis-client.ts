@@ -1,28 +1,89 @@
-/** node-redis, which never sends again what it has sent. */
-import { createCluster } from "redis";
+/** node-redis, with or without its client-side cache. It never sends again what may have run. */
+import { type BasicClientSideCache, createClient, createCluster } from "redis";
 import type { ReplyValue } from "../../support/raw-connection.ts";
-import type { ClientOptions, ClusterClient } from "./cluster-client.ts";
+import { type CallNotes, type ClusterClient, isRead, NotConnected } from "./cluster-client.ts";
+import type { Address } from "./resp-socket.ts";
+
+/** What the cluster client and the client of one server have in common. */
+interface Library {
+  on(event: "error", listener: () => void): unknown;
+  connect(): Promise<unknown>;
+  get(key: string): Promise<string | null>;
+  destroy(): void;
+  readonly isOpen: boolean;
+  readonly clientSideCache: unknown;
+}
+
+/** Sends a command past the cache. */
+type Send = (words: string[]) => Promise<unknown>;
+
+function cacheOptions(hasCache: boolean) {
+  return hasCache ? { clientSideCache: {} } : {};
+}
 
 export class NodeRedisClient implements ClusterClient {
-  readonly #cluster: ReturnType<typeof createCluster>;
+  readonly #library: Library;
+  readonly #send: Send;
   readonly #connected: Promise<unknown>;
+  /** Reads under way. The cache gives their replies to later reads of the same key. */
+  readonly #reading: string[] = [];
 
-  constructor({ nodes, timeoutMs }: ClientOptions) {
-    this.#cluster = createCluster({
-      rootNodes: nodes.map(({ host, port }) => ({ url: `redis://${host}:${port}` })),
-      defaults: { socket: { connectTimeout: timeoutMs, reconnectStrategy: () => 200 } },
-    });
-    this.#cluster.on("error", () => undefined);
-    this.#connected = this.#cluster.connect();
+  private constructor(library: Library, send: Send) {
+    this.#library = library;
+    this.#send = send;
+    library.on("error", () => undefined);
+    this.#connected = library.connect().catch((cause) => Promise.reject(new NotConnected(cause)));
     this.#connected.catch(() => undefined);
   }
 
-  async call(words: readonly string[], isRead: boolean): Promise<ReplyValue> {
+  static ofCluster(nodes: readonly Address[], hasCache: boolean): NodeRedisClient {
+    const rootNodes = nodes.map((socket) => ({ socket }));
+    const cluster = createCluster({ rootNodes, ...cacheOptions(hasCache) });
+    return new NodeRedisClient(cluster, (words) => cluster.sendCommand(words[1], false, words));
+  }
+
+  static ofServer(socket: Address, database: number, hasCache: boolean): NodeRedisClient {
+    const client = createClient({ socket, database, ...cacheOptions(hasCache) });
+    return new NodeRedisClient(client, (words) => client.sendCommand(words));
+  }
+
+  async call(words: readonly string[], notes: CallNotes): Promise<ReplyValue> {
     await this.#connected;
-    return (await this.#cluster.sendCommand(words[1], isRead, [...words])) as ReplyValue;
+    if (isRead(words)) return await this.#read(words[1]!, notes);
+    return (await this.#send([...words])) as ReplyValue;
+  }
+
+  async differingKeys(): Promise<string[]> {
+    const entries = new Map(this.#cache?.entryEntries());
+    const looks = [...(this.#cache?.keySetEntries() ?? [])].map(async ([key, names]) => {
+      const [name] = names;
+      const entry = entries.get(name!);
+      if (entry === undefined || !("value" in entry)) return [];
+      const value = await this.#send(["GET", key]).catch(() => undefined);
+      return value === entry.value || !entry.validate() ? [] : [key];
+    });
+    return (await Promise.all(looks)).flat();
   }
 
   close(): void {
-    this.#cluster.destroy();
+    if (this.#library.isOpen) this.#library.destroy();
+  }
+
+  get #cache(): BasicClientSideCache | undefined {
+    return this.#library.clientSideCache as BasicClientSideCache | undefined;
+  }
+
+  async #read(key: string, notes: CallNotes): Promise<ReplyValue> {
+    const cache = this.#cache;
+    if (cache === undefined) return await this.#library.get(key);
+    const isShared = this.#reading.includes(key);
+    const { hitCount } = cache.stats();
+    this.#reading.push(key);
+    try {
+      return await this.#library.get(key);
+    } finally {
+      this.#reading.splice(this.#reading.indexOf(key), 1);
+      notes.isCached = isShared || cache.stats().hitCount > hitCount;
+    }
   }
 }

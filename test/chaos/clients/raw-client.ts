@@ -1,6 +1,6 @@
 /** A client as simple as `redis-cli -c`: one connection, which goes where MOVED says, and elsewhere when it breaks. */
 import type { ReplyValue } from "../../support/raw-connection.ts";
-import type { ClientOptions, ClusterClient } from "./cluster-client.ts";
+import type { ClusterClient } from "./cluster-client.ts";
 import { type Address, RespSocket } from "./resp-socket.ts";
 
 const REDIRECTIONS_MAX = 5;
@@ -9,11 +9,13 @@ const CONNECT_MS_MAX = 300;
 const MOVED = /^-(?:MOVED|ASK) \d+ (.+):(\d+)$/;
 
 export class RawClient implements ClusterClient {
-  readonly #options: ClientOptions;
+  readonly #anyNode: () => Address;
+  readonly #timeoutMs: number;
   #socket: RespSocket | undefined;
 
-  constructor(options: ClientOptions) {
-    this.#options = options;
+  constructor(anyNode: () => Address, timeoutMs: number) {
+    this.#anyNode = anyNode;
+    this.#timeoutMs = timeoutMs;
   }
 
   async call(words: readonly string[]): Promise<ReplyValue> {
@@ -40,10 +42,9 @@ export class RawClient implements ClusterClient {
   }
 
   async #connected(address?: Address): Promise<RespSocket> {
-    const { nodes, random, timeoutMs } = this.#options;
     if (this.#socket === undefined || this.#socket.isClosed) {
-      const anyNode = nodes[Math.floor(random() * nodes.length)]!;
-      this.#socket = await RespSocket.open(address ?? anyNode, timeoutMs, CONNECT_MS_MAX);
+      const node = address ?? this.#anyNode();
+      this.#socket = await RespSocket.open(node, this.#timeoutMs, CONNECT_MS_MAX);
     }
     return this.#socket;
   }
