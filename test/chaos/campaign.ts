@@ -314,7 +314,8 @@ export class Campaign {
   }
 
   async #checkClients(): Promise<void> {
-    this.#failures.push(...((await this.#clients?.check()) ?? []));
+    const hasCaches = this.#upgrade?.isDone !== false;
+    this.#failures.push(...((await this.#clients?.check(hasCaches)) ?? []));
   }
 
   /** The tags of each replica set, and all of them. */

@@ -1,7 +1,8 @@
 /**
  * A process with clients on one host of the lab. Its only argument is a ClientPlan in JSON, and it prints a ClientLine a line.
  *
- *     "check" comes in   idle clients read, and caches have to equal the servers; it answers with its failures
+ *     "wake" comes in    idle clients read; it answers with no failures
+ *     "check" comes in   the same, and caches have to equal the servers; it answers with its failures
  *     "stop" comes in    it ends once all operations have ended
  */
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
@@ -230,9 +231,10 @@ const clients = plan.clients.map((share) => {
 const idle = lanes.filter(({ share }) => share.isIdle === true);
 const running = lanes.filter((lane) => !idle.includes(lane)).map((lane) => lane.run());
 for await (const line of console) {
-  if (line !== "check") break;
+  if (line === "stop") break;
   await Promise.all(idle.map((lane) => lane.wake()));
-  print({ failures: (await Promise.all(clients.map((client) => client.converge()))).flat() });
+  const checked = line === "check" ? clients : [];
+  print({ failures: (await Promise.all(checked.map((client) => client.converge()))).flat() });
 }
 isStopping = true;
 await Promise.all(running);

@@ -58,11 +58,11 @@ class ClientProcess {
     this.#reading = this.#read(onRecord);
   }
 
-  async check(): Promise<readonly string[]> {
+  async check(hasCaches: boolean): Promise<readonly string[]> {
     const checked = new Promise<readonly string[]>((resolve) => {
       this.#onChecked = resolve;
     });
-    await this.#tell("check");
+    await this.#tell(hasCaches ? "check" : "wake");
     return await Promise.race([checked, this.#reading.then(() => ["clients have ended early"])]);
   }
 
@@ -107,9 +107,9 @@ export class LabClients {
     });
   }
 
-  /** Lets the idle clients read, and waits until the caches equal the servers. Returns the failures. REQUIRES: the cluster is whole. */
-  async check(): Promise<string[]> {
-    return (await Promise.all(this.#processes.map((each) => each.check()))).flat();
+  /** Lets the idle clients read. With `hasCaches`, waits until the caches equal the servers. Returns the failures. REQUIRES: the cluster is whole. */
+  async check(hasCaches: boolean): Promise<string[]> {
+    return (await Promise.all(this.#processes.map((each) => each.check(hasCaches)))).flat();
   }
 
   /** Resolves when the last operation has ended and all records are in. */

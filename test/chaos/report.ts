@@ -98,8 +98,8 @@ function omissionsOf(options: CampaignOptions, result: CampaignResult): string[]
   const { faults, history, replicaReads } = result;
   const kinds = new Set(options.hasFeed ? [] : clientsFor(options).map(({ kind }) => kind));
   const unserved = [...kinds].filter((kind) => {
-    const { reads = 0, writes = 0, cached = 0 } = history.clients.get(kind) ?? {};
-    return reads === 0 || writes === 0 || (kind === "node-redis, cache" && cached === 0);
+    const { reads = 0, writes = 0, cached = 0, excused = 0 } = history.clients.get(kind) ?? {};
+    return reads === 0 || writes === 0 || (kind === "node-redis, cache" && cached + excused === 0);
   });
   return [
     ...(faults.length === 0 ? ["no fault was inflicted"] : []),

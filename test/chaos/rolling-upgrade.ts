@@ -1,7 +1,9 @@
 /**
  * All nodes begin with the program of an earlier release, and are upgraded one by one in a random order, as docs/upgrading.md says.
  * An old replica answers READONLY connections from its own state. Those reads may be stale, and no others.
- * Its invalidations may also follow the reply to a forwarded write, so a cache need not show its client's own write until no node is old.
+ *
+ * Caches are checked once no node is old. In 0.4 an invalidation may follow the reply to a forwarded write. A new writer also invalidates
+ * all keys without naming them, and node-redis keeps a reply that arrives together with such a message.
  */
 import type { SimRandom } from "../sim/random.ts";
 import type { Fault } from "./faults.ts";
