@@ -9,9 +9,9 @@ import { Command, CommanderError, InvalidArgumentError, Option } from "commander
 import type { ObjectStore } from "../backup/objects/object-store.ts";
 import { DamagedObjectError, RepositoryError } from "../backup/repository/format.ts";
 import { readKeyFile } from "../backup/repository/keys.ts";
-import { forgetHistory, type PruneResult, pruneHistory } from "../backup/repository/prune.ts";
 import { Repository } from "../backup/repository/repository.ts";
 import { momentText } from "../backup/restore/moment-text.ts";
+import { forgetHistory, type PruneResult, pruneHistory } from "../backup/retention/prune.ts";
 import { formatDuration } from "../base/duration.ts";
 import { DiskError, StartupError } from "../base/errors.ts";
 import { bytesText } from "../base/figures.ts";
@@ -308,7 +308,7 @@ function describePrune(inner: Command, command: string): Command {
     .summary("deletes what no moment of the kept time needs")
     .description(
       "Deletes what no moment of the kept time needs, in all histories. Each set keeps two bases however old they are, unless " +
-        "it was retired before that time. Servers prune their own history by backup-keep; this command is for the other " +
+        "it was retired before that time, and the last moment of the whole cluster stays. A time in which a set has stored nothing counts for two hours at most, so a wrong clock deletes no history. Servers prune their own history by backup-keep; this command is for the other " +
         "histories, and for servers without the right to delete. It leaves a history alone while a restore reads it.",
     )
     .option("--keep <duration>", `how far back a restore can go: 36h, 7d (or ${KEEP_VARIABLE})`)

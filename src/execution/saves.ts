@@ -139,7 +139,9 @@ export class Saves<Server extends SavingServer> {
     const { statistics, store, clock } = this.#server();
     const hasFile = this.#dump?.isOn === true;
     const report = hasFile ? undefined : this.backup?.report;
-    const savedIndex = report?.archivedIndex ?? this.#dumpedIndex;
+    // The backup of an idle server lacks some frames that only tell the time.
+    const isIdle = report?.pendingBytes === 0 && report.restorableMs > 0 && report.error === "";
+    const savedIndex = isIdle ? Infinity : (report?.archivedIndex ?? this.#dumpedIndex);
     const startedMs = this.#running?.startedMs;
     const isOn = hasFile || report !== undefined;
     return {

@@ -30,6 +30,11 @@ export class LogTime {
     return this.#floorMs;
   }
 
+  /** No later call of nowMs() returns less than `timeMs`. */
+  raiseTo(timeMs: number): void {
+    this.#floorMs = Math.max(this.#floorMs, timeMs);
+  }
+
   /** Milliseconds since the epoch. Hot. */
   nowMs(): number {
     const wallMs = this.#clock.wallMs();

@@ -27,10 +27,15 @@ export function seededBytes(seed: number): (bytes: number) => Buffer {
     createHash("shake128", { outputLength }).update(`${seed} ${calls++}`).digest();
 }
 
+/** The clock of a store follows the line that has last changed its time. */
+const STORE_TIMES = new WeakMap<Repository, { nowMs: number }>();
+
 export async function newRepository(secret?: string) {
-  const objects = new MemoryObjects({ wallMs: () => START_MS });
+  const time = { nowMs: START_MS, errorMs: 0 };
+  const objects = new MemoryObjects({ wallMs: () => time.nowMs + time.errorMs });
   const repository = await Repository.openOrCreate({ objects, secret, random: seededBytes(1) });
-  return { objects, repository };
+  STORE_TIMES.set(repository, time);
+  return { objects, repository, time };
 }
 
 export class MadeUpLine {
@@ -38,7 +43,7 @@ export class MadeUpLine {
   readonly ref: LineRef;
   /** By index; there is no frame 0. */
   readonly frames: Buffer[] = [Buffer.alloc(0)];
-  nowMs: number;
+  #nowMs = 0;
   #checksum = 0n;
   #archived = 0;
 
@@ -63,6 +68,15 @@ export class MadeUpLine {
     const line = new MadeUpLine(repository, await repository.newLine({ history, set }), nowMs);
     if ((await repository.layouts(history)).length === 0) await line.layout([set]);
     return line;
+  }
+
+  get nowMs(): number {
+    return this.#nowMs;
+  }
+
+  set nowMs(nowMs: number) {
+    this.#nowMs = nowMs;
+    Object.assign(STORE_TIMES.get(this.repository) ?? {}, { nowMs });
   }
 
   get last(): number {

@@ -124,10 +124,11 @@ describe("the log", () => {
 
   test("a node that cannot confirm its role does not advance seen", async () => {
     const world = await ArchivedStore.open();
-    const { untilMs } = (await world.catalog()).spans[0]!;
+    const { seen } = (await world.catalog()).lines[0]!;
     world.isWriter = false;
+    await world.pass(10_000);
     await expect(world.archive()).rejects.toThrow("cannot confirm");
-    expect((await world.catalog()).spans[0]!.untilMs).toBe(untilMs);
+    expect((await world.catalog()).lines[0]!.seen).toEqual(seen);
   });
 
   test("a frame beyond a segment is sent in parts, and its flush is listed", async () => {
@@ -187,6 +188,155 @@ describe("the log", () => {
   });
 });
 
+describe("a moment that could be restored", () => {
+  /** Returns a store that has been idle for a minute, and its newest moment. */
+  async function quietStore() {
+    const first = await ArchivedStore.open();
+    await first.write();
+    await first.pass(MINUTE_MS, 6);
+    return { first, momentMs: first.archiver.status.restorableMs };
+  }
+
+  test.each([false, true])(
+    "stays, without a gap, after a start with a slow clock (the repository is away: %p)",
+    async (isAway) => {
+      const { first, momentMs } = await quietStore();
+      const world = await first.restart({ isAway }, -HOUR_MS);
+      await world.flushAll();
+      world.objects.isAway = false;
+      await world.archive();
+      expect(await world.restore(momentMs)).toEqual(first.data);
+      expect(await world.restore(world.archiver.status.restorableMs + 1)).toEqual(new Map());
+      expect(world.archiver.status.gaps).toBe(0);
+    },
+  );
+
+  test.each([
+    [false, 0],
+    [true, 1],
+  ])("stays if the log lacks its time (the repository is away: %p)", async (isAway, gaps) => {
+    const first = await ArchivedStore.open();
+    await first.write();
+    await first.archive();
+    const image = first.disk.image();
+    await first.pass(MINUTE_MS, 6);
+    const { restorableMs } = first.archiver.status;
+    const world = await first.restart({ image, isAway }, -HOUR_MS);
+    await world.flushAll();
+    world.objects.isAway = false;
+    await world.archive();
+    expect(await world.restore(restorableMs)).toEqual(first.data);
+    expect(await world.restore(restorableMs + 1)).toEqual(new Map());
+    expect(world.archiver.status.gaps).toBe(gaps);
+  });
+
+  test("does not take the log's time, and with it the expiry of keys, days ahead", async () => {
+    const first = await ArchivedStore.open();
+    const image = first.disk.image();
+    await first.pass(48 * HOUR_MS);
+    const world = await first.restart({ image }, -48 * HOUR_MS);
+    await expect(world.archive()).rejects.toThrow("more than a day ahead");
+    expect(world.store.archive.nowMs()).toBe(world.clock.wallMs());
+  });
+});
+
+describe("seen", () => {
+  test("is replaced at most once a second, and each SAVE is restorable all the same", async () => {
+    const world = await ArchivedStore.open();
+    world.settings.intervalMs = 10;
+    const times: number[] = [];
+    world.objects.before = (call, name) =>
+      call === "put" && name.includes("/seen/") && times.push(world.clock.monotonicMs());
+    for (let count = 0; count < 30; count++) {
+      await world.write();
+      await world.archive();
+      expect(world.archiver.status.restorableMs).toBeGreaterThan(world.model.at(-1)!.timeMs);
+      await world.pass(97);
+    }
+    expect(times).toEqual([1000, 2000, 3000]);
+  });
+
+  test("gets a new name where the store limits the versions of an object", async () => {
+    const versions = new Map<string, number>();
+    const limit = (world: ArchivedStore) => {
+      world.settings.keepMs = HOUR_MS;
+      world.objects.before = (call, name) => {
+        if (call !== "put") return;
+        if (versions.get(name) === 3) throw new ObjectStoreError("refused", "too many versions");
+        versions.set(name, (versions.get(name) ?? 0) + 1);
+      };
+      return world;
+    };
+    const first = limit(await ArchivedStore.open());
+    await first.pass(100_000, 10);
+    const world = limit(await first.restart());
+    await world.pass(100_000, 10);
+    expect([first, world].map(({ archiver }) => archiver.status.failures)).toEqual([0, 0]);
+    expect((await world.catalog()).spans[0]!.untilMs).toBe(world.clock.wallMs() - 1);
+    expect(world.namesIn("seen").length).toBeGreaterThan(3);
+    await world.pass(HOUR_MS);
+    expect(world.namesIn("seen").length).toBeLessThanOrEqual(3);
+  });
+
+  test("of an idle store costs a log object an hour, and no base", async () => {
+    const world = await ArchivedStore.open();
+    await world.pass(30 * HOUR_MS, 90);
+    expect(world.namesIn("log")).toHaveLength(30);
+    expect(world.archiver.status).toMatchObject({ bases: 1, pendingBytes: 0 });
+  });
+});
+
+describe("a full repository", () => {
+  /** Returns a store with four bases of four hours, and a function that makes a store's repository refuse to grow. */
+  async function filledStore() {
+    const world = await ArchivedStore.open();
+    for (let hour = 0; hour < 4; hour++) {
+      await world.write(5);
+      await world.archiver.takeBase();
+      await world.pass(HOUR_MS);
+    }
+    const { objects } = world.objects;
+    const { size } = objects;
+    const fill = (each: ArchivedStore, part = "") => {
+      each.objects.isAway = false;
+      each.objects.before = (call, name) => {
+        if (call.startsWith("put") && name.includes(part) && objects.size >= size)
+          throw new ObjectStoreError("refused", "the disk is full");
+      };
+    };
+    return { world, fill };
+  }
+
+  test.each(["the log fails", "a base waits", "a start"])(
+    "is pruned when backup-keep is lowered, at %s",
+    async (when) => {
+      const { world: first, fill } = await filledStore();
+      const world = when === "a start" ? await first.restart({ isAway: true }) : first;
+      fill(world, when === "a base waits" ? "/pieces/" : "");
+      world.settings.keepMs = 24 * HOUR_MS;
+      await world.write(5);
+      await expect(world.archiver.takeBase()).rejects.toThrow("is full");
+      await world.pass(MINUTE_MS, 6);
+      expect(world.archiver.status.lastError).toContain("is full");
+      world.settings.keepMs = HOUR_MS;
+      await world.pass(30_000, 6);
+      expect(world.archiver.status.lastError).toBeUndefined();
+      await world.expectRestorable();
+    },
+  );
+
+  test("is pruned when its moments have become old", async () => {
+    const { world, fill } = await filledStore();
+    fill(world);
+    world.settings.keepMs = 24 * HOUR_MS;
+    await world.pass(19 * HOUR_MS, 19);
+    expect(world.namesIn("bases")).toHaveLength(5);
+    const stalledMs = world.clock.wallMs();
+    await world.pass(5 * HOUR_MS, 10);
+    expect(world.archiver.status.restorableMs).toBeGreaterThan(stalledMs);
+  });
+});
+
 describe("a new line begins", () => {
   test("when a loss of power has left records in tables alone", async () => {
     const world = await ArchivedStore.open({ store: { syncPolicy: "no" } });
@@ -226,7 +376,7 @@ describe("a new line begins", () => {
     await other.archive();
     await one.write();
     await one.archive();
-    const [first, second] = (await one.catalog()).lines;
+    const [first, second] = await (await one.repository()).lines(SET);
     expect(await one.restore(one.archiver.status.restorableMs, first!.line)).toEqual(one.data);
     expect(await one.restore(other.archiver.status.restorableMs, second!.line)).toEqual(other.data);
     expect(other.warnings.join()).toContain("a copy of this directory");
@@ -306,7 +456,7 @@ describe("a repository that is away", () => {
     world.objects.isAway = false;
     await world.pass(10_000);
     expect((await world.catalog()).gaps).toEqual([
-      { afterMs: restorableMs, beforeMs: world.clock.wallMs() },
+      { afterMs: restorableMs + 1, beforeMs: world.clock.wallMs() },
     ]);
     expect(await world.restore(restorableMs)).toEqual(world.dataAt(restorableMs));
     await world.expectRestorable();
@@ -405,7 +555,7 @@ describe("a base", () => {
   test("is due after a start by the log's own size, however well that is compressed", async () => {
     const first = await ArchivedStore.open();
     await first.write(40);
-    await first.archive();
+    await first.archiver.drain();
     const world = await first.restart();
     await world.pass(3000, 3);
     expect(world.archiver.status.bases).toBe(1);
@@ -533,6 +683,24 @@ describe("a base", () => {
     world.settings.bytesPerSecond = 0;
     await Promise.all([base, world.pass(250)]);
     expect(world.namesIn("pieces").length).toBeGreaterThan(2);
+  });
+
+  test("outlasts a clock that is a month ahead for one write", async () => {
+    const world = await ArchivedStore.open();
+    world.settings.keepMs = 7 * 24 * HOUR_MS;
+    for (let count = 0; count < 5; count++) {
+      await world.write();
+      await world.archiver.takeBase();
+    }
+    const wallMs = world.clock.wallMs.bind(world.clock);
+    // The store has this clock, too, and an upkeep falls into the jump.
+    world.clock.wallMs = () => wallMs() + 30 * 24 * HOUR_MS;
+    await world.write();
+    await world.pass(10_000, 2);
+    world.clock.wallMs = wallMs;
+    await world.pass(4 * HOUR_MS, 8);
+    expect(world.archiver.status.verifiedMs).toBeGreaterThan(wallMs() - 2 * HOUR_MS);
+    expect(await world.restore(world.model[1]!.timeMs)).toEqual(world.model[1]!.data);
   });
 
   test("is pruned by the hour, and what is kept restores", async () => {

@@ -1,5 +1,13 @@
 import { afterAll, expect, test } from "bun:test";
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  rmSync,
+  utimesSync,
+  writeFileSync,
+} from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { runBackup } from "../../src/app/backup-command.ts";
@@ -59,8 +67,12 @@ function onDisk(entries: Iterable<readonly [string, Uint8Array]>): string {
   return directory;
 }
 
-const copyOf = ({ objects }: MemoryObjects) =>
-  onDisk([...objects].map(([name, { bytes }]) => [name, bytes] as const));
+function copyOf({ objects }: MemoryObjects): string {
+  const directory = onDisk([...objects].map(([name, { bytes }]) => [name, bytes] as const));
+  for (const [name, { modifiedMs }] of objects)
+    utimesSync(join(directory, name), modifiedMs / 1000, modifiedMs / 1000);
+  return directory;
+}
 
 /** Hours 1 to 4 with a flush, a gap, then hours 9 to 11; and a drill that was restored from it. */
 async function twoHistories(secret?: string) {

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
+import { ObjectStoreError } from "../../src/backup/objects/object-store.ts";
 import { BaseUpload } from "../../src/backup/repository/base-upload.ts";
 import {
   pointAt,
@@ -9,9 +10,10 @@ import {
 } from "../../src/backup/repository/catalog.ts";
 import { holdHistory } from "../../src/backup/repository/hold.ts";
 import { baseName, pieceName } from "../../src/backup/repository/names.ts";
-import { forgetHistory, pruneHistory } from "../../src/backup/repository/prune.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { verifyHistory } from "../../src/backup/repository/verify.ts";
+import { planCluster } from "../../src/backup/restore/cluster-plan.ts";
+import { forgetHistory, pruneHistory } from "../../src/backup/retention/prune.ts";
 import { MadeUpLine, newRepository, START_MS, seededBytes } from "./archive-fixture.ts";
 
 const HOUR_MS = 3_600_000;
@@ -20,7 +22,7 @@ const clockAt = (nowMs: number) => ({ wallMs: () => nowMs, every: () => ({ cance
 
 /** Bases at hours 0, 2, 4 …, each with a shared table and one of its own; a frame each hour, with a flush in the first. */
 async function archive(baseCount: number) {
-  const { objects, repository } = await newRepository();
+  const { objects, repository, time } = await newRepository();
   const line = await MadeUpLine.begin(repository);
   const bases = [];
   for (let count = 0; count < baseCount; count++) {
@@ -36,7 +38,7 @@ async function archive(baseCount: number) {
     objects: new MemoryObjects(clockAt(START_MS), objects.objects),
     random: seededBytes(2),
   });
-  return { objects, repository, line, bases, prune, names, beside };
+  return { objects, repository, time, line, bases, prune, names, beside };
 }
 
 /** Returns the first moment of each span. */
@@ -239,11 +241,12 @@ test("a retired set stays for the kept time, and another set's writer then remov
   lines[0]!.nowMs = at(5);
   await lines[0]!.layout(["a", "b"]);
   const prune = async (nowMs: number) => {
+    while (lines[0]!.nowMs < nowMs) await lines[0]!.advance(1, HOUR_MS);
     await pruneHistory(repository, "h1", { nowMs, keepMs: 10 * HOUR_MS, set: "a" });
     return (await readCatalog(repository, "h1")).map(({ spans }) => spans[0]!.bases.length);
   };
   expect(await prune(at(14))).toEqual([2, 3, 3]);
-  expect(await prune(at(15))).toEqual([2, 3]);
+  expect(await prune(at(16))).toEqual([2, 3]);
   expect([...objects.objects.keys()].filter((name) => name.includes("/c/"))).toEqual([]);
 });
 
@@ -256,6 +259,78 @@ test("a set of a cluster keeps the base that a cut may go back to from the start
   }
   await pruneHistory(repository, "h1", { nowMs: at(5) + 1000, keepMs: 3 * HOUR_MS });
   expect(await restoreAllListed([line])).toEqual([at(1)]);
+});
+
+test.each([
+  ["the tool", 0, 0],
+  ["the log", 720, -720],
+  ["the store", 0, 720],
+  ["the log and the store", 720, 0],
+])(
+  "a clock of %s that jumps by a month costs at most two hours of the kept time",
+  async (_, log, store) => {
+    const { time, line, prune } = await archive(6);
+    time.errorMs = store * HOUR_MS;
+    await line.advance(1, log * HOUR_MS);
+    for (let count = 0; count < 3; count++) await prune(11, { nowMs: at(732) });
+    expect(await restoreAllListed([line])).toEqual([at(log === 0 && store > 0 ? 0 : 2)]);
+  },
+);
+
+test("a log whose clock runs fast keeps its moments for the kept time of the store", async () => {
+  const { repository, time } = await newRepository();
+  const line = await MadeUpLine.begin(repository);
+  for (let hour = 0; hour < 20; hour++) {
+    time.errorMs = -0.9 * hour * HOUR_MS;
+    await line.base([`${hour}`]);
+    time.errorMs -= 0.9 * HOUR_MS;
+    await line.advance(1, HOUR_MS);
+  }
+  const result = await pruneHistory(repository, "h1", { nowMs: at(2), keepMs: 3 * HOUR_MS });
+  expect(result.objects).toBe(0);
+});
+
+test.each([
+  ["its writer", "a", false],
+  ["the tool", undefined, false],
+  ["its writer, in a full repository,", "a", true],
+])("pruned by %s a set keeps just the last moment of a stalled one", async (_, set, isFull) => {
+  const { objects, repository } = await newRepository();
+  const a = await MadeUpLine.begin(repository, { set: "a" });
+  const b = await MadeUpLine.begin(repository, { set: "b" });
+  await a.layout(["a", "b"]);
+  const work = async (line: MadeUpLine, hours: number) => {
+    const start = line === a ? 0 : 512;
+    const slots = { index: 0, owned: [{ start, end: start + 511 }], moves: [] };
+    for (let left = hours; left > 0; left--) {
+      const upload = await BaseUpload.begin(repository, line.ref);
+      await upload.commit({ ...(await line.send(upload, [`${line.last}`])), slots });
+      for (const _ of [1, 2]) await line.advance(1, HOUR_MS / 2);
+    }
+  };
+  const prune = async () => {
+    const { size } = objects.objects;
+    objects.before = (call) => {
+      if (isFull && call === "put" && objects.objects.size > size - 6)
+        throw new ObjectStoreError("refused", "the disk is full");
+    };
+    await pruneHistory(repository, "h1", { nowMs: a.nowMs, keepMs: 2 * HOUR_MS, set });
+    objects.before = undefined;
+    return await restoreAllListed([a]);
+  };
+  const count = (folder: string) =>
+    [...objects.objects.keys()].filter((name) => name.startsWith(`h1/${folder}/a/`)).length;
+  await work(b, 3);
+  await work(a, 12);
+  expect(await prune()).toEqual([at(2), at(9)]);
+  const logCount = count("log");
+  await work(a, 6);
+  expect(await prune()).toEqual([at(2), at(15)]);
+  expect([count("log"), count("holes")]).toEqual([logCount, 1]);
+  const { sets } = await planCluster(repository, "h1", { atMs: at(3) }, () => undefined);
+  expect(sets.map(({ point }) => point.index)).toEqual([6, 6]);
+  await work(b, 15);
+  expect([await prune(), count("holes")]).toEqual([[at(15)], 0]);
 });
 
 test("forgetting a history leaves the others, and files that are not dkv's", async () => {

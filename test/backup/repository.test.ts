@@ -9,9 +9,9 @@ import {
 } from "../../src/backup/repository/format.ts";
 import { partBounds, summarizeLog } from "../../src/backup/repository/frames.ts";
 import { baseName, logName, parseLogName } from "../../src/backup/repository/names.ts";
-import { pruneHistory } from "../../src/backup/repository/prune.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { verifyEnvelopes, verifyHistory, verifyLine } from "../../src/backup/repository/verify.ts";
+import { pruneHistory } from "../../src/backup/retention/prune.ts";
 import { writeChecksum } from "../../src/base/checksum.ts";
 import { MadeUpLine, newRepository, SECRET, START_MS, seededBytes } from "./archive-fixture.ts";
 

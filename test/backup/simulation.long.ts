@@ -17,10 +17,17 @@ interface BackupBug extends ClusterBug {
 
 const BUGS: readonly BackupBug[] = [
   {
-    name: "a writer stores seen without asking its quorum",
-    file: "src/app/set-backup.ts",
-    correct: "isStillWriter: confirm,",
-    wrong: "isStillWriter: async () => true,",
+    name: "a writer stores seen without its quorum",
+    file: "src/backup/archiver/term.ts",
+    correct: `    if (!(await this.source.isStillWriter()))
+      throw new Superseded("this node cannot confirm that it is still the writer");
+  }
+
+  /** Resolves when the frames up to \`index\` are committed and synced. */
+  async settle(index: number): Promise<void> {`,
+    wrong: `}
+  async settle(index: number): Promise<void> {
+    if (!this.store.hasRecordsAfter(this.store.linkAt(this.keptIndex) ?? ({} as never))) return;`,
     theme: "cut off",
     intervalMs: 100,
     valueBytes: 16,

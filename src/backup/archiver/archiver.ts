@@ -18,7 +18,7 @@ import { ArchiveFigures, type ArchiverOptions, type ArchiveSource, Term } from "
 export interface ArchiverStatus extends Readonly<ArchiveFigures> {
   /** False between terms. The times are then those of the last one. */
   readonly isArchiving: boolean;
-  /** Log that the repository lacks. */
+  /** Log that the repository lacks; 0 if that has no records. */
   readonly pendingBytes: number;
   readonly isTakingBase: boolean;
   /** Undefined once the work that has failed succeeds. */
@@ -62,10 +62,11 @@ export class Archiver {
 
   get status(): ArchiverStatus {
     const running = this.#running;
+    const isIdle = running === undefined || running.schedule.hasArchivedAll;
     return {
       ...this.#figures,
       isArchiving: running !== undefined,
-      pendingBytes: running?.term.store.bytesAfter(this.archivedIndex) ?? 0,
+      pendingBytes: isIdle ? 0 : running.term.store.bytesAfter(this.archivedIndex),
       isTakingBase: running?.schedule.base !== undefined,
       lastError: running?.schedule.lastError,
     };

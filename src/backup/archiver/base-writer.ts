@@ -35,6 +35,8 @@ export interface BaseEffects {
 export class BaseWriter {
   /** The tables that are still to be sent. */
   tables: readonly { readonly id: number; readonly bytes: number }[] = [];
+  /** The newest frame when the checkpoint was taken. */
+  readyLink: ChainLink | undefined = undefined;
   readonly #term: Term;
   readonly #id: number;
   #checkpoint: Checkpoint | undefined = undefined;
@@ -101,6 +103,7 @@ export class BaseWriter {
     const term = this.#term;
     const { store } = term;
     store.endTurn();
+    this.readyLink = store.linkAt(store.lastIndex);
     const facts = {
       readyIndex: store.lastIndex,
       takenMs: Math.floor(store.nowMs()),

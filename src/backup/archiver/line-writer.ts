@@ -1,7 +1,14 @@
 /**
  * Keeps one line of the archive up to date with the log, in rounds:
  *
- *     note the time and the last frame ─► sync, wait for the commit ─► list ─► send the frames ─► list ─► confirm ─► `seen`
+ *     write the time into the log ─► sync, wait for the commit ─► list ─► send the frames ─► list ─► confirm ─► `seen`
+ *
+ * A moment that could be restored never changes (rule 1 of repository/format.ts). `seen` calls only those moments final that are
+ * before the clock of a committed frame, and the log's clock never goes back. So the rule outlasts a restart and a failover to a slow
+ * clock, also while the repository is away. An idle log gets an empty frame for that, and such frames are sent once an hour.
+ *
+ * A log may lack that frame: after a takeover, in a copy of the directory, or because dkv 0.4 wrote none. The writer then raises its
+ * time to the archive's. If it has already written records before that time, it leaves the line.
  *
  * There is no lock. Committed frames are equal on all members, so the objects of a deposed writer only overlap. A listing that
  * shows a frame which this log does not have means that another copy of the data writes here, too: this writer leaves the line.
@@ -15,12 +22,25 @@ import type { Term } from "./term.ts";
 /** The line cannot be continued. The message says why. */
 export class LineEnded extends Error {}
 
+/**
+ *   timed   of backup-interval: empty frames may wait
+ *   asked   sends every frame
+ *   last    before a shutdown: also stores `seen`, however recent the one before is
+ */
+export type RoundKind = "timed" | "asked" | "last";
+
 const LOG_IS_GONE =
   "frames were deleted before the repository had them, because of backup-log-max, min-free-disk or the limit of open files";
 const OTHER_FRAMES =
   "the repository has frames that this log lacks, as after a takeover or a repair, or from a copy of this directory. Give a running copy its own backup-to";
 const OBJECTS_LOST = "the repository has lost objects";
 const LOG_BROKEN = "the log lacks records after a loss of power, or is damaged";
+const CLOCK_BEHIND =
+  "this log has writes with times that the backup has already passed, since a clock was behind";
+/** R2 and Google Cloud Storage take one write a second to one name. */
+const SEEN_PAUSE_MS = 1000;
+/** Prune reads from these objects that time has passed (retention/kept-time.ts). */
+const IDLE_MS_MAX = 3_600_000;
 /** The files from which one log object is read at most. */
 const PLACES_MAX = 16;
 
@@ -32,10 +52,17 @@ export class LineWriter {
   /** The newest base, and the bytes of log since it was taken. */
   base: BaseEntry | undefined = undefined;
   logBytes = 0;
+  /** The frame `readyIndex` of that base; undefined if the log does not have it any more. */
+  baseLink: ChainLink | undefined = undefined;
   readonly #term: Term;
   /** The line is listed from this frame on: the end before the last round that has sent frames. */
   #listedIndex: number;
   readonly #isResumed: boolean;
+  /** The time in the last `seen`. */
+  #seenMs = 0;
+  /** Times on the monotonic clock. */
+  #seenAtMs = Number.NEGATIVE_INFINITY;
+  #sentAtMs: number;
 
   constructor(term: Term, ref: LineRef, end: ChainLink, isResumed = false) {
     this.#term = term;
@@ -43,44 +70,73 @@ export class LineWriter {
     this.startIndex = end.index;
     this.#listedIndex = end.index;
     this.#isResumed = isResumed;
+    this.#sentAtMs = term.options.clock.monotonicMs();
     this.end = end;
     this.#advance(end);
   }
 
   /** Continues a line after its last frame. Throws LineEnded unless the store's log has that very frame. */
   static async resume(term: Term, ref: LineRef): Promise<LineWriter> {
-    const { end, base, logBytes, restorableMs } = await term.sender.readLine(ref);
+    const { end, base, logBytes, restorableMs, openMs } = await term.sender.readLine(ref);
     const { figures } = term;
     term.check();
     figures.restorableMs = Math.max(figures.restorableMs, restorableMs);
     figures.baseMs = Math.max(figures.baseMs, base?.takenMs ?? 0);
     if (end === undefined) throw new LineEnded(OBJECTS_LOST);
-    const line = new LineWriter(term, ref, await findOwnFrame(term, end), true);
+    const own = await findOwnFrame(term, end);
+    if (own.index < term.store.firstIndex) throw new LineEnded(LOG_IS_GONE);
+    term.continueAt(openMs);
+    if ((term.store.firstRecordsMsAfter(own) ?? openMs) < openMs) throw new LineEnded(CLOCK_BEHIND);
+    const line = new LineWriter(term, ref, own, true);
+    line.#seenMs = openMs - 1;
     line.base = base;
+    line.baseLink = base && term.store.linkAt(base.readyIndex);
     line.logBytes = logBytes;
     return line;
   }
 
-  /** Archives all that is written now. Calls `beforeSeen` once the node is confirmed as the writer. Throws LineEnded. */
-  async round(beforeSeen: () => Promise<void>): Promise<void> {
+  /** True unless the line has only empty frames after its newest base. */
+  get hasWritesSinceBase(): boolean {
+    const { base, baseLink, end } = this;
+    return end.index > (base?.readyIndex ?? 0) && end.nextSequence !== baseLink?.nextSequence;
+  }
+
+  /** Archives all records that are written now. Calls `beforeSeen` once the node is confirmed as the writer. Throws LineEnded. */
+  async round(kind: RoundKind, beforeSeen: () => Promise<void>): Promise<void> {
     const term = this.#term;
-    term.store.endTurn();
+    const { clock } = term.options;
+    const isSeenDue = kind === "last" || clock.monotonicMs() >= this.#seenAtMs + SEEN_PAUSE_MS;
+    if (isSeenDue || kind !== "timed") term.store.tellTime();
+    else term.store.endTurn();
     const index = term.store.lastIndex;
-    // The next frame may still get the present millisecond.
-    const timeMs = Math.floor(term.store.nowMs()) - 1;
-    if (index > this.end.index) {
+    // The next frame may still get the same millisecond.
+    const timeMs = Math.max(this.#seenMs, Math.floor(term.store.loggedMs) - 1);
+    const isSending = index > this.end.index && !(kind === "timed" && this.#mayWait);
+    if (isSending) {
       this.#checkLog();
       await this.#checkObjects();
-      await term.settle(index);
-      this.#listedIndex = this.end.index;
-      while (this.end.index < index) await this.#send(index);
     }
+    await term.settle(index);
+    if (isSending) this.#listedIndex = this.end.index;
+    while (isSending && this.end.index < index) await this.#send(index);
     await this.#checkObjects();
     await term.confirm();
     await beforeSeen();
-    const { base, logBytes } = this;
-    await term.sender.putSeen(this.ref, { index, timeMs, baseIndex: base?.index, logBytes });
+    if (!isSeenDue) return;
+    const { base, logBytes, end } = this;
+    this.#seenAtMs = clock.monotonicMs();
+    this.#seenMs = timeMs;
+    const seen = { index: end.index, timeMs, baseIndex: base?.index, logBytes };
+    await term.sender.putSeen(this.ref, seen);
     this.noteRestorable(timeMs);
+  }
+
+  /** True if only empty frames wait, and no file of the log is kept for them. */
+  get #mayWait(): boolean {
+    const { store, options } = this.#term;
+    if (store.hasRecordsAfter(this.end) || store.firstIndex > this.end.index) return false;
+    const isRecent = options.clock.monotonicMs() < this.#sentAtMs + IDLE_MS_MAX;
+    return isRecent && store.placesFrom(this.end.index).length <= 1;
   }
 
   noteRestorable(timeMs: number): void {
@@ -98,6 +154,7 @@ export class LineWriter {
     term.check();
     if (sent.bytes === 0) throw new LineEnded(LOG_BROKEN);
     this.logBytes += sent.bytes;
+    this.#sentAtMs = term.options.clock.monotonicMs();
     term.figures.sentBytes += sent.sentBytes;
     this.#advance(sent.end);
     this.noteRestorable(sent.lastMs - 1);

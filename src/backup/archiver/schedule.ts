@@ -5,6 +5,8 @@
  *     base      if the line has none, or the last one has failed; if the log since is as large as the tables; after a day with writes
  *     upkeep    verify and prune, once an hour, and never beside a base
  *
+ * While the upkeep cannot run, prune runs by itself. It needs no write, and a full repository has no other way out.
+ *
  * A failure is counted and logged, and the work is tried again. Nothing here makes a write wait.
  */
 import type { Timer } from "../../base/clock.ts";
@@ -25,6 +27,8 @@ const BASE_LOG_BYTES_MIN = 64 * MIB;
 /** Keeps a small store under heavy load from taking one base after the other. */
 const BASE_PAUSE_MS = MINUTE_MS;
 const RETRY_MS_MAX = 10 * MINUTE_MS;
+/** The pause between prunes while the repository refuses writes. A change of backup-keep ends it. */
+const RELIEF_PAUSE_MS = 5 * MINUTE_MS;
 const LAYOUTS_MAX = 16;
 const LINES_TRIED_MAX = 3;
 const NO_ROOM =
@@ -47,7 +51,14 @@ export class Schedule {
   #base: BaseWriter | undefined = undefined;
   #sendingBase: Promise<void> | undefined = undefined;
   #upkeep: Promise<void> | undefined = undefined;
+  #pruning: Promise<void> | undefined = undefined;
+  /** The backup-keep of the last prune. */
+  #prunedKeepMs = 0;
+  /** Counts the callers that wait for a round to send every frame. */
+  #askingCount = 0;
   /** Times on the monotonic clock. */
+  #prunedAtMs = Number.NEGATIVE_INFINITY;
+  #archivedAtMs: number;
   #roundAtMs = Number.NEGATIVE_INFINITY;
   #baseNotBeforeMs = 0;
   #upkeepAtMs = 0;
@@ -61,12 +72,18 @@ export class Schedule {
 
   constructor(term: Term) {
     this.#term = term;
+    this.#archivedAtMs = term.options.clock.monotonicMs();
     term.store.showPosition();
     this.#tick();
   }
 
   get base(): BaseWriter | undefined {
     return this.#base;
+  }
+
+  /** True if the repository has all records of the log. */
+  get hasArchivedAll(): boolean {
+    return this.#line !== undefined && !this.#term.store.hasRecordsAfter(this.#line.end);
   }
 
   get lastError(): string | undefined {
@@ -105,11 +122,16 @@ export class Schedule {
 
   async #catchUp(isBaseForced: boolean): Promise<void> {
     const earlier = this.#sendingBase;
-    await this.#requestRound();
+    await this.#archiveAll();
     if (isBaseForced) await earlier?.catch(() => undefined);
     if (!isBaseForced && this.#line?.base !== undefined) return;
     await this.#requestBase();
-    await this.#requestRound();
+    await this.#archiveAll();
+  }
+
+  async #archiveAll(): Promise<void> {
+    this.#askingCount++;
+    await this.#requestRound().finally(() => this.#askingCount--);
   }
 
   #tick(): void {
@@ -125,6 +147,7 @@ export class Schedule {
     // Timers fire a little early at times.
     const isDue = nowMs + 1 >= this.#roundAtMs + intervalMs || (isWorking && isEarly());
     if (isDue && this.#round === undefined) detach(this.#requestRound());
+    if (this.#isPruneDue(nowMs)) detach(this.#prune());
     if (!isWorking || this.#sendingBase !== undefined || this.#upkeep !== undefined) return;
     if (line.base !== undefined && nowMs >= this.#upkeepAtMs) {
       this.#upkeep = this.#attempt("upkeep", () => this.#keepUp(line)).finally(() => {
@@ -134,11 +157,41 @@ export class Schedule {
     } else if (nowMs >= this.#baseNotBeforeMs && this.#isBaseDue(line)) detach(this.#requestBase());
   }
 
-  #isBaseDue({ base, logBytes, end }: LineWriter): boolean {
+  /** Returns true if a prune has to run without the upkeep. The log or the base reports what keeps it from its work. */
+  #isPruneDue(nowMs: number): boolean {
+    const { keepMs } = this.#term.options.settings();
+    if (this.#pruning !== undefined || keepMs === Infinity) return false;
+    if (this.#errors.has("log") || this.#errors.has("base"))
+      return nowMs >= this.#prunedAtMs + RELIEF_PAUSE_MS || keepMs !== this.#prunedKeepMs;
+    const sinceMs = Math.max(this.#prunedAtMs, this.#upkeepAtMs);
+    return this.#sendingBase !== undefined && this.#upkeepAtMs > 0 && nowMs >= sinceMs + HOUR_MS;
+  }
+
+  /** Resolves when the prune under way, or else a new one, has ended. */
+  #prune(): Promise<void> {
+    const term = this.#term;
+    const { clock, settings } = term.options;
+    const run = async () => {
+      const { keepMs, intervalMs } = settings();
+      this.#prunedAtMs = clock.monotonicMs();
+      this.#prunedKeepMs = keepMs;
+      await term.confirm();
+      const { history, set } = term.source;
+      const silentMs = clock.monotonicMs() - this.#archivedAtMs;
+      const times = { nowMs: clock.wallMs(), keepMs, intervalMs, silentMs };
+      if (Number.isFinite(keepMs)) await term.sender.prune({ history, set }, times);
+      term.figures.oldestMs = await term.sender.findOldest({ history, set });
+    };
+    this.#pruning ??= run().finally(() => {
+      this.#pruning = undefined;
+    });
+    return this.#pruning;
+  }
+
+  #isBaseDue({ base, logBytes, hasWritesSinceBase }: LineWriter): boolean {
     const { store, options } = this.#term;
     if (base === undefined || this.#errors.has("base")) return true;
-    if (end.index <= base.readyIndex) return false;
-    if (store.nowMs() - base.takenMs >= DAY_MS) return true;
+    if (hasWritesSinceBase && store.nowMs() - base.takenMs >= DAY_MS) return true;
     return (
       logBytes >= (options.baseLogBytesMin ?? BASE_LOG_BYTES_MIN) && logBytes >= store.tableBytes
     );
@@ -167,7 +220,10 @@ export class Schedule {
     for (let isFirst = true; ; isFirst = false) {
       try {
         const line = this.#line ?? (await this.#join());
-        return await line.round(() => this.#sendLayouts());
+        const asked = this.isHurried ? "last" : "asked";
+        await line.round(this.#askingCount > 0 ? asked : "timed", () => this.#sendLayouts());
+        this.#archivedAtMs = this.#term.options.clock.monotonicMs();
+        return;
       } catch (error) {
         if (!(error instanceof LineEnded)) throw error;
         this.#endLine(error.message);
@@ -218,8 +274,10 @@ export class Schedule {
     const term = this.#term;
     const { history, set } = term.source;
     const ref = await term.sender.newLine({ history, set }, term.store.epoch);
+    const openMs = await term.sender.findOpenMs({ history, set });
     await term.confirm();
-    term.check();
+    // Of two lines with one moment, a restore takes the later one.
+    term.continueAt(openMs);
     const base = new BaseWriter(term, nextBaseId++);
     this.#base = base;
     term.keptIndex = 0;
@@ -290,7 +348,7 @@ export class Schedule {
     const { logBytes } = line;
     if (!isCaptured) await base.capture(Math.max(line.startIndex, line.base?.index ?? 0));
     const entry = await base.send(line.ref, {
-      archiveLog: () => this.#requestRound(),
+      archiveLog: () => this.#archiveAll(),
       onSetback: (error) => {
         this.#noteFailure("base", error);
         for (const [reject, isBaseForced] of this.#waiters)
@@ -300,6 +358,7 @@ export class Schedule {
     });
     term.check();
     line.base = entry;
+    line.baseLink = base.readyLink;
     line.logBytes -= logBytes;
     line.noteRestorable(entry.takenMs);
     figures.baseMs = entry.takenMs;
@@ -331,9 +390,7 @@ export class Schedule {
     }
     term.check();
     term.figures.verifiedMs = clock.wallMs();
-    const { keepMs } = term.options.settings();
-    if (Number.isFinite(keepMs)) await term.sender.prune(line.ref, term.store.nowMs(), keepMs);
-    term.figures.oldestMs = await term.sender.findOldest(line.ref);
+    await this.#prune();
     this.#upkeepAtMs = clock.monotonicMs() + HOUR_MS;
   }
 

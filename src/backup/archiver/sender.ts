@@ -7,12 +7,11 @@
 import { type ChainLink, removeTableLinks } from "../../store/directory/archive-access.ts";
 import type { CheckpointFile } from "../../store/directory/checkpoint.ts";
 import { BaseUpload, type NewBase } from "../repository/base-upload.ts";
-import { readLineCatalog } from "../repository/catalog.ts";
+import { type LineCatalog, readLineCatalog, readSetCatalog } from "../repository/catalog.ts";
 import type { BackupHistory, BackupLayout, SeenMark } from "../repository/documents.ts";
 import { PIECE_BYTES_MAX } from "../repository/format.ts";
 import { type KnownSpaces, partBounds, partsFor } from "../repository/frames.ts";
 import type { BaseEntry, LineRef, SetRef } from "../repository/names.ts";
-import { pruneHistory } from "../repository/prune.ts";
 import {
   type LineEnd,
   Repository,
@@ -20,6 +19,8 @@ import {
   type StoredLog,
 } from "../repository/repository.ts";
 import { verifyLine } from "../repository/verify.ts";
+import type { KeptTime } from "../retention/kept-time.ts";
+import { pruneHistory } from "../retention/prune.ts";
 import { BaseTables, type TableFiles } from "./base-tables.ts";
 import { LogBatchReader, type WantedFrames } from "./log-batch.ts";
 import { LongFrame } from "./long-frame.ts";
@@ -39,6 +40,8 @@ export interface FoundLine {
   /** The log after that base. It is counted as it is stored if `seen` does not tell its size. */
   readonly logBytes: number;
   readonly restorableMs: number;
+  /** New records must not get an earlier time. */
+  readonly openMs: number;
 }
 
 export interface SentFrames {
@@ -78,6 +81,8 @@ export class Sender {
   /** The links of the log objects that are known to be of this node's log, by their last frame. */
   readonly #ownEnds = new Map<number, string>();
   #base: BaseUnderWay | undefined = undefined;
+  /** The number in the name of the last `seen`, and its line. */
+  #seen = { line: "", number: 0 };
 
   constructor(options: SenderOptions) {
     this.#options = options;
@@ -101,9 +106,8 @@ export class Sender {
   async readLine(line: LineRef): Promise<FoundLine> {
     const repository = await this.#opened();
     const base = (await repository.bases(line)).at(-1);
-    const { runs, spans, seen, logBytes } = await readLineCatalog(repository, line, {
-      fromIndex: base?.index,
-    });
+    const catalog = await readLineCatalog(repository, line, { fromIndex: base?.index });
+    const { runs, spans, seen, logBytes } = catalog;
     const run = runs.at(-1);
     const end = run === undefined ? base : { index: run.last, link: run.link };
     const span = spans.at(-1);
@@ -114,7 +118,14 @@ export class Sender {
       base,
       logBytes: (seen?.baseIndex === base?.index ? seen?.logBytes : undefined) ?? logBytes,
       restorableMs: span?.untilMs ?? 0,
+      openMs: Math.max(openMsOf(catalog), base === undefined ? await this.findOpenMs(line) : 0),
     };
+  }
+
+  /** Returns the first moment after all that the set can restore. */
+  async findOpenMs(set: SetRef): Promise<number> {
+    const { lines } = await readSetCatalog(await this.#opened(), set, { fromMs: Infinity });
+    return Math.max(0, ...lines.flatMap(({ spans }) => spans).map(({ untilMs }) => untilMs + 1));
   }
 
   async newLine(set: SetRef, epoch: number): Promise<LineRef> {
@@ -170,7 +181,9 @@ export class Sender {
   }
 
   async putSeen(line: LineRef, seen: SeenMark): Promise<void> {
-    await (await this.#opened()).putSeen(line, seen);
+    const number = this.#seen.line === line.line ? this.#seen.number : 0;
+    const repository = await this.#opened();
+    this.#seen = { line: line.line, number: await repository.putSeen(line, seen, number) };
   }
 
   async putLayout(history: string, timeMs: number, layout: BackupLayout): Promise<void> {
@@ -230,8 +243,8 @@ export class Sender {
     return (await verifyLine(await this.#opened(), line))[0]?.message;
   }
 
-  async prune({ history, set }: SetRef, nowMs: number, keepMs: number): Promise<void> {
-    await pruneHistory(await this.#opened(), history, { nowMs, keepMs, set });
+  async prune({ history, set }: SetRef, times: KeptTime): Promise<void> {
+    await pruneHistory(await this.#opened(), history, { ...times, set });
   }
 
   /** Ends the requests under way. */
@@ -275,4 +288,9 @@ export class Sender {
     this.#base = undefined;
     base?.tables.drop();
   }
+}
+
+/** The line's last millisecond may get more frames, unless `seen` has passed it. */
+function openMsOf({ spans, seen }: LineCatalog): number {
+  return Math.max((seen?.timeMs ?? -1) + 1, ...spans.map(({ untilMs }) => untilMs));
 }

@@ -61,6 +61,8 @@ export class ArchiveFigures {
 /** Ends work that has lost its purpose. It is not counted as a failure. */
 export class Superseded extends Error {}
 
+/** Keys expire by the log's time, so the repository may not raise it further than a wrong time zone explains. */
+const RAISE_MS_MAX = 24 * 3_600_000;
 const COMMIT_POLL_MS = 10;
 const COMMIT_POLLS_MAX = 3000;
 
@@ -92,6 +94,15 @@ export class Term {
 
   check(): void {
     if (this.isOver) throw new Superseded("this node has stopped archiving");
+  }
+
+  /** Has the log's time continue at `timeMs`, which the archive has reached, unless it is later already. Throws if that is far ahead. */
+  continueAt(timeMs: number): void {
+    if (timeMs - this.store.nowMs() > RAISE_MS_MAX)
+      throw new Error(
+        `the backup has moments up to ${new Date(timeMs).toISOString()}, more than a day ahead of this node, and new writes would change them: correct this machine's clock, or if it is right, set backup-to to another place`,
+      );
+    this.store.raiseTime(timeMs);
   }
 
   /** Throws unless this node is still the writer. A deposed one must not speak for its set. */

@@ -48,6 +48,7 @@ export class WorkerSender implements Sending {
   readonly commitBase = this.#remote("commitBase");
   readonly endBase = this.#remote("endBase");
   readonly findOldest = this.#remote("findOldest");
+  readonly findOpenMs = this.#remote("findOpenMs");
   readonly verify = this.#remote("verify");
   readonly prune = this.#remote("prune");
 

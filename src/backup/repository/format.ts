@@ -14,7 +14,17 @@
  *                                                     ends with `-<number of parts>`, and the log object has only their length
  *   <history>/flushes/<set>/<line>/<the same name>    the flushes in those frames, if the marks have an `f`
  *   <history>/moves/<set>/<line>/<the same name>      their steps of moves, if the marks have an `m`; `x` stands for no mark
- *   <history>/seen/<set>/<line>                       the line has no frame after this index up to this time
+ *   <history>/seen/<set>/<line>                       the line has no record after this index up to this time
+ *   <history>/seen/<set>/<line>.<n>                   the same, once the store has refused the name before; the latest time counts
+ *   <history>/holes/<set>/<line>/<after>-<before>     prune has deleted frames between these two, and has kept older ones
+ *
+ * Three rules hold, whatever the clocks say and whichever set has stalled:
+ *
+ *   1. A moment that could be restored never changes (archiver/line-writer.ts). The millisecond of a line's last frame is open until
+ *      a later frame or `seen` follows. Two writers at once, such as two copies of a directory, have a line each with the same moments.
+ *   2. Prune never removes the last moment of the whole cluster (retention/prune.ts), and no single clock decides what is old
+ *      (retention/kept-time.ts).
+ *   3. Verify succeeds only if a restore would, since both use one plan (restore/cluster-plan.ts).
  *
  * A history is one body of data: a server's directory, or a cluster. A line, `<number>-<epoch>-<random>`, is the bases and the
  * one chain of frames of a replica set. A gap or a log that went another way begins a line with the next number. Log objects of

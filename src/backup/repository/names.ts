@@ -44,7 +44,7 @@ export interface LogEntry extends LineRef {
 
 /** The kinds of objects that are named by a log entry. */
 export type LogFolder = "log" | "flushes" | "moves";
-export type SetFolder = LogFolder | "parts" | "bases" | "seen" | "pieces";
+export type SetFolder = LogFolder | "parts" | "bases" | "seen" | "pieces" | "holes";
 
 const ID = "[0-9a-z]{1,64}";
 const LINE = "\\d{8}-\\d{10}-[0-9a-f]{8}";
@@ -57,7 +57,8 @@ const LOG_NAME = inLine(
   "(?:log|flushes|moves)",
   `/(\\d{10}/\\d{3}/\\d{3})-${NUMBER}-${NUMBER}-${NUMBER}-${LINK}-${LINK}-(x|f|m|fm)(?:-([1-9]\\d{0,4}))?`,
 );
-const SEEN_NAME = inLine("seen", "");
+const SEEN_NAME = inLine("seen", "(?:\\.(\\d{8}))?");
+const HOLE_NAME = inLine("holes", `/${NUMBER}-${NUMBER}`);
 const WHOLE_ID = new RegExp(`^${ID}$`);
 const TIMED_NAME = new RegExp(`/${NUMBER}-([0-9a-f]+)$`);
 
@@ -139,13 +140,35 @@ export function pieceName({ history, set }: SetRef, id: string): string {
   return `${prefixIn("pieces", { history, set })}${id}`;
 }
 
-export function seenName({ history, set, line }: LineRef): string {
-  return `${prefixIn("seen", { history, set })}${line}`;
+export function seenName({ history, set, line }: LineRef, number = 0): string {
+  const suffix = number === 0 ? "" : `.${digits(number, 8)}`;
+  return `${prefixIn("seen", { history, set })}${line}${suffix}`;
 }
 
 export function parseSeenName(name: string): LineRef | undefined {
   const found = SEEN_NAME.exec(name);
   return found === null ? undefined : lineOf(found);
+}
+
+/** Returns 0 for the first name of a line's `seen`, and for a foreign name. */
+export function numberOfSeen(name: string): number {
+  return Number(SEEN_NAME.exec(name)?.[4] ?? 0);
+}
+
+/** Prune has deleted frames of a line between these two, and has kept older ones. */
+export interface PrunedHole extends LineRef {
+  readonly after: number;
+  readonly before: number;
+}
+
+export function holeName(hole: PrunedHole): string {
+  return `${prefixIn("holes", hole)}${digits(hole.after)}-${digits(hole.before)}`;
+}
+
+export function parseHoleName(name: string): PrunedHole | undefined {
+  const found = HOLE_NAME.exec(name);
+  if (found === null || !areSafe(found.slice(4, 6))) return undefined;
+  return { ...lineOf(found), after: Number(found[4]), before: Number(found[5]) };
 }
 
 export function baseName(base: BaseEntry): string {

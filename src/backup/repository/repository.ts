@@ -17,7 +17,12 @@ import {
   readFrame,
   SEGMENT_HEADER_BYTES,
 } from "../../wal/frame.ts";
-import { isMissingObject, type ListedObject, type ObjectStore } from "../objects/object-store.ts";
+import {
+  isMissingObject,
+  type ListedObject,
+  type ObjectStore,
+  ObjectStoreError,
+} from "../objects/object-store.ts";
 import {
   type ArchivedFlush,
   type ArchivedMoveStep,
@@ -78,7 +83,10 @@ import {
   logName,
   logNamesFrom,
   nextLine,
+  numberOfSeen,
+  type PrunedHole,
   parseBaseName,
+  parseHoleName,
   parseLogName,
   parseSeenName,
   parseTimedName,
@@ -352,18 +360,37 @@ export class Repository {
     return this.#readJson(movesSchema, logName(entry, "moves"));
   }
 
-  /** REQUIRES: the line has all frames up to `seen.index`. */
-  async putSeen(line: LineRef, seen: SeenMark): Promise<void> {
-    await this.write(seenName(line), encodeJson(seenSchema, seen));
+  /**
+   * Stores `seen` under the name with this number, or under a new one if the store refuses: MinIO limits the versions of an object.
+   * Returns the number that it has used. REQUIRES: the line has all frames up to `seen.index`.
+   */
+  async putSeen(line: LineRef, seen: SeenMark, number = 0): Promise<number> {
+    const content = encodeJson(seenSchema, seen);
+    try {
+      await this.write(seenName(line, number), content);
+      return number;
+    } catch (error) {
+      if (!isRefusal(error)) throw error;
+    }
+    const next = Math.max(number, await this.#lastSeenNumber(line)) + 1;
+    await this.write(seenName(line, next), content);
+    return next;
   }
 
+  /** A new writer begins with the first name again, so either that or the last one is the newest. */
   async seen(line: LineRef): Promise<SeenMark | undefined> {
-    try {
-      return await this.#readJson(seenSchema, seenName(line));
-    } catch (error) {
-      if (error instanceof DamagedObjectError && error.isMissing) return undefined;
-      throw error;
+    let newest: SeenMark | undefined;
+    for (const number of new Set([0, await this.#lastSeenNumber(line)])) {
+      const seen = await this.#readJson(seenSchema, seenName(line, number)).catch((error) => {
+        if (!(error instanceof DamagedObjectError && error.isMissing)) throw error;
+      });
+      if (seen && seen.timeMs >= (newest?.timeMs ?? 0)) newest = seen;
     }
+    return newest;
+  }
+
+  holes(part: SetRef | LineRef): Promise<PrunedHole[]> {
+    return this.#parsed(prefixIn("holes", part), parseHoleName);
   }
 
   /** In the order of sets, lines and frames. BaseUpload (base-upload.ts) adds one. */
@@ -412,6 +439,11 @@ export class Repository {
     if (this.digestOf(content) !== digestOfPiece(id))
       throw new DamagedObjectError(name, "does not have the content of its name");
     return content;
+  }
+
+  async #lastSeenNumber(line: LineRef): Promise<number> {
+    const numbers = await this.#parsed(`${seenName(line)}.`, numberOfSeen);
+    return numbers.reduce((most, number) => Math.max(most, number), 0);
   }
 
   #entryOf({ history, set, line }: LineRef, summary: LogSummary, parts: number): LogEntry {
@@ -491,6 +523,10 @@ export async function* listObjects(
     if (page.length < PAGE_OBJECTS) return;
     after = page.at(-1)!.name;
   }
+}
+
+export function isRefusal(error: unknown): boolean {
+  return error instanceof ObjectStoreError && error.kind === "refused";
 }
 
 /** For `catch`: a damaged or missing object gives undefined, and other errors pass. */

@@ -173,7 +173,7 @@ async function checkLine(
     const seen = await problems.note(repository.seen(line));
     if (seen !== undefined) checkNewestBase(catalog, problems);
     await checkBases(repository, catalog, problems);
-    checkRuns(catalog, problems);
+    await checkRuns(repository, catalog, problems);
     await checkMarked(repository, catalog, problems);
     if (problems.all.length === 0 || attempt === ATTEMPTS_MAX) return problems.all;
     const names = new Set((await repository.bases(line)).map(baseName));
@@ -198,8 +198,8 @@ async function checkBases(repository: Repository, catalog: LineCatalog, problems
   }
 }
 
-/** Looks for holes from the oldest base to the last frame that the log or `seen` has. */
-function checkRuns(catalog: LineCatalog, problems: Problems): void {
+/** Looks for holes from the oldest base to the last frame that the log or `seen` has. A hole that prune has made is no damage. */
+async function checkRuns(repository: Repository, catalog: LineCatalog, problems: Problems) {
   const { bases, runs, seen } = catalog;
   const oldest = bases[0];
   if (oldest === undefined) return;
@@ -210,7 +210,13 @@ function checkRuns(catalog: LineCatalog, problems: Problems): void {
     if (end > oldest.index && !runs.some(({ first, last }) => first <= end + 1 && end <= last))
       continue;
     const next = runs.find(({ last }) => last > end);
-    if (next !== undefined || (seen?.index ?? 0) > end)
+    if (next === undefined && (seen?.index ?? 0) <= end) continue;
+    const first = next?.first ?? seen!.index + 1;
+    if (
+      !(await repository.holes(catalog)).some(
+        ({ after, before }) => after <= end && end + 1 < first && first <= before,
+      )
+    )
       problems.add(missingFrames(catalog, end + 1, next?.first));
   }
 }

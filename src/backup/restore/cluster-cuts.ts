@@ -154,7 +154,9 @@ export class ClusterSpans<Span extends SetSpan> {
   /** Returns the cut that reaches furthest, up to `limitMs`; undefined if there is none. */
   newest(limitMs = Number.POSITIVE_INFINITY): ClusterCut<Span> | undefined {
     let best: ClusterCut<Span> | undefined;
-    const moments = this.#moments((span) => span.untilMs, -1).filter((ms) => ms <= limitMs);
+    const moments = this.#moments((span) => [span.fromMs - 1, span.untilMs], -1).filter(
+      (ms) => ms <= limitMs,
+    );
     for (const atMs of moments.reverse()) {
       if (best !== undefined && best.reachedMs >= atMs) break;
       const cut = this.at(atMs);
@@ -178,7 +180,9 @@ export class ClusterSpans<Span extends SetSpan> {
 
   /** Returns the first moment after `afterMs` that has a cut; undefined if there is none. */
   nextMs(afterMs: number): number | undefined {
-    return this.#moments((span) => span.fromMs, 0).find((ms) => ms > afterMs && isCut(this.at(ms)));
+    return this.#moments((span) => [span.fromMs], 0).find(
+      (ms) => ms > afterMs && isCut(this.at(ms)),
+    );
   }
 
   /** Cuts each set before its part of the last FLUSHALL or FLUSHDB. Returns undefined if there was none. */
@@ -196,16 +200,31 @@ export class ClusterSpans<Span extends SetSpan> {
     return cutting.run();
   }
 
+  /**
+   * Returns by set the time up to which cuts between two moments need its span. That is later than `untilMs` if its clock is ahead,
+   * and it has the other side of a move of that time.
+   */
+  neededUntil(fromMs: number, untilMs: number): Map<string, number> {
+    const needed = new Map<string, number>();
+    for (const steps of Map.groupBy([...this.#steps.values()].flat(), ({ id }) => id).values()) {
+      const times = steps.map(({ clockMs }) => clockMs);
+      if (Math.max(...times) < fromMs || Math.min(...times) > untilMs) continue;
+      for (const { span, clockMs } of steps)
+        needed.set(span.set, Math.max(needed.get(span.set) ?? untilMs, clockMs));
+    }
+    return needed;
+  }
+
   /** Takes the later one of two spans of a set. */
   #spansAt(atMs: number): Span[] {
     const covering = this.all.filter(({ fromMs, untilMs }) => fromMs <= atMs && atMs <= untilMs);
     return [...new Map(covering.map((span) => [span.set, span])).values()];
   }
 
-  /** Returns, ascending, the moments at which cuts may begin or end to exist: an edge of each span, and each step plus `offsetMs`. */
-  #moments(edgeOf: (span: Span) => number, offsetMs: number): number[] {
+  /** Returns, ascending, the moments at which cuts may begin or end to exist: edges of each span, and each step plus `offsetMs`. */
+  #moments(edgesOf: (span: Span) => number[], offsetMs: number): number[] {
     const moments = [...this.#steps].flatMap(([span, steps]) => [
-      edgeOf(span),
+      ...edgesOf(span),
       ...steps.map(({ clockMs }) => clockMs + offsetMs),
     ]);
     return [...new Set(moments)].sort((a, b) => a - b);

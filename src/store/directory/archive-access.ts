@@ -44,15 +44,17 @@ export interface ChainLink {
   readonly index: number;
   readonly checksum: bigint;
   readonly nextSequence: number;
+  readonly clockMs: number;
 }
 
 /** Returns the link after the frame whose header is at `start`. */
 export function linkOf(views: ArenaViews, start: number): ChainLink {
-  const { index, firstSequence, recordCount } = readFrame(views, start);
+  const { index, firstSequence, recordCount, clockMs } = readFrame(views, start);
   return {
     index,
     checksum: frameChecksumAt(views, start),
     nextSequence: firstSequence + recordCount,
+    clockMs,
   };
 }
 
@@ -102,6 +104,41 @@ export class ArchiveAccess {
   /** No frame after `lastIndex` gets an earlier clock while this store is open. */
   nowMs(): number {
     return this.#parts.pipeline.time.fixNowMs();
+  }
+
+  /** No later frame gets an earlier clock than this, on any node that has the frames up to `lastIndex`. */
+  get loggedMs(): number {
+    return this.#parts.log.clockMs;
+  }
+
+  /** No later frame of this store gets an earlier clock than `timeMs`. */
+  raiseTime(timeMs: number): void {
+    this.#parts.pipeline.time.raiseTo(timeMs);
+  }
+
+  /** Closes the open frame. Then puts the present time into the log, by an empty frame, if the store can write now. */
+  tellTime(): void {
+    const { segments, log, pipeline } = this.#parts;
+    pipeline.endTurn();
+    if (!this.#housekeeping.mayWrite || pipeline.hold.isTaken) return;
+    if (log.clockMs >= pipeline.time.nowMs()) return;
+    if (log.hasRoomForFrame || segments.roll()) pipeline.tellTime();
+  }
+
+  hasRecordsAfter({ nextSequence }: ChainLink): boolean {
+    return this.#parts.log.nextSequence !== nextSequence;
+  }
+
+  /** Returns the clock of the first written frame with records after `link`; undefined if there is none. REQUIRES: the log has `link`. */
+  firstRecordsMsAfter(link: ChainLink): number | undefined {
+    let found: number | undefined;
+    for (let low = link.index + 1, high = this.#parts.log.writtenIndex; low <= high; ) {
+      const middle = Math.floor((low + high) / 2);
+      const { nextSequence, clockMs } = this.linkAt(middle)!;
+      if (nextSequence === link.nextSequence) low = middle + 1;
+      else [found, high] = [clockMs, middle - 1];
+    }
+    return found;
   }
 
   get tableBytes(): number {

@@ -20,7 +20,11 @@ import { readIdentity } from "../../../src/store/directory/identity.ts";
 import type { History } from "../history.ts";
 import type { Life } from "../process.ts";
 import type { ClusterSwarm } from "./cluster-swarm.ts";
-import type { CommittedFrame, CommittedFrames } from "./committed-frames.ts";
+import {
+  type CommittedFrame,
+  type CommittedFrames,
+  firstRecordsAfter,
+} from "./committed-frames.ts";
 import type { SimRepository } from "./sim-repository.ts";
 import { contentsOf, type NodeContents } from "./store-contents.ts";
 
@@ -39,7 +43,7 @@ export interface AuditOptions {
 /** One restored set. */
 interface SetRestore {
   readonly contents: NodeContents;
-  /** The first frame that it lacks; undefined if it has all. */
+  /** The first frame with records that it lacks; undefined if it has all. */
   readonly next: CommittedFrame | undefined;
 }
 
@@ -97,7 +101,7 @@ export class BackupAudit {
       .branchesOf(point.set)
       .find((each) => each[point.index - 1]?.clockMs === clockMs);
     if (branch === undefined) throw new Error(`${what}: no such frame was committed`);
-    const next = branch[point.index];
+    const next = firstRecordsAfter(branch, point.index);
     if (atMs !== undefined && clockMs > atMs) throw new Error(`${what}: ends at ${clockMs}`);
     if (point.timeMs === atMs && this.#isExact && next !== undefined && next.clockMs < atMs!)
       throw new Error(`${what}: lacks a frame of ${next.clockMs}`);

@@ -2,7 +2,7 @@
  * The backup of a simulated cluster: production's archiver in every node, and what must hold once all disks and the coordinator
  * are gone.
  *
- *   true       no frame that a `seen` leaves out has an earlier time, if the clocks are right
+ *   true       no record that a `seen` leaves out has an earlier time, whatever the clocks say
  *   unbroken   a set has one span, unless its log was dropped, or given up, or a node without the older log has led it
  *   newest     the newest moment has what the nodes had in the end, and the last layout has their sets and users
  *   any        random moments pass backup-audit.ts. One is refused only for a gap, before a first base, or for wrong clocks
@@ -21,7 +21,7 @@ import { BackupAudit, differenceOf } from "./backup-audit.ts";
 import type { ClusterNodes } from "./cluster-nodes.ts";
 import { type ClusterServer, DIRECTORY } from "./cluster-server.ts";
 import type { BackupMix, ClusterSwarm } from "./cluster-swarm.ts";
-import { CommittedFrames } from "./committed-frames.ts";
+import { CommittedFrames, firstRecordsAfter } from "./committed-frames.ts";
 import { SimRepository } from "./sim-repository.ts";
 import type { NodeContents } from "./store-contents.ts";
 import { takeOverFault } from "./take-overs.ts";
@@ -106,7 +106,7 @@ export class ClusterBackup {
   async audit(life: Life, last: LastState): Promise<void> {
     const { swarm, mix, history, count } = this.#options;
     const { clusterId } = last;
-    if (swarm.areClocksRight) this.#checkSeens();
+    this.#checkSeens();
     const audit = await BackupAudit.open(life, {
       ...{ swarm, clusterId, repository: this.#repository, frames: this.frames },
       history: mix.takeOverWeight > 0 ? undefined : history,
@@ -132,7 +132,8 @@ export class ClusterBackup {
       const branches = this.frames.branchesOf(set);
       for (const { node, index, timeMs } of seens) {
         const isTrue = (branch: (typeof branches)[number]) =>
-          index <= branch.length && (branch[index]?.clockMs ?? Infinity) > timeMs;
+          index <= branch.length &&
+          (firstRecordsAfter(branch, index)?.clockMs ?? Infinity) > timeMs;
         if (!branches.some(isTrue))
           throw new Error(`${node} has stored a false seen: no frame after ${index} to ${timeMs}`);
       }

@@ -42,8 +42,8 @@ import {
   withHeldUnits,
   withLostEnsemble,
   withOlderNode,
-  withReplicaReads,
   withPrunes,
+  withReplicaReads,
   withTakeOvers,
   withZones,
 } from "./cluster-swarm.ts";

@@ -5,7 +5,12 @@
  * An epoch and an index name a frame. After a TAKEOVER the frames of a set are a tree, and each of its branches is one log.
  */
 import { newViews } from "../../../src/store/directory/checkpoint.ts";
-import { frameChecksumAt, framePreviousAt, readFrame } from "../../../src/wal/frame.ts";
+import {
+  FRAME_HEADER_BYTES,
+  frameChecksumAt,
+  framePreviousAt,
+  readFrame,
+} from "../../../src/wal/frame.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import type { ClusterServer } from "./cluster-server.ts";
 
@@ -82,4 +87,12 @@ function copyFrame(bytes: Uint8Array): Omit<CommittedFrame, "committedMicros"> {
     previous: framePreviousAt(views, 0),
     bytes: views.bytes,
   };
+}
+
+/** Passes over the frames that only tell the time. */
+export function firstRecordsAfter(
+  branch: readonly CommittedFrame[],
+  index: number,
+): CommittedFrame | undefined {
+  return branch.slice(index).find(({ bytes }) => bytes.length > FRAME_HEADER_BYTES);
 }

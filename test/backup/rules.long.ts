@@ -1,0 +1,69 @@
+/** The rules of a repository hold in test/sim/backup, and the simulation finds what is planted into copies of the source. */
+import { expect, test } from "bun:test";
+import { runRules } from "../sim/backup/rules-run.ts";
+import { importWithBug, type SourceBug } from "../sim/planted-source.ts";
+
+const SEEDS = 200;
+const TIMEOUT_MS = 24 * 3_600_000;
+const MET = [
+  ...["moments compared", "sets restored", "verified", "not verified", "islands", "slots moved"],
+  ...["refused writes", "bases pruned by a writer", "bases pruned by the tool"],
+];
+
+const BUGS: readonly (SourceBug & { readonly shownBy: RegExp })[] = [
+  {
+    name: "a writer continues a line although its log has writes before the line's end",
+    file: "src/backup/archiver/line-writer.ts",
+    correct: "throw new LineEnded(CLOCK_BEHIND);",
+    wrong: "void 0;",
+    shownBy: /rule 1/,
+  },
+  {
+    name: "prune looks at one set",
+    file: "src/backup/retention/prune.ts",
+    correct: "kept.size === all.length ? NO_ISLANDS",
+    wrong: "true ? NO_ISLANDS",
+    shownBy: /rule 2/,
+  },
+  {
+    name: "verify succeeds although the plan has failed",
+    file: "src/app/backup-verify.ts",
+    correct: "refuse(`a restore would fail",
+    wrong: "note(`a restore would fail",
+    shownBy: /rule 3: verify has succeeded/,
+  },
+  {
+    name: "the clock of the tool alone decides what is old",
+    file: "src/backup/retention/kept-time.ts",
+    correct: "silentMs ?? stepMsMax",
+    wrong: "silentMs ?? Infinity",
+    shownBy: /kept:/,
+  },
+];
+
+test(
+  `the rules of a repository hold after every step, ${SEEDS} seeds`,
+  async () => {
+    const sums = new Map<string, number>();
+    for (let seed = 1; seed <= SEEDS; seed++)
+      for (const [name, count] of await runRules(seed))
+        sums.set(name, (sums.get(name) ?? 0) + count);
+    console.log(Object.fromEntries(sums));
+    for (const name of MET) expect(sums.get(name), name).toBeGreaterThan(0);
+  },
+  TIMEOUT_MS,
+);
+
+for (const bug of BUGS)
+  test(
+    `the simulation finds: ${bug.name}`,
+    async () => {
+      const planted = await importWithBug(bug, "test/sim/backup/rules-run.ts");
+      const runAll = async () => {
+        for (let seed = 1; seed <= SEEDS; seed++)
+          await (planted as { runRules: typeof runRules }).runRules(seed);
+      };
+      await expect(runAll()).rejects.toThrow(bug.shownBy);
+    },
+    TIMEOUT_MS,
+  );
