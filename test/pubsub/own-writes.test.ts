@@ -59,6 +59,24 @@ describe.each([...PLACES])("in a $mode cluster", ({ mode, sets }) => {
     });
   });
 
+  if (mode === "sharded")
+    test("a read behind a forwarded write is invalidated after its reply", async () => {
+      const [own, writer] = [cluster.keyOf(1), cluster.writer(0)];
+      const { port } = cluster.writer(1);
+      const [client, other] = [await PushClient.open(port), await PushClient.open(port)];
+      await client.ask("CLIENT TRACKING on");
+      const { table } = cluster.writer(1).server.context.tracking;
+      const { items } = table;
+      const commit = holdCommits(writer);
+      client.send(`SET ${key} v`, `EXISTS ${own}`);
+      while (table.items === items) await Bun.sleep(1);
+      await other.ask(`SET ${own} v`);
+      commit();
+      expect((await client.inOrder(2)).slice(-2)).toEqual(["OK", "0"]);
+      expect(await client.drain()).toEqual([`invalidate ${own}`]);
+      for (const each of [client, other]) each.connection.close();
+    });
+
   test("the invalidation of a client's own write waits for the commit, as its reply does", async () => {
     const writer = cluster.writer(0);
     const client = await PushClient.open(writer.port);

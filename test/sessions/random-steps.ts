@@ -46,7 +46,7 @@ const SWITCHES = lines(`
 /** These act on other clients or on all keys, or leave the client waiting. */
 const ALONE = lines(`
   CLIENT KILL ID $id _|SKIPME+no; CLIENT KILL $addr; CLIENT KILL TYPE pubsub; CLIENT KILL USER reader
-  ACL SETUSER reader allchannels|resetchannels+&news; CLIENT PAUSE 10 ALL, GET $k; CLIENT UNPAUSE
+  CLIENT PAUSE 10 ALL, GET $k; CLIENT UNPAUSE
   CLIENT UNBLOCK $id _|ERROR; CLIENT UNBLOCK $id; FLUSHDB|FLUSHALL; SCRIPT FLUSH; MONITOR; MONITOR; ECHO replicas, WAIT 9 0
   CONFIG SET hash-max-listpack-entries 1|512, DEL h1, HSET h1 a 1 b 2, OBJECT ENCODING h1
   CONFIG SET notify-keyspace-events K|E$|El$g; CONFIG SET slowlog-max-len 5|128

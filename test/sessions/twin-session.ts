@@ -52,10 +52,11 @@ interface Received {
 /** Keeps the fields of CLIENT LIST that do not describe memory or time. */
 function shortenClients(text: string): string {
   const shorten = (line: string) => line.split(" ").filter((field) => FIELDS.test(field));
-  // The writer knows of a broken watch (d). RESET ends NO-EVICT (e) since Redis 7.2.
+  // The writer knows of a broken watch (d). RESET ends NO-EVICT (e) since Redis 7.2. An additional invalidation finds a
+  // broken redirect (R) earlier.
   return text
     .replace(/id=\d+ addr=[^\n]*/g, (line) => `${shorten(line).join(" ")} `)
-    .replace(/(?<=flags=)\w+/g, (flags) => flags.replace(/[deN]/g, ""));
+    .replace(/(?<=flags=)\w+/g, (flags) => flags.replace(/[deNR]/g, ""));
 }
 
 /** Redis 7.0 gives the target of a REDIRECT the null of the tracking client's protocol. */
@@ -73,7 +74,7 @@ function received({ frames, isClosed }: Wire, translate: (text: string) => strin
       .join(" ")
       .replace(/(?<=\$version )\S+|(?<=\$role )\S+|(?<=\$replicas :)\d+/g, "?"),
     unasked: unasked
-      .filter((text) => !text.includes('"WAIT"'))
+      .filter((text) => !/"WAIT"|tracking-redir-broken/.test(text))
       .map((text) => text.replace(/^\+\S+ /, ""))
       .sort(),
     invalidated: [...new Set(keys.map(keyOf))].filter((key) => key !== WAITED_KEY).sort(),
