@@ -43,6 +43,8 @@ const SWITCHES = lines(`
   CLIENT TRACKING on _|_|OPTIN|OPTOUT _|_|NOLOOP _|_|REDIRECT+$id; CLIENT TRACKING on; CLIENT TRACKING on BCAST PREFIX k; CLIENT TRACKING off
 `);
 
+const HEARS_EARLIER_WRITES = /^[PS]?SUBSCRIBE|BCAST/;
+
 /** These act on other clients or on all keys, or leave the client waiting. */
 const ALONE = lines(`
   CLIENT KILL ID $id _|SKIPME+no; CLIENT KILL $addr; CLIENT KILL TYPE pubsub; CLIENT KILL USER reader
@@ -93,6 +95,7 @@ function pipeline(random: SimRandom, { flags }: ClientState): string[][] {
     if (requests.length === 0 && !isQueuing && random.chance(0.1)) return expand(random, ALONE);
     const kind = random.pick(kinds);
     const added = expand(random, kind);
+    if (requests.length > 0 && HEARS_EARLIER_WRITES.test(added.join())) continue;
     requests.push(...added);
     const name = added.at(-1)![0]!;
     if (kind === LAST || name === "EXEC") break;
