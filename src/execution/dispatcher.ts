@@ -165,10 +165,15 @@ export class Dispatcher {
     const store = this.#store;
     const { nowMs } = store;
     if (route.clockMs > nowMs && store.replica !== undefined) store.nowMs = route.clockMs;
-    const wait = this.#runHere(client, spec, this.#server.scripts.long);
-    store.nowMs = nowMs;
-    if (wait === undefined) route.count++;
-    return wait;
+    store.forwardsExpired = route.clockMs > 0;
+    try {
+      const wait = this.#runHere(client, spec, this.#server.scripts.long);
+      if (wait === undefined) route.count++;
+      return wait;
+    } finally {
+      store.nowMs = nowMs;
+      store.forwardsExpired = false;
+    }
   }
 
   #runHere(

@@ -15,7 +15,7 @@ export type ReadMode = "confirmed" | "stale";
 export type Route =
   /** The command waits. Call route() again once the promise resolves. */
   | { readonly kind: "wait"; wait(): Promise<void> }
-  /** The command runs at this replica, at the time `clockMs` unless the log's is later. `count` grows when it has run. */
+  /** The command runs at this replica, at the time `clockMs` unless the log's is later. With 0 it is never taken back for an expiry. `count` grows when it has run. */
   | { readonly kind: "read"; readonly clockMs: number; count: number }
   /** The command joins a transaction that another node will run. */
   | { readonly kind: "queue" }

@@ -137,6 +137,8 @@ export class Store {
   evictedKeys = 0;
   /** CLIENT PAUSE: expired keys are hidden, and removed once it has ended. */
   keepsExpired = false;
+  /** A read at a replica goes to the writer if it finds an expired key: as in Redis, a read removes it and announces that. */
+  forwardsExpired = false;
   readonly slotHash: SlotHash;
   readonly #rest = new Rest();
   readonly #turns: SharedTurns;
@@ -652,7 +654,7 @@ export class Store {
     this.#records.uses?.noteRead(found.hash);
     if (found.expiry === 0 || found.expiry > this.expiryMs) return true;
     if (this.#replica !== undefined) {
-      if (found.expiry > this.#replica.clockMs) throw EXPIRY_UNDECLARED;
+      if (this.forwardsExpired || found.expiry > this.#replica.clockMs) throw EXPIRY_UNDECLARED;
       return false;
     }
     // A read must not wait for room on the disk. A writer writes nothing during CLIENT PAUSE.

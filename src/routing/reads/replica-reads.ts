@@ -12,7 +12,7 @@
  * An answer covers the requests that had arrived when the client joined the question, so a pipeline waits once. It covers them only
  * until the client does something other than read here: the next read has to see what that has seen or done.
  *
- * Only the writer declares that a key has expired. A read of a key that expires between the log's clock and the answer's is taken
+ * Only the writer declares that a key has expired. A read of a key that has expired by the answer's clock is taken
  * back (EXPIRY_UNDECLARED) and forwarded.
  */
 import type { Clock } from "../../base/clock.ts";
