@@ -77,12 +77,13 @@ export class LineWriter {
 
   /** Continues a line after its last frame. Throws LineEnded unless the store's log has that very frame. */
   static async resume(term: Term, ref: LineRef): Promise<LineWriter> {
-    const { end, base, logBytes, restorableMs, openMs } = await term.sender.readLine(ref);
+    const { end, base, logBytes, restorableMs, openMs, isPassed } = await term.sender.readLine(ref);
     const { figures } = term;
     term.check();
     figures.restorableMs = Math.max(figures.restorableMs, restorableMs);
     figures.baseMs = Math.max(figures.baseMs, base?.takenMs ?? 0);
     if (end === undefined) throw new LineEnded(OBJECTS_LOST);
+    if (isPassed) throw new LineEnded(OTHER_FRAMES);
     const own = await findOwnFrame(term, end);
     if (own.index < term.store.firstIndex) throw new LineEnded(LOG_IS_GONE);
     term.continueAt(openMs);

@@ -42,6 +42,8 @@ export interface FoundLine {
   readonly restorableMs: number;
   /** New records must not get an earlier time. */
   readonly openMs: number;
+  /** True if another line has a base from after this line's end. Continued, this one would have the same moments. */
+  readonly isPassed: boolean;
 }
 
 export interface SentFrames {
@@ -112,20 +114,23 @@ export class Sender {
     const end = run === undefined ? base : { index: run.last, link: run.link };
     const span = spans.at(-1);
     const isWhole = end !== undefined && (base === undefined || span?.lastIndex === end.index);
+    const { spans: all } = await readSetCatalog(repository, line, { fromMs: Infinity });
+    const others = all.filter((each) => each.line !== line.line);
+    const openMs = Math.max(openMsOf(catalog), base === undefined ? msAfter(others) : 0);
     return {
       line,
       end: isWhole ? { index: end.index, link: end.link } : undefined,
       base,
       logBytes: (seen?.baseIndex === base?.index ? seen?.logBytes : undefined) ?? logBytes,
       restorableMs: span?.untilMs ?? 0,
-      openMs: Math.max(openMsOf(catalog), base === undefined ? await this.findOpenMs(line) : 0),
+      openMs,
+      isPassed: others.some(({ fromMs }) => fromMs > (span?.untilMs ?? Infinity)),
     };
   }
 
   /** Returns the first moment after all that the set can restore. */
   async findOpenMs(set: SetRef): Promise<number> {
-    const { lines } = await readSetCatalog(await this.#opened(), set, { fromMs: Infinity });
-    return Math.max(0, ...lines.flatMap(({ spans }) => spans).map(({ untilMs }) => untilMs + 1));
+    return msAfter((await readSetCatalog(await this.#opened(), set, { fromMs: Infinity })).spans);
   }
 
   async newLine(set: SetRef, epoch: number): Promise<LineRef> {
@@ -288,6 +293,10 @@ export class Sender {
     this.#base = undefined;
     base?.tables.drop();
   }
+}
+
+function msAfter(spans: LineCatalog["spans"]): number {
+  return Math.max(0, ...spans.map(({ untilMs }) => untilMs + 1));
 }
 
 /** The line's last millisecond may get more frames, unless `seen` has passed it. */

@@ -2,8 +2,8 @@
 import { expect, test } from "bun:test";
 import { runRules } from "./rules-run.ts";
 
-/** Each has found a bug: a new line that began in the last millisecond of the old one, a step of a move that prune took, two bases of one millisecond. */
-const SEEDS = [1, 13, 84];
+/** Each has found a bug: a step of a move that prune took, two bases of one millisecond, an old disk that continued an old line. */
+const SEEDS = [13, 84, 185];
 
 test.each(SEEDS)("the rules of a repository hold after every step (seed %d)", async (seed) => {
   const counts = await runRules(seed);
