@@ -14,6 +14,7 @@
  * shows a frame which this log does not have means that another copy of the data writes here, too: this writer leaves the line.
  * It lists before it sends, so as not to fork the line, and afterwards, in case the two have sent at the same time.
  */
+import { hasAll, type SlotRange } from "../../base/slot-ranges.ts";
 import type { ChainLink } from "../../store/directory/archive-access.ts";
 import type { BaseEntry, LineRef } from "../repository/names.ts";
 import type { LineEnd } from "../repository/repository.ts";
@@ -33,6 +34,8 @@ const LOG_IS_GONE =
   "frames were deleted before the repository had them, because of backup-log-max, min-free-disk or the limit of open files";
 const OTHER_FRAMES =
   "the repository has frames that this log lacks, as after a takeover or a repair, or from a copy of this directory. Give a running copy its own backup-to";
+const SLOTS_ADOPTED =
+  "the replica set has got slots without a move, since another set was given up";
 const OBJECTS_LOST = "the repository has lost objects";
 const LOG_BROKEN = "the log lacks records after a loss of power, or is damaged";
 const CLOCK_BEHIND =
@@ -63,6 +66,8 @@ export class LineWriter {
   /** Times on the monotonic clock. */
   #seenAtMs = Number.NEGATIVE_INFINITY;
   #sentAtMs: number;
+  /** The set's slots when the line was resumed, until the line is known to account for them. */
+  #uncheckedSlots: readonly SlotRange[] | undefined = undefined;
 
   constructor(term: Term, ref: LineRef, end: ChainLink, isResumed = false) {
     this.#term = term;
@@ -90,6 +95,7 @@ export class LineWriter {
     if ((term.store.firstRecordsMsAfter(own) ?? openMs) < openMs) throw new LineEnded(CLOCK_BEHIND);
     const line = new LineWriter(term, ref, own, true);
     line.#seenMs = openMs - 1;
+    line.#uncheckedSlots = term.source.slots?.()?.owned;
     line.base = base;
     line.baseLink = base && term.store.linkAt(base.readyIndex);
     line.logBytes = logBytes;
@@ -122,6 +128,7 @@ export class LineWriter {
     while (isSending && this.end.index < index) await this.#send(index);
     await this.#checkObjects();
     await term.confirm();
+    await this.#checkSlots();
     await beforeSeen();
     if (!isSeenDue) return;
     const { base, logBytes, end } = this;
@@ -173,6 +180,16 @@ export class LineWriter {
 
   #checkLog(): void {
     if (this.#term.store.firstIndex > this.end.index + 1) throw new LineEnded(LOG_IS_GONE);
+  }
+
+  /** REQUIRES: the line has all records from before it was resumed, and so every step of a move. */
+  async #checkSlots(): Promise<void> {
+    const owned = this.#uncheckedSlots;
+    if (owned === undefined) return;
+    const named = await this.#term.sender.namedSlots(this.ref);
+    this.#term.check();
+    if (named !== undefined && !hasAll(named, owned)) throw new LineEnded(SLOTS_ADOPTED);
+    this.#uncheckedSlots = undefined;
   }
 
   async #checkObjects(): Promise<void> {

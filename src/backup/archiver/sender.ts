@@ -4,6 +4,7 @@
  * A server runs it in a Worker (worker-sender.ts), so all arguments and results are plain values. Tests and the simulator call it
  * directly. It has two buffers, one for the log and one for a base, and the two may be sent at the same time.
  */
+import type { SlotRange } from "../../base/slot-ranges.ts";
 import { type ChainLink, removeTableLinks } from "../../store/directory/archive-access.ts";
 import type { CheckpointFile } from "../../store/directory/checkpoint.ts";
 import { BaseUpload, type NewBase } from "../repository/base-upload.ts";
@@ -22,6 +23,7 @@ import { verifyLine } from "../repository/verify.ts";
 import type { KeptTime } from "../retention/kept-time.ts";
 import { pruneHistory } from "../retention/prune.ts";
 import { BaseTables, type TableFiles } from "./base-tables.ts";
+import { slotsNamedBy } from "./line-slots.ts";
 import { LogBatchReader, type WantedFrames } from "./log-batch.ts";
 import { LongFrame } from "./long-frame.ts";
 
@@ -131,6 +133,10 @@ export class Sender {
   /** Returns the first moment after all that the set can restore. */
   async findOpenMs(set: SetRef): Promise<number> {
     return msAfter((await readSetCatalog(await this.#opened(), set, { fromMs: Infinity })).spans);
+  }
+
+  async namedSlots(line: LineRef): Promise<SlotRange[] | undefined> {
+    return await slotsNamedBy(await this.#opened(), line);
   }
 
   async newLine(set: SetRef, epoch: number): Promise<LineRef> {

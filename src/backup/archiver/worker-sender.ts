@@ -37,6 +37,7 @@ export class WorkerSender implements Sending {
   readonly open = this.#remote("open");
   readonly findLines = this.#remote("findLines");
   readonly readLine = this.#remote("readLine");
+  readonly namedSlots = this.#remote("namedSlots");
   readonly newLine = this.#remote("newLine");
   readonly isOwnEnd = this.#remote("isOwnEnd");
   readonly listEnds = this.#remote("listEnds");
