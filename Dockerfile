@@ -18,11 +18,10 @@ COPY --from=packages /usr/local/bin/bun /usr/local/bin/bun
 COPY --from=packages /opt/dkv/node_modules /opt/dkv/node_modules
 COPY package.json LICENSE /opt/dkv/
 COPY src /opt/dkv/src
-# For manifests that replace the entry point with Redis's or Valkey's program.
-RUN printf '#!/bin/sh\nexec bun --no-env-file --config=/dev/null --tsconfig-override=/dev/null /opt/dkv/src/main.ts server "$@"\n' \
-    > /usr/local/bin/redis-server \
-  && chmod 0755 /usr/local/bin/redis-server \
-  && ln -s redis-server /usr/local/bin/valkey-server
+# Compose files, manifests and health checks for the images of Redis and Valkey use these names.
+COPY docker/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+RUN cd /usr/local/bin && chmod 0755 docker-entrypoint.sh \
+  && for name in redis-server redis-cli redis-sentinel valkey-server valkey-cli valkey-sentinel; do ln -s docker-entrypoint.sh $name; done
 WORKDIR /opt/dkv
 ENV DKV_DIR=/data DKV_HTTP_PORT=8080 DKV_COMMAND="bun src/main.ts" BUN_RUNTIME_TRANSPILER_CACHE_PATH=0
 USER 999:999
@@ -32,5 +31,4 @@ STOPSIGNAL SIGTERM
 # With http-tls the first request fails. The certificate is not checked: it need not name 127.0.0.1, and nothing secret is sent.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s --retries=3 \
   CMD ["bun", "--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null", "-e", "process.env.NO_PROXY = process.env.no_proxy = '*'; const ask = (scheme) => fetch(`${scheme}://127.0.0.1:${process.env.DKV_HTTP_PORT}/readyz`, { tls: { rejectUnauthorized: false } }); process.exit((await ask('http').catch(() => ask('https'))).ok ? 0 : 1)"]
-# The options keep Bun from loading .env, bunfig.toml and tsconfig.json of the working directory.
-ENTRYPOINT ["bun", "--no-env-file", "--config=/dev/null", "--tsconfig-override=/dev/null", "src/main.ts"]
+ENTRYPOINT ["/usr/local/bin/docker-entrypoint.sh"]

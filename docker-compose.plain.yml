@@ -75,6 +75,7 @@ x-node-environment: &node-environment
   DKV_REPLICATION_FACTOR: 3
   DKV_WRITE_QUORUM: 2
   DKV_REDIS_COMPATIBILITY: "7.4"
+  DKV_IMAGE_VARIABLES: apply
   DKV_SENTINEL_PORT: 26379
   DKV_CLUSTER_SECRET_FILE: /run/secrets/cluster-secret
   # Only HAProxy's port is published, and on this machine only, unless CLUSTER_BIND says otherwise.

@@ -188,8 +188,9 @@ describe("Dockerfile", () => {
     expect(Bun.semver.satisfies(version!, packageJson.engines.node)).toBe(true);
   });
 
-  test("makes Bun process 1, of a user without rights", () => {
-    expect(dockerfile).toMatch(/^ENTRYPOINT \["bun", ("--[^"]+", )*"src\/main\.ts"\]$/m);
+  test("starts its entry point without a shell in between, as a user without rights", () => {
+    const [, path] = /^COPY docker\/entrypoint\.sh (\S+)$/m.exec(dockerfile)!;
+    expect(dockerfile).toContain(`\nENTRYPOINT ["${path}"]\n`);
     expect(dockerfile).toMatch(/^USER 999:999$/m);
   });
 

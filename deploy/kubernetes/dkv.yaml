@@ -89,6 +89,7 @@ spec:
             - { name: DKV_REPLICATION_FACTOR, value: "3" }
             - { name: DKV_WRITE_QUORUM, value: "2" }
             - { name: DKV_REDIS_COMPATIBILITY, value: "7.4" }
+            - { name: DKV_IMAGE_VARIABLES, value: apply }
             - { name: DKV_CLUSTER_SECRET_FILE, value: /run/secrets/dkv/cluster-secret }
             - { name: DKV_REQUIREPASS_FILE, value: /run/secrets/dkv/password }
             - { name: DKV_DIR, value: /data/dkv }

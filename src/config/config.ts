@@ -18,6 +18,7 @@ import {
   USER,
 } from "./catalogue.ts";
 import type { DirectiveName, DirectiveValues } from "./directives.ts";
+import { readImageVariables } from "./image-variables.ts";
 import type { Parsed } from "./kinds.ts";
 import {
   BUDGET_BYTES_MIN,
@@ -100,6 +101,14 @@ function initialSlots(hasTls: boolean): Map<string, Slot> {
   return slots;
 }
 
+/** A value that is not valid counts as `ignore`: the constructor reports it. */
+function imageModeOf(assignments: readonly Assignment[]): DirectiveValues["image-variables"] {
+  const entry = lookUp("image-variables")!;
+  const given = assignments.findLast(({ name }) => lookUp(name)?.name === entry.name);
+  const parsed = parseArguments(entry, given?.args ?? defaultArguments(entry), undefined);
+  return "value" in parsed ? (parsed.value as DirectiveValues["image-variables"]) : "ignore";
+}
+
 /** Returns the reason why a new start would not get a configuration from these sources; undefined if it would. */
 export function whyNoReload(sources: ConfigSources): string | undefined {
   const { file } = readFlags(sources.argv);
@@ -144,10 +153,12 @@ export class Config {
     const flags = readFlags(sources.argv);
     const environment = readEnvironment(sources.environment);
     const fromFile = flags.file === undefined ? [] : readFileSource(flags.file);
+    const own = [...fromFile, ...environment.assignments, ...flags.assignments];
+    const image = readImageVariables(sources.environment, imageModeOf(own), own);
     return new Config({
       file: flags.file === STDIN ? undefined : flags.file,
-      assignments: [...fromFile, ...environment.assignments, ...flags.assignments],
-      warnings: environment.warnings,
+      assignments: [...image.assignments, ...own],
+      warnings: [...environment.warnings, ...image.warnings],
       machine: sources.machine ?? thisMachine(),
     });
   }

@@ -79,6 +79,10 @@ const NETWORK = {
 };
 
 const PROCESS = {
+  "image-variables": fixed("process", choice("warn", "apply", "ignore"), {
+    default: "warn",
+    help: "What the variables of the images of Redis, Valkey and Bitnami do, such as REDIS_PASSWORD and VALKEY_EXTRA_FLAGS. With `warn` they have no effect, and the log names them. With `apply`, dkv's own settings still win.",
+  }),
   daemonize: fixed("process", yesNo(), {
     default: "no",
     help: "Go on in the background, once the server is ready. Without `logfile` its log is lost then.",

@@ -73,6 +73,7 @@ Commands, each with its own --help:
 Environment:
   DKV_<NAME>       the same directives, dashes as underscores: DKV_PORT=7000, DKV_MIN_FREE_DISK=1gb
   DKV_<NAME>_FILE  for secrets: a file with the value: DKV_REQUIREPASS_FILE=/run/secrets/password
+  REDIS_PASSWORD and the other variables of the images of Redis and Valkey: see --image-variables
   The file is read first, then the environment, then the options; the last value counts.
 
 Examples:
@@ -124,6 +125,7 @@ and from the command line, in this order; the last value counts.
   contain \`*\` and \`?\`. UTF-8, UTF-16 and Windows-1252 are read, with any line ends.
 - **Environment**: \`DKV_\` and the name in capitals, dashes as underscores. An empty variable counts as unset. A secret
   may also come from the file that \`DKV_<NAME>_FILE\` names; a line break at its end is dropped.
+- **Variables of other images**, such as \`REDIS_PASSWORD\`, [apply with \`image-variables apply\`](docker.md#in-place-of-rediss-image).
 - **Command line**: \`--name value …\`, \`--name=value\`, or one argument \`"--name value"\`, as manifests often have it. The second
   form takes values that begin with \`--\`. \`--include file\` reads a file at that place; its path starts at the working directory.
 - **Relative paths** of \`aclfile\` and the \`tls-\` files start at \`dir\` if that is given, as in Redis. A file that is only in the working

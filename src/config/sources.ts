@@ -27,8 +27,11 @@ export interface Assignment {
   readonly args: readonly string[];
   /** For messages: `/etc/dkv.conf:12`, `command line`, `environment variable DKV_PORT`. */
   readonly place: string;
-  /** `include`: a file that the configuration file includes. A file that `--include` names counts as `flags`. */
-  readonly source: "file" | "include" | "environment" | "flags";
+  /**
+   * `include`: a file that the configuration file includes. A file that `--include` names counts as `flags`.
+   * `image`: a variable of another image (image-variables.ts).
+   */
+  readonly source: "file" | "include" | "environment" | "flags" | "image";
 }
 
 export const STDIN = "-";
@@ -51,7 +54,7 @@ const URL_QUERY = /^(\w+:\/\/[^?]*\?).+/;
 export function displayLine(assignment: Assignment): string {
   const { name, args } = assignment;
   const meant = lookUp(name)?.name ?? nearestName(name) ?? "";
-  const isSecret = namesSecret(name);
+  const isSecret = namesSecret(name) || assignment.source === "image";
   const hasSecretRest =
     meant === RENAME_COMMAND || meant === USER || name.toLowerCase() === SENTINEL;
   const shown = args.map((argument, index) =>
@@ -146,7 +149,7 @@ interface EnvironmentSource {
   readonly warnings: readonly string[];
 }
 
-function readSecret(variable: string, file: string): string {
+export function readSecret(variable: string, file: string): string {
   try {
     return readValueFile(file);
   } catch (cause) {

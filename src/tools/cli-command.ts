@@ -26,6 +26,9 @@ interface CliFlags extends ConnectionFlags {
   readonly x?: boolean;
   readonly raw?: boolean;
   readonly resp3?: boolean;
+  readonly pass?: string;
+  readonly redisStatus?: boolean;
+  readonly e?: boolean;
 }
 
 const PASSWORD_WORDS = /^\s*(auth|hello)\b|-pass(word)?\b|\b(auth2?|setuser)\b/i;
@@ -46,6 +49,10 @@ export function cliCommand(environment: ToolEnvironment): Command {
     .option("--raw", "bare values, as when the output is no terminal")
     .option("--no-raw", "values with their kind, as on a terminal")
     .option("-3, --resp3", "speak RESP3")
+    .option("--pass <password>", "the same as --password")
+    .option("--no-auth-warning", "accepted for the habit: there is no such warning")
+    .option("--redis-status", "exit as redis-cli does: 0 after any reply, 1 without a connection")
+    .option("-e", "with --redis-status: 1 after an error reply")
     .passThroughOptions()
     .addHelpText(
       "after",
@@ -54,6 +61,7 @@ On a terminal replies are printed as redis-cli prints them; otherwise bare, one 
 Own words: help [command], slot <key>, connect <host> <port>, clear, quit. Ctrl-C ends MONITOR.
 A transaction stays on one node: WATCH a key before MULTI, and it is that key's.
 Lines are kept in ~/.dkv_history, those with passwords left out; DKV_CLI_HISTORY names another file.
+The password may also be in REDISCLI_AUTH or VALKEYCLI_AUTH.
 Exit status: 0 done, 1 the server answered an error, 2 no connection or wrong arguments.
 
 Examples:
@@ -66,15 +74,35 @@ Examples:
     );
 }
 
-/** The exit status. */
+/** Returns the exit status. */
 export async function runCli(
+  words: readonly string[],
+  flags: CliFlags,
+  environment: ToolEnvironment,
+): Promise<number> {
+  if (flags.redisStatus !== true) return await connectAndRun(words, flags, environment);
+  // Many health checks send PING without the password, and count on this.
+  const afterError = flags.e === true ? EXIT_FAILED : EXIT_OK;
+  try {
+    return (await connectAndRun(words, flags, environment)) === EXIT_OK ? EXIT_OK : afterError;
+  } catch (cause) {
+    if (!(cause instanceof ToolError)) throw cause;
+    const exitCode = /: (WRONGPASS|NOAUTH) /.test(cause.message) ? afterError : EXIT_FAILED;
+    throw new ToolError(cause.message, { hint: cause.hint, exitCode, cause });
+  }
+}
+
+async function connectAndRun(
   words: readonly string[],
   flags: CliFlags,
   environment: ToolEnvironment,
 ): Promise<number> {
   const { stdin, stdout } = environment;
   const options = {
-    ...clientOptions(flags, environment),
+    ...clientOptions(
+      flags.pass === undefined ? flags : { ...flags, password: flags.pass },
+      environment,
+    ),
     database: flags.n || databaseOf(flags),
     isNewProtocol: flags.resp3 === true,
   };

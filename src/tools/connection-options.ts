@@ -116,7 +116,8 @@ export function addressesOf({
 export function clientOptions(flags: ConnectionFlags, environment: ToolEnvironment): ClientOptions {
   const { clock, variables } = environment;
   const uri = flags.uri === undefined ? undefined : readUri(flags.uri);
-  const given = variables["DKV_CLI_AUTH"] ?? variables["REDISCLI_AUTH"] ?? "";
+  const given =
+    variables["DKV_CLI_AUTH"] ?? variables["VALKEYCLI_AUTH"] ?? variables["REDISCLI_AUTH"] ?? "";
   const tls = tlsOptions(uri?.isTls === true ? { ...flags, tls: true } : flags, environment);
   if (tls !== undefined && flags.socket !== undefined)
     throw new ToolError("a Unix socket has no TLS", { hint: "Leave out --tls or --socket." });

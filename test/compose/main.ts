@@ -2,18 +2,24 @@
  * `npm run test:compose [-- --keep]`: docker-compose.yml for real. Provides an engine and base images, brings the cluster
  * up, uses it from the machine by redis-cli and ioredis, kills a writer's container, stops another one, adds a third set,
  * which takes its share, stops all of it and brings it up again on the same volumes, drains the third set, and does
- * without it: every key that was answered is there each time. Then docker-compose.plain.yml: plain-cluster.ts.
+ * without it: every key that was answered is there each time. Then docker-compose.plain.yml (plain-cluster.ts), a file
+ * for the image of Redis (redis-image.ts), and both clusters with TLS and backup (overlays.ts).
  * Exits with 0 when that is so, with 1 when it is not, and with 2 when it cannot run here.
  * What it has made goes, but the images; `--keep` leaves the volumes, too.
  */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
+import { removeCertificates } from "../support/certificates.ts";
 import { BaseImageMaker, baseImagesOf } from "./base-images.ts";
 import { cli, FIRST_PORT, serviceOf, until, writers, writerWithReplicas } from "./cluster-view.ts";
 import { Engine } from "./engine.ts";
 import { Load, WRITERS } from "./load.ts";
+import { checkOverlays, OVERLAID, writeOverlayFiles } from "./overlays.ts";
 import { checkPlainCluster, PLAIN_PORT } from "./plain-cluster.ts";
 import { Project } from "./project.ts";
+import { checkRedisImage, REDIS_IMAGE_FILE } from "./redis-image.ts";
 
 const ROOT = join(import.meta.dirname, "..", "..");
 const NODES = 6;
@@ -48,7 +54,10 @@ async function checkContainer(project: Project): Promise<void> {
   expectThat(lines[0] === "999", "nodes run as uid 999");
   expectThat(lines[1] === "700 999" && lines[2] === "600 999", "nobody else may read their data");
   expectThat(lines[3]!.includes("Read-only file system"), "their root is read-only");
-  expectThat(/^bun (--\S+ )*src\/main\.ts$/.test(lines[4]!.trim()), "process 1 is bun src/main.ts");
+  expectThat(
+    /^bun (--\S+ )*\S+\/main\.ts server$/.test(lines[4]!.trim()),
+    "process 1 is bun src/main.ts",
+  );
 }
 
 async function useRedisCli(): Promise<void> {
@@ -198,15 +207,40 @@ async function runProject(engine: Engine): Promise<void> {
   }
 }
 
-async function runPlainProject(engine: Engine): Promise<void> {
-  const project = new Project(engine, ROOT, "docker-compose.plain.yml");
+/** Brings the project up on new volumes, calls `use`, and removes it. */
+async function withProject(
+  name: string,
+  project: Project,
+  use: (project: Project) => Promise<void>,
+): Promise<void> {
   await project.remove(true);
   try {
     await project.up();
-    say("the plain cluster is healthy");
-    await checkPlainCluster(project, expectThat);
+    say(`${name} is healthy`);
+    await use(project);
   } finally {
     await project.remove(!flags.keep);
+  }
+}
+
+async function runOtherProjects(engine: Engine): Promise<void> {
+  const plain = new Project(engine, ROOT, ["docker-compose.plain.yml"]);
+  await withProject("the plain cluster", plain, () => checkPlainCluster(plain, expectThat));
+  const swapped = new Project(engine, ROOT, [REDIS_IMAGE_FILE]);
+  await withProject(REDIS_IMAGE_FILE, swapped, () => checkRedisImage(swapped, expectThat));
+  const directory = mkdtempSync(join(tmpdir(), "dkv-overlays-"));
+  try {
+    const variables = writeOverlayFiles(directory);
+    for (const cluster of OVERLAID) {
+      const files = ["", ".tls", ".backup"].map((overlay) => `${cluster.stem}${overlay}.yml`);
+      await withProject(files.join(" + "), new Project(engine, ROOT, files, variables), (project) =>
+        checkOverlays(project, { ...cluster, directory }, expectThat),
+      );
+    }
+  } finally {
+    removeCertificates();
+    if (process.getuid?.() === 0) rmSync(directory, { recursive: true });
+    else say(`${directory} stays: its backups belong to uid 999`);
   }
 }
 
@@ -238,7 +272,7 @@ try {
 let status = 0;
 try {
   await runProject(engine);
-  await runPlainProject(engine);
+  await runOtherProjects(engine);
   say("all of it is so");
 } catch (error) {
   say(`${(error as Error).message}`);

@@ -8,12 +8,19 @@ const POLL_MS = 300;
 export class Project {
   readonly #engine: Engine;
   readonly #root: string;
-  readonly #file: string;
+  readonly #files: readonly string[];
+  readonly #variables: Readonly<Record<string, string>>;
 
-  constructor(engine: Engine, root: string, file = "docker-compose.yml") {
+  constructor(
+    engine: Engine,
+    root: string,
+    files: readonly string[] = ["docker-compose.yml"],
+    variables: Readonly<Record<string, string>> = {},
+  ) {
     this.#engine = engine;
     this.#root = root;
-    this.#file = file;
+    this.#files = files;
+    this.#variables = variables;
   }
 
   /** Resolves when all of it is healthy. */
@@ -75,7 +82,9 @@ export class Project {
   }
 
   #compose(words: readonly string[]): Promise<string> {
-    return this.#engine.compose(["-p", PROJECT, "-f", this.#file, ...words], { cwd: this.#root });
+    const files = this.#files.flatMap((file) => ["-f", file]);
+    const options = { cwd: this.#root, environment: this.#variables };
+    return this.#engine.compose(["-p", PROJECT, ...files, ...words], options);
   }
 }
 

@@ -34,7 +34,7 @@ test("Bun by itself loads .env, bunfig.toml and tsconfig.json", async () => {
 });
 
 const unit = /^ExecStart=(.+)$/m.exec(read("deploy/systemd/dkv.service"))![1]!.split(" ");
-const image = JSON.parse(/^ENTRYPOINT (.+)$/m.exec(read("Dockerfile"))![1]!) as string[];
+const image = /exec (bun .+)$/m.exec(read("docker/entrypoint.sh"))![1]!.split(" ");
 
 test.each([
   ["scripts/bun.mjs", ["node", join(ROOT, "scripts/bun.mjs")]],

@@ -29,6 +29,7 @@ const IMAGE = [
   ...SYSTEM.flatMap((path) => ["--ro-bind-try", path, path]),
   ...["--dev", "/dev", "--bind", "/proc", "/proc", "--tmpfs", "/usr/local/bin"],
   ...["--ro-bind", process.execPath, "/usr/local/bin/bun"],
+  ...["--ro-bind", join(ROOT, "docker/entrypoint.sh"), ENTRYPOINT[0]!],
   ...["--ro-bind", join(import.meta.dirname, "zkServer.sh"), "/usr/local/bin/zkServer.sh"],
   ...["src", "package.json", "node_modules"].flatMap((name) => [
     "--ro-bind",

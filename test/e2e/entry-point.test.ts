@@ -1,0 +1,117 @@
+/**
+ * The image's entry point without an engine. A copy of the script has its absolute paths moved into a directory, and is linked
+ * under the names of the Dockerfile. Its `bun` prints its arguments, or runs dkv.
+ */
+import { afterAll, describe, expect, test } from "bun:test";
+import * as fs from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { DKV } from "../support/dkv-program.ts";
+import { freePort } from "../support/ports.ts";
+import { startServer } from "../support/server-process.ts";
+import { runProgram, runTool } from "../support/tool.ts";
+
+const read = (name: string) => fs.readFileSync(join(import.meta.dirname, "../..", name), "utf8");
+const root = fs.realpathSync(fs.mkdtempSync(join(tmpdir(), "dkv-entry-")));
+afterAll(() => fs.rmSync(root, { recursive: true }));
+
+function install(path: string, text: string): string {
+  fs.mkdirSync(dirname(join(root, path)), { recursive: true });
+  fs.writeFileSync(join(root, path), text, { mode: 0o755 });
+  return join(root, path);
+}
+
+const script = read("docker/entrypoint.sh").replace(
+  /(?<=[ "])\/(data|bitnami|opt\/bitnami\/\$)/g,
+  `${root}$&`,
+);
+const ENTRY = install("bin/docker-entrypoint.sh", script);
+for (const name of /for name in (.*?);/.exec(read("Dockerfile"))![1]!.split(" "))
+  fs.symlinkSync(ENTRY, join(root, "bin", name));
+install("shown/bun", '#!/bin/sh\nshift 4\nprintf "<%s>" "$@"\n');
+install("real/bun", `#!/bin/sh\nshift 4\nexec ${DKV.map((word) => `'${word}'`).join(" ")} "$@"\n`);
+
+const variablesFor = (bun: "shown" | "real") => ({
+  PATH: `${root}/${bun}:${root}/bin:/usr/bin:/bin`,
+  DKV_DIR: `${root}/data`,
+});
+const shown = (...words: string[]) => runProgram([ENTRY, ...words], { env: variablesFor("shown") });
+
+describe("the entry point", () => {
+  const config = install("mounted", "port 1\n");
+
+  test.each<[string[], string]>([
+    [[], "<server>"],
+    [["--requirepass", "a b"], "<server><--requirepass><a b>"],
+    [["/etc/none.conf"], "<server></etc/none.conf>"],
+    [[config], `<${config}>`],
+    [["nonsense"], "<nonsense>"],
+    [["valkey-server", "--save", ""], "<server><--save><>"],
+    [["docker-entrypoint.sh", "redis-server"], "<server>"],
+    [["/opt/bitnami/scripts/redis/run.sh", "--port", "1"], "<server><--port><1>"],
+    [["valkey-cli", "ping"], "<cli><--redis-status><ping>"],
+    [["redis-sentinel", "a.conf"], "<redis-sentinel>"],
+    [["sh", "-c", 'redis-server --port "$(echo 1)"'], "<server><--port><1>"],
+    [["/bin/sh", "-c", "printf other"], "other"],
+    [[install("start", "#!/bin/sh\nprintf script")], "script"],
+  ])("runs %j", async (words, stdout) => {
+    expect(await shown(...words)).toEqual({ status: 0, stdout, stderr: "" });
+  });
+
+  test("gives dkv each of its commands, also if a program has that name", async () => {
+    const commands = /Commands: (.*);/.exec((await runTool(["nonsense"])).stderr)![1]!.split(", ");
+    for (const command of commands) {
+      install(`shown/${command}`, "#!/bin/sh\n");
+      expect((await shown(command)).stdout).toBe(`<${command}>`);
+    }
+  });
+
+  test("finds a relative configuration file in /data, and warns of Bitnami's mounts", async () => {
+    install("data/own.conf", "");
+    install("bitnami/redis/data/dump.rdb", "");
+    install("opt/bitnami/valkey/mounted-etc/overrides.conf", "");
+    install("shown/bun", "#!/bin/sh\npwd\n");
+    const { stdout, stderr } = await shown("redis-server", "own.conf");
+    expect(stdout).toBe(`${root}/data\n`);
+    expect(stderr).toMatch(/bitnami\/redis: mount the volume.*\n.*overrides.conf is not read/);
+    for (const folder of ["bitnami", "opt"]) fs.rmSync(join(root, folder), { recursive: true });
+  });
+});
+
+test("a command for Redis's image starts dkv with Bitnami's variables, and redis-cli ping checks its health", async () => {
+  const variables = { ...variablesFor("real"), DKV_IMAGE_VARIABLES: "apply" };
+  const given = { ...variables, REDIS_PASSWORD: "made-up", REDIS_DISABLE_COMMANDS: "FLUSHALL" };
+  const server = await startServer((port) => [
+    ...["env", ...Object.entries(given).map((pair) => pair.join("="))],
+    ...[
+      ENTRY,
+      "sh",
+      "-c",
+      'exec redis-server "$@"',
+      "sh",
+      "--port",
+      `${port}`,
+      "--loglevel",
+      "nothing",
+    ],
+  ]);
+  const cases: [string, Record<string, string>, number, string][] = [
+    ["ping", { REDISCLI_AUTH: "made-up" }, 0, "PONG"],
+    ["--no-auth-warning --pass made-up flushall", {}, 0, "ERR unknown command"],
+    ["ping", {}, 0, "NOAUTH"],
+    ["-e ping", {}, 1, "NOAUTH"],
+    ["ping", { VALKEYCLI_AUTH: "other" }, 0, "WRONGPASS"],
+    [`-u redis://127.0.0.1:${freePort()} ping`, {}, 1, "cannot connect"],
+  ];
+  try {
+    for (const [line, more, status, text] of cases) {
+      const place = line.startsWith("-u") ? [] : ["-p", `${server.port}`];
+      const words = [join(root, "bin/redis-cli"), ...place, ...line.split(" ")];
+      const result = await runProgram(words, { env: { ...variables, ...more } });
+      const output = result.stdout + result.stderr;
+      expect([line, result.status, output]).toEqual([line, status, expect.stringContaining(text)]);
+    }
+  } finally {
+    await server.stop();
+  }
+}, 60_000);
