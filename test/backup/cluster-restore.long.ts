@@ -319,7 +319,8 @@ test(
     const founder = next.prepare();
     const words = [...zookeeperOf(next), "--dir", founder.directory];
     const report = await site.restore(...words);
-    expect(await site.restore(...words)).toBe(report);
+    expect(report).toMatch(/, [\d,]+ keys$/m);
+    expect(await site.restore(...words)).toBe(report.replace(/, [\d,]+ keys$/m, ""));
     founder.launch();
     const [node] = [next.add(), next.add()] as [ClusterProcess, ClusterProcess];
     await untilGrown(next, [founder], 3);
