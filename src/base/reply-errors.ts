@@ -25,8 +25,11 @@ export class Refusal extends Error {
   }
 }
 
-/** A replica has met a key or field that has expired by the writer's clock, but not by the log's. The read goes to the writer. */
-export const EXPIRY_UNDECLARED = new Refusal(
+/** A replica takes a confirmed read back, and forwards it to the writer. */
+export class WritersRead extends Refusal {}
+
+/** A replica has met a key or field that has expired by the writer's clock, but not by the log's. */
+export const EXPIRY_UNDECLARED = new WritersRead(
   "TRYAGAIN the key expires just now, and only the writer can tell whether it has",
 );
 

@@ -14,7 +14,7 @@
 
 import type { Clock } from "../base/clock.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { EXPIRY_UNDECLARED, type Refusal } from "../base/reply-errors.ts";
+import { type Refusal, WritersRead } from "../base/reply-errors.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import { LARGE_ARGUMENT_BYTES, type Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
@@ -596,7 +596,7 @@ export class Dispatcher {
         this.#server.broker.takeBack();
         client.reply.truncate(start);
         this.#executor.ran = undefined;
-        if (error === EXPIRY_UNDECLARED) return this.#routeAgain(client);
+        if (error instanceof WritersRead) return this.#routeAgain(client);
         if (this.#answerAborted(client, error)) return undefined;
         const wait = this.#waitFor(error, client);
         if (wait !== undefined) return wait;
@@ -612,15 +612,15 @@ export class Dispatcher {
   #answerLong(client: RunningClient, long: LongWork): Promise<void> | undefined {
     const error = long.answer();
     if (error === undefined) return this.#endCommand(client, long.database);
-    if (error === EXPIRY_UNDECLARED) return this.#routeAgain(client);
+    if (error instanceof WritersRead) return this.#routeAgain(client);
     this.#answerAborted(client, error);
     return undefined;
   }
 
-  /** Gives up a read at a replica that has met an expiry which the log does not have yet. */
+  /** Gives up a read at a replica that the writer has to answer. */
   #routeAgain(client: RunningClient): Promise<void> {
     client.work.abandon();
-    this.#router!.hasMetExpiry(client);
+    this.#router!.leaveToWriter(client);
     return Promise.resolve();
   }
 

@@ -42,8 +42,10 @@ export interface Router {
   setReadMode(client: Client, mode: ReadMode): void;
   /** Returns true if the client's running script may read keys of a slot of which this node is not the writer. */
   servesScript(client: Client, slot: number): boolean;
-  /** Called after the client's read was taken back by EXPIRY_UNDECLARED. It is routed again. */
-  hasMetExpiry(client: Client): void;
+  /** Returns true if the client's running read may be taken back, so that the writer runs it. */
+  canForward(client: Client): boolean;
+  /** Called after the client's read was taken back by a WritersRead. It is routed again. */
+  leaveToWriter(client: Client): void;
   readonly counts: RoutingCounts;
 }
 

@@ -88,7 +88,7 @@ function needsWriter(spec: CommandSpec): boolean {
 
 /** Returns true if the command gives the same reply on every node. Scripts are cached and killed where they run. */
 function isOrdinaryRead(spec: CommandSpec): boolean {
-  return spec.has(FLAG_READONLY) && !spec.isScript;
+  return spec.has(FLAG_READONLY) && !spec.isScript && !spec.showsSystemTime;
 }
 
 /** Returns true if the command shows whatever keys the node has, such as SCAN. */
@@ -291,7 +291,7 @@ export class ClusterRouter implements Router {
     if (client.transaction === undefined && mayWait(spec, client.request))
       return this.#miss(client, slot, set, false) ?? this.#waitElsewhere(client, slot);
     const isReplicas =
-      spec.has(FLAG_READONLY) && this.reads.areHere(client, slot, set, !spec.isScript);
+      spec.has(FLAG_READONLY) && this.reads.areHere(client, slot, set, isOrdinaryRead(spec));
     if (isReplicas && client.transaction !== undefined) return undefined;
     // No MOVED for a read that is not confirmed: a client that wants replicas would come back at once.
     const route = isReplicas
@@ -358,8 +358,13 @@ export class ClusterRouter implements Router {
     return this.reads.servesScript(client, slot);
   }
 
-  hasMetExpiry({ routing }: RoutedClient): void {
-    if (routing?.confirmation !== undefined) routing.confirmation.hasMetExpiry = true;
+  canForward({ routing }: RoutedClient): boolean {
+    // READONLY asks to spare the writer, and its replies may be too long to forward.
+    return routing?.confirmation?.needsWriter === false && !routing.isReadonly;
+  }
+
+  leaveToWriter({ routing }: RoutedClient): void {
+    if (routing?.confirmation !== undefined) routing.confirmation.needsWriter = true;
   }
 
   unwatch(client: RoutedClient): void {

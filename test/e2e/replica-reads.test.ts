@@ -44,6 +44,32 @@ describe.skipIf(MISSING !== "")("a replica of a plain cluster", () => {
     expect(await askValue(replica, "PTTL", "lasting")).toBeLessThanOrEqual(atWriter);
   });
 
+  test("forwards a job whose input keeps changing, since only the writer can hold that", async () => {
+    for (const part of range(20))
+      await askValue(writer, "SADD", "busy", ...range(10_000).map((each) => `${part} ${each}`));
+    let isWriting = true;
+    const writing = (async () => {
+      for (let round = 0; isWriting; round++)
+        await askValue(writer, round % 2 === 0 ? "SADD" : "SREM", "busy", "one more");
+    })();
+    // Both reads share one question. So the job was confirmed if EXISTS was.
+    const reads = [
+      ["EXISTS", "busy"],
+      ["SINTERCARD", "2", "busy", "busy"],
+    ];
+    let isForwarded = false;
+    for (let left = 20; left > 0 && !isForwarded; left--) {
+      const [confirmed, forwarded] = [await count("confirmed"), await count("forwarded")];
+      expect((await cluster.replica.pipeline(reads))[1]).toBeOneOf([200_000, 200_001]);
+      isForwarded =
+        (await count("confirmed")) > confirmed && (await count("forwarded")) > forwarded;
+    }
+    isWriting = false;
+    await writing;
+    await askValue(writer, "DEL", "busy");
+    expect(isForwarded).toBe(true);
+  });
+
   const LONG_SCRIPT = "for i=1,3e6 do end return redis.call('exists',KEYS[1])";
   const READS: [string, string[][], ReplyValue][] = [
     ["EXISTS", [["EXISTS", "brief"]], 0],

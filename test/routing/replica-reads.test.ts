@@ -273,6 +273,20 @@ describe.each(["plain", "sharded"] as const)("a replica of a %s cluster", (mode)
       send(client, `EVAL_RO return(redis.call('get',KEYS[1])) 1 ${key}`);
       expect(await nextValue(client)).toBe(THERE);
     });
+
+    test("leaves the times of expiries to the writer, whose system clock converts them", async () => {
+      const client = await fixture.connect(0, 1);
+      const times = ["EXPIRETIME", "PEXPIRETIME"].map((name) => `${name} ${key}`);
+      await ask(client, `EXPIREAT ${key} 4102444800`, "HSET hash f v");
+      await ask(client, "HEXPIREAT hash 4102444800 FIELDS 1 f");
+      const fieldTimes = ["HEXPIRETIME", "HPEXPIRETIME"].map((name) => `${name} hash FIELDS 1 f`);
+      send(client, ...times, ...fieldTimes, "MULTI", times[0]!, "EXEC");
+      const isAnswered = values(client, 7);
+      await settle();
+      expect(wire.sent).toEqual([]);
+      const [seconds, ms] = [4102444800, 4102444800000];
+      expect(await isAnswered).toEqual([seconds, ms, [seconds], [ms], "OK", "QUEUED", [seconds]]);
+    });
     return;
   }
 

@@ -20,9 +20,13 @@ export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
 
 /** Returns the result of a job for the current command. Collections that the command has opened are not valid afterwards. */
 export function runJob<T>(context: CommandContext, plan: JobPlan<T>): T {
-  const { store, client, request, reply } = context;
+  const { server, store, client, request, reply } = context;
   const name = (): string => `${reply.protocol} ${digestOfRequest(request)}`;
-  return store.jobs.run(plan, { name, isGone: () => client.isClosed });
+  return store.jobs.run(plan, {
+    name,
+    isGone: () => client.isClosed,
+    canForward: () => server.cluster?.router.canForward(client) === true,
+  });
 }
 
 /** The elements of a reply, without its header. */

@@ -144,6 +144,8 @@ export class CommandSpec {
   readonly namesScriptBySha: boolean;
   /** Whether it shows or changes the cache of scripts, and runs no script. */
   readonly usesScriptCache: boolean;
+  /** Whether it converts a time of the log by this node's system clock (wal/log-time.ts). */
+  readonly showsSystemTime: boolean;
   /** Whether it is a subcommand of CLUSTER. Nodes send these to each other. */
   readonly isOfCluster: boolean;
   /** Whether a node without its cluster runs it by the users that it last knew. It shows no data. */
@@ -210,6 +212,7 @@ export class CommandSpec {
     this.isScriptedSince72 = own.isScriptedSince72(name);
     this.namesScriptBySha = own.namesScriptBySha(name);
     this.usesScriptCache = own.usesScriptCache(name);
+    this.showsSystemTime = own.showsSystemTime(name);
     this.isOfCluster = own.isOfCluster(name);
     this.isForOrphans = own.isForOrphans(name);
     this.waitsOnlyWithBlock = own.waitsOnlyWithBlock(name);

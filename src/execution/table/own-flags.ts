@@ -130,6 +130,7 @@ export const mayReplicate = among("publish spublish pfcount");
 /** These have the flag `noscript` in Redis 7.0. Since 7.2 they run in scripts, without a wait. */
 export const isScriptedSince72 = among("blpop brpop blmove brpoplpush bzpopmin bzpopmax wait");
 export const usesScriptCache = among("script|load script|exists script|flush");
+export const showsSystemTime = among("expiretime pexpiretime hexpiretime hpexpiretime");
 export const namesScriptBySha = among("evalsha evalsha_ro");
 
 // The cluster.

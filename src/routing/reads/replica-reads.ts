@@ -13,7 +13,7 @@
  * until the client does something other than read here: the next read has to see what that has seen or done.
  *
  * Only the writer declares that a key has expired. A read of a key that has expired by the answer's clock is taken
- * back (EXPIRY_UNDECLARED) and forwarded.
+ * back (EXPIRY_UNDECLARED) and forwarded. So is a job whose input keeps changing: here it would have to run in one turn.
  */
 import type { Clock } from "../../base/clock.ts";
 import type { TopologySet } from "../../cluster/topology.ts";
@@ -36,8 +36,8 @@ export interface Confirmation {
   readonly inputEnd: number;
   /** ClientRouting.unitCount at that time. */
   readonly unitCount: number;
-  /** Whether the current request has met an expiry that the log does not have yet. */
-  hasMetExpiry: boolean;
+  /** Whether the current request was taken back by a WritersRead. */
+  needsWriter: boolean;
 }
 
 export interface ReplicaReadsParts {
@@ -80,7 +80,7 @@ class QuestionRoute {
       question,
       inputEnd,
       unitCount: routing.unitCount,
-      hasMetExpiry: false,
+      needsWriter: false,
     };
     return question.ended;
   }
@@ -151,7 +151,7 @@ export class ReplicaReads {
   route(client: RoutedClient): Route | undefined {
     if (this.#modeOf(client) === "stale") return this.stale;
     const confirmation = this.#confirmationOf(client);
-    if (confirmation?.question.state === "confirmed" && !confirmation.hasMetExpiry)
+    if (confirmation?.question.state === "confirmed" && !confirmation.needsWriter)
       return this.#at(confirmation.question.clockMs);
     if (confirmation !== undefined || this.#questions?.isPromising !== true) return undefined;
     const { routing } = client;
@@ -174,7 +174,7 @@ export class ReplicaReads {
     if (confirmation?.question.state === "confirmed") {
       client.routing!.heldSinceMs = 0;
       // By the log's clock, no client has been told that the key has expired.
-      return this.#at(confirmation.hasMetExpiry ? 0 : confirmation.question.clockMs);
+      return this.#at(confirmation.needsWriter ? 0 : confirmation.question.clockMs);
     }
     if (confirmation === undefined && questions.isPromising) return this.#questionRoute!.of(client);
     return isHeld ? this.#hold(client) : undefined;

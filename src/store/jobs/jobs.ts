@@ -4,11 +4,12 @@
  *     unit ─ interrupted ─► steps over several turns ─► the unit again: takes the result, if no key of the job was written
  *
  * The first attempt delays no other client, and a write of one of its keys voids it. Further attempts hold the keys: commands
- * that write them wait, all others go on. A replica cannot hold its writer back, so it runs the job at once in the end.
+ * that write them wait, all others go on. A replica cannot hold its writer back, so in the end it
+ * forwards the command, or runs the job at once.
  *
  * A job also runs at once if it is small, or if its unit has written: no other unit could see these writes.
  */
-import { CommandError, Refusal } from "../../base/reply-errors.ts";
+import { CommandError, Refusal, WritersRead } from "../../base/reply-errors.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
 import type { Values } from "../strings/values.ts";
 import type { UnitWork } from "../units/interrupt.ts";
@@ -19,6 +20,7 @@ import { Job, type JobParts, type JobTarget, type Steps, TURN_MICROS } from "./j
 export const LONG_ELEMENTS = 4096;
 const ATTEMPTS_MAX = 4;
 const REPLICA_ATTEMPTS_MAX = 2;
+const INPUT_CHANGES = new WritersRead("TRYAGAIN other clients keep changing this collection");
 /** Bounds a turn whatever the clock says. */
 const TURN_STEPS_MAX = 16;
 /** Keys stay held for so long after the last step. The command may be waiting for a client that waits for the keys. */
@@ -38,6 +40,8 @@ export interface JobCaller {
   /** Tells the command from others that another run of the unit may come to. */
   name(): string;
   isGone(): boolean;
+  /** Whether the writer can run the command instead of this replica. */
+  canForward?(): boolean;
 }
 
 export interface JobsParts extends JobParts {
@@ -117,6 +121,7 @@ export class Jobs {
       if (last.outcome instanceof CommandError) throw last.outcome;
       return last.outcome!.value;
     }
+    if (store.replica !== undefined && caller.canForward?.() === true) throw INPUT_CHANGES;
     return this.#runAtOnce(plan, last!.job.reservedBytes);
   }
 
