@@ -31,7 +31,7 @@ const BUGS: readonly BackupBug[] = [
     theme: "cut off",
     intervalMs: 100,
     valueBytes: 16,
-    shownBy: /false seen/,
+    shownBy: /false seen|is not restored as the nodes had it/,
   },
   {
     name: "replicas do not keep the log that is not archived",

@@ -3,6 +3,7 @@ import { type Clock, sleep } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { ArchiveAccess } from "../../store/directory/archive-access.ts";
 import type { BackupHistory, BaseContent } from "../repository/documents.ts";
+import { momentText } from "../restore/moment-text.ts";
 import type { Sending } from "./sender.ts";
 
 /** The store to archive: that of a server by itself, or of a replica set's writer. */
@@ -100,7 +101,7 @@ export class Term {
   continueAt(timeMs: number): void {
     if (timeMs - this.store.nowMs() > RAISE_MS_MAX)
       throw new Error(
-        `the backup has moments up to ${new Date(timeMs).toISOString()}, more than a day ahead of this node, and new writes would change them: correct this machine's clock, or if it is right, set backup-to to another place`,
+        `the backup has moments up to ${momentText(timeMs)}, more than a day ahead of this node, and new writes would change them: correct this machine's clock, or if it is right, set backup-to to another place`,
       );
     this.store.raiseTime(timeMs);
   }
