@@ -134,11 +134,11 @@ test("a sweep that a flush of all keys has ended does not hold up the next one",
   expect(await reader.pushes(2)).toEqual(["invalidate null", `invalidate ${lab.there}`]);
 });
 
-test("a node empties its clients' caches when all slots have other writers", async () => {
+test("a node names the cached keys also when all slots have other writers", async () => {
   const reader = await cache(lab.writer, `GET ${lab.here}`);
   lab.cluster.elect(0, 0, lab.cluster.members);
   lab.cluster.elect(1, 0);
-  expect(await reader.pushes(1)).toEqual(["invalidate null"]);
+  expect(await reader.pushes(1)).toEqual([`invalidate ${lab.here}`]);
 });
 
 test("a read at a node of an old version is invalidated right behind its reply", async () => {

@@ -26,10 +26,6 @@ export class DoubtedSlots implements KeyScope {
     return !this.marks.includes(1);
   }
 
-  get isAll(): boolean {
-    return !this.marks.includes(0);
-  }
-
   hasKey(key: string): boolean {
     return this.marks[slotOfName(key, this.#slotHash)] === 1;
   }

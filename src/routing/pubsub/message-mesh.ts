@@ -200,11 +200,9 @@ export class MessageMesh
     const topology = node.topology.value;
     const own = topology.setOf(node.id);
     const slots = this.#doubted((slot) => topology.ownerOf(slot) === own);
-    if (slots.isAll) tracking.flush();
-    else if (!slots.isEmpty) {
-      this.#listeners.tellLost(slots.marks);
-      tracking.flushScope(slots);
-    }
+    if (slots.isEmpty) return;
+    this.#listeners.tellLost(slots.marks);
+    tracking.flushScope(slots);
   }
 
   get congestion(): Promise<void> | undefined {
@@ -275,6 +273,7 @@ export class MessageMesh
     const { type, number, name, bytes, start, end } = entry;
     if (type === "synced") this.#rounds.onConfirmed(source);
     else if (type === "changed") tracking.onChangeElsewhere(name);
+    else if (type === "flushed" && start === end) tracking.onChangeElsewhere();
     else if (type === "flushed")
       this.#flushSlots(this.#doubted((slot) => start + slot >= end || bytes[start + slot] !== 0));
     else if (type === "gone") tracking.onTargetGone(Number(name));
@@ -310,8 +309,7 @@ export class MessageMesh
   #flushChanged(before: Topology, after: Topology): void {
     const { node, tracking } = this.#parts;
     const changed = this.#doubted((slot) => hasOtherWriter(before, after, slot));
-    if (changed.isAll) tracking.flush();
-    if (changed.isAll || changed.isEmpty) return;
+    if (changed.isEmpty) return;
     const lost = this.#doubted(
       (slot) => changed.marks[slot] === 1 && before.ownerOf(slot)?.writer?.id === node.id,
     );
@@ -323,10 +321,9 @@ export class MessageMesh
     return new DoubtedSlots(this.#parts.slotHash, isDoubted);
   }
 
+  /** Names the keys, even for all slots: node-redis keeps for ever a reply that arrives together with an invalidation of all keys. */
   #flushSlots(slots: DoubtedSlots): void {
-    const { tracking } = this.#parts;
-    if (slots.isAll) tracking.onChangeElsewhere();
-    else if (!slots.isEmpty) tracking.flushScope(slots);
+    if (!slots.isEmpty) this.#parts.tracking.flushScope(slots);
   }
 
   /** Links outlive a change of the mode. The monitors of this node end with it. */
