@@ -13,7 +13,7 @@ import type { Config } from "../config/config.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
 import type { Client } from "./client.ts";
 import type { Authority } from "./node-authority.ts";
-import type { OtherNodes, SharedScripts } from "./other-nodes.ts";
+import type { OtherNodes, SharedChanges } from "./other-nodes.ts";
 import type { Router } from "./router.ts";
 
 /** A connection to or from another node, as CLUSTER LINKS shows it. */
@@ -111,7 +111,7 @@ export interface ClusterContext extends NodeView {
   readonly mapReaders: MapReaderList;
   readonly keys: WholeKeys;
   readonly others: OtherNodes;
-  readonly shared: SharedScripts;
+  readonly shared: SharedChanges;
 }
 
 /** Returns how nodes are named to a client. */

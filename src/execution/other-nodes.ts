@@ -18,9 +18,11 @@ export interface OtherNodes {
 }
 
 /** Implemented by routing/pubsub/shared-state.ts. Broker.holdReply() waits until the other nodes have a change. */
-export interface SharedScripts {
+export interface SharedChanges {
   /** Called after a script has entered this node's cache, or is now kept as SCRIPT LOAD does. */
   shareScript(script: Script): void;
   /** Called after SCRIPT FLUSH. */
   shareFlush(): void;
+  /** Called after CONFIG REWRITE has succeeded. */
+  shareRewrite(): void;
 }

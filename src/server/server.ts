@@ -308,12 +308,12 @@ export class Server {
   }
 
   #makeSharedState(
-    { topology }: RoutedNode,
+    { id, topology }: RoutedNode,
     events: KeyEvents,
     scripts: ScriptRunner,
   ): SharedState {
-    const { clock, config } = this.#options;
-    return new SharedState({ topology, clock, config, events, scripts });
+    const { clock, config, logger } = this.#options;
+    return new SharedState({ nodeId: id, topology, clock, config, logger, events, scripts });
   }
 
   #makeAuthority(node: RoutedNode): NodeAuthority {

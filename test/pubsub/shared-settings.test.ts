@@ -9,6 +9,7 @@ import { bodyOf, type Tell } from "../../src/routing/pubsub/mesh-codec.ts";
 import { SharedSettings } from "../../src/routing/pubsub/shared-settings.ts";
 
 let nowMs = 1000;
+const IDS = ["a", "b", "c"];
 
 /** A node's settings. Its changes go to the nodes in `linked`. */
 class SettingsNode {
@@ -16,10 +17,20 @@ class SettingsNode {
   readonly settings: SharedSettings;
   readonly linked: SettingsNode[] = [];
 
-  constructor(...argv: string[]) {
-    this.config = Config.load({ argv, environment: {} });
+  readonly warnings: unknown[] = [];
+
+  /** The first word may be one of IDS. Otherwise the node is one that no other has met. */
+  constructor(...words: string[]) {
+    const nodeId = IDS.includes(words[0]!) ? words.shift()! : `${++nowMs}`;
+    this.config = Config.load({ argv: words, environment: {} });
+    const nodes = new Map(IDS.map((id) => [id, { zone: "", machine: "", isPresent: true }]));
     const parts = {
-      topology: new CurrentTopology(new Topology(0, []), "plain"),
+      nodeId,
+      logger: { warn: (fields: unknown) => void this.warnings.push(fields) },
+      topology: new CurrentTopology(
+        new Topology(0, [], undefined, [], { sets: [], nodes }),
+        "plain",
+      ),
       clock: { wallMs: () => ++nowMs } as Clock,
       config: this.config,
       events: {} as KeyEvents,
@@ -49,6 +60,72 @@ test.each([
   expect(second.config.get("timeout")).toBe(expected);
   const third = second.greet(new SettingsNode("--timeout", "1"));
   expect(third.config.get("timeout")).toBe(expected === 5 ? 5 : 1);
+});
+
+/** Nodes whose files have these values of `timeout`, all linked with each other. */
+class SettingsSet {
+  readonly nodes: SettingsNode[] = [];
+
+  constructor(...files: string[]) {
+    for (const [at, file] of files.entries()) this.start(at, file);
+  }
+
+  get values(): number[] {
+    return this.nodes.map(({ config }) => config.get("timeout"));
+  }
+
+  start(at: number, file: string): void {
+    const started = new SettingsNode(IDS[at]!, "--timeout", file);
+    this.nodes[at] = started;
+    for (const node of this.nodes)
+      node.linked.splice(0, IDS.length, ...this.nodes.filter((other) => other !== node));
+    for (const node of started.linked) node.greet(started);
+  }
+
+  set(at: number, value: string): void {
+    this.nodes[at]!.config.set([["timeout", value]]);
+  }
+}
+
+test("a node that restarts with the file of an earlier CONFIG REWRITE takes the later value", () => {
+  const set = new SettingsSet("1", "1", "1");
+  set.set(0, "5");
+  set.nodes[1]!.settings.onRewrite();
+  set.set(0, "7");
+  set.start(1, "5");
+  expect(set.values).toEqual([7, 7, 7]);
+});
+
+test("a node that restarts with its unchanged file takes the value, though the other files differ", () => {
+  const set = new SettingsSet("1", "2", "3");
+  set.set(0, "7");
+  for (const at of [1, 2, 0, 1]) set.start(at, `${at + 1}`);
+  expect(set.values).toEqual([7, 7, 7]);
+  expect(set.nodes.flatMap(({ warnings }) => warnings)).toEqual([]);
+});
+
+test("a rolling restart takes back a CONFIG SET that was written into the files", () => {
+  const set = new SettingsSet("1", "1", "1");
+  set.set(0, "5");
+  for (const node of set.nodes) node.settings.onRewrite();
+  set.start(0, "1");
+  expect(set.values).toEqual([1, 5, 5]);
+  expect(set.nodes[0]!.warnings).toEqual([{ directive: "timeout" }]);
+  for (const at of [1, 2]) set.start(at, "1");
+  expect(set.values).toEqual([1, 1, 1]);
+});
+
+test("the baselines of nodes that the cluster has forgotten are dropped", () => {
+  const first = new SettingsNode("a");
+  first.config.set([["timeout", "5"]]);
+  const sizes = new Set<number>();
+  for (let count = 0; count < 5; count++) {
+    const passing = new SettingsNode();
+    passing.linked.push(first);
+    first.greet(passing);
+    first.settings.greet((_type, _number, _name, body) => sizes.add(body!.end));
+  }
+  expect(sizes.size).toBe(1);
 });
 
 test("a node that ran during the change takes it late, whatever its file says", () => {

@@ -65,8 +65,10 @@ function resetStatistics({ server, store, reply }: CommandContext): void {
   reply.ok();
 }
 
-function rewrite({ server, reply }: CommandContext): void {
+function rewrite({ server, client, reply }: CommandContext): void {
   const error = rewriteConfiguration(server.config, server.users.configured, server.users.lines);
+  if (error === undefined) server.cluster?.shared.shareRewrite();
+  server.broker.holdReplyIfPlain(client);
   if (error === undefined) reply.ok();
   else reply.error(error);
 }

@@ -3,10 +3,13 @@
  * (shared-state.ts).
  *
  * A value lasts as long as one node runs, so it outlives a rolling restart. It must not override the files that an operator has
- * changed for that restart. So it names the value with which its node had started. A node that starts later with a third value
- * keeps that one. The exception is notify-keyspace-events, which nodes of 0.4 share without this rule.
+ * changed for that restart. So the nodes remember each other's baseline: the value with which a node has started, or that its
+ * CONFIG REWRITE has written since. A node that starts with another value than its baseline keeps that value. A node without a known
+ * baseline has that of the node that got the CONFIG SET. The exception is notify-keyspace-events, which nodes of 0.4 share
+ * without this rule.
  */
 import type { Clock } from "../../base/clock.ts";
+import type { Logger } from "../../base/logger.ts";
 import type { CurrentTopology } from "../../cluster/current-topology.ts";
 import type { Config } from "../../config/config.ts";
 import type { DirectiveName } from "../../config/directives.ts";
@@ -15,16 +18,28 @@ import type { KeyEvents } from "../../execution/pubsub/key-events.ts";
 import { bodyOf, type MeshEntry, type Tell } from "./mesh-codec.ts";
 
 const EVENTS = "notify-keyspace-events";
+const KEEPS_OWN =
+  "this node keeps the value of its changed configuration, and other nodes have one from CONFIG SET: restart them with the same configuration, or send CONFIG SET again";
+
+/** By node id. */
+type Baselines = Map<string, string>;
 
 interface Setting {
   readonly name: DirectiveName;
   readonly stamp: number;
   readonly value: string;
-  /** The value with which the node had started that got the CONFIG SET. */
+  /** The baseline of the node that got the CONFIG SET. */
   readonly replaced: string;
 }
 
+interface ToldSetting extends Setting {
+  /** The sender's comes first. */
+  readonly baselines: Baselines;
+}
+
 export interface SharedSettingsParts {
+  readonly nodeId: string;
+  readonly logger: Pick<Logger, "warn">;
   readonly topology: CurrentTopology;
   readonly clock: Clock;
   readonly config: Config;
@@ -36,30 +51,36 @@ export function stampAfter(last: number, clock: Clock): number {
 }
 
 /** Returns undefined for a directive that this version does not share, and for a malformed entry. */
-function readSetting({ type, name: head, bytes, start, end }: MeshEntry): Setting | undefined {
+function readSetting({ type, name: head, bytes, start, end }: MeshEntry): ToldSetting | undefined {
   const stamp = Number(head);
   const text = bytes.toString("utf8", start, end);
   if (!Number.isSafeInteger(stamp)) return undefined;
-  if (type === "setting") return { name: EVENTS, stamp, value: text, replaced: "" };
-  const [name, value, replaced] = text
+  const baselines: Baselines = new Map();
+  if (type === "setting") return { name: EVENTS, stamp, value: text, replaced: "", baselines };
+  const [name, value, replaced, ...pairs] = text
     .split(" ")
     .map((word) => Buffer.from(word, "hex").toString());
   if (replaced === undefined || !SHARED_DIRECTIVES.has(name as DirectiveName)) return undefined;
-  return { name: name as DirectiveName, stamp, value: value!, replaced };
+  for (let at = 0; at + 1 < pairs.length; at += 2) baselines.set(pairs[at]!, pairs[at + 1]!);
+  return { name: name as DirectiveName, stamp, value: value!, replaced, baselines };
 }
 
-function tellSetting(tell: Tell, setting: Setting, isGreeting: boolean): void {
-  const { name, stamp, value, replaced } = setting;
-  const words = [name, value, replaced].map((word) => Buffer.from(word).toString("hex"));
+function tellSetting(tell: Tell, setting: ToldSetting, isRepeated: boolean): void {
+  const { name, stamp, value, replaced, baselines } = setting;
+  const texts = [name, value, replaced, ...[...baselines].flat()];
+  const words = texts.map((word) => Buffer.from(word).toString("hex"));
   if (name === EVENTS) tell("setting", 0, String(stamp), bodyOf(Buffer.from(value)));
-  else tell("directive", Number(isGreeting), String(stamp), bodyOf(Buffer.from(words.join(" "))));
+  else tell("directive", Number(isRepeated), String(stamp), bodyOf(Buffer.from(words.join(" "))));
 }
 
 export class SharedSettings {
   readonly #parts: SharedSettingsParts;
   readonly #tellAll: Tell;
   readonly #settings = new Map<DirectiveName, Setting>();
-  readonly #initial = new Map<DirectiveName, string>();
+  /** This node's baseline comes first. */
+  readonly #baselines = new Map<DirectiveName, Baselines>();
+  /** The directives for which this node has logged that it keeps its own value. */
+  readonly #kept = new Set<DirectiveName>();
   readonly #startMs: number;
   #isAdopting = false;
 
@@ -68,7 +89,7 @@ export class SharedSettings {
     this.#tellAll = tellAll;
     this.#startMs = parts.clock.wallMs();
     for (const name of SHARED_DIRECTIVES) {
-      this.#initial.set(name, parts.config.getString(name)!);
+      this.#baselines.set(name, new Map([[parts.nodeId, parts.config.getString(name)!]]));
       parts.config.onChange(name, () => this.#onChange(name));
     }
   }
@@ -81,18 +102,55 @@ export class SharedSettings {
 
   /** Tells one node of all values. */
   greet(tell: Tell): void {
-    for (const setting of this.#settings.values()) tellSetting(tell, setting, true);
+    for (const setting of this.#settings.values()) this.#tell(tell, setting, true);
+  }
+
+  /** Called after CONFIG REWRITE has written the present values. */
+  onRewrite(): void {
+    const { config, nodeId } = this.#parts;
+    for (const [name, baselines] of this.#baselines) baselines.set(nodeId, config.getString(name)!);
+    this.greet(this.#tellAll);
   }
 
   /** Takes an entry `setting` or `directive` of another node. */
   adopt(entry: MeshEntry): void {
     const setting = readSetting(entry);
-    if (setting === undefined || !this.#isNewer(setting)) return;
-    if (entry.number === 1 && this.#isReconfigured(setting)) return;
+    if (setting === undefined) return;
+    const { name } = setting;
+    this.#noteBaselines(setting);
+    if (!this.#isNewer(setting)) return;
+    if (entry.number === 1 && this.#isReconfigured(setting)) {
+      if (!this.#kept.has(name)) this.#parts.logger.warn({ directive: name }, KEEPS_OWN);
+      this.#kept.add(name);
+      return;
+    }
     this.#isAdopting = true;
-    const error = this.#parts.config.set([[setting.name, setting.value]]);
+    const error = this.#parts.config.set([[name, setting.value]]);
     this.#isAdopting = false;
-    if (error === undefined) this.#settings.set(setting.name, setting);
+    if (error !== undefined) return;
+    this.#settings.set(name, setting);
+    const isKnown = setting.baselines.get(this.#parts.nodeId) === this.#ownBaseline(name);
+    if (name !== EVENTS && !isKnown) this.#tell(this.#tellAll, setting, true);
+  }
+
+  #ownBaseline(name: DirectiveName): string {
+    return this.#baselines.get(name)!.get(this.#parts.nodeId)!;
+  }
+
+  /** The sender's word about itself replaces what is known. Its word about a third node may be outdated, and only fills a gap. */
+  #noteBaselines({ name, baselines }: ToldSetting): void {
+    const { nodeId, topology } = this.#parts;
+    const known = this.#baselines.get(name)!;
+    const [sender] = baselines.keys();
+    for (const [id, value] of baselines) if (id === sender || !known.has(id)) known.set(id, value);
+    for (const id of known.keys()) {
+      const isForgotten = id !== nodeId && id !== sender && !topology.value.layout.nodes.has(id);
+      if (isForgotten) known.delete(id);
+    }
+  }
+
+  #tell(tell: Tell, setting: Setting, isRepeated: boolean): void {
+    tellSetting(tell, { ...setting, baselines: this.#baselines.get(setting.name)! }, isRepeated);
   }
 
   #isNewer({ name, stamp, value }: Setting): boolean {
@@ -102,9 +160,10 @@ export class SharedSettings {
   }
 
   /** Returns true if this node has started after the change, and with a value of its own. */
-  #isReconfigured({ name, stamp, value, replaced }: Setting): boolean {
-    const initial = this.#initial.get(name);
-    return stamp < this.#startMs && initial !== replaced && initial !== value;
+  #isReconfigured({ name, stamp, value, replaced, baselines }: ToldSetting): boolean {
+    const own = this.#ownBaseline(name);
+    const former = baselines.get(this.#parts.nodeId) ?? replaced;
+    return stamp < this.#startMs && own !== former && own !== value;
   }
 
   #onChange(name: DirectiveName): void {
@@ -116,9 +175,9 @@ export class SharedSettings {
       name,
       stamp: stampAfter(this.#settings.get(name)?.stamp ?? 0, clock),
       value: config.getString(name)!,
-      replaced: this.#initial.get(name)!,
+      replaced: this.#ownBaseline(name),
     };
     this.#settings.set(name, setting);
-    tellSetting(this.#tellAll, setting, false);
+    this.#tell(this.#tellAll, setting, false);
   }
 }

@@ -6,18 +6,18 @@
  * Each CONFIG SET and each SCRIPT FLUSH gets a stamp: the time, or one more than the last stamp. The highest stamp wins. A script
  * has the stamp of the flush before it, so that a node which has missed a flush cannot bring scripts back.
  */
-import type { SharedScripts } from "../../execution/other-nodes.ts";
+import type { SharedChanges } from "../../execution/other-nodes.ts";
 import type { Scripting } from "../../execution/scripts/scripting.ts";
 import { bodyOf, type MeshEntry, type Tell } from "./mesh-codec.ts";
 import { SharedSettings, type SharedSettingsParts, stampAfter } from "./shared-settings.ts";
 
-type Script = Parameters<SharedScripts["shareScript"]>[0];
+type Script = Parameters<SharedChanges["shareScript"]>[0];
 
 export interface SharedStateParts extends SharedSettingsParts {
   readonly scripts: Pick<Scripting, "cache" | "engines">;
 }
 
-export class SharedState implements SharedScripts {
+export class SharedState implements SharedChanges {
   /** Sends an entry to all other nodes. */
   tellAll: Tell = () => undefined;
   readonly #parts: SharedStateParts;
@@ -38,6 +38,10 @@ export class SharedState implements SharedScripts {
     if (!this.#parts.topology.isPlain) return;
     this.#flushStamp = stampAfter(this.#flushStamp, this.#parts.clock);
     this.tellAll("unscript", 0, String(this.#flushStamp));
+  }
+
+  shareRewrite(): void {
+    this.#settings.onRewrite();
   }
 
   /** Called when the cluster has become sharded. */
