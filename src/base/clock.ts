@@ -30,6 +30,11 @@ export interface Turns {
   flush(): void;
 }
 
+/** Returns the time as HTTP writes it: `Sun, 06 Nov 1994 08:49:37 GMT`. */
+export function httpDate(wallMs: number): string {
+  return new Date(wallMs).toUTCString();
+}
+
 export function sleep(clock: Clock, delayMs: number): Promise<void> {
   return new Promise((resolve) => clock.after(delayMs, resolve));
 }

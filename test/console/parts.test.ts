@@ -55,7 +55,8 @@ test("ReplyDecoder gives the same values wherever chunks end", () => {
 
 describe("CommandRunner", () => {
   function runnerOf(read: () => Promise<Buffer>, isStopping = false) {
-    const client = { send: () => Promise.resolve(true), read, close: () => undefined };
+    const ignore = () => undefined;
+    const client = { send: () => Promise.resolve(true), read, setName: ignore, close: ignore };
     const users = { named: () => SYSTEM_USER };
     const context = { clock: new SystemClock(), commandNames: new CommandNames([]), users };
     return new CommandRunner({

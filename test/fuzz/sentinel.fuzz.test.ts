@@ -5,6 +5,7 @@
 import { expect, test } from "bun:test";
 import { SystemClock } from "../../src/base/clock.ts";
 import type { StreamSocket } from "../../src/base/stream-socket.ts";
+import { NO_LEASE } from "../../src/execution/access/users.ts";
 import type { SentinelService } from "../../src/sentinel/sentinel-client.ts";
 import { SentinelSession } from "../../src/sentinel/sentinel-session.ts";
 import type { MonitoredSet } from "../../src/sentinel/sentinel-view.ts";
@@ -57,6 +58,7 @@ const SET: MonitoredSet = {
 const SERVICE: Omit<SentinelService, "password"> = {
   nodeId: NODE.nodeId,
   port: 26_379,
+  users: { authenticate: () => undefined, named: () => undefined, lease: NO_LEASE },
   redisVersion: "7.0.15",
   uptimeMs: 0,
   clientCount: 1,

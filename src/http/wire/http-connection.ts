@@ -9,7 +9,7 @@
  */
 import { STATUS_CODES } from "node:http";
 import type { Socket } from "bun";
-import type { Clock } from "../../base/clock.ts";
+import { type Clock, httpDate } from "../../base/clock.ts";
 import { textResponse } from "../text-response.ts";
 import { parseHead, type RequestHead } from "./request-head.ts";
 
@@ -225,7 +225,7 @@ export class HttpConnection {
   #headOf({ status, headers }: Response): Buffer {
     const { clock, routes } = this.#host;
     let text = `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\n`;
-    text += `date: ${new Date(clock.wallMs()).toUTCString()}\r\n`;
+    text += `date: ${httpDate(clock.wallMs())}\r\n`;
     headers.forEach((value, name) => {
       text += `${name}: ${value}\r\n`;
     });
