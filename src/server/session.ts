@@ -281,9 +281,16 @@ export class Session extends Client implements RunningClient {
     this.#closeIfAnswered();
   }
 
-  /** Ends the wait of a client whose close has arrived, but is not read yet. Called once a second, and before a command runs again. */
+  /**
+   * Ends the wait of a client whose close has arrived, but is not read yet. Reads on if the close may be behind other bytes.
+   * Called once a second, and before a command runs again.
+   */
   lookForEnd(): void {
-    if (this.inflow.isBehind && this.#isBlocked && this.hasLeft) this.#endWait();
+    const { inflow } = this;
+    if (!inflow.isBehind || !this.#isBlocked) return;
+    if (this.hasLeft) this.#endWait();
+    // The socket may have been paused before the wait became one that the client can leave.
+    else if (inflow.isClosed && !inflow.isWatching) this.#stopReading();
   }
 
   /** Whether the current command is in a wait that the client can leave. */
@@ -703,6 +710,8 @@ export class Session extends Client implements RunningClient {
     this.isParked = true;
     this.#releaseSpent();
     if (this.parser.isAhead) this.#stopReading();
+    // Prepared work, such as that of WAIT, blocks the client only in a microtask, which comes before this one.
+    if (this.work.pending !== undefined) queueMicrotask(() => this.lookForEnd());
     wait.then(() => this.#unpark()).catch((error: Error) => this.#host.onFatal(error));
   }
 

@@ -95,6 +95,25 @@ function leaving(api: string, isOnTls: boolean): void {
     expect(await ask("EXISTS unwanted")).toBe(0);
   });
 
+  test.each(["BLPOP empty 0", "WAIT 1 0", "WAITAOF 0 1 0", "DEBUG SLEEP 3600"])(
+    "a close ends %s, though megabytes of commands have come with it",
+    async (wait) => {
+      const socket = await open();
+      const replies = repliesOf(socket);
+      // These bytes widen TCP's window. The server then finds the command and more than 64 KiB after it in one read.
+      socket.write(Buffer.concat([encode("CLIENT REPLY OFF"), filler("k", 1000)]));
+      socket.write(encode("CLIENT REPLY ON", "SET widened 1"));
+      await until("the bytes are read", async () => (await ask("DEL widened")) === 1);
+      process.kill(dkv.pid, "SIGSTOP");
+      await send(socket, Buffer.concat([encode(wait, "BLPOP empty 0"), filler("unwanted", 90)]));
+      socket.end(filler("unwanted", 3000));
+      process.kill(dkv.pid, "SIGCONT");
+      expect(await replies).toBe("+OK\r\n".repeat(wait.startsWith("DEBUG") ? 3 : 2));
+      await untilAlone();
+      expect(await ask("EXISTS unwanted")).toBe(0);
+    },
+  );
+
   test("a client that leaves CLIENT PAUSE gets the replies before it, and nothing more runs", async () => {
     await ask("CLIENT PAUSE 60000 WRITE");
     const socket = await open();
