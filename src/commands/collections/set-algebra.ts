@@ -49,6 +49,9 @@ function weighted(
   return isCounted ? weights[at]! : score * weights[at]!;
 }
 
+/** Keeps the sign of −0, which Redis shows in the reply. */
+const zeroIfNaN = (score: number): number => (Number.isNaN(score) ? 0 : score);
+
 /** Returns the member's score, 0 in a set; undefined if it is not there. */
 function scoreIn(elements: SourceElements, { bytes, from, to }: JobElement): number | undefined {
   if (elements instanceof SortedSet)
@@ -71,14 +74,14 @@ function* probe(job: Job, combination: Combination, sink: ElementSink, countMax 
       if (score === undefined) return undefined;
       const next = weighted(combination, at, score);
       // As in Redis, NaN counts as 0 in the first input only. `aggregate` decides on the others.
-      total = at === 0 ? next || 0 : aggregate(total, next);
+      total = at === 0 ? zeroIfNaN(next) : aggregate(total, next);
     }
     return total;
   };
   const inFirstOnly = (member: JobElement): number | undefined => {
     for (let at = 1; at < opened.length; at++)
       if (scoreIn(opened[at]!, member) !== undefined) return undefined;
-    return weighted(combination, 0, member.score) || 0;
+    return weighted(combination, 0, member.score);
   };
   const loop = {
     from: 0,
@@ -104,7 +107,7 @@ function* probe(job: Job, combination: Combination, sink: ElementSink, countMax 
 function* concatenate(job: Job, combination: Combination, sink: ElementSink): Steps {
   for (const [at, input] of combination.inputs.entries()) {
     const add = (member: JobElement): void => {
-      member.score = weighted(combination, at, member.score) || 0;
+      member.score = zeroIfNaN(weighted(combination, at, member.score));
       sink.add(member);
     };
     yield* readSource(job, input, new Relay(sink, add));

@@ -245,9 +245,9 @@ export class NamedBuilder extends DistinctNames implements CollectionBuilder {
   }
 }
 
-/** Moves the element's score into its order, where −0 becomes 0. */
+/** Moves the element's score into its order. The sorter takes −0 and 0 as equal. */
 export function orderByScore(element: JobElement): JobElement {
-  element.order = element.score + 0;
+  element.order = element.score;
   element.score = 0;
   return element;
 }
