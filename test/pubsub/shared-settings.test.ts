@@ -8,7 +8,8 @@ import type { KeyEvents } from "../../src/execution/pubsub/key-events.ts";
 import { bodyOf, type Tell } from "../../src/routing/pubsub/mesh-codec.ts";
 import { SharedSettings } from "../../src/routing/pubsub/shared-settings.ts";
 
-let nowMs = 1000;
+let nowMs = 1_000_000_000;
+const HOUR_MS = 3_600_000;
 const IDS = ["a", "b", "c"];
 
 /** A node's settings. Its changes go to the nodes in `linked`. */
@@ -18,12 +19,15 @@ class SettingsNode {
   readonly linked: SettingsNode[] = [];
 
   readonly warnings: unknown[] = [];
+  /** How far this node's system clock is ahead. */
+  skewMs = 0;
 
   /** The first word may be one of IDS. Otherwise the node is one that no other has met. */
   constructor(...words: string[]) {
     const nodeId = IDS.includes(words[0]!) ? words.shift()! : `${++nowMs}`;
     this.config = Config.load({ argv: words, environment: {} });
     const nodes = new Map(IDS.map((id) => [id, { zone: "", machine: "", isPresent: true }]));
+    const bootMs = nowMs;
     const parts = {
       nodeId,
       logger: { warn: (fields: unknown) => void this.warnings.push(fields) },
@@ -31,7 +35,7 @@ class SettingsNode {
         new Topology(0, [], undefined, [], { sets: [], nodes }),
         "plain",
       ),
-      clock: { wallMs: () => ++nowMs } as Clock,
+      clock: { wallMs: () => ++nowMs + this.skewMs, monotonicMs: () => ++nowMs - bootMs } as Clock,
       config: this.config,
       events: {} as KeyEvents,
     };
@@ -115,6 +119,33 @@ test("a rolling restart takes back a CONFIG SET that was written into the files"
   expect(set.values).toEqual([1, 1, 1]);
 });
 
+test("a rolling restart with changed files takes back a CONFIG SET of a node whose clock was ahead", () => {
+  const set = new SettingsSet("1", "1", "1");
+  set.nodes[0]!.skewMs = HOUR_MS;
+  set.set(0, "5");
+  for (const at of [0, 1, 2]) set.start(at, "9");
+  expect(set.values).toEqual([9, 9, 9]);
+});
+
+test("CONFIG SET at a node that has kept its own value wins over one of a node whose clock was ahead", () => {
+  const set = new SettingsSet("1", "1", "1");
+  set.nodes[0]!.skewMs = HOUR_MS;
+  set.set(0, "5");
+  set.start(1, "9");
+  expect(set.values).toEqual([5, 9, 5]);
+  set.set(1, "7");
+  expect(set.values).toEqual([7, 7, 7]);
+});
+
+test("a value keeps its age while it passes from one restarted node to the next", () => {
+  const first = new SettingsNode();
+  first.config.set([["timeout", "5"]]);
+  nowMs += 1000;
+  const [changed, unchanged] = [new SettingsNode("--timeout", "9"), new SettingsNode()];
+  first.greet(unchanged).greet(changed);
+  expect([unchanged, changed].map(({ config }) => config.get("timeout"))).toEqual([5, 9]);
+});
+
 test("the baselines of nodes that the cluster has forgotten are dropped", () => {
   const first = new SettingsNode("a");
   first.config.set([["timeout", "5"]]);
@@ -123,22 +154,28 @@ test("the baselines of nodes that the cluster has forgotten are dropped", () => 
     const passing = new SettingsNode();
     passing.linked.push(first);
     first.greet(passing);
-    first.settings.greet((_type, _number, _name, body) => sizes.add(body!.end));
+    first.settings.greet((_type, _number, _name, body) =>
+      sizes.add(`${body!.bytes}`.split(" ").length),
+    );
   }
   expect(sizes.size).toBe(1);
 });
 
-test("a node that ran during the change takes it late, whatever its file says", () => {
-  const [first, second] = [new SettingsNode(), new SettingsNode("--timeout", "9")];
-  first.config.set([["timeout", "5"]]);
-  expect(first.greet(second).config.get("timeout")).toBe(5);
-});
+test.each([0, -HOUR_MS])(
+  "a node that ran during a change by a clock %d ms ahead takes it late, whatever its file says",
+  (skewMs) => {
+    const [first, second] = [new SettingsNode(), new SettingsNode("--timeout", "9")];
+    first.skewMs = skewMs;
+    nowMs += 1000;
+    first.config.set([["timeout", "5"]]);
+    expect(first.greet(second).config.get("timeout")).toBe(5);
+  },
+);
 
 test("a linked node takes a change, even if its clock is ahead", () => {
   const first = new SettingsNode();
-  nowMs += 1000;
   first.linked.push(new SettingsNode("--timeout", "9"));
-  nowMs -= 1000;
+  first.skewMs = -HOUR_MS;
   first.config.set([["timeout", "5"]]);
   expect(first.linked[0]!.config.get("timeout")).toBe(5);
 });
@@ -169,7 +206,12 @@ test("every shared directive can be set to the text that CONFIG GET shows, and p
 test("a node takes no directive that it does not share, and no malformed entry", () => {
   const node = new SettingsNode();
   const hex = (...words: string[]) => words.map((word) => Buffer.from(word).toString("hex"));
-  for (const words of [hex("maxclients", "7", ""), hex("timeout", "7"), hex("timeout", "x", "")])
+  for (const words of [
+    hex("maxclients", "7", "", "0"),
+    hex("timeout", "7", ""),
+    hex("timeout", "7", "", "x"),
+    hex("timeout", "x", "", "0"),
+  ])
     node.take("directive", 0, "5000", bodyOf(Buffer.from(words.join(" "))));
   expect([node.config.get("maxclients"), node.config.get("timeout")]).toEqual([10000, 0]);
 });

@@ -29,8 +29,9 @@
  * Only the nodes of a plain cluster send these (shared-state.ts explains stamps):
  *
  *   setting   listener                           stamp    notify-keyspace-events
- *   directive listener  1 if it is repeated      stamp    name, value, replaced value, and pairs of node id and baseline with
- *                                                         the sender's first; in hex, divided by spaces; since 0.5
+ *   directive listener                           stamp    name, value, replaced value, age in ms, and pairs of node id and
+ *                                                         baseline with the sender's first; in hex, divided by spaces;
+ *                                                         since 0.5
  *   script    listener  2 * flags, + 1 if loaded stamp    text
  *   unscript  listener                           stamp              SCRIPT FLUSH
  *   track     listener                                              its first tracking client has come; since 0.5

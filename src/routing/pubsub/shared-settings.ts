@@ -7,6 +7,9 @@
  * CONFIG REWRITE has written since. A node that starts with another value than its baseline keeps that value. A node without a known
  * baseline has that of the node that got the CONFIG SET. The exception is notify-keyspace-events, which nodes of 0.4 share
  * without this rule.
+ *
+ * Stamps only order the changes. A node has started after a change if the change is older than its process: a value travels with
+ * its age, so no two system clocks are compared.
  */
 import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -30,6 +33,8 @@ interface Setting {
   readonly value: string;
   /** The baseline of the node that got the CONFIG SET. */
   readonly replaced: string;
+  /** The time of the CONFIG SET on this node's monotonic clock; later by the time that messages have taken. */
+  readonly changedMs: number;
 }
 
 interface ToldSetting extends Setting {
@@ -51,26 +56,37 @@ export function stampAfter(last: number, clock: Clock): number {
 }
 
 /** Returns undefined for a directive that this version does not share, and for a malformed entry. */
-function readSetting({ type, name: head, bytes, start, end }: MeshEntry): ToldSetting | undefined {
+function readSetting(entry: MeshEntry, nowMs: number): ToldSetting | undefined {
+  const { type, name: head, bytes, start, end } = entry;
   const stamp = Number(head);
   const text = bytes.toString("utf8", start, end);
   if (!Number.isSafeInteger(stamp)) return undefined;
   const baselines: Baselines = new Map();
-  if (type === "setting") return { name: EVENTS, stamp, value: text, replaced: "", baselines };
-  const [name, value, replaced, ...pairs] = text
+  if (type === "setting")
+    return { name: EVENTS, stamp, value: text, replaced: "", changedMs: nowMs, baselines };
+  const [name, value, replaced, age, ...pairs] = text
     .split(" ")
     .map((word) => Buffer.from(word, "hex").toString());
-  if (replaced === undefined || !SHARED_DIRECTIVES.has(name as DirectiveName)) return undefined;
+  const changedMs = nowMs - Number(age);
+  if (!Number.isFinite(changedMs) || !SHARED_DIRECTIVES.has(name as DirectiveName))
+    return undefined;
   for (let at = 0; at + 1 < pairs.length; at += 2) baselines.set(pairs[at]!, pairs[at + 1]!);
-  return { name: name as DirectiveName, stamp, value: value!, replaced, baselines };
+  return {
+    name: name as DirectiveName,
+    stamp,
+    value: value!,
+    replaced: replaced!,
+    changedMs,
+    baselines,
+  };
 }
 
-function tellSetting(tell: Tell, setting: ToldSetting, isRepeated: boolean): void {
+function tellSetting(tell: Tell, setting: ToldSetting, ageMs: number): void {
   const { name, stamp, value, replaced, baselines } = setting;
-  const texts = [name, value, replaced, ...[...baselines].flat()];
+  const texts = [name, value, replaced, String(ageMs), ...[...baselines].flat()];
   const words = texts.map((word) => Buffer.from(word).toString("hex"));
   if (name === EVENTS) tell("setting", 0, String(stamp), bodyOf(Buffer.from(value)));
-  else tell("directive", Number(isRepeated), String(stamp), bodyOf(Buffer.from(words.join(" "))));
+  else tell("directive", 0, String(stamp), bodyOf(Buffer.from(words.join(" "))));
 }
 
 export class SharedSettings {
@@ -81,13 +97,15 @@ export class SharedSettings {
   readonly #baselines = new Map<DirectiveName, Baselines>();
   /** The directives for which this node has logged that it keeps its own value. */
   readonly #kept = new Set<DirectiveName>();
+  /** The highest stamp that this node has met for each directive, also of values that it has not taken. */
+  readonly #lastStamps = new Map<DirectiveName, number>();
   readonly #startMs: number;
   #isAdopting = false;
 
   constructor(parts: SharedSettingsParts, tellAll: Tell) {
     this.#parts = parts;
     this.#tellAll = tellAll;
-    this.#startMs = parts.clock.wallMs();
+    this.#startMs = parts.clock.monotonicMs();
     for (const name of SHARED_DIRECTIVES) {
       this.#baselines.set(name, new Map([[parts.nodeId, parts.config.getString(name)!]]));
       parts.config.onChange(name, () => this.#onChange(name));
@@ -102,7 +120,7 @@ export class SharedSettings {
 
   /** Tells one node of all values. */
   greet(tell: Tell): void {
-    for (const setting of this.#settings.values()) this.#tell(tell, setting, true);
+    for (const setting of this.#settings.values()) this.#tell(tell, setting);
   }
 
   /** Called after CONFIG REWRITE has written the present values. */
@@ -114,12 +132,13 @@ export class SharedSettings {
 
   /** Takes an entry `setting` or `directive` of another node. */
   adopt(entry: MeshEntry): void {
-    const setting = readSetting(entry);
+    const setting = readSetting(entry, this.#parts.clock.monotonicMs());
     if (setting === undefined) return;
     const { name } = setting;
     this.#noteBaselines(setting);
+    this.#lastStamps.set(name, Math.max(setting.stamp, this.#lastStamps.get(name) ?? 0));
     if (!this.#isNewer(setting)) return;
-    if (entry.number === 1 && this.#isReconfigured(setting)) {
+    if (this.#isReconfigured(setting)) {
       if (!this.#kept.has(name)) this.#parts.logger.warn({ directive: name }, KEEPS_OWN);
       this.#kept.add(name);
       return;
@@ -130,7 +149,7 @@ export class SharedSettings {
     if (error !== undefined) return;
     this.#settings.set(name, setting);
     const isKnown = setting.baselines.get(this.#parts.nodeId) === this.#ownBaseline(name);
-    if (name !== EVENTS && !isKnown) this.#tell(this.#tellAll, setting, true);
+    if (name !== EVENTS && !isKnown) this.#tell(this.#tellAll, setting);
   }
 
   #ownBaseline(name: DirectiveName): string {
@@ -149,8 +168,9 @@ export class SharedSettings {
     }
   }
 
-  #tell(tell: Tell, setting: Setting, isRepeated: boolean): void {
-    tellSetting(tell, { ...setting, baselines: this.#baselines.get(setting.name)! }, isRepeated);
+  #tell(tell: Tell, setting: Setting): void {
+    const ageMs = Math.floor(this.#parts.clock.monotonicMs() - setting.changedMs);
+    tellSetting(tell, { ...setting, baselines: this.#baselines.get(setting.name)! }, ageMs);
   }
 
   #isNewer({ name, stamp, value }: Setting): boolean {
@@ -160,10 +180,10 @@ export class SharedSettings {
   }
 
   /** Returns true if this node has started after the change, and with a value of its own. */
-  #isReconfigured({ name, stamp, value, replaced, baselines }: ToldSetting): boolean {
+  #isReconfigured({ name, changedMs, value, replaced, baselines }: ToldSetting): boolean {
     const own = this.#ownBaseline(name);
     const former = baselines.get(this.#parts.nodeId) ?? replaced;
-    return stamp < this.#startMs && own !== former && own !== value;
+    return changedMs < this.#startMs && own !== former && own !== value;
   }
 
   #onChange(name: DirectiveName): void {
@@ -173,11 +193,13 @@ export class SharedSettings {
     if (this.#isAdopting) return;
     const setting = {
       name,
-      stamp: stampAfter(this.#settings.get(name)?.stamp ?? 0, clock),
+      stamp: stampAfter(this.#lastStamps.get(name) ?? 0, clock),
       value: config.getString(name)!,
       replaced: this.#ownBaseline(name),
+      changedMs: clock.monotonicMs(),
     };
+    this.#lastStamps.set(name, setting.stamp);
     this.#settings.set(name, setting);
-    this.#tell(this.#tellAll, setting, false);
+    this.#tell(this.#tellAll, setting);
   }
 }
