@@ -19,7 +19,7 @@ import type { CurrentTopology } from "../cluster/current-topology.ts";
 import { LARGE_ARGUMENT_BYTES, type Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
 import { INTERNAL_ERROR } from "../store/units/boundary.ts";
-import { COLD_READ, damageRefusal, PREPARING } from "../store/units/interrupt.ts";
+import { COLD_READ, damageRefusal, KEEPS_CHANGING, PREPARING } from "../store/units/interrupt.ts";
 import { NO_AUTH } from "./access/authentication.ts";
 import { refusalOfRights } from "./access/denials.ts";
 import { NO_USER, SYSTEM_USER } from "./access/user.ts";
@@ -596,7 +596,7 @@ export class Dispatcher {
         this.#server.broker.takeBack();
         client.reply.truncate(start);
         this.#executor.ran = undefined;
-        if (error instanceof WritersRead) return this.#routeAgain(client);
+        if (this.#isForWriter(client, error)) return this.#routeAgain(client);
         if (this.#answerAborted(client, error)) return undefined;
         const wait = this.#waitFor(error, client);
         if (wait !== undefined) return wait;
@@ -612,9 +612,15 @@ export class Dispatcher {
   #answerLong(client: RunningClient, long: LongWork): Promise<void> | undefined {
     const error = long.answer();
     if (error === undefined) return this.#endCommand(client, long.database);
-    if (error instanceof WritersRead) return this.#routeAgain(client);
+    if (this.#isForWriter(client, error)) return this.#routeAgain(client);
     this.#answerAborted(client, error);
     return undefined;
+  }
+
+  /** Returns true if `error` has ended a read at a replica that the writer can answer. */
+  #isForWriter(client: RunningClient, error: unknown): boolean {
+    if (error === KEEPS_CHANGING) return this.#router?.canForward(client) === true;
+    return error instanceof WritersRead;
   }
 
   /** Gives up a read at a replica that the writer has to answer. */

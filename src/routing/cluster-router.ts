@@ -359,8 +359,7 @@ export class ClusterRouter implements Router {
   }
 
   canForward({ routing }: RoutedClient): boolean {
-    // READONLY asks to spare the writer, and its replies may be too long to forward.
-    return routing?.confirmation?.needsWriter === false && !routing.isReadonly;
+    return routing?.confirmation?.needsWriter === false;
   }
 
   leaveToWriter({ routing }: RoutedClient): void {

@@ -2,9 +2,10 @@
  * When a replica answers a read itself. The test carries the questions and answers between the nodes by hand. No log connects their
  * stores, so a value tells where the read ran.
  */
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { ReadIndexPort } from "../../src/cluster/member/read-index-port.ts";
 import type { Message, ReadIndexReply } from "../../src/cluster/replication/message.ts";
+import { KeyGuards } from "../../src/store/units/key-guards.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { encodeRequest, nextValue, type RawConnection } from "../support/raw-connection.ts";
 import { StaticCluster } from "../support/static-cluster.ts";
@@ -103,6 +104,29 @@ describe.each(["plain", "sharded"] as const)("a replica of a %s cluster", (mode)
     replica().replication.hearsWriter = true;
     wire.sent.length = 0;
     wire.commitIndex = 0;
+  });
+
+  test("forwards the read of a large string that keeps changing", async () => {
+    fixture.cluster.elect(0, 1);
+    await ask(await fixture.connect(0, 1), `SETRANGE ${key} ${3 << 20} x`);
+    fixture.cluster.elect(0, 0);
+    // The key changes during each copy.
+    const { begin } = KeyGuards.prototype;
+    using _changes = spyOn(KeyGuards.prototype, "begin").mockImplementation(function (
+      this: KeyGuards,
+      ...given
+    ) {
+      const guard = begin.apply(this, given);
+      this.break(guard);
+      return guard;
+    });
+    const script = `EVAL_RO return(redis.call('get',KEYS[1])) 1 ${key}`;
+    for (const requests of [[get], ["MULTI", get, "EXEC"], [script]]) {
+      const client = await reader();
+      send(client, ...requests);
+      await wire.carry();
+      expect((await values(client, requests.length)).flat().at(-1)).toBe(THERE);
+    }
   });
 
   test("asks once for a pipeline, and answers it itself", async () => {

@@ -22,10 +22,12 @@ export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
 export function runJob<T>(context: CommandContext, plan: JobPlan<T>): T {
   const { server, store, client, request, reply } = context;
   const name = (): string => `${reply.protocol} ${digestOfRequest(request)}`;
+  const router = server.cluster?.router;
   return store.jobs.run(plan, {
     name,
     isGone: () => client.isClosed,
-    canForward: () => server.cluster?.router.canForward(client) === true,
+    // READONLY asks to spare the writer, and its replies may be too long to forward.
+    canForward: () => router?.canForward(client) === true && !router.isReadonly(client),
   });
 }
 
