@@ -26,7 +26,7 @@ let errors: string[];
 afterEach(() => listener.stop());
 
 function listen(answer = echo, hasTls = false): void {
-  clock = new SimulatedClock(Date.now());
+  clock = new SimulatedClock(Date.now(), true);
   errors = [];
   const argv = hasTls ? ["--http-port", "1", "--http-tls", "yes", ...serverFlags(server)] : [];
   const config = Config.load({ argv, environment: {} });
@@ -103,6 +103,32 @@ describe("a request", () => {
     expect(visitor.statuses).toEqual([status]);
   });
 
+  test.each([
+    ["the hello of TLS", "\x16\x03\x01\x02\x00\x01"],
+    ["a command of RESP", "*1\r\n$4\r\nPING\r\n"],
+    ["an inline command", "GET a\r\n"],
+    ["lines that end with LF", "GET / HTTP/1.0\n\n"],
+  ])("that is %s is refused at once, though no head ends", async (_, bytes) => {
+    listen();
+    const visitor = new Visitor(bytes);
+    await visitor.sees("HTTP/1.1 400");
+    await visitor.closed;
+  });
+
+  test("of a long pipeline lets the event loop turn", async () => {
+    const count = 300;
+    let answered = 0;
+    const turn = Promise.withResolvers<number>();
+    listen((path) => {
+      if (answered++ === 0) setImmediate(() => turn.resolve(answered));
+      return new Response(`<${path}>`);
+    });
+    const visitor = new Visitor(get("/").repeat(count) + get("/last"));
+    await visitor.sees("</last>");
+    expect(await turn.promise).toBeLessThan(count / 4);
+    expect(visitor.statuses).toHaveLength(count + 1);
+  });
+
   test("that is answered before its body has the body dropped, whatever that looks like", async () => {
     listen((path) => new Response(`<${path}>`));
     const body = get("/inner").repeat(100_000);
@@ -164,6 +190,27 @@ describe.each([
     await new Visitor(get("/new"), hasTls).sees("</new >");
     await idle[0]!.closed;
     expect(listener.connectionCount).toBe(ROOM);
+  });
+
+  test("sends the rest of an answer to a slow reader whose connection makes room", async () => {
+    const body = `${" ".repeat(2 ** 20)}<end>`;
+    let begun = 0;
+    listen((path) => {
+      begun++;
+      return path === "/slow" ? new Response(body) : new Promise(() => undefined);
+    }, hasTls);
+    const slow = new Visitor(get("/slow"), hasTls);
+    slow.socket.pause();
+    // Until the socket has taken the whole answer, a further visitor is closed instead.
+    await until("room for other requests", async () => {
+      const before = begun;
+      const { socket } = new Visitor(get("/"), hasTls);
+      await until("a request or its end", async () => begun > before || socket.destroyed);
+      return begun > ROOM;
+    });
+    slow.socket.resume();
+    await slow.closed;
+    expect(slow.text.slice(-5)).toBe("<end>");
   });
 
   test("closes a new connection while all are answering, and aborts the request of one that ends", async () => {

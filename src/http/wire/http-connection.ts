@@ -11,10 +11,12 @@ import { STATUS_CODES } from "node:http";
 import type { Socket } from "bun";
 import { type Clock, httpDate } from "../../base/clock.ts";
 import { textResponse } from "../text-response.ts";
-import { parseHead, type RequestHead } from "./request-head.ts";
+import { parseHead, type RequestHead, refuseStartOfHead } from "./request-head.ts";
 
 export const HEAD_BYTES_MAX = 16 * 1024;
 const WINDOW_BYTES = 256 * 1024;
+/** A pipeline gives way to other clients after this number of requests. */
+const REQUESTS_PER_TURN = 16;
 /** Requests have this origin, whatever their Host says. */
 const ORIGIN = "http://dkv";
 const HEAD_END = "\r\n\r\n";
@@ -60,6 +62,7 @@ export class HttpConnection {
   #abort: AbortController | undefined = undefined;
   #onRoom: (() => void) | undefined = undefined;
   #isPaused = false;
+  #requestCount = 0;
 
   constructor(socket: Socket<unknown>, host: HttpConnectionHost) {
     this.#socket = socket;
@@ -134,14 +137,16 @@ export class HttpConnection {
   }
 
   #takeHead(): void {
-    const end = this.#input.subarray(0, HEAD_BYTES_MAX).indexOf(HEAD_END);
+    if (this.#input.length === 0) return;
+    const start = this.#input.subarray(0, HEAD_BYTES_MAX);
+    const end = start.indexOf(HEAD_END);
     if (end >= 0) {
-      // Some clients send an empty line after a body.
-      const text = this.#take(end + HEAD_END.length).toString("latin1", 0, end);
-      this.#begin(parseHead(text.replace(/^\r\n/, "")));
-    } else if (this.#input.length >= HEAD_BYTES_MAX) this.#begin(textResponse(431, TOO_LONG));
-    else if (this.#input.includes("\n\n"))
-      this.#begin(textResponse(400, "ERR the lines of a request have to end with CR LF"));
+      this.#begin(parseHead(this.#take(end + HEAD_END.length).toString("latin1", 0, end)));
+      return;
+    }
+    const refusal = refuseStartOfHead(start.toString("latin1"));
+    if (refusal !== undefined) this.#begin(refusal);
+    else if (start.length === HEAD_BYTES_MAX) this.#begin(textResponse(431, TOO_LONG));
   }
 
   #begin(head: RequestHead | Response): void {
@@ -149,7 +154,11 @@ export class HttpConnection {
     this.#host.onAnswering(this, true);
     const exchange = head instanceof Response ? this.#send(head, undefined) : this.#answer(head);
     exchange.then(
-      (isLast) => this.#finish(isLast),
+      (isLast) => {
+        const givesWay = ++this.#requestCount % REQUESTS_PER_TURN === 0 && this.#input.length > 0;
+        if (givesWay) this.#host.clock.immediate(() => this.#finish(isLast));
+        else this.#finish(isLast);
+      },
       (error: Error) => {
         if (this.#state === "closed") return;
         this.terminate();

@@ -107,8 +107,12 @@ export class HttpListener implements HttpConnectionHost {
     if (!this.#options.hasRoom(this.#connections.size)) {
       this.#logFull();
       const [oldest] = this.#waiting;
-      (oldest ?? socket).terminate();
-      if (oldest === undefined) return;
+      if (oldest === undefined) {
+        socket.terminate();
+        return;
+      }
+      // A reset would discard the end of its last answer, which a slow reader may not have yet.
+      oldest.end();
     }
     socket.setNoDelay(true);
     const connection = new HttpConnection(socket, this);

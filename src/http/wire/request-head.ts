@@ -18,22 +18,37 @@ export interface RequestHead {
   readonly expectsContinue: boolean;
 }
 
-const REQUEST_LINE = /^([A-Z-]+) (https?:\/\/[!-.0-~]*)?(\/[!-~\x80-\xff]*)? HTTP\/1\.([01])$/;
-const FIELD = /^([\w!#$%&'*+.^`|~-]+):([\t -~\x80-\xff]*)$/;
-const CHANGED_BY_URL = /[\\#\x80-\xff]/g;
+const REQUEST_LINE = /^([A-Z-]+) (https?:\/\/[!-.0-~]*)?(\/[!-\xff]*)? HTTP\/1\.([01])$/;
+const START_OF_REQUEST_LINE = /^(?:[A-Z-]+ |[A-Z-]*$|\r$)/;
+const FIELD = /^([\w!#$%&'*+.^`|~-]+):([\t -\xff]*)$/;
+const BARE_LF = /(?<!\r)\n/;
+/** Some clients send an empty line after a body. */
+const EMPTY_FIRST_LINE = /^\r\n/;
+const NOT_HTTP = "ERR this is no request of HTTP/1.1: check the port, and http or https in the URL";
+const CHANGED_BY_URL = /[\\#\x7f-\xff]/g;
 /** The runtime's Request would take an unknown method for GET. */
 const METHODS = new Set(["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE"]);
 
 const percentEncode = (character: string): string =>
   `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
 
+/**
+ * Returns the response for the start of a head that no further input can make valid. A client of TLS or RESP sends no empty line,
+ * and would otherwise wait for its timeout.
+ */
+export function refuseStartOfHead(text: string): Response | undefined {
+  if (BARE_LF.test(text))
+    return textResponse(400, "ERR the lines of a request have to end with CR LF");
+  const [first, next] = text.replace(EMPTY_FIRST_LINE, "").split("\r\n", 2);
+  const expected = next === undefined ? START_OF_REQUEST_LINE : REQUEST_LINE;
+  return expected.test(first!) ? undefined : textResponse(400, NOT_HTTP);
+}
+
 /** Returns the head, or the response that refuses it. `text` has one character per byte, and ends before the empty line. */
 export function parseHead(text: string): RequestHead | Response {
-  const [first, ...fields] = text.split("\r\n");
+  const [first, ...fields] = text.replace(EMPTY_FIRST_LINE, "").split("\r\n");
   const [, method, origin, path, minor] = REQUEST_LINE.exec(first!) ?? [];
-  if (method === undefined || (origin ?? path) === undefined)
-    return textResponse(400, "ERR this is no request of HTTP/1.1: check the port and the URL");
-  if (!METHODS.has(method)) return textResponse(501, "ERR no such method: use GET, PUT or DELETE");
+  if (method === undefined || (origin ?? path) === undefined) return textResponse(400, NOT_HTTP);
   const headers = new Headers();
   for (const field of fields) {
     const [, name, value] = FIELD.exec(field) ?? [];
@@ -41,6 +56,7 @@ export function parseHead(text: string): RequestHead | Response {
       return textResponse(400, "ERR a header is not valid: write each as one line, Name: value");
     headers.append(name, value!);
   }
+  if (!METHODS.has(method)) return textResponse(501, "ERR no such method: use GET, PUT or DELETE");
   const isOld = minor === "0";
   if (!isOld && !headers.has("host")) return textResponse(400, "ERR the request needs a Host");
   const length = headers.get("content-length");
