@@ -22,10 +22,10 @@ import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";
 const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 30);
 const PLAIN_SEEDS = Math.ceil(SEEDS / 8);
 const HELD_SEEDS = Math.ceil(SEEDS / 16);
-/** Few seeds bring a node so far behind that it needs a checkpoint: some of the first ones from here do. */
 const FIRST_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 31);
 const FIRST_PLAIN_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 9);
 const FIRST_PATCHES_SEED = Number(process.env["DKV_TEST_SIM_SEED"] ?? 7);
+const CHECKPOINT_SEEDS_MAX = 10;
 /** It has several sets. */
 const BUSY_SEED = 9;
 const TIMEOUT_MS = 24 * 3_600_000;
@@ -35,17 +35,29 @@ test(
   () => {
     const kinds = new Set<string>();
     let acknowledged = 0;
-    let checkpoints = 0;
     for (let seed = FIRST_SEED; seed < FIRST_SEED + SEEDS; seed++) {
       const report = clusterScenario().run(seed);
       acknowledged += report.acknowledged;
-      checkpoints += report.counts?.get("checkpoints") ?? 0;
       for (const kind of report.faults.keys()) kinds.add(kind);
     }
     // A run that does nothing would be clean too.
     expect(acknowledged).toBeGreaterThan(100 * SEEDS);
     expect(kinds.size).toBeGreaterThan(20);
-    expect(checkpoints).toBeGreaterThan(SEEDS / 40);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a cluster does so when a node is so far behind that it needs a checkpoint",
+  () => {
+    const scenario = clusterScenario("wiped disk", "sharded", (swarm) => ({
+      ...swarm,
+      retainBytesMax: 0,
+      clients: { ...swarm.clients, thinkMicros: 2000, valueBytes: 24_000 },
+    }));
+    // Every change of the workload changes what a seed does, so the first seed with a checkpoint counts.
+    const seeds = Array.from({ length: CHECKPOINT_SEEDS_MAX }, (_, at) => FIRST_SEED + at);
+    expect(seeds.some((seed) => scenario.run(seed).counts?.get("checkpoints"))).toBe(true);
   },
   TIMEOUT_MS,
 );
