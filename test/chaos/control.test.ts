@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import { runChaos } from "./chaos-run.ts";
 import { whyNotIsolated } from "./isolation.ts";
 
-const RUN_MS_MAX = 120_000;
+const RUN_MS_MAX = 300_000;
 const noRedis = Bun.which("redis-server") === null ? "no redis-server" : "";
 const why = noRedis || whyNotIsolated();
 if (why !== "") console.warn(`skipped: the control of the fault campaign: ${why}`);

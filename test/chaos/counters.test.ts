@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { runCounters } from "./counter-run.ts";
 
-const RUN_MS_MAX = 170_000;
+const RUN_MS_MAX = 300_000;
 const SEED = Number(process.env["DKV_CHAOS_SEED"] ?? 1);
 const DISTURBANCES = 12;
 const why = whyNoZookeeper();

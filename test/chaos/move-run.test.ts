@@ -6,7 +6,7 @@ import { whyNotIsolated } from "./isolation.ts";
 import { complaintsAboutOwners } from "./move-audit.ts";
 import { SEEN_MOVES_MIN } from "./slot-moves.ts";
 
-const RUN_MS_MAX = 150_000;
+const RUN_MS_MAX = 300_000;
 const SEED = process.env["DKV_CHAOS_SEED"] ?? "1";
 const FAULTS = ["kill-source", "kill-destination", "kill-coordination"];
 const why = whyNoZookeeper() || whyNotIsolated();

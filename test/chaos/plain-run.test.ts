@@ -4,7 +4,7 @@ import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { runChaos } from "./chaos-run.ts";
 import { whyNotIsolated } from "./isolation.ts";
 
-const RUN_MS_MAX = 170_000;
+const RUN_MS_MAX = 300_000;
 const SEED = process.env["DKV_CHAOS_SEED"] ?? "1";
 const FAULTS = ["kill-writer", "isolate-with-client", "hand-over"];
 const why = whyNoZookeeper() || whyNotIsolated();

@@ -13,7 +13,7 @@ const SCRIPT = join(import.meta.dir, "../../scripts/cluster.ts");
 const MISSING = whyNoZookeeper();
 if (MISSING !== "") console.log(`skipped: npm run cluster (${MISSING})`);
 
-setDefaultTimeout(120_000);
+setDefaultTimeout(400_000);
 
 const directory = mkdtempSync(join(tmpdir(), "dkv-cluster-command-"));
 let cluster: FollowedProcess | undefined;

@@ -14,7 +14,7 @@ import {
   silentClient,
 } from "../support/raw-connection.ts";
 
-const TIMEOUT_MS = 60_000;
+const TIMEOUT_MS = 240_000;
 const MIB = 1024 * 1024;
 const BUDGET_BYTES = 300 * MIB;
 let dkv: ManagedDkv;

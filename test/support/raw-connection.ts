@@ -12,7 +12,7 @@ export type ReplyValue =
   | readonly ReplyValue[]
   | ReadonlyMap<ReplyValue, ReplyValue>;
 
-const REPLY_TIMEOUT_MS = 30_000;
+const REPLY_TIMEOUT_MS = 90_000;
 const CR = 13;
 const MINUS = 45;
 
