@@ -47,7 +47,7 @@ function flagLines(value: string): Line[] {
 }
 
 const tlsLines: ImageVariable["lines"] = (_, other) => {
-  const port = other("TLS_PORT_NUMBER") ?? DEFAULT_PORT;
+  const port = other("TLS_PORT_NUMBER") ?? other("TLS_PORT") ?? DEFAULT_PORT;
   const lines: Line[] = [["tls-port", port]];
   if (port === (other("PORT_NUMBER") ?? DEFAULT_PORT)) lines.push(["port", "0"]);
   for (const [suffix, directive] of Object.entries(TLS_DIRECTIVES)) {
@@ -61,6 +61,7 @@ const tlsLines: ImageVariable["lines"] = (_, other) => {
 const PREFIXED: Readonly<Record<string, ImageVariable>> = {
   PASSWORD: { directive: "requirepass" },
   ACLFILE: { directive: "aclfile" },
+  DATA_DIR: { directive: "dir" },
   PORT_NUMBER: { directive: "port" },
   ALLOW_REMOTE_CONNECTIONS: {
     directive: "bind",
@@ -109,7 +110,9 @@ function spellingOf(environment: Environment, name: string): string | undefined 
 function read(environment: Environment, name: string): string | undefined {
   const spelling = spellingOf(environment, name);
   if (spelling === undefined) return undefined;
-  return spelling === name ? environment[name] : readSecret(spelling, environment[spelling]!);
+  if (spelling === name) return environment[name];
+  // The images read the file with a shell, which drops all line breaks at its end.
+  return readSecret(spelling, environment[spelling]!).replace(/[\r\n]+$/, "");
 }
 
 function assignmentsOf(
@@ -141,6 +144,15 @@ function warningsOf(environment: Environment, decided: ReadonlySet<string>): str
   });
 }
 
+/** The image itself sets DKV_DIR, for example, so a `--dir` among the flags of a variable would be lost without a word. */
+function warningsOfOverruled(all: readonly Assignment[], own: readonly Assignment[]): string[] {
+  return all.flatMap((assignment) => {
+    const winner = own.findLast((each) => subjectOf(each) === subjectOf(assignment));
+    if (winner === undefined || winner.args.join(" ") === assignment.args.join(" ")) return [];
+    return `${assignment.place} has no effect on ${winner.name}, since ${winner.place} gives another value: change or remove one of them`;
+  });
+}
+
 /** Returns the assignments that apply beside dkv's `own`. Throws StartupError only in the mode `apply`. */
 export function readImageVariables(
   environment: Environment,
@@ -163,6 +175,6 @@ export function readImageVariables(
     assignment.name === RENAME_COMMAND && last.get(subjectOf(assignment)) !== assignment;
   return {
     assignments: all.filter((each) => !decided.has(subjectOf(each)) && !isRepeated(each)),
-    warnings: [],
+    warnings: warningsOfOverruled([...last.values()], own),
   };
 }

@@ -236,6 +236,16 @@ function readFlag(argument: string): { name: string; args: string[] } {
   return { name: argument.slice(2, equals), args: [argument.slice(equals + 1)] };
 }
 
+/**
+ * Returns true for a password that begins with `--`, as Redis allows. Unlike there, the name of a directive is never a password:
+ * an empty variable in `--requirepass $PASSWORD --appendonly=yes` has to end the start.
+ */
+function isSecretValue(argument: string, previous: Assignment | undefined): boolean {
+  if (previous?.args.length !== 0 || lookUp(previous.name)?.isSecret !== true) return false;
+  const name = argument.slice(2).split(/[\s=]/, 1)[0]!.toLowerCase();
+  return lookUp(name) === undefined && ![INCLUDE, RENAME_COMMAND, USER].includes(name);
+}
+
 /** Command line: `[file | -] --name value value … --name=value "--name value"`. */
 export function readFlags(argv: readonly string[]): FlagSource {
   const [first] = argv;
@@ -248,7 +258,7 @@ export function readFlags(argv: readonly string[]): FlagSource {
   const assignments: Assignment[] = [];
   let args: string[] = [];
   for (const argument of hasFile ? argv.slice(1) : argv) {
-    if (!argument.startsWith("--")) {
+    if (!argument.startsWith("--") || isSecretValue(argument, assignments.at(-1))) {
       if (assignments.length === 0) {
         throw new StartupError(`'${argument}' is not expected here; try --help`);
       }

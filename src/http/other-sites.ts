@@ -7,6 +7,7 @@
  *     load or frame an answer       GUARD_HEADERS
  *     read, under a name of its own the check of the Host in access.ts
  *
+ * /metrics and /cluster have no check of the Host: scrapers use names, and such a page's GET looks like theirs.
  * Programs send neither Origin nor Sec-Fetch-Site, and pass.
  */
 import { textResponse } from "./text-response.ts";

@@ -23,17 +23,21 @@ const TLS = { REDIS_TLS_ENABLED: "true", REDIS_TLS_CA_FILE: "/ca", REDIS_TLS_AUT
 const CASES: [Variables, Variables][] = [
   [{ REDIS_PASSWORD: "hush hush" }, { requirepass: "hush hush" }],
   [{ VALKEY_PASSWORD_FILE: fileWith("password", "hush\n") }, { requirepass: "hush" }],
+  [{ REDIS_PASSWORD_FILE: fileWith("blank", "hush \r\n\r\n") }, { requirepass: "hush " }],
+  [{ REDIS_DATA_DIR: "/hush" }, { dir: "/hush" }],
   [{ REDIS_ACLFILE: "/hush.acl" }, { aclfile: "/hush.acl" }],
   [{ VALKEY_PORT_NUMBER: "7000" }, { port: "7000" }],
   [{ REDIS_ALLOW_REMOTE_CONNECTIONS: "no" }, { bind: "127.0.0.1 -::1" }],
   [{ ALLOW_EMPTY_PASSWORD: "yes" }, { "protected-mode": "no" }],
   [TLS, { port: "0", "tls-port": "6379", "tls-ca-cert-file": "/ca", "tls-auth-clients": "no" }],
   [{ ...TLS, REDIS_TLS_PORT_NUMBER: "6380" }, { "tls-port": "6380" }],
+  [{ ...TLS, REDIS_TLS_PORT: "6381" }, { "tls-port": "6381" }],
   [{ REDIS_OVERRIDES_FILE: fileWith("overrides.conf", "timeout 7") }, { timeout: "7" }],
   [
     { REDIS_ARGS: ' --requirepass hush\n--dbfilename "" ' },
     { requirepass: "hush", dbfilename: "" },
   ],
+  [{ REDIS_ARGS: "--requirepass --hush=1 --timeout 7" }, { requirepass: "--hush=1", timeout: "7" }],
   [{ VALKEY_EXTRA_FLAGS: "--maxclients 9" }, { maxclients: "9" }],
 ];
 
@@ -58,7 +62,7 @@ describe.each(CASES)("%j", (variables, expected) => {
   });
 });
 
-test("the file, the environment and the flags of dkv win, and need no warning", () => {
+test("the file, the environment and the flags of dkv win, and need no warning by default", () => {
   const variables = { REDIS_PASSWORD: "hush", REDIS_EXTRA_FLAGS: "--port 1 --timeout 7" };
   const file = fileWith("own.conf", "requirepass own");
   const configs = [
@@ -69,6 +73,13 @@ test("the file, the environment and the flags of dkv win, and need no warning", 
   for (const config of configs)
     expect([config.get("requirepass"), config.get("timeout")]).toEqual(["own", 7]);
   expect(load({ REDIS_PASSWORD: "hush" }, file).warnings).toEqual([]);
+});
+
+test("a variable that loses against another value of dkv's own gets a warning", () => {
+  const variables = { REDIS_ARGS: "--dir /hush --timeout 7", DKV_DIR: "/data", DKV_TIMEOUT: "7" };
+  expect(apply(variables).warnings).toEqual([
+    "environment variable REDIS_ARGS has no effect on dir, since environment variable DKV_DIR gives another value: change or remove one of them",
+  ]);
 });
 
 test("each command of REDIS_DISABLE_COMMANDS is disabled once, unless dkv's own settings rename it", () => {
@@ -97,6 +108,8 @@ test.each([
   ["REDIS_PORT_NUMBER", "hush"],
   ["REDIS_ARGS", "hush --port 1"],
   ["VALKEY_EXTRA_FLAGS", "--timeout 1 hush"],
+  ["REDIS_ARGS", "--requirepass --appendonly=yes"],
+  ["REDIS_ARGS", "--requirepass --rename-command=hush"],
   ["REDIS_REPLICATION_MODE", "slave"],
 ])("%s=%s ends the start only with apply, and is named", (name, value) => {
   expect(() => apply({ [name]: value })).toThrow(name);

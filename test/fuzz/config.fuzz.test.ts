@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import fc from "fast-check";
 import { StartupError } from "../../src/base/errors.ts";
-import { ALL_NAMES, lookUp } from "../../src/config/catalogue.ts";
+import { ALL_NAMES, lookUp, REDACTED } from "../../src/config/catalogue.ts";
 import { Config } from "../../src/config/config.ts";
 import { DIRECTIVE_NAMES } from "../../src/config/directives.ts";
 import { quoteArgument, splitArguments } from "../../src/config/quoting.ts";
@@ -67,6 +67,7 @@ function expectStable(config: Config): void {
   );
   for (const each of DIRECTIVE_NAMES) {
     const text = config.getString(each)!;
+    if (text === REDACTED) continue;
     const entry = lookUp(each)!;
     const { kind } = hasTls ? entry : withoutTls(entry);
     const parsed = kind.parse([text], undefined);
@@ -114,6 +115,59 @@ test(
           if (config !== undefined) expectStable(config);
         },
       ),
+      parameters,
+    );
+  },
+  TIMEOUT_MS,
+);
+
+const SECRET = "hush-hush";
+const IMAGE_SUFFIXES = [
+  ...["PASSWORD", "ACLFILE", "DATA_DIR", "PORT_NUMBER", "ALLOW_REMOTE_CONNECTIONS", "ARGS"],
+  ...["EXTRA_FLAGS", "DISABLE_COMMANDS", "OVERRIDES_FILE", "REPLICATION_MODE", "TLS_ENABLED"],
+  ...["TLS_PORT", "TLS_PORT_NUMBER", "TLS_CERT_FILE", "TLS_KEY_FILE_PASS", "TLS_AUTH_CLIENTS"],
+];
+
+test(
+  "the variables of other images load or are refused, show no password, and change nothing by default",
+  () => {
+    const flag = fc.oneof(
+      fc.tuple(name, value).map(([first, rest]) => `--${first} ${rest}`),
+      fc.constantFrom(`--requirepass ${SECRET}`, `--masterauth --${SECRET}`),
+    );
+    const textOf = (suffix: string) => {
+      if (/PASS/.test(suffix)) return value.map((text) => SECRET + text);
+      if (/ARGS|FLAGS/.test(suffix))
+        return fc.array(flag, { maxLength: 3 }).map((all) => all.join(" "));
+      return fc.oneof(value, fc.constantFrom("yes", "7000", "replica", "KEYS,,keys", file));
+    };
+    const variable = fc
+      .tuple(fc.constantFrom("REDIS_", "VALKEY_"), fc.constantFrom(...IMAGE_SUFFIXES))
+      .chain(([prefix, suffix]) =>
+        fc.oneof(
+          { weight: 5, arbitrary: fc.tuple(fc.constant(prefix + suffix), textOf(suffix)) },
+          { weight: 1, arbitrary: fc.constant([`${prefix}${suffix}_FILE`, file] as const) },
+        ),
+      );
+    const valuesOf = (config: Config) => DIRECTIVE_NAMES.map((each) => config.getString(each));
+    const defaults = valuesOf(load([])!);
+    fc.assert(
+      fc.property(fc.array(variable, { maxLength: 4 }), line, (variables, text) => {
+        writeFileSync(file, text);
+        const environment = Object.fromEntries(variables);
+        const warned = Config.load({ argv: [], environment, machine });
+        expect(valuesOf(warned)).toEqual(defaults);
+        const messages = [...warned.warnings];
+        try {
+          const config = Config.load({ argv: ["--image-variables=apply"], environment, machine });
+          expectStable(config);
+          messages.push(...config.warnings);
+        } catch (error) {
+          if (!(error instanceof StartupError)) throw error;
+          messages.push(error.message);
+        }
+        expect(messages.join()).not.toContain(SECRET);
+      }),
       parameters,
     );
   },

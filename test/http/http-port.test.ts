@@ -171,7 +171,9 @@ describe("GET /metrics", () => {
     for (const host of ["localhost:8000", "127.0.0.1", "[::1]:8000"])
       expect([host, await statusOf(host, "/kv/none")]).toEqual([host, "404"]);
     expect(await statusOf("evil.example", "/kv/none")).toBe("403");
-    expect(await statusOf("this.machine:8000", "/metrics")).toBe("200");
+    // Scrapers use names.
+    for (const path of ["/metrics", "/cluster", "/readyz"])
+      expect([path, await statusOf("this.machine:8000", path)]).toEqual([path, "200"]);
   });
 
   test("GET /cluster of a node by itself says so", async () => {
