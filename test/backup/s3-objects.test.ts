@@ -181,14 +181,18 @@ describe("S3Objects before a mock", () => {
   });
 
   test("putIfAbsent recognizes its own object after a lost reply", async () => {
-    const putAfterLoss = (body: string) =>
-      open([MISSING, { status: 500 }, EXISTS, { status: 200, body }]).putIfAbsent("a", DATA);
-    expect(await putAfterLoss("data")).toBe(true);
-    expect(await putAfterLoss("other")).toBe(false);
+    // After a reset of a connection that was kept alive, fetch() repeats the request by itself.
+    for (const loss of [{ status: 500 }, "reset"] as const) {
+      const putAfterLoss = (body: string) =>
+        open([MISSING, loss, EXISTS, { status: 200, body }]).putIfAbsent("a", DATA);
+      expect(await putAfterLoss("data")).toBe(true);
+      expect(await putAfterLoss("other")).toBe(false);
+    }
   });
 
   test("putIfAbsent tries the condition once, and neither waits nor warns if it holds", async () => {
-    const store = open([MISSING, STORED, EXISTS, MISSING, STORED, MISSING, EXISTS]);
+    const other = { status: 200, body: "other" };
+    const store = open([MISSING, STORED, EXISTS, MISSING, STORED, MISSING, EXISTS, other]);
     const results = [];
     for (const name of ["a", "b", "c"]) results.push(await store.putIfAbsent(name, DATA));
     expect(results).toEqual([true, true, false]);

@@ -65,7 +65,7 @@ export interface S3Request<T> {
   readonly body?: Uint8Array;
   readonly replyBytesMax: number;
   /** Returns undefined for a reply that is an error, or not the expected one. */
-  accept(reply: S3Reply, isRepeat: boolean): T | undefined;
+  accept(reply: S3Reply): T | undefined;
 }
 
 /** An attempt ends after this time, plus the time that its bytes take at the slowest rate. */
@@ -108,7 +108,7 @@ export class S3Bucket {
       const keys = await this.#keys();
       if (this.#isClosed) throw closedStore(this.address);
       const reply = await this.#exchange(request, keys);
-      const result = "status" in reply ? request.accept(reply, attempt > 1) : undefined;
+      const result = "status" in reply ? request.accept(reply) : undefined;
       if (result !== undefined) return result;
       if (this.#isClosed) throw closedStore(this.address);
       const trouble = "status" in reply ? this.#troubleOf(reply, keys, attempt) : reply;

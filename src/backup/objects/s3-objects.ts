@@ -63,13 +63,12 @@ export class S3Objects implements ObjectStore {
   async putIfAbsent(name: string, bytes: Uint8Array): Promise<boolean> {
     if ((await this.#find(name)) !== undefined) return false;
     const outcome = await this.#putNew(name, bytes);
-    if (outcome === "exists") return false;
     if (outcome === "stored") {
       this.#hasConditions ??= (await this.#putNew(name, bytes)) !== "stored";
       if (this.#hasConditions) return true;
     }
     if (outcome === "unsupported") await this.put(name, bytes);
-    if (outcome !== "perhaps own") await this.#awaitRacers();
+    if (outcome !== "exists") await this.#awaitRacers();
     return (await this.get(name)).equals(bytes);
   }
 
@@ -80,13 +79,13 @@ export class S3Objects implements ObjectStore {
     });
   }
 
-  /** "perhaps own": an earlier attempt may have stored it and lost its reply. */
+  /** An object that "exists" may be of this very call: after a lost reply, also fetch() repeats a request, and does not say so. */
   #putNew(name: string, bytes: Uint8Array) {
     return this.#bucket.send({
       ...putRequest(name, bytes),
       headers: { "if-none-match": "*" },
-      accept(reply, isRepeat) {
-        if (reply.status === 412) return isRepeat ? "perhaps own" : "exists";
+      accept(reply) {
+        if (reply.status === 412) return "exists";
         if (reply.status === 501) return "unsupported";
         return isStored(reply) ? "stored" : undefined;
       },
