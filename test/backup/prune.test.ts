@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
+import { MemoryObjects, type ObjectHook } from "../../src/backup/objects/memory-objects.ts";
 import { ObjectStoreError } from "../../src/backup/objects/object-store.ts";
 import { BaseUpload } from "../../src/backup/repository/base-upload.ts";
 import {
@@ -12,7 +12,7 @@ import { holdHistory } from "../../src/backup/repository/hold.ts";
 import { baseName, pieceName } from "../../src/backup/repository/names.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { verifyHistory } from "../../src/backup/repository/verify.ts";
-import { planCluster } from "../../src/backup/restore/cluster-plan.ts";
+import { planCluster, readNewestCuts } from "../../src/backup/restore/cluster-plan.ts";
 import { forgetHistory, pruneHistory } from "../../src/backup/retention/prune.ts";
 import { MadeUpLine, newRepository, START_MS, seededBytes } from "./archive-fixture.ts";
 
@@ -290,6 +290,16 @@ test("a log whose clock runs fast keeps its moments for the kept time of the sto
   expect(result.objects).toBe(0);
 });
 
+/** Takes a base, and stores two log objects, in each hour. */
+async function workHours(line: MadeUpLine, start: number, slotCount: number, hours: number) {
+  const slots = { index: 0, owned: [{ start, end: start + slotCount - 1 }], moves: [] };
+  for (let left = hours; left > 0; left--) {
+    const upload = await BaseUpload.begin(line.repository, line.ref);
+    await upload.commit({ ...(await line.send(upload, [`${line.last}`])), slots });
+    for (const _ of [1, 2]) await line.advance(1, HOUR_MS / 2);
+  }
+}
+
 test.each([
   ["its writer", "a", false],
   ["the tool", undefined, false],
@@ -299,15 +309,8 @@ test.each([
   const a = await MadeUpLine.begin(repository, { set: "a" });
   const b = await MadeUpLine.begin(repository, { set: "b" });
   await a.layout(["a", "b"]);
-  const work = async (line: MadeUpLine, hours: number) => {
-    const start = line === a ? 0 : 512;
-    const slots = { index: 0, owned: [{ start, end: start + 511 }], moves: [] };
-    for (let left = hours; left > 0; left--) {
-      const upload = await BaseUpload.begin(repository, line.ref);
-      await upload.commit({ ...(await line.send(upload, [`${line.last}`])), slots });
-      for (const _ of [1, 2]) await line.advance(1, HOUR_MS / 2);
-    }
-  };
+  const work = (line: MadeUpLine, hours: number) =>
+    workHours(line, line === a ? 0 : 512, 512, hours);
   const prune = async () => {
     const { size } = objects.objects;
     objects.before = (call) => {
@@ -331,6 +334,74 @@ test.each([
   expect(sets.map(({ point }) => point.index)).toEqual([6, 6]);
   await work(b, 15);
   expect([await prune(), count("holes")]).toEqual([[at(15)], 0]);
+});
+
+/** The sets a and b have worked for 8 hours, and c has stalled after one. Each prune has its own way to the objects. */
+async function stalledCluster() {
+  const { objects, repository, time } = await newRepository();
+  const a = await MadeUpLine.begin(repository, { set: "a" });
+  const b = await MadeUpLine.begin(repository, { set: "b" });
+  const c = await MadeUpLine.begin(repository, { set: "c" });
+  await a.layout(["a", "b", "c"]);
+  await workHours(c, 512, 512, 1);
+  for (const [number, line] of [a, b].entries()) {
+    time.nowMs = START_MS;
+    await workHours(line, number * 256, 256, 8);
+  }
+  const prune = async (set: string, before?: ObjectHook) => {
+    const own = new MemoryObjects({ wallMs: () => time.nowMs }, objects.objects);
+    const opened = await Repository.open({ objects: own, random: seededBytes(set.charCodeAt(0)) });
+    own.before = before;
+    await pruneHistory(opened, "h1", { nowMs: time.nowMs, keepMs: HOUR_MS, set });
+  };
+  const catchUp = async () => {
+    time.errorMs = 5 * HOUR_MS;
+    await c.advance(1, 2 * HOUR_MS);
+    Object.assign(time, { nowMs: at(8), errorMs: 0 });
+  };
+  const lastMs = async () => (await readNewestCuts(repository, "h1")).shared?.atMs;
+  const pins = () => [...objects.objects.keys()].filter((name) => name.includes("/pins/"));
+  return { repository, time, prune, catchUp, lastMs, pins };
+}
+
+test.each([
+  ["has room", false],
+  ["is full until a base is deleted", true],
+])(
+  "a last moment stays if a stalled set advances and another set is pruned during a prune, in a repository that %s",
+  async (_, isFullAtFirst) => {
+    for (let step = 0, hasMet = true; hasMet; step += 1 + (step >> 1)) {
+      const { prune, catchUp, lastMs, pins } = await stalledCluster();
+      let calls = 0;
+      let isFull = isFullAtFirst;
+      hasMet = false;
+      await prune("a", async (call) => {
+        if (isFull && call === "put") throw new ObjectStoreError("refused", "the disk is full");
+        if (!isFull && (call === "put" || call === "delete") && calls++ === step) {
+          await catchUp();
+          await prune("b");
+          hasMet = true;
+        }
+        if (call === "delete") isFull = false;
+      });
+      expect([step, await lastMs()]).toEqual([step, expect.any(Number)]);
+      expect(pins()).toEqual([]);
+    }
+  },
+);
+
+test.each([
+  [5, 0, 1],
+  [7, 2, 0],
+])("the pin of a killed prune counts for six hours (after %d)", async (hours, oldest, pinCount) => {
+  const { repository, time, prune, catchUp, pins } = await stalledCluster();
+  const kill = (call: string) => call === "delete" && Promise.reject(new Error("killed"));
+  await expect(prune("a", kill)).rejects.toThrow("killed");
+  await catchUp();
+  time.nowMs += hours * HOUR_MS;
+  await prune("b");
+  const [base] = await repository.bases({ history: "h1", set: "b" });
+  expect([base!.takenMs, pins().length]).toEqual([at(oldest), pinCount]);
 });
 
 test("forgetting a history leaves the others, and files that are not dkv's", async () => {

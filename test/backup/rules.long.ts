@@ -7,7 +7,7 @@ const SEEDS = 200;
 const TIMEOUT_MS = 24 * 3_600_000;
 const MET = [
   ...["moments compared", "sets restored", "verified", "not verified", "islands", "slots moved"],
-  ...["refused writes", "bases pruned by a writer", "bases pruned by the tool"],
+  ...["refused writes", "bases pruned by a writer", "bases pruned by the tool", "prunes at once"],
 ];
 
 const BUGS: readonly (SourceBug & { readonly shownBy: RegExp })[] = [
@@ -24,6 +24,13 @@ const BUGS: readonly (SourceBug & { readonly shownBy: RegExp })[] = [
     correct: "kept.size === all.length ? NO_ISLANDS",
     wrong: "true ? NO_ISLANDS",
     shownBy: /rule 2/,
+  },
+  {
+    name: "a prune passes over the pins of the others",
+    file: "src/backup/retention/shared-time.ts",
+    correct: "await this.#readPins();",
+    wrong: "",
+    shownBy: /rule 2.*prunes at once/s,
   },
   {
     name: "verify succeeds although the plan has failed",

@@ -5,6 +5,7 @@
  *   histories/<history>                               hash seed, slot hash, where it branched off
  *   holds/<history>/<until>-<random>                  a restore reads this history: prune leaves it alone until that time
  *   <history>/layouts/<time>-<digest>                 mode, sets, slots, users; a new one whenever they change
+ *   <history>/pins/<time>-<random>                    a prune under way keeps this moment, and so must others (shared-time.ts)
  *   <history>/pieces/<set>/<generation>-<digest>      at most 8 MiB of a table
  *   <history>/bases/<set>/<line>/<index>-<ready index>-<time>-<generation>-<link>
  *                                                     a checkpoint: its facts, manifest, one frame, and the pieces of its tables

@@ -93,7 +93,11 @@ export function holdsPrefix(history: string): string {
   return `holds/${history}/`;
 }
 
-/** The name of a layout or a hold. */
+export function pinsPrefix(history: string): string {
+  return `${history}/pins/`;
+}
+
+/** The name of a layout, a hold or a pin. */
 export function timedName(prefix: string, timeMs: number, suffix: string): string {
   return `${prefix}${digits(timeMs)}-${suffix}`;
 }

@@ -529,6 +529,11 @@ export function isRefusal(error: unknown): boolean {
   return error instanceof ObjectStoreError && error.kind === "refused";
 }
 
+/** For `catch`: other errors pass. */
+export function ignoreRefusal(error: unknown): void {
+  if (!isRefusal(error)) throw error;
+}
+
 /** For `catch`: a damaged or missing object gives undefined, and other errors pass. */
 export function ignoreDamage(error: unknown): undefined {
   if (error instanceof DamagedObjectError) return undefined;

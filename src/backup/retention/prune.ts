@@ -9,7 +9,8 @@
  *   - those of its two highest generations, whose pieces a base under way may share (base-upload.ts)
  *
  * Prune never removes the last moment of the whole cluster (rule 2 of repository/format.ts). Before it deletes a base of any set, it
- * has the plan of a restore find that moment. If one set has stalled for longer than the kept time, the others keep an island:
+ * has the plan of a restore find that moment (shared-time.ts). If one set has stalled for longer than the kept time, the others
+ * keep an island:
  *
  *     stalled    B──────┤
  *     healthy       B───┼─┤   a hole   B────────B───────►
@@ -49,14 +50,15 @@ import {
   parseSeenName,
   parseTimedName,
   pieceName,
+  pinsPrefix,
   prefixIn,
   SERVER_SET,
   type SetRef,
 } from "../repository/names.ts";
-import { ignoreDamage, isRefusal, type Repository } from "../repository/repository.ts";
+import { ignoreDamage, ignoreRefusal, type Repository } from "../repository/repository.ts";
 import { sideBySide } from "../repository/side-by-side.ts";
-import { readNewestCuts } from "../restore/cluster-plan.ts";
 import { type Cutoff, type KeptTime, NO_CUTOFF, ObjectTimes } from "./kept-time.ts";
+import { SharedTimeKeeper } from "./shared-time.ts";
 
 const BASES_MIN = 2;
 /** A layout may lack a new set for a while. So a set counts as retired only after this much silence, too. */
@@ -99,7 +101,7 @@ export async function pruneHistory(
   history: string,
   options: PruneOptions,
 ): Promise<PruneResult> {
-  const pruning = new Pruning(repository, history, options);
+  const pruning = new Pruning(repository, history, options, options.keepMs);
   if (options.keepMs !== Infinity) await pruning.prune(options);
   return pruning.result;
 }
@@ -113,12 +115,6 @@ export async function forgetHistory(
   const pruning = new Pruning(repository, history, options);
   await pruning.forget();
   return pruning.result;
-}
-
-/** The moments that the last one of the whole cluster needs of each set. */
-interface SharedTime {
-  readonly fromMs: number;
-  untilMs(set: string): number;
 }
 
 /** The frames of a line that are kept for that moment, and their bases. */
@@ -140,18 +136,27 @@ class Pruning {
   readonly #options: DeletionOptions;
   /** The names of the deleted bases, which a dry run still finds in listings. */
   readonly #goneBases = new Set<string>();
-  #marginMs = 0;
-  #shared: Promise<SharedTime | undefined> | undefined = undefined;
+  readonly #marginMs: number;
+  readonly #shared: SharedTimeKeeper;
 
-  constructor(repository: Repository, history: string, options: DeletionOptions) {
+  constructor(repository: Repository, history: string, options: DeletionOptions, keepMs = 0) {
+    const { nowMs, isDryRun = false } = options;
+    const marginMs = Math.min(MOVE_MARGIN_MS_MAX, keepMs / 10);
+    this.#marginMs = marginMs;
+    this.#shared = new SharedTimeKeeper(repository, history, { marginMs, isDryRun, nowMs });
     this.#repository = repository;
     this.#history = history;
     this.#options = options;
   }
 
   async prune(options: PruneOptions): Promise<void> {
-    const { set: ownSet, keepMs } = options;
-    this.#marginMs = Math.min(MOVE_MARGIN_MS_MAX, keepMs / 10);
+    // A deletion that has failed may still take effect, so the pin stays then.
+    await this.#pruneSets(options);
+    await this.#shared.release();
+  }
+
+  async #pruneSets(options: PruneOptions): Promise<void> {
+    const ownSet = options.set;
     const ids = await this.#setIds();
     const current = await this.#setsAt(Infinity);
     const isRunning = (set: string) => set === ownSet || (current?.has(set) ?? true);
@@ -181,7 +186,8 @@ class Pruning {
     const history = this.#history;
     for (const set of await this.#setIds()) await this.#removeSet({ history, set });
     if (await this.#isHeld()) return;
-    await this.#delete(layoutsPrefix(history), (name) => parseTimedName(name) !== undefined);
+    for (const prefix of [layoutsPrefix(history), pinsPrefix(history)])
+      await this.#delete(prefix, (name) => parseTimedName(name) !== undefined);
     await this.#delete(historyName(history), (name) => name === historyName(history));
   }
 
@@ -229,29 +235,14 @@ class Pruning {
     if (times.newestStoredMs >= sinceMs) return false;
     for await (const { modifiedMs } of this.#repository.list(pieceName(catalog, "")))
       if (modifiedMs >= sinceMs) return false;
-    const fromMs = Math.min(cutoff.logMs, (await this.#sharedTime())?.fromMs ?? Infinity);
+    const fromMs = Math.min(cutoff.logMs, (await this.#shared.find())?.fromMs ?? Infinity);
     return catalog.lines.every((line) => newestMsOf(line) < fromMs);
-  }
-
-  /** Returns undefined if no restore of the whole cluster needs more than the ends of its sets. */
-  #sharedTime(): Promise<SharedTime | undefined> {
-    this.#shared ??= readNewestCuts(this.#repository, this.#history).then((cuts) => {
-      const { shared, newest, read } = cuts;
-      const goesBack = newest?.sets.some(({ before }) => before !== undefined) === true;
-      const cut = shared ?? (goesBack ? newest : undefined);
-      if (cut === undefined) return undefined;
-      const fromMs = cut.reachedMs - this.#marginMs;
-      const untilMs = cut.atMs + this.#marginMs;
-      const later = read.spans.neededUntil(fromMs, untilMs);
-      return { fromMs, untilMs: (set) => later.get(set) ?? untilMs };
-    });
-    return this.#shared;
   }
 
   /** Returns by line what the cluster's last moment needs of a set. */
   async #islands({ catalog, log }: SetListing, isWhole: IsWhole): Promise<Map<string, Island>> {
     const islands = new Map<string, Island>();
-    const time = catalog.set === SERVER_SET ? undefined : await this.#sharedTime();
+    const time = catalog.set === SERVER_SET ? undefined : await this.#shared.find();
     if (time === undefined) return islands;
     const lastMs = time.untilMs(catalog.set);
     for (const { line, fromMs, untilMs, lastIndex, bases } of catalog.spans) {
@@ -283,7 +274,7 @@ class Pruning {
     const all = catalog.lines.flatMap(({ bases }) => bases);
     const isWhole = this.#wholeTest(ref);
     const kept = await basesToKeep(catalog, cutoffMs, isWhole);
-    const islands = kept.size === all.length ? NO_ISLANDS : await this.#islands(listing, isWhole);
+    let islands = kept.size === all.length ? NO_ISLANDS : await this.#islands(listing, isWhole);
     // `seen` names the last base of a line.
     for (const { line, bases } of catalog.lines) if (islands.has(line)) kept.add(bases.at(-1)!);
     const islandBases = [...islands.values()].flatMap(({ bases }) => bases);
@@ -305,6 +296,8 @@ class Pruning {
     const remaining = await this.#remainingBases(ref);
     if (await this.#isHeld()) return;
     await this.#prunePieces(ref, remaining);
+    if (islands !== NO_ISLANDS && this.#shared.retryPin())
+      islands = await this.#islands(listing, isWhole);
     const firstNeeded = new Map<string, number>();
     for (const base of remaining.toReversed())
       if (!apart.has(baseName(base))) firstNeeded.set(base.line, base.index);
@@ -476,10 +469,6 @@ async function newestWhole(bases: readonly BaseEntry[], count: number, isWhole: 
   for (const base of bases.toSorted((left, right) => left.takenMs - right.takenMs).reverse())
     if (found.length < count && (await isWhole(base))) found.push(base);
   return found;
-}
-
-function ignoreRefusal(error: unknown): void {
-  if (!isRefusal(error)) throw error;
 }
 
 function highestGeneration(bases: readonly BaseEntry[]): number {

@@ -1,7 +1,8 @@
 /**
  * Days in the life of a backup, in steps: a server or up to three replica sets write, move slots and take bases. Meanwhile clocks jump
- * and drift, sets stall, restart or lose their last writes, the repository fills, and writers and the tool prune. rules-check.ts
- * runs after every step. The scenario "backup" of ../cluster has elections and a network instead, and lasts seconds.
+ * and drift, sets stall, restart or lose their last writes, the repository fills, and writers and the tool prune, at the end also
+ * at once. rules-check.ts runs after every step. The scenario "backup" of ../cluster has elections and a network instead, and lasts
+ * seconds.
  */
 import { type HeldObject, MemoryObjects } from "../../../src/backup/objects/memory-objects.ts";
 import { ObjectStoreError } from "../../../src/backup/objects/object-store.ts";
@@ -17,6 +18,7 @@ import type { DiskImage } from "../../support/traced-file-system.ts";
 import { SimRandom } from "../random.ts";
 import { ArchivedSet, HISTORY, rest, type SetWrite } from "./archived-set.ts";
 import { RulesCheck } from "./rules-check.ts";
+import { SteppedWork } from "./stepped-work.ts";
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -54,6 +56,8 @@ class RulesRun {
   #trueMs = Date.UTC(2026, 0, 1);
   #bytesMax = Infinity;
   #serial = 0;
+  /** This set stalls once it has stored a log object. */
+  #stallsAfterLog: ArchivedSet | undefined = undefined;
   #repository!: Repository;
   #check!: RulesCheck;
 
@@ -115,6 +119,7 @@ class RulesRun {
       const fromMs = this.#trueMs - this.#settings.keepMs;
       await this.#check.afterStep(this.#isLocal ? undefined : { stepMs, fromMs });
     }
+    for (let left = this.#sets.length - 1; left > 0; left--) await this.#pruneAtOnce();
     await this.#check.checkMoments();
     await this.#loseObject();
     for (const { archiver } of this.#sets) await archiver.close();
@@ -170,6 +175,8 @@ class RulesRun {
       const line = base ?? ownerOfName(name);
       if (call === "put" && line !== undefined)
         this.#lines.set(`${line.set}/${line.line}`, set!.writes);
+      if (call === "put" && name.includes("/log/") && set === this.#stallsAfterLog)
+        set!.isStalled = true;
       if (call !== "delete") return;
       this.#check.onDeletion();
       if (base !== undefined)
@@ -252,6 +259,58 @@ class RulesRun {
   async #pruneByTool(): Promise<void> {
     const nowMs = this.#trueMs + this.#random.pick(CLOCK_ERRORS_MS);
     await pruneHistory(this.#repository, HISTORY, { nowMs, keepMs: this.#settings.keepMs });
+  }
+
+  /** One set falls behind, and catches up object by object. Meanwhile prunes that keep almost nothing take turns at their requests. */
+  async #pruneAtOnce(): Promise<void> {
+    const random = this.#random;
+    const slow = random.pick(this.#sets);
+    this.trace.push(`prunes at once, with ${slow.id} behind`);
+    this.#bytesMax = Infinity;
+    if (random.chance(0.7)) {
+      const errorMs =
+        Math.max(...this.#sets.map(({ store }) => store.archive.nowMs())) - this.#trueMs;
+      for (const set of this.#sets) Object.assign(set, { errorMs, drift: 0 });
+    }
+    for (const set of this.#sets) set.isStalled = false;
+    await this.#pass(10 * MINUTE_MS);
+    await this.#pass(10_000);
+    slow.isStalled = true;
+    for (let left = 6; left > 0; left--) {
+      for (const set of this.#sets) if (set !== slow) await this.#takeBase(set);
+      for (let count = 0; count < 6; count++) await slow.write(`${++this.#serial}`.padEnd(7000));
+      await this.#pass(10_000);
+    }
+    await this.#check.afterStep(undefined);
+    const ids = [undefined, ...this.#sets.map(({ id }) => id)];
+    const prunes = await Promise.all(ids.map((id) => this.#beginPrune(id)));
+    for (
+      let running = prunes;
+      running.length > 0;
+      running = running.filter(({ isDone }) => !isDone)
+    ) {
+      if (random.chance(0.3)) await this.#storeOneObject(slow);
+      await random
+        .pick(running)
+        .advance(random.pick([1, 20, "deletion", "deletion", Infinity] as const));
+    }
+    this.#count("prunes at once");
+    await this.#check.afterStep(undefined);
+  }
+
+  async #beginPrune(set: string | undefined): Promise<SteppedWork> {
+    const objects = this.#objectsFor(undefined);
+    const repository = await Repository.open({ objects, random: this.#repository.random });
+    const options = { nowMs: this.#trueMs, keepMs: 2000, set };
+    return new SteppedWork(objects, () => pruneHistory(repository, HISTORY, options));
+  }
+
+  async #storeOneObject(set: ArchivedSet): Promise<void> {
+    this.#stallsAfterLog = set;
+    set.isStalled = false;
+    await this.#pass(10_000);
+    set.isStalled = true;
+    this.#stallsAfterLog = undefined;
   }
 
   async #loseObject(): Promise<void> {
