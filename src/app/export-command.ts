@@ -366,6 +366,8 @@ function problemOf(
   paths: readonly string[],
 ): string | undefined {
   if (paths.at(-1)!.startsWith("s3://")) return "the file has to be a local one: name it last";
+  if (/^rediss?:\/\//.test(repository ?? ""))
+    return "this command reads directories and backups. For a running server use redis-cli -u URL --rdb dump.rdb";
   if (repository !== undefined)
     return paths.length > 2
       ? "a repository has all of a cluster: name it alone, and then the file"

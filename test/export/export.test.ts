@@ -82,6 +82,12 @@ describe.skipIf(!HAS_REDIS)("a running server", () => {
     expect(errors).toMatch(/is in use by process \d+.* redis-cli --rdb/);
   });
 
+  test("has its address refused by dkv export, which names redis-cli", async () => {
+    const address = `redis://127.0.0.1:${server.port}`;
+    const { status, errors } = await exportHere([address, scene.path("refused.rdb")]);
+    expect([status, errors]).toEqual([2, expect.stringContaining("redis-cli -u URL --rdb")]);
+  });
+
   test("keeps the expiries of fields in DUMP with redis-compatibility 7.4", async () => {
     await run(server.port, "HSET h a 1 b 2", `HPEXPIREAT h ${LATER} FIELDS 1 b`);
     const expiriesAfter = async (version: string) => {
