@@ -54,6 +54,14 @@ const ALONE = lines(`
   CONFIG SET notify-keyspace-events K|E$|El$g; CONFIG SET slowlog-max-len 5|128
 `);
 
+/**
+ * Channels are limited only by a real change: after one that changes nothing, Redis alone checks the subscribers (docs/users.md).
+ * No subscriber sends these, since Redis 7.0 has ended when one took its own channels away.
+ */
+const RIGHTS = lines(`
+  ACL SETUSER reader allchannels; ACL SETUSER reader allchannels, ACL SETUSER reader resetchannels &news
+`);
+
 /** These may wait for ever, or end a wait. A waiting client of another node takes its element a round trip later. */
 const LAST = lines(`
   BLPOP jobs 0; BLMOVE jobs done LEFT LEFT 0; BZPOPMIN ranks 0; XREAD BLOCK 0 STREAMS log $
@@ -124,5 +132,7 @@ export function randomStep(random: SimRandom, state: ClientState): Step {
       : expand(random, ["INCR $k, SELECT 1, INCR $k"]);
     return { requests, leaves: true };
   }
+  if (!/[xP]/.test(state.flags) && random.chance(0.03))
+    return { requests: expand(random, RIGHTS), leaves: false };
   return { requests: pipeline(random, state), leaves: false };
 }
