@@ -159,6 +159,15 @@ test("--keep-existing adds the keys that are missing, of any size, and changes n
   );
 });
 
+test("--keep-existing keeps a library of the same name, and adds one that is missing", async () => {
+  await ask("FUNCTION", "LOAD", "REPLACE", LIBRARY.replace("7", "8"));
+  for (const result of [8, 7]) {
+    expect(await startImport(SAVED, ["--keep-existing", "--match", "1"]).ended).toStartWith("0 ");
+    expect(await ask("FCALL", "f", "0")).toBe(result);
+    await ask("FUNCTION", "FLUSH");
+  }
+});
+
 test("a dry run lists all obstacles; an import meets them before its first write", async () => {
   const long = keyOf(1, "long", length(1), string("x".repeat(1_100_000)));
   const items = [text("a"), keyOf(7, "m", MODULE), keyOf(28, "r", ARRAY), long];

@@ -54,6 +54,8 @@ const FREE_KEY_BYTES_MAX = 2048;
 const LONG_KEY_PRODUCT_MAX = 2 ** 33;
 
 const isLua = (code: Buffer) => /^#!lua\s/i.test(code.toString("latin1", 0, 6));
+const libraryName = (code: Buffer) =>
+  /^.*\sname=["']?(\w+)/i.exec(code.toString("latin1"))?.[1] ?? "";
 
 function isMatched({ match }: ImportRequest, key: Uint8Array): boolean {
   return match?.matches(key, 0, key.length) ?? true;
@@ -116,9 +118,10 @@ export class RdbCopy {
     const rdb = this.#open(new ImportReport(new Obstacles([], { isListing: true })));
     let number = 0;
     let written = 0;
+    const { keptLibraries } = this.#plan.facts;
     pass.detail = () => `${countText(written)} keys`;
     for (let item = rdb.next(); item !== undefined; item = rdb.next()) {
-      if (item.kind === "library" && isLua(item.code))
+      if (item.kind === "library" && isLua(item.code) && !keptLibraries.has(libraryName(item.code)))
         sink.write(0, ["FUNCTION", "LOAD", "REPLACE", item.code]);
       if (item.kind === "key" && !this.#leftOut.has(++number) && this.#admits(item)) {
         if (!this.#writeWhole(sink, rdb, item)) await this.#writeParts(sink, rdb, item, pass);
@@ -212,7 +215,9 @@ export class RdbCopy {
     // The summary counts the keys itself.
     for (const line of report.lines()) if (!line.startsWith("keys:")) notes.add(line);
     if (this.#request.keepsExisting === true)
-      notes.add("The count includes the keys that the target had already, and has kept.");
+      notes.add(
+        "The count includes the keys and libraries that the target had already, and has kept.",
+      );
     if (version > RDB_VERSION && this.#plan.facts.isRedis70)
       notes.add(`note: ${NEWER_SOURCE_HINT}`);
   }

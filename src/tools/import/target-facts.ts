@@ -3,7 +3,7 @@
 import { countText } from "../../base/figures.ts";
 import type { SlotHash } from "../../base/slot.ts";
 import { kindOfCommand } from "../../psync/command-filter.ts";
-import { decodeReply, infoFields, listOf, type ReplyValue, textOf } from "../reply-value.ts";
+import { decodeReply, infoFields, listOf, mapOf, type ReplyValue, textOf } from "../reply-value.ts";
 import type { RespClient } from "../resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { ImportRequest } from "./import-request.ts";
@@ -17,6 +17,8 @@ export interface TargetFacts {
   readonly slotHash: SlotHash;
   /** In lower case; a subcommand as `config|get`. */
   readonly commands: ReadonlySet<string>;
+  /** The names of the libraries that the import must not replace. */
+  readonly keptLibraries: ReadonlySet<string>;
   /** Whether `redis-compatibility` is 7.0. */
   readonly isRedis70: boolean;
 }
@@ -24,16 +26,19 @@ export interface TargetFacts {
 const ANSWER_MS = 30_000;
 
 /** Writes nothing. Throws ToolError. */
-export async function askTarget({ addresses, connection }: ImportRequest): Promise<TargetFacts> {
+export async function askTarget(request: ImportRequest): Promise<TargetFacts> {
+  const { addresses, connection, keepsExisting = false } = request;
   const sets = await TargetSets.find(addresses, connection);
   const infos: ReadonlyMap<string, string>[] = [];
   let commands: readonly ReplyValue[] = [];
+  let libraries: readonly ReplyValue[] = [];
   for (let set = 0; set < sets.setCount; set++) {
     const writer = await sets.openWriter(set);
     const ask = (...words: string[]) => writer.request(words, ANSWER_MS);
     try {
       infos.push(infoFields(textOf(await ask("INFO", "server", "keyspace", "dkv"))));
       if (set === 0) commands = listOf(await ask("COMMAND", "LIST"));
+      if (set === 0 && keepsExisting) libraries = listOf(await ask("FUNCTION", "LIST"));
     } finally {
       writer.close();
     }
@@ -49,6 +54,7 @@ export async function askTarget({ addresses, connection }: ImportRequest): Promi
     keyCount: databaseLines.reduce((sum, [, text]) => sum + Number(/keys=(\d+)/.exec(text)![1]), 0),
     slotHash: infos[0]!.get("slot_hash") as SlotHash,
     commands: new Set(commands.map(String)),
+    keptLibraries: new Set(libraries.map((each) => String(mapOf(each).get("library_name")))),
     isRedis70: infos[0]!.get("redis_version")!.startsWith("7.0."),
   };
 }
