@@ -5,6 +5,7 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { ReadIndexPort } from "../../src/cluster/member/read-index-port.ts";
 import type { Message, ReadIndexReply } from "../../src/cluster/replication/message.ts";
+import { Loading } from "../../src/execution/loading.ts";
 import { KeyGuards } from "../../src/store/units/key-guards.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { encodeRequest, nextValue, type RawConnection } from "../support/raw-connection.ts";
@@ -171,6 +172,29 @@ describe.each(["plain", "sharded"] as const)("a replica of a %s cluster", (mode)
     expect(await values(client, 3)).toEqual([HERE, "OK", "new"]);
   });
 
+  test.each([
+    ["caches its reads", () => ["HELLO 3", "CLIENT TRACKING ON"]],
+    ["watches the key", () => [`WATCH ${key}`]],
+  ])("forwards the reads of a client that %s", async (_, requests) => {
+    fixture.redirect("forward");
+    const client = await reader(...requests());
+    send(client, get);
+    expect(await nextValue(client)).toBe(THERE);
+    expect(wire.sent).toEqual([]);
+  });
+
+  test("forwards the reads of a slot that its log shows as moving", async () => {
+    fixture.redirect("forward");
+    const { heldSlots } = fixture.cluster;
+    for (let slot = 0; slot < 1024; slot++) heldSlots.add(slot);
+    const client = await reader();
+    send(client, get);
+    await settle();
+    heldSlots.clear();
+    expect(wire.sent).toEqual([]);
+    expect(await nextValue(client)).toBe(THERE);
+  });
+
   test("asks again if the topology has changed since the question", async () => {
     const client = await reader();
     send(client, get);
@@ -238,6 +262,15 @@ describe.each(["plain", "sharded"] as const)("a replica of a %s cluster", (mode)
     writer().authority.isServing = false;
     send(await reader(), get);
     await wire.deliver();
+    expect(wire.sent[0]!.message).toMatchObject({ isConfirmed: false });
+  });
+
+  test("gets a refusal from a writer that loads a copy of Redis's data", async () => {
+    const { context } = writer().server;
+    send(await reader(), get);
+    context.loading = new Loading(fixture.cluster.clock, 1);
+    await wire.deliver();
+    context.loading = undefined;
     expect(wire.sent[0]!.message).toMatchObject({ isConfirmed: false });
   });
 
