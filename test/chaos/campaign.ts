@@ -135,7 +135,7 @@ const LONG_PAUSE_MS = 1000;
 const LONG_PAUSE_MOVING_MS = 3000;
 
 /** These faults end no process and no link between nodes, so they may lose no message. */
-const LOSSLESS = ["hand-over", "cut-coordination", "stop-coordination"];
+const LOSSLESS = ["hand-over", "shun-writer", "cut-coordination", "stop-coordination"];
 
 const ALL_TAGS: readonly number[] = Array.from({ length: TAGS }, (_, tag) => tag);
 

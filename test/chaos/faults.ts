@@ -5,6 +5,7 @@
  */
 
 import { DKV as PROGRAM } from "../support/dkv-program.ts";
+import { command } from "./cluster-view.ts";
 import { diskError } from "./disk-faults.ts";
 import type { Lab } from "./lab.ts";
 import { CLIENT_HOSTS } from "./lab-clients.ts";
@@ -155,6 +156,18 @@ async function handOver(lab: Lab): Promise<void> {
   await lab.hold(500, 2000);
 }
 
+/** The writer gets priority 0 for a while, and hands over by itself. */
+async function shunWriter(lab: Lab): Promise<void> {
+  const { writer } = await lab.membersOf(lab.anySet());
+  const setPriority = async (priority: string) => {
+    const reply = await command(writer, "CONFIG", "SET", "replica-priority", priority);
+    if (reply !== "OK") throw new Error(`${writer.host}: CONFIG SET: ${JSON.stringify(reply)}`);
+  };
+  await setPriority("0");
+  await lab.hold(2000, 4000);
+  await setPriority("100");
+}
+
 async function terminateWriter(lab: Lab): Promise<void> {
   const { writer } = await lab.membersOf(lab.anySet());
   const hasEnded = await lab.terminate(writer);
@@ -224,6 +237,7 @@ export const FAULTS: readonly Fault[] = [
   },
   { name: "power-off", on: BOTH, weight: 2, overlaps: false, run: powerOff },
   { name: "hand-over", on: BOTH, weight: 3, overlaps: true, run: handOver },
+  { name: "shun-writer", on: DKV, weight: 2, overlaps: false, isAlone: true, run: shunWriter },
   { name: "terminate-writer", on: BOTH, weight: 2, overlaps: true, run: terminateWriter },
   { name: "wipe-replica", on: BOTH, weight: 2, overlaps: false, run: wipeReplica },
   { name: "lagging-failover", on: BOTH, weight: 2, overlaps: true, run: laggingFailover },
