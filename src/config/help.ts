@@ -110,6 +110,9 @@ export function configurationPage(): string {
       `## ${title}\n\n| directive | value | default | CONFIG SET | |\n| --- | --- | --- | --- | --- |\n${inSection(section).map(tableRow).join("\n")}\n`,
   );
   const unsupported = [...UNSUPPORTED].map(([name, reason]) => `- \`${name}\`: ${reason}.`);
+  const aliases = [...REDIS_ALIASES.keys()];
+  const ignoredAliases = aliases.filter((alias) => REDIS_DIRECTIVES.has(REDIS_ALIASES.get(alias)!));
+  const effectiveAliases = aliases.filter((alias) => !ignoredAliases.includes(alias));
   return `# Configuration
 
 <!-- Generated from src/config/directives.ts by \`npm run docs\`. -->
@@ -136,6 +139,7 @@ and from the command line, in this order; the last value counts.
 - An unknown directive ends the start. In the environment it is only a warning, since other programs set variables too.
 - \`CONFIG SET\` changes the directives marked yes, \`CONFIG REWRITE\` writes such changes into the file and leaves its
   other lines as they are. It answers with an error if the environment or the command line will undo one of them.
+  A node of a cluster refuses to change \`appendfsync\`: restart it with the new value.
 - In a plain cluster \`CONFIG SET\` changes the directives marked shared [on all nodes](high-availability.md#config-set).
 
 ${sections.join("\n")}
@@ -146,7 +150,9 @@ those that are given. CONFIG GET shows the directives of Redis 7.0:
 
 ${codeList(REDIS_DIRECTIVES.keys())}.
 
-Old names of these: ${codeList(REDIS_ALIASES.keys())}.
+Old names of these: ${codeList(ignoredAliases)}.
+
+These old names stand for directives of the tables above, and take effect: ${codeList(effectiveAliases)}.
 
 Refused, because ignoring them would be dangerous, are other values than the default for
 \`min-replicas-to-write\`, and these:
