@@ -118,7 +118,7 @@ export function configurationPage(): string {
 <!-- Generated from src/config/directives.ts by \`npm run docs\`. -->
 
 Directives come from a file in redis.conf's syntax (first argument; \`-\` for standard input), from the environment
-and from the command line, in this order; the last value counts.
+and from the command line, in this order; the last value counts. The \`writer\` of a replica set is its primary.
 
     npm start -- /etc/dkv.conf --port 7000 --bind 127.0.0.1 ::1
     DKV_PORT=7000 DKV_REQUIREPASS_FILE=/run/secrets/password npm start
