@@ -68,7 +68,7 @@ const EVERYTHING = {
 
 /** The examples of the page, which has them as blocks of YAML. */
 const EXAMPLES = [
-  ...readFileSync(join(ROOT, "docs", "helm.md"), "utf8").matchAll(/^```yaml\n(.*?)^```/gms),
+  ...readFileSync(join(ROOT, "docs", "kubernetes.md"), "utf8").matchAll(/^```yaml\n(.*?)^```/gms),
 ].map(([, text]) => Bun.YAML.parse(text!) as object);
 
 const ACCEPTED: [string, object][] = [

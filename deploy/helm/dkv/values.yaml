@@ -1,4 +1,4 @@
-# The values of dkv's chart. docs/helm.md has examples.
+# The values of dkv's chart. docs/kubernetes.md has examples.
 
 # server: one node, without ZooKeeper.
 # plain: one replica set that looks like one Redis, behind one address.
@@ -74,7 +74,7 @@ auth:
 # TLS on all ports of the nodes, and to the included ZooKeeper. Give either existingSecret or certManager.issuerRef.
 tls:
   enabled: false
-  # A Secret with tls.crt, tls.key and ca.crt. docs/helm.md lists the names that the certificate needs.
+  # A Secret with tls.crt, tls.key and ca.crt. docs/kubernetes.md lists the names that the certificate needs.
   existingSecret: ""
   certManager:
     # An issuer that fills in ca.crt, such as a CA or Vault: { name: my-ca, kind: ClusterIssuer }

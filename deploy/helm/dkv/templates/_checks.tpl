@@ -132,7 +132,7 @@ The chart does not take {{ $directive }} from `config`. Remove it, and use {{ ge
 {{- /* Even an empty list has its `kind`. Only a Helm without a cluster gets nothing. */}}
 {{- $maps := lookup "v1" "ConfigMap" .Release.Namespace "" }}
 {{- if and (not $maps) (not .Values.auth.existingSecret) (include "dkv.secretKeys" . | fromJsonArray) (not (has "new-secrets" .Values.confirm)) }}
-Helm cannot read the cluster here, so each run would replace the passwords, and lock the nodes out. Set auth.existingSecret (docs/helm.md), or use --dry-run=server. To only look at the result, add --set 'confirm={new-secrets}'.
+Helm cannot read the cluster here, so each run would replace the passwords, and lock the nodes out. Set auth.existingSecret (docs/kubernetes.md), or use --dry-run=server. To only look at the result, add --set 'confirm={new-secrets}'.
 {{- end }}
 {{- $selector := include "dkv.selector" (list . "node") | fromYaml }}
 {{- range $maps.items }}
@@ -160,7 +160,7 @@ The cluster keeps its mode by itself. Run `{{ $exec }} cluster mode {{ $next.sha
 {{- if and (has $nodesWord $words) (gt (sub .spares $next.spares) 1) }}
 The last pods need not be the spares, and a set that loses two nodes at once stops. Lower cluster.spares by one in each upgrade.
 {{- else if and (has $nodesWord $words) (not (has $nodesWord $.Values.confirm)) }}
-The pods from number {{ $next.nodes }} on would be removed, with the copies that they hold. Prepare that as docs/helm.md says, check with `{{ $exec }} cluster status`, {{ $again }}.
+The pods from number {{ $next.nodes }} on would be removed, with the copies that they hold. Prepare that as docs/kubernetes.md says, check with `{{ $exec }} cluster status`, {{ $again }}.
 {{- end }}
 {{- range $value, $was := .fixed }}
 {{- if ne $was (get $next.fixed $value) }}
