@@ -133,7 +133,11 @@ test(
   () => {
     const flag = fc.oneof(
       fc.tuple(name, value).map(([first, rest]) => `--${first} ${rest}`),
-      fc.constantFrom(`--requirepass ${SECRET}`, `--masterauth --${SECRET}`),
+      fc.constantFrom(
+        `--requirepass ${SECRET}`,
+        `--masterauth --${SECRET}`,
+        `--requirepass a ${SECRET}`,
+      ),
     );
     const textOf = (suffix: string) => {
       if (/PASS/.test(suffix)) return value.map((text) => SECRET + text);
