@@ -1,10 +1,11 @@
 /**
- * `npm run test:compose [-- --keep]`: docker-compose.yml for real. Provides an engine and base images, brings the cluster
+ * `npm run test:compose [-- --keep] [part…]`: docker-compose.yml for real. Provides an engine and base images, brings the cluster
  * up, uses it from the machine by redis-cli and ioredis, kills a writer's container, stops another one, adds a third set,
  * which takes its share, stops all of it and brings it up again on the same volumes, drains the third set, and does
  * without it: every key that was answered is there each time. Then docker-compose.plain.yml (plain-cluster.ts), a file
  * for the image of Redis (redis-image.ts), and both clusters with TLS and backup (overlays.ts).
  * Exits with 0 when that is so, with 1 when it is not, and with 2 when it cannot run here.
+ * The parts are sharded, plain, redis-image and overlays; all run unless some are named.
  * What it has made goes, but the images; `--keep` leaves the volumes, too.
  */
 import { mkdtempSync, rmSync } from "node:fs";
@@ -33,7 +34,10 @@ const CLI_KEYS = 200;
 const LOAD_MS = 3000;
 const MOVES_MS_MAX = 180_000;
 
-const { values: flags } = parseArgs({ options: { keep: { type: "boolean", default: false } } });
+const { values: flags, positionals: chosen } = parseArgs({
+  options: { keep: { type: "boolean", default: false } },
+  allowPositionals: true,
+});
 const beginMs = performance.now();
 
 function say(line: string): void {
@@ -183,10 +187,13 @@ async function checkRestart(project: Project, profile?: string): Promise<void> {
   say(`${profile === undefined ? NODES : NODES + MORE_NODES} nodes are healthy again`);
 }
 
-async function runProject(engine: Engine): Promise<void> {
+async function buildImages(engine: Engine): Promise<void> {
   await new BaseImageMaker(engine, baseImagesOf(ROOT), say).provide();
   await engine.docker(["build", "--quiet", "--network", "host", "-t", "dkv:local", ROOT]);
   say("image dkv:local: built");
+}
+
+async function runSharded(engine: Engine): Promise<void> {
   const project = new Project(engine, ROOT);
   await project.remove(true);
   try {
@@ -223,11 +230,17 @@ async function withProject(
   }
 }
 
-async function runOtherProjects(engine: Engine): Promise<void> {
+async function runPlain(engine: Engine): Promise<void> {
   const plain = new Project(engine, ROOT, ["docker-compose.plain.yml"]);
   await withProject("the plain cluster", plain, () => checkPlainCluster(plain, expectThat));
+}
+
+async function runRedisImage(engine: Engine): Promise<void> {
   const swapped = new Project(engine, ROOT, [REDIS_IMAGE_FILE]);
   await withProject(REDIS_IMAGE_FILE, swapped, () => checkRedisImage(swapped, expectThat));
+}
+
+async function runOverlays(engine: Engine): Promise<void> {
   const directory = mkdtempSync(join(tmpdir(), "dkv-overlays-"));
   try {
     const variables = writeOverlayFiles(directory);
@@ -257,8 +270,17 @@ function takenAddress(): string | undefined {
   return undefined;
 }
 
+const PARTS = new Map([
+  ["sharded", runSharded],
+  ["plain", runPlain],
+  ["redis-image", runRedisImage],
+  ["overlays", runOverlays],
+]);
+
 let engine: Engine;
 try {
+  if (!chosen.every((name) => PARTS.has(name)))
+    throw new Error(`its parts are ${[...PARTS.keys()].join(", ")}`);
   const taken = takenAddress();
   if (taken !== undefined)
     throw new Error(
@@ -271,8 +293,8 @@ try {
 }
 let status = 0;
 try {
-  await runProject(engine);
-  await runOtherProjects(engine);
+  await buildImages(engine);
+  for (const name of chosen.length > 0 ? chosen : PARTS.keys()) await PARTS.get(name)!(engine);
   say("all of it is so");
 } catch (error) {
   say(`${(error as Error).message}`);

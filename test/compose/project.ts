@@ -3,6 +3,7 @@ import type { Engine } from "./engine.ts";
 
 const PROJECT = "dkv-compose-test";
 const HEALTHY_MS_MAX = 180_000;
+const LOG_LINES = 8;
 const POLL_MS = 300;
 
 export class Project {
@@ -35,7 +36,10 @@ export class Project {
       const states = await this.#states("{{.Name}} {{.State.Health.Status}}");
       const ill = states.filter((line) => !line.endsWith(" healthy"));
       if (states.length > 0 && ill.length === 0) return;
-      if (performance.now() > deadline) throw new Error(`not healthy: ${ill.join(", ")}`);
+      if (performance.now() > deadline) {
+        const logs = await this.#compose(["logs", "--no-color", `--tail=${LOG_LINES}`]);
+        throw new Error(`not healthy: ${ill.join(", ")}\n${logs}`);
+      }
       await Bun.sleep(POLL_MS);
     }
   }

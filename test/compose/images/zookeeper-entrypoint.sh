@@ -9,7 +9,8 @@ umask 0077
   printf '%s\n' $ZOO_SERVERS $ZOO_CFG_EXTRA
 } >/conf/zoo.cfg
 [ -f /data/myid ] || echo "$ZOO_MY_ID" >/data/myid
+# TLS needs Netty's codec, which the manifest of Debian's jar leaves out.
 jars=/usr/share/java
 exec java $JVMFLAGS -Dorg.slf4j.simpleLogger.defaultLogLevel=warn \
-  -cp "$jars/zookeeper.jar:$jars/slf4j-simple.jar" \
+  -cp "$jars/zookeeper.jar:$jars/slf4j-simple.jar:$jars/netty-codec.jar" \
   org.apache.zookeeper.server.quorum.QuorumPeerMain /conf/zoo.cfg
