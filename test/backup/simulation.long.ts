@@ -5,7 +5,7 @@ import type { ClusterSwarm } from "../sim/cluster/cluster-swarm.ts";
 import type { ClusterBug } from "../sim/cluster/planted-bugs.ts";
 import { importWithBug } from "../sim/planted-source.ts";
 
-const SEEDS = 28;
+const SEEDS = 42;
 const PLANTED_SEEDS_MAX = 100;
 const TIMEOUT_MS = 24 * 3_600_000;
 
@@ -31,7 +31,7 @@ const BUGS: readonly BackupBug[] = [
     theme: "cut off",
     intervalMs: 100,
     valueBytes: 16,
-    shownBy: /false seen|is not restored as the nodes had it/,
+    shownBy: /false seen|has a gap/,
   },
   {
     name: "replicas do not keep the log that is not archived",

@@ -341,14 +341,22 @@ class ClusterRun {
   }
 
   /** Destroys all nodes and the coordinator once the backup has everything, and checks what it restores. */
-  #restore(backup: ClusterBackup, contents: ReadonlyMap<string, NodeContents>): void {
+  #restore(backup: ClusterBackup, compared: ReadonlyMap<string, NodeContents>): void {
     const nodes = this.#nodes;
     this.#runFor(LAYOUT_MICROS);
-    this.#runUntil(
-      backup.hasCaughtUp(nodes),
-      "the backup has all that is committed",
-      RESTORE_MICROS,
-    );
+    const entriesOf = (sets: typeof compared) => [...sets.values()].map(({ entries }) => entries);
+    let contents = compared;
+    // A write may still be under way after its client has ended.
+    for (let isSettled = false; !isSettled; ) {
+      const before = entriesOf(contents);
+      this.#runUntil(
+        backup.hasCaughtUp(nodes),
+        "the backup has all that is committed",
+        RESTORE_MICROS,
+      );
+      contents = this.#compareNodes();
+      isSettled = Bun.deepEquals(before, entriesOf(contents));
+    }
     const last = {
       contents,
       clusterId: nodes.up[0]!.identity.clusterId,
