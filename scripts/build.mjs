@@ -16,7 +16,7 @@ const CLOSED = ["--no-compile-autoload-dotenv", "--no-compile-autoload-bunfig"];
 /** With bytecode a start takes a third of the time. Top-level await needs the module format. */
 const BYTECODE = ["--bytecode", "--format=esm"];
 
-/** Each Worker is a program of its own, which is started by its path below `src` (src/base/own-program.ts). */
+/** Each Worker is a program of its own, which is started by its path below `src` (src/base/process/own-program.ts). */
 const WORKERS = ["src/lsm/worker/storage-worker.ts", "src/backup/archiver/backup-worker.ts"];
 const PROGRAMS = ["--root=src", "src/main.ts", ...WORKERS];
 

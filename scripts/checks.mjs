@@ -5,16 +5,18 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { installPackages, ROOT, say } from "./toolchain.mjs";
 
+const TSC = "node_modules/typescript/bin/tsc";
 const CHECKS = [
-  { name: "types", script: "typescript/bin/tsc", args: ["--noEmit", "-p", "."] },
-  { name: "types of the console", script: "typescript/bin/tsc", args: ["-p", "src/console"] },
-  { name: "lint", script: "@biomejs/biome/bin/biome", args: ["check"] },
+  { name: "types", script: TSC, args: ["--noEmit", "-p", "."] },
+  { name: "types of the console", script: TSC, args: ["-p", "src/http/console/page"] },
+  { name: "lint", script: "node_modules/@biomejs/biome/bin/biome", args: ["check"] },
+  { name: "layers", script: "scripts/bun.mjs", args: ["scripts/layers.ts"] },
 ];
 
 /** REQUIRES: installPackages({ dev: true }). Starts every check at once; `names`: those that failed. */
 export async function runChecks() {
   const ends = CHECKS.map(({ script, args }) => {
-    const words = [join(ROOT, "node_modules", script), ...args];
+    const words = [join(ROOT, script), ...args];
     return once(spawn(process.execPath, words, { cwd: ROOT, stdio: ["ignore", 2, 2] }), "close");
   });
   const results = await Promise.all(ends);

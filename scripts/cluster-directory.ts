@@ -9,7 +9,7 @@
 
 import { existsSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { SlotHash } from "../src/base/slot.ts";
+import type { SlotHash } from "../src/base/slots/slot.ts";
 
 /** Of the first node's port. */
 const ZOOKEEPER_OFFSET = 181;

@@ -11,11 +11,15 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
 import { Command, Option } from "commander";
 import { SystemClock } from "../src/base/clock.ts";
-import { SLOT_COUNT, SLOT_HASHES, type SlotHash } from "../src/base/slot.ts";
-import { allNodes, ClusterCamera, type ClusterPicture } from "../src/tools/cluster-picture.ts";
-import { headline, statusTable } from "../src/tools/cluster-report.ts";
-import { integerArgument } from "../src/tools/connection-options.ts";
-import { styleFor } from "../src/tools/text-table.ts";
+import { SLOT_COUNT, SLOT_HASHES, type SlotHash } from "../src/base/slots/slot.ts";
+import { integerArgument } from "../src/tools/client/connection-options.ts";
+import {
+  allNodes,
+  ClusterCamera,
+  type ClusterPicture,
+} from "../src/tools/cluster/cluster-picture.ts";
+import { headline, statusTable } from "../src/tools/cluster/cluster-report.ts";
+import { styleFor } from "../src/tools/terminal/text-table.ts";
 import { ToolError } from "../src/tools/tool-error.ts";
 import { ClusterDirectory, type ClusterShape, type Mode } from "./cluster-directory.ts";
 import { LocalProcess } from "./local-process.ts";

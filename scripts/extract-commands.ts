@@ -15,7 +15,7 @@
 import type { RawCommand, RawKeySpec } from "../src/execution/table/raw-command.ts";
 import type { ReplyValue } from "../test/support/raw-connection.ts";
 import { decodeReply, encodeRequest, RawConnection } from "../test/support/raw-connection.ts";
-import { ADDED } from "./added-commands.ts";
+import { ADDED } from "./commands/added-commands.ts";
 
 const COLLECTIONS = `hdel hexists hget hgetall hincrby hincrbyfloat hkeys hlen hmget hmset hrandfield hscan hset hsetnx
   hstrlen hvals

@@ -17,31 +17,31 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve as resolvePath } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
-import { divideMemory } from "./app/memory-plan.ts";
-import { openRing } from "./app/multiplexing.ts";
-import type { NodeParts, RunningNode } from "./app/node-parts.ts";
-import { startStandalone } from "./app/standalone-node.ts";
-import { TlsSetup } from "./app/tls-setup.ts";
-import { reportReady, startInBackground } from "./base/background.ts";
-import { ByteBudget } from "./base/byte-budget.ts";
+import { divideMemory } from "./app/node/memory-plan.ts";
+import { openRing } from "./app/node/multiplexing.ts";
+import type { NodeParts, RunningNode } from "./app/node/node-parts.ts";
+import { startStandalone } from "./app/node/standalone-node.ts";
+import { TlsSetup } from "./app/node/tls-setup.ts";
 import { type Clock, SystemClock } from "./base/clock.ts";
-import { DirectoryLock } from "./base/directory-lock.ts";
+import { DirectoryLock } from "./base/disk/directory-lock.ts";
+import { DiskFileSystem } from "./base/disk/file-system.ts";
+import { readTextFile } from "./base/disk/text-file.ts";
 import { CorruptionError, DiskError, StartupError } from "./base/errors.ts";
-import { DiskFileSystem } from "./base/file-system.ts";
-import { SystemHost } from "./base/host.ts";
 import { createLogger, type Logger, type RootLogger } from "./base/logger.ts";
-import { restartProgram } from "./base/own-program.ts";
-import { keepPidFile } from "./base/pid-file.ts";
-import { SystemProcessMemory } from "./base/process-memory.ts";
-import { ServiceManager } from "./base/service-manager.ts";
-import { readTextFile } from "./base/text-file.ts";
+import { ByteBudget } from "./base/memory/byte-budget.ts";
+import { SystemProcessMemory } from "./base/memory/process-memory.ts";
+import { reportReady, startInBackground } from "./base/process/background.ts";
+import { SystemHost } from "./base/process/host.ts";
+import { restartProgram } from "./base/process/own-program.ts";
+import { keepPidFile } from "./base/process/pid-file.ts";
+import { ServiceManager } from "./base/process/service-manager.ts";
 import { finishLeaving, giveUpData } from "./cluster/node/leave-set.ts";
 import { Config, type ConfigSources, whyNoReload } from "./config/config.ts";
 import { informationFor } from "./config/help.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
-import { passRedisFiles } from "./import/first-start.ts";
 import { WorkerExecutor } from "./lsm/worker/storage-executor.ts";
-import { openTablesMax } from "./server/admission.ts";
+import { passRedisFiles } from "./migration/load/first-start.ts";
+import { openTablesMax } from "./server/ports/admission.ts";
 import { refuseUnfinishedRestore } from "./store/directory/restore-marker.ts";
 import { PoisonedFrameError } from "./wal/frame.ts";
 
@@ -66,9 +66,9 @@ async function startNode(config: Config, parts: NodeParts): Promise<RunningNode>
   }
   // Loaded only here: a server by itself starts sooner (`npm run bench -- start`).
   const [{ clusterSettings }, { openCoordinator }, { ClusteredNode }] = await Promise.all([
-    import("./app/cluster-settings.ts"),
-    import("./app/open-coordinator.ts"),
-    import("./app/clustered-node.ts"),
+    import("./app/node/cluster-settings.ts"),
+    import("./app/node/open-coordinator.ts"),
+    import("./app/node/clustered-node.ts"),
   ]);
   passRedisFiles(parts);
   const { clock, logger, host } = parts;
@@ -253,7 +253,7 @@ async function runTool(argv: readonly string[]): Promise<never> {
 }
 
 async function check(argv: readonly string[]): Promise<void> {
-  const { runCheck } = await import("./app/check-command.ts");
+  const { runCheck } = await import("./app/directory/check-command.ts");
   process.exitCode = runCheck(argv, {
     fileSystem: new DiskFileSystem(),
     clock: new SystemClock(),
@@ -264,7 +264,7 @@ async function check(argv: readonly string[]): Promise<void> {
 }
 
 async function repair(argv: readonly string[]): Promise<void> {
-  const { runRepair } = await import("./app/repair-command.ts");
+  const { runRepair } = await import("./app/directory/repair-command.ts");
   // A reader that has seen enough, as `head` has, changes neither the repair nor its exit status.
   process.stdout.on("error", () => undefined);
   process.exitCode = runRepair(argv, {
@@ -299,14 +299,14 @@ function dataCommandEnvironment() {
 }
 
 async function exportData(argv: readonly string[]): Promise<void> {
-  const { runExport } = await import("./app/export-command.ts");
+  const { runExport } = await import("./app/directory/export-command.ts");
   const status = await runExport(argv, dataCommandEnvironment());
   await endOutput(process.stderr);
   process.exit(status);
 }
 
 async function restore(argv: readonly string[]): Promise<never> {
-  const { runRestore } = await import("./app/restore-command.ts");
+  const { runRestore } = await import("./app/backup/restore-command.ts");
   const status = await runRestore(argv, {
     ...dataCommandEnvironment(),
     userId: process.geteuid!(),
@@ -318,7 +318,7 @@ async function restore(argv: readonly string[]): Promise<never> {
 
 /** Ends the process: an attempt to connect may outlive the command. */
 async function users(argv: readonly string[]): Promise<never> {
-  const { runUsers } = await import("./app/users-command.ts");
+  const { runUsers } = await import("./app/directory/users-command.ts");
   const status = await runUsers(argv, {
     fileSystem: new DiskFileSystem(),
     clock: new SystemClock(),
@@ -335,7 +335,7 @@ async function users(argv: readonly string[]): Promise<never> {
 }
 
 async function backup(argv: readonly string[]): Promise<never> {
-  const { runBackup } = await import("./app/backup-command.ts");
+  const { runBackup } = await import("./app/backup/backup-command.ts");
   const status = await runBackup(argv, dataCommandEnvironment());
   await Promise.all([process.stdout, process.stderr].map(endOutput));
   process.exit(status);
@@ -350,7 +350,7 @@ function makeTemporaryDirectory(): string {
 
 /** Loaded only here, too. Ends the process: what the nodes have begun may outlive them. */
 async function playground(argv: readonly string[]): Promise<never> {
-  const { runPlayground } = await import("./app/playground-command.ts");
+  const { runPlayground } = await import("./app/playground/playground-command.ts");
   const clock = new SystemClock();
   const status = await runPlayground(argv, {
     ...{ clock, fileSystem: new DiskFileSystem(), host: new SystemHost(), random: randomBytes },
@@ -396,7 +396,7 @@ function main(argv: readonly string[]): Promise<void> {
 /** What to do about a start that has failed, as the end of a sentence. */
 async function adviceFor(error: Error, directory: string): Promise<string> {
   if (error instanceof PoisonedFrameError) {
-    const { repairCommandLine } = await import("./app/repair-report.ts");
+    const { repairCommandLine } = await import("./app/directory/repair-report.ts");
     const line = repairCommandLine(COMMAND, resolvePath(directory), error.index);
     return `: frame ${error.index} of the log is poisoned. To see what a repair would give up: ${line}`;
   }

@@ -3,7 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import packageJson from "../package.json" with { type: "json" };
-import { clusterSettings } from "../src/app/cluster-settings.ts";
+import { clusterSettings } from "../src/app/node/cluster-settings.ts";
 import { Config } from "../src/config/config.ts";
 import { parseWriters } from "./compose/cluster-view.ts";
 

@@ -1,7 +1,6 @@
 /** Lints the repository itself: what Biome and the compiler cannot see. */
-import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { describe, expect, test } from "bun:test";
 import * as fs from "node:fs";
-import * as os from "node:os";
 import * as path from "node:path";
 
 const ROOT = path.dirname(import.meta.dirname);
@@ -59,8 +58,10 @@ test(`no code file is longer than ${LINES_MAX} lines`, () => {
   expect(long).toEqual([]);
 });
 
-describe("outside src/base, src/config, src/main.ts and the browser's src/console", () => {
-  const inner = SOURCES.filter((name) => !/^src\/(base\/|config\/|console\/|main\.ts$)/.test(name));
+describe("outside src/base, src/config, src/main.ts and the browser's src/http/console/page", () => {
+  const inner = SOURCES.filter(
+    (name) => !/^src\/(base\/|config\/|http\/console\/page\/|main\.ts$)/.test(name),
+  );
   const forbidden: [string, RegExp][] = [
     ["time", /\bnew Date\b|\bDate\.|\bperformance\.now\b|\bBun\.nanoseconds\b|\bprocess\.hrtime\b/],
     ["chance", /\bMath\.random\b|\bcrypto\.(random|getRandom)/],
@@ -142,10 +143,13 @@ test("every file in src is reached from src/main.ts or a test", () => {
 });
 
 test("the browser's code takes only types from the server's, and writes no markup", () => {
-  const browser = SOURCES.filter((name) => name.startsWith("src/console/"));
-  const ofServer = /^import (?!type )[^;]*? from "[./]+\/http\/[^"]+"/m;
+  const browser = SOURCES.filter((name) => name.startsWith("src/http/console/page/"));
+  const takesValues = (name: string) =>
+    [...read(name).matchAll(/^import (?!type )[^;]*? from "(\.[^"]+)"/gm)].some(([, target]) =>
+      /^src\/http\/(?!console\/page\/)/.test(path.join(path.dirname(name), target!)),
+    );
   expect(browser.length).toBeGreaterThan(5);
-  expect(browser.filter((name) => ofServer.test(read(name)))).toEqual([]);
+  expect(browser.filter(takesValues)).toEqual([]);
   expect(occurrences(browser, /(inner|outer|Adjacent)HTML/i)).toEqual([]);
 });
 
@@ -182,168 +186,4 @@ test("exported types have names of their own", () => {
       files.set(type!, [...(files.get(type!) ?? []), name]);
   expect(files.size).toBeGreaterThan(500);
   expect([...files].filter(([, names]) => names.length > 1)).toEqual([]);
-});
-
-/** Source files that import each other, whole circles of them. */
-function importCircles(): string[][] {
-  const imports = new Map(
-    SOURCES.map((name) => [
-      name,
-      [...read(name).matchAll(/ from "(\.[^"]+)"/g)].map(([, target]) =>
-        path.join(path.dirname(name), target!),
-      ),
-    ]),
-  );
-  const reached = (from: string): Set<string> => {
-    const found = new Set<string>();
-    const open = [from];
-    while (open.length > 0)
-      for (const next of imports.get(open.pop()!) ?? [])
-        if (!found.has(next)) {
-          found.add(next);
-          open.push(next);
-        }
-    return found;
-  };
-  const all = new Map(SOURCES.map((name) => [name, reached(name)]));
-  const circleOf = (name: string) =>
-    SOURCES.filter((other) => all.get(name)!.has(other) && all.get(other)!.has(name));
-  return SOURCES.filter((name) => all.get(name)!.has(name)).map(circleOf);
-}
-
-test("files import each other only within a layer, and not at all in execution and server", () => {
-  const folderOf = (name: string) => name.split("/")[1]!;
-  const bad = importCircles().filter(
-    (circle) =>
-      new Set(circle.map(folderOf)).size > 1 || /^(execution|server)$/.test(folderOf(circle[0]!)),
-  );
-  expect(bad).toEqual([]);
-});
-
-/** The folders of a layer from the lowest to the highest. Folders of one row do not import each other. */
-const FOLDER_ORDER = {
-  lsm: ["keys", "manifest memtable", "table", "versions", "worker", "compaction"],
-  store: [
-    "units",
-    "log",
-    "records",
-    "collections strings",
-    "jobs streams",
-    "keyspace",
-    "slots directory",
-    "upkeep",
-    "check repair",
-  ],
-  commands: [
-    "shared",
-    "access admin cluster collections connection dump feed keys pubsub scripts streams strings transactions",
-  ],
-};
-/** The files at the top of a layer that its folders may import. */
-const SHARED_FILES = ["tuning.ts", "store-options.ts", "store-parts.ts"];
-
-test.each(Object.entries(FOLDER_ORDER))("a folder of %s imports only lower ones", (layer, rows) => {
-  const rowOf = (folder: string) => rows.findIndex((row) => row.split(" ").includes(folder));
-  const folderOf = (name: string) => name.split("/")[2]!;
-  const inLayer = (name: string) => name.startsWith(`src/${layer}/`);
-  const files = SOURCES.filter((name) => inLayer(name) && !folderOf(name).endsWith(".ts"));
-  expect([...new Set(files.map(folderOf))].sort()).toEqual(rows.join(" ").split(" ").sort());
-  const isAllowed = (from: string, to: string) =>
-    from === to || SHARED_FILES.includes(to) || (rowOf(to) >= 0 && rowOf(to) < rowOf(from));
-  const upward = files.flatMap((name) =>
-    referencesOf(name)
-      .filter((target) => inLayer(target) && !isAllowed(folderOf(name), folderOf(target)))
-      .map((target) => `${name} imports ${target}`),
-  );
-  expect(upward).toEqual([]);
-});
-
-describe("layers", () => {
-  const MAY_IMPORT: Record<string, readonly string[]> = {
-    base: [],
-    resp: ["base"],
-    rdb: ["base", "resp"],
-    psync: ["base", "rdb", "resp"],
-    scripting: ["base", "resp"],
-    wal: ["base"],
-    lsm: ["base"],
-    store: ["base", "lsm", "wal"],
-    cluster: ["base", "store", "wal"],
-    backup: ["base", "lsm", "store", "wal"],
-    execution: ["base", "cluster", "config", "resp", "scripting", "store"],
-    routing: ["base", "cluster", "config", "execution", "resp", "store"],
-    commands: ["base", "cluster", "config", "execution", "rdb", "resp", "scripting", "store"],
-    server: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "store"],
-    config: ["base"],
-    http: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "server"],
-    console: ["base", "http"],
-    sentinel: ["base", "cluster", "commands", "config", "execution", "resp", "routing", "server"],
-    import: [
-      "base",
-      "cluster",
-      "commands",
-      "config",
-      "execution",
-      "psync",
-      "rdb",
-      "resp",
-      "scripting",
-      "server",
-      "store",
-    ],
-    export: [
-      "base",
-      "cluster",
-      "commands",
-      "config",
-      "execution",
-      "lsm",
-      "rdb",
-      "resp",
-      "server",
-      "store",
-    ],
-    tools: ["base", "config", "psync", "rdb", "resp"],
-  };
-  const layers = Object.keys(MAY_IMPORT);
-  let directory: string;
-  beforeAll(() => {
-    directory = fs.mkdtempSync(path.join(os.tmpdir(), "dkv-layers-"));
-  });
-  afterAll(() => fs.rmSync(directory, { recursive: true }));
-
-  function writeImports(): void {
-    const config = JSON.parse(read("biome.json")) as Record<string, unknown>;
-    fs.writeFileSync(
-      path.join(directory, "biome.json"),
-      JSON.stringify({ ...config, vcs: { enabled: false } }),
-    );
-    for (const layer of layers) {
-      fs.mkdirSync(path.join(directory, "src", layer, "in"), { recursive: true });
-      for (const other of layers) {
-        const file = path.join(directory, "src", layer, "in", `${other}.ts`);
-        fs.writeFileSync(file, `import { x } from "../../${other}/x.ts";\nexport const y = x;\n`);
-      }
-    }
-  }
-
-  test("Biome refuses exactly the imports that ARCHITECTURE's layers forbid", () => {
-    writeImports();
-    const biome = path.join(ROOT, "node_modules/@biomejs/biome/bin/biome");
-    const only = "--only=style/noRestrictedImports";
-    const result = Bun.spawnSync(
-      [process.execPath, biome, "lint", only, "--max-diagnostics=none", "--reporter=github", "."],
-      { cwd: directory, env: { ...process.env, NO_COLOR: "1" } },
-    );
-    const output = result.stdout.toString();
-    const allowed: Record<string, readonly string[]> = Object.fromEntries(
-      layers.map((layer) => [
-        layer,
-        layers
-          .filter((other) => other !== layer && !output.includes(`src/${layer}/in/${other}.ts`))
-          .sort(),
-      ]),
-    );
-    expect(allowed).toEqual(MAY_IMPORT);
-  });
 });

@@ -6,7 +6,7 @@
  * The counts of an event are without the requests that the nodes make at rest in the same time. They hardly depend on the
  * machine. The times do: all nodes share its cores.
  */
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { encodeRequest, RawConnection } from "../../test/support/raw-connection.ts";
 import { command, info } from "../client.ts";
 import {

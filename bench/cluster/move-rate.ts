@@ -7,7 +7,7 @@
  * the nodes. No client runs meanwhile.
  */
 import { randomBytes } from "node:crypto";
-import { slotOfName } from "../../src/base/slot.ts";
+import { slotOfName } from "../../src/base/slots/slot.ts";
 import { freePort } from "../../test/support/ports.ts";
 import { TcpProxy } from "../../test/support/tcp-proxy.ts";
 import { command, encodeCommand, info, pipeline } from "../client.ts";

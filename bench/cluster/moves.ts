@@ -8,7 +8,7 @@
  */
 
 import { join } from "node:path";
-import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { SLOT_COUNT, slotOf } from "../../src/base/slots/slot.ts";
 import { command, encodeCommand, pipeline } from "../client.ts";
 import type { Progress, ServerProcess, Workspace } from "../harness.ts";
 import { type EndedMove, endedMoves } from "./move-log.ts";

@@ -3,7 +3,7 @@
  * cluster-auto-rebalance: as soon as nodes for one more set are there, they are one and get their share of the slots.
  */
 
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { Zookeeper } from "../../test/support/zookeeper.ts";
 import { command, info } from "../client.ts";
 import type { ServerProcess, Workspace } from "../harness.ts";

@@ -7,10 +7,10 @@
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
-import { orderHash } from "../../src/base/order-hash.ts";
-import { RECORD_HEADER_BYTES, RecordType, recordBytes } from "../../src/base/record.ts";
-import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
+import { orderHash } from "../../src/base/record/order-hash.ts";
+import { RECORD_HEADER_BYTES, RecordType, recordBytes } from "../../src/base/record/record.ts";
+import { SLOT_COUNT, slotOf } from "../../src/base/slots/slot.ts";
 import { MergingIterator } from "../../src/lsm/keys/merging-iterator.ts";
 import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import { LEVEL_COUNT, type TableMeta } from "../../src/lsm/manifest/version-edit.ts";

@@ -9,10 +9,10 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
-import { orderHash } from "../../src/base/order-hash.ts";
-import { RecordType } from "../../src/base/record.ts";
-import { slotOf } from "../../src/base/slot.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
+import { orderHash } from "../../src/base/record/order-hash.ts";
+import { RecordType } from "../../src/base/record/record.ts";
+import { slotOf } from "../../src/base/slots/slot.ts";
 import {
   fingerprintOf,
   type KeyQuery,

@@ -61,7 +61,7 @@ export class NodeProcess {
     this.#logOffset = fstatSync(log).size;
     this.#child = Bun.spawn(this.#commandLine(), {
       stdio: ["ignore", log, log],
-      // The only message is that of reportReady() in src/base/background.ts.
+      // The only message is that of reportReady() in src/base/process/background.ts.
       ipc: () => ready.resolve(),
     });
     closeSync(log);

@@ -2,9 +2,9 @@
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { SystemClock } from "../base/clock.ts";
-import { DiskFileSystem } from "../base/file-system.ts";
-import { LineFile } from "../base/line-file.ts";
-import type { ToolEnvironment } from "../tools/environment.ts";
+import { DiskFileSystem } from "../base/disk/file-system.ts";
+import { LineFile } from "../base/disk/line-file.ts";
+import type { RecoveryEnvironment } from "../tools/cluster/recover-command.ts";
 
 const HISTORY_NAME = ".dkv_history";
 const HISTORY_LINES_MAX = 1000;
@@ -15,9 +15,9 @@ export interface ProcessParts {
   random(): number;
 }
 
-export function toolEnvironment({ command, variables, random }: ProcessParts): ToolEnvironment {
+export function toolEnvironment({ command, variables, random }: ProcessParts): RecoveryEnvironment {
   const historyPath = variables["DKV_CLI_HISTORY"] ?? join(homedir(), HISTORY_NAME);
-  const environment: ToolEnvironment = {
+  const environment: RecoveryEnvironment = {
     command,
     variables,
     random,
@@ -36,7 +36,8 @@ export function toolEnvironment({ command, variables, random }: ProcessParts): T
       return () => process.off("SIGINT", action).off("SIGTERM", action);
     },
     // Loaded only now: no other tool needs ZooKeeper's client.
-    recover: async (flags) => (await import("./recover-run.ts")).runRecovery(flags, environment),
+    recover: async (flags) =>
+      (await import("./recover/recover-run.ts")).runRecovery(flags, environment),
   };
   return environment;
 }

@@ -1,8 +1,6 @@
 /** The newest topology that a node has seen. Who waits for a change is told of each one, whatever has changed. */
+import type { ClusterMode } from "./coordination/documents.ts";
 import type { Topology } from "./topology.ts";
-
-/** sharded: clients see Redis Cluster. plain: one replica set has all keys and databases, and clients see one Redis. */
-export type ClusterMode = "sharded" | "plain";
 
 /** The end of every error that is due to CurrentTopology.isLost. */
 export const CLUSTER_LOST =

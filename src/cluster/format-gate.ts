@@ -1,6 +1,6 @@
 /**
  * Keeps records from nodes that cannot read them. An older node cannot know what it lacks, so the newer one refuses.
- * base/formats.ts says which version reads which format, and each node's document has its version.
+ * base/record/formats.ts says which version reads which format, and each node's document has its version.
  *
  *     a record needs a later format   refused while any node reads less, spares included
  *     frames, checkpoints             none go to a node that reads less than the log's format. It gets no heartbeats either, so
@@ -12,14 +12,15 @@
  *
  * A log that has a format goes on with it, so an old node that joins later stops no client.
  */
+
+import type { Logger } from "../base/logger.ts";
 import {
   FORMATS,
   type FormatRow,
   formatOfVersion,
   knowsPlainMode,
   knowsUsers,
-} from "../base/formats.ts";
-import type { Logger } from "../base/logger.ts";
+} from "../base/record/formats.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import type { CurrentTopology } from "./current-topology.ts";
 import type { Peers } from "./member/frame-shipper.ts";

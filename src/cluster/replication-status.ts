@@ -3,10 +3,10 @@
  *
  * Positions are indexes of frames, since these mean the same on every node of a set; bytes of log do not.
  */
+
 import type { SessionState } from "./coordination/coordinator.ts";
 import type { Audience } from "./endpoint.ts";
-import type { Admission, Role } from "./replication/member.ts";
-import type { Takeovers } from "./replication/member-status.ts";
+import type { Admission, Role, Takeovers } from "./replication/member-status.ts";
 
 /** Another node of the set, as its writer sees it. */
 export interface ReplicaStatus {

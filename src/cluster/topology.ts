@@ -17,10 +17,10 @@ import {
   type NodePlace,
   risksOf,
   type SetRisk,
-} from "../base/failure-domains.ts";
-import { DEFAULT_PRIORITY } from "../base/replica-priority.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
-import type { SlotRange } from "../base/slot-ranges.ts";
+} from "../base/slots/failure-domains.ts";
+import { DEFAULT_PRIORITY } from "../base/slots/replica-priority.ts";
+import { SLOT_COUNT } from "../base/slots/slot.ts";
+import type { SlotRange } from "../base/slots/slot-ranges.ts";
 import type { NodeDocument, ReplicaSetDocument } from "./coordination/documents.ts";
 
 /** As CLUSTER SHARDS words it. */

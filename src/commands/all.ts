@@ -6,7 +6,7 @@ import { USER_CHANGE_HANDLERS } from "./access/user-changes.ts";
 import { COMMAND_INTROSPECTION_HANDLERS } from "./admin/command-introspection.ts";
 import { CONFIG_HANDLERS } from "./admin/config.ts";
 import { DEBUG_HANDLERS } from "./admin/debug.ts";
-import { INFO_HANDLERS } from "./admin/info.ts";
+import { INFO_HANDLERS } from "./admin/info/info.ts";
 import { LATENCY_HANDLERS } from "./admin/latency.ts";
 import { SERVER_HANDLERS } from "./admin/server.ts";
 import { WAIT_HANDLERS } from "./admin/server-wait.ts";

@@ -3,7 +3,7 @@
  * Unlike in Redis 7.0, a line may be a comment, and the file may have a byte order mark or be UTF-16.
  */
 import { readFileSync, statSync } from "node:fs";
-import { linesOf, utf8BytesOf } from "../base/text-file.ts";
+import { linesOf, utf8BytesOf } from "../base/disk/text-file.ts";
 import { replaceFile } from "./rewrite.ts";
 
 const FILE_BYTES_MAX = 16 * 1024 * 1024;

@@ -1,7 +1,7 @@
 /** The directives of the backup (directives.ts has the others). The tools take those that name a repository as options. */
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
-import { formatDuration, parseDuration } from "../base/duration.ts";
+import { formatDuration, parseDuration } from "../base/text/duration.ts";
 import { fixed, settable } from "./directive.ts";
 import { choice, type Kind, type Parsed, single, text } from "./kinds.ts";
 

@@ -1,5 +1,5 @@
 /** The directives of a cluster's node (directives.ts has the others). All times are in milliseconds. */
-import { SLOT_HASHES } from "../base/slot.ts";
+import { SLOT_HASHES } from "../base/slots/slot.ts";
 import { fixed, settable } from "./directive.ts";
 import { choice, integer, type Kind, looseText, memory, text, yesNo } from "./kinds.ts";
 

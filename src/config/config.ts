@@ -4,10 +4,11 @@
  *
  * Invariant: every directive of the catalogue has a value, whether it was given or not.
  */
+
 import { statSync } from "node:fs";
+import { readTextFile } from "../base/disk/text-file.ts";
 import { StartupError } from "../base/errors.ts";
-import { matchesGlob } from "../base/glob.ts";
-import { readTextFile } from "../base/text-file.ts";
+import { matchesGlob } from "../base/text/glob.ts";
 import {
   ALL_NAMES,
   type CatalogueEntry,
@@ -17,7 +18,7 @@ import {
   RENAME_COMMAND,
   USER,
 } from "./catalogue.ts";
-import type { DirectiveName, DirectiveValues } from "./directives.ts";
+import type { ConfigValues, DirectiveName, DirectiveValues } from "./directives.ts";
 import { readImageVariables } from "./image-variables.ts";
 import type { Parsed } from "./kinds.ts";
 import {
@@ -54,9 +55,6 @@ export interface ConfigSources {
 const NO_TEXT = { error: "argument must be UTF-8" };
 
 type Listener<T> = (value: T) => void;
-
-/** The values of a Config, or those that it would have after a CONFIG SET. */
-export type ConfigValues = Pick<Config, "get" | "isGiven">;
 
 interface ChangeCheck {
   readonly names: readonly string[];

@@ -1,6 +1,6 @@
 /** TLS to a server that is no node of this cluster. It needs no tls-port, and reads the files for each connection. */
 import type { TLSOptions } from "bun";
-import { readAuthorities, readIdentity, trustedFor } from "../base/tls-files.ts";
+import { readAuthorities, readIdentity, trustedFor } from "../base/net/tls-files.ts";
 import type { Config } from "./config.ts";
 import { fileOf, identityFiles } from "./paths.ts";
 

@@ -383,6 +383,12 @@ export const DIRECTIVES = {
   ...ENGINE,
 } satisfies Record<string, Directive<unknown>>;
 
+/** The values of a Config, or those that it would have after a CONFIG SET. */
+export interface ConfigValues {
+  get<Name extends DirectiveName>(name: Name): DirectiveValues[Name];
+  isGiven(name: DirectiveName): boolean;
+}
+
 export type DirectiveName = keyof typeof DIRECTIVES;
 
 /** Value types by directive: what Config.get returns. */

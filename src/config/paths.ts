@@ -9,11 +9,11 @@
  * Redis's default for `dir` is the working directory, so without `dir` a path starts there. Each use looks again, so a file can
  * be moved while the server runs.
  */
+
 import { existsSync, realpathSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
-import type { IdentityFiles, NamedPath } from "../base/tls-files.ts";
-import type { ConfigValues } from "./config.ts";
-import type { DirectiveName } from "./directives.ts";
+import type { IdentityFiles, NamedPath } from "../base/net/tls-files.ts";
+import type { ConfigValues, DirectiveName } from "./directives.ts";
 
 const READ_FROM_DIR = [
   "aclfile",

@@ -6,7 +6,7 @@
  * Escapes stand for bytes, so a line is scanned as the bytes of its UTF-8 form, one per character, and every
  * argument is decoded again: "\xc3\xa4" and ä are the same.
  */
-import { toBytes } from "../base/byte-text.ts";
+import { toBytes } from "../base/bytes/byte-text.ts";
 
 const ESCAPES: Record<string, string> = { n: "\n", r: "\r", t: "\t", b: "\b", a: "\x07" };
 const HEX_PAIR = /^[0-9a-fA-F]{2}$/;

@@ -6,7 +6,7 @@
  */
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { linesOf } from "../base/text-file.ts";
+import { linesOf } from "../base/disk/text-file.ts";
 import { lookUp, USER } from "./catalogue.ts";
 import { splitArguments } from "./quoting.ts";
 

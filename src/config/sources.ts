@@ -8,8 +8,8 @@
  */
 import * as fs from "node:fs";
 import * as path from "node:path";
+import { linesOf, readTextFile, readValueFile } from "../base/disk/text-file.ts";
 import { StartupError } from "../base/errors.ts";
-import { linesOf, readTextFile, readValueFile } from "../base/text-file.ts";
 import {
   ALL_NAMES,
   INCLUDE,

@@ -1,10 +1,11 @@
 /**
- * Reads the arguments of a request as integers (base/integer.ts), options, times and keys, by the rules of Redis.
+ * Reads the arguments of a request as integers (base/text/integer.ts), options, times and keys, by the rules of Redis.
  *
  * Hot: integerArgument, isWord, selectKey.
  */
-import { exactlyIntegerAt, INT64_MAX, INT64_MIN, integerAt } from "../base/integer.ts";
-import { EXPIRY_MAX, KEY_BYTES_MAX } from "../base/record.ts";
+
+import { EXPIRY_MAX, KEY_BYTES_MAX } from "../base/record/record.ts";
+import { exactlyIntegerAt, INT64_MAX, INT64_MIN, integerAt } from "../base/text/integer.ts";
 import type { Request } from "../resp/request.ts";
 import type { CommandContext } from "./handler.ts";
 

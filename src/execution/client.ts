@@ -8,11 +8,11 @@ import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import { UnitWork } from "../store/units/interrupt.ts";
 import { NO_USER, type User } from "./access/user.ts";
-import type { ElementsMissing } from "./elements-missing.ts";
+import type { ElementsMissing } from "./clients/elements-missing.ts";
+import type { Transaction } from "./clients/transaction.ts";
 import type { Subscriber } from "./pubsub/subscriber.ts";
 import type { Tracker } from "./pubsub/tracker.ts";
 import type { CommandSpec } from "./table/command-table.ts";
-import type { Transaction } from "./transaction.ts";
 
 /** Time that a dismissed client has left to get its last reply. A write is committed or has failed by then. */
 const LEAVE_MS_MAX = 5000;
@@ -117,7 +117,7 @@ export abstract class Client {
   hasAskedId = false;
   lastCommand: CommandSpec | undefined = undefined;
   transaction: Transaction | undefined = undefined;
-  /** Qualified by their database (base/database.ts). */
+  /** Qualified by their database (base/slots/database.ts). */
   readonly watchedKeys = new Set<string>();
   isWatchBroken = false;
   /** Undefined if routing keeps nothing of the client: so for most clients, and for all on a server without a cluster. */

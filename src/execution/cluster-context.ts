@@ -2,7 +2,8 @@
  * What commands can see of the cluster on a server that is a node of one. The program that runs the node supplies NodeView;
  * the server adds the router and what belongs to it.
  */
-import type { ClusterMode, CurrentTopology } from "../cluster/current-topology.ts";
+import type { ClusterMode } from "../cluster/coordination/documents.ts";
+import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { Audience } from "../cluster/endpoint.ts";
 import type { RecoverableNode } from "../cluster/orphan/node-report.ts";
 import type { Replication } from "../cluster/replication-status.ts";

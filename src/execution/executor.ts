@@ -5,12 +5,12 @@ import { CorruptionError } from "../base/errors.ts";
 import { CommandError, Refusal } from "../base/reply-errors.ts";
 import { Interrupt, PREPARING } from "../store/units/interrupt.ts";
 import { refusalOfRights } from "./access/denials.ts";
+import { ElementsMissing } from "./clients/elements-missing.ts";
+import type { Transaction } from "./clients/transaction.ts";
 import { isDivided } from "./command-parts.ts";
-import { ElementsMissing } from "./elements-missing.ts";
 import type { Handler, Handlers, RunningClient } from "./handler.ts";
 import { sourceOf } from "./internal-errors.ts";
 import { bindHandlers } from "./table/command-table.ts";
-import type { Transaction } from "./transaction.ts";
 
 /** The command runs again from its start, in slices of a held unit (scripts/long-command.ts). */
 export const TAKES_LONG = new Interrupt("the command continues in slices");

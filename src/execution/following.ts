@@ -1,4 +1,4 @@
-/** What commands see of REPLICAOF. The source is a feed in the log, and import/replicaof.ts follows it wherever the writer is. */
+/** What commands see of REPLICAOF. The source is a feed in the log, and migration/load/replicaof.ts follows it wherever the writer is. */
 import type { FeedSource } from "../store/log/feed-sources.ts";
 import type { Store } from "../store/store.ts";
 import { LOADING_ERROR } from "./loading.ts";

@@ -7,20 +7,21 @@
  * A client's mistake is an error reply, never an exception.
  */
 
-import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
-import type { Host } from "../base/host.ts";
 import type { Logger } from "../base/logger.ts";
-import type { TlsCredentials } from "../base/tls-credentials.ts";
+import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import type { TlsCredentials } from "../base/net/tls-credentials.ts";
+import type { Host } from "../base/process/host.ts";
 import type { Config } from "../config/config.ts";
 import type { ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
 import type { DenialLog } from "./access/denial-log.ts";
 import type { Users } from "./access/users.ts";
-import type { BlockedClients } from "./blocked-clients.ts";
 import type { Client } from "./client.ts";
-import type { ClientRegistry } from "./client-registry.ts";
+import type { BlockedClients } from "./clients/blocked-clients.ts";
+import type { ClientRegistry } from "./clients/client-registry.ts";
+import type { WatchedKeys } from "./clients/watched-keys.ts";
 import type { ClusterContext } from "./cluster-context.ts";
 import type { Following } from "./following.ts";
 import type { Loading } from "./loading.ts";
@@ -36,7 +37,6 @@ import type { MemoryGauge } from "./statistics/memory-gauge.ts";
 import type { SlowLog } from "./statistics/slow-log.ts";
 import type { Statistics } from "./statistics/statistics.ts";
 import type { CommandNames } from "./table/command-names.ts";
-import type { WatchedKeys } from "./watched-keys.ts";
 
 export interface MonitorLimits {
   /** Called after each line that MONITOR sends. Disconnects a client that has too many unread bytes. */

@@ -1,5 +1,5 @@
 /** What the log and the client learn of an unexpected error in a command (store/units/boundary.ts). */
-import { latin1Of } from "../base/bytes.ts";
+import { latin1Of } from "../base/bytes/bytes.ts";
 import type { ErrorSource } from "../store/units/interrupt.ts";
 import type { Client } from "./client.ts";
 import type { CommandContext } from "./handler.ts";

@@ -3,7 +3,7 @@
  * Redis refuses then, so they never see a part of the data. The loader's own commands run as SYSTEM_USER, and pass.
  */
 import type { Clock } from "../base/clock.ts";
-import { TimeLeft } from "../base/time-left.ts";
+import { TimeLeft } from "../base/text/time-left.ts";
 import { SYSTEM_USER } from "./access/user.ts";
 import type { Client } from "./client.ts";
 import { type CommandSpec, FLAG_LOADING } from "./table/command-table.ts";

@@ -10,8 +10,9 @@
  * The lease is checked after a batch of commands has read, never before. Otherwise a node whose process was paused in between
  * would answer with old data.
  */
+
 import type { Clock, Timer } from "../base/clock.ts";
-import type { Admission } from "../cluster/replication/member.ts";
+import type { Admission } from "../cluster/replication/member-status.ts";
 import type { Client } from "./client.ts";
 
 export interface Authority {

@@ -1,5 +1,5 @@
 /** What commands need so that the nodes of a plain cluster look like one server. In a sharded cluster each node stands for itself. */
-import type { Script } from "../scripting/script.ts";
+import type { Script } from "./lua/script.ts";
 
 export interface NodeAnswer {
   readonly nodeId: string;

@@ -1,6 +1,6 @@
 /** What commands need to give data to another server: SYNC and MIGRATE. */
 
-/** Implemented by export/live-export.ts. */
+/** Implemented by migration/export/live-export.ts. */
 export interface RdbSender<Context> {
   /**
    * Sends all data to the client of a command that waits, and ends its connection. Resolves with the text of an error instead if nothing but

@@ -9,7 +9,7 @@
  * A unit waits for at most half of the budget, and takes the rest by force. So a reply that fits the budget never fails, and a
  * little memory that other clients hold for long does not keep it waiting.
  */
-import type { ByteBudget } from "../base/byte-budget.ts";
+import type { ByteBudget } from "../base/memory/byte-budget.ts";
 import { OUT_OF_MEMORY } from "../base/reply-errors.ts";
 import type { ReplyGuard, ReplyWriter } from "../resp/reply-writer.ts";
 import { Postponed, type UnitWork } from "../store/units/interrupt.ts";

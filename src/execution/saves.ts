@@ -24,7 +24,7 @@ interface SavingServer {
   readonly statistics: Statistics;
 }
 
-/** Implemented by export/dump-file.ts. */
+/** Implemented by migration/export/dump-file.ts. */
 export interface DumpWriter<Server> {
   readonly isOn: boolean;
   /** Resolves with the reason of a failure. Never rejects. */
@@ -53,7 +53,7 @@ export interface BackupReport {
   readonly error: string;
 }
 
-/** Implemented by app/backup-watch.ts. */
+/** Implemented by app/node/backup-watch.ts. */
 export interface BackupControl {
   /** Undefined on a node that is in no replica set. */
   readonly report: BackupReport | undefined;

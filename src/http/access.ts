@@ -9,7 +9,7 @@ import { DEFAULT_USER, NO_USER, type User } from "../execution/access/user.ts";
 import { UNCONFIRMED, type Users } from "../execution/access/users.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import { commandNamed } from "../execution/table/command-table.ts";
-import { isLoopback, PROTECTED_MODE_REPLY } from "../server/network.ts";
+import { isLoopback, PROTECTED_MODE_REPLY } from "../server/ports/network.ts";
 import { textResponse } from "./text-response.ts";
 
 const BASIC = /^Basic ([A-Za-z0-9+/]*={0,2})$/i;

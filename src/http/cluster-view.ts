@@ -1,5 +1,5 @@
 /** GET /cluster: the topology and this node's state of replication, as JSON. Slots are those of dkv, 0 … 1023. */
-import { SLOT_COUNT } from "../base/slot.ts";
+import { SLOT_COUNT } from "../base/slots/slot.ts";
 import type { ReplicationStatus } from "../cluster/replication-status.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
 import { DKV_VERSION } from "../commands/shared/version.ts";

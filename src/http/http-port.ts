@@ -14,11 +14,11 @@
 import { AssertionError } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
-import type { TlsCredentials } from "../base/tls-credentials.ts";
+import type { TlsCredentials } from "../base/net/tls-credentials.ts";
 import { CLUSTER_LOST } from "../cluster/current-topology.ts";
 import type { Config } from "../config/config.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
-import { HTTP_RESERVED, httpConnectionsMax } from "../server/admission.ts";
+import { HTTP_RESERVED, httpConnectionsMax } from "../server/ports/admission.ts";
 import type { Server } from "../server/server.ts";
 import {
   FOREIGN_HOST,
@@ -29,12 +29,12 @@ import {
   userOf,
 } from "./access.ts";
 import { clusterView } from "./cluster-view.ts";
-import type { ConsoleRoutes } from "./console/call.ts";
-import { watchCluster } from "./console/overview.ts";
+import type { ConsoleRoutes } from "./console/api/call.ts";
+import { watchCluster } from "./console/api/overview.ts";
 import { whyConsoleIsOff } from "./console/switch.ts";
 import type { WebConsole } from "./console/web-console.ts";
 import { decodeKey, serveKv } from "./kv-interface.ts";
-import { LOADING_TEXT, Metrics } from "./metrics.ts";
+import { LOADING_TEXT, Metrics } from "./metrics/metrics.ts";
 import { GUARD_HEADERS, refuseOtherSite } from "./other-sites.ts";
 import { whyNotReady } from "./readiness.ts";
 import { errorResponse, STOPPING, textResponse } from "./text-response.ts";

@@ -1,5 +1,5 @@
 /** What an Lsm is given. */
-import type { HashSeed } from "../base/order-hash.ts";
+import type { HashSeed } from "../base/record/order-hash.ts";
 import type { LsmTuning } from "./tuning.ts";
 import type { DiskRoomOptions } from "./worker/disk-room.ts";
 import type { StorageExecutor } from "./worker/storage-executor.ts";

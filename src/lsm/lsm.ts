@@ -10,8 +10,8 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/database.ts";
-import type { Space } from "./compaction/compaction-picker.ts";
+import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/slots/database.ts";
+import type { Space } from "./compaction/compaction-pick.ts";
 import { Compactor, type ReclaimGoal } from "./compaction/compactor.ts";
 import { FarParts } from "./compaction/far-parts.ts";
 import type { RecordIterator } from "./keys/iterator.ts";

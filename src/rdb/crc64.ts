@@ -4,7 +4,7 @@
  * Check value: "123456789" = e9c6d914c4b8d9ca. A checksum is two 32-bit words, since a bigint a byte would take 100 times as
  * long. Eight bytes go in at once: table k has what a byte becomes after k more bytes.
  */
-import { wordAt } from "../base/bytes.ts";
+import { wordAt } from "../base/bytes/bytes.ts";
 
 /** ad93d23594c935a9 reflected. */
 const POLYNOMIAL_LOW = 0xac4bc9b5;

@@ -4,8 +4,8 @@
  * A refill makes a new window, so views of the old one stay valid until recycle().
  */
 
-import type { File } from "../base/file-system.ts";
-import { freeBuffer } from "../base/slab-pool.ts";
+import type { File } from "../base/disk/file-system.ts";
+import { freeBuffer } from "../base/memory/slab-pool.ts";
 import { type Crc64, crc64 } from "./crc64.ts";
 import { RdbReader } from "./rdb-reader.ts";
 

@@ -5,7 +5,7 @@
  *
  * All are little-endian.
  */
-import { exactInteger } from "../base/integer.ts";
+import { exactInteger } from "../base/text/integer.ts";
 import { BAD_FORMAT, ByteReader, textOf } from "./byte-reader.ts";
 import { fits } from "./listpack.ts";
 

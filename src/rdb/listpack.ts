@@ -13,8 +13,8 @@
  * Integers are signed and little-endian, but for those of 13 bits and lengths of 12.
  */
 import { assert } from "../base/assert.ts";
-import { copyFewBytes } from "../base/bytes.ts";
-import { exactInteger } from "../base/integer.ts";
+import { copyFewBytes } from "../base/bytes/bytes.ts";
+import { exactInteger } from "../base/text/integer.ts";
 import { BAD_FORMAT, ByteReader, textOf } from "./byte-reader.ts";
 
 const HEADER_BYTES = 6;

@@ -13,8 +13,8 @@
  * The checksum comes last: no item can be trusted before next() has returned undefined.
  */
 
-import type { File } from "../base/file-system.ts";
-import { CHUNK_BYTES, KEY_BYTES_MAX } from "../base/record.ts";
+import type { File } from "../base/disk/file-system.ts";
+import { CHUNK_BYTES, KEY_BYTES_MAX } from "../base/record/record.ts";
 import { BAD_FORMAT, BeyondLimit } from "./byte-reader.ts";
 import { checksumBytes, crc64 } from "./crc64.ts";
 import { CUT, FileWindow } from "./file-window.ts";

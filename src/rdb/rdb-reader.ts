@@ -15,7 +15,7 @@
  * by the type. The version decides only whose meaning a number has.
  */
 
-import { copyFewBytes } from "../base/bytes.ts";
+import { copyFewBytes } from "../base/bytes/bytes.ts";
 import { BAD_FORMAT, ByteReader, ensure } from "./byte-reader.ts";
 import { type Crc64, checksumBytes, crc64 } from "./crc64.ts";
 import { decompress, isPossibleLength } from "./lzf.ts";

@@ -14,8 +14,8 @@
  * Numbers without a size are lengths (rdb-reader.ts), and such IDs are two lengths. Times are little-endian.
  */
 
-import { exactlyIntegerAt } from "../base/integer.ts";
-import { STREAM_NAME_BYTES_MAX } from "../base/record.ts";
+import { STREAM_NAME_BYTES_MAX } from "../base/record/record.ts";
+import { exactlyIntegerAt } from "../base/text/integer.ts";
 import { BeyondLimit, ensure } from "./byte-reader.ts";
 import { readListpack } from "./listpack.ts";
 import { type RdbReader, RdbType } from "./rdb-reader.ts";

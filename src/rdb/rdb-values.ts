@@ -19,10 +19,10 @@
  * counts it has, and BAD_FORMAT may come as late as with the last element.
  */
 
-import { parseDouble } from "../base/double.ts";
-import { exactInteger } from "../base/integer.ts";
-import { EXPIRY_MAX } from "../base/record.ts";
+import { EXPIRY_MAX } from "../base/record/record.ts";
 import { CommandError } from "../base/reply-errors.ts";
+import { parseDouble } from "../base/text/double.ts";
+import { exactInteger } from "../base/text/integer.ts";
 import { BAD_FORMAT, ensure } from "./byte-reader.ts";
 import { passForeignValue, passKeyData } from "./foreign-values.ts";
 import { readIntset } from "./intset.ts";

@@ -3,10 +3,10 @@
  * hashes and sets that Redis keeps as hash tables.
  */
 
-import { copyFewBytes } from "../base/bytes.ts";
-import { formatDouble } from "../base/double.ts";
-import { integerAt } from "../base/integer.ts";
+import { copyFewBytes } from "../base/bytes/bytes.ts";
 import { OUT_OF_MEMORY } from "../base/reply-errors.ts";
+import { formatDouble } from "../base/text/double.ts";
+import { integerAt } from "../base/text/integer.ts";
 import { textOf } from "./byte-reader.ts";
 import { type Crc64, checksumBytes, crc64 } from "./crc64.ts";
 import { writeIntset } from "./intset.ts";

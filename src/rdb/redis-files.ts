@@ -10,7 +10,7 @@
  * are ignored. The base is loaded first, then the incremental files, whose numbers ascend.
  */
 import { basename, dirname, join } from "node:path";
-import type { File, FileSystem } from "../base/file-system.ts";
+import type { File, FileSystem } from "../base/disk/file-system.ts";
 import { splitInline } from "../resp/inline.ts";
 import { Request } from "../resp/request.ts";
 

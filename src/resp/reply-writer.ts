@@ -8,9 +8,9 @@
  */
 
 import { assert } from "../base/assert.ts";
-import { copyFewBytes } from "../base/bytes.ts";
-import { ObjectPool } from "../base/object-pool.ts";
-import { freeBuffer } from "../base/slab-pool.ts";
+import { copyFewBytes } from "../base/bytes/bytes.ts";
+import { ObjectPool } from "../base/memory/object-pool.ts";
+import { freeBuffer } from "../base/memory/slab-pool.ts";
 
 /** The smallest buffer of the pool; each class is twice as large as the one before. */
 const POOLED_BYTES = 16 * 1024;

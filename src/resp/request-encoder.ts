@@ -1,5 +1,5 @@
 /** Requests as the bytes that clients send, for another node: arrays of bulk strings. */
-import { copyFewBytes } from "../base/bytes.ts";
+import { copyFewBytes } from "../base/bytes/bytes.ts";
 import type { Request } from "./request.ts";
 
 const CRLF = Buffer.from("\r\n");

@@ -13,7 +13,7 @@
  * Hot: `next` runs once per command; it allocates nothing and throws nothing.
  */
 
-import { freeBuffer, type SlabPool } from "../base/slab-pool.ts";
+import { freeBuffer, type SlabPool } from "../base/memory/slab-pool.ts";
 import { splitInline } from "./inline.ts";
 import { LARGE_ARGUMENT_BYTES, LargeArgument, Request } from "./request.ts";
 

@@ -5,7 +5,7 @@
  * LARGE_ARGUMENT_BYTES do not lie in `bytes`: they lie in slabs, a piece in each, and
  * `starts[i]` is −1 − (their index in `large`).
  */
-import { SlabPool, SlabWriter } from "../base/slab-pool.ts";
+import { SlabPool, SlabWriter } from "../base/memory/slab-pool.ts";
 
 /** Longer arguments are never copied into one buffer: a 100 MB copy would stall every other client. */
 export const LARGE_ARGUMENT_BYTES = 1 << 20;

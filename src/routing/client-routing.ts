@@ -1,12 +1,13 @@
 /** The routing state of one connection. It is made when there is something to keep: most connections never miss a slot. */
-import { ByteChunks } from "../base/byte-chunks.ts";
+
+import { ByteChunks } from "../base/memory/byte-chunks.ts";
 import type { User } from "../execution/access/user.ts";
 import type { Client, PeerWaitView, RoutingView } from "../execution/client.ts";
 import type { ReadMode } from "../execution/router.ts";
 import type { Deferral } from "./deferral.ts";
 import type { UnitUser } from "./forward-unit.ts";
 import { Lanes } from "./lane.ts";
-import type { Confirmation } from "./reads/replica-reads.ts";
+import type { Confirmation } from "./reads/read-questions.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Bytes of forwarded commands that one client may have in flight; beyond them, its next commands wait. */

@@ -16,14 +16,15 @@
 
 import { assert } from "../base/assert.ts";
 import { Refusal } from "../base/reply-errors.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
+import { SLOT_COUNT } from "../base/slots/slot.ts";
 import { type ClusterPage, WHOLE, type WholeKeys } from "../execution/cluster-context.ts";
 import { bulkOf, elementsOf } from "../resp/reply-splitter.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import type { RoutedNode } from "./forward-unit.ts";
-import { type Forwarding, type ForwardPlan, LostOwners } from "./forwarding.ts";
+import type { Forwarding } from "./forwarding.ts";
+import { type ForwardPlan, LostOwners } from "./lane.ts";
 import type { Redirects } from "./redirects.ts";
 
 const SLOT_POSITIONS = POSITIONS / SLOT_COUNT;

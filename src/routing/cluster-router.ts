@@ -18,12 +18,13 @@
  */
 
 import type { Clock } from "../base/clock.ts";
-import { type SlotHash, slotOfKeySlot, slotOfName } from "../base/slot.ts";
+import { type SlotHash, slotOfKeySlot, slotOfName } from "../base/slots/slot.ts";
 import { CLUSTER_LOST } from "../cluster/current-topology.ts";
 import type { SlotRun, TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";
 import { UNCONFIRMED, type Users } from "../execution/access/users.ts";
-import type { BlockedClients } from "../execution/blocked-clients.ts";
+import type { BlockedClients } from "../execution/clients/blocked-clients.ts";
+import type { Transaction } from "../execution/clients/transaction.ts";
 import {
   PLAIN_SLOT,
   READ_ONLY,
@@ -39,7 +40,6 @@ import {
   FLAG_READONLY,
 } from "../execution/table/command-table.ts";
 import { keySlotOfKeys, NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../execution/table/key-slots.ts";
-import type { Transaction } from "../execution/transaction.ts";
 import type { Request } from "../resp/request.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import { routeFeed } from "./feed-route.ts";
@@ -52,8 +52,8 @@ import {
   watchPlan,
 } from "./forward-plans.ts";
 import type { Forwarder, ForwardUnit, RoutedNode } from "./forward-unit.ts";
-import { Forwarding, type ForwardPlan, SLOT_NOT_SERVED } from "./forwarding.ts";
-import type { Lane } from "./lane.ts";
+import { Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
+import type { ForwardPlan, Lane } from "./lane.ts";
 import { MapReaders } from "./map-readers.ts";
 import { ReplicaReads } from "./reads/replica-reads.ts";
 import { Redirects } from "./redirects.ts";

@@ -8,17 +8,19 @@
  * The client's later commands stay at this node, so they do not run if the client leaves. When it leaves, or at CLIENT UNBLOCK, the
  * writer is told to answer the attempt at once (wait-messages.ts).
  */
+
 import type { Clock } from "../base/clock.ts";
 import { integerArgument } from "../execution/arguments.ts";
-import { deadlineAfter, UNBLOCKED } from "../execution/blocked-clients.ts";
 import type { UnblockOutcome } from "../execution/client.ts";
+import { deadlineAfter, UNBLOCKED } from "../execution/clients/blocked-clients.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
 import { commandPlan } from "./forward-plans.ts";
 import { askNode, type Forwarder, knowsClients, type RoutedNode } from "./forward-unit.ts";
-import type { Forwarding, ForwardPlan } from "./forwarding.ts";
+import type { Forwarding } from "./forwarding.ts";
+import type { ForwardPlan } from "./lane.ts";
 
-/** Shorter than the time after which a writer drops a unit (server/peer-forwarding.ts). */
+/** Shorter than the time after which a writer drops a unit (server/peers/peer-forwarding.ts). */
 const ATTEMPT_MS_MAX = 20_000;
 const MINUS = 0x2d;
 

@@ -1,6 +1,6 @@
 /**
  * Back-pressure for forwarded commands. An owner hands a client's units back as "deferred" once that client has had its credit of
- * reply bytes, or if they would have to wait on a crowded link (server/peer-link.ts). This file decides when they are sent again.
+ * reply bytes, or if they would have to wait on a crowded link (server/peers/peer-link.ts). This file decides when they are sent again.
  *
  *     all lanes of the client are back ─┬─ its socket takes no bytes ──────► wait until the client reads
  *                                       ├─ the last round got no reply ────► wait, twice as long each time
@@ -10,8 +10,7 @@
  * The client's next commands wait until all its lanes have ended. The owner keeps nothing, so a client may read as late as it likes.
  */
 import type { Clock, Timer } from "../base/clock.ts";
-import type { RoutedClient } from "./client-routing.ts";
-import type { Lane, LaneUnit } from "./lane.ts";
+import type { Lane, LaneClient, LaneUnit } from "./lane.ts";
 
 const FIRST_WAIT_MS = 25;
 const WAIT_MS_MAX = 800;
@@ -25,14 +24,14 @@ export interface DeferralParts {
 
 /** The deferred lanes of one client. */
 export class Deferral {
-  readonly #client: RoutedClient;
+  readonly #client: LaneClient;
   readonly #parts: DeferralParts;
   readonly #lanes = new Set<Lane>();
   /** The wait before the next round; 0 if a unit has been answered since the last one. */
   #waitMs = 0;
   #timer: Timer | undefined = undefined;
 
-  constructor(client: RoutedClient, parts: DeferralParts) {
+  constructor(client: LaneClient, parts: DeferralParts) {
     this.#client = client;
     this.#parts = parts;
   }

@@ -2,7 +2,7 @@
  * The commands of a feed run at the writer that it is connected to, or nowhere: their mark is one of that replica set. They may use
  * any slots of the set together, since no slot moves while it is fed.
  */
-import { type SlotHash, slotOf } from "../base/slot.ts";
+import { type SlotHash, slotOf } from "../base/slots/slot.ts";
 import type { Route } from "../execution/router.ts";
 import { placesOfKeys } from "../execution/table/command-keys.ts";
 import { type CommandSpec, FLAG_PUBSUB } from "../execution/table/command-table.ts";

@@ -1,13 +1,14 @@
 /** Builds the plans that forwarding.ts sends: for a single command, a WATCH, and a transaction. */
 
-import { DATABASE_COUNT_MAX } from "../base/database.ts";
+import { DATABASE_COUNT_MAX } from "../base/slots/database.ts";
 import { integerArgument } from "../execution/arguments.ts";
+import type { Transaction } from "../execution/clients/transaction.ts";
 import { type CommandSpec, FLAG_FAST } from "../execution/table/command-table.ts";
-import type { Transaction } from "../execution/transaction.ts";
 import { elementsOf } from "../resp/reply-splitter.ts";
 import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
-import { type ForwardPlan, LostOwners, lostOwnersOf } from "./forwarding.ts";
+import { lostOwnersOf } from "./forwarding.ts";
+import { type ForwardPlan, LostOwners } from "./lane.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 import type { ScriptTexts } from "./script-texts.ts";
 

@@ -10,8 +10,8 @@
  * have appended anything of the unit, "unknown" in every doubt.
  */
 
-import { copyBytes } from "../base/bytes.ts";
-import { knowsForwardedClients } from "../base/formats.ts";
+import { copyBytes } from "../base/bytes/bytes.ts";
+import { knowsForwardedClients } from "../base/record/formats.ts";
 import type { ReadIndexPort } from "../cluster/member/read-index-port.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
 import type { NodeView } from "../execution/cluster-context.ts";

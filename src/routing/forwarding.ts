@@ -20,7 +20,7 @@
  */
 
 import type { Clock } from "../base/clock.ts";
-import { ObjectPool } from "../base/object-pool.ts";
+import { ObjectPool } from "../base/memory/object-pool.ts";
 import { CLUSTER_LOST, type CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
 import { SYSTEM_USER, type User } from "../execution/access/user.ts";
@@ -40,7 +40,15 @@ import {
   REFUSED,
   replyOutcome,
 } from "./forward-unit.ts";
-import { CLOSED, Lane, LaneUnit, type UnitListener } from "./lane.ts";
+import {
+  CLOSED,
+  type ForwardPlan,
+  isSameOwner,
+  Lane,
+  LaneUnit,
+  LostOwners,
+  type UnitListener,
+} from "./lane.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 import { isInDoubt, UNKNOWN_REPLY } from "./write-in-doubt.ts";
 
@@ -59,14 +67,14 @@ const ERROR_HEAD_BYTES = 32;
 const MINUS = 0x2d;
 export const SLOT_NOT_SERVED = "CLUSTERDOWN Hash slot not served";
 
+/** Every lane is begun in this file, for a RoutedClient. */
+function clientOf(lane: Lane): RoutedClient {
+  return lane.client as RoutedClient;
+}
+
 export function noWriter(slot: number, { isPlain, isLost }: CurrentTopology): string {
   const text = `TRYAGAIN ${isPlain ? "The replica set" : `Slot ${slot}`} has no writer at the moment`;
   return isLost ? `${text}. ${CLUSTER_LOST}` : text;
-}
-
-/** Returns true if both show the same set with the same writer in the same epoch. */
-export function isSameOwner(a: TopologySet | undefined, b: TopologySet | undefined): boolean {
-  return a?.id === b?.id && a?.epoch === b?.epoch && a?.writer?.id === b?.writer?.id;
 }
 
 /** Returns true if a write with this outcome may be in the owner's log. */
@@ -78,46 +86,9 @@ function mayHaveRun({ hasScript }: LaneUnit, outcome: ForwardOutcome): boolean {
   return AFTER_WRITING.test(bytes.toString("latin1", 0, ERROR_HEAD_BYTES));
 }
 
-/** The owners that were lost while they had one read. */
-export class LostOwners {
-  #first: TopologySet | undefined = undefined;
-
-  /** Notes that `set` has not answered. Returns true if another owner has not answered before. */
-  add(set: TopologySet): boolean {
-    this.#first ??= set;
-    return !isSameOwner(this.#first, set);
-  }
-}
-
 /** Returns undefined for a write, and for a read of constant cost. */
 export function lostOwnersOf(spec: CommandSpec): LostOwners | undefined {
   return spec.mayWrite || spec.has(FLAG_FAST) ? undefined : new LostOwners();
-}
-
-/** A unit that has not been addressed to a node. */
-export interface ForwardPlan {
-  readonly slot: number;
-  readonly kind: ForwardUnit["kind"];
-  /** The watch that the unit begins, joins or relies on. */
-  readonly watch: RemoteWatch | undefined;
-  /** The wait of which the unit is an attempt (remote-waits.ts). */
-  readonly ticket?: number;
-  readonly isWrite: boolean;
-  readonly hasScript?: boolean;
-  /** True for a question that stands for another command, which this node has checked. It carries no user. */
-  readonly isChecked?: boolean;
-  /** Undefined for a write, and for a read of constant cost. */
-  readonly lostOwners?: LostOwners | undefined;
-  readonly bytes: readonly Buffer[];
-  readonly requests: number;
-  /**
-   * Makes the plan that takes this one's place when the unit is sent again, perhaps to another node. `brought` has the names of
-   * the scripts that earlier units of the lane bring along.
-   */
-  readonly again?: (brought: Set<string>) => ForwardPlan;
-  /** Makes the reply to a refused unit; undefined if the unit is to be sent again. */
-  readonly whenRefused: (() => Buffer) | undefined;
-  finish(reply: Buffer): void;
 }
 
 interface Frame {
@@ -315,7 +286,7 @@ export class Forwarding implements UnitListener {
     const bytes = lengthOfRequests(unit);
     lane.bytes += bytes;
     lane.hasScript ||= unit.hasScript;
-    lane.client.routing!.forwardedBytes += bytes;
+    clientOf(lane).routing!.forwardedBytes += bytes;
     this.#put(unit, set);
   }
 
@@ -382,7 +353,7 @@ export class Forwarding implements UnitListener {
     if (unit.isWrite && unit.place > lane.lastWrite) lane.lastWrite = unit.place;
     unit.clear();
     this.#freeUnits.give(unit);
-    lane.client.routing!.deferral?.noteReply();
+    clientOf(lane).routing!.deferral?.noteReply();
     const isLast = lane.open === 0;
     lane.client.fillFrom(hole, bytes, start, end);
     if (isLast) this.#onLaneSettled(lane);
@@ -396,7 +367,7 @@ export class Forwarding implements UnitListener {
       lane.lastWrite = Math.max(lane.lastWrite, unit.place);
     if (outcome.kind === "reply") {
       lane.isInDoubt ||= isInDoubt(outcome.bytes);
-      lane.client.routing!.deferral?.noteReply();
+      clientOf(lane).routing!.deferral?.noteReply();
       this.#finish(unit, outcome.bytes);
     } else if (outcome.kind === "unknown" && unit.isWrite) {
       lane.isInDoubt = true;
@@ -415,7 +386,7 @@ export class Forwarding implements UnitListener {
 
   #finish({ plan, lane, hole }: LaneUnit, reply: Buffer): void {
     if (plan !== undefined) plan.finish(reply);
-    else if (!this.endsAt(lane.client, hole!, reply)) lane.client.fill(hole!, reply);
+    else if (!this.endsAt(clientOf(lane), hole!, reply)) lane.client.fill(hole!, reply);
   }
 
   #onLaneSettled(lane: Lane): void {
@@ -431,7 +402,7 @@ export class Forwarding implements UnitListener {
    */
   #answerOvertaken(lane: Lane): void {
     const { topology, endsInDoubt } = this.#parts;
-    const ends = endsInDoubt(lane.client);
+    const ends = endsInDoubt(clientOf(lane));
     // Sorted, since a unit that did not fit the message was refused before the units that were sent.
     for (const unit of lane.takeReturned().sort((a, b) => a.place - b.place)) {
       if (unit.place > lane.lastWrite && !(ends && lane.isInDoubt)) lane.addReturned(unit);
@@ -441,7 +412,7 @@ export class Forwarding implements UnitListener {
   }
 
   #endLane(lane: Lane): void {
-    const { client } = lane;
+    const client = clientOf(lane);
     const routing = client.routing!;
     const wasFull = routing.isFull;
     routing.lanes.delete(lane);
@@ -458,7 +429,7 @@ export class Forwarding implements UnitListener {
   }
 
   #defer(lane: Lane): void {
-    const routing = lane.client.routing!;
+    const routing = clientOf(lane).routing!;
     routing.deferral ??= new Deferral(lane.client, this.#deferralParts);
     routing.deferral.add(lane);
   }
@@ -476,7 +447,7 @@ export class Forwarding implements UnitListener {
       if (!brought.has(lane)) {
         brought.set(lane, new Set());
         lane.hasFailed = false;
-        this.#renewUser(lane.client);
+        this.#renewUser(clientOf(lane));
         lane.owner = this.#parts.topology.value.ownerOf(lane.slot);
       }
       unit.renewPlan(brought.get(lane)!);
@@ -521,6 +492,6 @@ export class Forwarding implements UnitListener {
 /** Notes the write quorum for WAIT: at least that many nodes hold the write once it is answered. */
 function noteQuorum({ isWrite, set, lane }: LaneUnit): void {
   if (!isWrite || set === undefined) return;
-  const routing = lane.client.routing!;
+  const routing = clientOf(lane).routing!;
   routing.forwardedQuorum = Math.min(routing.forwardedQuorum, set.writeQuorum);
 }

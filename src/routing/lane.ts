@@ -4,18 +4,73 @@
  * Hot: lanes and units are pooled, so their fields are set by begin() and not by a constructor (bench forward).
  */
 import { assert } from "../base/assert.ts";
+import type { ByteChunks } from "../base/memory/byte-chunks.ts";
 import type { TopologySet } from "../cluster/topology.ts";
+import type { Client, RoutingView } from "../execution/client.ts";
 import type { CommandSpec } from "../execution/table/command-table.ts";
 import type { Piece } from "../resp/reply-writer.ts";
 import { encodedBytesMax, writeRequest } from "../resp/request-encoder.ts";
-import type { RoutedClient } from "./client-routing.ts";
 import type { ForwardOutcome, ForwardUnit, UnitUser } from "./forward-unit.ts";
-import type { ForwardPlan, LostOwners } from "./forwarding.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Lane.turn of a lane that no unit may join. */
 export const CLOSED = -1;
 const NO_BYTES: readonly Buffer[] = [];
+
+/** Returns true if both show the same set with the same writer in the same epoch. */
+export const isSameOwner = (a: TopologySet | undefined, b: TopologySet | undefined): boolean => {
+  return a?.id === b?.id && a?.epoch === b?.epoch && a?.writer?.id === b?.writer?.id;
+};
+
+/** A unit that has not been addressed to a node. */
+export interface ForwardPlan {
+  readonly slot: number;
+  readonly kind: ForwardUnit["kind"];
+  /** The watch that the unit begins, joins or relies on. */
+  readonly watch: RemoteWatch | undefined;
+  /** The wait of which the unit is an attempt (remote-waits.ts). */
+  readonly ticket?: number;
+  readonly isWrite: boolean;
+  readonly hasScript?: boolean;
+  /** True for a question that stands for another command, which this node has checked. It carries no user. */
+  readonly isChecked?: boolean;
+  /** Undefined for a write, and for a read of constant cost. */
+  readonly lostOwners?: LostOwners | undefined;
+  readonly bytes: readonly Buffer[];
+  readonly requests: number;
+  /**
+   * Makes the plan that takes this one's place when the unit is sent again, perhaps to another node. `brought` has the names of
+   * the scripts that earlier units of the lane bring along.
+   */
+  readonly again?: (brought: Set<string>) => ForwardPlan;
+  /** Makes the reply to a refused unit; undefined if the unit is to be sent again. */
+  readonly whenRefused: (() => Buffer) | undefined;
+  finish(reply: Buffer): void;
+}
+
+/** The owners that were lost while they had one read. */
+export class LostOwners {
+  #first: TopologySet | undefined = undefined;
+
+  /** Notes that `set` has not answered. Returns true if another owner has not answered before. */
+  add(set: TopologySet): boolean {
+    this.#first ??= set;
+    return !isSameOwner(this.#first, set);
+  }
+}
+
+/** The part of a client's routing state (client-routing.ts) that its lanes use. */
+interface LaneRouting extends RoutingView {
+  readonly lanes: Lanes;
+  readonly requests: ByteChunks;
+  readonly watch: RemoteWatch | undefined;
+  readonly unitUser: UnitUser | undefined;
+  unitCount: number;
+}
+
+export interface LaneClient extends Client {
+  routing: LaneRouting | undefined;
+}
 
 /** Takes the outcomes of units. */
 export interface UnitListener {
@@ -25,7 +80,7 @@ export interface UnitListener {
 }
 
 export class Lane {
-  client!: RoutedClient;
+  client!: LaneClient;
   slot = 0;
   protocol: 2 | 3 = 2;
   /** Undefined in a sharded cluster. */
@@ -57,7 +112,7 @@ export class Lane {
   next: Lane | undefined = undefined;
   #waiters: (() => void)[] | undefined = undefined;
 
-  begin(client: RoutedClient, slot: number, database: number | undefined, turn: number): void {
+  begin(client: LaneClient, slot: number, database: number | undefined, turn: number): void {
     this.client = client;
     this.slot = slot;
     this.database = database;

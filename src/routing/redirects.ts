@@ -22,9 +22,9 @@
  * slot get MOVED, too, so that none overtakes the first.
  */
 
-import { CLIENT_SLOT_COUNT, clientSlotOf } from "../base/client-slot.ts";
 import type { Clock } from "../base/clock.ts";
-import { SLOT_COUNT, type SlotHash, slotOfKeySlot } from "../base/slot.ts";
+import { CLIENT_SLOT_COUNT, clientSlotOf } from "../base/slots/client-slot.ts";
+import { SLOT_COUNT, type SlotHash, slotOfKeySlot } from "../base/slots/slot.ts";
 import { endpointFor, portFor } from "../cluster/endpoint.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { Config } from "../config/config.ts";

@@ -11,12 +11,13 @@
  *
  * The first attempt is made even for a client that has left: a command that finds elements has not waited.
  */
+
 import type { Clock, Timer } from "../base/clock.ts";
 import type { TopologyNode, TopologySet } from "../cluster/topology.ts";
 import type { User } from "../execution/access/user.ts";
 import type { Users } from "../execution/access/users.ts";
-import { deadlineAfter, UNBLOCKED, type WaitTerms } from "../execution/blocked-clients.ts";
 import type { UnblockOutcome } from "../execution/client.ts";
+import { deadlineAfter, UNBLOCKED, type WaitTerms } from "../execution/clients/blocked-clients.ts";
 import { HELD_AT_OWNER } from "../execution/router.ts";
 import { type CommandSpec, FLAG_BLOCKING } from "../execution/table/command-table.ts";
 import type { Request } from "../resp/request.ts";
@@ -25,7 +26,8 @@ import type { RoutedClient } from "./client-routing.ts";
 import { CopyWait } from "./copy-wait.ts";
 import { commandPlan, nilOf } from "./forward-plans.ts";
 import { askNode, type Forwarder, type ForwardOutcome, type RoutedNode } from "./forward-unit.ts";
-import { type Forwarding, isSameOwner, LostOwners, noWriter } from "./forwarding.ts";
+import { type Forwarding, noWriter } from "./forwarding.ts";
+import { isSameOwner, LostOwners } from "./lane.ts";
 import { decodeReady, decodeWaits, FIRST_TICKET, type WaitsReply } from "./wait-messages.ts";
 
 /** Pause after a refused attempt, unless the slot gets a new owner first. */

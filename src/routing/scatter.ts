@@ -8,8 +8,8 @@
  * Only the slot hash crc32 has such keys. This is not atomic across slots. Once a part may have written, the reply is never an error on which clients retry.
  */
 
-import { clientSlotOf } from "../base/client-slot.ts";
-import { slotOf } from "../base/slot.ts";
+import { clientSlotOf } from "../base/slots/client-slot.ts";
+import { slotOf } from "../base/slots/slot.ts";
 import { integerArgument, isWord } from "../execution/arguments.ts";
 import { keyIndexes } from "../execution/table/command-keys.ts";
 import { type CommandSpec, FLAG_WRITE } from "../execution/table/command-table.ts";
@@ -17,7 +17,7 @@ import { ReplySplitter } from "../resp/reply-splitter.ts";
 import type { Request } from "../resp/request.ts";
 import { encodeRequest } from "../resp/request-encoder.ts";
 import type { RoutedClient } from "./client-routing.ts";
-import type { ForwardPlan } from "./forwarding.ts";
+import type { ForwardPlan } from "./lane.ts";
 import { PARTLY_WRITTEN } from "./write-in-doubt.ts";
 
 type Gather = (parts: readonly Part[], replies: readonly Buffer[]) => Buffer;

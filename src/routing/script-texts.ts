@@ -6,12 +6,13 @@
  *
  * In a plain cluster no text goes along: the writer has all scripts (pubsub/shared-state.ts), and its SCRIPT FLUSH has to count.
  */
+
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { CommandSpec } from "../execution/table/command-table.ts";
 import type { Request } from "../resp/request.ts";
 import { encodeRequest } from "../resp/request-encoder.ts";
-import type { ForwardPlan } from "./forwarding.ts";
+import type { ForwardPlan } from "./lane.ts";
 
 interface KnownScript {
   readonly name: string;

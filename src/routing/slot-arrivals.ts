@@ -7,13 +7,14 @@
  * The log does not say which slots a set owns, so after a start all of them are awaited. While a replica's log is within a move,
  * the log itself holds the slot (store/log/slot-moves.ts).
  */
+
 import type { Clock, Timer } from "../base/clock.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
+import { SLOT_COUNT } from "../base/slots/slot.ts";
 import type { CurrentTopology } from "../cluster/current-topology.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
 import { askNode, type Forwarder } from "./forward-unit.ts";
-import { isSameOwner } from "./forwarding.ts";
+import { isSameOwner } from "./lane.ts";
 
 const TICK_MS = 50;
 /** The reply to ROLE from a writer that serves, up to its offset: the index of its newest frame. */

@@ -16,11 +16,11 @@
  * All integers are little-endian. The response is the reply to the unit's last request.
  *
  * The flag 128 is free. It can announce another field between the header and the requests.
- * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/formats.ts).
+ * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/record/formats.ts).
  */
-import { putWord, wordAt } from "../base/bytes.ts";
-import { DATABASE_COUNT_MAX } from "../base/database.ts";
-import { SLOT_COUNT } from "../base/slot.ts";
+import { putWord, wordAt } from "../base/bytes/bytes.ts";
+import { DATABASE_COUNT_MAX } from "../base/slots/database.ts";
+import { SLOT_COUNT } from "../base/slots/slot.ts";
 import type { ForwardBatch } from "../cluster/transport/forward-codec.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
 import { copyRequests, type ForwardUnit, lengthOfRequests, type UnitUser } from "./forward-unit.ts";

@@ -1,5 +1,5 @@
 /**
- * The messages of a client that waits for elements at another node (remote-waits.ts, server/peer-waits.ts).
+ * The messages of a client that waits for elements at another node (remote-waits.ts, server/peers/peer-waits.ts).
  *
  *     unit, and its `client`      reply
  *     command   the ticket        the command's own, or  +WAITS <link> <timeout in ms> [<argument index>=<text> …]
@@ -10,7 +10,7 @@
  * A ticket names one wait. `link` names the owner's list of the sender's waits: another name means that the list was lost.
  * No command that can wait answers with a simple string. A node sends poll only to a node that has answered WAITS.
  */
-import type { ResolvedArguments } from "../execution/elements-missing.ts";
+import type { ResolvedArguments } from "../execution/clients/elements-missing.ts";
 
 /** Tickets lie between the ids of clients and the numbers of watches. */
 export const FIRST_TICKET = 2 ** 51;

@@ -6,11 +6,11 @@
  */
 
 import { assert } from "../base/assert.ts";
-import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
-import type { BlockedClients } from "../execution/blocked-clients.ts";
+import type { ByteBudget } from "../base/memory/byte-budget.ts";
 import type { Client } from "../execution/client.ts";
-import type { Dispatcher } from "../execution/dispatcher.ts";
+import type { BlockedClients } from "../execution/clients/blocked-clients.ts";
+import type { Dispatcher } from "../execution/dispatch/dispatcher.ts";
 import type { ServerContext } from "../execution/handler.ts";
 import type { NodeAuthority } from "../execution/node-authority.ts";
 import type { Broker } from "../execution/pubsub/broker.ts";

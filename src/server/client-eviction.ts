@@ -7,7 +7,7 @@
  */
 import type { Logger } from "../base/logger.ts";
 import type { Config } from "../config/config.ts";
-import type { ClientRegistry } from "../execution/client-registry.ts";
+import type { ClientRegistry } from "../execution/clients/client-registry.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
 import type { Session } from "./session.ts";
 

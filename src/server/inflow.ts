@@ -10,7 +10,7 @@
  * A blocked client may close its connection. The close arrives only after the bytes before it have been read, so these are kept
  * here too (watch()). Such clients get half of the room.
  */
-import type { StreamSocket } from "../base/stream-socket.ts";
+import type { StreamSocket } from "../base/net/stream-socket.ts";
 
 /** Memory of a chunk besides its bytes. */
 const CHUNK_OVERHEAD_BYTES = 256;

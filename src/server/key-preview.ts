@@ -6,7 +6,7 @@
  *
  * Hot: once a chunk.
  */
-import type { InputPreview } from "../base/stream-socket.ts";
+import type { InputPreview } from "../base/net/stream-socket.ts";
 import { KeyBatch } from "../store/records/key-batch.ts";
 
 const ASTERISK = 0x2a;

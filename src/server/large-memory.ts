@@ -2,7 +2,7 @@
  * Memory that one session holds of the budget for large values. It is used by requests that are arriving or running, by
  * queued commands of a transaction, and by values in replies.
  */
-import type { ByteBudget } from "../base/byte-budget.ts";
+import type { ByteBudget } from "../base/memory/byte-budget.ts";
 import { LARGE_ARGUMENT_BYTES, type LargeArgument, type Request } from "../resp/request.ts";
 import { type RequestParser, TOO_BIG_REQUEST } from "../resp/request-parser.ts";
 import type { UnitWork } from "../store/units/interrupt.ts";

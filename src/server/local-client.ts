@@ -10,7 +10,7 @@
  * Commands for other nodes' slots are always forwarded, since an HTTP client cannot follow a redirect.
  */
 
-import type { StreamSocket } from "../base/stream-socket.ts";
+import type { StreamSocket } from "../base/net/stream-socket.ts";
 import type { User } from "../execution/access/user.ts";
 import { ClientRouting } from "../routing/client-routing.ts";
 import type { SessionHost } from "./session.ts";

@@ -1,8 +1,8 @@
 /** Puts together the parts of a server that send clients what they have not asked for: messages, key events, invalidations. */
 import type { Config } from "../config/config.ts";
-import type { ClientRegistry } from "../execution/client-registry.ts";
+import type { ClientRegistry } from "../execution/clients/client-registry.ts";
+import { sendToOwnMonitors } from "../execution/clients/monitor.ts";
 import type { ServerContext } from "../execution/handler.ts";
-import { sendToOwnMonitors } from "../execution/monitor.ts";
 import { Broker, type BrokerOptions } from "../execution/pubsub/broker.ts";
 import { KeyEvents } from "../execution/pubsub/key-events.ts";
 import { KeyObserver } from "../execution/pubsub/key-observer.ts";

@@ -6,7 +6,7 @@
  */
 import type { Socket, TLSOptions } from "bun";
 import type { Clock, Timer } from "../base/clock.ts";
-import type { TlsCredentials } from "../base/tls-credentials.ts";
+import type { TlsCredentials } from "../base/net/tls-credentials.ts";
 import type { Config } from "../config/config.ts";
 import { diallingTls } from "../config/dialling-tls.ts";
 import {

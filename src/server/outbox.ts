@@ -11,9 +11,10 @@
  *
  * Invariant: gateEnds, gateTags and gateRounds ascend. Replies behind the last gate wait for it.
  */
-import { ByteChunks } from "../base/byte-chunks.ts";
-import { copyBytes, copyFewBytes } from "../base/bytes.ts";
-import type { StreamSocket } from "../base/stream-socket.ts";
+
+import { copyBytes, copyFewBytes } from "../base/bytes/bytes.ts";
+import { ByteChunks } from "../base/memory/byte-chunks.ts";
+import type { StreamSocket } from "../base/net/stream-socket.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
 import { type Effect, type Withdrawal, withdraw } from "../execution/withdraw-replies.ts";
 import {

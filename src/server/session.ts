@@ -14,10 +14,10 @@
  */
 
 import { assert, INVARIANTS } from "../base/assert.ts";
-import type { ByteBudget } from "../base/byte-budget.ts";
-import { freeBuffer } from "../base/slab-pool.ts";
-import { hasPeerEnded } from "../base/socket-end.ts";
-import type { StreamSocket } from "../base/stream-socket.ts";
+import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import { freeBuffer } from "../base/memory/slab-pool.ts";
+import { hasPeerEnded } from "../base/net/socket-end.ts";
+import type { StreamSocket } from "../base/net/stream-socket.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
 import { Client } from "../execution/client.ts";
 import type { CommandContext, RunningClient, ServerContext } from "../execution/handler.ts";

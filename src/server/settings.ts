@@ -1,9 +1,9 @@
 /** Applies the directives that the server's parts keep in fields of their own, at the start and after each CONFIG SET. */
 import type { Config } from "../config/config.ts";
-import type { Dispatcher } from "../execution/dispatcher.ts";
+import type { Dispatcher } from "../execution/dispatch/dispatcher.ts";
 import type { ServerContext } from "../execution/handler.ts";
-import { ENCODING_DIRECTIVES } from "../store/collections/collections.ts";
 import type { Store } from "../store/store.ts";
+import { ENCODING_DIRECTIVES } from "../store/types/collections/collections.ts";
 
 /** `store` is read at each change: a node of a cluster replaces it. */
 type SettingsContext = Pick<

@@ -7,8 +7,9 @@
  *
  * As long as no other client waits, a client may take its time.
  */
-import type { ByteBudget } from "../base/byte-budget.ts";
+
 import type { Logger } from "../base/logger.ts";
+import type { ByteBudget } from "../base/memory/byte-budget.ts";
 import type { InflowMemory } from "./inflow.ts";
 import type { Session } from "./session.ts";
 

@@ -11,19 +11,19 @@
  *   long. Most of these blocks are in the page cache, because they were loaded a moment ago.
  */
 
-import { uint48At } from "../base/bytes.ts";
-import { spaceOfSlot } from "../base/database.ts";
+import { uint48At } from "../base/bytes/bytes.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { partNumberOf, partVersionOf } from "../base/part-groups.ts";
-import { CHUNK_BYTES, RecordType, VERSION_BYTES } from "../base/record.ts";
+import { partNumberOf, partVersionOf } from "../base/record/part-groups.ts";
+import { CHUNK_BYTES, RecordType, VERSION_BYTES } from "../base/record/record.ts";
+import { spaceOfSlot } from "../base/slots/database.ts";
 import { type KeyQuery, ownQuery, RecordView } from "../lsm/keys/order-key.ts";
 import { partQuery } from "../lsm/keys/part-query.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import type { ColdReadError } from "../lsm/table/table-iterator.ts";
-import { decodeRoot } from "./collections/root.ts";
 import { isReadingOn, upcomingPages } from "./jobs/upcoming-pages.ts";
 import type { Records } from "./records/records.ts";
-import { SYNC_BYTES_MAX } from "./strings/values.ts";
+import { decodeRoot } from "./types/collections/root.ts";
+import { SYNC_BYTES_MAX } from "./types/strings/values.ts";
 import { COLD_READ, type UnitWork } from "./units/interrupt.ts";
 import type { Rest } from "./units/rest.ts";
 

@@ -4,10 +4,11 @@
  * The store is a replica that takes every frame of its log for committed, so it writes no record. If the log is longer than a few
  * segments, recovery writes tables of it into a scratch directory.
  */
-import { ByteBudget } from "../base/byte-budget.ts";
+
 import type { Clock } from "../base/clock.ts";
-import type { FileSystem } from "../base/file-system.ts";
-import { OverlayFileSystem } from "../base/overlay-file-system.ts";
+import type { FileSystem } from "../base/disk/file-system.ts";
+import { OverlayFileSystem } from "../base/disk/overlay-file-system.ts";
+import { ByteBudget } from "../base/memory/byte-budget.ts";
 import { TUNING_BOUNDS } from "../lsm/tuning.ts";
 import { InlineExecutor } from "../lsm/worker/storage-executor.ts";
 import { readIdentity, slotHashOf } from "./directory/identity.ts";

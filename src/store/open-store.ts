@@ -6,9 +6,9 @@
  *   <dir>/tables/      tables, manifests and CURRENT (lsm/)
  */
 import { CorruptionError, StartupError } from "../base/errors.ts";
-import { type HashSeed, orderHash } from "../base/order-hash.ts";
-import { SLOT_MOVES_SUB_KEY } from "../base/record.ts";
-import type { SlotHash } from "../base/slot.ts";
+import { type HashSeed, orderHash } from "../base/record/order-hash.ts";
+import { SLOT_MOVES_SUB_KEY } from "../base/record/record.ts";
+import type { SlotHash } from "../base/slots/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf, RecordView } from "../lsm/keys/order-key.ts";
 import { Lsm } from "../lsm/lsm.ts";
 import { IMAGE_ARENA_BYTES_MIN } from "../lsm/memtable/images.ts";
@@ -17,8 +17,6 @@ import { Memtable } from "../lsm/memtable/memtable.ts";
 import { FindStatus } from "../lsm/table/table-reader.ts";
 import { Log } from "../wal/log.ts";
 import { type Arena, ArenaPool } from "../wal/segment.ts";
-import { applyEntry } from "./collections/apply-patch.ts";
-import { LOST_ROOT } from "./collections/root.ts";
 import { finishInstallation } from "./directory/checkpoint-staging.ts";
 import { openIdentity, raiseFormat } from "./directory/identity.ts";
 import { refuseUnfinishedRestore } from "./directory/restore-marker.ts";
@@ -36,6 +34,8 @@ import { WideUnits } from "./log/wide-units.ts";
 import { Store } from "./store.ts";
 import type { ReplicationStart, StoreOptions } from "./store-options.ts";
 import type { StoreParts } from "./store-parts.ts";
+import { applyEntry } from "./types/collections/apply-patch.ts";
+import { LOST_ROOT } from "./types/collections/root.ts";
 
 export interface RecoverySummary {
   readonly replayedBytes: number;

@@ -1,10 +1,10 @@
 /** What the owner of a data directory chooses for its store, and what the store reports to it. */
 
-import type { ByteBudget } from "../base/byte-budget.ts";
 import type { Clock } from "../base/clock.ts";
+import type { FileSystem } from "../base/disk/file-system.ts";
 import type { EvictionPolicy } from "../base/eviction-policy.ts";
-import type { FileSystem } from "../base/file-system.ts";
-import type { SlotHash } from "../base/slot.ts";
+import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import type { SlotHash } from "../base/slots/slot.ts";
 import type { LsmTuning } from "../lsm/tuning.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { ArenaPool } from "../wal/segment.ts";

@@ -1,8 +1,8 @@
 /** The parts of a store. openStore() makes them, and they belong to the store: no other folder uses them. */
 
-import type { HashSeed } from "../base/order-hash.ts";
-import type { ApplyEntry } from "../base/patch.ts";
-import type { SlotHash } from "../base/slot.ts";
+import type { HashSeed } from "../base/record/order-hash.ts";
+import type { ApplyEntry } from "../base/record/patch.ts";
+import type { SlotHash } from "../base/slots/slot.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import type { Memtable } from "../lsm/memtable/memtable.ts";
 import type { Log } from "../wal/log.ts";

@@ -12,23 +12,19 @@
  */
 
 import { assert } from "../base/assert.ts";
-import type { ByteBudget } from "../base/byte-budget.ts";
-import { latin1Of } from "../base/bytes.ts";
-import { SYSTEM_DATABASE, spaceOfSlot } from "../base/database.ts";
+import { latin1Of } from "../base/bytes/bytes.ts";
 import { StoreFault } from "../base/errors.ts";
-import { RecordType } from "../base/record.ts";
+import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import { RecordType } from "../base/record/record.ts";
 import { EXPIRY_UNDECLARED, Refusal } from "../base/reply-errors.ts";
-import type { SlotHash } from "../base/slot.ts";
+import { SYSTEM_DATABASE, spaceOfSlot } from "../base/slots/database.ts";
+import type { SlotHash } from "../base/slots/slot.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
 import type { Images } from "../lsm/memtable/images.ts";
 import type { BlockCache } from "../lsm/table/block-cache.ts";
 import { ColdReadError } from "../lsm/table/table-iterator.ts";
 import type { Log } from "../wal/log.ts";
 import { ColdReads } from "./cold-reads.ts";
-import { WRONG_TYPE } from "./collections/collection.ts";
-import { Collections } from "./collections/collections.ts";
-import { PagesAhead } from "./collections/pages-ahead.ts";
-import { contentOf } from "./collections/root.ts";
 import { ArchiveAccess } from "./directory/archive-access.ts";
 import { type SnapshotFile, snapshotFilesOf } from "./directory/snapshot.ts";
 import { Jobs } from "./jobs/jobs.ts";
@@ -44,9 +40,13 @@ import { Records } from "./records/records.ts";
 import { SlotData } from "./slots/slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { StoreStatistics } from "./store-statistics.ts";
-import { Stream } from "./streams/stream.ts";
-import { Strings } from "./strings/strings.ts";
-import { Values } from "./strings/values.ts";
+import { WRONG_TYPE } from "./types/collections/collection.ts";
+import { Collections } from "./types/collections/collections.ts";
+import { PagesAhead } from "./types/collections/pages-ahead.ts";
+import { contentOf } from "./types/collections/root.ts";
+import { Stream } from "./types/streams/stream.ts";
+import { Strings } from "./types/strings/strings.ts";
+import { Values } from "./types/strings/values.ts";
 import { Boundary } from "./units/boundary.ts";
 import type { Hold, RevokeHold } from "./units/hold.ts";
 import {

@@ -1,7 +1,6 @@
 /** What tools get of the process and the machine. */
 import type { Clock } from "../base/clock.ts";
-import type { FileSystem } from "../base/file-system.ts";
-import type { RecoverFlags } from "./recover-command.ts";
+import type { FileSystem } from "../base/disk/file-system.ts";
 
 export interface Output {
   readonly isTTY?: boolean;
@@ -34,6 +33,4 @@ export interface ToolEnvironment {
   onInterrupt(action: () => void): () => void;
   /** The same for Ctrl-C and SIGTERM. */
   onStop(action: () => void): () => void;
-  /** Carries out `cluster recover`, and returns the exit status. Throws ToolError. */
-  recover(flags: RecoverFlags): Promise<number>;
 }

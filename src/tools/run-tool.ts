@@ -1,8 +1,10 @@
 /** The tools that talk to servers: their names, arguments and exit status. Loaded only when one is asked for. */
+
 import { Command, CommanderError } from "commander";
-import { benchCommand } from "./bench-command.ts";
-import { cliCommand, runCli } from "./cli-command.ts";
-import { clusterCommand } from "./cluster-command.ts";
+import { benchCommand } from "./bench/bench-command.ts";
+import { cliCommand, runCli } from "./cli/cli-command.ts";
+import { clusterCommand } from "./cluster/cluster-command.ts";
+import type { RecoveryEnvironment } from "./cluster/recover-command.ts";
 import type { ToolEnvironment } from "./environment.ts";
 import { importCommand } from "./import/import-command.ts";
 import { EXIT_NOT_DONE, EXIT_OK, ToolError } from "./tool-error.ts";
@@ -11,7 +13,7 @@ import { verifyCommand } from "./verify/verify-command.ts";
 /** Runs `argv[0]` with the words behind it; the exit status. */
 export async function runTool(
   argv: readonly string[],
-  environment: ToolEnvironment,
+  environment: RecoveryEnvironment,
 ): Promise<number> {
   const { command, stdout, stderr } = environment;
   let status = EXIT_OK;

@@ -14,9 +14,9 @@
  *   {"format":1,"runs":[[epoch,first],…],"checksum":"<XXH64 of the text of runs, 16 hex digits>"}
  */
 import { z } from "zod";
-import { xxh64 } from "../base/checksum.ts";
+import { xxh64 } from "../base/bytes/checksum.ts";
+import { type FileSystem, readSmallFile } from "../base/disk/file-system.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { type FileSystem, readSmallFile } from "../base/file-system.ts";
 
 /** Frames from `first` up to the next run's are of `epoch`. */
 export interface EpochRun {

@@ -13,9 +13,9 @@
  *       48     8  clock           milliseconds since the epoch; never less than the previous frame's
  *       56     8  first sequence  of the frame's first record
  *       64     4  record count
- *       68     2  format          of the records (base/formats.ts): 0 stands for 1
+ *       68     2  format          of the records (base/record/formats.ts): 0 stands for 1
  *       70     2  flags           1: the writer has ended a segment with images before this frame
- *       72     …  records (base/record.ts), each at a multiple of 8
+ *       72     …  records (base/record/record.ts), each at a multiple of 8
  *
  * A segment is an arena whose used prefix is, byte for byte, one file of the log. It starts with
  *
@@ -27,10 +27,10 @@
  *
  * All integers are little-endian.
  */
-import { xxh64 } from "../base/checksum.ts";
+import { xxh64 } from "../base/bytes/checksum.ts";
 import { CorruptionError } from "../base/errors.ts";
-import { FORMATS } from "../base/formats.ts";
-import type { HashSeed } from "../base/order-hash.ts";
+import { FORMATS } from "../base/record/formats.ts";
+import type { HashSeed } from "../base/record/order-hash.ts";
 
 export const FRAME_MAGIC = 0x46766b64;
 export const FRAME_HEADER_BYTES = 72;
@@ -40,7 +40,7 @@ export const FORMAT_MAX = FORMATS.at(-1)!.format;
 export const COLLECTIONS_FORMAT = 2;
 export const SEGMENT_HEADER_BYTES = 40;
 
-/** A frame of the log is as it was written, but has a malformed record (base/record-form.ts). `dkv repair` cuts the log there. */
+/** A frame of the log is as it was written, but has a malformed record (base/record/record-form.ts). `dkv repair` cuts the log there. */
 export class PoisonedFrameError extends CorruptionError {
   readonly index: number;
 

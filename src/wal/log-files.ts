@@ -7,8 +7,9 @@
  * clock go on from there whatever a crash takes; a cluster and a backup keep more, each within its own budget. A
  * descriptor that a running sync or read may use stays open until that ends.
  */
+
+import type { FileSystem } from "../base/disk/file-system.ts";
 import { DiskFullError } from "../base/errors.ts";
-import type { FileSystem } from "../base/file-system.ts";
 import type { EpochRuns } from "./epoch-runs.ts";
 import type { Segment } from "./segment.ts";
 

@@ -12,11 +12,12 @@
  * contiguous, so writing is one write of [writtenEnd, end). A sync covers every file with unsynced frames,
  * oldest first, then the names of new files. A write or sync that fails is final: it is thrown, never retried.
  */
+
 import { assert } from "../base/assert.ts";
+import type { FileSystem } from "../base/disk/file-system.ts";
 import { StoreFault } from "../base/errors.ts";
-import type { FileSystem } from "../base/file-system.ts";
-import type { HashSeed } from "../base/order-hash.ts";
-import { findMalformed } from "../base/record-form.ts";
+import type { HashSeed } from "../base/record/order-hash.ts";
+import { findMalformed } from "../base/record/record-form.ts";
 import { type EpochRun, EpochRuns } from "./epoch-runs.ts";
 import {
   FRAME_HEADER_BYTES,
@@ -29,18 +30,7 @@ import {
 import { LogFiles, type Retention } from "./log-files.ts";
 import { type FrameBytes, LogReader } from "./log-reader.ts";
 import { endBehind, positionAfter, type ReceivedFrame, verifyFrames } from "./received-frames.ts";
-import { type Arena, Segment, segmentFileName } from "./segment.ts";
-
-/** Where the log goes on: after recovery, or at the start of an empty directory. */
-export interface LogPosition {
-  readonly nextIndex: number;
-  readonly nextSequence: number;
-  readonly previousChecksum: bigint;
-  readonly clockMs: number;
-  readonly epoch: number;
-  /** Of the newest frame. */
-  readonly format: number;
-}
+import { type Arena, type LogPosition, Segment, segmentFileName } from "./segment.ts";
 
 export const LOG_START: LogPosition = {
   nextIndex: 1,

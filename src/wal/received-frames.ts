@@ -2,8 +2,9 @@
  * Frames that another node has made, before they are appended: all that can be known of them is verified, so that a
  * node's own log never holds what its next start would refuse.
  */
-import { xxh64 } from "../base/checksum.ts";
-import { findMalformed } from "../base/record-form.ts";
+
+import { xxh64 } from "../base/bytes/checksum.ts";
+import { findMalformed } from "../base/record/record-form.ts";
 import {
   endsImagesOfWord,
   FORMAT_MAX,
@@ -15,8 +16,7 @@ import {
   readFrame,
   SEGMENT_HEADER_BYTES,
 } from "./frame.ts";
-import type { LogPosition } from "./log.ts";
-import type { Segment } from "./segment.ts";
+import type { LogPosition, Segment } from "./segment.ts";
 
 const TWO_32 = 0x1_0000_0000;
 

@@ -16,11 +16,10 @@
  * next file begins with the next frame.
  */
 import { assert } from "../base/assert.ts";
+import type { File } from "../base/disk/file-system.ts";
 import { DiskFullError } from "../base/errors.ts";
-import type { File } from "../base/file-system.ts";
-import { releasePages } from "../base/memory-pages.ts";
+import { releasePages } from "../base/memory/memory-pages.ts";
 import { SEGMENT_HEADER_BYTES } from "./frame.ts";
-import type { LogPosition } from "./log.ts";
 
 /** Of the frames in so many bytes one is marked, so that the others are near. */
 export const MARK_BYTES = 16 * 1024;
@@ -35,6 +34,17 @@ const ZERO_STEPS_MIN = 16;
 const SYNCS_PER_STEP_MIN = 4;
 /** The size of a wide arena is a multiple of this. */
 const WIDE_STEP = 4096;
+
+/** Where the log goes on: after recovery, or at the start of an empty directory. */
+export interface LogPosition {
+  readonly nextIndex: number;
+  readonly nextSequence: number;
+  readonly previousChecksum: bigint;
+  readonly clockMs: number;
+  readonly epoch: number;
+  /** Of the newest frame. */
+  readonly format: number;
+}
 
 /** Has another thread take the page faults of `bytes`. */
 export type PageToucher = (bytes: Uint8Array) => void;

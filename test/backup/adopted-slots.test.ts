@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { readSetCatalog } from "../../src/backup/repository/catalog.ts";
 import { readClusterSpans } from "../../src/backup/restore/cluster-plan.ts";
-import type { SlotRange } from "../../src/base/slot-ranges.ts";
+import type { SlotRange } from "../../src/base/slots/slot-ranges.ts";
 import { NO_CHAIN } from "../../src/store/log/slot-moves.ts";
 import { recordBytesOf } from "../../src/store/slots/slot-records.ts";
 import { ArchivedStore } from "./archived-store.ts";

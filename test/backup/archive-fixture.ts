@@ -1,13 +1,12 @@
 /** A made-up log with its bases in a repository in memory. Frames are real; tables and manifests are any bytes. */
 import { createHash } from "node:crypto";
-import { MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
 import { BaseUpload, type NewBase } from "../../src/backup/repository/base-upload.ts";
 import { chainTo, type RestorePoint } from "../../src/backup/repository/catalog.ts";
 import { piecesOf } from "../../src/backup/repository/documents.ts";
 import { eachArchivedFrame } from "../../src/backup/repository/frames.ts";
 import type { BaseEntry, LineRef, LogEntry } from "../../src/backup/repository/names.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
-import { RECORD_HEADER_BYTES, RecordType, recordBytes } from "../../src/base/record.ts";
+import { RECORD_HEADER_BYTES, RecordType, recordBytes } from "../../src/base/record/record.ts";
 import { newViews } from "../../src/store/directory/checkpoint.ts";
 import { encodeSlotMoves } from "../../src/store/log/slot-moves.ts";
 import {
@@ -16,6 +15,7 @@ import {
   SEGMENT_HEADER_BYTES,
   sealFrame,
 } from "../../src/wal/frame.ts";
+import { MemoryObjects } from "../support/memory-objects.ts";
 
 export const SECRET = "0123456789abcdef0123456789abcdef";
 export const START_MS = Date.UTC(2026, 0, 1);

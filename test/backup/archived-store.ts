@@ -5,14 +5,13 @@
 import { expect } from "bun:test";
 import { Archiver } from "../../src/backup/archiver/archiver.ts";
 import { Sender } from "../../src/backup/archiver/sender.ts";
-import { type HeldObject, MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
 import { pointAt, readSetCatalog, spanAt } from "../../src/backup/repository/catalog.ts";
 import { SERVER_SET } from "../../src/backup/repository/names.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { restoreSet } from "../../src/backup/restore/restore-set.ts";
-import type { FileSystem } from "../../src/base/file-system.ts";
+import { secretBytes } from "../../src/base/bytes/secret-bytes.ts";
+import type { FileSystem } from "../../src/base/disk/file-system.ts";
 import type { Logger } from "../../src/base/logger.ts";
-import { secretBytes } from "../../src/base/secret-bytes.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { checkDirectory } from "../../src/store/check/check-directory.ts";
 import { removeTableLinks } from "../../src/store/directory/archive-access.ts";
@@ -20,6 +19,7 @@ import { type OpenedStore, openStore } from "../../src/store/open-store.ts";
 import type { Store } from "../../src/store/store.ts";
 import type { StoreOptions } from "../../src/store/store-options.ts";
 import { memoryStoreOptions } from "../store/memory-store.ts";
+import { type HeldObject, MemoryObjects } from "../support/memory-objects.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
 

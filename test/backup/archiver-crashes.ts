@@ -4,11 +4,11 @@
  * on what is left has to continue with a right one.
  */
 import { expect } from "bun:test";
-import type { HeldObject } from "../../src/backup/objects/memory-objects.ts";
 import { verifyHistory } from "../../src/backup/repository/verify.ts";
 import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import { SimRandom } from "../sim/random.ts";
 import { CrashStates } from "../support/crash-states.ts";
+import type { HeldObject } from "../support/memory-objects.ts";
 import type { DiskImage } from "../support/traced-file-system.ts";
 import { ArchivedStore, SET, type Stamp } from "./archived-store.ts";
 

@@ -1,10 +1,10 @@
 import { describe, expect, test } from "bun:test";
 import { ObjectStoreError } from "../../src/backup/objects/object-store.ts";
 import { flushesOf } from "../../src/backup/repository/catalog.ts";
-import { xxh64 } from "../../src/base/checksum.ts";
+import { xxh64 } from "../../src/base/bytes/checksum.ts";
+import { RunningChecksum } from "../../src/base/bytes/running-checksum.ts";
+import { secretBytes } from "../../src/base/bytes/secret-bytes.ts";
 import { StartupError } from "../../src/base/errors.ts";
-import { RunningChecksum } from "../../src/base/running-checksum.ts";
-import { secretBytes } from "../../src/base/secret-bytes.ts";
 import { CrashStates } from "../support/crash-states.ts";
 import { ArchivedStore, KIB, SET } from "./archived-store.ts";
 import { cutPower } from "./archiver-crashes.ts";

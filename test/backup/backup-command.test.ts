@@ -10,15 +10,15 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { runBackup } from "../../src/app/backup-command.ts";
-import type { MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
+import { runBackup } from "../../src/app/backup/backup-command.ts";
 import { BaseUpload } from "../../src/backup/repository/base-upload.ts";
 import { piecesOf } from "../../src/backup/repository/documents.ts";
 import { holdHistory } from "../../src/backup/repository/hold.ts";
 import { logName, pieceName } from "../../src/backup/repository/names.ts";
 import { SystemClock } from "../../src/base/clock.ts";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
-import { SystemProcessMemory } from "../../src/base/process-memory.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
+import { SystemProcessMemory } from "../../src/base/memory/process-memory.ts";
+import type { MemoryObjects } from "../support/memory-objects.ts";
 import { MadeUpLine, newRepository, SECRET, START_MS, seededBytes } from "./archive-fixture.ts";
 
 const HOUR_MS = 3_600_000;

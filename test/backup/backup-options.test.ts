@@ -7,7 +7,7 @@ import {
   addRepositoryOptions,
   backupPlace,
   repositoryPlace,
-} from "../../src/app/backup-options.ts";
+} from "../../src/app/shared/backup-options.ts";
 import { openObjects } from "../../src/backup/objects/open-objects.ts";
 import { parseS3Keys } from "../../src/backup/objects/s3-keys.ts";
 import { readKeyFile } from "../../src/backup/repository/keys.ts";

@@ -2,7 +2,7 @@
  * The archives of many sets after a busy week: a log object each 10 s and a base a day. The log's names are made when they are
  * listed. The store answers in waves, so the number of waves is the time of a plan in round trips.
  */
-import { MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
+
 import type { ListedObject, ListingRange } from "../../src/backup/objects/object-store.ts";
 import { encodeBase } from "../../src/backup/repository/documents.ts";
 import {
@@ -13,9 +13,10 @@ import {
   prefixIn,
 } from "../../src/backup/repository/names.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { newViews } from "../../src/store/directory/checkpoint.ts";
 import { FRAME_HEADER_BYTES, SEGMENT_HEADER_BYTES, sealFrame } from "../../src/wal/frame.ts";
+import { MemoryObjects } from "../support/memory-objects.ts";
 import { START_MS, seededBytes } from "./archive-fixture.ts";
 
 const OBJECT_MS = 10_000;

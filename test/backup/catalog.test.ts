@@ -11,7 +11,7 @@ import {
 } from "../../src/backup/repository/catalog.ts";
 import { holdHistory, readHolds } from "../../src/backup/repository/hold.ts";
 import { logName } from "../../src/backup/repository/names.ts";
-import { endSlotOf, firstSlotOf } from "../../src/base/database.ts";
+import { endSlotOf, firstSlotOf } from "../../src/base/slots/database.ts";
 import { MadeUpLine, newRepository, SECRET, START_MS, seededBytes } from "./archive-fixture.ts";
 
 const at = (seconds: number) => START_MS + seconds * 1000;

@@ -6,8 +6,8 @@ import {
   isCut,
   type SetSpan,
 } from "../../src/backup/restore/cluster-cuts.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
-import { addSlots, hasSlot, type SlotRange } from "../../src/base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
+import { addSlots, hasSlot, type SlotRange } from "../../src/base/slots/slot-ranges.ts";
 import { NO_CHAIN, type SlotMove, SlotMoves } from "../../src/store/log/slot-moves.ts";
 import { type MoveState, moveStatesOf } from "../../src/store/slots/frame-steps.ts";
 import { SimRandom } from "../sim/random.ts";

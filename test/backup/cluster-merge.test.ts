@@ -1,6 +1,6 @@
 /** Two real stores move a slot by their own clocks. Their archives are restored into one server at every moment. */
 import { expect, test } from "bun:test";
-import { restoreAsServer, type SetsRestore } from "../../src/app/restore-sets.ts";
+import { restoreAsServer, type SetsRestore } from "../../src/app/backup/restore-sets.ts";
 import { BaseUpload } from "../../src/backup/repository/base-upload.ts";
 import { flushesOf, readCatalog } from "../../src/backup/repository/catalog.ts";
 import type { Repository } from "../../src/backup/repository/repository.ts";
@@ -9,7 +9,7 @@ import { planCluster } from "../../src/backup/restore/cluster-plan.ts";
 import { withRestoredStore } from "../../src/backup/restore/restored-store.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import { DiskError } from "../../src/base/errors.ts";
-import { slotOf } from "../../src/base/slot.ts";
+import { slotOf } from "../../src/base/slots/slot.ts";
 import { FunctionLibraries } from "../../src/execution/scripts/function-libraries.ts";
 import type { Store } from "../../src/store/store.ts";
 import { MOVE, Mover } from "../store/slot-mover.ts";

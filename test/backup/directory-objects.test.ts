@@ -6,7 +6,7 @@ import {
   DirectoryObjects,
   type DirectoryObjectsOptions,
 } from "../../src/backup/objects/directory-objects.ts";
-import { type AsyncDisk, SYSTEM_DISK } from "../../src/base/async-disk.ts";
+import { type AsyncDisk, SYSTEM_DISK } from "../../src/base/disk/async-disk.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { failureOf, testObjectContract } from "./object-contract.ts";
 

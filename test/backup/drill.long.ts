@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { DirectoryInUseError, requireUnused } from "../../src/base/directory-lock.ts";
+import { DirectoryInUseError, requireUnused } from "../../src/base/disk/directory-lock.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { freePort } from "../support/ports.ts";

@@ -7,7 +7,7 @@ import { randomBytes } from "node:crypto";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { slotOfName } from "../../src/base/slot.ts";
+import { slotOfName } from "../../src/base/slots/slot.ts";
 import { askAll, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { MockS3 } from "../support/mock-s3.ts";

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
 import { ObjectStoreError } from "../../src/backup/objects/object-store.ts";
 import { SystemClock } from "../../src/base/clock.ts";
+import { MemoryObjects } from "../support/memory-objects.ts";
 import { failureOf, testObjectContract } from "./object-contract.ts";
 
 const clock = new SystemClock();

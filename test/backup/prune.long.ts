@@ -12,7 +12,7 @@ import { verifyHistory } from "../../src/backup/repository/verify.ts";
 import { restoreSet } from "../../src/backup/restore/restore-set.ts";
 import { pruneHistory } from "../../src/backup/retention/prune.ts";
 import { SystemClock } from "../../src/base/clock.ts";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
 import { checkDirectory } from "../../src/store/check/check-directory.ts";
 import { DkvProcess } from "../support/dkv-process.ts";
 import { askText, askValue, RawConnection } from "../support/raw-connection.ts";

@@ -1,5 +1,4 @@
 import { expect, test } from "bun:test";
-import { MemoryObjects, type ObjectHook } from "../../src/backup/objects/memory-objects.ts";
 import { ObjectStoreError } from "../../src/backup/objects/object-store.ts";
 import { BaseUpload } from "../../src/backup/repository/base-upload.ts";
 import {
@@ -14,6 +13,7 @@ import { Repository } from "../../src/backup/repository/repository.ts";
 import { verifyHistory } from "../../src/backup/repository/verify.ts";
 import { planCluster, readNewestCuts } from "../../src/backup/restore/cluster-plan.ts";
 import { forgetHistory, pruneHistory } from "../../src/backup/retention/prune.ts";
+import { MemoryObjects, type ObjectHook } from "../support/memory-objects.ts";
 import { MadeUpLine, newRepository, START_MS, seededBytes } from "./archive-fixture.ts";
 
 const HOUR_MS = 3_600_000;

@@ -1,5 +1,4 @@
 import { describe, expect, test } from "bun:test";
-import { MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
 import { BaseUpload } from "../../src/backup/repository/base-upload.ts";
 import { flushesOf, readCatalog } from "../../src/backup/repository/catalog.ts";
 import {
@@ -12,7 +11,8 @@ import { baseName, logName, parseLogName } from "../../src/backup/repository/nam
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { verifyEnvelopes, verifyHistory, verifyLine } from "../../src/backup/repository/verify.ts";
 import { pruneHistory } from "../../src/backup/retention/prune.ts";
-import { writeChecksum } from "../../src/base/checksum.ts";
+import { writeChecksum } from "../../src/base/bytes/checksum.ts";
+import { MemoryObjects } from "../support/memory-objects.ts";
 import { MadeUpLine, newRepository, SECRET, START_MS, seededBytes } from "./archive-fixture.ts";
 
 const OTHER_SECRET = SECRET.toUpperCase();

@@ -1,13 +1,13 @@
 /** One real round: a server backs up to a directory and is killed. The commands that read its backup run in this process. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import * as fs from "node:fs";
-import { runRestore } from "../../src/app/restore-command.ts";
+import { runRestore } from "../../src/app/backup/restore-command.ts";
 import { momentText } from "../../src/backup/restore/moment-text.ts";
 import { SystemClock } from "../../src/base/clock.ts";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
-import { SystemProcessMemory } from "../../src/base/process-memory.ts";
-import { ExportScene, exportHere, run } from "../export/export-support.ts";
-import { imageOf, StartingNode } from "../import/starting-node.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
+import { SystemProcessMemory } from "../../src/base/memory/process-memory.ts";
+import { ExportScene, exportHere, run } from "../migration/export/export-support.ts";
+import { imageOf, StartingNode } from "../migration/load/starting-node.ts";
 import { until } from "../support/dkv-cluster.ts";
 
 const scene = new ExportScene();

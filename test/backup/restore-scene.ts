@@ -1,8 +1,7 @@
 /** A server within this process under a random load, its backup in memory, and what it had at each moment. */
-import { serverOptions, storeOptions } from "../../src/app/node-parts.ts";
+import { serverOptions, storeOptions } from "../../src/app/node/node-parts.ts";
 import { Archiver } from "../../src/backup/archiver/archiver.ts";
 import { Sender } from "../../src/backup/archiver/sender.ts";
-import { MemoryObjects } from "../../src/backup/objects/memory-objects.ts";
 import { SERVER_SET } from "../../src/backup/repository/names.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { choosePoint, type RestoreWish } from "../../src/backup/restore/choose-point.ts";
@@ -11,11 +10,12 @@ import { Server } from "../../src/server/server.ts";
 import { checkDirectory } from "../../src/store/check/check-directory.ts";
 import { openStore } from "../../src/store/open-store.ts";
 import type { Store } from "../../src/store/store.ts";
-import { type Contents, contentsOf } from "../import/contents.ts";
-import { DIRECTORY, StartingNode } from "../import/starting-node.ts";
+import { type Contents, contentsOf } from "../migration/load/contents.ts";
+import { DIRECTORY, StartingNode } from "../migration/load/starting-node.ts";
 import { collectionCommands } from "../model/collections-commands.ts";
 import { nextCommands, OPERATIONS } from "../model/stream-operations.ts";
 import { SimRandom } from "../sim/random.ts";
+import { MemoryObjects } from "../support/memory-objects.ts";
 import { encodeRequest, nextValue, RawConnection } from "../support/raw-connection.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
 import { seededBytes } from "./archive-fixture.ts";

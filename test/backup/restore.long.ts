@@ -1,8 +1,8 @@
 /** Restores with real processes. redis-server gets the same commands, and is the model. DKV_MODEL_SEED is the seed. */
 import { afterAll, expect, test } from "bun:test";
 import * as fs from "node:fs";
-import { ExportScene, run } from "../export/export-support.ts";
-import { type Contents, contentsOf } from "../import/contents.ts";
+import { ExportScene, run } from "../migration/export/export-support.ts";
+import { type Contents, contentsOf } from "../migration/load/contents.ts";
 import { HAS_REDIS, modelRuns } from "../model/subject.ts";
 import { SimRandom } from "../sim/random.ts";
 import { until } from "../support/dkv-cluster.ts";

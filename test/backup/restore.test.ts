@@ -1,7 +1,6 @@
 /** Restores of one backup, which a server in this process has made under a random load. DKV_MODEL_SEED is the seed; DKV_MODEL_RUNS counts the random moments. */
 import { beforeAll, describe, expect, test } from "bun:test";
-import { backupSources } from "../../src/app/backup-sources.ts";
-import type { HeldObject } from "../../src/backup/objects/memory-objects.ts";
+import { backupSources } from "../../src/app/backup/backup-sources.ts";
 import { BaseUpload } from "../../src/backup/repository/base-upload.ts";
 import { piecesOf } from "../../src/backup/repository/documents.ts";
 import { eachArchivedFrame, viewsOfFrames } from "../../src/backup/repository/frames.ts";
@@ -10,16 +9,17 @@ import { choosePoint, type RestoreWish } from "../../src/backup/restore/choose-p
 import { momentText } from "../../src/backup/restore/moment-text.ts";
 import { restoreSet } from "../../src/backup/restore/restore-set.ts";
 import { type RestoredPlace, withRestoredStore } from "../../src/backup/restore/restored-store.ts";
-import { exportRdb } from "../../src/export/rdb-export.ts";
+import { exportRdb } from "../../src/migration/export/rdb-export.ts";
 import { REDIS_74 } from "../../src/rdb/rdb-dialects.ts";
 import { readIdentity } from "../../src/store/directory/identity.ts";
 import { readUsersFile } from "../../src/store/directory/users-file.ts";
 import { FORMAT_MAX, readFrame, SEGMENT_HEADER_BYTES, sealFrame } from "../../src/wal/frame.ts";
-import { StillClock } from "../import/loading-server.ts";
-import { DIRECTORY, imageOf, StartingNode } from "../import/starting-node.ts";
+import { StillClock } from "../migration/load/loading-server.ts";
+import { DIRECTORY, imageOf, StartingNode } from "../migration/load/starting-node.ts";
 import { modelRuns } from "../model/subject.ts";
 import { SimRandom } from "../sim/random.ts";
 import { CrashStates } from "../support/crash-states.ts";
+import type { HeldObject } from "../support/memory-objects.ts";
 import type { DiskImage } from "../support/traced-file-system.ts";
 import { MadeUpLine, newRepository } from "./archive-fixture.ts";
 import { diskOf, inspect, type Moment, RestoreScene, SEED, SET } from "./restore-scene.ts";

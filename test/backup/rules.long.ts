@@ -34,7 +34,7 @@ const BUGS: readonly (SourceBug & { readonly shownBy: RegExp })[] = [
   },
   {
     name: "verify succeeds although the plan has failed",
-    file: "src/app/backup-verify.ts",
+    file: "src/app/backup/backup-verify.ts",
     correct: "refuse(`a restore would fail",
     wrong: "note(`a restore would fail",
     shownBy: /rule 3: verify has succeeded/,

@@ -2,7 +2,7 @@
 import { afterAll, expect, test } from "bun:test";
 import { mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { ExportScene, run } from "../export/export-support.ts";
+import { ExportScene, run } from "../migration/export/export-support.ts";
 import { runTool } from "../support/tool.ts";
 import stored from "./version-1/with-directory.json";
 

@@ -1,8 +1,8 @@
 /** Saves, INFO, metrics and `dkv cluster status` with a real archiver: on a server by itself, and in a replica set. */
 import { afterAll, expect, test } from "bun:test";
 import { existsSync, renameSync } from "node:fs";
-import { infoFields } from "../../src/tools/reply-value.ts";
-import { ExportScene, run } from "../export/export-support.ts";
+import { infoFields } from "../../src/tools/client/reply-value.ts";
+import { ExportScene, run } from "../migration/export/export-support.ts";
 import { DkvCluster, until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";
 import { runCommand } from "../support/managed-dkv.ts";

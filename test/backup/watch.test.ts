@@ -1,9 +1,9 @@
 /** What commands and INFO show of a backup, with an archiver and a writer that the test plays. watch.long.ts has real ones. */
 import { expect, test } from "bun:test";
-import { BackupWatch, watchBackup } from "../../src/app/backup-watch.ts";
+import { BackupWatch, watchBackup } from "../../src/app/node/backup-watch.ts";
 import type { ClusterContext } from "../../src/execution/cluster-context.ts";
-import { run } from "../export/export-support.ts";
-import { imageOf, StartingNode } from "../import/starting-node.ts";
+import { run } from "../migration/export/export-support.ts";
+import { imageOf, StartingNode } from "../migration/load/starting-node.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 

@@ -1,6 +1,6 @@
 /** A process that takes all of its descriptors, and prints what DiskFileSystem does then. Its argument is an empty directory. */
 import { closeSync, openSync } from "node:fs";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
 
 const directory = process.argv[2]!;
 const disk = new DiskFileSystem();

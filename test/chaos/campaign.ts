@@ -6,7 +6,7 @@
  * The seed chooses faults, their victims and lengths and what clients do; the timing is the machine's.
  */
 
-import type { SlotHash } from "../../src/base/slot.ts";
+import type { SlotHash } from "../../src/base/slots/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { SimRandom } from "../sim/random.ts";
 import { Auditor } from "./auditor.ts";

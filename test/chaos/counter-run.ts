@@ -2,7 +2,7 @@
  * Counters and job queues in a cluster of real processes, while writers hand over, processes are paused or killed, and slots move.
  * After so many of these, every counter is read through every node, and every queue is audited.
  */
-import { type SlotHash, slotOfName } from "../../src/base/slot.ts";
+import { type SlotHash, slotOfName } from "../../src/base/slots/slot.ts";
 import { SimRandom } from "../sim/random.ts";
 import { peerTlsFlags } from "../support/certificates.ts";
 import { type ClusterProcess, DkvCluster } from "../support/dkv-cluster.ts";

@@ -1,8 +1,8 @@
 /** dkv: replica sets of nodes with small segments and tables, so that minutes go through flushes, merges and catch-up by tables. */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { CLIENT_SLOT_COUNT } from "../../src/base/client-slot.ts";
-import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slot.ts";
+import { CLIENT_SLOT_COUNT } from "../../src/base/slots/client-slot.ts";
+import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slots/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { peerTlsFlags } from "../support/certificates.ts";
 import { DKV } from "../support/dkv-program.ts";

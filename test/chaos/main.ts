@@ -8,7 +8,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { Command, Option } from "commander";
-import { SLOT_HASHES, type SlotHash } from "../../src/base/slot.ts";
+import { SLOT_HASHES, type SlotHash } from "../../src/base/slots/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { Campaign, type CampaignOptions, faultsFor } from "./campaign.ts";

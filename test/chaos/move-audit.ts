@@ -4,8 +4,8 @@
  */
 import { SystemClock } from "../../src/base/clock.ts";
 import { createLogger } from "../../src/base/logger.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
-import { slotsOf } from "../../src/base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
+import { slotsOf } from "../../src/base/slots/slot-ranges.ts";
 import { replicaSetDocument } from "../../src/cluster/coordination/documents.ts";
 import { idsOf, MOVES_PATH, SETS_PATH, setPath } from "../../src/cluster/coordination/paths.ts";
 import { parseZookeeperAddress } from "../../src/cluster/coordination/zookeeper-address.ts";

@@ -5,7 +5,7 @@
  */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { CLIENT_SLOT_COUNT, clientSlotOf } from "../../src/base/client-slot.ts";
+import { CLIENT_SLOT_COUNT, clientSlotOf } from "../../src/base/slots/client-slot.ts";
 import { command, setsSeenBy } from "./cluster-view.ts";
 import { LabProcess } from "./lab-process.ts";
 import type { LabNode, Target, TargetOptions } from "./target.ts";

@@ -5,7 +5,7 @@
  *     CLUSTER MOVE, a few slots to some set ─► moves wait, are under way, end ─► the next few, until stop()
  */
 
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import type { ReplyValue } from "../support/raw-connection.ts";
 import { command, hasSlot, type ReplicaSet } from "./cluster-view.ts";
 import type { Lab } from "./lab.ts";

@@ -2,7 +2,7 @@
  * What a campaign torments: a cluster of replica sets on hosts of the lab. A target knows how its processes are
  * started and joined; faults, workload and checks are the same for all targets.
  */
-import type { SlotHash } from "../../src/base/slot.ts";
+import type { SlotHash } from "../../src/base/slots/slot.ts";
 import type { ClusterMode } from "../../src/cluster/current-topology.ts";
 import type { Address } from "./clients/resp-socket.ts";
 import type { LabNetwork } from "./lab-network.ts";

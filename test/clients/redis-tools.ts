@@ -1,5 +1,5 @@
 /** redis-cli, which follows a MOVED with -c only, and redis-benchmark --cluster, which never tries again. */
-import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { SLOT_COUNT, slotOf } from "../../src/base/slots/slot.ts";
 import { runCommand } from "../support/managed-dkv.ts";
 import {
   type Context,

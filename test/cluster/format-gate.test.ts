@@ -1,6 +1,6 @@
 /** The gate among nodes of four releases, of which the last two and their formats are made up. */
 import { expect, test } from "bun:test";
-import { FORMATS } from "../../src/base/formats.ts";
+import { FORMATS } from "../../src/base/record/formats.ts";
 import { CurrentTopology } from "../../src/cluster/current-topology.ts";
 import { FormatGate, refusalOfFormat } from "../../src/cluster/format-gate.ts";
 import type { Message } from "../../src/cluster/replication/message.ts";

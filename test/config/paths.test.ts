@@ -4,7 +4,7 @@ import { X509Certificate } from "node:crypto";
 import * as fs from "node:fs";
 import * as os from "node:os";
 import { join } from "node:path";
-import { TlsSetup } from "../../src/app/tls-setup.ts";
+import { TlsSetup } from "../../src/app/node/tls-setup.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { Config } from "../../src/config/config.ts";
 import { diallingTls } from "../../src/config/dialling-tls.ts";

@@ -3,7 +3,7 @@
  * of units, the committed ones among them. DKV_CRASH_STATES: about how many states are checked.
  */
 import { expect, test } from "bun:test";
-import { SYSTEM_DATABASE } from "../../src/base/database.ts";
+import { SYSTEM_DATABASE } from "../../src/base/slots/database.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { Store } from "../../src/store/store.ts";
 import { SimRandom } from "../sim/random.ts";

@@ -8,8 +8,8 @@
  * What to do next follows from what the store's log says, so it goes on after a kill from wherever the log has come to.
  * The state of the moves is part of the history, as MOVES_KEY.
  */
-import { SLOT_COUNT } from "../../src/base/slot.ts";
-import type { SlotRange } from "../../src/base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
+import type { SlotRange } from "../../src/base/slots/slot-ranges.ts";
 import { NO_CHAIN, pieceChain, type ResumePoint } from "../../src/store/log/slot-moves.ts";
 import type { SlotPiece } from "../../src/store/slots/slot-data.ts";
 import { recordBytesOf } from "../../src/store/slots/slot-records.ts";

@@ -3,15 +3,15 @@
  *
  * Every unit's reads are compared with the history as it goes.
  */
-import { ByteBudget } from "../../src/base/byte-budget.ts";
+import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
-import { slotOf } from "../../src/base/slot.ts";
+import { slotOf } from "../../src/base/slots/slot.ts";
 import type { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
-import { PageContent } from "../../src/store/collections/page.ts";
 import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import { decodeSlotMoves, encodeSlotMoves } from "../../src/store/log/slot-moves.ts";
 import type { Store } from "../../src/store/store.ts";
 import type { StoreOptions } from "../../src/store/store-options.ts";
+import { PageContent } from "../../src/store/types/collections/page.ts";
 import { PREPARING, UnitWork } from "../../src/store/units/interrupt.ts";
 import type { SimulatedClock } from "../support/simulated-clock.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";

@@ -7,8 +7,8 @@
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { CLIENT_SLOT_COUNT, clientSlotOf } from "../../src/base/client-slot.ts";
-import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { CLIENT_SLOT_COUNT, clientSlotOf } from "../../src/base/slots/client-slot.ts";
+import { SLOT_COUNT, slotOf } from "../../src/base/slots/slot.ts";
 import { bunRedisClient } from "../clients/bun-redis-client.ts";
 import { glide } from "../clients/glide.ts";
 import { ioredisFamily } from "../clients/ioredis-family.ts";

@@ -1,6 +1,6 @@
 /** Wide frames, long members and continued pages through a move of their slot and through a checkpoint, with kills. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { slotOf } from "../../src/base/slot.ts";
+import { slotOf } from "../../src/base/slots/slot.ts";
 import { askReplica } from "../support/cluster-view.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import type { ReplyValue } from "../support/raw-connection.ts";

@@ -4,8 +4,8 @@
  */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { Cluster } from "ioredis";
-import { slotOf } from "../../src/base/slot.ts";
-import { slotsOf } from "../../src/base/slot-ranges.ts";
+import { slotOf } from "../../src/base/slots/slot.ts";
+import { slotsOf } from "../../src/base/slots/slot-ranges.ts";
 import { DkvCluster, until } from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 

@@ -1,7 +1,7 @@
 /** Arguments: integers at the borders of exactness and of int64, words in any case, times and their overflow. */
 import { expect, test } from "bun:test";
-import { exactlyIntegerAt, integerAt } from "../../src/base/integer.ts";
-import { EXPIRY_MAX } from "../../src/base/record.ts";
+import { EXPIRY_MAX } from "../../src/base/record/record.ts";
+import { exactlyIntegerAt, integerAt } from "../../src/base/text/integer.ts";
 import { EX, EXAT, isWord, PX, PXAT, timeArgument } from "../../src/execution/arguments.ts";
 import type { CommandContext } from "../../src/execution/handler.ts";
 import { LogTime } from "../../src/wal/log-time.ts";

@@ -1,6 +1,6 @@
 /** Commands of many keys, or of many bytes, on a disk that every block has to be waited for: how often do they run? */
 import { expect, test } from "bun:test";
-import { upcomingKeys } from "../../src/execution/upcoming-keys.ts";
+import { upcomingKeys } from "../../src/execution/dispatch/upcoming-keys.ts";
 import { Request } from "../../src/resp/request.ts";
 import type { Session } from "../../src/server/session.ts";
 import type { Store } from "../../src/store/store.ts";

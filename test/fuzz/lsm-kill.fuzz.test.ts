@@ -4,9 +4,9 @@
  */
 
 import { expect, test } from "bun:test";
-import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
-import { RecordType } from "../../src/base/record.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import { RecordType } from "../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { ArenaBuilder, keyOf, SEED, valueTextOf } from "../support/arena.ts";

@@ -6,9 +6,9 @@
 
 import { expect, test } from "bun:test";
 import fc from "fast-check";
-import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
-import { RecordType } from "../../src/base/record.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import { RecordType } from "../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import type { Space } from "../../src/lsm/compaction/compaction-picker.ts";
 import { type KeyQuery, RecordView } from "../../src/lsm/keys/order-key.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";

@@ -5,7 +5,7 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { CorruptionError } from "../../src/base/errors.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { decodeManifest, encodeManifestRecord } from "../../src/lsm/manifest/manifest.ts";
 import {
   applyEdit,

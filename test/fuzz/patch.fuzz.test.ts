@@ -4,14 +4,14 @@
  * Runs: DKV_FUZZ_RUNS (default 8); a failure prints its seed.
  */
 import { expect, spyOn, test } from "bun:test";
-import { areEntries, guardOf, PAGE_ENTRY, PatchEntries } from "../../src/base/patch.ts";
-import { CHUNK_BYTES, valueBytesAt, valueStartAt } from "../../src/base/record.ts";
-import { applyEntry } from "../../src/store/collections/apply-patch.ts";
-import { Page, PageContent, writeString } from "../../src/store/collections/page.ts";
+import { areEntries, guardOf, PAGE_ENTRY, PatchEntries } from "../../src/base/record/patch.ts";
+import { CHUNK_BYTES, valueBytesAt, valueStartAt } from "../../src/base/record/record.ts";
 import { Records } from "../../src/store/records/records.ts";
+import { applyEntry } from "../../src/store/types/collections/apply-patch.ts";
+import { Page, PageContent, writeString } from "../../src/store/types/collections/page.ts";
 import { seededRandom } from "../lsm/table-support.ts";
-import { MODELLED_TYPES } from "../store/collections/modelled-types.ts";
 import { checkOf, Disk, flushAll, has, inFrame, openOn, put } from "../store/door-support.ts";
+import { MODELLED_TYPES } from "../store/types/collections/modelled-types.ts";
 
 const RUNS = Number(process.env["DKV_FUZZ_RUNS"] ?? 8);
 const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Math.floor(Math.random() * 2 ** 31));

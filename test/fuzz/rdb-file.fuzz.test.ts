@@ -24,7 +24,7 @@ import {
   type Piece,
   rdbOf,
   streamOf,
-} from "../import/rdb-bytes.ts";
+} from "../migration/load/rdb-bytes.ts";
 
 const RUNS = 50 * Number(process.env["DKV_FUZZ_RUNS"] ?? 40);
 const SEED = process.env["DKV_FUZZ_SEED"];

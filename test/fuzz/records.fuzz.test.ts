@@ -5,10 +5,15 @@
  */
 import { expect, test } from "bun:test";
 import { AssertionError } from "../../src/base/assert.ts";
-import { SPACE_COUNT } from "../../src/base/database.ts";
-import { CHUNK_BYTES, EXPIRY_MAX, KEY_BYTES_MAX, RecordType } from "../../src/base/record.ts";
-import { KEY_AND_VALUE_BYTES_MAX } from "../../src/base/record-form.ts";
+import {
+  CHUNK_BYTES,
+  EXPIRY_MAX,
+  KEY_BYTES_MAX,
+  RecordType,
+} from "../../src/base/record/record.ts";
+import { KEY_AND_VALUE_BYTES_MAX } from "../../src/base/record/record-form.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
+import { SPACE_COUNT } from "../../src/base/slots/database.ts";
 import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import type { Records } from "../../src/store/records/records.ts";
 import type { Store } from "../../src/store/store.ts";

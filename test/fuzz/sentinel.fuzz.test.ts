@@ -4,11 +4,11 @@
  */
 import { expect, test } from "bun:test";
 import { SystemClock } from "../../src/base/clock.ts";
-import type { StreamSocket } from "../../src/base/stream-socket.ts";
+import type { StreamSocket } from "../../src/base/net/stream-socket.ts";
 import { NO_LEASE } from "../../src/execution/access/users.ts";
-import type { SentinelService } from "../../src/sentinel/sentinel-client.ts";
-import { SentinelSession } from "../../src/sentinel/sentinel-session.ts";
-import type { MonitoredSet } from "../../src/sentinel/sentinel-view.ts";
+import type { SentinelService } from "../../src/server/sentinel/sentinel-client.ts";
+import { SentinelSession } from "../../src/server/sentinel/sentinel-session.ts";
+import type { MonitoredSet } from "../../src/server/sentinel/sentinel-view.ts";
 import { seededRandom } from "../lsm/table-support.ts";
 import { encodeRequest, replyEnd } from "../support/raw-connection.ts";
 

@@ -2,7 +2,7 @@
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { KEY_BYTES_MAX } from "../../src/base/record.ts";
+import { KEY_BYTES_MAX } from "../../src/base/record/record.ts";
 import { KEY_TOO_LONG } from "../../src/execution/arguments.ts";
 import { placesOfKeys } from "../../src/execution/table/command-keys.ts";
 import {

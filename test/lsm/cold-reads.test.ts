@@ -1,10 +1,10 @@
 /** Reads of blocks that are not in memory, on a disk that answers when it is told to. */
 
 import { expect, test } from "bun:test";
-import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
-import type { File, OpenMode } from "../../src/base/file-system.ts";
-import { RecordType } from "../../src/base/record.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import type { File, OpenMode } from "../../src/base/disk/file-system.ts";
+import { RecordType } from "../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import type { Lsm } from "../../src/lsm/lsm.ts";
 import { ColdReadError } from "../../src/lsm/table/table-iterator.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";

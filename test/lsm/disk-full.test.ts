@@ -1,8 +1,8 @@
 /** Tables on a full disk: what finds no room is dropped and done later, and all that is there can be read. */
 
 import { describe, expect, test } from "bun:test";
-import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
-import { RecordType } from "../../src/base/record.ts";
+import { RecordType } from "../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
 import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import type { Lsm } from "../../src/lsm/lsm.ts";
 import { FindStatus } from "../../src/lsm/table/table-reader.ts";

@@ -1,11 +1,11 @@
 import { afterEach, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
+import { DiskFileSystem, type FileSystem } from "../../src/base/disk/file-system.ts";
 import { CorruptionError } from "../../src/base/errors.ts";
-import { DiskFileSystem, type FileSystem } from "../../src/base/file-system.ts";
-import { RecordType } from "../../src/base/record.ts";
-import { SLOT_COUNT, slotOf } from "../../src/base/slot.ts";
+import { RecordType } from "../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
+import { SLOT_COUNT, slotOf } from "../../src/base/slots/slot.ts";
 import type { FoundKeys } from "../../src/lsm/keys/found-keys.ts";
 import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import { Lsm } from "../../src/lsm/lsm.ts";

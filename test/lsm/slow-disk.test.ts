@@ -1,9 +1,9 @@
 /** A disk that takes 5 ms for each read, and a thousand lookups a second: how long does the event loop stand still? */
 
 import { expect, test } from "bun:test";
-import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
-import type { File, OpenMode } from "../../src/base/file-system.ts";
-import { RecordType } from "../../src/base/record.ts";
+import type { File, OpenMode } from "../../src/base/disk/file-system.ts";
+import { RecordType } from "../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
 import { RecordView } from "../../src/lsm/keys/order-key.ts";
 import { FindStatus } from "../../src/lsm/table/table-reader.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";

@@ -1,6 +1,6 @@
 /** Tables in memory for tests: records as plain objects, a file as a byte array that a test may damage. */
-import type { File, FileSystem } from "../../src/base/file-system.ts";
-import { RecordFlag, RecordType } from "../../src/base/record.ts";
+import type { File, FileSystem } from "../../src/base/disk/file-system.ts";
+import { RecordFlag, RecordType } from "../../src/base/record/record.ts";
 import type { RecordIterator } from "../../src/lsm/keys/iterator.ts";
 import {
   compareRecords,

@@ -1,6 +1,6 @@
 /** The model of collections against a server by itself. Then `dkv check` reads the directory. */
 import { expect, test } from "bun:test";
-import { check } from "../check/check-support.ts";
+import { check } from "../store/check/check-support.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 import {
   compareCollections,

@@ -1,10 +1,10 @@
 /** Exports and MIGRATE of clusters. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { cpSync } from "node:fs";
-import { slotOfName } from "../../src/base/slot.ts";
-import { ExportScene, exportHere, fetchRdb, run } from "../export/export-support.ts";
-import { Gate } from "../export/gate.ts";
-import { expectOneMoment, WriteSequence } from "../export/write-sequence.ts";
+import { slotOfName } from "../../src/base/slots/slot.ts";
+import { ExportScene, exportHere, fetchRdb, run } from "../migration/export/export-support.ts";
+import { Gate } from "../migration/export/gate.ts";
+import { expectOneMoment, WriteSequence } from "../migration/export/write-sequence.ts";
 import { askAll, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/dkv-process.ts";
 import { PlainCluster } from "../support/plain-cluster.ts";

@@ -9,8 +9,8 @@ import {
   LATER,
   run,
   SAMPLE_DATA,
-} from "../export/export-support.ts";
-import { expectOneMoment, WriteSequence } from "../export/write-sequence.ts";
+} from "../migration/export/export-support.ts";
+import { expectOneMoment, WriteSequence } from "../migration/export/write-sequence.ts";
 import { serverFlags, testCertificates } from "../support/certificates.ts";
 import { askAll, until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/dkv-process.ts";

@@ -1,5 +1,5 @@
 /** A Redis Cluster of masters without replicas. */
-import { CLIENT_SLOT_COUNT } from "../../src/base/client-slot.ts";
+import { CLIENT_SLOT_COUNT } from "../../src/base/slots/client-slot.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/dkv-process.ts";
 import { askValue, RawConnection } from "../support/raw-connection.ts";

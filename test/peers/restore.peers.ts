@@ -3,8 +3,8 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { contentsOf } from "../import/contents.ts";
-import { LoadingServer } from "../import/loading-server.ts";
+import { contentsOf } from "../migration/load/contents.ts";
+import { LoadingServer } from "../migration/load/loading-server.ts";
 import { askValue, RawConnection } from "../support/raw-connection.ts";
 import { PEERS, type Peer, startPeer } from "./peers.ts";
 

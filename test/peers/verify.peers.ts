@@ -1,13 +1,13 @@
 /** `verify` beside each peer: planted differences, the peer's own replica under random writes, clusters, and TLS. */
 import { afterEach, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { clientSlotOf } from "../../src/base/client-slot.ts";
+import { clientSlotOf } from "../../src/base/slots/client-slot.ts";
 import { serverFlags, testCertificates } from "../support/certificates.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/dkv-process.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 import { connect, RandomWrites } from "../support/random-writes.ts";
 import { expectEqual, runToolHere, verify } from "../support/verify.ts";
-import * as planted from "../tools/planted-differences.ts";
+import * as planted from "../tools/verify/planted-differences.ts";
 import { PEERS, startPeer } from "./peers.ts";
 import { askPort, startPeerCluster } from "./redis-cluster.ts";
 

@@ -1,6 +1,6 @@
 /** Routing, byte by byte: MOVED, forwarded commands, their order, transactions, several keys, replicas. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
-import { clientSlotOf } from "../../src/base/client-slot.ts";
+import { clientSlotOf } from "../../src/base/slots/client-slot.ts";
 import { Topology } from "../../src/cluster/topology.ts";
 import { encodeRequest, type RawConnection } from "../support/raw-connection.ts";
 import { type StaticCluster, slotOfKey } from "../support/static-cluster.ts";

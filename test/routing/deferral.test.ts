@@ -7,7 +7,7 @@ import type { RoutedClient } from "../../src/routing/client-routing.ts";
 import { Deferral } from "../../src/routing/deferral.ts";
 import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
 import { Lane, type LaneUnit } from "../../src/routing/lane.ts";
-import type { PeerLink } from "../../src/server/peer-link.ts";
+import type { PeerLink } from "../../src/server/peers/peer-link.ts";
 import { TimeSlice } from "../../src/server/time-slice.ts";
 import { SimRandom } from "../sim/random.ts";
 import { askText, encodeRequest } from "../support/raw-connection.ts";

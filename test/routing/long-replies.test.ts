@@ -1,6 +1,6 @@
 /** Long replies on the nodes of a cluster, whose budget for large values (64 MB) the tests take themselves. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
-import type { ByteBudget } from "../../src/base/byte-budget.ts";
+import type { ByteBudget } from "../../src/base/memory/byte-budget.ts";
 import { askText, askValue, encodeRequest, nextValue } from "../support/raw-connection.ts";
 import { RoutingFixture } from "./routing-fixture.ts";
 

@@ -1,7 +1,7 @@
 /** Which clients get MOVED: pools without a name, and cluster clients once a slot has a new writer. */
 import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
-import { clientSlotOf } from "../../src/base/client-slot.ts";
-import { SLOT_COUNT } from "../../src/base/slot.ts";
+import { clientSlotOf } from "../../src/base/slots/client-slot.ts";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import type { RawConnection } from "../support/raw-connection.ts";
 import { MemoryLinks, type StaticCluster } from "../support/static-cluster.ts";
 import { ask, bulk, RoutingFixture } from "./routing-fixture.ts";

@@ -1,6 +1,6 @@
 /** A cluster with `cluster-slot-hash crc16` speaks of Redis's 16,384 slots. */
 import { afterAll, afterEach, beforeAll, expect, test } from "bun:test";
-import { clientSlotOf } from "../../src/base/client-slot.ts";
+import { clientSlotOf } from "../../src/base/slots/client-slot.ts";
 import { RawConnection } from "../support/raw-connection.ts";
 import { StaticCluster } from "../support/static-cluster.ts";
 import { ask, bulk } from "./routing-fixture.ts";

@@ -1,12 +1,12 @@
 /** Forwarded commands run as their client's user, by every route. */
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "bun:test";
-import { clientSlotOf } from "../../src/base/client-slot.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import { createLogger } from "../../src/base/logger.ts";
+import { clientSlotOf } from "../../src/base/slots/client-slot.ts";
 import { Config } from "../../src/config/config.ts";
 import { NO_LEASE } from "../../src/execution/access/users.ts";
 import { HttpPort } from "../../src/http/http-port.ts";
-import { RespClient } from "../../src/tools/resp-client.ts";
+import { RespClient } from "../../src/tools/client/resp-client.ts";
 import { until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/ports.ts";
 import { askText, encodeRequest, nextValue } from "../support/raw-connection.ts";

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { copyFileSync, rmSync } from "node:fs";
 import { SystemClock } from "../../src/base/clock.ts";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
 import { createLogger } from "../../src/base/logger.ts";
 import { CLUSTER_PATH, ORPHANS_PATH } from "../../src/cluster/coordination/paths.ts";
 import { parseZookeeperAddress } from "../../src/cluster/coordination/zookeeper-address.ts";

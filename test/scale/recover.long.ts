@@ -6,11 +6,11 @@ import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { runRecovery } from "../../src/app/recover-run.ts";
+import { runRecovery } from "../../src/app/recover/recover-run.ts";
 import { toolEnvironment } from "../../src/app/tool-environment.ts";
 import { SystemClock } from "../../src/base/clock.ts";
-import { slotOf } from "../../src/base/slot.ts";
-import { hasNone } from "../../src/base/slot-ranges.ts";
+import { slotOf } from "../../src/base/slots/slot.ts";
+import { hasNone } from "../../src/base/slots/slot-ranges.ts";
 import type { NodeReport } from "../../src/cluster/orphan/node-report.ts";
 import { AnsweredWrites } from "../support/answered-writes.ts";
 import { serverFlags, testCertificates } from "../support/certificates.ts";

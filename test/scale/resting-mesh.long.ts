@@ -3,8 +3,8 @@
  * have to work as on links in use.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { slotOfName } from "../../src/base/slot.ts";
-import { PushClient } from "../pubsub/push-client.ts";
+import { slotOfName } from "../../src/base/slots/slot.ts";
+import { PushClient } from "../routing/pubsub/push-client.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 
 /** Longer than a resting link may be silent. */

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { loadToolConfig, withToolSession } from "../../src/app/open-coordinator.ts";
+import { loadToolConfig, withToolSession } from "../../src/app/node/open-coordinator.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import type { Coordinator } from "../../src/cluster/coordination/coordinator.ts";
 import {

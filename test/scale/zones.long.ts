@@ -4,7 +4,7 @@
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, writeFileSync } from "node:fs";
-import type { LayoutReport } from "../../src/base/layout-report.ts";
+import type { LayoutReport } from "../../src/base/slots/layout-report.ts";
 import { ZONES_SCENARIO } from "../sim/cluster/cluster-scenario.ts";
 import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { DKV } from "../support/dkv-program.ts";

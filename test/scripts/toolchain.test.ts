@@ -46,7 +46,7 @@ test("a program that is missing and cannot be installed fails the run with CI=tr
   const path = mkdtempSync(join(directory, "path-"));
   symlinkSync(NODE, join(path, "node"));
   const run = (variables: Record<string, string>) =>
-    Bun.spawnSync([NODE, join(ROOT, "scripts/test.mjs"), "test/base/checksum.test.ts"], {
+    Bun.spawnSync([NODE, join(ROOT, "scripts/test.mjs"), "test/base/bytes/checksum.test.ts"], {
       // The empty name keeps it from replacing the program that other tests are running.
       env: { PATH: path, DKV_TEST_PROGRAM: "", ...variables },
     });

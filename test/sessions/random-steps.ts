@@ -1,10 +1,10 @@
 /**
- * The requests of random sessions, as templates (../pubsub/random-requests.ts). `,` joins requests that are sent together.
+ * The requests of random sessions, as templates (../routing/pubsub/random-requests.ts). `,` joins requests that are sent together.
  * `$id` and `$addr` name a client of the session.
  *
  * A step is a pipeline of one client. It has only one outcome in Redis and in dkv, whatever the timing between nodes.
  */
-import { randomRequest } from "../pubsub/random-requests.ts";
+import { randomRequest } from "../routing/pubsub/random-requests.ts";
 import type { SimRandom } from "../sim/random.ts";
 
 const lines = (text: string): string[] => text.trim().split(/\s*[\n;]\s*/);

@@ -10,8 +10,9 @@
  * for ever, and later syncs do not bring it back; the cache shows it until power fails, or, by chance, forgets it when the
  * program ends.
  */
+
+import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/disk/file-system.ts";
 import { DiskError, StartupError, StoreFault } from "../../src/base/errors.ts";
-import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/file-system.ts";
 import { CrashStates } from "../support/crash-states.ts";
 import { type TracedFile, TracedFileSystem } from "../support/traced-file-system.ts";
 import type { SimRandom } from "./random.ts";

@@ -2,7 +2,7 @@
  * Storage jobs in virtual time: production's job runner, one step after the other while events go on in between, as
  * the Worker would do them. What its reads and syncs take delays its next step, not the event loop.
  */
-import type { FileSystem } from "../../src/base/file-system.ts";
+import type { FileSystem } from "../../src/base/disk/file-system.ts";
 import { InlineExecutor, type StorageExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { DiskHost } from "./disk.ts";

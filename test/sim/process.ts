@@ -10,7 +10,7 @@
  */
 import { assert } from "../../src/base/assert.ts";
 import type { Clock } from "../../src/base/clock.ts";
-import type { FileSystem } from "../../src/base/file-system.ts";
+import type { FileSystem } from "../../src/base/disk/file-system.ts";
 import type { DiskHost, SimDisk } from "./disk.ts";
 import type { Network, NetworkHost } from "./network.ts";
 import { type ClockHost, MachineClock, NodeClock } from "./node-clock.ts";

@@ -1,6 +1,6 @@
 /** Work over several turns, and units that are taken back: what was seen before must not count afterwards. */
 import { afterEach, expect, spyOn, test } from "bun:test";
-import { ByteBudget } from "../../src/base/byte-budget.ts";
+import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { copyPlan } from "../../src/store/jobs/copy.ts";
 import type { Job, Steps } from "../../src/store/jobs/job.ts";

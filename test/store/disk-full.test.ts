@@ -1,7 +1,7 @@
 /** A store whose disk has no room for tables: writes are refused, reads go on, and nothing is lost. */
 import { expect, test } from "bun:test";
-import { ByteBudget } from "../../src/base/byte-budget.ts";
 import { DiskFullError } from "../../src/base/errors.ts";
+import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { Store } from "../../src/store/store.ts";

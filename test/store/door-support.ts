@@ -1,14 +1,14 @@
 /** A store in memory whose records the test writes itself, also those that only dkv 0.2.0 took. */
 
 import { spyOn } from "bun:test";
-import type { FileSystem } from "../../src/base/file-system.ts";
+import type { FileSystem } from "../../src/base/disk/file-system.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   RECORD_HEADER_BYTES,
   RecordType,
   recordBytes,
-} from "../../src/base/record.ts";
-import * as form from "../../src/base/record-form.ts";
+} from "../../src/base/record/record.ts";
+import * as form from "../../src/base/record/record-form.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { type CheckReport, checkDirectory } from "../../src/store/check/check-directory.ts";
 import { Records } from "../../src/store/records/records.ts";

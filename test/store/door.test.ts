@@ -1,6 +1,5 @@
 import { describe, expect, spyOn, test } from "bun:test";
 import { AssertionError } from "../../src/base/assert.ts";
-import { STORED_SLOT_COUNT } from "../../src/base/database.ts";
 import { DiskError, StoreFault } from "../../src/base/errors.ts";
 import {
   CHUNK_BYTES,
@@ -9,8 +8,9 @@ import {
   RecordFlag,
   RecordType,
   SLOT_MOVES_SUB_KEY,
-} from "../../src/base/record.ts";
+} from "../../src/base/record/record.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
+import { STORED_SLOT_COUNT } from "../../src/base/slots/database.ts";
 import type { Records } from "../../src/store/records/records.ts";
 import { areRecords, recordBytesOf } from "../../src/store/slots/slot-records.ts";
 import { sealFrame } from "../../src/wal/frame.ts";

@@ -1,5 +1,5 @@
 /** What stores in memory are opened with by tests that have sizes of their own. */
-import { ByteBudget } from "../../src/base/byte-budget.ts";
+import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StoreOptions } from "../../src/store/store-options.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";

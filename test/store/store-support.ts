@@ -5,9 +5,9 @@
 
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
-import { ByteBudget } from "../../src/base/byte-budget.ts";
 import { SystemClock, type Timer } from "../../src/base/clock.ts";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
+import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
 import { InlineExecutor, type StorageExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { Store } from "../../src/store/store.ts";

@@ -1,9 +1,14 @@
 /**
  * Builds what memtables hand to a flush: records in a shared arena with their offsets.
  */
-import { orderHash } from "../../src/base/order-hash.ts";
-import { RECORD_HEADER_BYTES, RecordFlag, RecordType, recordBytes } from "../../src/base/record.ts";
-import { slotOf } from "../../src/base/slot.ts";
+import { orderHash } from "../../src/base/record/order-hash.ts";
+import {
+  RECORD_HEADER_BYTES,
+  RecordFlag,
+  RecordType,
+  recordBytes,
+} from "../../src/base/record/record.ts";
+import { slotOf } from "../../src/base/slots/slot.ts";
 import { type KeyQuery, prefixOf, type RecordView } from "../../src/lsm/keys/order-key.ts";
 import { type FlushSource, OFFSET_COUNT_UNKNOWN } from "../../src/lsm/memtable/flush-source.ts";
 

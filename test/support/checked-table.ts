@@ -1,5 +1,5 @@
 /** What the check of a data directory finds in one table of a test, without the rest of the directory. */
-import type { File, FileSystem } from "../../src/base/file-system.ts";
+import type { File, FileSystem } from "../../src/base/disk/file-system.ts";
 import type { TableProperties } from "../../src/lsm/table/table-format.ts";
 import { metaOf } from "../../src/lsm/table/table-writer.ts";
 import { CheckedTable } from "../../src/store/check/checked-table.ts";

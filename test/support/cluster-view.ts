@@ -1,6 +1,6 @@
 /** What the nodes of a cluster of processes say of themselves and of each other, for tests. */
 import { expect } from "bun:test";
-import { slotOf } from "../../src/base/slot.ts";
+import { slotOf } from "../../src/base/slots/slot.ts";
 import { type ClusterProcess, type DkvCluster, until } from "./dkv-cluster.ts";
 import type { ReplyValue } from "./raw-connection.ts";
 

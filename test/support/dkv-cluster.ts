@@ -6,7 +6,7 @@
 import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { type SlotHash, slotOf } from "../../src/base/slot.ts";
+import { type SlotHash, slotOf } from "../../src/base/slots/slot.ts";
 import type { TestCertificate } from "./certificates.ts";
 import { dkvWith } from "./dkv-program.ts";
 import { freePort } from "./ports.ts";

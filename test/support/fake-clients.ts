@@ -6,7 +6,7 @@
  */
 
 import type { Socket } from "bun";
-import { ByteBudget } from "../../src/base/byte-budget.ts";
+import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
 import { SYSTEM_USER } from "../../src/execution/access/user.ts";
 import type { ServerContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";

@@ -3,7 +3,7 @@
  * "later" needs. Beside it, today's dkv is an old node.
  */
 import packageJson from "../../package.json" with { type: "json" };
-import { FORMATS, type FormatRow } from "../../src/base/formats.ts";
+import { FORMATS, type FormatRow } from "../../src/base/record/formats.ts";
 
 const format = FORMATS.length + 1;
 packageJson.version = "99.0.0";

@@ -1,5 +1,5 @@
 /** Records for tests of the log itself, which takes only well-formed ones. */
-import { RECORD_HEADER_BYTES, RecordType } from "../../src/base/record.ts";
+import { RECORD_HEADER_BYTES, RecordType } from "../../src/base/record/record.ts";
 import type { Log } from "../../src/wal/log.ts";
 
 /** Reserves a record of `bytes`, a multiple of 8, and fills its value. Returns its offset, or −1 if it does not fit. */

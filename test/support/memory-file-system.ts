@@ -2,8 +2,9 @@
  * A file system in memory, for tests that would spend their time in fsync. It can die at any change, like a killed
  * process, or be full; what a power failure would lose is not modelled.
  */
+
+import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/disk/file-system.ts";
 import { DiskError, DiskFullError } from "../../src/base/errors.ts";
-import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/file-system.ts";
 
 class Content {
   bytes = new Uint8Array(0);

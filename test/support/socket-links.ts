@@ -4,7 +4,10 @@ import { createLogger } from "../../src/base/logger.ts";
 import { SocketTransport } from "../../src/cluster/transport/socket-transport.ts";
 import type { PeerTarget } from "../../src/cluster/transport/transport.ts";
 import { type Forwarder, REFUSED, UNKNOWN } from "../../src/routing/forward-unit.ts";
-import { PeerForwarding, type PeerForwardingOptions } from "../../src/server/peer-forwarding.ts";
+import {
+  PeerForwarding,
+  type PeerForwardingOptions,
+} from "../../src/server/peers/peer-forwarding.ts";
 import type { Server } from "../../src/server/server.ts";
 import type { ClusterLinks, LinkMode } from "./static-cluster.ts";
 

@@ -5,14 +5,14 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { ByteBudget } from "../../src/base/byte-budget.ts";
 import { SystemClock, type Timer } from "../../src/base/clock.ts";
-import { DiskFileSystem } from "../../src/base/file-system.ts";
-import { SystemHost } from "../../src/base/host.ts";
+import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
 import { createLogger } from "../../src/base/logger.ts";
-import { SystemProcessMemory } from "../../src/base/process-memory.ts";
+import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { SystemProcessMemory } from "../../src/base/memory/process-memory.ts";
+import { SystemHost } from "../../src/base/process/host.ts";
 import { CommandError } from "../../src/base/reply-errors.ts";
-import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slot.ts";
+import { SLOT_COUNT, type SlotHash, slotOf } from "../../src/base/slots/slot.ts";
 import { type ClusterMode, CurrentTopology } from "../../src/cluster/current-topology.ts";
 import type { ReadIndexPort } from "../../src/cluster/member/read-index-port.ts";
 import type { Admission } from "../../src/cluster/replication/member.ts";
@@ -37,7 +37,7 @@ import {
   UNKNOWN,
   UNWATCHED,
 } from "../../src/routing/forward-unit.ts";
-import type { PeerLink } from "../../src/server/peer-link.ts";
+import type { PeerLink } from "../../src/server/peers/peer-link.ts";
 import { Server } from "../../src/server/server.ts";
 import type { Store } from "../../src/store/store.ts";
 import { freePort } from "./dkv-process.ts";

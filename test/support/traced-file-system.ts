@@ -3,8 +3,9 @@
  * hold if power fails between any two of them. A sync covers what was changed before it began; with `holdsSyncs`
  * asynchronous ones end when the test says so. With a sink, changes go there instead, and no trace is kept.
  */
+
+import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/disk/file-system.ts";
 import { DiskError } from "../../src/base/errors.ts";
-import type { File, FileSystem, OpenMode, PathStatus } from "../../src/base/file-system.ts";
 
 /** Contents by path. The bytes are shared between images and never changed in place. */
 export type DiskImage = ReadonlyMap<string, Uint8Array>;

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { pagesOf, touchPages } from "../../src/base/memory-pages.ts";
+import { pagesOf, touchPages } from "../../src/base/memory/memory-pages.ts";
 import { Arena } from "../../src/wal/segment.ts";
 
 const MIB = 1024 * 1024;

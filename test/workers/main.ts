@@ -9,7 +9,7 @@ import { mkdtempSync, openSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { Command } from "commander";
-import { integerArgument } from "../../src/tools/connection-options.ts";
+import { integerArgument } from "../../src/tools/client/connection-options.ts";
 import { askAll, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 import { freePort } from "../support/ports.ts";
 import { Packages } from "./packages.ts";

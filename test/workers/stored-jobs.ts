@@ -9,7 +9,7 @@ import {
   recordBytesAt,
   subKeyBytesAt,
   typeAt,
-} from "../../src/base/record.ts";
+} from "../../src/base/record/record.ts";
 import {
   type ArenaViews,
   FRAME_HEADER_BYTES,

@@ -3,11 +3,12 @@
  *
  * Why not a lower priority: the threads of the runtime's pool inherit it if this thread needs them first, and they also sync the log.
  */
+
+import { secretBytes } from "../../base/bytes/secret-bytes.ts";
 import { SystemClock, type Timer } from "../../base/clock.ts";
-import { DiskFileSystem } from "../../base/file-system.ts";
-import { SystemProcessMemory } from "../../base/process-memory.ts";
-import { tryLink } from "../../base/scratch-files.ts";
-import { secretBytes } from "../../base/secret-bytes.ts";
+import { DiskFileSystem } from "../../base/disk/file-system.ts";
+import { tryLink } from "../../base/disk/scratch-files.ts";
+import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
 import { openObjects } from "../objects/open-objects.ts";
 import { Sender } from "./sender.ts";
 import type { BackupWorkerSetup, SenderAnswer, SenderCall } from "./worker-sender.ts";

@@ -8,9 +8,14 @@
  * other tables under the same names. Nothing here is synced: a start removes the links, and ignores a damaged SENT. After a crash
  * the next base finds the pieces that were sent (repository/base-upload.ts).
  */
-import { CHECKSUM_BYTES, checksumMatches, writeChecksum, xxh64 } from "../../base/checksum.ts";
+import {
+  CHECKSUM_BYTES,
+  checksumMatches,
+  writeChecksum,
+  xxh64,
+} from "../../base/bytes/checksum.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { DiskError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
 import { VerifiedTableBytes } from "../../lsm/table/verified-bytes.ts";
 import { BACKUP_DIRECTORY, removeTableLinks } from "../../store/directory/archive-access.ts";
 import type { CheckpointFile } from "../../store/directory/checkpoint.ts";

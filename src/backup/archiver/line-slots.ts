@@ -2,7 +2,7 @@
  * A restore learns a set's slots from a base and from the steps of moves after it. `dkv cluster recover` gives away the slots of a lost
  * set without such a step. A line that continued then would have keys of slots that no restore takes for the set's own.
  */
-import { addSlots, type SlotRange } from "../../base/slot-ranges.ts";
+import { addSlots, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import { moveStepsOf, readLineCatalog } from "../repository/catalog.ts";
 import type { LineRef } from "../repository/names.ts";
 import { ignoreDamage, type Repository } from "../repository/repository.ts";

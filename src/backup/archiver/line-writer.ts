@@ -14,7 +14,7 @@
  * shows a frame which this log does not have means that another copy of the data writes here, too: this writer leaves the line.
  * It lists before it sends, so as not to fork the line, and afterwards, in case the two have sent at the same time.
  */
-import { hasAll, type SlotRange } from "../../base/slot-ranges.ts";
+import { hasAll, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { ChainLink } from "../../store/directory/archive-access.ts";
 import type { BaseEntry, LineRef } from "../repository/names.ts";
 import type { LineEnd } from "../repository/repository.ts";

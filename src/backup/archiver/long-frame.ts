@@ -2,10 +2,16 @@
  * A frame that is longer than the sender's buffer. One unit may take a quarter of the memory budget, so the frame is never read
  * whole. It passes through the buffer three times: for its checksum, for its flushes and moves, and to be sent in parts.
  */
+
+import { RunningChecksum, STRIPE_BYTES } from "../../base/bytes/running-checksum.ts";
+import type { File } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { File } from "../../base/file-system.ts";
-import { RECORD_HEADER_BYTES, RecordType, recordBytesAt, typeAt } from "../../base/record.ts";
-import { RunningChecksum, STRIPE_BYTES } from "../../base/running-checksum.ts";
+import {
+  RECORD_HEADER_BYTES,
+  RecordType,
+  recordBytesAt,
+  typeAt,
+} from "../../base/record/record.ts";
 import { newViews } from "../../store/directory/checkpoint.ts";
 import {
   type ArenaViews,

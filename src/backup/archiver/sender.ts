@@ -4,7 +4,7 @@
  * A server runs it in a Worker (worker-sender.ts), so all arguments and results are plain values. Tests and the simulator call it
  * directly. It has two buffers, one for the log and one for a base, and the two may be sent at the same time.
  */
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { type ChainLink, removeTableLinks } from "../../store/directory/archive-access.ts";
 import type { CheckpointFile } from "../../store/directory/checkpoint.ts";
 import { BaseUpload, type NewBase } from "../repository/base-upload.ts";

@@ -1,6 +1,6 @@
 /** Runs the Sender in a Worker (backup-worker.ts). If the Worker ends, its calls fail, and the next call starts another. */
 import type { Clock } from "../../base/clock.ts";
-import { workerAddress } from "../../base/own-program.ts";
+import { workerAddress } from "../../base/process/own-program.ts";
 import type { ObjectsOptions } from "../objects/open-objects.ts";
 import type { Sending } from "./sender.ts";
 

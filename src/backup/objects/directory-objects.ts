@@ -13,8 +13,8 @@
  *   - There, a put is refused well before the server would refuse writes.
  */
 import * as path from "node:path";
-import type { AsyncDisk } from "../../base/async-disk.ts";
 import type { Clock } from "../../base/clock.ts";
+import type { AsyncDisk } from "../../base/disk/async-disk.ts";
 import { DiskQueue } from "./disk-queue.ts";
 import {
   assertFolder,

@@ -5,7 +5,7 @@
  * starts until it returns: the waiting ones and all new ones fail at once.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import { formatDuration } from "../../base/duration.ts";
+import { formatDuration } from "../../base/text/duration.ts";
 import { closedStore, ObjectStoreError } from "./object-store.ts";
 
 interface QueuedCall {

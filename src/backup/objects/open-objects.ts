@@ -1,6 +1,7 @@
 /** Opens the ObjectStore that options describe. The options are plain values, so a Worker can be sent them. */
-import { SYSTEM_DISK } from "../../base/async-disk.ts";
+
 import type { Clock } from "../../base/clock.ts";
+import { SYSTEM_DISK } from "../../base/disk/async-disk.ts";
 import { DirectoryObjects, type DirectoryObjectsOptions } from "./directory-objects.ts";
 import type { ObjectStore } from "./object-store.ts";
 import type { S3ObjectsOptions } from "./s3-bucket.ts";

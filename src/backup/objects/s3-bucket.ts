@@ -3,9 +3,9 @@
  * Redirects are not followed, so the keys and the data go to the configured endpoint only.
  */
 import { hash } from "node:crypto";
-import type { AsyncDisk } from "../../base/async-disk.ts";
 import type { Clock } from "../../base/clock.ts";
-import { formatDuration } from "../../base/duration.ts";
+import type { AsyncDisk } from "../../base/disk/async-disk.ts";
+import { formatDuration } from "../../base/text/duration.ts";
 import { closedStore, ObjectStoreError } from "./object-store.ts";
 import { parseS3Keys, type S3Keys, type S3KeysFile } from "./s3-keys.ts";
 import {

@@ -11,7 +11,7 @@
  *
  * Messages never quote the file.
  */
-import { decodeText, linesOf } from "../../base/text-file.ts";
+import { decodeText, linesOf } from "../../base/disk/text-file.ts";
 
 export interface S3Keys {
   readonly accessKeyId: string;

@@ -1,6 +1,6 @@
 /** The JSON texts in a repository's objects (format.ts), and the content of a base. A reader ignores fields that it does not know. */
 import { z } from "zod";
-import { SLOT_COUNT } from "../../base/slot.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { DamagedObjectError, PIECE_BYTES_MAX } from "./format.ts";
 import { PIECE_ID } from "./names.ts";
 
@@ -72,7 +72,7 @@ export const partsSchema = z.object({ bytes: count.max(2 ** 32) });
 const pieceSchema = z.object({ id: z.string().regex(PIECE_ID), bytes: count.max(PIECE_BYTES_MAX) });
 
 const baseSchema = z.object({
-  /** The format of the directory (base/formats.ts). */
+  /** The format of the directory (base/record/formats.ts). */
   format: count,
   segmentBytes: count,
   /** The epochs of all frames up to the base's. */

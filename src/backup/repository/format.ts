@@ -59,8 +59,8 @@
  * of a long segment is in pieces. Pieces, parts and log objects have their bytes alone. All other contents are JSON in UTF-8.
  */
 import { createCipheriv, createDecipheriv, createHmac } from "node:crypto";
-import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/checksum.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
+import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 
 export const REPOSITORY_VERSION = 1;
 export const PIECE_BYTES_MAX = 8 * 1024 * 1024;

@@ -12,9 +12,9 @@
  */
 import { createHmac } from "node:crypto";
 import { z } from "zod";
-import { xxh64 } from "../../base/checksum.ts";
+import { xxh64 } from "../../base/bytes/checksum.ts";
+import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
-import { readTextFile } from "../../base/text-file.ts";
 import {
   DamagedObjectError,
   decrypt,

@@ -8,7 +8,7 @@
 import { createHmac } from "node:crypto";
 import type { z } from "zod";
 import { assert } from "../../base/assert.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { newViews } from "../../store/directory/checkpoint.ts";
 import {
   type ArenaViews,

@@ -7,7 +7,7 @@
  * Writers and prunes may run beside it. An object that goes between the listing and the read is no damage by itself, and a line
  * is checked again if one of its bases has gone meanwhile.
  */
-import { freeBuffer } from "../../base/slab-pool.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { frameChecksumAt, readFrame } from "../../wal/frame.ts";
 import { isMissingObject, type ListedObject } from "../objects/object-store.ts";
 import { storedPieces } from "./base-upload.ts";

@@ -12,7 +12,7 @@
  * The other side's step may be unknown: older than its first base, not archived yet, or in a set without a span at that time. An old
  * step does no harm. The others show as a slot with two owners or none, and the known step is taken back if it is recent.
  */
-import { SLOT_COUNT } from "../../base/slot.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import {
   addSlots,
   hasSlot,
@@ -20,7 +20,7 @@ import {
   removeSlots,
   type SlotRange,
   slotsOf,
-} from "../../base/slot-ranges.ts";
+} from "../../base/slots/slot-ranges.ts";
 import type { MoveState } from "../../store/slots/frame-steps.ts";
 
 /** A cut goes back by at most this much for a step whose other side is unknown. More would hide a gap. */

@@ -4,8 +4,8 @@
  *
  * The log is listed from the newest bases that fit. Only if those do not give the cut is it listed from further back.
  */
-import { SLOT_COUNT } from "../../base/slot.ts";
-import { rangeText, type SlotRange } from "../../base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { rangeText, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import {
   type LineCatalog,
   type ListedFlush,

@@ -1,6 +1,6 @@
 /** Changes the slots of restored sets: ends the moves that a cut has left open, and copies the slots of one set into another. */
 import { stoppedAt } from "../../base/clock.ts";
-import { hasAll, hasNone, rangeText, type SlotRange } from "../../base/slot-ranges.ts";
+import { hasAll, hasNone, rangeText, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import { NO_CHAIN } from "../../store/log/slot-moves.ts";
 import { recordBytesOf } from "../../store/slots/slot-records.ts";
 import type { Store } from "../../store/store.ts";

@@ -3,8 +3,9 @@
  * second one is empty. So a flush is passed over if the log shows that it has removed nothing: since an earlier flush of its slots,
  * no key was written to them.
  */
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
-import { RecordType, recordBytesAt, slotAt, typeAt } from "../../base/record.ts";
+
+import { RecordType, recordBytesAt, slotAt, typeAt } from "../../base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { isLiveType } from "../../lsm/keys/order-key.ts";
 import { readFrameSteps } from "../../store/slots/frame-steps.ts";
 import { deletedRange } from "../../store/slots/slot-records.ts";

@@ -9,8 +9,9 @@
  * The base's frame is alone in the first file, since a flush takes whole segments. Each later frame has to continue the one before
  * it by index and checksum.
  */
-import type { FileSystem } from "../../base/file-system.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
+
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import type { HashSeed } from "../../base/record/order-hash.ts";
 import { segmentRecordsMax } from "../../lsm/memtable/memory-segment.ts";
 import { CHECKPOINT_SEGMENT } from "../../store/directory/checkpoint.ts";
 import { newViews, readSegmentFile } from "../../store/log/segment-file.ts";
@@ -21,9 +22,9 @@ import {
   SEGMENT_HEADER_BYTES,
   writeSegmentHeader,
 } from "../../wal/frame.ts";
-import { LOG_START, type LogPosition } from "../../wal/log.ts";
+import { LOG_START } from "../../wal/log.ts";
 import { positionAfter, type ReceivedFrame, verifyFrames } from "../../wal/received-frames.ts";
-import { segmentFileName, segmentNumberOf } from "../../wal/segment.ts";
+import { type LogPosition, segmentFileName, segmentNumberOf } from "../../wal/segment.ts";
 import { RestoreError } from "./restore-error.ts";
 import { WholeFile } from "./whole-file.ts";
 

@@ -7,7 +7,8 @@
  * base takes its place, as long as the log reaches the frame from there. Log objects that overlap a damaged one take its place.
  * restore-directory.ts says what a crash leaves.
  */
-import { freeBuffer } from "../../base/slab-pool.ts";
+
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { encodeManifestRecord } from "../../lsm/manifest/manifest.ts";
 import { EMPTY_STATE, snapshotEdit } from "../../lsm/manifest/version-edit.ts";
 import { CHECKPOINT_LOG, CHECKPOINT_MANIFEST } from "../../store/directory/checkpoint.ts";
@@ -15,8 +16,8 @@ import { writeUsersFile } from "../../store/directory/users-file.ts";
 import { logBytes } from "../../store/log/recovery.ts";
 import { EpochRuns } from "../../wal/epoch-runs.ts";
 import { FORMAT_MAX } from "../../wal/frame.ts";
-import type { LogPosition } from "../../wal/log.ts";
 import { BadFrameError } from "../../wal/received-frames.ts";
+import type { LogPosition } from "../../wal/segment.ts";
 import { chainTo, type RestoreChain, type RestorePoint } from "../repository/catalog.ts";
 import type { BackupHistory, BaseContent, BaseTable } from "../repository/documents.ts";
 import { DamagedObjectError, RepositoryError } from "../repository/format.ts";

@@ -1,7 +1,8 @@
 /** Counts and changes the data of a restore before any server sees it. The store replays the whole log for that. */
-import { ByteBudget } from "../../base/byte-budget.ts";
+
 import type { Clock } from "../../base/clock.ts";
-import { firstSlotOf, SYSTEM_DATABASE } from "../../base/database.ts";
+import { ByteBudget } from "../../base/memory/byte-budget.ts";
+import { firstSlotOf, SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import { InlineExecutor } from "../../lsm/worker/storage-executor.ts";
 import { readIdentity, slotHashOf } from "../../store/directory/identity.ts";
 import type { FeedSource } from "../../store/log/feed-sources.ts";

@@ -1,5 +1,5 @@
 /** A file that gets its name only when all of it is durable. So a restore that continues trusts every file that it finds by name. */
-import type { File, FileSystem } from "../../base/file-system.ts";
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
 
 export const UNFINISHED_SUFFIX = ".new";
 

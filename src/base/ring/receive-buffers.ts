@@ -6,8 +6,8 @@
  * Hot: once a chunk.
  */
 import { ptr } from "bun:ffi";
-import { copyBytes } from "../bytes.ts";
-import type { InputPreview } from "../stream-socket.ts";
+import { copyBytes } from "../bytes/bytes.ts";
+import type { InputPreview } from "../net/stream-socket.ts";
 import { ChunkPool } from "./chunk-pool.ts";
 import { type IoUring, mapMemory, putAddress } from "./io-uring.ts";
 import { Errno } from "./system-calls.ts";

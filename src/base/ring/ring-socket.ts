@@ -9,7 +9,7 @@
  *
  * Hot: once a chunk and once a reply.
  */
-import type { SocketEvents, StreamSocket } from "../stream-socket.ts";
+import type { SocketEvents, StreamSocket } from "../net/stream-socket.ts";
 import type { Doorbell } from "./doorbell.ts";
 import type { ReceiveBuffers } from "./receive-buffers.ts";
 import type { RingLoop } from "./ring-loop.ts";

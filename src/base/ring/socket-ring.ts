@@ -5,7 +5,7 @@
  * socket. That matters after kill -9: the kernel takes rings apart only after their process has ended.
  */
 import type { Clock } from "../clock.ts";
-import type { InputPreview, StreamSocket } from "../stream-socket.ts";
+import type { InputPreview, StreamSocket } from "../net/stream-socket.ts";
 import { Doorbell } from "./doorbell.ts";
 import { IoUring, type ShortageListener } from "./io-uring.ts";
 import { ReceiveBuffers } from "./receive-buffers.ts";

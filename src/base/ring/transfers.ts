@@ -7,7 +7,7 @@
  * Hot: once a reply.
  */
 import { ptr } from "bun:ffi";
-import { copyBytes } from "../bytes.ts";
+import { copyBytes } from "../bytes/bytes.ts";
 import { IoUring, mapMemory, NO_TAG, type ShortageListener } from "./io-uring.ts";
 
 /** The longest send that is queued. So a socket holds at most this many bytes that the kernel has not taken. */

@@ -21,9 +21,9 @@
  * All integers are little-endian.
  */
 import { assert } from "../../base/assert.ts";
-import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/checksum.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
-import { varintBytes, writeVarint } from "../../base/varint.ts";
+import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
+import { varintBytes, writeVarint } from "../../base/bytes/varint.ts";
+import type { HashSeed } from "../../base/record/order-hash.ts";
 import type { EpochRun } from "../../wal/epoch-runs.ts";
 import { readRuns, runsBytes, writeRuns } from "../replication/epoch-table.ts";
 import { FieldReader } from "../replication/field-reader.ts";

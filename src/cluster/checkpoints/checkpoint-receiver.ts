@@ -11,8 +11,8 @@
  * offer begins anew.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
 import { CHECKPOINT_LOG, CHECKPOINT_MANIFEST } from "../../store/directory/checkpoint.ts";
 import { CheckpointStaging } from "../../store/directory/checkpoint-staging.ts";

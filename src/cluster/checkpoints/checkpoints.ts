@@ -1,6 +1,6 @@
 /** Both sides of checkpoints at one node. It passes messages between them and the peer port. */
 import type { Clock } from "../../base/clock.ts";
-import type { FileSystem } from "../../base/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { FormatGate } from "../format-gate.ts";
 import type { SetMember } from "../member/set-member.ts";

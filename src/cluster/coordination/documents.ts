@@ -13,9 +13,8 @@
 
 import { z } from "zod";
 import { assert } from "../../base/assert.ts";
-import { DATABASE_COUNT_MAX } from "../../base/database.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
-import type { ClusterMode } from "../current-topology.ts";
+import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { DOCUMENT_BYTES_MAX } from "./coordinator.ts";
 import { ID } from "./paths.ts";
 
@@ -34,6 +33,9 @@ const RECENT_MAX = 32;
 /** A larger document is kept without others. */
 const RECENT_BYTES_MAX = 32 * 1024;
 const UTF8 = new TextDecoder("utf-8", { fatal: true });
+
+/** sharded: clients see Redis Cluster. plain: one replica set has all keys and databases, and clients see one Redis. */
+export type ClusterMode = "sharded" | "plain";
 
 /** Bytes are not the document that should be there. */
 export class DocumentError extends Error {
@@ -131,7 +133,7 @@ const nodeSchema = z.strictObject({
   incarnation,
   /** The kernel's boot id: a change without a clean stop means that unsynced data may be gone. */
   bootId: z.uuid(),
-  /** Of dkv. It tells which formats of the log the node reads (base/formats.ts). */
+  /** Of dkv. It tells which formats of the log the node reads (base/record/formats.ts). */
   version: z.string().min(1).max(TEXT_MAX),
   /** For clients with TLS; the same as `port` if the node has no port in clear. */
   tlsPort: port.optional(),

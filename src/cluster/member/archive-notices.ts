@@ -9,9 +9,9 @@
  * up to backup-log-max. Nodes before 0.4 get none, since they would warn of each.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import { knowsBackups } from "../../base/formats.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import { knowsBackups } from "../../base/record/formats.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { Store } from "../../store/store.ts";
 import type { CurrentTopology } from "../current-topology.ts";
 import { nodesOf } from "../topology.ts";

@@ -8,7 +8,7 @@
  * The log itself verifies that the frames continue its chain.
  */
 import { assert } from "../../base/assert.ts";
-import { checksumMatches } from "../../base/checksum.ts";
+import { checksumMatches } from "../../base/bytes/checksum.ts";
 import { FRAME_HEADER_BYTES, FRAME_MAGIC } from "../../wal/frame.ts";
 import { epochInMessage, type FrameMessage, type Message } from "../replication/message.ts";
 

@@ -14,16 +14,17 @@
  *
  * Reads: pin, then check isLeaseValid; if it is false, await confirm(). Writes: only while admission is "accept".
  */
+
 import { assert } from "../../base/assert.ts";
-import { copyOf } from "../../base/bytes.ts";
+import { copyOf } from "../../base/bytes/bytes.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { ReplicaSetDocument } from "../coordination/documents.ts";
 import type { Action } from "../replication/action.ts";
 import type { Position } from "../replication/epoch-table.ts";
 import type { Event, PersistedPromise } from "../replication/event.ts";
-import { type Admission, Member, type Role } from "../replication/member.ts";
-import type { MemberStatus } from "../replication/member-status.ts";
+import { Member } from "../replication/member.ts";
+import type { Admission, MemberStatus, Role } from "../replication/member-status.ts";
 import type { Append, Message } from "../replication/message.ts";
 import type { ReplicationOptions } from "../replication/options.ts";
 import { FrameList, hasFrames } from "./frame-list.ts";

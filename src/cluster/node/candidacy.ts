@@ -8,12 +8,13 @@
  * A priority only orders the members (replication/suspicion.ts), so a set never stays without a writer because of one. A node that
  * is full or stops announces 0. Otherwise its successor with priority 0 would give the role straight back.
  */
+
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { DEFAULT_PRIORITY, LAST_RESORT } from "../../base/replica-priority.ts";
+import { DEFAULT_PRIORITY, LAST_RESORT } from "../../base/slots/replica-priority.ts";
 import type { CurrentTopology } from "../current-topology.ts";
 import type { SetMember } from "../member/set-member.ts";
-import type { SetState } from "../replication/document-register.ts";
+import type { SetState } from "../replication/event.ts";
 
 const CHECK_MS = 500;
 /** Writes wait during a handover. After one that has failed, the pause before the next one doubles between these bounds. */

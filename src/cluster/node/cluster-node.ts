@@ -11,16 +11,28 @@
  *
  * To stop, the writer first hands over its role. Then the server's sessions end, and stop() is called.
  */
+
 import type { Clock } from "../../base/clock.ts";
-import type { NodePlace } from "../../base/failure-domains.ts";
-import type { FileSystem } from "../../base/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
+import type { NodePlace } from "../../base/slots/failure-domains.ts";
 import type { Store } from "../../store/store.ts";
 import { type BulkPort, type CheckpointPace, Checkpoints } from "../checkpoints/checkpoints.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
-import { hasUsers, type NodeDocument, type ReplicaSetDocument } from "../coordination/documents.ts";
-import { type ClusterMode, CurrentTopology } from "../current-topology.ts";
+import {
+  type ClusterMode,
+  hasUsers,
+  type NodeDocument,
+  type ReplicaSetDocument,
+} from "../coordination/documents.ts";
+import { CurrentTopology } from "../current-topology.ts";
 import { FormatGate } from "../format-gate.ts";
+import { Formation } from "../formation/formation.ts";
+import type { FounderLog } from "../formation/founder.ts";
+import { type SetShape, setOf } from "../formation/placement.ts";
+import { Predecessors } from "../formation/predecessors.ts";
+import { fateOfSet } from "../formation/retired-set.ts";
+import { TopologyReader } from "../formation/topology-reader.ts";
 import {
   type ArchivedTerm,
   type ArchiveLinks,
@@ -43,18 +55,12 @@ import { Topology } from "../topology.ts";
 import type { PeerEndpoint } from "../transport/transport.ts";
 import { Candidacy, type WriterPreference } from "./candidacy.ts";
 import { DatabaseCount, type DatabaseSetting } from "./database-count.ts";
-import { Formation } from "./formation.ts";
-import type { FounderLog } from "./founder.ts";
 import { type JoinedCluster, joinCluster, markAsCopy } from "./join-cluster.ts";
 import { leaveSet } from "./leave-set.ts";
 import { ModeChange } from "./mode-change.ts";
 import { ModeFollower } from "./mode-follower.ts";
-import { type SetShape, setOf } from "./placement.ts";
-import { Predecessors } from "./predecessors.ts";
 import { Registration } from "./registration.ts";
-import { fateOfSet } from "./retired-set.ts";
 import { goOnAlone } from "./take-over.ts";
-import { TopologyReader } from "./topology-reader.ts";
 
 const NONCE_BYTES = 16;
 const MOVE_ID_BYTES = 20;

@@ -5,8 +5,8 @@
  * takes the document's. So the restart of one node raises it, and no node's configuration hides keys.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import { DATABASE_COUNT_MAX } from "../../base/database.ts";
 import type { Logger } from "../../base/logger.ts";
+import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import { type ClusterDocument, clusterDocument } from "../coordination/documents.ts";

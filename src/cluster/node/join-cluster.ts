@@ -24,22 +24,21 @@
  */
 
 import type { Clock } from "../../base/clock.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { StartupError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { SlotHash } from "../../base/slot.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
 import { readIdentity } from "../../store/directory/identity.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import {
   type ClusterDocument,
+  type ClusterMode,
   clusterDocument,
   modeOf,
   withMode,
 } from "../coordination/documents.ts";
 import { ensurePath } from "../coordination/ensure-path.ts";
 import { CLUSTER_PATH, FOLDER_PATHS, ORPHANS_PATH, RECOVERY_PATH } from "../coordination/paths.ts";
-import type { ClusterMode } from "../current-topology.ts";
-import { type KeptContent, readKept } from "../orphan/kept-documents.ts";
 import {
   type Founder,
   type FounderLog,
@@ -49,16 +48,17 @@ import {
   readFounderNote,
   removeFounderNote,
   writeFounderNote,
-} from "./founder.ts";
-import { MemberFile, type StartConditions } from "./member-file.ts";
-import type { SetShape } from "./placement.ts";
+} from "../formation/founder.ts";
+import type { SetShape } from "../formation/placement.ts";
 import {
   otherClusterError,
   type RestoredSetNote,
   readRestoredSetNote,
   removeRestoredSetNote,
   takePlace,
-} from "./restored-set.ts";
+} from "../formation/restored-set.ts";
+import { type KeptContent, readKept } from "../orphan/kept-documents.ts";
+import { MemberFile, type StartConditions } from "./member-file.ts";
 
 const COPY_FILE = "COPY";
 const RETRY_MS = 200;

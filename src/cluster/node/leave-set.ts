@@ -9,8 +9,9 @@
  *
  * The node starts with a new id, so nothing that it has promised or acknowledged is taken for the spare's.
  */
+
+import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { type FileSystem, readSmallFile } from "../../base/file-system.ts";
 import { BACKUP_DIRECTORY } from "../../store/directory/archive-access.ts";
 import { STAGING } from "../../store/directory/checkpoint-staging.ts";
 import { IMPORTED_FILE } from "../../store/directory/import-marker.ts";
@@ -19,9 +20,9 @@ import { USERS_FILE } from "../../store/directory/users-file.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import { type ReplicaSetDocument, replicaSetDocument } from "../coordination/documents.ts";
 import { idsOf, PRESENCE_PATH, setPath } from "../coordination/paths.ts";
+import { TRY_AGAIN, tryChange } from "../formation/operator-change.ts";
 import { DOCUMENTS_FILE } from "../orphan/kept-documents.ts";
 import { MEMBER_BYTES_MAX, MEMBER_FILE, parseMemberState } from "./member-file.ts";
-import { TRY_AGAIN, tryChange } from "./operator-change.ts";
 
 const LEFT_FILE = "LEFT";
 /** Only the files in them are removed. They may be links or mounts, and a folder within them is not dkv's. */

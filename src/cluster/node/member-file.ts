@@ -12,10 +12,10 @@
  */
 import { z } from "zod";
 import { assert } from "../../base/assert.ts";
-import { xxh64 } from "../../base/checksum.ts";
+import { xxh64 } from "../../base/bytes/checksum.ts";
+import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { type FileSystem, readSmallFile } from "../../base/file-system.ts";
-import { isSameBoot } from "../../base/host.ts";
+import { isSameBoot } from "../../base/process/host.ts";
 import { ID } from "../coordination/paths.ts";
 import type { PersistedPromise } from "../replication/event.ts";
 

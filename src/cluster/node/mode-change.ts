@@ -12,14 +12,16 @@
  * - The databases stay closed until the outcome of the write is known. They are closed in memory only: after a crash or a
  *   failover the cluster has one mode or the other, and there is nothing to clean up.
  */
+
 import type { Clock } from "../../base/clock.ts";
-import { knowsPlainMode } from "../../base/formats.ts";
+import { knowsPlainMode } from "../../base/record/formats.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { Databases } from "../../store/keyspace/databases.ts";
 import type { Coordinator, Operation } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import {
   type ClusterDocument,
+  type ClusterMode,
   clusterDocument,
   type DocumentCodec,
   DocumentError,
@@ -37,9 +39,9 @@ import {
   SETS_PATH,
   setPath,
 } from "../coordination/paths.ts";
-import type { ClusterMode, CurrentTopology } from "../current-topology.ts";
+import type { CurrentTopology } from "../current-topology.ts";
+import { countSets, readCluster } from "../formation/retired-set.ts";
 import type { ModeFollower } from "./mode-follower.ts";
-import { countSets, readCluster } from "./retired-set.ts";
 
 /** Attempts. A document may change at the same time. */
 const TRIES_MAX = 8;

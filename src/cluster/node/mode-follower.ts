@@ -10,18 +10,20 @@
  * - It reads nothing by itself once its log has a move of slots (slot-mover.ts).
  * - It does not become a writer before it has read the mode again: see guard().
  */
+
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { Coordinator, Document, Subscription } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import {
   type ClusterDocument,
+  type ClusterMode,
   clusterDocument,
   DocumentError,
   modeOf,
 } from "../coordination/documents.ts";
 import { CLUSTER_PATH, plainMarkPath } from "../coordination/paths.ts";
-import type { ClusterMode, CurrentTopology } from "../current-topology.ts";
+import type { CurrentTopology } from "../current-topology.ts";
 import type { MemberCoordinator } from "../member/set-document.ts";
 
 const RETRY_MS = 500;

@@ -24,9 +24,9 @@
  * created again, or the removal fails.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import type { NodePlace } from "../../base/failure-domains.ts";
 import type { Logger } from "../../base/logger.ts";
-import { DEFAULT_PRIORITY } from "../../base/replica-priority.ts";
+import type { NodePlace } from "../../base/slots/failure-domains.ts";
+import { DEFAULT_PRIORITY } from "../../base/slots/replica-priority.ts";
 import type { Coordinator, Operation, Subscription } from "../coordination/coordinator.ts";
 import {
   DocumentError,

@@ -13,6 +13,7 @@
  *
  * The epoch stays. Only a claim begins a new one, and it takes the best log of all nodes that answer soon.
  */
+
 import type { Logger } from "../../base/logger.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
@@ -23,10 +24,10 @@ import {
   replicaSetDocument,
 } from "../coordination/documents.ts";
 import { nodePath, presencePath, setPath } from "../coordination/paths.ts";
+import { TRY_AGAIN, tryChange } from "../formation/operator-change.ts";
 import { sealsNeeded, TAKEN_OVER } from "../replication/claim.ts";
-import type { SetState } from "../replication/document-register.ts";
+import type { SetState } from "../replication/event.ts";
 import { isListed, type NodeLife, sealQuorum } from "../replication/quorum.ts";
-import { TRY_AGAIN, tryChange } from "./operator-change.ts";
 
 const NOT_KNOWN =
   "TRYAGAIN whether it was done is not known: repeat it if the replica set gets no writer";

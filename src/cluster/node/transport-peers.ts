@@ -9,7 +9,7 @@
  *
  * A control link that closes shows that the peer may be dead, long before its silence does.
  */
-import { copyOf } from "../../base/bytes.ts";
+import { copyOf } from "../../base/bytes/bytes.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
 import { FRAME_HEADER_BYTES } from "../../wal/frame.ts";

@@ -13,10 +13,10 @@
  * A write that fails is tried again. If the node waits for that write, the old file would mislead a recovery, and is removed: a
  * missing one makes the recovery ask for more nodes. The users' rules are in the file USERS, with their own version.
  */
-import { xxh64 } from "../../base/checksum.ts";
+import { xxh64 } from "../../base/bytes/checksum.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
+import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { DiskError } from "../../base/errors.ts";
-import { type FileSystem, readSmallFile } from "../../base/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import {
@@ -39,7 +39,7 @@ import {
   SETS_PATH,
   USERS_PATH,
 } from "../coordination/paths.ts";
-import { countSets } from "../node/retired-set.ts";
+import { countSets } from "../formation/retired-set.ts";
 import { isSameMembership } from "../replication/quorum.ts";
 import { isNewerSet, type KeptView } from "./node-report.ts";
 

@@ -1,6 +1,6 @@
 /** Reads the state of a store as of the end of its log. A replica has applied only the frames that it knows to be committed. */
-import { SLOT_COUNT } from "../../base/slot.ts";
-import { rangesOf } from "../../base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { rangesOf } from "../../base/slots/slot-ranges.ts";
 import { replaySlots } from "../../store/slots/frame-steps.ts";
 import type { StoreLog } from "../member/store-log.ts";
 import { EpochTable } from "../replication/epoch-table.ts";

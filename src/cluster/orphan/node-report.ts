@@ -7,8 +7,8 @@
  * Versions are those of the ensemble in which the node has read a document. A recovery raises every set's epoch, so
  * (epoch, version) orders the documents of a set. docs/internals/lost-ensemble.md says what a report proves.
  */
-import type { SlotHash } from "../../base/slot.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { SlotMove } from "../../store/log/slot-moves.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import type {
@@ -17,7 +17,7 @@ import type {
   ReplicaSetDocument,
   UsersDocument,
 } from "../coordination/documents.ts";
-import type { SetShape } from "../node/placement.ts";
+import type { SetShape } from "../formation/placement.ts";
 import type { Position } from "../replication/epoch-table.ts";
 
 export const REPORT_FORMAT = 1;

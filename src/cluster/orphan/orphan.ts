@@ -8,7 +8,7 @@
  * docs/internals/lost-ensemble.md has the protocol and its proof.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import type { FileSystem } from "../../base/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { Logger } from "../../base/logger.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { readIdentity } from "../../store/directory/identity.ts";
@@ -18,10 +18,10 @@ import { type NodeDocument, nodeDocument, type UsersDocument } from "../coordina
 import { ensurePath } from "../coordination/ensure-path.ts";
 import { ORPHANS_PATH, orphanPath, RECOVERY_PATH } from "../coordination/paths.ts";
 import type { CurrentTopology } from "../current-topology.ts";
+import type { SetShape } from "../formation/placement.ts";
 import type { SetMember } from "../member/set-member.ts";
 import type { StoreLog } from "../member/store-log.ts";
 import type { JoinedCluster } from "../node/join-cluster.ts";
-import type { SetShape } from "../node/placement.ts";
 import { GuardedCoordinator } from "./guarded-coordinator.ts";
 import { KeptDocuments } from "./kept-documents.ts";
 import { readLogEnd } from "./log-end.ts";

@@ -17,7 +17,7 @@
  * The reporters then have to include a seal quorum of each of these memberships, in the listed incarnations.
  * Without any kept document, as after 0.3.0, the set needs as many reporters as it has copies.
  */
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { ReplicaSetDocument } from "../coordination/documents.ts";
 import type { NodeReport } from "../orphan/node-report.ts";
 import { comparePositions } from "../replication/epoch-table.ts";

@@ -5,11 +5,11 @@
  * and the views that go with that document are complete without it (node/retired-set.ts). Without any kept document only the
  * operator knows the number of sets, unless every slot has keys in one of them.
  */
-import { SLOT_COUNT } from "../../base/slot.ts";
-import { addSlots, rangeText, removeSlots, slotCount } from "../../base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { addSlots, rangeText, removeSlots, slotCount } from "../../base/slots/slot-ranges.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import type { ClusterDocument, ReplicaSetDocument } from "../coordination/documents.ts";
-import { countSets, setIdOf } from "../node/retired-set.ts";
+import { countSets, setIdOf } from "../formation/retired-set.ts";
 import { isNewerSet, type KeptView, type NodeReport } from "../orphan/node-report.ts";
 import { comparePositions } from "../replication/epoch-table.ts";
 import { knownNodes, shortName, type Verdict } from "./verdict.ts";

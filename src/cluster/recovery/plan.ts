@@ -17,9 +17,9 @@
  *
  * The new epoch is far above all that the reporters have heard of. So an absent node returns with older frames and promises only.
  */
-import { knowsRecovery } from "../../base/formats.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import { knowsRecovery } from "../../base/record/formats.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import {
   type ClusterDocument,
   hasUsers,

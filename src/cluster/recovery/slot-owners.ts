@@ -15,7 +15,7 @@
  *
  * The slots of one move are decided together, since both sides end a move as a whole.
  */
-import { SLOT_COUNT } from "../../base/slot.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import {
   hasAll,
   hasNone,
@@ -26,7 +26,7 @@ import {
   removeSlots,
   type SlotRange,
   slotsOf,
-} from "../../base/slot-ranges.ts";
+} from "../../base/slots/slot-ranges.ts";
 import type { SlotMove } from "../../store/log/slot-moves.ts";
 import type { FoundSet } from "./found-set.ts";
 import { shortName, type Verdict } from "./verdict.ts";

@@ -3,8 +3,7 @@
  * time comes back as an event.
  */
 
-import type { SetState } from "./document-register.ts";
-import type { PersistedPromise } from "./event.ts";
+import type { PersistedPromise, SetState } from "./event.ts";
 import type { FrameMessage, Message } from "./message.ts";
 
 export type Action =

@@ -17,10 +17,11 @@
  * all are empty: otherwise a disk that was exchanged under a node could win. (So a set whose members lose disks before
  * it ever had a writer waits for them.)
  */
+
 import { assert } from "../../base/assert.ts";
 import type { Context } from "./context.ts";
-import type { SetState } from "./document-register.ts";
 import { comparePositions, EpochTable } from "./epoch-table.ts";
+import type { SetState } from "./event.ts";
 import type { FetchReply, SealAnswer } from "./message.ts";
 import { grantMs } from "./options.ts";
 import { isListed, sealQuorum } from "./quorum.ts";

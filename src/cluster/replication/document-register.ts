@@ -12,29 +12,12 @@
  * Reads may be stale: a version older than known says nothing. Watches may miss a change: the document is read again
  * every refreshMs.
  */
+
 import { assert } from "../../base/assert.ts";
 import type { StepActions } from "./action.ts";
-import type { DocumentWriteResult } from "./event.ts";
+import type { DocumentWriteResult, SetState } from "./event.ts";
 import type { ReplicationOptions } from "./options.ts";
-import { isSameMembership, type Membership, type NodeLife } from "./quorum.ts";
-
-/** What replication reads and writes of the set's document; every other field is carried along. */
-export interface SetState extends Membership {
-  readonly id: string;
-  readonly epoch: number;
-  /** RECOVERING from a claim on, until its claimant may serve; at first also without a claimant. */
-  readonly phase: "ACTIVE" | "RECOVERING";
-  /** While RECOVERING the claimant. */
-  readonly writer: string | null;
-  /** Of the claim that made this epoch. */
-  readonly claim: string | null;
-  /** N, the writer included. */
-  readonly replicationFactor: number;
-  /** The write quorum that a set grows to which began with one member; undefined once it has it (membership.ts). */
-  readonly targetQuorum?: number | undefined;
-  /** Nodes that get the log and may become members. */
-  readonly learners: readonly NodeLife[];
-}
+import { isSameMembership } from "./quorum.ts";
 
 export interface KnownDocument {
   readonly document: SetState;

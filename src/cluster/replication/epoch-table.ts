@@ -14,7 +14,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { varintBytes, writeVarint } from "../../base/varint.ts";
+import { varintBytes, writeVarint } from "../../base/bytes/varint.ts";
 import type { EpochRun } from "../../wal/epoch-runs.ts";
 import type { FieldReader } from "./field-reader.ts";
 

@@ -4,8 +4,26 @@
  */
 
 import type { EpochRun } from "../../wal/epoch-runs.ts";
-import type { SetState } from "./document-register.ts";
 import type { Message } from "./message.ts";
+import type { Membership, NodeLife } from "./quorum.ts";
+
+/** What replication reads and writes of the set's document; every other field is carried along. */
+export interface SetState extends Membership {
+  readonly id: string;
+  readonly epoch: number;
+  /** RECOVERING from a claim on, until its claimant may serve; at first also without a claimant. */
+  readonly phase: "ACTIVE" | "RECOVERING";
+  /** While RECOVERING the claimant. */
+  readonly writer: string | null;
+  /** Of the claim that made this epoch. */
+  readonly claim: string | null;
+  /** N, the writer included. */
+  readonly replicationFactor: number;
+  /** The write quorum that a set grows to which began with one member; undefined once it has it (membership.ts). */
+  readonly targetQuorum?: number | undefined;
+  /** Nodes that get the log and may become members. */
+  readonly learners: readonly NodeLife[];
+}
 
 /** What a node has on its disk when it starts. */
 export interface Boot {

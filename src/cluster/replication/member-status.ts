@@ -4,9 +4,17 @@
  * Times are of the member's own monotonic clock; −∞: never.
  */
 import type { ClaimPhase } from "./claim.ts";
-import type { Admission, Role } from "./member.ts";
 import type { ProgressState } from "./progress.ts";
-import type { WriterPhase } from "./writer.ts";
+
+export type WriterPhase = "starting" | "activating" | "serving";
+
+export type Role = "replica" | "claimant" | "writer";
+
+/**
+ * What may be done with a new write. "no-replicas": too few members acknowledge; a write that waits too long for
+ * "accept" was not appended and fails NOREPLICAS, one that was appended and waits for its commit fails UNKNOWN.
+ */
+export type Admission = "accept" | "paused" | "no-replicas" | "not-writer";
 
 /** Another node, as its writer sees it. */
 export interface PeerStatus {

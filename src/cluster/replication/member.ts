@@ -14,29 +14,22 @@
  * The shell carries out the actions of a step in their order before it calls the next step, asks isLeaseValid after it
  * has pinned what it read, and takes a write into the open frame only while admission says "accept".
  */
+
 import { assert } from "../../base/assert.ts";
 import { type Action, StepActions } from "./action.ts";
 import { Claim, type ClaimPhase } from "./claim.ts";
 import type { Context } from "./context.ts";
-import { type ChangeOutcome, DocumentRegister, type SetState } from "./document-register.ts";
+import { type ChangeOutcome, DocumentRegister } from "./document-register.ts";
 import { EpochTable, type Position } from "./epoch-table.ts";
-import type { Boot, Event } from "./event.ts";
+import type { Boot, Event, SetState } from "./event.ts";
 import { LogState } from "./log-state.ts";
-import type { MemberStatus } from "./member-status.ts";
+import type { Admission, MemberStatus, Role, WriterPhase } from "./member-status.ts";
 import type { Message } from "./message.ts";
 import { assertOptions, type ReplicationOptions } from "./options.ts";
 import { isListed } from "./quorum.ts";
 import { Replica } from "./replica.ts";
 import { SuspicionDetector } from "./suspicion.ts";
-import { Writer, type WriterPhase } from "./writer.ts";
-
-export type Role = "replica" | "claimant" | "writer";
-
-/**
- * What may be done with a new write. "no-replicas": too few members acknowledge; a write that waits too long for
- * "accept" was not appended and fails NOREPLICAS, one that was appended and waits for its commit fails UNKNOWN.
- */
-export type Admission = "accept" | "paused" | "no-replicas" | "not-writer";
+import { Writer } from "./writer.ts";
 
 export class Member {
   readonly #context: Context;

@@ -23,8 +23,9 @@
  * "All of it" is the commit index once the writer has committed in its own epoch; before, nobody knows how much of its
  * log is committed, so it is the whole log.
  */
-import { bestSwap, type NodePlace } from "../../base/failure-domains.ts";
-import type { SetState } from "./document-register.ts";
+
+import { bestSwap, type NodePlace } from "../../base/slots/failure-domains.ts";
+import type { SetState } from "./event.ts";
 import { isSameMember, type NodeLife } from "./quorum.ts";
 
 /** Far fewer than a document can hold (documents.ts). */

@@ -17,8 +17,8 @@
  * what comes back is a message whose fields fit each other, or undefined, and then the connection is closed.
  */
 import { assert } from "../../base/assert.ts";
-import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/checksum.ts";
-import { varintBytes, writeVarint } from "../../base/varint.ts";
+import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
+import { varintBytes, writeVarint } from "../../base/bytes/varint.ts";
 import { isEpochTable, readRuns, runsBytes, writeRuns } from "./epoch-table.ts";
 import { FieldReader } from "./field-reader.ts";
 import { isConsistent, type Message } from "./message.ts";

@@ -12,9 +12,10 @@
  *      not succeed. A claimant fetches a better log (claim.ts), so no write depends on the order.
  *      In a new set the order of the members decides, which spreads writers over zones (node/placement.ts).
  */
+
 import type { Context } from "./context.ts";
-import type { SetState } from "./document-register.ts";
 import { comparePositions, type Position } from "./epoch-table.ts";
+import type { SetState } from "./event.ts";
 import type { Suspicion } from "./message.ts";
 import { byPriority } from "./options.ts";
 import { isListed, sealQuorum } from "./quorum.ts";

@@ -19,10 +19,11 @@
  * Handover: pause → the successor durably has everything, all of it committed → revoke the lease, for good, and
  * tell the successor to claim. Before the revocation it can be called off; after it this is no writer any more.
  */
+
 import { assert } from "../../base/assert.ts";
 import type { Context } from "./context.ts";
-import type { SetState } from "./document-register.ts";
-import type { PeerStatus } from "./member-status.ts";
+import type { SetState } from "./event.ts";
+import type { PeerStatus, WriterPhase } from "./member-status.ts";
 import {
   type MembershipView,
   type NodeState,
@@ -34,8 +35,6 @@ import { type Append, type AppendAck, type AppendReject, describeFrames } from "
 import { byPriority } from "./options.ts";
 import { Progress } from "./progress.ts";
 import { isListed, jointlyReached, type Membership, type NodeLife } from "./quorum.ts";
-
-export type WriterPhase = "starting" | "activating" | "serving";
 
 interface HandoverState {
   readonly successor: string;

@@ -4,10 +4,10 @@
  * It belongs to one term of the writer, like SourceMoveDriver.
  */
 
-import { copyOf } from "../../base/bytes.ts";
+import { copyOf } from "../../base/bytes/bytes.ts";
 import { Refusal } from "../../base/reply-errors.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
-import { hasNone, slotsOf } from "../../base/slot-ranges.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
+import { hasNone, slotsOf } from "../../base/slots/slot-ranges.ts";
 import type { ImportingSlots } from "../../store/log/slot-moves.ts";
 import type { SlotPiece } from "../../store/slots/slot-data.ts";
 import { areRecords, recordBytesOf } from "../../store/slots/slot-records.ts";

@@ -9,8 +9,8 @@
  *         └────────────┴───────► ABORTED
  */
 
-import type { SlotRange } from "../../base/slot-ranges.ts";
-import { addSlots, hasAll, hasNone, removeSlots } from "../../base/slot-ranges.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
+import { addSlots, hasAll, hasNone, removeSlots } from "../../base/slots/slot-ranges.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import {

@@ -18,7 +18,7 @@ import {
   removeSlots,
   type SlotRange,
   slotsOf,
-} from "../../base/slot-ranges.ts";
+} from "../../base/slots/slot-ranges.ts";
 import type { Coordinator, Operation } from "../coordination/coordinator.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import {
@@ -29,7 +29,7 @@ import {
 } from "../coordination/documents.ts";
 import { idsOf, MOVES_PATH, movePath, SETS_PATH, setPath } from "../coordination/paths.ts";
 import type { FormatGate } from "../format-gate.ts";
-import { retireSet } from "../node/retired-set.ts";
+import { retireSet } from "../formation/retired-set.ts";
 import { isUndecided } from "./move-view.ts";
 import { moveIdOf } from "./own-moves.ts";
 import { type PlannedMove, type PlannedSet, planDrain, planMove, planShares } from "./planner.ts";

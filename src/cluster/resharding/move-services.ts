@@ -1,7 +1,7 @@
 /** The services that SlotMover gives to the drivers of both sides. */
 import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { FoundDocument } from "../coordination/document-folder.ts";
 import type { ReplicaSetDocument } from "../coordination/documents.ts";
 import type { MoveDocuments } from "./move-documents.ts";

@@ -2,7 +2,7 @@
  * Reads the pieces of a move in their order, from a point of the destination on: the keys, then the backlog of writes since the
  * keys began. It keeps the common rate of all moves until the slots are frozen.
  */
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { ResumePoint } from "../../store/log/slot-moves.ts";
 import type { BacklogPlace, SlotBacklog } from "../../store/slots/slot-backlog.ts";
 import type { SlotSnapshot } from "../../store/slots/slot-snapshot.ts";

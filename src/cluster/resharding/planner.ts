@@ -7,8 +7,8 @@
  * Each run of slots with one owner lengthens CLUSTER SLOTS. So a set takes slots next to its own, whole runs, and the ends of
  * two runs that meet. Many runs remain: a set that is added alone needs slots of many others, and only more moves could avoid that.
  */
-import { SLOT_COUNT } from "../../base/slot.ts";
-import { rangesOfSlots, type SlotRange, slotsOf } from "../../base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { rangesOfSlots, type SlotRange, slotsOf } from "../../base/slots/slot-ranges.ts";
 
 export interface PlannedSet {
   readonly id: string;

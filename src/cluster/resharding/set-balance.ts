@@ -10,7 +10,7 @@ import type { Logger } from "../../base/logger.ts";
 import type { Coordinator } from "../coordination/coordinator.ts";
 import { DocumentError, type ReplicaSetDocument } from "../coordination/documents.ts";
 import type { CurrentTopology } from "../current-topology.ts";
-import { retireSet } from "../node/retired-set.ts";
+import { retireSet } from "../formation/retired-set.ts";
 import type { MoveReply, MoveRequests } from "./move-requests.ts";
 import type { SlotMover } from "./slot-mover.ts";
 

@@ -11,8 +11,14 @@
 import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
-import { addSlots, hasNone, hasSlot, type SlotRange, slotsOf } from "../../base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import {
+  addSlots,
+  hasNone,
+  hasSlot,
+  type SlotRange,
+  slotsOf,
+} from "../../base/slots/slot-ranges.ts";
 import type { SlotMoves } from "../../store/log/slot-moves.ts";
 import type { Store } from "../../store/store.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";

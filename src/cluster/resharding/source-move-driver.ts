@@ -11,8 +11,8 @@
  * It belongs to one term of the writer: results that come after stop() are ignored.
  */
 
-import type { SlotRange } from "../../base/slot-ranges.ts";
-import { slotsOf } from "../../base/slot-ranges.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
+import { slotsOf } from "../../base/slots/slot-ranges.ts";
 import type { ResumePoint } from "../../store/log/slot-moves.ts";
 import type { SlotBrake } from "../../store/slots/slot-data.ts";
 import type { Store } from "../../store/store.ts";

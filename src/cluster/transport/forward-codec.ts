@@ -14,8 +14,8 @@
  * All integers are little-endian. A message of requests is whole: what is in it is begun together, in order.
  */
 import { assert } from "../../base/assert.ts";
-import { copyFewBytes, putWord, wordAt } from "../../base/bytes.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
+import { copyFewBytes, putWord, wordAt } from "../../base/bytes/bytes.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { MESSAGE_BYTES_MAX } from "./transport.ts";
 
 export const CHANNEL_REQUESTS = 1;

@@ -9,7 +9,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
-import { ObjectPool } from "../../base/object-pool.ts";
+import { ObjectPool } from "../../base/memory/object-pool.ts";
 import {
   CHANNEL_REPLIES,
   CHANNEL_REQUESTS,

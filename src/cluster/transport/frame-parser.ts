@@ -7,7 +7,7 @@
  * bytes arrive, to at most four times what has arrived, so an announced length takes no memory by itself.
  */
 import { assert } from "../../base/assert.ts";
-import { copyOf } from "../../base/bytes.ts";
+import { copyOf } from "../../base/bytes/bytes.ts";
 import { FRAME_FIXED_BYTES, FRAME_MAGIC, FRAME_TYPE_MAX, frameHeaderBytes } from "./frame.ts";
 import { MESSAGE_PARTS_MAX } from "./transport.ts";
 

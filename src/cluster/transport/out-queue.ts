@@ -12,7 +12,7 @@
  * Invariant: boundary ≤ written ≤ admitted ≤ appended; #ends[#head…] are the ends of the messages behind boundary,
  * ascending; the pieces hold the bytes [written, appended).
  */
-import { copyBytes } from "../../base/bytes.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import { encodeFrame, FRAME_HEADER_BYTES_MAX, FRAME_MESSAGE, writeFrameHeader } from "./frame.ts";
 
 /** Where bytes go: at most `length` of them are taken, fewer when the system's buffer is full; −1 when it is closed. */

@@ -13,7 +13,7 @@
  * proof of the cluster's secret follows, and covers keying material of this TLS connection (handshake.ts).
  */
 import type { Socket } from "bun";
-import type { TlsCredentials } from "../../base/tls-credentials.ts";
+import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import type { Address, PeerEndpoint } from "./transport.ts";
 
 export interface PeerTls {

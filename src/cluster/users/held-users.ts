@@ -11,8 +11,8 @@
  * A cluster without the document has no leases, messages or timers. A process holds nothing from before its start.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import { knowsUsers } from "../../base/formats.ts";
 import type { Logger } from "../../base/logger.ts";
+import { knowsUsers } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { StoredLines } from "../../store/directory/users-file.ts";
 import { type Coordinator, DOCUMENT_BYTES_MAX } from "../coordination/coordinator.ts";

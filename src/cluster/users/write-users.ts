@@ -5,7 +5,7 @@
  * one is registered. It lists every node as a holder without witnesses: until a node has seen the document, it has no lease that could end.
  * Any write is refused while a registered node would not understand one of its new rules.
  */
-import { knowsUsers, ruleUnknownTo } from "../../base/formats.ts";
+import { knowsUsers, ruleUnknownTo } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { refusalOfSize, type StoredLines } from "../../store/directory/users-file.ts";
 import type { Coordinator, Document, Operation } from "../coordination/coordinator.ts";

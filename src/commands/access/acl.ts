@@ -1,13 +1,13 @@
 /** The subcommands of ACL that only show something (https://redis.io/docs/latest/commands/acl/). */
 
-import { lowerCase } from "../../base/byte-text.ts";
-import { formatDouble } from "../../base/double.ts";
+import { lowerCase } from "../../base/bytes/byte-text.ts";
+import { secretBytes } from "../../base/bytes/secret-bytes.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { secretBytes } from "../../base/secret-bytes.ts";
+import { formatDouble } from "../../base/text/double.ts";
 import { CATEGORIES } from "../../execution/access/rule-targets.ts";
 import type { SelectorRules } from "../../execution/access/rules.ts";
 import { integerArgument, isWord, NOT_AN_INTEGER } from "../../execution/arguments.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
+import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { COMMANDS, commandOf } from "../../execution/table/command-table.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";

@@ -7,7 +7,7 @@
  * Words of a request are read as latin1, so that keys come back unchanged, whatever their bytes.
  */
 
-import { matchesGlob } from "../../base/glob.ts";
+import { matchesGlob } from "../../base/text/glob.ts";
 import { namesFit } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import type { RequestWords } from "../../execution/table/command-keys.ts";

@@ -1,5 +1,5 @@
 /** CONFIG (https://redis.io/docs/latest/commands/?group=server). The directives and their rules are in src/config. */
-import { toBytes } from "../../base/byte-text.ts";
+import { toBytes } from "../../base/bytes/byte-text.ts";
 import { rewriteConfiguration } from "../../execution/access/configured-users.ts";
 import { namesFit, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";

@@ -1,6 +1,6 @@
 /** DEBUG: only SLEEP and HELP. SLEEP delays the client that sends it, and no other. */
 import { isWord } from "../../execution/arguments.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
+import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 
 const HELP = [

@@ -1,6 +1,6 @@
 /** LATENCY (https://redis.io/docs/latest/commands/?group=server). The events are in latency-monitor.ts. */
 
-import { echoed } from "../../execution/error-text.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { LatencyEvent } from "../../execution/statistics/latency-monitor.ts";
 import { COMMANDS, type CommandSpec, commandNamed } from "../../execution/table/command-table.ts";

@@ -15,8 +15,8 @@
  */
 
 import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
-import { UNBLOCKED } from "../../execution/blocked-clients.ts";
 import type { Client, UnblockOutcome } from "../../execution/client.ts";
+import { UNBLOCKED } from "../../execution/clients/blocked-clients.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
 import { PLAIN_SLOT } from "../../execution/router.ts";
 

@@ -12,9 +12,9 @@ import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import { audienceOf } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
-import { masterLink } from "./info-following.ts";
-import { connectedReplicas, linkState } from "./info-replication.ts";
-import { oneLine } from "./info-text.ts";
+import { masterLink } from "./info/following.ts";
+import { connectedReplicas, linkState } from "./info/replication.ts";
+import { oneLine } from "./info/text.ts";
 import { whenDurable } from "./server-wait.ts";
 
 const SAVING = "ERR Background save already in progress";

@@ -1,6 +1,6 @@
 /** SLOWLOG (https://redis.io/docs/latest/commands/slowlog-get/). The entries are in slow-log.ts. */
 import { integerArgument } from "../../execution/arguments.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
+import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 
 const COUNT_DEFAULT = 10;

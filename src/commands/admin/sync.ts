@@ -5,7 +5,7 @@
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, NOT_AN_INTEGER, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
-import { echoed } from "../../execution/error-text.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { Postponed } from "../../store/units/interrupt.ts";
 

@@ -2,10 +2,11 @@
  * The map of slots for clients. Stock clients expect 16,384 slots, so slots a … b of dkv are shown as 16 a … 16 b + 15. All
  * slots are covered, and every node shows the same.
  */
-import { CLIENT_SLOT_COUNT } from "../../base/client-slot.ts";
-import { FORMATS } from "../../base/formats.ts";
-import type { LayoutReport } from "../../base/layout-report.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
+
+import { FORMATS } from "../../base/record/formats.ts";
+import { CLIENT_SLOT_COUNT } from "../../base/slots/client-slot.ts";
+import type { LayoutReport } from "../../base/slots/layout-report.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { type Audience, endpointFor, hostFor, portFor } from "../../cluster/endpoint.ts";
 import { nodesBelow } from "../../cluster/format-gate.ts";
 import type { ReplicationStatus } from "../../cluster/replication-status.ts";

@@ -12,11 +12,11 @@
  * DRAIN reply their plan, an array of (source set, destination set, slots as ranges, number of slots).
  */
 import { CommandError } from "../../base/reply-errors.ts";
-import { parseRange, rangeText, type SlotRange, slotCount } from "../../base/slot-ranges.ts";
+import { parseRange, rangeText, type SlotRange, slotCount } from "../../base/slots/slot-ranges.ts";
 import type { MoveReply } from "../../cluster/resharding/move-requests.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { ClusterContext } from "../../execution/cluster-context.ts";
-import { echoed } from "../../execution/error-text.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 
 const WEIGHT_MAX = 1_000_000;

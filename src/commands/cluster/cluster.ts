@@ -2,13 +2,13 @@
  * CLUSTER, and the commands of cluster connections: READONLY, READWRITE, ASKING
  * (https://redis.io/docs/latest/commands/?group=cluster).
  *
- * KEYSLOT, COUNTKEYSINSLOT and GETKEYSINSLOT speak of key slots (base/slot.ts), the maps of 16,384 slots (cluster-map.ts), and
+ * KEYSLOT, COUNTKEYSINSLOT and GETKEYSINSLOT speak of key slots (base/slots/slot.ts), the maps of 16,384 slots (cluster-map.ts), and
  * the commands that move slots of 0 … 1023. A server that is not in a cluster replies the errors of Redis. So does a plain cluster, to the commands by which clients look for a cluster;
  * tools use CLUSTER SHOW there.
  * Commands that change the topology by hand in Redis are refused: dkv decides it itself.
  */
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
-import { keySlotCount, keySlotOf, SLOT_COUNT, slotOfKeySlot } from "../../base/slot.ts";
+import { keySlotCount, keySlotOf, SLOT_COUNT, slotOfKeySlot } from "../../base/slots/slot.ts";
 import { FENCE_EPOCH_MAX } from "../../cluster/orphan/node-report.ts";
 import type { TopologyNode } from "../../cluster/topology.ts";
 import {
@@ -18,7 +18,7 @@ import {
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
 import { audienceOf, type ClusterContext } from "../../execution/cluster-context.ts";
-import { echoed } from "../../execution/error-text.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { COMMANDS, commandNamed } from "../../execution/table/command-table.ts";
 import { POSITIONS } from "../../store/keyspace/scan.ts";

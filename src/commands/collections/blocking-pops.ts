@@ -1,12 +1,12 @@
 /**
  * The commands that wait for elements of lists and sorted sets (https://redis.io/docs/latest/commands/blpop/). Each one is
- * its plain form, and waits where that finds nothing (execution/blocked-clients.ts). Within a transaction none waits.
+ * its plain form, and waits where that finds nothing (execution/clients/blocked-clients.ts). Within a transaction none waits.
  */
 
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
-import { ElementsMissing } from "../../execution/elements-missing.ts";
+import { ElementsMissing } from "../../execution/clients/elements-missing.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { WRONG_TYPE } from "../../store/collections/collection.ts";
+import { WRONG_TYPE } from "../../store/types/collections/collection.ts";
 import { collectionKeysFit, reselect } from "../shared/collection-arguments.ts";
 import {
   isFiniteLongDouble,

@@ -3,10 +3,10 @@
  * older GEORADIUS family.
  */
 
-import { formatShortest } from "../../base/double.ts";
+import { formatShortest } from "../../base/text/double.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import type { SortedSet } from "../../store/collections/sorted-set.ts";
+import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
 import {
   collectionKeysFit,
   doubleArgument,

@@ -15,7 +15,7 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
-import type { Hash } from "../../store/collections/hash.ts";
+import type { Hash } from "../../store/types/collections/hash.ts";
 import { hasField, hashForRead, hashOf, replyValue, selectField } from "./hashes.ts";
 
 /** Replies for one field. */

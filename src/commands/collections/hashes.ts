@@ -3,11 +3,11 @@
  *
  * Hot: hget and hset.
  */
-import { exactInteger, INT64_MAX, INT64_MIN } from "../../base/integer.ts";
+import { exactInteger, INT64_MAX, INT64_MIN } from "../../base/text/integer.ts";
 import { bigintArgument, integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import type { Hash } from "../../store/collections/hash.ts";
+import type { Hash } from "../../store/types/collections/hash.ts";
 import {
   cursorArgument,
   NOT_A_FLOAT,

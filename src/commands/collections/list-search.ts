@@ -1,12 +1,12 @@
 /** Finds and removes the elements of a list that equal an argument: LPOS, LINSERT and LREM. A long search is a job. */
-import { equalBytes } from "../../base/bytes.ts";
+import { equalBytes } from "../../base/bytes/bytes.ts";
 import type { CommandContext } from "../../execution/handler.ts";
-import type { List } from "../../store/collections/list.ts";
-import { PageContent } from "../../store/collections/page.ts";
 import { ListBuilder } from "../../store/jobs/builders.ts";
 import { type JobElement, Relay } from "../../store/jobs/element.ts";
 import { type Job, NO_OUTLET, type Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
+import type { List } from "../../store/types/collections/list.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 import {
   type JobSource,
   openSource,

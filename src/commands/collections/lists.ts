@@ -1,6 +1,6 @@
 /** Lists, without the blocking commands (https://redis.io/docs/latest/commands/?group=list). */
 
-import { INT64_MIN } from "../../base/integer.ts";
+import { INT64_MIN } from "../../base/text/integer.ts";
 import {
   bigintArgument,
   integerArgument,
@@ -10,7 +10,7 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import type { List } from "../../store/collections/list.ts";
+import type { List } from "../../store/types/collections/list.ts";
 import {
   collectionKeysFit,
   countToPop,

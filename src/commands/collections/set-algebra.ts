@@ -3,14 +3,14 @@
  * smallest input, and a difference the first; both look each member up in the others.
  */
 import type { CommandContext } from "../../execution/handler.ts";
-import { PageContent } from "../../store/collections/page.ts";
-import type { MemberSet } from "../../store/collections/set.ts";
-import { SortedSet } from "../../store/collections/sorted-set.ts";
 import { NamedBuilder } from "../../store/jobs/builders.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import { DistinctNames, type ScoreMerge } from "../../store/jobs/distinct-names.ts";
 import { type ElementSink, JobElement, KeptElement, Relay } from "../../store/jobs/element.ts";
 import { type Job, NO_OUTLET, type Steps } from "../../store/jobs/job.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
+import type { MemberSet } from "../../store/types/collections/set.ts";
+import { SortedSet } from "../../store/types/collections/sorted-set.ts";
 import {
   type JobSource,
   openSource,

@@ -1,9 +1,9 @@
 /** SUNION, SINTER, SDIFF, their forms that store the result, and SINTERCARD. */
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { PageContent } from "../../store/collections/page.ts";
 import { type JobElement, Relay } from "../../store/jobs/element.ts";
 import type { Job } from "../../store/jobs/job.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 import { collectionKeysFit } from "../shared/collection-arguments.ts";
 import { sourceAt } from "../shared/job-sources.ts";
 import { LongReply } from "../shared/long-replies.ts";

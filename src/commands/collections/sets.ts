@@ -2,7 +2,7 @@
 
 import { SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import type { MemberSet } from "../../store/collections/set.ts";
+import type { MemberSet } from "../../store/types/collections/set.ts";
 import {
   collectionKeysFit,
   countToPop,

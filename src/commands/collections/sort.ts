@@ -3,23 +3,23 @@
  * themselves or by the values of other keys.
  */
 
-import { parseDouble } from "../../base/double.ts";
-import { integerAt } from "../../base/integer.ts";
-import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { parseDouble } from "../../base/text/double.ts";
+import { integerAt } from "../../base/text/integer.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
 import { noteSeveralSlots } from "../../execution/statistics/sharding-obstacles.ts";
 import { commandNamed } from "../../execution/table/command-table.ts";
-import { PageContent } from "../../store/collections/page.ts";
 import { ListBuilder } from "../../store/jobs/builders.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import { type ElementSink, JobElement, Relay } from "../../store/jobs/element.ts";
 import { ElementSorter } from "../../store/jobs/element-sorter.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 import { collectionKeysFit } from "../shared/collection-arguments.ts";
 import {
   type IndexRange,

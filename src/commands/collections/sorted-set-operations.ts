@@ -10,11 +10,11 @@ import {
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { PageContent } from "../../store/collections/page.ts";
 import { orderByScore } from "../../store/jobs/builders.ts";
 import { type JobElement, Relay } from "../../store/jobs/element.ts";
 import { ElementSorter } from "../../store/jobs/element-sorter.ts";
 import type { Job } from "../../store/jobs/job.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 import { collectionKeysFit, doubleArgument } from "../shared/collection-arguments.ts";
 import { sourceAt } from "../shared/job-sources.ts";
 import { LongReply } from "../shared/long-replies.ts";

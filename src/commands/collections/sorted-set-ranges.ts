@@ -1,6 +1,6 @@
 /** Reads the ranges of ZRANGE and its relatives (by rank, score or member), and finds the ranks that lie in them. */
 
-import { doubleAt } from "../../base/double.ts";
+import { doubleAt } from "../../base/text/double.ts";
 import {
   integerArgument,
   isWord,
@@ -8,7 +8,7 @@ import {
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
-import type { SortedSet } from "../../store/collections/sorted-set.ts";
+import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
 
 const NOT_A_SCORE = "ERR min or max is not a float";
 const NOT_A_MEMBER = "ERR min or max not valid string range item";

@@ -3,8 +3,8 @@
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import { EncodingFlag } from "../../store/collections/page.ts";
-import type { SortedSet } from "../../store/collections/sorted-set.ts";
+import { EncodingFlag } from "../../store/types/collections/page.ts";
+import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
 import {
   collectionKeysFit,
   cursorArgument,

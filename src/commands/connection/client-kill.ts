@@ -1,7 +1,7 @@
 /** CLIENT KILL: the old form names an address, the new one has filters, and ends clients that match all of them. */
 import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
-import { echoed } from "../../execution/error-text.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import { encodeWords } from "../../resp/request-encoder.ts";

@@ -10,7 +10,7 @@ import {
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
+import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { bulkOf } from "../../resp/reply-splitter.ts";
 import { askOtherNodes, countAtOtherNodes } from "./all-clients.ts";

@@ -2,8 +2,6 @@
 
 import { BAD_FORMAT, ensure } from "../../rdb/byte-reader.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
-import type { Collections } from "../../store/collections/collections.ts";
-import { PageContent } from "../../store/collections/page.ts";
 import {
   type BuiltCollection,
   ListBuilder,
@@ -13,6 +11,8 @@ import {
 import { areFew } from "../../store/jobs/distinct-names.ts";
 import { JobElement } from "../../store/jobs/element.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
+import type { Collections } from "../../store/types/collections/collections.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 
 const STEP_ELEMENTS = 1024;
 /** An expired field fills no builder. A longer one ends the step: it may have been decompressed. */

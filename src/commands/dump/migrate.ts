@@ -9,7 +9,7 @@
  * meanwhile is sent again, with REPLACE; one that was deleted is deleted there. The payloads are made by a job, whose later attempts
  * hold writers of the keys back for a moment: a busy key gets its turn. All this holds within EXEC and scripts, too.
  */
-import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
   integerArgument,

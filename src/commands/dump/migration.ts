@@ -2,8 +2,9 @@
  * What one MIGRATE has sent, and what its target has answered. This outlives the runs of the command's unit, and also a change of
  * the node's role, which discards prepared results.
  */
-import { qualifiedKey } from "../../base/database.ts";
+
 import { CommandError } from "../../base/reply-errors.ts";
+import { qualifiedKey } from "../../base/slots/database.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, ServerContext } from "../../execution/handler.ts";
 import { type MigrateTarget, targetError } from "../../execution/other-servers.ts";

@@ -1,7 +1,7 @@
 /** RESTORE: a value from the bytes that DUMP of Redis, Valkey or dkv has made. */
 
 import { assert } from "../../base/assert.ts";
-import { EXPIRY_MAX } from "../../base/record.ts";
+import { EXPIRY_MAX } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
   integerArgument,
@@ -18,7 +18,7 @@ import { ensure } from "../../rdb/byte-reader.ts";
 import { CHECKSUM_BYTES, FOOTER_BYTES, isFooterRight, RdbType } from "../../rdb/rdb-reader.ts";
 import { readPayload } from "../../rdb/rdb-values.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
-import { SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { reselect, selectCollection } from "../shared/collection-arguments.ts";
 import { keyAt, runJob } from "../shared/long-replies.ts";
 import { lengthMax, tooLong } from "../shared/string-length.ts";

@@ -1,9 +1,9 @@
 /** Packs the entries of a stream into the listpacks of its payload. rdb/rdb-stream.ts has the format. */
 
-import { equalBytes } from "../../base/bytes.ts";
+import { equalBytes } from "../../base/bytes/bytes.ts";
 import { ListpackWriter } from "../../rdb/listpack.ts";
-import type { StreamEntries } from "../../store/streams/entries.ts";
-import { ID_BYTES, MS, SEQUENCE, StreamId } from "../../store/streams/keys.ts";
+import type { StreamEntries } from "../../store/types/streams/entries.ts";
+import { ID_BYTES, MS, SEQUENCE, StreamId } from "../../store/types/streams/keys.ts";
 
 const SAME_FIELDS = 2;
 export const LENGTH_64 = 0x81;

@@ -5,10 +5,10 @@ import { ensure } from "../../rdb/byte-reader.ts";
 import { bytesOfStrings, type StreamPart } from "../../rdb/rdb-stream.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { StagedParts } from "../../store/jobs/staged-parts.ts";
-import type { EntryStrings } from "../../store/streams/entries.ts";
-import { deliveriesOf, entriesUpTo } from "../../store/streams/groups.ts";
-import { ID_BYTES, StreamId } from "../../store/streams/keys.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+import type { EntryStrings } from "../../store/types/streams/entries.ts";
+import { deliveriesOf, entriesUpTo } from "../../store/types/streams/groups.ts";
+import { ID_BYTES, StreamId } from "../../store/types/streams/keys.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 
 const STEP_BYTES = 32 * 1024;
 /** Added to the bytes of each part, so that a step has at most 256. */

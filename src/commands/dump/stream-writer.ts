@@ -9,16 +9,16 @@ import { RdbType } from "../../rdb/rdb-reader.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
-import { NODE_BYTES, NODE_ENTRIES, type StreamEntries } from "../../store/streams/entries.ts";
+import { NODE_BYTES, NODE_ENTRIES, type StreamEntries } from "../../store/types/streams/entries.ts";
 import {
   type ConsumerGroup,
   exactDeliveries,
   NEVER,
   type PendingEntry,
   type StreamConsumer,
-} from "../../store/streams/groups.ts";
-import { ID_BYTES, StreamId } from "../../store/streams/keys.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+} from "../../store/types/streams/groups.ts";
+import { ID_BYTES, StreamId } from "../../store/types/streams/keys.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 import { ID_PARTS, NodeWriter } from "./stream-payload.ts";
 
 export const RELEASED_CONSUMER = "dkv-released";

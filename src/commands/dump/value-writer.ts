@@ -11,11 +11,11 @@
 import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
-import type { Hash } from "../../store/collections/hash.ts";
-import { PageContent } from "../../store/collections/page.ts";
-import type { SortedSet } from "../../store/collections/sorted-set.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
+import type { Hash } from "../../store/types/collections/hash.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
+import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
 import { openSelected, openSource, type SourceElements } from "../shared/job-sources.ts";
 import { StreamWriter } from "./stream-writer.ts";
 

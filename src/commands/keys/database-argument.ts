@@ -1,7 +1,7 @@
 /** Reads and checks the number of a database. */
 
-import { DATABASE_COUNT_MAX } from "../../base/database.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import { integerArgument, NOT_AN_INTEGER } from "../../execution/arguments.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext } from "../../execution/handler.ts";

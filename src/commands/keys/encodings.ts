@@ -2,10 +2,10 @@
  * The names that Redis 7.4 has for encodings and 7.0 has not. They follow from the value as it is now, whereas Redis keeps a large
  * encoding after the value has shrunk.
  */
-import { earliestFieldExpiry } from "../../base/record.ts";
+import { earliestFieldExpiry } from "../../base/record/record.ts";
 import type { CommandContext } from "../../execution/handler.ts";
-import { PageContent } from "../../store/collections/page.ts";
 import { valueTypeOf } from "../../store/keyspace/value-types.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 
 /** More elements are not read, whatever the directives allow. */
 const ELEMENTS_MAX = 8192;

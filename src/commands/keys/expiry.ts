@@ -7,8 +7,8 @@
  * Hot: expire and ttl.
  */
 
-import { INT64_MAX } from "../../base/integer.ts";
-import { EXPIRY_MAX } from "../../base/record.ts";
+import { EXPIRY_MAX } from "../../base/record/record.ts";
+import { INT64_MAX } from "../../base/text/integer.ts";
 import {
   EX,
   EXAT,
@@ -21,7 +21,7 @@ import {
   type TimeForm,
   timeArgument,
 } from "../../execution/arguments.ts";
-import { echoed } from "../../execution/error-text.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 

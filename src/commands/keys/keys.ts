@@ -4,8 +4,8 @@
  * Hot: del and countKeys.
  */
 
-import { equalBytes } from "../../base/bytes.ts";
-import { RecordType } from "../../base/record.ts";
+import { equalBytes } from "../../base/bytes/bytes.ts";
+import { RecordType } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";

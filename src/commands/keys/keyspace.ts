@@ -1,11 +1,11 @@
 /** Commands for whole databases: SELECT, SWAPDB, DBSIZE, RANDOMKEY, FLUSHDB, FLUSHALL. */
 
-import { databaseOfQualified } from "../../base/database.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { databaseOfQualified } from "../../base/slots/database.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { findWatched } from "../../execution/clients/watched-keys.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
-import { findWatched } from "../../execution/watched-keys.ts";
 import { randomNumbers } from "../shared/random.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 

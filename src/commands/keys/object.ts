@@ -4,7 +4,7 @@
  * Without an eviction policy no use is recorded, and IDLETIME is 0.
  */
 
-import { RECORD_EXPIRY_BYTES, RECORD_HEADER_BYTES } from "../../base/record.ts";
+import { RECORD_EXPIRY_BYTES, RECORD_HEADER_BYTES } from "../../base/record/record.ts";
 import {
   integerArgument,
   isWord,

@@ -1,6 +1,6 @@
 /** A list of keys, stored in slabs as the bulk strings of the reply. So a list of millions of keys has no object per key. */
-import { copyBytes } from "../../base/bytes.ts";
-import { SLAB_BYTES, type SlabPool } from "../../base/slab-pool.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
+import { SLAB_BYTES, type SlabPool } from "../../base/memory/slab-pool.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 
 /** Length of the first piece. It is not a slab, since most lists are short. */

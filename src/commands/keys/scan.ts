@@ -5,9 +5,9 @@
  * after each slice of time. In a transaction it reads all keys in one go, so that no other command runs in between.
  */
 
-import { Glob } from "../../base/glob.ts";
-import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
+import { Glob } from "../../base/text/glob.ts";
 import {
   integerArgument,
   isWord,

@@ -1,8 +1,8 @@
 /** SUBSCRIBE, PUBLISH, PUBSUB and their forms for patterns and shards (https://redis.io/docs/latest/commands/?group=pubsub). */
 
-import { Glob } from "../../base/glob.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { ECHOED_BYTES_MAX, echoed } from "../../execution/error-text.ts";
+import { Glob } from "../../base/text/glob.ts";
+import { ECHOED_BYTES_MAX, echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
 import { type BrokerPeers, PUBLISHED_BYTES_MAX } from "../../execution/pubsub/broker.ts";
 import type { ChannelKind, TopicKind } from "../../execution/pubsub/topics.ts";

@@ -6,11 +6,12 @@
  */
 
 import { z } from "zod";
-import { matchesGlob } from "../../base/glob.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import { matchesGlob } from "../../base/text/glob.ts";
 import { isWord } from "../../execution/arguments.ts";
-import { echoed } from "../../execution/error-text.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { SCRIPT_FLAG_NAMES } from "../../execution/lua/script.ts";
 import {
   LIBRARIES_BYTES_MAX,
   type LibraryVersion,
@@ -21,7 +22,6 @@ import { FOOTER_BYTES, isPayloadIntact, RdbOpcode, RdbReader } from "../../rdb/r
 import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
-import { SCRIPT_FLAG_NAMES } from "../../scripting/script.ts";
 import { changeLibraries, mergeLibraries } from "./library-change.ts";
 import { isFlush } from "./scripts.ts";
 import { nameOfLibrary } from "./shebang.ts";

@@ -2,13 +2,13 @@
 
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import type { CommandContext } from "../../execution/handler.ts";
+import type { FunctionDescription } from "../../execution/lua/script.ts";
 import {
   ALL_LIBRARIES,
   encodeVersions,
   type LibraryVersion,
   newestVersions,
 } from "../../execution/scripts/function-libraries.ts";
-import type { FunctionDescription } from "../../scripting/script.ts";
 import { nameOfLibrary } from "./shebang.ts";
 
 type LibraryContext = Pick<CommandContext, "server" | "store">;

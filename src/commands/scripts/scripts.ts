@@ -6,13 +6,13 @@
 
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord, NOT_AN_INTEGER } from "../../execution/arguments.ts";
+import { monitorLine, sendToMonitors } from "../../execution/clients/monitor.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { monitorLine, sendToMonitors } from "../../execution/monitor.ts";
+import { FIRST_KEY, type Script, ScriptFlag } from "../../execution/lua/script.ts";
 import { busyError } from "../../execution/scripts/long-command.ts";
 import { noteSeveralSlots } from "../../execution/statistics/sharding-obstacles.ts";
 import type { Request } from "../../resp/request.ts";
-import { FIRST_KEY, type Script, ScriptFlag } from "../../scripting/script.ts";
 import { flagsOfScript } from "./shebang.ts";
 
 const NO_SCRIPT = "NOSCRIPT No matching script. Please use EVAL.";

@@ -1,10 +1,10 @@
 /** Reads the first line of a script (`#!lua flags=no-writes`) or of a library (`#!lua name=jobs`). */
 
 import { CommandError } from "../../base/reply-errors.ts";
+import { INVALID_NAME, VALID_NAME } from "../../execution/lua/libraries/register-function.ts";
+import { SCRIPT_FLAG_NAMES, ScriptFlag } from "../../execution/lua/script.ts";
 import { splitInline } from "../../resp/inline.ts";
 import { Request } from "../../resp/request.ts";
-import { INVALID_NAME, VALID_NAME } from "../../scripting/libraries/register-function.ts";
-import { SCRIPT_FLAG_NAMES, ScriptFlag } from "../../scripting/script.ts";
 
 function hasShebang(source: Buffer): boolean {
   return source.toString("latin1", 0, 2) === "#!";

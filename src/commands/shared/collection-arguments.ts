@@ -1,7 +1,7 @@
 /** Shared by the commands of all collections: selecting keys, floats, random elements, HSCAN and its relatives. */
-import { doubleAt, FLOAT_BYTES_MAX } from "../../base/double.ts";
-import { Glob } from "../../base/glob.ts";
-import { INT64_MAX } from "../../base/integer.ts";
+import { doubleAt, FLOAT_BYTES_MAX } from "../../base/text/double.ts";
+import { Glob } from "../../base/text/glob.ts";
+import { INT64_MAX } from "../../base/text/integer.ts";
 import {
   bigintArgument,
   integerArgument,

@@ -1,16 +1,16 @@
 /** The collections that jobs read. */
 
 import type { CommandContext } from "../../execution/handler.ts";
-import { WRONG_TYPE } from "../../store/collections/collection.ts";
-import type { Collections } from "../../store/collections/collections.ts";
-import type { Hash } from "../../store/collections/hash.ts";
-import type { List } from "../../store/collections/list.ts";
-import { PageContent } from "../../store/collections/page.ts";
-import type { MemberSet } from "../../store/collections/set.ts";
-import { SortedSet } from "../../store/collections/sorted-set.ts";
 import { bulkOf } from "../../store/jobs/copy.ts";
 import { type ElementSink, JobElement } from "../../store/jobs/element.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
+import { WRONG_TYPE } from "../../store/types/collections/collection.ts";
+import type { Collections } from "../../store/types/collections/collections.ts";
+import type { Hash } from "../../store/types/collections/hash.ts";
+import type { List } from "../../store/types/collections/list.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
+import type { MemberSet } from "../../store/types/collections/set.ts";
+import { SortedSet } from "../../store/types/collections/sorted-set.ts";
 import { keyAt } from "./long-replies.ts";
 
 export type SourceElements = Hash | List | MemberSet | SortedSet;

@@ -4,12 +4,12 @@
  */
 
 import type { CommandContext } from "../../execution/handler.ts";
-import { PageContent } from "../../store/collections/page.ts";
 import { type BuiltCollection, ListBuilder, NamedBuilder } from "../../store/jobs/builders.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import { JobElement, Relay } from "../../store/jobs/element.ts";
 import { bothOutlets, type Job, type Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 import {
   type IndexRange,
   type JobSource,

@@ -3,7 +3,7 @@
  * memory of the budget for large values.
  */
 
-import { SlabWriter } from "../../base/slab-pool.ts";
+import { SlabWriter } from "../../base/memory/slab-pool.ts";
 import { digestOfRequest } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";

@@ -5,8 +5,8 @@
  * each: `bench collections --only lrange,hgetall,zrange`.
  */
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import type { Collection } from "../../store/collections/collection.ts";
-import { type Page, PageContent } from "../../store/collections/page.ts";
+import type { Collection } from "../../store/types/collections/collection.ts";
+import { type Page, PageContent } from "../../store/types/collections/page.ts";
 
 /** Strings up to this length have a header of at most five bytes. */
 const SHORT_BYTES_MAX = 99;

@@ -4,7 +4,7 @@
  * Hot: allocates nothing for those in RESP2.
  */
 
-import { formatDouble, formatShortest } from "../../base/double.ts";
+import { formatDouble, formatShortest } from "../../base/text/double.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 
 const MINUS = 0x2d;

@@ -4,7 +4,7 @@
  * Hot: ordinary arguments allocate nothing.
  */
 
-import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
   integerArgument,
@@ -13,10 +13,10 @@ import {
   NOT_AN_INTEGER,
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
-import { echoed } from "../../execution/error-text.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
-import type { ConsumerGroup, StreamConsumer } from "../../store/streams/groups.ts";
+import type { ConsumerGroup, StreamConsumer } from "../../store/types/streams/groups.ts";
 import {
   GREATEST_ID,
   LEAST_ID,
@@ -25,8 +25,8 @@ import {
   NAME_BYTES_MAX,
   SEQUENCE,
   type StreamId,
-} from "../../store/streams/keys.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+} from "../../store/types/streams/keys.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 import { countLookup } from "../shared/lookups.ts";
 
 export const BAD_SYNTAX = new CommandError(SYNTAX_ERROR);
@@ -137,7 +137,7 @@ export const numberArgument = (request: Request, index: number, error = NOT_AN_I
 export const isOption = (request: Request, index: number, word: string): boolean =>
   index + 1 < request.count && isWord(request, index, word);
 
-/** What a deletion does about the groups that refer to an entry (store/streams/references.ts). */
+/** What a deletion does about the groups that refer to an entry (store/types/streams/references.ts). */
 export type ReferenceRule = "keepref" | "delref" | "acked";
 
 export const referenceRuleAt = (request: Request, index: number): ReferenceRule | undefined => {

@@ -6,9 +6,9 @@
 import { CommandError } from "../../base/reply-errors.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
-import { StreamId } from "../../store/streams/keys.ts";
-import { dropReferences, isReferenced } from "../../store/streams/references.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+import { StreamId } from "../../store/types/streams/keys.ts";
+import { dropReferences, isReferenced } from "../../store/types/streams/references.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 import {
   BAD_SYNTAX,
   checkIds,

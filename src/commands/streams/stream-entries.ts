@@ -7,7 +7,7 @@
 import { CommandError } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { LEAST_ID, MS, SEQUENCE, StreamId } from "../../store/streams/keys.ts";
+import { LEAST_ID, MS, SEQUENCE, StreamId } from "../../store/types/streams/keys.ts";
 import {
   BAD_SYNTAX,
   boundArgument,

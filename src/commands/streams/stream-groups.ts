@@ -5,9 +5,9 @@ import { isWord } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { commandNamed } from "../../execution/table/command-table.ts";
 import type { Request } from "../../resp/request.ts";
-import { UNKNOWN } from "../../store/streams/groups.ts";
-import { GREATEST_ID, LEAST_ID, StreamId } from "../../store/streams/keys.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+import { UNKNOWN } from "../../store/types/streams/groups.ts";
+import { GREATEST_ID, LEAST_ID, StreamId } from "../../store/types/streams/keys.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 import { replyHelp } from "../shared/help.ts";
 import {
   badSubcommand,

@@ -9,9 +9,9 @@ import {
   NEVER,
   type StreamConsumer,
   UNKNOWN,
-} from "../../store/streams/groups.ts";
-import { GREATEST_ID, LEAST_ID, NameKey, StreamId } from "../../store/streams/keys.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+} from "../../store/types/streams/groups.ts";
+import { GREATEST_ID, LEAST_ID, NameKey, StreamId } from "../../store/types/streams/keys.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 import { replyHelp } from "../shared/help.ts";
 import {
   badSubcommand,

@@ -13,9 +13,9 @@ import {
   deliveriesOf,
   oneMoreDelivery,
   type PendingEntry,
-} from "../../store/streams/groups.ts";
-import { LEAST_ID, StreamId } from "../../store/streams/keys.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+} from "../../store/types/streams/groups.ts";
+import { LEAST_ID, StreamId } from "../../store/types/streams/keys.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 import {
   BAD_SYNTAX,
   boundArgument,

@@ -1,19 +1,19 @@
 /**
  * XREAD and XREADGROUP. With BLOCK a command that finds nothing waits, and runs again when one of its keys is written
- * (execution/blocked-clients.ts). It has taken no entry by then, so it may as well run again on another node.
+ * (execution/clients/blocked-clients.ts). It has taken no entry by then, so it may as well run again on another node.
  *
  * Hot: a command that does not wait allocates nothing. The ID and options below are reused by each command.
  */
 
 import { CommandError } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
-import { ElementsMissing } from "../../execution/elements-missing.ts";
+import { ElementsMissing } from "../../execution/clients/elements-missing.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { IN_SCRIPT } from "../../execution/scripts/script-run.ts";
 import type { Request } from "../../resp/request.ts";
-import { oneMoreDelivery } from "../../store/streams/groups.ts";
-import { GREATEST_ID, StreamId } from "../../store/streams/keys.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+import { oneMoreDelivery } from "../../store/types/streams/groups.ts";
+import { GREATEST_ID, StreamId } from "../../store/types/streams/keys.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 import {
   BAD_SYNTAX,
   checkName,

@@ -3,14 +3,14 @@
  *
  * Hot: only IDs beyond 2^53 and long lists allocate.
  */
-import { copyBytes } from "../../base/bytes.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
-import type { StreamEntries } from "../../store/streams/entries.ts";
-import { exactDeliveries } from "../../store/streams/groups.ts";
-import { MS, type NameKey, SEQUENCE, type StreamId } from "../../store/streams/keys.ts";
+import type { StreamEntries } from "../../store/types/streams/entries.ts";
+import { exactDeliveries } from "../../store/types/streams/groups.ts";
+import { MS, type NameKey, SEQUENCE, type StreamId } from "../../store/types/streams/keys.ts";
 import { LongReply } from "../shared/long-replies.ts";
 
 const DASH = 0x2d;

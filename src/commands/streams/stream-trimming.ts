@@ -9,10 +9,10 @@ import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import { type Job, NO_OUTLET, type Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
-import { NODE_ENTRIES } from "../../store/streams/entries.ts";
-import { StreamId } from "../../store/streams/keys.ts";
-import { AckedRuns, dropOldestReferences } from "../../store/streams/references.ts";
-import type { Stream } from "../../store/streams/stream.ts";
+import { NODE_ENTRIES } from "../../store/types/streams/entries.ts";
+import { StreamId } from "../../store/types/streams/keys.ts";
+import { AckedRuns, dropOldestReferences } from "../../store/types/streams/references.ts";
+import type { Stream } from "../../store/types/streams/stream.ts";
 import {
   idArgument,
   isOption,

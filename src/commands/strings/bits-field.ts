@@ -3,7 +3,7 @@
  * (https://redis.io/docs/latest/commands/bitfield/). All operations are parsed before the first one runs. If any of them
  * writes, the value first grows to hold the last field written, even if that write then overflows and fails.
  */
-import { integerAt } from "../../base/integer.ts";
+import { integerAt } from "../../base/text/integer.ts";
 import {
   bigintArgument,
   isWord,

@@ -2,11 +2,11 @@
  * BITOP: logic on whole values (https://redis.io/docs/latest/commands/bitop/). The result is as long as the longest value.
  * Shorter ones count as followed by zeros.
  */
-import { SLAB_BYTES, type SlabPool } from "../../base/slab-pool.ts";
+import { SLAB_BYTES, type SlabPool } from "../../base/memory/slab-pool.ts";
 import { isWord, keysFit, SYNTAX_ERROR, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { type Fold, SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { findForRead } from "../shared/lookups.ts";
 
 const ONE_SOURCE = "ERR BITOP NOT must be called with a single source key.";

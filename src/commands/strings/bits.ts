@@ -18,7 +18,7 @@ import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Store } from "../../store/store.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { type Fold, SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { findForRead } from "../shared/lookups.ts";
 import { tooLong } from "../shared/string-length.ts";
 

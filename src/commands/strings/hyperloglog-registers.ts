@@ -15,7 +15,7 @@
  *   1vvvvvxx            VAL    x + 1 registers of v + 1
  */
 
-import { INT64_MIN } from "../../base/integer.ts";
+import { INT64_MIN } from "../../base/text/integer.ts";
 
 const REGISTER_COUNT = 1 << 14;
 const INDEX_MASK = BigInt(REGISTER_COUNT - 1);

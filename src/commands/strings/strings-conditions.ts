@@ -2,14 +2,14 @@
  * Conditions on the value of a string, for SET and DELEX (Redis 8.4) and DELIFEQ (Valkey 9.0), and DIGEST. A digest is the 64-bit
  * XXH3 of the value, as 16 hexadecimal digits.
  */
-import { equalBytes } from "../../base/bytes.ts";
+import { equalBytes } from "../../base/bytes/bytes.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
 import { isWord, selectKey } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
 import type { Request } from "../../resp/request.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { type Fold, SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { keyAt } from "../shared/long-replies.ts";
 import { findForRead } from "../shared/lookups.ts";
 

@@ -5,7 +5,7 @@
  *
  * Hot: add.
  */
-import { exactlyIntegerAt, INT64_MAX, INT64_MIN, integerAt } from "../../base/integer.ts";
+import { exactlyIntegerAt, INT64_MAX, INT64_MIN, integerAt } from "../../base/text/integer.ts";
 import {
   bigintArgument,
   integerArgument,

@@ -12,8 +12,8 @@
  * shorter. The limit for the table's size is that of Redis. A large table is filled over several turns of the event loop.
  */
 
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
 import {
   integerArgument,
   isWord,
@@ -24,7 +24,7 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
-import { type Fold, SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { type Fold, SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 
 const BOTH_FORMS = "ERR If you want both the length and indexes, please just use IDX.";

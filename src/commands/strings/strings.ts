@@ -22,7 +22,7 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { KeyBatch } from "../../store/records/key-batch.ts";
-import { SYNC_BYTES_MAX } from "../../store/strings/values.ts";
+import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { countLookup, findForRead } from "../shared/lookups.ts";
 import { conditionAt, isMetByFound } from "./strings-conditions.ts";
 

@@ -4,11 +4,11 @@
  * EXEC is one unit of the store, so its writes are in one frame: after a crash all of them exist or none.
  */
 
-import { qualifiedKey } from "../../base/database.ts";
+import { qualifiedKey } from "../../base/slots/database.ts";
 import { keysFit } from "../../execution/arguments.ts";
+import { Transaction } from "../../execution/clients/transaction.ts";
+import { findWatched, followWrites, unwatchAll } from "../../execution/clients/watched-keys.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import { Transaction } from "../../execution/transaction.ts";
-import { findWatched, followWrites, unwatchAll } from "../../execution/watched-keys.ts";
 
 function multi({ client, reply }: CommandContext): void {
   if (client.transaction !== undefined) {

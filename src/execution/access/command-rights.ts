@@ -4,7 +4,7 @@
  * The rules are kept as they were given, so that a stored `+@read` covers the commands of a later release. ACL LIST and GETUSER
  * show what Redis 7.0 shows instead: the categories that come nearest to the allowed commands, then the differences.
  */
-import { lowerCase } from "../../base/byte-text.ts";
+import { lowerCase } from "../../base/bytes/byte-text.ts";
 import {
   CATEGORIES,
   isOfLaterRelease,

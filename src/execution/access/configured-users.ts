@@ -5,7 +5,7 @@
  * no user here: `requirepass` stays in charge.
  */
 
-import { toBytes } from "../../base/byte-text.ts";
+import { toBytes } from "../../base/bytes/byte-text.ts";
 import { StartupError } from "../../base/errors.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { readAclFile, writeAclFile } from "../../config/acl-file.ts";

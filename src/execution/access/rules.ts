@@ -9,7 +9,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { lowerCase } from "../../base/byte-text.ts";
+import { lowerCase } from "../../base/bytes/byte-text.ts";
 import { splitByteWords } from "../../config/quoting.ts";
 import { BAD_SYNTAX, CommandRights, RuleError, SPACE_OR_NUL } from "./command-rights.ts";
 

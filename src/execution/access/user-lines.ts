@@ -1,5 +1,5 @@
 /** The users as text: the form in which they are stored, and in which files have them. */
-import { toBytes } from "../../base/byte-text.ts";
+import { toBytes } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { hashOf } from "./rules.ts";
 

@@ -4,8 +4,8 @@
  * Hot: denialOf runs once per command of a restricted user (`npm run bench -- users`).
  */
 import { timingSafeEqual } from "node:crypto";
-import { lowerCase } from "../../base/byte-text.ts";
-import { Glob } from "../../base/glob.ts";
+import { lowerCase } from "../../base/bytes/byte-text.ts";
+import { Glob } from "../../base/text/glob.ts";
 import type { Request } from "../../resp/request.ts";
 import type { TopicKind } from "../pubsub/topics.ts";
 import { flagsOfKey, keyPlaces, placesOfKeys } from "../table/command-keys.ts";

@@ -5,7 +5,7 @@
  *
  * Until the lines define `default`, that user may do everything and has the password of `requirepass`.
  */
-import { toBytes } from "../../base/byte-text.ts";
+import { toBytes } from "../../base/bytes/byte-text.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { Config } from "../../config/config.ts";
 import type { Client } from "../client.ts";

@@ -1,5 +1,5 @@
 /** A write command as the rules of key events see it: its request, its reply, and the keys that it has written. */
-import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import type { EventClass } from "../../config/event-classes.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";

@@ -9,7 +9,7 @@
  *
  * Hot: `add` runs once for each message and subscriber (npm run bench -- pubsub).
  */
-import { copyBytes } from "../../base/bytes.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import type { Clock } from "../../base/clock.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Subscriber } from "./subscriber.ts";

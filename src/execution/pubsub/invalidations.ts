@@ -2,7 +2,7 @@
 import type { Clock } from "../../base/clock.ts";
 import { newHole } from "../../resp/reply-writer.ts";
 import type { Client } from "../client.ts";
-import type { ClientRegistry } from "../client-registry.ts";
+import type { ClientRegistry } from "../clients/client-registry.ts";
 import type { Broker } from "./broker.ts";
 import type { InvalidKeys } from "./tracker.ts";
 

@@ -1,5 +1,5 @@
 /** Finds the keys that a command is about to read in vain, for the event `keymiss`. */
-import { KEY_BYTES_MAX } from "../../base/record.ts";
+import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import type { Request } from "../../resp/request.ts";
 import { keyPlaces } from "../table/command-keys.ts";
 import type { CommandSpec } from "../table/command-table.ts";

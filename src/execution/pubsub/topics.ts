@@ -5,7 +5,7 @@
  * Patterns are indexed by the literal text before their first wildcard, and then by that behind their last one. So a message
  * is matched only against patterns that begin and end as its channel does.
  */
-import { Glob } from "../../base/glob.ts";
+import { Glob } from "../../base/text/glob.ts";
 import { AffixMap } from "./affix-map.ts";
 
 export const TOPIC_KINDS = ["channel", "pattern", "shard"] as const;

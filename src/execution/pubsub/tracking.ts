@@ -17,7 +17,7 @@ import type { Clock } from "../../base/clock.ts";
 import type { Config } from "../../config/config.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Client } from "../client.ts";
-import type { ClientRegistry } from "../client-registry.ts";
+import type { ClientRegistry } from "../clients/client-registry.ts";
 import { type CommandSpec, FLAG_READONLY } from "../table/command-table.ts";
 import { AffixMap } from "./affix-map.ts";
 import { type Broker, NOTICE_BYTES } from "./broker.ts";

@@ -4,8 +4,8 @@
  * Hot: count.
  */
 import type { Request } from "../../resp/request.ts";
+import { monitorLine, sendToMonitors } from "../clients/monitor.ts";
 import type { ServerContext } from "../handler.ts";
-import { monitorLine, sendToMonitors } from "../monitor.ts";
 import { COMMAND_COUNT, type CommandSpec } from "../table/command-table.ts";
 
 /** Lines for the log and for monitors beyond this are dropped. */

@@ -5,10 +5,10 @@
  */
 
 import { Refusal } from "../../base/reply-errors.ts";
-import { type Invocation, ScriptFlag } from "../../scripting/script.ts";
 import type { ClusterContext } from "../cluster-context.ts";
 import { refusalWhenFull } from "../full-server.ts";
 import type { CommandContext } from "../handler.ts";
+import { type Invocation, ScriptFlag } from "../lua/script.ts";
 import { READ_ONLY } from "../router.ts";
 import { type CommandSpec, FLAG_ADMIN, FLAG_NOSCRIPT, FLAG_WRITE } from "../table/command-table.ts";
 

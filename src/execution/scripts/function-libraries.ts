@@ -12,12 +12,12 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { equalBytes } from "../../base/bytes.ts";
-import { SYSTEM_DATABASE } from "../../base/database.ts";
-import { FUNCTIONS_FORMAT } from "../../base/formats.ts";
+import { equalBytes } from "../../base/bytes/bytes.ts";
+import { FUNCTIONS_FORMAT } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import type { FunctionDescription, Script } from "../../scripting/script.ts";
+import { SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import type { Store } from "../../store/store.ts";
+import type { FunctionDescription, Script } from "../lua/script.ts";
 
 /** Texts have one character per byte. */
 export interface LibraryVersion {

@@ -12,16 +12,17 @@
 import { Refusal } from "../../base/reply-errors.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
-import type { EnginePool } from "../../scripting/engine-pool.ts";
-import type { LuaRandom } from "../../scripting/libraries/random.ts";
-import type { Invocation } from "../../scripting/script.ts";
 import type { DatabaseSummary } from "../../store/keyspace/databases.ts";
 import { Interrupt, PREPARING } from "../../store/units/interrupt.ts";
 import { refusalOfRights } from "../access/denials.ts";
+import { unwatchAll } from "../clients/watched-keys.ts";
 import { CommandParts, isDivided } from "../command-parts.ts";
 import { TAKES_LONG } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
 import { HeldUnit, REVOKED } from "../held-unit.ts";
+import type { EnginePool } from "../lua/engine-pool.ts";
+import type { LuaRandom } from "../lua/libraries/random.ts";
+import type { Invocation } from "../lua/script.ts";
 import { HELD_AT_OWNER } from "../router.ts";
 import {
   type CommandSpec,
@@ -29,7 +30,6 @@ import {
   FLAG_NOSCRIPT,
   FLAG_PUBSUB,
 } from "../table/command-table.ts";
-import { unwatchAll } from "../watched-keys.ts";
 import type { RunParts } from "./script-run.ts";
 import type { LongWork } from "./scripting.ts";
 import { SlicedRun } from "./sliced-run.ts";

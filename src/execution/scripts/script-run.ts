@@ -8,17 +8,18 @@
  */
 
 import { Refusal } from "../../base/reply-errors.ts";
-import { slotOfKeySlot } from "../../base/slot.ts";
+import { slotOfKeySlot } from "../../base/slots/slot.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { Request } from "../../resp/request.ts";
-import type { LuaEngine } from "../../scripting/lua-engine.ts";
-import { Tick } from "../../scripting/lua-module.ts";
-import type { Invocation, ScriptHost } from "../../scripting/script.ts";
 import { refuse } from "../access/denials.ts";
 import type { User } from "../access/user.ts";
 import { digestOfRequest } from "../arguments.ts";
+import { Transaction } from "../clients/transaction.ts";
 import { type Executor, TAKES_LONG } from "../executor.ts";
 import type { RunningClient, ServerContext } from "../handler.ts";
+import type { LuaEngine } from "../lua/lua-engine.ts";
+import { Tick } from "../lua/lua-module.ts";
+import type { Invocation, ScriptHost } from "../lua/script.ts";
 import { PLAIN_SLOT } from "../router.ts";
 import { noteKeys } from "../statistics/sharding-obstacles.ts";
 import {
@@ -29,7 +30,6 @@ import {
   FLAG_WRITE,
 } from "../table/command-table.ts";
 import { keySlotOfKeys, NO_SLOT, SEVERAL_SLOTS, slotOfKeys } from "../table/key-slots.ts";
-import { Transaction } from "../transaction.ts";
 import { CallAccount } from "./call-account.ts";
 import {
   NOT_LOCAL,

@@ -10,12 +10,12 @@
 
 import type { Clock } from "../../base/clock.ts";
 import type { Config } from "../../config/config.ts";
-import { EnginePool } from "../../scripting/engine-pool.ts";
-import { LuaRandom } from "../../scripting/libraries/random.ts";
-import type { Invocation } from "../../scripting/script.ts";
-import { ScriptCache } from "../../scripting/script-cache.ts";
 import { type Executor, TAKES_LONG } from "../executor.ts";
 import type { RunningClient } from "../handler.ts";
+import { EnginePool } from "../lua/engine-pool.ts";
+import { LuaRandom } from "../lua/libraries/random.ts";
+import type { Invocation } from "../lua/script.ts";
+import { ScriptCache } from "../lua/script-cache.ts";
 import { FunctionLibraries } from "./function-libraries.ts";
 import { LongCommand } from "./long-command.ts";
 import { ScriptRun } from "./script-run.ts";

@@ -1,9 +1,10 @@
 /** Scripts and other long commands as handlers and the dispatcher see them. script-runner.ts implements this. */
-import type { EnginePool } from "../../scripting/engine-pool.ts";
-import type { Invocation } from "../../scripting/script.ts";
-import type { ScriptCache } from "../../scripting/script-cache.ts";
+
 import type { DatabaseSummary } from "../../store/keyspace/databases.ts";
 import type { Client } from "../client.ts";
+import type { EnginePool } from "../lua/engine-pool.ts";
+import type { Invocation } from "../lua/script.ts";
+import type { ScriptCache } from "../lua/script-cache.ts";
 import type { CommandSpec } from "../table/command-table.ts";
 import type { FunctionLibraries } from "./function-libraries.ts";
 

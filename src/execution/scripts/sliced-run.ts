@@ -1,8 +1,8 @@
 /** A run of a script within a held unit. It is suspended when its slice is over, and while a command waits for a block. */
 import type { Request } from "../../resp/request.ts";
-import { Tick } from "../../scripting/lua-module.ts";
-import type { SuspendingHost } from "../../scripting/script.ts";
 import type { HeldUnit } from "../held-unit.ts";
+import { Tick } from "../lua/lua-module.ts";
+import type { SuspendingHost } from "../lua/script.ts";
 import type { CommandSpec } from "../table/command-table.ts";
 import { type RunParts, ScriptRun } from "./script-run.ts";
 

@@ -1,5 +1,5 @@
 /** Memory of the process now, at its start and at its peak, for INFO memory and the metrics. */
-import type { MemoryReading, ProcessMemory } from "../../base/process-memory.ts";
+import type { MemoryReading, ProcessMemory } from "../../base/memory/process-memory.ts";
 
 export class MemoryGauge {
   readonly #source: ProcessMemory;

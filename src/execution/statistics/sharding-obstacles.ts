@@ -8,8 +8,8 @@
  *
  * Hot, but only in a plain cluster. The key of a command with one key is not hashed.
  */
-import { keyOfQualified } from "../../base/database.ts";
-import { keySlotOf, type SlotHash } from "../../base/slot.ts";
+import { keyOfQualified } from "../../base/slots/database.ts";
+import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Client } from "../client.ts";
 import type { ServerContext } from "../handler.ts";

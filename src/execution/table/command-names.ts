@@ -2,7 +2,7 @@
  * The names of commands on one server, after `rename-command`. The command table is shared by all servers of a process and stays
  * as it is. A request with a new name gets the original one at once, so transactions, other nodes and MONITOR see only that.
  */
-import { lowerCase } from "../../base/byte-text.ts";
+import { lowerCase } from "../../base/bytes/byte-text.ts";
 import type { RenamedCommand } from "../../config/renamed-commands.ts";
 import { configurationError } from "../../config/sources.ts";
 import { Request } from "../../resp/request.ts";

@@ -1,5 +1,5 @@
-/** Finds the key slot that all keys of a request have (base/slot.ts). */
-import { keySlotOf, type SlotHash, slotOfKeySlot } from "../../base/slot.ts";
+/** Finds the key slot that all keys of a request have (base/slots/slot.ts). */
+import { keySlotOf, type SlotHash, slotOfKeySlot } from "../../base/slots/slot.ts";
 import type { Request } from "../../resp/request.ts";
 import { placesOfKeys } from "./command-keys.ts";
 import { type CommandSpec, FLAG_MOVABLEKEYS, lastKeyOf } from "./command-table.ts";

@@ -1,9 +1,9 @@
 /**
- * A program that bundles src/console and prints the files of the page as JSON, by name. A server runs it when its page is
+ * A program that bundles src/http/console/page and prints the files of the page as JSON, by name. A server runs it when its page is
  * first opened, so the bundler's threads and memory end with this process. scripts/build.mjs runs it for dist/dkv.
  */
 import { fileURLToPath } from "node:url";
-import { readProgramFile } from "../../base/program-file.ts";
+import { readProgramFile } from "../../base/disk/program-file.ts";
 
 const LIBRARIES = ["preact", "uplot"];
 
@@ -16,15 +16,15 @@ function licenceOf(library: string): string {
 }
 
 const { outputs } = await Bun.build({
-  entrypoints: [pathOf("../../console/main.tsx")],
+  entrypoints: [pathOf("./page/main.tsx")],
   target: "browser",
   minify: true,
   // Bun reads no tsconfig.json below node_modules.
   jsx: { runtime: "automatic", importSource: "preact", development: false },
 });
 const files: Record<string, string> = {
-  "index.html": textOf("../../console/index.html"),
-  "icon.svg": textOf("../../console/icon.svg"),
+  "index.html": textOf("./page/index.html"),
+  "icon.svg": textOf("./page/icon.svg"),
 };
 const licences = LIBRARIES.map(licenceOf).join("");
 for (const output of outputs)

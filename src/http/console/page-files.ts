@@ -3,9 +3,9 @@ import { extname } from "node:path";
 import { text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import type { Clock } from "../../base/clock.ts";
+import { readProgramFile } from "../../base/disk/program-file.ts";
 import type { Logger } from "../../base/logger.ts";
-import { startProgram } from "../../base/own-program.ts";
-import { readProgramFile } from "../../base/program-file.ts";
+import { startProgram } from "../../base/process/own-program.ts";
 import { textResponse } from "../text-response.ts";
 
 /** The page needs no login, so requests must not keep a failing bundler running. */

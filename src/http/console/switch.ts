@@ -3,8 +3,8 @@
  *
  * The console runs every command, and asks for no certificate. So `auto` serves it only to callers that `port` would take, too.
  */
-import type { ConfigValues } from "../../config/config.ts";
-import { isLoopback, listenAddresses } from "../../server/network.ts";
+import type { ConfigValues } from "../../config/directives.ts";
+import { isLoopback, listenAddresses } from "../../server/ports/network.ts";
 
 const TURN_ON =
   "It lets users run their commands over HTTP, without a client certificate. To turn it on, start dkv with http-console yes";

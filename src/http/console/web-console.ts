@@ -8,8 +8,8 @@
  */
 import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import { ConsoleApi, type ConsoleGate } from "./api.ts";
-import type { ConsoleRoutes } from "./call.ts";
+import { ConsoleApi, type ConsoleGate } from "./api/api.ts";
+import type { ConsoleRoutes } from "./api/call.ts";
 import { PageFiles } from "./page-files.ts";
 
 const API_PREFIX = "api/";

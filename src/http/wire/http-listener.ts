@@ -9,9 +9,9 @@
 import type { Socket, TCPSocketListener } from "bun";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
-import type { TlsCredentials } from "../../base/tls-credentials.ts";
-import { RenewedListener } from "../../base/tls-listening.ts";
-import { listenOnAll, type TcpPlace } from "../../server/network.ts";
+import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
+import { RenewedListener } from "../../base/net/tls-listening.ts";
+import { listenOnAll, type TcpPlace } from "../../server/ports/network.ts";
 import { HttpConnection, type HttpConnectionHost, type HttpRoutes } from "./http-connection.ts";
 
 /** A connection without traffic is closed after this time. A forwarded command takes less. */

@@ -16,63 +16,11 @@
  *
  * A table weighs what it has replaced in older ones if that is more than its own bytes, so deletions return space early.
  */
+
 import { LEVEL_COUNT, overlaps, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import { firstTableFrom } from "../versions/run-iterator.ts";
+import type { CompactionPick, PickerInput, PickerTuning, PickReason } from "./compaction-pick.ts";
 import { pickDead, rewrite } from "./dead-picker.ts";
-
-export interface PickerTuning {
-  /** Overlapping flushes in level 0 that are worth merging. */
-  readonly level0Trigger: number;
-  /** Overlapping flushes in level 0 that are merged at any price. */
-  readonly level0DepthMax: number;
-  readonly levelBaseBytes: number;
-  readonly levelMultiplier: number;
-  readonly targetTableBytes: number;
-}
-
-/**
- * What space is worth: writers are busy, which merges must keep up with; nothing has been written for a while; or the disk is
- * nearly full.
- */
-export type Space = "busy" | "resting" | "short";
-
-export interface PickerInput {
-  readonly levels: readonly (readonly TableMeta[])[];
-  readonly tuning: PickerTuning;
-  /** Records in the table that committed range deletions hide. */
-  hiddenRecords(table: TableMeta): number;
-  /** No range deletion has come for a while: a table is not written anew for each of many. */
-  readonly areDeletionsResting: boolean;
-  /** Bytes of the table that newer ones have replaced or deleted, about. */
-  deadBytes(table: TableMeta): number;
-  /** Bytes of older tables that this one has replaced or deleted, about. */
-  replacedBytes(table: TableMeta): number;
-  readonly space: Space;
-  /** The table cannot be read as a whole, and takes part in nothing. */
-  isDamaged(table: TableMeta): boolean;
-}
-
-export type PickReason =
-  | "level0"
-  | "size"
-  | "range deletion"
-  | "tombstones"
-  | "dead records"
-  | "reclaimed"
-  | "whole";
-
-export interface CompactionPick {
-  readonly kind: "compact" | "move";
-  readonly reason: PickReason;
-  readonly level: number;
-  readonly outputLevel: number;
-  /** Tables of `level`. */
-  readonly upper: readonly TableMeta[];
-  /** Tables of `outputLevel` that overlap them; empty when both levels are one. */
-  readonly lower: readonly TableMeta[];
-  /** Tables above that take no part: what they have replaced is dropped, and they stay as they are. */
-  readonly newer: readonly TableMeta[];
-}
 
 /** A merge is worth its price when it rewrites at most this many times what it brings down. */
 const LEVEL0_RATIO = 4;

@@ -3,8 +3,8 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
 import { CorruptionError } from "../../base/errors.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { slotOfPosition } from "../keys/order-key.ts";
 import type { RangeDeletionSet } from "../manifest/range-deletion-set.ts";
 import { cleanAfterMerge, mayHide } from "../manifest/range-deletions.ts";
@@ -24,17 +24,15 @@ import type { LsmTuning } from "../tuning.ts";
 import type { TableStore } from "../versions/table-store.ts";
 import { DiskRoom, type DiskRoomOptions, runIfRoom } from "../worker/disk-room.ts";
 import type { StorageResult } from "../worker/storage-job.ts";
+import type { CompactionPick, PickerInput, Space } from "./compaction-pick.ts";
 import {
-  type CompactionPick,
   cutsOf,
   level0Depth,
-  type PickerInput,
   pendingBytes,
   pick,
   pickReclaimed,
   pickWhole,
   type ReclaimLimits,
-  type Space,
 } from "./compaction-picker.ts";
 import { DeadBytes } from "./dead-bytes.ts";
 import { pickDead } from "./dead-picker.ts";

@@ -7,7 +7,7 @@
  */
 
 import { overlaps, type TableMeta } from "../manifest/version-edit.ts";
-import type { CompactionPick, PickerInput, Space } from "./compaction-picker.ts";
+import type { CompactionPick, PickerInput, Space } from "./compaction-pick.ts";
 
 /** Share of a table that must have been replaced. */
 const DEAD_SHARE: Readonly<Record<Space, number>> = { busy: 0.25, resting: 0.1, short: 0.01 };

@@ -1,5 +1,5 @@
 /**
- * Finds out which far parts (base/part-groups.ts) are dead. A merge cannot: it does not meet them together with their key's record.
+ * Finds out which far parts (base/record/part-groups.ts) are dead. A merge cannot: it does not meet them together with their key's record.
  *
  * Each table lists the owners of its far parts. After flushes, each owner's key is looked up in the tables:
  *
@@ -11,10 +11,10 @@
  * Tables hold only what is committed, so a dead owner stays dead. Nothing of this is stored: a start finds it out again.
  */
 
-import { hashInSpace, spaceOfSlot } from "../../base/database.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { type HashSeed, orderHash } from "../../base/order-hash.ts";
-import { MARKER_NUMBER } from "../../base/part-groups.ts";
+import { type HashSeed, orderHash } from "../../base/record/order-hash.ts";
+import { MARKER_NUMBER } from "../../base/record/part-groups.ts";
+import { hashInSpace, spaceOfSlot } from "../../base/slots/database.ts";
 import { hiddenVersionsBelow, namedVersion } from "../keys/chunk-filter.ts";
 import { emptyQuery, type KeyQuery, prefixOf, RecordView } from "../keys/order-key.ts";
 import { partQuery } from "../keys/part-query.ts";

@@ -1,12 +1,12 @@
 /**
- * Tells chunks that their key's newest record hides (base/record.ts): of an older version than a CHUNKED record
+ * Tells chunks that their key's newest record hides (base/record/record.ts): of an older version than a CHUNKED record
  * names, or begun before any other record that does not name them. Shown every record that a merge keeps, in order.
  * Far parts do not follow their key: far-parts.ts judges them.
  */
 
-import { copyBytes, equalBytes, uint48At } from "../../base/bytes.ts";
-import { partVersionOf } from "../../base/part-groups.ts";
-import { CHUNK_SUB_KEY_BYTES, CHUNKED_VALUE_BYTES, RecordType } from "../../base/record.ts";
+import { copyBytes, equalBytes, uint48At } from "../../base/bytes/bytes.ts";
+import { partVersionOf } from "../../base/record/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES, CHUNKED_VALUE_BYTES, RecordType } from "../../base/record/record.ts";
 import { isInParts, type RecordView } from "./order-key.ts";
 
 const KEY_BYTES_INITIAL = 256;

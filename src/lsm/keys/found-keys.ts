@@ -1,5 +1,5 @@
 /** Keys that a job has found in tables, packed for the way from the Worker to the event loop. */
-import { copyBytes } from "../../base/bytes.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import type { RecordView } from "./order-key.ts";
 
 const BYTES_INITIAL = 4096;

@@ -5,7 +5,7 @@
  *   prefix    u32   slot << 22 | hash >>> 10       compared first everywhere; uniform, so searched by interpolation
  *   position  < 2^43   slot * 2^32 + hash          where a scan stands
  *
- * Prefixes order the records of one key space (base/database.ts), so no table holds two spaces. In all spaces but the first a
+ * Prefixes order the records of one key space (base/slots/database.ts), so no table holds two spaces. In all spaces but the first a
  * prefix has the low 5 bits of the slot and 27 of the hash.
  *
  * Records with one position are ordered by bytes, a key that is a prefix of another first. A record of the key
@@ -14,10 +14,10 @@
  * Hot: a RecordView and a KeyQuery are allocated once by their owner and refilled.
  */
 
-import { compareBytes, wordAt } from "../../base/bytes.ts";
-import { SPACE_SLOT_BITS } from "../../base/database.ts";
-import { RecordType } from "../../base/record.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
+import { compareBytes, wordAt } from "../../base/bytes/bytes.ts";
+import { RecordType } from "../../base/record/record.ts";
+import { SPACE_SLOT_BITS } from "../../base/slots/database.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 
 const PREFIX_SLOT_SHIFT = 22;
 const PREFIX_HASH_SHIFT = 10;

@@ -1,6 +1,6 @@
-/** Makes the query for a part of a key, at the position of its group (base/part-groups.ts). */
-import { groupOffsetAt } from "../../base/part-groups.ts";
-import { CHUNK_SUB_KEY_BYTES, VERSION_BYTES } from "../../base/record.ts";
+/** Makes the query for a part of a key, at the position of its group (base/record/part-groups.ts). */
+import { groupOffsetAt } from "../../base/record/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES, VERSION_BYTES } from "../../base/record/record.ts";
 import { emptyQuery, type KeyQuery, prefixOf } from "./order-key.ts";
 
 /** `key` is the query for the key's own record. The result shares its bytes. */

@@ -9,9 +9,9 @@
  * write, sync, rename, directory sync. A last record that is cut short or does not match its checksum, with
  * nothing after it, is a write that never finished: it is ignored. Anything else is corruption, by offset.
  */
-import { xxh64 } from "../../base/checksum.ts";
+import { xxh64 } from "../../base/bytes/checksum.ts";
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { File, FileSystem } from "../../base/file-system.ts";
 import {
   applyEdit,
   decodeEdit,

@@ -6,7 +6,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { covers, hiddenBelow, raise, uncovered } from "./range-deletions.ts";
 import type { RangeDeletion } from "./version-edit.ts";
 

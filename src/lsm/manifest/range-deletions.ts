@@ -2,7 +2,7 @@
  * Which sequences are hidden, per slot: the highest range deletion over each slot decides. So one that a newer one
  * covers is needed no more, and goes when that one comes: however often all keys are deleted, one deletion is kept.
  */
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { positionOf } from "../keys/order-key.ts";
 import { overlapsSlots, type RangeDeletion, type TableMeta } from "./version-edit.ts";
 

@@ -12,8 +12,8 @@
  */
 
 import { z } from "zod";
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { positionOf, SLOT_POSITIONS } from "../keys/order-key.ts";
 
 export const LEVEL_COUNT = 7;

@@ -7,7 +7,7 @@
  * so a Worker maps the memory that the event loop wrote.
  */
 export interface FlushSource {
-  /** The arena: records as base/record.ts lays them out. */
+  /** The arena: records as base/record/record.ts lays them out. */
   readonly bytes: SharedArrayBuffer;
   /** u32 per ordinal: arena offset of the record (a multiple of 8) | OFFSET_COUNT_UNKNOWN. */
   readonly offsets: SharedArrayBuffer;

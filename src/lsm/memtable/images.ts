@@ -14,12 +14,14 @@
  *
  * Hot: isWanted, addClean and addDirty allocate only for a new arena.
  */
-import { assert } from "../../base/assert.ts";
-import { pagesOf, releasePages, touchPages } from "../../base/memory-pages.ts";
-import type { MemorySegment } from "./memory-segment.ts";
-import { IMAGE_PLACES, IMAGE_PREFIX_BYTES, PLACE_BYTES, PLACE_SHIFT, Region } from "./region.ts";
 
-/** Has room for the longest record that a patch makes (base/patch.ts). */
+import { assert } from "../../base/assert.ts";
+import { pagesOf, releasePages, touchPages } from "../../base/memory/memory-pages.ts";
+import type { MemorySegment } from "./memory-segment.ts";
+import { Region } from "./memory-segment.ts";
+import { IMAGE_PLACES, IMAGE_PREFIX_BYTES, PLACE_BYTES, PLACE_SHIFT } from "./region.ts";
+
+/** Has room for the longest record that a patch makes (base/record/patch.ts). */
 export const IMAGE_ARENA_BYTES_MIN = 64 * 1024;
 const ARENAS_PER_SEGMENT = 16;
 const CLEAN_ARENAS_MAX = IMAGE_PLACES / 4;

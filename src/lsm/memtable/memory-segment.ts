@@ -3,11 +3,10 @@
  * and what its records change in the counts (memtable.ts).
  */
 
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
-import { releasePages } from "../../base/memory-pages.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
+import { releasePages } from "../../base/memory/memory-pages.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { deadSetBytes } from "./flush-source.ts";
-import type { Region } from "./region.ts";
 
 /** Chains in the order of positions: slot << 6 | top 6 bits of the hash. */
 export const SLOT_CHAINS = 64;
@@ -17,6 +16,40 @@ export const CHAIN_COUNT = STORED_SLOT_COUNT * SLOT_CHAINS;
  * the keys of all segments fill two thirds of the buckets.
  */
 const RECORD_BYTES_EXPECTED_MIN = 96;
+
+/** Memory that positions point into (region.ts). One class serves segments and images, so that a lookup meets one shape. */
+export class Region {
+  readonly shared: SharedArrayBuffer;
+  readonly bytes: Buffer;
+  readonly words: Int32Array;
+  readonly view: DataView;
+  readonly hasImages: boolean;
+  base = 0;
+  /** The segment whose records or patches have made the content; undefined if that only repeats tables. */
+  segment: MemorySegment | undefined = undefined;
+  /** The following are of images only: used bytes, their number, and the bytes of those that were replaced. */
+  end = 0;
+  count = 0;
+  replacedBytes = 0;
+  /** A range deletion has come since the first of them. */
+  hasHidden = false;
+
+  constructor(shared: SharedArrayBuffer, hasImages: boolean) {
+    this.shared = shared;
+    this.bytes = Buffer.from(shared);
+    this.words = new Int32Array(shared);
+    this.view = new DataView(shared);
+    this.hasImages = hasImages;
+  }
+
+  offsetOf(position: number): number {
+    return (position - this.base) << 3;
+  }
+
+  positionOf(offset: number): number {
+    return (this.base + (offset >>> 3)) | 0;
+  }
+}
 
 /** Records behind which a segment takes no more units. One unit may have more than that. */
 export function segmentRecordsMax(segmentBytes: number): number {

@@ -18,7 +18,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { copyBytes, copyFewBytes, equalBytes, equalWords } from "../../base/bytes.ts";
+import { copyBytes, copyFewBytes, equalBytes, equalWords } from "../../base/bytes/bytes.ts";
 import {
   alignRecord,
   expiryAt,
@@ -34,12 +34,12 @@ import {
   typeAt,
   valueBytesAt,
   valueStartAt,
-} from "../../base/record.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
+} from "../../base/record/record.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { KeyQuery, RecordView } from "../keys/order-key.ts";
 import { markDead, OFFSET_COUNT_UNKNOWN, unmarkDead } from "./flush-source.ts";
 import { type ImageIndex, Images } from "./images.ts";
-import { type MemorySegment, segmentRecordsMax } from "./memory-segment.ts";
+import { type MemorySegment, Region, segmentRecordsMax } from "./memory-segment.ts";
 import {
   IMAGE_DEAD,
   IMAGE_ORDINAL,
@@ -52,7 +52,6 @@ import {
   PLACE_BYTES,
   PLACE_COUNT,
   PLACE_SHIFT,
-  Region,
 } from "./region.ts";
 import { SlotFloors } from "./slot-floors.ts";
 

@@ -1,14 +1,11 @@
 /**
- * Memory that positions of the memtable point into: the arena of a segment, or an arena of images (images.ts).
+ * Positions of the memtable. Each points into a region: the arena of a segment, or an arena of images (images.ts).
  *
  *   position = base of the region + (offset >> 3)        32 bits, signed; 0 is none
  *
  * The positions are divided into places of 1 MiB. The first quarter of them is for images, an arena each. Segments take the others in
  * turn, as many as they need, and none crosses the end.
- *
- * Hot: one class for both kinds, so that a lookup meets one shape.
  */
-import type { MemorySegment } from "./memory-segment.ts";
 
 export const PLACE_BYTES = 1 << 20;
 export const PLACE_SHIFT = 17;
@@ -28,36 +25,3 @@ export const IMAGE_ORDINAL = -2;
 export const IMAGE_ORIGIN = -1;
 /** A later record of the same group has replaced the image. */
 export const IMAGE_DEAD = 1;
-
-export class Region {
-  readonly shared: SharedArrayBuffer;
-  readonly bytes: Buffer;
-  readonly words: Int32Array;
-  readonly view: DataView;
-  readonly hasImages: boolean;
-  base = 0;
-  /** The segment whose records or patches have made the content; undefined if that only repeats tables. */
-  segment: MemorySegment | undefined = undefined;
-  /** The following are of images only: used bytes, their number, and the bytes of those that were replaced. */
-  end = 0;
-  count = 0;
-  replacedBytes = 0;
-  /** A range deletion has come since the first of them. */
-  hasHidden = false;
-
-  constructor(shared: SharedArrayBuffer, hasImages: boolean) {
-    this.shared = shared;
-    this.bytes = Buffer.from(shared);
-    this.words = new Int32Array(shared);
-    this.view = new DataView(shared);
-    this.hasImages = hasImages;
-  }
-
-  offsetOf(position: number): number {
-    return (position - this.base) << 3;
-  }
-
-  positionOf(offset: number): number {
-    return (this.base + (offset >>> 3)) | 0;
-  }
-}

@@ -3,7 +3,7 @@
  *
  * Positions are compared within half of their range, so a floor must not outlive what it hides (memtable.ts).
  */
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 
 export class SlotFloors {
   /** 0, which no record has: none. */

@@ -24,12 +24,12 @@
  * Hot: findInBlock and decodeBody work on offsets and allocate nothing.
  */
 import { assert } from "../../base/assert.ts";
-import { compareBytes, copyBytes, equalBytes, uint48At } from "../../base/bytes.ts";
-import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/checksum.ts";
+import { compareBytes, copyBytes, equalBytes, uint48At } from "../../base/bytes/bytes.ts";
+import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
+import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/bytes/varint.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { partNumberOf } from "../../base/part-groups.ts";
-import { CHUNK_SUB_KEY_BYTES, EXPIRY_MAX, RecordFlag } from "../../base/record.ts";
-import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/varint.ts";
+import { partNumberOf } from "../../base/record/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES, EXPIRY_MAX, RecordFlag } from "../../base/record/record.ts";
 import type { KeyQuery, RecordView } from "../keys/order-key.ts";
 
 const BLOCK_HEADER_BYTES = 8;

@@ -1,6 +1,6 @@
-/** The far parts (base/part-groups.ts) that a table has, by owner: one version of one key. Its properties keep the list. */
-import { equalBytes } from "../../base/bytes.ts";
-import { groupOffsetAt, partVersionOf } from "../../base/part-groups.ts";
+/** The far parts (base/record/part-groups.ts) that a table has, by owner: one version of one key. Its properties keep the list. */
+import { equalBytes } from "../../base/bytes/bytes.ts";
+import { groupOffsetAt, partVersionOf } from "../../base/record/part-groups.ts";
 import type { RecordView } from "../keys/order-key.ts";
 
 /** An owner's name is its slot, its version and its key, one character a byte, with spaces between. */

@@ -10,7 +10,7 @@
  *
  * Hot: mayContain is typed-array arithmetic; a negative answer usually ends at the first or second probe.
  */
-import { freeBuffer } from "../../base/slab-pool.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 
 const LINE_WORDS = 16;
 const LINE_BITS = 512;

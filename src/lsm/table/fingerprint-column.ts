@@ -5,9 +5,9 @@
  * The 31-bit hash has no secret, so a client can make keys that share it. A fingerprint that a block has twice, or that
  * many keys of the table have, proves nothing.
  */
-import { copyOf } from "../../base/bytes.ts";
+import { copyOf } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { FINGERPRINT_LIVE, type KeyQuery } from "../keys/order-key.ts";
 import type { TableIndex } from "./table-index.ts";
 

@@ -2,7 +2,7 @@
  * Files of tables, open only as long as there are not too many: a file is opened when it is read, and one that has not been
  * read for a while is closed. There is a limit for the process, and a store of terabytes has more tables than that.
  */
-import type { File, FileSystem } from "../../base/file-system.ts";
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
 
 export class OpenFiles {
   readonly #fileSystem: FileSystem;

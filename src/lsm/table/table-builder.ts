@@ -6,12 +6,12 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { copyBytes } from "../../base/bytes.ts";
-import type { File } from "../../base/file-system.ts";
-import { partNumberOf, STRING_CHUNKS_MAX } from "../../base/part-groups.ts";
-import { CHUNK_SUB_KEY_BYTES, RecordType } from "../../base/record.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
-import { Uint32List } from "../../base/uint32-list.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
+import type { File } from "../../base/disk/file-system.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
+import { Uint32List } from "../../base/memory/uint32-list.ts";
+import { partNumberOf, STRING_CHUNKS_MAX } from "../../base/record/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES, RecordType } from "../../base/record/record.ts";
 import {
   compareRecords,
   copyView,

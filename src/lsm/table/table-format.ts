@@ -32,7 +32,7 @@
  * A file stays below 4 GiB. Records are unique by (key, sub-key).
  */
 
-import { checksumMatches, writeChecksum } from "../../base/checksum.ts";
+import { checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { FarPartList } from "./far-part-list.ts";
 import type { ReplacedList } from "./replaced-bytes.ts";

@@ -8,10 +8,10 @@
  *
  * Hot: locate.
  */
-import { compareBytes, copyBytes, equalBytes } from "../../base/bytes.ts";
+import { compareBytes, copyBytes, equalBytes } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { partNumberOf } from "../../base/part-groups.ts";
-import { CHUNK_SUB_KEY_BYTES } from "../../base/record.ts";
+import { partNumberOf } from "../../base/record/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES } from "../../base/record/record.ts";
 import { type KeyQuery, prefixOf, slotOfPosition } from "../keys/order-key.ts";
 import { BLOCK_TRAILER_BYTES } from "./block.ts";
 

@@ -6,7 +6,7 @@
  * (compaction, verification); the reader's cached blocks serve SCAN.
  */
 import { assert } from "../../base/assert.ts";
-import { copyBytes } from "../../base/bytes.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { RecordIterator } from "../keys/iterator.ts";
 import { hashOfPosition, type KeyQuery, RecordView, slotOfPosition } from "../keys/order-key.ts";

@@ -10,7 +10,7 @@
 
 import { assert } from "../../base/assert.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import type { KeyQuery, RecordView } from "../keys/order-key.ts";
 import { LEVEL_COUNT } from "../manifest/version-edit.ts";
 import { findInBlock, openBlock } from "./block.ts";

@@ -4,7 +4,7 @@
  * Expiries are thinned, not sorted whole: when the sample is full every other one goes and the stride doubles,
  * so that it stays even over the table and bounded.
  */
-import { dueMsOf, RecordFlag, RecordType } from "../../base/record.ts";
+import { dueMsOf, RecordFlag, RecordType } from "../../base/record/record.ts";
 import { isLiveType, type RecordView, slotOfPosition } from "../keys/order-key.ts";
 import { EXPIRY_QUANTILES, type TableProperties } from "./table-format.ts";
 

@@ -6,10 +6,11 @@
  * Each key space begins a table of its own.
  * Nothing counts until finish() has returned: files and their names are synced then.
  */
-import { spaceOfSlot } from "../../base/database.ts";
+
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { DiskFullError } from "../../base/errors.ts";
-import type { File, FileSystem } from "../../base/file-system.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
+import { spaceOfSlot } from "../../base/slots/database.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { positionOf, type RecordView } from "../keys/order-key.ts";
 import type { TableMeta } from "../manifest/version-edit.ts";
 import { ReplacedBytes } from "./replaced-bytes.ts";

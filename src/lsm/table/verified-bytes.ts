@@ -1,7 +1,7 @@
 /** The bytes of a table's file, for a copy. Each block and section that a read touches is verified, so no damage is copied. */
-import { CHECKSUM_BYTES, checksumMatches } from "../../base/checksum.ts";
+import { CHECKSUM_BYTES, checksumMatches } from "../../base/bytes/checksum.ts";
+import type { File } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { File } from "../../base/file-system.ts";
 import { checkSection, decodeFooter, FOOTER_BYTES, type Footer } from "./table-format.ts";
 import { TableIndex } from "./table-index.ts";
 

@@ -5,8 +5,8 @@
  * A failed edit is final: what reached the disk is unknown, so every later one fails too.
  */
 import { assert } from "../../base/assert.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError, DiskFullError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
 import {
   isManifestFile,
   Manifest,

@@ -16,7 +16,7 @@
  * Hot: less than 0.5 µs a record for the merge; see bench/micro/flush.bench.ts.
  */
 
-import { RecordType } from "../../base/record.ts";
+import { RecordType } from "../../base/record/record.ts";
 import { ChunkFilter } from "../keys/chunk-filter.ts";
 import type { RecordIterator } from "../keys/iterator.ts";
 import { MergingIterator } from "../keys/merging-iterator.ts";

@@ -5,8 +5,9 @@
  *
  * A merge begins only when all of its inputs would fit once more beside what is to be left free.
  */
+
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { type CorruptionError, DiskFullError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
 import type { StorageExecutor } from "./storage-executor.ts";
 import type { StorageJob, StorageResult } from "./storage-job.ts";
 

@@ -7,8 +7,9 @@
  *
  * Hot: budget 400 ms for 600k records of 100 bytes; see bench/micro/flush.bench.ts.
  */
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
-import { RecordType } from "../../base/record.ts";
+
+import { RecordType } from "../../base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { ChunkFilter, namedVersion } from "../keys/chunk-filter.ts";
 import { isLiveType, positionOf, RecordView } from "../keys/order-key.ts";
 import { hiddenBelow } from "../manifest/range-deletions.ts";

@@ -13,10 +13,10 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { compareBytes } from "../../base/bytes.ts";
-import { SPACE_COUNT, spaceOfSlot } from "../../base/database.ts";
-import { mergeSort } from "../../base/merge-sort.ts";
-import { partNumberOf } from "../../base/part-groups.ts";
+import { compareBytes } from "../../base/bytes/bytes.ts";
+import { mergeSort } from "../../base/bytes/merge-sort.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
+import { partNumberOf } from "../../base/record/part-groups.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   expiryAt,
@@ -29,8 +29,8 @@ import {
   subKeyBytesAt,
   typeAt,
   valueBytesAt,
-} from "../../base/record.ts";
-import { freeBuffer } from "../../base/slab-pool.ts";
+} from "../../base/record/record.ts";
+import { SPACE_COUNT, spaceOfSlot } from "../../base/slots/database.ts";
 import { prefixOf, type RecordView } from "../keys/order-key.ts";
 import { covers } from "../manifest/range-deletions.ts";
 import type { RangeDeletion } from "../manifest/version-edit.ts";

@@ -3,7 +3,7 @@
  * of a long one. Long ones are merges, and jobs that only read tables (counts, sweeps): they take turns.
  */
 
-import type { FileSystem } from "../../base/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { runCompaction } from "./compaction-job.ts";
 import { runFlush, runResolve } from "./flush-job.ts";
 import {

@@ -4,9 +4,9 @@
  * goes first.
  */
 import { assert } from "../../base/assert.ts";
-import type { FileSystem } from "../../base/file-system.ts";
-import { pagesOf } from "../../base/memory-pages.ts";
-import { workerAddress } from "../../base/own-program.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { pagesOf } from "../../base/memory/memory-pages.ts";
+import { workerAddress } from "../../base/process/own-program.ts";
 import { JobRunner } from "./job-runner.ts";
 import type { StorageJob, StorageResult } from "./storage-job.ts";
 import { reviveError, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";

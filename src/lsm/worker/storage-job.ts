@@ -18,7 +18,14 @@ import type { RangeDeletion, TableMeta } from "../manifest/version-edit.ts";
 import type { FlushSource } from "../memtable/flush-source.ts";
 import type { ReplacedPart } from "../table/replaced-bytes.ts";
 import type { OutputOptions } from "../table/table-writer.ts";
-import type { PlainError } from "./storage-message.ts";
+
+export interface PlainError {
+  readonly name: string;
+  readonly message: string;
+  readonly stack: string | undefined;
+  readonly path: string | undefined;
+  readonly offset: number | undefined;
+}
 
 export interface FlushJob {
   readonly kind: "flush";

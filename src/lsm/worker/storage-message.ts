@@ -1,10 +1,11 @@
 /**
  * What the event loop and the storage Worker say to each other, and errors in a form that postMessage keeps.
  */
+
 import { AssertionError } from "../../base/assert.ts";
 import { CorruptionError, DiskError, DiskFullError } from "../../base/errors.ts";
-import type { PageRange } from "../../base/memory-pages.ts";
-import type { StorageJob, StorageResult } from "./storage-job.ts";
+import type { PageRange } from "../../base/memory/memory-pages.ts";
+import type { PlainError, StorageJob, StorageResult } from "./storage-job.ts";
 
 export type WorkerRequest =
   /** Memory for the whole process, and files of tables for this thread. */
@@ -18,14 +19,6 @@ export type WorkerResponse =
   | { readonly kind: "done"; readonly id: number; readonly result: StorageResult }
   | { readonly kind: "failed"; readonly id: number; readonly error: PlainError }
   | { readonly kind: "closed" };
-
-export interface PlainError {
-  readonly name: string;
-  readonly message: string;
-  readonly stack: string | undefined;
-  readonly path: string | undefined;
-  readonly offset: number | undefined;
-}
 
 export function plainError(error: Error): PlainError {
   return {

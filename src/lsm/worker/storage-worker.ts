@@ -3,10 +3,10 @@
  * jobs; between two steps of a long job it looks at its messages, so a flush never waits for a merge.
  */
 import { SystemClock, type Timer } from "../../base/clock.ts";
-import { DiskFileSystem } from "../../base/file-system.ts";
-import { MemoryGuard } from "../../base/memory-guard.ts";
-import { touchPages } from "../../base/memory-pages.ts";
-import { SystemProcessMemory } from "../../base/process-memory.ts";
+import { DiskFileSystem } from "../../base/disk/file-system.ts";
+import { MemoryGuard } from "../../base/memory/memory-guard.ts";
+import { touchPages } from "../../base/memory/memory-pages.ts";
+import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
 import { JobRunner } from "./job-runner.ts";
 import { plainError, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
 

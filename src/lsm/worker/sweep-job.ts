@@ -5,13 +5,20 @@
  * sweep reads the whole table; later ones read only the groups that are due. So a sweep costs a block per expired key, however
  * many keys expire later.
  */
+
 import { CorruptionError } from "../../base/errors.ts";
-import { dueMsOf } from "../../base/record.ts";
+import { dueMsOf } from "../../base/record/record.ts";
 import { KeyCollector } from "../keys/found-keys.ts";
 import { isLiveType } from "../keys/order-key.ts";
 import type { TableIterator } from "../table/table-iterator.ts";
-import { EMPTY_RESULT, type JobSteps, type SweepJob, type SweptTable } from "./storage-job.ts";
-import { type PlainError, plainError } from "./storage-message.ts";
+import {
+  EMPTY_RESULT,
+  type JobSteps,
+  type PlainError,
+  type SweepJob,
+  type SweptTable,
+} from "./storage-job.ts";
+import { plainError } from "./storage-message.ts";
 import type { TablePool } from "./table-pool.ts";
 
 /** Blocks that are read between two yields, and by one job. */

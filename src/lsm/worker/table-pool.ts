@@ -1,7 +1,7 @@
 /**
  * The tables that the storage thread has open, for lookups that flushes make; merges open their own readers.
  */
-import type { FileSystem } from "../../base/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { TableMeta } from "../manifest/version-edit.ts";
 import { BlockCache } from "../table/block-cache.ts";
 import type { FingerprintColumn } from "../table/fingerprint-column.ts";

@@ -3,7 +3,7 @@
  * would take more memory than their data. A step takes about a millisecond; rates of compaction are not kept.
  */
 import type { Clock } from "../../base/clock.ts";
-import type { FileSystem } from "../../base/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { InlineExecutor, type StorageExecutor } from "./storage-executor.ts";
 import type { StorageJob, StorageResult } from "./storage-job.ts";
 

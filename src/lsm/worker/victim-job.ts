@@ -4,8 +4,8 @@
  * lie close together: few tables have to be written anew to free their space.
  */
 
-import { firstSlotOf, SYSTEM_DATABASE } from "../../base/database.ts";
-import { RecordType } from "../../base/record.ts";
+import { RecordType } from "../../base/record/record.ts";
+import { firstSlotOf, SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import { namedVersion } from "../keys/chunk-filter.ts";
 import { KeyCollector } from "../keys/found-keys.ts";
 import { rankOf, scatter } from "../keys/key-rank.ts";

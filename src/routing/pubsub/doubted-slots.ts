@@ -4,7 +4,7 @@
  * A cached key is followed at one node: the writer of its slot, by the topology of the client's node. So it is in doubt when that
  * slot gets another writer or epoch, when the link to that writer fails, and when the writer says that it has lost the slot.
  */
-import { SLOT_COUNT, type SlotHash, slotOfName } from "../../base/slot.ts";
+import { SLOT_COUNT, type SlotHash, slotOfName } from "../../base/slots/slot.ts";
 import type { Topology, TopologySet } from "../../cluster/topology.ts";
 import type { KeyScope } from "../../execution/pubsub/tracking.ts";
 

@@ -42,7 +42,7 @@
  *
  * All integers are little-endian. A reader skips entries of a type that it does not know.
  */
-import { copyBytes } from "../../base/bytes.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 
 const ENTRY_TYPES = [

@@ -1,6 +1,6 @@
 /** This node as a source: what the other nodes want of it, and the messages, events and invalidations for them. */
 import type { Link } from "../../cluster/transport/transport.ts";
-import type { ClientRegistry } from "../../execution/client-registry.ts";
+import type { ClientRegistry } from "../../execution/clients/client-registry.ts";
 import type { Broker, Publication } from "../../execution/pubsub/broker.ts";
 import { deliverRedirected } from "../../execution/pubsub/invalidations.ts";
 import type { KeyEvents } from "../../execution/pubsub/key-events.ts";

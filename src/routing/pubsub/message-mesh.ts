@@ -14,10 +14,10 @@
  */
 
 import type { Clock } from "../../base/clock.ts";
-import { type SlotHash, slotOfName } from "../../base/slot.ts";
+import { type SlotHash, slotOfName } from "../../base/slots/slot.ts";
 import type { Topology } from "../../cluster/topology.ts";
 import type { Link } from "../../cluster/transport/transport.ts";
-import type { MonitorPeers } from "../../execution/client-registry.ts";
+import type { MonitorPeers } from "../../execution/clients/client-registry.ts";
 import type { NodeView } from "../../execution/cluster-context.ts";
 import type { BrokerPeers, Publication } from "../../execution/pubsub/broker.ts";
 import type { EventPeers } from "../../execution/pubsub/key-events.ts";

@@ -2,7 +2,7 @@
  * Ends subscriptions to shard channels whose slot has left this node's replica set, as Redis does. That concerns only clients
  * that get MOVED for every miss: they subscribe again at the new owner. Other clients keep their subscriptions at any node.
  */
-import { slotOfName } from "../../base/slot.ts";
+import { slotOfName } from "../../base/slots/slot.ts";
 import type { NodeView } from "../../execution/cluster-context.ts";
 import type { Broker } from "../../execution/pubsub/broker.ts";
 import type { RoutedClient } from "../client-routing.ts";

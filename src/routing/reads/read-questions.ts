@@ -7,7 +7,7 @@
  * Reads join only the open question. The answer to one that has left may be older than a write that was answered before they came.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
-import { knowsReadIndex } from "../../base/formats.ts";
+import { knowsReadIndex } from "../../base/record/formats.ts";
 import type { ReadIndexPort } from "../../cluster/member/read-index-port.ts";
 import type { ReadIndexReply } from "../../cluster/replication/message.ts";
 import type { Topology, TopologyNode } from "../../cluster/topology.ts";
@@ -16,6 +16,17 @@ import type { RoutedNode } from "../forward-unit.ts";
 const WAIT_MS_MAX = 50;
 /** Questions under way at a time. Further reads wait for the next one. */
 const ASKED_MAX = 8;
+
+/** A client's share in a question. */
+export interface Confirmation {
+  readonly question: ReadQuestion;
+  /** The answer covers the client's input up to here. */
+  readonly inputEnd: number;
+  /** ClientRouting.unitCount at that time. */
+  readonly unitCount: number;
+  /** Whether the current request was taken back by a WritersRead. */
+  needsWriter: boolean;
+}
 
 export class ReadQuestion {
   state: "waiting" | "confirmed" | "failed" = "waiting";

@@ -16,6 +16,7 @@
  * back (EXPIRY_UNDECLARED) and forwarded. So is a job whose input keeps changing: here it would have to run in one turn.
  * A large string that changes during each attempt to copy it (KEEPS_CHANGING) is read at the writer, too.
  */
+
 import type { Clock } from "../../base/clock.ts";
 import type { TopologySet } from "../../cluster/topology.ts";
 import type { Config } from "../../config/config.ts";
@@ -23,23 +24,12 @@ import type { ReadMode, Route } from "../../execution/router.ts";
 import { ClientRouting, type RoutedClient } from "../client-routing.ts";
 import type { RoutedNode } from "../forward-unit.ts";
 import type { Redirects } from "../redirects.ts";
-import { type ReadQuestion, ReadQuestions } from "./read-questions.ts";
+import { type Confirmation, ReadQuestions } from "./read-questions.ts";
 
 /** Interval at which a read that cannot be forwarded asks again. */
 const RETRY_MS = 20;
 const UNCONFIRMED =
   "TRYAGAIN this replica cannot confirm with its writer that its data is current: ask the writer, or accept old data by CLIENT READS STALE";
-
-/** A client's share in a question. */
-export interface Confirmation {
-  readonly question: ReadQuestion;
-  /** The answer covers the client's input up to here. */
-  readonly inputEnd: number;
-  /** ClientRouting.unitCount at that time. */
-  readonly unitCount: number;
-  /** Whether the current request was taken back by a WritersRead. */
-  needsWriter: boolean;
-}
 
 export interface ReplicaReadsParts {
   readonly node: RoutedNode;

@@ -8,14 +8,15 @@
  * hashed pages, and an outline of each ordered page and each piece.
  */
 
-import { wordAt } from "../../base/bytes.ts";
-import { orderHash } from "../../base/order-hash.ts";
-import { groupOffsetAt, MARKER_NUMBER } from "../../base/part-groups.ts";
-import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
-import { hasSlot, type SlotRange } from "../../base/slot-ranges.ts";
+import { wordAt } from "../../base/bytes/bytes.ts";
+import { orderHash } from "../../base/record/order-hash.ts";
+import { groupOffsetAt, MARKER_NUMBER } from "../../base/record/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
+import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
-import { TIME_BYTES } from "../collections/field-expiries.ts";
-import { hashedPageOf, NAME_BYTES_MAX } from "../collections/hashed-pages.ts";
+import { decodeSlotMoves } from "../log/slot-moves.ts";
+import { TIME_BYTES } from "../types/collections/field-expiries.ts";
+import { hashedPageOf, NAME_BYTES_MAX } from "../types/collections/hashed-pages.ts";
 import {
   LINK_BYTES,
   referredLength,
@@ -23,8 +24,8 @@ import {
   STRINGS_BASE,
   type StringsState,
   sweptFrom,
-} from "../collections/long-strings.ts";
-import { childAt, countAt, ENTRY_BYTES, ORDERED_BASE } from "../collections/ordered-pages.ts";
+} from "../types/collections/long-strings.ts";
+import { childAt, countAt, ENTRY_BYTES, ORDERED_BASE } from "../types/collections/ordered-pages.ts";
 import {
   fieldExpiryAt,
   fieldValueAt,
@@ -36,10 +37,9 @@ import {
   pageProblem,
   SCORE_BYTES,
   scoreAt,
-} from "../collections/page.ts";
-import { decodeRoot, LOST_CONTENT, partCount, type Root } from "../collections/root.ts";
-import { keyScoreAt } from "../collections/sorted-set.ts";
-import { decodeSlotMoves } from "../log/slot-moves.ts";
+} from "../types/collections/page.ts";
+import { decodeRoot, LOST_CONTENT, partCount, type Root } from "../types/collections/root.ts";
+import { keyScoreAt } from "../types/collections/sorted-set.ts";
 import { StreamTally } from "./check-stream.ts";
 import type { Findings } from "./findings.ts";
 
@@ -217,7 +217,7 @@ class Tally {
   parts = 0;
   /** The order hash of the root. */
   hash = -1;
-  /** Far parts at the key's own position. Each counts unless its group has it, too (base/part-groups.ts). */
+  /** Far parts at the key's own position. Each counts unless its group has it, too (base/record/part-groups.ts). */
   readonly #ungrouped = new Map<number, RecordView>();
   /** Far parts whose groups come before the root. */
   readonly #early = new Set<number>();

@@ -8,8 +8,8 @@
  * tables, which a start would hold too.
  */
 
+import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { StartupError } from "../../base/errors.ts";
-import { type FileSystem, readSmallFile } from "../../base/file-system.ts";
 import {
   countsOf,
   level0Runs,

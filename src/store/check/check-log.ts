@@ -5,9 +5,9 @@
  * Like recovery: a frame that is bad ends the log, unless a valid frame further on says that it was durable. Then
  * it is damage, and the check goes on behind it.
  */
-import type { FileSystem } from "../../base/file-system.ts";
-import { findMalformed } from "../../base/record-form.ts";
-import { Uint32List } from "../../base/uint32-list.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { Uint32List } from "../../base/memory/uint32-list.ts";
+import { findMalformed } from "../../base/record/record-form.ts";
 import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
 import {
   FORMAT_MAX,

@@ -1,8 +1,8 @@
 /** The check of the manifest, and of the files beside it: which tables it names, and which files nothing names. */
 
-import { xxh64 } from "../../base/checksum.ts";
+import { xxh64 } from "../../base/bytes/checksum.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
 import { isManifestFile, manifestName, readManifest } from "../../lsm/manifest/manifest.ts";
 import { countsOf, EMPTY_STATE, type VersionState } from "../../lsm/manifest/version-edit.ts";
 import { tableIdOf } from "../../lsm/table/table-writer.ts";

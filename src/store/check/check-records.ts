@@ -1,8 +1,8 @@
-/** The check of one frame's well-formed records (base/record-form.ts): their pages are whole, and they lie where their keys belong. */
+/** The check of one frame's well-formed records (base/record/record-form.ts): their pages are whole, and they lie where their keys belong. */
 
-import { hashInSpace, spaceOfSlot, storedSlotOf } from "../../base/database.ts";
-import { type HashSeed, orderHash } from "../../base/order-hash.ts";
-import { isHashOfPart } from "../../base/part-groups.ts";
+import type { Uint32List } from "../../base/memory/uint32-list.ts";
+import { type HashSeed, orderHash } from "../../base/record/order-hash.ts";
+import { isHashOfPart } from "../../base/record/part-groups.ts";
 import {
   expiryAt,
   flagsAt,
@@ -16,11 +16,11 @@ import {
   subKeyBytesAt,
   typeAt,
   valueBytesAt,
-} from "../../base/record.ts";
-import type { SlotHash } from "../../base/slot.ts";
-import type { Uint32List } from "../../base/uint32-list.ts";
+} from "../../base/record/record.ts";
+import { hashInSpace, spaceOfSlot, storedSlotOf } from "../../base/slots/database.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
 import type { ArenaViews } from "../../wal/frame.ts";
-import { pageProblem } from "../collections/page.ts";
+import { pageProblem } from "../types/collections/page.ts";
 import { isBrokenStreamRecord } from "./check-stream.ts";
 
 /** How a directory places its keys. */

@@ -1,12 +1,12 @@
 /** Streams in `dkv check`: items lie within their page, keys ascend, the root agrees with its tail, and links match pages. */
-import { wordAt } from "../../base/bytes.ts";
-import { RecordType } from "../../base/record.ts";
-import { ORDERED_BASE } from "../collections/ordered-pages.ts";
-import { PageContent } from "../collections/page.ts";
-import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
-import { ItemPage, isItemPage, LINK_BYTES } from "../streams/item-page.ts";
-import { viewOf } from "../streams/keys.ts";
-import { StreamRoot, TAIL_OFFSET } from "../streams/stream-root.ts";
+import { wordAt } from "../../base/bytes/bytes.ts";
+import { RecordType } from "../../base/record/record.ts";
+import { ORDERED_BASE } from "../types/collections/ordered-pages.ts";
+import { PageContent } from "../types/collections/page.ts";
+import { ROOT_CONTENT_OFFSET } from "../types/collections/root.ts";
+import { ItemPage, isItemPage, LINK_BYTES } from "../types/streams/item-page.ts";
+import { viewOf } from "../types/streams/keys.ts";
+import { StreamRoot, TAIL_OFFSET } from "../types/streams/stream-root.ts";
 
 const root = new StreamRoot();
 const page = new ItemPage();

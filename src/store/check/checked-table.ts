@@ -8,13 +8,13 @@
  * Hot: #check runs for every record; it allocates nothing.
  */
 
-import { copyBytes } from "../../base/bytes.ts";
-import { hashInSpace, spaceOfSlot, storedSlotOf } from "../../base/database.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { orderHash } from "../../base/order-hash.ts";
-import { isHashOfPart } from "../../base/part-groups.ts";
-import { RecordType } from "../../base/record.ts";
-import { isWellFormed } from "../../base/record-form.ts";
+import { orderHash } from "../../base/record/order-hash.ts";
+import { isHashOfPart } from "../../base/record/part-groups.ts";
+import { RecordType } from "../../base/record/record.ts";
+import { isWellFormed } from "../../base/record/record-form.ts";
+import { hashInSpace, spaceOfSlot, storedSlotOf } from "../../base/slots/database.ts";
 import type { RecordIterator } from "../../lsm/keys/iterator.ts";
 import {
   compareRecords,
@@ -31,7 +31,7 @@ import { partFilterHash, type TableProperties } from "../../lsm/table/table-form
 import type { TableIndex } from "../../lsm/table/table-index.ts";
 import { BlockBuffer } from "../../lsm/table/table-iterator.ts";
 import { TableStatistics } from "../../lsm/table/table-statistics.ts";
-import { pageProblem } from "../collections/page.ts";
+import { pageProblem } from "../types/collections/page.ts";
 import { isBrokenStreamRecord } from "./check-stream.ts";
 import type { TableContext, TableParts } from "./table-parts.ts";
 

@@ -2,7 +2,7 @@
  * The exact number of keys, from content alone: the tables' records and the log's, merged in order and side by
  * side, so that one pass tells what the tables hold as of the last flush and what both hold together.
  */
-import { firstSlotOf, STORED_SLOT_COUNT, SYSTEM_DATABASE } from "../../base/database.ts";
+import { firstSlotOf, STORED_SLOT_COUNT, SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import type { RecordIterator } from "../../lsm/keys/iterator.ts";
 import { MergingIterator } from "../../lsm/keys/merging-iterator.ts";
 import { compareRecords, isLiveType, type RecordView } from "../../lsm/keys/order-key.ts";

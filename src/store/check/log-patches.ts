@@ -2,14 +2,14 @@
  * The patches of the log's records that are not in tables. The check applies them to the newest whole record of each key and part,
  * as it passes that in order, so it needs no lookups.
  */
-import { latin1Of } from "../../base/bytes.ts";
-import { PatchEntries } from "../../base/patch.ts";
-import { CHUNK_BYTES, RecordType, typeAt } from "../../base/record.ts";
+import { latin1Of } from "../../base/bytes/bytes.ts";
+import { PatchEntries } from "../../base/record/patch.ts";
+import { CHUNK_BYTES, RecordType, typeAt } from "../../base/record/record.ts";
 import { copyView, type KeyQuery, RecordView } from "../../lsm/keys/order-key.ts";
 import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
-import { applyEntry } from "../collections/apply-patch.ts";
-import { pageProblem } from "../collections/page.ts";
 import { PatchTargets, patchRecord } from "../log/patch-replay.ts";
+import { applyEntry } from "../types/collections/apply-patch.ts";
+import { pageProblem } from "../types/collections/page.ts";
 import { isBrokenStreamRecord } from "./check-stream.ts";
 
 const SHOWN_KEY_BYTES = 80;

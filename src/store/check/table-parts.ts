@@ -1,8 +1,9 @@
 /**
  * The parts of a table behind its blocks, each read and verified on its own: damage in one hides nothing of another.
  */
+
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { File, FileSystem } from "../../base/file-system.ts";
 import type { TableMeta } from "../../lsm/manifest/version-edit.ts";
 import { Filter } from "../../lsm/table/filter.ts";
 import { FingerprintColumn } from "../../lsm/table/fingerprint-column.ts";

@@ -4,8 +4,9 @@
  * Only settled frames may be archived: those that are committed and synced. A loss of power could give any other index new
  * contents.
  */
+
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
 import {
   type ArenaViews,
   FRAME_HEADER_BYTES,

@@ -12,9 +12,9 @@
  * any more has been moved.
  */
 import { z } from "zod";
-import { xxh64 } from "../../base/checksum.ts";
+import { xxh64 } from "../../base/bytes/checksum.ts";
+import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { type File, type FileSystem, readSmallFile } from "../../base/file-system.ts";
 import { CURRENT, decodeManifest } from "../../lsm/manifest/manifest.ts";
 import type { TableMeta, VersionState } from "../../lsm/manifest/version-edit.ts";
 import { BlockCache } from "../../lsm/table/block-cache.ts";

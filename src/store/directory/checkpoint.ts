@@ -14,9 +14,9 @@
  * the deletion emptied. The one frame could not say when that happened. Such a version is no checkpoint until a flush.
  */
 import { assert } from "../../base/assert.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
+import type { HashSeed } from "../../base/record/order-hash.ts";
 import { encodeManifestRecord, manifestName } from "../../lsm/manifest/manifest.ts";
 import {
   snapshotEdit,

@@ -1,11 +1,11 @@
 /**
- * EXPORTED tells an RDB file that BGSAVE has written (export/dump-file.ts) from one that Redis or an operator has put there.
+ * EXPORTED tells an RDB file that BGSAVE has written (migration/export/dump-file.ts) from one that Redis or an operator has put there.
  *
  *     <size>:<the last 8 bytes in hexadecimal, which are the checksum>\n      a line for each file
  *
  * It is written before a file gets its name, and also has the line of the file that this replaces. So it is true after a crash.
  */
-import type { FileSystem } from "../../base/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 
 export const EXPORTED_FILE = "EXPORTED";
 const CHECKSUM_BYTES = 8;

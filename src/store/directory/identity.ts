@@ -8,10 +8,10 @@
  */
 
 import { z } from "zod";
+import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { CorruptionError, StartupError } from "../../base/errors.ts";
-import { type FileSystem, readSmallFile } from "../../base/file-system.ts";
-import { CRC16_FORMAT } from "../../base/formats.ts";
-import type { SlotHash } from "../../base/slot.ts";
+import { CRC16_FORMAT } from "../../base/record/formats.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
 import { FORMAT_MAX } from "../../wal/frame.ts";
 
 const FILE_NAME = "IDENTITY";

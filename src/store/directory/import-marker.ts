@@ -1,5 +1,5 @@
 /**
- * The files that tell whether a directory's data came from Redis's files (import/first-start.ts). Both have one line of JSON:
+ * The files that tell whether a directory's data came from Redis's files (migration/load/first-start.ts). Both have one line of JSON:
  * the identity's `directoryId`, and the `source`.
  *
  *     IMPORTING   an import has begun: the store has only a part of the data, and must not be served
@@ -7,10 +7,11 @@
  *
  * During an import the identity has FEED_FORMAT, so a version that does not know IMPORTING refuses the directory.
  */
+
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { StartupError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
-import { FEED_FORMAT } from "../../base/formats.ts";
-import type { SlotHash } from "../../base/slot.ts";
+import { FEED_FORMAT } from "../../base/record/formats.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
 import { EXPORTED_FILE } from "./export-marker.ts";
 import { type Identity, openIdentity, raiseFormat, readIdentity } from "./identity.ts";
 

@@ -6,12 +6,13 @@
  *
  * A version that does not know RESTORING refuses the directory as well, since a restore writes tables/CURRENT first and IDENTITY last.
  */
+
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { StartupError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
 
 export const RESTORING_FILE = "RESTORING";
 export const RESTORED_FILE = "RESTORED";
-/** Names the replica set that the directory was restored for. cluster/node/restored-set.ts has its format. */
+/** Names the replica set that the directory was restored for. cluster/formation/restored-set.ts has its format. */
 export const RESTORED_SET_FILE = "RESTORED_SET";
 
 /** Throws StartupError if a restore into the directory has not finished. */

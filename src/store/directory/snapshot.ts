@@ -7,8 +7,9 @@
  *
  * The names are taken within one turn. A file that cannot be linked is opened then, and copied afterwards. Nothing is synced.
  */
+
+import { type File, type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { type File, type FileSystem, readSmallFile } from "../../base/file-system.ts";
 import { CURRENT, encodeManifestRecord } from "../../lsm/manifest/manifest.ts";
 import { snapshotEdit } from "../../lsm/manifest/version-edit.ts";
 import { EPOCHS_FILE } from "../../wal/epoch-runs.ts";

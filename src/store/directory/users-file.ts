@@ -12,9 +12,9 @@
  * take a further field for damage. It takes this for another cluster's id, and writes the file again.
  */
 import { z } from "zod";
-import { xxh64 } from "../../base/checksum.ts";
+import { xxh64 } from "../../base/bytes/checksum.ts";
+import { type FileSystem, readSmallFile } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { type FileSystem, readSmallFile } from "../../base/file-system.ts";
 
 export const USERS_FILE = "USERS";
 /** The name of that file once users of the configuration have taken its place. */

@@ -8,13 +8,13 @@
  * The score of a hash's field is its expiry, or 0. Only fields that expire go on to the ordered pages (collections/field-expiries.ts).
  */
 
-import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
-import { exactInteger } from "../../base/integer.ts";
-import { orderHash } from "../../base/order-hash.ts";
-import type { Collections } from "../collections/collections.ts";
-import { EncodingFlag, PageContent } from "../collections/page.ts";
-import { encodeRoot, newRoot, type Root } from "../collections/root.ts";
-import { LONG_MEMBER, WHOLE_BYTES_MAX } from "../collections/sorted-set.ts";
+import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
+import { orderHash } from "../../base/record/order-hash.ts";
+import { exactInteger } from "../../base/text/integer.ts";
+import type { Collections } from "../types/collections/collections.ts";
+import { EncodingFlag, PageContent } from "../types/collections/page.ts";
+import { encodeRoot, newRoot, type Root } from "../types/collections/root.ts";
+import { LONG_MEMBER, WHOLE_BYTES_MAX } from "../types/collections/sorted-set.ts";
 import { areFew, DistinctNames, type ScoreMerge } from "./distinct-names.ts";
 import { type ElementSink, type JobElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";

@@ -1,10 +1,10 @@
 /** Copies a large collection to another key: its parts byte for byte under a new version, then its root. */
 
-import { RecordType } from "../../base/record.ts";
+import { RecordType } from "../../base/record/record.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
-import { LEAF_BYTES } from "../collections/ordered-pages.ts";
-import { decodeRoot, partCount, partNumberAt } from "../collections/root.ts";
 import { partsUnderOtherKey } from "../records/long-keys.ts";
+import { LEAF_BYTES } from "../types/collections/ordered-pages.ts";
+import { decodeRoot, partCount, partNumberAt } from "../types/collections/root.ts";
 import type { BuiltCollection } from "./builders.ts";
 import type { JobPlan } from "./jobs.ts";
 import { StagedParts } from "./staged-parts.ts";

@@ -3,8 +3,8 @@
  * name with its bits reversed: equal names then follow each other, and so do the names of each hashed page.
  */
 
-import { orderHash } from "../../base/order-hash.ts";
-import { reverseBits } from "../collections/hashed-pages.ts";
+import { orderHash } from "../../base/record/order-hash.ts";
+import { reverseBits } from "../types/collections/hashed-pages.ts";
 import { type ElementSink, type JobElement, KeptElement, Relay } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
 import { ElementSorter } from "./element-sorter.ts";

@@ -9,7 +9,7 @@ import { StagedParts } from "./staged-parts.ts";
 /** Most queues are short. */
 const FIRST_BLOCK_BYTES = 512;
 const UNFLUSHED_BLOCKS_MAX = 8;
-/** Numbers of spilled parts begin here, in groups of their own (base/part-groups.ts). */
+/** Numbers of spilled parts begin here, in groups of their own (base/record/part-groups.ts). */
 const SPILL_BASE = 2 ** 20;
 
 interface Block {

@@ -2,7 +2,7 @@
  * Sorts any number of elements in short steps. Some thousands at a time are sorted into a run, which is a queue. The runs are
  * then merged, with one block of each in memory. Equal elements keep their order.
  */
-import { mergeSort } from "../../base/merge-sort.ts";
+import { mergeSort } from "../../base/bytes/merge-sort.ts";
 import { type ElementSink, JobElement } from "./element.ts";
 import { ElementQueue } from "./element-queue.ts";
 import type { Job, Steps } from "./job.ts";

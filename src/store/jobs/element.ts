@@ -5,9 +5,9 @@
  *
  * A million elements as objects would take ten times the memory, and the collector would stop all clients to walk them.
  */
-import { compareBytes, copyBytes } from "../../base/bytes.ts";
-import { readVarint, varintEnd, writeVarint } from "../../base/varint.ts";
-import { scoreAt, writeScore } from "../collections/page.ts";
+import { compareBytes, copyBytes } from "../../base/bytes/bytes.ts";
+import { readVarint, varintEnd, writeVarint } from "../../base/bytes/varint.ts";
+import { scoreAt, writeScore } from "../types/collections/page.ts";
 import type { Outlet, Steps } from "./job.ts";
 
 const NUMBER_BYTES = 8;

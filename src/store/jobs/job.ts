@@ -8,11 +8,11 @@
  * and again after each interrupt.
  */
 
-import type { ByteBudget } from "../../base/byte-budget.ts";
 import type { Clock } from "../../base/clock.ts";
-import type { Collections } from "../collections/collections.ts";
-import type { HashedPlace } from "../collections/hashed-pages.ts";
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
 import type { Records } from "../records/records.ts";
+import type { Collections } from "../types/collections/collections.ts";
+import type { HashedPlace } from "../types/collections/hashed-pages.ts";
 import type { UnitWork } from "../units/interrupt.ts";
 import type { FurtherKeys } from "../units/key-guards.ts";
 import { forceLarge, holdLarge } from "../units/large-hold.ts";

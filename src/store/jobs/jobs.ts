@@ -11,7 +11,7 @@
  */
 import { CommandError, Refusal, WritersRead } from "../../base/reply-errors.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
-import type { Values } from "../strings/values.ts";
+import type { Values } from "../types/strings/values.ts";
 import type { UnitWork } from "../units/interrupt.ts";
 import type { KeyGuard } from "../units/key-guards.ts";
 import { Job, type JobParts, type JobTarget, type Steps, TURN_MICROS } from "./job.ts";

@@ -3,17 +3,17 @@
  * members one by one would log a page for each. The formats are those of store/collections.
  */
 
-import { copyBytes } from "../../base/bytes.ts";
-import { CHUNK_BYTES } from "../../base/record.ts";
-import { writeVarint } from "../../base/varint.ts";
-import { TIME_BYTES } from "../collections/field-expiries.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
+import { writeVarint } from "../../base/bytes/varint.ts";
+import { CHUNK_BYTES } from "../../base/record/record.ts";
+import { TIME_BYTES } from "../types/collections/field-expiries.ts";
 import {
   CONTINUED_BYTES,
   isToBeContinued,
   NAME_BYTES_MAX,
   reverseBits,
-} from "../collections/hashed-pages.ts";
-import { INLINE_BYTES_MAX, STRINGS_BASE } from "../collections/long-strings.ts";
+} from "../types/collections/hashed-pages.ts";
+import { INLINE_BYTES_MAX, STRINGS_BASE } from "../types/collections/long-strings.ts";
 import {
   beginCutElement,
   cutElementBytes,
@@ -22,7 +22,7 @@ import {
   NO_KEY,
   ORDERED_BASE,
   writeEntry,
-} from "../collections/ordered-pages.ts";
+} from "../types/collections/ordered-pages.ts";
 import {
   FIELD_EXPIRY_BYTES,
   NO_BYTES,
@@ -36,10 +36,10 @@ import {
   writeFieldExpiry,
   writeScore,
   writeString,
-} from "../collections/page.ts";
-import { TOO_LONG } from "../collections/parts.ts";
-import type { Root } from "../collections/root.ts";
-import { HELD_BYTES, WHOLE_BYTES_MAX } from "../collections/sorted-set.ts";
+} from "../types/collections/page.ts";
+import { TOO_LONG } from "../types/collections/parts.ts";
+import type { Root } from "../types/collections/root.ts";
+import { HELD_BYTES, WHOLE_BYTES_MAX } from "../types/collections/sorted-set.ts";
 import type { JobElement } from "./element.ts";
 import type { StagedParts } from "./staged-parts.ts";
 

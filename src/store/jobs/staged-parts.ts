@@ -3,14 +3,14 @@
  * none does, the next record of the key hides them (lsm/keys/chunk-filter.ts).
  */
 import { assert } from "../../base/assert.ts";
-import { copyBytes } from "../../base/bytes.ts";
-import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
+import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   RECORD_HEADER_BYTES,
   RecordType,
   VERSION_BYTES,
-} from "../../base/record.ts";
+} from "../../base/record/record.ts";
 import { COLLECTIONS_FORMAT } from "../../wal/frame.ts";
 import { refuseMoreParts } from "../records/long-keys.ts";
 import type { Job, Outlet, Steps } from "./job.ts";

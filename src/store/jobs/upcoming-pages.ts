@@ -2,9 +2,9 @@
  * Chooses the pages that are loaded together with one that a unit has missed. Without them, HMGET of 64 fields on a slow disk
  * would wait for 64 reads, one after the other.
  */
-import { orderHash } from "../../base/order-hash.ts";
-import { hashedPageOf } from "../collections/hashed-pages.ts";
-import type { Root } from "../collections/root.ts";
+import { orderHash } from "../../base/record/order-hash.ts";
+import { hashedPageOf } from "../types/collections/hashed-pages.ts";
+import type { Root } from "../types/collections/root.ts";
 
 const NAMED_PAGES_MAX = 512;
 /** Pages that follow the missed one: some blocks of a table. */

@@ -1,13 +1,13 @@
 /** The databases of a store: the selected one, and operations on whole databases. */
 
+import { RecordType } from "../../base/record/record.ts";
+import type { Refusal } from "../../base/reply-errors.ts";
 import {
   DATABASE_COUNT_MAX,
   endSlotOf,
   firstSlotOf,
   SYSTEM_DATABASE,
-} from "../../base/database.ts";
-import { RecordType } from "../../base/record.ts";
-import type { Refusal } from "../../base/reply-errors.ts";
+} from "../../base/slots/database.ts";
 import { overlapsSlots } from "../../lsm/manifest/version-edit.ts";
 import { type DatabaseSpaces, SPACES_KEY } from "../log/database-spaces.ts";
 import type { Records } from "../records/records.ts";

@@ -5,7 +5,6 @@
  * their key. It adds the numbers that each table has in its properties.
  */
 
-import { SPACE_COUNT, spaceOfSlot } from "../../base/database.ts";
 import {
   expiryAt,
   hashAt,
@@ -14,7 +13,8 @@ import {
   slotAt,
   subKeyBytesAt,
   typeAt,
-} from "../../base/record.ts";
+} from "../../base/record/record.ts";
+import { SPACE_COUNT, spaceOfSlot } from "../../base/slots/database.ts";
 import { emptyQuery, isLiveType, slotOfPosition } from "../../lsm/keys/order-key.ts";
 import type { Lsm } from "../../lsm/lsm.ts";
 import { summarizeExpiry } from "../../lsm/manifest/expiry-summary.ts";

@@ -8,10 +8,11 @@
  *
  * A source's mark is written in the unit of its commands. After a crash or a failover it tells exactly which have been applied.
  */
-import { SYSTEM_DATABASE } from "../../base/database.ts";
-import { FEED_FORMAT } from "../../base/formats.ts";
-import { RecordType } from "../../base/record.ts";
+
+import { FEED_FORMAT } from "../../base/record/formats.ts";
+import { RecordType } from "../../base/record/record.ts";
 import { Refusal } from "../../base/reply-errors.ts";
+import { SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import { FEEDS_KEY, type FeedSource, type FeedSources } from "../log/feed-sources.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
 import type { Records } from "../records/records.ts";

@@ -1,7 +1,7 @@
 /** Operations on all keys of a database, within the open unit: count, scan, pick one, delete all. */
 
-import { DATABASE_COUNT_MAX } from "../../base/database.ts";
 import { EXPIRY_UNDECLARED } from "../../base/reply-errors.ts";
+import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import type { Records } from "../records/records.ts";
 import type { StoreParts } from "../store-parts.ts";
 import { SEGMENT_FULL } from "../units/interrupt.ts";

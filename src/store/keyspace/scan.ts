@@ -6,7 +6,7 @@
  * least once, all keys of one position together. No page costs more than a bounded number of records.
  * Slots count from the first one of the key space.
  */
-import { endSlotOf, firstSlotOf, STORED_SLOT_COUNT } from "../../base/database.ts";
+
 import {
   CHUNK_SUB_KEY_BYTES,
   hashAt,
@@ -15,8 +15,9 @@ import {
   RecordType,
   slotAt,
   typeAt,
-} from "../../base/record.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
+} from "../../base/record/record.ts";
+import { endSlotOf, firstSlotOf, STORED_SLOT_COUNT } from "../../base/slots/database.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import type { RecordIterator } from "../../lsm/keys/iterator.ts";
 import {
   emptyQuery,
@@ -35,11 +36,11 @@ import { CHAIN_COUNT, SLOT_CHAINS } from "../../lsm/memtable/memory-segment.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import { ColdReadError } from "../../lsm/table/table-iterator.ts";
 import { FindStatus } from "../../lsm/table/table-reader.ts";
-import { contentOf } from "../collections/root.ts";
 import type { KeyCounts } from "../log/key-counts.ts";
 import type { Resident } from "../log/resident.ts";
 import type { Segments } from "../log/segments.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
+import { contentOf } from "../types/collections/root.ts";
 import { Postponed } from "../units/interrupt.ts";
 
 /** Cursors are below. */

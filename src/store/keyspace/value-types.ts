@@ -1,13 +1,14 @@
 /** The types of values, one row each. commands/dump has their forms for DUMP, RESTORE and exports. */
-import { exactlyIntegerAt } from "../../base/integer.ts";
-import { RecordType } from "../../base/record.ts";
+
+import { RecordType } from "../../base/record/record.ts";
+import { exactlyIntegerAt } from "../../base/text/integer.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
-import type { Collection } from "../collections/collection.ts";
-import type { Collections } from "../collections/collections.ts";
-import { EncodingFlag, PageContent } from "../collections/page.ts";
-import { LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../collections/root.ts";
-import type { Stream } from "../streams/stream.ts";
-import type { Strings } from "../strings/strings.ts";
+import type { Collection } from "../types/collections/collection.ts";
+import type { Collections } from "../types/collections/collections.ts";
+import { EncodingFlag, PageContent } from "../types/collections/page.ts";
+import { LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../types/collections/root.ts";
+import type { Stream } from "../types/streams/stream.ts";
+import type { Strings } from "../types/strings/strings.ts";
 
 /** Length of the longest 64-bit integer, with its sign. */
 const INTEGER_BYTES_MAX = 20;

@@ -1,10 +1,10 @@
 /**
- * Which key space each database number means (base/database.ts).
+ * Which key space each database number means (base/slots/database.ts).
  *
  * SWAPDB writes one record: the key "databases" of the system database. Byte n of its value is the space of database n. A store
  * reads the record from its tables when it opens. Replay sets every later one, so a replica swaps with the frame that it applies.
  */
-import { DATABASE_COUNT_MAX, SPACE_COUNT } from "../../base/database.ts";
+import { DATABASE_COUNT_MAX, SPACE_COUNT } from "../../base/slots/database.ts";
 import { SystemKey } from "./system-key.ts";
 
 export const SPACES_KEY = new SystemKey("databases");

@@ -4,7 +4,7 @@
  * With many tables this takes long, so flushes and writers do not wait for it. If the arena of a segment is needed
  * meanwhile, the pool gets an extra one (segments.ts). The result resolves the marks, unless a flush did so before.
  */
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import type { Lsm } from "../../lsm/lsm.ts";
 import type { KeyCounts } from "./key-counts.ts";
 import { type Resident, sourceOf } from "./resident.ts";

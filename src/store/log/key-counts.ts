@@ -7,14 +7,14 @@
  * flush, or a resolution asked for by DBSIZE, finds out whether the key existed (lsm/memtable/flush-source.ts).
  */
 
+import { slotAt, typeAt } from "../../base/record/record.ts";
 import {
   endSlotOf,
   firstSlotOf,
   SPACE_COUNT,
   STORED_SLOT_COUNT,
   spaceOfSlot,
-} from "../../base/database.ts";
-import { slotAt, typeAt } from "../../base/record.ts";
+} from "../../base/slots/database.ts";
 import { isLiveType } from "../../lsm/keys/order-key.ts";
 import { OFFSET_COUNT_UNKNOWN } from "../../lsm/memtable/flush-source.ts";
 import type { MemorySegment } from "../../lsm/memtable/memory-segment.ts";

@@ -3,10 +3,10 @@
  * large value was being written. The next writer has to hide them (values.ts). Otherwise they stay until the key is
  * written, all in one table.
  */
-import { uint48At } from "../../base/bytes.ts";
-import { qualifiedKey, spaceOfSlot } from "../../base/database.ts";
-import { partNumberOf, partVersionOf, STRING_CHUNKS_MAX } from "../../base/part-groups.ts";
-import { RecordType, VERSION_BYTES } from "../../base/record.ts";
+import { uint48At } from "../../base/bytes/bytes.ts";
+import { partNumberOf, partVersionOf, STRING_CHUNKS_MAX } from "../../base/record/part-groups.ts";
+import { RecordType, VERSION_BYTES } from "../../base/record/record.ts";
+import { qualifiedKey, spaceOfSlot } from "../../base/slots/database.ts";
 import { isInParts, type KeyQuery } from "../../lsm/keys/order-key.ts";
 
 /** The first `count` chunks of the value that was begun at sequence `version`. */

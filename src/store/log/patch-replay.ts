@@ -1,5 +1,5 @@
 /**
- * Applies PATCH records (base/patch.ts) to images of this node: at recovery, and in a replica.
+ * Applies PATCH records (base/record/patch.ts) to images of this node: at recovery, and in a replica.
  *
  * The base of an entry is the newest record in memory, or else that of the tables. It is read at once, whatever the disk is like;
  * `isSlow` then asks the caller to load the next ones ahead.
@@ -12,10 +12,15 @@
  *
  * Hot: allocates nothing.
  */
-import { copyBytes, copyFewBytes, latin1Of } from "../../base/bytes.ts";
+import { copyBytes, copyFewBytes, latin1Of } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { groupOffsetAt } from "../../base/part-groups.ts";
-import { type ApplyEntry, KEY_TARGET, PatchEntries, partOfTarget } from "../../base/patch.ts";
+import { groupOffsetAt } from "../../base/record/part-groups.ts";
+import {
+  type ApplyEntry,
+  KEY_TARGET,
+  PatchEntries,
+  partOfTarget,
+} from "../../base/record/patch.ts";
 import {
   CHUNK_BYTES,
   CHUNK_SUB_KEY_BYTES,
@@ -30,8 +35,8 @@ import {
   VERSION_BYTES,
   valueBytesAt,
   valueStartAt,
-} from "../../base/record.ts";
-import { isWellFormed } from "../../base/record-form.ts";
+} from "../../base/record/record.ts";
+import { isWellFormed } from "../../base/record/record-form.ts";
 import {
   emptyQuery,
   indexHashOf,

@@ -17,10 +17,11 @@
  * goes only when a later frame is durable. So if segments before the first file are missing and no frame is good, or
  * if there are tables and no file at all, files are lost: CorruptionError.
  */
+
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
-import { findMalformed } from "../../base/record-form.ts";
+import type { HashSeed } from "../../base/record/order-hash.ts";
+import { findMalformed } from "../../base/record/record-form.ts";
 import { type EpochRuns, runsBefore } from "../../wal/epoch-runs.ts";
 import {
   FRAME_HEADER_BYTES,
@@ -34,8 +35,14 @@ import {
   SEGMENT_HEADER_BYTES,
   type SegmentHeader,
 } from "../../wal/frame.ts";
-import { LOG_START, type LogPosition } from "../../wal/log.ts";
-import { type Arena, Segment, segmentFileName, segmentNumberOf } from "../../wal/segment.ts";
+import { LOG_START } from "../../wal/log.ts";
+import {
+  type Arena,
+  type LogPosition,
+  Segment,
+  segmentFileName,
+  segmentNumberOf,
+} from "../../wal/segment.ts";
 import {
   callsDurable,
   isZeroed,

@@ -1,8 +1,7 @@
 /** Indexes and counts the records of whole frames: at recovery, and in a replica. */
 
 import { assert } from "../../base/assert.ts";
-import { firstSlotOf, SYSTEM_DATABASE } from "../../base/database.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
+import type { HashSeed } from "../../base/record/order-hash.ts";
 import {
   earliestFieldExpiry,
   expiryAt,
@@ -15,7 +14,8 @@ import {
   subKeyBytesAt,
   typeAt,
   valueBytesAt,
-} from "../../base/record.ts";
+} from "../../base/record/record.ts";
+import { firstSlotOf, SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import {
   emptyQuery,
   indexHashOf,

@@ -3,7 +3,7 @@
  * durable, and which of the log's files are left over.
  */
 import { assert } from "../../base/assert.ts";
-import type { FileSystem } from "../../base/file-system.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import {
   type ArenaViews,
   FRAME_HEADER_BYTES,

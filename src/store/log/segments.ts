@@ -16,8 +16,8 @@
  */
 
 import type { Clock } from "../../base/clock.ts";
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
-import { releasePages } from "../../base/memory-pages.ts";
+import { releasePages } from "../../base/memory/memory-pages.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import type { Lsm } from "../../lsm/lsm.ts";
 import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
 import { MemorySegment } from "../../lsm/memtable/memory-segment.ts";

@@ -9,21 +9,21 @@
  * A slot that is in none of these is served by whoever owns it. Moves leave the record when they are over, and a slot that
  * comes back is no longer one that has left.
  *
- * The record's value is JSON: a list of SlotMove (base/slot-moves-record.ts).
+ * The record's value is JSON: a list of SlotMove (base/record/slot-moves-record.ts).
  */
 import type { z } from "zod";
 import { assert } from "../../base/assert.ts";
-import { chainChecksum } from "../../base/checksum.ts";
+import { chainChecksum } from "../../base/bytes/checksum.ts";
 import { CorruptionError } from "../../base/errors.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
 import {
   type frozenSchema,
   type importingSchema,
   type leftSchema,
   parseSlotMoves,
   type resumePointSchema,
-} from "../../base/slot-moves-record.ts";
-import { hasSlot, rangesWhere } from "../../base/slot-ranges.ts";
+} from "../../base/record/slot-moves-record.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { hasSlot, rangesWhere } from "../../base/slots/slot-ranges.ts";
 
 export type ResumePoint = Readonly<z.infer<typeof resumePointSchema>>;
 export type FrozenSlots = Readonly<z.infer<typeof frozenSchema>>;

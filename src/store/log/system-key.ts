@@ -1,8 +1,8 @@
 /** A key of the system database that the store itself reads: from the tables when it opens, and from each record that it replays. */
-import { equalBytes } from "../../base/bytes.ts";
-import { hashInSpace, SYSTEM_DATABASE, slotInSpace } from "../../base/database.ts";
-import { type HashSeed, orderHash } from "../../base/order-hash.ts";
-import { slotOf } from "../../base/slot.ts";
+import { equalBytes } from "../../base/bytes/bytes.ts";
+import { type HashSeed, orderHash } from "../../base/record/order-hash.ts";
+import { hashInSpace, SYSTEM_DATABASE, slotInSpace } from "../../base/slots/database.ts";
+import { slotOf } from "../../base/slots/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf } from "../../lsm/keys/order-key.ts";
 
 export class SystemKey {

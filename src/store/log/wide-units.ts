@@ -11,8 +11,8 @@
  */
 import { assert } from "../../base/assert.ts";
 import { DiskFullError } from "../../base/errors.ts";
-import { ANY_SIZE_FORMAT } from "../../base/formats.ts";
-import { notePassing } from "../../base/passing-buffer.ts";
+import { notePassing } from "../../base/memory/passing-buffer.ts";
+import { ANY_SIZE_FORMAT } from "../../base/record/formats.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { Log } from "../../wal/log.ts";
 import type { StoreOptions } from "../store-options.ts";

@@ -1,24 +1,54 @@
 /**
  * The parts of the selected key, by version and number: chunks of a string, pages of a collection or of a stream. Nothing else in
- * the store encodes their sub-key (base/record.ts).
+ * the store encodes their sub-key (base/record/record.ts).
  *
  * Each call leaves its part selected. selectKey() returns to the key's own record.
  *
  * Hot: allocates nothing.
  */
-import { MARKER_NUMBER, MARKER_VALUE } from "../../base/part-groups.ts";
-import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
+import { MARKER_NUMBER, MARKER_VALUE } from "../../base/record/part-groups.ts";
+import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
-import { type ChangedValue, NOT_PATCHED } from "./patches.ts";
-import type { Records } from "./records.ts";
+import { type ChangedValue, NOT_PATCHED, type Patches } from "./patches.ts";
+
+// biome-ignore lint/complexity/useMaxParams: the signature of two hot methods of Records
+type PageWrite<Result> = (
+  position: number,
+  type: number,
+  page: Uint8Array,
+  start: number,
+  end: number,
+  expiry: number,
+  hasRoom: boolean,
+) => Result;
+
+/** The methods of Records that parts use. They are about the selected key or part. */
+interface PartRecords {
+  readonly patches: Patches;
+  readonly changePage: PageWrite<boolean>;
+  readonly appendPage: PageWrite<number>;
+  selectKey(): void;
+  selectPart(subBytes: Uint8Array, start: number, end: number): void;
+  find(view: RecordView): boolean;
+  findPosition(): number;
+  append(
+    type: number,
+    flags: number,
+    value: Uint8Array,
+    start: number,
+    end: number,
+    expiry: number,
+  ): void;
+  put(type: number, value: Uint8Array, length: number, expiry: number): void;
+}
 
 export class KeyParts {
-  readonly #records: Records;
+  readonly #records: PartRecords;
   readonly #found = new RecordView();
   readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
   readonly #subKeyView = new DataView(this.#subKey.buffer, this.#subKey.byteOffset);
 
-  constructor(records: Records) {
+  constructor(records: PartRecords) {
     this.#records = records;
   }
 
@@ -46,7 +76,7 @@ export class KeyParts {
     this.#records.append(RecordType.CHUNK, 0, bytes, start, end, 0);
   }
 
-  /** Writes the marker of a version (base/part-groups.ts). */
+  /** Writes the marker of a version (base/record/part-groups.ts). */
   writeMarker(version: number): void {
     this.write(version, MARKER_NUMBER, MARKER_VALUE, 0, MARKER_VALUE.length);
   }

@@ -1,8 +1,8 @@
 /**
  * Limits for values with a long key. Each record beside a key's own repeats the key, and the index of a table holds it once more for
- * each block. Indexes are in memory, and no table is cut between the first 40,960 parts of a key (base/part-groups.ts).
+ * each block. Indexes are in memory, and no table is cut between the first 40,960 parts of a key (base/record/part-groups.ts).
  */
-import { CHUNK_BYTES } from "../../base/record.ts";
+import { CHUNK_BYTES } from "../../base/record/record.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 
 const KEY_COPIES_BYTES_MAX = 32 << 20;

@@ -1,5 +1,5 @@
 /**
- * Writes changes of collections as a PATCH record (base/patch.ts), and keeps the results as dirty images (lsm/memtable/images.ts).
+ * Writes changes of collections as a PATCH record (base/record/patch.ts), and keeps the results as dirty images (lsm/memtable/images.ts).
  *
  *     begin() ─► addPacked(), addRoot(), addPage(), addValue() … ─► end(): one record of the log; then the images
  *
@@ -15,11 +15,12 @@
  *
  * Hot: allocates nothing.
  */
+
 import { assert, INVARIANTS } from "../../base/assert.ts";
-import { copyBytes, copyFewBytes, equalBytes } from "../../base/bytes.ts";
-import { STORED_SLOT_COUNT } from "../../base/database.ts";
+import { copyBytes, copyFewBytes, equalBytes } from "../../base/bytes/bytes.ts";
+import { writeVarint } from "../../base/bytes/varint.ts";
 import { DiskFullError, StoreFault } from "../../base/errors.ts";
-import { PATCH_FORMAT } from "../../base/formats.ts";
+import { PATCH_FORMAT } from "../../base/record/formats.ts";
 import {
   type ApplyEntry,
   ENTRY_HEAD_BYTES_MAX,
@@ -33,7 +34,7 @@ import {
   PatchOp,
   partOfTarget,
   targetOfPart,
-} from "../../base/patch.ts";
+} from "../../base/record/patch.ts";
 import {
   alignRecord,
   CHUNK_BYTES,
@@ -48,10 +49,11 @@ import {
   VERSION_BYTES,
   valueBytesAt,
   valueStartAt,
-} from "../../base/record.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
-import { writeVarint } from "../../base/varint.ts";
-import { RecordView } from "../../lsm/keys/order-key.ts";
+} from "../../base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
+import { type KeyQuery, RecordView } from "../../lsm/keys/order-key.ts";
+import { Region } from "../../lsm/memtable/memory-segment.ts";
 import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import {
   IMAGE_PATCH,
@@ -59,11 +61,9 @@ import {
   IMAGE_REPEATS_SHIFT,
   IMAGE_ROOM,
   IMAGE_ROOM_MASK,
-  Region,
 } from "../../lsm/memtable/region.ts";
 import type { Log } from "../../wal/log.ts";
 import type { RecordChanges } from "./record-changes.ts";
-import type { Records } from "./records.ts";
 
 /** Returned by an add that declines. */
 export const NOT_PATCHED = -1;
@@ -119,8 +119,23 @@ class Entry {
   isInPlace = false;
 }
 
+/** The methods of Records that patches use. They are about the selected key. */
+interface PatchedRecords {
+  readonly query: KeyQuery;
+  readonly parts: { selectKey(): void; select(version: number, number: number): void };
+  slot: number;
+  readonly keyHash: number;
+  readonly indexHash: number;
+  findPosition(): number;
+  isInOpenFrame(position: number): boolean;
+  useFormat(format: number, isNeeded: boolean): boolean;
+  beginWrites(): void;
+  layPatch(bytes: Uint8Array, length: number, changesKey: boolean): number;
+  noteWrite(isUse: boolean): void;
+}
+
 export class Patches {
-  readonly #records: Records;
+  readonly #records: PatchedRecords;
   readonly #log: Log;
   readonly #memtable: Memtable;
   readonly #changes: RecordChanges;
@@ -142,7 +157,7 @@ export class Patches {
   /** 1 for each slot that gets no patches. */
   readonly #isWhole = new Uint8Array(STORED_SLOT_COUNT);
 
-  constructor(records: Records, parts: PatchParts, changes: RecordChanges) {
+  constructor(records: PatchedRecords, parts: PatchParts, changes: RecordChanges) {
     this.#records = records;
     this.#log = parts.log;
     this.#memtable = parts.memtable;

@@ -1,7 +1,7 @@
 /**
  * What records of the open frame and dirty images were before the open unit changed them where they lie. Hot: allocates nothing.
  */
-import { copyFewBytes } from "../../base/bytes.ts";
+import { copyFewBytes } from "../../base/bytes/bytes.ts";
 
 /** A unit that changes more copies records instead: so a long script needs little memory. */
 const SAVED_BYTES_MAX = 64 * 1024;

@@ -8,7 +8,7 @@
  * Expiry and the meaning of values are left to store.ts. `tag` is the highest frame index that the units of a batch have
  * written or read.
  *
- * A record is checked before anything changes (base/record-form.ts). A key that is too long is a Refusal, and any other malformed
+ * A record is checked before anything changes (base/record/record-form.ts). A key that is too long is a Refusal, and any other malformed
  * record an AssertionError. abortUnit() takes the unit back after either, and after an error of `onWrite`. An error while log,
  * memtable and counts are being changed is a StoreFault.
  *
@@ -16,16 +16,10 @@
  */
 
 import { assert, INVARIANTS } from "../../base/assert.ts";
-import { copyBytes, copyFewBytes, putWord } from "../../base/bytes.ts";
-import {
-  hashInSpace,
-  STORED_SLOT_COUNT,
-  SYSTEM_DATABASE,
-  storedSlotOf,
-} from "../../base/database.ts";
+import { copyBytes, copyFewBytes, putWord } from "../../base/bytes/bytes.ts";
 import { DiskFullError, StoreFault } from "../../base/errors.ts";
-import { type HashSeed, orderHash } from "../../base/order-hash.ts";
-import { groupOffsetAt } from "../../base/part-groups.ts";
+import { type HashSeed, orderHash } from "../../base/record/order-hash.ts";
+import { groupOffsetAt } from "../../base/record/part-groups.ts";
 import {
   alignRecord,
   CHUNK_BYTES,
@@ -44,10 +38,16 @@ import {
   subKeyBytesAt,
   valueBytesAt,
   valueStartAt,
-} from "../../base/record.ts";
-import { isSlotRange, isWellFormed, isWellFormedValue } from "../../base/record-form.ts";
+} from "../../base/record/record.ts";
+import { isSlotRange, isWellFormed, isWellFormedValue } from "../../base/record/record-form.ts";
 import { Refusal } from "../../base/reply-errors.ts";
-import type { SlotHash } from "../../base/slot.ts";
+import {
+  hashInSpace,
+  STORED_SLOT_COUNT,
+  SYSTEM_DATABASE,
+  storedSlotOf,
+} from "../../base/slots/database.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
 import {
   emptyQuery,
   indexHashOf,
@@ -130,7 +130,7 @@ export class Records {
   readonly #undo: (() => void)[] = [];
   readonly #changes = new RecordChanges();
   #indexHash = 0;
-  /** The distance of the selection from its key's position (base/part-groups.ts). */
+  /** The distance of the selection from its key's position (base/record/part-groups.ts). */
   #groupOffset = 0;
   #hasWrites = false;
   #hasDeleted = false;
@@ -142,7 +142,7 @@ export class Records {
   #deletionIndex = 0;
   /** Range deletions whose frames are not committed and durable: sequence and frame index, oldest first. */
   readonly #uncommittedDeletions: { sequence: number; index: number }[] = [];
-  /** The key space of the keys that are selected (base/database.ts). After a change, select() comes before any other call. */
+  /** The key space of the keys that are selected (base/slots/database.ts). After a change, select() comes before any other call. */
   space = 0;
   /** The selected key. */
   readonly query: KeyQuery = emptyQuery();

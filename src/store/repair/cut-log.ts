@@ -14,16 +14,16 @@
  * A deletion that the manifest has hides all lower sequences, also those of later writes. So the new frame has such deletions at
  * their old sequences. Tombstones of the key "", which the next deletion covers, use up the sequences in between.
  */
-import { xxh64 } from "../../base/checksum.ts";
-import { hashInSpace, spaceOfSlot } from "../../base/database.ts";
-import type { FileSystem } from "../../base/file-system.ts";
-import { orderHash } from "../../base/order-hash.ts";
+import { xxh64 } from "../../base/bytes/checksum.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import { orderHash } from "../../base/record/order-hash.ts";
 import {
   RANGE_VALUE_BYTES,
   RECORD_HEADER_BYTES,
   RecordType,
   recordBytes,
-} from "../../base/record.ts";
+} from "../../base/record/record.ts";
+import { hashInSpace, spaceOfSlot } from "../../base/slots/database.ts";
 import { FRAME_HEADER_BYTES, framePreviousAt, sealFrame } from "../../wal/frame.ts";
 import { CUT_DIRECTORY, newViews, readSegmentFile } from "../log/segment-file.ts";
 import { type CutPlan, fillerSlotOf } from "./plan-cut.ts";

@@ -1,13 +1,7 @@
 /** Lists what a cut of the log gives up: frames, and the keys that they write. Changes nothing. */
-import {
-  hashInSpace,
-  qualifiedKey,
-  STORED_SLOT_COUNT,
-  SYSTEM_DATABASE,
-  spaceOfSlot,
-} from "../../base/database.ts";
-import { type HashSeed, orderHash } from "../../base/order-hash.ts";
-import { isHashOfPart } from "../../base/part-groups.ts";
+
+import { type HashSeed, orderHash } from "../../base/record/order-hash.ts";
+import { isHashOfPart } from "../../base/record/part-groups.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   flagsAt,
@@ -23,8 +17,15 @@ import {
   subKeyBytesAt,
   typeAt,
   valueBytesAt,
-} from "../../base/record.ts";
-import { findMalformed } from "../../base/record-form.ts";
+} from "../../base/record/record.ts";
+import { findMalformed } from "../../base/record/record-form.ts";
+import {
+  hashInSpace,
+  qualifiedKey,
+  STORED_SLOT_COUNT,
+  SYSTEM_DATABASE,
+  spaceOfSlot,
+} from "../../base/slots/database.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
 import { level0Runs, overlapsSlots } from "../../lsm/manifest/version-edit.ts";
 import { FindStatus } from "../../lsm/table/table-reader.ts";

@@ -7,11 +7,12 @@
  * The log is read as recovery reads it. Only a log with a poisoned frame is cut, so a repair that is run again gives up nothing.
  * No frame after the cut can be kept, since its pages may build on those of the frame that goes.
  */
-import { firstSlotOf, spaceOfSlot } from "../../base/database.ts";
+
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { StartupError } from "../../base/errors.ts";
-import type { FileSystem } from "../../base/file-system.ts";
-import type { HashSeed } from "../../base/order-hash.ts";
-import { findMalformed } from "../../base/record-form.ts";
+import type { HashSeed } from "../../base/record/order-hash.ts";
+import { findMalformed } from "../../base/record/record-form.ts";
+import { firstSlotOf, spaceOfSlot } from "../../base/slots/database.ts";
 import { readManifest } from "../../lsm/manifest/manifest.ts";
 import {
   EMPTY_STATE,

@@ -15,9 +15,9 @@ import {
   typeAt,
   valueBytesAt,
   valueStartAt,
-} from "../../base/record.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
-import { hasAll, type SlotRange } from "../../base/slot-ranges.ts";
+} from "../../base/record/record.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { hasAll, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import { isLiveType } from "../../lsm/keys/order-key.ts";
 import { FRAME_HEADER_BYTES } from "../../wal/frame.ts";
 import { decodeSlotMoves, type SlotMove } from "../log/slot-moves.ts";
@@ -33,7 +33,7 @@ export interface MoveState {
 export interface FrameSteps {
   /** All moves of the set after the frame; undefined if the frame has no record of them. */
   readonly moves: readonly MoveState[] | undefined;
-  /** The stored slots (base/database.ts) that clients have flushed, both ends included. */
+  /** The stored slots (base/slots/database.ts) that clients have flushed, both ends included. */
   readonly flushed: readonly SlotRange[];
 }
 

@@ -6,9 +6,10 @@
  * So a move needs no old log, however much is written to other slots. A few stretches stay in memory; more go to files. A file
  * loses its name as soon as it is made and is never synced: a new writer begins with its own log.
  */
+
+import type { File, FileSystem } from "../../base/disk/file-system.ts";
 import { DiskError, DiskFullError } from "../../base/errors.ts";
-import type { File, FileSystem } from "../../base/file-system.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { Log } from "../../wal/log.ts";
 import { filterFrames, framesAfter } from "./slot-records.ts";
 

@@ -8,14 +8,14 @@
  * Every change resolves to the index of its frame: it counts once that is committed.
  *
  * The keys of an importing slot are ordinary records under their own slot. Chunks of a large value need another version
- * here, since a version is a sequence of the log that it was begun in (base/record.ts): the first chunk of each gets the
+ * here, since a version is a sequence of the log that it was begun in (base/record/record.ts): the first chunk of each gets the
  * sequence that it is written with, and the CHUNKED record keeps what the version was at the source. Until
  * that record comes, the import's state has the pair. If the source gives the value up, another record of the key ends that.
  */
 
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
-import { groupOffsetAt } from "../../base/part-groups.ts";
+import { groupOffsetAt } from "../../base/record/part-groups.ts";
 import {
   expiryAt,
   flagsAt,
@@ -29,10 +29,10 @@ import {
   typeAt,
   VERSION_BYTES,
   valueBytesAt,
-} from "../../base/record.ts";
+} from "../../base/record/record.ts";
 import { Refusal } from "../../base/reply-errors.ts";
-import { SLOT_COUNT } from "../../base/slot.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { isInParts, RecordView } from "../../lsm/keys/order-key.ts";
 import type { Log } from "../../wal/log.ts";
 import type { FeedSources } from "../log/feed-sources.ts";
@@ -45,7 +45,7 @@ import {
   type SlotMove,
   type SlotMoves,
 } from "../log/slot-moves.ts";
-import type { Values } from "../strings/values.ts";
+import type { Values } from "../types/strings/values.ts";
 import { SUSPENDED } from "../units/interrupt.ts";
 import { type BacklogOptions, type BacklogParts, SlotBacklog } from "./slot-backlog.ts";
 import { deletedRange, eachRecord, type RecordBytes } from "./slot-records.ts";
@@ -311,7 +311,7 @@ export class SlotData {
       records.append(type, flags, bytes, valueStart, valueEnd, expiry);
     }
     if (type === RecordType.CHUNK || versions.size === 0) return;
-    // A large string hides only older versions; any other record hides all (base/record.ts).
+    // A large string hides only older versions; any other record hides all (base/record/record.ts).
     const isString = type === RecordType.CHUNKED;
     const end = isString ? bytes.readUIntLE(valueStart + VERSION_BYTES, VERSION_BYTES) : Infinity;
     this.#dropVersions(bytes.subarray(keyStart, keyEnd), end, versions);

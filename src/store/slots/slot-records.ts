@@ -1,11 +1,11 @@
 /**
- * Records of slots that move from one replica set to another. They have the layout of the log (base/record.ts), one after
+ * Records of slots that move from one replica set to another. They have the layout of the log (base/record/record.ts), one after
  * the other, so that both sides read them in place.
  *
  *     keys     the newest record of each key, the parts of a large value before the record that shows it
  *     log      what frames hold of these slots, in order, deletions of slots included
  */
-import { copyBytes, copyFewBytes } from "../../base/bytes.ts";
+import { copyBytes, copyFewBytes } from "../../base/bytes/bytes.ts";
 import {
   keyBytesAt,
   keyStartAt,
@@ -18,9 +18,9 @@ import {
   slotAt,
   subKeyBytesAt,
   typeAt,
-} from "../../base/record.ts";
-import { findMalformed } from "../../base/record-form.ts";
-import { hasSlot, type SlotRange } from "../../base/slot-ranges.ts";
+} from "../../base/record/record.ts";
+import { findMalformed } from "../../base/record/record-form.ts";
+import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { FRAME_HEADER_BYTES, readUint64 } from "../../wal/frame.ts";
 

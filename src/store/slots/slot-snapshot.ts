@@ -8,12 +8,17 @@
  * A piece may contain writes that are not committed. It names the frame that must be committed before it may leave.
  */
 
-import { CHUNK_BYTES, CHUNKED_VALUE_BYTES, RecordType, VERSION_BYTES } from "../../base/record.ts";
-import type { SlotRange } from "../../base/slot-ranges.ts";
+import {
+  CHUNK_BYTES,
+  CHUNKED_VALUE_BYTES,
+  RecordType,
+  VERSION_BYTES,
+} from "../../base/record/record.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
 import { isInParts, isLiveType, positionOf, RecordView } from "../../lsm/keys/order-key.ts";
-import { decodeRoot, partCount, partNumberAt, type Root } from "../collections/root.ts";
 import type { KeyScan, ScannedKey } from "../keyspace/scan.ts";
 import type { Records } from "../records/records.ts";
+import { decodeRoot, partCount, partNumberAt, type Root } from "../types/collections/root.ts";
 import { RecordBuffer } from "./slot-records.ts";
 
 /** Bounds of one page of keys. A page is read again from its start after each block that it has had to wait for. */

@@ -1,6 +1,7 @@
 /** The reasons why a unit cannot go on, and the results that it gets when it runs again. */
-import type { ByteBudget } from "../../base/byte-budget.ts";
+
 import type { CorruptionError } from "../../base/errors.ts";
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 
 /**

@@ -8,8 +8,8 @@ import {
   keyOfQualified,
   qualifiedKey,
   storedSlotOf,
-} from "../../base/database.ts";
-import type { SlotHash } from "../../base/slot.ts";
+} from "../../base/slots/database.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
 import { KEEPS_CHANGING, Postponed } from "./interrupt.ts";
 
 /** Attempts at staging or copying a large value that other clients keep changing. */

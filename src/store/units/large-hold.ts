@@ -1,5 +1,5 @@
 /** Takes memory for one unit from the budget for large values and replies. The owner of the unit's work gives it back. */
-import type { ByteBudget } from "../../base/byte-budget.ts";
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import type { UnitWork } from "./interrupt.ts";
 

@@ -10,8 +10,8 @@
  * Victims go by logged deletions of the writer. A replica only frees their space.
  */
 
-import { firstSlotOf, spaceOfSlot } from "../../base/database.ts";
 import type { EvictionPolicy } from "../../base/eviction-policy.ts";
+import { firstSlotOf, spaceOfSlot } from "../../base/slots/database.ts";
 import { type Ranking, rankOf } from "../../lsm/keys/key-rank.ts";
 import { positionOf, type RecordView, slotOfPosition } from "../../lsm/keys/order-key.ts";
 import { totalBytes } from "../../lsm/manifest/version-edit.ts";

@@ -9,7 +9,7 @@ import {
   slotAt,
   subKeyBytesAt,
   typeAt,
-} from "../../base/record.ts";
+} from "../../base/record/record.ts";
 import { type FoundKeys, KeyCollector } from "../../lsm/keys/found-keys.ts";
 import { emptyQuery } from "../../lsm/keys/order-key.ts";
 import { OFFSET_COUNT_UNKNOWN } from "../../lsm/memtable/flush-source.ts";

@@ -14,7 +14,7 @@
 import type { Timer } from "../../base/clock.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import type { StoreParts } from "../store-parts.ts";
-import type { Values } from "../strings/values.ts";
+import type { Values } from "../types/strings/values.ts";
 import { SUSPENDED } from "../units/interrupt.ts";
 import { DATA_FULL, type EvictingStore, Eviction } from "./eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";

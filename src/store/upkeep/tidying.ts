@@ -7,7 +7,7 @@
  *
  * It also makes the estimated number of keys exact, as soon as a second has not changed the marks (key-counts.ts).
  */
-import type { Space } from "../../lsm/compaction/compaction-picker.ts";
+import type { Space } from "../../lsm/compaction/compaction-pick.ts";
 import type { StoreParts } from "../store-parts.ts";
 
 /** Seconds without a write after which a store is at rest. */

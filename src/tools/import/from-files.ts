@@ -1,11 +1,11 @@
 /** `import` of Redis's files. All of them are checked before the first write. */
 import { join, resolve } from "node:path";
+import type { FileSystem } from "../../base/disk/file-system.ts";
 import { DiskError } from "../../base/errors.ts";
-import { countText } from "../../base/figures.ts";
-import type { FileSystem } from "../../base/file-system.ts";
-import { bytesOfSources, isCommandAt, readRedisFiles } from "../../psync/aof-reader.ts";
-import type { CommandBatch } from "../../psync/batch.ts";
-import { CommandFilter } from "../../psync/command-filter.ts";
+import { countText } from "../../base/text/figures.ts";
+import { bytesOfSources, isCommandAt, readRedisFiles } from "../../migration/psync/aof-reader.ts";
+import type { CommandBatch } from "../../migration/psync/batch.ts";
+import { CommandFilter } from "../../migration/psync/command-filter.ts";
 import { Obstacles } from "../../rdb/obstacles.ts";
 import { RdbError } from "../../rdb/rdb-file.ts";
 import {

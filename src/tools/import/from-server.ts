@@ -4,9 +4,9 @@
  * The tool keeps no state. Each shard is a source that the target records under a name made of the options (source-records.ts),
  * so the same command finds the marks again.
  */
-import { parseMark } from "../../psync/mark.ts";
-import { formatAddress } from "../resp-client.ts";
-import type { SourceServer } from "../source-options.ts";
+import { parseMark } from "../../migration/psync/mark.ts";
+import { formatAddress } from "../client/resp-client.ts";
+import type { SourceServer } from "../client/source-options.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { ImportRequest } from "./import-request.ts";
 import { recordedFeeds } from "./recorded-feeds.ts";

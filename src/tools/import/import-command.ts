@@ -3,8 +3,8 @@
 import { tmpdir } from "node:os";
 import { resolve } from "node:path";
 import { Command, InvalidArgumentError, Option } from "commander";
-import { Glob } from "../../base/glob.ts";
 import { OBSTACLE_KINDS } from "../../base/obstacle-kinds.ts";
+import { Glob } from "../../base/text/glob.ts";
 import {
   OBSTACLE_MEANINGS,
   ObstacleError,
@@ -18,17 +18,17 @@ import {
   clientOptions,
   databaseOf,
   integerArgument,
-} from "../connection-options.ts";
-import type { ToolEnvironment } from "../environment.ts";
-import { FollowingClient } from "../following-client.ts";
-import { textOf } from "../reply-value.ts";
+} from "../client/connection-options.ts";
+import { FollowingClient } from "../client/following-client.ts";
+import { textOf } from "../client/reply-value.ts";
 import {
   addSourceOptions,
   isServerUrl,
   SOURCE_URL_HELP,
   type SourceFlags,
   sourceServer,
-} from "../source-options.ts";
+} from "../client/source-options.ts";
+import type { ToolEnvironment } from "../environment.ts";
 import { EXIT_FAILED, EXIT_OK, ToolError } from "../tool-error.ts";
 import { importFiles } from "./from-files.ts";
 import { importFromServer } from "./from-server.ts";

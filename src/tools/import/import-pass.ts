@@ -1,6 +1,6 @@
 /** One pass over the bytes of a source. It shows its progress, and gives the event loop turns, in which Ctrl-C can end it. */
-import { bytesText } from "../../base/figures.ts";
-import { ProgressLine } from "../progress-line.ts";
+import { bytesText } from "../../base/text/figures.ts";
+import { ProgressLine } from "../terminal/progress-line.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { ImportRequest } from "./import-request.ts";
 

@@ -1,8 +1,8 @@
 /** What the command line of `import` hands to each way of importing, and what they hand back. */
-import type { Glob } from "../../base/glob.ts";
+import type { Glob } from "../../base/text/glob.ts";
 import type { Obstacles } from "../../rdb/obstacles.ts";
+import type { ClientOptions, ServerAddress } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
-import type { ClientOptions, ServerAddress } from "../resp-client.ts";
 
 export interface ImportRequest {
   readonly environment: ToolEnvironment;

@@ -1,6 +1,6 @@
 /** The text with which `import` ends: what came in, what was left out, and what stops an import. */
 
-import { countText, durationText } from "../../base/figures.ts";
+import { countText, durationText } from "../../base/text/figures.ts";
 import type { ObstacleTally } from "../../rdb/obstacles.ts";
 import type { ImportRequest } from "./import-request.ts";
 

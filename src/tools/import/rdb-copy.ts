@@ -9,15 +9,15 @@
  * If the target's keys are to stay, these are SET NX, a script around RESTORE, and RENAMENX.
  */
 
-import { countText } from "../../base/figures.ts";
-import type { File } from "../../base/file-system.ts";
+import type { File } from "../../base/disk/file-system.ts";
+import { countText } from "../../base/text/figures.ts";
 import { BeyondLimit } from "../../rdb/byte-reader.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
 import { type Obstacle, Obstacles, shownKey } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
 import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
-import type { Words } from "../resp-client.ts";
+import type { Words } from "../client/resp-client.ts";
 import type { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
 import type { TargetFacts } from "./target-facts.ts";

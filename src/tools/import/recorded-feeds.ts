@@ -1,6 +1,6 @@
 /** The sources that the target has recorded, and `import --end`, which has it forget those of imports. */
-import { listOf, mapOf } from "../reply-value.ts";
-import type { ClientOptions, ServerAddress, Words } from "../resp-client.ts";
+import { listOf, mapOf } from "../client/reply-value.ts";
+import type { ClientOptions, ServerAddress, Words } from "../client/resp-client.ts";
 import { SOURCE_PREFIX } from "./target.ts";
 import { TargetSets } from "./target-sets.ts";
 

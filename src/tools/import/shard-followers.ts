@@ -1,11 +1,11 @@
 /** One follower for each shard of the source. Runs them side by side, shows their progress, and brings them to an end. */
 import { join } from "node:path";
-import { bytesText, countText } from "../../base/figures.ts";
-import { Follower, type FollowStatus } from "../../psync/follower.ts";
-import { SourceRefusal } from "../../psync/link.ts";
-import { Wakeup } from "../../psync/wakeup.ts";
-import { ProgressLine } from "../progress-line.ts";
-import { formatAddress } from "../resp-client.ts";
+import { bytesText, countText } from "../../base/text/figures.ts";
+import { Follower, type FollowStatus } from "../../migration/psync/follower.ts";
+import { SourceRefusal } from "../../migration/psync/link.ts";
+import { Wakeup } from "../../migration/psync/wakeup.ts";
+import { formatAddress } from "../client/resp-client.ts";
+import { ProgressLine } from "../terminal/progress-line.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { ImportRequest } from "./import-request.ts";
 import { ShardImport } from "./shard-import.ts";

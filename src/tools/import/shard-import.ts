@@ -1,7 +1,7 @@
 /** What the follower of one shard of the source writes to: it decides about a full copy, loads it, and passes the commands on. */
-import type { CommandBatch } from "../../psync/batch.ts";
-import type { FollowTarget, SourceCopy } from "../../psync/follower.ts";
-import { isReplicationId, parseMark } from "../../psync/mark.ts";
+import type { CommandBatch } from "../../migration/psync/batch.ts";
+import type { FollowTarget, SourceCopy } from "../../migration/psync/follower.ts";
+import { isReplicationId, parseMark } from "../../migration/psync/mark.ts";
 import { RdbError } from "../../rdb/rdb-file.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { ImportPass } from "./import-pass.ts";

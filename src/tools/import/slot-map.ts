@@ -1,13 +1,13 @@
 /** Which master has which slots, in a Redis Cluster or in dkv, kept current by asking its nodes in turn. */
-import { CLIENT_SLOT_COUNT } from "../../base/client-slot.ts";
-import { askMap } from "../cluster-map.ts";
-import { decodeReply } from "../reply-value.ts";
+import { CLIENT_SLOT_COUNT } from "../../base/slots/client-slot.ts";
+import { askMap } from "../client/cluster-map.ts";
+import { decodeReply } from "../client/reply-value.ts";
 import {
   type ClientOptions,
   formatAddress,
   RespClient,
   type ServerAddress,
-} from "../resp-client.ts";
+} from "../client/resp-client.ts";
 import { PASSWORD_HINT, ToolError } from "../tool-error.ts";
 
 export interface MapShard {

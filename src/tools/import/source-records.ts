@@ -8,11 +8,11 @@
  * The origin is the address that the import began with. Without it, a second server would pass for the first, and its copy
  * would replace the first one's keys.
  */
-import { crc32 } from "../../base/slot.ts";
-import { FeedClosed } from "../../psync/feed.ts";
+import { crc32 } from "../../base/slots/slot.ts";
+import { FeedClosed } from "../../migration/psync/feed.ts";
 import { ObstacleError } from "../../rdb/obstacles.ts";
-import { formatAddress } from "../resp-client.ts";
-import type { SourceServer } from "../source-options.ts";
+import { formatAddress } from "../client/resp-client.ts";
+import type { SourceServer } from "../client/source-options.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { ImportRequest } from "./import-request.ts";
 import { recordedFeeds } from "./recorded-feeds.ts";

@@ -1,8 +1,8 @@
 /** The source of an import by PSYNC: a server, or the shards of a Redis Cluster. Asks their masters what the links do not tell. */
-import type { DialedServer } from "../../psync/byte-connection.ts";
-import { decodeReply, infoFields } from "../reply-value.ts";
-import { formatAddress, RespClient, type Words } from "../resp-client.ts";
-import type { SourceServer } from "../source-options.ts";
+import type { DialedServer } from "../../migration/psync/byte-connection.ts";
+import { decodeReply, infoFields } from "../client/reply-value.ts";
+import { formatAddress, RespClient, type Words } from "../client/resp-client.ts";
+import type { SourceServer } from "../client/source-options.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { SlotMap } from "./slot-map.ts";
 import { SLOTS_MOVED_HINT } from "./target-divider.ts";

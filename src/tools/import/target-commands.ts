@@ -1,6 +1,6 @@
 /** The commands that the target knows, and where their keys are, from its reply to COMMAND. */
-import { type EncodedCommand, NameTable } from "../../psync/encoded-command.ts";
-import { listOf, mapOf, type ReplyValue } from "../reply-value.ts";
+import { type EncodedCommand, NameTable } from "../../migration/psync/encoded-command.ts";
+import { listOf, mapOf, type ReplyValue } from "../client/reply-value.ts";
 
 /** Adds the indexes of some keys of a command to `places`. Returns how many there are then. */
 type KeyFinder = (command: EncodedCommand, places: number[], count: number) => number;

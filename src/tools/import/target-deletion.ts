@@ -1,8 +1,8 @@
 /** Deletes some keys of one replica set, as when one shard of the source was flushed or is copied again. */
-import type { Feed } from "../../psync/feed.ts";
-import { Wakeup } from "../../psync/wakeup.ts";
+import type { Feed } from "../../migration/psync/feed.ts";
+import { Wakeup } from "../../migration/psync/wakeup.ts";
 import { bulkOf, elementsOf } from "../../resp/reply-splitter.ts";
-import { encodeWords, errorOf, type RespClient, type Words } from "../resp-client.ts";
+import { encodeWords, errorOf, type RespClient, type Words } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
 import type { TargetSets } from "./target-sets.ts";
 

@@ -11,14 +11,14 @@
  * Each part keeps the offsets of its commands, so every set has a mark of the same stream.
  * Hot: a command whose keys are of one set allocates nothing.
  */
-import { copyBytes } from "../../base/bytes.ts";
-import type { Glob } from "../../base/glob.ts";
-import { keySlotOf } from "../../base/slot.ts";
-import { BatchRows, CommandBatch } from "../../psync/batch.ts";
-import { kindOfCommand } from "../../psync/command-filter.ts";
-import { EncodedCommand } from "../../psync/encoded-command.ts";
+import { copyBytes } from "../../base/bytes/bytes.ts";
+import { keySlotOf } from "../../base/slots/slot.ts";
+import type { Glob } from "../../base/text/glob.ts";
+import { BatchRows, CommandBatch } from "../../migration/psync/batch.ts";
+import { kindOfCommand } from "../../migration/psync/command-filter.ts";
+import { EncodedCommand } from "../../migration/psync/encoded-command.ts";
 import { type Obstacles, shownKey } from "../../rdb/obstacles.ts";
-import { encodeWords, type Words } from "../resp-client.ts";
+import { encodeWords, type Words } from "../client/resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { TargetCommand, TargetCommands } from "./target-commands.ts";
 

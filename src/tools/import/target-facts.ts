@@ -1,10 +1,17 @@
 /** What an import has to know of its target before it writes: its limits, its commands, and whether it has keys. */
 
-import { countText } from "../../base/figures.ts";
-import type { SlotHash } from "../../base/slot.ts";
-import { kindOfCommand } from "../../psync/command-filter.ts";
-import { decodeReply, infoFields, listOf, mapOf, type ReplyValue, textOf } from "../reply-value.ts";
-import type { RespClient } from "../resp-client.ts";
+import type { SlotHash } from "../../base/slots/slot.ts";
+import { countText } from "../../base/text/figures.ts";
+import { kindOfCommand } from "../../migration/psync/command-filter.ts";
+import {
+  decodeReply,
+  infoFields,
+  listOf,
+  mapOf,
+  type ReplyValue,
+  textOf,
+} from "../client/reply-value.ts";
+import type { RespClient } from "../client/resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { ImportRequest } from "./import-request.ts";
 import { TargetSets } from "./target-sets.ts";

@@ -1,10 +1,10 @@
 /** The replica sets of the target, and the way to each one's writer. A server by itself counts as one set. */
-import { CLIENT_SLOT_COUNT } from "../../base/client-slot.ts";
-import { keySlotCount, keySlotOf, type SlotHash } from "../../base/slot.ts";
-import { authWords, dial } from "../../psync/byte-connection.ts";
-import { Feed, type FeedOptions } from "../../psync/feed.ts";
-import { askSlotHash } from "../cluster-map.ts";
-import { listOf, textOf } from "../reply-value.ts";
+import { CLIENT_SLOT_COUNT } from "../../base/slots/client-slot.ts";
+import { keySlotCount, keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
+import { authWords, dial } from "../../migration/psync/byte-connection.ts";
+import { Feed, type FeedOptions } from "../../migration/psync/feed.ts";
+import { askSlotHash } from "../client/cluster-map.ts";
+import { listOf, textOf } from "../client/reply-value.ts";
 import {
   type ClientOptions,
   errorOf,
@@ -12,7 +12,7 @@ import {
   openAny,
   RespClient,
   type ServerAddress,
-} from "../resp-client.ts";
+} from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
 import { SlotMap } from "./slot-map.ts";
 import { TargetCommands } from "./target-commands.ts";

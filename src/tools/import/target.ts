@@ -1,19 +1,24 @@
 /**
  * What every import writes to: one feed for each replica set of a server or cluster, all under the name of one source.
- * Each command is applied once and in order, through failovers (psync/feed.ts).
+ * Each command is applied once and in order, through failovers (migration/psync/feed.ts).
  *
  *   write() ─► cutter ─┐
  *                      ├─► divider ─► feed of set 0, 1, …
  *   apply(batch) ──────┘
  */
 import type { Timer } from "../../base/clock.ts";
-import { CommandBatch } from "../../psync/batch.ts";
-import { CommandCutter } from "../../psync/cutter.ts";
-import { type Feed, FeedStop } from "../../psync/feed.ts";
-import { type FeedMark, parseMark } from "../../psync/mark.ts";
-import { BatchWindow } from "../../psync/window.ts";
+import { CommandBatch } from "../../migration/psync/batch.ts";
+import { CommandCutter } from "../../migration/psync/cutter.ts";
+import { type Feed, FeedStop } from "../../migration/psync/feed.ts";
+import { type FeedMark, parseMark } from "../../migration/psync/mark.ts";
+import { BatchWindow } from "../../migration/psync/window.ts";
 import { ObstacleError } from "../../rdb/obstacles.ts";
-import { type ClientOptions, encodeWords, type ServerAddress, type Words } from "../resp-client.ts";
+import {
+  type ClientOptions,
+  encodeWords,
+  type ServerAddress,
+  type Words,
+} from "../client/resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { deleteKeys } from "./target-deletion.ts";
 import { BatchDivider, type StreamRules } from "./target-divider.ts";

@@ -4,14 +4,15 @@
  * No command sets a consumer's times, or makes a pending entry whose entry is gone. So a stream begins with a RESTORE of its
  * groups alone; its entries follow by XADD, and its counters by XSETID.
  */
-import { formatDouble } from "../../base/double.ts";
-import { keySlotOf, type SlotHash } from "../../base/slot.ts";
+
+import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
+import { formatDouble } from "../../base/text/double.ts";
 import { checksumBytes, crc64 } from "../../rdb/crc64.ts";
 import { LENGTH_64, RdbType } from "../../rdb/rdb-reader.ts";
 import { type StreamPart, streamIdText } from "../../rdb/rdb-stream.ts";
 import type { RdbField, RdbValue } from "../../rdb/rdb-values.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
-import type { Words } from "../resp-client.ts";
+import type { Words } from "../client/resp-client.ts";
 
 type Word = Words[number];
 type PartOf<Kind> = StreamPart & { readonly kind: Kind };

@@ -1,6 +1,6 @@
 /** A connection that many tasks share: what they ask within one turn of the event loop is sent as one pipeline. */
 import type { Clock } from "../../base/clock.ts";
-import { formatAddress, type RespClient } from "../resp-client.ts";
+import { formatAddress, type RespClient } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
 import {
   type ByteReply,

@@ -2,16 +2,17 @@
  * The keys of a running server or cluster, be it Redis, Valkey or dkv. Commands go to the node that has their key, and
  * follow MOVED and ASK. A lost connection is not opened again: cursors of SCAN would not be valid at another node.
  */
-import { CLIENT_SLOT_COUNT, clientSlotOf } from "../../base/client-slot.ts";
+
 import { sleep } from "../../base/clock.ts";
-import { SLOT_COUNT, slotOfName } from "../../base/slot.ts";
-import { infoFields } from "../reply-value.ts";
+import { CLIENT_SLOT_COUNT, clientSlotOf } from "../../base/slots/client-slot.ts";
+import { SLOT_COUNT, slotOfName } from "../../base/slots/slot.ts";
+import { infoFields } from "../client/reply-value.ts";
 import {
   type ClientOptions,
   formatAddress,
   RespClient,
   type ServerAddress,
-} from "../resp-client.ts";
+} from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
 import { type ByteReply, type ByteWords, itemsOf, RefusedCommand } from "./byte-reply.ts";
 import { NodeLink, PASSING, ServerAway } from "./node-link.ts";

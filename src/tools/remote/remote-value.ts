@@ -1,5 +1,5 @@
 /** One key of a running server, read in pages of bounded size. Each read sees the key as it is at that moment. */
-import { EXPIRY_MAX } from "../../base/record.ts";
+import { EXPIRY_MAX } from "../../base/record/record.ts";
 import {
   type ByteReply,
   type ByteWords,

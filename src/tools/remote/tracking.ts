@@ -1,5 +1,5 @@
 /** Connections on which a node names the keys that change (CLIENT TRACKING). */
-import { errorOf, RespClient, type Words } from "../resp-client.ts";
+import { errorOf, RespClient, type Words } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
 import { decodeBytes, itemsOf } from "./byte-reply.ts";
 import { NodeLink } from "./node-link.ts";

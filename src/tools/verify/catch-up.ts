@@ -1,6 +1,6 @@
 /** Waits until a target that follows the source has applied all that the source has done so far. */
 import { type Clock, sleep } from "../../base/clock.ts";
-import { isReplicationId, parseMark } from "../../psync/mark.ts";
+import { isReplicationId, parseMark } from "../../migration/psync/mark.ts";
 import { pairsOf } from "../remote/byte-reply.ts";
 import type { NodeLink } from "../remote/node-link.ts";
 import { infoOf, type RemoteKeyspace } from "../remote/remote-keyspace.ts";

@@ -1,5 +1,5 @@
 /** Compares two strings in pages. HyperLogLogs are compared by their registers: encoding and cached count may differ. */
-import type { ByteBudget } from "../../base/byte-budget.ts";
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
 import { PAGE_BYTES, type RemoteValue } from "../remote/remote-value.ts";
 import { type Difference, differs, shown } from "./difference.ts";
 

@@ -2,7 +2,7 @@
  * Compares one key of two servers. Payloads of DUMP cannot be compared, since order and compression differ, so values are read
  * with their own commands. Sides are read at different moments: a difference is a suspicion until second-look.ts confirms it.
  */
-import type { ByteBudget } from "../../base/byte-budget.ts";
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
 import { itemsOf } from "../remote/byte-reply.ts";
 import {
   hasPages,

@@ -1,5 +1,5 @@
 /** What `verify` has found: all of it counted, the first of each sort kept, and told as text or JSON. */
-import { countText } from "../../base/figures.ts";
+import { countText } from "../../base/text/figures.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, EXIT_OK } from "../tool-error.ts";
 import { type Difference, shown } from "./difference.ts";
 

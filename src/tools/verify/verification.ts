@@ -1,12 +1,12 @@
 /** One run of `verify`: compares each key of the source, looks up each key of the target in the source, then compares libraries. */
-import { ByteBudget } from "../../base/byte-budget.ts";
-import { countText } from "../../base/figures.ts";
-import type { ProgressLine } from "../progress-line.ts";
+import { ByteBudget } from "../../base/memory/byte-budget.ts";
+import { countText } from "../../base/text/figures.ts";
 import { RefusedCommand } from "../remote/byte-reply.ts";
 import { librariesOf } from "../remote/libraries.ts";
 import type { Pace } from "../remote/pace.ts";
 import type { KeyPlace, KeyShare, RemoteKeyspace } from "../remote/remote-keyspace.ts";
 import { RemoteValue } from "../remote/remote-value.ts";
+import type { ProgressLine } from "../terminal/progress-line.ts";
 import { ToolError } from "../tool-error.ts";
 import { CatchUp } from "./catch-up.ts";
 import { compareValues } from "./compare-values.ts";

@@ -1,14 +1,14 @@
 /** `verify`: compares the data of two running servers or clusters. */
 import { Command } from "commander";
-import { toBytes } from "../../base/byte-text.ts";
-import { clientOptions, integerArgument, readUri } from "../connection-options.ts";
+import { toBytes } from "../../base/bytes/byte-text.ts";
+import { clientOptions, integerArgument, readUri } from "../client/connection-options.ts";
+import type { ConnectionHints } from "../client/resp-client.ts";
+import { addSourceOptions, type SourceFlags, sourceServer } from "../client/source-options.ts";
+import { addTlsOptions, type TlsFlags } from "../client/tls-options.ts";
 import type { ToolEnvironment } from "../environment.ts";
-import { ProgressLine } from "../progress-line.ts";
 import { Pace } from "../remote/pace.ts";
 import { RemoteKeyspace, refuseSame } from "../remote/remote-keyspace.ts";
-import type { ConnectionHints } from "../resp-client.ts";
-import { addSourceOptions, type SourceFlags, sourceServer } from "../source-options.ts";
-import { addTlsOptions, type TlsFlags } from "../tls-options.ts";
+import { ProgressLine } from "../terminal/progress-line.ts";
 import { EXIT_NOT_DONE, ToolError } from "../tool-error.ts";
 import { VerifyFindings } from "./findings.ts";
 import { Verification } from "./verification.ts";

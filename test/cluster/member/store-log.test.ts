@@ -1,7 +1,7 @@
 /** The log of a member, by its store, on a disk that is slower than the others' or full. */
 import { expect, test } from "bun:test";
-import { ByteBudget } from "../../../src/base/byte-budget.ts";
 import { DiskFullError } from "../../../src/base/errors.ts";
+import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../../src/lsm/worker/storage-job.ts";

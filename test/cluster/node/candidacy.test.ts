@@ -1,7 +1,7 @@
 /** A writer of last resort gives its role away, and no other writer does. */
 import { expect, test } from "bun:test";
-import type { LayoutNode } from "../../../src/base/failure-domains.ts";
 import { createLogger } from "../../../src/base/logger.ts";
+import type { LayoutNode } from "../../../src/base/slots/failure-domains.ts";
 import { CurrentTopology } from "../../../src/cluster/current-topology.ts";
 import { Candidacy } from "../../../src/cluster/node/candidacy.ts";
 import type { SetState } from "../../../src/cluster/replication/document-register.ts";

@@ -1,6 +1,6 @@
 /** Nodes without stores that register, follow the documents and look for their sets. */
 import { expect } from "bun:test";
-import type { NodePlace } from "../../../src/base/failure-domains.ts";
+import type { NodePlace } from "../../../src/base/slots/failure-domains.ts";
 import {
   type NodeDocument,
   replicaSetDocument,
@@ -9,10 +9,10 @@ import type { MemoryCoordinator } from "../../../src/cluster/coordination/memory
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
 import { SETS_PATH, setPath } from "../../../src/cluster/coordination/paths.ts";
 import { CurrentTopology } from "../../../src/cluster/current-topology.ts";
-import { Formation } from "../../../src/cluster/node/formation.ts";
-import type { SetShape } from "../../../src/cluster/node/placement.ts";
+import { Formation } from "../../../src/cluster/formation/formation.ts";
+import type { SetShape } from "../../../src/cluster/formation/placement.ts";
+import { TopologyReader } from "../../../src/cluster/formation/topology-reader.ts";
 import { Registration } from "../../../src/cluster/node/registration.ts";
-import { TopologyReader } from "../../../src/cluster/node/topology-reader.ts";
 import { Topology } from "../../../src/cluster/topology.ts";
 import { DKV_VERSION } from "../../../src/commands/shared/version.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";

@@ -2,16 +2,16 @@
 
 import { describe, expect, test } from "bun:test";
 import { StartupError } from "../../../src/base/errors.ts";
-import type { SlotHash } from "../../../src/base/slot.ts";
+import type { SlotHash } from "../../../src/base/slots/slot.ts";
 import {
   clusterDocument,
   replicaSetDocument,
   withMode,
 } from "../../../src/cluster/coordination/documents.ts";
 import { CLUSTER_PATH, setPath } from "../../../src/cluster/coordination/paths.ts";
+import { setIdOf } from "../../../src/cluster/formation/retired-set.ts";
 import { joinCluster, markAsCopy } from "../../../src/cluster/node/join-cluster.ts";
 import { MEMBER_FILE } from "../../../src/cluster/node/member-file.ts";
-import { setIdOf } from "../../../src/cluster/node/retired-set.ts";
 import { openIdentity } from "../../../src/store/directory/identity.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";

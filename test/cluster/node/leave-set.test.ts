@@ -3,7 +3,7 @@ import { describe, expect, test } from "bun:test";
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
-import { DiskFileSystem } from "../../../src/base/file-system.ts";
+import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
 import { replicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
 import { setPath } from "../../../src/cluster/coordination/paths.ts";
 import { finishLeaving, giveUpData, leaveSet } from "../../../src/cluster/node/leave-set.ts";

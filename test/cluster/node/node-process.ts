@@ -6,10 +6,11 @@
  *     PUT /key → 200 committed │ 409 not the writer │ 503 nobody knows yet;   GET /key → 200 │ 404 │ 409 │ 503
  *     GET /key?local: whatever the role is;   GET /?report: how the node stands
  */
-import { ByteBudget } from "../../../src/base/byte-budget.ts";
+
 import { SystemClock } from "../../../src/base/clock.ts";
-import { DiskFileSystem } from "../../../src/base/file-system.ts";
+import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
 import { createLogger } from "../../../src/base/logger.ts";
+import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { parseZookeeperAddress } from "../../../src/cluster/coordination/zookeeper-address.ts";
 import { ZookeeperCoordinator } from "../../../src/cluster/coordination/zookeeper-coordinator.ts";

@@ -15,7 +15,7 @@ import {
   sentinelPath,
 } from "../../../src/cluster/coordination/paths.ts";
 import { prioritiesOf } from "../../../src/cluster/coordination/priorities.ts";
-import { forgetNode } from "../../../src/cluster/node/forget-node.ts";
+import { forgetNode } from "../../../src/cluster/formation/forget-node.ts";
 import { Registration } from "../../../src/cluster/node/registration.ts";
 import { CoordinatedWorld, SESSION_MS } from "./coordinated-world.ts";
 

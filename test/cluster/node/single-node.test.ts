@@ -1,6 +1,6 @@
 /** A whole ClusterNode as the only node of its cluster, in virtual time. */
 import { expect, test } from "bun:test";
-import { inspectOwnData } from "../../../src/app/own-data.ts";
+import { inspectOwnData } from "../../../src/app/node/own-data.ts";
 import type { Coordinator } from "../../../src/cluster/coordination/coordinator.ts";
 import { clusterDocument, withMode } from "../../../src/cluster/coordination/documents.ts";
 import { CLUSTER_PATH } from "../../../src/cluster/coordination/paths.ts";

@@ -1,5 +1,5 @@
 /** One node's guarded coordinator with its kept documents, on a simulated disk. The ensemble has a cluster of two sets. */
-import type { FileSystem } from "../../../src/base/file-system.ts";
+import type { FileSystem } from "../../../src/base/disk/file-system.ts";
 import {
   clusterDocument,
   type ReplicaSetDocument,

@@ -1,11 +1,11 @@
 /** Reports of made-up nodes for the tests of the recovery. */
-import type { SlotRange } from "../../../src/base/slot-ranges.ts";
+import type { SlotRange } from "../../../src/base/slots/slot-ranges.ts";
 import type {
   ClusterDocument,
   NodeDocument,
   ReplicaSetDocument,
 } from "../../../src/cluster/coordination/documents.ts";
-import { setIdOf } from "../../../src/cluster/node/retired-set.ts";
+import { setIdOf } from "../../../src/cluster/formation/retired-set.ts";
 import type { NodeReport } from "../../../src/cluster/orphan/node-report.ts";
 import { planRecovery, recoveryEpoch } from "../../../src/cluster/recovery/plan.ts";
 import type { RecoveryWish } from "../../../src/cluster/recovery/verdict.ts";

@@ -9,7 +9,7 @@ import {
   type SlotRange,
   slotCount,
   slotsOf,
-} from "../../../src/base/slot-ranges.ts";
+} from "../../../src/base/slots/slot-ranges.ts";
 import type { NodeReport } from "../../../src/cluster/orphan/node-report.ts";
 import { SlotMoves } from "../../../src/store/log/slot-moves.ts";
 import { SimRandom } from "../../sim/random.ts";

@@ -1,6 +1,6 @@
 /** Plans of moves that operators ask for, against documents of a coordinator in memory. */
 import { beforeEach, describe, expect, test } from "bun:test";
-import { slotsOf } from "../../../src/base/slot-ranges.ts";
+import { slotsOf } from "../../../src/base/slots/slot-ranges.ts";
 import {
   type ReplicaSetDocument,
   replicaSetDocument,

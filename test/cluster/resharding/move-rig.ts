@@ -2,9 +2,10 @@
  * Moves between two real stores in memory, in simulated time: the drivers of both sides, a link with a delay, and documents that
  * are variables. Sizes are a 64th of production's: pieces of 4 KiB, so 1 MiB/s stands for the default rate.
  */
-import { ByteBudget } from "../../../src/base/byte-budget.ts";
+
 import type { LogFields, Logger } from "../../../src/base/logger.ts";
-import { slotOfName } from "../../../src/base/slot.ts";
+import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { DestinationMoveDriver } from "../../../src/cluster/resharding/destination-move-driver.ts";
 import type { MoveDocuments } from "../../../src/cluster/resharding/move-documents.ts";
 import { MoveIntake } from "../../../src/cluster/resharding/move-intake.ts";

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { slotOfName } from "../../../src/base/slot.ts";
+import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { PiecePace } from "../../../src/cluster/resharding/piece-pace.ts";
 import { PieceReader } from "../../../src/cluster/resharding/piece-reader.ts";
 import type { ResumePoint } from "../../../src/store/log/slot-moves.ts";

@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
-import { SLOT_COUNT } from "../../../src/base/slot.ts";
+import { SLOT_COUNT } from "../../../src/base/slots/slot.ts";
 import {
   addSlots,
   rangesOf,
   removeSlots,
   slotCount,
   slotsOf,
-} from "../../../src/base/slot-ranges.ts";
+} from "../../../src/base/slots/slot-ranges.ts";
 import {
   type PlannedMove,
   type PlannedSet,

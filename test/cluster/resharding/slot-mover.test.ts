@@ -24,8 +24,8 @@ import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
 import { recordBytesOf } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { slotOfKey } from "../../crash/store-session.ts";
-import { MODELLED_TYPES } from "../../store/collections/modelled-types.ts";
 import { StoreFixture } from "../../store/store-support.ts";
+import { MODELLED_TYPES } from "../../store/types/collections/modelled-types.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 
 const [FIRST, OWN, THIRD] = ["1", "2", "3"].map((digit) => digit.repeat(40)) as [

@@ -8,8 +8,8 @@ import { PiecePace } from "../../../src/cluster/resharding/piece-pace.ts";
 import { SourceMoveDriver } from "../../../src/cluster/resharding/source-move-driver.ts";
 import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
 import { slotOfKey } from "../../crash/store-session.ts";
-import { MODELLED_TYPES } from "../../store/collections/modelled-types.ts";
 import { StoreFixture } from "../../store/store-support.ts";
+import { MODELLED_TYPES } from "../../store/types/collections/modelled-types.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 

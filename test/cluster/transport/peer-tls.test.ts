@@ -2,7 +2,7 @@ import { afterEach, describe, expect, test } from "bun:test";
 import * as net from "node:net";
 import * as tls from "node:tls";
 import { StartupError } from "../../../src/base/errors.ts";
-import { TlsCredentials, type TlsSettings } from "../../../src/base/tls-credentials.ts";
+import { TlsCredentials, type TlsSettings } from "../../../src/base/net/tls-credentials.ts";
 import type { PeerTarget } from "../../../src/cluster/transport/transport.ts";
 import { type TestCertificate, testCertificates } from "../../support/certificates.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";

@@ -9,7 +9,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { ADDED } from "../../../scripts/added-commands.ts";
+import { ADDED } from "../../../scripts/commands/added-commands.ts";
 import {
   replyCommand,
   replyCommandCount,

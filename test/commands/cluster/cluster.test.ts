@@ -1,6 +1,6 @@
 /** CLUSTER on a node of a cluster: the bytes of redis-server with cluster-enabled, and what dkv says by itself. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { clientSlotOf } from "../../../src/base/client-slot.ts";
+import { clientSlotOf } from "../../../src/base/slots/client-slot.ts";
 import { freePort } from "../../support/dkv-process.ts";
 import { encodeRequest, RawConnection } from "../../support/raw-connection.ts";
 import {

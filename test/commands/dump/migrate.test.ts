@@ -1,6 +1,12 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
-import { ExportScene, LATER, run, SAMPLE_DATA, sampleView } from "../../export/export-support.ts";
-import { Gate } from "../../export/gate.ts";
+import {
+  ExportScene,
+  LATER,
+  run,
+  SAMPLE_DATA,
+  sampleView,
+} from "../../migration/export/export-support.ts";
+import { Gate } from "../../migration/export/gate.ts";
 import { HAS_REDIS } from "../../model/subject.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
 import { freePort } from "../../support/dkv-process.ts";

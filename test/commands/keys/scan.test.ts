@@ -1,5 +1,5 @@
 import { describe, expect, test } from "bun:test";
-import { SlabPool } from "../../../src/base/slab-pool.ts";
+import { SlabPool } from "../../../src/base/memory/slab-pool.ts";
 import { KeyList } from "../../../src/commands/keys/scan-key-list.ts";
 import { cursorAt } from "../../../src/commands/shared/cursor.ts";
 import { ReplyWriter } from "../../../src/resp/reply-writer.ts";

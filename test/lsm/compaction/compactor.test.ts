@@ -1,8 +1,8 @@
 /** Merging everything into one level, seen in the jobs that the executor gets. */
 
 import { expect, test } from "bun:test";
-import { STORED_SLOT_COUNT } from "../../../src/base/database.ts";
-import { RecordType } from "../../../src/base/record.ts";
+import { RecordType } from "../../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../../src/base/slots/database.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../../src/lsm/worker/storage-job.ts";
 import { ArenaBuilder } from "../../support/arena.ts";

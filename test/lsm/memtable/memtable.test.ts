@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
-import { orderHash } from "../../../src/base/order-hash.ts";
-import { recordBytes } from "../../../src/base/record.ts";
-import { SLOT_COUNT, slotOf } from "../../../src/base/slot.ts";
+import { orderHash } from "../../../src/base/record/order-hash.ts";
+import { recordBytes } from "../../../src/base/record/record.ts";
+import { SLOT_COUNT, slotOf } from "../../../src/base/slots/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf } from "../../../src/lsm/keys/order-key.ts";
 import { MemorySegment } from "../../../src/lsm/memtable/memory-segment.ts";
 import { Memtable } from "../../../src/lsm/memtable/memtable.ts";

@@ -1,8 +1,8 @@
 /** A store whose filters and indexes do not fit their budget finds everything all the same. */
 
 import { expect, test } from "bun:test";
-import { STORED_SLOT_COUNT } from "../../../src/base/database.ts";
-import { RecordType } from "../../../src/base/record.ts";
+import { RecordType } from "../../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../../src/base/slots/database.ts";
 import { RecordView } from "../../../src/lsm/keys/order-key.ts";
 import { FindStatus } from "../../../src/lsm/table/table-reader.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";

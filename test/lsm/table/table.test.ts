@@ -1,7 +1,7 @@
 import { describe, expect, test } from "bun:test";
-import { xxh64 } from "../../../src/base/checksum.ts";
+import { xxh64 } from "../../../src/base/bytes/checksum.ts";
 import { CorruptionError } from "../../../src/base/errors.ts";
-import { RecordType } from "../../../src/base/record.ts";
+import { RecordType } from "../../../src/base/record/record.ts";
 import { fingerprintOf, isLiveType, RecordView } from "../../../src/lsm/keys/order-key.ts";
 import { BlockCache } from "../../../src/lsm/table/block-cache.ts";
 import { KeyState } from "../../../src/lsm/table/fingerprint-column.ts";

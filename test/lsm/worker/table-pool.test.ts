@@ -1,9 +1,9 @@
 /** The storage thread's open tables, seen in the number of open files: a deleted one that is open keeps its space. */
 
 import { describe, expect, test } from "bun:test";
-import { STORED_SLOT_COUNT } from "../../../src/base/database.ts";
-import { RecordType } from "../../../src/base/record.ts";
-import { SLOT_COUNT } from "../../../src/base/slot.ts";
+import { RecordType } from "../../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../../src/base/slots/database.ts";
+import { SLOT_COUNT } from "../../../src/base/slots/slot.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../../src/lsm/worker/storage-job.ts";
 import { ArenaBuilder } from "../../support/arena.ts";

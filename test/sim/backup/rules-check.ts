@@ -6,8 +6,8 @@
  *   rule 3   if verify succeeds, a restore does; and verify calls nothing damage that prune has done
  *   kept     each set has the moments that it has stored within backup-keep, less two hours
  */
-import { BackupRun } from "../../../src/app/backup-run.ts";
-import { verifyBackup } from "../../../src/app/backup-verify.ts";
+import { BackupRun } from "../../../src/app/backup/backup-run.ts";
+import { verifyBackup } from "../../../src/app/backup/backup-verify.ts";
 import { readCatalog, spanAt } from "../../../src/backup/repository/catalog.ts";
 import { RepositoryError } from "../../../src/backup/repository/format.ts";
 import { SERVER_SET } from "../../../src/backup/repository/names.ts";
@@ -21,7 +21,7 @@ import {
 import { withCutStore } from "../../../src/backup/restore/cluster-slots.ts";
 import { RestoreError } from "../../../src/backup/restore/restore-error.ts";
 import { restoreSet } from "../../../src/backup/restore/restore-set.ts";
-import { SystemProcessMemory } from "../../../src/base/process-memory.ts";
+import { SystemProcessMemory } from "../../../src/base/memory/process-memory.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import { TracedFileSystem } from "../../support/traced-file-system.ts";
 import type { SimRandom } from "../random.ts";

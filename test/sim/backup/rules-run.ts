@@ -4,16 +4,17 @@
  * at once. rules-check.ts runs after every step. The scenario "backup" of ../cluster has elections and a network instead, and lasts
  * seconds.
  */
-import { type HeldObject, MemoryObjects } from "../../../src/backup/objects/memory-objects.ts";
+
 import { ObjectStoreError } from "../../../src/backup/objects/object-store.ts";
 import type { BackupLayout } from "../../../src/backup/repository/documents.ts";
 import { ownerOfName, parseBaseName, SERVER_SET } from "../../../src/backup/repository/names.ts";
 import { Repository } from "../../../src/backup/repository/repository.ts";
 import { pruneHistory } from "../../../src/backup/retention/prune.ts";
-import { SLOT_COUNT, slotOfName } from "../../../src/base/slot.ts";
-import { addSlots, hasSlot, removeSlots } from "../../../src/base/slot-ranges.ts";
+import { SLOT_COUNT, slotOfName } from "../../../src/base/slots/slot.ts";
+import { addSlots, hasSlot, removeSlots } from "../../../src/base/slots/slot-ranges.ts";
 import { NO_CHAIN } from "../../../src/store/log/slot-moves.ts";
 import { recordBytesOf } from "../../../src/store/slots/slot-records.ts";
+import { type HeldObject, MemoryObjects } from "../../support/memory-objects.ts";
 import type { DiskImage } from "../../support/traced-file-system.ts";
 import { SimRandom } from "../random.ts";
 import { ArchivedSet, HISTORY, rest, type SetWrite } from "./archived-set.ts";

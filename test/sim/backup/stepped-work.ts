@@ -1,5 +1,5 @@
 /** Work on a store in memory that waits before a request until the simulation lets it continue. */
-import type { MemoryObjects } from "../../../src/backup/objects/memory-objects.ts";
+import type { MemoryObjects } from "../../support/memory-objects.ts";
 
 export class SteppedWork {
   isDone = false;

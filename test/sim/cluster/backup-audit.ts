@@ -6,17 +6,18 @@
  *   once        no key is in two sets
  *   complete    a write that was answered before the first frame that is left out was committed is there
  */
-import { MemoryObjects } from "../../../src/backup/objects/memory-objects.ts";
+
 import { Repository } from "../../../src/backup/repository/repository.ts";
 import { type CutSet, planCluster } from "../../../src/backup/restore/cluster-plan.ts";
 import { withCutStore } from "../../../src/backup/restore/cluster-slots.ts";
 import { restoreSet } from "../../../src/backup/restore/restore-set.ts";
-import { ByteBudget } from "../../../src/base/byte-budget.ts";
-import { slotOfName } from "../../../src/base/slot.ts";
-import { hasSlot } from "../../../src/base/slot-ranges.ts";
+import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { slotOfName } from "../../../src/base/slots/slot.ts";
+import { hasSlot } from "../../../src/base/slots/slot-ranges.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { readIdentity } from "../../../src/store/directory/identity.ts";
+import { MemoryObjects } from "../../support/memory-objects.ts";
 import type { History } from "../history.ts";
 import type { Life } from "../process.ts";
 import type { ClusterSwarm } from "./cluster-swarm.ts";

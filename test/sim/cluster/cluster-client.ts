@@ -22,7 +22,7 @@
  * In a plain cluster the history calls a key `name@database`. Each name is used in all shared databases, so a command in a
  * wrong one disturbs two histories. The keys of a pair, of the queue and of one watch have different slots there.
  */
-import { type SlotHash, slotOfName } from "../../../src/base/slot.ts";
+import { type SlotHash, slotOfName } from "../../../src/base/slots/slot.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";

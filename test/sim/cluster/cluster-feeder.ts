@@ -6,13 +6,13 @@
  * While all sets are fed, no slot may change its set, and under READONLY no client may write. At the end each kept key has had
  * every command once, and no node has any of the others.
  */
-import { type SlotHash, slotOfName } from "../../../src/base/slot.ts";
-import { hasSlot } from "../../../src/base/slot-ranges.ts";
+import { type SlotHash, slotOfName } from "../../../src/base/slots/slot.ts";
+import { hasSlot } from "../../../src/base/slots/slot-ranges.ts";
 import type { ReplicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
-import { CommandCutter } from "../../../src/psync/cutter.ts";
-import { Feed } from "../../../src/psync/feed.ts";
-import { FeedRefusal } from "../../../src/psync/feed-connection.ts";
+import { CommandCutter } from "../../../src/migration/psync/cutter.ts";
+import { Feed } from "../../../src/migration/psync/feed.ts";
+import { FeedRefusal } from "../../../src/migration/psync/feed-connection.ts";
 import { encodeWords } from "../../../src/resp/request-encoder.ts";
 import type { Life } from "../process.ts";
 import { ClientLink, type Command, type Reply } from "./client-link.ts";

@@ -2,7 +2,7 @@
  * An operator of a simulated cluster: has slots moved that clients use, several at once and also ones that are on the
  * move, and now and then calls moves off; drains sets, now and then changes its mind, and empties nodes that are left.
  */
-import { type SlotHash, slotOfName } from "../../../src/base/slot.ts";
+import { type SlotHash, slotOfName } from "../../../src/base/slots/slot.ts";
 import { slotMoveDocument } from "../../../src/cluster/coordination/documents.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";

@@ -23,5 +23,5 @@ export const CLIENT_PORT = "clients";
 
 /** The databases of a plain cluster. */
 export const DATABASE_COUNT = 64;
-/** All clients use these: one of each width (src/base/database.ts). The others belong to one client each (own-databases.ts). */
+/** All clients use these: one of each width (src/base/slots/database.ts). The others belong to one client each (own-databases.ts). */
 export const SHARED_DATABASES = [0, 1, DATABASE_COUNT - 1];

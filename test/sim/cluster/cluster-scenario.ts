@@ -9,7 +9,7 @@
  *   safety phase: faults ─► liveness phase: every client is served in time ─► all keys are read ─► nodes agree ─► checks
  */
 
-import { ANY_SIZE_FORMAT } from "../../../src/base/formats.ts";
+import { ANY_SIZE_FORMAT } from "../../../src/base/record/formats.ts";
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";

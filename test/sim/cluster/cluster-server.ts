@@ -1,28 +1,28 @@
 /**
  * A node of a cluster in the simulator: production's ClusterNode, Store and Server on a simulated disk, clock and
- * network, put together as src/app/clustered-node.ts does it.
+ * network, put together as src/app/node/clustered-node.ts does it.
  *
  *     clients ══ client-port.ts ══► Server ─► router ─┬─► store ◄── ClusterNode ══ sim-peer-port.ts ══ other nodes
  *                                                     └─► PeerForwarding ══ forward-transport.ts ══ other nodes
  */
 
-import { SetBackup } from "../../../src/app/set-backup.ts";
-import { NodeUsers } from "../../../src/app/stored-users.ts";
+import { SetBackup } from "../../../src/app/node/set-backup.ts";
+import { NodeUsers } from "../../../src/app/node/stored-users.ts";
 import type { Archiver } from "../../../src/backup/archiver/archiver.ts";
-import { ByteBudget } from "../../../src/base/byte-budget.ts";
-import { knowsReadIndex } from "../../../src/base/formats.ts";
 import type { Logger } from "../../../src/base/logger.ts";
-import type { SlotHash } from "../../../src/base/slot.ts";
+import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { knowsReadIndex } from "../../../src/base/record/formats.ts";
+import type { SlotHash } from "../../../src/base/slots/slot.ts";
 import type { ReplicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
+import type { SetShape } from "../../../src/cluster/formation/placement.ts";
 import type { SetMember } from "../../../src/cluster/member/set-member.ts";
 import {
   ClusterNode,
   type ClusterNodeOptions,
   type NodeIdentity,
 } from "../../../src/cluster/node/cluster-node.ts";
-import type { SetShape } from "../../../src/cluster/node/placement.ts";
 import { ReplicationView } from "../../../src/cluster/node/replication-view.ts";
 import { takeOver } from "../../../src/cluster/node/take-over.ts";
 import type { ReplicationOptions } from "../../../src/cluster/replication/options.ts";
@@ -32,7 +32,7 @@ import type { Client } from "../../../src/execution/client.ts";
 import { TAKES_LONG } from "../../../src/execution/executor.ts";
 import type { Authority } from "../../../src/execution/node-authority.ts";
 import type { Forwarder, RoutedNode } from "../../../src/routing/forward-unit.ts";
-import { PeerForwarding } from "../../../src/server/peer-forwarding.ts";
+import { PeerForwarding } from "../../../src/server/peers/peer-forwarding.ts";
 import { Server } from "../../../src/server/server.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import type { Store } from "../../../src/store/store.ts";

@@ -12,7 +12,7 @@
  * acknowledged write may be lost even then.
  */
 
-import type { SlotHash } from "../../../src/base/slot.ts";
+import type { SlotHash } from "../../../src/base/slots/slot.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
 import {
   DEFAULT_REPLICATION_OPTIONS,

@@ -3,8 +3,8 @@
  *
  * Now and then a batch is late: the feed sees its connection end and sends the batch again, and the first copy still arrives.
  */
-import type { ByteConnection } from "../../../src/psync/byte-connection.ts";
-import { Wakeup } from "../../../src/psync/wakeup.ts";
+import type { ByteConnection } from "../../../src/migration/psync/byte-connection.ts";
+import { Wakeup } from "../../../src/migration/psync/wakeup.ts";
 import type { Connection } from "../connection.ts";
 import type { Life } from "../process.ts";
 import { type Answer, CLIENT_PORT } from "./cluster-protocol.ts";

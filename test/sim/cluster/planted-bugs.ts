@@ -271,7 +271,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "the id of a set that is gone is given again",
-    file: "src/cluster/node/placement.ts",
+    file: "src/cluster/formation/placement.ts",
     correct: "newSet(setIdOf(id, setsFormed),",
     wrong: "newSet(setIdOf(id, sets.length + 0 * setsFormed),",
     isRare: true,

@@ -1,6 +1,7 @@
 /** The machine under a simulated server, as far as it asks: the same in every run, whatever this one is. */
-import type { Host } from "../../../src/base/host.ts";
-import type { ProcessMemory } from "../../../src/base/process-memory.ts";
+
+import type { ProcessMemory } from "../../../src/base/memory/process-memory.ts";
+import type { Host } from "../../../src/base/process/host.ts";
 
 const GIB = 1024 ** 3;
 

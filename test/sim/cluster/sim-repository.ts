@@ -2,11 +2,12 @@
  * The repository of a simulated cluster: one bucket in memory, and each node's way to it. Calls take their time in both
  * directions, so a put may arrive after its node has been deposed, or has crashed. Outages refuse calls, and lose replies.
  */
-import { type HeldObject, MemoryObjects } from "../../../src/backup/objects/memory-objects.ts";
+
 import { ObjectStoreError } from "../../../src/backup/objects/object-store.ts";
 import { decodeJson, type SeenMark, seenSchema } from "../../../src/backup/repository/documents.ts";
 import { unsealObject } from "../../../src/backup/repository/format.ts";
 import { parseSeenName } from "../../../src/backup/repository/names.ts";
+import { type HeldObject, MemoryObjects } from "../../support/memory-objects.ts";
 import type { Fault } from "../faults.ts";
 import type { Life } from "../process.ts";
 import type { Scheduler } from "../scheduler.ts";

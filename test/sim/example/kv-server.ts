@@ -4,7 +4,7 @@
  *
  * `bug` plants a mistake of the kind that the simulator must find.
  */
-import { ByteBudget } from "../../../src/base/byte-budget.ts";
+import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import type { Store } from "../../../src/store/store.ts";

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync, unlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
+import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
 import { CorruptionError } from "../../../src/base/errors.ts";
-import { DiskFileSystem } from "../../../src/base/file-system.ts";
 import { LaterFormatError, openIdentity } from "../../../src/store/directory/identity.ts";
 
 test("openIdentity keeps what it wrote, and refuses a directory with data that has lost it", () => {

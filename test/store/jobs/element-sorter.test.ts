@@ -1,5 +1,5 @@
 import { expect, spyOn, test } from "bun:test";
-import { ByteBudget } from "../../../src/base/byte-budget.ts";
+import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
 import { JobElement, Relay } from "../../../src/store/jobs/element.ts";
 import { ElementQueue } from "../../../src/store/jobs/element-queue.ts";
 import { ElementSorter } from "../../../src/store/jobs/element-sorter.ts";

@@ -2,7 +2,7 @@
 
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { Refusal } from "../../../src/base/reply-errors.ts";
-import { slotOf } from "../../../src/base/slot.ts";
+import { slotOf } from "../../../src/base/slots/slot.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
 import { Records } from "../../../src/store/records/records.ts";
 import type { Store } from "../../../src/store/store.ts";

@@ -1,6 +1,6 @@
 /** The zeros that the log writes ahead of its frames with `appendfsync always`. */
 import { expect, test } from "bun:test";
-import type { FileSystem } from "../../../src/base/file-system.ts";
+import type { FileSystem } from "../../../src/base/disk/file-system.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
 import type { Store } from "../../../src/store/store.ts";

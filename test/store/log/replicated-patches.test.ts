@@ -10,15 +10,15 @@ import { slotOfKey } from "../../crash/store-session.ts";
 import { type Random, seededRandom } from "../../support/crash-states.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 import { partsOf } from "../../support/store-parts.ts";
+import { checkOf, recordsOf } from "../door-support.ts";
+import { ModelWorld } from "../model-world.ts";
+import type { Node } from "../replicated-nodes.ts";
 import {
   type ElementChange,
   type Elements,
   MODELLED_TYPES,
   type TypeName,
-} from "../collections/modelled-types.ts";
-import { checkOf, recordsOf } from "../door-support.ts";
-import { ModelWorld } from "../model-world.ts";
-import type { Node } from "../replicated-nodes.ts";
+} from "../types/collections/modelled-types.ts";
 
 const SEEDS = Number(process.env["DKV_PATCH_SEEDS"] ?? 4);
 const FIRST_SEED = Number(process.env["DKV_PATCH_SEED"] ?? 1);

@@ -1,8 +1,8 @@
 /** Units that are longer than a segment, on a store by itself and on replicas. Crash states and the simulator have them too. */
 import { describe, expect, spyOn, test } from "bun:test";
-import { ANY_SIZE_FORMAT } from "../../../src/base/formats.ts";
+import { ANY_SIZE_FORMAT } from "../../../src/base/record/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
-import { SLOT_COUNT } from "../../../src/base/slot.ts";
+import { SLOT_COUNT } from "../../../src/base/slots/slot.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { CheckpointStaging } from "../../../src/store/directory/checkpoint-staging.ts";
 import { Replay, SLICE_RECORDS } from "../../../src/store/log/replay.ts";

@@ -1,15 +1,15 @@
 /** Each part of a collection or a stream repeats its key. A long key limits their number, and removals still fit a segment. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { CHUNK_BYTES, KEY_BYTES_MAX } from "../../../src/base/record.ts";
+import { CHUNK_BYTES, KEY_BYTES_MAX } from "../../../src/base/record/record.ts";
 import { copyPlan } from "../../../src/store/jobs/copy.ts";
 import type { Job, Steps } from "../../../src/store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../../src/store/jobs/jobs.ts";
 import { StagedParts } from "../../../src/store/jobs/staged-parts.ts";
 import { KEY_TOO_LONG, refuseMoreParts } from "../../../src/store/records/long-keys.ts";
-import type { Stream } from "../../../src/store/streams/stream.ts";
+import type { Stream } from "../../../src/store/types/streams/stream.ts";
 import { append, putPending } from "../../support/stored-streams.ts";
-import { CollectionsFixture } from "../collections/collections-fixture.ts";
 import { CALLER, runCommand } from "../jobs/large-support.ts";
+import { CollectionsFixture } from "../types/collections/collections-fixture.ts";
 
 const KEY = "k".repeat(KEY_BYTES_MAX);
 const PARTS_MAX = 512;

@@ -1,6 +1,6 @@
 /** The rules of images and patches (docs/internals/images.md), one by one. */
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
-import { PATCH_FORMAT } from "../../../src/base/formats.ts";
+import { PATCH_FORMAT } from "../../../src/base/record/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { IMAGE_PLACES } from "../../../src/lsm/memtable/region.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
@@ -11,10 +11,10 @@ import { slotOfKey } from "../../crash/store-session.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
-import { MODELLED_TYPES, type TypeName } from "../collections/modelled-types.ts";
 import { checkOf, Disk, inFrame, put, recordsOf } from "../door-support.ts";
 import { memoryStoreOptions } from "../memory-store.ts";
 import { settle } from "../replicated-nodes.ts";
+import { MODELLED_TYPES, type TypeName } from "../types/collections/modelled-types.ts";
 
 const KIB = 1024;
 const TAKEN_BACK = new Refusal("ERR taken back");

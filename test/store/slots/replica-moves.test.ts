@@ -1,7 +1,7 @@
 /** Large values that are moved over several turns, while the node is a replica or stops being the writer. */
 
 import { expect, test } from "bun:test";
-import { ByteBudget } from "../../../src/base/byte-budget.ts";
+import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
 import type { Job } from "../../../src/store/jobs/job.ts";
 import { ReplicatedStore } from "../../../src/store/replicated-store.ts";
 import type { Store } from "../../../src/store/store.ts";

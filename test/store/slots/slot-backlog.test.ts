@@ -1,6 +1,6 @@
 /** The backlog of a move returns the writes to its slots in order, out of memory and files, and leaves no file open. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
-import { slotOfName } from "../../../src/base/slot.ts";
+import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { SlotBacklog } from "../../../src/store/slots/slot-backlog.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { StoreFixture } from "../store-support.ts";

@@ -4,8 +4,8 @@
  */
 
 import { expect, test } from "bun:test";
-import { freeBuffer } from "../../../src/base/slab-pool.ts";
-import { SLOT_COUNT, slotOf } from "../../../src/base/slot.ts";
+import { freeBuffer } from "../../../src/base/memory/slab-pool.ts";
+import { SLOT_COUNT, slotOf } from "../../../src/base/slots/slot.ts";
 import { recordBytesOf } from "../../../src/store/slots/slot-records.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { UnitWork } from "../../../src/store/units/interrupt.ts";

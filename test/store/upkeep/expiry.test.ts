@@ -1,6 +1,6 @@
 /** Removal of expired keys by the store itself, while no client reads or writes them; and of no others. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { EXPIRY_MAX, RECORD_HEADER_BYTES } from "../../../src/base/record.ts";
+import { EXPIRY_MAX, RECORD_HEADER_BYTES } from "../../../src/base/record/record.ts";
 import { ExpirySweep } from "../../../src/store/upkeep/expiry-sweep.ts";
 import { partsOf } from "../../support/store-parts.ts";
 import { StoreFixture } from "../store-support.ts";

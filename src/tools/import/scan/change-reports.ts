@@ -9,11 +9,12 @@
  *
  * Tracking is preferred, since it needs no CONFIG. It names no database, so a name stands for its keys in all of them.
  */
+
+import { encodeWords, errorOf, RespClient } from "../../client/resp-client.ts";
 import { decodeBytes, itemsOf, RefusedCommand } from "../../remote/byte-reply.ts";
 import { type NodeLink, ServerAway, SILENCE_MS_MAX } from "../../remote/node-link.ts";
 import { infoOf, type RemoteKeyspace } from "../../remote/remote-keyspace.ts";
 import { openTracking } from "../../remote/tracking.ts";
-import { encodeWords, errorOf, RespClient } from "../../resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 
 /** Beyond this the names are dropped, and a new pass finds the changes. */

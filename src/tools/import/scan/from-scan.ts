@@ -6,11 +6,11 @@
  * what only the target has, and copies all keys again.
  */
 import { sleep } from "../../../base/clock.ts";
+import type { ClientOptions, ServerAddress } from "../../client/resp-client.ts";
+import type { SourceServer } from "../../client/source-options.ts";
 import { ServerAway } from "../../remote/node-link.ts";
 import { Pace } from "../../remote/pace.ts";
 import { RemoteKeyspace, refuseSame } from "../../remote/remote-keyspace.ts";
-import type { ClientOptions, ServerAddress } from "../../resp-client.ts";
-import type { SourceServer } from "../../source-options.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
 import type { CommandSink } from "../rdb-copy.ts";

@@ -6,8 +6,8 @@
  *     a large one           pages to a temporary key, then RENAME: DUMP of a million fields blocks Redis for about a second
  *     a missing key         DEL
  */
-import { ByteBudget } from "../../../base/byte-budget.ts";
-import { KEY_BYTES_MAX } from "../../../base/record.ts";
+import { ByteBudget } from "../../../base/memory/byte-budget.ts";
+import { KEY_BYTES_MAX } from "../../../base/record/record.ts";
 import { BAD_FORMAT, BeyondLimit } from "../../../rdb/byte-reader.ts";
 import { type Obstacle, shownKey } from "../../../rdb/obstacles.ts";
 import { readPayload, UnheldValue } from "../../../rdb/rdb-values.ts";

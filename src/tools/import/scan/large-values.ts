@@ -1,6 +1,7 @@
 /** Reads a large collection of the source in pages, and yields the commands that build it under another name. */
 import { BeyondLimit } from "../../../rdb/byte-reader.ts";
 import type { RdbValue } from "../../../rdb/rdb-values.ts";
+import type { Words } from "../../client/resp-client.ts";
 import { itemsOf, pairsOf } from "../../remote/byte-reply.ts";
 import {
   type PendingReply,
@@ -8,7 +9,6 @@ import {
   scoreOf,
   timeMsOf,
 } from "../../remote/remote-value.ts";
-import type { Words } from "../../resp-client.ts";
 import { StreamOutline, valueCommands } from "../value-commands.ts";
 
 const PENDING_PAGE = 1000;

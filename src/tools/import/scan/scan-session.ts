@@ -4,8 +4,7 @@
  * has missed is reported again.
  */
 import { sleep } from "../../../base/clock.ts";
-import { countText } from "../../../base/figures.ts";
-import { ProgressLine } from "../../progress-line.ts";
+import { countText } from "../../../base/text/figures.ts";
 import type { NodeLink } from "../../remote/node-link.ts";
 import type { Pace } from "../../remote/pace.ts";
 import {
@@ -15,6 +14,7 @@ import {
   type RemoteKeyspace,
 } from "../../remote/remote-keyspace.ts";
 import { RemoteValue } from "../../remote/remote-value.ts";
+import { ProgressLine } from "../../terminal/progress-line.ts";
 import { EXIT_FAILED, ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
 import { TEMPORARY_PREFIX } from "../value-commands.ts";

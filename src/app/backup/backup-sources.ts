@@ -1,0 +1,51 @@
+/** A moment of a backup as the sources of an export. Each replica set is restored into a scratch directory when its turn comes. */
+import type { RestorePoint } from "../../backup/repository/catalog.ts";
+import { SERVER_SET } from "../../backup/repository/names.ts";
+import type { Repository } from "../../backup/repository/repository.ts";
+import { restoreSet } from "../../backup/restore/restore-set.ts";
+import type { RestoredPlace } from "../../backup/restore/restored-store.ts";
+import { stoppedAt } from "../../base/clock.ts";
+import type { DirectoryParts } from "../../migration/export/directory-sources.ts";
+import type { ExportSource } from "../../migration/export/export-source.ts";
+import { openReadOnly } from "../../store/open-read-only.ts";
+
+/** The size of a set is not known before its turn, so all have the same share of the progress. */
+const SHARE_BYTES = 2 ** 30;
+
+export interface BackupParts extends DirectoryParts {
+  /** May throw. */
+  onRestoring(doneBytes: number, totalBytes: number): void;
+}
+
+export interface ExportedSet {
+  readonly point: RestorePoint;
+  /** Changes the restored data before it is read. */
+  settle?(place: RestoredPlace): Promise<void>;
+}
+
+/** REQUIRES: a hold keeps prune away until the last source has been opened. */
+export function backupSources(
+  repository: Repository,
+  sets: readonly ExportedSet[],
+  parts: BackupParts,
+): ExportSource[] {
+  const { fileSystem, onRecovering, note } = parts;
+  return sets.map(({ point, settle }) => ({
+    name: point.set === SERVER_SET ? "the backup" : `set ${point.set} of the backup`,
+    // The cut has given each slot its set, so none can be missing.
+    setId: undefined,
+    bytes: SHARE_BYTES,
+    async open() {
+      const clock = stoppedAt(parts.clock, point.timeMs ?? 0);
+      const place = { fileSystem, clock, onRecovering, directory: parts.makeScratch() };
+      await restoreSet(repository, point, {
+        ...place,
+        note,
+        skipsUsers: true,
+        onProgress: parts.onRestoring,
+        settle: async ({ segmentBytes }) => await settle?.({ ...place, segmentBytes }),
+      });
+      return await openReadOnly({ ...place, marksFrom: 0, scratch: parts.makeScratch() });
+    },
+  }));
+}

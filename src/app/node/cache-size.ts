@@ -1,0 +1,133 @@
+/**
+ * Lets the block cache and the images of records grow into memory that the process does not use, and takes that memory back first
+ * when it gets scarce.
+ *
+ *   0 ────────────── GROWTH ─────────── SHRINK ───── budget
+ *      a full cache         it keeps        it shrinks towards
+ *      grows by steps       its size        its own share
+ *
+ * The shares of the memory plan are made for the worst case: millions of small keys, large values and merges, all at once.
+ * Most data sets need far less, and a block in memory costs a tenth of a block that is read from the page cache.
+ *
+ * An image is found in half the time of a record in a cached block. And a block holds the keys of one range of hashes, of
+ * which few are in use. So images get what the block cache has grown by and most of its own share, if they need it.
+ */
+import type { Clock, Timer } from "../../base/clock.ts";
+import type { ProcessMemory } from "../../base/memory/process-memory.ts";
+
+const INTERVAL_MS = 20;
+/** The cache grows while the process uses less than GROWTH_SHARE of the budget, and shrinks above SHRINK_SHARE. */
+const GROWTH_SHARE = 0.6;
+const SHRINK_SHARE = 0.7;
+/**
+ * Shares of the budget by which the cache grows and shrinks at each check: slowly up, since other parts may need the
+ * memory, and quickly down.
+ */
+const GROWTH_STEP = 0.01;
+const SHRINK_STEP = 0.06;
+/** The smallest step: the cache allocates slabs of this size. */
+const GROWTH_BYTES_MIN = 1024 * 1024;
+/** The largest share of the budget that each cache may take. */
+const CACHE_SHARE_MAX = 0.5;
+
+/** The block cache keeps this much of its own share, for scans and for commands that wait for blocks. */
+const BLOCKS_KEPT_SHARE = 0.25;
+
+/** Rounds down. The block cache loses a whole slab for each part of one that it gives up. */
+const wholeSlabs = (bytes: number): number => bytes - (bytes % GROWTH_BYTES_MIN);
+
+export interface SizedCache {
+  /** The most bytes that the cache may use. */
+  readonly capacityBytes: number;
+  /** The bytes that the cache uses. */
+  readonly slabBytes: number;
+  resize(capacityBytes: number): void;
+}
+
+/** A cache, and its own share. */
+class GrownCache {
+  readonly #cache: SizedCache;
+  readonly ownBytes: number;
+  readonly #mostBytes: number;
+
+  constructor(cache: SizedCache, budgetBytes: number) {
+    this.#cache = cache;
+    this.ownBytes = cache.capacityBytes;
+    this.#mostBytes = Math.max(this.ownBytes, budgetBytes * CACHE_SHARE_MAX);
+  }
+
+  get grownBytes(): number {
+    return this.#cache.capacityBytes - this.ownBytes;
+  }
+
+  /** Whether it has at most `freeBytes` left, and may grow. */
+  wantsMore(freeBytes: number): boolean {
+    const { capacityBytes, slabBytes } = this.#cache;
+    return slabBytes + freeBytes >= capacityBytes && capacityBytes < this.#mostBytes;
+  }
+
+  /** Returns the bytes by which it has grown. */
+  grow(bytes: number): number {
+    const { capacityBytes, slabBytes } = this.#cache;
+    this.#cache.resize(Math.min(this.#mostBytes, Math.max(capacityBytes, slabBytes) + bytes));
+    return this.#cache.capacityBytes - capacityBytes;
+  }
+
+  /** Returns the bytes by which it has shrunk. */
+  shrink(bytes: number): number {
+    const { capacityBytes } = this.#cache;
+    if (bytes > 0) this.#cache.resize(capacityBytes - bytes);
+    return capacityBytes - this.#cache.capacityBytes;
+  }
+}
+
+export class CacheSize {
+  readonly #blocks: GrownCache;
+  readonly #images: GrownCache;
+  readonly #memory: ProcessMemory;
+  readonly #budgetBytes: number;
+  readonly #timer: Timer;
+
+  /** The present capacity of each cache becomes its own share. Together they never shrink below these. */
+  constructor(
+    caches: { readonly blocks: SizedCache; readonly images: SizedCache },
+    memory: ProcessMemory,
+    budgetBytes: number,
+    clock: Pick<Clock, "every">,
+  ) {
+    this.#blocks = new GrownCache(caches.blocks, budgetBytes);
+    this.#images = new GrownCache(caches.images, budgetBytes);
+    this.#memory = memory;
+    this.#budgetBytes = budgetBytes;
+    this.#timer = clock.every(INTERVAL_MS, () => this.#look());
+  }
+
+  stop(): void {
+    this.#timer.cancel();
+  }
+
+  #look(): void {
+    const blocks = this.#blocks;
+    const images = this.#images;
+    const budget = this.#budgetBytes;
+    const step = Math.max(GROWTH_BYTES_MIN, budget * GROWTH_STEP);
+    // Images grow before they are full: from then on only a second read makes one.
+    const [blocksWant, imagesWant] = [blocks.wantsMore(0), images.wantsMore(step)];
+    const grownBytes = blocks.grownBytes + images.grownBytes;
+    if (!blocksWant && !imagesWant && grownBytes <= 0) return;
+    const resident = this.#memory.residentBytes() + (this.#memory.lentBytes ?? 0);
+    if (resident < budget * GROWTH_SHARE) {
+      if (blocksWant) blocks.grow(step);
+      if (imagesWant) images.grow(step);
+      return;
+    }
+    const spareBytes = wholeSlabs(blocks.grownBytes + blocks.ownBytes * (1 - BLOCKS_KEPT_SHARE));
+    if (resident > budget * SHRINK_SHARE && grownBytes > 0) {
+      const bytes = Math.min(grownBytes, budget * SHRINK_STEP);
+      images.shrink(bytes - blocks.shrink(Math.min(bytes, blocks.grownBytes)));
+    } else if (imagesWant && spareBytes >= GROWTH_BYTES_MIN) {
+      const takenBytes = images.grow(Math.min(wholeSlabs(step), spareBytes));
+      blocks.shrink(Math.min(spareBytes, wholeSlabs(takenBytes + GROWTH_BYTES_MIN / 2)));
+    }
+  }
+}

@@ -1,0 +1,523 @@
+/**
+ * Runs a node of a cluster: its member of a replica set, and the server for clients.
+ *
+ *     Coordinator ─┐
+ *     transport ───┴─► ClusterNode ── store, role, topology ──► Server ◄── clients, and other nodes' clients
+ *
+ * When this node steps down, its store changes: the server pauses, the store is opened again, and pending commands go to the
+ * next writer.
+ */
+
+import type { Archiver } from "../../backup/archiver/archiver.ts";
+import { StartupError } from "../../base/errors.ts";
+import type { Logger } from "../../base/logger.ts";
+import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
+import type { CurrentTopology } from "../../cluster/current-topology.ts";
+import { forgetNode } from "../../cluster/formation/forget-node.ts";
+import type { SetShape } from "../../cluster/formation/placement.ts";
+import { ClusterNode } from "../../cluster/node/cluster-node.ts";
+import { ReplicationView } from "../../cluster/node/replication-view.ts";
+import { takeOver } from "../../cluster/node/take-over.ts";
+import { TransportPeers } from "../../cluster/node/transport-peers.ts";
+import type { ReplicationOptions } from "../../cluster/replication/options.ts";
+import { SocketTransport } from "../../cluster/transport/socket-transport.ts";
+import { WatchedTransport } from "../../cluster/transport/watched-transport.ts";
+import { DKV_VERSION } from "../../commands/shared/version.ts";
+import type { Authority } from "../../execution/node-authority.ts";
+import { Replicaof } from "../../migration/load/replicaof.ts";
+import type { RoutedNode } from "../../routing/forward-unit.ts";
+import { ServedSets } from "../../routing/served-sets.ts";
+import { SlotArrivals } from "../../routing/slot-arrivals.ts";
+import { PeerForwarding } from "../../server/peers/peer-forwarding.ts";
+import { NodeSentinel } from "../../server/sentinel/node-sentinel.ts";
+import { Server } from "../../server/server.ts";
+import { watchBackup } from "./backup-watch.ts";
+import { announcedSentinelPort, type NodeSettings, preferenceOf } from "./cluster-settings.ts";
+import { FullDiskHandover } from "./full-disk.ts";
+import {
+  BudgetKeeper,
+  type NodeParts,
+  type RunningNode,
+  serverOptions,
+  storeOptions,
+} from "./node-parts.ts";
+import { openArchiver } from "./open-archiver.ts";
+import { inspectOwnData } from "./own-data.ts";
+import { originOf } from "./server-backup.ts";
+import { SetBackup } from "./set-backup.ts";
+import { NodeUsers } from "./stored-users.ts";
+
+const NO_SECRET =
+  "no cluster-secret: any process that reaches the peer port is accepted as a node of the cluster";
+const SOME_IN_CLEAR =
+  "tls-cluster optional: replication and commands go in clear to nodes without TLS. Set tls-cluster yes once all nodes have optional";
+const ALL_IN_CLEAR =
+  "clients have TLS, but replication and commands go in clear between nodes: set tls-cluster";
+/**
+ * The MEMBER file notes at the start whether a power failure may lose acknowledged writes, so the policy must not change.
+ */
+const FIXED_POLICY = "a running node of a cluster keeps its appendfsync: restart it to change that";
+const OTHER_SHAPE =
+  "its replica set was formed with other values of replication-factor and write-quorum, and keeps them";
+const GROWING =
+  "its replica set began with one directory and has not reached its write quorum: an answered write can be lost with that directory. Start the other nodes with empty directories";
+const SERVES_STALE =
+  "replica-serve-stale-data is yes: a replica that does not hear its writer answers READONLY connections with old data, and client libraries send READONLY unasked. Remove the directive, or add replica-reads confirmed";
+const LEFT =
+  "has left its replica set by CLUSTER LEAVE: it removes its data and restarts as a spare";
+/** The log kept for nodes that are behind, as a multiple of the segments in memory. */
+const RETAINED_POOLS = 4;
+/** A writer that stops waits this long for the backup before the handover, and again if no node has taken its role. */
+const LAST_ARCHIVE_MS = 2000;
+
+type Copies = Pick<SetShape, "replicationFactor" | "writeQuorum">;
+
+function copiesOf({ replicationFactor, writeQuorum }: Copies): Copies {
+  return { replicationFactor, writeQuorum };
+}
+
+export class ClusteredNode implements RunningNode {
+  readonly #parts: NodeParts;
+  readonly #log: Logger;
+  #node!: ClusterNode;
+  #server!: Server;
+  #keeper!: BudgetKeeper;
+  #transport!: WatchedTransport;
+  #peers!: TransportPeers;
+  #forwarding!: PeerForwarding;
+  #servedSets!: ServedSets;
+  #arrivals!: SlotArrivals;
+  #users!: NodeUsers;
+  #fullDisk!: FullDiskHandover;
+  /** Undefined without a sentinel-port. */
+  #sentinel: NodeSentinel | undefined = undefined;
+  /** Undefined without backup-to. */
+  #archiver: Archiver | undefined = undefined;
+  #hasCompared = false;
+  #isGrowing = false;
+
+  private constructor(parts: NodeParts) {
+    this.#parts = parts;
+    this.#log = parts.logger.child("cluster");
+  }
+
+  /**
+   * Waits for the coordinator. Throws StartupError if the directory must not take part in the cluster, or if a port is
+   * taken.
+   */
+  static async start(
+    parts: NodeParts,
+    settings: NodeSettings,
+    coordinator: Coordinator,
+  ): Promise<ClusteredNode> {
+    const node = new ClusteredNode(parts);
+    await node.#start(settings, coordinator);
+    return node;
+  }
+
+  get server(): Server {
+    return this.#server;
+  }
+
+  get port(): number {
+    return this.#server.port;
+  }
+
+  /** Undefined until this node has found its replica set. */
+  get member(): ClusterNode["member"] {
+    return this.#node.member;
+  }
+
+  get topology(): CurrentTopology {
+    return this.#node.topology;
+  }
+
+  /** Hands over the writer role if this node has it, answers the commands that are running, and stops. */
+  async stop(): Promise<void> {
+    this.#sentinel?.stop();
+    this.#keeper.stop();
+    this.#servedSets.stop();
+    this.#fullDisk.stop();
+    this.#node.candidacy.withdraw();
+    // The successor would continue the archive, but all nodes may be stopping.
+    await this.#archiver?.drain(LAST_ARCHIVE_MS);
+    if (await this.#node.handOver()) await this.#server.sendClientsAway();
+    await Promise.all([this.#server.stop(), this.#forwarding.drain()]);
+    this.#arrivals.stop();
+    await this.#users.stop();
+    await this.#archiver?.drain(LAST_ARCHIVE_MS);
+    await this.#archiver?.close();
+    await this.#node.stop();
+    this.#forwarding.stop();
+    this.#peers.stop();
+    this.#transport.stop();
+  }
+
+  /**
+   * Closes all ports and connections at once, as the end of a process does. Nothing is handed over or answered.
+   * REQUIRES: the node's clock and disk have ended (playground-life.ts).
+   */
+  cutOff(): void {
+    this.#transport.stop();
+    this.#sentinel?.stop();
+    // This closes the listeners. The rest of it waits for the clock.
+    void this.#server.stop();
+    this.#server.killSessions();
+  }
+
+  async #start(settings: NodeSettings, coordinator: Coordinator): Promise<void> {
+    const { clock, config, fileSystem, directory, host, plan, random, onFatal } = this.#parts;
+    const { shape, replication, announced } = settings;
+    if (config.get("replicaof") !== undefined)
+      throw new StartupError(
+        "replicaof is for a server by itself: remove it, and send REPLICAOF to the running cluster",
+      );
+    const founderLog = await inspectOwnData(storeOptions(this.#parts), shape.mode ?? "sharded");
+    this.#parts.config.freeze("appendfsync", FIXED_POLICY);
+    this.#warnOf(settings);
+    this.#warnOfOpenLinks(settings);
+    if (config.get("replica-serve-stale-data") && !config.isSet("replica-reads"))
+      this.#log.warn({}, SERVES_STALE);
+    const archiver = await openArchiver(this.#parts);
+    this.#archiver = archiver;
+    this.#node = await ClusterNode.start({
+      coordinator,
+      zookeeper: { address: config.get("zookeeper"), hasAuth: config.get("zookeeper-auth") !== "" },
+      fileSystem,
+      directory,
+      clock,
+      random,
+      shape,
+      founderLog,
+      databases: {
+        configured: config.get("databases"),
+        onRaised: (count) => config.adopt("databases", count),
+      },
+      replication,
+      logger: this.#log,
+      store: {
+        ...storeOptions(this.#parts),
+        backup: archiver?.hold,
+        onCommitted: () => this.#server?.onCommitted(),
+      },
+      archive: archiver && this.#setBackup(archiver),
+      retainBytesMax: plan.segmentPoolBytes * RETAINED_POOLS,
+      address: { ...announced, version: DKV_VERSION },
+      place: { zone: config.get("availability-zone"), machine: config.get("cluster-machine") },
+      spreadWaitMs: () => config.get("cluster-spread-wait"),
+      preference: preferenceOf(config),
+      sentinelPort: announcedSentinelPort(config),
+      bootId: host.bootId,
+      checkpoints: { bytesPerSecond: () => config.get("cluster-checkpoint-rate") },
+      moves: {
+        bytesPerSecond: () => config.get("cluster-move-rate"),
+        receivedBytesPerSecond: () => config.get("cluster-move-receive-rate"),
+        rebalances: () => config.get("cluster-auto-rebalance"),
+      },
+      openPeerPort: (identity) => this.#openPeerPort(identity, settings),
+      events: {
+        onServe: (epoch) => this.#onServe(epoch),
+        onPause: () => undefined,
+        onResume: () => undefined,
+        onStepDown: () => this.#onStepDown(),
+        onFollow: () => this.#adoptStore(),
+        onDocument: (document) => {
+          const { replicationFactor, writeQuorum, targetQuorum = writeQuorum } = document;
+          this.#compareShape(shape, { replicationFactor, writeQuorum: targetQuorum });
+          this.#noteGrowth(writeQuorum, targetQuorum);
+        },
+        onFatal,
+      },
+    });
+    this.#watchNode();
+    const guarded = this.#node.orphan.coordinator;
+    await this.#serve(guarded, this.#serverNode(guarded, replication));
+  }
+
+  /** Starts the parts that follow the node's store and topology. */
+  #watchNode(): void {
+    const { clock, config, onFatal } = this.#parts;
+    for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
+      config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
+    this.#keeper = new BudgetKeeper(this.#parts, this.#node.store);
+    this.#fullDisk = new FullDiskHandover({
+      node: this.#node,
+      forwarder: this.#forwarding,
+      clock,
+      logger: this.#log,
+      onFatal,
+    });
+    this.#servedSets = new ServedSets({
+      nodeId: this.#node.identity.nodeId,
+      topology: this.#node.topology,
+      forwarder: this.#forwarding,
+      clock,
+      linkTo: (nodeId) => this.#transport.link(nodeId, "forward"),
+    });
+    this.#arrivals = this.#slotArrivals();
+  }
+
+  /** Opens the ports for clients. */
+  async #serve(coordinator: Coordinator, node: RoutedNode): Promise<void> {
+    const { config, clock, logger } = this.#parts;
+    this.#server = new Server({
+      onInput: () => this.#keeper?.wake(),
+      ...serverOptions(this.#parts),
+      store: this.#node.store,
+      cluster: node,
+    });
+    watchBackup(this.#archiver, this.#server.context);
+    this.#users = this.#nodeUsers(coordinator);
+    await this.#users.start(this.#server.context.users, this.#node.orphan.lost);
+    this.#forwarding.serve(() => this.#server.peerLink());
+    if (this.topology.isPlain && !this.topology.isLost) await this.#server.joined();
+    this.#server.listen();
+    Replicaof.attach(this.#server, this.#parts);
+    if (config.get("sentinel-port") === 0) return;
+    this.#sentinel = new NodeSentinel({
+      config,
+      clock,
+      logger: logger.child("sentinel"),
+      tls: this.#parts.tls,
+      coordinator,
+      node,
+      server: this.#server,
+      isLinked: (nodeId) => this.#transport.link(nodeId, "forward") !== undefined,
+    });
+  }
+
+  #setBackup(archiver: Archiver): SetBackup {
+    const coordinator = () => this.#node.orphan.coordinator;
+    const { clock } = this.#parts;
+    const origin = originOf(this.#parts);
+    return new SetBackup({ archiver, coordinator, clock, origin, logger: this.#log });
+  }
+
+  #nodeUsers(coordinator: Coordinator): NodeUsers {
+    const { config, clock, fileSystem, directory } = this.#parts;
+    const { identity, topology, admitted } = this.#node;
+    return new NodeUsers({
+      coordinator,
+      clock,
+      fileSystem,
+      directory,
+      topology,
+      admitted,
+      logger: this.#log,
+      nodeId: identity.nodeId,
+      clusterId: identity.clusterId,
+      port: this.#forwarding.userLinks,
+      config,
+      timeoutMs: () => config.get("cluster-quorum-timeout"),
+      onFatal: this.#parts.onFatal,
+    });
+  }
+
+  #onServe(epoch: number): void {
+    this.#log.info({ epoch }, "the writer of its replica set");
+    this.#sentinel?.onServe();
+    this.#parts.clock.immediate(() => this.#server?.context.following?.look());
+  }
+
+  #onStepDown(): Promise<void> {
+    this.#sentinel?.onStepDown();
+    return this.#server.suspend();
+  }
+
+  /** Logs which failures the configured number of copies does not cover. */
+  #warnOf({ shape }: NodeSettings): void {
+    const { replicationFactor, writeQuorum } = shape;
+    if (replicationFactor === 1) {
+      this.#log.warn(
+        { replicationFactor },
+        "no replicas: what is on a lost disk is lost, and no other node can take over",
+      );
+    } else if (writeQuorum === 1) {
+      this.#log.warn(
+        { replicationFactor, writeQuorum },
+        "a write that was answered can be lost with its writer, and a failed writer is not replaced automatically",
+      );
+    }
+  }
+
+  #warnOfOpenLinks({ peerTls, peerAddress, secret }: NodeSettings): void {
+    const fields = { port: peerAddress.port };
+    if (secret.length === 0) this.#log.warn(fields, NO_SECRET);
+    if (peerTls?.secondPort !== undefined) this.#log.warn(fields, SOME_IN_CLEAR);
+    if (peerTls === undefined && this.#parts.config.get("tls-port") !== 0)
+      this.#log.warn(fields, ALL_IN_CLEAR);
+  }
+
+  /** Warns once if the replica set was formed with other values than are configured now: these apply to new sets only. */
+  #compareShape(configured: Copies, formed: Copies): void {
+    const isSame =
+      configured.replicationFactor === formed.replicationFactor &&
+      configured.writeQuorum === formed.writeQuorum;
+    if (isSame || this.#hasCompared) return;
+    this.#hasCompared = true;
+    this.#log.warn({ configured: copiesOf(configured), formed: copiesOf(formed) }, OTHER_SHAPE);
+  }
+
+  /** Logs that a set has less than its write quorum since it began with one directory, and when that ends. */
+  #noteGrowth(writeQuorum: number, targetQuorum: number): void {
+    const isGrowing = writeQuorum < targetQuorum;
+    if (isGrowing === this.#isGrowing) return;
+    this.#isGrowing = isGrowing;
+    if (isGrowing) this.#log.warn({ writeQuorum, targetQuorum }, GROWING);
+    else this.#log.info({ writeQuorum }, "its replica set has reached its write quorum");
+  }
+
+  #openPeerPort(
+    identity: ClusterNode["identity"],
+    { secret, peerAddress: address, otherPeerHosts: otherHosts, peerTls }: NodeSettings,
+  ): TransportPeers {
+    const { clock, random, tls, onFatal } = this.#parts;
+    const logger = this.#log;
+    const sockets = new SocketTransport({
+      identity,
+      secret,
+      allowsNoSecret: true,
+      address,
+      otherHosts,
+      tls: peerTls && { ...peerTls, credentials: tls! },
+      clock,
+      logger,
+      onFatal,
+      random: { bytes: random, fraction: () => this.#fraction() },
+    });
+    this.#transport = new WatchedTransport(sockets, clock);
+    const others = { ofSet: [], ofAll: ["forward"] } as const;
+    this.#peers = new TransportPeers(this.#transport, clock, logger, others);
+    this.#forwarding = new PeerForwarding({ transport: this.#transport, clock });
+    sockets.listen();
+    return this.#peers;
+  }
+
+  #fraction(): number {
+    return Buffer.from(this.#parts.random(4)).readUInt32LE() / 2 ** 32;
+  }
+
+  #adoptStore(): void {
+    const { store } = this.#node;
+    this.#keeper.adopt(store);
+    this.#server.resume(store);
+  }
+
+  /** Asks the writer to hand over to this node. Returns an error reply for CLUSTER FAILOVER if that is impossible now. */
+  #requestHandover(coordinator: Coordinator): string | undefined {
+    if (coordinator.session.state !== "connected")
+      return "CLUSTERDOWN the coordinator cannot be reached now";
+    const { member, document, identity } = this.#node;
+    const isMember = document?.members.some(({ nodeId }) => nodeId === identity.nodeId) === true;
+    if (member === undefined || !isMember)
+      return "ERR this node is not a member of its replica set yet";
+    const isLed = document?.phase === "ACTIVE" && document.writer !== null;
+    if (!isLed) return "ERR Master is down or failed, please wait until it is replaced";
+    const refusal = this.#node.candidacy.request(document);
+    if (refusal === undefined) member.requestHandover();
+    return refusal;
+  }
+
+  #takeOver(coordinator: Coordinator, without: readonly string[]): Promise<string | undefined> {
+    const { member, document, identity } = this.#node;
+    if (member === undefined || document === undefined)
+      return Promise.resolve("ERR this node has no part in a replica set, or has not found it yet");
+    const leads = () => member.role !== "replica";
+    const { nodeId } = identity;
+    const set = { setId: document.id, nodeId, without, heardEpoch: member.epoch, leads };
+    return takeOver({ coordinator, logger: this.#log, ...set });
+  }
+
+  async #leaveSet(): Promise<string | undefined> {
+    const { clock, restart } = this.#parts;
+    const obstacle = restart === undefined ? "it has no process of its own" : restart.whyNot();
+    if (obstacle !== undefined)
+      return `ERR this node cannot restart itself, since ${obstacle}. To release a learner by hand, stop it, empty its directory and start it`;
+    const problem = await this.#node.leaveSet();
+    if (problem !== undefined) return problem;
+    this.#log.warn({ set: this.#node.formerSetId }, LEFT);
+    clock.immediate(restart!.withoutData);
+    return undefined;
+  }
+
+  #replication(coordinator: Coordinator, replication: ReplicationOptions): ReplicationView {
+    const node = this.#node;
+    return new ReplicationView({
+      coordinator,
+      replication,
+      nodeId: node.identity.nodeId,
+      clock: this.#parts.clock,
+      topology: node.topology,
+      member: () => node.member,
+      document: () => node.document,
+      checkpoints: () => node.checkpoints,
+      isSpare: () => node.isSpare,
+    });
+  }
+
+  #slotArrivals(): SlotArrivals {
+    const node = this.#node;
+    const { clock, config } = this.#parts;
+    return new SlotArrivals({
+      nodeId: node.identity.nodeId,
+      topology: node.topology,
+      forwarder: this.#forwarding,
+      clock,
+      appliedIndex: () => node.store.replica?.appliedIndex ?? node.store.committed,
+      servesStale: () =>
+        node.member?.hearsWriter !== true && config.get("replica-serve-stale-data"),
+    });
+  }
+
+  #serverNode(coordinator: Coordinator, replication: ReplicationOptions): RoutedNode {
+    const node = this.#node;
+    return {
+      id: node.identity.nodeId,
+      topology: node.topology,
+      forwarder: this.#forwarding,
+      authority: this.#authority(),
+      readIndex: node.readIndex,
+      replication: this.#replication(coordinator, replication),
+      moves: this.#moveControl(),
+      requestHandover: () => this.#requestHandover(coordinator),
+      takeOver: (without) => this.#takeOver(coordinator, without),
+      forgetNode: (nodeId) => forgetNode(coordinator, nodeId),
+      recovery: node.orphan,
+      joinSet: (setId, isDry) => node.joinSet(setId, isDry),
+      leaveSet: () => this.#leaveSet(),
+      changeMode: (mode) => node.changeMode(mode),
+      links: () => this.#transport.links(),
+      unservedMs: (set) => this.#servedSets.unservedMs(set),
+      isHeld: (slot) => node.mover?.isHeld(slot) === true || this.#arrivals.isAwaited(slot),
+      heldSlotsChanged: () => node.mover!.heldSlotsChanged(),
+    };
+  }
+
+  #moveControl(): RoutedNode["moves"] {
+    const requests = this.#node.moveRequests;
+    return {
+      move: (slots, setId, isDry) => requests.move(slots, setId, isDry),
+      rebalance: (weights, isDry) => requests.rebalance(weights, isDry),
+      drain: (setId, isDry) => requests.drain(setId, isDry),
+      list: () => requests.list(),
+      abort: (id) => requests.abort(id),
+      progress: () => this.#node.mover?.progress,
+    };
+  }
+
+  #authority(): Authority {
+    const node = this.#node;
+    return {
+      get isServing() {
+        return node.member?.isServing === true;
+      },
+      get admission() {
+        return node.member?.admission ?? "not-writer";
+      },
+      get isLeaseValid() {
+        return node.member?.isLeaseValid === true;
+      },
+      confirm: () => node.member?.confirm() ?? Promise.resolve(false),
+    };
+  }
+}

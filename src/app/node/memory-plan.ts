@@ -1,0 +1,104 @@
+/**
+ * Divides the memory budget of the process (maxmemory):
+ *
+ *   runtime, heaps, thread     a fixed part, and a little per byte
+ *   segments                   arenas of the log with their index arrays
+ *   one wide unit              for a moment; block cache and flushed segments make room for it
+ *   block cache, images        blocks of tables, and copies of their records
+ *   filters and indexes        grow with the data up to their share; the Worker has its own, up to half as much
+ *   clients                    requests being received, replies that wait
+ *   backup                     its Worker, and copies of two pieces; taken off the budget before the caches get their shares
+ */
+import type { Config } from "../../config/config.ts";
+import { DEFAULT_TUNING, type LsmTuning } from "../../lsm/tuning.ts";
+
+export interface MemoryPlan {
+  readonly segmentBytes: number;
+  readonly segmentPoolBytes: number;
+  readonly unitBytesMax: number;
+  readonly valueBytesMax: number;
+  readonly clientBytes: number;
+  /** The size of the objects that a backup sends. */
+  readonly backupPieceBytes: number;
+  readonly tuning: Partial<LsmTuning>;
+}
+
+const MIB = 1024 * 1024;
+const SEGMENT_BYTES_MIN = 4 * MIB;
+const SEGMENT_BYTES_MAX = 64 * MIB;
+/** The pool has at least this many segments, so that one fills while others are flushed. */
+const SEGMENTS_WANTED = 8;
+const SEGMENT_SHARE = 0.16;
+const SEGMENT_POOL_MAX = 4096 * MIB;
+const CACHE_SHARE = 0.08;
+const TABLE_MEMORY_SHARE = 0.2;
+const CLIENT_SHARE = 0.125;
+const SKETCH_SHARE = 1 / 16;
+/** The event loop passes over all of it once a minute. */
+const SKETCH_BYTES_MAX = 128 * MIB;
+/** Tables are synced in longer steps if no client waits for the log's syncs, which queue behind them. */
+const LONG_SYNC_STEP_BYTES = 8 * MIB;
+const UNIT_SHARE = 0.25;
+/** Offsets in an arena have 31 bits. */
+const UNIT_BYTES_MAX = 1024 * MIB;
+const VALUE_SHARE = 0.125;
+/**
+ * A value lies in a single table. Table offsets end at 4 GiB, and the table must also have room for the next version of the
+ * value.
+ */
+const VALUE_BYTES_MAX = 1024 * MIB;
+const BACKUP_PIECE_SHARE = 1 / 128;
+const BACKUP_PIECE_BYTES_MAX = 8 * MIB;
+/** A piece of the log and one of a table, each as it is read, compressed, encrypted and sent. */
+const BACKUP_PIECE_COPIES = 8;
+const BACKUP_WORKER_BYTES = 16 * MIB;
+
+/** `openTablesMax`: the number of table files that each of the two threads may have open. */
+export function divideMemory(
+  config: Config,
+  openTablesMax = DEFAULT_TUNING.openTablesMax,
+): MemoryPlan {
+  const budget = config.memoryBytes;
+  const poolShare = config.get("engine-segment-pool-percent") / 100 || SEGMENT_SHARE;
+  const segmentPoolBytes = Math.min(SEGMENT_POOL_MAX, budget * poolShare);
+  const segmentBytes =
+    config.get("engine-segment-bytes") ||
+    Math.max(SEGMENT_BYTES_MIN, Math.min(SEGMENT_BYTES_MAX, segmentPoolBytes / SEGMENTS_WANTED));
+  const pieceBytes = Math.min(BACKUP_PIECE_BYTES_MAX, Math.max(MIB, budget * BACKUP_PIECE_SHARE));
+  const backupPieceBytes = 2 ** Math.floor(Math.log2(pieceBytes));
+  const backupBytes =
+    config.get("backup-to") === ""
+      ? 0
+      : Math.min(budget / 2, BACKUP_WORKER_BYTES + BACKUP_PIECE_COPIES * backupPieceBytes);
+  return {
+    segmentBytes: 2 ** Math.floor(Math.log2(segmentBytes)),
+    segmentPoolBytes,
+    unitBytesMax: Math.min(UNIT_BYTES_MAX, Math.floor(budget * UNIT_SHARE)),
+    valueBytesMax: Math.min(VALUE_BYTES_MAX, Math.floor(budget * VALUE_SHARE)),
+    clientBytes: Math.floor(budget * CLIENT_SHARE),
+    backupPieceBytes,
+    tuning: { ...engineTuning(config, budget - backupBytes), openTablesMax },
+  };
+}
+
+/** Memory that records the use of keys, if there is an eviction policy. */
+export function sketchBytesOf(config: Config): number {
+  return Math.min(SKETCH_BYTES_MAX, 2 ** Math.floor(Math.log2(config.memoryBytes * SKETCH_SHARE)));
+}
+
+function engineTuning(config: Config, budget: number): Partial<LsmTuning> {
+  const cacheShare = config.get("engine-block-cache-percent") / 100 || CACHE_SHARE;
+  return {
+    tableMemoryBytes: Math.floor(budget * TABLE_MEMORY_SHARE),
+    cacheBytes: Math.floor(budget * cacheShare),
+    blockBytes: config.get("engine-block-bytes"),
+    filterBitsPerKey: config.get("engine-bloom-bits"),
+    compression: config.get("engine-compression"),
+    unsyncedBytesMax: config.get("appendfsync") === "always" ? undefined : LONG_SYNC_STEP_BYTES,
+    level0Trigger: config.get("engine-level0-trigger"),
+    levelBaseBytes: config.get("engine-level-base-bytes") || DEFAULT_TUNING.levelBaseBytes,
+    targetTableBytes: config.get("engine-table-bytes") || DEFAULT_TUNING.targetTableBytes,
+    compactionBytesPerSecond: config.get("engine-compaction-rate"),
+    slowReadMicros: config.get("engine-slow-read-micros"),
+  };
+}

@@ -1,0 +1,176 @@
+/** The parts of which every kind of node is built. main.ts and playground.ts make them. */
+import { INVARIANTS } from "../../base/assert.ts";
+import type { Clock } from "../../base/clock.ts";
+import type { FileSystem } from "../../base/disk/file-system.ts";
+import type { RootLogger } from "../../base/logger.ts";
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
+import { MemoryGuard } from "../../base/memory/memory-guard.ts";
+import type { ProcessMemory } from "../../base/memory/process-memory.ts";
+import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
+import type { Host } from "../../base/process/host.ts";
+import { RestingTimers } from "../../base/process/resting-timers.ts";
+import type { SocketRing } from "../../base/ring/socket-ring.ts";
+import type { StoreLogOptions } from "../../cluster/member/store-log.ts";
+import type { Config } from "../../config/config.ts";
+import type { StorageExecutor } from "../../lsm/worker/storage-executor.ts";
+import { DumpFile } from "../../migration/export/dump-file.ts";
+import { LiveExport } from "../../migration/export/live-export.ts";
+import { SnapshotExports } from "../../migration/export/snapshot-export.ts";
+import type { Server, ServerOptions } from "../../server/server.ts";
+import { readOnlyMemoryBytes } from "../../store/open-read-only.ts";
+import type { Store } from "../../store/store.ts";
+import { Boundary } from "../../store/units/boundary.ts";
+import { CacheSize } from "./cache-size.ts";
+import { dataLimitOf } from "./data-limit.ts";
+import { type MemoryPlan, sketchBytesOf } from "./memory-plan.ts";
+
+export interface NodeParts {
+  readonly config: Config;
+  readonly logger: RootLogger;
+  readonly clock: Clock;
+  /** Serves the clients' sockets; `clock` is then the ring's. Undefined: the runtime serves them. */
+  readonly ring?: SocketRing | undefined;
+  /** Undefined: nothing uses TLS. */
+  readonly tls?: TlsCredentials | undefined;
+  readonly fileSystem: FileSystem;
+  /** The data directory. It exists, and no other process uses it. */
+  readonly directory: string;
+  readonly executor: StorageExecutor;
+  readonly plan: MemoryPlan;
+  readonly largeBytes: ByteBudget;
+  readonly host: Host;
+  readonly processMemory: ProcessMemory;
+  /** The environment, for the keys of S3. */
+  readonly variables?: Readonly<Record<string, string | undefined>>;
+  random(bytes: number): Uint8Array;
+  /** Called when a client sends SHUTDOWN. */
+  onShutdown(): void;
+  /** For CLUSTER LEAVE. Undefined if the node has no process of its own. */
+  readonly restart?: {
+    /** Returns the reason why a new start would not get its configuration; undefined if it would. */
+    whyNot(): string | undefined;
+    /** Stops the node, and starts it without its data. */
+    withoutData(): void;
+  };
+  /** Called if the process must end without acknowledging anything more. */
+  onFatal(error: Error): void;
+}
+
+export interface RunningNode {
+  readonly server: Server;
+  /** The port for clients. */
+  readonly port: number;
+  /** Answers the commands that are running, hands over the writer role, and syncs everything. */
+  stop(): Promise<void>;
+}
+
+const RUN_ID_BYTES = 20;
+/** Growth of the process within a tenth of a second that counts as a sign of work. */
+const WORK_BYTES = 256 * 1024;
+
+type CommonStoreOptions = Omit<StoreLogOptions, "random" | "replication" | "onCommitted">;
+
+/** The options of the store that are the same for all kinds of nodes. */
+export function storeOptions(parts: NodeParts): CommonStoreOptions {
+  const { config, logger, clock, fileSystem, directory, executor, plan, largeBytes } = parts;
+  const log = logger.child("server");
+  const limitBytes = dataLimitOf(config, log);
+  return {
+    fileSystem,
+    directory,
+    clock,
+    executor,
+    largeBytes,
+    boundary: INVARIANTS ? undefined : new Boundary({ clock, logger: log }),
+    onFatal: parts.onFatal,
+    ...plan,
+    slotHash: config.get("cluster-slot-hash"),
+    syncPolicy: config.get("appendfsync"),
+    minFreeDiskBytes: () => config.get("min-free-disk"),
+    eviction: () => ({
+      policy: config.get("maxmemory-policy"),
+      limitBytes,
+      samples: config.get("maxmemory-samples"),
+      logFactor: config.get("lfu-log-factor"),
+      decayMinutes: config.get("lfu-decay-time"),
+      sketchBytes: sketchBytesOf(config),
+    }),
+    onDamage: (error) => log.error({ error }, "data on the disk is damaged"),
+    onDiskFull: (error) =>
+      log.warn({ error }, "no room on the disk for tables: writing them is tried again"),
+    onWide: () => parts.processMemory.collect(),
+    onRecovering: (done, total) => log.info({ done, total }, "replaying the log"),
+  };
+}
+
+/** The options of the server that are the same for all kinds of nodes. */
+export function serverOptions(parts: NodeParts): Omit<ServerOptions, "store"> {
+  const { largeBytes, config, clock, logger, host, processMemory, onShutdown, onFatal } = parts;
+  const named = { ...parts, logger: logger.child("server") };
+  const childBytes = readOnlyMemoryBytes(parts.plan.segmentBytes);
+  const exports = new SnapshotExports({ ...named, childBytes });
+  return {
+    largeBytes,
+    config,
+    clock,
+    host,
+    processMemory,
+    onShutdown,
+    onFatal,
+    logger: logger.child("server"),
+    rdbSender: new LiveExport({ ...named, exports }),
+    dumpWriter: new DumpFile({ ...named, exports }),
+    ring: parts.ring,
+    tls: parts.tls,
+    runId: Buffer.from(parts.random(RUN_ID_BYTES)).toString("hex"),
+  };
+}
+
+/**
+ * Keeps the process within its memory budget and gives unused memory to the block cache. adopt() is called for each new
+ * store.
+ */
+export class BudgetKeeper {
+  readonly #parts: NodeParts;
+  readonly #guard: MemoryGuard;
+  readonly #timers: RestingTimers;
+  #residentBytes = 0;
+  #cacheSize: CacheSize | undefined = undefined;
+
+  constructor(parts: NodeParts, store: Store) {
+    this.#parts = parts;
+    this.#guard = new MemoryGuard(parts.processMemory, parts.config.memoryBytes);
+    this.#timers = new RestingTimers(parts.clock, () => this.#hasGrown());
+    this.#guard.watch(this.#timers);
+    this.adopt(store);
+  }
+
+  /** Called when a client has sent something: memory may now grow fast. */
+  wake(): void {
+    this.#timers.wake();
+  }
+
+  #hasGrown(): boolean {
+    const before = this.#residentBytes;
+    this.#residentBytes = this.#parts.processMemory.residentBytes();
+    return this.#residentBytes > before + WORK_BYTES;
+  }
+
+  adopt(store: Store): void {
+    const { config, processMemory } = this.#parts;
+    this.#cacheSize?.stop();
+    if (config.get("engine-block-cache-percent") !== 0) return;
+    this.#cacheSize = new CacheSize(
+      { blocks: store.blockCache, images: store.imageCache },
+      processMemory,
+      config.memoryBytes,
+      this.#timers,
+    );
+  }
+
+  stop(): void {
+    this.#timers.stop();
+    this.#guard.stop();
+    this.#cacheSize?.stop();
+  }
+}

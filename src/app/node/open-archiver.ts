@@ -1,0 +1,47 @@
+/** Makes the archiver of a node that has `backup-to`. A node without it starts no Worker, and loads no code of S3. */
+import type { Archiver } from "../../backup/archiver/archiver.ts";
+import { backupFilesMax } from "../../server/ports/admission.ts";
+import { removeTableLinks } from "../../store/directory/archive-access.ts";
+import type { NodeParts } from "./node-parts.ts";
+
+/**
+ * Returns undefined without `backup-to`. Throws StartupError for a wrong address or key, but not for a repository that is away.
+ * The store gets the result's `hold` when it opens.
+ */
+export async function openArchiver(parts: NodeParts): Promise<Archiver | undefined> {
+  const { config, clock, directory, plan } = parts;
+  // They are left by a crash, and keep the space of merged tables.
+  removeTableLinks(parts);
+  if (config.get("backup-to") === "") return undefined;
+  const { backupPlace } = await import("../shared/backup-options.ts");
+  const { readKeyFile } = await import("../../backup/repository/keys.ts");
+  const { Archiver } = await import("../../backup/archiver/archiver.ts");
+  const { WorkerSender } = await import("../../backup/archiver/worker-sender.ts");
+  const { objects, keyFile } = backupPlace(config, parts.variables ?? {})!;
+  const logger = parts.logger.child("backup");
+  const setup = {
+    objects,
+    secret: keyFile === undefined ? undefined : readKeyFile(keyFile),
+    directory,
+    pieceBytes: plan.backupPieceBytes,
+  };
+  const archiver = new Archiver({
+    sender: new WorkerSender(setup, clock, (text) => logger.warn({}, text)),
+    clock,
+    logger,
+    logFilesMax: backupFilesMax(parts.host.openFilesMax, config),
+    settings: () => ({
+      intervalMs: config.get("backup-interval"),
+      keepMs: config.get("backup-keep"),
+      logBytesMax: config.get("backup-log-max"),
+      bytesPerSecond: config.get("backup-rate"),
+    }),
+  });
+  try {
+    await archiver.checkRepository();
+  } catch (error) {
+    await archiver.close();
+    throw error;
+  }
+  return archiver;
+}

@@ -1,0 +1,124 @@
+/** Connects to ZooKeeper as the directives say, for a node and for the tools that read its configuration. */
+import type { ConnectionOptions } from "node:tls";
+import type { Clock } from "../../base/clock.ts";
+import { StartupError } from "../../base/errors.ts";
+import { createLogger, type Logger } from "../../base/logger.ts";
+import { readAuthorities, readIdentity, TlsError, trustedFor } from "../../base/net/tls-files.ts";
+import type { Coordinator } from "../../cluster/coordination/coordinator.ts";
+import { parseZookeeperAddress } from "../../cluster/coordination/zookeeper-address.ts";
+import {
+  ZookeeperCoordinator,
+  type ZookeeperCoordinatorOptions,
+} from "../../cluster/coordination/zookeeper-coordinator.ts";
+import type { ZookeeperTls } from "../../cluster/coordination/zookeeper-session.ts";
+import { Config } from "../../config/config.ts";
+import { fileOf, identityFiles } from "../../config/paths.ts";
+
+const CONNECT_MS_MAX = 10_000;
+const POLL_MS = 20;
+/** The first of these that names a file is shown to ZooKeeper. */
+const IDENTITIES = ["zookeeper-tls", "tls-client", "tls"] as const;
+
+/** Begins to connect at once. Throws StartupError if the address or the files of TLS cannot be used. */
+export function openCoordinator(
+  config: Config,
+  { clock, logger, random }: Pick<ZookeeperCoordinatorOptions, "clock" | "logger" | "random">,
+): ZookeeperCoordinator {
+  const digest = config.get("zookeeper-auth");
+  return new ZookeeperCoordinator({
+    address: parseZookeeperAddress(config.get("zookeeper")),
+    sessionTimeoutMs: config.get("cluster-zookeeper-session-timeout"),
+    ...(digest === "" ? {} : { digest }),
+    tls: config.get("zookeeper-tls") ? zookeeperTls(config, clock, logger) : undefined,
+    clock,
+    logger,
+    random,
+  });
+}
+
+/** For tools, which do not wait for ever. Throws StartupError. */
+export async function untilConnected(coordinator: Coordinator, clock: Clock): Promise<void> {
+  const endMs = clock.monotonicMs() + CONNECT_MS_MAX;
+  while (coordinator.session.state !== "connected") {
+    if (clock.monotonicMs() > endMs)
+      throw new StartupError(
+        "ZooKeeper does not answer: check zookeeper, zookeeper-auth and zookeeper-tls",
+      );
+    await new Promise<void>((resolve) => clock.after(POLL_MS, resolve));
+  }
+}
+
+/** Reads a tool's --config and --zookeeper, and the variables DKV_<NAME>. Throws StartupError. */
+export function loadToolConfig(
+  flags: { readonly config?: string | undefined; readonly zookeeper?: string | undefined },
+  variables: Readonly<Record<string, string | undefined>>,
+): Config {
+  const argv = [
+    ...(flags.config === undefined ? [] : [flags.config]),
+    ...(flags.zookeeper === undefined ? [] : ["--zookeeper", flags.zookeeper]),
+  ];
+  return Config.load({ argv, environment: variables });
+}
+
+/** Runs `action` with a session that logs nothing. Throws StartupError. */
+export async function withToolSession<T>(
+  config: Config,
+  { clock, random }: Pick<ZookeeperCoordinatorOptions, "clock" | "random">,
+  action: (coordinator: ZookeeperCoordinator) => Promise<T>,
+): Promise<T> {
+  const logger = createLogger({ level: "nothing", file: "" });
+  const coordinator = openCoordinator(config, { clock, logger, random });
+  try {
+    await untilConnected(coordinator, clock);
+    return await action(coordinator);
+  } finally {
+    await coordinator.close();
+  }
+}
+
+/** Reads the files now, and again for each connection. Files that cannot be used then leave the last ones in use. */
+export function zookeeperTls(config: Config, clock: Clock, logger: Logger): ZookeeperTls {
+  let options: ConnectionOptions;
+  try {
+    options = readTlsFiles(config, clock.wallMs());
+  } catch (cause) {
+    throw cause instanceof TlsError ? new StartupError(cause.message, { cause }) : cause;
+  }
+  let problem = "";
+  return () => {
+    try {
+      options = readTlsFiles(config, clock.wallMs());
+      problem = "";
+    } catch (error) {
+      if (!(error instanceof TlsError)) throw error;
+      if (error.message !== problem)
+        logger.warn({}, `TLS to ZooKeeper continues as it was: ${error.message}`);
+      problem = error.message;
+    }
+    return options;
+  };
+}
+
+/** Throws TlsError. */
+function readTlsFiles(config: Config, nowMs: number): ConnectionOptions {
+  const own = fileOf(config, "zookeeper-tls-ca-cert-file");
+  const authorities =
+    own.path === ""
+      ? readAuthorities(
+          fileOf(config, "tls-ca-cert-file"),
+          fileOf(config, "tls-ca-cert-dir"),
+          nowMs,
+        )
+      : readAuthorities(own, undefined, nowMs);
+  if (authorities.length === 0)
+    throw new TlsError(
+      "zookeeper-tls yes needs an authority to check ZooKeeper's certificate: set zookeeper-tls-ca-cert-file or tls-ca-cert-file",
+    );
+  const ca = trustedFor("serverAuth", authorities);
+  const files = IDENTITIES.map((prefix) => identityFiles(config, prefix)).find(
+    ({ certificate, key }) => certificate.path !== "" || key.path !== "",
+  );
+  if (files === undefined) return { ca };
+  const { cert, key } = readIdentity(files, nowMs);
+  return { ca, cert, key };
+}

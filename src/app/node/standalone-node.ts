@@ -1,0 +1,85 @@
+/** Runs a node by itself: a store and its server. */
+
+import { StartupError } from "../../base/errors.ts";
+import { MEMBER_FILE } from "../../cluster/node/member-file.ts";
+import { FirstStart, hasStoreToKeep } from "../../migration/load/first-start.ts";
+import { Replicaof } from "../../migration/load/replicaof.ts";
+import { Server } from "../../server/server.ts";
+import { RESTORED_SET_FILE } from "../../store/directory/restore-marker.ts";
+import { openStore } from "../../store/open-store.ts";
+import { watchBackup } from "./backup-watch.ts";
+import {
+  BudgetKeeper,
+  type NodeParts,
+  type RunningNode,
+  serverOptions,
+  storeOptions,
+} from "./node-parts.ts";
+import { openArchiver } from "./open-archiver.ts";
+import { storeUsersInFile } from "./stored-users.ts";
+
+const STORE_RANDOM_BYTES = 24;
+
+/**
+ * Resolves when the node is ready, which is after an import of Redis's files. Throws StartupError if the directory belongs to a
+ * node of a cluster, if a port is taken, or if the import fails.
+ */
+export async function startStandalone(parts: NodeParts): Promise<RunningNode> {
+  const { clock, logger, random } = parts;
+  refuseMember(parts);
+  const archiver = await openArchiver(parts);
+  const backup = archiver && new (await import("./server-backup.ts")).ServerBackup(archiver, parts);
+  const hasStore = hasStoreToKeep(parts);
+  let firstStart = hasStore ? undefined : FirstStart.prepare(parts);
+  let server: Server | undefined;
+  const startMs = clock.monotonicMs();
+  const { store, recovery } = await openStore({
+    ...storeOptions(parts),
+    random: random(STORE_RANDOM_BYTES),
+    backup: archiver?.hold,
+    onCommitted: () => server?.onCommitted(),
+  });
+  const ms = Math.round(clock.monotonicMs() - startMs);
+  logger.child("server").info({ ...recovery, ms }, "recovered");
+  if (hasStore) firstStart = await FirstStart.prepareFor(store, parts);
+  await Replicaof.configure(store, parts.config, logger.child("server"));
+  const keeper = new BudgetKeeper(parts, store);
+  const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
+  server = listening;
+  watchBackup(archiver, listening.context);
+  storeUsersInFile(parts, listening.context.users, logger.child("server"), (users) =>
+    backup?.keepUsers(users),
+  );
+  const stop = async (): Promise<void> => {
+    keeper.stop();
+    await listening.stop();
+    await archiver?.drain();
+    await archiver?.close();
+    await store.close();
+  };
+  listening.listen();
+  if (firstStart !== undefined) {
+    // An import that fails is deleted, so its log is not kept. The first base has its data.
+    archiver?.noteArchived(Number.MAX_SAFE_INTEGER);
+    await firstStart.run(listening, stop);
+    archiver?.noteArchived(0);
+  }
+  backup?.start(store);
+  Replicaof.attach(listening, parts);
+  return { server: listening, port: listening.port, stop };
+}
+
+/**
+ * Refuses the directory of a cluster's node. Its log would get frames that the other members lack, and nothing in it would
+ * show that.
+ */
+function refuseMember({ fileSystem, directory }: NodeParts): void {
+  if (fileSystem.exists(`${directory}/${RESTORED_SET_FILE}`))
+    throw new StartupError(
+      `${directory} was restored for a replica set of a cluster: start it with cluster-enabled yes. For a server by itself, restore without --cluster`,
+    );
+  if (!fileSystem.exists(`${directory}/${MEMBER_FILE}`)) return;
+  throw new StartupError(
+    `${directory} belongs to a node of a cluster: start it with cluster-enabled yes. To use its data without the cluster, copy the directory, remove ${MEMBER_FILE} from the copy and start that`,
+  );
+}

@@ -1,0 +1,292 @@
+/**
+ * The disk as the engine sees it. Production uses DiskFileSystem; tests use one that injects faults or simulates crashes.
+ * All paths are absolute. Failures are thrown as DiskError; if there is no room for a file or for its descriptor, as DiskFullError.
+ *
+ * Durability contract: bytes survive power loss only after sync() or syncAsync() of their file; a file's name
+ * (created, renamed, removed) only after syncDirectory() of its directory.
+ *
+ * The last close of a removed file frees its blocks, which takes 5 to 25 ms for 64 MiB. DiskFileSystem does that on
+ * another thread, one file at a time, so that other threads stay free for syncs.
+ */
+import * as fs from "node:fs";
+import { promisify } from "node:util";
+import { DiskError, DiskFullError } from "../errors.ts";
+import {
+  DESCRIPTOR_RETRY_MS,
+  keepSpares,
+  lacksDescriptor,
+  withDescriptor,
+} from "../process/spare-descriptors.ts";
+
+export type OpenMode = "read" | "create" | "read-write";
+
+export interface File {
+  readonly path: string;
+  /** Reads into `into` from `position`; returns the bytes read, fewer only at the end of the file. */
+  read(into: Uint8Array, position: number): number;
+  readAsync(into: Uint8Array, position: number): Promise<number>;
+  /** Writes all bytes or throws. */
+  write(bytes: Uint8Array, position: number): void;
+  /** Calls fdatasync(2). A failure is final and never retried. */
+  sync(): void;
+  syncAsync(): Promise<void>;
+  size(): number;
+  truncate(bytes: number): void;
+  close(): void;
+}
+
+export interface PathStatus {
+  readonly isDirectory: boolean;
+  /** The last change of the contents, on the wall clock. */
+  readonly modifiedMs: number;
+}
+
+export interface FileSystem {
+  /** "create" truncates an existing file; "read-write" requires one. */
+  open(path: string, mode: OpenMode): File;
+  exists(path: string): boolean;
+  status(path: string): PathStatus;
+  /** Names in a directory, sorted. */
+  list(directory: string): string[];
+  makeDirectory(path: string): void;
+  rename(from: string, to: string): void;
+  remove(path: string): void;
+  syncDirectory(path: string): void;
+  syncDirectoryAsync(path: string): Promise<void>;
+  /** Bytes that an unprivileged process may still write on the file system of `path`. */
+  freeBytes(path: string): number;
+}
+
+function attempt<T>(what: string, path: string, action: () => T): T {
+  try {
+    return action();
+  } catch (cause) {
+    throw new DiskError(`cannot ${what}: ${(cause as Error).message}`, { path, cause });
+  }
+}
+
+const FULL = new Set(["ENOSPC", "EDQUOT"]);
+
+/** As attempt(), for operations that need room on the disk. */
+function attemptToGrow<T>(what: string, path: string, action: () => T): T {
+  try {
+    return action();
+  } catch (cause) {
+    const { code = "", message } = cause as NodeJS.ErrnoException;
+    const Kind = FULL.has(code) || lacksDescriptor(cause) ? DiskFullError : DiskError;
+    throw new Kind(`cannot ${what}: ${message}`, { path, cause });
+  }
+}
+
+class DiskFile implements File {
+  readonly path: string;
+  readonly #descriptor: number;
+
+  constructor(path: string, descriptor: number) {
+    this.path = path;
+    this.#descriptor = descriptor;
+  }
+
+  read(into: Uint8Array, position: number): number {
+    return attempt("read", this.path, () => {
+      let done = 0;
+      while (done < into.length) {
+        const count = fs.readSync(
+          this.#descriptor,
+          into,
+          done,
+          into.length - done,
+          position + done,
+        );
+        if (count === 0) break;
+        done += count;
+      }
+      return done;
+    });
+  }
+
+  readAsync(into: Uint8Array, position: number): Promise<number> {
+    return new Promise((resolve, reject) => {
+      fs.read(this.#descriptor, into, 0, into.length, position, (cause, count) => {
+        if (cause === null) resolve(count);
+        else reject(new DiskError(`cannot read: ${cause.message}`, { path: this.path, cause }));
+      });
+    });
+  }
+
+  write(bytes: Uint8Array, position: number): void {
+    attemptToGrow("write", this.path, () => {
+      let done = 0;
+      while (done < bytes.length) {
+        done += fs.writeSync(this.#descriptor, bytes, done, bytes.length - done, position + done);
+      }
+    });
+  }
+
+  sync(): void {
+    attempt("sync", this.path, () => fs.fdatasyncSync(this.#descriptor));
+  }
+
+  syncAsync(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      fs.fdatasync(this.#descriptor, (cause) => {
+        if (cause === null || cause === undefined) resolve();
+        else reject(new DiskError(`cannot sync: ${cause.message}`, { path: this.path, cause }));
+      });
+    });
+  }
+
+  size(): number {
+    return attempt("stat", this.path, () => fs.fstatSync(this.#descriptor).size);
+  }
+
+  truncate(bytes: number): void {
+    attempt("truncate", this.path, () => fs.ftruncateSync(this.#descriptor, bytes));
+  }
+
+  /** What it would report, sync() has reported. */
+  close(): void {
+    // Where they are closed faster than that is done, they must not add up.
+    if (closing.length < CLOSING_MAX) closeSoon(this.#descriptor);
+    else attempt("close", this.path, () => closeNow(this.#descriptor));
+  }
+}
+
+/** Descriptors that wait to be closed; the first one is being closed. */
+const closing: number[] = [];
+const CLOSING_MAX = 16;
+
+function closeNow(descriptor: number): void {
+  fs.closeSync(descriptor);
+  keepSpares();
+}
+
+function closeSoon(descriptor: number): void {
+  if (closing.push(descriptor) === 1) closeNext();
+}
+
+function closeNext(): void {
+  fs.close(closing[0]!, () => {
+    closing.shift();
+    keepSpares();
+    if (closing.length > 0) closeNext();
+  });
+}
+
+const OPEN_FLAGS: Record<OpenMode, string> = { read: "r", create: "w+", "read-write": "r+" };
+const FILE_MODE = 0o600;
+const DIRECTORY_MODE = 0o700;
+
+const openDescriptor = (path: string, mode: OpenMode): number =>
+  withDescriptor(() => fs.openSync(path, OPEN_FLAGS[mode], FILE_MODE));
+
+/** Returns undefined if there is no descriptor. */
+function openIfPossible(path: string): number | undefined {
+  try {
+    return openDescriptor(path, "read");
+  } catch (error) {
+    if (lacksDescriptor(error)) return undefined;
+    throw error;
+  }
+}
+
+export class DiskFileSystem implements FileSystem {
+  constructor() {
+    keepSpares();
+  }
+
+  open(path: string, mode: OpenMode): File {
+    return attemptToGrow("open", path, () => new DiskFile(path, openDescriptor(path, mode)));
+  }
+
+  exists(path: string): boolean {
+    return fs.existsSync(path);
+  }
+
+  status(path: string): PathStatus {
+    const found = attempt("stat", path, () => fs.statSync(path));
+    return { isDirectory: found.isDirectory(), modifiedMs: found.mtimeMs };
+  }
+
+  list(directory: string): string[] {
+    return attempt("list", directory, () => withDescriptor(() => fs.readdirSync(directory)).sort());
+  }
+
+  makeDirectory(path: string): void {
+    attempt("create directory", path, () =>
+      fs.mkdirSync(path, { recursive: true, mode: DIRECTORY_MODE }),
+    );
+  }
+
+  rename(from: string, to: string): void {
+    attempt("rename", from, () => fs.renameSync(from, to));
+  }
+
+  remove(path: string): void {
+    attempt("remove", path, () => {
+      const descriptor = openIfPossible(path);
+      if (descriptor !== undefined) closeSoon(descriptor);
+      fs.unlinkSync(path);
+    });
+  }
+
+  syncDirectory(path: string): void {
+    attempt("sync directory", path, () => {
+      const descriptor = openDescriptor(path, "read");
+      try {
+        fs.fsyncSync(descriptor);
+      } finally {
+        closeNow(descriptor);
+      }
+    });
+  }
+
+  /** Waits for a descriptor if there is none. */
+  async syncDirectoryAsync(path: string): Promise<void> {
+    try {
+      let descriptor = openIfPossible(path);
+      for (; descriptor === undefined; descriptor = openIfPossible(path))
+        await Bun.sleep(DESCRIPTOR_RETRY_MS);
+      try {
+        await promisify(fs.fsync)(descriptor);
+      } finally {
+        closeNow(descriptor);
+      }
+    } catch (cause) {
+      throw new DiskError(`cannot sync directory: ${(cause as Error).message}`, { path, cause });
+    }
+  }
+
+  freeBytes(path: string): number {
+    return attempt("stat file system", path, () => freeBytesOf(fs.statfsSync(path)));
+  }
+}
+
+/** The result of statfs(2). Blocks are counted in units of `frsize`; `bsize` is only the best size for transfers. */
+export interface FileSystemStatus {
+  readonly bavail: number;
+  readonly bsize: number;
+  /** Absent or 0 on systems that have only one size. */
+  readonly frsize?: number;
+}
+
+/** Bytes that an unprivileged process may still write. On some mounts `bsize` is 256 times `frsize`. */
+export function freeBytesOf({ bavail, bsize, frsize = 0 }: FileSystemStatus): number {
+  return bavail * (frsize === 0 ? bsize : frsize);
+}
+
+/** Returns the whole of a small file, or its first `bytesMax`. */
+export function readSmallFile(
+  fileSystem: FileSystem,
+  path: string,
+  bytesMax = Number.POSITIVE_INFINITY,
+): Buffer {
+  const file = fileSystem.open(path, "read");
+  try {
+    const bytes = Buffer.alloc(Math.min(file.size(), bytesMax));
+    file.read(bytes, 0);
+    return bytes;
+  } finally {
+    file.close();
+  }
+}

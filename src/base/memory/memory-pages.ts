@@ -1,0 +1,45 @@
+/**
+ * Has the system supply pages of memory before their first use, so that another thread does not wait for page faults, and
+ * gives pages back without a wait for the collectors. Needs Linux, and does nothing elsewhere.
+ */
+import { FFIType, ptr } from "bun:ffi";
+import { loadFunctions } from "../c-library.ts";
+
+/** Addresses, which all threads share. Unlike a buffer in a message, they keep no memory alive. */
+export interface PageRange {
+  readonly start: number;
+  readonly end: number;
+}
+
+const MADV_DONTNEED = 4;
+const MADV_POPULATE_WRITE = 23;
+/** A multiple of every page size. Other threads cannot map memory during a step. */
+const STEP_BYTES = 64 * 1024;
+
+const load = () =>
+  loadFunctions({
+    madvise: { args: [FFIType.u64, FFIType.u64, FFIType.i32], returns: FFIType.i32 },
+  });
+let library: ReturnType<typeof load> | undefined;
+
+export function pagesOf(bytes: Uint8Array): PageRange {
+  const start = ptr(bytes);
+  return { start, end: start + bytes.length };
+}
+
+/** Gives the memory of `bytes` back to the system. Their content is unspecified afterwards. */
+export function releasePages(bytes: Uint8Array): void {
+  if (process.platform !== "linux" || bytes.length < 2 * STEP_BYTES) return;
+  library ??= load();
+  const { start, end } = pagesOf(bytes);
+  const first = Math.ceil(start / STEP_BYTES) * STEP_BYTES;
+  library.madvise(first, Math.floor(end / STEP_BYTES) * STEP_BYTES - first, MADV_DONTNEED);
+}
+
+/** Keeps the content, even if another thread writes meanwhile. Harmless if the memory has been freed. Needs Linux 5.14. */
+export function touchPages({ start, end }: PageRange): void {
+  if (process.platform !== "linux") return;
+  library ??= load();
+  for (let at = Math.ceil(start / STEP_BYTES) * STEP_BYTES; at < end; at += STEP_BYTES)
+    if (library.madvise(at, Math.min(STEP_BYTES, end - at), MADV_POPULATE_WRITE) !== 0) return;
+}

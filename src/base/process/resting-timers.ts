@@ -1,0 +1,72 @@
+/**
+ * Frequent timers that stop while the process is at rest. One slow timer then runs their actions, and looks for signs of work.
+ *
+ *   working ── 0.2 s without wake(), and a second without a sign ──► resting ── wake(), or a sign ──► working
+ *
+ * The time after wake() is short, so that a client which polls does not keep the timers running (`npm run bench -- console`).
+ */
+import type { Clock, Timer } from "../clock.ts";
+
+const LOOK_MS = 100;
+const LOOKS_AFTER_WAKE = 2;
+const LOOKS_AFTER_SIGN = 10;
+
+interface Entry {
+  readonly intervalMs: number;
+  readonly action: () => void;
+  timer: Timer | undefined;
+}
+
+export class RestingTimers {
+  readonly #clock: Clock;
+  readonly #entries = new Set<Entry>();
+  readonly #slowTimer: Timer;
+  /** Looks until the rest begins; 0 at rest. */
+  #looksLeft = LOOKS_AFTER_SIGN;
+
+  /** `hasWorked` tells whether there is a sign of work since its last call. */
+  constructor(clock: Clock, hasWorked: () => boolean) {
+    this.#clock = clock;
+    this.#slowTimer = clock.every(LOOK_MS, () =>
+      hasWorked() ? this.#workFor(LOOKS_AFTER_SIGN) : this.#onQuiet(),
+    );
+  }
+
+  every(intervalMs: number, action: () => void): Timer {
+    this.wake();
+    const entry: Entry = { intervalMs, action, timer: this.#clock.every(intervalMs, action) };
+    this.#entries.add(entry);
+    return {
+      cancel: () => {
+        entry.timer?.cancel();
+        this.#entries.delete(entry);
+      },
+    };
+  }
+
+  /** Called when work arrives. Cheap enough for every chunk of a socket. */
+  wake(): void {
+    if (this.#looksLeft < LOOKS_AFTER_WAKE) this.#workFor(LOOKS_AFTER_WAKE);
+  }
+
+  /** Stops the slow timer. The others are cancelled by their owners. */
+  stop(): void {
+    this.#slowTimer.cancel();
+  }
+
+  #workFor(looks: number): void {
+    this.#looksLeft = looks;
+    for (const entry of this.#entries)
+      entry.timer ??= this.#clock.every(entry.intervalMs, entry.action);
+  }
+
+  #onQuiet(): void {
+    this.#looksLeft = Math.max(0, this.#looksLeft - 1);
+    if (this.#looksLeft > 0) return;
+    for (const entry of this.#entries) {
+      entry.timer?.cancel();
+      entry.timer = undefined;
+      entry.action();
+    }
+  }
+}

@@ -1,0 +1,346 @@
+/**
+ * Decides which nodes form a replica set, and which spare joins which set. formation.ts writes the decisions.
+ *
+ * Forming spreads copies over zones, and then over machines (base/slots/failure-domains.ts):
+ *
+ *     1. choose   S × N of the nodes, each from the zone and machine that are least used so far
+ *     2. deal     them to the sets like cards, in the order of zone and machine. So no set has more of a domain than it must
+ *     3. order    each set's members. The first one claims first: of those with the best priority, the one whose zone has the fewest writers
+ *
+ * Nodes often start zone by zone. So a crowded set may be held back for a while (spread-wait.ts).
+ *
+ * An older node may get none of a set's data (format-gate.ts), and cannot know that. So it does not count as a learner, and is
+ * put into no further set while the sets with slots read more.
+ */
+
+import { FORMATS } from "../../base/record/formats.ts";
+import {
+  addedCrowding,
+  DOMAIN_KINDS,
+  domainOf,
+  domainsOf,
+  type NodePlace,
+} from "../../base/slots/failure-domains.ts";
+import { comparePriorities, DEFAULT_PRIORITY } from "../../base/slots/replica-priority.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import type { SlotRange } from "../../base/slots/slot-ranges.ts";
+import type {
+  ClusterDocument,
+  ClusterMode,
+  ReplicaSetDocument,
+} from "../coordination/documents.ts";
+import type { NodeLife } from "../replication/quorum.ts";
+import { awaitedMemberOf } from "./restored-set.ts";
+import { setIdOf } from "./retired-set.ts";
+
+export interface SetShape {
+  /** The mode of a new cluster; sharded by default. */
+  readonly mode?: ClusterMode;
+  /** The number of sets that are formed first. */
+  readonly initialSets: number;
+  readonly replicationFactor: number;
+  readonly writeQuorum: number;
+}
+
+/** A node that is present. */
+export interface PresentNode extends NodeLife {
+  /** The set whose data the node has; empty if it has none. */
+  readonly setId: string;
+  /** The latest format that the node reads. */
+  readonly format: number;
+  readonly place: NodePlace;
+  /** Undefined: the default. */
+  readonly priority?: number | undefined;
+}
+
+/** A set is spread well if it would fit into this many domains of equal size. */
+const DOMAINS_WANTED = 3;
+
+type FormedCluster = Pick<ClusterDocument, "id" | "setsFormed">;
+
+/** Returns the document of a set that has had no writer. With fewer members than its quorum, the quorum grows with the set. */
+export function newSet(
+  id: string,
+  members: readonly NodeLife[],
+  slots: readonly SlotRange[],
+  { replicationFactor, writeQuorum }: Pick<SetShape, "replicationFactor" | "writeQuorum">,
+): ReplicaSetDocument {
+  return {
+    format: 1,
+    id,
+    epoch: 0,
+    phase: "RECOVERING",
+    writer: null,
+    claim: null,
+    members: [...members],
+    writeQuorum: Math.min(writeQuorum, members.length),
+    ...(members.length < writeQuorum && { targetQuorum: writeQuorum }),
+    replicationFactor,
+    learners: [],
+    slots: [...slots],
+    isDraining: false,
+  };
+}
+
+/**
+ * Makes one more set, without slots, from spares: nodes that are present, in no set, and without data. Returns undefined if
+ * there are too few.
+ */
+export function nextSet(
+  { id, setsFormed }: FormedCluster,
+  sets: readonly ReplicaSetDocument[],
+  present: readonly PresentNode[],
+  shape: SetShape,
+): ReplicaSetDocument | undefined {
+  const spares = sparesOf(sets, present);
+  if (spares.length < shape.replicationFactor) return undefined;
+  const [members] = spread(spares, 1, shape.replicationFactor, writerZones(sets, present));
+  return newSet(setIdOf(id, setsFormed), members!, [], shape);
+}
+
+/** Makes the first sets of a cluster; undefined if there are too few nodes for them. */
+export function firstSets(
+  clusterId: string,
+  present: readonly PresentNode[],
+  shape: SetShape,
+): ReplicaSetDocument[] | undefined {
+  const { initialSets, replicationFactor } = shape;
+  const nodes = emptyNodes(present);
+  if (nodes.length < initialSets * replicationFactor) return undefined;
+  const firstSlotOf = (set: number) => Math.floor((SLOT_COUNT * set) / initialSets);
+  return spread(nodes, initialSets, replicationFactor, []).map((members, at) => {
+    const slots = [{ start: firstSlotOf(at), end: firstSlotOf(at + 1) - 1 }];
+    return newSet(setIdOf(clusterId, at), members, slots, shape);
+  });
+}
+
+/** Returns the members of `count` sets. `writerZones` has the zone of each other set's writer. */
+function spread(
+  nodes: readonly PresentNode[],
+  count: number,
+  size: number,
+  writerZones: readonly string[],
+): NodeLife[][] {
+  const byMachine = (node: PresentNode) => domainOf(node.place, "machine")!;
+  const deck = choose(nodes, count, size).toSorted((a, b) => compare(byMachine(a), byMachine(b)));
+  const writers = new Tally(writerZones);
+  return Array.from({ length: count }, (_, set) => {
+    const members = deck.filter((_, at) => at % count === set).toSorted(byId);
+    const best = members
+      .map(({ priority = DEFAULT_PRIORITY }) => priority)
+      .sort(comparePriorities)[0];
+    const preferred = members.filter(({ priority }) => comparePriorities(priority, best) === 0);
+    const first = leastOf(preferred, ({ place }) => [writers.of(place.zone)]);
+    writers.add(first.place.zone, 1);
+    const ordered = [first, ...members.filter((each) => each !== first)];
+    return ordered.map(({ nodeId, incarnation }) => ({ nodeId, incarnation }));
+  });
+}
+
+/**
+ * Chooses the nodes for `count` sets. A domain crowds them only with more than `count` nodes. Of equal choices, it takes from the
+ * largest domain, so that the nodes which are left can be spread, too.
+ */
+function choose(nodes: readonly PresentNode[], count: number, size: number): PresentNode[] {
+  const left = new Map(
+    nodes.map((node) => [node, DOMAIN_KINDS.map((kind) => domainOf(node.place, kind))]),
+  );
+  const available = new Tally([...left.values()].flat());
+  const used = new Tally([]);
+  return Array.from({ length: count * size }, () => {
+    const [node, domains] = leastOf([...left], ([, [zone, machine]]) => [
+      Math.floor(used.of(zone) / count),
+      Math.floor(used.of(machine) / count),
+      -available.of(zone),
+      -available.of(machine),
+    ]);
+    left.delete(node);
+    for (const domain of domains) {
+      used.add(domain, 1);
+      available.add(domain, -1);
+    }
+    return node;
+  });
+}
+
+/** Counts by domain. The count of no domain stays 0. */
+class Tally {
+  readonly #counts = new Map<string | undefined, number>();
+
+  constructor(domains: readonly (string | undefined)[]) {
+    for (const domain of domains) this.add(domain, 1);
+  }
+
+  of(domain: string | undefined): number {
+    return this.#counts.get(domain) ?? 0;
+  }
+
+  add(domain: string | undefined, count: number): void {
+    if (domain) this.#counts.set(domain, this.of(domain) + count);
+  }
+}
+
+/** Returns the first item with the least costs, which are compared in their order. REQUIRES: an item. */
+function leastOf<T>(items: readonly T[], costsOf: (item: T) => readonly number[]): T {
+  let least: T = items[0]!;
+  let leastCosts = costsOf(least);
+  for (const item of items) {
+    const costs = costsOf(item);
+    const at = costs.findIndex((cost, index) => cost !== leastCosts[index]);
+    if (at < 0 || costs[at]! > leastCosts[at]!) continue;
+    least = item;
+    leastCosts = costs;
+  }
+  return least;
+}
+
+function compare(a: string, b: string): number {
+  return Number(a > b) - Number(a < b);
+}
+
+function byId(a: NodeLife, b: NodeLife): number {
+  return compare(a.nodeId, b.nodeId);
+}
+
+/** Returns a function that gives the places of those of some nodes that are present. */
+function placesAmong(present: readonly PresentNode[]) {
+  const places = new Map(present.map(({ nodeId, place }) => [nodeId, place]));
+  return (nodes: readonly Pick<NodeLife, "nodeId">[]): NodePlace[] =>
+    nodes.flatMap(({ nodeId }) => places.get(nodeId) ?? []);
+}
+
+function writerZones(
+  sets: readonly ReplicaSetDocument[],
+  present: readonly PresentNode[],
+): string[] {
+  const writers = sets.map(({ writer, members }) => ({ nodeId: writer ?? members[0]!.nodeId }));
+  return placesAmong(present)(writers).map(({ zone }) => zone);
+}
+
+/** Returns true if one of these new sets would be spread better over three zones or machines. */
+export function hasCrowdedSet(
+  sets: readonly ReplicaSetDocument[],
+  present: readonly PresentNode[],
+): boolean {
+  const placesOf = placesAmong(present);
+  return sets.some(({ members }) =>
+    DOMAIN_KINDS.flatMap((kind) => domainsOf(placesOf(members), kind)).some(
+      ({ length }) => length > Math.ceil(members.length / DOMAINS_WANTED),
+    ),
+  );
+}
+
+/** Returns true if the nodes are in so many zones that a set can survive the loss of one. */
+export function hasEnoughZones(present: readonly PresentNode[]): boolean {
+  const places = present.map(({ place }) => place);
+  return domainsOf(places, "zone").length >= DOMAINS_WANTED;
+}
+
+/**
+ * Returns the sets of `needy` that the spare may join, the best one first. All spares compute the same pairs of a set and a spare,
+ * from the least crowded on. A spare leaves a set to another one that crowds it less, unless `isOverdue`: the other one has had
+ * its time, and may be cut off.
+ */
+export function setsToJoin(
+  nodeId: string,
+  needy: readonly ReplicaSetDocument[],
+  cluster: {
+    readonly sets: readonly ReplicaSetDocument[];
+    readonly present: readonly PresentNode[];
+  },
+  isOverdue: (set: ReplicaSetDocument) => boolean,
+): ReplicaSetDocument[] {
+  const { sets, present } = cluster;
+  const own = present.find((each) => each.nodeId === nodeId);
+  if (own === undefined || needy.length === 0) return needy.filter(isOverdue);
+  const placesOf = placesAmong(present);
+  const spares = [...new Set([...sparesOf(sets, present), own])].toSorted(byId);
+  const pairs = needy
+    .flatMap((set) => {
+      const places = placesOf([...set.members, ...set.learners]);
+      return spares.map((spare) => ({ set, spare, cost: addedCrowding(spare.place, places) }));
+    })
+    .toSorted((a, b) => Number(a.set.isDraining) - Number(b.set.isDraining) || a.cost - b.cost);
+  const chosen = new Map<ReplicaSetDocument, (typeof pairs)[number]>();
+  const taken = new Set<PresentNode>();
+  for (const pair of pairs) {
+    if (chosen.has(pair.set) || taken.has(pair.spare)) continue;
+    chosen.set(pair.set, pair);
+    taken.add(pair.spare);
+  }
+  const isOwn = (set: ReplicaSetDocument) => chosen.get(set)?.spare === own;
+  return pairs
+    .filter(({ spare }) => spare === own)
+    .filter(({ set, cost }) => cost <= (chosen.get(set)?.cost ?? cost) || isOverdue(set))
+    .map(({ set }) => set)
+    .toSorted(
+      (a, b) => Number(a.isDraining) - Number(b.isDraining) || Number(isOwn(b)) - Number(isOwn(a)),
+    );
+}
+
+/** Returns the spares that read as much as every present member of a set with slots. */
+export function sparesOf(
+  sets: readonly ReplicaSetDocument[],
+  present: readonly PresentNode[],
+): PresentNode[] {
+  const holders = new Set(
+    sets
+      .flatMap(({ members, slots }) => (slots.length > 0 ? members : []))
+      .map(({ nodeId }) => nodeId),
+  );
+  const formats = present.filter(({ nodeId }) => holders.has(nodeId)).map(({ format }) => format);
+  const needed = Math.min(FORMATS.at(-1)!.format, ...formats);
+  return emptyNodes(
+    present.filter(({ nodeId, format }) => format >= needed && setOf(sets, nodeId) === undefined),
+  );
+}
+
+/** Returns the ids of the present nodes, without the learners that read less than the node `ownId`, which may not be present yet. */
+export function usefulNodes(
+  sets: readonly ReplicaSetDocument[],
+  present: readonly PresentNode[],
+  ownId: string,
+): Set<string> {
+  const own = present.find(({ nodeId }) => nodeId === ownId)?.format ?? FORMATS.at(-1)!.format;
+  const learners = new Set(sets.flatMap((set) => set.learners).map(({ nodeId }) => nodeId));
+  const useful = present.filter(({ nodeId, format }) => format >= own || !learners.has(nodeId));
+  return new Set(useful.map(({ nodeId }) => nodeId));
+}
+
+function emptyNodes(present: readonly PresentNode[]): PresentNode[] {
+  return present.filter(({ setId }) => setId === "").toSorted(byId);
+}
+
+/** Returns the set that has the node as member or learner. */
+export function setOf(
+  sets: readonly ReplicaSetDocument[],
+  nodeId: string,
+): ReplicaSetDocument | undefined {
+  return sets.find(({ members, learners }) =>
+    [...members, ...learners].some((each) => each.nodeId === nodeId),
+  );
+}
+
+/**
+ * Returns the sets that have fewer present nodes than copies. Draining sets come last; those without slots need no nodes.
+ * The place of a node that is still to bring a set's data stays free.
+ */
+export function setsInNeed(
+  sets: readonly ReplicaSetDocument[],
+  present: ReadonlySet<string>,
+): ReplicaSetDocument[] {
+  const needy = sets.filter((set) => {
+    const { members, learners, replicationFactor, isDraining, slots } = set;
+    const awaited = awaitedMemberOf(set);
+    const own = [...members, ...learners].filter(
+      (node) => node === awaited || present.has(node.nodeId),
+    );
+    return own.length < replicationFactor && !(isDraining && slots.length === 0);
+  });
+  return needy.toSorted((a, b) => Number(a.isDraining) - Number(b.isDraining));
+}
+
+/** Returns true if the set would lack a node even with all of its nodes present, as one that grows from a founder does. */
+export function hasVacancy({ members, learners, replicationFactor }: ReplicaSetDocument): boolean {
+  return members.length + learners.length < replicationFactor;
+}

@@ -1,0 +1,33 @@
+/** The fields of INFO persistence that tell of the backup. A replica reads those of its writer (app/node/backup-watch.ts). */
+import type { ServerContext } from "../../../execution/handler.ts";
+import { type InfoField, oneLine } from "./text.ts";
+
+/** The alarm of docs/monitoring.md. */
+const BEHIND_MS = 300_000;
+
+const seconds = (ms: number): number => Math.floor(ms / 1000);
+
+export function backupFields({ saves, clock, config }: ServerContext): InfoField[] {
+  const report = saves.backup?.report;
+  if (report === undefined) return [];
+  const ageMs = Math.max(0, clock.wallMs() - report.restorableMs);
+  const isBehind = ageMs > Math.max(BEHIND_MS, 2 * config.get("backup-interval"));
+  const error = saves.backupError;
+  return [
+    ["backup_archiving", report.isArchiving ? 1 : 0],
+    ["backup_behind", isBehind ? 1 : 0],
+    ["backup_restorable_time", seconds(report.restorableMs)],
+    ["backup_restorable_seconds_ago", report.restorableMs === 0 ? -1 : seconds(ageMs)],
+    ["backup_oldest_time", seconds(report.oldestMs)],
+    ["backup_base_time", seconds(report.baseMs)],
+    ["backup_verified_time", seconds(report.verifiedMs)],
+    ["backup_base_in_progress", report.isTakingBase ? 1 : 0],
+    ["backup_archived_frame", report.archivedIndex],
+    ["backup_pending_bytes", report.pendingBytes],
+    ["backup_log_max_bytes", config.get("backup-log-max")],
+    ["backup_sent_bytes", report.sentBytes],
+    ["backup_failures", report.failureCount],
+    ["backup_gaps", report.gapCount],
+    ["backup_error", oneLine(error)],
+  ];
+}

@@ -1,0 +1,90 @@
+/**
+ * INFO [section …] (https://redis.io/docs/latest/commands/info/). The order of the sections is fixed, whatever the order in the
+ * request. Their heads are spelled as in Redis, since tools search for them.
+ */
+import type { Audience } from "../../../cluster/endpoint.ts";
+import { audienceOf } from "../../../execution/cluster-context.ts";
+import type { CommandContext, Handlers, ServerContext } from "../../../execution/handler.ts";
+import { dkvFields, keyspaceFields, persistenceFields } from "./engine.ts";
+import { memoryFields } from "./memory.ts";
+import { clusterFields, replicationFields } from "./replication.ts";
+import { clientFields, cpuFields, serverFields } from "./server.ts";
+import {
+  commandStatisticsFields,
+  errorStatisticsFields,
+  latencyStatisticsFields,
+  statisticsFields,
+} from "./statistics.ts";
+import { summaryFields } from "./summary.ts";
+import { type InfoField, sectionText } from "./text.ts";
+
+interface Section {
+  readonly head: string;
+  /** Shown without an argument. */
+  readonly isDefault: boolean;
+  /** It repeats fields of other sections, so only its own name shows it. */
+  readonly isExcerpt?: true;
+  fields(server: ServerContext, audience: Audience): InfoField[];
+}
+
+const SECTIONS: readonly Section[] = [
+  { head: "Server", isDefault: true, fields: serverFields },
+  { head: "Clients", isDefault: true, fields: clientFields },
+  { head: "Memory", isDefault: true, fields: memoryFields },
+  { head: "Persistence", isDefault: true, fields: persistenceFields },
+  { head: "Stats", isDefault: true, fields: statisticsFields },
+  { head: "Replication", isDefault: true, fields: replicationFields },
+  { head: "CPU", isDefault: true, fields: cpuFields },
+  { head: "Modules", isDefault: true, fields: () => [] },
+  { head: "Commandstats", isDefault: false, fields: commandStatisticsFields },
+  { head: "Errorstats", isDefault: true, fields: errorStatisticsFields },
+  { head: "Latencystats", isDefault: false, fields: latencyStatisticsFields },
+  { head: "Cluster", isDefault: true, fields: clusterFields },
+  { head: "Keyspace", isDefault: true, fields: keyspaceFields },
+  { head: "dkv", isDefault: true, fields: dkvFields },
+  { head: "Summary", isDefault: false, isExcerpt: true, fields: summaryFields },
+];
+
+/** Returns whether a request asks for a section. `words` are its arguments in lower case. */
+function isWanted(section: Section, words: ReadonlySet<string>): boolean {
+  if (words.has(section.head.toLowerCase())) return true;
+  if (words.has("everything") || words.has("all")) return section.isExcerpt !== true;
+  return section.isDefault && (words.size === 0 || words.has("default"));
+}
+
+/** A replica hears of the last commit with the next heartbeat, within 100 ms. */
+const CATCH_UP_MS_MAX = 250;
+const CATCH_UP_POLL_MS = 5;
+
+/**
+ * Lets a replica of a plain cluster apply the frames that it has, before it counts its keys. Their writes may have been answered
+ * through this very node.
+ */
+function catchUp({ server: { cluster, clock }, store, client }: CommandContext): void {
+  if (cluster?.topology.isPlain !== true || client.lastCommand?.name !== "info") return;
+  const { replication } = cluster;
+  const { commitIndex, lastIndex } = replication.status();
+  const isBehind = !replication.isServing && replication.hearsWriter && commitIndex < lastIndex;
+  if (!isBehind) return;
+  store.prepare(async () => {
+    const endMs = clock.monotonicMs() + CATCH_UP_MS_MAX;
+    while (replication.status().commitIndex < lastIndex && clock.monotonicMs() < endMs)
+      await new Promise<void>((resolve) => clock.after(CATCH_UP_POLL_MS, resolve));
+  }, "info");
+}
+
+function info(context: CommandContext): void {
+  const { server, request, reply } = context;
+  const words = new Set<string>();
+  for (let at = 1; at < request.count; at++) words.add(request.latin1(at).toLowerCase());
+  const sections = SECTIONS.filter((section) => isWanted(section, words));
+  // Libraries send INFO without arguments on each new connection, which should not wait.
+  if (words.size > 0 && sections.some(({ fields }) => fields === keyspaceFields)) catchUp(context);
+  const audience = audienceOf(context.client, server.config);
+  const texts = sections.map((section) =>
+    sectionText(section.head, section.fields(server, audience)),
+  );
+  reply.verbatim(texts.join("\r\n"));
+}
+
+export const INFO_HANDLERS: Handlers = { info };

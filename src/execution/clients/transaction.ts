@@ -1,0 +1,79 @@
+/** The commands that a client has queued since MULTI. */
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
+import { Refusal } from "../../base/reply-errors.ts";
+import type { Request } from "../../resp/request.ts";
+import type { UnitWork } from "../../store/units/interrupt.ts";
+import type { CommandSpec } from "../table/command-table.ts";
+import { QueuedRequests } from "./queued-requests.ts";
+
+/** Memory beyond this comes out of the budget for large values. Nearly all transactions need less. */
+const BYTES_FREE = 64 * 1024;
+/** Memory of a queued command besides its request: its places in five arrays. */
+const COMMAND_BYTES = 48;
+
+export class Transaction {
+  readonly specs: CommandSpec[] = [];
+  readonly requests = new QueuedRequests();
+  /** The duration of each command that EXEC has run, and the line of its error. */
+  readonly micros: number[] = [];
+  readonly errors: (string | undefined)[] = [];
+  /** The client's database after each command. */
+  readonly databases: number[] = [];
+  #isDirty = false;
+  #bytes = 0;
+  readonly #isOfFeed: boolean;
+
+  constructor(isOfFeed = false) {
+    this.#isOfFeed = isOfFeed;
+  }
+
+  /** Memory of the queued requests. Large arguments are not counted: they took their memory when they arrived. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Whether a command was refused instead of queued: EXEC then answers EXECABORT. */
+  get isDirty(): boolean {
+    return this.#isDirty;
+  }
+
+  /** While EXEC runs: the index of the current command. */
+  get place(): number {
+    return this.micros.length;
+  }
+
+  /** Called when a command is refused: none of the queued ones will run. */
+  fail(): void {
+    this.#isDirty = true;
+    this.requests.clear();
+  }
+
+  /** Called before each run of EXEC. An interrupted one runs again from its start. */
+  rewind(): void {
+    this.micros.length = 0;
+    this.errors.length = 0;
+  }
+
+  /** Called after each command that EXEC has run. The error of a feed's command takes the whole transaction back. */
+  note(micros: number, error: string | undefined, database: number): void {
+    if (error !== undefined && this.#isOfFeed)
+      throw new Refusal(`FEEDERROR ${this.place} ${error}`);
+    this.databases[this.micros.length] = database;
+    this.micros.push(micros);
+    this.errors.push(error);
+  }
+
+  /** Queues a copy of `request`. Returns false if there is not enough memory for it: call fail() then. */
+  add(spec: CommandSpec, request: Request, budget: ByteBudget, work: UnitWork): boolean {
+    if (this.#isDirty) return true;
+    this.#bytes += this.requests.add(request) + COMMAND_BYTES;
+    const missing = this.#bytes - BYTES_FREE - work.queuedBytes;
+    if (missing > 0) {
+      if (!budget.tryForce(missing)) return false;
+      work.heldBytes += missing;
+      work.queuedBytes += missing;
+    }
+    this.specs.push(spec);
+    return true;
+  }
+}

@@ -1,0 +1,458 @@
+/**
+ * Loads an RDB file into the store of a writer, over many turns of the event loop.
+ *
+ *     short strings ──► many in a unit
+ *     any other key ──► a unit of its own; a large value is staged first, as for SET or RESTORE
+ *
+ * Memory holds one window of the file and one string, so a collection may be larger than `maxmemory`. The checksum comes last:
+ * the caller keeps clients from the keys until the load has ended, and deletes them if it fails.
+ *
+ * A dry run meets the same obstacles, and changes no key. It reads each value whole. One that may be beyond a limit of the store
+ * gets a trial: it is loaded under another key, and its last unit is taken back.
+ */
+
+import { assert } from "../../base/assert.ts";
+import type { File } from "../../base/disk/file-system.ts";
+import { StoreFault } from "../../base/errors.ts";
+import { CommandError, OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
+import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
+import {
+  admitterOf,
+  buildCollection,
+  type CollectionValue,
+  saveShortCollection,
+  TOO_MANY_ELEMENTS,
+} from "../../commands/dump/collection-restore.ts";
+import { buildStream } from "../../commands/dump/stream-restore.ts";
+import { LibraryChange, mergeLibraries } from "../../commands/scripts/library-change.ts";
+import { lengthMax } from "../../commands/shared/string-length.ts";
+import type { ServerContext } from "../../execution/handler.ts";
+import { encodeVersions, type LibraryVersion } from "../../execution/scripts/function-libraries.ts";
+import { BeyondLimit } from "../../rdb/byte-reader.ts";
+import type { ImportReport } from "../../rdb/import-report.ts";
+import { shownKey } from "../../rdb/obstacles.ts";
+import { RdbFile, type RdbKey, StringBatch } from "../../rdb/rdb-file.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
+import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
+import { KeyBatch } from "../../store/records/key-batch.ts";
+import { KEY_TOO_LONG, refuseLongKey } from "../../store/records/long-keys.ts";
+import type { Store } from "../../store/store.ts";
+import { SUSPENDED } from "../../store/units/interrupt.ts";
+import { forceLarge } from "../../store/units/large-hold.ts";
+import { type CopySurvey, ValueSurvey } from "./copy-survey.ts";
+
+const BATCH_STRINGS_MAX = 256;
+const BATCH_BYTES_MAX = 64 * 1024;
+const TURN_MICROS = 4000;
+/** An import gives up if the store refuses writes for so long. A flush or a merge may make room meanwhile. */
+export const PATIENCE_MS = 60_000;
+const ROOM_POLL_MS = 20;
+/** A value with more bytes in the file is read over several turns. */
+const SHORT_BYTES_MAX = 16 * 1024;
+/** The sort of a larger collection reads from tables, which merges have to keep few. */
+const BULK_VALUE_BYTES_MAX = 32 * 1024 * 1024;
+/** Elements that are passed between two looks at the clock. */
+const PASSED_PER_LOOK = 64;
+const FILE_BYTES_PER_FILTER_BYTE = 4;
+const AUX_FIELDS_MAX = 64;
+/** Takes the place of an error of the file on its way through a job, which would log it as a bug. */
+const JOB_FAILED = new Refusal("ERR the value cannot be loaded");
+/** Takes back a unit of a dry run. */
+const TRIED = new Refusal("ERR the unit was only a trial");
+
+export interface LoadProgress {
+  readonly bytes: number;
+  readonly totalBytes: number;
+  readonly keys: number;
+}
+
+export interface LoadPlan {
+  readonly server: ServerContext;
+  readonly file: File;
+  /** The offset at which the RDB begins, and one that it does not pass. By default the whole file. */
+  readonly start?: number;
+  readonly end?: number;
+  /** Decides on what dkv cannot hold, and gets the counts. */
+  readonly report: ImportReport;
+  /** For an RDB that commands follow: they may prolong a key or a field that has expired by now. */
+  readonly keepsExpired: boolean;
+  /** Makes it a dry run, and gets the sizes of the values. */
+  readonly survey?: CopySurvey;
+  readonly signal?: AbortSignal | undefined;
+  /** Called every few milliseconds. */
+  onProgress?(progress: LoadProgress): void;
+}
+
+export interface LoadedRdb {
+  /** The offset after the RDB. */
+  readonly end: number;
+  /** The auxiliary fields, such as `redis-ver`. */
+  readonly aux: ReadonlyMap<string, string>;
+}
+
+/** The elements that were kept, and that were read. Both are undefined for a stream, which may be empty. */
+interface ElementCounts {
+  readonly count?: number;
+  readonly readCount?: number;
+}
+
+interface BuiltValue extends ElementCounts {
+  save(expiry: number): void;
+}
+
+const reasonOf = ({ reply }: CommandError | Refusal): string => reply.replace(/^[A-Z]+ /, "");
+
+const isBeyondLimit = (error: unknown): error is CommandError | Refusal =>
+  error instanceof CommandError || error === KEY_TOO_LONG || error === OUT_OF_MEMORY;
+
+/**
+ * Resolves when all keys are in the log; they may not be committed yet. Rejects with an RdbError, an ObstacleError, the signal's
+ * reason, or a Refusal: the disk is full, or this node is no longer the writer.
+ */
+export async function loadRdb(plan: LoadPlan): Promise<LoadedRdb> {
+  return await new RdbLoad(plan).run();
+}
+
+class RdbLoad {
+  readonly #plan: LoadPlan;
+  readonly #store: Store;
+  readonly #report: ImportReport;
+  readonly #rdb: RdbFile;
+  readonly #totalBytes: number;
+  readonly #strings = new StringBatch(BATCH_STRINGS_MAX, BATCH_BYTES_MAX);
+  readonly #warmed = new KeyBatch();
+  #turnEndMicros = 0;
+  #shownBytes = 0;
+  /** The error for which JOB_FAILED stands. */
+  #jobError: unknown = undefined;
+  /** In a dry run: the libraries that the store would have by now. */
+  #libraries: readonly LibraryVersion[] | undefined = undefined;
+
+  constructor(plan: LoadPlan) {
+    const { server, file, report, start = 0, end = file.size() } = plan;
+    const textBytesMax = lengthMax({ server, store: server.store });
+    this.#plan = plan;
+    this.#store = server.store;
+    this.#report = report;
+    this.#rdb = new RdbFile(file, report, { start, end, textBytesMax });
+    this.#totalBytes = end - start;
+    this.#warmed.bytes = this.#strings.bytes;
+  }
+
+  run(): Promise<LoadedRdb> {
+    this.#checkRole();
+    const filterBytes = this.#totalBytes / FILE_BYTES_PER_FILTER_BYTE;
+    return this.#store.databases.whileFilling(filterBytes, () => this.#loadItems());
+  }
+
+  async #loadItems(): Promise<LoadedRdb> {
+    const rdb = this.#rdb;
+    const aux = new Map<string, string>();
+    for (;;) {
+      if (this.#isTurnOver) await this.#nextTurn();
+      rdb.recycle();
+      rdb.nextStrings(this.#strings);
+      if (this.#strings.count > 0) {
+        await this.#loadStrings();
+        continue;
+      }
+      const item = rdb.next();
+      if (item === undefined) break;
+      if (item.kind === "key") await this.#loadKey(item);
+      else if (item.kind === "library") await this.#loadLibrary(item.code);
+      else if (aux.size < AUX_FIELDS_MAX) aux.set(item.name, item.value);
+    }
+    this.#checkRole();
+    this.#showProgress();
+    return { end: rdb.offset, aux };
+  }
+
+  get #isTurnOver(): boolean {
+    return this.#plan.server.clock.monotonicMicros() >= this.#turnEndMicros;
+  }
+
+  async #nextTurn(): Promise<void> {
+    this.#showProgress();
+    await this.#store.nextTurn();
+    await this.#store.housekeeping.throttled;
+    if (this.#plan.survey === undefined) await this.#awaitRoom();
+    this.#checkRole();
+    this.#turnEndMicros = this.#plan.server.clock.monotonicMicros() + TURN_MICROS;
+  }
+
+  async #awaitRoom(): Promise<void> {
+    const { server } = this.#plan;
+    const { housekeeping } = this.#store;
+    const deadlineMs = server.clock.monotonicMs() + PATIENCE_MS;
+    while (housekeeping.refusal !== undefined) {
+      if (server.clock.monotonicMs() >= deadlineMs) throw new Refusal(housekeeping.refusal);
+      await new Promise<void>((resolve) => server.clock.after(ROOM_POLL_MS, resolve));
+      this.#checkRole();
+    }
+  }
+
+  #showProgress(): void {
+    // A value may be read again.
+    const bytes = Math.max(this.#shownBytes, this.#rdb.offset - (this.#plan.start ?? 0));
+    this.#shownBytes = bytes;
+    this.#plan.onProgress?.({ bytes, totalBytes: this.#totalBytes, keys: this.#report.keys });
+  }
+
+  #checkRole(): void {
+    const store = this.#store;
+    this.#plan.signal?.throwIfAborted();
+    if (store.replica !== undefined || store.isSuspended || this.#plan.server.store !== store)
+      throw SUSPENDED;
+  }
+
+  /** Keys and fields that expire up to this time are left out. */
+  get #expiredMs(): number {
+    return this.#plan.keepsExpired ? 0 : this.#store.nowMs;
+  }
+
+  async #runUnit(action: () => void): Promise<void> {
+    try {
+      await this.#store.runPreparingUnit(() => {
+        this.#checkRole();
+        action();
+        if (this.#plan.survey !== undefined) throw TRIED;
+      });
+    } catch (error) {
+      if (error !== TRIED) throw error;
+    }
+  }
+
+  get #databaseCount(): number {
+    return Math.min(Math.max(1, this.#plan.server.config.get("databases")), DATABASE_COUNT_MAX);
+  }
+
+  #meetDatabase(database: number, key: Buffer): void {
+    const reason = `the server has ${this.#databaseCount} databases (directive databases)`;
+    this.#report.obstacles.meet({ kind: "databases", reason, key, database });
+  }
+
+  async #loadStrings(): Promise<void> {
+    const { bytes, starts, ends, count, database } = this.#strings;
+    if (database >= this.#databaseCount) {
+      for (let index = 0; index < count; index++)
+        this.#meetDatabase(database, bytes.subarray(starts[index], ends[index]));
+      return;
+    }
+    const { survey } = this.#plan;
+    if (survey !== undefined) {
+      for (let index = 0; index < count; index++)
+        survey.addString(ends[index]! - starts[index]!, starts[index + 1]! - ends[index]!);
+      this.#report.keys += count;
+      return;
+    }
+    let written = 0;
+    await this.#runUnit(() => {
+      this.#store.database = database;
+      written = 0;
+      for (let first = 0; first < count; first += this.#warmed.count)
+        written += this.#putStrings(first);
+    });
+    this.#report.keys += written;
+    this.#report.expiredKeys += count - written;
+  }
+
+  /** Writes as many strings from `first` on as the store looks up together. Returns the number of those that have not expired. */
+  #putStrings(first: number): number {
+    const store = this.#store;
+    const warmed = this.#warmed;
+    const { bytes, starts, ends, expiries, count } = this.#strings;
+    const expiredMs = this.#expiredMs;
+    warmed.count = 0;
+    for (let index = first; index < count && !warmed.isFull; index++)
+      warmed.add(starts[index]!, ends[index]!);
+    store.warmBatch(warmed);
+    let written = 0;
+    for (let index = first; index < first + warmed.count; index++) {
+      const expiry = expiries[index]!;
+      if (expiry !== 0 && expiry <= expiredMs) continue;
+      store.select(bytes, starts[index]!, ends[index]!);
+      store.strings.put(bytes, ends[index]!, starts[index + 1]!, expiry);
+      written++;
+    }
+    return written;
+  }
+
+  async #loadKey(item: RdbKey): Promise<void> {
+    const { database, key, expiresAtMs, type } = item;
+    const { survey } = this.#plan;
+    try {
+      if (database >= this.#databaseCount) this.#meetDatabase(database, key);
+      else if (expiresAtMs !== 0 && expiresAtMs <= this.#expiredMs) this.#report.expiredKeys++;
+      else if (survey !== undefined) return await this.#surveyKey(item, survey);
+      else return await (type === "string" ? this.#loadString(item) : this.#loadElements(item));
+    } catch (thrown) {
+      const error = thrown === JOB_FAILED ? this.#jobError : thrown;
+      if (!isBeyondLimit(error)) throw error;
+      this.#report.obstacles.meet({ kind: "oversized", reason: reasonOf(error), key, database });
+    } finally {
+      this.#rdb.onLongText = undefined;
+    }
+    if (type !== "string" && !this.#rdb.isValueWithin(SHORT_BYTES_MAX)) await this.#passElements();
+  }
+
+  /** Passes a large value that is left out, which next() would do within one turn. */
+  async #passElements(): Promise<void> {
+    const { elements } = this.#rdb.value() as { elements: Iterable<unknown> };
+    try {
+      await this.#walk(elements);
+    } catch (error) {
+      if (!(error instanceof BeyondLimit)) throw error;
+    }
+  }
+
+  async #walk(elements: Iterable<unknown>): Promise<void> {
+    let count = 0;
+    for (const _ of elements) {
+      this.#rdb.recycle();
+      if (++count % PASSED_PER_LOOK === 0 && this.#isTurnOver) await this.#nextTurn();
+    }
+  }
+
+  async #surveyKey(item: RdbKey, survey: CopySurvey): Promise<void> {
+    const keyBytes = item.key.length;
+    const seen = new ValueSurvey(this.#store, keyBytes);
+    this.#rdb.onLongText = (bytes) => seen.noteLength(bytes);
+    const value = this.#rdb.value();
+    if (value.type === "string") {
+      refuseLongKey(keyBytes, value.text.length);
+      survey.addString(keyBytes, value.text.length);
+      this.#report.keys++;
+      return;
+    }
+    await this.#walk(seen.read(value));
+    if (seen.needsTrial) {
+      // Staged parts beside a large value would stay as long as that does.
+      const key = Buffer.from(`dkv-trial:${this.#plan.server.runId}`.padEnd(keyBytes));
+      await this.#loadElements({ ...item, key });
+    } else if (!seen.isEmpty) this.#report.keys++;
+    survey.addValue(seen);
+  }
+
+  #select({ database, key }: RdbKey): void {
+    this.#store.database = database;
+    this.#store.select(key, 0, key.length);
+  }
+
+  async #loadString(item: RdbKey): Promise<void> {
+    const { text } = this.#rdb.value() as { text: Buffer };
+    const pieces = [text];
+    const store = this.#store;
+    await this.#runUnit(() => {
+      forceLarge(store.largeBytes, store.work, text.length);
+      this.#select(item);
+      store.strings.putPieces(pieces, item.expiresAtMs);
+    });
+    this.#report.keys++;
+  }
+
+  async #loadElements(item: RdbKey): Promise<void> {
+    const isShort = this.#rdb.isValueWithin(SHORT_BYTES_MAX);
+    let counts = isShort && item.type !== "stream" ? await this.#saveAtOnce(item) : undefined;
+    counts ??= await this.#saveByJob(item, isShort && item.type === "stream");
+    if (counts.count !== 0) this.#report.keys++;
+    else if (counts.readCount !== 0) this.#report.expiredKeys++;
+    else this.#report.warn(`the ${item.type} ${shownKey(item.key)} is empty, and is left out`);
+  }
+
+  /** Returns undefined, and writes nothing, if the collection is too large for that. */
+  async #saveAtOnce(item: RdbKey): Promise<ElementCounts | undefined> {
+    const { collections } = this.#store;
+    let counts: ElementCounts | undefined;
+    try {
+      await this.#runUnit(() => {
+        this.#select(item);
+        const value = this.#rdb.value() as CollectionValue;
+        counts = saveShortCollection(collections, value, item.expiresAtMs, this.#expiredMs);
+      });
+    } catch (error) {
+      if (error !== TOO_MANY_ELEMENTS) throw this.#rdb.explain(error);
+    }
+    return counts;
+  }
+
+  async #saveByJob(item: RdbKey, isShort: boolean): Promise<ElementCounts> {
+    const plan = {
+      sources: [],
+      target: item.key,
+      size: isShort ? 0 : LONG_ELEMENTS,
+      steps: (job: Job) => this.#watched(this.#build(job), isShort),
+    };
+    const caller = { name: () => "import", isGone: () => this.#plan.signal?.aborted === true };
+    let built: BuiltValue | undefined;
+    await this.#runUnit(() => {
+      this.#select(item);
+      built = this.#store.jobs.run(plan, caller);
+      built.save(item.expiresAtMs);
+    });
+    return built!;
+  }
+
+  *#build(job: Job): Steps<BuiltValue> {
+    this.#rdb.onLongText = admitterOf(job, () => undefined);
+    const value = this.#rdb.value();
+    assert(value.type !== "string", "a string needs no job");
+    if (value.type === "stream") return yield* buildStream(job, this.#store.stream, value.elements);
+    return yield* buildCollection(job, value, this.#expiredMs);
+  }
+
+  /** Adds progress, waits for room, and the reuse of the file's windows to the steps of a job. A short job cannot wait. */
+  *#watched(steps: Steps<BuiltValue>, isShort: boolean): Steps<BuiltValue> {
+    const start = this.#rdb.offset;
+    try {
+      for (let step = steps.next(); ; step = steps.next()) {
+        if (step.done) return step.value;
+        if (!isShort && this.#store.housekeeping.refusal !== undefined) {
+          let failure: unknown;
+          yield this.#awaitRoom().catch((error) => {
+            failure = error;
+          });
+          if (failure !== undefined) throw failure;
+        }
+        yield step.value;
+        this.#rdb.recycle();
+        if (!this.#isTurnOver) continue;
+        this.#showProgress();
+        if (this.#rdb.offset - start > BULK_VALUE_BYTES_MAX) this.#store.databases.noteFillReads();
+        this.#turnEndMicros = this.#plan.server.clock.monotonicMicros() + TURN_MICROS;
+      }
+    } catch (error) {
+      if (error instanceof StoreFault) throw error;
+      this.#jobError = this.#rdb.explain(error);
+      throw JOB_FAILED;
+    }
+  }
+
+  async #loadLibrary(code: Buffer): Promise<void> {
+    const context = { server: this.#plan.server, store: this.#store };
+    try {
+      await this.#runUnit(() => {
+        if (this.#plan.survey !== undefined) return this.#tryLibrary(code);
+        const known = context.server.scripts.functions.read(context.store);
+        const change = new LibraryChange(context, known);
+        change.load(Buffer.from(code), undefined);
+        mergeLibraries(context, change.versions);
+      });
+      this.#report.libraries++;
+    } catch (error) {
+      if (!(error instanceof CommandError)) throw error;
+      const start = shownKey(code);
+      const reason = `the library that begins with ${start}: ${reasonOf(error)}`;
+      this.#report.obstacles.meet({ kind: "libraries", reason });
+    }
+  }
+
+  /** The libraries of the store do not count: they are deleted before the load. */
+  #tryLibrary(code: Buffer): void {
+    const context = { server: this.#plan.server, store: this.#store };
+    const change = new LibraryChange(context, this.#libraries ?? []);
+    if (this.#libraries === undefined) change.flush();
+    change.load(Buffer.from(code), undefined);
+    encodeVersions(this.#store, change.versions);
+    this.#libraries = change.versions;
+  }
+}

@@ -1,0 +1,91 @@
+/** What the first start and REPLICAOF share: the way of commands into their own server, and the log of a load. */
+import type { Timer } from "../../base/clock.ts";
+import type { Logger } from "../../base/logger.ts";
+import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
+import type { Config } from "../../config/config.ts";
+import { SYSTEM_USER } from "../../execution/access/user.ts";
+import type { ServerContext } from "../../execution/handler.ts";
+import type { Loading } from "../../execution/loading.ts";
+import { COMMANDS } from "../../execution/table/command-table.ts";
+import type { ImportReport } from "../../rdb/import-report.ts";
+import type { Obstacles } from "../../rdb/obstacles.ts";
+import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
+import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
+import type { Server } from "../../server/server.ts";
+import type { ByteConnection } from "../psync/byte-connection.ts";
+import { CommandFilter } from "../psync/command-filter.ts";
+
+const PROGRESS_MS = 5000;
+/** Share of maxmemory for one command. No unit is larger. */
+const COMMAND_SHARE = 0.25;
+
+export function commandBytesMax(config: Config): number {
+  return Math.floor(config.memoryBytes * COMMAND_SHARE);
+}
+
+/** MONITOR and the slow log show `source` as the client's address. */
+export function connectLocally(server: Server, source: string): ByteConnection {
+  return server.localClient(SYSTEM_USER, source, 0, () => undefined);
+}
+
+export function commandFilter({ config, store }: ServerContext, obstacles: Obstacles) {
+  const limits = {
+    commands: [
+      ...COMMANDS.map(({ name }) => name),
+      ...config.renamedCommands.map(({ to }) => to.toLowerCase()),
+    ],
+    databases: Math.min(Math.max(1, config.get("databases")), DATABASE_COUNT_MAX),
+    valueBytesMax: Math.min(store.valueBytesMax, config.get("proto-max-bulk-len")),
+  };
+  return new CommandFilter(limits, obstacles);
+}
+
+export interface LoadLogParts {
+  readonly context: ServerContext;
+  readonly log: Logger;
+  readonly loading: Loading;
+  readonly report: ImportReport;
+  /** More figures for each line. */
+  counts?(): object;
+}
+
+/** Logs the progress of a load until stop(). */
+export class LoadLog {
+  readonly #parts: LoadLogParts;
+  readonly #timer: Timer;
+  readonly #startMs: number;
+
+  constructor(parts: LoadLogParts) {
+    const { clock } = parts.context;
+    this.#parts = parts;
+    this.#startMs = clock.monotonicMs();
+    this.#timer = clock.every(PROGRESS_MS, () => {
+      const { percent, loadedBytes, totalBytes, secondsLeft } = parts.loading;
+      const figures = { percent: Math.floor(percent), secondsLeft, loadedBytes, totalBytes };
+      parts.log.info({ ...figures, ...this.#counts() }, "importing");
+    });
+  }
+
+  stop(): void {
+    this.#timer.cancel();
+  }
+
+  /** Logs the outcome of a load that has succeeded. `rdbVersion` is 0 if there was no RDB. */
+  finish(rdbVersion: number): void {
+    const { context, log, report } = this.#parts;
+    const { obstacles, warnings, expiredKeys, droppedProducerIds } = report;
+    for (const warning of warnings) log.warn({}, warning);
+    for (const { kind, count, examples } of obstacles.tallies)
+      log.warn({ kind, count, examples }, "left out, because of import-skip");
+    if (droppedProducerIds > 0)
+      log.warn({ count: droppedProducerIds }, "left out the IDs that XADD IDMP has remembered");
+    if (rdbVersion > RDB_VERSION && !context.config.isRedis74) log.warn({}, NEWER_SOURCE_HINT);
+    const ms = Math.round(context.clock.monotonicMs() - this.#startMs);
+    log.info({ ...this.#counts(), expiredKeys, ms }, "imported");
+  }
+
+  #counts(): object {
+    const { keys, libraries } = this.#parts.report;
+    return { keys, libraries, ...this.#parts.counts?.() };
+  }
+}

@@ -1,0 +1,279 @@
+/**
+ * A session without a socket, which runs the units of one client of another node (peer-link.ts).
+ *
+ *     add(unit) … run() ──► Session ──► write() ──► the ends of the replies ──► a unit is settled with its last reply
+ *
+ * The client has a credit of reply bytes. Once it is used up, the dispatcher defers all further requests, until every unit is
+ * settled. So the other node gets little more than the credit for one message, and the deferred units are the client's last.
+ *
+ * Hot: requests and replies are ranges of shared buffers.
+ */
+
+import { equalBytes } from "../../base/bytes/bytes.ts";
+import type { ByteChunks } from "../../base/memory/byte-chunks.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
+import type { StreamSocket } from "../../base/net/stream-socket.ts";
+import { forgetSettings } from "../../commands/connection/connection.ts";
+import { NO_USER, SYSTEM_USER } from "../../execution/access/user.ts";
+import { DEFERRED_REPLY } from "../../execution/router.ts";
+import { ReplyScanner } from "../../resp/reply-splitter.ts";
+import { ClientRouting } from "../../routing/client-routing.ts";
+import {
+  answerUnit,
+  copyRequests,
+  DEFERRED,
+  type ForwardOutcome,
+  type ForwardUnit,
+  lengthOfRequests,
+  REFUSED,
+  UNKNOWN,
+} from "../../routing/forward-unit.ts";
+import { Session, type SessionHost } from "../session.ts";
+
+/** Settled units are removed from the queue in groups of this size, unless it has run empty before. */
+const TRIM_UNITS = 1024;
+const MOVED = Buffer.from("-MOVED ");
+const MINUS = 0x2d;
+const BLOB_ERROR = DEFERRED_REPLY[0];
+
+/** Takes the place of the socket for a session. */
+class PeerSocket implements StreamSocket {
+  readonly remoteAddress = "peer";
+  readonly remotePort = 0;
+  readonly localAddress = "peer";
+  readonly localPort = 0;
+  readonly #peer: PeerSession;
+  readonly #hasRoom: () => boolean;
+  readonly #scanner = new ReplyScanner();
+  /** Copies of the parts of an unfinished reply. */
+  readonly #parts: Buffer[] = [];
+
+  constructor(peer: PeerSession, hasRoom: () => boolean) {
+    this.#peer = peer;
+    this.#hasRoom = hasRoom;
+  }
+
+  write(bytes: Buffer, from: number, count: number): number {
+    if (!this.#hasRoom()) return 0;
+    const to = from + count;
+    // Ending the session gives `bytes` away.
+    for (let start = from; start < to && !this.#peer.isEnded; ) {
+      const end = this.#scanner.scan(bytes, start, to);
+      if (end < 0) {
+        this.#parts.push(Buffer.from(bytes.subarray(start, to)));
+        break;
+      }
+      if (this.#parts.length === 0) this.#peer.onReply(bytes, start, end);
+      else this.#finish(bytes.subarray(start, end));
+      start = end;
+    }
+    return count;
+  }
+
+  #finish(last: Buffer): void {
+    const reply = Buffer.concat([...this.#parts, last]);
+    for (const part of this.#parts.splice(0)) freeBuffer(part);
+    this.#peer.onReply(reply, 0, reply.length);
+    freeBuffer(reply);
+  }
+
+  end(): void {
+    this.#peer.close();
+  }
+
+  terminate(): void {
+    this.#peer.close();
+  }
+
+  /** Does nothing: the sending node limits the bytes under way. */
+  pause(): void {}
+
+  resume(): void {}
+}
+
+export class PeerSession {
+  readonly session: Session;
+  readonly #routing = new ClientRouting("peer");
+  readonly #onIdle: (peer: PeerSession) => void;
+  readonly #creditBytes: number;
+  readonly #ownAddress: string;
+  /** The units that are not settled are [#head, #tail). Those from #unrun on have not been given to the session. */
+  readonly #units: (ForwardUnit | undefined)[] = [];
+  readonly #arrivedMs: number[] = [];
+  #head = 0;
+  #unrun = 0;
+  #tail = 0;
+  #unrunBytes = 0;
+  /** The number of replies that the oldest unit has had, and its outcome if one of them has decided it. */
+  #replies = 0;
+  #outcome: ForwardOutcome | undefined = undefined;
+  /** Bytes of replies since the session was idle. The dispatcher sees short ones earlier, but not the pieces of long ones. */
+  #replyBytes = 0;
+  /** Whether the first unit since then may be deferred. */
+  #mayDefer = false;
+  #hasTransacted = false;
+  /** The database of the units that are not settled. */
+  #database = 0;
+  /** The name of their user; undefined if they carry none. */
+  #userName: string | undefined = undefined;
+  /** Whether a unit has been refused or deferred since the session was idle. */
+  hasTurnedAway = false;
+  /** Whether the current message may have further units of the client. The session then forgets nothing when it is idle. */
+  isReserved = false;
+  isWatching = false;
+  isEnded = false;
+  /** The other node has reported that the client's connection has ended. */
+  isClientGone = false;
+  /** The other node has asked for the reply to the client's WAIT. */
+  isWaitOver = false;
+  /** Its key in PeerLink's map of busy sessions. */
+  key = 0;
+
+  constructor(
+    id: number,
+    host: SessionHost,
+    link: { readonly creditBytes: number; hasRoom(): boolean },
+    onIdle: (peer: PeerSession) => void,
+  ) {
+    this.#creditBytes = link.creditBytes;
+    this.#onIdle = onIdle;
+    this.session = new Session(id, new PeerSocket(this, () => link.hasRoom()), host, NO_USER);
+    this.#ownAddress = this.session.address;
+    this.session.routing = this.#routing;
+  }
+
+  get isIdle(): boolean {
+    return this.#head === this.#tail;
+  }
+
+  /** When the oldest unit that is not settled arrived; infinite without one. */
+  get waitsSinceMs(): number {
+    return this.isIdle ? Number.POSITIVE_INFINITY : this.#arrivedMs[this.#head]!;
+  }
+
+  /** Whether the unit would run in its database and as its user. The sender does not mix them, so this seldom fails. */
+  accepts({ kind, database = 0, user }: ForwardUnit): boolean {
+    if (this.isIdle || kind === "unwatch") return true;
+    return database === this.#database && user?.name === this.#userName;
+  }
+
+  /** Returns true if the unit would wait for an earlier one, and may be deferred instead. */
+  wouldHoldUp(unit: ForwardUnit): boolean {
+    return this.session.isParked && !this.isWatching && unit.mayDefer === true;
+  }
+
+  /** The unit's bytes have to stay until run(). */
+  add(unit: ForwardUnit, arrivedMs: number): void {
+    if (this.#routing.refusedSlots.size > 0 && !this.isReserved) this.#forgetRefusal(unit.slot);
+    if (this.isIdle) {
+      this.#actAs(unit);
+      this.session.reply.protocol = unit.protocol;
+      this.session.isOnTls = unit.isOnTls === true;
+      this.session.isNoTouch = unit.isNoTouch === true;
+      this.#database = this.session.database = unit.database ?? 0;
+    }
+    if (this.isIdle && !this.isReserved) {
+      this.#mayDefer = unit.mayDefer === true;
+      this.#routing.isDeferring = this.hasTurnedAway = false;
+      this.#replyBytes = 0;
+      this.#routing.creditEnd = Number.POSITIVE_INFINITY;
+    }
+    // The credit begins with the first unit that may be deferred, which may follow a WATCH.
+    if (unit.mayDefer === true && this.#routing.creditEnd === Number.POSITIVE_INFINITY)
+      this.#routing.creditEnd = this.session.outbox.position + this.#creditBytes;
+    this.#hasTransacted ||= unit.kind === "transaction";
+    this.#arrivedMs[this.#tail] = arrivedMs;
+    this.#units[this.#tail++] = unit;
+    this.#unrunBytes += lengthOfRequests(unit);
+  }
+
+  /** The rights are those that the user has at this node, which follows their changes as for its own clients. */
+  #actAs({ user, address, clientName }: ForwardUnit): void {
+    const { session } = this;
+    this.#userName = user?.name;
+    session.address = address ?? user?.address ?? this.#ownAddress;
+    session.name = clientName ?? "";
+    session.user =
+      user === undefined ? SYSTEM_USER : (session.context.server.users.named(user.name) ?? NO_USER);
+  }
+
+  /** The sender has no other message with units of this client and slot under way. So all refused ones are settled. */
+  #forgetRefusal(slot: number): void {
+    const { refusedSlots } = this.#routing;
+    if (refusedSlots.has(slot) && !this.#units.some((each) => each?.slot === slot))
+      refusedSlots.delete(slot);
+  }
+
+  /** Prepares the session for another client: resets the settings that a transaction's commands may have changed. */
+  renew(): void {
+    this.isClientGone = this.isWaitOver = false;
+    if (!this.#hasTransacted) return;
+    this.#hasTransacted = false;
+    forgetSettings(this.session.context.server, this.session);
+    this.session.libraryName = this.session.libraryVersion = "";
+  }
+
+  /** Runs the units that have been added. Their requests are copied into `input`, and stay there only if the session has to wait. */
+  run(input: ByteChunks, isCrowded: boolean): void {
+    if (this.#unrun === this.#tail) return;
+    const start = input.take(this.#unrunBytes);
+    const { chunk } = input;
+    let end = start;
+    while (this.#unrun < this.#tail) end = copyRequests(this.#units[this.#unrun++]!, chunk, end);
+    this.#unrunBytes = 0;
+    this.#routing.defersWaits = isCrowded && this.#mayDefer;
+    const isKept = this.session.onData(chunk.subarray(start, end));
+    // A session in the queue has yet to run the units, and resets this itself.
+    if (!this.session.isTurnDue) this.#routing.defersWaits = false;
+    input.release(isKept ? end : start);
+  }
+
+  close(): void {
+    if (this.isEnded) return;
+    this.isEnded = true;
+    this.session.close();
+    this.session.context.server.watchedKeys.removeAll(this.session);
+    while (!this.isIdle) this.#shift().settle(UNKNOWN);
+    this.#onIdle(this);
+  }
+
+  /** Called with each reply of the session; bytes[start, end) is borrowed. */
+  onReply(bytes: Buffer, start: number, end: number): void {
+    if (this.#head === this.#unrun) {
+      // The unit had more requests than the sender declared.
+      this.close();
+      return;
+    }
+    const { requests, mayDefer } = this.#units[this.#head]!;
+    if (bytes[start] === MINUS && equalBytes(bytes, start, MOVED, 0, MOVED.length))
+      this.#outcome = REFUSED;
+    if (bytes[start] === BLOB_ERROR) this.#outcome ??= mayDefer === true ? DEFERRED : REFUSED;
+    this.#replyBytes += end - start;
+    if (this.#replyBytes >= this.#creditBytes && mayDefer === true)
+      this.#routing.isDeferring = true;
+    if (++this.#replies < requests) return;
+    const outcome = this.#outcome;
+    const unit = this.#shift();
+    this.hasTurnedAway ||= outcome !== undefined;
+    if (outcome === undefined) answerUnit(unit, bytes, start, end);
+    else unit.settle(outcome);
+    if (this.isIdle && !this.isEnded) this.#onIdle(this);
+  }
+
+  /** Removes and returns the oldest unit. */
+  #shift(): ForwardUnit {
+    const unit = this.#units[this.#head]!;
+    this.#units[this.#head++] = undefined;
+    this.#replies = 0;
+    this.#outcome = undefined;
+    if (this.#head === TRIM_UNITS) {
+      this.#units.splice(0, TRIM_UNITS);
+      this.#arrivedMs.splice(0, TRIM_UNITS);
+      this.#head = 0;
+      this.#unrun -= TRIM_UNITS;
+      this.#tail -= TRIM_UNITS;
+    }
+    if (this.isIdle) this.#head = this.#unrun = this.#tail = this.#unrunBytes = 0;
+    return unit;
+  }
+}

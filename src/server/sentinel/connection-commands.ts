@@ -1,0 +1,219 @@
+/** The commands of the Sentinel port that are about the connection or the process: AUTH, HELLO, CLIENT, PING, QUIT, INFO, ROLE. */
+
+import { nameProblem } from "../../commands/connection/client-name.ts";
+import { DKV_VERSION } from "../../commands/shared/version.ts";
+import {
+  HELLO_NO_AUTH,
+  isPasswordAccepted,
+  NO_PASSWORD,
+  WRONG_PASSWORD,
+} from "../../execution/access/authentication.ts";
+import { DEFAULT_USER } from "../../execution/access/user.ts";
+import { UNCONFIRMED } from "../../execution/access/users.ts";
+import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import { echoed } from "../../execution/dispatch/error-text.ts";
+import type { SentinelCommands, SentinelContext, SentinelService } from "./sentinel-client.ts";
+import { hasFewCommands } from "./subscriptions.ts";
+
+const CLIENT_HELP = [
+  "CLIENT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+  "GETNAME",
+  "    Return the name of the current connection.",
+  "ID",
+  "    Return the ID of the current connection.",
+  "SETINFO LIB-NAME|LIB-VER <value>",
+  "    Accepted, and without an effect on this port.",
+  "SETNAME <name>",
+  "    Assign the name <name> to the current connection.",
+];
+
+export function replyHelpLines({ reply }: SentinelContext, lines: readonly string[]): void {
+  reply.array(lines.length + 2);
+  for (const line of [...lines, "HELP", "    Prints this help."]) reply.simple(line);
+}
+
+function ping(context: SentinelContext): void {
+  const { request, reply } = context;
+  if (request.count > 2) reply.error("ERR wrong number of arguments for 'ping' command");
+  else if (hasFewCommands(context)) {
+    reply.array(2);
+    reply.bulkString("pong");
+    reply.bulkLatin1(request.count === 2 ? request.latin1(1) : "");
+  } else if (request.count === 2) reply.bulkLatin1(request.latin1(1));
+  else reply.simple("PONG");
+}
+
+function quit({ client, reply }: SentinelContext): void {
+  reply.ok();
+  client.isClosing = true;
+}
+
+/** Returns false if the password at argument `index` is wrong: the error has been replied. */
+function authenticate(context: SentinelContext, name: string, index: number): boolean {
+  const { service, client, request, reply } = context;
+  const password = request.latin1(index);
+  const isOfCluster = name !== DEFAULT_USER;
+  if (isOfCluster && !service.users.lease.isCurrent) {
+    reply.error(UNCONFIRMED);
+    return false;
+  }
+  const user = isOfCluster ? service.users.authenticate(name, password) : undefined;
+  const bytes = Buffer.from(password, "latin1");
+  if (user === undefined && !isPasswordAccepted(service.password, name, bytes)) {
+    reply.error(WRONG_PASSWORD);
+    return false;
+  }
+  client.isAuthenticated = true;
+  client.user = user;
+  return true;
+}
+
+function auth(context: SentinelContext): void {
+  const { service, request, reply } = context;
+  const user = request.count === 3 ? request.latin1(1) : DEFAULT_USER;
+  if (request.count > 3) reply.error(SYNTAX_ERROR);
+  else if (request.count === 2 && service.password === "") reply.error(NO_PASSWORD);
+  else if (authenticate(context, user, request.count - 1)) reply.ok();
+}
+
+/** Returns false if argument `index` is no name: the error has been replied. */
+function setName({ client, request, reply }: SentinelContext, index: number): boolean {
+  const problem = nameProblem(request, index, "Client names");
+  if (problem === undefined) client.name = request.latin1(index);
+  else reply.error(problem);
+  return problem === undefined;
+}
+
+/** As in Redis, the options before a wrong one stay in effect. Returns false if an error has been replied. */
+function applyHelloOptions(context: SentinelContext): boolean {
+  const { request, reply } = context;
+  for (let at = 2; at < request.count; at++) {
+    const values = request.count - 1 - at;
+    if (values >= 2 && isWord(request, at, "auth")) {
+      if (!authenticate(context, request.latin1(at + 1), at + 2)) return false;
+      at += 2;
+    } else if (values >= 1 && isWord(request, at, "setname")) {
+      if (!setName(context, ++at)) return false;
+    } else {
+      reply.error(`ERR Syntax error in HELLO option '${echoed(request, at)}'`);
+      return false;
+    }
+  }
+  return true;
+}
+
+function hello(context: SentinelContext): void {
+  const { client, request, reply } = context;
+  const protocol = request.count > 1 ? integerArgument(request, 1) : reply.protocol;
+  if (protocol !== 2 && protocol !== 3) {
+    reply.error(
+      Number.isNaN(protocol)
+        ? "ERR Protocol version is not an integer or out of range"
+        : "NOPROTO unsupported protocol version",
+    );
+    return;
+  }
+  if (!applyHelloOptions(context)) return;
+  if (!client.isAuthenticated) {
+    reply.error(HELLO_NO_AUTH);
+    return;
+  }
+  reply.protocol = protocol;
+  reply.map(6);
+  for (const word of ["server", "redis", "version", context.service.redisVersion, "proto"])
+    reply.bulkString(word);
+  reply.integer(protocol);
+  reply.bulkString("id");
+  reply.integer(client.id);
+  for (const word of ["mode", "sentinel", "modules"]) reply.bulkString(word);
+  reply.array(0);
+}
+
+function clientSetName(context: SentinelContext): void {
+  if (setName(context, 2)) context.reply.ok();
+}
+
+function clientGetName({ client, reply }: SentinelContext): void {
+  if (client.name === "") reply.nullBulk();
+  else reply.bulkLatin1(client.name);
+}
+
+/** The port has no CLIENT LIST that could show the value. */
+function clientSetInfo({ request, reply }: SentinelContext): void {
+  const isKnown = isWord(request, 2, "lib-name") || isWord(request, 2, "lib-ver");
+  const problem = isKnown
+    ? nameProblem(request, 3, request.latin1(2))
+    : `ERR Unrecognized option '${echoed(request, 2)}'`;
+  if (problem === undefined) reply.ok();
+  else reply.error(problem);
+}
+
+function role({ service, reply }: SentinelContext): void {
+  const set = service.monitored();
+  reply.array(2);
+  reply.bulkString("sentinel");
+  reply.array(set === undefined ? 0 : 1);
+  if (set !== undefined) reply.bulkString(set.name);
+}
+
+function serverLines({ nodeId, port, uptimeMs, redisVersion }: SentinelService): string[] {
+  const seconds = Math.floor(uptimeMs / 1000);
+  return [
+    `redis_version:${redisVersion}`,
+    `dkv_version:${DKV_VERSION}`,
+    "redis_mode:sentinel",
+    `run_id:${nodeId}`,
+    `tcp_port:${port}`,
+    `uptime_in_seconds:${seconds}`,
+    `uptime_in_days:${Math.floor(seconds / 86_400)}`,
+  ];
+}
+
+/** The port never tilts, runs no scripts and simulates no failures. */
+function sentinelLines(service: SentinelService): string[] {
+  const set = service.monitored();
+  const lines = [
+    `sentinel_masters:${set === undefined ? 0 : 1}`,
+    "sentinel_tilt:0",
+    "sentinel_tilt_since_seconds:-1",
+    "sentinel_running_scripts:0",
+    "sentinel_scripts_queue_length:0",
+    "sentinel_simulate_failure_flags:0",
+  ];
+  if (set === undefined) return lines;
+  const { name, master, replicas, sentinels } = set;
+  const state = `status=${master.isDown ? "sdown" : "ok"},address=${master.host}:${master.port}`;
+  const counts = `slaves=${replicas.length},sentinels=${sentinels.length + 1}`;
+  return [...lines, `master0:name=${name},${state},${counts}`];
+}
+
+const INFO_SECTIONS: Readonly<Record<string, (service: SentinelService) => string[]>> = {
+  Server: serverLines,
+  Clients: ({ clientCount }) => [`connected_clients:${clientCount}`],
+  Sentinel: sentinelLines,
+};
+
+function info({ service, request, reply }: SentinelContext): void {
+  const asked = new Set<string>();
+  for (let at = 1; at < request.count; at++) asked.add(request.latin1(at).toLowerCase());
+  const isAll = asked.size === 0 || ["all", "default", "everything"].some((all) => asked.has(all));
+  const sections = Object.entries(INFO_SECTIONS)
+    .filter(([title]) => isAll || asked.has(title.toLowerCase()))
+    .map(([title, linesOf]) => `# ${title}\r\n${linesOf(service).join("\r\n")}\r\n`);
+  // A sentinel of Redis sends no verbatim string, unlike its other servers.
+  reply.bulkString(sections.join("\r\n"));
+}
+
+export const CONNECTION_COMMANDS: SentinelCommands = {
+  auth: { arity: -2, runsWithoutAuth: true, run: auth },
+  hello: { arity: -1, runsWithoutAuth: true, run: hello },
+  ping: { arity: -1, runsSubscribed: true, run: ping },
+  quit: { arity: -1, runsWithoutAuth: true, runsSubscribed: true, run: quit },
+  info: { arity: -1, run: info },
+  role: { arity: 1, run: role },
+  "client|getname": { arity: 2, run: clientGetName },
+  "client|help": { arity: 2, run: (context) => replyHelpLines(context, CLIENT_HELP) },
+  "client|id": { arity: 2, run: ({ client, reply }) => reply.integer(client.id) },
+  "client|setinfo": { arity: 4, run: clientSetInfo },
+  "client|setname": { arity: 3, run: clientSetName },
+};

@@ -1,0 +1,194 @@
+/**
+ * The collections that the current command works on. Objects are used again by later commands: what they show is valid until
+ * the command ends.
+ */
+import { earliestFieldExpiry, RecordType } from "../../../base/record/record.ts";
+import type { Collection, CollectionParts, EncodingLimits } from "./collection.ts";
+import { Hash } from "./hash.ts";
+import { KeySweeps, type RunAside } from "./key-sweeps.ts";
+import { List } from "./list.ts";
+import { PageContent } from "./page.ts";
+import { ROOT_CONTENT_OFFSET } from "./root.ts";
+import { MemberSet } from "./set.ts";
+import { SortedSet } from "./sorted-set.ts";
+
+/** The directives that set the limits. */
+export const ENCODING_DIRECTIVES = [
+  ["hash-max-listpack-entries", "hashEntries"],
+  ["hash-max-listpack-value", "hashBytes"],
+  ["set-max-intset-entries", "setIntegers"],
+  ["zset-max-listpack-entries", "sortedSetEntries"],
+  ["zset-max-listpack-value", "sortedSetBytes"],
+] as const;
+
+/** Each has some 40 KB: those of a command with many keys are not kept. */
+const KEPT_MAX = 8;
+
+/** A unit removes expired fields until it has written so much. */
+const EXPIRING_BYTES_MAX = 32 * 1024;
+const EXPIRING_FIELDS_MAX = 256;
+
+/** What collections need of the store. */
+export interface CollectionsHost extends Omit<CollectionParts, "limits" | "startSweep"> {
+  readonly runAside: RunAside;
+}
+
+/** Objects of one type: as many as a command has needed at once. */
+class Pool<T extends Collection> {
+  readonly #objects: T[] = [];
+  readonly #make: () => T;
+  #used = 0;
+
+  constructor(make: () => T) {
+    this.#make = make;
+  }
+
+  next(): T {
+    let object = this.#objects[this.#used];
+    if (object === undefined) {
+      object = this.#make();
+      this.#objects.push(object);
+    }
+    this.#used++;
+    return object;
+  }
+
+  release(): void {
+    if (this.#used === 0) return;
+    this.#used = 0;
+    if (this.#objects.length > KEPT_MAX) this.#objects.length = KEPT_MAX;
+  }
+}
+
+export class Collections {
+  /** Fields that have been removed after their expiry. */
+  expiredFields = 0;
+  readonly limits: EncodingLimits = {
+    hashEntries: 512,
+    hashBytes: 64,
+    sortedSetEntries: 128,
+    sortedSetBytes: 64,
+    setIntegers: 512,
+  };
+  #areUsed = false;
+  readonly #parts: CollectionParts;
+  readonly #hashes: Pool<Hash>;
+  readonly #lists: Pool<List>;
+  readonly #sets: Pool<MemberSet>;
+  readonly #sortedSets: Pool<SortedSet>;
+
+  constructor(given: CollectionsHost) {
+    const sweeps = new KeySweeps(given.records, given.runAside, (version) => this.#sweep(version));
+    const parts = {
+      ...given,
+      limits: this.limits,
+      startSweep: (version: number) => sweeps.start(version),
+    };
+    this.#parts = parts;
+    this.#hashes = new Pool(() => new Hash(parts));
+    this.#lists = new Pool(() => new List(parts));
+    this.#sets = new Pool(() => new MemberSet(parts));
+    this.#sortedSets = new Pool(() => new SortedSet(parts));
+  }
+
+  /** A new command begins: objects of the last one are used again. */
+  release(): void {
+    if (!this.#areUsed) return;
+    this.#areUsed = false;
+    this.#hashes.release();
+    this.#lists.release();
+    this.#sets.release();
+    this.#sortedSets.release();
+  }
+
+  /** The selected key as a hash; an empty one if it does not exist. Throws WRONG_TYPE, as the others do. */
+  hash(): Hash {
+    return this.#open(this.#hashes);
+  }
+
+  list(): List {
+    return this.#open(this.#lists);
+  }
+
+  set(): MemberSet {
+    return this.#open(this.#sets);
+  }
+
+  sortedSet(): SortedSet {
+    return this.#open(this.#sortedSets);
+  }
+
+  /** An empty set that takes the place of whatever the selected key holds. expiry: as in Strings.put(). */
+  newSet(expiry = 0): MemberSet {
+    return this.#replace(this.#sets, expiry);
+  }
+
+  newSortedSet(expiry = 0): SortedSet {
+    return this.#replace(this.#sortedSets, expiry);
+  }
+
+  newList(expiry = 0): List {
+    return this.#replace(this.#lists, expiry);
+  }
+
+  newHash(expiry = 0): Hash {
+    return this.#replace(this.#hashes, expiry);
+  }
+
+  /**
+   * Removes some expired fields of the key that has just been found, or the key if no others are left. Returns true if there are
+   * more. Its root is in memory then, where the next sweep meets it.
+   */
+  removeExpiredFields(): boolean {
+    const { found, records } = this.#parts;
+    const earliest = earliestFieldExpiry(found.type, found.bytes, found.valueStart);
+    if (earliest === 0 || earliest > this.#parts.expiryMs()) return false;
+    this.release();
+    const hash = this.hash();
+    const { expiredCount } = hash;
+    let removed = 0;
+    for (; hash.exists && hash.expiredCount > 0; removed++) {
+      if (removed === EXPIRING_FIELDS_MAX || records.unitBytes > EXPIRING_BYTES_MAX) break;
+      hash.removeExpired();
+      hash.save();
+    }
+    // Not before the removals: with a long key the root alone is more than a unit should write.
+    if (removed === 0) hash.save();
+    const gone = hash.exists ? removed : expiredCount;
+    this.expiredFields += gone;
+    records.addUndo(() => (this.expiredFields -= gone));
+    if (removed > 0 || !hash.exists) this.#parts.announce("hexpired");
+    if (!hash.exists) this.#parts.announce("del");
+    return hash.exists && hash.expiredCount > 0;
+  }
+
+  /** One step of KeySweeps. */
+  #sweep(version: number): boolean {
+    const { found } = this.#parts;
+    if (!this.#parts.find() || found.type !== RecordType.PAGED) return false;
+    const collection = this.#openAs(found.bytes[found.valueStart + ROOT_CONTENT_OFFSET]!);
+    return collection?.version === version && collection.sweep();
+  }
+
+  /** Returns undefined for a stream. */
+  #openAs(content: number): Collection | undefined {
+    if (content === PageContent.LIST) return this.list();
+    if (content === PageContent.SET) return this.set();
+    if (content === PageContent.SORTED_SET) return this.sortedSet();
+    return content === PageContent.HASH ? this.hash() : undefined;
+  }
+
+  #open<T extends Collection>(pool: Pool<T>): T {
+    this.#areUsed = true;
+    const collection = pool.next();
+    collection.open();
+    return collection;
+  }
+
+  #replace<T extends Collection>(pool: Pool<T>, expiry: number): T {
+    this.#areUsed = true;
+    const collection = pool.next();
+    collection.replace(expiry);
+    return collection;
+  }
+}

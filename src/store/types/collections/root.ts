@@ -1,0 +1,184 @@
+/**
+ * The record of a key whose collection is too large for one page. The first 18 bytes are those of a CHUNKED record, so that merges,
+ * recovery and moves treat the pages as they treat chunks:
+ *
+ *   offset  size
+ *        0     6  number of elements
+ *        6     6  version: names the pages, and hides those of older ones
+ *       12     6  its version at the replica set that it came from, or 0
+ *       18     1  content, PageContent; or LOST_CONTENT
+ *       19     1  encoding, EncodingFlag bits
+ *       20     2  zero
+ *       22     6  bytes of the hashed pages
+ *       28     4  number of hashed pages
+ *       32     4  ordered pages: numbers given out
+ *       36     4  the first free one of them, which names the next
+ *       40     4  top of the ordered pages, or 0
+ *       44     4  records of long strings: numbers given out
+ *       48     4  the first free one of them
+ *       52     8  seed of the names' hash
+ *       60     6  the earliest expiry of a field, or 0
+ *       66    12  only of a list: first and last page (number u32, elements u16), which the tree does not count
+ *
+ * Parts are numbered from 0 (hashed pages), ORDERED_BASE (ordered ones, and those in which hashed pages continue) and
+ * STRINGS_BASE (long strings) on.
+ *
+ * Hot: readRoot and writeRoot.
+ */
+
+import { copyBytes } from "../../../base/bytes/bytes.ts";
+import { EARLIEST_EXPIRY_OFFSET, RecordType } from "../../../base/record/record.ts";
+import type { RecordView } from "../../../lsm/keys/order-key.ts";
+import type { HashedState } from "./hashed-pages.ts";
+import { STRINGS_BASE, type StringsState } from "./long-strings.ts";
+import { ORDERED_BASE, type OrderedState } from "./ordered-pages.ts";
+import { PageContent } from "./page.ts";
+
+export const ROOT_CONTENT_OFFSET = 18;
+export const ROOT_ENCODING_OFFSET = 19;
+export const ROOT_PAGE_COUNT_OFFSET = 28;
+export const ROOT_SEED_OFFSET = 52;
+const ROOT_BYTES = 66;
+export const LIST_ROOT_BYTES = 78;
+
+/** A page at one end of a list; number 0: there is none. */
+export interface ListEnd {
+  number: number;
+  count: number;
+}
+
+export interface Root {
+  count: number;
+  version: number;
+  origin: number;
+  content: PageContent;
+  earliestExpiry: number;
+  encoding: number;
+  readonly hashed: HashedState;
+  readonly ordered: OrderedState;
+  readonly strings: StringsState;
+  readonly first: ListEnd;
+  readonly last: ListEnd;
+}
+
+export const newRoot = (content: PageContent, encoding: number, seed: number): Root => ({
+  count: 0,
+  version: 0,
+  origin: 0,
+  content,
+  earliestExpiry: 0,
+  encoding,
+  hashed: { pageCount: 1, bytes: 0, seedLow: seed | 0, seedHigh: ~seed },
+  ordered: { top: 0, given: 0, free: 0 },
+  strings: { given: 0, free: 0 },
+  first: { number: 0, count: 0 },
+  last: { number: 0, count: 0 },
+});
+
+/** How many numbers of parts a collection has used. Those that are free have a record, too, or an empty one. */
+export const partCount = ({ hashed, ordered, strings, content }: Root): number =>
+  (content === PageContent.LIST ? 0 : hashed.pageCount) + ordered.given + strings.given;
+
+/** The number of the part at `index` of them. */
+export const partNumberAt = (root: Root, index: number): number => {
+  const { hashed, ordered, content } = root;
+  const hashedCount = content === PageContent.LIST ? 0 : hashed.pageCount;
+  if (index < hashedCount) return index;
+  const orderedIndex = index - hashedCount;
+  // Their numbers begin with 1.
+  return orderedIndex < ordered.given
+    ? ORDERED_BASE + orderedIndex + 1
+    : STRINGS_BASE + orderedIndex - ordered.given + 1;
+};
+
+export const rootBytes = (content: number): number =>
+  content === PageContent.LIST ? LIST_ROOT_BYTES : ROOT_BYTES;
+
+const encoded = Buffer.alloc(LIST_ROOT_BYTES);
+const view = new DataView(encoded.buffer, encoded.byteOffset, encoded.length);
+
+/** What writeRoot() has written, for a patch. */
+export const WRITTEN_ROOT = { bytes: encoded, view, fieldBytes: LIST_ROOT_BYTES };
+
+/** The content of a root that stands for a record which a patch could not be applied to. No command takes it for a collection. */
+export const LOST_CONTENT = 0x7f;
+export const LOST_ROOT = Buffer.alloc(ROOT_BYTES).fill(
+  LOST_CONTENT,
+  ROOT_CONTENT_OFFSET,
+  ROOT_ENCODING_OFFSET,
+);
+
+/** Small numbers stay integers for the compiler: counts become indexes. */
+const get48 = (at: number): number => {
+  const low = view.getInt32(at, true);
+  const high = view.getUint16(at + 4, true);
+  return high === 0 && low >= 0 ? low : high * 2 ** 32 + (low >>> 0);
+};
+
+const set48 = (at: number, value: number): void => {
+  view.setInt32(at, value | 0, true);
+  view.setUint16(at + 4, (value / 2 ** 32) | 0, true);
+};
+
+/** Returns a buffer that begins with the rootBytes() of the root. It is valid until the next root is read or written. */
+export const writeRoot = (root: Root): Buffer => {
+  const { hashed, ordered, strings, first, last } = root;
+  set48(0, root.count);
+  set48(6, root.version);
+  set48(12, root.origin);
+  view.setInt32(ROOT_CONTENT_OFFSET, root.content | (root.encoding << 8), true);
+  set48(22, hashed.bytes);
+  view.setInt32(28, hashed.pageCount, true);
+  view.setInt32(32, ordered.given, true);
+  view.setInt32(36, ordered.free, true);
+  view.setInt32(40, ordered.top, true);
+  view.setInt32(44, strings.given, true);
+  view.setInt32(48, strings.free, true);
+  view.setInt32(52, hashed.seedLow, true);
+  view.setInt32(56, hashed.seedHigh, true);
+  set48(EARLIEST_EXPIRY_OFFSET, root.earliestExpiry);
+  view.setInt32(66, first.number, true);
+  view.setUint16(70, first.count, true);
+  view.setInt32(72, last.number, true);
+  view.setUint16(76, last.count, true);
+  return encoded;
+};
+
+/** Fills `root` from the record's value at source[start], and returns it. */
+export const readRoot = (source: Uint8Array, start: number, root: Root): Root => {
+  const { hashed, ordered, strings, first, last } = root;
+  root.content = source[start + ROOT_CONTENT_OFFSET] as PageContent;
+  root.encoding = source[start + ROOT_ENCODING_OFFSET]!;
+  copyBytes(source, start, start + rootBytes(root.content), encoded, 0);
+  root.count = get48(0);
+  root.version = get48(6);
+  root.origin = get48(12);
+  hashed.bytes = get48(22);
+  hashed.pageCount = view.getInt32(28, true);
+  ordered.given = view.getInt32(32, true);
+  ordered.free = view.getInt32(36, true);
+  ordered.top = view.getInt32(40, true);
+  strings.given = view.getInt32(44, true);
+  strings.free = view.getInt32(48, true);
+  hashed.seedLow = view.getInt32(52, true);
+  hashed.seedHigh = view.getInt32(56, true);
+  root.earliestExpiry = get48(EARLIEST_EXPIRY_OFFSET);
+  if (root.content !== PageContent.LIST) return root;
+  first.number = view.getInt32(66, true);
+  first.count = view.getUint16(70, true);
+  last.number = view.getInt32(72, true);
+  last.count = view.getUint16(76, true);
+  return root;
+};
+
+export const encodeRoot = (root: Root): Buffer =>
+  Buffer.from(writeRoot(root).subarray(0, rootBytes(root.content)));
+
+export const decodeRoot = (source: Uint8Array, start: number): Root =>
+  readRoot(source, start, newRoot(PageContent.LIST, 0, 0));
+
+/** PageContent of the collection that a key's record holds; 0: it is a string. */
+export const contentOf = ({ type, bytes, valueStart }: RecordView): number => {
+  if (type === RecordType.PACKED) return bytes[valueStart]!;
+  return type === RecordType.PAGED ? bytes[valueStart + ROOT_CONTENT_OFFSET]! : 0;
+};

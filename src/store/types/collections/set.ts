@@ -1,0 +1,105 @@
+/**
+ * A set. A small one keeps the order in which members came; as long as all of them are integers, it keeps them in ascending
+ * order, which is how Redis answers such a set.
+ */
+import { exactInteger } from "../../../base/text/integer.ts";
+import type { CollectionParts } from "./collection.ts";
+import { NamedCollection } from "./named-collection.ts";
+import {
+  EncodingFlag,
+  nameHash,
+  type Page,
+  PageContent,
+  stringBytes,
+  writeString,
+} from "./page.ts";
+import type { Root } from "./root.ts";
+
+export class MemberSet extends NamedCollection {
+  constructor(parts: CollectionParts) {
+    super(parts, PageContent.SET);
+  }
+
+  protected openLarge(root: Root): void {
+    this.hashed.open(root.hashed, root.count);
+  }
+
+  protected fillLarge(page: Page): void {
+    this.hashed.begin();
+    for (let index = 0; index < page.count; index++) {
+      page.readString(page.bodyAt(index));
+      this.find(page.bytes, page.from, page.to);
+      this.#addLarge();
+    }
+  }
+
+  protected elements(): { body: Buffer; hash: number }[] {
+    const elements = Array.from({ length: this.count }, (_, index) => {
+      this.show(index);
+      const body = Buffer.alloc(stringBytes(this.to - this.from));
+      writeString(body, 0, this.bytes, this.from, this.to);
+      const value = this.encoding === 0 ? exactInteger(this.bytes, this.from, this.to)! : 0;
+      return { body, hash: nameHash(this.bytes, this.from, this.to), value };
+    });
+    if (this.encoding === 0) elements.sort((a, b) => (a.value < b.value ? -1 : 1));
+    return elements;
+  }
+
+  protected showIn(page: Page, index: number): void {
+    this.showString(page, page.bodyAt(index));
+  }
+
+  has(bytes: Uint8Array, start: number, end: number): boolean {
+    this.find(bytes, start, end);
+    return this.index >= 0;
+  }
+
+  /** Adds the member bytes[start, end); whether it is new. */
+  add(bytes: Uint8Array, start: number, end: number): boolean {
+    if (this.has(bytes, start, end)) return false;
+    this.makeRoom(stringBytes(end - start));
+    const value = this.encoding === 0 ? exactInteger(bytes, start, end) : undefined;
+    if (value === undefined) this.addEncoding(EncodingFlag.NOT_INTEGERS);
+    if (this.root !== undefined) this.#addLarge();
+    else this.insertName(value === undefined ? this.count : this.#placeOf(value), 0);
+    if (this.count > this.store.limits.setIntegers) this.addEncoding(EncodingFlag.LARGE);
+    return true;
+  }
+
+  #addLarge(): void {
+    this.hashed.put(0);
+    this.hashed.settle();
+    this.root!.count = this.hashed.count;
+  }
+
+  /** Where a new member of a small set of integers goes. */
+  #placeOf(value: number | bigint): number {
+    const { page } = this;
+    let low = 0;
+    for (let high = page.count; low < high; ) {
+      const middle = (low + high) >>> 1;
+      page.readString(page.bodyAt(middle));
+      if (exactInteger(page.bytes, page.from, page.to)! < value) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** Removes the member bytes[start, end); whether there was one. */
+  remove(bytes: Uint8Array, start: number, end: number): boolean {
+    if (!this.has(bytes, start, end)) return false;
+    this.removePicked();
+    return true;
+  }
+
+  /** Removes the member that pick() has just shown. */
+  removePicked(): void {
+    if (this.root === undefined) {
+      this.edit();
+      this.page.remove(this.index, 1);
+      return;
+    }
+    this.hashed.remove();
+    this.root.count = this.hashed.count;
+  }
+}

@@ -1,0 +1,178 @@
+/**
+ * The stream that the current command works on. A store has one such object.
+ *
+ *     select(key) ─► open() ─► read and change `entries`, `group`, `root` ─► save()
+ *
+ * No other key may be selected in between. Pages may reach the log before save(), so a command checks its arguments first.
+ *
+ * Hot: allocates nothing.
+ */
+import { RecordType } from "../../../base/record/record.ts";
+import type { RecordView } from "../../../lsm/keys/order-key.ts";
+import { optionalParts } from "../../records/long-keys.ts";
+import { NOT_PATCHED } from "../../records/patches.ts";
+import type { Records } from "../../records/records.ts";
+import { wrongTypeOf } from "../collections/collection.ts";
+import { KeySweeps, type RunAside } from "../collections/key-sweeps.ts";
+import { PageContent } from "../collections/page.ts";
+import { contentOf } from "../collections/root.ts";
+import { StreamEntries } from "./entries.ts";
+import { ConsumerGroup } from "./groups.ts";
+import { StreamPages } from "./stream-pages.ts";
+import { StreamRoot } from "./stream-root.ts";
+
+/** Pages that a command frees, beside as many as it has created; and pages that a turn of the background work frees. */
+const COMMAND_PAGES = 32;
+const SWEEP_PAGES = 128;
+
+/** What a stream needs of the store. */
+export interface StreamHost {
+  readonly found: RecordView;
+  readonly runAside: RunAside;
+  findAny(): boolean;
+}
+
+export class Stream {
+  readonly #records: Records;
+  readonly #host: StreamHost;
+  readonly root = new StreamRoot();
+  readonly pages: StreamPages;
+  readonly entries: StreamEntries;
+  readonly group: ConsumerGroup;
+  /** A key that does not exist is shown as an empty stream. */
+  exists = false;
+  #expiry = 0;
+  /** Where the memtable has the root. */
+  #position = 0;
+  readonly #sweeps: KeySweeps;
+
+  constructor(records: Records, host: StreamHost) {
+    this.#records = records;
+    this.#host = host;
+    this.#sweeps = new KeySweeps(
+      records,
+      (space, key, action) => host.runAside(space, key, action),
+      (version) => this.#sweep(version),
+    );
+    this.pages = new StreamPages(records, this.root);
+    this.entries = new StreamEntries(this.root, this.pages);
+    this.group = new ConsumerGroup(this.root, this.pages);
+  }
+
+  /** Shows the selected key. Throws WRONG_TYPE. */
+  open(): this {
+    if (!this.tryOpen()) throw wrongTypeOf(this.#host.found);
+    return this;
+  }
+
+  /** As open(), but returns false for a key of another type, and shows it as one that does not exist. */
+  tryOpen(): boolean {
+    const { found } = this.#host;
+    const isThere = this.#host.findAny();
+    if (!isThere || contentOf(found) !== PageContent.STREAM) {
+      this.openStaged(this.#records.nextSequence, undefined);
+      return !isThere;
+    }
+    this.exists = true;
+    this.#expiry = found.expiry;
+    this.#position = this.#records.foundPosition;
+    this.root.load(found.bytes, found.valueStart, found.valueEnd);
+    this.#openTrees();
+    if (this.root.garbage !== 0) this.#sweeps.start(this.root.version);
+    return true;
+  }
+
+  /** Shows a stream beside the selected key that no record names yet: an empty one, or the result of saveStaged(). */
+  openStaged(version: number, root: Buffer | undefined): void {
+    this.exists = false;
+    this.#expiry = 0;
+    if (root === undefined) this.root.clear();
+    else this.root.load(root, 0, root.length);
+    this.root.version = version;
+    this.#openTrees();
+  }
+
+  /** Writes the pages, and returns a copy of the root instead of writing it. REQUIRES: nothing was removed. */
+  saveStaged(): Buffer {
+    this.#flush();
+    return Buffer.from(this.root.bytes.subarray(0, this.root.tail.end));
+  }
+
+  #openTrees(): void {
+    this.pages.open();
+    this.entries.tree.top = this.root.entriesTop;
+    this.group.tree.top = this.root.groupsTop;
+  }
+
+  copyKey(): Buffer {
+    return this.#records.copySelectedKey();
+  }
+
+  /** Bytes of the root and of all pages in use. */
+  get byteLength(): number {
+    return this.root.tail.end + this.root.pageBytes;
+  }
+
+  /** Writes what has changed, once after each open(). A changed group is saved first. */
+  save(): void {
+    const { root, pages } = this;
+    const records = this.#records;
+    const storedVersion = this.exists ? root.version : 0;
+    if (pages.hasDropped || pages.createdCount > 0) this.#freePages();
+    this.#flush();
+    const { bytes, end } = root.tail;
+    // A version is a sequence, which only a new record uses up.
+    if (root.version !== storedVersion)
+      records.append(RecordType.PAGED, 0, bytes, 0, end, this.#expiry);
+    else this.#changeRoot();
+    root.isWritten = true;
+    if (root.garbage !== 0) this.#sweeps.start(root.version);
+  }
+
+  /** Writes the root in place if its record lies in the open frame, else as a patch if it can. */
+  #changeRoot(): void {
+    const records = this.#records;
+    const { patches } = records;
+    const { tail } = this.root;
+    const { bytes, end } = tail;
+    const position = this.#position;
+    const expiry = this.#expiry;
+    const type = RecordType.PAGED;
+    if (records.changePage(position, type, bytes, 0, end, expiry, true)) return;
+    patches.begin(0);
+    if (patches.addRoot(position, expiry, tail, end) !== NOT_PATCHED) patches.end();
+    else records.appendPage(position, type, bytes, 0, end, expiry, true);
+  }
+
+  #flush(): void {
+    this.root.entriesTop = this.entries.tree.top;
+    this.root.groupsTop = this.group.tree.top;
+    this.pages.flush();
+    this.root.encode();
+  }
+
+  #freePages(): void {
+    const { root, pages } = this;
+    if (root.count === 0 && root.groupCount === 0) {
+      pages.forget();
+      root.renew(this.#records.nextSequence);
+    } else pages.collect(this.#optionalCount(COMMAND_PAGES) + pages.createdCount);
+  }
+
+  #optionalCount(wanted: number): number {
+    const { query, unitBytesMax } = this.#records;
+    return optionalParts(wanted, query.keyEnd - query.keyStart, unitBytesMax);
+  }
+
+  /** One step of KeySweeps: frees some pages of the garbage. */
+  #sweep(version: number): boolean {
+    const { root, pages } = this;
+    this.tryOpen();
+    if (root.garbage === 0 || root.version !== version) return false;
+    pages.collect(this.#optionalCount(SWEEP_PAGES));
+    // Otherwise save() frees the pages of a command, too, and the unit may not fit a segment.
+    pages.createdCount = 0;
+    this.save();
+    return root.garbage !== 0;
+  }
+}

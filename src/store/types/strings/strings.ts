@@ -1,0 +1,170 @@
+/**
+ * The string of the selected key, as commands read and write it. Decides what fits the open unit, and what is staged or copied
+ * over several turns first (values.ts). Reads need a find() of the store that was true.
+ */
+import { CHUNK_BYTES, RecordType } from "../../../base/record/record.ts";
+import type { RecordView } from "../../../lsm/keys/order-key.ts";
+import type { Records } from "../../records/records.ts";
+import type { KeyGuard } from "../../units/key-guards.ts";
+import { admitLarge, forceLarge, type LargeHost } from "../../units/large-hold.ts";
+import { PiecesFold } from "./pieces-fold.ts";
+import { type Fold, type StagedValue, SYNC_BYTES_MAX, type Values } from "./values.ts";
+
+/** What strings need of the store. */
+interface StringsHost extends LargeHost {
+  readonly found: RecordView;
+  readonly unitBytesMax: number;
+  prepare<T>(start: () => Promise<T>, kind: string, before?: () => void): T;
+}
+
+/** Share of a unit's limit up to which it writes large values itself if it must. The rest is for the headers of their chunks. */
+const UNSTAGED_SHARE = 0.9;
+
+export class Strings {
+  readonly #store: StringsHost;
+  readonly #records: Records;
+  readonly #values: Values;
+  readonly #found: RecordView;
+  /** Longest value that is written within a unit: its chunks with the longest keys fit a segment of any size. */
+  readonly #unitValueBytesMax: number;
+
+  constructor(store: StringsHost, records: Records, values: Values, segmentBytes: number) {
+    this.#store = store;
+    this.#records = records;
+    this.#values = values;
+    this.#found = store.found;
+    this.#unitValueBytesMax = Math.max(CHUNK_BYTES, Math.min(SYNC_BYTES_MAX, segmentBytes >> 2));
+  }
+
+  get length(): number {
+    return this.#values.length(this.#found);
+  }
+
+  /** Whether the found value lies in one piece at found.bytes[valueStart, valueEnd). */
+  get isInline(): boolean {
+    return this.#found.type === RecordType.VALUE;
+  }
+
+  /** Copies bytes [from, to) of the found value to target at `at`. REQUIRES: to <= length. */
+  read(from: number, to: number, target: Buffer, at: number): void {
+    this.#values.read(this.#found, { from, to }, target, at);
+  }
+
+  /** Returns a copy of the found value. For values that are known to be small. */
+  copy(): Buffer {
+    const bytes = Buffer.allocUnsafe(this.length);
+    this.read(0, bytes.length, bytes, 0);
+    return bytes;
+  }
+
+  /**
+   * Returns a copy of the found value, in pieces. A large value is copied over several turns: the unit is interrupted, runs
+   * again, and must then call this in the same state.
+   */
+  pieces(): readonly Buffer[] {
+    const length = this.length;
+    if (length <= SYNC_BYTES_MAX) return [this.copy()];
+    const { slabs } = this.#store.largeBytes;
+    const key = this.#records.copySelectedKey();
+    if (this.#records.hasWrites) forceLarge(this.#store.largeBytes, this.#store.work, length);
+    else admitLarge(this.#store, length);
+    const isPrepared = !this.#isAtOnce;
+    const fold = this.#fold("pieces", [key], { from: 0, to: length }, () => new PiecesFold(slabs));
+    this.#store.work.own(fold.giveAway(), isPrepared);
+    return fold.pieces;
+  }
+
+  /** Whether the unit cannot wait for a value: it has written, or it has waited enough. */
+  get #isAtOnce(): boolean {
+    return this.#records.hasWrites || this.#store.hasWaitedEnough;
+  }
+
+  /**
+   * Passes bytes [from, to) of the keys' values to a fold, slice by slice over several turns, and returns the fold. Starts
+   * again if one of the values is written meanwhile. Selects another key.
+   *
+   * A unit that has written already, as EXEC may, folds within one turn: its own writes are visible to no other unit.
+   * REQUIRES: the command's arguments and the values of `keys` decide what `begin` returns.
+   */
+  fold<T extends Fold>(
+    keys: readonly Buffer[],
+    range: { from: number; to: number },
+    begin: () => T,
+  ): T {
+    return this.#fold("fold", keys, range, begin);
+  }
+
+  #fold<T extends Fold>(
+    purpose: string,
+    keys: readonly Buffer[],
+    range: { from: number; to: number },
+    begin: () => T,
+  ): T {
+    if (this.#isAtOnce) {
+      const fold = begin();
+      this.#values.foldNow(keys, range, fold);
+      return fold;
+    }
+    const names = JSON.stringify(keys.map((key) => key.toString("latin1")));
+    const kind = `${purpose} ${this.#records.space} ${range.from} ${range.to} ${names}`;
+    let guard: KeyGuard;
+    // The guard begins now: the fold rests on the lengths that this run of the unit has seen.
+    const watch = (): void => {
+      guard = this.#values.beginGuard(keys);
+    };
+    const start = () => this.#values.fold(guard, keys, range, begin());
+    return this.#values.guards.unbroken(() => this.#store.prepare(start, kind, watch)).fold;
+  }
+
+  /** Writes value[start, end) for the selected key. `expiry` is in milliseconds since the epoch; 0 means never. Hot. */
+  put(value: Uint8Array, start: number, end: number, expiry: number): void {
+    const length = end - start;
+    if (this.#fitsUnit(length)) {
+      this.#values.put(value, start, end, expiry);
+      return;
+    }
+    const piece = value.subarray(start, end);
+    // Staging goes on after this call, but a value that is not large is only borrowed for the call.
+    this.putPieces([length <= SYNC_BYTES_MAX ? Buffer.from(piece) : piece], expiry);
+  }
+
+  /** Whether a value is written within the unit. A deletion in the unit would hide a value that was staged before it. */
+  #fitsUnit(length: number): boolean {
+    return length <= this.#unitValueBytesMax || this.#records.hasDeleted;
+  }
+
+  /** Writes a value in pieces for the selected key. A large value is written over several turns before the unit ends. */
+  putPieces(pieces: readonly Uint8Array[], expiry: number): void {
+    const length = pieces.reduce((sum, piece) => sum + piece.length, 0);
+    const version = this.#fitsUnit(length) ? undefined : this.#stage(pieces, length);
+    if (version === undefined) this.#values.put(Buffer.concat(pieces), 0, length, expiry);
+    else this.#values.putStaged(version, length, expiry);
+  }
+
+  /** Returns the version of the staged chunks. Undefined: the next run would have another value, so the unit has to write it. */
+  #stage(pieces: readonly Uint8Array[], length: number): number | undefined {
+    const { work, unitBytesMax } = this.#store;
+    const hasRoom = this.#records.unitBytes + length <= unitBytesMax * UNSTAGED_SHARE;
+    if (hasRoom && work.hasStrayed) return undefined;
+    // A copy may differ because of the unit's own writes, such as that of a time.
+    const takesAny = hasRoom && this.#records.hasWrites;
+    let isSame = false;
+    const isWanted = (earlier: StagedValue): boolean => {
+      isSame = earlier.isOf(pieces);
+      return isSame || takesAny;
+    };
+    const key = this.#records.copySelectedKey();
+    const kind = `stage ${this.#records.space} ${key.toString("latin1")}`;
+    const stage = () => this.#values.stage(key, pieces);
+    const staged = this.#values.guards.unbroken(() => this.#store.prepare(stage, kind), isWanted);
+    return isSame ? staged.version : undefined;
+  }
+
+  /**
+   * Overwrites the selected key's value from `offset` with source[start, end), zeros in a gap; keeps the expiry.
+   * `exists` is the result of the last find(). Returns the new length.
+   */
+  patch(exists: boolean, offset: number, source: Uint8Array, start: number, end: number): number {
+    return this.#values.patch(exists ? this.#found : undefined, offset, source, start, end);
+  }
+}

@@ -1,0 +1,464 @@
+/**
+ * Values by key, whatever their length.
+ *
+ * A value of at most CHUNK_BYTES is one VALUE record. A longer one is a CHUNKED record (length, version) and one
+ * CHUNK record per CHUNK_BYTES, so that changing a bit rewrites a chunk, not the value (base/record/record.ts). A chunk
+ * that is absent, or shorter than its place, stands for zeros. A value longer than SYNC_BYTES_MAX is moved in
+ * slices over several turns, before the unit that makes it visible runs. So a value of 100 MB stalls no other client.
+ */
+
+import { assert } from "../../../base/assert.ts";
+import { copyBytes, uint48At } from "../../../base/bytes/bytes.ts";
+import { chainChecksum } from "../../../base/bytes/checksum.ts";
+import { freeBuffer } from "../../../base/memory/slab-pool.ts";
+import { CHUNK_BYTES, CHUNKED_VALUE_BYTES, RecordType } from "../../../base/record/record.ts";
+import { qualifiedKey } from "../../../base/slots/database.ts";
+import { namedVersion } from "../../../lsm/keys/chunk-filter.ts";
+import { isLiveType, RecordView } from "../../../lsm/keys/order-key.ts";
+import type { UnnamedValue } from "../../log/orphaned-chunks.ts";
+import { refuseLongKey } from "../../records/long-keys.ts";
+import type { Records } from "../../records/records.ts";
+import { type FurtherKeys, type KeyGuard, KeyGuards } from "../../units/key-guards.ts";
+
+/** Longer values are moved in slices of this size, one per turn of the event loop. */
+export const SYNC_BYTES_MAX = 1 << 20;
+/** Most values that a fold gets in one turn, however short they are. */
+const FOLDED_PER_TURN_MAX = 1024;
+/** Unused chunks that one unit empties. With the longest key they fit a segment of any size. */
+const EMPTIED_PER_UNIT = 8;
+const NO_BYTES = Buffer.alloc(0);
+const TWO_32 = 0x1_0000_0000;
+/** Computes a result from values. It gets their bytes slice by slice, one value after the other. */
+export interface Fold {
+  /** Takes bytes of a value from `at` on, at most SYNC_BYTES_MAX. Borrows them. Returns false if it needs no more. */
+  take(slice: Buffer, at: number): boolean;
+  /** Called if a value has changed meanwhile. Frees what the fold holds. */
+  discard?(): void;
+}
+
+interface Slice {
+  readonly bytes: Buffer;
+  readonly at: number;
+}
+
+/** Byte `at` of the value of keys[index]. */
+interface Place {
+  readonly index: number;
+  readonly at: number;
+}
+
+/** The chunks that have been staged so far, and the checksum of their pieces. */
+interface StagedChunks {
+  version: number;
+  count: number;
+  checksum: string;
+}
+
+export interface StagedValue {
+  readonly guard: KeyGuard;
+  readonly version: number;
+  /** Whether these are the same bytes. Another run of the unit may have computed a different value. */
+  isOf(pieces: readonly Uint8Array[]): boolean;
+  abandon(): void;
+  /** Called before another attempt. */
+  onBroken(): void;
+}
+
+export interface FoldedValues<T> {
+  readonly guard: KeyGuard;
+  readonly fold: T;
+  abandon(): void;
+}
+
+export interface ValueEffects {
+  /** Runs `action` as a unit of its own. Repeats it after each interrupt. */
+  runUnit(action: () => void): Promise<void>;
+  /** Resolves in a later turn. */
+  nextTurn(): Promise<void>;
+  /** Called after `bytes` of a large value have gone to the log. Resolves in a later turn, when there is room for more. */
+  logRoom(bytes: number): Promise<void>;
+  /** Makes the store report writes to `guards` for as long as there are any. */
+  hookWrites(): void;
+  /** Selects the key and runs `action` in a later turn, as a unit of its own, if this node may write the key then. */
+  runAside(space: number, key: Buffer, action: () => void): Promise<void>;
+}
+
+export class Values {
+  readonly #records: Records;
+  readonly #effects: ValueEffects;
+  readonly #meta = Buffer.alloc(CHUNKED_VALUE_BYTES);
+  readonly #chunk = Buffer.alloc(CHUNK_BYTES);
+  /** By key: the work that hides chunks of abandoned values. */
+  readonly #hiding = new Map<string, Promise<void>>();
+  /** Large values that are being read or written. */
+  readonly guards: KeyGuards;
+
+  constructor(records: Records, effects: ValueEffects) {
+    this.#records = records;
+    this.guards = new KeyGuards(records.slotHash);
+    this.#effects = effects;
+  }
+
+  /** Bytes of the value whose record `found` shows. */
+  length(found: RecordView): number {
+    if (found.type !== RecordType.CHUNKED) return found.valueEnd - found.valueStart;
+    return uint48At(found.bytes, found.valueStart);
+  }
+
+  /** Writes value[start, end) as the selected key's value. */
+  put(value: Uint8Array, start: number, end: number, expiry: number): void {
+    if (end - start <= CHUNK_BYTES) {
+      this.#records.append(RecordType.VALUE, 0, value, start, end, expiry);
+      return;
+    }
+    const version = this.#records.nextSequence;
+    for (let at = start, index = 0; at < end; at += CHUNK_BYTES, index++) {
+      this.#appendChunk(version, index, value, at, Math.min(end, at + CHUNK_BYTES));
+    }
+    this.putStaged(version, end - start, expiry);
+  }
+
+  /** Makes the chunks of `version`, already written, the selected key's value. */
+  putStaged(version: number, length: number, expiry: number): void {
+    const { keyStart, keyEnd } = this.#records.query;
+    refuseLongKey(keyEnd - keyStart, length);
+    writeUint48(this.#meta, 0, length);
+    writeUint48(this.#meta, 6, version);
+    this.#records.parts.selectKey();
+    this.#records.append(RecordType.CHUNKED, 0, this.#meta, 0, CHUNKED_VALUE_BYTES, expiry);
+  }
+
+  /** Copies bytes [from, to) of the selected key's value, whose record `found` shows, to target at `at`. */
+  read(found: RecordView, range: { from: number; to: number }, target: Buffer, at: number): void {
+    const { from, to } = range;
+    if (found.type === RecordType.VALUE) {
+      copyBytes(found.bytes, found.valueStart + from, found.valueStart + to, target, at);
+      return;
+    }
+    const version = uint48At(found.bytes, found.valueStart + 6);
+    for (let position = from; position < to; ) {
+      const index = Math.floor(position / CHUNK_BYTES);
+      const start = position - index * CHUNK_BYTES;
+      const end = Math.min(CHUNK_BYTES, to - index * CHUNK_BYTES);
+      this.#readChunk({ version, index }, { from: start, to: end }, target, at + position - from);
+      position += end - start;
+    }
+    this.#records.parts.selectKey();
+  }
+
+  /**
+   * Overwrites the selected key's value from `offset` on with source[start, end), filling a gap with zeros; keeps
+   * its expiry. `found` shows its record, undefined when the key does not exist. Returns the new length.
+   */
+  patch(
+    found: RecordView | undefined,
+    offset: number,
+    source: Uint8Array,
+    start: number,
+    end: number,
+  ): number {
+    const oldLength = found === undefined ? 0 : this.length(found);
+    const expiry = found === undefined ? 0 : found.expiry;
+    const length = Math.max(oldLength, offset + end - start);
+    const isSmall = found === undefined || found.type === RecordType.VALUE;
+    if (isSmall) {
+      // At most CHUNK_BYTES: all of it fits the scratch chunk.
+      this.#chunk.fill(0);
+      if (found !== undefined) {
+        copyBytes(found.bytes, found.valueStart, found.valueEnd, this.#chunk, 0);
+      }
+      if (length <= CHUNK_BYTES) {
+        copyBytes(source, start, end, this.#chunk, offset);
+        if (this.#mayChangeInPlace(oldLength, length))
+          this.#records.put(RecordType.VALUE, this.#chunk, length, expiry);
+        else this.#records.append(RecordType.VALUE, 0, this.#chunk, 0, length, expiry);
+        return length;
+      }
+    }
+    const version = isSmall
+      ? this.#records.nextSequence
+      : uint48At(found.bytes, found.valueStart + 6);
+    if (isSmall && oldLength > 0) {
+      this.#appendChunk(version, 0, this.#chunk, 0, oldLength);
+    }
+    this.#patchChunks(version, offset, source, start, end);
+    this.putStaged(version, length, expiry);
+    return length;
+  }
+
+  /** Changes the expiry of the selected key; 0 removes it. `found` shows its record. */
+  setExpiry(found: RecordView, expiry: number): void {
+    const { type, bytes, valueStart, valueEnd } = found;
+    this.#records.append(type, 0, bytes, valueStart, valueEnd, expiry);
+  }
+
+  /**
+   * Writes pieces as chunks of the key over several turns. Any write of the key before putStaged() breaks the guard, because
+   * the record of that write may hide the chunks. They must then be staged again.
+   */
+  async stage(key: Buffer, pieces: readonly Uint8Array[]): Promise<StagedValue> {
+    refuseLongKey(
+      key.length,
+      pieces.reduce((sum, piece) => sum + piece.length, 0),
+    );
+    const { space } = this.#records;
+    const name = qualifiedKey(space, key.toString("latin1"));
+    // The work that hides an abandoned value may write the key, which would break this attempt, too.
+    await this.#hiding.get(name);
+    const guard = this.beginGuard([key], space);
+    const staged: StagedChunks = { version: 0, count: 0, checksum: "0" };
+    let isAbandoned = false;
+    const abandon = () => {
+      if (isAbandoned) return;
+      isAbandoned = true;
+      this.guards.end(guard);
+      const { version, count } = staged;
+      if (count === 0) return;
+      const hidden = this.hideStaged({ space, key, version, count }).finally(() => {
+        if (this.#hiding.get(name) === hidden) this.#hiding.delete(name);
+      });
+      this.#hiding.set(name, hidden);
+    };
+    try {
+      await this.#stageOnce(guard, key, pieces, staged);
+    } catch (error) {
+      abandon();
+      throw error;
+    }
+    // Pieces from the client are the same objects in every run. Copies are new objects, so their checksum is compared.
+    const source = new WeakRef(pieces);
+    const isOf = (others: readonly Uint8Array[]) =>
+      source.deref() === others || others.reduce(chainChecksum, "0") === staged.checksum;
+    return { guard, version: staged.version, isOf, abandon, onBroken: abandon };
+  }
+
+  /**
+   * Hides staged chunks that no record will name, by writing the record of the key again. The record of a large value hides
+   * only older chunks. If the staged ones are newer, they are emptied, some at a time.
+   */
+  async hideStaged({ space, key, version, count }: UnnamedValue): Promise<void> {
+    const found = new RecordView();
+    let index = 0;
+    let isExposed = false;
+    const hide = (): void => {
+      const exists = this.#records.find(found) && isLiveType(found.type);
+      if (exists && namedVersion(found) >= version) return;
+      isExposed = exists && found.type === RecordType.CHUNKED;
+      if (isExposed) this.#emptyChunks(version, index, Math.min(count, index + EMPTIED_PER_UNIT));
+      else if (exists) this.setExpiry(found, found.expiry);
+      else this.#records.append(RecordType.TOMBSTONE, 0, NO_BYTES, 0, 0, 0);
+    };
+    do {
+      isExposed = false;
+      await this.#effects.runAside(space, key, hide);
+      index += EMPTIED_PER_UNIT;
+    } while (isExposed && index < count);
+  }
+
+  #emptyChunks(version: number, start: number, end: number): void {
+    for (let index = start; index < end; index++) this.#appendChunk(version, index, NO_BYTES, 0, 0);
+    this.#records.parts.selectKey();
+  }
+
+  /** Passes bytes [from, to) of the keys' values to a fold, over several turns. `guard` has the keys. */
+  async fold<T extends Fold>(
+    guard: KeyGuard,
+    keys: readonly Buffer[],
+    range: { from: number; to: number },
+    fold: T,
+  ): Promise<FoldedValues<T>> {
+    const abandon = () => {
+      this.guards.end(guard);
+      fold.discard?.();
+    };
+    try {
+      await this.#foldInTurns(guard, keys, range, fold);
+    } catch (error) {
+      abandon();
+      throw error;
+    }
+    if (guard.isBroken) fold.discard?.();
+    return { guard, fold, abandon };
+  }
+
+  async #foldInTurns(
+    guard: KeyGuard,
+    keys: readonly Buffer[],
+    range: { from: number; to: number },
+    fold: Fold,
+  ): Promise<void> {
+    const scratch = Buffer.allocUnsafeSlow(SYNC_BYTES_MAX);
+    let place: Place = { index: 0, at: range.from };
+    while (place.index < keys.length && !guard.isBroken) {
+      let turn = { slices: [] as Slice[], next: place };
+      await this.#effects.runUnit(() => {
+        this.#records.space = guard.space;
+        turn = this.#slices(keys, range, place, scratch);
+      });
+      if (!turn.slices.every(({ bytes, at }) => fold.take(bytes, at))) break;
+      place = turn.next;
+      await this.#effects.nextTurn();
+    }
+    freeBuffer(scratch);
+  }
+
+  /** Does the same at once, with the values that the open unit sees. Selects the last key. */
+  foldNow(keys: readonly Buffer[], range: { from: number; to: number }, fold: Fold): void {
+    const scratch = Buffer.allocUnsafeSlow(SYNC_BYTES_MAX);
+    let place: Place = { index: 0, at: range.from };
+    while (place.index < keys.length) {
+      const { slices, next } = this.#slices(keys, range, place, scratch);
+      if (!slices.every(({ bytes, at }) => fold.take(bytes, at))) return;
+      place = next;
+    }
+  }
+
+  /** Begins to watch keys for writes. */
+  beginGuard(
+    keys: readonly Buffer[],
+    space = this.#records.space,
+    further?: FurtherKeys,
+  ): KeyGuard {
+    this.#effects.hookWrites();
+    return this.guards.begin(keys, space, further);
+  }
+
+  async #stageOnce(
+    guard: KeyGuard,
+    key: Buffer,
+    pieces: readonly Uint8Array[],
+    staged: StagedChunks,
+  ): Promise<void> {
+    let filled = 0;
+    let slice = 0;
+    const chunk = Buffer.alloc(CHUNK_BYTES);
+    const write = async (end: number) => {
+      await this.#effects.runUnit(() => {
+        this.#records.space = guard.space;
+        this.#records.select(key, 0, key.length);
+        if (staged.count === 0) staged.version = this.#records.nextSequence;
+        this.#appendChunk(staged.version, staged.count, chunk, 0, end);
+      });
+      staged.count++;
+      filled = 0;
+      slice += end;
+      if (slice < SYNC_BYTES_MAX) return;
+      await this.#effects.logRoom(slice);
+      slice = 0;
+    };
+    for (const piece of pieces) {
+      staged.checksum = chainChecksum(staged.checksum, piece);
+      for (let at = 0; at < piece.length; ) {
+        const count = Math.min(CHUNK_BYTES - filled, piece.length - at);
+        copyBytes(piece, at, at + count, chunk, filled);
+        filled += count;
+        at += count;
+        if (filled === CHUNK_BYTES) await write(CHUNK_BYTES);
+        if (guard.isBroken) return;
+      }
+    }
+    if (filled > 0) await write(filled);
+  }
+
+  /** What comes from `place` on of bytes [from, to) of the keys' values, as much as `scratch` holds. */
+  #slices(
+    keys: readonly Buffer[],
+    { from, to }: { readonly from: number; readonly to: number },
+    place: Place,
+    scratch: Buffer,
+  ): { slices: Slice[]; next: Place } {
+    const view = new RecordView();
+    const slices: Slice[] = [];
+    const last = Math.min(keys.length, place.index + FOLDED_PER_TURN_MAX);
+    let { index, at } = place;
+    for (let filled = 0; index < last && filled < scratch.length; ) {
+      const key = keys[index]!;
+      this.#records.select(key, 0, key.length);
+      const isLive = this.#records.find(view) && isLiveType(view.type);
+      const end = isLive ? Math.min(to, this.length(view)) : 0;
+      const count = Math.min(end - at, scratch.length - filled);
+      if (count > 0) {
+        this.read(view, { from: at, to: at + count }, scratch, filled);
+        slices.push({ bytes: scratch.subarray(filled, filled + count), at });
+        filled += count;
+        at += count;
+      }
+      if (at < end) continue;
+      index++;
+      at = from;
+    }
+    return { slices, next: { index, at } };
+  }
+
+  #patchChunks(
+    version: number,
+    offset: number,
+    source: Uint8Array,
+    start: number,
+    end: number,
+  ): void {
+    const stop = offset + end - start;
+    for (let position = offset; position < stop; ) {
+      const index = Math.floor(position / CHUNK_BYTES);
+      const from = position - index * CHUNK_BYTES;
+      const to = Math.min(CHUNK_BYTES, stop - index * CHUNK_BYTES);
+      const old = this.#loadChunk(version, index);
+      const at = start + position - offset;
+      copyBytes(source, at, at + to - from, this.#chunk, from);
+      // A long unit that keeps lengthening a chunk would hold it again each time. Zeros after the value's end are never read.
+      const isGrowing = to > old && old > 0 && this.#records.unitBytes > CHUNK_BYTES;
+      const length = isGrowing ? Math.min(CHUNK_BYTES, 2 * to) : Math.max(old, to);
+      if (this.#mayChangeInPlace(old, length))
+        this.#records.parts.putChunk(version, index, this.#chunk, length);
+      else this.#appendChunk(version, index, this.#chunk, 0, length);
+      position += to - from;
+    }
+  }
+
+  /** Without this, each SETBIT of a transaction would add a whole chunk to its unit. */
+  #mayChangeInPlace(oldLength: number, length: number): boolean {
+    return this.#records.hasWrites && length === oldLength && length > 0;
+  }
+
+  /** Fills the scratch chunk with the stored bytes, then zeros. Returns the stored length. */
+  #loadChunk(version: number, index: number): number {
+    this.#chunk.fill(0);
+    const part = this.#records.parts.find(version, index);
+    if (part === undefined) return 0;
+    const { bytes, valueStart, valueEnd } = part;
+    copyBytes(bytes, valueStart, valueEnd, this.#chunk, 0);
+    return valueEnd - valueStart;
+  }
+
+  #readChunk(
+    chunk: { version: number; index: number },
+    range: { from: number; to: number },
+    target: Buffer,
+    at: number,
+  ): void {
+    const { from, to } = range;
+    const part = this.#records.parts.find(chunk.version, chunk.index);
+    let stored = 0;
+    if (part !== undefined) {
+      const { bytes, valueStart, valueEnd } = part;
+      stored = Math.max(0, Math.min(to, valueEnd - valueStart) - from);
+      if (stored > 0) copyBytes(bytes, valueStart + from, valueStart + from + stored, target, at);
+    }
+    target.fill(0, at + stored, at + to - from);
+  }
+
+  #appendChunk(
+    version: number,
+    index: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): void {
+    assert(index < TWO_32, "a chunk number has 32 bits");
+    this.#records.parts.write(version, index, bytes, start, end);
+  }
+}
+
+const writeUint48 = (target: Buffer, at: number, value: number): void => {
+  target.writeUIntLE(value, at, 6);
+};

@@ -1,0 +1,223 @@
+/** Pictures of a cluster as tables and as JSON. */
+
+import {
+  DOMAIN_KINDS,
+  type DomainKind,
+  domainsOf,
+  risksOf,
+} from "../../base/slots/failure-domains.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { slotCount } from "../../base/slots/slot-ranges.ts";
+import { bytesText, countText, durationText } from "../../base/text/figures.ts";
+import { formatAddress } from "../client/resp-client.ts";
+import { type Style, textTable } from "../terminal/text-table.ts";
+import { shortId, writerOf } from "./cluster-names.ts";
+import {
+  allNodes,
+  type ClusterPicture,
+  type NodePicture,
+  type SetPicture,
+} from "./cluster-picture.ts";
+import { domainName } from "./risk-report.ts";
+import { spansJson, spansText } from "./slot-spans.ts";
+
+const UNKNOWN = "-";
+
+function slotsText({ slots, isDraining }: SetPicture, style: Style): string {
+  const text = slots.length === 0 ? "none" : spansText(slots);
+  return isDraining ? `${text} ${style.warn("draining")}` : text;
+}
+
+function numberOf({ info }: NodePicture, field: string): number | undefined {
+  const text = info.get(field);
+  return text === undefined ? undefined : Number(text);
+}
+
+function shown(value: number | undefined, format: (value: number) => string): string {
+  return value === undefined ? UNKNOWN : format(value);
+}
+
+function keysOf({ info, isReachable }: NodePicture): number | undefined {
+  if (!isReachable) return undefined;
+  const databases = [...info].filter(([name]) => /^db\d+$/.test(name));
+  return databases.reduce((sum, [, text]) => sum + Number(/keys=(\d+)/.exec(text)?.[1] ?? 0), 0);
+}
+
+function healthText(node: NodePicture, style: Style): string {
+  if (node.health === "fail") return style.bad("fail");
+  if (!node.isReachable) return style.bad("no answer");
+  return node.health === "online" ? style.good("online") : style.warn(node.health);
+}
+
+function roleText({ role, kind }: NodePicture, style: Style): string {
+  if (role === "writer") return style.strong("writer");
+  return kind === "learner" ? style.warn("learner") : "replica";
+}
+
+function lagText({ role, lagFrames }: NodePicture, style: Style): string {
+  if (role === "writer" || lagFrames === undefined) return UNKNOWN;
+  return lagFrames > 1000 ? style.warn(countText(lagFrames)) : countText(lagFrames);
+}
+
+/** Only the writer knows the state of REPLICAOF. */
+function followingText(nodes: readonly NodePicture[], style: Style): string {
+  const info = nodes.find((node) => node.info.has("replicaof_state"))?.info;
+  if (info === undefined) return "";
+  const state = [info.get("replicaof_state"), info.get("replicaof_error")].filter(Boolean);
+  const paint = info.get("replicaof_up") === "1" ? style.good : style.warn;
+  return `, replica of ${info.get("replicaof_host")}:${info.get("replicaof_port")} (${paint(state.join(": "))})`;
+}
+
+/** A set's backup as its writer tells of it, or else as a replica has last heard. Undefined if no node has `backup-to`. */
+function backupOf({ nodes }: Pick<SetPicture, "nodes">) {
+  const info = nodes.find((node) => node.info.has("backup_behind"))?.info;
+  if (info === undefined) return undefined;
+  const secondsAgo = Number(info.get("backup_restorable_seconds_ago"));
+  return {
+    isBehind: info.get("backup_behind") === "1",
+    secondsAgo: secondsAgo < 0 ? null : secondsAgo,
+    error: info.get("backup_error") || null,
+  };
+}
+
+/** Returns a line for each set whose backup is behind or fails; or one for all, if they are well. Empty without a backup. */
+export function backupLines({ sets }: ClusterPicture, style: Style): string {
+  const backups = sets.map(backupOf);
+  if (backups.every((backup) => backup === undefined)) return "";
+  const upTo = (seconds: number) => `restorable up to ${durationText(seconds)} ago`;
+  const troubles = sets.flatMap((set, at) => {
+    const head = `backup of set ${shortId(set.id)}`;
+    const backup = backups[at];
+    if (backup === undefined)
+      return `${head} ${style.bad("is missing")}: no node with backup-to answers\n`;
+    const { isBehind, secondsAgo, error } = backup;
+    if (!isBehind && error === null) return [];
+    const state = isBehind ? style.bad("is behind") : style.warn("fails");
+    const reach = secondsAgo === null ? "nothing is restorable yet" : upTo(secondsAgo);
+    return `${head} ${state}: ${reach}${error === null ? "" : `; ${error}`}\n`;
+  });
+  const oldest = Math.max(...backups.map((backup) => backup?.secondsAgo ?? 0));
+  return troubles.join("") || `backup ${style.good("ok")}: ${upTo(oldest)}\n`;
+}
+
+/** Whether all slots are served, in one line. */
+export function headline(picture: ClusterPicture, style: Style): string {
+  const { sets, slotsServed, epoch, isOk } = picture;
+  const nodes = allNodes(picture);
+  const missing = nodes.filter(({ health, isReachable }) => health === "fail" || !isReachable);
+  const state = isOk ? style.good("ok") : style.bad("fail");
+  const gone = missing.length === 0 ? "" : style.bad(`, ${missing.length} of them missing`);
+  const mode = picture.mode === "plain" ? ", plain mode" : "";
+  return `cluster ${state}: ${slotsServed} of ${SLOT_COUNT} slots served, ${sets.length} replica set${sets.length === 1 ? "" : "s"}, ${nodes.length} node${nodes.length === 1 ? "" : "s"}${gone}, epoch ${epoch}${mode}${followingText(nodes, style)}`;
+}
+
+/** Returns the kinds of failure domains that get a column: zones if there is one, machines if there are several. */
+function shownKinds({ layout }: ClusterPicture): DomainKind[] {
+  const places = [...(layout?.nodes.values() ?? [])];
+  const machines = new Set(places.flatMap(({ machine, isPresent }) => (isPresent ? machine : [])));
+  return DOMAIN_KINDS.filter((kind) =>
+    kind === "zone" ? domainsOf(places, kind).length > 0 : machines.size > 1,
+  );
+}
+
+/** Every set with its nodes, and what they do now. */
+export function statusTable(picture: ClusterPicture, style: Style): string {
+  const { sets, layout } = picture;
+  const kinds = shownKinds(picture);
+  const heads = [
+    ...["SET", "SLOTS", "NODE", "ADDRESS", "ROLE", "HEALTH", ">LAG", ">KEYS", ">OPS/S"],
+    ...[">MEMORY", ">CLIENTS"],
+    ...kinds.map((kind) => kind.toUpperCase()),
+  ];
+  const rows = sets.flatMap((set) =>
+    set.nodes.map((node, at) => {
+      const place = layout?.nodes.get(node.id);
+      const isFirst = at === 0 || !style.isTerminal;
+      return [
+        isFirst ? shortId(set.id) : "",
+        isFirst ? slotsText(set, style) : "",
+        shortId(node.id),
+        formatAddress(node),
+        roleText(node, style),
+        healthText(node, style),
+        lagText(node, style),
+        shown(keysOf(node), countText),
+        shown(numberOf(node, "instantaneous_ops_per_sec"), countText),
+        shown(numberOf(node, "used_memory_rss"), bytesText),
+        shown(numberOf(node, "connected_clients"), countText),
+        ...kinds.map((kind) => (place && domainName(place, kind)) || UNKNOWN),
+      ];
+    }),
+  );
+  return textTable(heads, rows, style);
+}
+
+/** Every node with its whole id. */
+export function nodesTable({ sets }: ClusterPicture, style: Style): string {
+  const heads = ["ID", "ADDRESS", "SET", ">EPOCH", "ROLE", "HEALTH", "VERSION", ">PID", ">UP"];
+  const rows = sets.flatMap((set) =>
+    set.nodes.map((node) => [
+      node.id,
+      formatAddress(node),
+      shortId(set.id),
+      `${set.epoch}`,
+      roleText(node, style),
+      healthText(node, style),
+      node.info.get("dkv_version") ?? UNKNOWN,
+      node.info.get("process_id") ?? UNKNOWN,
+      shown(numberOf(node, "uptime_in_seconds"), durationText),
+    ]),
+  );
+  return textTable(heads, rows, style);
+}
+
+/** Runs of slots in their order, and who has them. */
+export function slotsTable({ sets }: ClusterPicture, style: Style): string {
+  const heads = [">FIRST", ">LAST", ">COUNT", "SET", "WRITER", "REPLICAS"];
+  const runs = sets.flatMap((set) => set.slots.map((span) => ({ set, span })));
+  const rows = runs
+    .toSorted((a, b) => a.span.start - b.span.start)
+    .map(({ set, span }) => {
+      const writer = writerOf(set);
+      const replicas = set.nodes.filter((node) => node !== writer).map(formatAddress);
+      return [
+        `${span.start}`,
+        `${span.end}`,
+        `${slotCount([span])}`,
+        shortId(set.id),
+        writer === undefined ? style.bad("none") : formatAddress(writer),
+        replicas.join(" "),
+      ];
+    });
+  return textTable(heads, rows, style);
+}
+
+/** What `--json` prints: names stay as they are from release to release. */
+export function pictureJson(picture: ClusterPicture) {
+  const { layout } = picture;
+  const risks = layout && risksOf(layout);
+  return {
+    state: picture.isOk ? "ok" : "fail",
+    mode: picture.mode,
+    epoch: picture.epoch,
+    slots: { total: SLOT_COUNT, served: picture.slotsServed },
+    sets: picture.sets.map(({ id, epoch, slots, isDraining, nodes }) => ({
+      ...{ id, epoch, slots: spansJson(slots), isDraining },
+      backup: backupOf({ nodes }),
+      atRisk: risks?.filter(({ setId }) => setId === id).map(({ kind }) => kind),
+      nodes: nodes.map((node) => ({
+        ...{ id: node.id, host: node.host, port: node.port, role: node.role, kind: node.kind },
+        ...{ health: node.health, isReachable: node.isReachable },
+        lagFrames: node.lagFrames ?? null,
+        keys: keysOf(node) ?? null,
+        opsPerSecond: numberOf(node, "instantaneous_ops_per_sec") ?? null,
+        memoryBytes: numberOf(node, "used_memory_rss") ?? null,
+        clients: numberOf(node, "connected_clients") ?? null,
+        version: node.info.get("dkv_version") ?? null,
+        uptimeSeconds: numberOf(node, "uptime_in_seconds") ?? null,
+        zone: layout?.nodes.get(node.id)?.zone,
+        machine: layout?.nodes.get(node.id)?.machine,
+      })),
+    })),
+  };
+}

@@ -1,0 +1,123 @@
+/** `cluster mode`: shows the mode of a cluster, and changes it. */
+import { Argument, type Command } from "commander";
+import { addConnectionOptions, type ConnectionFlags } from "../client/connection-options.ts";
+import { errorOf } from "../client/resp-client.ts";
+import type { ToolEnvironment } from "../environment.ts";
+import { EXIT_FAILED, ToolError } from "../tool-error.ts";
+import { nodeName, writerOf } from "./cluster-names.ts";
+import {
+  allNodes,
+  type ClusterCamera,
+  type ClusterPicture,
+  withCamera,
+} from "./cluster-picture.ts";
+
+/** The writer counts its keys twice. */
+const CHANGE_MS = 600_000;
+
+interface ModeFlags extends ConnectionFlags {
+  readonly json?: boolean;
+  readonly force?: boolean;
+}
+
+export function addModeCommand(cluster: Command, environment: ToolEnvironment): void {
+  const { command, stdout } = environment;
+  const mode = addConnectionOptions(cluster.command("mode"))
+    .description("Shows whether the cluster is plain or sharded, or changes that. No data moves.")
+    .addArgument(new Argument("[mode]", "the new mode").choices(["plain", "sharded"]))
+    .option("--force", "change to sharded although clients have sent commands that it refuses")
+    .option("--json", "the mode and the counts of such commands, as JSON")
+    .addHelpText(
+      "after",
+      `
+plain: one replica set, and each node looks like a Redis by itself. It needs one set, no moves, and dkv 0.3.0 on all nodes.
+sharded: clients see Redis Cluster, and more sets can be formed. It needs all keys in database 0.
+With a change, every node closes its clients.
+
+Examples:
+  ${command} cluster mode -p 7000
+  ${command} cluster mode -p 7000 sharded`,
+    );
+  mode.action(async (wanted: string | undefined) => {
+    const flags = mode.opts<ModeFlags>();
+    await withCamera(flags, environment, async (camera) => {
+      const picture = await camera.take();
+      const obstacles = obstaclesOf(picture);
+      const current = picture.mode;
+      if (wanted !== undefined && wanted !== current) {
+        if (wanted === "sharded" && flags.force !== true) refuseObstacles(picture, obstacles);
+        await change(camera, picture, wanted);
+      }
+      const json = JSON.stringify({ mode: wanted ?? current, ...obstacles }, null, 2);
+      stdout.write(`${flags.json === true ? json : report(picture, wanted, obstacles)}\n`);
+    });
+  });
+}
+
+interface Obstacles {
+  readonly crossSlotCommands: number;
+  readonly otherDatabaseCommands: number;
+}
+
+/** Sums over all nodes, since each counts what it has run as the writer. */
+function obstaclesOf(picture: ClusterPicture): Obstacles {
+  const sum = (field: string) =>
+    allNodes(picture).reduce((total, { info }) => total + Number(info.get(field) ?? 0), 0);
+  return {
+    crossSlotCommands: sum("cluster_cross_slot_commands"),
+    otherDatabaseCommands: sum("cluster_other_database_commands"),
+  };
+}
+
+function obstaclesText({ crossSlotCommands, otherDatabaseCommands }: Obstacles): string {
+  return `commands that a sharded cluster would refuse: ${crossSlotCommands} with keys of several slots, ${otherDatabaseCommands} with another database than 0`;
+}
+
+/** Returns undefined if the counts include those of the writer, or if there is no set yet. */
+function whyUncounted({ sets: [set] }: ClusterPicture): string | undefined {
+  if (set === undefined || writerOf(set)?.isReachable === true) return undefined;
+  return "the writer did not answer, so its counts are missing";
+}
+
+function refuseObstacles(picture: ClusterPicture, obstacles: Obstacles): void {
+  const uncounted = whyUncounted(picture);
+  if (uncounted !== undefined)
+    throw new ToolError(uncounted, {
+      hint: "Run this where the addresses of `cluster status` can be reached. Or use --force.",
+      exitCode: EXIT_FAILED,
+    });
+  if (obstacles.crossSlotCommands + obstacles.otherDatabaseCommands === 0) return;
+  throw new ToolError(`clients have sent ${obstaclesText(obstacles)}`, {
+    hint: "Change the clients, send CONFIG RESETSTAT to each node, and look again with `cluster mode`. Or use --force.",
+    exitCode: EXIT_FAILED,
+  });
+}
+
+async function change(camera: ClusterCamera, picture: ClusterPicture, mode: string): Promise<void> {
+  const words = ["CLUSTER", "MODE", mode.toUpperCase()];
+  const writer = picture.sets.length === 1 ? writerOf(picture.sets[0]!) : undefined;
+  const older = allNodes(picture).find(({ info }) => info.size > 0 && !info.has("cluster_mode"));
+  if (older !== undefined)
+    throw new ToolError(
+      `${nodeName(older)} runs dkv ${older.info.get("dkv_version")}, which has no plain mode`,
+      {
+        hint: "Upgrade all nodes first.",
+        exitCode: EXIT_FAILED,
+      },
+    );
+  const reply =
+    writer?.isReachable === true
+      ? await (await camera.clientOf(writer)).request(words, CHANGE_MS)
+      : await camera.ask(words);
+  const error = errorOf(reply);
+  if (error !== undefined)
+    throw new ToolError(`the cluster answers: ${error}`, { exitCode: EXIT_FAILED });
+}
+
+function report(picture: ClusterPicture, wanted: string | undefined, obstacles: Obstacles): string {
+  const before = picture.mode;
+  const counts = whyUncounted(picture) ?? obstaclesText(obstacles);
+  if (wanted === undefined) return before === "plain" ? `plain\n${counts}` : before;
+  if (wanted === before) return `the cluster is ${wanted} already`;
+  return `the cluster is ${wanted} now: its nodes close their clients`;
+}

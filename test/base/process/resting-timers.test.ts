@@ -1,0 +1,33 @@
+import { expect, test } from "bun:test";
+import { RestingTimers } from "../../../src/base/process/resting-timers.ts";
+import { SimulatedClock } from "../../support/simulated-clock.ts";
+
+test("RestingTimers slow down at rest, and are fast again after wake() or a sign of work", () => {
+  const clock = new SimulatedClock(0);
+  let hasWorked = false;
+  let calls = 0;
+  const timers = new RestingTimers(clock, () => hasWorked);
+  const timer = timers.every(10, () => calls++);
+  const callsIn = (ms: number) => {
+    calls = 0;
+    for (let passed = 0; passed < ms; passed += 10) clock.advance(10);
+    return calls;
+  };
+  expect(callsIn(500)).toBe(50);
+  callsIn(1000);
+  expect(callsIn(500)).toBe(5);
+  for (let chunk = 0; chunk < 20; chunk++) {
+    timers.wake();
+    expect(callsIn(50)).toBe(5);
+  }
+  callsIn(200);
+  expect(callsIn(500)).toBe(5);
+  hasWorked = true;
+  callsIn(100);
+  expect(callsIn(5000)).toBe(500);
+  hasWorked = false;
+  timers.wake();
+  expect(callsIn(900)).toBe(90);
+  timer.cancel();
+  expect(callsIn(5000)).toBe(0);
+});

@@ -1,0 +1,150 @@
+/** SAVE and BGSAVE with `bgsave-rdb`. */
+import { afterAll, expect, test } from "bun:test";
+import { chmodSync, existsSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { Config } from "../../../src/config/config.ts";
+import { DumpFile } from "../../../src/migration/export/dump-file.ts";
+import type { SnapshotExports } from "../../../src/migration/export/snapshot-export.ts";
+import { string } from "../../commands/dump/old-encodings.ts";
+import { HAS_REDIS } from "../../model/subject.ts";
+import { CrashStates, seededRandom } from "../../support/crash-states.ts";
+import { until } from "../../support/dkv-cluster.ts";
+import type { DiskImage } from "../../support/traced-file-system.ts";
+import { keyOf, rdbOf } from "../load/rdb-bytes.ts";
+import { DIRECTORY, imageOf, StartingNode } from "../load/starting-node.ts";
+import { ExportScene, run } from "./export-support.ts";
+
+const rdbWith = (value: string) => rdbOf("REDIS0010", keyOf(0, "from", string(value)));
+const DUMP = `${DIRECTORY}/dump.rdb`;
+const scene = new ExportScene();
+
+afterAll(() => scene.stop());
+
+test.skipIf(!HAS_REDIS)(
+  "a job made for Redis gets a new dump.rdb after an import",
+  async () => {
+    const dump = scene.path("data/dump.rdb");
+    mkdirSync(scene.path("data"));
+    writeFileSync(dump, rdbWith("redis"));
+    chmodSync(dump, 0o640);
+    const { port } = await scene.dkv("data", "--appendfsync", "no");
+    const info = async () => `${await run(port, "INFO persistence")}`;
+    await until("the import has ended", async () => (await info()).includes("\nloading:0"));
+
+    const busy = "-ERR Background save already in progress";
+    const replies = await run(port, "SET own 1", "BGSAVE", "BGSAVE", "SAVE", "INFO persistence");
+    expect(replies).toEqual([
+      ...["OK", "Background saving started", busy, busy],
+      expect.stringMatching(/since_last_save:[1-9].*rdb_bgsave_in_progress:1/s),
+    ]);
+    await until("the save has ended", async () => (await info()).includes("bgsave_in_progress:0"));
+    expect(await info()).toMatch(/since_last_save:0.*bgsave_status:ok.*rdb_saves:1/s);
+    expect(readFileSync(`${dump}.before-dkv`)).toEqual(rdbWith("redis"));
+    expect(statSync(dump).mode & 0o777).toBe(0o640);
+    const first = readFileSync(dump);
+    const [firstSeconds] = await run(port, "LASTSAVE");
+
+    const unfit = await run(port, "HSETEX h EX 9999 FIELDS 1 f v", "SAVE", "DEL h", "LASTSAVE");
+    const refusal = expect.stringMatching(/^-ERR cannot save: .*redis-compatibility 7.4/);
+    expect(unfit).toEqual([1, refusal, 1, firstSeconds!]);
+    expect(await info()).toContain("rdb_last_bgsave_status:err");
+    expect([readFileSync(dump), existsSync(`${dump}.dkv-part`)]).toEqual([first, false]);
+
+    const queued = await run(port, "MULTI", "BGSAVE", "SET later 2", "EXEC");
+    expect(queued.at(-1)).toEqual(["Background saving scheduled", "OK"]);
+    await until("the save has ended", async () => (await info()).includes("rdb_saves:2"));
+    expect(await info()).toContain("rdb_last_bgsave_status:ok");
+    expect(existsSync(`${dump}.before-dkv.2`)).toBe(false);
+    const redis = await scene.redis("redis-server", "data/dump.rdb");
+    expect(await run(redis.port, "MGET from own later")).toEqual([["redis", "1", "2"]]);
+  },
+  300_000,
+);
+
+/** Lets a node's DumpFile write `bytes`, in place of the child's. */
+function writeDump(node: StartingNode, bytes: Buffer, config = node.parts.config) {
+  const exports: Pick<SnapshotExports, "run"> = {
+    run: (_server, receiver) =>
+      receiver
+        .take(bytes)
+        .then(() => receiver.finish())
+        .then(
+          () => undefined,
+          (error) => error.message,
+        ),
+  };
+  return new DumpFile({ ...node.parts, config, exports }).write(undefined as never);
+}
+
+async function imageAfterStart(files: Record<string, Buffer>): Promise<DiskImage> {
+  const node = await new StartingNode(imageOf(files)).start();
+  await node.stop();
+  return node.fileSystem.image();
+}
+
+test("a loss of power at any step keeps Redis's file, and no start complains", async () => {
+  const node = new StartingNode(await imageAfterStart({ "dump.rdb": rdbWith("redis") }));
+  const [original, ...own] = ["redis", "one", "two"].map(rdbWith);
+  for (const bytes of own) expect(await writeDump(node, bytes)).toBeUndefined();
+  const disk = new CrashStates(node.fileSystem);
+  const images = new Map<string, DiskImage>();
+  const random = seededRandom(1);
+  for (const { change } of node.fileSystem.trace) {
+    disk.add(change);
+    for (const { image } of disk.states(random)) {
+      const read = [...image].filter(([path]) => !/\.(new|dkv-part)$/.test(path));
+      images.set(`${read.map(([path, bytes]) => path + Bun.hash(bytes)).sort()}`, image);
+    }
+  }
+  expect(images.size).toBeGreaterThan(5);
+  for (const image of images.values()) {
+    const [dump, kept] = [DUMP, `${DUMP}.before-dkv`].map((path) => {
+      const bytes = image.get(path);
+      return bytes && Buffer.from(bytes);
+    });
+    expect(kept ?? dump).toEqual(original!);
+    if (kept !== undefined) expect([undefined, ...own]).toContainEqual(dump);
+    const next = new StartingNode(image);
+    const status = next.fileSystem.status.bind(next.fileSystem);
+    const isNewer = (path: string) => path === DUMP && kept !== undefined;
+    next.fileSystem.status = (path) => ({ ...status(path), modifiedMs: +isNewer(path) });
+    expect((await next.contents()).keys).toMatchObject([{ value: "redis" }]);
+    expect(next.warnings).toBe("");
+    expect(next.fileSystem.exists(`${DUMP}.dkv-part`)).toBe(false);
+  }
+});
+
+test("a start imports dkv's own file only where its store is gone", async () => {
+  const node = new StartingNode(await imageAfterStart({}));
+  await writeDump(node, rdbWith("dkv"));
+  const image = node.fileSystem.image();
+  const beside = new StartingNode(image);
+  expect([(await beside.contents()).keys, beside.warnings]).toEqual([[], ""]);
+
+  const left = new Map([...image].filter(([path]) => !/IDENTITY|\/wal\/|\/tables\//.test(path)));
+  expect((await new StartingNode(left).contents()).keys).toMatchObject([{ value: "dkv" }]);
+  const replaced = new Map([...image, [DUMP, rdbWith("operator")]]);
+  expect((await new StartingNode(replaced).contents()).keys).toMatchObject([{ value: "operator" }]);
+});
+
+test("the file leaves the room of min-free-disk to the clients", async () => {
+  const node = new StartingNode(imageOf({ "dump.rdb": rdbWith("redis") }));
+  node.fileSystem.freeBytes = () => node.parts.config.get("min-free-disk") + 1;
+  expect(await writeDump(node, rdbWith("dkv"))).toContain("the disk has no room");
+  expect([...node.fileSystem.image().keys()]).toEqual([DUMP]);
+});
+
+test.each(["IDENTITY", "wal/000001.log"])("dbfilename %s displaces no file", async (name) => {
+  const node = new StartingNode(imageOf({ "dump.rdb": rdbWith("redis") }));
+  node.parts.config.getString = () => name;
+  expect(await writeDump(node, rdbWith("dkv"))).toContain("could name a file of the store");
+  expect([...node.fileSystem.image().keys()]).toEqual([DUMP]);
+});
+
+test("without dir, the file goes to the working directory if the import came from there", async () => {
+  const config = Config.load({ argv: [], environment: {} });
+  for (const source of ["/dump.rdb", DUMP]) {
+    const node = new StartingNode(imageOf({ IMPORTED: JSON.stringify({ source }) }));
+    expect(await writeDump(node, rdbWith("dkv"), config)).toBeUndefined();
+    expect([...node.fileSystem.image().keys()]).toContain(source);
+  }
+});

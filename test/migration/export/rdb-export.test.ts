@@ -1,0 +1,64 @@
+import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
+import { slotOfName } from "../../../src/base/slots/slot.ts";
+import type { ExportSource } from "../../../src/migration/export/export-source.ts";
+import { exportRdb } from "../../../src/migration/export/rdb-export.ts";
+import { REDIS_70 } from "../../../src/rdb/rdb-dialects.ts";
+import { LoadingServer } from "../load/loading-server.ts";
+
+const KEYS = Array.from({ length: 400 }, (_, at) => `key:${at}`);
+let scene: LoadingServer;
+const storeOf = () => scene.server.context.store;
+const setAll = (keys: string[]) => scene.ask("MSET", ...keys.flatMap((key) => [key, "v"]));
+
+/** Exports the server's store once for each replica set. */
+async function exportSets(...setIds: string[]) {
+  const opened = { store: storeOf(), epoch: 0, lastIndex: 0, memoryBytes: 0 };
+  const open = async () => ({ ...opened, check() {}, async close() {} });
+  const sources = setIds.map((setId): ExportSource => ({ name: setId, setId, bytes: 0, open }));
+  const notes: string[] = [];
+  const { keyCount } = await exportRdb(sources, {
+    dialect: REDIS_70,
+    commandSpool: undefined,
+    isFunctionsOnly: false,
+    nowMs: scene.clock.nowMs,
+    expiryAdvice: "",
+    async write() {},
+    onProgress() {},
+    note: (text) => notes.push(text),
+  });
+  return { keyCount, notes };
+}
+
+beforeAll(async () => {
+  scene = await LoadingServer.start();
+});
+beforeEach(async () => {
+  await storeOf().runUnit(() => storeOf().feeds.close("master"));
+  await scene.ask("FLUSHALL");
+});
+afterAll(() => scene.stop());
+
+test("an export names a feed that is open, and leaves out what has expired", async () => {
+  await scene.ask("SET", "k", "v", "PX", "10");
+  await scene.ask("HSET", "h", "a", "1", "b", "2");
+  await scene.ask("HPEXPIRE", "h", "10", "FIELDS", "1", "b");
+  await storeOf().runUnit(() => storeOf().feeds.open("master", true));
+  scene.clock.nowMs += 20;
+  expect(await exportSets("a")).toEqual({
+    keyCount: 1,
+    notes: [expect.stringContaining("'master'")],
+  });
+});
+
+test("an export names the slots of a replica set that is missing", async () => {
+  const isMissing = (key: string) => slotOfName(key, storeOf().slotHash) >= 512;
+  await setAll(KEYS.filter((key) => !isMissing(key)));
+  expect((await exportSets("a")).notes).toEqual([expect.stringMatching(/slots \d{3}-1023/)]);
+  await setAll(KEYS.filter(isMissing));
+  expect((await exportSets("a")).notes).toEqual([]);
+});
+
+test("an export refuses two replica sets with keys of one slot", async () => {
+  await setAll(["k"]);
+  await expect(exportSets("a", "b")).rejects.toThrow("both have keys of slot");
+});

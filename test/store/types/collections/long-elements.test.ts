@@ -1,0 +1,67 @@
+/** Long names and elements must not overflow a page, whichever of them meet there. */
+import { expect, test } from "bun:test";
+import { Random } from "../../../../bench/load/random.ts";
+import {
+  LONG_MEMBER,
+  WHOLE_BYTES_MAX,
+} from "../../../../src/store/types/collections/sorted-set.ts";
+import { CollectionsFixture } from "./collections-fixture.ts";
+
+test("a set takes members of any length, and finds and removes them", async () => {
+  const fixture = await CollectionsFixture.open();
+  const members = Array.from({ length: 200 }, (_, i) =>
+    Buffer.from(`${i}`.padStart(i === 7 ? 70_000 : 8000)),
+  );
+  for (const change of ["add", "remove"] as const)
+    for (const member of members)
+      await fixture.run("s", (collections) => {
+        const set = collections.set();
+        expect(set[change](member, 0, member.length)).toBe(true);
+        expect(set[change](member, 0, member.length)).toBe(false);
+        set.save();
+      });
+  expect(await fixture.closeAndCheck()).toEqual([]);
+});
+
+test("a sorted set of format 2 takes its longest members with a common start, and longer ones in format 3", async () => {
+  const fixture = await CollectionsFixture.open();
+  const random = new Random(1);
+  const add = (member: string) =>
+    fixture.run("z", (collections) => {
+      const set = collections.sortedSet();
+      if (set.select(Buffer.from(member), 0, member.length)) set.remove(set.rank, 1);
+      else set.put(0);
+      set.save();
+    });
+  fixture.allowFormat(2);
+  for (let i = 0; i < 600; i++) await add(`${i}`);
+  for (let i = 0; i < 300; i++) await add(`${random.below(200)}`.padStart(WHOLE_BYTES_MAX, "3"));
+  expect(fixture.format).toBe(2);
+  const longer = "3".repeat(WHOLE_BYTES_MAX + 1);
+  expect(await add(longer).catch((error) => error)).toBe(LONG_MEMBER);
+  fixture.allowFormat(3);
+  await add(longer);
+  await fixture.reopen();
+  expect(fixture.format).toBe(3);
+  expect(await fixture.closeAndCheck()).toEqual([]);
+});
+
+test.each([100, 400])("each of a list's %d short elements can become a long one", async (count) => {
+  const fixture = await CollectionsFixture.open();
+  const long = (index: number) => Buffer.alloc(1000, `${index} `);
+  await fixture.run("l", (collections) => {
+    const list = collections.list();
+    for (let index = 0; index < count; index++) list.add(0, long(0), 0, 1);
+    for (let index = 0; index < count; index++) list.set(index, long(index), 0, 1000);
+    list.save();
+  });
+  await fixture.run("l", (collections) => {
+    const list = collections.list();
+    expect(list.estimatePageBytes()).toBeWithin(count * 700, count * 1500);
+    for (let index = 0; index < count; index++) {
+      list.show(index);
+      expect(long(index).compare(list.bytes, list.from, list.to)).toBe(0);
+    }
+  });
+  expect(await fixture.closeAndCheck()).toEqual([]);
+});

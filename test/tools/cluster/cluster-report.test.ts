@@ -1,0 +1,66 @@
+import { expect, test } from "bun:test";
+import type { ClusterPicture } from "../../../src/tools/cluster/cluster-picture.ts";
+import {
+  backupLines,
+  headline,
+  pictureJson,
+  statusTable,
+} from "../../../src/tools/cluster/cluster-report.ts";
+import { styleFor } from "../../../src/tools/terminal/text-table.ts";
+
+const PLAIN = styleFor({ write: () => undefined }, {});
+
+function pictureOf(isDraining: boolean, info = new Map<string, string>()): ClusterPicture {
+  const node = {
+    ...{ id: "ab".repeat(20), host: "127.0.0.1", port: 7000, kind: "member" },
+    role: "writer" as const,
+    ...{ health: "online", isReachable: true, lagFrames: undefined, info },
+  };
+  const set = { id: "9907ca53".padEnd(40, "0"), epoch: 1, slots: [{ start: 3, end: 9 }] };
+  return {
+    isOk: true,
+    mode: "sharded",
+    epoch: 1,
+    slotsServed: 1024,
+    sets: [{ ...set, isDraining, nodes: [node] }],
+  };
+}
+
+test("a set that drains is shown so, in tables and to programs", () => {
+  expect(statusTable(pictureOf(true), PLAIN)).toContain("3-9 draining");
+  expect(statusTable(pictureOf(false), PLAIN)).not.toContain("draining");
+  expect(pictureJson(pictureOf(true)).sets[0]).toMatchObject({ isDraining: true });
+});
+
+test("what there is one of is not many", () => {
+  expect(headline(pictureOf(false), PLAIN)).toContain("1 replica set, 1 node, epoch 1");
+});
+
+test("the headline tells of a master, and of what holds its follower up", () => {
+  const fields = { host: "old", port: "6379", state: "stopped", up: "0", error: "OOM" };
+  const info = new Map(Object.entries(fields).map(([name, text]) => [`replicaof_${name}`, text]));
+  expect(headline(pictureOf(false, info), PLAIN)).toEndWith("replica of old:6379 (stopped: OOM)");
+});
+
+test("a backup is shown if there is one, with the sets that are behind or have none", () => {
+  const withBackup = (behind: number, secondsAgo: number, error = "") => {
+    const fields = Object.entries({ behind, restorable_seconds_ago: secondsAgo, error });
+    return pictureOf(false, new Map(fields.map(([name, text]) => [`backup_${name}`, `${text}`])));
+  };
+  const [well, none] = [withBackup(0, 7), pictureOf(false)];
+  const both = { ...well, sets: [...well.sets, ...none.sets] };
+  const pictures = [none, well, withBackup(1, 400, "503"), withBackup(1, -1), both];
+  expect(pictures.map((picture) => backupLines(picture, PLAIN))).toEqual([
+    "",
+    "backup ok: restorable up to 7s ago\n",
+    "backup of set 9907ca53 is behind: restorable up to 6m 40s ago; 503\n",
+    "backup of set 9907ca53 is behind: nothing is restorable yet\n",
+    "backup of set 9907ca53 is missing: no node with backup-to answers\n",
+  ]);
+  expect(pictureJson(well).sets[0]!.backup).toEqual({
+    isBehind: false,
+    secondsAgo: 7,
+    error: null,
+  });
+  expect(JSON.stringify(pictureJson(none))).not.toContain("backup");
+});
