@@ -16,7 +16,7 @@ import { S3_BUCKET, S3Server } from "../support/s3-server.ts";
 import { runProgram } from "../support/tool.ts";
 
 const PAGE = readFileSync(join(import.meta.dirname, "../../docs/recovery.md"), "utf8");
-const COMMANDS = /### One replica set(.*?)\n##/s.exec(PAGE)![1]!.match(/(?<=^ +dkv ).*/gm)!;
+const COMMANDS = /## One replica set(.*?)\n##/s.exec(PAGE)![1]!.match(/(?<=^ +dkv ).*/gm)!;
 const REPOSITORY = `s3://${S3_BUCKET}/dkv`;
 const OLD_KEYS = Number(process.env["DKV_TEST_KEYS"] ?? 30_000);
 const BATCH = 1000;
