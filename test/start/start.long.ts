@@ -208,6 +208,16 @@ test.each([
   expect(exitCode).toBe(0);
 });
 
+test("the example of the README reads its write after the kill", async () => {
+  using project = new Project();
+  const page = readFileSync(join(ROOT, "README.md"), "utf8");
+  writeFileSync(join(project.folder, "example.mjs"), page.split("```js\n")[1]!.split("```")[0]!);
+  const words = ["env", "-C", project.folder, "node", "example.mjs"];
+  const { exitCode, stdout, stderr } = await runCommand(words, { msMax: TEST_MS_MAX });
+  expect(stdout, stderr).toBe("paid\n");
+  expect(exitCode).toBe(0);
+});
+
 test("bench start --smoke measures a server and a set", async () => {
   using project = new Project();
   const out = join(project.folder, "results.json");
