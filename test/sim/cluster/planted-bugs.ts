@@ -123,8 +123,8 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a replica answers a READONLY connection what is watched at the writer",
-    file: "src/routing/cluster-router.ts",
-    correct: "if (routing.watch?.slot === slot) return false;",
+    file: "src/routing/reads/replica-reads.ts",
+    correct: "if (routing?.watch?.slot === slot) return false;",
     wrong: "",
     isRare: true,
   },
