@@ -22,3 +22,8 @@ export const assert: (condition: boolean, message: string) => asserts condition 
 export function unreachable(message: string): never {
   throw new AssertionError(message);
 }
+
+/** Ends a switch or a chain of conditions. The call does not compile while a case is missing. */
+export function missingCase(_value: never): never {
+  throw new AssertionError("a case is missing");
+}

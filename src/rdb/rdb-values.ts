@@ -19,6 +19,7 @@
  * counts it has, and BAD_FORMAT may come as late as with the last element.
  */
 
+import type { DataType } from "../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../base/record/record.ts";
 import { CommandError } from "../base/reply-errors.ts";
 import { parseDouble } from "../base/text/double.ts";
@@ -49,12 +50,20 @@ export interface RdbField {
   readonly expiresAtMs: number;
 }
 
-export type RdbValue =
-  | { readonly type: "string"; readonly text: Buffer }
-  | { readonly type: "list" | "set"; readonly elements: Iterable<Buffer> }
-  | { readonly type: "hash"; readonly elements: Iterable<RdbField> }
-  | { readonly type: "sorted set"; readonly elements: Iterable<ScoredMember> }
-  | { readonly type: "stream"; readonly elements: Iterable<StreamPart> };
+/** Does not compile while `Rows` lacks a type. */
+type ByDataType<Rows extends Record<DataType, object>> = Rows;
+
+/** What the reader returns for each type. Each needs a form in the tables below. */
+type RdbValues = ByDataType<{
+  string: { readonly type: "string"; readonly text: Buffer };
+  list: { readonly type: "list"; readonly elements: Iterable<Buffer> };
+  set: { readonly type: "set"; readonly elements: Iterable<Buffer> };
+  hash: { readonly type: "hash"; readonly elements: Iterable<RdbField> };
+  zset: { readonly type: "sorted set"; readonly elements: Iterable<ScoredMember> };
+  stream: { readonly type: "stream"; readonly elements: Iterable<StreamPart> };
+}>;
+
+export type RdbValue<Type extends DataType = DataType> = RdbValues[Type & keyof RdbValues];
 
 /** One way to write a type. */
 export interface ValueForm {

@@ -2,10 +2,9 @@
 
 import type { CommandContext } from "../../execution/handler.ts";
 import { crc64 } from "../../rdb/crc64.ts";
-import { type RdbDialect, REDIS_70, REDIS_72, REDIS_74 } from "../../rdb/rdb-dialects.ts";
+import { type RdbDialect, REDIS_70, REDIS_74 } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
 import { footerOf, RdbWriter } from "../../rdb/rdb-writer.ts";
-import { bulkOf, ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
@@ -23,15 +22,14 @@ export const view = (bytes: Uint8Array, from: number, to: number): Buffer =>
 export function dialectOf({ server }: CommandContext, facts: ValueFacts): RdbDialect {
   if (!server.config.isRedis74) return REDIS_70;
   if (facts.fieldExpiry !== 0) return REDIS_74;
-  return facts.content === PageContent.STREAM ? REDIS_72 : REDIS_70;
+  return facts.output.dialect;
 }
 
 /** The work of reading a collection, in elements. */
-function sizeOf(store: Store, { key, content, count }: ValueFacts): number {
+function sizeOf(store: Store, { key, output, count }: ValueFacts): number {
   store.select(key, 0, key.length);
   store.findAny();
-  if (content !== PageContent.STREAM) return Math.max(count, bulkOf(store.found));
-  return Math.max(count, Math.ceil(store.stream.open().byteLength / ELEMENT_BYTES));
+  return Math.max(count, output.work(store));
 }
 
 /** Writes a list as Redis does, in listpacks. Returns their number. */

@@ -1,5 +1,6 @@
 /** Builds a list, set, hash or sorted set of any size from Redis's format, within a job. */
 
+import { missingCase } from "../../base/assert.ts";
 import { BAD_FORMAT, ensure } from "../../rdb/byte-reader.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
 import {
@@ -24,7 +25,11 @@ const CONTENTS = {
   "sorted set": PageContent.SORTED_SET,
 };
 
-export type CollectionValue = Exclude<RdbValue, { type: "string" | "stream" }>;
+export type CollectionValue = Extract<RdbValue, { type: keyof typeof CONTENTS }>;
+
+export function isCollection(type: RdbValue["type"]): boolean {
+  return Object.hasOwn(CONTENTS, type);
+}
 
 export interface RestoredCollection extends BuiltCollection {
   /** The number of elements that were read. `count` leaves out the fields that have expired. */
@@ -43,7 +48,9 @@ function* elementsOf(value: CollectionValue): Generator<JobElement> {
       element.score = expiresAtMs;
       yield element.setName(field, 0, field.length).setValue(text, 0, text.length);
     }
-  } else for (const text of value.elements) yield element.setName(text, 0, text.length);
+  } else if (value.type === "list" || value.type === "set") {
+    for (const text of value.elements) yield element.setName(text, 0, text.length);
+  } else missingCase(value);
 }
 
 const isLive = ({ type }: CollectionValue, { score }: JobElement, expiryMs: number): boolean =>

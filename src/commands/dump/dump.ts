@@ -11,7 +11,7 @@ import { SYNC_BYTES_MAX } from "../../store/types/strings/values.ts";
 import { keyAt } from "../shared/long-replies.ts";
 import { findAnyForRead } from "../shared/lookups.ts";
 import { dialectOf, dumpElements, view } from "./collection-payloads.ts";
-import { factsOf } from "./value-writer.ts";
+import { factsOf } from "./value-codecs.ts";
 
 interface Shown {
   readonly bytes: Uint8Array;

@@ -1,4 +1,5 @@
 /** The payloads that MIGRATE sends. */
+
 import type { CommandContext } from "../../execution/handler.ts";
 import { type Crc64, crc64 } from "../../rdb/crc64.ts";
 import { type RdbDialect, REDIS_70, REDIS_74, VALKEY_9 } from "../../rdb/rdb-dialects.ts";
@@ -8,7 +9,8 @@ import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import type { Store } from "../../store/store.ts";
 import { runJob } from "../shared/long-replies.ts";
 import { dialectOf } from "./collection-payloads.ts";
-import { factsOf, type ValueFacts, ValueWriter } from "./value-writer.ts";
+import { factsOf } from "./value-codecs.ts";
+import { type ValueFacts, ValueWriter } from "./value-writer.ts";
 
 const PIECE_BYTES = 128 * 1024;
 

@@ -14,7 +14,6 @@ import {
 } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import { admitWork } from "../../execution/working-memory.ts";
-import { ensure } from "../../rdb/byte-reader.ts";
 import { CHECKSUM_BYTES, FOOTER_BYTES, isFooterRight, RdbType } from "../../rdb/rdb-reader.ts";
 import { readPayload } from "../../rdb/rdb-values.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
@@ -23,10 +22,10 @@ import { reselect, selectCollection } from "../shared/collection-arguments.ts";
 import { keyAt, runJob } from "../shared/long-replies.ts";
 import { lengthMax, tooLong } from "../shared/string-length.ts";
 import { view } from "./collection-payloads.ts";
-import { admitterOf, buildCollection } from "./collection-restore.ts";
+import { admitterOf } from "./collection-restore.ts";
 import { checksumOf } from "./dump.ts";
 import { BEING_SENT, isBeingSent } from "./migration.ts";
-import { buildStream, checkStream } from "./stream-restore.ts";
+import { type BuiltValue, inputOf } from "./value-codecs.ts";
 
 const BUSY_KEY = "BUSYKEY Target key name already exists.";
 const INVALID_TTL = "ERR Invalid TTL value, must be >= 0";
@@ -34,8 +33,6 @@ const INVALID_IDLETIME = "ERR Invalid IDLETIME value, must be >= 0";
 const INVALID_FREQ = "ERR Invalid FREQ value, must be >= 0 and <= 255";
 const NOT_INTACT = "ERR DUMP payload version or checksum are wrong";
 const FREQ_MAX = 255;
-/** Memory that the elements of a payload take while they are sorted, for each of its bytes. An estimate. */
-const MEMORY_FACTOR = 2;
 
 interface RestoreOptions {
   readonly replaces: boolean;
@@ -88,35 +85,23 @@ const admitText = (context: CommandContext, bytes: number): void => {
   if (bytes > SYNC_BYTES_MAX) admitWork(context, bytes);
 };
 
-interface Restored {
-  /** Writes the value for the selected key. */
-  save(expiry: number): void;
-}
-
-const restoreString = (context: CommandContext, payload: Buffer): Restored => {
+const restoreString = (context: CommandContext, payload: Buffer): BuiltValue => {
   const value = readPayload(payload, (bytes) => admitText(context, bytes));
   assert(value.type === "string", "the payload of a string holds a string");
   return { save: (expiry) => context.store.strings.put(value.text, 0, value.text.length, expiry) };
 };
 
-const restoreElements = (context: CommandContext, borrowed: Buffer): Restored => {
+const restoreElements = (context: CommandContext, borrowed: Buffer): BuiltValue => {
   const { store, request } = context;
   const { expiryMs } = store;
   // A request without large arguments is only borrowed.
   const payload = request.large.length > 0 ? borrowed : Buffer.from(borrowed);
-  function* steps(job: Job): Steps<Restored> {
+  function* steps(job: Job): Steps<BuiltValue> {
     const admit = admitterOf(job, (bytes) => checkLength(context, bytes));
     const value = readPayload(payload, admit);
     assert(value.type !== "string", "only the payload of a string holds a string");
-    if (value.type === "stream") {
-      yield* checkStream(job, value.elements, payload.length);
-      const { elements } = readPayload(payload, admit) as typeof value;
-      return yield* buildStream(job, store.stream, elements);
-    }
-    yield* job.reserve(MEMORY_FACTOR * payload.length);
-    const collection = yield* buildCollection(job, value, expiryMs);
-    ensure(collection.readCount > 0);
-    return collection;
+    const source = { byteLength: payload.length, readAgain: () => readPayload(payload, admit) };
+    return yield* inputOf(value).restore({ store, job, expiryMs }, value, source);
   }
   // A compressed payload may have more elements than bytes.
   return runJob(context, { sources: [], target: keyAt(context, 1), size: payload.length, steps });

@@ -9,51 +9,40 @@
  *    22  hash of Valkey 9    count, each: field, value, expiry (8; −1: none)
  */
 import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
-import { RdbType } from "../../rdb/rdb-reader.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { Store } from "../../store/store.ts";
 import type { Hash } from "../../store/types/collections/hash.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
-import { openSelected, openSource, type SourceElements } from "../shared/job-sources.ts";
+import { openSource, type SourceElements } from "../shared/job-sources.ts";
 import { StreamWriter } from "./stream-writer.ts";
 
 const SLICE_BYTES = 256 * 1024;
 const EXPIRING_HASH_TYPES = { redis: 24, valkey: 22 };
-const TYPES: Readonly<Record<number, number>> = {
-  0: RdbType.STRING,
-  [PageContent.LIST]: RdbType.LIST,
-  [PageContent.SET]: RdbType.SET,
-  [PageContent.SORTED_SET]: RdbType.SORTED_SET,
-  [PageContent.HASH]: RdbType.HASH,
-};
+
+/** How the values of one type are written. value-codecs.ts has a row for each type. */
+export interface ValueOutput {
+  /** The oldest version that has all which Redis 7.4 shows of such a value, apart from expiries of fields. */
+  readonly dialect: RdbDialect;
+  /** Returns the work of reading the found value, in elements. */
+  work(store: Store): number;
+  rdbType(values: ValueWriter): number;
+  write(values: ValueWriter, facts: ValueFacts): Steps;
+  /** Returns how much of the current value's `count` is written. */
+  doneCount(values: ValueWriter): number;
+}
 
 export interface ValueFacts {
   readonly key: Buffer;
   /** A PageContent; 0 for a string. */
   readonly content: number;
+  readonly output: ValueOutput;
   /** Bytes of a string, elements of a collection, entries of a stream. */
   readonly count: number;
   readonly expiry: number;
   /** The earliest expiry of a field; 0 if none expires. */
   readonly fieldExpiry: number;
-}
-
-/** Describes a key of the selected database; undefined if it does not exist. REQUIRES: a unit is open. */
-export function factsOf(store: Store, key: Buffer): ValueFacts | undefined {
-  store.select(key, 0, key.length);
-  if (!store.findAny()) return undefined;
-  const content = store.collectionContent;
-  const { expiry } = store.found;
-  if (content === 0) return { key, content, count: store.strings.length, expiry, fieldExpiry: 0 };
-  if (content === PageContent.STREAM)
-    return { key, content, count: store.stream.open().entries.count, expiry, fieldExpiry: 0 };
-  const elements = openSelected(store.collections, content);
-  // All fields of a hash may have expired.
-  if (elements.count === 0) return undefined;
-  const fieldExpiry = content === PageContent.HASH ? (elements as Hash).nextExpiry : 0;
-  return { key, content, count: elements.count, expiry, fieldExpiry };
 }
 
 export interface ValueWriterParts {
@@ -70,41 +59,39 @@ export interface ValueWriterParts {
 export class ValueWriter {
   readonly #parts: ValueWriterParts;
   readonly streams: StreamWriter;
-  /** How much of the current value's `count` is written. */
-  #doneCount = 0;
+  /** How much string() or elements() has written of the current value's `count`. */
+  doneCount = 0;
 
   constructor(parts: ValueWriterParts) {
     this.#parts = parts;
     this.streams = new StreamWriter(parts);
   }
 
-  doneCountOf({ content }: ValueFacts): number {
-    return content === PageContent.STREAM ? this.streams.entryCount : this.#doneCount;
+  doneCountOf({ output }: ValueFacts): number {
+    return output.doneCount(this);
   }
 
   typeOf(facts: ValueFacts): number {
-    if (facts.content === PageContent.STREAM) return this.streams.type;
     const form = this.#expiryFormOf(facts);
-    return form === undefined ? TYPES[facts.content]! : EXPIRING_HASH_TYPES[form];
+    return form === undefined ? facts.output.rdbType(this) : EXPIRING_HASH_TYPES[form];
   }
 
   /** Writes all that follows the type. REQUIRES: the key and the time stay as they were for factsOf(). */
   write(facts: ValueFacts): Steps {
-    this.#doneCount = 0;
-    if (facts.content === PageContent.STREAM) return this.streams.whole(facts.key, facts.count);
-    return facts.content === 0 ? this.#string(facts) : this.#elements(facts);
+    this.doneCount = 0;
+    return facts.output.write(this, facts);
   }
 
   #expiryFormOf({ fieldExpiry }: ValueFacts): RdbDialect["fieldExpiries"] {
     return fieldExpiry === 0 ? undefined : this.#parts.dialect.fieldExpiries;
   }
 
-  *#string({ key, count }: ValueFacts): Steps {
+  *string({ key, count }: ValueFacts): Steps {
     const { store, job, writer, outlet } = this.#parts;
     const slice = Buffer.allocUnsafe(Math.min(count, SLICE_BYTES));
     writer.length(count);
-    while (this.#doneCount < count) {
-      const from = this.#doneCount;
+    while (this.doneCount < count) {
+      const from = this.doneCount;
       const to = Math.min(count, from + SLICE_BYTES);
       yield () => {
         job.select(key);
@@ -112,12 +99,12 @@ export class ValueWriter {
         store.strings.read(from, to, slice, 0);
       };
       writer.raw(slice, 0, to - from);
-      this.#doneCount = to;
+      this.doneCount = to;
       if (outlet.isFull) yield* outlet.flush();
     }
   }
 
-  *#elements(facts: ValueFacts): Steps {
+  *elements(facts: ValueFacts): Steps {
     const { job, writer, outlet } = this.#parts;
     const { content, count } = facts;
     if (this.#expiryFormOf(facts) === "redis") writer.time(facts.fieldExpiry);
@@ -128,7 +115,7 @@ export class ValueWriter {
       if (content === PageContent.HASH) this.#field(facts, elements as Hash);
       else writer.text(elements.bytes, elements.from, elements.to);
       if (content === PageContent.SORTED_SET) writer.double((elements as SortedSet).score);
-      this.#doneCount++;
+      this.doneCount++;
     };
     yield* job.each({ from: 0, to: count, open: () => openSource(job, facts), visit }, outlet);
   }

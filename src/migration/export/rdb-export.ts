@@ -16,7 +16,8 @@ import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { rangesWhere, rangeText, slotCount } from "../../base/slots/slot-ranges.ts";
 import { RELEASED_CONSUMER } from "../../commands/dump/stream-writer.ts";
-import { factsOf, type ValueFacts, ValueWriter } from "../../commands/dump/value-writer.ts";
+import { factsOf } from "../../commands/dump/value-codecs.ts";
+import { type ValueFacts, ValueWriter } from "../../commands/dump/value-writer.ts";
 import {
   FunctionLibraries,
   type LibraryVersion,

@@ -4,6 +4,7 @@
  *
  * The estimate is meant to be a little too high, and knows no compression. The tests compare it with real tables.
  */
+import { missingCase } from "../../base/assert.ts";
 import { CHUNK_BYTES } from "../../base/record/record.ts";
 import { bytesOfStrings, type StreamPart } from "../../rdb/rdb-stream.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
@@ -108,7 +109,9 @@ export class ValueSurvey {
         yield this.#addName(field, text.length, expiresAtMs !== 0);
     else if (value.type === "sorted set")
       for (const { member } of value.elements) yield this.#addName(member, 0, true);
-    else for (const member of value.elements) yield this.#addName(member, 0, false);
+    else if (value.type === "set")
+      for (const member of value.elements) yield this.#addName(member, 0, false);
+    else missingCase(value);
   }
 
   #addText({ length }: Buffer): void {

@@ -18,12 +18,12 @@ import { CommandError, OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts
 import { DATABASE_COUNT_MAX } from "../../base/slots/database.ts";
 import {
   admitterOf,
-  buildCollection,
   type CollectionValue,
+  isCollection,
   saveShortCollection,
   TOO_MANY_ELEMENTS,
 } from "../../commands/dump/collection-restore.ts";
-import { buildStream } from "../../commands/dump/stream-restore.ts";
+import { type BuiltValue, inputOf } from "../../commands/dump/value-codecs.ts";
 import { LibraryChange, mergeLibraries } from "../../commands/scripts/library-change.ts";
 import { lengthMax } from "../../commands/shared/string-length.ts";
 import type { ServerContext } from "../../execution/handler.ts";
@@ -90,15 +90,7 @@ export interface LoadedRdb {
   readonly aux: ReadonlyMap<string, string>;
 }
 
-/** The elements that were kept, and that were read. Both are undefined for a stream, which may be empty. */
-interface ElementCounts {
-  readonly count?: number;
-  readonly readCount?: number;
-}
-
-interface BuiltValue extends ElementCounts {
-  save(expiry: number): void;
-}
+type ElementCounts = Omit<BuiltValue, "save">;
 
 const reasonOf = ({ reply }: CommandError | Refusal): string => reply.replace(/^[A-Z]+ /, "");
 
@@ -352,8 +344,9 @@ class RdbLoad {
 
   async #loadElements(item: RdbKey): Promise<void> {
     const isShort = this.#rdb.isValueWithin(SHORT_BYTES_MAX);
-    let counts = isShort && item.type !== "stream" ? await this.#saveAtOnce(item) : undefined;
-    counts ??= await this.#saveByJob(item, isShort && item.type === "stream");
+    const savesAtOnce = isCollection(item.type);
+    let counts = isShort && savesAtOnce ? await this.#saveAtOnce(item) : undefined;
+    counts ??= await this.#saveByJob(item, isShort && !savesAtOnce);
     if (counts.count !== 0) this.#report.keys++;
     else if (counts.readCount !== 0) this.#report.expiredKeys++;
     else this.#report.warn(`the ${item.type} ${shownKey(item.key)} is empty, and is left out`);
@@ -396,8 +389,8 @@ class RdbLoad {
     this.#rdb.onLongText = admitterOf(job, () => undefined);
     const value = this.#rdb.value();
     assert(value.type !== "string", "a string needs no job");
-    if (value.type === "stream") return yield* buildStream(job, this.#store.stream, value.elements);
-    return yield* buildCollection(job, value, this.#expiredMs);
+    const parts = { store: this.#store, job, expiryMs: this.#expiredMs };
+    return yield* inputOf(value).build(parts, value);
   }
 
   /** Adds progress, waits for room, and the reuse of the file's windows to the steps of a job. A short job cannot wait. */

@@ -8,12 +8,14 @@
  * hashed pages, and an outline of each ordered page and each piece.
  */
 
+import { missingCase } from "../../base/assert.ts";
 import { wordAt } from "../../base/bytes/bytes.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import { groupOffsetAt, MARKER_NUMBER } from "../../base/record/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
 import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
+import { dataTypeOf } from "../keyspace/value-types.ts";
 import { decodeSlotMoves } from "../log/slot-moves.ts";
 import { TIME_BYTES } from "../types/collections/field-expiries.ts";
 import { hashedPageOf, NAME_BYTES_MAX } from "../types/collections/hashed-pages.ts";
@@ -221,7 +223,7 @@ class Tally {
   readonly #ungrouped = new Map<number, RecordView>();
   /** Far parts whose groups come before the root. */
   readonly #early = new Set<number>();
-  readonly stream = new StreamTally();
+  readonly #stream = new StreamTally();
   readonly #pieces = new PieceTally();
   readonly #chains = new ChainTally();
   #problem: string | undefined = undefined;
@@ -233,6 +235,28 @@ class Tally {
   #fieldPrints = 0;
   #isAscending = true;
   readonly #ordered = new Map<number, Leaf | Entry[]>();
+
+  /**
+   * Returns the tally of a type whose parts are not the pages of a collection. Such a type also needs a check of single records,
+   * beside each call of isBrokenStreamRecord().
+   */
+  ownTallyOf({ content }: Root): StreamTally | undefined {
+    const type = dataTypeOf(content);
+    switch (type) {
+      case "stream":
+        return this.#stream;
+      case "hash":
+      case "list":
+      case "set":
+      case "zset":
+      // Only a damaged root has one of these.
+      case "string":
+      case undefined:
+        return undefined;
+      default:
+        return missingCase(type);
+    }
+  }
 
   addFarPart(number: number, record: RecordView): void {
     if (record.hash !== this.hash) {
@@ -248,10 +272,11 @@ class Tally {
   addPart(number: number, { bytes, valueStart, valueEnd }: RecordView): void {
     if (valueStart === valueEnd) return;
     this.parts++;
-    this.stream.addPart(number, bytes.subarray(valueStart, valueEnd));
+    this.#stream.addPart(number, bytes.subarray(valueStart, valueEnd));
     if (number >= STRINGS_BASE)
       this.#pieces.addPiece(number - STRINGS_BASE, bytes.subarray(valueStart, valueEnd));
-    if (number >= STRINGS_BASE || this.root?.content === PageContent.STREAM) return;
+    if (number >= STRINGS_BASE) return;
+    if (this.root !== undefined && this.ownTallyOf(this.root) !== undefined) return;
     if (number >= ORDERED_BASE && valueEnd - valueStart === FREE_BYTES) return;
     const isHashed = number < ORDERED_BASE || HASHED_CONTENTS.includes(bytes[valueStart]!);
     if (pageProblem(bytes, valueStart, valueEnd, isHashed) !== undefined) {
@@ -359,7 +384,8 @@ class Tally {
     if (Number(content) === LOST_CONTENT) return "lost a change that could not be applied";
     for (const [number, record] of this.#ungrouped) this.addPart(number, record);
     if (this.parts !== partCount(root)) return `${this.parts} pages instead of ${partCount(root)}`;
-    if (content === PageContent.STREAM) return this.stream.problem;
+    const own = this.ownTallyOf(root);
+    if (own !== undefined) return own.problem;
     this.#problem ??= this.#pieces.finish(root.strings) ?? this.#chains.finish();
     if (this.#problem !== undefined) return this.#problem;
     const isSorted = content === PageContent.SORTED_SET;
@@ -420,8 +446,7 @@ export class CollectionsCheck {
     const tally = this.#tallyOf(root.version);
     tally.root = root;
     tally.hash = hash;
-    if (root.content === PageContent.STREAM)
-      tally.stream.addRoot(bytes.subarray(valueStart, valueEnd));
+    tally.ownTallyOf(root)?.addRoot(bytes.subarray(valueStart, valueEnd));
     tally.key = bufferOf(bytes, keyStart, keyEnd).toString("utf8", 0, SHOWN_KEY_BYTES);
     if (tally.parts === partCount(root)) this.#finish(tally, root);
   }

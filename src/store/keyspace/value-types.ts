@@ -1,5 +1,6 @@
-/** The types of values, one row each. commands/dump has their forms for DUMP, RESTORE and exports. */
+/** The types of values, one row each. commands/dump/value-codecs.ts has their rows for DUMP, RESTORE, imports and exports. */
 
+import type { DataType } from "../../base/record/data-types.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { exactlyIntegerAt } from "../../base/text/integer.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
@@ -23,13 +24,18 @@ interface FoundValue {
   readonly stream: Stream;
 }
 
-export interface ValueType {
-  /** The reply of TYPE. */
-  readonly name: string;
+interface ValueTypeRow {
+  /** The result of contentOf() for a key of this type. */
+  readonly content: number;
   /** Returns the name that Redis 7.0 gives to the encoding of the value. */
   encoding(value: FoundValue): string;
   /** Estimates the bytes of the value, with all its parts. */
   bytes(value: FoundValue): number;
+}
+
+export interface ValueType extends ValueTypeRow {
+  /** The reply of TYPE. */
+  readonly name: DataType | "damaged";
 }
 
 /** Computed from the value, as if SET had just written it. */
@@ -54,43 +60,52 @@ const bytesOf =
   ({ found, collections }: FoundValue): number =>
     found.valueEnd - found.valueStart + open(collections).estimatePageBytes();
 
-/** By the result of contentOf(). */
-const VALUE_TYPES: Readonly<Record<number, ValueType>> = {
-  0: {
-    name: "string",
+const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
+  string: {
+    content: 0,
     encoding: stringEncoding,
     bytes: ({ strings }) => strings.length,
   },
-  [PageContent.LIST]: {
-    name: "list",
+  list: {
+    content: PageContent.LIST,
     encoding: () => "quicklist",
     bytes: bytesOf((collections) => collections.list()),
   },
-  [PageContent.SET]: {
-    name: "set",
+  set: {
+    content: PageContent.SET,
     encoding: (value) => (flagsOf(value) === 0 ? "intset" : "hashtable"),
     bytes: bytesOf((collections) => collections.set()),
   },
-  [PageContent.SORTED_SET]: {
-    name: "zset",
+  zset: {
+    content: PageContent.SORTED_SET,
     encoding: (value) => (isLarge(value) ? "skiplist" : "listpack"),
     bytes: bytesOf((collections) => collections.sortedSet()),
   },
-  [PageContent.HASH]: {
-    name: "hash",
+  hash: {
+    content: PageContent.HASH,
     encoding: (value) => (isLarge(value) ? "hashtable" : "listpack"),
     bytes: bytesOf((collections) => collections.hash()),
   },
-  [PageContent.STREAM]: {
-    name: "stream",
+  stream: {
+    content: PageContent.STREAM,
     encoding: () => "stream",
     bytes: ({ stream }) => stream.open().byteLength,
   },
-  [LOST_CONTENT]: {
-    name: "damaged",
+  damaged: {
+    content: LOST_CONTENT,
     encoding: () => "damaged",
     bytes: () => 0,
   },
 };
 
-export const valueTypeOf = (content: number): ValueType => VALUE_TYPES[content]!;
+const BY_CONTENT: Readonly<Record<number, ValueType>> = Object.fromEntries(
+  Object.entries(ROWS).map(([name, row]) => [row.content, { ...row, name } as ValueType]),
+);
+
+export const valueTypeOf = (content: number): ValueType => BY_CONTENT[content]!;
+
+/** Returns undefined for a damaged key, and for a number that is the content of no type. */
+export function dataTypeOf(content: number): DataType | undefined {
+  const name = BY_CONTENT[content]?.name;
+  return name === "damaged" ? undefined : name;
+}

@@ -5,6 +5,7 @@
  * groups alone; its entries follow by XADD, and its counters by XSETID.
  */
 
+import { missingCase } from "../../base/assert.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import { formatDouble } from "../../base/text/double.ts";
 import { checksumBytes, crc64 } from "../../rdb/crc64.ts";
@@ -185,5 +186,8 @@ export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words
     case "set":
       for (const part of partsOf(value.elements, ({ length }) => length))
         yield [value.type === "list" ? "RPUSH" : "SADD", key, ...part];
+      return;
+    default:
+      missingCase(value);
   }
 }

@@ -1,4 +1,5 @@
 /** One key of a running server, read in pages of bounded size. Each read sees the key as it is at that moment. */
+import { type DataType, isDataType } from "../../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../../base/record/record.ts";
 import {
   type ByteReply,
@@ -13,7 +14,7 @@ export const PAGE_BYTES = 256 * 1024;
 const PAGE_ELEMENTS_MAX = 1000;
 /** Assumed for an element if the server refuses MEMORY USAGE. */
 const UNMEASURED_BYTES = 2048;
-const LENGTH_COMMANDS: Readonly<Record<string, string>> = {
+const LENGTH_COMMANDS: Readonly<Record<DataType, string>> = {
   string: "STRLEN",
   list: "LLEN",
   set: "SCARD",
@@ -56,10 +57,6 @@ export interface PendingReply {
   readonly deliveries: number;
   /** Undefined if XNACK has released the entry. */
   readonly delivered: TimeSpan | undefined;
-}
-
-export function hasPages(type: string): boolean {
-  return Object.hasOwn(LENGTH_COMMANDS, type);
 }
 
 export function scoreOf(text: string | undefined): number {
@@ -127,7 +124,7 @@ export class RemoteValue {
   async weigh(): Promise<{ readonly type: string; readonly bytes: number }> {
     const [type, usage] = await this.#withUsage<string>(["TYPE", this.key]);
     if (usage !== undefined) return { type, bytes: usage };
-    const length = hasPages(type) ? Number(await this.read(LENGTH_COMMANDS[type]!)) : 0;
+    const length = isDataType(type) ? Number(await this.read(LENGTH_COMMANDS[type])) : 0;
     return { type, bytes: type === "string" ? length : length * UNMEASURED_BYTES };
   }
 
@@ -149,9 +146,8 @@ export class RemoteValue {
     return { text: text as string, expiresAtMs: (time as number) < 0 ? 0 : atMs };
   }
 
-  /** REQUIRES: hasPages(type). */
-  async size(type: string): Promise<ValueSize> {
-    const [length, usage] = await this.#withUsage<number>([LENGTH_COMMANDS[type]!, this.key]);
+  async size(type: DataType): Promise<ValueSize> {
+    const [length, usage] = await this.#withUsage<number>([LENGTH_COMMANDS[type], this.key]);
     const elementBytes = usage === undefined ? UNMEASURED_BYTES : usage / (length || 1);
     const pageLength = Math.min(PAGE_ELEMENTS_MAX, Math.ceil(PAGE_BYTES / elementBytes));
     return { length, pageLength, pageBytes: Math.min(length, pageLength) * elementBytes };
@@ -162,7 +158,7 @@ export class RemoteValue {
   }
 
   /** Returns a page of a list, or of a sorted set with a score after each member. */
-  async range(type: string, start: number, count: number): Promise<readonly string[]> {
+  async range(type: "list" | "zset", start: number, count: number): Promise<readonly string[]> {
     const bounds = [`${start}`, `${start + count - 1}`];
     if (type === "list") return itemsOf(await this.read("LRANGE", ...bounds));
     return itemsOf(await this.read("ZRANGE", ...bounds, "WITHSCORES"));

@@ -2,10 +2,11 @@
  * Compares one key of two servers. Payloads of DUMP cannot be compared, since order and compression differ, so values are read
  * with their own commands. Sides are read at different moments: a difference is a suspicion until second-look.ts confirms it.
  */
+
 import type { ByteBudget } from "../../base/memory/byte-budget.ts";
+import { type DataType, isDataType } from "../../base/record/data-types.ts";
 import { itemsOf } from "../remote/byte-reply.ts";
 import {
-  hasPages,
   type RemoteValue,
   scoreOf,
   ValueChanged,
@@ -35,8 +36,8 @@ export async function compareValues(
         timeText(head.expiry, side.hasExactTimes);
       return differs("expiry", "expiry", text(a, source!), text(b, target!));
     }
+    if (!isDataType(a.type)) return await compareOpaque(source!, target!, a.type, budget);
     if (a.type === "string") return await compareStrings(source!, target!, budget);
-    if (!hasPages(a.type)) return await compareOpaque(source!, target!, a.type, budget);
     return await compareCollections(source!, target!, a.type, budget);
   } catch (error) {
     if (!(error instanceof ValueChanged)) throw error;
@@ -77,7 +78,7 @@ async function compareOpaque(
 async function compareCollections(
   source: RemoteValue,
   target: RemoteValue,
-  type: string,
+  type: Exclude<DataType, "string">,
   budget: ByteBudget,
 ): Promise<Difference | undefined> {
   const [a, b] = await Promise.all([source.size(type), target.size(type)]);

@@ -1,7 +1,9 @@
 /** The rules of images and patches (docs/internals/images.md), one by one. */
+
 import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { PATCH_FORMAT } from "../../../src/base/record/formats.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
+import { factsOf } from "../../../src/commands/dump/value-codecs.ts";
 import { IMAGE_PLACES } from "../../../src/lsm/memtable/region.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { areRecords, recordBytesOf } from "../../../src/store/slots/slot-records.ts";
@@ -460,4 +462,6 @@ test("A start loses a key if the base of its patch is in a damaged block", async
   await expectLost("its table is damaged");
   await expect(sizeOf("key")).rejects.toThrow("a change of this key was lost");
   await expect(read("key", () => store.stream.open())).rejects.toThrow("this key was lost");
+  const describeForDump = () => factsOf(store, Buffer.from("key"));
+  await expect(read("key", describeForDump)).rejects.toThrow("this key was lost");
 });

@@ -6,19 +6,21 @@
  *     a large one           pages to a temporary key, then RENAME: DUMP of a million fields blocks Redis for about a second
  *     a missing key         DEL
  */
+import { assert } from "../../../base/assert.ts";
 import { ByteBudget } from "../../../base/memory/byte-budget.ts";
+import { isDataType } from "../../../base/record/data-types.ts";
 import { KEY_BYTES_MAX } from "../../../base/record/record.ts";
 import { BAD_FORMAT, BeyondLimit } from "../../../rdb/byte-reader.ts";
 import { type Obstacle, shownKey } from "../../../rdb/obstacles.ts";
 import { readPayload, UnheldValue } from "../../../rdb/rdb-values.ts";
 import type { KeyPlace, RemoteKeyspace } from "../../remote/remote-keyspace.ts";
-import { hasPages, RemoteValue, ValueChanged } from "../../remote/remote-value.ts";
+import { RemoteValue, ValueChanged } from "../../remote/remote-value.ts";
 import { ToolError } from "../../tool-error.ts";
 import type { ImportRequest } from "../import-request.ts";
 import type { CommandSink } from "../rdb-copy.ts";
 import type { TargetFacts } from "../target-facts.ts";
 import { temporaryKey } from "../value-commands.ts";
-import { beyond, bytesOfText, largeValueCommands } from "./large-values.ts";
+import { beyond, bytesOfText, largeValueCommands, type PagedType } from "./large-values.ts";
 
 /** By MEMORY USAGE, which is an estimate; and of the payload itself. */
 const DUMPED_BYTES_MAX = 512 * 1024;
@@ -92,12 +94,13 @@ export class KeyCopier {
   }
 
   /** Returns the type if the key is too large. */
-  async #copyWhole(source: RemoteKeyspace, place: KeyPlace): Promise<string | undefined> {
+  async #copyWhole(source: RemoteKeyspace, place: KeyPlace): Promise<PagedType | undefined> {
     const value = new RemoteValue(source, place);
     const { type, bytes } = await value.weigh();
     if (type === "none") return void this.delete(place);
     const obstacle = this.#obstacleOf(place, type);
     if (obstacle !== undefined) return this.#leaveOut(place, obstacle.kind, obstacle.reason);
+    assert(isDataType(type), "any other type is an obstacle");
     if (type === "stream") this.streamDatabases.add(place.database);
     if (type !== "string" && bytes > DUMPED_BYTES_MAX) return type;
     const { valueBytesMax } = this.#facts;
@@ -128,7 +131,7 @@ export class KeyCopier {
     if (database >= databases)
       return { kind: "databases", reason: `dkv's last database is ${databases - 1}` };
     if (key.length > KEY_BYTES_MAX) throw beyond("a key", key.length, KEY_BYTES_MAX);
-    if (hasPages(type)) return undefined;
+    if (isDataType(type)) return undefined;
     if (type === "array") return { kind: "arrays", reason: "an array" };
     return { kind: "modules", reason: `a value of the module type ${type}` };
   }
@@ -150,7 +153,7 @@ export class KeyCopier {
     }
   }
 
-  async #copyPages(value: RemoteValue, place: KeyPlace, type: string): Promise<void> {
+  async #copyPages(value: RemoteValue, place: KeyPlace, type: PagedType): Promise<void> {
     const { temporaryKeys } = this.#request;
     const { slotHash, valueBytesMax } = this.#facts;
     const { database } = place;

@@ -1,4 +1,6 @@
 /** Reads a large collection of the source in pages, and yields the commands that build it under another name. */
+import { missingCase } from "../../../base/assert.ts";
+import type { DataType } from "../../../base/record/data-types.ts";
 import { BeyondLimit } from "../../../rdb/byte-reader.ts";
 import type { RdbValue } from "../../../rdb/rdb-values.ts";
 import type { Words } from "../../client/resp-client.ts";
@@ -16,12 +18,14 @@ const PENDING_PAGE = 1000;
 const PENDING_BYTES = 41;
 const DELIVERIES_MAX = 2n ** 63n - 1n;
 
+export type PagedType = Exclude<DataType, "string">;
+
 export const bytesOfText = (text: string): Buffer => Buffer.from(text, "latin1");
 
 /** Throws BeyondLimit, and ValueChanged. Yields nothing if the collection is gone. */
 export async function* largeValueCommands(
   value: RemoteValue,
-  type: string,
+  type: PagedType,
   name: Buffer,
   valueBytesMax: number,
 ): AsyncGenerator<Words> {
@@ -45,7 +49,11 @@ async function* pageCommands(pages: AsyncIterable<RdbValue>, name: Buffer) {
   for await (const page of pages) yield* valueCommands(name, () => page);
 }
 
-async function* pagesOf(value: RemoteValue, type: string, count: number): AsyncGenerator<RdbValue> {
+async function* pagesOf(
+  value: RemoteValue,
+  type: Exclude<PagedType, "stream">,
+  count: number,
+): AsyncGenerator<RdbValue> {
   if (type === "set") {
     for await (const page of value.scan("SSCAN", count))
       yield { type, elements: page.map(bytesOfText) };
@@ -59,13 +67,13 @@ async function* pagesOf(value: RemoteValue, type: string, count: number): AsyncG
     }
   } else if (type === "hash") {
     for await (const page of value.scan("HSCAN", count)) yield await hashPage(value, page);
-  } else {
+  } else if (type === "list") {
     for (let start = 0, isLast = false; !isLast; start += count) {
       const page = await value.range(type, start, count);
       isLast = page.length < count;
       yield { type: "list", elements: page.map(bytesOfText) };
     }
-  }
+  } else missingCase(type);
 }
 
 async function hashPage(value: RemoteValue, page: readonly string[]): Promise<RdbValue> {

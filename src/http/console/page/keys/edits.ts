@@ -2,10 +2,11 @@
  * The changes that the key browser makes. Each is sent once. A change of a value or element depends on what the page has shown: if
  * another client has changed that, nothing is written. None changes the expiry of a key or field, unless that is its purpose.
  */
+import type { DataType } from "../../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
 import { type CheckedEdit, type EditCheck, sendEdit } from "./checked-edit.ts";
 import { errorOf, isWhole, type StringStart } from "./database.ts";
-import { hexOfByte, type KeyTypeName } from "./location.ts";
+import { type ElementsType, hexOfByte } from "./location.ts";
 import type { BrowsedKey, ElementRow } from "./sources.ts";
 
 /** `conflict`: the data is not as the page has shown it. `unknown`: the change may have been made. */
@@ -88,23 +89,42 @@ const must = (
   otherwise,
 });
 
+/** The commands that remove an element by its name. */
+const REMOVALS = { hash: "HDEL", set: "SREM", zset: "ZREM" };
+
 /** Without it, an added element would bring back a key that has expired, and that would then never expire. */
-const hasType = (type: KeyTypeName) =>
+const hasType = (type: DataType) =>
   must(["TYPE"], type, conflict("The key has been deleted or replaced, or has expired."));
 
-function isAbsent(type: KeyTypeName, name: string): Condition[] {
+function isAbsent(type: ElementsType, name: string): Condition[] {
   const exists = refused(`This ${type === "hash" ? "field" : "member"} exists already.`);
-  if (type === "hash") return [must(["HEXISTS", name], "0", exists)];
-  if (type === "set") return [must(["SISMEMBER", name], "0", exists)];
-  return type === "zset" ? [must(["ZSCORE", name], null, exists)] : [];
+  switch (type) {
+    case "hash":
+      return [must(["HEXISTS", name], "0", exists)];
+    case "set":
+      return [must(["SISMEMBER", name], "0", exists)];
+    case "zset":
+      return [must(["ZSCORE", name], null, exists)];
+    case "list":
+    case "stream":
+      return [];
+  }
 }
 
-function additionOf(type: KeyTypeName, element: TypedElement): string[] {
+function additionOf(type: ElementsType, element: TypedElement): string[] {
   const { name = "", value = "", score = "", isFirst } = element;
-  if (type === "hash") return ["HSET", name, value];
-  if (type === "list") return [isFirst ? "LPUSH" : "RPUSH", value];
-  if (type === "set") return ["SADD", name];
-  return type === "zset" ? ["ZADD", score, name] : ["XADD", "*", name, value];
+  switch (type) {
+    case "hash":
+      return ["HSET", name, value];
+    case "list":
+      return [isFirst ? "LPUSH" : "RPUSH", value];
+    case "set":
+      return ["SADD", name];
+    case "zset":
+      return ["ZADD", score, name];
+    case "stream":
+      return ["XADD", "*", name, value];
+  }
 }
 
 /**
@@ -121,17 +141,29 @@ function isInPlace(row: ElementRow, page: readonly ElementRow[]): Condition[] {
   );
 }
 
-function isUnchanged(type: KeyTypeName, row: ElementRow, page: readonly ElementRow[]): Condition[] {
-  if (type === "list") return isInPlace(row, page);
-  const name = row.name!.bytes;
-  if (type === "set") return [must(["SISMEMBER", name], "1")];
-  if (type === "zset") return [must(["ZSCORE", name], row.score!)];
-  return [must(["HGET", name], row.value!)];
+function isUnchanged(
+  type: ElementsType,
+  row: ElementRow,
+  page: readonly ElementRow[],
+): Condition[] {
+  switch (type) {
+    case "list":
+      return isInPlace(row, page);
+    case "set":
+      return [must(["SISMEMBER", row.name!.bytes], "1")];
+    case "zset":
+      return [must(["ZSCORE", row.name!.bytes], row.score!)];
+    case "hash":
+      return [must(["HGET", row.name!.bytes], row.value!)];
+    case "stream":
+      // An entry never changes.
+      return [];
+  }
 }
 
 export function createKey(
   target: BrowsedKey,
-  type: KeyTypeName,
+  type: DataType,
   element: TypedElement,
   ttlMs: number | undefined,
 ): Promise<EditOutcome> {
@@ -168,14 +200,14 @@ export function changeString(target: BrowsedKey, old: StringStart, value: string
   return refuseCut(old) ?? send(target, command, CHANGED);
 }
 
-export function addElement(target: BrowsedKey, type: KeyTypeName, element: TypedElement) {
+export function addElement(target: BrowsedKey, type: ElementsType, element: TypedElement) {
   const conditions = [hasType(type), ...isAbsent(type, element.name!)];
   return sendChecked(target, conditions, [additionOf(type, element)]);
 }
 
 /** A row as the page has shown it, among the others of its page. */
 export interface ShownElement {
-  readonly type: KeyTypeName;
+  readonly type: ElementsType;
   readonly row: ElementRow;
   readonly page: readonly ElementRow[];
 }
@@ -188,6 +220,7 @@ export function changeElement(target: BrowsedKey, shown: ShownElement, element: 
   const conditions = [hasType(type), ...isUnchanged(type, row, page)];
   if (type === "list")
     return sendChecked(target, conditions, [["LSET", row.place!, element.value!]]);
+  if (type === "stream") return Promise.resolve(refused("An entry cannot be changed."));
   const old = row.name!.bytes;
   if (type === "hash")
     return sendChecked(target, conditions, [
@@ -197,7 +230,7 @@ export function changeElement(target: BrowsedKey, shown: ShownElement, element: 
   const addition = additionOf(type, element);
   if (name === old) return sendChecked(target, conditions, [addition]);
   // The addition comes first: it may fail, and a key that became empty would lose its expiry.
-  const writes = [addition, [type === "set" ? "SREM" : "ZREM", old]];
+  const writes = [addition, [REMOVALS[type], old]];
   return sendChecked(target, [...conditions, ...isAbsent(type, name)], writes);
 }
 
@@ -217,6 +250,7 @@ export async function deleteElement(target: BrowsedKey, { type, row, page }: Sho
   if (type === "stream") return send(target, ["XDEL", target.key, row.place!], GONE);
   const conditions = [hasType(type), ...isUnchanged(type, row, page)];
   if (type === "list") return sendChecked(target, conditions, await removalAt(target, row.place!));
-  const command = type === "hash" ? "HDEL" : type === "set" ? "SREM" : "ZREM";
-  return refuseCut(row.name) ?? sendChecked(target, conditions, [[command, row.name!.bytes]]);
+  return (
+    refuseCut(row.name) ?? sendChecked(target, conditions, [[REMOVALS[type], row.name!.bytes]])
+  );
 }

@@ -14,7 +14,7 @@ import {
   ttlText,
   wholeOf,
 } from "./forms.tsx";
-import type { KeyTypeName } from "./location.ts";
+import type { ElementsType } from "./location.ts";
 import { PagerBar, PagerStatus, usePager } from "./paging.tsx";
 import { type BrowsedKey, type ElementRow, elementSource, placeOf } from "./sources.ts";
 import { scoreText } from "./spelling.ts";
@@ -25,21 +25,37 @@ const PAGE_SIZES = [50, 200, 1000];
 const FIELDS_SHOWN = 6;
 const FIELDS_MORE = 200;
 
-const COLUMNS = {
-  hash: ["Field", "Value", "Expires in"],
-  list: ["Index", "Value"],
-  set: ["Member"],
-  zset: ["Rank", "Member", "Score"],
-  stream: ["ID", "Fields"],
-} as const;
-const JUMPS: Partial<Record<KeyTypeName, string>> = {
-  list: "Go to index",
-  zset: "Go to score",
-  stream: "Go to ID or time",
-};
-const ORDERS: Partial<Record<KeyTypeName, readonly [string, string]>> = {
-  zset: ["Lowest first", "Highest first"],
-  stream: ["Oldest first", "Newest first"],
+interface TableLayout {
+  readonly columns: readonly string[];
+  /** Whether the first column is an index, a rank or an ID. */
+  readonly hasPlaces?: true;
+  readonly hasFilter?: true;
+  readonly canEdit?: true;
+  /** The label of the box that goes to a place. placeOf() has to read what is typed there. */
+  readonly jump?: string;
+  readonly orders?: readonly [string, string];
+  readonly startsReversed?: true;
+}
+
+const LAYOUTS: Readonly<Record<ElementsType, TableLayout>> = {
+  hash: { columns: ["Field", "Value", "Expires in"], hasFilter: true, canEdit: true },
+  list: { columns: ["Index", "Value"], hasPlaces: true, canEdit: true, jump: "Go to index" },
+  set: { columns: ["Member"], hasFilter: true, canEdit: true },
+  zset: {
+    columns: ["Rank", "Member", "Score"],
+    hasPlaces: true,
+    hasFilter: true,
+    canEdit: true,
+    jump: "Go to score",
+    orders: ["Lowest first", "Highest first"],
+  },
+  stream: {
+    columns: ["ID", "Fields"],
+    hasPlaces: true,
+    jump: "Go to ID or time",
+    orders: ["Oldest first", "Newest first"],
+    startsReversed: true,
+  },
 };
 
 export interface ValueProps {
@@ -51,7 +67,7 @@ export interface ValueProps {
 }
 
 interface RowProps extends Pick<ValueProps, "target" | "ask"> {
-  readonly type: keyof typeof COLUMNS;
+  readonly type: ElementsType;
   readonly row: ElementRow;
   readonly page: readonly ElementRow[];
   view(cell: StringCell): void;
@@ -96,7 +112,7 @@ function Row(props: RowProps) {
     expiryForm(target, row.ttlMs, (await wholeOf(target, row.name!)).bytes);
   return (
     <tr>
-      {type !== "hash" && type !== "set" && (
+      {LAYOUTS[type].hasPlaces && (
         <td class="keys-place mono muted">
           {row.place ?? "–"}
           {type === "stream" && <small>{timeOfId(row.place!)}</small>}
@@ -130,7 +146,7 @@ function Row(props: RowProps) {
         </td>
       )}
       <td class="number keys-actions">
-        {type !== "stream" && (
+        {LAYOUTS[type].canEdit && (
           <Button kind="quiet" class="small" onClick={() => ask(changeForm(target, props))}>
             Edit
           </Button>
@@ -153,7 +169,7 @@ function Elements(props: Omit<RowProps, "row" | "view">) {
         <Table label={`The ${pluralOf(type)}`} class={`keys-table of-${type}`}>
           <thead>
             <tr>
-              {COLUMNS[type].map((name) => (
+              {LAYOUTS[type].columns.map((name) => (
                 <th key={name}>{name}</th>
               ))}
               <th>
@@ -182,16 +198,17 @@ function Elements(props: Omit<RowProps, "row" | "view">) {
   );
 }
 
-export function ElementTable(props: ValueProps & { readonly type: keyof typeof COLUMNS }) {
+export function ElementTable(props: ValueProps & { readonly type: ElementsType }) {
   const { target, type, version, ask } = props;
+  const layout = LAYOUTS[type];
   const [filter, setFilter] = useState("");
-  const [isReversed, setReversed] = useState(type === "stream");
+  const [isReversed, setReversed] = useState(layout.startsReversed === true);
   const [size, setSize] = useState(0);
   const view = { type, filter, isReversed };
   const sourceOf = () => elementSource(target, view);
   const pager = usePager(sourceOf, PAGE_SIZES[size]!, [filter, isReversed], version);
   const noun = pluralOf(type);
-  const [jump, orders] = filter === "" ? [JUMPS[type], ORDERS[type]] : [];
+  const [jump, orders] = filter === "" ? [layout.jump, layout.orders] : [];
   const goTo = (typed: string) =>
     void (typed.trim() === ""
       ? pager.first()
@@ -199,9 +216,7 @@ export function ElementTable(props: ValueProps & { readonly type: keyof typeof C
   return (
     <div class="stack keys-tight">
       <div class="row keys-tools">
-        {type !== "list" && type !== "stream" && (
-          <SearchBox label="Filter: name or pattern*" onEnter={setFilter} />
-        )}
+        {layout.hasFilter && <SearchBox label="Filter: name or pattern*" onEnter={setFilter} />}
         {jump !== undefined && <SearchBox label={jump} onEnter={goTo} />}
         {orders !== undefined && (
           <Choice

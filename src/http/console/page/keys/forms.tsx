@@ -1,4 +1,5 @@
 /** The forms of all changes: what each asks, and which edit it sends. */
+import type { DataType } from "../../../../base/record/data-types.ts";
 import { countOf, durationText } from "../ui/figures.ts";
 import {
   type BrowsedDatabase,
@@ -19,12 +20,12 @@ import {
   type ShownElement,
   setExpiry,
 } from "./edits.ts";
-import { KEY_TYPES, type KeyTypeName } from "./location.ts";
+import { type ElementsType, KEY_TYPES } from "./location.ts";
 import type { BrowsedKey, KeyFacts } from "./sources.ts";
 import { scoreText, ttlMsOf } from "./spelling.ts";
 import { Preview } from "./string-views.tsx";
 
-export const ELEMENT_NOUNS: Readonly<Record<KeyTypeName, string>> = {
+export const ELEMENT_NOUNS: Readonly<Record<DataType, string>> = {
   string: "byte",
   hash: "field",
   list: "element",
@@ -33,10 +34,10 @@ export const ELEMENT_NOUNS: Readonly<Record<KeyTypeName, string>> = {
   stream: "entry",
 };
 
-export const pluralOf = (type: KeyTypeName): string =>
-  type === "stream" ? "entries" : `${ELEMENT_NOUNS[type]}s`;
+export const pluralOf = (type: DataType): string =>
+  `${ELEMENT_NOUNS[type]}s`.replace(/entrys$/, "entries");
 
-export function lengthText(type: KeyTypeName, length: number): string {
+export function lengthText(type: DataType, length: number): string {
   return countOf(length, ELEMENT_NOUNS[type]).replace(/entrys$/, "entries");
 }
 
@@ -59,7 +60,7 @@ const END: EditField = {
   initial: "last",
   choices: { last: "At the end", first: "At the start" },
 };
-const ELEMENT_FIELDS: Readonly<Record<KeyTypeName, readonly EditField[]>> = {
+const ELEMENT_FIELDS: Readonly<Record<DataType, readonly EditField[]>> = {
   string: [VALUE],
   hash: [FIELD, VALUE],
   list: [VALUE],
@@ -91,15 +92,23 @@ function Subject({
 }
 
 function subjectOf({ type, row }: ShownElement) {
-  if (type === "stream") return <Subject label="Entry" string={row.place!} />;
-  if (type === "list") return <Subject label={`Index ${row.place}`} string={row.value!} />;
-  return <Subject label={type === "hash" ? "Field" : "Member"} string={row.name!} />;
+  switch (type) {
+    case "stream":
+      return <Subject label="Entry" string={row.place!} />;
+    case "list":
+      return <Subject label={`Index ${row.place}`} string={row.value!} />;
+    case "hash":
+      return <Subject label="Field" string={row.name!} />;
+    case "set":
+    case "zset":
+      return <Subject label="Member" string={row.name!} />;
+  }
 }
 
 export function newKeyForm(database: BrowsedDatabase, onDone: (key: string) => void): EditForm {
   const ofTypes = [FIELD, MEMBER, SCORE, VALUE].map((field) => ({
     ...field,
-    isShown: ({ type }: EditValues) => ELEMENT_FIELDS[type as KeyTypeName].includes(field),
+    isShown: ({ type }: EditValues) => ELEMENT_FIELDS[type as DataType].includes(field),
   }));
   return {
     title: "New key",
@@ -113,7 +122,7 @@ export function newKeyForm(database: BrowsedDatabase, onDone: (key: string) => v
     done: "The key was created.",
     submit({ key, type, ttl, ...element }) {
       const target = { database, key: key! };
-      return createKey(target, type as KeyTypeName, elementOf(element), ttlMsOf(ttl!));
+      return createKey(target, type as DataType, elementOf(element), ttlMsOf(ttl!));
     },
     onDone: ({ key }) => onDone(key!),
   };
@@ -178,9 +187,9 @@ export function stringForm(target: BrowsedKey, old: StringStart): EditForm {
   };
 }
 
-export function additionForm(target: BrowsedKey, type: KeyTypeName): EditForm {
+export function additionForm(target: BrowsedKey, type: ElementsType): EditForm {
   return {
-    title: `Add ${type === "list" || type === "stream" ? "an" : "a"} ${ELEMENT_NOUNS[type]}`,
+    title: `Add ${/^[aeiou]/.test(ELEMENT_NOUNS[type]) ? "an" : "a"} ${ELEMENT_NOUNS[type]}`,
     fields: [...ELEMENT_FIELDS[type], ...(type === "list" ? [END] : [])],
     action: "Add",
     done: `The ${ELEMENT_NOUNS[type]} was added.`,

@@ -1,15 +1,17 @@
 /** The keys that a search has found. The list is one stop of the Tab key; arrow keys move within it. */
+
 import { useMemo } from "preact/hooks";
+import type { DataType } from "../../../../base/record/data-types.ts";
 import { countOf } from "../ui/figures.ts";
 import { ttlText } from "./forms.tsx";
-import { hashOfLocation, KEY_TYPES, type KeysLocation, type KeyTypeName } from "./location.ts";
+import { hashOfLocation, KEY_TYPES, type KeysLocation } from "./location.ts";
 import type { Pager } from "./pager.ts";
 import { PagerBar, PagerStatus } from "./paging.tsx";
 import type { KeyRow } from "./sources.ts";
 import { searchOf } from "./spelling.ts";
 import { Preview } from "./string-views.tsx";
 
-export function TypeBadge({ type }: { readonly type: KeyTypeName | undefined }) {
+export function TypeBadge({ type }: { readonly type: DataType | undefined }) {
   return <span class={`keys-type of-${type}`}>{type === undefined ? "Key" : KEY_TYPES[type]}</span>;
 }
 

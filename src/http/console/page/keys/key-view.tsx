@@ -1,5 +1,7 @@
 /** The open key: its name, size and expiry, and the view of its type. */
+
 import { useEffect, useState } from "preact/hooks";
+import type { DataType } from "../../../../base/record/data-types.ts";
 import { showBytes } from "../bytes.ts";
 import { bytesText } from "../ui/figures.ts";
 import { Button, Empty, Notice } from "../ui/parts.tsx";
@@ -15,7 +17,6 @@ import {
   ttlText,
 } from "./forms.tsx";
 import { TypeBadge } from "./key-list.tsx";
-import type { KeyTypeName } from "./location.ts";
 import { useKept } from "./paging.tsx";
 import { factsOf, type KeyFacts } from "./sources.ts";
 import { StreamGroups } from "./stream-groups.tsx";
@@ -55,7 +56,7 @@ function StreamValue(props: ValueProps) {
   );
 }
 
-function Value({ type, ...props }: ValueProps & { readonly type: KeyTypeName }) {
+function Value({ type, ...props }: ValueProps & { readonly type: DataType }) {
   if (type === "string") return <StringValue {...props} />;
   return type === "stream" ? <StreamValue {...props} /> : <ElementTable {...props} type={type} />;
 }

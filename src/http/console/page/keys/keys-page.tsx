@@ -1,5 +1,7 @@
 /** The key browser: the search beside the open key. The URL's hash has both; a narrow window shows one of them. */
+
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { DATA_TYPES } from "../../../../base/record/data-types.ts";
 import { call, messageOf, useSession } from "../api.ts";
 import { textOfBytes } from "../bytes.ts";
 import { countText } from "../ui/figures.ts";
@@ -11,13 +13,7 @@ import type { EditOutcome } from "./edits.ts";
 import { newKeyForm } from "./forms.tsx";
 import { KeyList } from "./key-list.tsx";
 import { KeyView } from "./key-view.tsx";
-import {
-  hashOfLocation,
-  KEY_TYPES,
-  type KeysLocation,
-  type KeyTypeName,
-  locationOfHash,
-} from "./location.ts";
+import { hashOfLocation, KEY_TYPES, type KeysLocation, locationOfHash } from "./location.ts";
 import type { Pager } from "./pager.ts";
 import { useKept, usePager } from "./paging.tsx";
 import { type KeyRow, keySource } from "./sources.ts";
@@ -25,7 +21,7 @@ import "./keys.css";
 
 const PAGE_SIZE = 100;
 const DONE_SHOWN_MS = 4000;
-const TYPES = [undefined, ...(Object.keys(KEY_TYPES) as KeyTypeName[])];
+const TYPES = [undefined, ...DATA_TYPES];
 
 function useLocation(): KeysLocation {
   const [hash, setHash] = useState(location.hash);

@@ -1,23 +1,23 @@
 /** What the key browser shows, as the URL's hash: `#/keys?db=1&match=user%3A*&type=hash&key=user%3A7`. */
+import { type DataType, isDataType } from "../../../../base/record/data-types.ts";
 
-export const KEY_TYPES = {
+export const KEY_TYPES: Readonly<Record<DataType, string>> = {
   string: "String",
   hash: "Hash",
   list: "List",
   set: "Set",
   zset: "Sorted set",
   stream: "Stream",
-} as const;
-export type KeyTypeName = keyof typeof KEY_TYPES;
+};
 
-export const isKeyType = (name: unknown): name is KeyTypeName =>
-  typeof name === "string" && Object.hasOwn(KEY_TYPES, name);
+/** The types whose values are shown as a table of elements. */
+export type ElementsType = Exclude<DataType, "string">;
 
 export interface KeysLocation {
   readonly database: number;
   /** The text of the search box, in UTF-8. */
   readonly match: string;
-  readonly type: KeyTypeName | undefined;
+  readonly type: DataType | undefined;
   /** The open key. The empty string is a key, too. */
   readonly key: string | undefined;
 }
@@ -51,7 +51,7 @@ export function locationOfHash(hash: string): KeysLocation {
   return {
     database: Number(/^\d{1,3}$/.exec(part("db") ?? "")?.[0] ?? 0),
     match: part("match") ?? "",
-    type: isKeyType(type) ? type : undefined,
+    type: isDataType(type) ? type : undefined,
     key: part("key"),
   };
 }

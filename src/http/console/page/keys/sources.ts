@@ -1,4 +1,5 @@
 /** The commands by which the key browser reads keys, and the elements of each type, a page at a time. */
+import { type DataType, isDataType } from "../../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
 import type { ScanAnswer, ScanQuestion } from "../../api/keys-answers.ts";
 import {
@@ -9,7 +10,7 @@ import {
   PREVIEW_BYTES,
   type StringCell,
 } from "./database.ts";
-import { isKeyType, type KeyTypeName } from "./location.ts";
+import type { ElementsType } from "./location.ts";
 import type { RowSource, RowStep } from "./pager.ts";
 import { searchOf } from "./spelling.ts";
 
@@ -17,7 +18,7 @@ import { searchOf } from "./spelling.ts";
 const RANGE_BYTES = 4 * 1024 * 1024;
 /** The elements that are read first, to learn their size. */
 const SAMPLE_COUNT = 2;
-const LENGTH_COMMANDS: Readonly<Record<KeyTypeName, string>> = {
+const LENGTH_COMMANDS: Readonly<Record<DataType, string>> = {
   string: "STRLEN",
   hash: "HLEN",
   list: "LLEN",
@@ -34,12 +35,12 @@ export interface BrowsedKey {
 export interface KeyRow {
   readonly key: string;
   /** Undefined if the user may not ask for it. */
-  readonly type: KeyTypeName | undefined;
+  readonly type: DataType | undefined;
   readonly ttlMs: number | undefined;
 }
 
 export interface KeyFacts extends KeyRow {
-  readonly type: KeyTypeName;
+  readonly type: DataType;
   /** Bytes of a string, or elements. */
   readonly length: number | undefined;
   readonly storedBytes: number | undefined;
@@ -70,7 +71,7 @@ export async function factsOf(
   signal?: AbortSignal,
 ): Promise<KeyFacts | undefined> {
   const type = await database.read(["TYPE", key], signal);
-  if (!isKeyType(type)) return undefined;
+  if (!isDataType(type)) return undefined;
   const commands = [["PTTL"], [LENGTH_COMMANDS[type]], ["MEMORY", "USAGE"]];
   const [ttl, length, stored] = await database.run(
     commands.map((words) => [...words, key]),
@@ -99,7 +100,7 @@ async function scan(
 async function keyRows(database: BrowsedDatabase, keys: readonly string[], signal: AbortSignal) {
   const commands = keys.flatMap((key) => ["TYPE", "PTTL"].map((name) => [name, key]));
   return pairsOf(await database.run(commands, signal)).flatMap(([type, ttl], at) => {
-    const row = { key: keys[at]!, type: isKeyType(type) ? type : undefined, ttlMs: countOf(ttl) };
+    const row = { key: keys[at]!, type: isDataType(type) ? type : undefined, ttlMs: countOf(ttl) };
     return type === "none" ? [] : [{ ...row, error: errorOf(type) }];
   });
 }
@@ -108,7 +109,7 @@ async function keyRows(database: BrowsedDatabase, keys: readonly string[], signa
 export function keySource(
   database: BrowsedDatabase,
   typed: string,
-  type: KeyTypeName | undefined,
+  type: DataType | undefined,
 ): RowSource<KeyRow> {
   const { pattern, names } = typed === "" ? { pattern: "*", names: [] } : searchOf(typed);
   const named = new Set<string>();
@@ -335,7 +336,7 @@ export function pendingSource({ database, key }: BrowsedKey, group: string): Row
 
 /** How the elements of a key are listed. */
 export interface ElementView {
-  readonly type: Exclude<KeyTypeName, "string">;
+  readonly type: ElementsType;
   /** The bytes of the filter's box. */
   readonly filter: string;
   readonly isReversed: boolean;
