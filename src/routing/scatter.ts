@@ -13,6 +13,7 @@ import { slotOf } from "../base/slots/slot.ts";
 import { integerArgument, isWord } from "../execution/arguments.ts";
 import { keyIndexes } from "../execution/table/command-keys.ts";
 import { type CommandSpec, FLAG_WRITE } from "../execution/table/command-table.ts";
+import type { Gathering } from "../execution/table/own-flags.ts";
 import { ReplySplitter } from "../resp/reply-splitter.ts";
 import type { Request } from "../resp/request.ts";
 import { encodeRequest } from "../resp/request-encoder.ts";
@@ -22,14 +23,11 @@ import { PARTLY_WRITTEN } from "./write-in-doubt.ts";
 
 type Gather = (parts: readonly Part[], replies: readonly Buffer[]) => Buffer;
 
-const GATHERS: Readonly<Record<string, Gather>> = {
-  mget: gatherValues,
-  mset: () => Buffer.from("+OK\r\n"),
-  msetex: () => Buffer.from(":1\r\n"),
-  del: gatherCounts,
-  unlink: gatherCounts,
-  exists: gatherCounts,
-  touch: gatherCounts,
+const GATHERS: Readonly<Record<Gathering, Gather>> = {
+  values: gatherValues,
+  sum: gatherCounts,
+  ok: () => Buffer.from("+OK\r\n"),
+  one: () => Buffer.from(":1\r\n"),
 };
 
 const MINUS = 0x2d;
@@ -54,8 +52,8 @@ export interface Scatter {
 
 /** Splits the client's current request; undefined if that is not possible. */
 export function scatter({ request }: RoutedClient, spec: CommandSpec): Scatter | undefined {
-  const gather = GATHERS[spec.name];
-  if (gather === undefined) return undefined;
+  if (spec.gathering === undefined) return undefined;
+  const gather = GATHERS[spec.gathering];
   const keys = keyIndexes(spec, request);
   const { step = 1, keynum } = spec.keySpecs[0]!;
   const end = keys.at(-1)! + step;

@@ -116,6 +116,8 @@ export class CommandSpec {
   readonly changesAllKeys: boolean;
   /** Undefined if it runs whole, however many arguments it has. */
   readonly division: own.Division | undefined;
+  /** Undefined if it is never split by the slots of its keys (routing/scatter.ts). */
+  readonly gathering: own.Gathering | undefined;
   /** Whether it runs while another client's long command holds the store. */
   readonly runsBesideHold: boolean;
   /** Whether fields and values alternate after its key. */
@@ -199,6 +201,7 @@ export class CommandSpec {
     this.isSlow = !this.has(FLAG_FAST) && !own.isFrequent(name);
     this.changesAllKeys = own.changesAllKeys(name);
     this.division = own.divisionOf(name);
+    this.gathering = own.gatheringOf(name);
     this.hasFieldValuePairs = own.hasFieldValuePairs(name);
     this.hasScoreMemberPairs = own.hasScoreMemberPairs(name);
     this.isPublishing = own.isPublishing(name);

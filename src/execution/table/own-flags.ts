@@ -134,6 +134,20 @@ export const showsSystemTime = among("expiretime pexpiretime hexpiretime hpexpir
 export const namesScriptBySha = among("evalsha evalsha_ro");
 
 // The cluster.
+/** How the replies of a command's parts become one: their values in the order of the keys, their sum, OK, or 1. */
+export type Gathering = "values" | "sum" | "ok" | "one";
+
+const GATHERINGS: readonly [(name: string) => boolean, Gathering][] = [
+  [among("mget"), "values"],
+  [among("del unlink exists touch"), "sum"],
+  [among("mset"), "ok"],
+  [among("msetex"), "one"],
+];
+
+export function gatheringOf(name: string): Gathering | undefined {
+  return GATHERINGS.find(([has]) => has(name))?.[1];
+}
+
 export const isOfCluster = among("cluster|*");
 export const isForOrphans = among(
   "auth hello quit ping info shutdown cluster|myid cluster|recover",

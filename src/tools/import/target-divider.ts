@@ -54,8 +54,11 @@ export const SLOTS_MOVED_HINT =
 
 const LEFT_OUT = -1;
 const SEVERAL = -2;
-/** The words of each key with its values, for commands that can be divided. */
-const ITEM_WORDS = new Map([
+/**
+ * The words of each key with its values, for commands that can be divided. Tools cannot import the command table, so a test
+ * compares the two.
+ */
+export const ITEM_WORDS = new Map([
   ["del", 1],
   ["unlink", 1],
   ["mset", 2],

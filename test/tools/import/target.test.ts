@@ -3,10 +3,11 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test
 import { SystemClock } from "../../../src/base/clock.ts";
 import { keySlotOf } from "../../../src/base/slots/slot.ts";
 import { Glob } from "../../../src/base/text/glob.ts";
+import { COMMANDS, FLAG_WRITE } from "../../../src/execution/table/command-table.ts";
 import { CommandCutter } from "../../../src/migration/psync/cutter.ts";
 import { Obstacles } from "../../../src/rdb/obstacles.ts";
 import { ImportTarget } from "../../../src/tools/import/target.ts";
-import type { StreamRules } from "../../../src/tools/import/target-divider.ts";
+import { ITEM_WORDS, type StreamRules } from "../../../src/tools/import/target-divider.ts";
 import { askAll, until } from "../../support/dkv-cluster.ts";
 import { encodeRequest } from "../../support/raw-connection.ts";
 import { StaticCluster } from "../../support/static-cluster.ts";
@@ -183,4 +184,13 @@ describe("a plain set", () => {
     expect(await stream(target, "SET k 1", "FLUSHALL")).toContain("the source has run FLUSHALL");
     expect(await set.ask("GET k")).toEqual(["1"]);
   });
+});
+
+test("the import divides the same writes of many keys as the command table", () => {
+  const ofManyKeys = COMMANDS.filter(
+    ({ lastKey, keySpecs }) => lastKey < 0 || keySpecs[0]?.keynum !== undefined,
+  );
+  const divided = ofManyKeys.filter((spec) => spec.has(FLAG_WRITE) && spec.division !== undefined);
+  const itemWords = divided.map(({ name, division }) => [name, division!.itemWords]);
+  expect(Object.fromEntries(ITEM_WORDS)).toEqual(Object.fromEntries(itemWords));
 });
