@@ -11,6 +11,7 @@
  * A LocalClient runs each request as one command, or as a pipeline of two, so the promises for commands hold here, too.
  * Long bodies are streamed in both directions, no faster than the receiver takes them.
  */
+import { encodeWords } from "../resp/request-encoder.ts";
 import type { LocalClient } from "../server/local-client.ts";
 import { NoReply, ReplyStream } from "./reply-stream.ts";
 import { errorResponse, textResponse } from "./text-response.ts";
@@ -55,10 +56,6 @@ export function decodeKey(text: string): Buffer | undefined {
 function bulk(bytes: Uint8Array | string): Buffer {
   const content = typeof bytes === "string" ? Buffer.from(bytes) : bytes;
   return Buffer.concat([Buffer.from(`$${content.length}\r\n`), content, CRLF]);
-}
-
-function command(...words: readonly (Uint8Array | string)[]): Buffer {
-  return Buffer.concat([Buffer.from(`*${words.length}\r\n`), ...words.map(bulk)]);
 }
 
 /** Answers a request. Closes its LocalClient after the answer, or when the caller disconnects. */
@@ -107,7 +104,7 @@ function ttlHeaders(ttlMs: number): Record<string, string> {
 }
 
 async function get({ client, key }: KvRequest): Promise<Answer> {
-  await client.send(Buffer.concat([command("PTTL", key), command("GET", key)]));
+  await client.send(Buffer.concat([encodeWords("PTTL", key), encodeWords("GET", key)]));
   const replies = new ReplyStream(client);
   const ttlMs = await integer(replies);
   if (typeof ttlMs !== "number") return ttlMs;
@@ -166,7 +163,7 @@ class LongValue {
 }
 
 async function head({ client, key }: KvRequest): Promise<Response> {
-  await client.send(Buffer.concat([command("PTTL", key), command("STRLEN", key)]));
+  await client.send(Buffer.concat([encodeWords("PTTL", key), encodeWords("STRLEN", key)]));
   const replies = new ReplyStream(client);
   const ttlMs = await integer(replies);
   if (typeof ttlMs !== "number") return ttlMs;
@@ -241,7 +238,7 @@ async function remove({ request, client, key }: KvRequest): Promise<Response> {
   const { headers } = request;
   if (headers.has("if-none-match") || (headers.get("if-match") ?? "*") !== "*")
     return textResponse(400, NO_TAGS);
-  await client.send(command("DEL", key));
+  await client.send(encodeWords("DEL", key));
   const removed = await integer(new ReplyStream(client));
   if (typeof removed !== "number") return removed;
   return removed === 0 ? textResponse(404, NO_SUCH_KEY) : new Response(null, { status: 204 });

@@ -1,4 +1,4 @@
-/** Requests as the bytes that clients send, for another node: arrays of bulk strings. */
+/** Requests as the bytes that clients send, for another node or server: arrays of bulk strings. */
 import { copyFewBytes } from "../base/bytes/bytes.ts";
 import type { Request } from "./request.ts";
 
@@ -11,10 +11,45 @@ const ASTERISK = 0x2a;
 /** Of a marker, a number below 2^31 and a line end. */
 const PREFIX_BYTES_MAX = 13;
 
-/** Words that are no arguments of the client, encoded once. */
-export function encodeWords(...words: readonly string[]): Buffer {
-  const parts = words.map((word) => `$${Buffer.byteLength(word)}\r\n${word}\r\n`);
-  return Buffer.from(`*${words.length}\r\n${parts.join("")}`);
+/** The words of a command. Strings are sent as UTF-8, so binary data has to be bytes. */
+export type Words = readonly (string | Uint8Array)[];
+
+/** Returns the request in pieces. A word may be bytes in pieces, too. Bytes are not copied. */
+export function encodePieces<Bytes extends Uint8Array>(
+  words: readonly (string | Bytes | readonly Bytes[])[],
+): (Buffer | Bytes)[] {
+  const pieces: (Buffer | Bytes)[] = [];
+  let text = `*${words.length}\r\n`;
+  for (const word of words) {
+    if (typeof word === "string") {
+      text += `$${Buffer.byteLength(word)}\r\n${word}\r\n`;
+      continue;
+    }
+    const own = (Array.isArray(word) ? word : [word]) as readonly Bytes[];
+    const length = own.reduce((sum, piece) => sum + piece.length, 0);
+    pieces.push(Buffer.from(`${text}$${length}\r\n`));
+    for (const piece of own) pieces.push(piece);
+    text = "\r\n";
+  }
+  pieces.push(Buffer.from(text));
+  return pieces;
+}
+
+export function encodeCommand(words: Words): Buffer {
+  const pieces = encodePieces<Uint8Array>(words);
+  return pieces.length === 1 ? (pieces[0] as Buffer) : Buffer.concat(pieces);
+}
+
+/** For a few words. A long list would overflow the stack: give it to encodeCommand(). */
+export function encodeWords(...words: Words): Buffer {
+  return encodeCommand(words);
+}
+
+/** The words and the result have one character for each byte. */
+export function encodeLatin1(words: readonly string[]): string {
+  let text = `*${words.length}\r\n`;
+  for (const word of words) text += `$${word.length}\r\n${word}\r\n`;
+  return text;
 }
 
 /**
@@ -48,12 +83,11 @@ export function encodeRequest(request: Request, indexes?: readonly (number | str
 
 /** The request with other texts for some arguments, by index. */
 export function encodeReplacing(request: Request, texts: ReadonlyMap<number, string>): Buffer {
-  let encoded = `*${request.count}\r\n`;
-  for (let index = 0; index < request.count; index++) {
-    const word = texts.get(index) ?? request.latin1(index);
-    encoded += `$${word.length}\r\n${word}\r\n`;
-  }
-  return Buffer.from(encoded, "latin1");
+  const words = Array.from(
+    { length: request.count },
+    (_, at) => texts.get(at) ?? request.latin1(at),
+  );
+  return Buffer.from(encodeLatin1(words), "latin1");
 }
 
 function encodeSmall(request: Request): Buffer {

@@ -19,7 +19,7 @@ import { Refusal } from "../base/reply-errors.ts";
 import { SLOT_COUNT } from "../base/slots/slot.ts";
 import { type ClusterPage, WHOLE, type WholeKeys } from "../execution/cluster-context.ts";
 import { bulkOf, elementsOf } from "../resp/reply-splitter.ts";
-import { encodeWords } from "../resp/request-encoder.ts";
+import { encodeCommand, encodeWords } from "../resp/request-encoder.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import type { RoutedNode } from "./forward-unit.ts";
@@ -87,9 +87,9 @@ export class ClusterKeys implements WholeKeys {
     options: readonly Buffer[],
   ): Promise<ClusterPage> {
     await this.#quiet(client);
-    const words = [Buffer.from("SCAN"), Buffer.from(String(position)), ...options];
+    const words = ["SCAN", `${position}`, ...options];
     const slot = slotOfPosition(position);
-    const reply = await this.#ask(client, slot, encodeBuffers(words), new LostOwners());
+    const reply = await this.#ask(client, slot, encodeCommand(words), new LostOwners());
     const [cursor, keys] = elementsOf(reply);
     const next = Number(bulkOf(cursor!).toString("latin1"));
     return { next: next >= WHOLE ? next - WHOLE : this.#nextOf(slot, next), keys: keys! };
@@ -209,15 +209,6 @@ export class ClusterKeys implements WholeKeys {
     assert(client.routing!.lanes.get(slot) === undefined, "a question overtakes a command");
     return new Promise((finish) => this.#forwarding.send(client, { ...plan, ...own, finish }, set));
   }
-}
-
-function encodeBuffers(words: readonly Buffer[]): Buffer {
-  const parts = words.flatMap((word) => [
-    Buffer.from(`$${word.length}\r\n`),
-    word,
-    Buffer.from("\r\n"),
-  ]);
-  return Buffer.concat([Buffer.from(`*${words.length}\r\n`), ...parts]);
 }
 
 function slotOfPosition(position: number): number {

@@ -15,6 +15,7 @@ import {
   type TargetReplies,
   targetError,
 } from "../execution/other-servers.ts";
+import { encodeLatin1 } from "../resp/request-encoder.ts";
 
 const IDLE_MS = 10_000;
 const IDLE_COUNT_MAX = 64;
@@ -27,8 +28,7 @@ const FAILURES = {
 };
 
 function encoded(...words: readonly string[]): Buffer[] {
-  const text = words.map((word) => `$${word.length}\r\n${word}\r\n`).join("");
-  return [Buffer.from(`*${words.length}\r\n${text}`, "latin1")];
+  return [Buffer.from(encodeLatin1(words), "latin1")];
 }
 
 class TargetLink {
@@ -47,7 +47,10 @@ class TargetLink {
     this.#clock = clock;
   }
 
-  /** Returns the error for the client if there is no connection in time. */
+  /**
+   * Returns the error for the client if there is no connection in time. Unlike DialedSocket, it gives each step its own
+   * `timeoutMs`, ends at close(), and never takes the client's host for the path of a Unix socket.
+   */
   async open({ host, port, timeoutMs }: MigrateTarget, tls: TLSOptions | undefined) {
     if (host === "" || !(port > 0 && port <= PORT_MAX)) return FAILURES.connecting;
     let problem = "";

@@ -1,7 +1,13 @@
 /** Requests that are passed on are, byte for byte, what a client would send. */
 import { expect, test } from "bun:test";
 import { Request } from "../../src/resp/request.ts";
-import { encodeRequest, encodeWords } from "../../src/resp/request-encoder.ts";
+import {
+  encodeCommand,
+  encodeLatin1,
+  encodePieces,
+  encodeRequest,
+  encodeWords,
+} from "../../src/resp/request-encoder.ts";
 import { SimRandom } from "../sim/random.ts";
 
 const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
@@ -25,4 +31,20 @@ test("small requests are encoded as their words are", () => {
     const encoded = Buffer.concat(encodeRequest(request)).toString();
     expect({ seed, encoded }).toEqual({ seed, encoded: encodeWords(...words).toString() });
   }
+});
+
+test("a binary key keeps each byte, as bytes, in pieces and as latin1", () => {
+  const key = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
+  const text = key.toString("latin1");
+  const expected = `*4\r\n$3\r\nDEL\r\n$256\r\n${text}\r\n$0\r\n\r\n$1\r\nk\r\n`;
+  const pieces = encodePieces(["DEL", [key.subarray(0, 200), key.subarray(200)], [], "k"]);
+  expect(Buffer.concat(pieces).toString("latin1")).toBe(expected);
+  expect(encodeWords("DEL", key, new Uint8Array(0), "k").toString("latin1")).toBe(expected);
+  expect(encodeLatin1(["DEL", text, "", "k"])).toBe(expected);
+});
+
+test("encodeCommand sends strings as UTF-8, also beside bytes", () => {
+  expect(encodeCommand(["é", Uint8Array.of(0xe9), "é"]).toString("latin1")).toBe(
+    "*3\r\n$2\r\n\xc3\xa9\r\n$1\r\n\xe9\r\n$2\r\n\xc3\xa9\r\n",
+  );
 });

@@ -26,10 +26,10 @@ import {
 } from "../../http/console/api/call.ts";
 import type { DemoBounds, DemoState } from "../../http/console/api/demo-state.ts";
 import { ReplySplitter } from "../../resp/reply-splitter.ts";
+import { encodeCommand } from "../../resp/request-encoder.ts";
 import type { LocalClient } from "../../server/local-client.ts";
 import type { Server } from "../../server/server.ts";
 import { decodeReply, type ReplyValue } from "../../tools/client/reply-value.ts";
-import { encodeWords } from "../../tools/client/resp-client.ts";
 import type { DemoLink } from "./ledger.ts";
 import { DemoLoad } from "./load.ts";
 import { PLAYGROUND_HOST, type Playground } from "./playground.ts";
@@ -68,7 +68,7 @@ class FrontLink implements DemoLink {
       return commands.map(() => new Error("NOPERM the user of the load does not exist any more"));
     const replies: ReplyValue[] = [];
     const splitter = new ReplySplitter((reply) => replies.push(decodeReply(reply)));
-    const sent = client.send(Buffer.concat(commands.map(encodeWords)));
+    const sent = client.send(Buffer.concat(commands.map(encodeCommand)));
     while (replies.length < commands.length) {
       const chunk = await client.read();
       if (chunk === undefined) break;

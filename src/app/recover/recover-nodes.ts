@@ -20,13 +20,13 @@ import {
 } from "../../cluster/orphan/node-report.ts";
 import { recoveryErrorOf } from "../../cluster/recovery/recover-cluster.ts";
 import { knownNodes } from "../../cluster/recovery/verdict.ts";
+import type { Words } from "../../resp/request-encoder.ts";
 import { decodeReply } from "../../tools/client/reply-value.ts";
 import {
   type ClientOptions,
   errorOf,
   formatAddress,
   type ServerAddress,
-  type Words,
 } from "../../tools/client/resp-client.ts";
 import { ClusterCamera } from "../../tools/cluster/cluster-picture.ts";
 import { CLUSTER_HINT, EXIT_FAILED, ToolError } from "../../tools/tool-error.ts";

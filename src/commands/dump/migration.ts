@@ -8,6 +8,7 @@ import { qualifiedKey } from "../../base/slots/database.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, ServerContext } from "../../execution/handler.ts";
 import { type MigrateTarget, targetError } from "../../execution/other-servers.ts";
+import { encodePieces } from "../../resp/request-encoder.ts";
 import { Postponed, type UnitWork } from "../../store/units/interrupt.ts";
 import type { KeyPayload } from "./migrate-payloads.ts";
 
@@ -17,7 +18,8 @@ const FIELD_EXPIRIES =
 export const BEING_SENT = new CommandError(
   "ERR MIGRATE is sending this key from this server: try again when it has ended, unless this server is its target",
 );
-const CRLF = Buffer.from("\r\n");
+/** A request with up to this number of pieces is one write. */
+const JOINED_PIECES_MAX = 8;
 
 export interface MigrateCommand {
   readonly target: MigrateTarget;
@@ -79,16 +81,8 @@ export function isBeingSent(context: CommandContext): boolean {
 
 /** An argument is a word, or bytes in pieces. */
 function encodeRequest(...words: readonly (string | readonly Buffer[])[]): Buffer[] {
-  const pieces: Buffer[] = [Buffer.from(`*${words.length}\r\n`)];
-  for (const word of words) {
-    const bytes = typeof word === "string" ? [Buffer.from(word)] : word;
-    const length = bytes.reduce((sum, piece) => sum + piece.length, 0);
-    pieces.push(Buffer.from(`$${length}\r\n`));
-    for (const piece of bytes) pieces.push(piece);
-    pieces.push(CRLF);
-  }
-  // A short request is one write.
-  return pieces.length > 4 * words.length ? pieces : [Buffer.concat(pieces)];
+  const pieces = encodePieces<Buffer>(words);
+  return pieces.length > JOINED_PIECES_MAX ? pieces : [Buffer.concat(pieces)];
 }
 
 export class Migration {

@@ -1,6 +1,6 @@
 /** The commands that give fields their expiries, for the end of an AOF. They wait in a file, since there may be any number. */
 import type { File } from "../../base/disk/file-system.ts";
-import { encodeWords } from "../../resp/request-encoder.ts";
+import { encodeLatin1 } from "../../resp/request-encoder.ts";
 
 const PIECE_BYTES = 256 * 1024;
 
@@ -16,12 +16,10 @@ export class ExpiryCommands {
   }
 
   add(database: number, key: Buffer, field: Uint8Array, expiry: number): void {
-    if (database !== this.#database) this.#text += encodeWords("SELECT", `${database}`).toString();
+    if (database !== this.#database) this.#text += encodeLatin1(["SELECT", `${database}`]);
     this.#database = database;
     const names = [key, Buffer.from(field)].map((bytes) => bytes.toString("latin1"));
-    const words = ["HPEXPIREAT", names[0]!, `${expiry}`, "FIELDS", "1", names[1]!];
-    this.#text += `*${words.length}\r\n`;
-    for (const word of words) this.#text += `$${word.length}\r\n${word}\r\n`;
+    this.#text += encodeLatin1(["HPEXPIREAT", names[0]!, `${expiry}`, "FIELDS", "1", names[1]!]);
     if (this.#text.length >= PIECE_BYTES) this.#spill();
   }
 

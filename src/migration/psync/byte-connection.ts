@@ -1,6 +1,7 @@
 /** A connection as two streams of bytes with back-pressure, and one over TCP or TLS. The node's LocalClient is another. */
-import type { Socket, SocketOptions, TLSOptions } from "bun";
+import type { TLSOptions } from "bun";
 import type { Clock } from "../../base/clock.ts";
+import { DialedSocket } from "../../base/net/dialed-socket.ts";
 
 export interface ByteConnection {
   /** Takes `bytes`, and may overwrite them. Resolves to true when more may be sent, to false if the connection has ended. */
@@ -38,9 +39,8 @@ export function withoutArguments(error: string): string {
 }
 
 class SocketConnection implements ByteConnection {
-  socket: Socket<undefined> | undefined = undefined;
+  readonly wire = new DialedSocket();
   readonly #received: Buffer[] = [];
-  readonly #unsent: { bytes: Buffer; readonly done: (isOpen: boolean) => void }[] = [];
   #receivedBytes = 0;
   #isPaused = false;
   #hasEnded = false;
@@ -48,9 +48,7 @@ class SocketConnection implements ByteConnection {
 
   send(bytes: Buffer): Promise<boolean> {
     if (this.#hasEnded) return Promise.resolve(false);
-    return new Promise((done) => {
-      if (this.#unsent.push({ bytes, done }) === 1) this.onDrain();
-    });
+    return new Promise((done) => this.wire.send(bytes, done));
   }
 
   async read(): Promise<Buffer | undefined> {
@@ -62,7 +60,7 @@ class SocketConnection implements ByteConnection {
     this.#receivedBytes -= chunk?.length ?? 0;
     if (this.#isPaused && this.#receivedBytes === 0) {
       this.#isPaused = false;
-      this.socket?.resume();
+      this.wire.socket?.resume();
     }
     return chunk;
   }
@@ -70,7 +68,7 @@ class SocketConnection implements ByteConnection {
   close(): void {
     this.#received.length = 0;
     this.onClose();
-    this.socket?.terminate();
+    this.wire.socket?.terminate();
   }
 
   onData(chunk: Buffer): void {
@@ -79,25 +77,14 @@ class SocketConnection implements ByteConnection {
     this.#receivedBytes += chunk.length;
     if (this.#receivedBytes >= WINDOW_BYTES && !this.#isPaused) {
       this.#isPaused = true;
-      this.socket?.pause();
+      this.wire.socket?.pause();
     }
     this.#wake?.();
   }
 
-  onDrain(): void {
-    for (let first = this.#unsent[0]; first !== undefined; first = this.#unsent[0]) {
-      const written = Math.max(0, this.socket!.write(first.bytes));
-      if (written < first.bytes.length) {
-        first.bytes = first.bytes.subarray(written);
-        return;
-      }
-      this.#unsent.shift()?.done(true);
-    }
-  }
-
   onClose(): void {
     this.#hasEnded = true;
-    for (const { done } of this.#unsent.splice(0)) done(false);
+    this.wire.dropUnsent();
     this.#wake?.();
   }
 }
@@ -108,44 +95,19 @@ export async function dial(
   clock: Clock,
 ): Promise<ByteConnection> {
   const connection = new SocketConnection();
-  const late = Promise.withResolvers<never>();
-  const timer = clock.after(CONNECT_MS, () => late.reject(new Error("no answer in time")));
-  /** Resolves with the error, if there is one. */
-  const handshake = Promise.withResolvers<Error | undefined>();
-  const options = {
-    data: undefined,
-    socket: {
-      handshake: (socket: Socket<undefined>, isDone: boolean, error: Error | null) => {
-        const isGood = socket.authorized || (tls?.rejectUnauthorized === false && isDone);
-        handshake.resolve(isGood ? undefined : (error ?? new Error("it is not trusted")));
-      },
-      data: (_socket: unknown, chunk: Buffer) => connection.onData(chunk),
-      drain: () => connection.onDrain(),
-      close: () => {
-        handshake.resolve(new Error("it has closed the connection during the TLS handshake"));
-        connection.onClose();
-      },
-      error: () => undefined,
-    },
-  } satisfies SocketOptions<undefined>;
-  let connecting: Promise<Socket<undefined>> | undefined;
   try {
-    connecting = host.startsWith("/")
-      ? Bun.connect<undefined>({ ...options, unix: host })
-      : Bun.connect<undefined>({ ...options, hostname: host, port, tls: tls ?? false });
-    connection.socket = await Promise.race([connecting, late.promise]);
-    connection.socket.setNoDelay(true);
-    connection.socket.setKeepAlive(true, KEEP_ALIVE_MS);
-    const failure = tls && (await Promise.race([handshake.promise, late.promise]));
-    if (failure !== undefined) throw failure;
+    await connection.wire.connect(clock, {
+      host,
+      port,
+      tls,
+      withinMs: CONNECT_MS,
+      closedMessage: "it has closed the connection during the TLS handshake",
+      onData: (chunk) => connection.onData(chunk),
+      onClose: () => connection.onClose(),
+    });
+    connection.wire.socket!.setKeepAlive(true, KEEP_ALIVE_MS);
     return connection;
   } catch (cause) {
-    connecting?.then(
-      (socket) => socket.terminate(),
-      () => undefined,
-    );
     throw new Error(`cannot connect to ${host}:${port}: ${(cause as Error).message}`, { cause });
-  } finally {
-    timer.cancel();
   }
 }

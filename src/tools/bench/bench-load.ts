@@ -3,7 +3,8 @@
  * the node that owns its slot, so nothing is forwarded.
  */
 import { createHistogram, type RecordableHistogram } from "node:perf_hooks";
-import { encodeWords, errorOf, type RespClient } from "../client/resp-client.ts";
+import { encodeCommand } from "../../resp/request-encoder.ts";
+import { errorOf, type RespClient } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
 
 export interface LoadOptions {
@@ -108,7 +109,7 @@ function makeBatches(
     const words = workload.words(`key:${Math.floor(environment.random() * options.keys)}`, value);
     const key = Buffer.from(words[1]!);
     const at = route.nodeOf(key);
-    batches[at]!.requests.push(encodeWords(words));
+    batches[at]!.requests.push(encodeCommand(words));
   }
   return batches.filter(({ requests }) => requests.length > 0);
 }

@@ -6,8 +6,9 @@ import {
   type ReportedLayout,
 } from "../../base/slots/layout-report.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
+import type { Words } from "../../resp/request-encoder.ts";
 import { textOf } from "./reply-value.ts";
-import { errorOf, type Words } from "./resp-client.ts";
+import { errorOf } from "./resp-client.ts";
 
 export type MapName = "INFO" | "NODES" | "SHARDS" | "SLOTS";
 

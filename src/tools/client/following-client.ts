@@ -6,6 +6,7 @@
  * nothing of the transaction, and would carry the command out at once.
  */
 
+import type { Words } from "../../resp/request-encoder.ts";
 import { ToolError } from "../tool-error.ts";
 import {
   type ClientOptions,
@@ -14,7 +15,6 @@ import {
   openAny,
   RespClient,
   type ServerAddress,
-  type Words,
 } from "./resp-client.ts";
 
 const REDIRECTS_MAX = 5;

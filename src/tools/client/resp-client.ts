@@ -2,10 +2,12 @@
  * One connection to a server: requests in, replies out in the same order, each as the bytes that have arrived. Who needs
  * values decodes them (reply-value.ts), who shows them to people does not have to (reply-text.ts).
  */
-import type { Socket, SocketOptions, TLSOptions } from "bun";
+import type { TLSOptions } from "bun";
 import { AssertionError } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
+import { DialedSocket, isSocketPath } from "../../base/net/dialed-socket.ts";
 import { ReplySplitter } from "../../resp/reply-splitter.ts";
+import { encodeCommand, type Words } from "../../resp/request-encoder.ts";
 import { EXIT_FAILED, EXIT_NOT_DONE, PASSWORD_HINT, ToolError } from "../tool-error.ts";
 import { handshakeHint } from "./tls-options.ts";
 
@@ -42,8 +44,6 @@ export interface ConnectionHints {
   tls(advice: string): string;
 }
 
-export type Words = readonly (string | Uint8Array)[];
-
 const MAYBE_DONE = "What was asked may or may not have been done.";
 const MAYBE_TLS = "If the port speaks TLS, add --tls.";
 const CERTIFICATE_HINT =
@@ -61,20 +61,10 @@ const INVALIDATION = Buffer.from(">2\r\n$10\r\ninvalidate\r\n");
 
 const isInvalidation = (reply: Buffer) =>
   reply[0] === INVALIDATION[0] && reply.subarray(0, INVALIDATION.length).equals(INVALIDATION);
-const isSocketPath = (host: string) => host.startsWith("/");
 
 export function formatAddress({ host, port }: ServerAddress): string {
   if (isSocketPath(host)) return host;
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
-}
-
-export function encodeWords(words: Words): Buffer {
-  const parts: Uint8Array[] = [Buffer.from(`*${words.length}\r\n`)];
-  for (const word of words) {
-    const bytes = typeof word === "string" ? Buffer.from(word) : word;
-    parts.push(Buffer.from(`$${bytes.length}\r\n`), bytes, Buffer.from("\r\n"));
-  }
-  return Buffer.concat(parts);
 }
 
 /** Connects to the first server that answers. Throws ToolError, the first one's, when none does. */
@@ -105,8 +95,7 @@ export class RespClient {
   readonly #hints: ConnectionHints;
   readonly #waiting: PromiseWithResolvers<Buffer>[] = [];
   readonly #splitter = new ReplySplitter((reply) => this.#onReply(reply));
-  readonly #unsent: Buffer[] = [];
-  #socket: Socket<undefined> | undefined = undefined;
+  readonly #wire = new DialedSocket();
   #closed: Error | undefined = undefined;
   /** Requests are carried out from now on. */
   #isGreeted = false;
@@ -149,7 +138,7 @@ export class RespClient {
     if (this.#closed !== undefined) return Promise.reject(this.#closed);
     const waiting = Promise.withResolvers<Buffer>();
     this.#waiting.push(waiting);
-    this.#send(encodeWords(words));
+    this.#send(encodeCommand(words));
     if (withinMs === undefined) return waiting.promise;
     const timer = this.#options.clock.after(withinMs, () => this.#giveUp(withinMs));
     return waiting.promise.finally(() => timer.cancel());
@@ -175,55 +164,30 @@ export class RespClient {
 
   close(): void {
     this.#end("the connection was closed");
-    this.#socket?.end();
+    this.#wire.socket?.end();
   }
 
   async #connect(): Promise<void> {
     const { host, port } = this.address;
     const { clock, tls, connectMs = CONNECT_MS } = this.#options;
-    const late = Promise.withResolvers<never>();
-    const timer = clock.after(connectMs, () => late.reject(new Error("no answer in time")));
-    /** Resolves with the error, if there is one. */
-    const handshake = Promise.withResolvers<Error | undefined>();
-    const options = {
-      data: undefined,
-      socket: {
-        // With this handler the runtime reports the connection before the handshake.
-        handshake: (socket: Socket<undefined>, isDone: boolean, error: Error | null) => {
-          const isGood = socket.authorized || (tls?.rejectUnauthorized === false && isDone);
-          handshake.resolve(isGood ? undefined : (error ?? new Error("it is not trusted")));
-        },
-        data: (_socket: unknown, chunk: Buffer) => this.#onData(chunk),
-        drain: () => this.#flush(),
-        close: () => {
-          handshake.resolve(new Error("the server has closed the connection"));
-          this.#onClose();
-        },
-        error: () => undefined,
-      },
-    } satisfies SocketOptions<undefined>;
-    const connecting = isSocketPath(host)
-      ? Bun.connect<undefined>({ ...options, unix: host })
-      : Bun.connect<undefined>({ ...options, hostname: host, port, tls: tls ?? false });
     try {
-      this.#socket = await Promise.race([connecting, late.promise]);
-      this.#socket.setNoDelay(true);
-      const failure = tls && (await Promise.race([handshake.promise, late.promise]));
-      if (failure !== undefined) throw failure;
+      await this.#wire.connect(clock, {
+        host,
+        port,
+        tls,
+        withinMs: connectMs,
+        closedMessage: "the server has closed the connection",
+        onData: (chunk) => this.#onData(chunk),
+        onClose: () => this.#onClose(),
+      });
     } catch (cause) {
-      connecting.then(
-        (socket) => socket.terminate(),
-        () => undefined,
-      );
       throw this.#connectError(cause as NodeJS.ErrnoException);
-    } finally {
-      timer.cancel();
     }
   }
 
   #connectError(cause: NodeJS.ErrnoException): ToolError {
     const address = formatAddress(this.address);
-    if (this.#socket === undefined)
+    if (this.#wire.socket === undefined)
       return new ToolError(`cannot connect to ${address}`, {
         hint: this.#hints.address,
         cause,
@@ -285,7 +249,7 @@ export class RespClient {
       if (!(error instanceof AssertionError)) throw error;
       const problem = `${formatAddress(this.address)} does not speak the Redis protocol`;
       this.#end(problem, "Is it another port of the server, such as the one for HTTP?");
-      this.#socket?.terminate();
+      this.#wire.socket?.terminate();
     }
   }
 
@@ -300,25 +264,12 @@ export class RespClient {
 
   #send(bytes: Buffer): void {
     this.#unasked.length = 0;
-    this.#unsent.push(bytes);
-    if (this.#unsent.length === 1) this.#flush();
-  }
-
-  #flush(): void {
-    while (this.#unsent.length > 0 && this.#socket !== undefined) {
-      const bytes = this.#unsent[0]!;
-      const written = Math.max(0, this.#socket.write(bytes));
-      if (written < bytes.length) {
-        this.#unsent[0] = bytes.subarray(written);
-        return;
-      }
-      this.#unsent.shift();
-    }
+    this.#wire.send(bytes);
   }
 
   #giveUp(afterMs: number): void {
     this.#end(`${formatAddress(this.address)} has not answered for ${afterMs / 1000} s`);
-    this.#socket?.terminate();
+    this.#wire.socket?.terminate();
   }
 
   #end(reason: string, hint = MAYBE_DONE): void {

@@ -9,15 +9,11 @@
 import type { ReportedLayout } from "../../base/slots/layout-report.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { type SlotRange, slotCount } from "../../base/slots/slot-ranges.ts";
+import type { Words } from "../../resp/request-encoder.ts";
 import { askLayout, askMap } from "../client/cluster-map.ts";
 import { addressesOf, type ConnectionFlags, clientOptions } from "../client/connection-options.ts";
 import { infoFields, listOf, mapOf, type ReplyValue, textOf } from "../client/reply-value.ts";
-import {
-  type ClientOptions,
-  RespClient,
-  type ServerAddress,
-  type Words,
-} from "../client/resp-client.ts";
+import { type ClientOptions, RespClient, type ServerAddress } from "../client/resp-client.ts";
 import { CLIENT_SLOTS_PER_SLOT } from "../client/slot-report.ts";
 import type { ToolEnvironment } from "../environment.ts";
 import { ToolError } from "../tool-error.ts";

@@ -7,6 +7,7 @@
 import type { Command } from "commander";
 import type { ReportedLayout, ReportedPlace } from "../../base/slots/layout-report.ts";
 import { bytesText } from "../../base/text/figures.ts";
+import type { Words } from "../../resp/request-encoder.ts";
 import { askLayout } from "../client/cluster-map.ts";
 import {
   addConnectionOptions,
@@ -14,7 +15,7 @@ import {
   integerArgument,
 } from "../client/connection-options.ts";
 import { infoFields, textOf } from "../client/reply-value.ts";
-import { errorOf, formatAddress, type Words } from "../client/resp-client.ts";
+import { errorOf, formatAddress } from "../client/resp-client.ts";
 import type { ToolEnvironment } from "../environment.ts";
 import { askAgreement, canAsk } from "../terminal/agreement.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";

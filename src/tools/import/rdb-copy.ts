@@ -17,7 +17,7 @@ import { type Obstacle, Obstacles, shownKey } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
 import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
-import type { Words } from "../client/resp-client.ts";
+import type { Words } from "../../resp/request-encoder.ts";
 import type { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
 import type { TargetFacts } from "./target-facts.ts";

@@ -1,6 +1,7 @@
 /** The sources that the target has recorded, and `import --end`, which has it forget those of imports. */
+import type { Words } from "../../resp/request-encoder.ts";
 import { listOf, mapOf } from "../client/reply-value.ts";
-import type { ClientOptions, ServerAddress, Words } from "../client/resp-client.ts";
+import type { ClientOptions, ServerAddress } from "../client/resp-client.ts";
 import { SOURCE_PREFIX } from "./target.ts";
 import { TargetSets } from "./target-sets.ts";
 

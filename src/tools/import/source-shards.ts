@@ -1,7 +1,8 @@
 /** The source of an import by PSYNC: a server, or the shards of a Redis Cluster. Asks their masters what the links do not tell. */
 import type { DialedServer } from "../../migration/psync/byte-connection.ts";
+import type { Words } from "../../resp/request-encoder.ts";
 import { decodeReply, infoFields } from "../client/reply-value.ts";
-import { formatAddress, RespClient, type Words } from "../client/resp-client.ts";
+import { formatAddress, RespClient } from "../client/resp-client.ts";
 import type { SourceServer } from "../client/source-options.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { SlotMap } from "./slot-map.ts";

@@ -2,7 +2,8 @@
 import type { Feed } from "../../migration/psync/feed.ts";
 import { Wakeup } from "../../migration/psync/wakeup.ts";
 import { bulkOf, elementsOf } from "../../resp/reply-splitter.ts";
-import { encodeWords, errorOf, type RespClient, type Words } from "../client/resp-client.ts";
+import { encodeCommand, type Words } from "../../resp/request-encoder.ts";
+import { errorOf, type RespClient } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
 import type { TargetSets } from "./target-sets.ts";
 
@@ -50,7 +51,7 @@ export async function deleteKeys(deletion: KeyDeletion): Promise<void> {
     try {
       for await (const page of scan(deletion)) {
         const keys = page.filter((key) => sets.setOf(key, 0, key.length) === set && isChosen(key));
-        if (keys.length > 0) await feed.applyRepeatable(encodeWords(["UNLINK", ...keys]), 0);
+        if (keys.length > 0) await feed.applyRepeatable(encodeCommand(["UNLINK", ...keys]), 0);
         feed.throwIfEnded();
       }
       return;

@@ -18,7 +18,7 @@ import { BatchRows, CommandBatch } from "../../migration/psync/batch.ts";
 import { kindOfCommand } from "../../migration/psync/command-filter.ts";
 import { EncodedCommand } from "../../migration/psync/encoded-command.ts";
 import { type Obstacles, shownKey } from "../../rdb/obstacles.ts";
-import { encodeWords, type Words } from "../client/resp-client.ts";
+import { encodeCommand, type Words } from "../../resp/request-encoder.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import type { TargetCommand, TargetCommands } from "./target-commands.ts";
 
@@ -300,7 +300,7 @@ export class BatchDivider {
   }
 
   #add(set: number, words: Words): void {
-    const bytes = encodeWords(words);
+    const bytes = encodeCommand(words);
     this.#parts[set]!.append(bytes, 0, bytes.length);
     this.#endCommand(set);
   }

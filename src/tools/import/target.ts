@@ -13,12 +13,8 @@ import { type Feed, FeedStop } from "../../migration/psync/feed.ts";
 import { type FeedMark, parseMark } from "../../migration/psync/mark.ts";
 import { BatchWindow } from "../../migration/psync/window.ts";
 import { ObstacleError } from "../../rdb/obstacles.ts";
-import {
-  type ClientOptions,
-  encodeWords,
-  type ServerAddress,
-  type Words,
-} from "../client/resp-client.ts";
+import { encodeCommand, type Words } from "../../resp/request-encoder.ts";
+import type { ClientOptions, ServerAddress } from "../client/resp-client.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { deleteKeys } from "./target-deletion.ts";
 import { BatchDivider, type StreamRules } from "./target-divider.ts";
@@ -233,7 +229,7 @@ export class ImportTarget {
       bytesMax += FRAMING_BYTES_MAX + (typeof word === "string" ? 3 : 1) * word.length;
     if (this.#stagedBytes + bytesMax > STAGED_BYTES_MAX) this.#sendStaged();
     if (bytesMax > STAGED_BYTES_MAX) {
-      this.#cut(encodeWords(words));
+      this.#cut(encodeCommand(words));
       return;
     }
     const staged = this.#staged;

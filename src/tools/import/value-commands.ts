@@ -13,7 +13,7 @@ import { LENGTH_64, RdbType } from "../../rdb/rdb-reader.ts";
 import { type StreamPart, streamIdText } from "../../rdb/rdb-stream.ts";
 import type { RdbField, RdbValue } from "../../rdb/rdb-values.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
-import type { Words } from "../client/resp-client.ts";
+import type { Words } from "../../resp/request-encoder.ts";
 
 type Word = Words[number];
 type PartOf<Kind> = StreamPart & { readonly kind: Kind };

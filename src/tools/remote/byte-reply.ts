@@ -41,12 +41,6 @@ export function decodeBytes(reply: Buffer): ByteReply {
   return next();
 }
 
-export function encodeBytes(words: ByteWords): string {
-  let text = `*${words.length}\r\n`;
-  for (const word of words) text += `$${word.length}\r\n${word}\r\n`;
-  return text;
-}
-
 /** Returns the elements of an array; none for any other reply. */
 export function itemsOf<T = ByteReply>(reply: ByteReply | undefined): readonly T[] {
   return Array.isArray(reply) ? reply : [];

@@ -1,14 +1,9 @@
 /** A connection that many tasks share: what they ask within one turn of the event loop is sent as one pipeline. */
 import type { Clock } from "../../base/clock.ts";
+import { encodeLatin1 } from "../../resp/request-encoder.ts";
 import { formatAddress, type RespClient } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
-import {
-  type ByteReply,
-  type ByteWords,
-  decodeBytes,
-  encodeBytes,
-  RefusedCommand,
-} from "./byte-reply.ts";
+import { type ByteReply, type ByteWords, decodeBytes, RefusedCommand } from "./byte-reply.ts";
 
 export const SILENCE_MS_MAX = 120_000;
 
@@ -48,9 +43,9 @@ export class NodeLink {
    */
   ask(commands: readonly ByteWords[], database = this.#database): Promise<ByteReply[]> {
     const isSelecting = database !== this.#database;
-    if (isSelecting) this.#requests += encodeBytes(["SELECT", `${database}`]);
+    if (isSelecting) this.#requests += encodeLatin1(["SELECT", `${database}`]);
     this.#database = database;
-    for (const words of commands) this.#requests += encodeBytes(words);
+    for (const words of commands) this.#requests += encodeLatin1(words);
     if (this.#questions.length === 0) this.#clock.immediate(() => void this.#send());
     const count = commands.length + (isSelecting ? 1 : 0);
     return new Promise((resolve, reject) => {

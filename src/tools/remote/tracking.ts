@@ -1,5 +1,6 @@
 /** Connections on which a node names the keys that change (CLIENT TRACKING). */
-import { errorOf, RespClient, type Words } from "../client/resp-client.ts";
+import type { Words } from "../../resp/request-encoder.ts";
+import { errorOf, RespClient } from "../client/resp-client.ts";
 import { ToolError } from "../tool-error.ts";
 import { decodeBytes, itemsOf } from "./byte-reply.ts";
 import { NodeLink } from "./node-link.ts";

@@ -85,6 +85,14 @@ describe.skipIf(!HAS_REDIS)("MIGRATE", () => {
     expect(await outcome(dkv)).toEqual(await outcome(redis));
   });
 
+  test("takes a binary key to a user with a binary password", async () => {
+    const key = "\x00\xff\r\n\xc3\xa9";
+    await run(target, "ACL SETUSER binary on >\xff\xe9 ~* +@all");
+    const migrate = to(target, `${key} 0 9000 AUTH2 binary \xff\xe9`);
+    expect(await run(dkv, `SET ${key} v`, migrate)).toEqual(["OK", "OK"]);
+    expect(await run(target, `GET ${key}`)).toEqual(["v"]);
+  });
+
   test("takes every type with its expiry", async () => {
     await askAll(dkv, SAMPLE_DATA);
     const expected = await sampleView(dkv);

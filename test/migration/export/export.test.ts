@@ -118,7 +118,7 @@ describe.skipIf(!HAS_REDIS)("dkv export", () => {
       "a start removes a snapshot",
       async () => !existsSync(`${expiring}/${SNAPSHOT_DIRECTORY}`),
     );
-    await run(other.port, "SELECT 3", "HSET h a 1 b 2", `HPEXPIREAT h ${LATER} FIELDS 1 b`);
+    await run(other.port, "SELECT 3", "HSET h a 1 b\xff 2", `HPEXPIREAT h ${LATER} FIELDS 1 b\xff`);
     await other.kill();
   }, 60_000);
 
@@ -145,7 +145,7 @@ describe.skipIf(!HAS_REDIS)("dkv export", () => {
 
   test("ends an AOF with the expiries of fields", async () => {
     const { output } = await exportHere(["--aof", expiring, "-"]);
-    const commands = ["SELECT 3", `HPEXPIREAT h ${LATER} FIELDS 1 b`];
+    const commands = ["SELECT 3", `HPEXPIREAT h ${LATER} FIELDS 1 b\xff`];
     const end = Buffer.concat(commands.map((line) => encodeRequest(line.split(" "))));
     expect(output.subarray(-end.length)).toEqual(end);
   });

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "bun:test";
 import { rangesOfSlots } from "../../../src/base/slots/slot-ranges.ts";
-import { encodeWords } from "../../../src/tools/client/resp-client.ts";
+import { encodeCommand } from "../../../src/resp/request-encoder.ts";
 import { findNode, findSet } from "../../../src/tools/cluster/cluster-names.ts";
 import type {
   ClusterPicture,
@@ -66,7 +66,7 @@ const PLAN_REPLY = Buffer.from(
 
 function moveReply(id: string, slot: number, state: string): string {
   const fields = ["id", id, "source", SOURCE, "destination", DESTINATION];
-  return encodeWords([...fields, "slots", `${slot}`, "state", state]).toString();
+  return encodeCommand([...fields, "slots", `${slot}`, "state", state]).toString();
 }
 
 function movesReply(...moves: readonly string[]): Buffer {

@@ -10,7 +10,8 @@
  * Tracking is preferred, since it needs no CONFIG. It names no database, so a name stands for its keys in all of them.
  */
 
-import { encodeWords, errorOf, RespClient } from "../../client/resp-client.ts";
+import { encodeCommand } from "../../../resp/request-encoder.ts";
+import { errorOf, RespClient } from "../../client/resp-client.ts";
 import { decodeBytes, itemsOf, RefusedCommand } from "../../remote/byte-reply.ts";
 import { type NodeLink, ServerAway, SILENCE_MS_MAX } from "../../remote/node-link.ts";
 import { infoOf, type RemoteKeyspace } from "../../remote/remote-keyspace.ts";
@@ -22,7 +23,7 @@ const NAME_BYTES_MAX = 128 << 20;
 const BYTES_PER_NAME = 64;
 const WIDE_COMMANDS = ["flushall", "flushdb", "swapdb"];
 const EVENT_CLASSES = [..."g$lshzxet"];
-const PING = encodeWords(["PING"]);
+const PING = encodeCommand(["PING"]);
 
 interface Subscription {
   /** Resolves when the node has answered. Throws ServerAway. */

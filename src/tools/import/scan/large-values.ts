@@ -3,7 +3,7 @@ import { missingCase } from "../../../base/assert.ts";
 import type { DataType } from "../../../base/record/data-types.ts";
 import { BeyondLimit } from "../../../rdb/byte-reader.ts";
 import type { RdbValue } from "../../../rdb/rdb-values.ts";
-import type { Words } from "../../client/resp-client.ts";
+import type { Words } from "../../../resp/request-encoder.ts";
 import { itemsOf, pairsOf } from "../../remote/byte-reply.ts";
 import {
   type PendingReply,
