@@ -9,7 +9,7 @@ import type { TlsCredentials } from "./tls-credentials.ts";
 const RETRY_MS = 1000;
 
 export interface RenewalParts {
-  readonly credentials: TlsCredentials;
+  readonly credentials: Pick<TlsCredentials, "onChange">;
   readonly clock: Clock;
   readonly logger: Logger;
 }

@@ -12,6 +12,7 @@ import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
+import { RenewedListener } from "../../base/net/tls-listening.ts";
 import {
   AcceptorHandshake,
   DialerHandshake,
@@ -93,11 +94,7 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   #peers: ReadonlyMap<string, PeerTarget> = new Map();
   #unflushed: PeerConnection[] = [];
   #plainListeners: PeerListener[] = [];
-  readonly #tlsListeners: PeerListener[] = [];
-  #tlsPort: number | undefined;
-  /** The listeners for TLS do not have the newest certificates, or are closed. */
-  #isRenewalDue = false;
-  #stopRenewals: (() => void) | undefined;
+  readonly #tlsListeners: RenewedListener[] = [];
   #ticker: Timer | undefined;
   #lastTickMs = 0;
   #generation = 0;
@@ -118,23 +115,8 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     const { address, tls } = this.#options;
     if (tls === undefined || tls.secondPort !== undefined)
       this.#plainListeners = this.#hosts.map((host) => this.#listenOn(host, address.port));
-    if (tls !== undefined) this.#listenForTls(tls.secondPort ?? address.port);
-    this.#stopRenewals = tls?.credentials.onChange(() => this.#renewCertificates());
+    if (tls !== undefined) this.#listenForTls(tls);
     this.#startTicks();
-  }
-
-  /** Takes the present certificates for the links that are accepted from now on. Open links continue. */
-  #renewCertificates(): void {
-    // A listener ignores a new certificate in reload().
-    for (const listener of this.#tlsListeners.splice(0)) listener.stop();
-    try {
-      this.#listenForTls(this.#tlsPort!);
-      this.#isRenewalDue = false;
-    } catch (error) {
-      if (!(error instanceof StartupError)) throw error;
-      this.#isRenewalDue = true;
-      this.#log.warn("renewal", { error }, "the peer port is closed for TLS; this is tried again");
-    }
   }
 
   get #hosts(): string[] {
@@ -142,10 +124,15 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     return [address.host, ...otherHosts];
   }
 
-  #listenForTls(port: number): void {
-    for (const host of this.#hosts)
-      this.#tlsListeners.push(this.#listenOn(host, port, this.#options.tls));
-    this.#tlsPort = this.#tlsListeners[0]!.port;
+  #listenForTls(tls: PeerTls): void {
+    const { address, clock, logger } = this.#options;
+    const parts = { credentials: tls.credentials, clock, logger };
+    for (const host of this.#hosts) {
+      // After port 0, a renewal keeps the port that the system has chosen.
+      const listen = () =>
+        this.#listenOn(host, this.tlsPort ?? tls.secondPort ?? address.port, tls);
+      this.#tlsListeners.push(new RenewedListener(parts, listen));
+    }
   }
 
   #listenOn(host: string, port: number, tls?: PeerTls): PeerListener {
@@ -170,14 +157,14 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
   }
 
   get port(): number {
-    const port = this.#plainListeners[0]?.port ?? this.#tlsPort;
+    const port = this.#plainListeners[0]?.port ?? this.tlsPort;
     assert(port !== undefined, "the port before listen()");
     return port;
   }
 
   /** Undefined without TLS, and before listen(). */
   get tlsPort(): number | undefined {
-    return this.#tlsPort;
+    return this.#tlsListeners[0]?.port;
   }
 
   /** Connections in any state. */
@@ -239,9 +226,8 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     if (this.#isStopped) return;
     this.flush();
     this.#isStopped = true;
-    for (const listener of [...this.#plainListeners, ...this.#tlsListeners]) listener.stop();
+    for (const listener of [...this.#plainListeners, ...this.#tlsListeners]) listener.stop(false);
     this.#ticker?.cancel();
-    this.#stopRenewals?.();
     for (const dialer of this.#dialers.values()) dialer.stop();
     for (const connection of [...this.#connections]) connection.closeNow("stopped");
     this.#dialers.clear();
@@ -473,7 +459,6 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     const nowMs = this.clock.monotonicMs();
     const lateMs = nowMs - this.#lastTickMs - intervalMs;
     this.#lastTickMs = nowMs;
-    if (this.#isRenewalDue) this.#renewCertificates();
     for (const connection of [...this.#connections]) {
       if (lateMs > intervalMs * LATE_TICKS) connection.forgiveSilence(lateMs);
       connection.tick(nowMs);

@@ -10,6 +10,7 @@
 import type { Socket } from "bun";
 import type { Timer } from "../../base/clock.ts";
 import type { SocketEvents } from "../../base/net/stream-socket.ts";
+import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import { endMsOf } from "../../base/net/tls-files.ts";
 import { type RenewalParts, RenewedListener } from "../../base/net/tls-listening.ts";
 import type { Config } from "../../config/config.ts";
@@ -45,6 +46,7 @@ const REASONS: readonly (readonly [RegExp, string])[] = [
 ];
 
 export interface TlsListenerOptions extends RenewalParts {
+  readonly credentials: TlsCredentials;
   readonly config: Config;
   readonly port: number;
   /** For the error if the port cannot be used. */
