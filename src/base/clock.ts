@@ -40,7 +40,7 @@ export function sleep(clock: Clock, delayMs: number): Promise<void> {
 }
 
 /** The runtime runs longer timers at once. */
-const TIMER_MS_MAX = 2 ** 31 - 1;
+export const TIMER_MS_MAX = 2 ** 31 - 1;
 
 export class SystemClock implements Clock {
   wallMs(): number {

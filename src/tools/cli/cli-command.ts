@@ -6,6 +6,9 @@
  */
 import * as readline from "node:readline";
 import { Command } from "commander";
+import packageJson from "../../../package.json" with { type: "json" };
+import { TIMER_MS_MAX } from "../../base/clock.ts";
+import { redisVersion } from "../../base/redis-version.ts";
 import { lookUp } from "../../config/catalogue.ts";
 import { splitArgumentBytes } from "../../config/quoting.ts";
 import {
@@ -25,6 +28,9 @@ interface CliFlags extends ConnectionFlags {
   readonly n: number;
   readonly x?: boolean;
   readonly raw?: boolean;
+  readonly t?: string;
+  readonly version?: boolean;
+  readonly resp2?: boolean;
   readonly resp3?: boolean;
   readonly pass?: string;
   readonly redisStatus?: boolean;
@@ -38,6 +44,16 @@ function hasSecret(line: string): boolean {
   return PASSWORD_WORDS.test(line) || line.split(/[\s"']+/).some((word) => lookUp(word)?.isSecret);
 }
 
+/** Reads the argument of -t. Throws ToolError, so that --redis-status exits with 1 as redis-cli does. */
+function connectMsOf(text: string): number {
+  const seconds = Number(text);
+  if (!(seconds >= 0))
+    throw new ToolError("Invalid connection timeout for -t.", {
+      hint: "Give seconds, such as 0.5.",
+    });
+  return seconds === 0 ? TIMER_MS_MAX : Math.min(Math.ceil(seconds * 1000), TIMER_MS_MAX);
+}
+
 export function cliCommand(environment: ToolEnvironment): Command {
   const { command } = environment;
   return addConnectionOptions(new Command("cli"))
@@ -48,11 +64,14 @@ export function cliCommand(environment: ToolEnvironment): Command {
     .option("-c", "accepted for the habit: a cluster is always followed")
     .option("--raw", "bare values, as when the output is no terminal")
     .option("--no-raw", "values with their kind, as on a terminal")
+    .option("-t <seconds>", "the time limit for connecting, such as 0.5; 0: none; default: 3")
+    .option("-2, --resp2", "speak RESP2, which is the default")
     .option("-3, --resp3", "speak RESP3")
     .option("--pass <password>", "the same as --password")
     .option("--no-auth-warning", "accepted for the habit: there is no such warning")
     .option("--redis-status", "exit as redis-cli does: 0 after any reply, 1 without a connection")
     .option("-e", "with --redis-status: 1 after an error reply")
+    .option("-v, --version", "show the version as redis-cli does, then that of dkv")
     .passThroughOptions()
     .addHelpText(
       "after",
@@ -80,6 +99,11 @@ export async function runCli(
   flags: CliFlags,
   environment: ToolEnvironment,
 ): Promise<number> {
+  if (flags.version === true) {
+    const redis = redisVersion({ isRedis74: false });
+    environment.stdout.write(`redis-cli ${redis} (dkv ${packageJson.version})\n`);
+    return EXIT_OK;
+  }
   if (flags.redisStatus !== true) return await connectAndRun(words, flags, environment);
   // Many health checks send PING without the password, and count on this.
   const afterError = flags.e === true ? EXIT_FAILED : EXIT_OK;
@@ -98,6 +122,8 @@ async function connectAndRun(
   environment: ToolEnvironment,
 ): Promise<number> {
   const { stdin, stdout } = environment;
+  if (flags.resp2 === true && flags.resp3 === true)
+    throw new ToolError("Options -2 and -3 are mutually exclusive.", { hint: "Leave out one." });
   const options = {
     ...clientOptions(
       flags.pass === undefined ? flags : { ...flags, password: flags.pass },
@@ -105,6 +131,7 @@ async function connectAndRun(
     ),
     database: flags.n || databaseOf(flags),
     isNewProtocol: flags.resp3 === true,
+    ...(flags.t !== undefined && { connectMs: connectMsOf(flags.t) }),
   };
   const client = await FollowingClient.open(addressesOf(flags), options);
   const isFormatted = flags.raw === undefined ? stdout.isTTY === true : !flags.raw;

@@ -126,6 +126,50 @@ describe("one-shot", () => {
   });
 });
 
+describe("the options of health checks", () => {
+  const check = (...words: string[]) => runTool(["cli", "--redis-status", ...words]);
+
+  test("-t limits the wait for a connection, and not that for a command", async () => {
+    const silent = Bun.listen({
+      hostname: "127.0.0.1",
+      port: 0,
+      socket: { data: () => undefined },
+    });
+    try {
+      const late = await check("-p", `${silent.port}`, "-t", "0.25", "-a", "made-up", "PING");
+      expect([late.status, late.stderr]).toEqual([1, expect.stringContaining("for 0.25 s")]);
+    } finally {
+      silent.stop(true);
+    }
+    for (const seconds of ["0", "1", "1e9"]) {
+      const wait = seconds === "1" ? "1.2" : "0.01";
+      const waited = await check(...here(), "-t", seconds, "-n", "1", "BLPOP", "nothing", wait);
+      expect([seconds, waited.status, waited.stderr]).toEqual([seconds, 0, ""]);
+    }
+  });
+
+  test("-2 speaks RESP2", async () => {
+    expect((await check(...here(), "-2", "CLIENT", "INFO")).stdout).toContain("resp=2");
+  });
+
+  test.each([
+    ["-t soon", "Invalid connection timeout"],
+    ["-t -1", "Invalid connection timeout"],
+    ["-2 -3", "mutually exclusive"],
+  ])("%s ends with 1, as in redis-cli", async (flags, text) => {
+    const { status, stderr } = await check(...here(), ...flags.split(" "), "PING");
+    expect([status, stderr]).toEqual([1, expect.stringContaining(text)]);
+  });
+
+  test.each(["--version", "-v"])("%s needs no server", async (flag) => {
+    const { status, stdout } = await check("-p", `${freePort()}`, flag);
+    expect([status, stdout]).toEqual([
+      0,
+      expect.stringMatching(/^redis-cli 7\.0\.15 \(dkv .+\)\n$/),
+    ]);
+  });
+});
+
 test("several addresses: the first that answers is asked", async () => {
   const port = `${server.port}`;
   const gone = `${freePort()}`;
