@@ -165,6 +165,15 @@ describe("GET /metrics", () => {
     }
   });
 
+  test("PROPFIND gets 405 with the allowed methods, and 200 at a probe", async () => {
+    const answers = [];
+    for (const path of ["/kv/a", "/metrics", "/healthz"]) {
+      const { status, headers } = await server.fetch(path, { method: "PROPFIND" });
+      answers.push(`${status} ${headers.get("allow")}`);
+    }
+    expect(answers).toEqual(["405 GET, HEAD, PUT, POST, DELETE", "405 GET, HEAD", "200 null"]);
+  });
+
   test("without a password a page of another site cannot ask for values by a name of its own", async () => {
     const statusOf = async (host: string, path: string) =>
       (await server.raw(`GET ${path} HTTP/1.0\r\nHost: ${host}\r\n\r\n`)).slice(9, 12);

@@ -5,6 +5,7 @@
  * The path is resolved as a browser would, but keeps every byte: `/../` is resolved, while `\`, `#` and bytes beyond ASCII are
  * percent-encoded.
  */
+import { METHODS } from "node:http";
 import { textResponse } from "../text-response.ts";
 
 export interface RequestHead {
@@ -18,7 +19,8 @@ export interface RequestHead {
   readonly expectsContinue: boolean;
 }
 
-const REQUEST_LINE = /^([A-Z-]+) (https?:\/\/[!-.0-~]*)?(\/[!-\xff]*)? HTTP\/1\.([01])$/;
+const REQUEST_LINE =
+  /^([A-Z-]+) ([Hh][Tt][Tt][Pp][Ss]?:\/\/[!-.0-~]*)?(\/[!-\xff]*)? HTTP\/1\.([01])$/;
 const START_OF_REQUEST_LINE = /^(?:[A-Z-]+ |[A-Z-]*$|\r$)/;
 const FIELD = /^([\w!#$%&'*+.^`|~-]+):([\t -\xff]*)$/;
 const BARE_LF = /(?<!\r)\n/;
@@ -26,8 +28,8 @@ const BARE_LF = /(?<!\r)\n/;
 const EMPTY_FIRST_LINE = /^\r\n/;
 const NOT_HTTP = "ERR this is no request of HTTP/1.1: check the port, and http or https in the URL";
 const CHANGED_BY_URL = /[\\#\x7f-\xff]/g;
-/** The runtime's Request would take an unknown method for GET. */
-const METHODS = new Set(["GET", "HEAD", "PUT", "POST", "DELETE", "PATCH", "OPTIONS", "TRACE"]);
+/** The runtime's Request would take any other method for GET. */
+const KNOWN_METHODS = new Set([...METHODS, "MKADDRESSBOOK"]);
 
 const percentEncode = (character: string): string =>
   `%${character.charCodeAt(0).toString(16).toUpperCase()}`;
@@ -56,7 +58,8 @@ export function parseHead(text: string): RequestHead | Response {
       return textResponse(400, "ERR a header is not valid: write each as one line, Name: value");
     headers.append(name, value!);
   }
-  if (!METHODS.has(method)) return textResponse(501, "ERR no such method: use GET, PUT or DELETE");
+  if (!KNOWN_METHODS.has(method))
+    return textResponse(501, "ERR no such method: use GET, PUT or DELETE");
   const isOld = minor === "0";
   if (!isOld && !headers.has("host")) return textResponse(400, "ERR the request needs a Host");
   const length = headers.get("content-length");

@@ -1,5 +1,6 @@
 /** The sockets of the HTTP port: how requests are read, and which connections are closed. */
 import { afterEach, describe, expect, test } from "bun:test";
+import { METHODS } from "node:http";
 import * as net from "node:net";
 import * as tls from "node:tls";
 import { TlsSetup } from "../../../src/app/node/tls-setup.ts";
@@ -81,6 +82,23 @@ describe("a request", () => {
       await visitor.sees("</c?d >");
       expect(visitor.text.match(/<.*?>/g)).toEqual(["</a hello>", "</b >", "</c?d >"]);
     }
+  });
+
+  test("reaches the routes with its own method, also a rare one such as PROPFIND", async () => {
+    listen((_, request) => new Response(null, { status: 204, headers: { seen: request.method } }));
+    const methods = [...METHODS, "MKADDRESSBOOK"];
+    const heads = methods.map((method) => `${method} /a HTTP/1.1\r\nHost: a\r\n\r\n`);
+    const visitor = new Visitor(`${heads.join("")}GET / HTTP/1.0\r\n\r\n`);
+    await visitor.closed;
+    expect(visitor.text.match(/(?<=seen: )\S+/g)).toEqual([...methods, "GET"]);
+    expect(visitor.text).toContain("seen: PROPFIND");
+  });
+
+  test("may have its scheme in capitals", async () => {
+    listen();
+    const visitor = new Visitor(`${get("HTTP://A/b")}GET Https://a/C HTTP/1.0\r\n\r\n`);
+    await visitor.closed;
+    expect(visitor.text.match(/<.*?>/g)).toEqual(["</b >", "</C >"]);
   });
 
   test.each([
