@@ -71,7 +71,7 @@ describe.skipIf(!HAS_REDIS)("import --scan", () => {
     await ask(source, 2, "XDEL", "x", "1-1", "1-149");
     await ask(source, 2, "PEXPIREAT", "set", LATE);
     await deny("-dump");
-    expect(await scan().result()).toMatch(/^0: Imported 5 keys/);
+    expect(await scan().result()).toMatch(/^0: (copying: .*\n)*Imported 5 keys/);
     await expectEqual(redis.port, port, "--strict");
   });
 
@@ -81,7 +81,9 @@ describe.skipIf(!HAS_REDIS)("import --scan", () => {
     expect(await scan("--dry-run").result()).toMatch(/^1: Dry run.*1 key.*"far" in database 19/s);
     expect(await ask(target, 0, "DBSIZE")).toBe(0);
     expect(await scan().result()).toMatch(/^1: .*"far" in database 19.*--skip databases/s);
-    expect(await scan("--replace", "--match", "n*").result()).toMatch(/^0: Imported 1 key/);
+    expect(await scan("--replace", "--match", "n*").result()).toMatch(
+      /^0: (copying: .*\n)*Imported 1 key/,
+    );
   });
 
   test("changes without a report arrive: SWAPDB, a group's reads, and libraries", async () => {
