@@ -89,8 +89,8 @@ export const PLANTED_BUGS: readonly PlantedBug[] = [
   {
     name: "a replica knows frames as committed that it has not matched",
     file: "replica.ts",
-    correct: "Math.min(message.commit, this.#matched)",
-    wrong: "Math.min(message.commit, log.lastIndex)",
+    correct: "this.#readIndex), this.#matched)",
+    wrong: "this.#readIndex), log.lastIndex)",
   },
   {
     isRare: true,
