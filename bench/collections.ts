@@ -6,6 +6,7 @@
  */
 
 import {
+  COLLECTION_COMMANDS,
   type CollectionPlace,
   type CollectionWorkload,
   commandsOf,
@@ -13,6 +14,16 @@ import {
   runWorkload,
 } from "./collections-load.ts";
 import { measureQuorumBytes } from "./collections-quorum.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  sizeOf,
+  words,
+} from "./command.ts";
 import {
   type Cell,
   type Contenders,
@@ -42,7 +53,7 @@ import {
   saveResults,
 } from "./report.ts";
 
-export const COLLECTION_PARTS = ["small", "hot", "large", "quorum"] as const;
+const COLLECTION_PARTS = ["small", "hot", "large", "quorum"] as const;
 
 const PREPARING_PIPELINE = 64;
 /** How long the merges after loading are waited for. */
@@ -59,7 +70,7 @@ const SINGLE_RATE = 60_000;
 /** These get fewer requests, by this factor. */
 const SLOWER: Readonly<Record<string, number>> = { hgetall: 3, lrange: 8, zrangebyscore: 2 };
 
-export interface CollectionsOptions extends ContenderOptions {
+interface CollectionsOptions extends ContenderOptions {
   parts: readonly (typeof COLLECTION_PARTS)[number][];
   commands: readonly string[];
   pipelines: readonly number[];
@@ -259,3 +270,76 @@ export function collectionBudgets(cells: readonly Comparison[]): BudgetCheck[] {
       })),
   );
 }
+
+const COLLECTIONS_SIZES = {
+  full: {
+    rounds: 3,
+    seconds: 1,
+    keyspace: 20_000,
+    members: 1e6,
+    pipelines: [1, 16, 64],
+    warmRequests: 300_000,
+  },
+  quick: {
+    rounds: 1,
+    seconds: 0.4,
+    keyspace: 20_000,
+    members: 1e6,
+    pipelines: [1, 16, 64],
+    warmRequests: 200_000,
+  },
+  smoke: {
+    rounds: 1,
+    seconds: 0.01,
+    keyspace: 200,
+    members: 2000,
+    pipelines: [16],
+    warmRequests: 0,
+  },
+};
+
+interface CollectionsFlags extends CommonFlags {
+  parts: CollectionsOptions["parts"];
+  members?: number;
+  only: string[];
+  pipeline?: number[];
+  rounds?: number;
+  seconds?: number;
+  keyspace?: number;
+}
+
+export const collectionsCommand = benchmarkCommand("collections")
+  .description("hashes, lists, sets and sorted sets against redis-server")
+  .option(
+    "--only <commands>",
+    `of ${COLLECTION_COMMANDS.join(",")}`,
+    words(COLLECTION_COMMANDS),
+    COLLECTION_COMMANDS,
+  )
+  .option("--pipeline <depths>", "commands in flight on a connection, e.g. 1,16,64", counts)
+  .option("--rounds <n>", "interleaved rounds; medians are reported", count)
+  .option("--seconds <s>", "time of one measurement", count)
+  .option("--keyspace <n>", "number of collections of each type", count)
+  .option("--members <n>", "elements of a large collection", count)
+  .option(
+    "--parts <parts>",
+    `of ${COLLECTION_PARTS.join(",")}; quorum needs ZooKeeper`,
+    words(COLLECTION_PARTS),
+    [...COLLECTION_PARTS],
+  )
+  .action(
+    exitAfter((flags: CollectionsFlags) => {
+      const size = COLLECTIONS_SIZES[sizeOf(flags)];
+      return collections({
+        ...commonOptions(flags),
+        commands: flags.only,
+        pipelines: flags.pipeline ?? size.pipelines,
+        rounds: flags.rounds ?? size.rounds,
+        seconds: flags.seconds ?? size.seconds,
+        keyspace: flags.keyspace ?? size.keyspace,
+        parts: flags.parts,
+        members: flags.members ?? size.members,
+        warmRequests: size.warmRequests,
+      });
+    }),
+  );

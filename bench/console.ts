@@ -26,11 +26,20 @@ import {
   type WorkspaceOptions,
 } from "./harness.ts";
 import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  sizeOf,
+} from "./command.ts";
 
 const WARM_UP_SECONDS_MAX = 16;
 const PERCENT_MAX = 1;
 
-export interface ConsoleBenchOptions extends WorkspaceOptions {
+interface ConsoleBenchOptions extends WorkspaceOptions {
   /** The size of each cluster, in sets of three nodes; 1 is a server by itself. */
   nodes: number[];
   pages: number[];
@@ -142,7 +151,7 @@ async function measureNodes(workspace: Workspace, options: ConsoleBenchOptions, 
 }
 
 /** Returns the number of missed budgets. */
-export async function consoleCost(options: ConsoleBenchOptions): Promise<number> {
+async function consoleCost(options: ConsoleBenchOptions): Promise<number> {
   if (options.nodes.some((count) => count !== 1 && count % COPIES !== 0))
     throw new SetupError(`give --nodes as 1 or as multiples of ${COPIES}`);
   const workspace = await Workspace.open(options);
@@ -170,3 +179,22 @@ export async function consoleCost(options: ConsoleBenchOptions): Promise<number>
   );
   return printBudgets(budgets);
 }
+
+const CONSOLE_SIZES = {
+  full: { nodes: [1, 6, 60], pages: [1, 5], rounds: 3, seconds: 32 },
+  quick: { nodes: [1, 6], pages: [1], rounds: 3, seconds: 8 },
+  smoke: { nodes: [1], pages: [1], rounds: 1, seconds: 2 },
+};
+
+export const consoleCommand = benchmarkCommand("console", { maxmemory: "128mb", hasTarget: false })
+  .description("CPU that open pages of the console cost a server by itself, and nodes of clusters")
+  .option("--nodes <counts>", "1 for a server by itself, or multiples of 3, e.g. 1,6,60", counts)
+  .option("--pages <counts>", "pages that are open at once, e.g. 1,5", counts)
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .option("--seconds <s>", "time of one measurement; for 60 nodes a multiple of 16", count)
+  .action(
+    exitAfter((flags: CommonFlags) => {
+      const { nodes, pages, rounds, seconds } = { ...CONSOLE_SIZES[sizeOf(flags)], ...flags };
+      return consoleCost({ ...commonOptions(flags), nodes, pages, rounds, seconds });
+    }),
+  );

@@ -8,6 +8,15 @@ import { rmSync } from "node:fs";
 import { Redis } from "ioredis";
 import { command, encodeCommand, info, pipeline } from "./client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+} from "./command.ts";
+import {
   type ContenderOptions,
   Progress,
   peerKind,
@@ -27,7 +36,7 @@ const UNLIMITED_SECONDS_MAX = 600;
 /** A prime above any number of keys: multiples of it visit each rank once. */
 const SCRAMBLE = 2_147_483_647n;
 
-export interface EvictionOptions extends Omit<ContenderOptions, "rounds"> {
+interface EvictionOptions extends Omit<ContenderOptions, "rounds"> {
   workingSetBytes: number;
   limitBytes: number;
   valueBytes: number;
@@ -124,7 +133,7 @@ async function measure(
 }
 
 /** Returns the number of missed budgets. */
-export async function eviction(options: EvictionOptions): Promise<number> {
+async function eviction(options: EvictionOptions): Promise<number> {
   const { maxmemory, policy, limitBytes } = options;
   const redisKind = peerKind(options.peer);
   const workspace = await Workspace.open(options);
@@ -208,3 +217,43 @@ export async function eviction(options: EvictionOptions): Promise<number> {
   );
   return printBudgets(budgets);
 }
+
+const EVICTION_SIZES = {
+  full: { workingSet: "512mb", seconds: 20 },
+  quick: { workingSet: "128mb", seconds: 6 },
+  smoke: { workingSet: "8mb", seconds: 1 },
+};
+
+interface EvictionFlags extends CommonFlags {
+  workingSet?: string;
+  maxData?: string;
+  valueSize: number;
+  policy: string;
+  seconds?: number;
+}
+
+export const evictionCommand = benchmarkCommand("eviction")
+  .description("a cache smaller than its working set, against redis-server: hits, p99, disk")
+  .option("--working-set <size>", "bytes of all values")
+  .option(
+    "--max-data <size>",
+    "the limit, also of the peer's memory (default: half the working set)",
+  )
+  .option("--value-size <bytes>", "size of a value", count, 1000)
+  .option("--policy <name>", "an allkeys policy", "allkeys-lru")
+  .option("--seconds <s>", "time of reading with the limit", count)
+  .action(
+    exitAfter((flags: EvictionFlags) => {
+      const size = EVICTION_SIZES[sizeOf(flags)];
+      const workingSetBytes = sizeBytes(flags.workingSet ?? size.workingSet);
+      return eviction({
+        ...commonOptions(flags),
+        workingSetBytes,
+        limitBytes:
+          flags.maxData === undefined ? Math.floor(workingSetBytes / 2) : sizeBytes(flags.maxData),
+        valueBytes: flags.valueSize,
+        policy: flags.policy,
+        seconds: flags.seconds ?? size.seconds,
+      });
+    }),
+  );

@@ -3,6 +3,14 @@
  * measurement, the rest in the following hours. The delay is how far INFO's `expired_keys` is behind that schedule.
  */
 import { info, pipeline } from "./client.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeOf,
+} from "./command.ts";
 import { type ContenderOptions, median, SetupError, targetKind, Workspace } from "./harness.ts";
 import { cpuSeconds } from "./process-stats.ts";
 import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
@@ -17,7 +25,7 @@ const LOADERS = 4;
 /** Faster than encodeCommand(), which makes a buffer of each part. */
 const bulk = (text: string) => `$${text.length}\r\n${text}\r\n`;
 
-export interface ExpiryOptions extends Omit<ContenderOptions, "rounds"> {
+interface ExpiryOptions extends Omit<ContenderOptions, "rounds"> {
   keys: number;
   /** Keys that expire in a second. */
   rate: number;
@@ -26,7 +34,7 @@ export interface ExpiryOptions extends Omit<ContenderOptions, "rounds"> {
 }
 
 /** Returns the number of missed budgets. */
-export async function expiry(options: ExpiryOptions): Promise<number> {
+async function expiry(options: ExpiryOptions): Promise<number> {
   const { keys, rate, seconds, maxmemory } = options;
   const workspace = await Workspace.open(options);
   const { port, pid } = await workspace.start(targetKind(options.target), {
@@ -86,3 +94,35 @@ export async function expiry(options: ExpiryOptions): Promise<number> {
   );
   return printBudgets(budgets);
 }
+
+const EXPIRY_SIZES = {
+  full: { keys: 10_000_000, seconds: 20, loadSeconds: 70 },
+  quick: { keys: 1_000_000, seconds: 5, loadSeconds: 12 },
+  smoke: { keys: 5000, seconds: 1, loadSeconds: 2 },
+};
+
+interface ExpiryFlags extends CommonFlags {
+  keys?: number;
+  rate: number;
+  seconds?: number;
+  loadSeconds?: number;
+}
+
+export const expiryCommand = benchmarkCommand("expiry")
+  .description("how soon keys in tables are removed after their expiry, while no client reads them")
+  .option("--keys <n>", "number of keys with an expiry", count)
+  .option("--rate <n>", "keys that expire in a second", count, 5000)
+  .option("--seconds <s>", "time for which keys expire", count)
+  .option("--load-seconds <s>", "time for loading, before the first key expires", count)
+  .action(
+    exitAfter((flags: ExpiryFlags) => {
+      const size = EXPIRY_SIZES[sizeOf(flags)];
+      return expiry({
+        ...commonOptions(flags),
+        keys: flags.keys ?? size.keys,
+        rate: flags.rate,
+        seconds: flags.seconds ?? size.seconds,
+        loadSeconds: flags.loadSeconds ?? size.loadSeconds,
+      });
+    }),
+  );

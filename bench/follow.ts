@@ -5,6 +5,15 @@
 import { join } from "node:path";
 import { command, info } from "./client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeOf,
+  words,
+} from "./command.ts";
+import {
   type ContenderOptions,
   peerKind,
   requireProgram,
@@ -17,12 +26,12 @@ import { runRedisBenchmark } from "./load/redis-benchmark.ts";
 import { cpuSeconds } from "./process-stats.ts";
 import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
 
-export const FOLLOW_WAYS = ["replicaof", "tool"] as const;
+const FOLLOW_WAYS = ["replicaof", "tool"] as const;
 const CATCH_UP_SECONDS_MAX = 1;
 const GIVE_UP_MS = 300_000;
 const WARM_UP_SHARE = 0.2;
 
-export interface FollowOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
+interface FollowOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
   only: readonly string[];
   requests: number;
 }
@@ -88,7 +97,7 @@ async function measure(workspace: Workspace, way: string, options: FollowOptions
 }
 
 /** Returns the number of missed budgets. */
-export async function follow(options: FollowOptions): Promise<number> {
+async function follow(options: FollowOptions): Promise<number> {
   const workspace = await Workspace.open(options);
   const results: Awaited<ReturnType<typeof measure>>[] = [];
   for (const way of options.only) results.push(await measure(workspace, way, options));
@@ -114,3 +123,21 @@ export async function follow(options: FollowOptions): Promise<number> {
   );
   return printBudgets(budgets);
 }
+
+const FOLLOW_REQUESTS = { full: 10_000_000, quick: 1_000_000, smoke: 10_000 };
+
+interface FollowFlags extends CommonFlags {
+  only: string[];
+  requests?: number;
+}
+
+export const followCommand = benchmarkCommand("follow")
+  .description("whether REPLICAOF and dkv import --follow keep up with redis-benchmark's SET")
+  .option("--only <ways>", `of ${FOLLOW_WAYS.join(",")}`, words(FOLLOW_WAYS), [...FOLLOW_WAYS])
+  .option("--requests <n>", "number of SETs", count)
+  .action(
+    exitAfter((flags: FollowFlags) => {
+      const requests = flags.requests ?? FOLLOW_REQUESTS[sizeOf(flags)];
+      return follow({ ...commonOptions(flags), only: flags.only, requests });
+    }),
+  );

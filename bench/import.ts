@@ -11,6 +11,16 @@ import { RdbOpcode, RdbType } from "../src/rdb/rdb-reader.ts";
 import { RdbWriter } from "../src/rdb/rdb-writer.ts";
 import { command } from "./client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+  words,
+} from "./command.ts";
+import {
   type ContenderOptions,
   peerKinds,
   type ServerKind,
@@ -19,7 +29,6 @@ import {
   Violation,
   Workspace,
 } from "./harness.ts";
-import { sizeBytes } from "./large.ts";
 import { peakResidentBytes } from "./process-stats.ts";
 import {
   atMost,
@@ -30,7 +39,7 @@ import {
   saveResults,
 } from "./report.ts";
 
-export const IMPORT_PARTS = ["strings", "compressed", "small-hashes", "one-hash"] as const;
+const IMPORT_PARTS = ["strings", "compressed", "small-hashes", "one-hash"] as const;
 type ImportPart = (typeof IMPORT_PARTS)[number];
 
 const VALUE_BYTES = 100;
@@ -40,7 +49,7 @@ const TIME_RATIO_MAX = 2;
 const START_MS_MAX = 3_600_000;
 const POLL_MS = 10;
 
-export interface ImportOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
+interface ImportOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
   keys: number;
   /** The size of `one-hash`, in multiples of maxmemory. */
   hashFactor: number;
@@ -172,7 +181,7 @@ async function measure(
 }
 
 /** Returns the number of missed budgets. */
-export async function importing(options: ImportOptions): Promise<number> {
+async function importing(options: ImportOptions): Promise<number> {
   const { maxmemory } = options;
   const workspace = await Workspace.open(options);
   const path = join(workspace.root, "dump.rdb");
@@ -210,3 +219,32 @@ export async function importing(options: ImportOptions): Promise<number> {
   );
   return printBudgets(budgets);
 }
+
+const IMPORT_SIZES = {
+  full: { keys: 10_000_000, hashFactor: 4 },
+  quick: { keys: 1_000_000, hashFactor: 0.25 },
+  smoke: { keys: 5000, hashFactor: 0.002 },
+};
+
+interface ImportFlags extends CommonFlags {
+  keys?: number;
+  hashFactor?: number;
+  only: ImportOptions["parts"];
+}
+
+export const importCommand = benchmarkCommand("import")
+  .description("time and memory of a start beside dump.rdb, against redis-server's own start")
+  .option("--only <parts>", `of ${IMPORT_PARTS.join(",")}`, words(IMPORT_PARTS), [...IMPORT_PARTS])
+  .option("--keys <n>", "number of strings of 100 bytes; a tenth as many small hashes", count)
+  .option("--hash-factor <n>", "size of one-hash, in multiples of maxmemory", count)
+  .action(
+    exitAfter((flags: ImportFlags) => {
+      const size = IMPORT_SIZES[sizeOf(flags)];
+      return importing({
+        ...commonOptions(flags),
+        keys: flags.keys ?? size.keys,
+        hashFactor: flags.hashFactor ?? size.hashFactor,
+        parts: flags.only,
+      });
+    }),
+  );

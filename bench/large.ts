@@ -11,6 +11,15 @@
  */
 
 import { command, info } from "./client.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+} from "./command.ts";
 import { Progress, type ServerProcess, SetupError, targetKind, Workspace } from "./harness.ts";
 import {
   type LargeResult,
@@ -42,7 +51,7 @@ const QUIET_DEADLINE_MS = 300_000;
 const BURST_BYTES = 150e6;
 const VERIFY_SECONDS_MAX = 2;
 
-export interface LargeOptions {
+interface LargeOptions {
   keys: number;
   readSeconds: number;
   /** How long the directory must keep its size to count as quiet. */
@@ -59,7 +68,7 @@ export interface LargeOptions {
 }
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
-export async function large(options: LargeOptions): Promise<number> {
+async function large(options: LargeOptions): Promise<number> {
   const workspace = await Workspace.open(options);
   const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
   const server = await workspace.start(targetKind(options.target), settings);
@@ -263,10 +272,36 @@ export function ratesBySecond(
   return rates;
 }
 
-/** Bytes of a size as Redis writes them: 100, 64k, 512mb, 1gb (powers of 1024 with a b, of 1000 without). */
-export function sizeBytes(text: string): number {
-  const match = /^(\d+)([kmg]?)(b?)$/i.exec(text);
-  if (match === null) throw new SetupError(`not a size: ${text}`);
-  const power = ["", "k", "m", "g"].indexOf(match[2]!.toLowerCase());
-  return Number(match[1]) * (match[3] === "" ? 1000 : 1024) ** power;
+const LARGE_SIZES = {
+  full: { keys: 10_000_000, readSeconds: 10, quietSeconds: 4 },
+  quick: { keys: 1_000_000, readSeconds: 3, quietSeconds: 3 },
+  smoke: { keys: 20_000, readSeconds: 0.3, quietSeconds: 0.5 },
+};
+
+interface LargeFlags extends CommonFlags {
+  keys?: number;
+  readSeconds?: number;
+  logPattern: string;
 }
+
+export const largeCommand = benchmarkCommand("large")
+  .description("data larger than memory: stalls, memory, amplification, restart")
+  .option("--keys <n>", "number of keys of 100 bytes", count)
+  .option("--read-seconds <s>", "time of each read phase", count)
+  .option(
+    "--log-pattern <regexp>",
+    "which files of the directory are log",
+    "(^|/)wal/|\\.(wal|log)$",
+  )
+  .action(
+    exitAfter((flags: LargeFlags) => {
+      const size = LARGE_SIZES[sizeOf(flags)];
+      return large({
+        ...commonOptions(flags),
+        keys: flags.keys ?? size.keys,
+        readSeconds: flags.readSeconds ?? size.readSeconds,
+        quietSeconds: size.quietSeconds,
+        logPattern: flags.logPattern,
+      });
+    }),
+  );

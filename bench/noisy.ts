@@ -9,8 +9,16 @@
 
 import { join } from "node:path";
 import { command, encodeCommand, pipeline } from "./client.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+} from "./command.ts";
 import { Progress, type ServerProcess, targetKind, Workspace } from "./harness.ts";
-import { sizeBytes } from "./large.ts";
 import { LargeValues } from "./noisy/large-values.ts";
 import type {
   Deletion,
@@ -35,14 +43,14 @@ const WAITED_SHARE_MAX = 0.25;
 const CLOCK_SLACK_MS = 2;
 const LOAD_VALUE = Buffer.alloc(64, "v");
 
-export interface NoisySizes {
+interface NoisySizes {
   keys: number;
   largeBytes: number;
   seconds: number;
   flushIntervalMs: number;
 }
 
-export interface NoisyOptions extends NoisySizes {
+interface NoisyOptions extends NoisySizes {
   maxmemory: string;
   target: string | undefined;
   portBase: number;
@@ -60,7 +68,7 @@ interface Remains {
   countError: number;
 }
 
-export interface NoisyResult {
+interface NoisyResult {
   probe: ProberReport;
   hostile: HostileReport;
   /** Resident bytes: before the hostile clients came, at most, and median. */
@@ -74,7 +82,7 @@ export interface NoisyResult {
 }
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
-export async function noisy(options: NoisyOptions): Promise<number> {
+async function noisy(options: NoisyOptions): Promise<number> {
   const workspace = await Workspace.open(options);
   const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
   const server = await workspace.start(targetKind(options.target), settings);
@@ -313,3 +321,33 @@ function print(options: NoisyOptions, result: NoisyResult): void {
     );
   }
 }
+
+const NOISY_SIZES = {
+  full: { keys: 1_000_000, largeBytes: "100m", seconds: 25, flushIntervalMs: 6000 },
+  quick: { keys: 300_000, largeBytes: "100m", seconds: 10, flushIntervalMs: 3000 },
+  smoke: { keys: 20_000, largeBytes: "16m", seconds: 2, flushIntervalMs: 700 },
+};
+
+interface NoisyFlags extends CommonFlags {
+  keys?: number;
+  largeBytes?: string;
+  seconds?: number;
+}
+
+export const noisyCommand = benchmarkCommand("noisy", { maxmemory: "1gb" })
+  .description("ten hostile clients beside one that must not notice: stalls, memory, correctness")
+  .option("--keys <n>", "number of small keys", count)
+  .option("--large-bytes <size>", "size of the large values, at most an eighth of maxmemory")
+  .option("--seconds <s>", "time for which the hostile clients run", count)
+  .action(
+    exitAfter((flags: NoisyFlags) => {
+      const size = NOISY_SIZES[sizeOf(flags)];
+      return noisy({
+        ...commonOptions(flags),
+        keys: flags.keys ?? size.keys,
+        largeBytes: sizeBytes(flags.largeBytes ?? size.largeBytes),
+        seconds: flags.seconds ?? size.seconds,
+        flushIntervalMs: size.flushIntervalMs,
+      });
+    }),
+  );

@@ -1,6 +1,7 @@
 /** Time, CPU and memory of `dkv import --scan` and `dkv verify`, for many short strings and for one large hash. */
 import { join } from "node:path";
 import { command } from "./client.ts";
+import { benchmarkCommand, type CommonFlags, commonOptions, count, exitAfter } from "./command.ts";
 import {
   type ContenderOptions,
   peerKind,
@@ -18,7 +19,7 @@ const FILLS = {
   "one hash": "redis.call('HSET', 'hash', 'field:' .. n, text)",
 };
 
-export interface ScanBenchOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
+interface ScanBenchOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
   items: number;
 }
 
@@ -33,7 +34,7 @@ async function runTool(words: readonly string[]) {
   return { tool: words[0]!, seconds, cpuSeconds: Number(cpuTime.total) / 1e6, maxRSS };
 }
 
-export async function scan(options: ScanBenchOptions): Promise<number> {
+async function scan(options: ScanBenchOptions): Promise<number> {
   const { items, maxmemory } = options;
   const peer = peerKind(options.peer);
   if (peer === undefined) throw new SetupError("this benchmark needs a peer as the source");
@@ -68,3 +69,12 @@ export async function scan(options: ScanBenchOptions): Promise<number> {
   );
   return 0;
 }
+
+export const scanCommand = benchmarkCommand("scan")
+  .description("time, CPU and memory of dkv import --scan and dkv verify")
+  .option("--items <n>", "number of keys, and of fields of one hash", count, 1_000_000)
+  .action(
+    exitAfter((flags: CommonFlags & { items: number }) =>
+      scan({ ...commonOptions(flags), items: flags.items }),
+    ),
+  );

@@ -1,5 +1,6 @@
 /** The time from a call of start() in a fresh Node process until its promise resolves, and the CPU of all processes until then. */
 import { join } from "node:path";
+import { benchmarkCommand, type CommonFlags, commonOptions, count, exitAfter } from "./command.ts";
 import { median, SetupError, Workspace, type WorkspaceOptions } from "./harness.ts";
 import { cpuSeconds } from "./process-stats.ts";
 import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
@@ -12,7 +13,7 @@ const program = (nodes: number) => `
   console.log(performance.now() - sinceMs);
   process.stdin.resume().on("end", dkv.stop);`;
 
-export interface StartBenchOptions extends WorkspaceOptions {
+interface StartBenchOptions extends WorkspaceOptions {
   rounds: number;
   /** A folder with the package installed; undefined for this checkout. */
   tree: string | undefined;
@@ -34,7 +35,7 @@ async function measure(nodes: number, folder: string) {
 }
 
 /** Returns the number of missed budgets. */
-export async function startTimes(options: StartBenchOptions): Promise<number> {
+async function startTimes(options: StartBenchOptions): Promise<number> {
   const { busyCoresBefore } = await Workspace.open(options);
   const cells = [];
   for (const [name, nodes] of Object.entries({ "one server": 1, "a set of three": 3 })) {
@@ -61,3 +62,14 @@ export async function startTimes(options: StartBenchOptions): Promise<number> {
   );
   return printBudgets(budgets);
 }
+
+export const startCommand = benchmarkCommand("start", { hasTarget: false })
+  .description("start() of the package: time and CPU until a server, or a set of three, is ready")
+  .option("--rounds <n>", "starts of each; medians are reported (default: 11; smoke 1)", count)
+  .option("--tree <path>", "measure the package that is installed in this folder instead")
+  .action(
+    exitAfter((flags: CommonFlags & { rounds?: number; tree?: string }) => {
+      const { rounds = flags.smoke ? 1 : 11, tree } = flags;
+      return startTimes({ ...commonOptions(flags), rounds, tree });
+    }),
+  );

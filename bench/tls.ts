@@ -9,6 +9,15 @@ import {
   TestAuthority,
 } from "../test/support/certificates.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeOf,
+  words,
+} from "./command.ts";
+import {
   type ContenderOptions,
   median,
   Progress,
@@ -23,7 +32,7 @@ import { type RedisBenchmarkRun, runRedisBenchmark } from "./load/redis-benchmar
 import { memorySample } from "./process-stats.ts";
 import { atMost, mebibytes, printBudgets, printTable, saveResults } from "./report.ts";
 
-export const TLS_PARTS = ["commands", "connections"] as const;
+const TLS_PARTS = ["commands", "connections"] as const;
 
 /** A server's TLS port is this far above its plain one. */
 const TLS_PORT_OFFSET = 500;
@@ -34,7 +43,7 @@ const PIPELINED_FACTOR = 8;
 const MEMORY_SAMPLES = 4;
 const SETTLE_MS = 3000;
 
-export interface TlsOptions extends Omit<ContenderOptions, "seconds"> {
+interface TlsOptions extends Omit<ContenderOptions, "seconds"> {
   parts: readonly string[];
   /** Commands of one measurement without a pipeline. */
   requests: number;
@@ -48,7 +57,7 @@ type Load = Pick<RedisBenchmarkRun, "test" | "pipeline" | "requests" | "isReconn
 type Measure = (server: ServerProcess, load: Load) => Promise<number>;
 
 /** Returns the number of missed budgets. */
-export async function tls(options: TlsOptions): Promise<number> {
+async function tls(options: TlsOptions): Promise<number> {
   const executable = requireProgram("redis-benchmark", "redis-tools");
   const workspace = await Workspace.open(options);
   process.on("exit", removeCertificates);
@@ -181,3 +190,30 @@ async function measureConnections(
   );
   return results;
 }
+
+const TLS_SIZES = {
+  full: { rounds: 5, requests: 50_000, handshakes: 20_000 },
+  quick: { rounds: 3, requests: 20_000, handshakes: 4000 },
+  smoke: { rounds: 1, requests: 100, handshakes: 16 },
+};
+
+interface TlsFlags extends CommonFlags {
+  only: string[];
+  rounds?: number;
+}
+
+export const tlsCommand = benchmarkCommand("tls")
+  .description("server CPU a command and a connection with TLS, against redis-server")
+  .option("--only <parts>", `of ${TLS_PARTS.join(",")}`, words(TLS_PARTS), [...TLS_PARTS])
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .action(
+    exitAfter((flags: TlsFlags) => {
+      const size = TLS_SIZES[sizeOf(flags)];
+      return tls({
+        ...commonOptions(flags),
+        ...size,
+        parts: flags.only,
+        rounds: flags.rounds ?? size.rounds,
+      });
+    }),
+  );

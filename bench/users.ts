@@ -1,4 +1,13 @@
 /** The cost of checking rights: server CPU for GET by a user with five key patterns, over that for `default`, on one server. */
+
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeOf,
+} from "./command.ts";
 import {
   type ContenderOptions,
   median,
@@ -19,13 +28,13 @@ const LOGIN = { name: "bench", password: "bench" };
 const RULES = "~session:* ~cache:*:page %R~kept:* ~queue:[ab]* ~key:* +@read".split(" ");
 const RATIO_MAX = 1.1;
 
-export interface UsersBenchOptions extends Omit<ContenderOptions, "seconds"> {
+interface UsersBenchOptions extends Omit<ContenderOptions, "seconds"> {
   /** Commands of one measurement without a pipeline. */
   requests: number;
 }
 
 /** Returns the number of missed budgets. */
-export async function users(options: UsersBenchOptions): Promise<number> {
+async function users(options: UsersBenchOptions): Promise<number> {
   const executable = requireProgram("redis-benchmark", "redis-tools");
   const cli = requireProgram("redis-cli", "redis-tools");
   const workspace = await Workspace.open(options);
@@ -77,3 +86,23 @@ export async function users(options: UsersBenchOptions): Promise<number> {
   );
   return printBudgets(budgets);
 }
+
+const USERS_SIZES = {
+  full: { rounds: 5, requests: 50_000 },
+  quick: { rounds: 3, requests: 20_000 },
+  smoke: { rounds: 1, requests: 100 },
+};
+
+interface UsersFlags extends CommonFlags {
+  rounds?: number;
+}
+
+export const usersCommand = benchmarkCommand("users")
+  .description("server CPU for GET by a user with five key patterns, over that for default")
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .action(
+    exitAfter((flags: UsersFlags) => {
+      const { requests, rounds } = USERS_SIZES[sizeOf(flags)];
+      return users({ ...commonOptions(flags), requests, rounds: flags.rounds ?? rounds });
+    }),
+  );

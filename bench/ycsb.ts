@@ -6,6 +6,16 @@
  */
 
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  sizeOf,
+  words,
+} from "./command.ts";
+import {
   type Cell,
   compareCell,
   contenderKinds,
@@ -22,14 +32,15 @@ import {
 import { runLoad } from "./load/load-process.ts";
 import type { LoadReport } from "./load/protocol.ts";
 import type { WorkloadSpec, YcsbName } from "./load/workloads.ts";
+import { YCSB_NAMES } from "./load/workloads.ts";
 import { type Comparison, printComparisons, saveResults } from "./report.ts";
 
-export const RECORD_BYTES = 1000;
+const RECORD_BYTES = 1000;
 const KEY_PREFIX = "user";
 const LOAD_PIPELINE = 16;
 const IN_ORDER: readonly YcsbName[] = ["a", "b", "c", "f", "d"];
 
-export interface YcsbOptions extends ContenderOptions {
+interface YcsbOptions extends ContenderOptions {
   workloads: readonly string[];
   pipelines: readonly number[];
   records: number;
@@ -46,7 +57,7 @@ interface Run {
 }
 
 /** Runs, prints, saves. There are no budgets for these workloads: always 0 missed. */
-export async function ycsb(options: YcsbOptions): Promise<number> {
+async function ycsb(options: YcsbOptions): Promise<number> {
   const kinds = contenderKinds(options);
   const workspace = await Workspace.open(options);
   const settings = { fsync: "everysec", maxmemory: options.maxmemory } as const;
@@ -146,3 +157,38 @@ function warnOfGenerator(run: Run): void {
     `\nthe generator used its whole core in: ${limited.join(", ")}; compare CPU, not throughput, there`,
   );
 }
+
+const YCSB_SIZES = {
+  full: { records: 100_000, rounds: 3, seconds: 3, pipelines: [1, 16] },
+  quick: { records: 100_000, rounds: 1, seconds: 1, pipelines: [1, 16] },
+  smoke: { records: 2000, rounds: 1, seconds: 0.2, pipelines: [16] },
+};
+
+interface YcsbFlags extends CommonFlags {
+  only: string[];
+  pipeline?: number[];
+  records?: number;
+  rounds?: number;
+  seconds?: number;
+}
+
+export const ycsbCommand = benchmarkCommand("ycsb")
+  .description("YCSB A, B, C, D and F against redis-server")
+  .option("--only <workloads>", "of a,b,c,d,f", words(YCSB_NAMES), [...YCSB_NAMES])
+  .option("--pipeline <depths>", "operations in flight on a connection, e.g. 1,16", counts)
+  .option("--records <n>", "records loaded before", count)
+  .option("--rounds <n>", "interleaved rounds; medians are reported", count)
+  .option("--seconds <s>", "time of one measurement", count)
+  .action(
+    exitAfter((flags: YcsbFlags) => {
+      const size = YCSB_SIZES[sizeOf(flags)];
+      return ycsb({
+        ...commonOptions(flags),
+        workloads: flags.only,
+        pipelines: flags.pipeline ?? size.pipelines,
+        records: flags.records ?? size.records,
+        rounds: flags.rounds ?? size.rounds,
+        seconds: flags.seconds ?? size.seconds,
+      });
+    }),
+  );

@@ -9,6 +9,16 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { encodeCommand } from "../client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+  words,
+} from "../command.ts";
+import {
   type ContenderOptions,
   Progress,
   peerKind,
@@ -18,14 +28,13 @@ import {
   Violation,
   Workspace,
 } from "../harness.ts";
-import { sizeBytes } from "../large.ts";
 import { diskUsage } from "../process-stats.ts";
 import { type BudgetCheck, printBudgets, printTable, saveResults } from "../report.ts";
 import { BulkConnection, repliesOf, type Watched, watch } from "./watched-server.ts";
 
-export const ANY_SIZE_PARTS = ["commands", "members", "gigabytes"] as const;
+const ANY_SIZE_PARTS = ["commands", "members", "gigabytes"] as const;
 
-export interface AnySizeOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
+interface AnySizeOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
   parts: readonly string[];
   /** Members of each collection in the part `commands`. The set of `members` has ten times as many. */
   members: number;
@@ -266,7 +275,7 @@ function budgetsOf(rows: readonly Row[], maxmemory: string): BudgetCheck[] {
 }
 
 /** Runs the parts, prints and saves their figures. Returns how many budgets were missed. */
-export async function anySize(options: AnySizeOptions): Promise<number> {
+async function anySize(options: AnySizeOptions): Promise<number> {
   const workspace = await Workspace.open(options);
   const measure = async (part: keyof typeof PARTS, kind: ServerKind): Promise<Row[]> => {
     const server = await workspace.start(kind, { fsync: "everysec", maxmemory: options.maxmemory });
@@ -305,3 +314,34 @@ export async function anySize(options: AnySizeOptions): Promise<number> {
   );
   return missed;
 }
+
+const ANY_SIZES = {
+  full: { members: 1_000_000, listBytes: "5gb" },
+  quick: { members: 200_000, listBytes: "500mb" },
+  smoke: { members: 2000, listBytes: "2mb" },
+};
+
+interface AnySizeFlags extends CommonFlags {
+  only: string[];
+  members?: number;
+  listBytes?: string;
+}
+
+export const anySizeCommand = benchmarkCommand("any-size")
+  .description("very large collections: how long they hold up another client, memory, disk space")
+  .option("--only <parts>", `of ${ANY_SIZE_PARTS.join(",")}`, words(ANY_SIZE_PARTS), [
+    ...ANY_SIZE_PARTS,
+  ])
+  .option("--members <n>", "members for the commands; the largest set has ten times as many", count)
+  .option("--list-bytes <size>", "size of the largest list")
+  .action(
+    exitAfter((flags: AnySizeFlags) => {
+      const size = ANY_SIZES[sizeOf(flags)];
+      return anySize({
+        ...commonOptions(flags),
+        parts: flags.only,
+        members: flags.members ?? size.members,
+        listBytes: sizeBytes(flags.listBytes ?? size.listBytes),
+      });
+    }),
+  );

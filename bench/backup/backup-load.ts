@@ -4,8 +4,8 @@
  */
 import { rmSync } from "node:fs";
 import { command } from "../client.ts";
+import { sizeBytes } from "../command.ts";
 import { median, Progress, type ServerProcess, targetKind, type Workspace } from "../harness.ts";
-import { sizeBytes } from "../large.ts";
 import { runLoad } from "../load/load-process.ts";
 import type { LoadReport } from "../load/protocol.ts";
 import { peakResidentBytes } from "../process-stats.ts";

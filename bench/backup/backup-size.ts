@@ -5,6 +5,7 @@
 import * as fs from "node:fs";
 import { join } from "node:path";
 import { command, encodeCommand, pipeline } from "../client.ts";
+import { sizeBytes } from "../command.ts";
 import {
   Progress,
   ServerProcess,
@@ -13,7 +14,6 @@ import {
   Violation,
   type Workspace,
 } from "../harness.ts";
-import { sizeBytes } from "../large.ts";
 import { runLoad } from "../load/load-process.ts";
 import { matchingFileBytes, peakResidentBytes } from "../process-stats.ts";
 import { atMost, type BudgetCheck, mebibytes, printTable } from "../report.ts";

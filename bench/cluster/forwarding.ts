@@ -15,8 +15,18 @@ import { median, Progress, requireProgram, type ServerProcess, Workspace } from 
 import { runRedisBenchmark } from "../load/redis-benchmark.ts";
 import { atMost, printBudgets, saveResults } from "../report.ts";
 import { clusterNodeKind, requireZookeeper, startZookeeper, until } from "./groups.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  sizeOf,
+  words,
+} from "../command.ts";
 
-export const FORWARD_MODES = ["sharded", "plain", "replica"] as const;
+const FORWARD_MODES = ["sharded", "plain", "replica"] as const;
 type Mode = (typeof FORWARD_MODES)[number];
 
 const RATIO_MAX = 2;
@@ -27,7 +37,7 @@ const VALUE_BYTES = 64;
 /** Commands without a pipeline are so many times slower. */
 const UNPIPELINED_FACTOR = 8;
 
-export interface ForwardOptions {
+interface ForwardOptions {
   modes: readonly Mode[];
   pipelines: readonly number[];
   rounds: number;
@@ -180,7 +190,7 @@ function lineOf(cell: Cell): string {
 }
 
 /** Runs everything, prints, saves; returns how many cells missed the budget. */
-export async function forwarding(options: ForwardOptions): Promise<number> {
+async function forwarding(options: ForwardOptions): Promise<number> {
   requireZookeeper();
   const workspace = await Workspace.open(options);
   const zookeeper = await startZookeeper();
@@ -213,3 +223,38 @@ export async function forwarding(options: ForwardOptions): Promise<number> {
   console.log(`\nsaved ${await saveResults(run, { path: options.out, isLocal: options.isLocal })}`);
   return missed;
 }
+
+const FORWARD_SIZES = {
+  full: { rounds: 5, requests: 640_000 },
+  quick: { rounds: 3, requests: 320_000 },
+  smoke: { rounds: 1, requests: 32_000 },
+};
+
+interface ForwardFlags extends CommonFlags {
+  only: ForwardOptions["modes"];
+  pipeline: number[];
+  rounds?: number;
+  tree?: string;
+}
+
+export const forwardCommand = benchmarkCommand("forward", { maxmemory: "2gb", hasTarget: false })
+  .description(
+    "two nodes and ZooKeeper: the CPU of a forwarded GET or SET, and of a GET at a replica, against a direct one",
+  )
+  .option("--only <modes>", "of sharded,plain,replica", words(FORWARD_MODES), [...FORWARD_MODES])
+  .option("--pipeline <depths>", "commands in flight on a connection", counts, [1, 16])
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .option("--tree <path>", "measure the nodes of this checkout instead")
+  .action(
+    exitAfter((flags: ForwardFlags) => {
+      const { rounds, requests } = FORWARD_SIZES[sizeOf(flags)];
+      return forwarding({
+        ...commonOptions(flags),
+        modes: flags.only,
+        pipelines: flags.pipeline,
+        rounds: flags.rounds ?? rounds,
+        requests,
+        tree: flags.tree,
+      });
+    }),
+  );

@@ -10,6 +10,14 @@ import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
 import { encodeRequest, RawConnection } from "../../test/support/raw-connection.ts";
 import { command, info } from "../client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeOf,
+} from "../command.ts";
+import {
   checkoutKind,
   median,
   Progress,
@@ -39,7 +47,7 @@ const POLL_MS = 100;
 const SETTLE_MS = 2000;
 const SESSION_MS = 10_000;
 
-export interface ManySetsOptions extends WorkspaceOptions {
+interface ManySetsOptions extends WorkspaceOptions {
   sets: number;
   restSeconds: number;
   maxmemory: string;
@@ -50,14 +58,14 @@ export interface ManySetsOptions extends WorkspaceOptions {
   isLocal: boolean;
 }
 
-export interface EventCost extends Omit<ZookeeperCounts, "heartbeats"> {
+interface EventCost extends Omit<ZookeeperCounts, "heartbeats"> {
   ms: number;
 }
 
 /** The median of the writers, and that of the replicas. */
 type ByRole = [writer: number, replica: number];
 
-export interface RestCost {
+interface RestCost {
   cpuMsPerSecond: ByRole;
   peerSockets: ByRole;
   packetsPerSecond: ByRole;
@@ -69,7 +77,7 @@ export interface RestCost {
   slotsReplyBytes: number;
 }
 
-export interface ManySetsResult {
+interface ManySetsResult {
   rest: RestCost;
   events: Record<"start" | "move" | "failover" | "growth", EventCost>;
   grownSlotsReplyBytes: number;
@@ -305,7 +313,7 @@ function print({ rest, events, grownSlotsReplyBytes }: ManySetsResult, sets: num
 }
 
 /** Runs, prints and saves. Returns the number of missed budgets, of which this benchmark has none. */
-export async function manySets(options: ManySetsOptions): Promise<number> {
+async function manySets(options: ManySetsOptions): Promise<number> {
   if (options.sets < 2) throw new SetupError("a move needs two sets; give --sets 2 or more");
   requireZookeeper();
   requireProgram("ss", "iproute2");
@@ -323,3 +331,22 @@ export async function manySets(options: ManySetsOptions): Promise<number> {
   console.log(`\nsaved ${await saveResults({ ...run, measured: kind.version, ...result }, where)}`);
   return 0;
 }
+
+const SETS_SIZES = {
+  full: { sets: 10, restSeconds: 16 },
+  quick: { sets: 4, restSeconds: 8 },
+  smoke: { sets: 2, restSeconds: 4 },
+};
+
+export const setsCommand = benchmarkCommand("sets", { maxmemory: "128mb" })
+  .description(
+    "many replica sets: CPU, sockets and ZooKeeper's work at rest, in a failover, in growth",
+  )
+  .option("--sets <n>", "replica sets of three nodes (default: 10; quick 4; smoke 2)", count)
+  .option("--tree <path>", "measure the nodes of this checkout instead")
+  .action(
+    exitAfter((flags: CommonFlags & { sets?: number; tree?: string }) => {
+      const { sets, restSeconds } = { ...SETS_SIZES[sizeOf(flags)], ...flags };
+      return manySets({ ...commonOptions(flags), sets, restSeconds, tree: flags.tree });
+    }),
+  );

@@ -22,6 +22,16 @@ import {
 import { type BudgetCheck, printBudgets, printTable, saveResults, valueName } from "../report.ts";
 import { clusterNodeKind, requireZookeeper, startZookeeper, until } from "./groups.ts";
 import { type EndedMove, endedMoves } from "./move-log.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+} from "../command.ts";
 
 const MIB = 1024 * 1024;
 const RATE_SHARE_MIN = 0.8;
@@ -34,7 +44,7 @@ const SETTLE_MS_MAX = 180_000;
 const MOVE_MS_MAX = 3_600_000;
 const POLL_MS = 200;
 
-export interface MoveRateOptions extends WorkspaceOptions {
+interface MoveRateOptions extends WorkspaceOptions {
   /** Bytes of records that move. */
   bytes: number;
   valueSizes: readonly number[];
@@ -57,7 +67,7 @@ interface Cell extends Omit<EndedMove, "slots"> {
 }
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
-export async function moveRate(options: MoveRateOptions): Promise<number> {
+async function moveRate(options: MoveRateOptions): Promise<number> {
   requireZookeeper();
   const workspace = await Workspace.open(options);
   const zookeeper = await startZookeeper();
@@ -192,3 +202,35 @@ async function move(source: ServerProcess, destination: ServerProcess): Promise<
   }
   throw new Violation("the move has not ended");
 }
+
+const MOVE_RATE_SIZES = { full: "2gb", quick: "256mb", smoke: "4mb" };
+
+interface MoveRateFlags extends CommonFlags {
+  size?: string;
+  valueSizes: number[];
+  delay: number;
+  moveRate: string;
+  tree?: string;
+}
+
+export const moveRateCommand = benchmarkCommand("move-rate", { hasTarget: false })
+  .description(
+    "two nodes and ZooKeeper: the rate of one large move of slots, with and without delay",
+  )
+  .option("--size <size>", "bytes that move (default: 2gb; 256mb with --quick)")
+  .option("--value-sizes <bytes>", "sizes of the values, e.g. 100,1024", counts, [1024])
+  .option("--delay <ms>", "delay between the nodes, in each direction", count, 20)
+  .option("--move-rate <size>", "cluster-move-rate of the nodes", "64mb")
+  .option("--tree <path>", "measure the nodes of this checkout instead")
+  .action(
+    exitAfter((flags: MoveRateFlags) =>
+      moveRate({
+        ...commonOptions(flags),
+        bytes: sizeBytes(flags.size ?? MOVE_RATE_SIZES[sizeOf(flags)]),
+        valueSizes: flags.valueSizes,
+        delayMs: flags.delay,
+        bytesPerSecond: sizeBytes(flags.moveRate),
+        tree: flags.tree,
+      }),
+    ),
+  );

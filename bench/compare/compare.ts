@@ -13,6 +13,17 @@
 
 import { command, encodeCommand, info, pipeline } from "../client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  FSYNC_POLICIES,
+  sizeOf,
+  words,
+} from "../command.ts";
+import {
   type ContenderOptions,
   type FsyncPolicy,
   multiplexedKind,
@@ -43,13 +54,13 @@ import {
   startContenders,
 } from "./rounds.ts";
 
-export const CANONICAL_WORKLOADS = ["set", "get", "incr", "mset", "mixed"] as const;
+const CANONICAL_WORKLOADS = ["set", "get", "incr", "mset", "mixed"] as const;
 
 const SAMPLED_KEYS = 200;
 const HIT_RATE_MIN = 0.99;
 const ALWAYS_WORKLOADS: readonly string[] = ["set", "mixed"];
 
-export interface CompareOptions extends ContenderOptions {
+interface CompareOptions extends ContenderOptions {
   workloads: readonly string[];
   pipelines: readonly number[];
   valueSizes: readonly number[];
@@ -69,7 +80,7 @@ interface Run {
 }
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
-export async function compare(options: CompareOptions): Promise<number> {
+async function compare(options: CompareOptions): Promise<number> {
   const generator = requireProgram("redis-benchmark", "redis-tools");
   const peers = options.peer === "epoll" ? [multiplexedKind("epoll")] : peerKinds(options.peer);
   const kinds = { target: targetKind(options.target), peers };
@@ -245,3 +256,60 @@ function summary(cell: Comparison): string {
   const against = cell.peer === undefined ? "" : `, peer ${rate(cell.peer.operationsPerSecond)}`;
   return `${describe(cell)}: ${rate(cell.target.operationsPerSecond)}${against}`;
 }
+
+const COMPARE_SIZES = {
+  full: {
+    rounds: 3,
+    seconds: 2,
+    keyspace: 100_000,
+    pipelines: [1, 16, 64],
+    valueSizes: [64, 1024],
+  },
+  quick: { rounds: 3, seconds: 0.7, keyspace: 100_000, pipelines: [1, 16, 64], valueSizes: [64] },
+  smoke: { rounds: 1, seconds: 0.1, keyspace: 2000, pipelines: [16], valueSizes: [64] },
+};
+
+interface CompareFlags extends CommonFlags {
+  only: string[];
+  pipeline?: number[];
+  valueSize?: number[];
+  fsync: string[];
+  rounds?: number;
+  seconds?: number;
+  keyspace?: number;
+  generatorThreads: number;
+}
+
+export const compareCommand = benchmarkCommand("compare")
+  .description("SET, GET, INCR, MSET and a mix against redis-server (the default)")
+  .option("--only <workloads>", "of set,get,incr,mset,mixed", words(CANONICAL_WORKLOADS), [
+    ...CANONICAL_WORKLOADS,
+  ])
+  .option("--pipeline <depths>", "commands in flight on a connection, e.g. 1,16,64", counts)
+  .option("--value-size <bytes>", "value sizes, e.g. 64,1024", counts)
+  .option("--fsync <policies>", "of everysec,always", words(FSYNC_POLICIES), [...FSYNC_POLICIES])
+  .option("--rounds <n>", "interleaved rounds; medians are reported", count)
+  .option("--seconds <s>", "time of one measurement", count)
+  .option("--keyspace <n>", "number of keys", count)
+  .option(
+    "--generator-threads <n>",
+    "threads of redis-benchmark, on machines with cores to spare",
+    count,
+    1,
+  )
+  .action(
+    exitAfter((flags: CompareFlags) => {
+      const size = COMPARE_SIZES[sizeOf(flags)];
+      return compare({
+        ...commonOptions(flags),
+        workloads: flags.only,
+        pipelines: flags.pipeline ?? size.pipelines,
+        valueSizes: flags.valueSize ?? size.valueSizes,
+        fsyncs: flags.fsync as FsyncPolicy[],
+        rounds: flags.rounds ?? size.rounds,
+        seconds: flags.seconds ?? size.seconds,
+        keyspace: flags.keyspace ?? size.keyspace,
+        generatorThreads: flags.generatorThreads,
+      });
+    }),
+  );

@@ -6,6 +6,16 @@
  * A median leaves out a flush or a rewrite that falls into few rounds, so the mean of all measurements is reported too.
  */
 
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+  words,
+} from "../command.ts";
 import { contenderKinds, inTurn, measure, SETTLE_DEADLINE_MS } from "../compare/rounds.ts";
 import {
   type ContenderOptions,
@@ -19,7 +29,7 @@ import {
 } from "../harness.ts";
 import { runRedisBenchmark } from "../load/redis-benchmark.ts";
 import { printBudgets, saveResults } from "../report.ts";
-import { type CpuCell, type CpuGroup, GROUPS, namesOf } from "./cells.ts";
+import { CELL_NAMES, type CpuCell, type CpuGroup, GROUPS, namesOf } from "./cells.ts";
 import {
   type CellRounds,
   cpuBudgets,
@@ -35,7 +45,7 @@ const QUIET_MS = 50;
 /** How long the merges after loading are waited for. */
 const LOADED_DEADLINE_MS = 60_000;
 
-export interface CpuOptions extends Omit<ContenderOptions, "seconds">, DataSizes {
+interface CpuOptions extends Omit<ContenderOptions, "seconds">, DataSizes {
   /** Names of groups, commands and cells; undefined for all. */
   readonly only: readonly string[] | undefined;
   readonly requests: number;
@@ -59,7 +69,7 @@ interface Run {
 }
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
-export async function cpu(options: CpuOptions): Promise<number> {
+async function cpu(options: CpuOptions): Promise<number> {
   const generator = requireProgram("redis-benchmark", "redis-tools");
   const parts = plan(options);
   const before = options.before === undefined ? undefined : checkoutKind("before", options.before);
@@ -193,3 +203,54 @@ async function runCell(
   if (group.isNewProcess) await server.crash();
   return { ...measured, logBytes: logged < 0 ? undefined : logged / requests };
 }
+
+const CPU_DATA = { keys: 100_000, collections: 20_000, members: 1_000_000 };
+
+const CPU_SIZES = {
+  full: { ...CPU_DATA, rounds: 5, warmRounds: 2, requests: 100_000 },
+  quick: { ...CPU_DATA, rounds: 3, warmRounds: 2, requests: 100_000 },
+  smoke: { keys: 800, collections: 200, members: 2000, rounds: 1, warmRounds: 0, requests: 800 },
+};
+
+interface CpuFlags extends CommonFlags {
+  only?: string[];
+  rounds?: number;
+  requests?: number;
+  members?: number;
+  before?: string;
+  ballast?: string;
+}
+
+export const cpuCommand = benchmarkCommand("cpu", { maxmemory: "2gb" })
+  .description("server CPU and bytes of log a command against the fastest peer: a table and charts")
+  .option(
+    "--only <cells>",
+    "groups, commands or cells, e.g. small,get,large:zadd",
+    words(CELL_NAMES),
+  )
+  .option("--rounds <n>", "alternating rounds; medians are reported", count)
+  .option("--requests <n>", "commands of one measurement", count)
+  .option("--members <n>", "elements of a large collection", count)
+  .option("--before <checkout>", "measure dkv of this checkout too")
+  .option("--ballast <size>", "load so much more data first, and add the group ballast")
+  .addHelpText(
+    "after",
+    `\nGroups:\n${GROUPS.map(({ name, title, cells }) => `  ${name.padEnd(8)} ${title}: ${cells.map((cell) => cell.command).join(" ")}`).join("\n")}`,
+  )
+  .action(
+    exitAfter((flags: CpuFlags) => {
+      const size = CPU_SIZES[sizeOf(flags)];
+      const options = commonOptions(flags);
+      return cpu({
+        ...options,
+        ...size,
+        only: flags.only,
+        rounds: flags.rounds ?? size.rounds,
+        requests: flags.requests ?? size.requests,
+        members: flags.members ?? size.members,
+        before: flags.before,
+        ballastBytes: flags.ballast === undefined ? 0 : sizeBytes(flags.ballast),
+        isLocal: options.isLocal || flags.only !== undefined,
+      });
+    }),
+  );

@@ -1,4 +1,15 @@
 /** Publish and subscribe on dkv and redis-server, side by side, and the delay of dkv's event `expired`. */
+
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  sizeOf,
+  words,
+} from "../command.ts";
 import {
   type Contenders,
   compareCell,
@@ -35,12 +46,10 @@ const EXPIRED = "expired";
 const EXPIRY_SECONDS = 15;
 const EXPIRY_DELAY_MS_MAX = 3000;
 
-export const PUBSUB_PARTS = [...Object.keys(WORKLOADS), EXPIRED];
-export const USUAL_PUBSUB_PARTS = PUBSUB_PARTS.filter(
-  (part) => part !== EXPIRED && part !== "to-9000",
-);
+const PUBSUB_PARTS = [...Object.keys(WORKLOADS), EXPIRED];
+const USUAL_PUBSUB_PARTS = PUBSUB_PARTS.filter((part) => part !== EXPIRED && part !== "to-9000");
 
-export interface PubsubOptions extends ContenderOptions {
+interface PubsubOptions extends ContenderOptions {
   parts: readonly string[];
   pipelines: readonly number[];
   /** Keys with an expiry, for the part `expired`. */
@@ -48,7 +57,7 @@ export interface PubsubOptions extends ContenderOptions {
 }
 
 /** Runs the parts, prints and saves their results. Returns the number of missed budgets. */
-export async function pubsub(options: PubsubOptions): Promise<number> {
+async function pubsub(options: PubsubOptions): Promise<number> {
   const { parts, pipelines, maxmemory } = options;
   const kinds = contenderKinds(options);
   const workspace = await Workspace.open(options);
@@ -126,3 +135,33 @@ function budgetOf(cell: Comparison): BudgetCheck {
     isDisturbed: isDisturbed(cell),
   };
 }
+
+const PUBSUB_SIZES = {
+  full: { rounds: 3, seconds: 0.5, pipelines: [1, 16, 64], keyspace: 10_000_000 },
+  quick: { rounds: 1, seconds: 0.6, pipelines: [16], keyspace: 1_000_000 },
+  smoke: { rounds: 1, seconds: 0.02, pipelines: [16], keyspace: 10_000 },
+};
+
+interface PubsubFlags extends CommonFlags {
+  only: string[];
+  pipeline?: number[];
+  keyspace?: number;
+}
+
+export const pubsubCommand = benchmarkCommand("pubsub")
+  .description("publish and subscribe against redis-server, and the delay of the event expired")
+  .option("--only <parts>", `of ${PUBSUB_PARTS.join(",")}`, words(PUBSUB_PARTS), USUAL_PUBSUB_PARTS)
+  .option("--pipeline <depths>", "commands in flight on a connection, e.g. 1,16,64", counts)
+  .option("--keyspace <n>", "keys with an expiry, for the part expired", count)
+  .action(
+    exitAfter((flags: PubsubFlags) => {
+      const size = PUBSUB_SIZES[sizeOf(flags)];
+      return pubsub({
+        ...commonOptions(flags),
+        ...size,
+        parts: flags.only,
+        pipelines: flags.pipeline ?? size.pipelines,
+        keyspace: flags.keyspace ?? size.keyspace,
+      });
+    }),
+  );

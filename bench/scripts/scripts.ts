@@ -1,6 +1,15 @@
 /** EVALSHA at pipeline 16 on dkv and redis-server, side by side (appendfsync everysec). Both get the very same requests. */
 import { command } from "../client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeOf,
+  words,
+} from "../command.ts";
+import {
   compareCell,
   contenderKinds,
   contenderList,
@@ -24,7 +33,7 @@ const PIPELINE = 16;
 /** These runs compile dkv's code. */
 const WARMING_RUNS = 2;
 
-export interface ScriptsOptions extends ContenderOptions {
+interface ScriptsOptions extends ContenderOptions {
   workloads: readonly string[];
 }
 
@@ -122,3 +131,29 @@ export async function scripts(options: ScriptsOptions): Promise<number> {
   );
   return missed;
 }
+
+const SCRIPT_NAMES = Object.keys(SCRIPT_WORKLOADS);
+
+const SCRIPTS_SIZES = {
+  full: { rounds: 3, seconds: 1 },
+  quick: { rounds: 1, seconds: 1 },
+  smoke: { rounds: 1, seconds: 0.001 },
+};
+
+interface ScriptsFlags extends CommonFlags {
+  only: string[];
+  rounds?: number;
+  seconds?: number;
+}
+
+export const scriptsCommand = benchmarkCommand("scripts")
+  .description("rate limiters, locks and BullMQ's scripts against redis-server")
+  .option("--only <workloads>", `of ${SCRIPT_NAMES.join(",")}`, words(SCRIPT_NAMES), SCRIPT_NAMES)
+  .option("--rounds <n>", "interleaved rounds; medians are reported", count)
+  .option("--seconds <s>", "rough time of one measurement", count)
+  .action(
+    exitAfter((flags: ScriptsFlags) => {
+      const { rounds, seconds } = { ...SCRIPTS_SIZES[sizeOf(flags)], ...flags };
+      return scripts({ ...commonOptions(flags), workloads: flags.only, rounds, seconds });
+    }),
+  );

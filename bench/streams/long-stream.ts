@@ -1,13 +1,21 @@
 /** One stream that is larger than memory: what its commands cost beside those of a short one, and whether trimmed space comes back. */
 import { command } from "../client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  exitAfter,
+  sizeBytes,
+  sizeOf,
+} from "../command.ts";
+import {
   type ContenderOptions,
   Progress,
   type ServerProcess,
   targetKind,
   Workspace,
 } from "../harness.ts";
-import { sizeBytes } from "../large.ts";
 import type { LoadResult } from "../load/redis-benchmark.ts";
 import { matchingFileBytes, memorySample } from "../process-stats.ts";
 import { type BudgetCheck, mebibytes, printBudgets, printTable, saveResults } from "../report.ts";
@@ -29,7 +37,7 @@ const POLL_MS = 500;
 const SLOWDOWN_MAX = 1.5;
 const TABLE_SHARE_MAX = 0.1;
 
-export interface LongStreamOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
+interface LongStreamOptions extends Omit<ContenderOptions, "rounds" | "seconds"> {
   entries: number;
   /** Operations of one measurement. The short stream has twice as many entries. */
   requests: number;
@@ -95,7 +103,7 @@ const atMost = (
 });
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
-export async function longStream(options: LongStreamOptions): Promise<number> {
+async function longStream(options: LongStreamOptions): Promise<number> {
   const { maxmemory, connections, requests, entries } = options;
   const workspace = await Workspace.open(options);
   const server = await workspace.start(targetKind(options.target), {
@@ -146,3 +154,23 @@ export async function longStream(options: LongStreamOptions): Promise<number> {
   );
   return missed;
 }
+
+const LONG_STREAM_SIZES = {
+  full: { entries: 100_000_000, requests: 200_000, reclaimSeconds: 600 },
+  quick: { entries: 5_000_000, requests: 100_000, reclaimSeconds: 40 },
+  smoke: { entries: 5000, requests: 800, reclaimSeconds: 0 },
+};
+
+export const longStreamCommand = benchmarkCommand("long-stream")
+  .description("a stream larger than memory beside a short one; space after XTRIM")
+  .option("--entries <n>", "length of the long stream", count)
+  .action(
+    exitAfter((flags: CommonFlags & { entries?: number }) => {
+      const size = LONG_STREAM_SIZES[sizeOf(flags)];
+      return longStream({
+        ...commonOptions(flags),
+        ...size,
+        entries: flags.entries ?? size.entries,
+      });
+    }),
+  );

@@ -8,6 +8,17 @@
  */
 import { command } from "../client.ts";
 import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  FSYNC_POLICIES,
+  sizeOf,
+  words,
+} from "../command.ts";
+import {
   type Cell,
   type Contenders,
   compareCell,
@@ -82,9 +93,9 @@ const WORKLOADS: Readonly<Record<string, Workload>> = {
   },
 };
 
-export const STREAM_WORKLOADS = Object.keys(WORKLOADS);
+const STREAM_WORKLOADS = Object.keys(WORKLOADS);
 
-export interface StreamsOptions extends ContenderOptions {
+interface StreamsOptions extends ContenderOptions {
   workloads: readonly string[];
   pipelines: readonly number[];
   fsyncs: readonly FsyncPolicy[];
@@ -136,7 +147,7 @@ function budgetOf(cell: Comparison): BudgetCheck {
 }
 
 /** Runs everything, prints, saves; returns how many budgets were missed. */
-export async function streams(options: StreamsOptions): Promise<number> {
+async function streams(options: StreamsOptions): Promise<number> {
   const kinds = contenderKinds(options);
   const workspace = await Workspace.open(options);
   const progress = new Progress();
@@ -173,3 +184,39 @@ export async function streams(options: StreamsOptions): Promise<number> {
   );
   return missed;
 }
+
+const STREAMS_SIZES = {
+  full: { rounds: 3, seconds: 1, pipelines: [1, 16], warmRequests: 100_000 },
+  quick: { rounds: 1, seconds: 0.5, pipelines: [1, 16], warmRequests: 50_000 },
+  smoke: { rounds: 1, seconds: 0.001, pipelines: [16], warmRequests: 1 },
+};
+
+interface StreamsFlags extends CommonFlags {
+  only: string[];
+  fsync: FsyncPolicy[];
+  pipeline?: number[];
+  rounds?: number;
+  seconds?: number;
+}
+
+export const streamsCommand = benchmarkCommand("streams")
+  .description("appending, following and consumer groups against redis-server")
+  .option("--only <workloads>", `of ${STREAM_WORKLOADS}`, words(STREAM_WORKLOADS), STREAM_WORKLOADS)
+  .option("--fsync <policies>", "of everysec,always", words(FSYNC_POLICIES), [...FSYNC_POLICIES])
+  .option("--pipeline <depths>", "commands in flight on a connection, e.g. 1,16", counts)
+  .option("--rounds <n>", "interleaved rounds; medians are reported", count)
+  .option("--seconds <s>", "time of one measurement", count)
+  .action(
+    exitAfter((flags: StreamsFlags) => {
+      const size = STREAMS_SIZES[sizeOf(flags)];
+      return streams({
+        ...commonOptions(flags),
+        workloads: flags.only,
+        fsyncs: flags.fsync,
+        pipelines: flags.pipeline ?? size.pipelines,
+        rounds: flags.rounds ?? size.rounds,
+        seconds: flags.seconds ?? size.seconds,
+        warmRequests: size.warmRequests,
+      });
+    }),
+  );
