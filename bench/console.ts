@@ -10,11 +10,21 @@ import { ConsoleCalls } from "../test/http/console/calls.ts";
 import { freePort } from "../test/support/ports.ts";
 import {
   COPIES,
+  clusterAddress,
   clusterNodeKind,
   requireZookeeper,
   startZookeeper,
   until,
 } from "./cluster/groups.ts";
+import {
+  benchmarkCommand,
+  type CommonFlags,
+  commonOptions,
+  count,
+  counts,
+  exitAfter,
+  sizeOf,
+} from "./command.ts";
 import {
   median,
   Progress,
@@ -26,15 +36,6 @@ import {
   type WorkspaceOptions,
 } from "./harness.ts";
 import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
-import {
-  benchmarkCommand,
-  type CommonFlags,
-  commonOptions,
-  count,
-  counts,
-  exitAfter,
-  sizeOf,
-} from "./command.ts";
 
 const WARM_UP_SECONDS_MAX = 16;
 const PERCENT_MAX = 1;
@@ -143,7 +144,7 @@ async function measureNodes(workspace: Workspace, options: ConsoleBenchOptions, 
   const sets = count / COPIES;
   requireZookeeper();
   const zookeeper = await startZookeeper();
-  const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/dkv`;
+  const address = clusterAddress(zookeeper);
   const kind = () => clusterNodeKind(address, ["--cluster-initial-sets", `${sets}`]);
   const cells = await measure(workspace, options, Array.from({ length: count }, kind));
   await zookeeper.stop();

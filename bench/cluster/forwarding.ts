@@ -11,10 +11,6 @@
 import { join } from "node:path";
 import type { Zookeeper } from "../../test/support/zookeeper.ts";
 import { command, info } from "../client.ts";
-import { median, Progress, requireProgram, type ServerProcess, Workspace } from "../harness.ts";
-import { runRedisBenchmark } from "../load/redis-benchmark.ts";
-import { atMost, printBudgets, saveResults } from "../report.ts";
-import { clusterNodeKind, requireZookeeper, startZookeeper, until } from "./groups.ts";
 import {
   benchmarkCommand,
   type CommonFlags,
@@ -25,6 +21,16 @@ import {
   sizeOf,
   words,
 } from "../command.ts";
+import { median, Progress, requireProgram, type ServerProcess, Workspace } from "../harness.ts";
+import { runRedisBenchmark } from "../load/redis-benchmark.ts";
+import { atMost, printBudgets, saveResults } from "../report.ts";
+import {
+  clusterAddress,
+  clusterNodeKind,
+  requireZookeeper,
+  startZookeeper,
+  until,
+} from "./groups.ts";
 
 const FORWARD_MODES = ["sharded", "plain", "replica"] as const;
 type Mode = (typeof FORWARD_MODES)[number];
@@ -83,7 +89,7 @@ async function startPair(
   mode: Mode,
   { tree, maxmemory }: ForwardOptions,
 ): Promise<Pair> {
-  const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/${mode}`;
+  const address = clusterAddress(zookeeper, mode);
   const flags =
     mode === "sharded" ? ["--cluster-redirect", "forward"] : ["--cluster-mode", "plain"];
   const start = async (): Promise<ServerProcess> => {

@@ -52,26 +52,50 @@ export async function startZookeeper(): Promise<Zookeeper> {
   return zookeeper;
 }
 
-export class DkvGroup implements Group {
-  readonly name = "dkv";
-  readonly waitReplicas = 0;
-  readonly processes: readonly ServerProcess[];
-  readonly #zookeeper: Zookeeper;
-  readonly #onExit = (): void => this.#zookeeper.killNow();
+/** Returns the value of `--zookeeper` for the nodes of the cluster under `root`. */
+export function clusterAddress(zookeeper: Zookeeper, root = "dkv"): string {
+  return `127.0.0.1:${zookeeper.servers[0]!.clientPort}/${root}`;
+}
 
-  private constructor(processes: readonly ServerProcess[], zookeeper: Zookeeper) {
-    this.processes = processes;
+/** The nodes of one cluster, and the ZooKeeper server that coordinates them. */
+export class DkvNodes {
+  readonly processes: ServerProcess[] = [];
+  readonly #zookeeper: Zookeeper;
+  readonly #workspace: Workspace;
+  readonly #settings: GroupSettings;
+
+  protected constructor(zookeeper: Zookeeper, workspace: Workspace, settings: GroupSettings) {
     this.#zookeeper = zookeeper;
-    process.on("exit", this.#onExit);
+    this.#workspace = workspace;
+    this.#settings = settings;
   }
 
+  /** Starts as many nodes as one replica set has, one after the other, and returns them. */
+  protected async startNodes(flags: readonly string[], copies: number): Promise<ServerProcess[]> {
+    const address = clusterAddress(this.#zookeeper);
+    const added: ServerProcess[] = [];
+    for (let at = 0; at < copies; at++)
+      added.push(
+        await this.#workspace.start(clusterNodeKind(address, flags, copies), this.#settings),
+      );
+    this.processes.push(...added);
+    return added;
+  }
+
+  async stop(): Promise<void> {
+    // The coordinator stays until the nodes have handed over and left.
+    await Promise.all(this.processes.map((server) => server.stop()));
+    await this.#zookeeper.stop();
+  }
+}
+
+export class DkvGroup extends DkvNodes implements Group {
+  readonly name = "dkv";
+  readonly waitReplicas = 0;
+
   static async start(workspace: Workspace, settings: GroupSettings): Promise<DkvGroup> {
-    const zookeeper = await Zookeeper.start(1);
-    const processes: ServerProcess[] = [];
-    const group = new DkvGroup(processes, zookeeper);
-    const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/dkv`;
-    for (let at = 0; at < COPIES; at++)
-      processes.push(await workspace.start(clusterNodeKind(address), settings));
+    const group = new DkvGroup(await startZookeeper(), workspace, settings);
+    await group.startNodes([], COPIES);
     await group.untilComplete();
     return group;
   }
@@ -90,11 +114,10 @@ export class DkvGroup implements Group {
     });
   }
 
-  async stop(): Promise<void> {
-    // The coordinator stays until the nodes have handed over and left.
+  /** Stops one node after the other. */
+  override async stop(): Promise<void> {
     for (const server of this.processes) await server.stop();
-    await this.#zookeeper.stop();
-    process.off("exit", this.#onExit);
+    await super.stop();
   }
 
   /** Undefined while there is none. A node that was paused or cut off may call itself one: not here. */

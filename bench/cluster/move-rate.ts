@@ -12,17 +12,6 @@ import { freePort } from "../../test/support/ports.ts";
 import { TcpProxy } from "../../test/support/tcp-proxy.ts";
 import { command, encodeCommand, info, pipeline } from "../client.ts";
 import {
-  checkoutKind,
-  Progress,
-  type ServerProcess,
-  Violation,
-  Workspace,
-  type WorkspaceOptions,
-} from "../harness.ts";
-import { type BudgetCheck, printBudgets, printTable, saveResults, valueName } from "../report.ts";
-import { clusterNodeKind, requireZookeeper, startZookeeper, until } from "./groups.ts";
-import { type EndedMove, endedMoves } from "./move-log.ts";
-import {
   benchmarkCommand,
   type CommonFlags,
   commonOptions,
@@ -32,6 +21,23 @@ import {
   sizeBytes,
   sizeOf,
 } from "../command.ts";
+import {
+  checkoutKind,
+  Progress,
+  type ServerProcess,
+  Violation,
+  Workspace,
+  type WorkspaceOptions,
+} from "../harness.ts";
+import { type BudgetCheck, printBudgets, printTable, saveResults, valueName } from "../report.ts";
+import {
+  clusterAddress,
+  clusterNodeKind,
+  requireZookeeper,
+  startZookeeper,
+  until,
+} from "./groups.ts";
+import { type EndedMove, endedMoves } from "./move-log.ts";
 
 const MIB = 1024 * 1024;
 const RATE_SHARE_MIN = 0.8;
@@ -77,7 +83,7 @@ async function moveRate(options: MoveRateOptions): Promise<number> {
   for (const valueBytes of options.valueSizes) {
     for (const delayMs of [0, options.delayMs]) {
       progress.show(`values of ${valueName(valueBytes)}, ${delayMs} ms of delay`, true);
-      const address = `127.0.0.1:${zookeeper.servers[0]!.clientPort}/move${cells.length}`;
+      const address = clusterAddress(zookeeper, `move${cells.length}`);
       cells.push(await measureCell(workspace, address, { valueBytes, delayMs }, options));
     }
     const [near, far] = cells.slice(-2) as [Cell, Cell];

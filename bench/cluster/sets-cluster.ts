@@ -4,10 +4,10 @@
  */
 
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
-import { Zookeeper } from "../../test/support/zookeeper.ts";
+import type { Zookeeper } from "../../test/support/zookeeper.ts";
 import { command, info } from "../client.ts";
 import type { ServerProcess, Workspace } from "../harness.ts";
-import { clusterNodeKind, type GroupSettings, hasAllCopies, until } from "./groups.ts";
+import { DkvNodes, type GroupSettings, hasAllCopies, startZookeeper, until } from "./groups.ts";
 
 /** Client slots for each slot. */
 const CLIENT_SLOTS = 16;
@@ -25,14 +25,9 @@ export interface TrafficCounts {
   refusedForwards: number;
 }
 
-export class SetsCluster {
-  readonly processes: ServerProcess[] = [];
-  readonly #zookeeper: Zookeeper;
-  readonly #workspace: Workspace;
-  readonly #settings: GroupSettings;
+export class SetsCluster extends DkvNodes {
   readonly #sets: number;
   readonly #copies: number;
-  readonly #onExit = (): void => this.#zookeeper.killNow();
 
   private constructor(
     zookeeper: Zookeeper,
@@ -40,12 +35,9 @@ export class SetsCluster {
     settings: GroupSettings,
     { sets, copies }: SetsShape,
   ) {
-    this.#zookeeper = zookeeper;
-    this.#workspace = workspace;
-    this.#settings = settings;
+    super(zookeeper, workspace, settings);
     this.#sets = sets;
     this.#copies = copies;
-    process.on("exit", this.#onExit);
   }
 
   static async start(
@@ -53,7 +45,7 @@ export class SetsCluster {
     settings: GroupSettings,
     shape: SetsShape,
   ): Promise<SetsCluster> {
-    const cluster = new SetsCluster(await Zookeeper.start(1), workspace, settings, shape);
+    const cluster = new SetsCluster(await startZookeeper(), workspace, settings, shape);
     for (let set = 0; set < shape.sets; set++) await cluster.addNodes();
     await until("all slots are served, by complete sets", () => cluster.#isComplete());
     return cluster;
@@ -61,15 +53,8 @@ export class SetsCluster {
 
   /** As many as one set has; what they become is the cluster's to decide. */
   async addNodes(): Promise<readonly ServerProcess[]> {
-    const address = `127.0.0.1:${this.#zookeeper.servers[0]!.clientPort}/dkv`;
     const flags = ["--cluster-initial-sets", String(this.#sets), "--cluster-auto-rebalance", "yes"];
-    const added: ServerProcess[] = [];
-    for (let at = 0; at < this.#copies; at++) {
-      const kind = clusterNodeKind(address, flags, this.#copies);
-      added.push(await this.#workspace.start(kind, this.#settings));
-    }
-    this.processes.push(...added);
-    return added;
+    return await this.startNodes(flags, this.#copies);
   }
 
   /** The port of each slot's writer, as the first node shows it; undefined: nobody's. */
@@ -91,13 +76,6 @@ export class SetsCluster {
       forwards: sum("cluster_forwards"),
       refusedForwards: sum("cluster_forwards_refused"),
     };
-  }
-
-  async stop(): Promise<void> {
-    // The coordinator stays until the nodes have handed over and left.
-    await Promise.all(this.processes.map((server) => server.stop()));
-    await this.#zookeeper.stop();
-    process.off("exit", this.#onExit);
   }
 
   async #isComplete(): Promise<boolean> {

@@ -1,31 +1,16 @@
 /**
  * A dkv process under a test's control: started on a directory that outlives it, signalled, killed and started again on
- * the same port. What it says is kept. Every wait has a deadline, since a test that runs out of time takes its
- * children with it and says nothing.
+ * the same port.
  */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { freePort } from "./dkv-process.ts";
 import { DKV } from "./dkv-program.ts";
-import { RawConnection } from "./raw-connection.ts";
+import { freePort } from "./ports.ts";
+import { EXIT_TIMEOUT_MS, ServerChild, within } from "./server-child.ts";
+import { LOOPBACK } from "./server-process.ts";
 
 const TCP_TABLE = "/proc/net/tcp";
-const READY_MS_MAX = 60_000;
-const EXIT_MS_MAX = 60_000;
-const POLL_MS = 20;
-
-async function within<T>(ms: number, what: string, promise: Promise<T>): Promise<T> {
-  let timer: Timer | undefined;
-  const late = new Promise<never>((_, reject) => {
-    timer = setTimeout(() => reject(new Error(`${what} took longer than ${ms} ms`)), ms);
-  });
-  try {
-    return await Promise.race([promise, late]);
-  } finally {
-    clearTimeout(timer);
-  }
-}
 
 export interface RunResult {
   readonly exitCode: number;
@@ -45,7 +30,7 @@ export async function runCommand(
   });
   try {
     const [stdout, stderr, exitCode] = await within(
-      options.msMax ?? EXIT_MS_MAX,
+      options.msMax ?? EXIT_TIMEOUT_MS,
       words.join(" "),
       Promise.all([child.stdout.text(), child.stderr.text(), child.exited]),
     );
@@ -64,8 +49,7 @@ export class ManagedDkv {
   readonly port: number;
   readonly directory: string;
   readonly #args: readonly string[];
-  #child: Bun.Subprocess<"ignore", "pipe", "pipe"> | undefined;
-  #output: Promise<string[]> = Promise.resolve([]);
+  #child: ServerChild | undefined;
 
   private constructor(args: readonly string[]) {
     this.port = freePort();
@@ -87,26 +71,9 @@ export class ManagedDkv {
 
   /** Starts it again. REQUIRES: it has ended. */
   async restart(): Promise<void> {
-    const words = ["--bind", "127.0.0.1", "--port", `${this.port}`, "--dir", this.directory];
-    const child = Bun.spawn([...DKV, ...words, ...this.#args], {
-      stdin: "ignore",
-      stdout: "pipe",
-      stderr: "pipe",
-    });
-    this.#child = child;
-    this.#output = Promise.all([child.stdout.text(), child.stderr.text()]);
-    const deadline = performance.now() + READY_MS_MAX;
-    for (;;) {
-      try {
-        (await RawConnection.open(this.port)).close();
-        return;
-      } catch (cause) {
-        if (child.exitCode !== null || performance.now() > deadline) {
-          throw new Error(`dkv did not start: ${await this.#end("SIGKILL")}`, { cause });
-        }
-        await Bun.sleep(POLL_MS);
-      }
-    }
+    const place = [...LOOPBACK, "--port", `${this.port}`, "--dir", this.directory];
+    this.#child = new ServerChild([...DKV, ...place, ...this.#args], this.port, "piped");
+    await this.#child.ready();
   }
 
   get pid(): number {
@@ -121,13 +88,12 @@ export class ManagedDkv {
 
   /** Ends it with SIGTERM; its exit code. */
   async terminate(): Promise<number> {
-    await this.#end("SIGTERM");
-    return this.#child!.exitCode ?? -1;
+    return await this.#child!.terminate();
   }
 
   /** kill -9. */
   async kill(): Promise<void> {
-    await this.#end("SIGKILL");
+    await this.#child?.kill();
     // The kernel closes the connections of an io_uring some milliseconds after its process has ended.
     const port = this.port.toString(16).padStart(4, "0");
     const established = new RegExp(`^ *\\d+: \\w+:${port} \\S+ 01 `, "im");
@@ -137,15 +103,7 @@ export class ManagedDkv {
 
   /** Kills it and removes its directory. */
   async dispose(): Promise<void> {
-    await this.#end("SIGKILL");
+    await this.#child?.kill();
     rmSync(this.directory, { recursive: true, force: true });
-  }
-
-  async #end(signal: "SIGTERM" | "SIGKILL"): Promise<string> {
-    const child = this.#child;
-    if (child === undefined) return "";
-    child.kill(signal);
-    await within(EXIT_MS_MAX, `the end after ${signal}`, child.exited);
-    return (await this.#output).join("\n");
   }
 }

@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { freePort } from "./ports.ts";
-import { RawConnection } from "./raw-connection.ts";
+import { ServerChild, START_TIMEOUT_MS } from "./server-child.ts";
 
-export const START_TIMEOUT_MS = 60_000;
+export { START_TIMEOUT_MS };
+
 /** Flags for dkv and redis-server. By default both listen on all addresses. */
 export const LOOPBACK = ["--bind", "127.0.0.1"];
 
@@ -19,15 +20,6 @@ export interface ServerProcess {
 function choosePort(): number {
   const fixed = process.env["DKV_TEST_PORT"];
   return fixed === undefined ? freePort() : Number(fixed);
-}
-
-async function connects(port: number): Promise<boolean> {
-  try {
-    (await RawConnection.open(port)).close();
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** How to start redis-server without persistence, and so that DUMP answers as dkv does. */
@@ -47,19 +39,16 @@ export async function startServer(
   const port = choosePort();
   const given = command(port, directory);
   const words = given.includes("--bind") ? given : [...given, ...LOOPBACK];
-  const child = Bun.spawn(words, { stdout: "ignore", stderr: "inherit" });
+  const child = new ServerChild(words, port, "shown");
   const stop = async (): Promise<void> => {
-    child.kill("SIGKILL");
-    await child.exited;
+    await child.kill();
     rmSync(directory, { recursive: true, force: true });
   };
-  const deadline = performance.now() + START_TIMEOUT_MS;
-  while (!(await connects(port))) {
-    if (performance.now() > deadline || child.exitCode !== null) {
-      await stop();
-      throw new Error(`${words.join(" ")} does not answer on port ${port}`);
-    }
-    await Bun.sleep(20);
+  try {
+    await child.ready();
+  } catch (error) {
+    await stop();
+    throw error;
   }
   return { port, stop };
 }
