@@ -1,4 +1,4 @@
-/** `npm run check`, and the first part of `npm test`: types, then format, lint and layers. */
+/** `npm run check`, and the first part of `npm test`: types, format, lint, layers and unused code. */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -6,11 +6,17 @@ import { fileURLToPath } from "node:url";
 import { installPackages, ROOT, say } from "./toolchain.mjs";
 
 const TSC = "node_modules/typescript/bin/tsc";
+const KNIP = "node_modules/knip/bin/knip-bun.js";
 const CHECKS = [
   { name: "types", script: TSC, args: ["--noEmit", "-p", "."] },
   { name: "types of the console", script: TSC, args: ["-p", "src/http/console/page"] },
   { name: "lint", script: "node_modules/@biomejs/biome/bin/biome", args: ["check"] },
   { name: "layers", script: "scripts/bun.mjs", args: ["scripts/layers.ts"] },
+  {
+    name: "unused code (see knip.jsonc)",
+    script: "scripts/bun.mjs",
+    args: [KNIP, "--no-progress"],
+  },
 ];
 
 /** REQUIRES: installPackages({ dev: true }). Starts every check at once; `names`: those that failed. */

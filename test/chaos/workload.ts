@@ -16,7 +16,6 @@ export const TAGS = 24;
 /** Of a plain cluster. */
 export const DATABASES = [0, 1, 15];
 export const KINDS = ["register", "claim", "counter", "list"] as const;
-export type Kind = (typeof KINDS)[number];
 
 /** How often each kind is used. */
 const KIND_WEIGHTS = [4, 1, 2, 3];

@@ -15,7 +15,10 @@ export const FIELDS = MEMBERS.map((name, index): [string, string] => [
 
 const LIBRARY = "#!lua name=old\nredis.register_function('answer', function() return 42 end)";
 
-/** The value "filler" pushes the keys before it into a table. */
+/**
+ * The value "filler" pushes the keys before it into a table.
+ * @public No test imports this list; it records how the archive was made.
+ */
 export const FORMAT_2_COMMANDS: readonly (readonly string[])[] = [
   ["SET", "string", "hello", "PXAT", `${FAR_MS}`],
   ["SET", "long string", LONG_STRING],

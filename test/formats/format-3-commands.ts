@@ -13,7 +13,10 @@ const additions = (names: readonly string[]) =>
     ["XADD", "stream", `${name.slice(5)}-0`, "name", name],
   ]);
 
-/** The value "filler" pushes the keys before it into a table. */
+/**
+ * The value "filler" pushes the keys before it into a table.
+ * @public No test imports this list; it records how the archive was made.
+ */
 export const FORMAT_3_COMMANDS: readonly (readonly string[])[] = [
   ...additions(NAMES.slice(0, 20)),
   ["ZADD", "long members", "1", `${LONG_MEMBER}a`, "1", `${LONG_MEMBER}b`],

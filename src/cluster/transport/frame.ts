@@ -33,7 +33,6 @@ export const PING_RESTS = 1;
 export const FRAME_MAGIC = 0x50766b64;
 export const FRAME_FIXED_BYTES = 16;
 export const FRAME_HEADER_BYTES_MAX = FRAME_FIXED_BYTES + 4 * MESSAGE_PARTS_MAX;
-export const FRAME_BYTES_MAX = FRAME_HEADER_BYTES_MAX + MESSAGE_BYTES_MAX;
 
 export function frameHeaderBytes(partCount: number): number {
   return FRAME_FIXED_BYTES + 4 * partCount;

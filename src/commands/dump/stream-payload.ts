@@ -6,7 +6,6 @@ import type { StreamEntries } from "../../store/types/streams/entries.ts";
 import { ID_BYTES, MS, SEQUENCE, StreamId } from "../../store/types/streams/keys.ts";
 
 const SAME_FIELDS = 2;
-export const LENGTH_64 = 0x81;
 export const ID_PARTS = [MS, SEQUENCE];
 
 /** Packs entries into the listpack of one node after the other. */
