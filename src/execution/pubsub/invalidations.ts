@@ -6,6 +6,11 @@ import type { ClientRegistry } from "../clients/client-registry.ts";
 import type { Broker } from "./broker.ts";
 import type { InvalidKeys } from "./tracker.ts";
 
+/** Long enough for a client to have handled the packet before. */
+const REPEAT_MS = 10;
+/** Keys in one repeated message. */
+const REPEATED_KEYS_MAX = 10_000;
+
 interface Recipients {
   readonly broker: Broker;
   readonly clients: ClientRegistry;
@@ -47,6 +52,41 @@ export function sendAhead(clock: Clock, client: Client, keys: InvalidKeys): bool
   }
   tracker.ahead.push(keys);
   return true;
+}
+
+/**
+ * Invalidates the keys again, after the replies that are still to come have left. node-redis empties its cache when a connection ends.
+ * After that it misses an invalidation that arrives in one packet with the reply to an earlier read, and would keep the value for ever.
+ */
+export function repeatInvalidation(
+  parts: Recipients & { readonly clock: Clock },
+  client: Client,
+  keys: Iterable<string>,
+): void {
+  const tracker = client.tracker!;
+  const isUnderWay = tracker.repeated !== undefined;
+  tracker.repeated ??= new Set();
+  for (const key of keys) tracker.repeated.add(key);
+  if (isUnderWay) return;
+  const later = (step: () => void) =>
+    parts.clock.after(REPEAT_MS, () => {
+      if (client.tracker === tracker) step();
+    });
+  const begin = (): void => {
+    const due = tracker.repeated!.values().take(REPEATED_KEYS_MAX).toArray();
+    for (const key of due) tracker.repeated!.delete(key);
+    if (due.length === 0) tracker.repeated = undefined;
+    else awaitReplies(client.outbox.position, due);
+  };
+  const awaitReplies = (end: number, due: readonly string[]): void => {
+    if (!client.outbox.hasSent(end)) later(() => awaitReplies(end, due));
+    else
+      later(() => {
+        sendInvalidation(parts, client, due);
+        begin();
+      });
+  };
+  later(begin);
 }
 
 /** Encodes keys for another node: an array in RESP, or no bytes for all keys. */

@@ -27,6 +27,8 @@ export class Tracker {
   mayAwaitWrite = false;
   /** The invalidations of this turn that go before those replies; undefined if there are none. */
   ahead: InvalidKeys[] | undefined = undefined;
+  /** The keys whose invalidation is repeated next; undefined if no repetition is under way. */
+  repeated: Set<string> | undefined = undefined;
 
   constructor(options: TrackerOptions) {
     this.options = options;

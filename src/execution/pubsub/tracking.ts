@@ -22,7 +22,13 @@ import { type CommandSpec, FLAG_READONLY } from "../table/command-table.ts";
 import { AffixMap } from "./affix-map.ts";
 import { type Broker, NOTICE_BYTES } from "./broker.ts";
 import { keysOfRequest } from "./command-outcome.ts";
-import { encodeKeys, reportBrokenRedirect, sendAhead, sendInvalidation } from "./invalidations.ts";
+import {
+  encodeKeys,
+  repeatInvalidation,
+  reportBrokenRedirect,
+  sendAhead,
+  sendInvalidation,
+} from "./invalidations.ts";
 import { TrackedKeys } from "./tracked-keys.ts";
 import { type InvalidKeys, Tracker, type TrackerOptions } from "./tracker.ts";
 
@@ -225,7 +231,7 @@ export class Tracking {
     tracker.mayAwaitWrite ||= specs.some((each) => each.mayWrite);
     this.#parts.broker.stage(() => {
       for (const key of keys) {
-        if (this.peers?.canFollow(key) !== true) this.#tell(client.id, [key]);
+        if (this.peers?.canFollow(key) !== true) this.#tellOfDoubt(client.id, [key]);
         else if (tracker.options.mode !== "bcast") {
           // First, since follow() may find the link congested and invalidate the keys that are remembered.
           this.remember(client.id, key);
@@ -307,7 +313,7 @@ export class Tracking {
         else told.push(key);
       }
     }
-    for (const [id, told] of byReader) this.#tell(id, told);
+    for (const [id, told] of byReader) this.#tellOfDoubt(id, told);
     this.#afterKeysLeft();
     const rest = left - SWEPT_KEYS_PER_TURN;
     if (rest > 0) this.#parts.clock.immediate(() => this.#sweep(scope, table, keys, rest));
@@ -415,6 +421,14 @@ export class Tracking {
       this.#isToldWithReply(id) &&
       sendAhead(this.#parts.clock, client, keys);
     if (!isAhead || client.tracker!.mayAwaitRead) this.#tell(id, keys);
+  }
+
+  /** Tells of keys whose changes may go unreported. That comes with failovers, when reads wait and clients lose connections. */
+  #tellOfDoubt(id: number, keys: readonly string[]): void {
+    this.#tell(id, keys);
+    const client = this.#clients.get(id);
+    if (client !== undefined && client.reply.pieces.length > 0 && this.#isToldWithReply(id))
+      repeatInvalidation(this.#parts, client, keys);
   }
 
   #sendAfter(tag: number, send: () => void): void {

@@ -141,6 +141,22 @@ test("a node names the cached keys also when all slots have other writers", asyn
   expect(await reader.pushes(1)).toEqual([`invalidate ${lab.here}`]);
 });
 
+test("node-redis drops a reply that came with its invalidation, though its cache was emptied during the read", async () => {
+  lab.cluster.oldNodes.add(lab.other.id);
+  lab.cluster.tellAll();
+  await lab.relink(lab.other);
+  const socket = { host: "127.0.0.1", port: lab.writer.port };
+  const client = await createClient({ socket, RESP: 3, clientSideCache: {} }).connect();
+  using _ = { [Symbol.dispose]: () => client.destroy() };
+  const read = client.get(lab.there);
+  // The library does this when any connection of a cluster client ends.
+  client.clientSideCache!.onError();
+  expect(await read).toBeNull();
+  await (await lab.connect(lab.other)).ask(`SET ${lab.there} new`);
+  await until("the cache has dropped the key", () => client.clientSideCache!.size() === 0);
+  expect(await client.get(lab.there)).toBe("new");
+});
+
 test("a read at a node of an old version is invalidated right behind its reply", async () => {
   lab.cluster.oldNodes.add(lab.other.id);
   lab.cluster.tellAll();
