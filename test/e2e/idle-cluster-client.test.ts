@@ -38,37 +38,42 @@ describe.skipIf(why !== "")("ioredis's Cluster with default options", () => {
     return writer!;
   }
 
+  /** Returns false if the client has learnt of the new writer by chance, before a replica has answered enough of its reads. */
+  async function readAfter(end: (node: ClusterProcess) => Promise<unknown>): Promise<boolean> {
+    for (const node of cluster.nodes) if (!node.isRunning) node.launch();
+    const former = await settledWriter();
+    await cluster.untilServing();
+    const client = new Cluster([{ host: "127.0.0.1", port: former.port }]);
+    client.on("error", () => undefined);
+    try {
+      expect(await client.get("k")).toBe("0");
+      await end(former);
+      await former.exited();
+      const writer = await settledWriter();
+      const replica = cluster.nodes.find((node) => node !== former && node !== writer)!;
+      const confirmed = () => numberAt(replica, "replica_reads_confirmed");
+      const wanted = (await confirmed()) + REPLICA_READS;
+      const knowsWriter = () => client.slots[0]?.[0] === `127.0.0.1:${writer.port}`;
+      let value = 0;
+      await until("the replica has answered the client's reads", async () => {
+        for (let round = 0; round < REPLICA_READS; round++) {
+          expect(await writer.ask("SET", "k", `${++value}`)).toBe("OK");
+          expect(await client.get("k")).toBe(`${value}`);
+        }
+        return knowsWriter() || (await confirmed()) >= wanted;
+      });
+      return (await confirmed()) >= wanted;
+    } finally {
+      client.disconnect();
+    }
+  }
+
   test.each([
     ["kill -9", (node: ClusterProcess) => node.kill()],
     ["planned stop", async (node: ClusterProcess) => node.signal("SIGTERM")],
   ])(
     "reads each answered write after it was idle through a %s of the writer",
-    async (_, end) => {
-      for (const node of cluster.nodes) if (!node.isRunning) node.launch();
-      const former = await settledWriter();
-      await cluster.untilServing();
-      const client = new Cluster([{ host: "127.0.0.1", port: former.port }]);
-      client.on("error", () => undefined);
-      try {
-        expect(await client.get("k")).toBe("0");
-        await end(former);
-        await former.exited();
-        const writer = await settledWriter();
-        const replica = cluster.nodes.find((node) => node !== former && node !== writer)!;
-        const confirmed = () => numberAt(replica, "replica_reads_confirmed");
-        const wanted = (await confirmed()) + REPLICA_READS;
-        let value = 0;
-        await until("the replica has answered the client's reads", async () => {
-          for (let round = 0; round < REPLICA_READS; round++) {
-            expect(await writer.ask("SET", "k", `${++value}`)).toBe("OK");
-            expect(await client.get("k")).toBe(`${value}`);
-          }
-          return (await confirmed()) >= wanted;
-        });
-      } finally {
-        client.disconnect();
-      }
-    },
+    (_, end) => until("a failover has left the client with the old map", () => readAfter(end)),
     TIMEOUT_MS,
   );
 });

@@ -3,6 +3,7 @@
  * server is a process, so that its memory can be measured.
  */
 import { afterAll, beforeAll, expect, test } from "bun:test";
+import { until } from "../support/dkv-cluster.ts";
 import { FakeClients } from "../support/fake-clients.ts";
 import { ManagedDkv } from "../support/managed-dkv.ts";
 import { encodeRequest, RawConnection } from "../support/raw-connection.ts";
@@ -255,6 +256,11 @@ async function gainFrom(requests: Buffer, value: string): Promise<number> {
   setter.send(pipeline(["STRLEN", "wanted"]));
   expect(await replies(setter, 1)).toEqual([`:${value.length}`]);
   socket.terminate();
+  // The commands of a client that has left still run, and their garbage would count for the next case.
+  await until("its session has ended", async () => {
+    setter.send(pipeline(["CLIENT", "LIST"]));
+    return !(await replies(setter, 1))[0]!.includes("cmd=get ");
+  });
   setter.close();
   return gained;
 }
