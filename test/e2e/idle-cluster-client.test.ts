@@ -38,7 +38,7 @@ describe.skipIf(why !== "")("ioredis's Cluster with default options", () => {
     return writer!;
   }
 
-  /** Returns false if the client has learnt of the new writer by chance, before a replica has answered enough of its reads. */
+  /** Returns false if the client does not ask the replica: its map was read before that had caught up, or names the new writer. */
   async function readAfter(end: (node: ClusterProcess) => Promise<unknown>): Promise<boolean> {
     for (const node of cluster.nodes) if (!node.isRunning) node.launch();
     const former = await settledWriter();
@@ -53,14 +53,19 @@ describe.skipIf(why !== "")("ioredis's Cluster with default options", () => {
       const replica = cluster.nodes.find((node) => node !== former && node !== writer)!;
       const confirmed = () => numberAt(replica, "replica_reads_confirmed");
       const wanted = (await confirmed()) + REPLICA_READS;
-      const knowsWriter = () => client.slots[0]?.[0] === `127.0.0.1:${writer.port}`;
+      const mayAskReplica = () => {
+        const [listedWriter, ...listed] = client.slots[0]!.map((each) =>
+          Number(each.split(":")[1]),
+        );
+        return listedWriter === former.port && listed.includes(replica.port);
+      };
       let value = 0;
       await until("the replica has answered the client's reads", async () => {
         for (let round = 0; round < REPLICA_READS; round++) {
           expect(await writer.ask("SET", "k", `${++value}`)).toBe("OK");
           expect(await client.get("k")).toBe(`${value}`);
         }
-        return knowsWriter() || (await confirmed()) >= wanted;
+        return !mayAskReplica() || (await confirmed()) >= wanted;
       });
       return (await confirmed()) >= wanted;
     } finally {
