@@ -16,8 +16,10 @@ export const FILL = [
 
 const DIGEST = `local function digest(v) return type(v)=='string' and redis.sha1hex(v) or redis.sha1hex(cmsgpack.pack(v)) end\n`;
 
-/** Returns digests of all that the programs write. */
-export const CONTENTS = `${DIGEST}local all={redis.call('dbsize'),digest(redis.call('zrange','u',0,-1,'withscores')),digest(redis.call('lrange','m',0,-1))}
+/** Returns digests of all that the programs write. A weight of 0 gives scores of -0, which dkv stores as 0 (docs/differences.md). */
+export const CONTENTS = `${DIGEST}local u=redis.call('zrange','u',0,-1,'withscores')
+for i=2,#u,2 do if u[i]=='-0' then u[i]='0' end end
+local all={redis.call('dbsize'),digest(u),digest(redis.call('lrange','m',0,-1))}
 for _,k in ipairs{'a','b','c'} do all[#all+1]=digest(redis.call('get',k)) end return all`;
 
 /** pick(n) is below n. The seed is not the same in two runs. */
