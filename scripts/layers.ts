@@ -1,6 +1,6 @@
 /**
  * Checks the imports of `src` against the layers of ARCHITECTURE.md. Part of `npm run check`. Imports of types count, too.
- * It also refuses circles of files, crowded folders, and permissions that no import uses.
+ * It also refuses circles of files or top folders, crowded folders, and permissions that no import uses.
  */
 import { readFileSync } from "node:fs";
 import { dirname, join } from "node:path/posix";
@@ -137,6 +137,18 @@ function circles(imports: Imports): string[] {
   return problems;
 }
 
+/** Returns the other top folders that each top folder may import, through any of its layers. */
+function topFolderImports({ mayImport }: Layout): Imports {
+  const topOf = (layer: string) => layer.split("/")[0]!;
+  const imports = new Map<string, string[]>();
+  for (const [top, layers] of Map.groupBy(Object.keys(mayImport), topOf)) {
+    const targets = new Set(layers.flatMap((layer) => wordsOf(mayImport[layer]!)).map(topOf));
+    targets.delete(top);
+    imports.set(top, [...targets]);
+  }
+  return imports;
+}
+
 function crowdedFolders(imports: Imports): string[] {
   return [...Map.groupBy(imports.keys(), dirname)]
     .filter(([, files]) => files.length > FILES_MAX)
@@ -151,6 +163,7 @@ export function layoutProblems(imports: Imports, layout: Layout): string[] {
       orderProblems(imports, layer, rows),
     ),
     ...circles(imports),
+    ...circles(topFolderImports(layout)),
     ...crowdedFolders(imports),
   ];
 }
