@@ -372,6 +372,7 @@ test.skipIf(!HAS_REDIS)("long strings go from server to server, compressed or no
 });
 
 test.skipIf(!HAS_REDIS)("a payload that means more than a value may be is refused", async () => {
+  await askValue(redis, "CONFIG", "SET", "rdbcompression", "yes");
   await askValue(dkv, "CONFIG", "SET", "proto-max-bulk-len", "1mb");
   await askValue(redis, "SET", "k", "x".repeat(2 * MEGABYTE));
   const dumped = String(await askValue(redis, "DUMP", "k"));
@@ -429,4 +430,12 @@ test.skipIf(!HAS_REDIS)("random values go from server to server and back", async
       ...(SEED === undefined ? {} : { seed: Number(SEED) }),
     },
   );
+});
+
+test.skipIf(!HAS_REDIS)("a list, set, hash or sorted set without elements is refused", async () => {
+  for (const rdbType of [1, 2, 4, 5]) {
+    const empty = payload(rdbType, [length(0)]).toString("latin1");
+    for (const server of [redis, dkv])
+      expect(await restore(server, empty)).toBe("-ERR Bad data format");
+  }
 });
