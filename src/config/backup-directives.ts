@@ -171,7 +171,7 @@ export const BACKUP = {
   }),
   "backup-s3-ca-file": fixed("backup", text("path"), {
     default: "",
-    help: "The authorities that sign the S3 server's certificate, as PEM. Empty: AWS_CA_BUNDLE, or else the public ones.",
+    help: "The CAs that sign the S3 server's certificate, as PEM. Empty: AWS_CA_BUNDLE, or else the public ones.",
   }),
   "backup-s3-style": fixed("backup", choice("auto", "path", "virtual-host"), {
     default: "auto",

@@ -96,7 +96,7 @@ export const CLUSTER = {
   }),
   "zookeeper-tls-ca-cert-file": fixed("cluster", text("path"), {
     default: "",
-    help: "The authorities that sign ZooKeeper's certificates, as PEM. Empty: those of `tls-ca-cert-file` and `tls-ca-cert-dir`.",
+    help: "The CAs that sign ZooKeeper's certificates, as PEM. Empty: those of `tls-ca-cert-file` and `tls-ca-cert-dir`.",
   }),
   "zookeeper-tls-cert-file": fixed("cluster", text("path"), {
     default: "",
@@ -117,7 +117,7 @@ export const CLUSTER = {
   }),
   "tls-cluster": fixed("cluster", choice("no", "optional", "yes"), {
     default: "no",
-    help: "TLS between nodes, with certificates on both sides; it needs a cluster-secret. `yes`: peer-port has TLS, and no link is in clear. `optional`: the step between, for a running cluster; TLS on tls-peer-port with the nodes that have it, in clear with the others. `yes` also makes MIGRATE use TLS.",
+    help: "TLS between nodes, with certificates on both sides; it needs a cluster-secret. `yes`: peer-port has TLS, and no link is in plaintext. `optional`: the step between, for a running cluster; TLS on tls-peer-port with the nodes that have it, in plaintext with the others. `yes` also makes MIGRATE use TLS.",
   }),
   "tls-replication": fixed("cluster", yesNo(), {
     default: "no",
@@ -165,7 +165,7 @@ export const CLUSTER = {
   }),
   "cluster-mode": fixed("cluster", choice("sharded", "plain"), {
     default: "sharded",
-    help: "The mode in which a new cluster begins. `sharded`: clients see Redis Cluster, and slots are divided among replica sets. `plain`: one replica set has all keys and databases, and each node looks like a Redis by itself.",
+    help: "The mode in which a new cluster begins. `sharded`: clients see Redis Cluster, and slots are divided among replica sets. `plain`: one replica set has all keys and databases, and each node looks like a standalone Redis.",
   }),
   "cluster-slot-hash": fixed("cluster", choice(...SLOT_HASHES), {
     default: "crc32",

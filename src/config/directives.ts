@@ -85,7 +85,7 @@ const PROCESS = {
   }),
   daemonize: fixed("process", yesNo(), {
     default: "no",
-    help: "Go on in the background, once the server is ready. Without `logfile` its log is lost then.",
+    help: "Continue in the background, once the server is ready. Without `logfile` its log is lost then.",
   }),
   pidfile: fixed("process", text("path"), {
     default: "",
@@ -129,7 +129,7 @@ const DATA = {
   }),
   appendfsync: settable("data", choice("everysec", "always", "no"), {
     default: "always",
-    help: "When the log is synced: every second, before a write is answered, or when the system does. Only `always` keeps every answered write through a loss of power; all three keep it through a crash of the process.",
+    help: "When the write-ahead log is synced: every second, before a write is acknowledged, or when the system does. Only `always` keeps every acknowledged write through a loss of power; all three keep it through a crash of the process.",
   }),
   databases: fixed("data", integer(ANY_INTEGER), {
     default: "16",
@@ -137,7 +137,7 @@ const DATA = {
   }),
   "min-free-disk": settable("data", memory(UNBOUNDED), {
     default: "256mb",
-    help: "Writes are refused while the disk has less free space than this; reads go on.",
+    help: "Writes are refused while the disk has less free space than this; reads continue.",
   }),
 };
 
@@ -164,7 +164,7 @@ const IMPORT = {
   }),
   replicaof: fixed("import", hostAndPort(), {
     default: "",
-    help: "A Redis or Valkey that a server by itself follows from its first start on, as after REPLICAOF. From then on the directory knows whom it follows.",
+    help: "A Redis or Valkey that a standalone server follows from its first start on, as after REPLICAOF. From then on the directory knows whom it follows.",
   }),
   masteruser: settable("import", looseText("name"), {
     default: "",
@@ -281,7 +281,7 @@ const CLIENTS = {
   }),
   "notify-keyspace-events": settable("clients", eventClasses(), {
     default: "",
-    help: "Key events that the subscribers of this node get. K: on the channel of the key; E: on that of the event. Classes: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, x expired, e evicted, A all of these; n new keys, m misses. Empty: none.",
+    help: "Keyspace notifications that the subscribers of this node get. K: on the channel of the key; E: on that of the event. Classes: g generic, $ strings, l lists, s sets, h hashes, z sorted sets, t streams, x expired, e evicted, A all of these; n new keys, m misses. Empty: none.",
   }),
   "tracking-table-max-keys": settable("clients", integer(UNBOUNDED), {
     default: "1000000",

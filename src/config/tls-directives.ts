@@ -52,15 +52,15 @@ export const TLS = {
   }),
   "tls-ca-cert-file": settable("tls", text("path"), {
     default: "",
-    help: "The authorities that sign the certificates of clients and nodes, as PEM. Those of the system never count.",
+    help: "The CAs that sign the certificates of clients and nodes, as PEM. Those of the system never count.",
   }),
   "tls-ca-cert-dir": settable("tls", text("path"), {
     default: "",
-    help: "Directory with more authorities: all of its PEM files.",
+    help: "Directory with more CAs: all of its PEM files.",
   }),
   "tls-auth-clients": settable("tls", choice("no", "yes", "optional"), {
     default: "yes",
-    help: "Whether a client needs a certificate of these authorities. `optional`: it needs none, but one that it shows has to be valid.",
+    help: "Whether a client needs a certificate of these CAs. `optional`: it needs none, but one that it shows has to be valid.",
   }),
   "tls-auth-clients-user": settable("tls", userField(), {
     default: "off",
