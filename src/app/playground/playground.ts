@@ -36,8 +36,10 @@ const NODE_MEMORY = "128mb";
 const SESSION_TIMEOUT_MS = 4000;
 /** Longer than the default, since all nodes share one thread. */
 const LEASE_MS = 1000;
+/** All nodes share one thread, so silence means that it is busy. Replicas notice a kill at once, by their connections. */
+const WRITER_TIMEOUT_MS = 10_000;
 const SECRET_BYTES = 16;
-const START_MS_MAX = 30_000;
+const START_MS_MAX = 120_000;
 const POLL_MS = 20;
 
 export interface PlaygroundShape {
@@ -188,7 +190,9 @@ export class Playground {
     const deadline = clock.monotonicMs() + START_MS_MAX;
     while (![...this.#nodes.values()].every(({ node }) => this.#isServed(node.topology.value))) {
       if (clock.monotonicMs() > deadline)
-        throw new StartupError(`the cluster did not start: see the logs in ${this.#directory}`);
+        throw new StartupError(
+          "the cluster did not start: try fewer nodes, or read their logs, which --dir keeps",
+        );
       await sleep(clock, POLL_MS);
     }
     const topology = this.#nodes.get(this.#shape.port)!.node.topology.value;
@@ -295,7 +299,7 @@ export class Playground {
         ...["--cluster-mode", this.#shape.mode, "--cluster-secret", this.#secret],
         ...["--sentinel-port", `${sentinelPortOf(this.#shape, port)}`],
         ...["--cluster-slot-hash", this.#shape.slotHash],
-        ...["--cluster-lease", `${LEASE_MS}`],
+        ...["--cluster-lease", `${LEASE_MS}`, "--cluster-writer-timeout", `${WRITER_TIMEOUT_MS}`],
         ...["--cluster-initial-sets", `${this.#shape.sets}`],
         ...["--replication-factor", `${this.#shape.nodesPerSet}`],
         ...["--write-quorum", `${writeQuorumOf(this.#shape)}`],
