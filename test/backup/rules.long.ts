@@ -1,7 +1,7 @@
 /** The rules of a repository hold in test/sim/backup, and the simulation finds what is planted into copies of the source. */
 import { expect, test } from "bun:test";
 import { runRules } from "../sim/backup/rules-run.ts";
-import { importWithBug, type SourceBug } from "../sim/planted-source.ts";
+import { importWithBug, isFound, type SourceBug } from "../sim/planted-source.ts";
 
 const SEEDS = 200;
 const TIMEOUT_MS = 24 * 3_600_000;
@@ -66,11 +66,8 @@ for (const bug of BUGS)
     `the simulation finds: ${bug.name}`,
     async () => {
       const planted = await importWithBug(bug, "test/sim/backup/rules-run.ts");
-      const runAll = async () => {
-        for (let seed = 1; seed <= SEEDS; seed++)
-          await (planted as { runRules: typeof runRules }).runRules(seed);
-      };
-      await expect(runAll()).rejects.toThrow(bug.shownBy);
+      const run = (planted as { runRules: typeof runRules }).runRules;
+      expect(await isFound(bug, SEEDS, run)).toBe(true);
     },
     TIMEOUT_MS,
   );

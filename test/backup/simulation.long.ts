@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { backupScenario } from "../sim/cluster/cluster-scenario.ts";
 import type { ClusterSwarm } from "../sim/cluster/cluster-swarm.ts";
 import type { ClusterBug } from "../sim/cluster/planted-bugs.ts";
-import { importWithBug } from "../sim/planted-source.ts";
+import { importWithBug, isFound } from "../sim/planted-source.ts";
 
 const SEEDS = 42;
 const PLANTED_SEEDS_MAX = 100;
@@ -71,9 +71,8 @@ for (const bug of BUGS) {
         backup: { ...swarm.backup!, intervalMs, logBytesMax: Infinity, delayMicros: 1000 },
         clients: { ...swarm.clients, valueBytes },
       });
-      expect(() => {
-        for (let seed = 1; seed <= PLANTED_SEEDS_MAX; seed++) scenario(bug.theme, adjust).run(seed);
-      }).toThrow(bug.shownBy!);
+      const run = (seed: number) => scenario(bug.theme, adjust).run(seed);
+      expect(await isFound(bug, PLANTED_SEEDS_MAX, run)).toBe(true);
     },
     TIMEOUT_MS,
   );
