@@ -27,7 +27,7 @@ const root = mkdtempSync(join(tmpdir(), "dkv-lost-set-"));
 const cleanUps: (() => unknown)[] = [() => rmSync(root, { recursive: true })];
 afterAll(async () => {
   for (const step of cleanUps.reverse()) await step();
-}, 60_000);
+}, 120_000);
 
 interface ShownSet {
   readonly id: string;

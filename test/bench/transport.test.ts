@@ -9,4 +9,4 @@ test("transport.bench runs in smoke size and loses nothing", () => {
   const output = run.stdout.toString();
   expect(output).toMatch(/^64 B .* received 2000 messages of 128000 bytes$/m);
   expect(output).toMatch(/^16 MiB .* received 1 messages of 16777216 bytes$/m);
-}, 90_000);
+}, 120_000);

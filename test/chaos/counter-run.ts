@@ -5,7 +5,7 @@
 import { type SlotHash, slotOfName } from "../../src/base/slots/slot.ts";
 import { SimRandom } from "../sim/random.ts";
 import { peerTlsFlags } from "../support/certificates.ts";
-import { type ClusterProcess, DkvCluster } from "../support/dkv-cluster.ts";
+import { type ClusterProcess, DkvCluster, IMPATIENT } from "../support/dkv-cluster.ts";
 import { Counters, type WrongCounter } from "./counters.ts";
 import { Queues } from "./queues.ts";
 
@@ -153,7 +153,7 @@ export async function runCounters(options: CounterRunOptions): Promise<CounterRe
   const startMs = performance.now();
   const cluster = await DkvCluster.start({
     ...{ sets: SETS, slotHash: options.slotHash, nodesPerSet: NODES_PER_SET, writeQuorum: 2 },
-    flags: options.hasTls === true ? peerTlsFlags() : [],
+    flags: [...IMPATIENT, ...(options.hasTls === true ? peerTlsFlags() : [])],
   });
   const ports = cluster.nodes.map(({ port }) => port);
   const queues = new Queues(TAGS.slice(0, ports.length), ports);

@@ -48,8 +48,8 @@ const ODD: readonly (readonly [key: string, value: string])[] = [
 const ODD_READS = ODD.map(([key]) => ["GET", key]);
 const ODD_VALUES = ODD.map(([, value]) => value);
 
-/** Far less than it takes to notice that a node is gone, let alone to give up. */
-const HANGING_MS_MAX = 3000;
+/** Less than it takes to give a node up: three times the writer timeout. */
+const HANGING_MS_MAX = 8000;
 
 setDefaultTimeout(180_000);
 

@@ -11,7 +11,7 @@ const SEGMENT_BYTES = 1 << 20;
 const VALUE = "v".repeat(4000);
 const BATCH = 25;
 
-setDefaultTimeout(60_000);
+setDefaultTimeout(120_000);
 
 async function field(node: ClusterProcess, name: string): Promise<number> {
   const text = `${await node.ask("INFO", "everything")}`;

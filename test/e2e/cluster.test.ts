@@ -1,7 +1,7 @@
 /** Two replica sets of three real processes with a real ZooKeeper, as a client sees them: kill -9, handover, restarts. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
 import { Cluster } from "ioredis";
-import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import { type ClusterProcess, DkvCluster, IMPATIENT, until } from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -52,7 +52,7 @@ describe.skipIf(MISSING !== "")("a cluster of two sets with three nodes each", (
   let client: Cluster;
 
   beforeAll(async () => {
-    cluster = await DkvCluster.start({ sets: 2, nodesPerSet: 3, writeQuorum: 2 });
+    cluster = await DkvCluster.start({ sets: 2, nodesPerSet: 3, writeQuorum: 2, flags: IMPATIENT });
     client = new Cluster(cluster.nodes.map(({ port }) => ({ host: "127.0.0.1", port })));
     // Of connections, while nodes are down; commands tell of their own.
     client.on("error", () => undefined);

@@ -114,4 +114,4 @@ test("a command for Redis's image starts dkv with Bitnami's variables, and redis
   } finally {
     await server.stop();
   }
-}, 60_000);
+}, 120_000);

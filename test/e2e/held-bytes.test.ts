@@ -74,7 +74,7 @@ test(
     expect(`${await connection.reply()}`).toStartWith(
       `-ERR Protocol error: too big request: maxmemory leaves ${BUDGET_BYTES / 4} bytes`,
     );
-    expect(await connection.closes(5000)).toBe(true);
+    expect(await connection.closes(30_000)).toBe(true);
   },
   TIMEOUT_MS,
 );

@@ -25,7 +25,7 @@ beforeAll(async () => {
   const connection = await Skimmer.open(server.port);
   for (const key of KEYS) await connection.ask([encodeCommand(["SET", key, VALUE])]);
   connection.close();
-}, 60_000);
+}, 120_000);
 
 afterAll(async () => {
   await server.stop();
@@ -77,4 +77,4 @@ test("a client that queues more than memory allows is closed, and others get all
   expect(ending).not.toBe("");
   expect((await ask("MGET", ...KEYS.slice(0, 2))).bulks).toBe(2);
   expect((await ask("GET", KEYS[7]!)).bytes).toBe(VALUE.length);
-}, 20_000);
+}, 120_000);

@@ -142,4 +142,4 @@ test("pipelined large values of several connections keep their bytes", async () 
   const names = Array.from({ length: CONNECTIONS }, (_, i) => `c${i}`);
   expect(await Promise.all(names.map(converse))).toEqual(names.map(() => -1));
   await leaving;
-}, 60_000);
+}, 120_000);

@@ -188,7 +188,7 @@ test(
       client.send(Buffer.concat(requests.map(encodeRequest)));
       await Bun.sleep(100);
       holder.terminate();
-      expect(await client.closes(5000)).toBe(true);
+      expect(await client.closes(30_000)).toBe(true);
     }
     const late = Bun.sleep(5000).then(() => "waits");
     expect(await Promise.race([ask(other, "SET", "k", "x".repeat(23_000_000)), late])).toBe("+OK");

@@ -1,6 +1,6 @@
 /** A machine or a part of the network is lost that held the writer of a set and one of the ZooKeeper servers. */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import { type ClusterProcess, DkvCluster, IMPATIENT, until } from "../support/dkv-cluster.ts";
 import { modeOf, whyNoZookeeper, type ZookeeperProcess } from "../support/zookeeper.ts";
 
 const MISSING = whyNoZookeeper();
@@ -16,7 +16,13 @@ describe.skipIf(MISSING !== "")("a cluster of one set with three ZooKeeper serve
   let cluster: DkvCluster;
 
   beforeAll(async () => {
-    cluster = await DkvCluster.start({ sets: 1, nodesPerSet: 3, writeQuorum: 2, zookeepers: 3 });
+    cluster = await DkvCluster.start({
+      sets: 1,
+      nodesPerSet: 3,
+      writeQuorum: 2,
+      zookeepers: 3,
+      flags: IMPATIENT,
+    });
   });
 
   afterAll(async () => {

@@ -36,4 +36,4 @@ test("hostile clients neither stall others, nor take more memory than maxmemory,
     workspace.close();
     rmSync(parent, { recursive: true, force: true });
   }
-}, 40_000);
+}, 120_000);

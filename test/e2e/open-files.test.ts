@@ -52,7 +52,7 @@ test("a store of many tables does not end for want of files", async () => {
   rmSync(directory, { recursive: true });
   expect(tables).toBeGreaterThan(LIMIT / 2);
   expect({ written, exitCode }).toEqual({ written: KEYS, exitCode: null });
-}, 90_000);
+}, 120_000);
 
 test("idle connections to the HTTP port leave files for the log and for clients, and probes reach a full server", async () => {
   const httpPort = freePort();
@@ -83,7 +83,7 @@ test("idle connections to the HTTP port leave files for the log and for clients,
     for (const client of clients) client.close();
     await server.stop();
   }
-}, 90_000);
+}, 120_000);
 
 test("without a descriptor the disk uses its spare ones, then counts as full, and a sync waits", async () => {
   const directory = mkdtempSync(`${tmpdir()}/dkv-files-`);

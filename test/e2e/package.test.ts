@@ -21,10 +21,11 @@ async function run(directory: string, ...words: string[]): Promise<string> {
   return result.stdout;
 }
 
-/** Starts `words` as a server in `directory`, writes and reads a key, loads the console, and ends it; returns its exit code. */
+/** Starts `words` as a server in `directory`, uses a key, Lua, the console and the backup, and ends it; returns its exit code. */
 async function serve(directory: string, words: string[], env = process.env): Promise<number> {
   const port = freePort();
   const args = ["--bind", "127.0.0.1", "--port", `${port}`, "--dir", join(directory, "data")];
+  args.push("--backup-to", join(directory, "backup"));
   const httpPort = freePort();
   const server = Bun.spawn([...words, ...args, "--http-port", `${httpPort}`], {
     ...{ cwd: directory, env, stdin: "ignore", stdout: "ignore", stderr: "inherit" },
@@ -44,6 +45,9 @@ async function serve(directory: string, words: string[], env = process.env): Pro
     expect(await askValue(connection, "EVAL", "return redis.call('get','key')", "0")).toBe("value");
     const script = await fetch(`http://127.0.0.1:${httpPort}/console/main.js`);
     expect(await script.text()).toContain("Log in to dkv");
+    expect(await askValue(connection, "SAVE")).toBe("OK");
+    await run(directory, ...words, "restore", join(directory, "backup"), "--dir", "restored");
+    expect(await run(directory, ...words, "check", "restored")).toContain("total=1\n");
     // A signal would end npx, and say nothing of the server behind it.
     connection.send(encodeRequest(["SHUTDOWN"]));
     return await server.exited;

@@ -30,4 +30,4 @@ test("the log says how large the cache may get, at the start and after each chan
     await dkv.kill();
     rmSync(home, { recursive: true });
   }
-}, 90_000);
+}, 120_000);

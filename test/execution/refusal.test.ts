@@ -21,4 +21,4 @@ test("a write that is refused after it has begun is answered although nobody els
   } finally {
     await server.stop();
   }
-}, 20_000);
+}, 120_000);

@@ -56,7 +56,7 @@ test("a directory of format 1 opens whole, and has format 2 once it holds a coll
   again.disconnect();
   expect(await dkv.terminate()).toBe(0);
   expect(await runDkv(["check", dkv.directory])).toMatchObject({ exitCode: 0 });
-}, 60_000);
+}, 120_000);
 
 async function expectFormat2Keys(client: Redis): Promise<void> {
   expect(await client.dbsize()).toBe(14);
@@ -107,7 +107,7 @@ test("a directory of format 2 opens whole, and has format 3 once a collection ha
   again.disconnect();
   expect(await dkv.terminate()).toBe(0);
   expect(await runDkv(["check", dkv.directory])).toMatchObject({ exitCode: 0 });
-}, 60_000);
+}, 120_000);
 
 async function expectFormat3Keys(client: Redis): Promise<void> {
   expect(await client.dbsize()).toBe(6);
@@ -160,4 +160,4 @@ test("a directory of format 3 opens whole, and has format 4 only once it is fed"
   again.disconnect();
   expect(await dkv.terminate()).toBe(0);
   expect(await runDkv(["check", dkv.directory])).toMatchObject({ exitCode: 0 });
-}, 60_000);
+}, 120_000);

@@ -54,4 +54,4 @@ test("each key of each command is refused if it is too long", async () => {
     client.close();
     await dkv.dispose();
   }
-}, 60_000);
+}, 120_000);

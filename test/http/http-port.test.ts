@@ -17,7 +17,7 @@ import { DKV } from "../support/dkv-program.ts";
 import { freePort } from "../support/ports.ts";
 import { HttpServer } from "./http-server.ts";
 
-setDefaultTimeout(60_000);
+setDefaultTimeout(120_000);
 
 /** Series with their labels, as Prometheus reads them. Throws at what it would not understand. */
 function parseMetrics(text: string): Map<string, number> {

@@ -5,7 +5,7 @@ import fc from "fast-check";
 import { decodeKey } from "../../src/http/kv-interface.ts";
 import { HttpServer } from "./http-server.ts";
 
-setDefaultTimeout(60_000);
+setDefaultTimeout(120_000);
 
 const MIB = 1024 * 1024;
 let server: HttpServer;

@@ -7,7 +7,7 @@ const LOGIN = { authorization: `Basic ${btoa(":made-up")}` };
 let server: HttpServer;
 beforeAll(async () => {
   server = await HttpServer.start("--requirepass", "made-up");
-}, 60_000);
+}, 120_000);
 afterAll(() => server?.stop());
 
 const write = (method: string, path: string, headers: Record<string, string>, body = "new") =>

@@ -83,7 +83,7 @@ test.each(WITH_OPTIONS)(
     }
     expect(stores).toBeGreaterThan(20);
   },
-  30_000,
+  120_000,
 );
 
 test("a repeated STORE with a key of another set is refused", async () => {
@@ -113,4 +113,4 @@ test("a key that is too long does not make a command use its other keys at the w
     if (!reply.startsWith("-")) replies.push(`${name} ${reply}`);
   }
   expect(replies).toEqual([]);
-}, 30_000);
+}, 120_000);

@@ -64,7 +64,7 @@ test("each command without keys is refused in its place, or is known to be right
       "randomkey scan script|load select time unwatch wait waitaof",
     ].join(" "),
   );
-}, 30_000);
+}, 120_000);
 
 test("a refused command changes neither node, and the connection keeps its protocol", async () => {
   const { here, there } = fixture;

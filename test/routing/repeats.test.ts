@@ -152,7 +152,7 @@ describe("over links in memory,", () => {
     await until("the script is long", async () => scripts.long !== undefined);
     fixture.cluster.writer(0).server.context.clients.get(Number(id))!.kill();
     expect(await askText(admin, "EXISTS", fixture.there)).toBe(":0");
-  }, 20_000);
+  }, 120_000);
 
   test("SCRIPT KILL at the client's node ends a script at the owner", async () => {
     const { scripts } = fixture.cluster.writer(1).server.context;

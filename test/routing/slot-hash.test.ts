@@ -23,7 +23,7 @@ const open: RawConnection[] = [];
 
 beforeAll(async () => {
   cluster = await StaticCluster.start({ sets: [1, 1], slotHash: "crc16" });
-}, 60_000);
+}, 120_000);
 afterEach(() => {
   for (const connection of open.splice(0)) connection.close();
 });

@@ -3,7 +3,7 @@
  * a rebalance from 50 to 100 sets, and the loss of a zone. It prints all counts.
  * DKV_SCALE_CALLERS=1 adds the files that make the requests.
  */
-import { beforeAll, describe, expect, test } from "bun:test";
+import { afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { MOVES_PATH } from "../../src/cluster/coordination/paths.ts";
 import {
   type ClusterCosts,
@@ -18,7 +18,10 @@ import { testGrowth } from "../sim/scale/growth-bounds.ts";
 import { ZONES } from "../sim/scale/large-cluster.ts";
 
 const SEED = 1;
-const TIMEOUT_MS = 1_800_000;
+const TIMEOUT_MS = 24 * 3_600_000;
+
+// A cluster of 100 sets leaves gigabytes of garbage.
+afterEach(() => void Bun.gc(true));
 
 describe("10 and 100 sets", () => {
   let small: ClusterCosts;

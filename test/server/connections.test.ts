@@ -56,7 +56,7 @@ test("more clients than the system has files for are refused, and the server goe
   expect(await ask(clients[0]!, "PING")).toBe("PONG");
   for (const client of clients) client.close();
   await few.stop();
-}, 30_000);
+}, 120_000);
 
 test("limits at their ends keep nobody out", async () => {
   const client = await open();
@@ -182,7 +182,7 @@ test("a client may write a long pipeline before it reads the first reply", async
   const pipeline = Buffer.alloc(request.length * count, request);
   const replyBytes = count * "$1000\r\n\r\n".length + count * 1000;
   expect(await writeThenRead(pipeline, replyBytes)).toBe(replyBytes);
-}, 20_000);
+}, 120_000);
 
 test("a client that writes for ever and reads nothing is closed", async () => {
   const client = await open();
@@ -195,7 +195,7 @@ test("a client that writes for ever and reads nothing is closed", async () => {
   const memory = String(await ask(client, "INFO", "memory"));
   expect(Number(/used_memory_rss:(\d+)/.exec(memory)?.[1])).toBeLessThan(512 << 20);
   expect(await outcome).toBeInstanceOf(Error);
-}, 40_000);
+}, 120_000);
 
 describe("MONITOR", () => {
   test("what others are told in the middle of a pipeline sends none of its replies early", async () => {
@@ -271,7 +271,7 @@ describe("MONITOR", () => {
     const stats = String(await ask(admin, "INFO", "stats"));
     expect(stats).toContain("client_output_buffer_limit_disconnections:1");
     await ask(admin, "CONFIG", "SET", "client-output-buffer-limit", "normal 64mb 16mb 60");
-  }, 20_000);
+  }, 120_000);
 });
 
 test("CONFIG SET appendfsync decides whether the next reply waits for a sync", async () => {

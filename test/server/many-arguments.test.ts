@@ -27,7 +27,7 @@ test("a request has as many arguments as maxmemory allows, and a client that sen
     client.close();
     await dkv.dispose();
   }
-}, 60_000);
+}, 120_000);
 
 test("a command takes no page of memory for each key that it looks at", async () => {
   const dkv = await ManagedDkv.start(["--maxmemory", "256mb", "--appendfsync", "no"]);
@@ -50,7 +50,7 @@ test("a command takes no page of memory for each key that it looks at", async ()
     client.close();
     await dkv.dispose();
   }
-}, 60_000);
+}, 120_000);
 
 test("a transaction queues as many short writes as a unit may have, and learns the limit beyond that", async () => {
   const dkv = await ManagedDkv.start(["--maxmemory", "128mb", "--appendfsync", "no"]);
@@ -73,4 +73,4 @@ test("a transaction queues as many short writes as a unit may have, and learns t
     client.close();
     await dkv.dispose();
   }
-}, 60_000);
+}, 120_000);

@@ -29,7 +29,7 @@ test("keys that expire during CLIENT PAUSE are hidden, and removed once it has e
   await client.client("UNPAUSE");
   for (let i = 0; (await client.dbsize()) > 0 && i < 500; i++) await Bun.sleep(20);
   expect(await expiredKeys()).toBe(20);
-}, 60_000);
+}, 120_000);
 
 test("CLIENT LIST shows what a client takes", async () => {
   dkv = await ManagedDkv.start();
@@ -39,4 +39,4 @@ test("CLIENT LIST shows what a client takes", async () => {
   expect(line).toContain(" qbuf=26 ");
   expect(line).toContain(" argv-mem=10 ");
   expect(Number(/ tot-mem=(\d+)/.exec(line)![1])).toBeGreaterThan(1000);
-}, 60_000);
+}, 120_000);

@@ -3,7 +3,9 @@ import { expect } from "bun:test";
 import { askAll, type ClusterProcess, until } from "./dkv-cluster.ts";
 import { askValue, RawConnection } from "./raw-connection.ts";
 
-const PAUSE_MS = 5;
+const PAUSE_MS = 60;
+/** The pause while a test waits for writes. At this rate the load takes more than a core. */
+const SHORT_PAUSE_MS = 5;
 const RETRY_MS = 100;
 const DELETE_EVERY = 4;
 const READ_BATCH = 500;
@@ -16,6 +18,7 @@ export class AnsweredWrites {
   #keys = 0;
   #workers: Promise<void>[] = [];
   #isRunning = false;
+  #pauseMs = PAUSE_MS;
 
   constructor(greeting: readonly (readonly string[])[] = []) {
     this.#greeting = greeting;
@@ -38,7 +41,9 @@ export class AnsweredWrites {
   /** Waits for the answers to `count` more keys. */
   async untilMore(count: number): Promise<void> {
     const goal = this.count + count;
+    this.#pauseMs = SHORT_PAUSE_MS;
     await until(`${count} more writes are answered`, async () => this.count >= goal);
+    this.#pauseMs = PAUSE_MS;
   }
 
   /** Expects every answered write at `node`. REQUIRES: the load has stopped. */
@@ -75,7 +80,7 @@ export class AnsweredWrites {
   /** Writes until a command fails. */
   async #write(connection: RawConnection, written: string[]): Promise<void> {
     for (const words of this.#greeting) await askValue(connection, ...words);
-    for (; this.#isRunning; await Bun.sleep(PAUSE_MS)) {
+    for (; this.#isRunning; await Bun.sleep(this.#pauseMs)) {
       const key = `key:${this.#keys++}`;
       if ((await askValue(connection, "SET", key, key)) !== "OK") return;
       this.#exists.set(key, true);

@@ -14,10 +14,21 @@ import { decodeReply, encodeRequest, RawConnection, type ReplyValue } from "./ra
 import { Zookeeper } from "./zookeeper.ts";
 
 const WAIT_MS_MAX = 240_000;
-const POLL_MS = 20;
+const POLL_MS_MIN = 20;
+const POLL_MS_MAX = 500;
+/** A poll may open connections or start a tool. So the pause after it grows with the wait, by this share. */
+const POLL_SHARE = 0.1;
 const DEFAULT_FLAGS = [
   ...["--maxmemory", "256mb", "--engine-segment-bytes", "4mb", "--bind", "127.0.0.1"],
-  ...["--cluster-zookeeper-session-timeout", "2000", "--loglevel", "verbose"],
+  ...["--loglevel", "verbose"],
+  // These outlast a stall of some seconds. Replicas notice a kill at once, by their connections.
+  ...["--cluster-writer-timeout", "4000", "--cluster-zookeeper-session-timeout", "6000"],
+];
+
+/** For tests of silence: the writer timeout of production, and sessions that end soon. */
+export const IMPATIENT = [
+  ...["--cluster-writer-timeout", "700"],
+  ...["--cluster-zookeeper-session-timeout", "2000"],
 ];
 
 export interface DkvClusterOptions {
@@ -47,10 +58,11 @@ export async function until(
   isDone: () => Promise<boolean>,
   describe: () => string = () => "",
 ): Promise<void> {
-  const deadline = performance.now() + WAIT_MS_MAX;
+  const startMs = performance.now();
   while (!(await isDone())) {
-    if (performance.now() > deadline) throw new Error(`not in time: ${what}\n${describe()}`);
-    await Bun.sleep(POLL_MS);
+    const waitedMs = performance.now() - startMs;
+    if (waitedMs > WAIT_MS_MAX) throw new Error(`not in time: ${what}\n${describe()}`);
+    await Bun.sleep(Math.min(POLL_MS_MAX, POLL_MS_MIN + waitedMs * POLL_SHARE));
   }
 }
 

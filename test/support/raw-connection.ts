@@ -145,7 +145,7 @@ export class RawConnection {
     this.#unsent = this.#unsent.subarray(Math.max(0, written));
   }
 
-  /** The next reply's bytes; undefined when the server closed the connection first. Throws after half a minute. */
+  /** The next reply's bytes; undefined when the server closed the connection first. Throws if none comes in time. */
   async reply(): Promise<Uint8Array | undefined> {
     const deadline = performance.now() + REPLY_TIMEOUT_MS;
     for (;;) {

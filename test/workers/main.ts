@@ -10,7 +10,13 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { Command } from "commander";
 import { integerArgument } from "../../src/tools/client/connection-options.ts";
-import { askAll, type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
+import {
+  askAll,
+  type ClusterProcess,
+  DkvCluster,
+  IMPATIENT,
+  until,
+} from "../support/dkv-cluster.ts";
 import { freePort } from "../support/ports.ts";
 import { Packages } from "./packages.ts";
 import { queueKinds, RunningQueue } from "./queues.ts";
@@ -280,7 +286,7 @@ const cluster = await DkvCluster.start({
   sets: 1,
   nodesPerSet: 3,
   writeQuorum: 2,
-  flags: ["--cluster-mode", "plain", "--cluster-zookeeper-session-timeout", "10000"],
+  flags: [...IMPATIENT, "--cluster-mode", "plain", "--cluster-zookeeper-session-timeout", "10000"],
 });
 const campaign = new Campaign(cluster, packages, directory);
 const interrupted = new Promise<never>((_, reject) => {

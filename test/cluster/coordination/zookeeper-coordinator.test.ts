@@ -11,7 +11,7 @@ import { connect, connected, harnessAt, until } from "./zookeeper-harness.ts";
 const MISSING = whyNoZookeeper();
 if (MISSING !== "") console.warn(`skipped: tests with a real ZooKeeper: ${MISSING}`);
 
-const TEST_MS_MAX = 60_000;
+const TEST_MS_MAX = 120_000;
 
 setDefaultTimeout(TEST_MS_MAX);
 

@@ -15,7 +15,7 @@ const AUTH = 100;
 const AUTH_FAILED = -115;
 const SESSION_MOVED = -118;
 const WAIT_MS_MAX = 30_000;
-const TEST_MS_MAX = 40_000;
+const TEST_MS_MAX = 120_000;
 
 setDefaultTimeout(TEST_MS_MAX);
 

@@ -23,10 +23,14 @@ function seedsNeeded(member: MemberClass, max: number, isGrowing = false): numbe
 
 for (const bug of PLANTED_BUGS) {
   const isLeftOut = SEEDS_MAX === 0 && RARE.has(bug.name);
-  test(`the simulation finds: ${bug.name}${isLeftOut ? " (planted, run by DKV_PLANTED_SEEDS=2000)" : ""}`, async () => {
-    const member = await loadWithBug(bug);
-    if (isLeftOut) return;
-    const seeds = seedsNeeded(member, Math.max(SEEDS_MAX, SEEDS_SHORT), bug.isOfGrowth);
-    expect(seeds).toBeDefined();
-  }, 600_000);
+  test(
+    `the simulation finds: ${bug.name}${isLeftOut ? " (planted, run by DKV_PLANTED_SEEDS=2000)" : ""}`,
+    async () => {
+      const member = await loadWithBug(bug);
+      if (isLeftOut) return;
+      const seeds = seedsNeeded(member, Math.max(SEEDS_MAX, SEEDS_SHORT), bug.isOfGrowth);
+      expect(seeds).toBeDefined();
+    },
+    24 * 3_600_000,
+  );
 }

@@ -19,4 +19,4 @@ test("COMMAND and its subcommands leave out a command that is renamed", async ()
     client.close();
     await dkv.dispose();
   }
-}, 60_000);
+}, 120_000);

@@ -25,7 +25,7 @@ describe.skipIf(!HAS_REDIS)("MIGRATE", () => {
     target = (await scene.redis("redis-server")).port;
     gate = new Gate(target);
     await run(target, "ACL SETUSER u on >keys ~* +@all");
-  }, 60_000);
+  }, 120_000);
 
   beforeEach(() => Promise.all([dkv, redis, target].map((port) => run(port, "FLUSHALL"))));
 

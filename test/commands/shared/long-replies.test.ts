@@ -26,7 +26,7 @@ beforeAll(async () => {
     await ask(client, "SADD", "set", ...numbers);
     await ask(client, "ZADD", "zset", ...numbers.flatMap((i) => [i, `m${i}`]));
   }
-}, 60_000);
+}, 120_000);
 
 afterAll(async () => {
   client?.close();

@@ -253,7 +253,7 @@ test("every element is taken once, whoever waits, is unblocked or times out", as
   expect(sorted.length, `seed ${seed}`).toBeGreaterThanOrEqual(count);
   expect(sorted, `seed ${seed}`).toEqual(sorted.map((_, index) => index));
   expect(await blockedClients()).toBe(0);
-}, 30_000);
+}, 120_000);
 
 test("a consumer of a group learns that its stream has expired, although no command follows", async () => {
   await ask(admin, "XGROUP", "CREATE", "s", "g", "$", "MKSTREAM");

@@ -69,7 +69,7 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
   test("a handover whose writer has changed is shown again, and runs when it is confirmed", async () => {
     const { writer, replicas } = (await sets())[0]!;
     const [chosen, other] = [replicas[0]!, replicas[1]!];
-    await shows(page, chosen.address);
+    await page.getByRole("button", { name: chosen.address }).waitFor();
     await look(page, "page");
     await press(page, chosen.address);
     const facts = page.getByRole("dialog").getByRole("definition");

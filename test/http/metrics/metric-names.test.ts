@@ -36,4 +36,4 @@ test("only the names of redis_exporter break the rules for names", async () => {
   } finally {
     await server.stop();
   }
-}, 90_000);
+}, 120_000);

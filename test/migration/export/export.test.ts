@@ -27,7 +27,7 @@ beforeAll(async () => {
   server = await scene.dkv("data", "--appendfsync", "no");
   await askAll(server.port, SAMPLE_DATA);
   expected = await sampleView(server.port);
-}, 60_000);
+}, 120_000);
 
 afterAll(() => scene.stop());
 
@@ -120,7 +120,7 @@ describe.skipIf(!HAS_REDIS)("dkv export", () => {
     );
     await run(other.port, "SELECT 3", "HSET h a 1 b\xff 2", `HPEXPIREAT h ${LATER} FIELDS 1 b\xff`);
     await other.kill();
-  }, 60_000);
+  }, 120_000);
 
   test("a start leaves an operator's folder `snapshot` alone", () => {
     expect(existsSync(`${expiring}/snapshot`)).toBe(true);

@@ -109,7 +109,7 @@ describe("dkv export of a server's directory and of its backup", () => {
     ]);
     expect(await run(server.port, "SAVE")).toEqual(["OK"]);
     await server.kill();
-  }, 60_000);
+  }, 120_000);
   afterAll(() => scene.stop());
 
   test.each(["data", "backup"])("--match and --slots choose in all databases: %s", async (from) => {

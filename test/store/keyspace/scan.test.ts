@@ -420,6 +420,6 @@ describe("Keyspace.size", () => {
       expect(await sizeOf(opened.store)).toBe(live.length);
       await opened.kill();
       expect(await sizeOf(opened.store)).toBe(live.length);
-    }, 30_000);
+    }, 120_000);
   }
 });

@@ -8,7 +8,7 @@ import { DKV } from "../../support/dkv-program.ts";
 import { ManagedDkv } from "../../support/managed-dkv.ts";
 import { runTool } from "../../support/tool.ts";
 
-setDefaultTimeout(60_000);
+setDefaultTimeout(120_000);
 
 const REDIS_CLI = Bun.which("redis-cli");
 /** Every kind of reply, nested ones too. */

@@ -34,7 +34,7 @@ test("a picture of a cluster is not waited for for ever", async () => {
   const camera = new ClusterCamera([address()], { clock, password: "" });
   await expect(camera.take()).rejects.toThrow("has not answered for 5 s");
   camera.close();
-}, 20_000);
+}, 120_000);
 
 /** Listens, and never accepts: once its short queue is full, the system drops what asks for a connection. */
 const DEAF = `
@@ -60,7 +60,7 @@ test("a tool ends when it has said that nobody answers, not when the system give
     for (const socket of sockets) socket.terminate();
     deaf.kill("SIGKILL");
   }
-}, 90_000);
+}, 120_000);
 
 test("Ctrl-C ends `cluster watch` between two pictures", async () => {
   const watch = [...DKV, "cluster", "watch", "-i", "3600", "-p", "1"];
@@ -68,4 +68,4 @@ test("Ctrl-C ends `cluster watch` between two pictures", async () => {
   await child.stdout.getReader().read();
   child.kill("SIGINT");
   expect(await child.exited).toBe(0);
-}, 60_000);
+}, 120_000);

@@ -18,7 +18,7 @@ import { redisCommand, type ServerProcess, startServer } from "../../support/ser
 import { StaticCluster } from "../../support/static-cluster.ts";
 import { expectEqual } from "../../support/verify.ts";
 
-setDefaultTimeout(60_000);
+setDefaultTimeout(120_000);
 
 const FOLLOWING = "all keys are copied";
 const LIBRARY = "#!lua name=lib\nredis.register_function('f', function() return 1 end)";

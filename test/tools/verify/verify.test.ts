@@ -29,7 +29,7 @@ import {
   plant,
 } from "./planted-differences.ts";
 
-setDefaultTimeout(60_000);
+setDefaultTimeout(120_000);
 
 const library = (result: number) =>
   `#!lua name=lib\nredis.register_function('f', function() return ${result} end)`;

@@ -1,7 +1,7 @@
 /** The two subjects of the campaign: three nodes of dkv, and Redis with two replicas and three sentinels. */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { askAll, DkvCluster, until } from "../../../support/dkv-cluster.ts";
+import { askAll, DkvCluster, IMPATIENT, until } from "../../../support/dkv-cluster.ts";
 import type { ReplyValue } from "../../../support/raw-connection.ts";
 import { redisCommand, type ServerProcess, startServer } from "../../../support/server-process.ts";
 
@@ -22,7 +22,7 @@ export async function startDkv(): Promise<Deployment> {
     nodesPerSet: 3,
     writeQuorum: 2,
     hasSentinel: true,
-    flags: ["--cluster-mode", "plain", "--sentinel-password", PASSWORD],
+    flags: [...IMPATIENT, "--cluster-mode", "plain", "--sentinel-password", PASSWORD],
   });
   const { nodes } = cluster;
   return {
