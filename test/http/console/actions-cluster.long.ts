@@ -12,7 +12,7 @@ import type {
 } from "../../../src/http/console/api/actions-answers.ts";
 import { DkvCluster, until } from "../../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../../support/zookeeper.ts";
-import { ConsoleCalls } from "./calls.ts";
+import { ConsoleCalls, untilRetired } from "./calls.ts";
 
 const KEYS = Array.from({ length: 1000 }, (_, at) => `key:${at}`);
 
@@ -36,10 +36,8 @@ describe.skipIf(whyNoZookeeper() !== "")("the console's actions on real nodes", 
 
   beforeAll(async () => {
     const flags = [
-      "--cluster-zookeeper-session-timeout",
-      "20000",
-      "--cluster-writer-timeout",
-      "20000",
+      ...["--cluster-zookeeper-session-timeout", "20000", "--cluster-writer-timeout", "20000"],
+      ...["--cluster-quorum-timeout", "20000", "--appendfsync", "no", "--loglevel", "notice"],
     ];
     const shape = { sets: 2, nodesPerSet: 2, writeQuorum: 2 };
     cluster = await DkvCluster.start({ ...shape, hasHttp: true, flags });
@@ -96,7 +94,8 @@ describe.skipIf(whyNoZookeeper() !== "")("the console's actions on real nodes", 
     const request = { kind: "drain", setId: (await sets())[1]!.id } as const;
     const plan = await planOf(request);
     expect(await confirm(request, plan)).toEqual({ hasBegun: true, plan });
-    await until("the set is gone", async () => (await sets()).length === 1);
+    await untilRetired(calls, request.setId);
+    expect(await sets()).toHaveLength(1);
     expect(new Set(await calls.run(KEYS.map((key) => `STRLEN ${key}`)))).toEqual(new Set([1000]));
   });
 });

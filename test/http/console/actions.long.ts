@@ -22,7 +22,7 @@ import {
   logIn,
   screenshot,
 } from "./browser.ts";
-import { ConsoleCalls } from "./calls.ts";
+import { ConsoleCalls, untilRetired } from "./calls.ts";
 
 const KEYS = 2000;
 
@@ -46,6 +46,8 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
 
   const sets = async () => (await calls.call<ActionCluster>("action-cluster")).sets;
   const shares = async () => (await sets()).map(({ slots }) => slotCount(slots));
+  const untilNoMoves = () =>
+    until("no slot moves", async () => `${await calls.run(["CLUSTER MOVES"])}` === "");
   const setRate = async (rate: string) => {
     for (const { writer } of await sets()) {
       const command = ["CONFIG", "SET", "cluster-move-rate", rate];
@@ -109,11 +111,13 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
     await press(page, "Plan a rebalance");
     await shows(page, `Move ${512 - before[0]!} slots`);
     await calls.run([`CLUSTER MOVE 0-3 TO ${second!.id}`]);
-    await until("they have moved", async () => `${await calls.run(["CLUSTER MOVES"])}` === "");
+    await untilNoMoves();
     await press(page, /^Move \d+ slots$/);
     await shows(page, `Move ${516 - before[0]!} slots`);
     expect(await calls.run(["CLUSTER MOVES"])).toEqual([[]]);
     await press(page, "Cancel");
+    // The page may still follow the move above, and would add the next plan to it.
+    await page.getByText("Slots are moving").waitFor({ state: "detached" });
   });
 
   test("moves show their progress after a reload and in another browser, and can be aborted", async () => {
@@ -145,6 +149,7 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
     await shows(page, /\d+ of \d+ slots did not move/);
     expect(Math.max(...(await shares()))).toBeLessThan(512);
     await setRate("0");
+    await untilNoMoves();
   });
 
   test("a plan names the drain that it calls off, and is not confirmed again after a lost answer", async () => {
@@ -165,6 +170,7 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
     await press(page, "Close");
     await calls.run(["CLUSTER ABORT ALL"]);
     await setRate("0");
+    await untilNoMoves();
     await shows(page, /\d+ of \d+ slots did not move/);
   });
 
@@ -175,7 +181,7 @@ describe.skipIf(!HAS_CHROMIUM)("the page of actions", () => {
     await shows(page, `Set ${name} is retired as soon as`);
     await look(page, "drain");
     await press(page, /^Move \d+ slots$/);
-    await until("the set is gone", async () => !(await sets()).some((set) => set.id === id));
+    await untilRetired(calls, id);
     await shows(page, `slots moved. Set ${name} is retired`);
     const reads = Array.from({ length: KEYS }, (_, at) => `STRLEN key:${at}`);
     expect(new Set(await calls.run(reads))).toEqual(new Set([2000]));

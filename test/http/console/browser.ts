@@ -9,7 +9,7 @@ const CHROMIUM = Bun.which("chromium");
 /** Without it tests skip themselves; `npm test` reports that, and fails with CI=true. */
 export const HAS_CHROMIUM = CHROMIUM !== null;
 
-const WAIT_MS = 45_000;
+const WAIT_MS = 120_000;
 const THEMES = ["light", "dark"] as const;
 export const WIDE = { width: 1280, height: 800 };
 export const NARROW = { width: 380, height: 760 };

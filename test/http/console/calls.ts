@@ -2,10 +2,15 @@
 import { expect } from "bun:test";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { createLogger } from "../../../src/base/logger.ts";
+import { slotCount } from "../../../src/base/slots/slot-ranges.ts";
 import { Config } from "../../../src/config/config.ts";
+import type { ActionCluster } from "../../../src/http/console/api/actions-answers.ts";
 import type { ConsoleReply, RunOptions } from "../../../src/http/console/api/answers.ts";
 import { HttpPort } from "../../../src/http/http-port.ts";
+import { until } from "../../support/dkv-cluster.ts";
 import { freePort } from "../../support/ports.ts";
+
+const DRAIN_STEP_SLOTS = 128;
 
 /** Opens an HTTP port in this process. It has no server yet. */
 export function openHttpPort(...flags: string[]): HttpPort {
@@ -52,6 +57,16 @@ export class ConsoleCalls {
   run(lines: readonly string[], options: RunOptions = {}): Promise<ConsoleReply[]> {
     return this.call("run", { commands: lines.map((line) => line.split(" ")), ...options });
   }
+}
+
+/** Waits for the end of a drain. It waits in steps, since a whole drain can outlast one `until` on a busy machine. */
+export async function untilRetired(calls: ConsoleCalls, setId: string): Promise<void> {
+  const find = async () =>
+    (await calls.call<ActionCluster>("action-cluster")).sets.find(({ id }) => id === setId);
+  const countLeft = async () => slotCount((await find())?.slots ?? []);
+  for (let bound = await countLeft(); bound > 0; bound -= DRAIN_STEP_SLOTS)
+    await until(`at most ${bound} slots are left`, async () => (await countLeft()) <= bound);
+  await until("the set is gone", async () => (await find()) === undefined);
 }
 
 /** Matches an error reply. */

@@ -4,7 +4,8 @@ import { askAll } from "../../support/dkv-cluster.ts";
 import type { HttpServer } from "../http-server.ts";
 import { openTab } from "./browser.ts";
 
-const BATCH_MS = 100;
+/** Only pictures need a smooth line. */
+const BATCH_MS = process.env["DKV_TEST_SCREENSHOTS"] === undefined ? 400 : 100;
 
 export const attention = (page: Page): Locator => page.getByRole("region", { name: "Attention" });
 export const events = (page: Page): Locator => page.getByRole("list", { name: /^Events/ });

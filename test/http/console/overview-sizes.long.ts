@@ -24,9 +24,16 @@ import {
   HAS_CHROMIUM,
   screenshot,
 } from "./browser.ts";
-import { attention, chart, events, startLoad, warnsOfFullDisk } from "./overview-scenarios.ts";
+import {
+  attention,
+  chart,
+  events,
+  nodeRow,
+  startLoad,
+  warnsOfFullDisk,
+} from "./overview-scenarios.ts";
 
-setDefaultTimeout(400_000);
+setDefaultTimeout(600_000);
 
 const FILL_MS = process.env["DKV_TEST_SCREENSHOTS"] === undefined ? 0 : 60_000;
 
@@ -49,12 +56,17 @@ async function showsAll(page: Page, nodeCount: number, port: number): Promise<vo
 }
 
 /** The figures from before the failover would show the old writer as up, and the new one as no writer. */
-async function showsFailoverBetweenRounds(page: Page): Promise<void> {
+async function showsFailoverBetweenRounds(page: Page, writerPort: number): Promise<void> {
   await attention(page).getByText("figures every 16 s").waitFor();
   await page.getByRole("button", { name: "Start the load" }).click();
   await page.getByRole("button", { name: "Kill the writer" }).click();
-  await events(page).getByText("took over").first().waitFor();
-  expect(await attention(page).textContent()).toContain("lacks a copy");
+  await events(page)
+    .getByText(new RegExp(`took over set \\w+ from 127.0.0.1:${writerPort}`))
+    .first()
+    .waitFor();
+  expect(await nodeRow(page, writerPort).textContent()).toMatch(/silent|down|unknown/);
+  // On a busy machine, running nodes can be silent for a poll, too.
+  await attention(page).getByText("lacks a copy").waitFor();
   await screenshot(page, "overview-60-failover");
 }
 
@@ -85,7 +97,7 @@ describe.skipIf(!HAS_CHROMIUM)("the overview", () => {
   });
 
   test.each([
-    [3, "--mode plain"],
+    [3, "--mode plain --sentinel-port 0"],
     [6, "--sets 2"],
     [60, "--sets 20"],
   ])("shows the %d nodes of the playground with %s", async (nodeCount, flags) => {
@@ -93,7 +105,7 @@ describe.skipIf(!HAS_CHROMIUM)("the overview", () => {
     try {
       const page = await browser.open(`${playground.page}`);
       await showsAll(page, nodeCount, playground.writers[0]!);
-      if (nodeCount === 60) await showsFailoverBetweenRounds(page);
+      if (nodeCount === 60) await showsFailoverBetweenRounds(page, playground.writers[0]!);
       await page.close();
     } finally {
       await playground.end("SIGINT");

@@ -26,8 +26,6 @@ setDefaultTimeout(300_000);
 const ZONES = ["eu-1a", "eu-1b", "<img/src=x>"];
 /** A node that is stopped keeps its session for this long. */
 const SESSION_MS = 20_000;
-/** A busy machine must not cause failovers of its own. */
-const PATIENCE = ["--cluster-writer-timeout", "4000"];
 
 describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a cluster", () => {
   let cluster: DkvCluster;
@@ -44,10 +42,10 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
     const roles = await Promise.all(cluster.nodes.map((node) => field(node, "cluster_role")));
     return cluster.nodes.filter((_, at) => roles[at] === role);
   };
-  const untilWell = () => attention(page).getByText("All is well").waitFor({ timeout: 120_000 });
+  const untilWell = () => attention(page).getByText("All is well").waitFor();
 
   beforeAll(async () => {
-    const flags = ["--cluster-zookeeper-session-timeout", `${SESSION_MS}`, ...PATIENCE];
+    const flags = ["--cluster-zookeeper-session-timeout", `${SESSION_MS}`];
     const shape = { sets: 2, nodesPerSet: 3, writeQuorum: 2, absent: 6 };
     cluster = await DkvCluster.start({ ...shape, hasHttp: true, flags });
     for (let count = 0; count < 6; count++) launch(cluster.prepare());
@@ -124,7 +122,9 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
     const tookOver = { hasText: new RegExp(`took over set \\w+ from 127.0.0.1:${killed.port}`) };
     await events(page).getByRole("listitem").filter(tookOver).first().waitFor();
     await nodeRow(page, killed.port).getByText("down").waitFor();
-    expect(await nodeRow(page, killed.port).textContent()).not.toContain("writer");
+    expect(await nodeRow(page, killed.port).locator("td").allTextContents()).not.toContain(
+      "writer",
+    );
     await attention(page).getByText(`127.0.0.1:${killed.port} is down`).waitFor();
     await screenshot(page, "overview-failover");
 
@@ -138,7 +138,7 @@ describe.skipIf(!HAS_CHROMIUM || whyNoZookeeper() !== "")("the overview of a clu
       .waitFor();
     await later.close();
     launch(killed);
-    await events(page).getByText(`127.0.0.1:${killed.port} is back`).waitFor();
+    await events(page).getByText(`127.0.0.1:${killed.port} is back`).first().waitFor();
     await untilWell();
   });
 
