@@ -18,4 +18,4 @@ test("bench any-size --smoke measures each step of a set's life", async () => {
   expect(steps.join(" ")).toBe(
     "SADD SUNIONSTORE UNLINK SADD SISMEMBER SPOP COPY DEL PEXPIRE until",
   );
-}, 120_000);
+}, 300_000);

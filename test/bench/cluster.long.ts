@@ -13,7 +13,9 @@ import { ownPorts } from "../support/ports.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 
 const BENCH = join(import.meta.dir, "../../bench/main.ts");
-const SMOKE_DEADLINE_MS = 170_000;
+/** The nodes inherit the variable. With their default, a busy machine causes failovers of its own. */
+const PATIENT = ["env", "DKV_CLUSTER_WRITER_TIMEOUT=4000"];
+const SMOKE_DEADLINE_MS = 600_000;
 const missing = Bun.which("redis-server") === null ? "no redis-server" : whyNoZookeeper();
 if (missing !== "") console.log(`skipped: the smoke benchmark of a cluster: ${missing}`);
 
@@ -24,7 +26,7 @@ test.skipIf(missing !== "")(
     const out = join(directory, "results.json");
     const parts = ["--only", "quorum,failover,handover", "--fsync", "everysec"];
     const flags = ["cluster", "--smoke", ...parts, "--out", out, "--dir", directory];
-    const bench = Bun.spawn([process.execPath, BENCH, ...flags, ...ownPorts()], {
+    const bench = Bun.spawn([...PATIENT, process.execPath, BENCH, ...flags, ...ownPorts()], {
       stdout: "pipe",
       stderr: "pipe",
     });

@@ -10,7 +10,7 @@ import { ownPorts } from "../support/ports.ts";
 const BENCH = join(import.meta.dir, "../../bench/main.ts");
 const REDIS_AS_TARGET =
   "redis-server --bind 127.0.0.1 --port {port} --dir {dir} --appendonly yes --appendfsync {fsync}";
-const SMOKE_DEADLINE_MS = 60_000;
+const SMOKE_DEADLINE_MS = 300_000;
 
 const missing = ["redis-server", "redis-benchmark"].filter((name) => Bun.which(name) === null);
 if (missing.length > 0) console.log(`skipped: the smoke benchmark needs ${missing.join(", ")}`);

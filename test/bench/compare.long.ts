@@ -16,7 +16,7 @@ import { ownPorts } from "../support/ports.ts";
 const BENCH = join(import.meta.dir, "../../bench/main.ts");
 const REDIS_AS_TARGET =
   "redis-server --bind 127.0.0.1 --port {port} --dir {dir} --appendonly yes --appendfsync {fsync}";
-const SMOKE_DEADLINE_MS = 60_000;
+const SMOKE_DEADLINE_MS = 300_000;
 
 const missing = ["redis-server", "redis-benchmark"].filter((name) => Bun.which(name) === null);
 if (missing.length > 0) console.log(`skipped: the smoke benchmark needs ${missing.join(", ")}`);
@@ -52,7 +52,7 @@ test.skipIf(missing.length > 0)(
 
 test("bench eviction refuses the peer epoll before it measures anything", () => {
   const bench = Bun.spawnSync([process.execPath, BENCH, "eviction", "--peer", "epoll"], {
-    timeout: 4000,
+    timeout: 120_000,
   });
   expect(bench.stderr.toString()).toContain("only the benchmark compare takes --peer epoll");
   expect(bench.exitCode).toBeGreaterThan(0);

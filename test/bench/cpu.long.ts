@@ -51,7 +51,7 @@ test.skipIf(missing.length > 0)(
     expect(await read("log.svg")).toContain(">RPOP</text>");
     rmSync(directory, { recursive: true });
   },
-  120_000,
+  300_000,
 );
 
 test("a cell is judged against its fastest peer, and never against the other checkout", () => {

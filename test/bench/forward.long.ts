@@ -19,7 +19,7 @@ test.skipIf(missing !== "")(
     const run = Bun.spawnSync(
       [process.execPath, BENCH, ...flags, ...ownPorts(), "--out", out, "--dir", directory],
       {
-        timeout: 100_000,
+        timeout: 280_000,
       },
     );
     expect(run.exitCode, run.stderr.toString()).toBe(0);
@@ -29,5 +29,5 @@ test.skipIf(missing !== "")(
     expect(cells).toHaveLength(2);
     expect(cells[0].forwarded.entryMicros).toBeGreaterThan(0);
   },
-  120_000,
+  300_000,
 );

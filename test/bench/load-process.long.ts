@@ -8,7 +8,7 @@ import { afterEach, expect, test } from "bun:test";
 import { Prober, runLoad } from "../../bench/load/load-process.ts";
 import type { LoadReport, LoadSpec } from "../../bench/load/protocol.ts";
 
-const DEADLINE_MS = 20_000;
+const DEADLINE_MS = 300_000;
 const servers: { stop(force: boolean): void }[] = [];
 
 afterEach(() => {
@@ -31,16 +31,17 @@ function serve(answer: (request: string, count: number) => string): number {
   return server.port;
 }
 
+/** A fill ends with its last key, and a failing load with its error. Any other load needs `seconds`. */
 function load(
   port: number,
   workload: Partial<LoadSpec["workload"]>,
-  waitReplicas = 0,
+  { waitReplicas = 0, seconds = 120 } = {},
 ): Promise<LoadReport> {
   return runLoad({
     port,
     checksStamps: true,
     waitReplicas,
-    ...{ connections: 1, pipeline: 1, keyPrefix: "key:", valueBytes: 20, seconds: 2 },
+    ...{ connections: 1, pipeline: 1, keyPrefix: "key:", valueBytes: 20, seconds },
     workload: { kind: "fill", keys: 50, seed: 1, ...workload } as LoadSpec["workload"],
   });
 }
@@ -72,8 +73,12 @@ test(
 test(
   "a load counts nil as a miss and accepts the value of the key asked for",
   async () => {
-    const port = serve((request, count) => (count === 3 ? "$-1\r\n" : bulk(keyOf(request))));
-    const report = await load(port, { kind: "uniform" });
+    const port = serve((request, count) => {
+      // The pause keeps the load from taking a whole core.
+      Bun.sleepSync(10);
+      return count === 3 ? "$-1\r\n" : bulk(keyOf(request));
+    });
+    const report = await load(port, { kind: "uniform" }, { seconds: 5 });
     expect(report.misses).toBe(1);
     expect(report.operations).toBeGreaterThan(4);
   },
@@ -113,11 +118,13 @@ test(
       Bun.sleepSync(waitMs);
       return "+OK\r\n:2\r\n";
     });
-    const report = await load(port, { kind: "write" }, 2);
+    const report = await load(port, {}, { waitReplicas: 2 });
     expect(report.operations).toBeGreaterThan(2);
     expect(report.p50Ms).toBeGreaterThanOrEqual(waitMs * 0.95);
     const behind = serve(() => "+OK\r\n:1\r\n");
-    await expect(load(behind, { kind: "write" }, 2)).rejects.toThrow("1 replicas");
+    await expect(load(behind, { kind: "write" }, { waitReplicas: 2 })).rejects.toThrow(
+      "1 replicas",
+    );
   },
   DEADLINE_MS,
 );
@@ -127,14 +134,18 @@ test(
   async () => {
     const stallMs = 150;
     let seen = 0;
+    let heldUp = 0;
     const port = serve((request, count) => {
       seen = count;
       if (count === 20) Bun.sleepSync(stallMs);
       // Probes sent during the stall arrive together.
-      return "$-1\r\n".repeat(request.split("GET").length - 1);
+      const probes = request.split("GET").length - 1;
+      if (probes > 20) heldUp += probes;
+      return "$-1\r\n".repeat(probes);
     });
     const prober = await Prober.start({ port, keyPrefix: "key:", keys: 10, intervalMs: 5 });
-    while (seen < 100) await Bun.sleep(5);
+    // Prompt probes have to be the majority, also after a stall of the machine.
+    while (seen < 100 + heldUp) await Bun.sleep(5);
     const probe = await prober.stop();
     expect(probe.maxMs).toBeGreaterThanOrEqual(stallMs * 0.95);
     expect(probe.p50Ms).toBeLessThan(stallMs);

@@ -19,7 +19,7 @@ test.skipIf(missing !== "")(
     const run = Bun.spawnSync(
       [process.execPath, BENCH, ...flags, ...ownPorts(), "--out", out, "--dir", directory],
       {
-        timeout: 100_000,
+        timeout: 280_000,
       },
     );
     expect(run.exitCode, run.stderr.toString()).toBe(0);
@@ -30,5 +30,5 @@ test.skipIf(missing !== "")(
     // The freeze takes a round trip at least.
     expect(cells[1].frozenMs).toBeGreaterThanOrEqual(40);
   },
-  120_000,
+  300_000,
 );

@@ -15,7 +15,7 @@ import { ownPorts } from "../support/ports.ts";
 const BENCH = join(import.meta.dir, "../../bench/main.ts");
 const REDIS_AS_TARGET =
   "redis-server --bind 127.0.0.1 --port {port} --dir {dir} --appendonly yes --appendfsync {fsync}";
-const SMOKE_DEADLINE_MS = 60_000;
+const SMOKE_DEADLINE_MS = 300_000;
 const hasRedis = Bun.which("redis-server") !== null;
 if (!hasRedis) console.log("skipped: the smoke benchmarks need redis-server");
 

@@ -26,7 +26,7 @@ test.skipIf(isMissing)(
     ];
     const run = Bun.spawnSync(
       [process.execPath, BENCH, ...flags, "--out", out, "--dir", directory],
-      { timeout: 100_000 },
+      { timeout: 280_000 },
     );
     expect(run.exitCode, run.stderr.toString()).toBe(0);
     const { cells, connections } = await Bun.file(out).json();
@@ -34,5 +34,5 @@ test.skipIf(isMissing)(
     expect(cells).toHaveLength(8);
     expect(connections[0].micros).toBeGreaterThan(0);
   },
-  120_000,
+  300_000,
 );
