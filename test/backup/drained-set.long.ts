@@ -19,7 +19,8 @@ beforeAll(async () => {
   mkdirSync(mount);
   const backup = ["--backup-to", repository, "--backup-interval", "200ms"];
   const flags = [...backup, "--cluster-auto-rebalance", "no"];
-  cluster = await DkvCluster.start({ sets: 3, nodesPerSet: 1, writeQuorum: 1, flags });
+  const preload = join(import.meta.dirname, "../scale/wide-moves.ts");
+  cluster = await DkvCluster.start({ sets: 3, nodesPerSet: 1, writeQuorum: 1, flags, preload });
   await writeAll("first");
   for (const node of cluster.nodes) await untilArchived(node);
 }, TEST_MS_MAX);

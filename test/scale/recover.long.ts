@@ -3,7 +3,7 @@
  * The tests of one cluster build on each other, so it is recovered again and again.
  */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { runRecovery } from "../../src/app/recover/recover-run.ts";
@@ -63,9 +63,9 @@ async function launch(nodes: readonly ClusterProcess[], flags: readonly string[]
     );
 }
 
-/** Deletes ZooKeeper's data, and kills `killed` at the same moment. */
+/** Deletes ZooKeeper's data, and kills `killed` at the same moment. ZooKeeper ends first, so no failover can begin. */
 async function loseEnsemble(killed: readonly ClusterProcess[] = []): Promise<void> {
-  await Promise.all([...killed.map((node) => node.kill()), cluster.zookeeper.loseData()]);
+  await Promise.all([cluster.zookeeper.loseData(), ...killed.map((node) => node.kill())]);
 }
 
 /** Recovers, and expects that the cluster has every answered write and takes more. Returns the tool's output. */
@@ -339,7 +339,7 @@ describe("three sets of two in the middle of a move", () => {
         await until("the key is set", async () => (await ask("SET", tagged, key)) === "OK");
         await holdMove(held, ["move", `${slot}`, "--to", destination]);
         await loseEnsemble(isKilled ? cluster.nodes : []);
-        rmSync(holdPath());
+        writeFileSync(holdPath(), "");
         if (isKilled) await launch(cluster.nodes);
         const owner = (side === "source" ? source : destination).slice(0, 8);
         await expectRecovery(
@@ -354,11 +354,16 @@ describe("three sets of two in the middle of a move", () => {
   test("the backup has each key", () => expectBackup(repository, "restored-moves"));
 
   test("a drain continues, and the retired set stays retired", async () => {
+    const drained = await nodesOfSet(
+      (await status()).sets.findIndex(({ id }) => id === destination),
+    );
     await holdMove("source:flip", ["drain", destination]);
     await loseEnsemble(cluster.nodes);
-    rmSync(holdPath());
+    writeFileSync(holdPath(), "");
     await launch(cluster.nodes);
     expect(await expectRecovery()).toContain("draining");
+    for (const node of drained) await node.untilLogged("has been retired");
+    await cluster.untilServing();
     await until("the set is retired", async () => (await status()).sets.length === 2);
     await loseEnsemble();
     expect(await expectRecovery()).toContain("2 replica sets, 2 nodes in no set");
@@ -374,6 +379,7 @@ describe("three sets of two in the middle of a move", () => {
     load.start(running());
     await loseEnsemble(cluster.nodes);
     for (const { directory } of kept) rmSync(join(directory, "DOCUMENTS"));
+    for (const node of kept) node.preload = undefined;
     await launch(kept);
     const refused = await recover("--yes", ...zookeeper());
     expect([refused.status, refused.stderr]).toEqual([1, expect.stringContaining("--sets 2")]);
@@ -499,6 +505,9 @@ describe("a set of three", () => {
     await loseEnsemble(old);
     const stranger = cluster.prepare();
     await launch([stranger]);
+    await until("it has begun a cluster", async () =>
+      existsSync(join(stranger.directory, "MEMBER")),
+    );
     await launch(old);
     const { status, stderr } = await recover("--yes", ...entry());
     expect([status, stderr]).toEqual([

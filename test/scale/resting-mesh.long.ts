@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { slotOfName } from "../../src/base/slots/slot.ts";
 import { PushClient } from "../routing/pubsub/push-client.ts";
-import { type ClusterProcess, DkvCluster, IMPATIENT, until } from "../support/dkv-cluster.ts";
+import { type ClusterProcess, DkvCluster, until } from "../support/dkv-cluster.ts";
 
 /** Longer than a resting link may be silent. */
 const IDLE_MS = 28_000;
@@ -19,7 +19,7 @@ const [HIGH, MOVED] = KEYS.filter((key) => slotOf(key) >= 512) as [string, strin
 let cluster: DkvCluster;
 beforeAll(async () => {
   // With a long session, only the links can show that a node is gone.
-  const flags = [...IMPATIENT, "--cluster-zookeeper-session-timeout", "40000"];
+  const flags = ["--cluster-zookeeper-session-timeout", "40000"];
   cluster = await DkvCluster.start({ sets: 2, nodesPerSet: 3, writeQuorum: 2, flags });
 }, 240_000);
 afterAll(() => cluster.stop());

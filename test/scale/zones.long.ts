@@ -12,6 +12,7 @@ import { runTool } from "../support/tool.ts";
 
 const SEEDS = Number(process.env["DKV_TEST_SIM_SEEDS"] ?? 40);
 const TIMEOUT_MS = 900_000;
+const WRITE_PAUSE_MS = 40;
 
 describe("two sets in the zones aab and bcc", () => {
   let cluster: DkvCluster;
@@ -70,7 +71,7 @@ describe("two sets in the zones aab and bcc", () => {
         ["SET", key, key],
       ]);
       if (reply === "OK") answered.push(key);
-      await Bun.sleep(10);
+      await Bun.sleep(WRITE_PAUSE_MS);
     }
   }
 
