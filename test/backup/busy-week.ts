@@ -26,6 +26,22 @@ const WEEK_OBJECTS = 7 * DAY_OBJECTS;
 const LINK = "0".repeat(16);
 export const LAST_INDEX = WEEK_OBJECTS * OBJECT_FRAMES;
 
+/** By the object's number. All lines have the same ones, and a plan lists millions. */
+const namesInLine = new Map<number, string>();
+
+/** Returns the name of a log object without the prefix of its line. */
+function nameInLine(line: LineRef, number: number, lastMs: number): string {
+  const cached = namesInLine.get(number);
+  if (cached !== undefined) return cached;
+  const last = number * OBJECT_FRAMES;
+  const name = logName({
+    ...{ ...line, first: last - OBJECT_FRAMES + 1, last, firstMs: lastMs - 9000, lastMs },
+    ...{ previousLink: LINK, link: LINK, hasFlushes: false, hasMoves: false, parts: 0 },
+  }).slice(prefixIn("log", line).length);
+  namesInLine.set(number, name);
+  return name;
+}
+
 export class BusyWeek extends MemoryObjects {
   requests = 0;
   waves = 0;
@@ -57,11 +73,7 @@ export class BusyWeek extends MemoryObjects {
     const first = Math.max(1, Math.floor(index / OBJECT_FRAMES));
     for (let number = first; number <= WEEK_OBJECTS && page.length < limit; number++) {
       const lastMs = START_MS + number * OBJECT_MS;
-      const last = number * OBJECT_FRAMES;
-      const name = logName({
-        ...{ ...line, first: last - OBJECT_FRAMES + 1, last, firstMs: lastMs - 9000, lastMs },
-        ...{ previousLink: LINK, link: LINK, hasFlushes: false, hasMoves: false, parts: 0 },
-      });
+      const name = prefix + nameInLine(line, number, lastMs);
       if (name > after) page.push({ name, bytes: 1000, modifiedMs: lastMs });
     }
     return page;

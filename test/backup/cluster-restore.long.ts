@@ -205,6 +205,8 @@ test(
       await until("the moves have ended", async () => (await moveCount(first)) === 0);
     }
     const third = old.add();
+    // The moves are created in batches. An abort before this line of the log would miss some.
+    await third.untilLogged("a new replica set gets its share");
     await until("the new set has keys", async () => (await infoOf(third, "db0")) !== undefined);
     await untilArchived([third]);
     const withThirdMs = Date.now();

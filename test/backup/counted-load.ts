@@ -8,7 +8,7 @@ import { askAll, until } from "../support/dkv-cluster.ts";
 const LONG_EVERY = 16;
 const LONG_BYTES = 20_000;
 const FIELD_BYTES = 100;
-const REST_MS = 100;
+const REST_MS = 300;
 /** The log's clock is read once a turn, and rounded. */
 const CLOCK_MS = 5;
 /** A step that is sent again does nothing. */

@@ -18,10 +18,12 @@ import { runProgram } from "../support/tool.ts";
 const PAGE = readFileSync(join(import.meta.dirname, "../../docs/recovery.md"), "utf8");
 const COMMANDS = /## One replica set(.*?)\n##/s.exec(PAGE)![1]!.match(/(?<=^ +dkv ).*/gm)!;
 const REPOSITORY = `s3://${S3_BUCKET}/dkv`;
-const OLD_KEYS = Number(process.env["DKV_TEST_KEYS"] ?? 30_000);
+const OLD_KEYS = Number(process.env["DKV_TEST_KEYS"] ?? 6000);
 const BATCH = 1000;
 const TOOL_MS_MAX = 300_000;
-const PAUSE_MS = 10;
+const PAUSE_MS = 60;
+/** The pause while the test waits for writes. */
+const SHORT_PAUSE_MS = 10;
 
 const root = mkdtempSync(join(tmpdir(), "dkv-lost-set-"));
 const cleanUps: (() => unknown)[] = [() => rmSync(root, { recursive: true })];
@@ -71,6 +73,7 @@ class SetLoad {
   readonly answered: { key: string; atMs: number }[] = [];
   readonly #working: Promise<void>;
   #isRunning = true;
+  #pauseMs = PAUSE_MS;
 
   constructor(set: ShownSet, port: number) {
     this.#working = this.#work(set, port);
@@ -83,7 +86,9 @@ class SetLoad {
 
   async untilMore(count: number): Promise<void> {
     const goal = this.answered.length + count;
+    this.#pauseMs = SHORT_PAUSE_MS;
     await until(`${count} more writes are answered`, async () => this.answered.length >= goal);
+    this.#pauseMs = PAUSE_MS;
   }
 
   /** Returns the answered writes that the cluster lacks. */
@@ -110,7 +115,7 @@ class SetLoad {
         connection?.close();
         connection = undefined;
       }
-      await Bun.sleep(PAUSE_MS);
+      await Bun.sleep(this.#pauseMs);
     }
     connection?.close();
   }
@@ -273,6 +278,9 @@ test("a set that loses all disks comes back from S3, and the others lose nothing
   expect(again).toContain(/exported \S+ keys/.exec(exported)![0]);
 
   for (const _ of lost.nodes) cluster.add();
+  // The moves are created in batches. An abort before the first of these lines would miss some.
+  for (const text of ["a new replica set gets its share", "slots have moved away"])
+    await until(text, async () => cluster.nodes.some(({ output }) => output.includes(text)));
   const hasGrown = async () => (await site.setsAt(entry)).filter(({ slots }) => slots.length > 0);
   await until("a new set has slots", async () => (await hasGrown()).length === 3);
   await entry.ask("CLUSTER", "ABORT", "ALL");

@@ -16,12 +16,14 @@ import { pieceName } from "../../src/backup/repository/names.ts";
 import { Repository } from "../../src/backup/repository/repository.ts";
 import { SystemClock } from "../../src/base/clock.ts";
 import { DkvProcess } from "../support/dkv-process.ts";
+import { DKV } from "../support/dkv-program.ts";
 import { type MockAnswer, MockS3, s3Error } from "../support/mock-s3.ts";
 import { askText, encodeRequest, nextValue, RawConnection } from "../support/raw-connection.ts";
 import { S3_BUCKET, S3_KEYS, S3_SERVERS, type S3Server, s3Options } from "../support/s3-server.ts";
-import { runTool } from "../support/tool.ts";
+import { runProgram } from "../support/tool.ts";
 
 const WAIT_MS_MAX = 120_000;
+const TOOL_MS_MAX = 300_000;
 const MIB = 1024 * 1024;
 const REPOSITORY = `s3://${S3_BUCKET}/dkv`;
 const KEY_COUNT = 2000;
@@ -112,7 +114,8 @@ describe.each(S3_SERVERS)("an encrypted backup in %s", (_, start) => {
   }
 
   function tool(words: string[], keyFile = "key") {
-    return runTool([...words, ...s3.flags("--", mock.endpoint), "--key-file", inScratch(keyFile)]);
+    const flags = [...s3.flags("--", mock.endpoint), "--key-file", inScratch(keyFile)];
+    return runProgram([...DKV, ...words, ...flags], { timeoutMs: TOOL_MS_MAX });
   }
 
   async function restore(at?: string, repository = REPOSITORY) {
