@@ -2,10 +2,11 @@
 import { afterEach, expect, test } from "bun:test";
 import { COMMANDS, type CommandSpec } from "../../../src/execution/table/command-table.ts";
 import { askAll } from "../../support/dkv-cluster.ts";
+import { DKV } from "../../support/dkv-program.ts";
 import { FailingServer, INTERNAL_ERROR } from "../../support/failing-server.ts";
 import { RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
-import { runTool } from "../../support/tool.ts";
-import { formsOf, type Word } from "./command-forms.ts";
+import { runProgram } from "../../support/tool.ts";
+import { formsOf, OTHER_KEY, type Word } from "./command-forms.ts";
 import { ROUTES, type Route } from "./extreme-run.ts";
 import {
   askEach,
@@ -78,7 +79,11 @@ class FailingRun {
   async try({ spec, words, type, size }: Trial): Promise<void> {
     const name = `${TAG}${this.#trials++}`;
     const pairs = [0, 1].map((pair) => [`${name}:a${pair}`, `${name}:b${pair}`]);
-    const copies = pairs.map(([key, other]) => copiesOf(type, size, key!, other));
+    // Each value is copied and dumped many times, so the other key has one only if the command can reach it.
+    const hasOther = !spec.hasKeys || words.some(({ text }) => text === OTHER_KEY);
+    const copies = pairs.map(([key, other]) =>
+      copiesOf(type, size, key!, hasOther ? other : undefined),
+    );
     const views = pairs.map((keys) => [...keys.flatMap(viewOf), ...GLOBAL_VIEW]);
     const start = `the requests before ${spec.name} on a ${size} ${type}`;
     await this.#ask(copies.flat(), start);
@@ -161,7 +166,8 @@ test.each([
     );
 
     await server.process.kill();
-    const { status, stdout } = await runTool(["check", server.directory]);
+    const check = [...DKV, "check", server.directory];
+    const { status, stdout } = await runProgram(check, { timeoutMs: TIME_MS });
     expect(status, stdout).toBe(0);
     await server.start();
     const again = await RawConnection.open(server.process.port);
