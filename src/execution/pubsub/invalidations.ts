@@ -8,6 +8,8 @@ import type { InvalidKeys } from "./tracker.ts";
 
 /** Long enough for a client to have handled the packet before. */
 const REPEAT_MS = 10;
+/** A busy client reads the first repetition together with the reply, and misses both. */
+const LAST_REPEAT_MS = 1000;
 /** Keys in one repeated message. */
 const REPEATED_KEYS_MAX = 10_000;
 
@@ -55,7 +57,7 @@ export function sendAhead(clock: Clock, client: Client, keys: InvalidKeys): bool
 }
 
 /**
- * Invalidates the keys again, after the replies that are still to come have left. node-redis empties its cache when a connection ends.
+ * Invalidates the keys twice more, after the replies that are still to come have left. node-redis empties its cache when a connection ends.
  * After that it misses an invalidation that arrives in one packet with the reply to an earlier read, and would keep the value for ever.
  */
 export function repeatInvalidation(
@@ -68,23 +70,31 @@ export function repeatInvalidation(
   tracker.repeated ??= new Set();
   for (const key of keys) tracker.repeated.add(key);
   if (isUnderWay) return;
-  const later = (step: () => void) =>
-    parts.clock.after(REPEAT_MS, () => {
+  const later = (step: () => void, delayMs = REPEAT_MS) =>
+    parts.clock.after(delayMs, () => {
       if (client.tracker === tracker) step();
     });
   const begin = (): void => {
-    const due = tracker.repeated!.values().take(REPEATED_KEYS_MAX).toArray();
+    const due = new Set(tracker.repeated!.values().take(REPEATED_KEYS_MAX));
+    if (due.size === 0) {
+      tracker.repeated = undefined;
+      return;
+    }
     for (const key of due) tracker.repeated!.delete(key);
-    if (due.length === 0) tracker.repeated = undefined;
-    else awaitReplies(client.outbox.position, due);
+    tracker.repeating.add(due);
+    awaitReplies(client.outbox.position, due);
   };
-  const awaitReplies = (end: number, due: readonly string[]): void => {
-    if (!client.outbox.hasSent(end)) later(() => awaitReplies(end, due));
-    else
-      later(() => {
-        sendInvalidation(parts, client, due);
-        begin();
-      });
+  const awaitReplies = (end: number, due: ReadonlySet<string>): void => {
+    if (client.outbox.hasSent(end)) later(() => repeat(due));
+    else later(() => awaitReplies(end, due));
+  };
+  const repeat = (due: ReadonlySet<string>): void => {
+    sendInvalidation(parts, client, [...due]);
+    later(() => {
+      tracker.repeating.delete(due);
+      sendInvalidation(parts, client, [...due]);
+    }, LAST_REPEAT_MS);
+    begin();
   };
   later(begin);
 }

@@ -29,9 +29,23 @@ export class Tracker {
   ahead: InvalidKeys[] | undefined = undefined;
   /** The keys whose invalidation is repeated next; undefined if no repetition is under way. */
   repeated: Set<string> | undefined = undefined;
+  /** The keys that have left `repeated` and await their last repetition, by message. */
+  readonly repeating = new Set<ReadonlySet<string>>();
 
   constructor(options: TrackerOptions) {
     this.options = options;
+  }
+
+  get isRepeating(): boolean {
+    return this.repeated !== undefined || this.repeating.size > 0;
+  }
+
+  /** Whether the key's invalidation has yet to be repeated. The client may then cache it, though no table has it. */
+  awaitsRepetition(key: string): boolean {
+    if (!this.isRepeating) return false;
+    return (
+      this.repeated?.has(key) === true || this.repeating.values().some((keys) => keys.has(key))
+    );
   }
 
   /** Whether the client may cache the reply to its current command. */

@@ -9,6 +9,7 @@
  *
  * - If the write runs here, its invalidation follows the reply at once, and both wait for the same commit.
  * - If it is forwarded, its invalidation arrives first on the link, and is put before the replies that are still to come.
+ * - If the client may have missed the key's last invalidation, its own node tells it in the same places.
  *
  * A forwarded read enters the tables of both nodes before it runs. Its reply has a place in the client's buffer by then, and an
  * invalidation always follows that place, if need be a second time. In every doubt more is invalidated, never less.
@@ -229,6 +230,12 @@ export class Tracking {
     if (client.reply.openHoles === 0) tracker.mayAwaitRead = tracker.mayAwaitWrite = false;
     tracker.mayAwaitRead ||= specs.some((each) => each.has(FLAG_READONLY) || each.isScript);
     tracker.mayAwaitWrite ||= specs.some((each) => each.mayWrite);
+    if (tracker.isRepeating) {
+      const missed = specs
+        .flatMap((each, index) => (each.mayWrite ? keysOfRequest(each, requests.at(index)!) : []))
+        .filter((key) => tracker.awaitsRepetition(key));
+      if (missed.length > 0) this.#parts.broker.stage(() => this.#tellOfChange(client.id, missed));
+    }
     this.#parts.broker.stage(() => {
       for (const key of keys) {
         if (this.peers?.canFollow(key) !== true) this.#tellOfDoubt(client.id, [key]);
@@ -258,6 +265,7 @@ export class Tracking {
     const writerId = writer?.id ?? NO_READER;
     this.#parts.broker.stage((tag) => {
       for (const key of keys) {
+        if (writer?.tracker?.awaitsRepetition(key) === true) this.table.add(key, writerId);
         this.#tellOfWrite(tag, this.#takeReaders(key, writerId), [key], writerId);
         if (this.prefixes.size + this.#nodePrefixes.size > 0) this.#broadcast(tag, key, writerId);
       }

@@ -141,26 +141,68 @@ test("a node names the cached keys also when all slots have other writers", asyn
   expect(await reader.pushes(1)).toEqual([`invalidate ${lab.here}`]);
 });
 
-test("node-redis drops a reply that came with its invalidation, though its cache was emptied during the read", async () => {
+async function makeOtherOld(): Promise<void> {
   lab.cluster.oldNodes.add(lab.other.id);
   lab.cluster.tellAll();
   await lab.relink(lab.other);
+}
+
+/** Makes a repeated invalidation take minutes. */
+function delayRepetitions(): Disposable {
+  const { clock } = lab.cluster;
+  clock.speed = 0.0001;
+  return {
+    [Symbol.dispose]: () => {
+      clock.speed = 1;
+    },
+  };
+}
+
+/** Returns a node-redis that has read `there` and has missed its invalidation. REQUIRES: makeOtherOld(). */
+async function missInvalidation() {
   const socket = { host: "127.0.0.1", port: lab.writer.port };
   const client = await createClient({ socket, RESP: 3, clientSideCache: {} }).connect();
-  using _ = { [Symbol.dispose]: () => client.destroy() };
   const read = client.get(lab.there);
   // The library does this when any connection of a cluster client ends.
   client.clientSideCache!.onError();
   expect(await read).toBeNull();
+  return client;
+}
+
+test("node-redis drops a reply that came with its invalidation, though its cache was emptied during the read", async () => {
+  await makeOtherOld();
+  const client = await missInvalidation();
+  using _ = { [Symbol.dispose]: () => client.destroy() };
   await (await lab.connect(lab.other)).ask(`SET ${lab.there} new`);
   await until("the cache has dropped the key", () => client.clientSideCache!.size() === 0);
   expect(await client.get(lab.there)).toBe("new");
 });
 
+test.each(["forwarded", "local"])(
+  "node-redis shows its own %s write before a missed invalidation is repeated",
+  async (kind) => {
+    lab.writer.config.set([["cluster-redirect", "forward"]]);
+    await makeOtherOld();
+    using _delay = delayRepetitions();
+    const client = await missInvalidation();
+    using _ = { [Symbol.dispose]: () => client.destroy() };
+    if (kind === "local") lab.cluster.move([slotOfKey(lab.there)], 0);
+    await client.set(lab.there, "new");
+    expect(await client.get(lab.there)).toBe("new");
+  },
+);
+
+test("an invalidation is repeated twice, and a later write of the key brings no further one", async () => {
+  await makeOtherOld();
+  const reader = await cache(lab.writer, `GET ${lab.there}`);
+  expect(await reader.pushes(3)).toEqual(Array(3).fill(`invalidate ${lab.there}`));
+  expect(await reader.ask(`SET ${lab.there} v`)).toBe("OK");
+  expect(await reader.drain()).toEqual([]);
+});
+
 test("a read at a node of an old version is invalidated right behind its reply", async () => {
-  lab.cluster.oldNodes.add(lab.other.id);
-  lab.cluster.tellAll();
-  await lab.relink(lab.other);
+  await makeOtherOld();
+  using _ = delayRepetitions();
   const reader = await cache(lab.writer);
   reader.send(`GET ${lab.there}`);
   expect(String(await reader.connection.reply())).toBe("_\r\n");
