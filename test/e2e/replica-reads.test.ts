@@ -28,12 +28,14 @@ describe.skipIf(MISSING !== "")("a replica of a plain cluster", () => {
   test.each(["lease", "quorum"])("shows each answered write, with read-mode %s", async (mode) => {
     await askValue(writer, "CONFIG", "SET", "read-mode", mode);
     const before = await count("confirmed");
-    for (const round of range(200)) {
-      await askValue(writer, "SET", "key", `${mode} ${round}`);
-      expect(await askValue(replica, "GET", "key")).toBe(`${mode} ${round}`);
-    }
-    // A busy machine makes some questions late.
-    expect((await count("confirmed")) - before).toBeGreaterThan(100);
+    // A replica that is 50 ms behind forwards all reads until it has caught up.
+    await until("the replica has answered reads itself", async () => {
+      for (const round of range(200)) {
+        await askValue(writer, "SET", "key", `${mode} ${round}`);
+        expect(await askValue(replica, "GET", "key")).toBe(`${mode} ${round}`);
+      }
+      return (await count("confirmed")) - before > 100;
+    });
     await askValue(writer, "CONFIG", "SET", "read-mode", "lease");
   });
 
@@ -47,6 +49,8 @@ describe.skipIf(MISSING !== "")("a replica of a plain cluster", () => {
   test("forwards a job whose input keeps changing, since only the writer can hold that", async () => {
     for (const part of range(20))
       await askValue(writer, "SADD", "busy", ...range(10_000).map((each) => `${part} ${each}`));
+    // A replica that is still applying these would forward each read without a question.
+    expect(await askValue(writer, "WAIT", "2", "0")).toBe(2);
     let isWriting = true;
     const writing = (async () => {
       for (let round = 0; isWriting; round++)
@@ -58,7 +62,7 @@ describe.skipIf(MISSING !== "")("a replica of a plain cluster", () => {
       ["SINTERCARD", "2", "busy", "busy"],
     ];
     let isForwarded = false;
-    for (let left = 20; left > 0 && !isForwarded; left--) {
+    for (let left = 100; left > 0 && !isForwarded; left--) {
       const [confirmed, forwarded] = [await count("confirmed"), await count("forwarded")];
       expect((await cluster.replica.pipeline(reads))[1]).toBeOneOf([200_000, 200_001]);
       isForwarded =

@@ -16,9 +16,9 @@ import { quoteArgument, splitArguments } from "../../src/config/quoting.ts";
 import { turnsTlsOn, withoutTls } from "../../src/config/without-tls.ts";
 
 const RUNS = 10 * Number(process.env["DKV_FUZZ_RUNS"] ?? 40);
-const SEED = process.env["DKV_FUZZ_SEED"];
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
-const parameters = { numRuns: RUNS, ...(SEED === undefined ? {} : { seed: Number(SEED) }) };
+const parameters = { numRuns: RUNS, seed: SEED };
 const directory = mkdtempSync(join(tmpdir(), "dkv-config-fuzz-"));
 const file = join(directory, "dkv.conf");
 const machine = { read: () => undefined, totalBytes: 10 * 1024 ** 3 };

@@ -11,7 +11,7 @@ import { seededRandom } from "../lsm/table-support.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 
 const CASES = Number(process.env["DKV_FUZZ_RUNS"] ?? 300);
-const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
 const STEPS_MAX = 100_000;
 

@@ -5,6 +5,7 @@
  * The differences that it lets pass are those of docs/high-availability.md#differences-at-a-replica.
  */
 import { SimRandom } from "../sim/random.ts";
+import { askAll, until } from "../support/dkv-cluster.ts";
 import { type ClientState, randomStep, type Step } from "./random-steps.ts";
 import { Wire } from "./wire.ts";
 
@@ -104,8 +105,7 @@ export class TwinServers {
     const random = new SimRandom(seed);
     this.#history = [];
     this.#twins = [];
-    this.#redis = await Wire.open(this.#redisPort);
-    this.#nodes = await Promise.all(this.#ports.map((port) => Wire.open(port)));
+    await this.#open();
     try {
       for (const request of SET_UP) await this.#administer(request);
       const places: Twin[] = [];
@@ -126,6 +126,11 @@ export class TwinServers {
     } finally {
       await this.#end();
     }
+  }
+
+  async #open(): Promise<void> {
+    this.#redis = await Wire.open(this.#redisPort);
+    this.#nodes = await Promise.all(this.#ports.map((port) => Wire.open(port)));
   }
 
   async #end(): Promise<void> {
@@ -181,22 +186,30 @@ export class TwinServers {
     await this.#settle(twin);
   }
 
-  /** Lets `timeout` end the clients that it applies to. */
+  /** Lets `timeout` end the clients that it applies to. It may end the test's own connections too, so each question has a new one. */
   async #idle(): Promise<void> {
     this.#history.push("all clients are idle");
-    await this.#administer("CONFIG SET timeout 1");
+    for (const wire of [this.#redis, ...this.#nodes]) wire.close();
+    await this.#setTimeout(1);
     const isSpared = (line: string) => /flags=\w*[PbO]/.test(line);
-    for (const wire of [this.#redis, this.#nodes[0]!])
-      for (
-        const endMs = performance.now() + SETTLE_MS_MAX;
-        performance.now() < endMs;
-        await Bun.sleep(20)
-      ) {
-        await Promise.all([this.#redis, ...this.#nodes].map((each) => each.ask("CLIENT LIST")));
-        if ([...(await this.#list(wire, wire !== this.#redis)).values()].every(isSpared)) break;
-      }
-    await this.#administer("CONFIG SET timeout 0");
+    const endMs = performance.now() + SETTLE_MS_MAX;
+    for (const port of [this.#redisPort, ...this.#ports])
+      await until("idle clients have ended", async () => {
+        if (performance.now() > endMs) return true;
+        const wire = await Wire.open(port);
+        const clients = await this.#list(wire, port !== this.#redisPort).catch(() => undefined);
+        wire.close();
+        return clients?.values().every(isSpared) === true;
+      });
+    await this.#setTimeout(0);
+    await this.#open();
     await this.#settle(this.#twins[0]!);
+  }
+
+  async #setTimeout(seconds: number): Promise<void> {
+    const request = ["CONFIG", "SET", "timeout", `${seconds}`];
+    for (const port of [this.#redisPort, this.#ports[1]!])
+      await until("timeout is set", async () => (await askAll(port, [request]))[0] === "OK");
   }
 
   #stateOf(twin: Twin): ClientState {

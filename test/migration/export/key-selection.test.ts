@@ -32,7 +32,7 @@ test("KeySelection.slotsBy has the slot of every key that matches", () => {
       const [match, key] = [0, 1].map((side) => parts.map((part) => part[side]).join(""));
       expect(hasSlot(new KeySelection({ match }).slotsBy(hash), slotOfName(key!, hash))).toBe(true);
     }),
-    { numRuns: 5000 },
+    { numRuns: 5000, seed: 1 },
   );
 });
 

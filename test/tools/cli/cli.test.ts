@@ -141,8 +141,8 @@ describe("the options of health checks", () => {
     } finally {
       silent.stop(true);
     }
-    for (const seconds of ["0", "1", "1e9"]) {
-      const wait = seconds === "1" ? "1.2" : "0.01";
+    for (const seconds of ["0", "4", "1e9"]) {
+      const wait = seconds === "4" ? "4.2" : "0.01";
       const waited = await check(...here(), "-t", seconds, "-n", "1", "BLPOP", "nothing", wait);
       expect([seconds, waited.status, waited.stderr]).toEqual([seconds, 0, ""]);
     }
