@@ -237,16 +237,21 @@ export class MoveRequests {
   /** Aborts the moves that are undecided: one, or all. Returns their number. To abort all of them also ends all drains. */
   async abort(id: string | undefined): Promise<number | undefined> {
     if (id === undefined && !(await this.#endAllDrains())) return undefined;
-    const seen = await this.#see();
-    if (seen === undefined) return undefined;
     let count = 0;
-    for (const { document, version } of seen.moves) {
-      if (!isUndecided(document) || (id !== undefined && document.id !== id)) continue;
-      const data = slotMoveDocument.encode({ ...document, state: "ABORTED" });
-      const outcome = await this.#coordinator.write(movePath(document.id), data, version);
-      if (outcome.kind === "ok") count++;
+    for (let tried = 0; tried < TRIES_MAX; tried++) {
+      const seen = await this.#see();
+      if (seen === undefined) return undefined;
+      let isDone = true;
+      for (const { document, version } of seen.moves) {
+        if (!isUndecided(document) || (id !== undefined && document.id !== id)) continue;
+        const data = slotMoveDocument.encode({ ...document, state: "ABORTED" });
+        const outcome = await this.#coordinator.write(movePath(document.id), data, version);
+        if (outcome.kind === "ok") count++;
+        else isDone = false;
+      }
+      if (isDone) return count;
     }
-    return count;
+    return undefined;
   }
 
   async #endAllDrains(): Promise<boolean> {

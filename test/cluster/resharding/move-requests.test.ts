@@ -1,9 +1,10 @@
 /** Plans of moves that operators ask for, against documents of a coordinator in memory. */
-import { beforeEach, describe, expect, test } from "bun:test";
+import { beforeEach, describe, expect, spyOn, test } from "bun:test";
 import { slotsOf } from "../../../src/base/slots/slot-ranges.ts";
 import {
   type ReplicaSetDocument,
   replicaSetDocument,
+  slotMoveDocument,
 } from "../../../src/cluster/coordination/documents.ts";
 import type { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import { setPath } from "../../../src/cluster/coordination/paths.ts";
@@ -66,6 +67,18 @@ describe("requests for moves", () => {
     expect(world.settled(requests.drain(FIRST, false))).toEqual({
       moves: [{ source: FIRST, destination: SECOND, slots: [{ start: 0, end: 499 }] }],
     });
+  });
+
+  test("an abort reaches a move whose document changes meanwhile", () => {
+    move(0, 1, SECOND);
+    const write = coordinator.write.bind(coordinator);
+    spyOn(coordinator, "write").mockImplementationOnce(async (path, data, version) => {
+      const frozen = { ...slotMoveDocument.parse(path, data), state: "FREEZING" as const };
+      await write(path, slotMoveDocument.encode(frozen), version);
+      return await write(path, data, version);
+    });
+    expect(world.settled(requests.abort(undefined))).toBe(2);
+    expect(list()!.map(({ state }) => state)).toEqual(["ABORTED", "ABORTED"]);
   });
 
   test("a dry run answers what would move, and writes nothing", () => {
