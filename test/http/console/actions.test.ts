@@ -38,6 +38,13 @@ test("advanceMoves gives slots up only after a later list has no move for them",
   expect([0, 10_001, 14_000].map(stateAt)).toEqual(["running", "running", "incomplete"]);
 });
 
+test("advanceMoves is done if the new owners are read after it has given the slots up", () => {
+  const listed = { open: [], listedMs: 14_000 };
+  const givenUp = advanceMoves(begun, clusterOf(504), listed);
+  expect(advanceMoves(givenUp, clusterOf(504), { open: [], listedMs: 0 })).toBe(givenUp);
+  expect(advanceMoves(givenUp, clusterOf(500), listed)?.state).toBe("done");
+});
+
 test("advanceMoves follows moves that were begun elsewhere, one for each pair of sets", () => {
   const open = [move(500, 503), move(504, 511)];
   const followed = advanceMoves(undefined, clusterOf(512), { open, listedMs: 1 });

@@ -85,9 +85,10 @@ export function advanceMoves(
   const unfinished = isFresh ? open.filter((move) => slotsLeft([move], cluster).length > 0) : [];
   const next =
     unfinished.length > 0 ? beginMoves(followed, { plan: unfinished }, listedMs) : followed;
-  if (next?.state !== "running") return next;
+  if (next === undefined || next.state === "done") return next;
   const leftCount = slotsLeft(next.plan, cluster).length;
   if (leftCount === 0) return { ...next, leftCount, state: "done" };
+  if (next.state === "incomplete") return next;
   return {
     ...next,
     leftCount,
