@@ -169,7 +169,8 @@ class Connection implements ReplySink {
   /** Sends the next batch, or finishes when there is none. */
   next(socket: Bun.Socket): void {
     const now = performance.now();
-    this.#fill(now < this.#load.stopAt);
+    // A stall may outlast a short run before its first batch.
+    this.#fill(now < this.#load.stopAt || this.#load.operations === 0);
     if (this.#count === 0) {
       this.isFinished = true;
       this.#finished.resolve();

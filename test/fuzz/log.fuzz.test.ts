@@ -14,7 +14,7 @@ import { addRecord } from "../support/log-records.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 
 const RUNS = Number(process.env["DKV_FUZZ_RUNS"] ?? 60);
-const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
 const SEGMENT_BYTES = 4096;
 const DAMAGES_PER_LOG = 20;

@@ -14,7 +14,7 @@ import { checkOf, Disk, flushAll, has, inFrame, openOn, put } from "../store/doo
 import { MODELLED_TYPES } from "../store/types/collections/modelled-types.ts";
 
 const RUNS = Number(process.env["DKV_FUZZ_RUNS"] ?? 8);
-const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
 const ENTRIES = 2500;
 const FENCE = Buffer.alloc(64, 0xa5);

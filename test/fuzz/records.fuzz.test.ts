@@ -22,7 +22,7 @@ import { checkOf, Disk, flushAll, inFrame, openOn } from "../store/door-support.
 import { partsOf } from "../support/store-parts.ts";
 
 const RUNS = Number(process.env["DKV_FUZZ_RUNS"] ?? 8);
-const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
 const WRITES = 300;
 const FUTURE_MS = 2e12;

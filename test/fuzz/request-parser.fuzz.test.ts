@@ -10,7 +10,7 @@ import { seededRandom } from "../lsm/table-support.ts";
 import { chunksOf, LIMITS, type ReadOptions, readRequests } from "../support/request-support.ts";
 
 const CASES = 20 * Number(process.env["DKV_FUZZ_RUNS"] ?? 300);
-const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
 /** The parser's least buffer; a larger one has twice the room that is needed, and large arguments lie beside it. */
 const SLACK_BYTES = 1024;

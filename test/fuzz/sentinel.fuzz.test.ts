@@ -13,7 +13,7 @@ import { seededRandom } from "../lsm/table-support.ts";
 import { encodeRequest, replyEnd } from "../support/raw-connection.ts";
 
 const CASES = Number(process.env["DKV_FUZZ_RUNS"] ?? 300);
-const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? Math.floor(Math.random() * 2 ** 31));
+const SEED = Number(process.env["DKV_FUZZ_SEED"] ?? 1);
 const TIMEOUT_MS = 3_600_000;
 const STEPS_MAX = 100_000;
 

@@ -39,5 +39,8 @@ export function freePort(): number {
   return freePorts(1);
 }
 
-/** The option that keeps a benchmark to this worker's range. Two that begin at their default port would meet. */
-export const ownPorts = (): string[] => ["--port-base", `${freePorts(1)}`];
+/** The option that keeps a benchmark to the end of this worker's range, apart from the ports that it gets from freePort(). */
+export const ownPorts = (): string[] => [
+  "--port-base",
+  `${PORT_MIN + range * RANGE_PORTS + FIRST_PORTS + 100}`,
+];

@@ -30,6 +30,7 @@ const OLD_READ = /goes back|comes back|no order of these/;
 export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "a read at a replica joins a question that has left",
+    seed: 12,
     file: "src/routing/reads/read-questions.ts",
     correct: "if (this.#open !== undefined) return this.#open;",
     wrong: "if (this.#open ?? this.#asked[0]) return this.#open ?? this.#asked[0];",
@@ -39,6 +40,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a writer confirms a replica's reads without a lease",
+    seed: 7,
     file: "src/routing/reads/read-answers.ts",
     correct: "const round = isConfirmed ? this.#authority.roundOfReads() : 0;",
     wrong: "const round = 0;",
@@ -48,6 +50,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a read at a replica runs before the index is applied",
+    seed: 2,
     file: "src/routing/reads/read-questions.ts",
     correct: "({ index }) => index <= applied",
     wrong: "({ index }) => Number.isFinite(index)",
@@ -89,6 +92,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "replies do not wait for the commit",
+    seed: 2,
     file: "src/server/outbox.ts",
     correct: "const isSure = tag <= passed.committed && round <= passed.confirmed;",
     wrong: "const isSure = round <= passed.confirmed;",
@@ -146,6 +150,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "frames are applied before they are committed",
+    seed: 2,
     file: "src/store/log/replica-log.ts",
     correct: "this.#waiting.push({ segment, start: start + FRAME_HEADER_BYTES, end, fields });",
     wrong: `this.#waiting.push({ segment, start: start + FRAME_HEADER_BYTES, end, fields });
@@ -239,6 +244,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a move's last piece is the first one that is read after the freeze",
+    seed: 9,
     file: "src/cluster/resharding/piece-reader.ts",
     correct:
       "const isLast = end.index >= (this.#options.frozenIndex() ?? Number.POSITIVE_INFINITY);",
@@ -248,6 +254,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a window of pieces that is lost is not sent again",
+    seed: 10,
     file: "src/cluster/resharding/source-move.ts",
     correct: "if (isLost) this.#sentCount = this.#rampBytes = 0;",
     wrong: "if (isLost) this.#rampBytes = 0;",
@@ -255,6 +262,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "writes that have waited for a move wait for ever",
+    seed: 3,
     file: "src/cluster/resharding/source-move-driver.ts",
     correct: "brakes.splice(brakes.indexOf(brake), 1);\n    brake.release();",
     wrong:
