@@ -20,7 +20,7 @@ const BLOCK_LINES_MAX = 1000;
 /** Source lines and the marker that bun prints above an error. */
 const LINES_BEFORE_ERROR = 8;
 
-const FILE = /^(?:::group::)?(\S+\.(?:test|spec)\.[a-z]+):$/;
+const FILE = /^(?:::group::)?(\S+\.(?:test|long)\.[a-z]+):$/;
 const PASSED = /^\((?:pass|skip|todo)\) /;
 const SKIPPED = /^\((?:skip|todo)\) (.*)/;
 const FAILED = /^\(fail\) /;

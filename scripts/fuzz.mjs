@@ -4,6 +4,7 @@
  * seconds, all of test/fuzz.
  */
 import { spawnSync } from "node:child_process";
+import { planTests } from "./test-plan.mjs";
 import { findBun, installPackages, ROOT, say } from "./toolchain.mjs";
 
 const DEFAULT_SECONDS = 60;
@@ -16,11 +17,13 @@ if (!(Number(seconds) > 0)) {
   process.exit(1);
 }
 installPackages({ dev: true });
+const { options, ...passes } = planTests(paths.length === 0 ? ["test/fuzz"] : paths);
+const files = Object.values(passes).flatMap((pass) => pass.map((file) => `./${file}`));
 const bun = findBun();
 const end = performance.now() + Number(seconds) * 1000;
 let rounds = 0;
 while (performance.now() < end) {
-  const args = ["test", "--timeout=600000", ...(paths.length === 0 ? ["./test/fuzz"] : paths)];
+  const args = ["test", "--timeout=600000", ...options, ...files];
   const seed = String(Math.floor(Math.random() * 2 ** 31));
   const env = { DKV_FUZZ_RUNS: RUNS, ...process.env, DKV_FUZZ_SEED: seed };
   const result = spawnSync(bun, args, { cwd: ROOT, stdio: "inherit", env });

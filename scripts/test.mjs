@@ -1,38 +1,36 @@
 /**
- * `npm test`: installs what tests need, then runs the checks and every test. `npm test -- test/wal` runs only
- * the tests of these paths (arguments go to bun test) and leaves the checks out.
+ * `npm test` and `npm run test:long`: installs what tests need, and runs the files that test-plan.mjs chooses.
  *
  * What failed or was skipped is repeated at the end, since the output above it is long. The last line is `N passed, N
  * failed`, a check counting as one. The exit code is 0 only if nothing failed and at least one test ran. With CI=true a
  * program that tests need and that cannot be installed is a failure.
  */
 import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { StringDecoder } from "node:string_decoder";
 import { runChecks } from "./checks.mjs";
 import { Failures } from "./failures.mjs";
+import { planTests } from "./test-plan.mjs";
 import { findBun, installMoto, installNeeds, installPackages, ROOT, say } from "./toolchain.mjs";
 
+const USAGE = `Usage: npm test [-- <path>… <option of bun test>…]
+
+  npm test                       types, lint, layers and unused code, then the quick tier: *.test.ts
+  npm run test:long              the long tier: *.long.ts
+  npm test -- test/lsm golden    the files of both tiers that have one of these words in their path
+  npm test -- -t DBSIZE          only the tests with such a name
+  npm test -- --update-timings   also rewrites test/timings.json, by which slow files start first`;
+
 /** For tests and hooks without one of their own: those that start processes take long on a busy machine. */
-const TIMEOUT = "--timeout=120000";
+const TIMEOUT = "--timeout=300000";
 
-/**
- * Many tests wait for processes: three files at a time keep two cores busy. Slow files start first, or one of them ends the
- * run beside an idle core. `npm test -- --update-timings` measures them again; a file without an entry counts as slow.
- */
-const PARALLEL = ["--parallel=3", `--timings=${join("test", "timings.json")}`];
-
-/** These start a whole cluster under load, which takes both cores. Beside other files its clients would only time out. */
-const ALONE = ["control", "counters", "move-run", "plain-run", "short-run"].map((name) =>
-  join("test", "chaos", `${name}.test.ts`),
-);
-
-/** The arguments of each run of bun test. */
-function passesOf(args) {
-  if (args.some((word) => !word.startsWith("-"))) return [[...PARALLEL, ...args]];
-  const others = ALONE.map((file) => `--path-ignore-patterns=${file}`);
-  return [[...PARALLEL, ...others, ...args], ALONE.map((file) => `./${file}`)];
-}
+/** Slow files start first, or one of them ends the run beside an idle core. A file without an entry counts as slow. */
+const TIMINGS = `--timings=${join("test", "timings.json")}`;
+/** Many tests wait for processes: three files at a time keep two cores busy. */
+const TOGETHER = [TIMEOUT, TIMINGS, "--parallel=3"];
+const SIMULATED = ["--timeout=3600000", TIMINGS, "--parallel=2"];
+const LOWEST_PRIORITY = "19";
 
 /**
  * Most processes of tests end before the last tier of the compiler has paid off. So it takes only code that runs 16 times
@@ -51,63 +49,98 @@ function buildProgram() {
   process.exit(1);
 }
 
-/** Runs bun test, shows what it prints, and reads its summary (` 12 pass`, ` 1 fail`). */
-function runPass(bun, program, args, failures) {
-  return new Promise((resolve) => {
-    const child = spawn(bun, ["test", TIMEOUT, ...args], {
-      cwd: ROOT,
-      // Bun gives the servers that tests start its first environment, not what test/support/setup.ts adds.
-      env: { ...LATE_COMPILER, ...process.env, DKV_INVARIANTS: "1", DKV_TEST_PROGRAM: program },
-      stdio: ["ignore", "inherit", "pipe"],
-    });
-    let tail = "";
-    const decoder = new StringDecoder("utf8");
-    child.stderr.on("data", (chunk) => {
-      process.stderr.write(chunk);
-      failures.add(decoder.write(chunk));
-      tail = (tail + chunk.toString("latin1")).slice(-4096);
-    });
-    let isInterrupted = false;
-    const interrupt = (signal) => {
-      isInterrupted = true;
-      child.kill(signal);
-    };
-    for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, interrupt);
-    child.on("close", (code) => {
-      const count = (word) => {
-        const found = [...tail.matchAll(new RegExp(`^ *(\\d+) ${word}$`, "gm"))].at(-1);
-        return found === undefined ? 0 : Number(found[1]);
-      };
-      // A crash or a signal leaves no summary, and must not pass for success.
-      const failed = Math.max(count("fail"), code === 0 && !isInterrupted ? 0 : 1);
-      resolve({ passed: count("pass"), failed, isInterrupted });
-    });
-  });
+let isInterrupted = false;
+
+/** Starts a command that gets only the CPU time that other processes leave. */
+function spawnInBackground(words, options) {
+  const child = spawn("nice", ["-n", LOWEST_PRIORITY, ...words], { ...options, detached: true });
+  try {
+    // Linux may share the cores among sessions first, and Chromium has a session of its own.
+    writeFileSync(`/proc/${child.pid}/autogroup`, LOWEST_PRIORITY);
+  } catch {
+    // Without that file, nice is enough.
+  }
+  return child;
 }
 
-/** Returns the counts of all passes, and the lines about what failed or was skipped. */
-async function runTests(bun, args) {
+/**
+ * Runs bun test on `files`. Returns the counts of its summary (` 12 pass`, ` 1 fail`), and the lines about what failed or was skipped.
+ * With `behind`, a promise, it runs in the background, and its output is held back until that has resolved.
+ */
+async function runPass(program, files, args, behind) {
+  if (files.length === 0 || isInterrupted) return { passed: 0, failed: 0, lines: [] };
+  const words = [findBun(), "test", ...args, ...files.map((file) => `./${file}`)];
+  const options = {
+    cwd: ROOT,
+    // Bun gives the servers that tests start its first environment, not what test/support/setup.ts adds.
+    env: { ...LATE_COMPILER, ...process.env, DKV_INVARIANTS: "1", DKV_TEST_PROGRAM: program },
+    stdio: ["ignore", "inherit", "pipe"],
+  };
+  const child =
+    behind === undefined
+      ? spawn(words[0], words.slice(1), options)
+      : spawnInBackground(words, options);
+  const failures = new Failures();
+  const mayShow = Promise.resolve(behind);
+  let tail = "";
+  child.stderr.setEncoding("utf8").on("data", (text) => {
+    void mayShow.then(() => process.stderr.write(text));
+    failures.add(text);
+    tail = (tail + text).slice(-4096);
+  });
+  for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
+    process.on(signal, () => {
+      isInterrupted = true;
+      child.kill(signal);
+    });
+  const [code] = await once(child, "close");
+  const count = (word) =>
+    Number([...tail.matchAll(new RegExp(`^ *(\\d+) ${word}$`, "gm"))].at(-1)?.[1] ?? 0);
+  // A name may match in another pass only.
+  const isGood = code === 0 || /^error: regex .* matched 0 tests/m.test(tail);
+  // A crash or a signal leaves no summary, and must not pass for success.
+  const failed = Math.max(count("fail"), isGood && !isInterrupted ? 0 : 1);
+  const lines = [...failures.report(failed > 0), ...failures.skipped()];
+  return { passed: count("pass"), failed, lines };
+}
+
+/** Returns the counts and lines of all passes. */
+async function runTests({ options, together, alone, simulated }) {
   const program = process.env.DKV_TEST_PROGRAM ?? buildProgram();
-  const total = { passed: 0, failed: 0, lines: [] };
-  for (const words of passesOf(args)) {
-    const failures = new Failures();
-    const { passed, failed, isInterrupted } = await runPass(bun, program, words, failures);
-    total.passed += passed;
-    total.failed += failed;
-    total.lines.push(...failures.report(failed > 0), ...failures.skipped());
-    if (isInterrupted) break;
+  const untimed = options.filter((word) => word !== "--update-timings");
+  const first = runPass(program, together, [...TOGETHER, ...options]);
+  const second = first.then(() => runPass(program, alone, [TIMEOUT, ...untimed]));
+  const third = runPass(program, simulated, [...SIMULATED, ...untimed], second);
+  const passes = await Promise.all([first, second, third]);
+  return {
+    passed: passes.reduce((sum, { passed }) => sum + passed, 0),
+    failed: passes.reduce((sum, { failed }) => sum + failed, 0),
+    lines: passes.flatMap(({ lines }) => lines),
+  };
+}
+
+function readPlan(args) {
+  if (args.includes("--help")) {
+    say(USAGE);
+    process.exit(0);
   }
-  return total;
+  try {
+    return planTests(args);
+  } catch (error) {
+    say(`dkv: ${error.message}\n\n${USAGE}`);
+    return process.exit(2);
+  }
 }
 
 const args = process.argv.slice(2);
+const plan = readPlan(args);
 installPackages({ dev: true });
 // The checks run while the installations wait for the network.
 const checking = args.length === 0 ? runChecks() : { passed: 0, failed: 0, names: [] };
 const absent = [...installNeeds("test"), ...installMoto()];
 const missing = process.env.CI === "true" ? absent : [];
 const checks = await checking;
-const tests = await runTests(findBun(), args);
+const tests = await runTests(plan);
 const noneRan = tests.passed === 0 && tests.failed === 0;
 if (noneRan) say("dkv: no test ran");
 const failed = checks.failed + tests.failed + missing.length;

@@ -21,6 +21,7 @@ function listFiles(): string[] {
 const FILES = listFiles().sort();
 const read = (name: string) => fs.readFileSync(path.join(ROOT, name), "utf8");
 const isCode = (name: string) => /\.(tsx?|[cm]js)$/.test(name);
+const isTest = (name: string) => /\.(test|long)\.ts$/.test(name);
 const CODE = FILES.filter(isCode);
 const SOURCES = CODE.filter((name) => name.startsWith("src/"));
 
@@ -42,7 +43,7 @@ function withoutComments(text: string): string {
 }
 
 test("every code file but tests opens with a block comment that says what it is", () => {
-  const named = CODE.filter((name) => !name.endsWith(".test.ts"));
+  const named = CODE.filter((name) => !isTest(name));
   const bare = named.filter((name) => !read(name).startsWith("/**"));
   expect(bare).toEqual([]);
 });
@@ -131,7 +132,7 @@ function referencesOf(name: string): string[] {
 
 test("every file in src is reached from src/main.ts or a test", () => {
   const reached = new Set<string>();
-  const pending = ["src/main.ts", ...CODE.filter((name) => name.endsWith(".test.ts"))];
+  const pending = ["src/main.ts", ...CODE.filter(isTest)];
   for (let name = pending.pop(); name !== undefined; name = pending.pop()) {
     if (reached.has(name) || !CODE.includes(name)) continue;
     reached.add(name);

@@ -18,6 +18,7 @@ interface BackupBug extends ClusterBug {
 const BUGS: readonly BackupBug[] = [
   {
     name: "a writer stores seen without its quorum",
+    seed: 62,
     file: "src/backup/archiver/term.ts",
     correct: `    if (!(await this.source.isStillWriter()))
       throw new Superseded("this node cannot confirm that it is still the writer");
@@ -35,6 +36,7 @@ const BUGS: readonly BackupBug[] = [
   },
   {
     name: "replicas do not keep the log that is not archived",
+    seed: 4,
     file: "src/cluster/member/archive-notices.ts",
     correct: "archive.noteArchived(archivedIndex);",
     wrong: "archive.noteArchived(Number.MAX_SAFE_INTEGER);",

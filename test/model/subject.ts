@@ -1,4 +1,4 @@
-/** The dkv that a model compares with redis-server: a server by itself here, a replica in plain-cluster.test.ts. */
+/** The dkv that a model compares with redis-server: a server by itself here, a replica in plain-cluster.long.ts. */
 import { expect } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

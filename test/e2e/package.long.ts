@@ -9,10 +9,10 @@ import { runCommand } from "../support/managed-dkv.ts";
 import { askValue, encodeRequest, RawConnection } from "../support/raw-connection.ts";
 
 const ROOT = join(import.meta.dir, "../..");
-const INSTALL_MS_MAX = 300_000;
+const INSTALL_MS_MAX = 600_000;
 const READY_MS_MAX = 60_000;
 
-setDefaultTimeout(400_000);
+setDefaultTimeout(900_000);
 
 /** Runs a command in `directory` to its end, which has to be a good one; returns its standard output. */
 async function run(directory: string, ...words: string[]): Promise<string> {

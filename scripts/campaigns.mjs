@@ -1,0 +1,96 @@
+/** `npm run test:campaigns`: runs the campaigns that CI leaves out, and installs their programs from conda-forge. */
+import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { MODULES, pathLookup } from "./locate-bun.cjs";
+import { installPackages, ROOT, say } from "./toolchain.mjs";
+
+/** Returns the folder that has `program`, after installing the packages if it is missing. */
+function conda(program, ...packages) {
+  const prefix = join(MODULES, ".conda", program);
+  const folder = join(prefix, "bin");
+  if (existsSync(join(folder, program))) return folder;
+  if (pathLookup("micromamba").length === 0)
+    throw new Error(`${program} comes from conda-forge: put micromamba on the PATH`);
+  say(`dkv: installing ${packages.join(", ")}`);
+  const channel = ["--override-channels", "--channel", "conda-forge"];
+  const words = ["create", "--yes", "--quiet", "--prefix", prefix, ...channel, ...packages];
+  if (spawnSync("micromamba", words, { stdio: ["ignore", 2, 2] }).status !== 0)
+    throw new Error(`cannot install ${program}; see micromamba's message above`);
+  return folder;
+}
+
+const condaProgram = (program, name) => join(conda(program, name), program);
+
+function run(script, args = [], variables = {}) {
+  const options = { cwd: ROOT, stdio: "inherit", env: { ...process.env, ...variables } };
+  const { status, signal } = spawnSync(process.execPath, [`scripts/${script}`, ...args], options);
+  if (status !== 0) throw new Error(`it ended with ${signal ?? status}; see its output above`);
+}
+
+const KUBERNETES = ["kubernetes-helm", "kubernetes-client", "kubernetes-server", "etcd"];
+
+const CAMPAIGNS = {
+  peers: {
+    about: "imports, exports and newer commands, beside Redis 8.8 and Valkey 9.1",
+    run: () =>
+      run("peers.mjs", [
+        condaProgram("redis-server", "redis-server=8.8"),
+        condaProgram("valkey-server", "valkey-server=9.1"),
+      ]),
+  },
+  seaweedfs: {
+    about: "backups to an S3 server that checks signatures",
+    run: () =>
+      run("test.mjs", ["test/backup/s3-"], {
+        DKV_TEST_SEAWEEDFS: condaProgram("weed", "seaweedfs"),
+      }),
+  },
+  helm: {
+    about: "the chart, with a real API server",
+    run: () => run("helm.mjs", [conda("helm", ...KUBERNETES, "prometheus", "bubblewrap")]),
+  },
+  compose: {
+    about: "the image and the compose files, in containers",
+    run: () => run("compose.mjs"),
+  },
+  sentinel: {
+    about: "five client libraries through failovers, on dkv and on Redis",
+    run: () => run("sentinel.mjs"),
+  },
+  workers: {
+    about: "Sidekiq, Celery and BullMQ through failovers",
+    run: () => run("workers.mjs"),
+  },
+};
+
+const USAGE = `Usage: npm run test:campaigns [-- <name>…]
+
+Runs these campaigns, or the named ones, and continues after one that fails. They need root on Debian, and micromamba.
+
+${Object.entries(CAMPAIGNS)
+  .map(([name, { about }]) => `  ${name.padEnd(11)}${about}`)
+  .join("\n")}`;
+
+const args = process.argv.slice(2);
+const unknown = args.find((word) => !Object.hasOwn(CAMPAIGNS, word));
+if (unknown !== undefined) {
+  const wantsHelp = args.includes("--help");
+  say(wantsHelp ? USAGE : `dkv: there is no campaign "${unknown}"\n\n${USAGE}`);
+  process.exit(wantsHelp ? 0 : 2);
+}
+installPackages({ dev: true });
+const names = args.length === 0 ? Object.keys(CAMPAIGNS) : args;
+const failures = [];
+for (const [at, name] of names.entries()) {
+  say(`dkv: campaign ${at + 1} of ${names.length}: ${name}`);
+  try {
+    CAMPAIGNS[name].run();
+  } catch (error) {
+    failures.push(`${name} failed: ${error.message}\n`);
+  }
+}
+process.stdout.write(
+  `${failures.join("")}${names.length - failures.length} passed, ${failures.length} failed\n`,
+);
+process.exitCode = failures.length > 0 ? 1 : 0;

@@ -1,0 +1,81 @@
+/**
+ * Decides which test files run, and beside which others.
+ *
+ *     *.test.ts   the quick tier, `npm test`
+ *     *.long.ts   the long tier, `npm run test:long`
+ *
+ *     ── most files, three at a time ──────────────►── ALONE, one at a time ──►
+ *     ── SIMULATED, in the CPU time that those leave ─────────────────────────────►
+ */
+import { existsSync, readdirSync } from "node:fs";
+import { join, relative, resolve } from "node:path";
+import { ROOT } from "./toolchain.mjs";
+
+const TIERS = { quick: ".test.ts", long: ".long.ts" };
+
+/** Needs programs of conda-forge: scripts/helm.mjs runs it. */
+const CAMPAIGN_FOLDER = "test/helm/";
+
+/** These need both cores, or bound a time. Beside other files their clients would only time out. */
+export const ALONE = [
+  "test/bench/cluster.long.ts",
+  "test/chaos/control.long.ts",
+  "test/chaos/counters.long.ts",
+  "test/chaos/move-run.long.ts",
+  "test/chaos/plain-run.long.ts",
+  "test/chaos/short-run.long.ts",
+  "test/e2e/noisy.long.ts",
+  "test/http/console/overview-sizes.long.ts",
+];
+
+/** These use no port and no real time, so they may wait for a core as long as it takes. */
+export const SIMULATED = [
+  "test/backup/rules.long.ts",
+  "test/backup/simulation.long.ts",
+  "test/cluster/replication/planted-bugs.long.ts",
+  "test/scale/hundred-sets.long.ts",
+  "test/sim/cluster/cluster-scenario.long.ts",
+  "test/sim/cluster/planted-bugs.long.ts",
+];
+
+/** Options of bun test whose value may be the next word. */
+const TAKES_VALUE = /^(-t|--(test-name-pattern|timeout|rerun-each|seed|reporter(-outfile)?))$/;
+
+/** Returns the files of a tier, from the root of the repository. */
+export function filesOf(tier) {
+  return readdirSync(join(ROOT, "test"), { recursive: true })
+    .map((name) => `test/${name}`)
+    .filter((file) => file.endsWith(TIERS[tier]))
+    .filter((file) => tier === "quick" || !file.startsWith(CAMPAIGN_FOLDER))
+    .sort();
+}
+
+/** Returns the files whose path contains `word`. Throws if there is none. */
+function filesNamed(word, files) {
+  const path = resolve(ROOT, word);
+  const part = existsSync(path) ? relative(ROOT, path) : word;
+  const named = files.filter((file) => file.includes(part));
+  if (named.length === 0) throw new Error(`no test file has "${word}" in its path`);
+  return named;
+}
+
+/** Returns the files that the arguments of `npm test` choose, and the options for bun test. Throws if a path names no file. */
+export function planTests(args) {
+  const words = args.filter((word) => word !== "--long");
+  const isPath = (word, at) => !word.startsWith("-") && !TAKES_VALUE.test(words[at - 1]);
+  const paths = words.filter(isPath);
+  const tiers = args.includes("--long")
+    ? ["long"]
+    : paths.length > 0
+      ? ["quick", "long"]
+      : ["quick"];
+  const all = tiers.flatMap(filesOf);
+  const files =
+    paths.length === 0 ? all : [...new Set(paths.flatMap((word) => filesNamed(word, all)))];
+  return {
+    options: words.filter((word, at) => !isPath(word, at)),
+    together: files.filter((file) => !ALONE.includes(file) && !SIMULATED.includes(file)),
+    alone: files.filter((file) => ALONE.includes(file)),
+    simulated: files.filter((file) => SIMULATED.includes(file)),
+  };
+}
