@@ -16,7 +16,7 @@
 import { assert, INVARIANTS } from "../base/assert.ts";
 import type { ByteBudget } from "../base/memory/byte-budget.ts";
 import { freeBuffer } from "../base/memory/slab-pool.ts";
-import { hasPeerEnded } from "../base/net/socket-end.ts";
+import { dropLastBytes, hasPeerEnded } from "../base/net/socket-end.ts";
 import type { StreamSocket } from "../base/net/stream-socket.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
 import { Client } from "../execution/client.ts";
@@ -209,6 +209,9 @@ export class Session extends Client implements RunningClient {
       this.close();
       return;
     }
+    // The descriptor of a closed socket may already belong to another client.
+    const isOpen = this.#socketState === "open" && !this.#isClosed;
+    if (isOpen && this.inflow.isBehind) dropLastBytes(this.descriptor);
     this.#socketState = "ending";
     this.socket.end();
   }

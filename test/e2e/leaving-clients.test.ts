@@ -132,13 +132,20 @@ function leaving(api: string, isOnTls: boolean): void {
     await untilBlocked();
     // Waiting clients have 1/64 of maxmemory.
     await until("the memory is used up", async () => (await bytesRead()) - before > 4_100_000);
-    for (const isPushed of [true, false]) {
+    const openPaused = async () => {
       const socket = await open();
       socket.write(encode("BLPOP jobs 0"));
       await untilBlocked(2);
       const read = await bytesRead();
       await send(socket, filler("unwanted", 70));
       await until("the socket is paused", async () => (await bytesRead()) - read > 66_000);
+      return socket;
+    };
+    // Unread bytes must not turn the server's close into a reset, which would drop replies that are on their way.
+    expect(await repliesOf((await openPaused()).end(filler("unwanted", 20)))).toBe("");
+    await untilAlone(2);
+    for (const isPushed of [true, false]) {
+      const socket = await openPaused();
       await send(socket, filler("unwanted", 20));
       await once(socket.destroy(), "close");
       if (isPushed) await ask("RPUSH jobs job");
