@@ -10,7 +10,7 @@ export const HAS_REDIS = Bun.which("redis-server") !== null;
 /** Long enough for a campaign. */
 export const MODEL_MS_MAX = 24 * 3_600_000;
 
-/** Returns the size of a model's run: DKV_MODEL_RUNS, or else the size that it has in every `npm test`. */
+/** Returns the size of a model's run: DKV_MODEL_RUNS, or else the size that it has in CI. */
 export function modelRuns(usual: number): number {
   return Number(process.env["DKV_MODEL_RUNS"] ?? usual);
 }
