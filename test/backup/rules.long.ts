@@ -13,6 +13,7 @@ const MET = [
 const BUGS: readonly (SourceBug & { readonly shownBy: RegExp })[] = [
   {
     name: "a writer continues a line although its log has writes before the line's end",
+    seed: 8,
     file: "src/backup/archiver/line-writer.ts",
     correct: "throw new LineEnded(CLOCK_BEHIND);",
     wrong: "void 0;",
@@ -27,6 +28,7 @@ const BUGS: readonly (SourceBug & { readonly shownBy: RegExp })[] = [
   },
   {
     name: "a prune passes over the pins of the others",
+    seed: 10,
     file: "src/backup/retention/shared-time.ts",
     correct: "await this.#readPins();",
     wrong: "",
@@ -34,6 +36,7 @@ const BUGS: readonly (SourceBug & { readonly shownBy: RegExp })[] = [
   },
   {
     name: "verify succeeds although the plan has failed",
+    seed: 7,
     file: "src/app/backup/backup-verify.ts",
     correct: "refuse(`a restore would fail",
     wrong: "note(`a restore would fail",
@@ -41,6 +44,7 @@ const BUGS: readonly (SourceBug & { readonly shownBy: RegExp })[] = [
   },
   {
     name: "the clock of the tool alone decides what is old",
+    seed: 3,
     file: "src/backup/retention/kept-time.ts",
     correct: "silentMs ?? stepMsMax",
     wrong: "silentMs ?? Infinity",
