@@ -96,9 +96,10 @@ async function runPass(program, files, args, behind) {
   const [code] = await once(child, "close");
   const count = (word) =>
     Number([...tail.matchAll(new RegExp(`^ *(\\d+) ${word}$`, "gm"))].at(-1)?.[1] ?? 0);
+  const hasSummary = /^Ran \d+ tests? across /m.test(tail);
   // A name may match in another pass only.
-  const isGood = code === 0 || /^error: regex .* matched 0 tests/m.test(tail);
-  // A crash or a signal leaves no summary, and must not pass for success.
+  const isGood = (code === 0 && hasSummary) || /^error: regex .* matched 0 tests/m.test(tail);
+  // A crash, a signal or process.exit(0) leaves no summary, and must not pass for success.
   const failed = Math.max(count("fail"), isGood && !isInterrupted ? 0 : 1);
   const lines = [...failures.report(failed > 0), ...failures.skipped()];
   return { passed: count("pass"), failed, lines };

@@ -64,3 +64,8 @@ test("a run fails if bun test ends without a summary", () => {
   const result = runScript("test.mjs", "bytes/checksum", "--timeout=never");
   expect(result).toMatchObject({ exitCode: 1, last: "0 passed, 1 failed" });
 });
+
+test("a run fails if bun test exits with 0 before its summary", () => {
+  const result = runScript("test.mjs", "bytes/checksum", "-h");
+  expect(result).toMatchObject({ exitCode: 1, last: "0 passed, 1 failed" });
+});
