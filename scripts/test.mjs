@@ -63,6 +63,11 @@ function spawnInBackground(words, options) {
   return child;
 }
 
+/** Signals a background command and its children, which Ctrl-C does not reach in their own session. */
+function signalGroup(child, signal) {
+  if (child.exitCode === null && child.signalCode === null) process.kill(-child.pid, signal);
+}
+
 /**
  * Runs bun test on `files`. Returns the counts of its summary (` 12 pass`, ` 1 fail`), and the lines about what failed or was skipped.
  * With `behind`, a promise, it runs in the background, and its output is held back until that has resolved.
@@ -91,7 +96,8 @@ async function runPass(program, files, args, behind) {
   for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"])
     process.on(signal, () => {
       isInterrupted = true;
-      child.kill(signal);
+      if (behind === undefined) child.kill(signal);
+      else signalGroup(child, signal);
     });
   const [code] = await once(child, "close");
   const count = (word) =>
