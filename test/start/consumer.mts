@@ -1,5 +1,5 @@
 /**
- * A user's program, which test/e2e/package.test.ts compiles and runs beside the installed package. The compiler checks that
+ * A user's program, which test/e2e/package.long.ts compiles and runs beside the installed package. The compiler checks that
  * the tables name every declared member with its type, and the run prints what differs from them.
  */
 import { type Dkv, type DkvAddress, type DkvNode, start } from "dkv";

@@ -200,6 +200,15 @@ test("an invalidation is repeated twice, and a later write of the key brings no 
   expect(await reader.drain()).toEqual([]);
 });
 
+test("a client's write between the two repetitions invalidates the key", async () => {
+  await makeOtherOld();
+  const reader = await cache(lab.writer, `GET ${lab.there}`);
+  await reader.pushes(2);
+  using _ = delayRepetitions();
+  expect(await reader.ask(`SET ${lab.there} v`)).toBe("OK");
+  expect(await reader.drain()).toContain(`invalidate ${lab.there}`);
+});
+
 test("a read at a node of an old version is invalidated right behind its reply", async () => {
   await makeOtherOld();
   using _ = delayRepetitions();
