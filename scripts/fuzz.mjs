@@ -4,20 +4,21 @@
  * seconds, all of test/fuzz.
  */
 import { spawnSync } from "node:child_process";
-import { planTests } from "./test-plan.mjs";
+import { readPlan } from "./test-plan.mjs";
 import { findBun, installPackages, ROOT, say } from "./toolchain.mjs";
 
+const USAGE = "usage: npm run fuzz [-- seconds [paths]]";
 const DEFAULT_SECONDS = 60;
 /** Cases per test and round, unless DKV_FUZZ_RUNS is set. */
 const RUNS = "500";
 
 const [seconds = String(DEFAULT_SECONDS), ...paths] = process.argv.slice(2);
 if (!(Number(seconds) > 0)) {
-  say("usage: npm run fuzz [-- seconds [paths]]");
+  say(USAGE);
   process.exit(1);
 }
 installPackages({ dev: true });
-const { options, ...passes } = planTests(paths.length === 0 ? ["test/fuzz"] : paths);
+const { options, ...passes } = readPlan(paths.length === 0 ? ["test/fuzz"] : paths, USAGE);
 const files = Object.values(passes).flatMap((pass) => pass.map((file) => `./${file}`));
 const bun = findBun();
 const end = performance.now() + Number(seconds) * 1000;

@@ -9,7 +9,7 @@
  */
 import { existsSync, readdirSync } from "node:fs";
 import { join, relative, resolve } from "node:path";
-import { ROOT } from "./toolchain.mjs";
+import { ROOT, say } from "./toolchain.mjs";
 
 const TIERS = { quick: ".test.ts", long: ".long.ts" };
 
@@ -78,4 +78,18 @@ export function planTests(args) {
     alone: files.filter((file) => ALONE.includes(file)),
     simulated: files.filter((file) => SIMULATED.includes(file)),
   };
+}
+
+/** Like planTests(), but prints `usage` and ends the process after --help or a mistake. */
+export function readPlan(args, usage) {
+  if (args.includes("--help")) {
+    say(usage);
+    process.exit(0);
+  }
+  try {
+    return planTests(args);
+  } catch (error) {
+    say(`dkv: ${error.message}\n\n${usage}`);
+    return process.exit(2);
+  }
 }

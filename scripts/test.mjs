@@ -11,7 +11,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { runChecks } from "./checks.mjs";
 import { Failures } from "./failures.mjs";
-import { planTests } from "./test-plan.mjs";
+import { readPlan } from "./test-plan.mjs";
 import { findBun, installMoto, installNeeds, installPackages, ROOT, say } from "./toolchain.mjs";
 
 const USAGE = `Usage: npm test [-- <path>… <option of bun test>…]
@@ -126,21 +126,8 @@ async function runTests({ options, together, alone, simulated }) {
   };
 }
 
-function readPlan(args) {
-  if (args.includes("--help")) {
-    say(USAGE);
-    process.exit(0);
-  }
-  try {
-    return planTests(args);
-  } catch (error) {
-    say(`dkv: ${error.message}\n\n${USAGE}`);
-    return process.exit(2);
-  }
-}
-
 const args = process.argv.slice(2);
-const plan = readPlan(args);
+const plan = readPlan(args, USAGE);
 installPackages({ dev: true });
 // The checks run while the installations wait for the network.
 const checking = args.length === 0 ? runChecks() : { passed: 0, failed: 0, names: [] };

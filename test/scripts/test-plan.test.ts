@@ -49,6 +49,7 @@ test("the name after -t is no path", () => {
 
 test.each([
   ["test.mjs", ["test/wal", "test/wall"], 'no test file has "test/wall"'],
+  ["fuzz.mjs", ["1", "test/wall"], 'no test file has "test/wall"'],
   ["campaigns.mjs", ["constructor"], 'there is no campaign "constructor"'],
 ])("%s refuses %j before anything runs", (script, args, problem) => {
   const stderr = expect.stringContaining(problem);
