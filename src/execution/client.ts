@@ -55,6 +55,8 @@ export interface ReplyQueue {
   readonly hasRoom: boolean;
   /** Bytes of replies written since the connection began, sent or not. */
   readonly position: number;
+  /** Bytes that the socket has taken since the connection began. */
+  readonly sentBytes: number;
   /** Highest frame index that any reply has depended on. */
   readonly newestTag: number;
   /** Highest frame index that an unsent reply waits for; 0 if none does. */

@@ -10,6 +10,8 @@ import type { InvalidKeys } from "./tracker.ts";
 const REPEAT_MS = 10;
 /** A busy client reads the first repetition together with the reply, and misses both. */
 const LAST_REPEAT_MS = 1000;
+/** Longer than an ordinary reply of another node takes, and shorter than a failover. */
+const HELD_UP_MS = 400;
 /** Keys in one repeated message. */
 const REPEATED_KEYS_MAX = 10_000;
 
@@ -97,6 +99,24 @@ export function repeatInvalidation(
     begin();
   };
   later(begin);
+}
+
+/** Repeats the invalidation that the client has just got, if a slow reply of another node holds it up together with a read's reply. */
+export function repeatIfHeldUp(
+  parts: Recipients & { readonly clock: Clock },
+  client: Client,
+  keys: readonly string[],
+): void {
+  const { tracker, outbox, reply } = client;
+  if (reply.openHoles === 0 || !tracker!.mayAwaitRead) return;
+  const end = outbox.position;
+  const leftMs = tracker!.progressMs + HELD_UP_MS - parts.clock.monotonicMs();
+  if (leftMs <= 0) repeatInvalidation(parts, client, keys);
+  else
+    parts.clock.after(leftMs, () => {
+      if (client.tracker === tracker && !outbox.hasSent(end))
+        repeatInvalidation(parts, client, keys);
+    });
 }
 
 /** Encodes keys for another node: an array in RESP, or no bytes for all keys. */

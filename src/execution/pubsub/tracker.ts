@@ -27,6 +27,9 @@ export class Tracker {
   mayAwaitWrite = false;
   /** The invalidations of this turn that go before those replies; undefined if there are none. */
   ahead: InvalidKeys[] | undefined = undefined;
+  /** The time of the last forwarded command before which replies had left, and the bytes that had left by then. */
+  progressMs = 0;
+  progressBytes = -1;
   /** The keys whose invalidation is repeated next; undefined if no repetition is under way. */
   repeated: Set<string> | undefined = undefined;
   /** The keys that have left `repeated` and await their last repetition, by message. */

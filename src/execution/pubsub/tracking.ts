@@ -25,6 +25,7 @@ import { type Broker, NOTICE_BYTES } from "./broker.ts";
 import { keysOfRequest } from "./command-outcome.ts";
 import {
   encodeKeys,
+  repeatIfHeldUp,
   repeatInvalidation,
   reportBrokenRedirect,
   sendAhead,
@@ -227,6 +228,10 @@ export class Tracking {
       return isRead && tracker.isCaching ? keysOfRequest(each, requests.at(index)!) : [];
     });
     tracker.forwardedKeys = keys;
+    if (tracker.progressBytes !== client.outbox.sentBytes) {
+      tracker.progressBytes = client.outbox.sentBytes;
+      tracker.progressMs = this.#parts.clock.monotonicMs();
+    }
     if (client.reply.openHoles === 0) tracker.mayAwaitRead = tracker.mayAwaitWrite = false;
     tracker.mayAwaitRead ||= specs.some((each) => each.has(FLAG_READONLY) || each.isScript);
     tracker.mayAwaitWrite ||= specs.some((each) => each.mayWrite);
@@ -429,6 +434,7 @@ export class Tracking {
       this.#isToldWithReply(id) &&
       sendAhead(this.#parts.clock, client, keys);
     if (!isAhead || client.tracker!.mayAwaitRead) this.#tell(id, keys);
+    if (keys !== "all" && this.#isToldWithReply(id)) repeatIfHeldUp(this.#parts, client!, keys);
   }
 
   /** Tells of keys whose changes may go unreported. That comes with failovers, when reads wait and clients lose connections. */

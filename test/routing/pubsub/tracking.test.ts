@@ -192,6 +192,28 @@ test.each(["forwarded", "local"])(
   },
 );
 
+test.each(["early", "late"])(
+  "node-redis shows its own write of a key that changed %s while its read was held up by another reply",
+  async (when) => {
+    const socket = { host: "127.0.0.1", port: lab.writer.port };
+    const client = await createClient({ socket, RESP: 3, clientSideCache: {} }).connect();
+    using _ = { [Symbol.dispose]: () => client.destroy() };
+    const [near, far] = [await lab.connect(lab.writer), await lab.connect(lab.other)];
+    await far.ask("CLIENT PAUSE 60000 WRITE");
+    const replies = Promise.all([client.set(lab.there, "v"), client.get(lab.here)]);
+    const { tracking } = lab.writer.server.context;
+    await until("the read has run", () => new Set(tracking.table.keys()).has(lab.here));
+    client.clientSideCache!.onError();
+    if (when === "early") await near.ask(`SET ${lab.here} other`);
+    await Bun.sleep(600);
+    if (when === "late") await near.ask(`SET ${lab.here} other`);
+    await far.ask("CLIENT UNPAUSE");
+    expect(await replies).toEqual(["OK", null]);
+    await client.set(lab.here, "own");
+    expect(await client.get(lab.here)).toBe("own");
+  },
+);
+
 test("an invalidation is repeated twice, and a later write of the key brings no further one", async () => {
   await makeOtherOld();
   const reader = await cache(lab.writer, `GET ${lab.there}`);
