@@ -53,6 +53,7 @@ const LAYOUT: Layout = {
       "records",
       "types/collections types/strings",
       "jobs types/streams",
+      "types/bloom types/json",
       "keyspace",
       "slots directory",
       "upkeep",
@@ -60,7 +61,7 @@ const LAYOUT: Layout = {
     ],
     commands: [
       "shared",
-      "access admin cluster collections connection dump feed keys pubsub scripts streams strings transactions",
+      "access admin bloom cluster collections connection dump feed json keys pubsub scripts streams strings transactions",
     ],
   },
 };

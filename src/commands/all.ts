@@ -29,6 +29,7 @@ import { MIGRATE_HANDLERS } from "./dump/migrate.ts";
 import { RESTORE_HANDLERS } from "./dump/restore.ts";
 import { FEED_HANDLERS } from "./feed/feed.ts";
 import { REPLICAOF_HANDLERS } from "./feed/replicaof.ts";
+import { JSON_HANDLERS } from "./json/json.ts";
 import { EXPIRY_HANDLERS } from "./keys/expiry.ts";
 import { KEY_HANDLERS } from "./keys/keys.ts";
 import { KEYSPACE_HANDLERS } from "./keys/keyspace.ts";
@@ -95,6 +96,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...STREAM_INFO_HANDLERS,
   ...STREAM_PENDING_HANDLERS,
   ...STREAM_READ_HANDLERS,
+  ...JSON_HANDLERS,
   ...DUMP_HANDLERS,
   ...MIGRATE_HANDLERS,
   ...RESTORE_HANDLERS,

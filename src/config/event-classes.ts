@@ -6,7 +6,7 @@ const LETTERS = "g$lshzxetdnKEm";
 /** The classes that the letter A stands for. */
 const ALL = "g$lshzxetd";
 
-export type EventClass = "g" | "$" | "l" | "s" | "h" | "z" | "x" | "e" | "t" | "n" | "m";
+export type EventClass = "g" | "$" | "l" | "s" | "h" | "z" | "x" | "e" | "t" | "d" | "n" | "m";
 
 export function eventBit(letter: string): number {
   return 1 << LETTERS.indexOf(letter);

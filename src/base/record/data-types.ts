@@ -3,6 +3,9 @@
  * the compiler names every place that lacks a new one: docs/internals/add-a-data-type.md.
  */
 
+export const JSON_TYPE = "ReJSON-RL";
+export const BLOOM_TYPE = "MBbloom--";
+
 export const DATA_TYPES = ["string", "hash", "list", "set", "zset", "stream"] as const;
 export type DataType = (typeof DATA_TYPES)[number];
 

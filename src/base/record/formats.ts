@@ -20,6 +20,7 @@ export const FORMATS: readonly FormatRow[] = [
   { format: 2, since: "0.2.0", brings: "hashes, lists and sets" },
   { format: 3, since: "0.3.0", brings: "long members, continued pages and wide units" },
   { format: 4, since: "0.4.0", brings: "feeds and released entries of streams" },
+  { format: 5, since: "0.6.0", brings: "JSON documents and Bloom filters" },
 ];
 
 /** Libraries of functions are records of this format. */
@@ -34,6 +35,8 @@ export const PATCH_FORMAT = 3;
 export const FEED_FORMAT = 4;
 /** Pending entries of a stream that have no consumer need this format. */
 export const RELEASED_FORMAT = 4;
+/** JSON documents and Bloom filters are records of this format. */
+export const MODULES_FORMAT = 5;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
@@ -71,6 +74,8 @@ export function knowsReadIndex(version: string): boolean {
   return compareVersions(version, "0.5.0") >= 0;
 }
 
+/** An older version takes the names of these commands, but no subcommand and no first argument. */
+const RULE_SINCE_060 = /(?<= "?)[+-](bf|json)\.\w+\|[^ )]*/;
 const RULE_SINCE_050 = /(?<= "?)[+-]client\|reads(?=[ )]|$)/;
 /** A rule for FEED, or for a first argument of another command of 0.4.0. An older version takes the other commands' names. */
 const RULE_SINCE_040 =
@@ -80,7 +85,11 @@ const RULE_SINCE_040 =
 export function ruleUnknownTo(version: string, text: string): string | undefined {
   const unknown = (since: string, rule: RegExp) =>
     compareVersions(version, since) < 0 ? rule.exec(text)?.[0] : undefined;
-  return unknown("0.4.0", RULE_SINCE_040) ?? unknown("0.5.0", RULE_SINCE_050);
+  return (
+    unknown("0.4.0", RULE_SINCE_040) ??
+    unknown("0.5.0", RULE_SINCE_050) ??
+    unknown("0.6.0", RULE_SINCE_060)
+  );
 }
 
 /** Compares major, minor and patch as numbers. A suffix such as "-rc.1" does not count. */

@@ -157,6 +157,10 @@ function addScores(command: CommandOutcome): void {
   written("z", isIncrement ? "zincr" : "zadd")(command);
 }
 
+/** The event of each has the name of the command. */
+const JSON_CHANGES = `set mset merge del clear toggle numincrby nummultby numpowby strappend
+  arrappend arrinsert arrpop arrtrim`.split(/\s+/);
+
 const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
   ["del unlink getdel delex delifeq", deletion],
   ["expire pexpire expireat pexpireat", expire],
@@ -237,6 +241,10 @@ const RULES: readonly (readonly [commands: string, rule: EventRule])[] = [
   ["xgroup|delconsumer", written("t", "xgroup-delconsumer")],
   ["xgroup|createconsumer xreadgroup xclaim xautoclaim xack", none],
   ["xdelex xackdel xnack xcfgset xidmprecord", none],
+
+  ...JSON_CHANGES.map((name) => [`json.${name}`, written("d", `json.${name}`)] as const),
+  ["json.forget", written("d", "json.del")],
+  ["bf.reserve bf.add bf.madd bf.insert bf.loadchunk", none],
 ];
 
 /** By the name of the command. */

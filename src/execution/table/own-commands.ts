@@ -3,16 +3,7 @@
  * Each is a top-level command, or a subcommand of Redis's container or of an own one.
  */
 import { assert } from "../../base/assert.ts";
-import type { RawCommand } from "./raw-command.ts";
-
-export interface OwnCommand {
-  /** As COMMAND INFO has it. A subcommand is an entry of its own, named `container|name`. */
-  readonly info: Omit<RawCommand, "subcommands">;
-  /** As COMMAND DOCS has it. */
-  readonly docs: Readonly<Record<"summary" | "since" | "group" | "complexity", string>>;
-  /** Lines for the container's HELP. */
-  readonly help: readonly string[];
-}
+import type { AddedCommand, RawCommand } from "./raw-command.ts";
 
 interface OwnSubcommand {
   readonly name: string;
@@ -140,7 +131,7 @@ const OF_FEED: readonly OwnSubcommand[] = [
 
 const FEED_DOCS = { since: "0.4.0", group: "server", complexity: "O(1)" };
 
-const FEED_COMMANDS: readonly OwnCommand[] = [
+const FEED_COMMANDS: readonly AddedCommand[] = [
   {
     info: { name: "feed", arity: -2, flags: "", acl: "slow" },
     docs: { summary: "A container for commands that import from another server.", ...FEED_DOCS },
@@ -157,7 +148,7 @@ function aclOf(flags: string): string {
   return flags.includes("admin") ? "admin slow dangerous" : "slow";
 }
 
-const CLUSTER_COMMANDS: readonly OwnCommand[] = OF_CLUSTER.map(
+const CLUSTER_COMMANDS: readonly AddedCommand[] = OF_CLUSTER.map(
   ({ name, arity, words, summary, flags = "admin stale no_async_loading", since = "0.1.0" }) => ({
     info: { name: `cluster|${name}`, arity, flags, acl: aclOf(flags) },
     docs: {
@@ -172,19 +163,19 @@ const CLUSTER_COMMANDS: readonly OwnCommand[] = OF_CLUSTER.map(
 
 const READS_SUMMARY = "Choose whether a replica may answer this connection with old data.";
 
-const CLIENT_READS: OwnCommand = {
+const CLIENT_READS: AddedCommand = {
   info: { name: "client|reads", arity: 3, flags: "noscript loading stale", acl: "slow connection" },
   docs: { summary: READS_SUMMARY, since: "0.5.0", group: "connection", complexity: "O(1)" },
   help: ["READS (CONFIRMED|STALE)", `    ${READS_SUMMARY}`],
 };
 
-export const OWN_COMMANDS: readonly OwnCommand[] = [
+export const OWN_COMMANDS: readonly AddedCommand[] = [
   CLIENT_READS,
   ...CLUSTER_COMMANDS,
   ...FEED_COMMANDS,
 ];
 
-function subcommandsOf(container: string, own: readonly OwnCommand[]): OwnCommand[] {
+function subcommandsOf(container: string, own: readonly AddedCommand[]): AddedCommand[] {
   return own.filter(({ info }) => info.name.startsWith(`${container}|`));
 }
 

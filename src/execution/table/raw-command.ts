@@ -30,3 +30,15 @@ export interface RawCommand {
   readonly keySpecs?: readonly RawKeySpec[];
   readonly subcommands?: readonly RawCommand[];
 }
+
+/** A command that commands.json lacks. */
+export interface AddedCommand {
+  /** As COMMAND INFO has it. A subcommand is an entry of its own, named `container|name`. */
+  readonly info: Omit<RawCommand, "subcommands">;
+  /** As COMMAND DOCS has it. */
+  readonly docs: Readonly<Record<"summary" | "since" | "group" | "complexity", string>> & {
+    readonly arguments?: readonly object[];
+  };
+  /** Lines for the container's HELP. */
+  readonly help: readonly string[];
+}

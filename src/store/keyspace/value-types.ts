@@ -1,6 +1,6 @@
 /** The types of values, one row each. commands/dump/value-codecs.ts has their rows for DUMP, RESTORE, imports and exports. */
 
-import type { DataType } from "../../base/record/data-types.ts";
+import { type DataType, JSON_TYPE } from "../../base/record/data-types.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { exactlyIntegerAt } from "../../base/text/integer.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
@@ -35,7 +35,7 @@ interface ValueTypeRow {
 
 export interface ValueType extends ValueTypeRow {
   /** The reply of TYPE. */
-  readonly name: DataType | "damaged";
+  readonly name: DataType | typeof JSON_TYPE | "damaged";
 }
 
 /** Computed from the value, as if SET had just written it. */
@@ -91,6 +91,11 @@ const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
     encoding: () => "stream",
     bytes: ({ stream }) => stream.open().byteLength,
   },
+  [JSON_TYPE]: {
+    content: PageContent.JSON,
+    encoding: () => "raw",
+    bytes: ({ found }) => found.valueEnd - found.valueStart,
+  },
   damaged: {
     content: LOST_CONTENT,
     encoding: () => "damaged",
@@ -107,5 +112,5 @@ export const valueTypeOf = (content: number): ValueType => BY_CONTENT[content]!;
 /** Returns undefined for a damaged key, and for a number that is the content of no type. */
 export function dataTypeOf(content: number): DataType | undefined {
   const name = BY_CONTENT[content]?.name;
-  return name === "damaged" ? undefined : name;
+  return name === "damaged" || name === JSON_TYPE ? undefined : name;
 }

@@ -187,6 +187,12 @@ export class Patches {
     return entry === undefined ? NOT_PATCHED : this.#addPage(entry, page, ANY_WORD);
   }
 
+  /** Adds the difference between the PACKED record at `position`, which is no page, and `length` bytes of a value. */
+  addPackedValue(position: number, expiry: number, value: ChangedValue, length: number): number {
+    const entry = this.#open(position, KEY_TARGET, RecordType.PACKED, expiry);
+    return entry === undefined ? NOT_PATCHED : this.#addValue(entry, value, length);
+  }
+
   /** Adds the changes of the page `number`. `wordAt` is the offset of the only word that has changed, or ANY_WORD. */
   addPage(position: number, number: number, page: ChangedPage, wordAt: number): number {
     const entry = this.#open(position, targetOfPart(number), RecordType.CHUNK, 0);

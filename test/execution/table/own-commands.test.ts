@@ -1,12 +1,13 @@
 /** Commands of dkv's own, at the top level and within containers. */
+
 import { expect, test } from "bun:test";
 import { CommandSpec } from "../../../src/execution/table/command-table.ts";
 import {
-  type OwnCommand,
   ownHelp,
   withOwnCommands,
   withOwnDocs,
 } from "../../../src/execution/table/own-commands.ts";
+import type { AddedCommand } from "../../../src/execution/table/raw-command.ts";
 
 const docs = (summary: string) => ({
   summary,
@@ -15,7 +16,7 @@ const docs = (summary: string) => ({
   complexity: "O(1)",
 });
 const info = (name: string) => ({ name, arity: -2, acl: "slow" });
-const own = (name: string): OwnCommand => ({
+const own = (name: string): AddedCommand => ({
   info: info(name),
   docs: docs(name),
   help: [`about ${name}`],

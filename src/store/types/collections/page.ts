@@ -49,7 +49,16 @@ import { readVarint, varintBytes, varintEnd, writeVarint } from "../../../base/b
 import { orderHash } from "../../../base/record/order-hash.ts";
 import { Operations, PatchOp } from "../../../base/record/patch.ts";
 
-export const PageContent = { LIST: 1, SET: 2, SORTED_SET: 3, HASH: 4, STREAM: 5, NODE: 6 } as const;
+export const PageContent = {
+  LIST: 1,
+  SET: 2,
+  SORTED_SET: 3,
+  HASH: 4,
+  STREAM: 5,
+  NODE: 6,
+  JSON: 7,
+  BLOOM: 8,
+} as const;
 export type PageContent = (typeof PageContent)[keyof typeof PageContent];
 
 export const EncodingFlag = {

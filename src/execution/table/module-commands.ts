@@ -1,0 +1,145 @@
+/** The commands that Redis has in its modules for JSON and Bloom filters, in the forms of COMMAND INFO and COMMAND DOCS. */
+import type { AddedCommand } from "./raw-command.ts";
+
+interface Argument {
+  readonly name: string;
+  readonly type: string;
+  readonly token?: string;
+  readonly flags?: readonly string[];
+  readonly arguments?: readonly Argument[];
+}
+
+const KEY = { name: "key", type: "key", key_spec_index: 0 };
+const text = (name: string): Argument => ({ name, type: "string" });
+const integer = (name: string): Argument => ({ name, type: "integer" });
+const double = (name: string): Argument => ({ name, type: "double" });
+const named = (argument: Argument) => ({ ...argument, token: argument.name.toUpperCase() });
+const token = (name: string) => named({ name, type: "pure-token" });
+const block = (name: string, ...parts: Argument[]) => ({ name, type: "block", arguments: parts });
+const many = (argument: Argument) => ({ ...argument, flags: ["multiple"] });
+const optional = (argument: Argument) => ({
+  ...argument,
+  flags: ["optional", ...(argument.flags ?? [])],
+});
+const option = (argument: Argument) => optional(named(argument));
+const choice = (name: string, ...words: string[]) =>
+  optional({ name, type: "oneof", arguments: words.map(token) });
+
+const READS = "readonly";
+const GROWS = "write denyoom";
+const SHRINKS = "write";
+
+interface Row {
+  readonly arity: number;
+  readonly flags: string;
+  readonly summary: string;
+  readonly arguments: readonly Argument[];
+  /** The first key, the last one, and the step. */
+  readonly keys: readonly [number, number, number];
+}
+
+/** Describes a command whose first argument is its only key. */
+function row(arity: number, flags: string, summary: string, ...others: Argument[]): Row {
+  return { arity, flags, summary, arguments: [KEY, ...others], keys: [1, 1, 1] };
+}
+
+function commandsOf(group: string, complexity: string, rows: Record<string, Row>): AddedCommand[] {
+  return Object.entries(rows).map(([name, { arity, flags, keys, ...docs }]) => {
+    const [begin, last, step] = keys;
+    const isRead = flags.startsWith(READS);
+    const access = isRead ? "RO access" : "RW access update";
+    const keySpec = { flags: access, begin, last: Math.min(0, last), step, limit: 0 };
+    const acl = `${isRead ? "read" : "write"} ${flags.endsWith("fast") ? "fast" : "slow"} ${group}`;
+    return {
+      info: { name, arity, flags, acl, keys, keySpecs: [keySpec] },
+      docs: { summary: docs.summary, since: "8.0.0", group, complexity, arguments: docs.arguments },
+      help: [],
+    };
+  });
+}
+
+const PATH = text("path");
+const ANY_PATH = optional(PATH);
+const VALUE = text("json");
+const NUMBER = double("number");
+const LAYOUT = ["indent", "newline", "space"].map((name) => option(text(name)));
+const RANGE = optional(block("range", integer("start"), optional(integer("stop"))));
+const POPPED = optional(block("place", PATH, optional(integer("index"))));
+const JSON_WORK = "O(N) where N is the size of the values that the path visits";
+const JSON_DOCS = { since: "8.0.0", group: "json", complexity: "O(1)" };
+
+export const JSON_COMMANDS: readonly AddedCommand[] = [
+  ...commandsOf("json", JSON_WORK, {
+    "json.arrappend": row(-4, GROWS, "Append values to arrays", PATH, many(VALUE)),
+    "json.arrindex": row(-4, READS, "Find a value in arrays", PATH, VALUE, RANGE),
+    "json.arrinsert": row(-5, GROWS, "Insert into arrays", PATH, integer("index"), many(VALUE)),
+    "json.arrlen": row(-2, READS, "Return the lengths of arrays", ANY_PATH),
+    "json.arrpop": row(-2, SHRINKS, "Remove and return an element of arrays", POPPED),
+    "json.arrtrim": row(5, SHRINKS, "Trim arrays", PATH, integer("start"), integer("stop")),
+    "json.clear": row(-2, SHRINKS, "Empty arrays and objects, and set numbers to 0", ANY_PATH),
+    "json.debug|memory": {
+      ...row(-3, READS, "Return the sizes of values in bytes", ANY_PATH),
+      keys: [2, 2, 1],
+    },
+    "json.del": row(-2, SHRINKS, "Delete values", ANY_PATH),
+    "json.forget": row(-2, SHRINKS, "Delete values", ANY_PATH),
+    "json.get": row(-2, READS, "Return values as JSON", ...LAYOUT, optional(many(PATH))),
+    "json.merge": row(-4, GROWS, "Apply a merge patch to values", PATH, VALUE),
+    "json.mget": {
+      ...row(-3, READS, "Return the values at a path of several documents"),
+      arguments: [many(KEY), PATH],
+      keys: [1, -2, 1],
+    },
+    "json.mset": {
+      ...row(-4, GROWS, "Set values in several documents"),
+      arguments: [many(block("triplet", KEY, PATH, VALUE))],
+      keys: [1, -1, 3],
+    },
+    "json.numincrby": row(4, GROWS, "Add to numbers", PATH, NUMBER),
+    "json.nummultby": row(4, GROWS, "Multiply numbers", PATH, NUMBER),
+    "json.numpowby": row(4, GROWS, "Raise numbers to a power", PATH, NUMBER),
+    "json.objkeys": row(-2, READS, "Return the names of the members of objects", ANY_PATH),
+    "json.objlen": row(-2, READS, "Count the members of objects", ANY_PATH),
+    "json.resp": row(-2, READS, "Return values in the types of the protocol", ANY_PATH),
+    "json.set": row(-4, GROWS, "Set values", PATH, VALUE, choice("condition", "nx", "xx")),
+    "json.strappend": row(-3, GROWS, "Append to strings", ANY_PATH, VALUE),
+    "json.strlen": row(-2, READS, "Return the lengths of strings", ANY_PATH),
+    "json.toggle": row(3, GROWS, "Invert booleans", PATH),
+    "json.type": row(-2, READS, "Return the types of values", ANY_PATH),
+  }),
+  {
+    info: { name: "json.debug", arity: -2, acl: "slow" },
+    docs: { summary: "A container for commands that inspect documents", ...JSON_DOCS },
+    help: [],
+  },
+  {
+    info: { name: "json.debug|help", arity: 2, flags: "loading stale", acl: "slow json" },
+    docs: { summary: "List the subcommands", ...JSON_DOCS },
+    help: [],
+  },
+];
+
+const ITEM = text("item");
+const GROWTH = [option(integer("expansion")), optional(token("nonscaling"))];
+const SIZE = [double("error_rate"), integer("capacity")];
+const CREATION = [
+  option(integer("capacity")),
+  option(double("error")),
+  optional(token("nocreate")),
+];
+const ITEMS = [token("items"), many(ITEM)];
+const FIGURE = choice("figure", "capacity", "size", "filters", "items", "expansion");
+const BLOOM_WORK = "O(K) for each item, where K is the number of hashes in all layers";
+
+export const BLOOM_COMMANDS = commandsOf("bloom", BLOOM_WORK, {
+  "bf.add": row(3, `${GROWS} fast`, "Add an item to a filter", ITEM),
+  "bf.card": row(2, `${READS} fast`, "Count the items of a filter"),
+  "bf.exists": row(3, `${READS} fast`, "Test whether a filter may have an item", ITEM),
+  "bf.info": row(-2, `${READS} fast`, "Describe a filter", FIGURE),
+  "bf.insert": row(-4, GROWS, "Create a filter and add items", ...CREATION, ...GROWTH, ...ITEMS),
+  "bf.loadchunk": row(4, GROWS, "Load a chunk of BF.SCANDUMP", integer("iterator"), text("data")),
+  "bf.madd": row(-3, GROWS, "Add items to a filter", many(ITEM)),
+  "bf.mexists": row(-3, READS, "Test whether a filter may have items", many(ITEM)),
+  "bf.reserve": row(-4, `${GROWS} fast`, "Create an empty filter", ...SIZE, ...GROWTH),
+  "bf.scandump": row(3, READS, "Return the next chunk of a filter", integer("iterator")),
+});
