@@ -44,7 +44,8 @@ import { WRONG_TYPE } from "./types/collections/collection.ts";
 import { Collections } from "./types/collections/collections.ts";
 import { PagesAhead } from "./types/collections/pages-ahead.ts";
 import { contentOf } from "./types/collections/root.ts";
-import { Stream } from "./types/streams/stream.ts";
+import { JsonDocument } from "./types/json/document.ts";
+import { Stream, type StreamHost } from "./types/streams/stream.ts";
 import { Strings } from "./types/strings/strings.ts";
 import { Values } from "./types/strings/values.ts";
 import { Boundary } from "./units/boundary.ts";
@@ -127,6 +128,7 @@ export class Store {
   readonly collections: Collections;
   readonly pagesAhead: PagesAhead;
   readonly stream: Stream;
+  readonly json: JsonDocument;
   /** Work on many elements, over several turns. */
   readonly jobs: Jobs;
   /** The newest record of the selected key after a find() that was true. Valid until the next call. */
@@ -176,11 +178,13 @@ export class Store {
       runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
     });
     this.pagesAhead = new PagesAhead(parts.memtable);
-    this.stream = new Stream(this.#records, {
+    const host: StreamHost = {
       found: this.found,
       findAny: () => this.findAny(),
       runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
-    });
+    };
+    this.stream = new Stream(this.#records, host);
+    this.json = new JsonDocument(this.#records, host);
     const scan = new KeyScan(parts, this.#records);
     this.keyspace = new Keyspace(this, parts, this.#records, scan);
     this.databases = new Databases(parts, this.#records, this.#values.guards);
@@ -461,7 +465,10 @@ export class Store {
   abortUnit(reason?: unknown): void {
     if (reason instanceof StoreFault) throw reason;
     try {
-      if (this.#records.hasWrites) this.stream.pages.forget();
+      if (this.#records.hasWrites) {
+        this.stream.pages.forget();
+        this.json.forget();
+      }
       this.#records.abortUnit();
       this.#values.guards.abortUnit();
       this.work.takeBack(this.largeBytes);

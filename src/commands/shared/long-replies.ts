@@ -18,10 +18,13 @@ const BULKY_BYTES = 4 << 20;
 export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
   Buffer.from(request.bytes.subarray(request.starts[index]!, request.ends[index]!));
 
-/** Returns the result of a job for the current command. Collections that the command has opened are not valid afterwards. */
-export function runJob<T>(context: CommandContext, plan: JobPlan<T>): T {
+/**
+ * Returns the result of a job for the current command. Collections that the command has opened are not valid afterwards.
+ * `ordinal` tells the jobs of one command apart.
+ */
+export function runJob<T>(context: CommandContext, plan: JobPlan<T>, ordinal = 0): T {
   const { server, store, client, request, reply } = context;
-  const name = (): string => `${reply.protocol} ${digestOfRequest(request)}`;
+  const name = (): string => `${reply.protocol} ${ordinal} ${digestOfRequest(request)}`;
   const router = server.cluster?.router;
   return store.jobs.run(plan, {
     name,

@@ -110,12 +110,16 @@ export const JSON_COMMANDS: readonly AddedCommand[] = [
   {
     info: { name: "json.debug", arity: -2, acl: "slow" },
     docs: { summary: "A container for commands that inspect documents", ...JSON_DOCS },
-    help: [],
+    help: [
+      "JSON.DEBUG <subcommand> [<arg> ...]. Subcommands are:",
+      "MEMORY <key> [<path>]",
+      "    Return the lengths of values as JSON text.",
+    ],
   },
   {
     info: { name: "json.debug|help", arity: 2, flags: "loading stale", acl: "slow json" },
     docs: { summary: "List the subcommands", ...JSON_DOCS },
-    help: [],
+    help: ["HELP", "    Print this help."],
   },
 ];
 

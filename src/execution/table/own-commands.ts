@@ -3,6 +3,7 @@
  * Each is a top-level command, or a subcommand of Redis's container or of an own one.
  */
 import { assert } from "../../base/assert.ts";
+import { JSON_COMMANDS } from "./module-commands.ts";
 import type { AddedCommand, RawCommand } from "./raw-command.ts";
 
 interface OwnSubcommand {
@@ -173,6 +174,7 @@ export const OWN_COMMANDS: readonly AddedCommand[] = [
   CLIENT_READS,
   ...CLUSTER_COMMANDS,
   ...FEED_COMMANDS,
+  ...JSON_COMMANDS,
 ];
 
 function subcommandsOf(container: string, own: readonly AddedCommand[]): AddedCommand[] {

@@ -22,7 +22,8 @@ export const takesLongArguments = among(`echo ping publish cluster|functions fun
 /** Blocking commands do, too. */
 export const keepsArguments = among(`watch migrate subscribe psubscribe ssubscribe
   sunion sunionstore sinter sinterstore sintercard sdiff sdiffstore
-  zunion zunionstore zinter zinterstore zintercard zdiff zdiffstore`);
+  zunion zunionstore zinter zinterstore zintercard zdiff zdiffstore
+  json.mset json.arrappend json.arrinsert`);
 /** These lack the flag `fast`, but are too frequent for each call to be timed. */
 export const isFrequent = among("set setex psetex del ping echo subscribe unsubscribe");
 
@@ -138,9 +139,9 @@ export const namesScriptBySha = among("evalsha evalsha_ro");
 export type Gathering = "values" | "sum" | "ok" | "one";
 
 const GATHERINGS: readonly [(name: string) => boolean, Gathering][] = [
-  [among("mget"), "values"],
+  [among("mget json.mget"), "values"],
   [among("del unlink exists touch"), "sum"],
-  [among("mset"), "ok"],
+  [among("mset json.mset"), "ok"],
   [among("msetex"), "one"],
 ];
 

@@ -74,8 +74,13 @@ export class StreamTally {
 
   addRoot(value: Uint8Array): void {
     if (!isSoundRoot(value)) return;
-    this.#addLinks(root.tail, [root.entriesTop, root.groupsTop, root.free, root.garbage]);
-    this.#uncountedBytes -= root.pageBytes;
+    this.#addLinks(root.tail);
+    this.addRootLinks([root.entriesTop, root.groupsTop, root.free, root.garbage], root.pageBytes);
+  }
+
+  protected addRootLinks(links: readonly number[], pageBytes: number): void {
+    for (const link of links) this.#count(link, -1);
+    this.#uncountedBytes -= pageBytes;
   }
 
   /** Takes a part that may belong to a stream. `number` is the one in its sub-key. */
@@ -84,12 +89,13 @@ export class StreamTally {
     const nextFree = wordAt(value, 0) - ORDERED_BASE;
     if (value.length === LINK_BYTES && nextFree >= 0) this.#count(nextFree, -1);
     else if (value[0] === PageContent.STREAM && loadPage(value)) {
-      this.#addLinks(page, []);
+      this.#addLinks(page);
       this.#uncountedBytes += page.end;
     }
   }
 
-  #addLinks(items: ItemPage, links: number[]): void {
+  #addLinks(items: ItemPage): void {
+    const links: number[] = [];
     items.collectLinks(0, items.count, links);
     for (const link of links) this.#count(link, -1);
   }

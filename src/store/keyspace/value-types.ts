@@ -8,6 +8,7 @@ import type { Collection } from "../types/collections/collection.ts";
 import type { Collections } from "../types/collections/collections.ts";
 import { EncodingFlag, PageContent } from "../types/collections/page.ts";
 import { LOST_CONTENT, ROOT_ENCODING_OFFSET } from "../types/collections/root.ts";
+import type { JsonDocument } from "../types/json/document.ts";
 import type { Stream } from "../types/streams/stream.ts";
 import type { Strings } from "../types/strings/strings.ts";
 
@@ -22,6 +23,7 @@ interface FoundValue {
   readonly strings: Strings;
   readonly collections: Collections;
   readonly stream: Stream;
+  readonly json: JsonDocument;
 }
 
 interface ValueTypeRow {
@@ -94,7 +96,7 @@ const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
   [JSON_TYPE]: {
     content: PageContent.JSON,
     encoding: () => "raw",
-    bytes: ({ found }) => found.valueEnd - found.valueStart,
+    bytes: ({ json }) => json.open().byteLength,
   },
   damaged: {
     content: LOST_CONTENT,

@@ -1,5 +1,5 @@
 /**
- * A page of a stream: items in the order of their keys, one behind the other. Zeros may follow.
+ * A page of a stream or a JSON document: items in the order of their keys, one behind the other. Zeros may follow.
  *
  *   page   size                             item   size
  *      0      1  content: 5                    0      2  bytes of the item
@@ -28,8 +28,8 @@ const INITIAL_BYTES = 2048;
 export class ItemPage {
   bytes: Buffer;
   view: DataView;
-  /** For a patch: the bytes up to the first item. */
-  readonly fieldBytes: number;
+  /** For a patch: the bytes up to the first item, or up to the key of the item that was just resized. */
+  fieldBytes: number;
   count = 0;
   /** Where each item begins, and where the last one ends. */
   readonly #starts = new Uint16Array(ITEMS_MAX + 1);
@@ -142,6 +142,7 @@ export class ItemPage {
     const at = starts[index]!;
     const { end } = this;
     this.#reserve(end + size);
+    this.fieldBytes = this.#base + PAGE_HEADER_BYTES;
     if (at < end) copyBytes(this.bytes, at, end, this.bytes, at + size);
     for (let i = this.count; i >= index; i--) starts[i + 1] = starts[i]! + size;
     this.view.setUint16(at, size, true);
@@ -150,8 +151,25 @@ export class ItemPage {
     return at + ITEM_HEADER_BYTES;
   }
 
+  /** Gives the value of an item another length. The caller writes all of it. */
+  resize(index: number, linkCount: number, valueBytes: number): void {
+    const starts = this.#starts;
+    const at = starts[index]!;
+    const next = starts[index + 1]!;
+    const growth = this.valueAt(index) + valueBytes - next;
+    this.view.setUint16(at + 2, this.keyBytes(index) | (linkCount << LINKS_SHIFT), true);
+    if (growth === 0) return;
+    this.#reserve(this.end + growth);
+    copyBytes(this.bytes, next, this.end, this.bytes, next + growth);
+    for (let i = index + 1; i <= this.count; i++) starts[i]! += growth;
+    this.view.setUint16(at, next + growth - at, true);
+    // A patch rounds this down to whole words.
+    this.fieldBytes = this.keyAt(index) + 3;
+  }
+
   /** Removes items [from, to). */
   remove(from: number, to: number): void {
+    this.fieldBytes = this.#base + PAGE_HEADER_BYTES;
     const starts = this.#starts;
     const size = starts[to]! - starts[from]!;
     if (to < this.count) copyBytes(this.bytes, starts[to]!, this.end, this.bytes, starts[from]!);

@@ -176,6 +176,11 @@ export class ItemTree {
     this.index = index < kept ? index : index - kept;
   }
 
+  /** Called after the item at the position has grown. The page may double first, so most such changes stay patches. The position is lost. */
+  settle(): void {
+    if (this.page.end > 2 * PAGE_BYTES) this.#splitIfFull();
+  }
+
   /** Moves all items of `source` into a new last leaf. REQUIRES: they are above all items of the tree. */
   appendLeaf(source: ItemPage): void {
     const { count } = source;

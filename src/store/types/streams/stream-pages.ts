@@ -1,5 +1,5 @@
 /**
- * The pages of the open stream, by number: CHUNK records beside its root. Commands work on copies, which flush() writes.
+ * The pages of the open stream or JSON document, by number: CHUNK records beside its root. Commands work on copies, which flush() writes.
  *
  * The copies stay for the next command. They are still right if the root has the same version and number of changes, so a busy
  * stream costs one lookup a command, however deep its trees are.
@@ -17,7 +17,6 @@ import { refuseMoreParts } from "../../records/long-keys.ts";
 import type { Records } from "../../records/records.ts";
 import { ORDERED_BASE } from "../collections/ordered-pages.ts";
 import { ItemPage, ItemPageKind, LINK_BYTES } from "./item-page.ts";
-import type { StreamRoot } from "./stream-root.ts";
 
 const SLOT_COUNT = 256;
 /** A page object stays valid while so many other pages are asked for. */
@@ -26,6 +25,17 @@ const HINT_MASK = 4095;
 const GARBAGE_LINKS_MAX = 200;
 const PAGES_MAX = 2 ** 30 - 1;
 const TOO_MANY_PAGES = new Refusal("ERR the stream has reached its limit of 2^30 pages: trim it");
+
+/** The fields of a root that describe its pages (stream-root.ts). */
+export interface PagesRoot {
+  readonly version: number;
+  given: number;
+  free: number;
+  garbage: number;
+  changes: number;
+  pageBytes: number;
+  isWritten?: boolean;
+}
 
 class Slot {
   readonly page = new ItemPage();
@@ -39,7 +49,7 @@ class Slot {
 
 export class StreamPages {
   readonly #records: Records;
-  readonly #root: StreamRoot;
+  readonly #root: PagesRoot;
   readonly #slots: Slot[] = [];
   #slotsUsed = 0;
   /** By the low bits of a page's number: the slot where it probably is. */
@@ -55,7 +65,7 @@ export class StreamPages {
   /** Number of pages that the current command has created. */
   createdCount = 0;
 
-  constructor(records: Records, root: StreamRoot) {
+  constructor(records: Records, root: PagesRoot) {
     this.#records = records;
     this.#root = root;
   }

@@ -1,0 +1,120 @@
+/** The keys, paths and values of JSON commands, and the errors that they share. */
+import { KEY_BYTES_MAX } from "../../base/record/record.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import {
+  integerArgument,
+  KEY_TOO_LONG,
+  NOT_AN_INTEGER,
+  SYNTAX_ERROR,
+} from "../../execution/arguments.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
+import type { Job } from "../../store/jobs/job.ts";
+import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
+import { isBoolean } from "../../store/types/json/comparison.ts";
+import type { JsonDocument } from "../../store/types/json/document.ts";
+import { JsonKind, type JsonText } from "../../store/types/json/json-text.ts";
+import { isInteger } from "../../store/types/json/numbers.ts";
+import {
+  type JsonPath,
+  LONG_PATH,
+  PATH_BYTES_MAX,
+  parsePath,
+} from "../../store/types/json/path.ts";
+import { type ParsedJson, parseJson } from "../../store/types/json/scanner.ts";
+import type { JsonValue } from "../../store/types/json/stored-form.ts";
+import { scanInSteps } from "../../store/types/json/whole-text.ts";
+import { runJob } from "../shared/long-replies.ts";
+import { countLookup } from "../shared/lookups.ts";
+
+export const ARGUMENT_DEPTH_MAX = 127;
+/** Work on so much text takes several turns. */
+export const LONG_TEXT_BYTES = LONG_ELEMENTS * ELEMENT_BYTES;
+export const NO_SUCH_KEY = new CommandError(
+  "ERR could not perform this operation on a key that doesn't exist",
+);
+export const BAD_SYNTAX = new CommandError(SYNTAX_ERROR);
+const SHOWN_PATH_BYTES = 256;
+
+/** Returns the size of a job on so much text. */
+export const jobSizeOf = (textBytes: number): number => Math.floor(textBytes / ELEMENT_BYTES);
+
+export function selectDocument({ request, store }: CommandContext, index: number): JsonDocument {
+  if (request.byteLength(index) > KEY_BYTES_MAX) throw new CommandError(KEY_TOO_LONG);
+  store.select(request.bytes, request.starts[index]!, request.ends[index]!);
+  return store.json;
+}
+
+export const openDocument = (context: CommandContext, index = 1): JsonDocument =>
+  selectDocument(context, index).open();
+
+/** Opens a document for a reader. Returns whether it exists. */
+export function findDocument(context: CommandContext, index = 1): boolean {
+  const exists = openDocument(context, index).value !== undefined;
+  countLookup(context, exists);
+  return exists;
+}
+
+/** Returns the legacy path of the root if the request ends before `index`. */
+export function pathArgument({ request }: CommandContext, index: number): JsonPath {
+  if (index >= request.count) return parsePath(".");
+  if (request.byteLength(index) > PATH_BYTES_MAX) throw LONG_PATH;
+  return parsePath(request.latin1(index));
+}
+
+export const wrongArity = (name: string): CommandError =>
+  new CommandError(`ERR wrong number of arguments for '${name}' command`);
+
+/** As pathArgument(), for a command that ends with it. */
+export function lastPathArgument(context: CommandContext, index = 2): JsonPath {
+  if (context.request.count > index + 1) throw BAD_SYNTAX;
+  return pathArgument(context, index);
+}
+
+/** Returns `absent` if the request ends before `index`. */
+export function indexArgument({ request }: CommandContext, index: number, absent = 0): number {
+  const value = index < request.count ? integerArgument(request, index) : absent;
+  if (Number.isNaN(value)) throw new CommandError(NOT_AN_INTEGER);
+  return value;
+}
+
+/** Returns an argument in pieces that a job may keep. */
+export function lastingPieces({ request }: CommandContext, index: number): readonly Uint8Array[] {
+  const pieces = request.pieces(index);
+  return request.isLarge(index) ? pieces : [Buffer.from(pieces[0]!)];
+}
+
+/** May run a job, so it comes before the document is opened. */
+export function jsonArgument(context: CommandContext, index: number): ParsedJson {
+  const bytes = context.request.byteLength(index);
+  if (bytes < LONG_TEXT_BYTES) return parseJson(context.request.pieces(index), ARGUMENT_DEPTH_MAX);
+  const pieces = lastingPieces(context, index);
+  const steps = (job: Job) => scanInSteps(job, pieces, ARGUMENT_DEPTH_MAX);
+  return runJob(context, { sources: [], size: jobSizeOf(bytes), steps }, index);
+}
+
+export function typeNameOf(value: JsonValue): string {
+  const { kind } = value;
+  if (kind === JsonKind.OBJECT) return "object";
+  if (kind === JsonKind.ARRAY) return "array";
+  if (kind === JsonKind.STRING) return "string";
+  if (kind === JsonKind.NULL) return "null";
+  if (isBoolean(kind)) return "boolean";
+  return isInteger(value as JsonText) ? "integer" : "number";
+}
+
+/** Returns the error for a legacy path without a match. Redis shows most of them as a JSONPath, and some as they are. */
+export function noSuchPath(
+  { source, isLegacy }: JsonPath,
+  otherwise = "",
+  isShownAsGiven = false,
+): CommandError {
+  let shown = source.slice(0, SHOWN_PATH_BYTES);
+  if (isLegacy && !isShownAsGiven) shown = shown === "." ? "$" : shown.replace(/^\.?/, "$$.");
+  return new CommandError(`ERR Path '${shown}' does not exist${otherwise && ` or ${otherwise}`}`);
+}
+
+export const wrongValue = (expected: string, found: JsonValue): CommandError =>
+  new CommandError(
+    `WRONGTYPE wrong type of path value - expected ${expected} but found ${typeNameOf(found)}`,
+  );

@@ -1,0 +1,236 @@
+/**
+ * The JSON commands that change numbers, booleans, strings and arrays. Each changes all matches of its type. A JSONPath gets an
+ * array of results, with null for each other match. A legacy path gets the last result, or an error.
+ */
+import { CommandError } from "../../base/reply-errors.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import { isBoolean } from "../../store/types/json/comparison.ts";
+import {
+  isNumber,
+  JsonKind,
+  type JsonText,
+  lastingText,
+} from "../../store/types/json/json-text.ts";
+import { type Arithmetic, calculate } from "../../store/types/json/numbers.ts";
+import type { JsonPath } from "../../store/types/json/path.ts";
+import { atOnce, JsonReader } from "../../store/types/json/reader.ts";
+import { boundWithin } from "../../store/types/json/selection.ts";
+import { countOf, JsonTree, type JsonValue } from "../../store/types/json/stored-form.ts";
+import {
+  BAD_SYNTAX,
+  indexArgument,
+  jsonArgument,
+  NO_SUCH_KEY,
+  noSuchPath,
+  openDocument,
+  pathArgument,
+  wrongValue,
+} from "./json-arguments.ts";
+import { replyInBrackets } from "./json-get.ts";
+import { readInJob } from "./json-jobs.ts";
+import { replyNumber } from "./json-reads.ts";
+import { checkGrowth, deepestFirst, routesOf } from "./json-targets.ts";
+
+const TRUE = lastingText("true");
+const FALSE = lastingText("false");
+const OUT_OF_BOUNDS = new CommandError("ERR index out of bounds");
+
+interface Outcome<T> {
+  /** The new value; undefined if it stays. */
+  readonly value: JsonValue | undefined;
+  readonly result: T;
+}
+
+/** One for each match; undefined for a match of the wrong type. */
+type Results<T> = readonly (T | undefined)[];
+
+/** `change` returns undefined for a value of the wrong type. It adds at most `bytes` and `depth` to a value. */
+function changeMatches<T>(
+  context: CommandContext,
+  path: JsonPath,
+  change: (value: JsonValue) => Outcome<T> | undefined,
+  bytes = 0,
+  depth = 0,
+): Results<T> {
+  const document = openDocument(context);
+  if (document.value === undefined) throw NO_SUCH_KEY;
+  const routes = routesOf(context, path);
+  if (bytes > 0) checkGrowth(context, routes, bytes, depth);
+  const results: (T | undefined)[] = path.isStatic ? [] : routes.map(() => undefined);
+  for (const index of deepestFirst(routes))
+    document.update(routes[index]!, (value) => {
+      const outcome = change(value);
+      results[index] = outcome?.result;
+      return outcome?.value;
+    });
+  document.save();
+  return results;
+}
+
+function lastResult<T>(results: Results<T>, path: JsonPath, problem: string): T {
+  const last = results.findLast((result) => result !== undefined);
+  if (last === undefined) throw noSuchPath(path, problem);
+  return last;
+}
+
+function replyAll<T>(
+  reply: ReplyWriter,
+  results: Results<T>,
+  write: (reply: ReplyWriter, result: T) => void,
+): void {
+  reply.array(results.length);
+  for (const result of results) {
+    if (result === undefined) reply.nullBulk();
+    else write(reply, result);
+  }
+}
+
+function replyCounts(
+  { reply }: CommandContext,
+  path: JsonPath,
+  counts: Results<number>,
+  problem = "not an array",
+): void {
+  if (path.isLegacy) reply.integer(lastResult(counts, path, problem));
+  else replyAll(reply, counts, (_, count) => reply.integer(count));
+}
+
+function replyText(reply: ReplyWriter, text: JsonText | null): void {
+  if (text === null) reply.nullBulk();
+  else reply.bulk(text.bytes, text.start, text.end);
+}
+
+const calculating =
+  (operation: Arithmetic) =>
+  (context: CommandContext): void => {
+    const { reply } = context;
+    const path = pathArgument(context, 2);
+    const operand = jsonArgument(context, 3).text;
+    const results = changeMatches(context, path, (old) => {
+      if (!isNumber(old.kind)) return undefined;
+      if (!isNumber(operand.kind)) throw new CommandError("ERR bad input number");
+      const value = calculate(operation, old as JsonText, operand);
+      // A text would keep its shared buffer alive.
+      return { value, result: path.isStatic ? value : lastingText(`${value}`) };
+    });
+    if (reply.protocol === 3) replyAll(reply, results, replyNumber);
+    else if (path.isLegacy)
+      replyText(reply, lastResult(results, path, "does not contains a number"));
+    else if (results.length === 1 && results[0] !== undefined) replyInBrackets(reply, results[0]);
+    else reply.bulkLatin1(`[${results.map((result) => result ?? "null").join(",")}]`);
+  };
+
+function toggle(context: CommandContext): void {
+  const path = pathArgument(context, 2);
+  const results = changeMatches(context, path, ({ kind }) => {
+    if (!isBoolean(kind)) return undefined;
+    return kind === JsonKind.TRUE ? { value: FALSE, result: 0 } : { value: TRUE, result: 1 };
+  });
+  if (!path.isLegacy) replyCounts(context, path, results);
+  else replyText(context.reply, lastResult(results, path, "not a bool") === 1 ? TRUE : FALSE);
+}
+
+function appendToStrings(context: CommandContext): void {
+  const { count } = context.request;
+  if (count > 4) throw BAD_SYNTAX;
+  const path = pathArgument(context, count === 4 ? 2 : count);
+  const { text } = jsonArgument(context, count - 1);
+  const append = (old: JsonValue) => {
+    if (old.kind !== JsonKind.STRING) return undefined;
+    if (text.kind !== JsonKind.STRING) throw wrongValue("string", text);
+    const value = context.store.json.editor.concatenate(old, text);
+    return { value, result: countOf(value) };
+  };
+  replyCounts(context, path, changeMatches(context, path, append, text.textBytes), "not a string");
+}
+
+/** Inserts the arguments from `first` on at `position`, or at the end. */
+function insertIntoArrays(context: CommandContext, first: number, position?: number): void {
+  const path = pathArgument(context, 2);
+  const texts: JsonText[] = [];
+  let bytes = 0;
+  let depthMax = 0;
+  for (let index = first; index < context.request.count; index++) {
+    const { text, depth } = jsonArgument(context, index);
+    texts.push(text);
+    bytes += text.textBytes;
+    depthMax = Math.max(depthMax, depth);
+  }
+  const insert = (array: JsonValue) => {
+    if (array.kind !== JsonKind.ARRAY) return undefined;
+    const count = countOf(array);
+    if (Math.abs(position ?? 0) > count) throw OUT_OF_BOUNDS;
+    let index = boundWithin(position ?? count, count);
+    let value = array;
+    for (const text of texts) value = context.store.json.editor.insert(value, index++, text);
+    return { value, result: count + texts.length };
+  };
+  replyCounts(context, path, changeMatches(context, path, insert, bytes, 1 + depthMax));
+}
+
+function popFromArrays(context: CommandContext): void {
+  const { reply, request, store } = context;
+  if (request.count > 4) throw BAD_SYNTAX;
+  const { editor } = store.json;
+  const path = pathArgument(context, 2);
+  const position = indexArgument(context, 3, -1);
+  let bytes = 0;
+  const results = changeMatches<JsonText | null>(context, path, (array) => {
+    if (array.kind !== JsonKind.ARRAY) return undefined;
+    const count = countOf(array);
+    if (count === 0) return { value: undefined, result: null };
+    const index = Math.min(boundWithin(position, count), count - 1);
+    const element = editor.child(array, index)!;
+    bytes += element.textBytes;
+    reply.expect(bytes);
+    const result =
+      element instanceof JsonTree ? store.json.textOf(element) : lastingText(`${element}`);
+    return { value: editor.remove(array, index), result };
+  });
+  if (path.isLegacy) replyText(reply, lastResult(results, path, "not an array"));
+  else replyAll(reply, results, replyText);
+}
+
+function trimArrays(context: CommandContext): void {
+  const { editor, trees } = context.store.json;
+  const path = pathArgument(context, 2);
+  const start = indexArgument(context, 3);
+  const stop = indexArgument(context, 4);
+  const keptOf = (count: number) => {
+    const from = boundWithin(start, count);
+    return { from, to: Math.max(from, Math.min(boundWithin(stop, count) + 1, count)) };
+  };
+  const only = path.isStatic ? openDocument(context).find(path.route) : undefined;
+  let keptBytes: number | undefined;
+  if (only instanceof JsonTree && only.kind === JsonKind.ARRAY) {
+    const { from, to } = keptOf(only.count);
+    const share = (to - from) / only.count;
+    const bytes = only.textBytes * Math.min(share, 1 - share);
+    keptBytes = readInJob(context, 1, bytes, ({ reader }) => reader.measure(only, from, to));
+  }
+  const counts = changeMatches(context, path, (array) => {
+    if (array.kind !== JsonKind.ARRAY) return undefined;
+    const count = countOf(array);
+    const { from, to } = keptOf(count);
+    const measure = (tree: JsonTree) =>
+      keptBytes ?? atOnce(new JsonReader(trees).measure(tree, from, to));
+    return {
+      value: to - from === count ? undefined : editor.trim(array, from, to, measure),
+      result: to - from,
+    };
+  });
+  replyCounts(context, path, counts);
+}
+
+export const JSON_CHANGE_HANDLERS: Handlers = {
+  "json.numincrby": calculating("add"),
+  "json.nummultby": calculating("multiply"),
+  "json.numpowby": calculating("power"),
+  "json.toggle": toggle,
+  "json.strappend": appendToStrings,
+  "json.arrappend": (context) => insertIntoArrays(context, 3),
+  "json.arrinsert": (context) => insertIntoArrays(context, 4, indexArgument(context, 3)),
+  "json.arrpop": popFromArrays,
+  "json.arrtrim": trimArrays,
+};

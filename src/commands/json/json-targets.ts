@@ -1,0 +1,114 @@
+/**
+ * The values that a JSON command changes. A job finds the routes to all matches first. Then the command's unit changes them,
+ * the deepest first: so no change moves a value that is still to come.
+ */
+import { CommandError } from "../../base/reply-errors.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import type { JsonRoute } from "../../store/types/json/editor.ts";
+import {
+  DEPTH_MAX,
+  type JsonStep,
+  type JsonText,
+  lastingText,
+} from "../../store/types/json/json-text.ts";
+import type { JsonPath } from "../../store/types/json/path.ts";
+import { type JsonSelection, routeOf } from "../../store/types/json/selection.ts";
+import { openDocument } from "./json-arguments.ts";
+import { reachOf, readInJob } from "./json-jobs.ts";
+
+/** Other clients wait while the matches are changed. */
+const TARGETS_MAX = 250_000;
+/** The memory of a route or a name, that of each step, and the work that a change does for a step. */
+const OBJECT_BYTES = 128;
+const STEP_BYTES = 16;
+const STEP_WORK = 256;
+const TOO_MANY = new CommandError(
+  `ERR a command changes at most ${TARGETS_MAX} values: use slices of the array, or a narrower path`,
+);
+const TOO_DEEP = new CommandError(`ERR a document nests at most ${DEPTH_MAX} levels`);
+const TOO_MUCH = new CommandError(
+  "ERR the value is too long to be written to all matches at once: use a narrower path",
+);
+
+/** Equal names in the result are the same object. */
+function* collectRoutes(selection: JsonSelection, path: JsonPath): Steps<JsonRoute[]> {
+  const routes: JsonRoute[] = [];
+  const names = new Map<string, JsonText>();
+  const kept = (step: JsonStep): JsonStep => {
+    selection.spend(STEP_WORK + (typeof step === "number" ? 0 : step.textBytes));
+    if (typeof step === "number") return step;
+    const name = step.toString();
+    if (!names.has(name)) {
+      selection.reader.use(OBJECT_BYTES + 2 * step.textBytes);
+      names.set(name, lastingText(name));
+    }
+    return names.get(name)!;
+  };
+  yield* selection.visit(path, (match) => {
+    const route = routeOf(match).map(kept);
+    if (routes.push(route) > TARGETS_MAX) throw TOO_MANY;
+    selection.reader.use(OBJECT_BYTES + route.length * STEP_BYTES);
+    return false;
+  });
+  return routes;
+}
+
+/** Returns the routes to the matches. That of a static path may lead nowhere. REQUIRES: the document is open, and exists. */
+export function routesOf(
+  context: CommandContext,
+  path: JsonPath,
+  keyIndex = 1,
+): readonly JsonRoute[] {
+  if (path.isStatic) return [path.route];
+  const routes = readInJob(context, keyIndex, reachOf(context, path), (selection) =>
+    collectRoutes(selection, path),
+  );
+  openDocument(context, keyIndex);
+  return routes;
+}
+
+const ONLY_INDEX = [0];
+
+/** Returns the indexes of the routes in the order of their changes. */
+export const deepestFirst = (routes: readonly JsonRoute[]): readonly number[] =>
+  routes.length === 1
+    ? ONLY_INDEX
+    : [...routes.keys()].sort((a, b) => routes[b]!.length - routes[a]!.length);
+
+/** A route ends at each null. */
+type RouteTree = Map<JsonStep, RouteTree | null>;
+
+/** Leaves out repeated routes, and those that lead through another. The rest is in an order for removal: high indexes first. */
+export function outermost(routes: readonly JsonRoute[]): readonly JsonRoute[] {
+  if (routes.length === 1) return routes;
+  const top: RouteTree = new Map();
+  const isNew = (route: JsonRoute): boolean => {
+    let tree = top;
+    for (const [depth, step] of route.entries()) {
+      if (tree.get(step) === null) return false;
+      if (!tree.has(step)) tree.set(step, depth === route.length - 1 ? null : new Map());
+      tree = tree.get(step)!;
+    }
+    return true;
+  };
+  const lastIndex = (route: JsonRoute): number => {
+    const step = route.at(-1);
+    return typeof step === "number" ? step : -1;
+  };
+  return routes
+    .toSorted((a, b) => a.length - b.length || lastIndex(a) - lastIndex(b))
+    .filter(isNew)
+    .reverse();
+}
+
+/** Throws a CommandError unless each route may get so many more bytes and levels. */
+export function checkGrowth(
+  { store }: CommandContext,
+  routes: readonly JsonRoute[],
+  bytes: number,
+  depth: number,
+): void {
+  if (routes.length > 1 && routes.length * bytes > store.unitBytesMax) throw TOO_MUCH;
+  for (const route of routes) if (route.length + depth > DEPTH_MAX) throw TOO_DEEP;
+}
