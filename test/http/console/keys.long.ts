@@ -55,6 +55,35 @@ const rowWith = (text: string) =>
   page.getByRole("row").filter({ has: page.getByText(text, { exact: true }) });
 const pressIn = (text: string, name: string) => rowWith(text).getByRole("button", { name }).click();
 const content = () => page.getByRole("region", { name: "Content" });
+const tree = () => page.getByRole("list", { name: "Prefixes" });
+const folder = (name: string) => tree().getByRole("button", { name }).first();
+
+/** Keeps a walk running, whatever the machine's speed. Returns the function that lets it continue. */
+async function holdSecondCall(name: string): Promise<() => void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  let calls = 0;
+  await page.route(
+    `**/api/${name}`,
+    async (route) => {
+      if (++calls === 2) await promise;
+      await route.continue();
+    },
+    { times: 2 },
+  );
+  return resolve;
+}
+
+/** Shows the keys of a pattern in the tree, and deletes them. */
+async function sumUpAndDelete(pattern: string, keys: string): Promise<void> {
+  await searchKeys(page, pattern);
+  await press(page, "Tree");
+  await see(new RegExp(`^${keys} · [\\d.]+ \\w+$`));
+  await press(page, "Delete by pattern");
+  await press(page, `Delete ${keys}`);
+  await see(`Deleted ${keys}.`);
+  await press(page, "Close");
+  await see("No key matches");
+}
 
 async function enter(box: string, text: string): Promise<void> {
   await page.getByRole("searchbox", { name: box }).fill(text);
@@ -75,11 +104,15 @@ async function createKey(name: string, type: string, texts: Record<string, strin
 }
 
 /** Runs `command` with a million numbered names and their values. */
-async function fillMillion(database: BrowsedDatabase, command: string[], prefix: string) {
+async function fillMillion(
+  database: BrowsedDatabase,
+  command: string[],
+  nameOf: (at: number) => string,
+) {
   for (let first = 0; first < MILLION; first += 4000)
     await database.read([
       ...command,
-      ...numbered(4000, prefix, first).flatMap((name) => [name, "v"]),
+      ...Array.from({ length: 4000 }, (_, at) => [nameOf(first + at), "v"]).flat(),
     ]);
 }
 
@@ -348,9 +381,61 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       expect(await ask("SCARD", "tags:12")).toBe(2);
     });
 
+    test("the tree sums up prefixes of any bytes, and a prefix is deleted after its preview", async () => {
+      const shop = databaseAt(server.httpPort, 6);
+      await shop.run([
+        ...numbered(1200, "session:").map((key) => ["SET", key, "v".repeat(90), "EX", "9000"]),
+        ...numbered(40, "cache:page:").map((key, at) => ["SET", key, "v".repeat(300 * at)]),
+        ...numbered(7, "cache:user:").map((key) => ["HSET", key, "name", "a"]),
+        ["RPUSH", "queue:mail", ...numbered(9000)],
+        ...[`${MARKUP}:${MARKUP}`, "\xff*:1", "\xffa:1", `${"n".repeat(60_000)}:1`, ""].map(
+          (key) => ["SET", key, "v"],
+        ),
+      ]);
+      await show(undefined, 6);
+      await page
+        .getByRole("option", { name: "Database 6 · 1,253 keys" })
+        .waitFor({ state: "attached" });
+      await press(page, "Tree");
+      await folder("cache: 47").focus();
+      for (const key of ["ArrowRight", "ArrowDown", "ArrowDown", "Enter"])
+        await page.keyboard.press(key);
+      await folder(`${MARKUP}: 1`).click();
+      await tree()
+        .getByRole("link", { name: `${MARKUP} String` })
+        .waitFor();
+      expect(await page.locator(".keys img, .keys b").count()).toBe(0);
+      expect(
+        await page
+          .getByRole("list", { name: "Largest keys" })
+          .getByRole("link")
+          .first()
+          .textContent(),
+      ).toStartWith("queue:mail");
+      await look("tree");
+      await tree().getByRole("link", { name: "3 Hash" }).click();
+      await press(page, "Delete key");
+      await saveForm(page);
+      await folder("cache: 46").waitFor();
+
+      await press(page, "Delete \\xff*:");
+      await press(page, "Delete 1 key");
+      await press(page, "Close");
+      expect(await shop.read(["MGET", "\xff*:1", "\xffa:1"])).toEqual([null, "v"]);
+
+      await press(page, "Delete by pattern");
+      await page.getByLabel("Pattern", { exact: true }).fill("session:*");
+      await press(page, "Preview");
+      const confirm = page.getByRole("button", { name: "Delete 1,200 keys" });
+      expect(await confirm.isDisabled()).toBe(true);
+      await look("deletion");
+      await page.getByLabel("Pattern", { exact: true }).fill("*");
+      await confirm.waitFor({ state: "detached" });
+    });
+
     test("a hash of a million fields is paged in the browser, and to its end by the page's pager", async () => {
       const target = { database: databaseAt(server.httpPort, 3), key: "million" };
-      await fillMillion(target.database, ["HSET", "million"], "f");
+      await fillMillion(target.database, ["HSET", "million"], (at) => `f${at}`);
       await show("million", 3);
       await see("1,000,000 fields");
       const bar = page.locator("nav[aria-label='Pages of fields'][aria-busy=false]");
@@ -379,17 +464,19 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       expect(timesSeen.findIndex((times) => times !== 1)).toBe(-1);
     });
 
-    test("a search among a million keys shows its progress, stops and continues", async () => {
-      await fillMillion(databaseAt(server.httpPort, 4), ["MSET"], "k");
+    test("among a million keys a search, the tree and a deletion show their progress, and stop", async () => {
+      await fillMillion(databaseAt(server.httpPort, 4), ["MSET"], (at) =>
+        at % 4 === 0 ? `user:${at}:cart` : `k:${at}`,
+      );
       await show(undefined, 4);
-      await searchKeys(page, "k777777");
-      await page.getByRole("link", { name: /^k777777/ }).waitFor();
+      await searchKeys(page, "k:777777");
+      await page.getByRole("link", { name: /^k:777777/ }).waitFor();
       // The second call waits, so the search is still running whatever the machine's speed.
       let calls = 0;
       await page.route("**/api/keys-scan", (route) =>
         ++calls === 2 ? undefined : route.continue(),
       );
-      await searchKeys(page, "k12345?");
+      await searchKeys(page, "*:12345[0-9]*");
       await until("the search waits", () => Promise.resolve(calls === 2));
       await look("searching");
       await press(page, "Stop");
@@ -397,6 +484,33 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await press(page, "Continue");
       await page.getByRole("progressbar").waitFor({ state: "detached", timeout: 600_000 });
       await see(/^10 shown/);
+
+      await searchKeys(page, "");
+      const release = await holdSecondCall("keys-sizes");
+      await press(page, "Tree");
+      await folder("user: ").click();
+      await see("so far");
+      await screenshot(page, "keys-scanning");
+      release();
+      await folder("user: 250,000").waitFor({ timeout: 600_000 });
+      await folder("k: 750,000").click();
+      await see("749,975 more keys");
+      await see("249,950 more keys");
+      expect(await page.locator("*").count()).toBeLessThan(3000);
+      await screenshot(page, "keys-million");
+
+      const releaseDeletion = await holdSecondCall("keys-delete");
+      await press(page, "Delete user:");
+      await page.getByLabel("to confirm").fill("delete");
+      await page.locator("dialog .danger").click();
+      await see(/Deleted [1-9]/);
+      await screenshot(page, "keys-deleting");
+      await press(page, "Stop");
+      releaseDeletion();
+      await see("Stopped at");
+      const gone = MILLION - ((await databaseAt(server.httpPort, 4).read(["DBSIZE"])) as number);
+      expect(gone).toBeWithin(1, 25_000);
+      await see(`Deleted ${gone.toLocaleString("en-US")} keys so far`);
     });
   });
 
@@ -469,6 +583,9 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await press(page, "Rename");
       await sendForm(page, { "New name": "k-elsewhere" });
       await see("give both names the same {tag}");
+      await press(page, "Cancel");
+      await sumUpAndDelete("k1*", "111 keys");
+      await page.getByRole("heading", { name: "Keys 389" }).waitFor();
     } finally {
       await page?.close();
       await cluster.stop();
@@ -492,6 +609,8 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
         ["LINDEX", "jobs", "0"],
       ]);
       expect(replies).toEqual([0, "OK", "edited"]);
+      await page.getByRole("option", { name: "Database 5 · 1 key" }).waitFor({ state: "attached" });
+      await sumUpAndDelete("jo*", "1 key");
     } finally {
       await page?.close();
       await cluster.stop();

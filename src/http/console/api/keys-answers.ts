@@ -1,4 +1,4 @@
-/** The JSON of the route `keys-scan`. */
+/** The JSON of the key browser's routes. */
 import type { CutString } from "./answers.ts";
 
 export interface ScanQuestion {
@@ -28,3 +28,29 @@ export interface ScanAnswer {
   /** The number of keys that match, and are outside the user's key patterns. */
   readonly hidden: number;
 }
+
+/** The keys that `keys-sizes` and `keys-delete` work on. */
+export interface KeySelection {
+  readonly pattern: string;
+  readonly type?: string | undefined;
+}
+
+/** Where a walk over the keys stands after one call. */
+export type WalkAnswer = Omit<ScanAnswer, "batches">;
+
+export interface SizesAnswer extends WalkAnswer {
+  readonly keys: readonly string[];
+  /** MEMORY USAGE of each key; null if the user may not ask for it. */
+  readonly sizes: readonly (number | null)[];
+}
+
+export interface DeletionAnswer extends WalkAnswer {
+  readonly deleted: number;
+  /** False if the outcome for some keys is unknown. */
+  readonly isExact: boolean;
+  /** The error that has ended the call. The cursor is then before the keys that it concerns. */
+  readonly error?: string;
+}
+
+/** The number of keys in each database; null if it is not known. */
+export type DatabaseCounts = readonly (number | null)[];

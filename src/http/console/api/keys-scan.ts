@@ -12,14 +12,14 @@ import { bodyOf, type ConsoleCall, ConsoleError } from "./call.ts";
 import { requestOf } from "./command-runner.ts";
 import type { ScanAnswer, ScanBatch, ScanQuestion } from "./keys-answers.ts";
 
-const SLICE_MS = 150;
+export const SLICE_MS = 150;
 /** No command returns more, whatever COUNT asks for. */
-const COUNT_MAX = 1000;
-const ANSWER_BYTES = 512 * 1024;
+export const COUNT_MAX = 1000;
+export const ANSWER_BYTES = 512 * 1024;
 /** The cursors of a collection, and those of one slot. */
 const PLACES = 2 ** 32;
 
-const question = z.object({
+export const scanQuestion = z.object({
   database: z.int().min(0),
   command: z.union([
     z.tuple([z.literal("SCAN")]),
@@ -32,7 +32,9 @@ const question = z.object({
   stringBytesMax: z.int().min(16),
 });
 
-function commandAt(cursor: string, count: number, { command, pattern, type }: ScanQuestion) {
+type Scanned = Pick<ScanQuestion, "database" | "command" | "pattern" | "type">;
+
+export function commandAt(cursor: string, count: number, { command, pattern, type }: Scanned) {
   return [
     ...command,
     cursor,
@@ -42,18 +44,18 @@ function commandAt(cursor: string, count: number, { command, pattern, type }: Sc
   ];
 }
 
-function pageOf(reply: ConsoleReply | undefined): [string, (string | CutString)[]] {
+export function pageOf(reply: ConsoleReply | undefined): [string, (string | CutString)[]] {
   if (Array.isArray(reply)) return reply as [string, (string | CutString)[]];
   throw new ConsoleError(400, (reply as { error: string }).error);
 }
 
 /** Returns false if the user's key patterns exclude the key. SCAN itself shows the names of all keys. */
-function isAccessible({ user }: ConsoleCall, key: string): boolean {
+export function isAccessible({ user }: ConsoleCall, key: string): boolean {
   if (user.isUnrestricted) return true;
   return user.denialOf(commandNamed("type")!, requestOf(["TYPE", key]))?.reason !== "key";
 }
 
-function progressOf({ context }: ConsoleCall, asked: ScanQuestion, cursor: string): number {
+export function progressOf({ context }: ConsoleCall, asked: Scanned, cursor: string): number {
   if (cursor === "0") return 1;
   if (asked.command[0] !== "SCAN") return Number(cursor) / PLACES;
   const space = context.store.databases.spaceOf(asked.database);
@@ -62,7 +64,7 @@ function progressOf({ context }: ConsoleCall, asked: ScanQuestion, cursor: strin
 }
 
 export async function scanKeys(call: ConsoleCall): Promise<ScanAnswer> {
-  const asked: ScanQuestion = bodyOf(call, question);
+  const asked: ScanQuestion = bodyOf(call, scanQuestion);
   const { clock } = call.context;
   const [name] = asked.command;
   const isOfKeys = name === "SCAN";

@@ -4,6 +4,7 @@ import { nodes, run, runAt, session } from "./base-routes.ts";
 import type { ConsoleRoutes } from "./call.ts";
 import { runLines } from "./command-line.ts";
 import { scanKeys } from "./keys-scan.ts";
+import { countKeys, deleteKeys, measureKeys } from "./keys-walk.ts";
 import { overview } from "./overview.ts";
 
 export const ROUTES: ConsoleRoutes = {
@@ -14,6 +15,9 @@ export const ROUTES: ConsoleRoutes = {
   overview,
   lines: runLines,
   "keys-scan": scanKeys,
+  "keys-sizes": measureKeys,
+  "keys-delete": deleteKeys,
+  "keys-counts": countKeys,
   "action-cluster": actionCluster,
   "action-moves": actionMoves,
   "action-plan": actionPlan,

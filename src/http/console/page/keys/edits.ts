@@ -45,6 +45,14 @@ function outcomeOfError(message: string): EditOutcome {
   return refused(message.startsWith("CROSSSLOT ") ? `${message}. ${OTHER_SLOT}` : message);
 }
 
+/** Returns the outcome of a write whose call has thrown. */
+export function outcomeOfFailure(error: unknown): EditOutcome {
+  const { message, status = 0 } = error as Error & { status?: number };
+  // After these the node has not begun. Any other failure may have come from a proxy, or after the write.
+  const isRefused = (status >= 400 && status < 500) || /^(TRYAGAIN|LOADING) /.test(message);
+  return isRefused ? refused(message) : { kind: "unknown", message };
+}
+
 async function attempt(
   send: Promise<ConsoleReply | undefined>,
   outcomeOf: (reply: ConsoleReply | undefined) => EditOutcome,
@@ -54,10 +62,7 @@ async function attempt(
     const error = errorOf(reply);
     return error === undefined ? outcomeOf(reply) : outcomeOfError(error);
   } catch (error) {
-    const { message, status = 0 } = error as Error & { status?: number };
-    // After these the node has not begun. Any other failure may have come from a proxy, or after the write.
-    const isRefused = (status >= 400 && status < 500) || /^(TRYAGAIN|LOADING) /.test(message);
-    return isRefused ? refused(message) : { kind: "unknown", message };
+    return outcomeOfFailure(error);
   }
 }
 

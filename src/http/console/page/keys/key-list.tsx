@@ -2,20 +2,78 @@
 
 import { useMemo } from "preact/hooks";
 import type { DataType } from "../../../../base/record/data-types.ts";
-import { countOf } from "../ui/figures.ts";
+import { bytesText, countOf } from "../ui/figures.ts";
 import { ttlText } from "./forms.tsx";
 import { hashOfLocation, KEY_TYPES, type KeysLocation } from "./location.ts";
 import type { Pager } from "./pager.ts";
 import { PagerBar, PagerStatus } from "./paging.tsx";
 import type { KeyRow } from "./sources.ts";
-import { searchOf } from "./spelling.ts";
+import { isExactSearch } from "./spelling.ts";
 import { Preview } from "./string-views.tsx";
 
 export function TypeBadge({ type }: { readonly type: DataType | undefined }) {
   return <span class={`keys-type of-${type}`}>{type === undefined ? "Key" : KEY_TYPES[type]}</span>;
 }
 
-const BY_NAME = new Intl.Collator("en", { numeric: true });
+export function KeyName({ name }: { readonly name: string }) {
+  return (
+    <span class="keys-name">
+      <Preview string={{ bytes: name, length: name.length }} />
+    </span>
+  );
+}
+
+interface SizeProps {
+  readonly storedBytes: number | undefined;
+  /** The size that fills the bar. Without it there is only the figure. */
+  readonly fullBytes?: number | undefined;
+}
+
+export function SizeBar({ storedBytes, fullBytes }: SizeProps) {
+  const text = storedBytes === undefined ? "" : bytesText(storedBytes);
+  if (fullBytes === undefined) return <small class="keys-figure">{text}</small>;
+  const share = `${((100 * (storedBytes ?? 0)) / (fullBytes || 1)).toFixed(1)}%`;
+  return (
+    <small class="keys-figure keys-bar" style={{ "--share": share }}>
+      {text}
+    </small>
+  );
+}
+
+interface LinkProps extends Pick<SizeProps, "fullBytes"> {
+  readonly row: KeyRow;
+  readonly at: KeysLocation;
+  /** Whether the Tab key stops here. */
+  readonly isStop: boolean;
+  /** The start of the name that a folder shows. */
+  readonly prefix?: string | undefined;
+}
+
+export function KeyLink({ row, at, isStop, prefix = "", fullBytes }: LinkProps) {
+  const { key, type, ttlMs, storedBytes } = row;
+  const href = useMemo(() => hashOfLocation({ ...at, key }), [at, key]);
+  return (
+    <li>
+      <a class="keys-row" href={href} aria-current={key === at.key} tabIndex={isStop ? 0 : -1}>
+        <KeyName name={key.slice(prefix.length) || key} />
+        {ttlMs !== undefined && ttlMs >= 0 && (
+          <small class="muted nowrap" title="Time to live">
+            {ttlText(ttlMs)}
+          </small>
+        )}
+        <TypeBadge type={type} />
+        <SizeBar storedBytes={storedBytes} fullBytes={fullBytes} />
+      </a>
+    </li>
+  );
+}
+
+export function HiddenKeys({ count }: { readonly count: number }) {
+  if (count === 0) return null;
+  return <p class="keys-note muted">Left out: {countOf(count, "key")} that you may not access.</p>;
+}
+
+export const BY_NAME = new Intl.Collator("en", { numeric: true });
 
 /** Sorts one page by name. A key whose name is the very search comes first. */
 function sorted(rows: readonly KeyRow[], typed: string): KeyRow[] {
@@ -25,16 +83,18 @@ function sorted(rows: readonly KeyRow[], typed: string): KeyRow[] {
   );
 }
 
-function moveFocus(event: KeyboardEvent): void {
-  const links = [...(event.currentTarget as HTMLElement).querySelectorAll("a")];
-  const at = links.indexOf(event.target as HTMLAnchorElement);
+export function moveFocus(event: KeyboardEvent): void {
+  const links = [
+    ...(event.currentTarget as HTMLElement).querySelectorAll<HTMLElement>(".keys-row"),
+  ];
+  const at = links.indexOf(event.target as HTMLElement);
   const steps: Record<string, number> = {
     ArrowDown: at + 1,
     ArrowUp: at - 1,
     Home: 0,
     End: links.length - 1,
   };
-  if (steps[event.key] === undefined) return;
+  if (steps[event.key] === undefined || at < 0) return;
   event.preventDefault();
   links[steps[event.key]!]?.focus();
 }
@@ -56,7 +116,7 @@ export function KeyList({
 }) {
   const { hidden = 0, status } = pager.state;
   const rows = useMemo(() => sorted(pager.state.rows, at.match), [pager.state.rows, at.match]);
-  const isExact = at.match !== "" && searchOf(at.match).pattern === undefined;
+  const isExact = isExactSearch(at.match);
   const stop = Math.max(
     0,
     rows.findIndex(({ key }) => key === at.key),
@@ -69,24 +129,8 @@ export function KeyList({
       </PagerStatus>
       {rows.length > 0 && (
         <ul key={pager.state.number} class="keys-list" aria-label="Keys" onKeyDown={moveFocus}>
-          {rows.map(({ key, type, ttlMs }, index) => (
-            <li key={key}>
-              <a
-                href={hashOfLocation({ ...at, key })}
-                aria-current={key === at.key}
-                tabIndex={index === stop ? 0 : -1}
-              >
-                <span class="keys-name">
-                  <Preview string={{ bytes: key, length: key.length }} />
-                </span>
-                {ttlMs !== undefined && ttlMs >= 0 && (
-                  <small class="muted nowrap" title="Time to live">
-                    {ttlText(ttlMs)}
-                  </small>
-                )}
-                <TypeBadge type={type} />
-              </a>
-            </li>
+          {rows.map((row, index) => (
+            <KeyLink key={row.key} row={row} at={at} isStop={index === stop} />
           ))}
         </ul>
       )}
@@ -95,9 +139,7 @@ export function KeyList({
           Search for names that contain this text
         </a>
       )}
-      {hidden > 0 && (
-        <p class="keys-note muted">Left out: {countOf(hidden, "key")} that you may not access.</p>
-      )}
+      <HiddenKeys count={hidden} />
     </>
   );
 }

@@ -13,11 +13,17 @@ export const KEY_TYPES: Readonly<Record<DataType, string>> = {
 /** The types whose values are shown as a table of elements. */
 export type ElementsType = Exclude<DataType, "string">;
 
+export const SEPARATORS = [":", "/", ".", "_", "-", "|"];
+
 export interface KeysLocation {
   readonly database: number;
   /** The text of the search box, in UTF-8. */
   readonly match: string;
   readonly type: DataType | undefined;
+  /** Undefined for the list. */
+  readonly view?: "tree" | "largest" | undefined;
+  /** Ends a prefix in the tree; undefined for a colon. */
+  readonly separator?: string | undefined;
   /** The open key. The empty string is a key, too. */
   readonly key: string | undefined;
 }
@@ -32,11 +38,20 @@ const encode = (bytes: string) => bytes.replace(/[^\w.:*-]/g, (byte) => `%${hexO
 const decode = (text: string) =>
   text.replace(/%([\da-f]{2})/gi, (_, digits: string) => byteOfHex(digits));
 
-export function hashOfLocation({ database, match, type, key }: KeysLocation): string {
+export function hashOfLocation({
+  database,
+  match,
+  type,
+  view,
+  separator,
+  key,
+}: KeysLocation): string {
   const parts = [
     ...(database === 0 ? [] : [`db=${database}`]),
     ...(match === "" ? [] : [`match=${encode(match)}`]),
     ...(type === undefined ? [] : [`type=${type}`]),
+    ...(view === undefined ? [] : [`view=${view}`]),
+    ...(separator === undefined ? [] : [`separator=${encode(separator)}`]),
     ...(key === undefined ? [] : [`key=${encode(key)}`]),
   ];
   return parts.length === 0 ? "#/keys" : `#/keys?${parts.join("&")}`;
@@ -52,6 +67,8 @@ export function locationOfHash(hash: string): KeysLocation {
     database: Number(/^\d{1,3}$/.exec(part("db") ?? "")?.[0] ?? 0),
     match: part("match") ?? "",
     type: isDataType(type) ? type : undefined,
+    view: (["tree", "largest"] as const).find((each) => each === part("view")),
+    separator: SEPARATORS.find((each) => each === part("separator")),
     key: part("key"),
   };
 }

@@ -28,7 +28,7 @@ export function useKept<T>(load: (signal: AbortSignal) => Promise<T>, inputs: re
   return { value: kept.value, error };
 }
 
-const percentText = (share = 0) => `${Math.floor(share * 100)} %`;
+export const percentText = (share = 0) => `${Math.floor(share * 100)} %`;
 
 /** A button that keeps the focus when it has nothing to do, as at the last page. */
 export function StepButton(props: { label: string; sign: string; isOn: boolean; go(): unknown }) {

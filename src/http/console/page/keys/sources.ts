@@ -16,6 +16,8 @@ import { searchOf } from "./spelling.ts";
 
 /** A range asks for no more elements than are likely to have this many bytes: the node holds the whole reply. */
 const RANGE_BYTES = 4 * 1024 * 1024;
+/** One call asks about names of this many bytes. Each is sent three times, and a byte may take six in JSON. */
+const NAMES_BYTES = 256 * 1024;
 /** The elements that are read first, to learn their size. */
 const SAMPLE_COUNT = 2;
 const LENGTH_COMMANDS: Readonly<Record<DataType, string>> = {
@@ -37,13 +39,13 @@ export interface KeyRow {
   /** Undefined if the user may not ask for it. */
   readonly type: DataType | undefined;
   readonly ttlMs: number | undefined;
+  readonly storedBytes: number | undefined;
 }
 
 export interface KeyFacts extends KeyRow {
   readonly type: DataType;
   /** Bytes of a string, or elements. */
   readonly length: number | undefined;
-  readonly storedBytes: number | undefined;
 }
 
 export interface ElementRow {
@@ -97,11 +99,25 @@ async function scan(
 }
 
 /** Leaves out the keys that do not exist. */
-async function keyRows(database: BrowsedDatabase, keys: readonly string[], signal: AbortSignal) {
-  const commands = keys.flatMap((key) => ["TYPE", "PTTL"].map((name) => [name, key]));
-  return pairsOf(await database.run(commands, signal)).flatMap(([type, ttl], at) => {
-    const row = { key: keys[at]!, type: isDataType(type) ? type : undefined, ttlMs: countOf(ttl) };
-    return type === "none" ? [] : [{ ...row, error: errorOf(type) }];
+export async function keyRows(
+  database: BrowsedDatabase,
+  keys: readonly string[],
+  signal: AbortSignal,
+) {
+  const replies: ConsoleReply[] = [];
+  for (let at = 0; at < keys.length; ) {
+    const commands: string[][] = [];
+    for (let byteCount = 0; at < keys.length && byteCount < NAMES_BYTES; at++) {
+      const key = keys[at]!;
+      commands.push(["TYPE", key], ["PTTL", key], ["MEMORY", "USAGE", key]);
+      byteCount += key.length;
+    }
+    replies.push(...(await database.run(commands, signal)));
+  }
+  return keys.flatMap((key, at) => {
+    const [type, ttl, stored] = replies.slice(3 * at, 3 * at + 3);
+    const row = { key, type: isDataType(type) ? type : undefined, ttlMs: countOf(ttl) };
+    return type === "none" ? [] : [{ ...row, storedBytes: countOf(stored), error: errorOf(type) }];
   });
 }
 

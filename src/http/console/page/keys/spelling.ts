@@ -49,6 +49,31 @@ export function searchOf(typed: string): TypedSearch {
   return { pattern: hasWildcard ? pattern : undefined, names: [...new Set([typed, name])] };
 }
 
+const escapeWildcards = (bytes: string) => bytes.replace(/[\\*?[]/g, "\\$&");
+
+/** Returns the pattern for MATCH, also for a search without a wildcard. */
+export function patternOf(typed: string): string {
+  const { pattern, names } = searchOf(typed);
+  return pattern ?? escapeWildcards(names.at(-1)!);
+}
+
+/** Returns true if the search names one key, and needs no scan. */
+export const isExactSearch = (typed: string): boolean =>
+  typed !== "" && searchOf(typed).pattern === undefined;
+
+/** Returns what to type for all keys with this prefix. */
+export const searchOfPrefix = (prefix: string): string =>
+  `${bytesOfText(showBytes(escapeWildcards(prefix)))}*`;
+
+/** Returns the prefix if the search finds just the keys that begin with it. */
+export function prefixOf(typed: string): string | undefined {
+  if (typed === "") return "";
+  const { pattern, names } = searchOf(typed.slice(0, -1));
+  return typed.endsWith("*") && pattern === undefined && !isExactSearch(typed)
+    ? names.at(-1)
+    : undefined;
+}
+
 /** Lines of offset, 16 bytes in hex, and the same in ASCII. `first` is the offset of the first byte. */
 export function hexDump(bytes: string, first: number): string {
   const lines: string[] = [];
