@@ -3,6 +3,7 @@
 import { Command } from "commander";
 import { anySizeCommand } from "./any-size/any-size.ts";
 import { backupCommand } from "./backup/backup.ts";
+import { bloomCommand } from "./bloom.ts";
 import { clusterCommand } from "./cluster/cluster.ts";
 import { forwardCommand } from "./cluster/forwarding.ts";
 import { setsCommand } from "./cluster/many-sets.ts";
@@ -37,6 +38,7 @@ const COMMANDS = [
   ycsbCommand,
   streamsCommand,
   longStreamCommand,
+  bloomCommand,
   noisyCommand,
   anySizeCommand,
   expiryCommand,

@@ -12,6 +12,7 @@ import { SERVER_HANDLERS } from "./admin/server.ts";
 import { WAIT_HANDLERS } from "./admin/server-wait.ts";
 import { SLOWLOG_HANDLERS } from "./admin/slowlog.ts";
 import { SYNC_HANDLERS } from "./admin/sync.ts";
+import { BLOOM_HANDLERS } from "./bloom/bloom.ts";
 import { CLUSTER_HANDLERS } from "./cluster/cluster.ts";
 import { BLOCKING_POP_HANDLERS } from "./collections/blocking-pops.ts";
 import { GEO_HANDLERS } from "./collections/geo.ts";
@@ -79,6 +80,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...BIT_HANDLERS,
   ...BITFIELD_HANDLERS,
   ...BIT_OPERATION_HANDLERS,
+  ...BLOOM_HANDLERS,
   ...GEO_HANDLERS,
   ...HASH_HANDLERS,
   ...HASH_EXPIRY_HANDLERS,

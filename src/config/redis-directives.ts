@@ -278,7 +278,10 @@ export const REPLACED_PROGRAMS: ReadonlyMap<string, string> = new Map([
   ["redis-benchmark", "run `dkv bench`, or Redis's own program against dkv"],
   ["redis-check-aof", NO_CHECKER],
   ["redis-check-rdb", NO_CHECKER],
-  ["redis-stack-server", "dkv has no modules. If clients use none, start it as redis-server"],
+  [
+    "redis-stack-server",
+    "dkv has JSON and Bloom filters, but no other modules. If clients use no others, start it as redis-server",
+  ],
 ]);
 
 /** Directives that CONFIG GET never shows, with what to say when a file has one. */
@@ -286,7 +289,10 @@ export const UNSUPPORTED: ReadonlyMap<string, string> = new Map([
   [SENTINEL, NO_SENTINELS],
   ["check-system", "there is no check of the system. Start without this flag"],
   ["test-memory", "there is no test of the memory. Start without this flag"],
-  ["loadmodule", "there are no modules. Remove the line if no client needs this one"],
+  [
+    "loadmodule",
+    "modules cannot be loaded; JSON and Bloom filters are built in. Remove the line if no client needs this one",
+  ],
 ]);
 
 function pairs(table: string): [string, string][] {
@@ -308,7 +314,7 @@ const otherReleases = new Set(pairs(OF_OTHER_RELEASES).map(([name]) => name));
 
 /**
  * Redis 8 comes with four modules, which its packages and charts load by default. They only add commands, so a client that needs
- * one gets an error. Any other module might check passwords or filter commands, and is refused.
+ * a missing one gets an error. Any other module might check passwords or filter commands, and is refused.
  */
 const BUNDLED_MODULE = /(^|\/)(redisbloom|redisearch|rejson|redistimeseries)\.so$/;
 const OF_BUNDLED_MODULE = /^(bf|cf|search|ts)-/;

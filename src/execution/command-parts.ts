@@ -15,6 +15,8 @@ export const WHOLE_ARGUMENTS_MAX = 8192;
 export const WHOLE_READ_ARGUMENTS_MAX = 65_536;
 /** Words between the key and FIELDS, as in HSETEX key XX FNX EX 10 FIELDS, or after the items. */
 const OPTION_WORDS_MAX = 4;
+/** Words between the key and ITEMS of BF.INSERT. */
+const SETTING_WORDS_MAX = 8;
 
 /** Items of one part. Each may read a block from the disk; larger parts write a page less often. */
 const PART_ITEMS_MIN = 32;
@@ -22,8 +24,15 @@ const PART_ITEMS_MAX = 2048;
 const PART_MS = 4;
 
 /** Returns the number of words that each part repeats. */
-function headWordsOf({ headWords, options, countWord }: Division, request: Request): number {
+function headWordsOf(
+  { headWords, options, countWord, lastWord }: Division,
+  request: Request,
+): number {
   let at = headWords;
+  if (lastWord !== undefined) {
+    while (at < headWords + SETTING_WORDS_MAX && !isWord(request, at, lastWord)) at++;
+    return at + 1;
+  }
   if (countWord !== undefined) {
     while (at < headWords + OPTION_WORDS_MAX && !isWord(request, at, countWord)) at++;
     return at + 2;
@@ -46,7 +55,8 @@ export function isDivided({ division, mayWrite }: CommandSpec, request: Request)
   const end = endOfItems(division, request);
   if (!(end <= request.count && request.count - end <= OPTION_WORDS_MAX)) return false;
   const items = (end - head) / division.itemWords;
-  const { countWord } = division;
+  const { countWord, lastWord } = division;
+  if (lastWord !== undefined) return isWord(request, head - 1, lastWord);
   if (countWord === undefined) return Number.isInteger(items);
   return isWord(request, head - 2, countWord) && integerArgument(request, head - 1) === items;
 }
@@ -115,9 +125,11 @@ export class CommandParts {
     return part;
   }
 
-  /** Whether a part with this line as its reply has refused to write, so that no other part may. */
-  isRefusal(line: string): boolean {
-    return this.#division.reply === "all" && line === "0";
+  /** Whether the part whose reply begins at `start` has refused to write, so that no other part may. */
+  isRefusal(writer: ReplyWriter, start: number): boolean {
+    const { reply, mayEndEarly } = this.#division;
+    if (mayEndEarly === true) return writer.buffer.subarray(start, writer.length).includes("-");
+    return reply === "all" && writer.lineAt(start) === "0";
   }
 
   /** Writes what precedes the replies of the parts. */

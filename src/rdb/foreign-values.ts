@@ -1,5 +1,5 @@
 /**
- * Data that dkv cannot hold, and can pass and name: that of modules, and arrays.
+ * Data that dkv cannot hold, and can pass and name: arrays, and that of modules apart from module-values.ts.
  *
  *     module's value or data   ID, body
  *     ID                       a length of 64 bits: nine letters of 6 bits, and a version of 10
@@ -13,8 +13,17 @@ import type { Obstacle } from "./obstacles.ts";
 import { type RdbReader, RdbType, VALKEY_VERSION } from "./rdb-reader.ts";
 
 const LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-const ModuleItem = { END: 0, SIGNED: 1, UNSIGNED: 2, FLOAT: 3, DOUBLE: 4, STRING: 5 } as const;
+export const ModuleItem = {
+  END: 0,
+  SIGNED: 1,
+  UNSIGNED: 2,
+  FLOAT: 3,
+  DOUBLE: 4,
+  STRING: 5,
+} as const;
 const NUMBER_TAGS = [1, 2];
+/** Redis Stack writes its lists of dictionaries, search indexes and triggers also if they are empty. Each entry has a name. */
+const NAMED_LISTS = ["scdtype00", "ft_index0", "GearsType"];
 
 /** Returns the name of `length` letters in the lowest bits. */
 function nameOf(bits: bigint, length: number): string {
@@ -22,17 +31,29 @@ function nameOf(bits: bigint, length: number): string {
   return Array.from({ length }, (_, index) => LETTERS[letterAt(index)]).join("");
 }
 
-function passBody(reader: RdbReader): void {
+export function moduleIdOf(name: string, version: number): bigint {
+  const letters = [...name].reduce(
+    (bits, each) => (bits << 6n) | BigInt(LETTERS.indexOf(each)),
+    0n,
+  );
+  return (letters << 10n) | BigInt(version);
+}
+
+/** Returns true if the body has a string. */
+function passBody(reader: RdbReader): boolean {
+  let hasString = false;
   for (let item = reader.length(); item !== ModuleItem.END; item = reader.length()) {
     ensure(item <= ModuleItem.STRING);
+    hasString ||= item === ModuleItem.STRING;
     if (item === ModuleItem.STRING) reader.passText();
     else if (item <= ModuleItem.UNSIGNED) reader.length();
     else reader.pass(item === ModuleItem.FLOAT ? 4 : 8);
   }
+  return hasString;
 }
 
 /** Returns the name of the module's type. */
-function passModule(reader: RdbReader): string {
+export function passModule(reader: RdbReader): string {
   const name = nameOf(reader.uint64() >> 10n, 9);
   passBody(reader);
   return name;
@@ -65,11 +86,12 @@ export function passForeignValue(
   return { kind: "arrays", reason: "an array" };
 }
 
-/** Passes what a module keeps apart from keys. */
-export const passModuleData = (reader: RdbReader): Obstacle => ({
-  kind: "modules",
-  reason: `data of the module ${passModule(reader)}`,
-});
+/** Passes what a module keeps apart from keys. Returns undefined if that is an empty list. */
+export function passModuleData(reader: RdbReader): Obstacle | undefined {
+  const name = nameOf(reader.uint64() >> 10n, 9);
+  const isEmpty = !passBody(reader) && NAMED_LISTS.includes(name);
+  return isEmpty ? undefined : { kind: "modules", reason: `data of the module ${name}` };
+}
 
 export function passKeyData(reader: RdbReader): Obstacle {
   let name: string | undefined;

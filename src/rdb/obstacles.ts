@@ -9,7 +9,7 @@ export type ObstacleKind = (typeof OBSTACLE_KINDS)[number];
 
 /** What each kind covers, for help texts. */
 export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
-  modules: "values and other data of modules, such as JSON documents and vector sets",
+  modules: "values and other data of modules, apart from JSON documents and Bloom filters",
   arrays: "arrays of Redis 8.8",
   oversized: "keys with a name, value or element beyond dkv's limits",
   databases: "keys in databases that dkv does not have",
@@ -19,7 +19,7 @@ export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
 
 export interface Obstacle {
   readonly kind: ObstacleKind;
-  /** Such as "a value of the module ReJSON-RL". */
+  /** Such as "a value of the module TSDB-TYPE". */
   readonly reason: string;
   /** Undefined if the obstacle is not one key. */
   readonly key?: Uint8Array | undefined;

@@ -30,7 +30,14 @@ import {
   VERSION_MAX,
 } from "./rdb-reader.ts";
 import type { StreamPart } from "./rdb-stream.ts";
-import { expiryOf, formOf, type RdbValue, unknownType, type ValueForm } from "./rdb-values.ts";
+import {
+  expiryOf,
+  formOf,
+  type RdbValue,
+  readModuleForm,
+  unknownType,
+  type ValueForm,
+} from "./rdb-values.ts";
 
 const MAGIC = /^(?:REDIS(\d{4})|VALKEY(\d{3}))$/;
 const MAGIC_BYTES = 9;
@@ -138,7 +145,7 @@ export class RdbFile {
   /** Is called before memory is allocated for a long string, which is within the limit. May throw. */
   onLongText: ((bytes: number) => void) | undefined = undefined;
 
-  /** Data of modules, arrays and keys that are too long go to the report's obstacles, and are no items. */
+  /** Data of other modules, arrays and keys that are too long go to the report's obstacles, and are no items. */
   constructor(file: File, report: ImportReport, options: RdbFileOptions = {}) {
     const { start = 0, end = file.size(), textBytesMax = TEXT_BYTES_MAX } = options;
     this.#file = file;
@@ -346,11 +353,23 @@ export class RdbFile {
       return { kind: "aux", name, value: window.text().toString("latin1") };
     }
     if (opcode === RdbOpcode.DATABASE) this.#database = window.length();
-    else if (opcode === RdbOpcode.MODULE_DATA) this.#report.obstacles.meet(passModuleData(window));
+    else if (opcode === RdbOpcode.MODULE_DATA) this.#readModuleData();
     else if (opcode === RdbOpcode.END) this.#readEnd();
     else if (opcode === RdbOpcode.KEY_DATA_OR_SLOT_IMPORT) return this.#readKeyData();
     else if (!this.#readKeyPrefix(opcode)) return this.#readKey(opcode);
     return undefined;
+  }
+
+  #readModuleData(): void {
+    const obstacle = passModuleData(this.#window);
+    if (obstacle !== undefined) this.#report.obstacles.meet(obstacle);
+  }
+
+  #peekModuleForm(): ValueForm | undefined {
+    const { offset } = this;
+    const form = readModuleForm(this.#window);
+    this.#window.seek(offset);
+    return form;
   }
 
   #readKeyData(): RdbItem | undefined {
@@ -368,7 +387,7 @@ export class RdbFile {
   #readKey(rdbType: number, keyData?: Obstacle): RdbKey | undefined {
     const window = this.#window;
     const { obstacles } = this.#report;
-    const form = formOf(rdbType, this.version);
+    let form = formOf(rdbType, this.version);
     if (form === undefined && !isForeign(rdbType, this.version)) {
       const cause = `${unknownType(rdbType, this.version)}: upgrade dkv, or ${COPY_AGAIN}`;
       throw new RdbError(cause, this.#file.path, this.offset - 1);
@@ -377,6 +396,7 @@ export class RdbFile {
     const expiresAtMs = this.#expiresAtMs;
     this.#expiresAtMs = 0;
     const key = Buffer.from(window.text());
+    if (rdbType === RdbType.MODULE) form = this.#peekModuleForm();
     if (keyData !== undefined) obstacles.meet({ ...keyData, key, database });
     if (form === undefined) {
       obstacles.meet({ ...passForeignValue(window, rdbType, this.version)!, key, database });

@@ -129,7 +129,18 @@ export class RdbReader extends ByteReader {
   }
 
   text(): Buffer {
+    return this.#textFrom(this.byte());
+  }
+
+  /** Yields the next string in pieces. Only a compressed string has to fit in memory. */
+  *textPieces(bytesMax: number): Generator<Buffer> {
     const first = this.byte();
+    const source = first < ENCODED ? this : new ByteReader(this.#textFrom(first));
+    const length = first < ENCODED ? this.#lengthFrom(first) : source.bytes.length;
+    for (let left = length; left > 0; left -= bytesMax) yield source.take(Math.min(left, bytesMax));
+  }
+
+  #textFrom(first: number): Buffer {
     if (first < ENCODED) return this.take(this.#lengthFrom(first));
     if (!isCompressed(first)) return this.integerText(1 << (first - ENCODED));
     const compressedBytes = this.length();

@@ -7,7 +7,7 @@
  *     3  sorted set, scores as text  12  sorted set: ziplist      18  list: number of parts, for each 1 and an element,
  *     4  hash: count, fields         13  hash: ziplist                or 2 and a listpack
  *     5  sorted set, scores as doubles                            20  set: listpack
- *     15, 19, 21, 26, 27  stream (rdb-stream.ts)                  7, 28  of a module, an array (foreign-values.ts)
+ *     15, 19, 21, 26, 27  stream (rdb-stream.ts)                  7, 28  of a module, an array (module-values.ts, foreign-values.ts)
  *
  * Hashes whose fields expire:
  *
@@ -19,15 +19,21 @@
  * counts it has, and BAD_FORMAT may come as late as with the last element.
  */
 
-import type { DataType } from "../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  JSON_TYPE,
+  type ModuleType,
+} from "../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../base/record/record.ts";
 import { CommandError } from "../base/reply-errors.ts";
 import { parseDouble } from "../base/text/double.ts";
 import { exactInteger } from "../base/text/integer.ts";
 import { BAD_FORMAT, ensure } from "./byte-reader.ts";
-import { passForeignValue, passKeyData } from "./foreign-values.ts";
+import { passForeignValue, passKeyData, passModule } from "./foreign-values.ts";
 import { readIntset } from "./intset.ts";
 import { readListpack } from "./listpack.ts";
+import { type FilterPart, readDocument, readFilter, readModuleType } from "./module-values.ts";
 import type { Obstacle, ObstacleKind } from "./obstacles.ts";
 import {
   FOOTER_BYTES,
@@ -61,6 +67,9 @@ type RdbValues = ByDataType<{
   hash: { readonly type: "hash"; readonly elements: Iterable<RdbField> };
   zset: { readonly type: "sorted set"; readonly elements: Iterable<ScoredMember> };
   stream: { readonly type: "stream"; readonly elements: Iterable<StreamPart> };
+  /** The only element is the text. */
+  [JSON_TYPE]: { readonly type: "JSON document"; readonly elements: Iterable<Buffer> };
+  [BLOOM_TYPE]: { readonly type: "Bloom filter"; readonly elements: Iterable<FilterPart> };
 }>;
 
 export type RdbValue<Type extends DataType = DataType> = RdbValues[Type & keyof RdbValues];
@@ -243,7 +252,26 @@ const VALKEY_FORMS: Readonly<Record<number, ValueForm>> = {
   ),
 };
 
-/** Returns undefined for a type that is unknown, or that dkv cannot hold. */
+const MODULE_FORMS: Readonly<Record<ModuleType, ValueForm>> = {
+  [JSON_TYPE]: {
+    type: "JSON document",
+    read: (reader) => ({ type: "JSON document", elements: readDocument(reader) }),
+    pass: passModule,
+  },
+  [BLOOM_TYPE]: {
+    type: "Bloom filter",
+    read: (reader) => ({ type: "Bloom filter", elements: readFilter(reader) }),
+    pass: passModule,
+  },
+};
+
+/** Reads the start of a module's value, which the form reads again. Returns undefined if dkv cannot hold the value. */
+export function readModuleForm(reader: RdbReader): ValueForm | undefined {
+  const type = readModuleType(reader);
+  return type && MODULE_FORMS[type];
+}
+
+/** Returns undefined for a type that is unknown, an array, or a module's. */
 export const formOf = (rdbType: number, version: number): ValueForm | undefined =>
   (version < VALKEY_VERSION ? REDIS_FORMS : VALKEY_FORMS)[rdbType];
 
@@ -271,7 +299,8 @@ export function readPayload(
   const version = payload.readUInt16LE(payload.length - FOOTER_BYTES);
   const reader = new RdbReader(payload.subarray(0, -FOOTER_BYTES), admit);
   const rdbType = reader.byte();
-  const form = formOf(rdbType, version);
+  const form = rdbType === RdbType.MODULE ? readModuleForm(reader) : formOf(rdbType, version);
+  reader.at = 1;
   if (form === undefined) throw refusalOf(reader, rdbType, version);
   return form.read(reader);
 }

@@ -64,7 +64,10 @@ export function scatter({ request }: RoutedClient, spec: CommandSpec): Scatter |
   if (keynum !== undefined && integerArgument(request, 1) !== keys.length) return undefined;
   const options = Array.from({ length: request.count - end }, (_, index) => end + index);
   // A condition of MSETEX holds for all keys or for none, which no part can tell.
-  if (options.some((at) => isWord(request, at, "nx") || isWord(request, at, "xx")))
+  if (
+    keynum !== undefined &&
+    options.some((at) => isWord(request, at, "nx") || isWord(request, at, "xx"))
+  )
     return undefined;
   const clientSlot = clientSlotOf(keyAt(request, keys[0]!));
   if (!keys.every((at) => clientSlotOf(keyAt(request, at)) === clientSlot)) return undefined;

@@ -22,6 +22,8 @@ import type { Lsm } from "../lsm/lsm.ts";
 import type { ColdReadError } from "../lsm/table/table-iterator.ts";
 import { isReadingOn, upcomingPages } from "./jobs/upcoming-pages.ts";
 import type { Records } from "./records/records.ts";
+import { upcomingParts } from "./types/bloom/item-bits.ts";
+import { PageContent } from "./types/collections/page.ts";
 import { decodeRoot } from "./types/collections/root.ts";
 import { SYNC_BYTES_MAX } from "./types/strings/values.ts";
 import { COLD_READ, type UnitWork } from "./units/interrupt.ts";
@@ -144,7 +146,12 @@ export class ColdReads {
     const root = decodeRoot(found.bytes, found.valueStart);
     if (partVersionOf(missed.subBytes, missed.subKeyStart) !== root.version) return [];
     const number = partNumberOf(missed.subBytes, missed.subKeyStart);
-    const pages = upcomingPages(root, number, names, isReadingOn(this.#lastPage, number));
+    const isFilter = root.content === PageContent.BLOOM;
+    const value = found.bytes.subarray(found.valueStart, found.valueEnd);
+    const ofItems = isFilter ? upcomingParts(value, number, names) : [];
+    const isRepeated = isReadingOn(this.#lastPage, number);
+    const pages =
+      ofItems.length > 0 ? ofItems : upcomingPages(root, number, isFilter ? [] : names, isRepeated);
     this.#lastPage = number;
     const key = this.#records.queryOf(Buffer.from(missed.bytes));
     return pages.map((page) => partQuery(key, root.version, page));

@@ -40,6 +40,7 @@ import { Records } from "./records/records.ts";
 import { SlotData } from "./slots/slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { StoreStatistics } from "./store-statistics.ts";
+import { BloomFilter } from "./types/bloom/bloom-filter.ts";
 import { WRONG_TYPE } from "./types/collections/collection.ts";
 import { Collections } from "./types/collections/collections.ts";
 import { PagesAhead } from "./types/collections/pages-ahead.ts";
@@ -124,6 +125,7 @@ export class Store {
   readonly #cold: ColdReads;
   readonly keyspace: Keyspace;
   readonly strings: Strings;
+  readonly filter: BloomFilter;
   /** Hashes, lists, sets and sorted sets. */
   readonly collections: Collections;
   readonly pagesAhead: PagesAhead;
@@ -177,6 +179,7 @@ export class Store {
       announce: (event) => this.announce(event),
       runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
     });
+    this.filter = new BloomFilter(this.#records, this);
     this.pagesAhead = new PagesAhead(parts.memtable);
     const host: StreamHost = {
       found: this.found,

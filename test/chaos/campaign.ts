@@ -288,6 +288,7 @@ export class Campaign {
 
   #startLongUnits(): LongUnits {
     return new LongUnits({
+      hasModules: this.#upgrade === undefined,
       nodes: this.#lab.target.nodes.map(({ address }) => address),
       tags: [...new Set(this.#tagSets().map((tags) => `t${tags.at(-1)}`))],
       pauseMs: this.#lab.moves === undefined ? LONG_PAUSE_MS : LONG_PAUSE_MOVING_MS,

@@ -1,5 +1,5 @@
 /**
- * Held units, wide units and long members during a campaign. Each ledger is a few keys of one slot, with a writer and two readers.
+ * Held units, wide units, long members, JSON documents and Bloom filters during a campaign. Each ledger is a few keys of one slot, with a writer and two readers.
  *
  *     a write   raises the ledger's generation, stamps all its keys with that, and adds a receipt; slowly, widely or in parts
  *     a read    compares all stamps, and returns the generation. One reader has said READONLY, so a replica reads by itself
@@ -25,6 +25,8 @@ export interface LongUnitOptions {
   readonly nodes: readonly Address[];
   /** The hash tag of each ledger. */
   readonly tags: readonly string[];
+  /** False if a node may be too old for documents and filters. */
+  readonly hasModules: boolean;
   /** Mean time between two commands of a client. */
   readonly pauseMs: number;
   readonly random: SimRandom;
@@ -35,7 +37,7 @@ type Command = readonly string[];
 const TIMEOUT_MS = 10_000;
 const AUDIT_MS_MAX = 60_000;
 const FAULTS_SHOWN = 10;
-const NAMES = ["generation", "receipts", "text", "members", "last", "many"];
+const NAMES = ["generation", "receipts", "text", "members", "last", "many", "document", "filter"];
 /** More than a command has without running in parts. */
 const MANY = Array.from({ length: 8200 }, (_, at) => `${at % 10}`);
 
@@ -46,6 +48,24 @@ const PRELUDE = `
 const SLOW_LOOPS = "4e6";
 /** So many texts of 40 KB exceed the segments of a campaign. */
 const WIDE_TEXTS = "32";
+
+/** Both outgrow their record within a few generations. */
+const WRITE_MODULES = `
+  local generation = (redis.call('get', KEYS[1]) or 0) + 1
+  redis.call('json.set', KEYS[7], '$', '{"n":0,"log":[]}', 'nx')
+  redis.call('json.numincrby', KEYS[7], '$.n', 1)
+  redis.call('json.arrappend', KEYS[7], '$.log', cjson.encode({generation, string.rep('j', 900)}))
+  redis.call('bf.insert', KEYS[8], 'capacity', 2, 'expansion', 2000, 'items', generation)`;
+
+const READ_MODULES = `
+  local generation = tonumber(redis.call('get', KEYS[1]) or 0)
+  local log = cjson.decode(redis.call('json.get', KEYS[7], '$.log[*][0]') or '[]')
+  local stamp = tonumber(redis.call('json.get', KEYS[7], '.n') or 0)
+  if stamp ~= generation or #log ~= generation then return 'another document in generation ' .. generation end
+  for i = 1, generation do
+    if log[i] ~= i then return 'the document lacks ' .. i end
+    if redis.call('bf.exists', KEYS[8], i) ~= 1 then return 'the filter lacks ' .. i end
+  end`;
 
 const WRITE = `${PRELUDE}
   local n = redis.call('incr', KEYS[1])
@@ -145,7 +165,8 @@ export class LongUnits {
     const { random } = this.#options;
     const receipt = ledger.outcomes.push("unknown") - 1;
     const texts = random.chance(0.4) ? WIDE_TEXTS : "1";
-    const script = ledger.script("EVAL", WRITE, this.#chooseLoops(), texts, `${receipt}`);
+    const source = this.#options.hasModules ? WRITE_MODULES + WRITE : WRITE;
+    const script = ledger.script("EVAL", source, this.#chooseLoops(), texts, `${receipt}`);
     const inParts = [["MULTI"], ["SADD", ledger.keys[5]!, ...MANY], script, ["EXEC"]];
     const before = ledger.generation;
     const reply = await this.#ask(random.chance(0.3) ? inParts : [script]);
@@ -159,7 +180,8 @@ export class LongUnits {
 
   async #read(ledger: Ledger, isReadonly: boolean): Promise<void> {
     const before = isReadonly ? 0 : ledger.generation;
-    const script = ledger.script("EVAL_RO", READ, this.#chooseLoops());
+    const source = this.#options.hasModules ? READ_MODULES + READ : READ;
+    const script = ledger.script("EVAL_RO", source, this.#chooseLoops());
     const reply = await this.#ask(isReadonly ? [["READONLY"], script] : [script]);
     if (typeof reply === "number") {
       this.#reads++;

@@ -73,7 +73,9 @@ test("the modules that come with Redis 8 and their directives have no effect, an
   expect(load(writeFile(...lines), "--loadmodule", "rejson.so").warnings).toEqual([
     "directives without effect in dkv: loadmodule, search-timeout, bf-error-rate",
   ]);
-  expect(() => load("--loadmodule", "/lib/ldap.so", "rejson.so")).toThrow("there are no modules");
+  expect(() => load("--loadmodule", "/lib/ldap.so", "rejson.so")).toThrow(
+    "modules cannot be loaded",
+  );
 });
 
 test("a maxmemory below 128mb counts as 128mb, with a warning", () => {

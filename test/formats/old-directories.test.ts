@@ -4,6 +4,8 @@
  * format-1.tar.gz: made by commit 9a948e3 with --engine-segment-bytes 1mb and killed twice. One table, seven log segments.
  * format-2.tar.gz: made by commit 418e832 with --engine-segment-bytes 1mb from the commands of format-2-commands.ts, and killed.
  * format-3.tar.gz: made by commit 2345aead in the same way, from format-3-commands.ts. Its log has patches.
+ * format-4.tar.gz: made by commit 040ac57c from format-3.tar.gz, and killed. It got XADD jobs 1-0 a b, XGROUP CREATE jobs g 0,
+ * XREADGROUP GROUP g c STREAMS jobs >, and XNACK jobs g FAIL IDS 1 1-0, all in database 1.
  */
 import { afterEach, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
@@ -161,3 +163,31 @@ test("a directory of format 3 opens whole, and has format 4 only once it is fed"
   expect(await dkv.terminate()).toBe(0);
   expect(await runDkv(["check", dkv.directory])).toMatchObject({ exitCode: 0 });
 }, 120_000);
+
+test.each([
+  ["JSON.SET k $ [1]", "JSON.ARRLEN k"],
+  ["BF.ADD k x", "BF.EXISTS k x"],
+])(
+  "a directory of format 4 opens whole, and has format 5 only after %s",
+  async (write, read) => {
+    dkv = await startOn("format-4.tar.gz");
+    let client = new Redis(dkv.port);
+    const ask = (line: string) => client.call(...(line.split(" ") as [string]));
+    await expectFormat3Keys(client);
+    await client.select(1);
+    expect(await ask("XPENDING jobs g - + 1")).toEqual([["1-0", "", -1, 1]]);
+    for (const line of [read, "JSON.SET k $ [", "JSON.SET k $ 1 XX", "BF.RESERVE k 2 1"])
+      expect(await ask(line).catch(() => null)).toBeFalsy();
+    expect(formatOf(dkv)).toBe(4);
+
+    await ask(write);
+    expect(formatOf(dkv)).toBe(5);
+    client.disconnect();
+    await dkv.kill();
+    await dkv.restart();
+    client = new Redis(dkv.port, { db: 1 });
+    expect(await ask(read)).toBe(1);
+    client.disconnect();
+  },
+  120_000,
+);

@@ -407,6 +407,20 @@ describe.each(KINDS)("over %s:", (kind) => {
       ]);
     });
 
+    test("JSON.MSET and JSON.MGET are scattered with their paths", async () => {
+      const [a, b] = pair();
+      const requests = [
+        `JSON.MSET ${a} $ {"nx":1} ${b} $ {"nx":2}`,
+        `JSON.MGET ${b} ${a} nx`,
+        `DEL ${a} ${b}`,
+      ];
+      expect(await ask(await named(), ...requests)).toEqual([
+        "+OK\r\n",
+        `*2\r\n${bulk("2")}${bulk("1")}`,
+        ":2\r\n",
+      ]);
+    });
+
     test("MSETEX is scattered with its expiry, unless it has a condition", async () => {
       const [a, b] = pair();
       const pairs = `MSETEX 3 ${a} 0 ${b} nx ${a} 1`;

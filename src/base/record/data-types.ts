@@ -6,9 +6,24 @@
 export const JSON_TYPE = "ReJSON-RL";
 export const BLOOM_TYPE = "MBbloom--";
 
-export const DATA_TYPES = ["string", "hash", "list", "set", "zset", "stream"] as const;
+export const DATA_TYPES = [
+  "string",
+  "hash",
+  "list",
+  "set",
+  "zset",
+  "stream",
+  JSON_TYPE,
+  BLOOM_TYPE,
+] as const;
 export type DataType = (typeof DATA_TYPES)[number];
+/** Redis has these in modules. They have no elements that could be read in pages. */
+export type ModuleType = typeof JSON_TYPE | typeof BLOOM_TYPE;
 
 export function isDataType(name: unknown): name is DataType {
   return DATA_TYPES.includes(name as DataType);
+}
+
+export function isModuleType(name: DataType): name is ModuleType {
+  return name === JSON_TYPE || name === BLOOM_TYPE;
 }

@@ -24,6 +24,7 @@ import {
 import { withOwnDocs } from "../../execution/table/own-commands.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import { replyHelp } from "../shared/help.ts";
+import { MODULES } from "../shared/modules.ts";
 import docsText from "./command-docs.txt" with { type: "text" };
 
 /** The part of ReplyWriter that is needed here. */
@@ -285,7 +286,8 @@ export function replyCommandList(
     const isFilter = request.count === 5 && request.latin1(2).toLowerCase() === "filterby";
     const kind = isFilter ? request.latin1(3).toLowerCase() : "";
     const wanted = isFilter ? request.latin1(4).toLowerCase() : "";
-    if (kind === "module") specs = [];
+    const category = MODULES.find(({ name }) => name.toLowerCase() === wanted)?.category ?? "";
+    if (kind === "module") specs = specs.filter((each) => each.aclCategories.includes(category));
     else if (kind === "aclcat") specs = specs.filter((each) => each.aclCategories.includes(wanted));
     else if (kind === "pattern") specs = specs.filter((each) => matchesGlob(wanted, each.name));
     else {

@@ -6,12 +6,14 @@
  * sync all writes so far; with `bgsave-rdb` or `backup-to` they do more (execution/saves.ts). BGREWRITEAOF does nothing. Their replies
  * are those of Redis, because tools wait for these words.
  */
+
 import { type Clock, MicrosecondClock } from "../../base/clock.ts";
 import { replicationOffset } from "../../cluster/replication-status.ts";
 import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import type { Client } from "../../execution/client.ts";
 import { audienceOf } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
+import { replyModules } from "../shared/modules.ts";
 import { masterLink } from "./info/following.ts";
 import { connectedReplicas, linkState } from "./info/replication.ts";
 import { oneLine } from "./info/text.ts";
@@ -155,15 +157,11 @@ function monitor({ server, client, reply }: CommandContext): void {
   reply.ok();
 }
 
-function moduleList({ reply }: CommandContext): void {
-  reply.array(0);
-}
-
 export const SERVER_HANDLERS: Handlers = {
   bgrewriteaof: rewriteLog,
   bgsave: backgroundSave,
   lastsave: lastSave,
-  "module|list": moduleList,
+  "module|list": ({ reply }) => replyModules(reply),
   monitor,
   role,
   save,

@@ -21,6 +21,7 @@ import type { CommandContext, Handlers, ServerContext } from "../../execution/ha
 import { isRestricted } from "../../execution/pubsub/subscribed-state.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Request } from "../../resp/request.ts";
+import { replyModules } from "../shared/modules.ts";
 import { nameProblem } from "./client-name.ts";
 
 /** Replies argument `index` as a bulk string. A large argument is sent without a copy. */
@@ -152,7 +153,7 @@ function replyServer(server: ServerContext, reply: ReplyWriter, clientId: number
     server.cluster?.replication.isServing ?? followedSource(server.store) === undefined;
   reply.bulkString(isMaster || isShownAsPrimary(server) ? "master" : "replica");
   reply.bulkString("modules");
-  reply.array(0);
+  replyModules(reply);
   if (zone === "") return;
   reply.bulkString("availability_zone");
   reply.bulkString(zone);

@@ -1,4 +1,4 @@
-/** DUMP of lists, sets, hashes, sorted sets and streams of any size, as jobs. */
+/** DUMP of all types but strings, of any size, as jobs. */
 
 import type { CommandContext } from "../../execution/handler.ts";
 import { crc64 } from "../../rdb/crc64.ts";

@@ -1,6 +1,7 @@
 /** A row for each type: how its values leave the store in Redis's format, and how they enter it. */
 
-import type { DataType } from "../../base/record/data-types.ts";
+import { unreachable } from "../../base/assert.ts";
+import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../base/record/data-types.ts";
 import { ensure } from "../../rdb/byte-reader.ts";
 import { REDIS_70, REDIS_72 } from "../../rdb/rdb-dialects.ts";
 import { RdbType } from "../../rdb/rdb-reader.ts";
@@ -9,8 +10,10 @@ import { bulkOf, ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { dataTypeOf } from "../../store/keyspace/value-types.ts";
 import type { Store } from "../../store/store.ts";
+import { FilterBuilder } from "../../store/types/bloom/filter-builder.ts";
 import { wrongTypeOf } from "../../store/types/collections/collection.ts";
 import { Hash } from "../../store/types/collections/hash.ts";
+import { buildDocument } from "../../store/types/json/whole-text.ts";
 import { openSelected } from "../shared/job-sources.ts";
 import { buildCollection, type CollectionValue } from "./collection-restore.ts";
 import { buildStream, checkStream } from "./stream-restore.ts";
@@ -83,6 +86,36 @@ function collection(rdbType: number): ValueCodec<CollectionValue> {
   };
 }
 
+function* buildJson(
+  { store, job }: BuildParts,
+  { elements }: RdbValue<typeof JSON_TYPE>,
+): Steps<BuiltValue> {
+  let built: BuiltValue | undefined;
+  // The text is valid only until the reader continues.
+  for (const text of elements) built = yield* buildDocument(job, store.json, [text]);
+  return built ?? unreachable("a document has a text");
+}
+
+function* buildFilter(
+  { job }: BuildParts,
+  { elements }: RdbValue<typeof BLOOM_TYPE>,
+): Steps<BuiltValue> {
+  const builder = new FilterBuilder(job);
+  let save: BuiltValue["save"] | undefined;
+  for (const part of elements) {
+    if (part.kind === "bits") yield* builder.add(part.bytes);
+    else save = yield* builder.finish(part.shape);
+  }
+  return { save: save ?? unreachable("a filter ends with its shape") };
+}
+
+const OF_MODULE: Omit<ValueOutput, "write"> = {
+  dialect: REDIS_70,
+  work: ({ found }) => bulkOf(found),
+  rdbType: () => RdbType.MODULE,
+  doneCount: (values) => values.doneCount,
+};
+
 const CODECS: ValueCodecs = {
   string: {
     dialect: REDIS_70,
@@ -109,6 +142,20 @@ const CODECS: ValueCodecs = {
       return yield* buildStream(job, store.stream, payload.readAgain().elements);
     },
   },
+  [JSON_TYPE]: {
+    ...OF_MODULE,
+    count: ({ json }) => ({ count: json.open().value!.textBytes, fieldExpiry: 0 }),
+    write: (values, facts) => values.document(facts),
+    build: buildJson,
+    restore: buildJson,
+  },
+  [BLOOM_TYPE]: {
+    ...OF_MODULE,
+    count: ({ filter }) => ({ count: filter.open().shape.bitBytes, fieldExpiry: 0 }),
+    write: (values, facts) => values.filter(facts),
+    build: buildFilter,
+    restore: buildFilter,
+  },
 };
 
 /** Describes a key of the selected database; undefined if it does not exist. REQUIRES: a unit is open. */
@@ -127,5 +174,7 @@ export function factsOf(store: Store, key: Buffer): ValueFacts | undefined {
 
 /** Returns the row that builds `value`. */
 export function inputOf(value: Exclude<RdbValue, { type: "string" }>): ValueInput<RdbValue> {
+  if (value.type === "JSON document") return CODECS[JSON_TYPE];
+  if (value.type === "Bloom filter") return CODECS[BLOOM_TYPE];
   return CODECS[value.type === "sorted set" ? "zset" : value.type];
 }

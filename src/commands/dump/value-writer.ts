@@ -8,6 +8,9 @@
  *    24  hash of Redis 7.4   earliest expiry (8), count, each: expiry − earliest + 1 (0: none), field, value
  *    22  hash of Valkey 9    count, each: field, value, expiry (8; −1: none)
  */
+
+import { BloomShape } from "../../base/record/bloom-shape.ts";
+import { wrapDocument, wrapFilter } from "../../rdb/module-values.ts";
 import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
 import type { RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
@@ -15,11 +18,15 @@ import type { Store } from "../../store/store.ts";
 import type { Hash } from "../../store/types/collections/hash.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
+import { writeDocument } from "../../store/types/json/whole-text.ts";
 import { openSource, type SourceElements } from "../shared/job-sources.ts";
 import { StreamWriter } from "./stream-writer.ts";
 
 const SLICE_BYTES = 256 * 1024;
 const EXPIRING_HASH_TYPES = { redis: 24, valkey: 22 };
+
+/** Copies bytes [from, to) of the selected value to the start of `slice`. */
+type ReadSlice = (from: number, to: number, slice: Buffer) => void;
 
 /** How the values of one type are written. value-codecs.ts has a row for each type. */
 export interface ValueOutput {
@@ -38,7 +45,7 @@ export interface ValueFacts {
   /** A PageContent; 0 for a string. */
   readonly content: number;
   readonly output: ValueOutput;
-  /** Bytes of a string, elements of a collection, entries of a stream. */
+  /** Bytes of a string, a document or a filter, elements of a collection, entries of a stream. */
   readonly count: number;
   readonly expiry: number;
   /** The earliest expiry of a field; 0 if none expires. */
@@ -59,7 +66,7 @@ export interface ValueWriterParts {
 export class ValueWriter {
   readonly #parts: ValueWriterParts;
   readonly streams: StreamWriter;
-  /** How much string() or elements() has written of the current value's `count`. */
+  /** How much this class has written of the current value's `count`. */
   doneCount = 0;
 
   constructor(parts: ValueWriterParts) {
@@ -87,16 +94,45 @@ export class ValueWriter {
   }
 
   *string({ key, count }: ValueFacts): Steps {
-    const { store, job, writer, outlet } = this.#parts;
-    const slice = Buffer.allocUnsafe(Math.min(count, SLICE_BYTES));
+    const { store, writer } = this.#parts;
     writer.length(count);
-    while (this.doneCount < count) {
+    yield* this.#nextBytes(key, count, (from, to, slice) => {
+      store.find();
+      store.strings.read(from, to, slice, 0);
+    });
+  }
+
+  *document({ key, count }: ValueFacts): Steps {
+    const { store, job, writer, outlet } = this.#parts;
+    const write = (bytes: Uint8Array, from: number, to: number): void => {
+      writer.raw(bytes, from, to);
+      this.doneCount += to - from;
+    };
+    yield* wrapDocument(writer, count, writeDocument(job, store.json, key, write, outlet));
+  }
+
+  *filter({ key }: ValueFacts): Steps {
+    const { store, job, writer } = this.#parts;
+    let shape: BloomShape | undefined;
+    yield () => {
+      job.select(key);
+      shape = new BloomShape(Buffer.from(store.filter.open().shape.encoded));
+    };
+    const read: ReadSlice = (from, to, slice) =>
+      store.filter.open().read(from, slice.subarray(0, to - from));
+    yield* wrapFilter(writer, shape!, (bytes) => this.#nextBytes(key, bytes, read));
+  }
+
+  *#nextBytes(key: Buffer, count: number, read: ReadSlice): Steps {
+    const { job, writer, outlet } = this.#parts;
+    const slice = Buffer.allocUnsafe(Math.min(count, SLICE_BYTES));
+    const end = this.doneCount + count;
+    while (this.doneCount < end) {
       const from = this.doneCount;
-      const to = Math.min(count, from + SLICE_BYTES);
+      const to = Math.min(end, from + SLICE_BYTES);
       yield () => {
         job.select(key);
-        store.find();
-        store.strings.read(from, to, slice, 0);
+        read(from, to, slice);
       };
       writer.raw(slice, 0, to - from);
       this.doneCount = to;

@@ -166,7 +166,7 @@ function filter(
   const keys =
     type === undefined
       ? page.keys
-      : page.keys.filter(({ content }) => valueTypeOf(content).name === type);
+      : page.keys.filter(({ content }) => valueTypeOf(content).name.toLowerCase() === type);
   if (glob === undefined || glob.isEverything) return { matching: keys, next: page.next };
   const matching: ScannedKey[] = [];
   let previous = -1;

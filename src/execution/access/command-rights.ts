@@ -106,25 +106,31 @@ export class CommandRights {
   }
 }
 
-/** Only the commands of Redis 7.0 count for the nearest categories, so the result is the same as there. */
-const COUNTED = CATEGORIES.map((name) => ({
-  name,
-  ids: targetsIn(name)!.flatMap(({ id, isInRedis70 }) => (isInRedis70 ? [id] : [])),
-}));
+/** Only the commands of Redis 7.0 count for the nearest categories, so the result is the same as there. In a later category all count. */
+const COUNTED = CATEGORIES.map((name) => {
+  const all = targetsIn(name)!;
+  const old = all.filter(({ isInRedis70 }) => isInRedis70);
+  return { name, ids: (old.length > 0 ? old : all).map(({ id }) => id), isLater: old.length === 0 };
+});
 
 /** Returns the categories in which most commands differ from `base`, the one with the fewest exceptions first. */
 function nearestCategories(allowed: Uint8Array, base: boolean): string[] {
   const left = allowed.slice();
   const chosen: string[] = [];
   for (;;) {
-    const [best] = COUNTED.map(({ name, ids }) => {
+    const [best] = COUNTED.map(({ name, ids, isLater }) => {
       let allowedCount = 0;
       for (let i = 0; i < ids.length; i++) allowedCount += left[ids[i]!]!;
       const misses = base ? allowedCount : ids.length - allowedCount;
-      return { name, misses, hits: ids.length - misses };
+      return { name, isLater, misses, hits: ids.length - misses };
     })
       .filter(({ misses, hits }) => hits > misses)
-      .sort((one, other) => one.misses - other.misses || other.hits - one.hits);
+      .sort(
+        (one, other) =>
+          Number(one.isLater) - Number(other.isLater) ||
+          one.misses - other.misses ||
+          other.hits - one.hits,
+      );
     if (best === undefined) return chosen;
     chosen.push(best.name);
     for (const target of targetsIn(best.name)!) mark(left, target, base);

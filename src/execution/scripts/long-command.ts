@@ -323,8 +323,7 @@ export class LongCommand implements LongWork {
         const startMs = clock.monotonicMs();
         hasRun = keyEvents.withoutRepeats(events, () => this.#attempt(unit, spec, part));
         if (!hasRun) continue;
-        const line = reply.lineAt(start);
-        if (this.#error !== undefined || parts.isRefusal(line)) this.#runWholeAgain(unit);
+        if (this.#error !== undefined || parts.isRefusal(reply, start)) this.#runWholeAgain(unit);
         parts.note(reply, start, clock.monotonicMs() - startMs);
       }
     }

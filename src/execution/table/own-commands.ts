@@ -1,9 +1,10 @@
 /**
- * Commands that only dkv has, in the same forms as Redis's in commands.json, command-docs.txt and command-help.txt.
+ * Commands that only dkv has, and those of module-commands.ts, in the same forms as Redis's in commands.json, command-docs.txt and command-help.txt.
  * Each is a top-level command, or a subcommand of Redis's container or of an own one.
  */
+
 import { assert } from "../../base/assert.ts";
-import { JSON_COMMANDS } from "./module-commands.ts";
+import { BLOOM_COMMANDS, JSON_COMMANDS } from "./module-commands.ts";
 import type { AddedCommand, RawCommand } from "./raw-command.ts";
 
 interface OwnSubcommand {
@@ -171,6 +172,7 @@ const CLIENT_READS: AddedCommand = {
 };
 
 export const OWN_COMMANDS: readonly AddedCommand[] = [
+  ...BLOOM_COMMANDS,
   CLIENT_READS,
   ...CLUSTER_COMMANDS,
   ...FEED_COMMANDS,

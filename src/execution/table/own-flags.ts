@@ -52,6 +52,10 @@ export interface Division {
   readonly itemWords: number;
   /** If given, the head ends with this word and the number of items, as in `FIELDS count`. */
   readonly countWord?: string;
+  /** If given, the head ends with this word. */
+  readonly lastWord?: string;
+  /** Whether the reply is an array of booleans that may end early, with an error. */
+  readonly mayEndEarly?: boolean;
   /** Whether the head ends with the number of items, and each part also repeats the options that follow the items. */
   readonly hasTail?: boolean;
   /**
@@ -63,6 +67,13 @@ export interface Division {
 
 const OF_FIELDS = { headWords: 2, options: [], countWord: "fields" };
 const OF_IDS = { options: [], countWord: "ids", itemWords: 1 };
+const OF_FILTER: Division = {
+  headWords: 2,
+  options: [],
+  itemWords: 1,
+  reply: "array",
+  mayEndEarly: true,
+};
 
 const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
   [among("del unlink"), { headWords: 1, options: [], itemWords: 1, reply: "sum" }],
@@ -86,7 +97,7 @@ const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
   [among("exists touch"), { headWords: 1, options: [], itemWords: 1, reply: "sum" }],
   [among("mget"), { headWords: 1, options: [], itemWords: 1, reply: "array" }],
   [
-    among("hmget smismember zmscore geopos geohash"),
+    among("hmget smismember zmscore geopos geohash bf.mexists"),
     { headWords: 2, options: [], itemWords: 1, reply: "array" },
   ],
   [
@@ -94,6 +105,8 @@ const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
       hgetdel hgetex`),
     { ...OF_FIELDS, itemWords: 1, reply: "array" },
   ],
+  [among("bf.madd"), OF_FILTER],
+  [among("bf.insert"), { ...OF_FILTER, lastWord: "items" }],
   [among("hsetex"), { ...OF_FIELDS, itemWords: 2, reply: "all" }],
 ];
 

@@ -31,6 +31,7 @@ import type { JobStep, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { ScanPage } from "../../store/keyspace/scan.ts";
 import type { ReadOnlyStore } from "../../store/open-read-only.ts";
 import type { Store } from "../../store/store.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
 import { ExpiryCommands } from "./expiry-commands.ts";
 import { describeKey, ExportError } from "./export-error.ts";
 import type { ExportSource } from "./export-source.ts";
@@ -91,6 +92,8 @@ class RdbExport {
   #unselectedCount = 0;
   #releasedCount = 0;
   #consumerCount = 0;
+  #hasDocuments = false;
+  #hasFilters = false;
   #highestDatabase = 0;
   #libraries: LibraryVersion[] = [];
   /** The source that has keys in each slot of database 0. */
@@ -272,6 +275,8 @@ class RdbExport {
         cause: error,
       });
     }
+    this.#hasDocuments ||= facts?.content === PageContent.JSON;
+    this.#hasFilters ||= facts?.content === PageContent.BLOOM;
     const keepsExpiries = dialect.fieldExpiries !== undefined || this.#commands !== undefined;
     if (facts !== undefined && facts.fieldExpiry !== 0 && !keepsExpiries)
       throw new ExportError(
@@ -314,6 +319,10 @@ class RdbExport {
       note(
         `${this.#consumerCount} consumers of streams lose the time at which they last got an entry: the format of Redis 7.0 has no place for it`,
       );
+    if (this.#hasDocuments)
+      note("the file has JSON documents: the server that loads it needs a module for JSON");
+    if (this.#hasFilters)
+      note("the file has Bloom filters: the server that loads it needs Redis's module for them");
     if (this.#highestDatabase >= DEFAULT_DATABASES)
       note(`the server that loads the file needs 'databases ${this.#highestDatabase + 1}' or more`);
   }

@@ -4,12 +4,15 @@
  *
  * The estimate is meant to be a little too high, and knows no compression. The tests compare it with real tables.
  */
+
 import { missingCase } from "../../base/assert.ts";
 import { CHUNK_BYTES } from "../../base/record/record.ts";
+import type { FilterPart } from "../../rdb/module-values.ts";
 import { bytesOfStrings, type StreamPart } from "../../rdb/rdb-stream.ts";
 import type { RdbValue } from "../../rdb/rdb-values.ts";
 import { SHORT_KEY_BYTES_MAX } from "../../store/records/long-keys.ts";
 import type { Store } from "../../store/store.ts";
+import { partsFor } from "../../store/types/bloom/bloom-record.ts";
 import { INLINE_BYTES_MAX } from "../../store/types/collections/long-strings.ts";
 
 /** A record has so many bytes in a table besides its key and value, and a part some more. */
@@ -25,6 +28,7 @@ const PENDING_BYTES = 96;
 /** What a page holds as a rule. */
 const HASHED_PAGE_BYTES = 224;
 const ORDERED_PAGE_BYTES = 512;
+const DOCUMENT_PAGE_BYTES = 1024;
 /** An element that waits on disk for its sort has so many bytes more, and waits so often. */
 const SORTED_ELEMENT_BYTES = 20;
 const SORT_PASSES = 3;
@@ -75,7 +79,7 @@ class PageTally {
   }
 }
 
-/** One collection or stream. */
+/** One value that is no string. */
 export class ValueSurvey {
   readonly #keyBytes: number;
   readonly #memoryBytes: number;
@@ -84,6 +88,8 @@ export class ValueSurvey {
   readonly #ordered = new PageTally();
   readonly #names = new Set<string>();
   #notedBytes = 0;
+  /** Stored bytes of a document or a filter. */
+  #moduleBytes = 0;
   /** Whether the value may be beyond a limit, or repeats a name. */
   needsTrial: boolean;
   isEmpty = true;
@@ -111,7 +117,28 @@ export class ValueSurvey {
       for (const { member } of value.elements) yield this.#addName(member, 0, true);
     else if (value.type === "set")
       for (const member of value.elements) yield this.#addName(member, 0, false);
+    else if (value.type === "JSON document") yield* this.#addDocument(value.elements);
+    else if (value.type === "Bloom filter") yield* this.#addFilter(value.elements);
     else missingCase(value);
+  }
+
+  *#addDocument(texts: Iterable<Buffer>): Generator<void> {
+    // Only the store's scanner can tell whether the text is within its limits.
+    this.needsTrial = true;
+    for (const { length } of texts)
+      yield this.#addParts(length, Math.ceil(length / DOCUMENT_PAGE_BYTES));
+  }
+
+  *#addFilter(parts: Iterable<FilterPart>): Generator<void> {
+    for (const part of parts) {
+      const { length } = part.kind === "bits" ? part.bytes : part.shape;
+      yield this.#addParts(length, partsFor(length));
+    }
+  }
+
+  #addParts(bytes: number, count: number): void {
+    this.isEmpty = false;
+    this.#moduleBytes += partsBytes(this.#keyBytes, bytes, count);
   }
 
   #addText({ length }: Buffer): void {
@@ -149,6 +176,7 @@ export class ValueSurvey {
   get storedBytes(): number {
     return (
       recordBytes(this.#keyBytes, PART_BYTES) +
+      this.#moduleBytes +
       this.#hashed.storedBytes(this.#keyBytes, HASHED_PAGE_BYTES) +
       this.#ordered.storedBytes(this.#keyBytes, ORDERED_PAGE_BYTES)
     );

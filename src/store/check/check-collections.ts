@@ -10,6 +10,7 @@
 
 import { missingCase } from "../../base/assert.ts";
 import { wordAt } from "../../base/bytes/bytes.ts";
+import { BLOOM_TYPE, JSON_TYPE } from "../../base/record/data-types.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import { groupOffsetAt, MARKER_NUMBER } from "../../base/record/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
@@ -17,6 +18,7 @@ import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { dataTypeOf } from "../keyspace/value-types.ts";
 import { decodeSlotMoves } from "../log/slot-moves.ts";
+import { PART_BYTES } from "../types/bloom/bloom-record.ts";
 import { TIME_BYTES } from "../types/collections/field-expiries.ts";
 import { hashedPageOf, NAME_BYTES_MAX } from "../types/collections/hashed-pages.ts";
 import {
@@ -42,6 +44,7 @@ import {
 } from "../types/collections/page.ts";
 import { decodeRoot, LOST_CONTENT, partCount, type Root } from "../types/collections/root.ts";
 import { keyScoreAt } from "../types/collections/sorted-set.ts";
+import { DocumentTally } from "./check-json.ts";
 import { StreamTally } from "./check-stream.ts";
 import type { Findings } from "./findings.ts";
 
@@ -213,6 +216,33 @@ class PieceTally {
   }
 }
 
+/** The tally of a type whose parts are not the pages of a collection. */
+interface OwnTally {
+  addRoot(value: Uint8Array): void;
+  readonly problem: string | undefined;
+}
+
+/** The parts of a Bloom filter (bloom/bloom-record.ts). */
+class FilterTally implements OwnTally {
+  #partCount = 0;
+  #highest = -1;
+  #hasWrongLength = false;
+
+  addRoot(value: Uint8Array): void {
+    this.#partCount = partCount(decodeRoot(value, 0));
+  }
+
+  addPart(number: number, length: number): void {
+    this.#highest = Math.max(this.#highest, number);
+    this.#hasWrongLength ||= length !== PART_BYTES;
+  }
+
+  get problem(): string | undefined {
+    if (this.#highest >= this.#partCount) return "a part beyond its last layer";
+    return this.#hasWrongLength ? "a part of a wrong length" : undefined;
+  }
+}
+
 class Tally {
   root: Root | undefined = undefined;
   key = "";
@@ -224,6 +254,8 @@ class Tally {
   /** Far parts whose groups come before the root. */
   readonly #early = new Set<number>();
   readonly #stream = new StreamTally();
+  readonly #filter = new FilterTally();
+  readonly #document = new DocumentTally();
   readonly #pieces = new PieceTally();
   readonly #chains = new ChainTally();
   #problem: string | undefined = undefined;
@@ -236,15 +268,16 @@ class Tally {
   #isAscending = true;
   readonly #ordered = new Map<number, Leaf | Entry[]>();
 
-  /**
-   * Returns the tally of a type whose parts are not the pages of a collection. Such a type also needs a check of single records,
-   * beside each call of isBrokenStreamRecord().
-   */
-  ownTallyOf({ content }: Root): StreamTally | undefined {
+  /** A type with a tally of its own also needs a check of single records, in check-value.ts. */
+  ownTallyOf({ content }: Root): OwnTally | undefined {
     const type = dataTypeOf(content);
     switch (type) {
       case "stream":
         return this.#stream;
+      case JSON_TYPE:
+        return this.#document;
+      case BLOOM_TYPE:
+        return this.#filter;
       case "hash":
       case "list":
       case "set":
@@ -272,6 +305,8 @@ class Tally {
   addPart(number: number, { bytes, valueStart, valueEnd }: RecordView): void {
     if (valueStart === valueEnd) return;
     this.parts++;
+    this.#filter.addPart(number, valueEnd - valueStart);
+    this.#document.addPart(number, bytes.subarray(valueStart, valueEnd));
     this.#stream.addPart(number, bytes.subarray(valueStart, valueEnd));
     if (number >= STRINGS_BASE)
       this.#pieces.addPiece(number - STRINGS_BASE, bytes.subarray(valueStart, valueEnd));
@@ -383,7 +418,9 @@ class Tally {
     const { content, count, first, last } = root;
     if (Number(content) === LOST_CONTENT) return "lost a change that could not be applied";
     for (const [number, record] of this.#ungrouped) this.addPart(number, record);
-    if (this.parts !== partCount(root)) return `${this.parts} pages instead of ${partCount(root)}`;
+    // A filter has no records for parts that are all zeros.
+    const expected = content === PageContent.BLOOM ? count : partCount(root);
+    if (this.parts !== expected) return `${this.parts} pages instead of ${expected}`;
     const own = this.ownTallyOf(root);
     if (own !== undefined) return own.problem;
     this.#problem ??= this.#pieces.finish(root.strings) ?? this.#chains.finish();

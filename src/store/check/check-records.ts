@@ -20,8 +20,7 @@ import {
 import { hashInSpace, spaceOfSlot, storedSlotOf } from "../../base/slots/database.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
 import type { ArenaViews } from "../../wal/frame.ts";
-import { pageProblem } from "../types/collections/page.ts";
-import { isBrokenStreamRecord } from "./check-stream.ts";
+import { valueProblem } from "./check-value.ts";
 
 /** How a directory places its keys. */
 export interface KeyHashing extends HashSeed {
@@ -72,13 +71,10 @@ function problemOf(
   if (typeAt(words, offset) === RecordType.RANGE_DELETION) return undefined;
   if ((flagsAt(words, offset) & RecordFlag.EXPIRES) !== 0 && expiryAt(words, offset) === 0)
     return "expires at time 0";
-  if (typeAt(words, offset) === RecordType.PACKED) {
-    const problem = pageProblem(bytes, valueEnd - valueBytesAt(words, offset), valueEnd);
-    if (problem !== undefined) return `has ${problem}`;
-  }
+  const type = typeAt(words, offset);
   const valueStart = valueEnd - valueBytesAt(words, offset);
-  if (isBrokenStreamRecord(typeAt(words, offset), bytes, valueStart, valueStart, valueEnd))
-    return "has a malformed part of a stream";
+  const problem = valueProblem({ type, bytes, subKeyEnd: valueStart, valueStart, valueEnd });
+  if (problem !== undefined) return `has ${problem}`;
   if (seed === undefined) return undefined;
   const keyStart = keyStartAt(words, offset);
   const keyEnd = keyStart + keyBytesAt(words, offset);

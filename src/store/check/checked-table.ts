@@ -31,8 +31,7 @@ import { partFilterHash, type TableProperties } from "../../lsm/table/table-form
 import type { TableIndex } from "../../lsm/table/table-index.ts";
 import { BlockBuffer } from "../../lsm/table/table-iterator.ts";
 import { TableStatistics } from "../../lsm/table/table-statistics.ts";
-import { pageProblem } from "../types/collections/page.ts";
-import { isBrokenStreamRecord } from "./check-stream.ts";
+import { valueProblem } from "./check-value.ts";
 import type { TableContext, TableParts } from "./table-parts.ts";
 
 const READ_AHEAD_BYTES = 1 << 20;
@@ -337,11 +336,7 @@ const hasWellFormedHeader = (record: RecordView): boolean =>
     record.valueEnd - record.valueStart,
   );
 
-const hasWholePage = (record: RecordView): boolean => {
-  const { type, bytes, subKeyEnd, valueStart, valueEnd } = record;
-  if (isBrokenStreamRecord(type, bytes, subKeyEnd, valueStart, valueEnd)) return false;
-  return type !== RecordType.PACKED || pageProblem(bytes, valueStart, valueEnd) === undefined;
-};
+const hasWholePage = (record: RecordView): boolean => valueProblem(record) === undefined;
 
 /**
  * Whether a record looks like what dkv 0.2.0 has flushed of a key beyond 65,535 bytes: the high bits of the key's length went

@@ -2,6 +2,7 @@
  * The patches of the log's records that are not in tables. The check applies them to the newest whole record of each key and part,
  * as it passes that in order, so it needs no lookups.
  */
+
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { PatchEntries } from "../../base/record/patch.ts";
 import { CHUNK_BYTES, RecordType, typeAt } from "../../base/record/record.ts";
@@ -9,8 +10,7 @@ import { copyView, type KeyQuery, RecordView } from "../../lsm/keys/order-key.ts
 import type { FlushSource } from "../../lsm/memtable/flush-source.ts";
 import { PatchTargets, patchRecord } from "../log/patch-replay.ts";
 import { applyEntry } from "../types/collections/apply-patch.ts";
-import { pageProblem } from "../types/collections/page.ts";
-import { isBrokenStreamRecord } from "./check-stream.ts";
+import { valueProblem } from "./check-value.ts";
 
 const SHOWN_KEY_BYTES = 80;
 /** An entry is these many numbers: its source, its sequence, its guard, and the start and end of its operations. */
@@ -117,7 +117,4 @@ export class LogPatches {
   }
 }
 
-function isBroken({ type, bytes, subKeyEnd, valueStart, valueEnd }: RecordView): boolean {
-  if (type === RecordType.PACKED) return pageProblem(bytes, valueStart, valueEnd) !== undefined;
-  return isBrokenStreamRecord(type, bytes, subKeyEnd, valueStart, valueEnd);
-}
+const isBroken = (record: RecordView): boolean => valueProblem(record) !== undefined;

@@ -1,9 +1,10 @@
 /** The types of values, one row each. commands/dump/value-codecs.ts has their rows for DUMP, RESTORE, imports and exports. */
 
-import { type DataType, JSON_TYPE } from "../../base/record/data-types.ts";
+import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../base/record/data-types.ts";
 import { RecordType } from "../../base/record/record.ts";
 import { exactlyIntegerAt } from "../../base/text/integer.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
+import type { BloomFilter } from "../types/bloom/bloom-filter.ts";
 import type { Collection } from "../types/collections/collection.ts";
 import type { Collections } from "../types/collections/collections.ts";
 import { EncodingFlag, PageContent } from "../types/collections/page.ts";
@@ -20,6 +21,7 @@ const EMBEDDED_BYTES_MAX = 44;
 /** A store that has just found a key. */
 interface FoundValue {
   readonly found: RecordView;
+  readonly filter: BloomFilter;
   readonly strings: Strings;
   readonly collections: Collections;
   readonly stream: Stream;
@@ -37,7 +39,7 @@ interface ValueTypeRow {
 
 export interface ValueType extends ValueTypeRow {
   /** The reply of TYPE. */
-  readonly name: DataType | typeof JSON_TYPE | "damaged";
+  readonly name: DataType | "damaged";
 }
 
 /** Computed from the value, as if SET had just written it. */
@@ -88,6 +90,11 @@ const ROWS: Readonly<Record<ValueType["name"], ValueTypeRow>> = {
     encoding: (value) => (isLarge(value) ? "hashtable" : "listpack"),
     bytes: bytesOf((collections) => collections.hash()),
   },
+  [BLOOM_TYPE]: {
+    content: PageContent.BLOOM,
+    encoding: () => "raw",
+    bytes: ({ filter }) => filter.open().byteLength,
+  },
   stream: {
     content: PageContent.STREAM,
     encoding: () => "stream",
@@ -114,5 +121,5 @@ export const valueTypeOf = (content: number): ValueType => BY_CONTENT[content]!;
 /** Returns undefined for a damaged key, and for a number that is the content of no type. */
 export function dataTypeOf(content: number): DataType | undefined {
   const name = BY_CONTENT[content]?.name;
-  return name === "damaged" || name === JSON_TYPE ? undefined : name;
+  return name === "damaged" ? undefined : name;
 }

@@ -212,6 +212,19 @@ export class Patches {
     return entry === undefined ? NOT_PATCHED : this.#addValue(entry, value, length);
   }
 
+  /** As addValue(), for a part that keeps its length and differs only in the word at `wordAt`. */
+  addWord(position: number, number: number, value: ChangedValue, wordAt: number): number {
+    const entry = this.#open(position, targetOfPart(number), RecordType.CHUNK, 0);
+    if (entry === undefined) return NOT_PATCHED;
+    const old = entry.region.view.getInt32(entry.start + wordAt, true);
+    this.#differences.begin();
+    this.#differences.addWord(wordAt, value.view.getInt32(wordAt, true), old);
+    entry.bytes = value.bytes;
+    entry.length = entry.baseLength;
+    entry.wordAt = wordAt;
+    return this.#add(entry, this.#differences, 0);
+  }
+
   /** Returns the next entry, for the record at `position`; undefined if that may not be patched. */
   #open(position: number, target: number, type: number, expiry: number): Entry | undefined {
     const records = this.#records;

@@ -64,6 +64,7 @@ export const ITEM_WORDS = new Map([
   ["mset", 2],
   ["msetnx", 2],
   ["msetex", 2],
+  ["json.mset", 3],
 ]);
 
 const stop = (problem: string, hint: string) =>

@@ -9,6 +9,7 @@ import { missingCase } from "../../base/assert.ts";
 import { keySlotOf, type SlotHash } from "../../base/slots/slot.ts";
 import { formatDouble } from "../../base/text/double.ts";
 import { checksumBytes, crc64 } from "../../rdb/crc64.ts";
+import type { FilterPart } from "../../rdb/module-values.ts";
 import { LENGTH_64, RdbType } from "../../rdb/rdb-reader.ts";
 import { type StreamPart, streamIdText } from "../../rdb/rdb-stream.ts";
 import type { RdbField, RdbValue } from "../../rdb/rdb-values.ts";
@@ -168,7 +169,26 @@ function* streamCommands(key: Word, read: () => Iterable<StreamPart>): Generator
   yield outline.lastCommand(key);
 }
 
-/** `read` returns the value from its start. A stream is read twice. */
+/** Loads the bits of one layer from byte `offset` of a filter on. */
+export function* bitCommands(key: Word, offset: number, bits: Buffer): Generator<Words> {
+  for (let at = 0; at < bits.length; at += PART_BYTES) {
+    const part = bits.subarray(at, at + PART_BYTES);
+    yield ["BF.LOADCHUNK", key, `${1 + offset + at + part.length}`, part];
+  }
+}
+
+function* filterCommands(key: Word, read: () => Iterable<FilterPart>): Generator<Words> {
+  for (const part of read())
+    if (part.kind === "shape") yield ["BF.LOADCHUNK", key, "1", part.shape.encoded];
+  let offset = 0;
+  for (const part of read()) {
+    if (part.kind !== "bits") continue;
+    yield* bitCommands(key, offset, part.bytes);
+    offset += part.bytes.length;
+  }
+}
+
+/** `read` returns the value from its start. Streams and filters are read twice. */
 export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words> {
   const value = read();
   switch (value.type) {
@@ -178,6 +198,11 @@ export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words
       return yield* hashCommands(key, value.elements);
     case "stream":
       return yield* streamCommands(key, () => (read() as typeof value).elements);
+    case "JSON document":
+      for (const text of value.elements) yield ["JSON.SET", key, "$", text];
+      return;
+    case "Bloom filter":
+      return yield* filterCommands(key, () => (read() as typeof value).elements);
     case "sorted set":
       for (const part of partsOf(value.elements, ({ member }) => member.length))
         yield ["ZADD", key, ...part.flatMap(({ score, member }) => [formatDouble(score), member])];

@@ -1,11 +1,18 @@
 /** One key of a running server, read in pages of bounded size. Each read sees the key as it is at that moment. */
-import { type DataType, isDataType } from "../../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  isDataType,
+  isModuleType,
+  type ModuleType,
+} from "../../base/record/data-types.ts";
 import { EXPIRY_MAX } from "../../base/record/record.ts";
 import {
   type ByteReply,
   type ByteWords,
   isUnknownCommand,
   itemsOf,
+  pairsOf,
   RefusedCommand,
 } from "./byte-reply.ts";
 import type { KeyPlace, RemoteKeyspace } from "./remote-keyspace.ts";
@@ -14,7 +21,7 @@ export const PAGE_BYTES = 256 * 1024;
 const PAGE_ELEMENTS_MAX = 1000;
 /** Assumed for an element if the server refuses MEMORY USAGE. */
 const UNMEASURED_BYTES = 2048;
-const LENGTH_COMMANDS: Readonly<Record<DataType, string>> = {
+const LENGTH_COMMANDS: Readonly<Record<Exclude<DataType, ModuleType>, string>> = {
   string: "STRLEN",
   list: "LLEN",
   set: "SCARD",
@@ -124,8 +131,35 @@ export class RemoteValue {
   async weigh(): Promise<{ readonly type: string; readonly bytes: number }> {
     const [type, usage] = await this.#withUsage<string>(["TYPE", this.key]);
     if (usage !== undefined) return { type, bytes: usage };
-    const length = isDataType(type) ? Number(await this.read(LENGTH_COMMANDS[type])) : 0;
+    if (!isDataType(type)) return { type, bytes: 0 };
+    if (isModuleType(type)) return { type, bytes: await this.#moduleBytes(type) };
+    const length = Number(await this.read(LENGTH_COMMANDS[type]));
     return { type, bytes: type === "string" ? length : length * UNMEASURED_BYTES };
+  }
+
+  async #moduleBytes(type: ModuleType): Promise<number> {
+    if (type === BLOOM_TYPE) return Number(pairsOf(await this.read("BF.INFO")).get("Size"));
+    return Number((await this.ask(["JSON.DEBUG", "MEMORY", this.key]))[0]);
+  }
+
+  /** Returns the text of a JSON document; undefined if the server has no memory for that reply. */
+  async document(): Promise<string | undefined> {
+    const commands = [["JSON.GET", this.key]];
+    const replies = await this.#server.ask(this.#place, commands);
+    if (replies[0] instanceof RefusedCommand && replies[0].text.startsWith("OOM")) return undefined;
+    const [text] = this.#checked(commands, replies);
+    if (text === null) throw new ValueChanged();
+    return text as string;
+  }
+
+  /** Returns the shape of a Bloom filter (base/record/bloom-shape.ts). */
+  async filterShape(): Promise<string> {
+    return itemsOf<string>(await this.read("BF.SCANDUMP", "0"))[1]!;
+  }
+
+  /** Returns bits of one layer from byte `offset` of a filter on, as many as the server chooses; "" after the last layer. */
+  async filterBits(offset: number): Promise<string> {
+    return itemsOf<string | null>(await this.read("BF.SCANDUMP", `${offset + 1}`))[1] ?? "";
   }
 
   /** Returns the reply of GET or DUMP with the expiry of the same moment (0: never), or undefined if the key is missing. */
@@ -146,7 +180,7 @@ export class RemoteValue {
     return { text: text as string, expiresAtMs: (time as number) < 0 ? 0 : atMs };
   }
 
-  async size(type: DataType): Promise<ValueSize> {
+  async size(type: Exclude<DataType, ModuleType>): Promise<ValueSize> {
     const [length, usage] = await this.#withUsage<number>([LENGTH_COMMANDS[type], this.key]);
     const elementBytes = usage === undefined ? UNMEASURED_BYTES : usage / (length || 1);
     const pageLength = Math.min(PAGE_ELEMENTS_MAX, Math.ceil(PAGE_BYTES / elementBytes));
@@ -236,7 +270,9 @@ export class RemoteValue {
     const at = replies.findIndex((reply) => reply instanceof RefusedCommand);
     if (at < 0) return replies;
     const refusal = replies[at] as RefusedCommand;
-    if (/^(WRONGTYPE|NOGROUP|ERR no such key)/.test(refusal.text))
+    if (
+      /^(WRONGTYPE|NOGROUP|ERR no such key|ERR not found|Existing key has wrong)/.test(refusal.text)
+    )
       throw new ValueChanged(refusal.text);
     throw this.#server.nodeOf(this.key).failure(commands[at]!, refusal);
   }

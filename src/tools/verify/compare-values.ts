@@ -4,7 +4,13 @@
  */
 
 import type { ByteBudget } from "../../base/memory/byte-budget.ts";
-import { type DataType, isDataType } from "../../base/record/data-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  isDataType,
+  JSON_TYPE,
+  type ModuleType,
+} from "../../base/record/data-types.ts";
 import { itemsOf } from "../remote/byte-reply.ts";
 import {
   type RemoteValue,
@@ -13,6 +19,7 @@ import {
   type ValueHead,
   type ValueSize,
 } from "../remote/remote-value.ts";
+import { compareDocuments, compareFilters } from "./compare-modules.ts";
 import { compareStreams } from "./compare-streams.ts";
 import { compareStrings } from "./compare-strings.ts";
 import { type Difference, differs, isSameTime, NOTHING, shown, timeText } from "./difference.ts";
@@ -38,6 +45,8 @@ export async function compareValues(
     }
     if (!isDataType(a.type)) return await compareOpaque(source!, target!, a.type, budget);
     if (a.type === "string") return await compareStrings(source!, target!, budget);
+    if (a.type === JSON_TYPE) return await compareDocuments([source!, target!], budget);
+    if (a.type === BLOOM_TYPE) return await compareFilters([source!, target!], budget);
     return await compareCollections(source!, target!, a.type, budget);
   } catch (error) {
     if (!(error instanceof ValueChanged)) throw error;
@@ -58,7 +67,7 @@ async function compareTypes(
   return differs(a.type === "none" ? "extra" : "missing", "key", a.type, b.type);
 }
 
-/** Modules' values and arrays. Equal payloads mean equal values; others mean nothing. Their size is not known. */
+/** Other modules' values and arrays. Equal payloads mean equal values; others mean nothing. Their size is not known. */
 async function compareOpaque(
   source: RemoteValue,
   target: RemoteValue,
@@ -78,7 +87,7 @@ async function compareOpaque(
 async function compareCollections(
   source: RemoteValue,
   target: RemoteValue,
-  type: Exclude<DataType, "string">,
+  type: Exclude<DataType, "string" | ModuleType>,
   budget: ByteBudget,
 ): Promise<Difference | undefined> {
   const [a, b] = await Promise.all([source.size(type), target.size(type)]);

@@ -73,7 +73,7 @@ export class SecondLook {
         suspect.difference = difference;
         if (each.repeats < repeatsNeeded(difference, isTracked)) return true;
         if (difference.kind === "opaque")
-          verdicts.undecided.push([suspect, "its type cannot be read"]);
+          verdicts.undecided.push([suspect, "its value cannot be read"]);
         else verdicts.different.push(suspect);
         return false;
       });

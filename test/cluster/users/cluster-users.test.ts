@@ -121,6 +121,11 @@ describe("a cluster without users", () => {
     world.forget(2);
     world.register(2, "0.4.0");
     expect(() => set("+client|reads")).toThrow("does not know the rule '+client|reads'");
+    world.forget(2);
+    world.register(2, "0.5.0");
+    for (const rule of ["-json.debug|memory", "+bf.add|k"])
+      expect(() => set(rule)).toThrow(`does not know the rule '${rule}'`);
+    set("+@json -bf.add");
     set("+@all -feed");
     expect(world.document!.users).toEqual([["alice", "on +@all -feed"]]);
   });

@@ -4,8 +4,10 @@
  *
  *     the shortest request ─► each option and alternative added ─► each of them twice ─► every two of them together
  */
+
 import docsText from "../../../src/commands/admin/command-docs.txt" with { type: "text" };
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
+import { OWN_COMMANDS } from "../../../src/execution/table/own-commands.ts";
 
 export interface Word {
   readonly text: string;
@@ -67,6 +69,8 @@ const VALUES: Readonly<Record<string, string>> = {
   ...{ "eval_ro:script": READING_SCRIPT, "fcall_ro:function": "reads" },
   ...{ "evalsha_ro:sha1": Bun.SHA1.hash(READING_SCRIPT, "hex") },
   ...{ "function-code": LIBRARY, "library-name": "sample", parameter: "slowlog-max-len" },
+  ...{ path: "$.*", json: '"m1"', error_rate: "0.01", "bloom:error": "0.01", item: "new" },
+  ...{ "json:index": "0", "bf.loadchunk:iterator": "3" },
   // No connection can be made there.
   ...{ "migrate:host": "127.0.0.1", "migrate:port": "0" },
   ...{ "replicaof:host": "127.0.0.1", "replicaof:port": "0" },
@@ -82,6 +86,8 @@ for (const line of docsText.trimEnd().split("\n")) {
   for (const [name, sub] of Object.entries<{ arguments?: Argument[] }>(docs.subcommands ?? {}))
     GRAMMARS.set(name, sub.arguments ?? []);
 }
+for (const { info, docs } of OWN_COMMANDS)
+  GRAMMARS.set(info.name, (docs.arguments ?? []) as Argument[]);
 
 const isWithin = (path: string, outer: string): boolean => `${path}.`.startsWith(`${outer}.`);
 

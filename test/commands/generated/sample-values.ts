@@ -46,6 +46,12 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
   geo: (key, count) => [
     ["GEOADD", key, ...numbers(count).flatMap((at) => [`${1 + at / 1e5}`, "1", `m${at}`])],
   ],
+  json: (key, count) => {
+    const list = numbers(count).map((at) => `element ${at}`);
+    const document = { list, text: "m1", number: 2, flag: true, object: { m1: 1 } };
+    return [["JSON.SET", key, "$", JSON.stringify(document)]];
+  },
+  bloom: (key, count) => [["BF.INSERT", key, "CAPACITY", `${50 * count}`, "ITEMS", "m1", "m2"]],
   stream: (key, count) => [
     ...numbers(count).map((at) => ["XADD", key, `${at}-0`, "m1", `${at}`]),
     ["XGROUP", "CREATE", key, "g", "0"],
@@ -57,7 +63,9 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
 export function typesOf({ aclCategories }: CommandSpec): string[] {
   if (aclCategories.includes("bitmap") || aclCategories.includes("scripting")) return ["string"];
   const own = aclCategories.filter((category) => category in MAKERS);
-  return own.length > 0 ? own : ["string", "hash", "list", "set", "sortedset", "stream"];
+  return own.length > 0
+    ? own
+    : ["string", "hash", "list", "set", "sortedset", "stream", "json", "bloom"];
 }
 
 export const sampleKey = (type: string, size: Size): string => `${TAG}sample:${type}:${size}`;

@@ -1,14 +1,14 @@
 /** ACL answers as redis-server 7.0 does: for random rules and every command, for mistakes, and when rights change. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import fc from "fast-check";
-import { CATEGORIES, TARGETS } from "../../../src/execution/access/rule-targets.ts";
+import { TARGETS } from "../../../src/execution/access/rule-targets.ts";
 import { COMMANDS, FLAG_ADMIN, FLAG_BLOCKING } from "../../../src/execution/table/command-table.ts";
 import { askEach, type Words } from "../../commands/generated/sample-values.ts";
 import { HAS_REDIS } from "../../model/subject.ts";
 import { DKV } from "../../support/dkv-program.ts";
 import { askValue, RawConnection, type ReplyValue } from "../../support/raw-connection.ts";
 import { redisCommand, type ServerProcess, startServer } from "../../support/server-process.ts";
-import { requestsOf, ruleLists } from "./random-rules.ts";
+import { requestsOf, ruleLists, SHARED_CATEGORIES } from "./random-rules.ts";
 
 if (!HAS_REDIS) console.warn("skipped: ACL beside redis-server: it is not installed");
 
@@ -27,7 +27,7 @@ const wordsOf = (line: string): Words => line.split(" ").map((word) => word.repl
 function normalized(reply: ReplyValue): ReplyValue {
   if (Array.isArray(reply)) return reply.map(normalized);
   if (typeof reply !== "string" || !/[+-]@all/.test(reply)) return reply;
-  return reply.replace(/(?: [+-][a-z][^ )]*)+/g, (run) => {
+  return reply.replace(/ [+-]@(json|bloom)/g, "").replace(/(?: [+-][a-z][^ )]*)+/g, (run) => {
     const words = run.trim().split(" ");
     const known = words.filter((word) => TARGETS.get(word.slice(1))?.isInRedis70 !== false);
     return ["", ...known.sort()].join(" ");
@@ -106,10 +106,13 @@ describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {
       (reply as string[])
         .filter((name) => COMMANDS.some((spec) => spec.name === name && spec.isInRedis70))
         .sort();
-    await expectLines(admins, "ACL CAT", "ACL CAT nosuch", "ACL CAT a b");
+    await expectSame(admins, [["ACL", "CAT"]], (reply) =>
+      (reply as string[]).slice(0, SHARED_CATEGORIES.length),
+    );
+    await expectLines(admins, "ACL CAT nosuch", "ACL CAT a b");
     await expectSame(
       admins,
-      CATEGORIES.map((name) => ["ACL", "CAT", name.toUpperCase()]),
+      SHARED_CATEGORIES.map((name) => ["ACL", "CAT", name.toUpperCase()]),
       known,
     );
   });

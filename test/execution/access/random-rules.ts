@@ -4,13 +4,15 @@ import { CATEGORIES, TARGETS } from "../../../src/execution/access/rule-targets.
 import type { CommandSpec } from "../../../src/execution/table/command-table.ts";
 import { FIRST_KEY, formsOf, OTHER_KEY } from "../../commands/generated/command-forms.ts";
 
+/** The categories that Redis 7.0 has, too. */
+export const SHARED_CATEGORIES = CATEGORIES.filter((name) => !["json", "bloom"].includes(name));
 const NAMES = [...TARGETS.values()].filter((each) => each.isInRedis70).map(({ name }) => name);
 const PATTERNS = ["a:*", "b:*", "a:1", "?:1", "[ab]:2", "*1", "m*", "m1", "a\\:*", "", "**"];
 const of = fc.constantFrom;
 const joined = (...parts: fc.Arbitrary<string>[]) => fc.tuple(...parts).map((all) => all.join(""));
 
 const selectorRule = fc.oneof(
-  { weight: 6, arbitrary: joined(of("+@", "+@", "-@"), of("all", "all", ...CATEGORIES)) },
+  { weight: 6, arbitrary: joined(of("+@", "+@", "-@"), of("all", "all", ...SHARED_CATEGORIES)) },
   { weight: 4, arbitrary: joined(of("+", "-"), of(...NAMES)) },
   { weight: 6, arbitrary: joined(of("~", "~", "%R~", "%W~", "%rw~"), of(...PATTERNS)) },
   { weight: 2, arbitrary: joined(of("&"), of("*", ...PATTERNS)) },

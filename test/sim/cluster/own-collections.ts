@@ -29,12 +29,20 @@ call('XACK', key, 'g', second, third)
 call('XDELEX', key, 'ACKED', 'IDS', 2, second, kept)
 return call('XTRIM', key, 'MAXLEN', 0, 'ACKED')`;
 
+const ADD_MEMBER = `redis.call('JSON.SET', KEYS[1], '$', '{}', 'NX')
+return redis.call('JSON.SET', KEYS[1], ARGV[1], ARGV[2])`;
+/** The second layer outgrows the filter's record. */
+const FILTER_SETTINGS = ["CAPACITY", "5", "ERROR", "1e-9", "EXPANSION", "200"];
+
 interface CollectionType {
   /** Adds an element. `number` grows with each command, so an element that is sent later sorts later. */
   add(key: string, element: string, number: number): Command;
-  read(key: string): Command;
+  /** `sent` has all elements that were sent so far, also the refused ones. */
+  read(key: string, sent: readonly string[]): Command;
+  /** Whether a read may show elements that were never added. */
+  readonly hasFalsePositives?: boolean;
   /** Returns the elements in the reply of read(), oldest first. */
-  elementsOf(reply: ReplyValue[]): ReplyValue[];
+  elementsOf(reply: ReplyValue[], sent: readonly string[]): ReplyValue[];
 }
 
 const TYPES: readonly CollectionType[] = [
@@ -66,6 +74,18 @@ const TYPES: readonly CollectionType[] = [
     read: (key) => ["XRANGE", key, "-", "+"],
     elementsOf: (reply) => (reply as [string, string[]][]).map(([, fields]) => fields[1]!),
   },
+  {
+    add: (key, element, number) => ["EVAL", ADD_MEMBER, "1", key, `$.m${number}`, `"${element}"`],
+    read: (key) => ["JSON.MGET", key, "$.*"],
+    elementsOf: ([text]) => JSON.parse(`${text ?? "[]"}`),
+  },
+  {
+    add: (key, element) => ["BF.INSERT", key, ...FILTER_SETTINGS, "ITEMS", element],
+    read: (key, sent) => ["BF.MEXISTS", key, ...sent, "never sent"],
+    hasFalsePositives: true,
+    elementsOf: (reply, sent) =>
+      reply.flatMap((has, at) => (Number(has) === 1 ? [`${sent[at]}`] : [])),
+  },
 ];
 
 interface OwnCollection {
@@ -73,6 +93,7 @@ interface OwnCollection {
   readonly name: string;
   readonly type: CollectionType;
   readonly elements: string[];
+  readonly sent: string[];
 }
 
 interface Step {
@@ -116,7 +137,7 @@ export class OwnCollections {
     let key = this.#keys.get(at);
     if (key === undefined) {
       const name = `collection-${id}-${++this.#lastNumber}`;
-      key = { at, name, type: TYPES[at % TYPES.length]!, elements: [] };
+      key = { at, name, type: TYPES[at % TYPES.length]!, elements: [], sent: [] };
       this.#keys.set(at, key);
       onKey(name);
     }
@@ -126,6 +147,7 @@ export class OwnCollections {
   #add(key: OwnCollection): Step {
     const number = ++this.#lastNumber;
     const element = `${number}`.padStart(ELEMENT_BYTES, "0");
+    key.sent.push(element);
     return {
       command: key.type.add(key.name, element, number),
       check: ({ outcome }) => {
@@ -137,10 +159,12 @@ export class OwnCollections {
 
   #read(key: OwnCollection): Step {
     return {
-      command: key.type.read(key.name),
+      command: key.type.read(key.name, key.sent),
       check: ({ outcome, value }) => {
         if (outcome !== "done" || this.#keys.get(key.at) !== key) return;
-        const shown = key.type.elementsOf(value as ReplyValue[]);
+        const shown = key.type
+          .elementsOf(value as ReplyValue[], key.sent)
+          .filter((each) => !key.type.hasFalsePositives || key.elements.includes(`${each}`));
         if (Bun.deepEquals(shown, key.elements)) return;
         throw new Error(
           `${key.name}, which client ${this.#options.id} alone uses, has ${shown.map(Number)} instead of ${key.elements.map(Number)}`,

@@ -2,9 +2,11 @@
  * INFO [section …] (https://redis.io/docs/latest/commands/info/). The order of the sections is fixed, whatever the order in the
  * request. Their heads are spelled as in Redis, since tools search for them.
  */
+
 import type { Audience } from "../../../cluster/endpoint.ts";
 import { audienceOf } from "../../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../../execution/handler.ts";
+import { MODULES } from "../../shared/modules.ts";
 import { dkvFields, keyspaceFields, persistenceFields } from "./engine.ts";
 import { memoryFields } from "./memory.ts";
 import { clusterFields, replicationFields } from "./replication.ts";
@@ -27,6 +29,12 @@ interface Section {
   fields(server: ServerContext, audience: Audience): InfoField[];
 }
 
+const moduleFields = (): InfoField[] =>
+  MODULES.map(({ name, version }) => [
+    "module",
+    `name=${name},ver=${version},api=1,filters=0,usedby=[],using=[],options=[]`,
+  ]);
+
 const SECTIONS: readonly Section[] = [
   { head: "Server", isDefault: true, fields: serverFields },
   { head: "Clients", isDefault: true, fields: clientFields },
@@ -35,7 +43,7 @@ const SECTIONS: readonly Section[] = [
   { head: "Stats", isDefault: true, fields: statisticsFields },
   { head: "Replication", isDefault: true, fields: replicationFields },
   { head: "CPU", isDefault: true, fields: cpuFields },
-  { head: "Modules", isDefault: true, fields: () => [] },
+  { head: "Modules", isDefault: true, fields: moduleFields },
   { head: "Commandstats", isDefault: false, fields: commandStatisticsFields },
   { head: "Errorstats", isDefault: true, fields: errorStatisticsFields },
   { head: "Latencystats", isDefault: false, fields: latencyStatisticsFields },

@@ -178,7 +178,11 @@ export const decodeRoot = (source: Uint8Array, start: number): Root =>
   readRoot(source, start, newRoot(PageContent.LIST, 0, 0));
 
 /** PageContent of the collection that a key's record holds; 0: it is a string. */
-export const contentOf = ({ type, bytes, valueStart }: RecordView): number => {
+export const contentOf = ({
+  type,
+  bytes,
+  valueStart,
+}: Pick<RecordView, "type" | "bytes" | "valueStart">): number => {
   if (type === RecordType.PACKED) return bytes[valueStart]!;
   return type === RecordType.PAGED ? bytes[valueStart + ROOT_CONTENT_OFFSET]! : 0;
 };

@@ -1,8 +1,15 @@
 /** Reads a large collection of the source in pages, and yields the commands that build it under another name. */
+
 import { missingCase } from "../../../base/assert.ts";
-import type { DataType } from "../../../base/record/data-types.ts";
+import { BloomShape } from "../../../base/record/bloom-shape.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  JSON_TYPE,
+  type ModuleType,
+} from "../../../base/record/data-types.ts";
 import { BeyondLimit } from "../../../rdb/byte-reader.ts";
-import type { RdbValue } from "../../../rdb/rdb-values.ts";
+import { type RdbValue, UnheldValue } from "../../../rdb/rdb-values.ts";
 import type { Words } from "../../../resp/request-encoder.ts";
 import { itemsOf, pairsOf } from "../../remote/byte-reply.ts";
 import {
@@ -10,8 +17,9 @@ import {
   type RemoteValue,
   scoreOf,
   timeMsOf,
+  ValueChanged,
 } from "../../remote/remote-value.ts";
-import { StreamOutline, valueCommands } from "../value-commands.ts";
+import { bitCommands, StreamOutline, valueCommands } from "../value-commands.ts";
 
 const PENDING_PAGE = 1000;
 /** In a payload: twice the ID, the time and the count. */
@@ -29,16 +37,49 @@ export async function* largeValueCommands(
   name: Buffer,
   valueBytesMax: number,
 ): AsyncGenerator<Words> {
-  const { pageLength } = await value.size(type);
-  const commands =
-    type === "stream"
-      ? streamCommands(value, name, pageLength, valueBytesMax)
-      : pageCommands(pagesOf(value, type, pageLength), name);
-  for await (const words of commands) {
+  for await (const words of commandsOf(value, type, name, valueBytesMax)) {
     const long = words.find(({ length }) => length > valueBytesMax);
     if (long !== undefined) throw beyond("an element", long.length, valueBytesMax);
     yield words;
   }
+}
+
+async function* commandsOf(
+  value: RemoteValue,
+  type: PagedType,
+  name: Buffer,
+  bytesMax: number,
+): AsyncGenerator<Words> {
+  if (type === JSON_TYPE) return yield ["JSON.SET", name, "$", await documentOf(value, bytesMax)];
+  if (type === BLOOM_TYPE) return yield* filterCommands(value, name);
+  const { pageLength } = await value.size(type);
+  if (type === "stream") yield* streamCommands(value, name, pageLength, bytesMax);
+  else yield* pageCommands(pagesOf(value, type, pageLength), name);
+}
+
+async function documentOf(value: RemoteValue, bytesMax: number): Promise<Buffer> {
+  const text = await value.document();
+  if (text === undefined)
+    throw new BeyondLimit("ERR a document that the source cannot send at once");
+  if (text.length > bytesMax) throw beyond("a document", text.length, bytesMax);
+  return bytesOfText(text);
+}
+
+/** Copies the layers that the filter has at the start. */
+async function* filterCommands(value: RemoteValue, name: Buffer): AsyncGenerator<Words> {
+  const encoded = bytesOfText(await value.filterShape());
+  const shape = new BloomShape(encoded);
+  if (!shape.isSound() || shape.length !== encoded.length)
+    throw new UnheldValue({ kind: "modules", reason: "a Bloom filter of this format or size" });
+  yield ["BF.LOADCHUNK", name, "1", encoded];
+  let offset = 0;
+  for (const { bytes } of shape.layers())
+    for (const end = offset + bytes; offset < end; ) {
+      const bits = bytesOfText(await value.filterBits(offset));
+      if (bits.length === 0 || offset + bits.length > end) throw new ValueChanged();
+      yield* bitCommands(name, offset, bits);
+      offset += bits.length;
+    }
 }
 
 export function beyond(what: string, bytes: number, bytesMax: number): BeyondLimit {
@@ -51,7 +92,7 @@ async function* pageCommands(pages: AsyncIterable<RdbValue>, name: Buffer) {
 
 async function* pagesOf(
   value: RemoteValue,
-  type: Exclude<PagedType, "stream">,
+  type: Exclude<PagedType, "stream" | ModuleType>,
   count: number,
 ): AsyncGenerator<RdbValue> {
   if (type === "set") {

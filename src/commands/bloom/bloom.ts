@@ -1,0 +1,210 @@
+/** The commands of Bloom filters. Hot: BF.ADD and BF.EXISTS. */
+
+import { BloomShape, FILTER_LIMITS } from "../../base/record/bloom-shape.ts";
+import { Refusal } from "../../base/reply-errors.ts";
+import { isWord } from "../../execution/arguments.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { Request } from "../../resp/request.ts";
+import type { Addition, BloomFilter } from "../../store/types/bloom/bloom-filter.ts";
+import { wrongTypeOf } from "../../store/types/collections/collection.ts";
+import { LOST_CONTENT } from "../../store/types/collections/root.ts";
+import { selectCollection } from "../shared/collection-arguments.ts";
+import { countLookup } from "../shared/lookups.ts";
+import {
+  DEFAULT_SETTINGS,
+  type FilterSettings,
+  insertArguments,
+  integerOf,
+  refuse,
+  refuseArity,
+  reserveArguments,
+  shapeOf,
+} from "./bloom-arguments.ts";
+
+const NOT_FOUND = "ERR not found";
+const BAD_DATA = "ERR received bad data";
+const FULL = "ERR non scaling filter is full";
+const AT_LIMIT = `ERR problem inserting into filter: ${FILTER_LIMITS}. Add further items to another key`;
+/** A chunk of BF.SCANDUMP is read within one turn. */
+const CHUNK_BYTES_MAX = 256 * 1024;
+/** BF.INFO counts the structures that Redis has beside the bits. */
+const FILTER_OVERHEAD_BYTES = 32;
+const LAYER_OVERHEAD_BYTES = 64;
+
+const bytesAt = ({ bytes, starts, ends }: Request, index: number): Uint8Array =>
+  bytes.subarray(starts[index]!, ends[index]!);
+
+const openForRead = (context: CommandContext): BloomFilter => {
+  const filter = context.store.filter.open();
+  countLookup(context, filter.exists);
+  return filter;
+};
+
+const openOrCreate = ({ store }: CommandContext, settings: FilterSettings): BloomFilter => {
+  const filter = store.filter.open();
+  if (!filter.exists) filter.create(shapeOf(settings));
+  return filter;
+};
+
+const reserve = (context: CommandContext): void => {
+  if (!selectCollection(context, 1)) return;
+  const settings = reserveArguments(context.request);
+  if (context.store.filter.open().exists) refuse("ERR item exists");
+  openOrCreate(context, settings).save();
+  context.reply.ok();
+};
+
+const replyAddition = ({ reply, client }: CommandContext, addition: Addition): void => {
+  if (addition === "at limit") reply.error(AT_LIMIT);
+  // Redis also sends its replicas the items that a full filter has refused. An error would end the feed.
+  else if (addition === "full" && !client.isFeed) reply.error(FULL);
+  else reply.boolean(addition === "added");
+};
+
+const add = (context: CommandContext): void => {
+  if (!selectCollection(context, 1)) return;
+  const filter = openOrCreate(context, DEFAULT_SETTINGS);
+  const addition = filter.add(bytesAt(context.request, 2));
+  filter.save();
+  replyAddition(context, addition);
+};
+
+/** Adds the arguments from `first` on. The reply ends with the first item that the filter has no room for. */
+const addItems = (context: CommandContext, filter: BloomFilter, first: number): void => {
+  const { request, reply, client } = context;
+  const additions: Addition[] = [];
+  for (let at = first; at < request.count; at++) {
+    const addition = filter.add(bytesAt(request, at));
+    // A feed would not notice an error within an array, and its source has the item.
+    if (addition === "at limit" && client.isFeed) throw new Refusal(AT_LIMIT);
+    additions.push(addition);
+    if (addition === "full" || addition === "at limit") break;
+  }
+  filter.save();
+  reply.array(additions.length);
+  for (const addition of additions) replyAddition(context, addition);
+};
+
+const addSeveral = (context: CommandContext): void => {
+  if (selectCollection(context, 1)) addItems(context, openOrCreate(context, DEFAULT_SETTINGS), 2);
+};
+
+const insert = (context: CommandContext): void => {
+  if (!selectCollection(context, 1)) return;
+  const insertion = insertArguments(context.request);
+  if (!insertion.mayCreate && !context.store.filter.open().exists) refuse(NOT_FOUND);
+  addItems(context, openOrCreate(context, insertion), insertion.firstItem);
+};
+
+const testItems = (context: CommandContext, isArray: boolean): void => {
+  if (!selectCollection(context, 1)) return;
+  const { store, request, reply } = context;
+  const { filter } = store;
+  // As in Redis, a key of another type has no items. A damaged key may have had them.
+  const isOther = !filter.tryOpen();
+  if (isOther && store.collectionContent === LOST_CONTENT) throw wrongTypeOf(store.found);
+  countLookup(context, isOther || filter.exists);
+  if (isArray) reply.array(request.count - 2);
+  for (let at = 2; at < request.count; at++)
+    reply.boolean(filter.exists && filter.has(bytesAt(request, at)));
+};
+
+const card = (context: CommandContext): void => {
+  if (!selectCollection(context, 1)) return;
+  const filter = openForRead(context);
+  context.reply.integer(filter.exists ? filter.shape.items : 0);
+};
+
+function figuresOf(shape: BloomShape) {
+  const capacity = shape.layers().reduce((sum, layer) => sum + layer.capacity, 0);
+  const size = FILTER_OVERHEAD_BYTES + shape.layerCount * LAYER_OVERHEAD_BYTES + shape.bitBytes;
+  const expansion = shape.isScaling ? shape.expansion : undefined;
+  return [
+    { word: "capacity", title: "Capacity", value: capacity },
+    { word: "size", title: "Size", value: size },
+    { word: "filters", title: "Number of filters", value: shape.layerCount },
+    { word: "items", title: "Number of items inserted", value: shape.items },
+    { word: "expansion", title: "Expansion rate", value: expansion },
+  ];
+}
+
+const info = (context: CommandContext): void => {
+  const { request, reply } = context;
+  if (request.count > 3) refuseArity("bf.info");
+  if (!selectCollection(context, 1)) return;
+  const filter = openForRead(context);
+  if (!filter.exists) refuse(NOT_FOUND);
+  const wantsAll = request.count === 2;
+  const figures = figuresOf(filter.shape).filter(
+    ({ word }) => wantsAll || isWord(request, 2, word),
+  );
+  if (figures.length === 0) refuse("Invalid information value");
+  const hasTitles = wantsAll || reply.protocol === 3;
+  if (hasTitles) reply.map(figures.length);
+  else reply.array(1);
+  for (const { title, value } of figures) {
+    if (hasTitles) reply.simple(title);
+    if (value === undefined) reply.nullBulk();
+    else reply.integer(value);
+  }
+};
+
+/** Returns the bytes from `offset` to the end of its layer; 0 if no layer has that byte. */
+function restOfLayer(shape: BloomShape, offset: number): number {
+  let end = 0;
+  for (let layer = 0; layer < shape.layerCount && end <= offset; layer++)
+    end += shape.bytesOf(layer);
+  return offset < 0 ? 0 : Math.max(0, end - offset);
+}
+
+/** The iterator 0 asks for the shape. Any other one is 1 + the bytes of bits that have been sent. */
+const scanDump = (context: CommandContext): void => {
+  if (!selectCollection(context, 1)) return;
+  const { request, reply } = context;
+  const filter = openForRead(context);
+  if (!filter.exists) refuse(NOT_FOUND);
+  const iterator = integerOf(request, 2, "Second argument must be numeric");
+  const length = Math.min(CHUNK_BYTES_MAX, restOfLayer(filter.shape, iterator - 1));
+  const chunk = iterator === 0 ? filter.shape.encoded : Buffer.allocUnsafe(length);
+  if (length > 0) filter.read(iterator - 1, chunk);
+  reply.array(2);
+  if (iterator === 0) reply.integer(1);
+  else reply.integer(length === 0 ? 0 : iterator + length);
+  reply.bulk(chunk, 0, chunk.length);
+};
+
+const loadChunk = (context: CommandContext): void => {
+  if (!selectCollection(context, 1)) return;
+  const { store, request, reply } = context;
+  const iterator = integerOf(request, 2, "ERR Second argument must be numeric");
+  const chunk = bytesAt(request, 3);
+  const filter = store.filter.open();
+  if (filter.exists) {
+    if (iterator <= 0 || iterator < chunk.length) refuse(BAD_DATA);
+    const offset = iterator - 1 - chunk.length;
+    const room = restOfLayer(filter.shape, offset);
+    if (room === 0) refuse("ERR invalid offset - no link found");
+    if (chunk.length > room) refuse("ERR invalid chunk - Too big for current filter");
+    filter.write(offset, chunk);
+  } else {
+    if (iterator !== 1) refuse(NOT_FOUND);
+    const shape = new BloomShape(chunk);
+    if (!shape.isSound() || shape.length !== chunk.length) refuse(BAD_DATA);
+    filter.create(shape);
+  }
+  filter.save();
+  reply.ok();
+};
+
+export const BLOOM_HANDLERS: Handlers = {
+  "bf.add": add,
+  "bf.card": card,
+  "bf.exists": (context) => testItems(context, false),
+  "bf.info": info,
+  "bf.insert": insert,
+  "bf.loadchunk": loadChunk,
+  "bf.madd": addSeveral,
+  "bf.mexists": (context) => testItems(context, true),
+  "bf.reserve": reserve,
+  "bf.scandump": scanDump,
+};

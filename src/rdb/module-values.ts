@@ -1,0 +1,143 @@
+/**
+ * JSON documents and Bloom filters as Redis's modules write them: an ID and a body of items (foreign-values.ts).
+ *
+ *     ReJSON-RL, version 3   the text
+ *     MBbloom--, version 4   items, number of layers, options, expansion; for each layer: capacity, error rate, hashes,
+ *                            bits per item, bits, 0, the bits as a string, items
+ *
+ * Other versions stay obstacles, and so do filters with the hashes or sizes of the module's early releases.
+ */
+import {
+  areKnownOptions,
+  type BloomLayer,
+  BloomShape,
+  EXPANSION_MAX,
+  FILTER_BYTES_MAX,
+  FILTER_LIMITS,
+  LAYERS_MAX,
+} from "../base/record/bloom-shape.ts";
+import { BLOOM_TYPE, JSON_TYPE, type ModuleType } from "../base/record/data-types.ts";
+import { BeyondLimit, ensure } from "./byte-reader.ts";
+import { ModuleItem, moduleIdOf } from "./foreign-values.ts";
+import type { RdbReader } from "./rdb-reader.ts";
+import type { RdbWriter } from "./rdb-writer.ts";
+
+const DOCUMENT_ID = moduleIdOf(JSON_TYPE, 3);
+const FILTER_ID = moduleIdOf(BLOOM_TYPE, 4);
+const PIECE_BYTES = 64 * 1024;
+const TOO_LARGE = new BeyondLimit(`ERR a Bloom filter that is too large: ${FILTER_LIMITS}`);
+
+/** The bits come in their order, and no piece has two layers. The shape comes last. */
+export type FilterPart =
+  | { readonly kind: "bits"; readonly bytes: Buffer }
+  | { readonly kind: "shape"; readonly shape: BloomShape };
+
+/** Reads the tag of the next item, which has to be `item`. */
+function tagged(reader: RdbReader, item: number): RdbReader {
+  ensure(reader.length() === item);
+  return reader;
+}
+
+const unsigned = (reader: RdbReader): number => tagged(reader, ModuleItem.UNSIGNED).length();
+const double = (reader: RdbReader): number => tagged(reader, ModuleItem.DOUBLE).double();
+
+const filterHead = (reader: RdbReader) => ({
+  items: unsigned(reader),
+  layerCount: unsigned(reader),
+  options: unsigned(reader),
+  expansion: unsigned(reader),
+});
+
+/** Reads the start of a module's value. Returns undefined if dkv cannot hold the value. */
+export function readModuleType(reader: RdbReader): ModuleType | undefined {
+  const id = reader.uint64();
+  if (id === DOCUMENT_ID) return JSON_TYPE;
+  return id === FILTER_ID && areKnownOptions(filterHead(reader).options) ? BLOOM_TYPE : undefined;
+}
+
+/** Yields the text, which is not checked here. */
+export function* readDocument(reader: RdbReader): Generator<Buffer> {
+  reader.uint64();
+  yield tagged(reader, ModuleItem.STRING).text();
+  tagged(reader, ModuleItem.END);
+}
+
+export function* readFilter(reader: RdbReader): Generator<FilterPart> {
+  reader.uint64();
+  const { items, layerCount, options, expansion } = filterHead(reader);
+  ensure(expansion <= EXPANSION_MAX);
+  if (layerCount > LAYERS_MAX) throw TOO_LARGE;
+  const shape = BloomShape.create(options, expansion, layerCount);
+  while (shape.layerCount < layerCount) {
+    const layer = yield* readLayer(reader, FILTER_BYTES_MAX - shape.bitBytes);
+    ensure(shape.canAdd(layer));
+    shape.add(layer);
+  }
+  tagged(reader, ModuleItem.END);
+  ensure(shape.items === items && shape.isSound());
+  yield { kind: "shape", shape };
+}
+
+function* readLayer(reader: RdbReader, bytesMax: number): Generator<FilterPart, BloomLayer> {
+  const capacity = unsigned(reader);
+  const errorRate = double(reader);
+  const hashes = unsigned(reader);
+  const bitsPerItem = double(reader);
+  const bits = unsigned(reader);
+  ensure(unsigned(reader) === 0);
+  if (bits > 8 * bytesMax) throw TOO_LARGE;
+  let bytes = 0;
+  for (const piece of tagged(reader, ModuleItem.STRING).textPieces(PIECE_BYTES)) {
+    bytes += piece.length;
+    ensure(bytes <= bytesMax);
+    yield { kind: "bits", bytes: piece };
+  }
+  return { capacity, errorRate, hashes, bitsPerItem, bits, bytes, items: unsigned(reader) };
+}
+
+function writeUnsigned(writer: RdbWriter, ...values: number[]): void {
+  for (const value of values) {
+    writer.length(ModuleItem.UNSIGNED);
+    writer.uint64(value);
+  }
+}
+
+function writeDouble(writer: RdbWriter, value: number): void {
+  writer.length(ModuleItem.DOUBLE);
+  writer.double(value);
+}
+
+/** The steps of `text` write `textBytes` to the writer. */
+export function* wrapDocument<Step>(
+  writer: RdbWriter,
+  textBytes: number,
+  text: Iterable<Step>,
+): Generator<Step> {
+  writer.uint64(DOCUMENT_ID);
+  writer.length(ModuleItem.STRING);
+  writer.uint64(textBytes);
+  yield* text;
+  writer.length(ModuleItem.END);
+}
+
+/** The steps of `bits` write the next `bytes` of the filter to the writer. */
+export function* wrapFilter<Step>(
+  writer: RdbWriter,
+  shape: BloomShape,
+  bits: (bytes: number) => Iterable<Step>,
+): Generator<Step> {
+  writer.uint64(FILTER_ID);
+  writeUnsigned(writer, shape.items, shape.layerCount, shape.options, shape.expansion);
+  for (const layer of shape.layers()) {
+    writeUnsigned(writer, layer.capacity);
+    writeDouble(writer, layer.errorRate);
+    writeUnsigned(writer, layer.hashes);
+    writeDouble(writer, layer.bitsPerItem);
+    writeUnsigned(writer, layer.bits, 0);
+    writer.length(ModuleItem.STRING);
+    writer.uint64(layer.bytes);
+    yield* bits(layer.bytes);
+    writeUnsigned(writer, layer.items);
+  }
+  writer.length(ModuleItem.END);
+}

@@ -1,0 +1,29 @@
+/** The check of one record's value, by the type that it belongs to. check-collections.ts checks the parts of a key together. */
+
+import { RecordType } from "../../base/record/record.ts";
+import type { RecordView } from "../../lsm/keys/order-key.ts";
+import { isSoundFilter } from "../types/bloom/bloom-record.ts";
+import { PageContent, pageProblem } from "../types/collections/page.ts";
+import { contentOf } from "../types/collections/root.ts";
+import { packedProblem } from "./check-json.ts";
+import { isBrokenStreamRecord } from "./check-stream.ts";
+
+type RecordValue = Pick<RecordView, "type" | "bytes" | "subKeyEnd" | "valueStart" | "valueEnd">;
+
+/** Completes "the record has …"; undefined if the value is well formed. */
+export function valueProblem(record: RecordValue): string | undefined {
+  const { type, bytes, subKeyEnd, valueStart, valueEnd } = record;
+  const content = contentOf(record);
+  if (content === PageContent.BLOOM)
+    return isSoundFilter(type, bytes.subarray(valueStart, valueEnd))
+      ? undefined
+      : "a malformed Bloom filter";
+  if (type === RecordType.PACKED)
+    return (content === PageContent.JSON ? packedProblem : pageProblem)(
+      bytes,
+      valueStart,
+      valueEnd,
+    );
+  const isBroken = isBrokenStreamRecord(type, bytes, subKeyEnd, valueStart, valueEnd);
+  return isBroken ? "a malformed part of a stream" : undefined;
+}

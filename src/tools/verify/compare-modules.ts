@@ -1,0 +1,98 @@
+/** Compares JSON documents, whose members may have any order, and Bloom filters, bit by bit. */
+import type { ByteBudget } from "../../base/memory/byte-budget.ts";
+import type { RemoteValue } from "../remote/remote-value.ts";
+import { type Difference, differs, NOTHING, shown } from "./difference.ts";
+
+type Sides = readonly [source: RemoteValue, target: RemoteValue];
+type Comparison = Promise<Difference | undefined>;
+type Members = Readonly<Record<string, unknown>>;
+
+/** Redis sends so many bits of a filter at once. */
+const CHUNK_BYTES_MAX = 16 << 20;
+/** A longer document is not read: it would be in memory whole, at both servers and here. */
+const DOCUMENT_BYTES_MAX = 256 << 20;
+
+async function holding(budget: ByteBudget, wanted: number, compare: () => Comparison): Comparison {
+  const bytes = Math.min(wanted, budget.capacity);
+  await budget.acquire(bytes);
+  try {
+    return await compare();
+  } finally {
+    budget.release(bytes);
+  }
+}
+
+export async function compareDocuments(sides: Sides, budget: ByteBudget): Comparison {
+  const [a, b] = await Promise.all([sides[0].weigh(), sides[1].weigh()]);
+  const tooLarge = differs("opaque", "size of a document too large to read", a.bytes, b.bytes);
+  const bytes = Math.max(a.bytes, b.bytes);
+  if (bytes > DOCUMENT_BYTES_MAX) return tooLarge;
+  return holding(budget, bytes, async () => {
+    const [ours, theirs] = await Promise.all(sides.map((side) => side.document()));
+    if (ours === undefined || theirs === undefined) return tooLarge;
+    return ours === theirs ? undefined : compareAt("$", parseExactly(ours), parseExactly(theirs));
+  });
+}
+
+/** Integers become bigints. So they keep all digits, and 1 differs from 1.0. */
+function parseExactly(text: string): unknown {
+  const revive = (_name: string, value: unknown, context?: { source: string }) =>
+    typeof value === "number" && /^-?\d+$/.test(context!.source) ? BigInt(context!.source) : value;
+  return JSON.parse(Buffer.from(text, "latin1").toString(), revive);
+}
+
+const isContainer = (value: unknown): value is Members =>
+  typeof value === "object" && value !== null;
+
+const memberOf = (members: Members, name: string): unknown =>
+  Object.hasOwn(members, name) ? members[name] : undefined;
+
+function textOf(value: unknown): string {
+  if (isContainer(value)) return Array.isArray(value) ? "an array" : "an object";
+  if (typeof value === "string") return shown(Buffer.from(value).toString("latin1"));
+  if (Number.isSafeInteger(value)) return `${value}.0`;
+  return value === undefined ? NOTHING : `${value}`;
+}
+
+function compareAt(path: string, a: unknown, b: unknown): Difference | undefined {
+  if (!isContainer(a) || !isContainer(b) || Array.isArray(a) !== Array.isArray(b))
+    return a === b ? undefined : differs("contents", `value at ${path}`, textOf(a), textOf(b));
+  for (const name of new Set([...Object.keys(a), ...Object.keys(b)])) {
+    const [ours, theirs] = [memberOf(a, name), memberOf(b, name)];
+    if (ours === theirs) continue;
+    const difference = compareAt(
+      `${path}[${Array.isArray(a) ? name : textOf(name)}]`,
+      ours,
+      theirs,
+    );
+    if (difference !== undefined) return difference;
+  }
+  return undefined;
+}
+
+export async function compareFilters(sides: Sides, budget: ByteBudget): Comparison {
+  const [ours, theirs] = await Promise.all(sides.map((side) => side.filterShape()));
+  if (ours !== theirs) {
+    const [a, b] = await Promise.all(sides.map((side) => side.read("BF.CARD")));
+    if (a !== b) return differs("contents", "number of items", `${a}`, `${b}`);
+    return differs("contents", "layers", shown(ours), shown(theirs));
+  }
+  const { bytes } = await sides[0].weigh();
+  return holding(budget, Math.min(bytes, CHUNK_BYTES_MAX), () => compareBits(sides));
+}
+
+/** Each side chooses the length of its chunks. */
+async function compareBits([source, target]: Sides): Comparison {
+  for (let offset = 0, a = "", b = ""; ; ) {
+    [a, b] = await Promise.all([a || source.filterBits(offset), b || target.filterBits(offset)]);
+    if (a === "" && b === "") return undefined;
+    const length = Math.max(1, Math.min(a.length, b.length));
+    if (a.slice(0, length) !== b.slice(0, length)) {
+      let at = 0;
+      while (a[at] === b[at]) at++;
+      return differs("contents", `byte ${offset + at} of the bits`, shown(a[at]), shown(b[at]));
+    }
+    [a, b] = [a.slice(length), b.slice(length)];
+    offset += length;
+  }
+}
