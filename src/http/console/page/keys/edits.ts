@@ -2,11 +2,12 @@
  * The changes that the key browser makes. Each is sent once. A change of a value or element depends on what the page has shown: if
  * another client has changed that, nothing is written. None changes the expiry of a key or field, unless that is its purpose.
  */
-import type { DataType } from "../../../../base/record/data-types.ts";
+
 import type { ConsoleReply } from "../../api/answers.ts";
 import { type CheckedEdit, type EditCheck, sendEdit } from "./checked-edit.ts";
 import { errorOf, isWhole, type StringStart } from "./database.ts";
 import { type ElementsType, hexOfByte } from "./location.ts";
+import type { DataType } from "./shown-types.ts";
 import type { BrowsedKey, ElementRow } from "./sources.ts";
 
 /** `conflict`: the data is not as the page has shown it. `unknown`: the change may have been made. */

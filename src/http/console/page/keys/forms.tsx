@@ -1,5 +1,5 @@
 /** The forms of all changes: what each asks, and which edit it sends. */
-import type { DataType } from "../../../../base/record/data-types.ts";
+
 import { countOf, durationText } from "../ui/figures.ts";
 import {
   type BrowsedDatabase,
@@ -21,6 +21,7 @@ import {
   setExpiry,
 } from "./edits.ts";
 import { type ElementsType, KEY_TYPES } from "./location.ts";
+import type { DataType } from "./shown-types.ts";
 import type { BrowsedKey, KeyFacts } from "./sources.ts";
 import { scoreText, ttlMsOf } from "./spelling.ts";
 import { Preview } from "./string-views.tsx";

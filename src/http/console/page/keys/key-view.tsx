@@ -1,7 +1,6 @@
 /** The open key: its name, size and expiry, and the view of its type. */
 
 import { useEffect, useState } from "preact/hooks";
-import type { DataType } from "../../../../base/record/data-types.ts";
 import { showBytes } from "../bytes.ts";
 import { bytesText } from "../ui/figures.ts";
 import { Button, Empty, Notice } from "../ui/parts.tsx";
@@ -18,6 +17,7 @@ import {
 } from "./forms.tsx";
 import { TypeBadge } from "./key-list.tsx";
 import { useKept } from "./paging.tsx";
+import type { DataType } from "./shown-types.ts";
 import { factsOf, type KeyFacts } from "./sources.ts";
 import { StreamGroups } from "./stream-groups.tsx";
 import { StringViewer } from "./string-views.tsx";

@@ -1,5 +1,5 @@
 /** What the key browser shows, as the URL's hash: `#/keys?db=1&match=user%3A*&type=hash&key=user%3A7`. */
-import { type DataType, isDataType } from "../../../../base/record/data-types.ts";
+import { type DataType, isDataType } from "./shown-types.ts";
 
 export const KEY_TYPES: Readonly<Record<DataType, string>> = {
   string: "String",

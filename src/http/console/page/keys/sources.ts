@@ -1,5 +1,5 @@
 /** The commands by which the key browser reads keys, and the elements of each type, a page at a time. */
-import { type DataType, isDataType } from "../../../../base/record/data-types.ts";
+
 import type { ConsoleReply } from "../../api/answers.ts";
 import type { ScanAnswer, ScanQuestion } from "../../api/keys-answers.ts";
 import {
@@ -12,6 +12,7 @@ import {
 } from "./database.ts";
 import type { ElementsType } from "./location.ts";
 import type { RowSource, RowStep } from "./pager.ts";
+import { type DataType, isDataType } from "./shown-types.ts";
 import { searchOf } from "./spelling.ts";
 
 /** A range asks for no more elements than are likely to have this many bytes: the node holds the whole reply. */
