@@ -14,7 +14,7 @@ import {
 } from "../../../execution/table/command-table.ts";
 import { ReplySplitter } from "../../../resp/reply-splitter.ts";
 import { Request } from "../../../resp/request.ts";
-import { encodeRequest } from "../../../resp/request-encoder.ts";
+import { encodeLatin1 } from "../../../resp/request-encoder.ts";
 import { mayWait } from "../../../routing/remote-waits.ts";
 import type { Server } from "../../../server/server.ts";
 import { STOPPING } from "../../text-response.ts";
@@ -75,8 +75,7 @@ interface Exchange {
   close(): void;
 }
 
-export function requestOf(words: readonly string[]): Request {
-  const request = new Request();
+export function requestOf(words: readonly string[], request = new Request()): Request {
   request.reserve(words.length);
   request.count = words.length;
   request.bytes = Buffer.from(words.join(""), "latin1");
@@ -88,6 +87,9 @@ export function requestOf(words: readonly string[]): Request {
   }
   return request;
 }
+
+const encodeAll = (commands: ConsoleCommands) =>
+  Buffer.from(commands.map(encodeLatin1).join(""), "latin1");
 
 /** Returns why the console does not run the command; undefined if it does. */
 function whyImpossible(spec: CommandSpec, request: Request, isAtNode: boolean): string | undefined {
@@ -125,15 +127,15 @@ export class CommandRunner {
   ): Promise<Reply[]> {
     const { context } = this.#caller.server;
     const isAtNode = nodeId !== undefined && context.cluster !== undefined;
-    const requests = commands.map(requestOf);
-    for (const request of requests) this.#check(request, isAtNode);
-    const exchange = this.#open(nodeId, requests, database);
+    const reused = new Request();
+    for (const words of commands) this.#check(requestOf(words, reused), isAtNode);
+    const exchange = this.#open(nodeId, commands, database);
     const limitMs = Math.min(timeoutMs ?? (isAtNode ? NODE_MS : RUN_MS_MAX), RUN_MS_MAX);
     const error =
       typeof exchange === "string"
         ? exchange
-        : await this.#read(exchange, reader, requests.length, limitMs);
-    return requests.map((_, at) =>
+        : await this.#read(exchange, reader, commands.length, limitMs);
+    return commands.map((_, at) =>
       at < reader.replies.length ? reader.replies[at]! : errorOf(error ?? CUT_OFF),
     );
   }
@@ -208,30 +210,30 @@ export class CommandRunner {
   }
 
   /** Returns the error for all commands if they cannot be sent. */
-  #open(nodeId: string | undefined, requests: readonly Request[], database: number) {
+  #open(nodeId: string | undefined, commands: ConsoleCommands, database: number) {
     const { cluster, runId } = this.#caller.server.context;
     const user = this.#presentUser();
     if (typeof user === "string") return user;
     if (nodeId !== undefined && cluster !== undefined)
-      return this.#openAt(nodeId, user, requests, database);
+      return this.#openAt(nodeId, user, commands, database);
     // A server by itself is its only node.
-    return (nodeId ?? runId) === runId ? this.#openHere(user, requests, database) : NO_NODE;
+    return (nodeId ?? runId) === runId ? this.#openHere(user, commands, database) : NO_NODE;
   }
 
-  #openHere(user: User, requests: readonly Request[], database: number): Exchange {
+  #openHere(user: User, commands: ConsoleCommands, database: number): Exchange {
     const { server, address, port } = this.#caller;
     const client = server.localClient(user, address, port, () => undefined);
     client.setName(CLIENT_NAME);
     async function* chunks() {
       if (database !== 0) {
         // The commands must not run in another database if this fails.
-        await client.send(Buffer.concat(encodeRequest(requestOf(["SELECT", `${database}`]))));
+        await client.send(encodeAll([["SELECT", `${database}`]]));
         const reply = await client.read();
         if (reply === undefined) return undefined;
         if (reply[0] === MINUS) return reply.toString("latin1", 1).trimEnd();
       }
       // The session may take the rest only after replies have been read.
-      void client.send(Buffer.concat(requests.flatMap((request) => encodeRequest(request))));
+      void client.send(encodeAll(commands));
       for (let chunk = await client.read(); chunk !== undefined; chunk = await client.read())
         yield chunk;
       return undefined;
@@ -242,7 +244,7 @@ export class CommandRunner {
   #openAt(
     nodeId: string,
     user: User,
-    requests: readonly Request[],
+    commands: ConsoleCommands,
     database: number,
   ): Exchange | string {
     const { server, address, port } = this.#caller;
@@ -265,11 +267,11 @@ export class CommandRunner {
     const presentUser = () => this.#presentUser();
     let isWaiting = false;
     async function* chunks() {
-      for (const request of requests) {
+      for (const words of commands) {
         const present = presentUser();
         if (typeof present === "string") return present;
         isWaiting = true;
-        const reply = await visit.run(request, present);
+        const reply = await visit.run(requestOf(words), present);
         isWaiting = false;
         yield reply;
       }
