@@ -1,5 +1,6 @@
 /** Deletion by pattern: the pattern, a preview of its keys, and the progress. Only a pattern that was previewed can be confirmed. */
 import { useMemo, useState } from "preact/hooks";
+import type { DataType } from "../../../../../base/record/data-types.ts";
 import { useSession } from "../../api.ts";
 import { bytesOfText, textOfBytes } from "../../bytes.ts";
 import { bytesText, countOf } from "../../ui/figures.ts";
@@ -7,7 +8,6 @@ import { Button, Dialog, Notice } from "../../ui/parts.tsx";
 import type { BrowsedDatabase } from "../database.ts";
 import { KeyName } from "../key-list.tsx";
 import { KEY_TYPES } from "../location.ts";
-import type { DataType } from "../shown-types.ts";
 import { patternOf } from "../spelling.ts";
 import { KeyDeletion, KeySurvey } from "./key-walk.ts";
 import { type PrefixFolder, PrefixTree, type SizedKey } from "./prefix-tree.ts";

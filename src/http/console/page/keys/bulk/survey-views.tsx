@@ -172,8 +172,12 @@ function Folder({ parent, ...props }: FolderProps & { readonly parent: PrefixFol
 function FolderRows(props: FolderProps) {
   const { folder, order, at, survey } = props;
   const [rowsMax, setRowsMax] = useState(FIRST_ROWS);
-  const weightOf = (each: PrefixFolder) =>
-    ({ Name: 0, Keys: each.count, Size: each.storedBytes })[order];
+  const weightOf = (each: PrefixFolder) => {
+    const weight = { Name: 0, Keys: each.count, Size: each.storedBytes }[order];
+    // Similar folders would change places under the pointer with each answer. Their rough share of the whole stays the same.
+    const whole = order === "Keys" ? folder.count : folder.storedBytes;
+    return survey.isBusy ? Math.round(Math.log2((weight + 1) / (whole + 1))) : weight;
+  };
   const all = [...folder.folders.values()].filter(({ count }) => count > 0);
   const folders = all
     .sort(
