@@ -347,6 +347,46 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await look("groups");
     });
 
+    test("a document folds, is edited at a path, and stays text; a filter shows its figures", async () => {
+      await show();
+      const markup = JSON.stringify(MARKUP);
+      await createKey("shop", "JSON", {
+        JSON: `{"id":18446744073709551615,"10":1.0,${markup}:${markup},"site":{"city":"Zürich","open":true,"owner":null}}`,
+      });
+      await see("18446744073709551615");
+      const users = numbered(9000).map((id) => `{"id":${id},"name":"user ${id}","tags":["a"]}`);
+      await ask("JSON.SET", "shop", "$.users", `[${users}]`);
+      await press(page, "Refresh");
+      await page.getByTitle("$.users", { exact: true }).click();
+      await press(page, "Last page");
+      await page.getByTitle("$.users[8901]").click();
+      await page.getByTitle("$.users[8901].id").hover();
+      await press(page, "Edit at $.users[8901].id");
+      await sendForm(page, { JSON: "{" });
+      await page
+        .getByRole("alert")
+        .getByText(/JSON.*\d/)
+        .waitFor();
+      await sendForm(page, { JSON: "9007199254740993" });
+      await page.getByTitle("$.users[8901].id").getByText("9007199254740993").waitFor();
+      await screenshot(page, "keys-document");
+      await page.getByTitle("$.users", { exact: true }).click();
+      expect(await page.locator(".keys img, .keys b").count()).toBe(0);
+      await look("folded");
+      await enter("Go to path", "users[8901]");
+      await press(page, "Text");
+      await content().getByText('"id": 9007199254740993,').waitFor();
+
+      await createKey("seen", "Bloom", { Capacity: "20" });
+      await enter("Test an item", MARKUP);
+      await see("Not in the filter");
+      await press(page, "Add item");
+      await saveForm(page, { Item: MARKUP });
+      await see("Probably in the filter");
+      await see("5 % of the capacity");
+      await screenshot(page, "keys-filter");
+    });
+
     test("names of any bytes stay text, and open their own key", async () => {
       const names = new Map([
         ["", "empty"],
@@ -586,6 +626,10 @@ describe.skipIf(!HAS_CHROMIUM)("the key browser", () => {
       await press(page, "Cancel");
       await sumUpAndDelete("k1*", "111 keys");
       await page.getByRole("heading", { name: "Keys 389" }).waitFor();
+      await createKey("k-doc", "JSON", { JSON: "[1]" });
+      await press(page, "Add at $");
+      await saveForm(page, { JSON: "2" });
+      await page.getByTitle("$[1]").waitFor();
     } finally {
       await page?.close();
       await cluster.stop();

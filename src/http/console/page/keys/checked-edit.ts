@@ -11,7 +11,7 @@ import type { ConsoleReply } from "../../api/answers.ts";
 import { cellOf, errorOf, PIECE_BYTES, type StringStart } from "./database.ts";
 import type { BrowsedKey } from "./sources.ts";
 
-/** A read, and the length and start that its reply must have. Integers count as their digits. */
+/** A read, and the length and start that its reply must have. Integers count as their digits, and an array as its first element. */
 export interface EditCheck {
   readonly read: readonly string[];
   readonly expected: StringStart | null;
@@ -21,6 +21,8 @@ export interface EditCheck {
 export interface CheckedEdit {
   readonly checks: readonly EditCheck[];
   readonly writes: readonly (readonly string[])[];
+  /** Whether a write names its element by an index. */
+  readonly isByIndex?: boolean;
 }
 
 /**
@@ -42,6 +44,7 @@ local function command()
 end
 local function run(words)
   local reply = redis.pcall(unpack(words))
+  if type(reply) == 'table' and reply[1] then reply = reply[1] end
   if type(reply) ~= 'table' then return reply and tostring(reply) end
   return reply.ok, reply.err and { err = reply.err .. ' (' .. words[1] .. ')' }
 end
@@ -75,7 +78,8 @@ const wordsOf = ({ read, expected }: EditCheck) => [
   ...counted(read),
 ];
 
-function holds({ expected }: EditCheck, reply: ConsoleReply): boolean {
+function holds({ expected }: EditCheck, given: ConsoleReply): boolean {
+  const reply = Array.isArray(given) ? (given[0] ?? null) : given;
   if (reply === null || expected === null) return reply === expected;
   const { bytes, length } = cellOf(typeof reply === "number" ? `${reply}` : reply, [], []);
   return length === expected.length && bytes.startsWith(expected.bytes);
@@ -104,6 +108,6 @@ export async function sendEdit(target: BrowsedKey, edit: CheckedEdit): Promise<C
   const [reply] = await target.database.run([script]);
   const error = errorOf(reply) ?? "";
   if (!SCRIPT_REFUSED.test(error)) return reply!;
-  if (writes.length === 1 && writes[0]![0] !== "LSET") return sendInTurn(target, edit);
+  if (writes.length === 1 && !edit.isByIndex) return sendInTurn(target, edit);
   return { error: `${error.replace(/, with args.*/, "")}. ${NEEDS_SCRIPT}` };
 }

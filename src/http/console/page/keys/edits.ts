@@ -2,12 +2,11 @@
  * The changes that the key browser makes. Each is sent once. A change of a value or element depends on what the page has shown: if
  * another client has changed that, nothing is written. None changes the expiry of a key or field, unless that is its purpose.
  */
-
+import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
 import { type CheckedEdit, type EditCheck, sendEdit } from "./checked-edit.ts";
 import { errorOf, isWhole, type StringStart } from "./database.ts";
 import { type ElementsType, hexOfByte } from "./location.ts";
-import type { DataType } from "./shown-types.ts";
 import type { BrowsedKey, ElementRow } from "./sources.ts";
 
 /** `conflict`: the data is not as the page has shown it. `unknown`: the change may have been made. */
@@ -20,20 +19,22 @@ export interface TypedElement {
   readonly name?: string | undefined;
   readonly value?: string | undefined;
   readonly score?: string | undefined;
+  readonly capacity?: string | undefined;
+  readonly errorRate?: string | undefined;
   readonly isFirst?: boolean;
 }
 
 /** A check, with the outcome if it fails. */
-interface Condition extends EditCheck {
+export interface Condition extends EditCheck {
   readonly otherwise: EditOutcome;
 }
 
 const DONE: EditOutcome = { kind: "done" };
-const conflict = (what: string): EditOutcome => ({
+export const conflict = (what: string): EditOutcome => ({
   kind: "conflict",
   message: `${what} Nothing was written.`,
 });
-const refused = (message: string): EditOutcome => ({ kind: "refused", message });
+export const refused = (message: string): EditOutcome => ({ kind: "refused", message });
 const CHANGED = conflict("Another client has changed or deleted this since it was read.");
 const SHIFTED = conflict("Another client has changed this element, or shifted the list's indexes.");
 const GONE = conflict("It does not exist any more.");
@@ -75,17 +76,18 @@ function send({ database }: BrowsedKey, command: readonly string[], otherwise: E
   );
 }
 
-function sendChecked(
+export function sendChecked(
   target: BrowsedKey,
   conditions: readonly Condition[],
   writes: CheckedEdit["writes"],
+  isByIndex = writes[0]![0] === "LSET",
 ): Promise<EditOutcome> {
-  return attempt(sendEdit(target, { checks: conditions, writes }), (reply) =>
+  return attempt(sendEdit(target, { checks: conditions, writes, isByIndex }), (reply) =>
     reply === 0 ? DONE : conditions[(reply as number) - 1]!.otherwise,
   );
 }
 
-const must = (
+export const must = (
   read: string[],
   reply: StringStart | string | null,
   otherwise = CHANGED,
@@ -117,7 +119,7 @@ function isAbsent(type: ElementsType, name: string): Condition[] {
   }
 }
 
-function additionOf(type: ElementsType, element: TypedElement): string[] {
+function additionOf(type: Exclude<DataType, "string">, element: TypedElement): string[] {
   const { name = "", value = "", score = "", isFirst } = element;
   switch (type) {
     case "hash":
@@ -130,6 +132,10 @@ function additionOf(type: ElementsType, element: TypedElement): string[] {
       return ["ZADD", score, name];
     case "stream":
       return ["XADD", "*", name, value];
+    case JSON_TYPE:
+      return ["JSON.SET", "$", value];
+    case BLOOM_TYPE:
+      return ["BF.RESERVE", element.errorRate!, element.capacity!];
   }
 }
 
@@ -210,6 +216,9 @@ export function addElement(target: BrowsedKey, type: ElementsType, element: Type
   const conditions = [hasType(type), ...isAbsent(type, element.name!)];
   return sendChecked(target, conditions, [additionOf(type, element)]);
 }
+
+export const addItem = (target: BrowsedKey, item: string) =>
+  send(target, ["BF.INSERT", target.key, "NOCREATE", "ITEMS", item], DONE);
 
 /** A row as the page has shown it, among the others of its page. */
 export interface ShownElement {

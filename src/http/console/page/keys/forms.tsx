@@ -1,5 +1,5 @@
 /** The forms of all changes: what each asks, and which edit it sends. */
-
+import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../../../base/record/data-types.ts";
 import { countOf, durationText } from "../ui/figures.ts";
 import {
   type BrowsedDatabase,
@@ -11,6 +11,7 @@ import {
 import type { EditField, EditForm, EditValues } from "./edit-form.tsx";
 import {
   addElement,
+  addItem,
   changeElement,
   changeString,
   createKey,
@@ -21,7 +22,6 @@ import {
   setExpiry,
 } from "./edits.ts";
 import { type ElementsType, KEY_TYPES } from "./location.ts";
-import type { DataType } from "./shown-types.ts";
 import type { BrowsedKey, KeyFacts } from "./sources.ts";
 import { scoreText, ttlMsOf } from "./spelling.ts";
 import { Preview } from "./string-views.tsx";
@@ -33,6 +33,8 @@ export const ELEMENT_NOUNS: Readonly<Record<DataType, string>> = {
   set: "member",
   zset: "member",
   stream: "entry",
+  [JSON_TYPE]: "byte",
+  [BLOOM_TYPE]: "item",
 };
 
 export const pluralOf = (type: DataType): string =>
@@ -48,6 +50,19 @@ const FIELD: EditField = { name: "field", label: "Field", kind: "line" };
 const MEMBER: EditField = { name: "member", label: "Member", kind: "lines" };
 const VALUE: EditField = { name: "value", label: "Value", kind: "lines" };
 const SCORE: EditField = { name: "score", label: "Score", kind: "plain", initial: "0" };
+export const JSON_VALUE: EditField = {
+  name: "json",
+  label: "JSON",
+  kind: "lines",
+  hint: "A string needs its quotes.",
+};
+const CAPACITY: EditField = { name: "capacity", label: "Capacity", kind: "plain", initial: "1000" };
+const ERROR_RATE: EditField = {
+  name: "errorRate",
+  label: "Error rate",
+  kind: "plain",
+  initial: "0.01",
+};
 const TTL: EditField = {
   name: "ttl",
   label: "Time to live",
@@ -68,16 +83,29 @@ const ELEMENT_FIELDS: Readonly<Record<DataType, readonly EditField[]>> = {
   set: [MEMBER],
   zset: [MEMBER, SCORE],
   stream: [FIELD, VALUE],
+  [JSON_TYPE]: [JSON_VALUE],
+  [BLOOM_TYPE]: [CAPACITY, ERROR_RATE],
 };
 
-const elementOf = ({ field, member, value, score, end }: EditValues) => ({
-  name: field ?? member,
+const elementOf = ({
+  field,
+  member,
   value,
+  score,
+  end,
+  json,
+  capacity,
+  errorRate,
+}: EditValues) => ({
+  name: field ?? member,
+  value: value ?? json,
+  capacity: capacity?.trim(),
+  errorRate: errorRate?.trim(),
   score: score?.trim(),
   isFirst: end === "first",
 });
 
-function Subject({
+export function Subject({
   label,
   string,
 }: {
@@ -107,7 +135,7 @@ function subjectOf({ type, row }: ShownElement) {
 }
 
 export function newKeyForm(database: BrowsedDatabase, onDone: (key: string) => void): EditForm {
-  const ofTypes = [FIELD, MEMBER, SCORE, VALUE].map((field) => ({
+  const ofTypes = [FIELD, MEMBER, SCORE, VALUE, JSON_VALUE, CAPACITY, ERROR_RATE].map((field) => ({
     ...field,
     isShown: ({ type }: EditValues) => ELEMENT_FIELDS[type as DataType].includes(field),
   }));
@@ -195,6 +223,18 @@ export function additionForm(target: BrowsedKey, type: ElementsType): EditForm {
     action: "Add",
     done: `The ${ELEMENT_NOUNS[type]} was added.`,
     submit: (values) => addElement(target, type, elementOf(values)),
+  };
+}
+
+export function itemForm(target: BrowsedKey): EditForm {
+  return {
+    title: "Add an item",
+    fields: [
+      { name: "item", label: "Item", kind: "line", hint: "An item cannot be removed again." },
+    ],
+    action: "Add",
+    done: "The item was added.",
+    submit: ({ item }) => addItem(target, item!),
   };
 }
 

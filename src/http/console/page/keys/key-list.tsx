@@ -1,12 +1,12 @@
 /** The keys that a search has found. The list is one stop of the Tab key; arrow keys move within it. */
 
 import { useMemo } from "preact/hooks";
+import type { DataType } from "../../../../base/record/data-types.ts";
 import { bytesText, countOf } from "../ui/figures.ts";
 import { ttlText } from "./forms.tsx";
 import { hashOfLocation, KEY_TYPES, type KeysLocation } from "./location.ts";
 import type { Pager } from "./pager.ts";
 import { PagerBar, PagerStatus } from "./paging.tsx";
-import type { DataType } from "./shown-types.ts";
 import type { KeyRow } from "./sources.ts";
 import { isExactSearch } from "./spelling.ts";
 import { Preview } from "./string-views.tsx";

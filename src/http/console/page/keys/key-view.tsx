@@ -1,9 +1,11 @@
 /** The open key: its name, size and expiry, and the view of its type. */
 
 import { useEffect, useState } from "preact/hooks";
+import { BLOOM_TYPE, type DataType, JSON_TYPE } from "../../../../base/record/data-types.ts";
 import { showBytes } from "../bytes.ts";
 import { bytesText } from "../ui/figures.ts";
 import { Button, Empty, Notice } from "../ui/parts.tsx";
+import { BloomValue } from "./bloom-view.tsx";
 import { ViewSwitch } from "./controls.tsx";
 import { PIECE_BYTES, type StringStart } from "./database.ts";
 import { ElementTable, type ValueProps } from "./element-table.tsx";
@@ -15,9 +17,9 @@ import {
   stringForm,
   ttlText,
 } from "./forms.tsx";
+import { JsonValue } from "./json/json-view.tsx";
 import { TypeBadge } from "./key-list.tsx";
 import { useKept } from "./paging.tsx";
-import type { DataType } from "./shown-types.ts";
 import { factsOf, type KeyFacts } from "./sources.ts";
 import { StreamGroups } from "./stream-groups.tsx";
 import { StringViewer } from "./string-views.tsx";
@@ -58,6 +60,8 @@ function StreamValue(props: ValueProps) {
 
 function Value({ type, ...props }: ValueProps & { readonly type: DataType }) {
   if (type === "string") return <StringValue {...props} />;
+  if (type === JSON_TYPE) return <JsonValue {...props} />;
+  if (type === BLOOM_TYPE) return <BloomValue {...props} />;
   return type === "stream" ? <StreamValue {...props} /> : <ElementTable {...props} type={type} />;
 }
 

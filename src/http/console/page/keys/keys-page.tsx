@@ -1,6 +1,7 @@
 /** The key browser: the search beside the open key. The URL's hash has both; a narrow window shows one of them. */
 
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { DATA_TYPES } from "../../../../base/record/data-types.ts";
 import type { DatabaseCounts } from "../../api/keys-answers.ts";
 import { call, messageOf, useSession } from "../api.ts";
 import { textOfBytes } from "../bytes.ts";
@@ -24,7 +25,6 @@ import {
 } from "./location.ts";
 import type { RowSource } from "./pager.ts";
 import { useKept, usePager } from "./paging.tsx";
-import { DATA_TYPES } from "./shown-types.ts";
 import { type KeyRow, keySource } from "./sources.ts";
 import { isExactSearch } from "./spelling.ts";
 import "./keys.css";

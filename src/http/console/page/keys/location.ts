@@ -1,5 +1,11 @@
 /** What the key browser shows, as the URL's hash: `#/keys?db=1&match=user%3A*&type=hash&key=user%3A7`. */
-import { type DataType, isDataType } from "./shown-types.ts";
+import {
+  BLOOM_TYPE,
+  type DataType,
+  isDataType,
+  JSON_TYPE,
+  type ModuleType,
+} from "../../../../base/record/data-types.ts";
 
 export const KEY_TYPES: Readonly<Record<DataType, string>> = {
   string: "String",
@@ -8,10 +14,12 @@ export const KEY_TYPES: Readonly<Record<DataType, string>> = {
   set: "Set",
   zset: "Sorted set",
   stream: "Stream",
+  [JSON_TYPE]: "JSON",
+  [BLOOM_TYPE]: "Bloom",
 };
 
 /** The types whose values are shown as a table of elements. */
-export type ElementsType = Exclude<DataType, "string">;
+export type ElementsType = Exclude<DataType, "string" | ModuleType>;
 
 export const SEPARATORS = [":", "/", ".", "_", "-", "|"];
 

@@ -1,5 +1,10 @@
 /** The commands by which the key browser reads keys, and the elements of each type, a page at a time. */
-
+import {
+  BLOOM_TYPE,
+  type DataType,
+  isDataType,
+  JSON_TYPE,
+} from "../../../../base/record/data-types.ts";
 import type { ConsoleReply } from "../../api/answers.ts";
 import type { ScanAnswer, ScanQuestion } from "../../api/keys-answers.ts";
 import {
@@ -12,7 +17,6 @@ import {
 } from "./database.ts";
 import type { ElementsType } from "./location.ts";
 import type { RowSource, RowStep } from "./pager.ts";
-import { type DataType, isDataType } from "./shown-types.ts";
 import { searchOf } from "./spelling.ts";
 
 /** A range asks for no more elements than are likely to have this many bytes: the node holds the whole reply. */
@@ -28,6 +32,8 @@ const LENGTH_COMMANDS: Readonly<Record<DataType, string>> = {
   set: "SCARD",
   zset: "ZCARD",
   stream: "XLEN",
+  [JSON_TYPE]: "JSON.DEBUG MEMORY",
+  [BLOOM_TYPE]: "BF.CARD",
 };
 
 export interface BrowsedKey {
@@ -45,7 +51,7 @@ export interface KeyRow {
 
 export interface KeyFacts extends KeyRow {
   readonly type: DataType;
-  /** Bytes of a string, or elements. */
+  /** Bytes of a string or document, or elements. */
   readonly length: number | undefined;
 }
 
@@ -64,7 +70,7 @@ export interface ElementRow {
 const countOf = (reply: ConsoleReply | undefined) =>
   typeof reply === "number" && reply >= 0 ? reply : undefined;
 
-function pairsOf<T>(all: readonly T[]): [T, T][] {
+export function pairsOf<T>(all: readonly T[]): [T, T][] {
   return Array.from({ length: all.length / 2 }, (_, at) => [all[2 * at]!, all[2 * at + 1]!]);
 }
 
@@ -75,7 +81,7 @@ export async function factsOf(
 ): Promise<KeyFacts | undefined> {
   const type = await database.read(["TYPE", key], signal);
   if (!isDataType(type)) return undefined;
-  const commands = [["PTTL"], [LENGTH_COMMANDS[type]], ["MEMORY", "USAGE"]];
+  const commands = [["PTTL"], LENGTH_COMMANDS[type].split(" "), ["MEMORY", "USAGE"]];
   const [ttl, length, stored] = await database.run(
     commands.map((words) => [...words, key]),
     signal,

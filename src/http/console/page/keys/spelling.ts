@@ -94,10 +94,15 @@ export function indentJson(bytes: string): string | undefined {
   } catch {
     return undefined;
   }
+  return showLines(indentTokens(bytes));
+}
+
+/** REQUIRES: the bytes are JSON. */
+export function indentTokens(bytes: string): string {
   let depth = 0;
   const newLine = () => `\n${"  ".repeat(Math.min(depth, INDENT_MAX))}`;
   const tokens = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g;
-  const indented = bytes.replace(tokens, (token) => {
+  return bytes.replace(tokens, (token) => {
     if (token[0] === '"') return token;
     if (token === ":") return ": ";
     if (token === ",") return `,${newLine()}`;
@@ -106,7 +111,6 @@ export function indentJson(bytes: string): string | undefined {
     else return token.replace(/\s+/, "");
     return token === "{" || token === "[" ? token + newLine() : newLine() + token;
   });
-  return showLines(indented);
 }
 
 /** The shortest digits that mean the same number: 20.1 for the 20.100000000000001 of Redis 7.0. */

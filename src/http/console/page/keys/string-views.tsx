@@ -32,31 +32,36 @@ function isBinary(bytes: string): boolean {
   return escapes * 4 > start.length;
 }
 
-interface PiecesProps {
+interface RangeProps {
+  readonly label: string;
+  /** Such as "Bytes", of which a "piece" has `size`. */
+  readonly units: string;
+  readonly noun: string;
+  readonly size: number;
   readonly offset: number;
   readonly length: number;
   onChange(offset: number): void;
 }
 
-function Pieces({ offset, length, onChange }: PiecesProps) {
-  const last = Math.max(0, Math.ceil(length / PIECE_BYTES) - 1) * PIECE_BYTES;
+export function RangeSteps({ label, units, noun, size, offset, length, onChange }: RangeProps) {
+  const last = Math.max(0, Math.ceil(length / size) - 1) * size;
   const steps = [
-    ["First piece", "«", 0],
-    ["Previous piece", "‹", Math.max(0, offset - PIECE_BYTES)],
-    ["Next piece", "›", Math.min(last, offset + PIECE_BYTES)],
-    ["Last piece", "»", last],
+    [`First ${noun}`, "«", 0],
+    [`Previous ${noun}`, "‹", Math.max(0, offset - size)],
+    [`Next ${noun}`, "›", Math.min(last, offset + size)],
+    [`Last ${noun}`, "»", last],
   ] as const;
   return (
-    <nav class="keys-pager" aria-label="Pieces of the value">
+    <nav class="keys-pager" aria-label={label}>
       <span class="muted" role="status">
-        Bytes {countText(offset)} to {countText(Math.min(length, offset + PIECE_BYTES) - 1)} of{" "}
+        {units} {countText(offset)} to {countText(Math.min(length, offset + size) - 1)} of{" "}
         {countText(length)}
       </span>
       <span class="keys-steps">
-        {steps.map(([label, sign, to]) => (
+        {steps.map(([name, sign, to]) => (
           <StepButton
-            key={label}
-            label={label}
+            key={name}
+            label={name}
             sign={sign}
             isOn={to !== offset}
             go={() => onChange(to)}
@@ -100,7 +105,15 @@ export function StringViewer({ read, version = 0, actions }: ViewerProps) {
         {actions?.(whole)}
       </div>
       {whole === undefined && (
-        <Pieces offset={value.offset} length={value.length} onChange={setWanted} />
+        <RangeSteps
+          label="Pieces of the value"
+          units="Bytes"
+          noun="piece"
+          size={PIECE_BYTES}
+          offset={value.offset}
+          length={value.length}
+          onChange={setWanted}
+        />
       )}
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard has to be able to scroll it. */}
       <section key={value.offset} class="keys-value" aria-label="Content" tabIndex={0}>
