@@ -8,13 +8,14 @@ import {
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
+import type { Request } from "../../resp/request.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
 import type { Job } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
-import { JsonKind, type JsonText } from "../../store/types/json/json-text.ts";
-import { isInteger } from "../../store/types/json/numbers.ts";
+import { copyText, JsonKind, type JsonText } from "../../store/types/json/json-text.ts";
+import { EXACT_DIGITS, isInteger } from "../../store/types/json/numbers.ts";
 import {
   type JsonPath,
   LONG_PATH,
@@ -34,6 +35,7 @@ export const NO_SUCH_KEY = new CommandError(
   "ERR could not perform this operation on a key that doesn't exist",
 );
 export const BAD_SYNTAX = new CommandError(SYNTAX_ERROR);
+const ROOT_PATH = parsePath(".");
 const SHOWN_PATH_BYTES = 256;
 
 /** Returns the size of a job on so much text. */
@@ -55,11 +57,23 @@ export function findDocument(context: CommandContext, index = 1): boolean {
   return exists;
 }
 
+/** Pipelines repeat their path, and comparing it costs less than making a string of it (`bench json`). */
+let lastPath = ROOT_PATH;
+
+function hasSource({ bytes, starts, ends }: Request, index: number, { source }: JsonPath): boolean {
+  const start = starts[index]!;
+  if (ends[index]! - start !== source.length) return false;
+  for (let i = 0; i < source.length; i++)
+    if (bytes[start + i] !== source.charCodeAt(i)) return false;
+  return true;
+}
+
 /** Returns the legacy path of the root if the request ends before `index`. */
 export function pathArgument({ request }: CommandContext, index: number): JsonPath {
-  if (index >= request.count) return parsePath(".");
+  if (index >= request.count) return ROOT_PATH;
   if (request.byteLength(index) > PATH_BYTES_MAX) throw LONG_PATH;
-  return parsePath(request.latin1(index));
+  if (!hasSource(request, index, lastPath)) lastPath = parsePath(request.latin1(index));
+  return lastPath;
 }
 
 export const wrongArity = (name: string): CommandError =>
@@ -87,6 +101,14 @@ export function lastingPieces({ request }: CommandContext, index: number): reado
 /** May run a job, so it comes before the document is opened. */
 export function jsonArgument(context: CommandContext, index: number): ParsedJson {
   const bytes = context.request.byteLength(index);
+  // Counters need no scanner: Redis's integers are in normal form.
+  if (bytes <= EXACT_DIGITS && integerArgument(context.request, index) > 0) {
+    const { request } = context;
+    return {
+      text: copyText(request.bytes, request.starts[index]!, request.ends[index]!),
+      depth: 0,
+    };
+  }
   if (bytes < LONG_TEXT_BYTES) return parseJson(context.request.pieces(index), ARGUMENT_DEPTH_MAX);
   const pieces = lastingPieces(context, index);
   const steps = (job: Job) => scanInSteps(job, pieces, ARGUMENT_DEPTH_MAX);

@@ -31,7 +31,7 @@ import {
 import { JsonReply, reachOf, readInJob } from "./json-jobs.ts";
 
 const LAYOUT_OPTIONS = ["indent", "newline", "space"] as const;
-const LAYOUT_BYTES_MAX = 1024;
+const LAYOUT_BYTES_MAX = 128;
 const LONG_LAYOUT = new CommandError(
   `ERR INDENT, NEWLINE and SPACE have at most ${LAYOUT_BYTES_MAX} bytes`,
 );
@@ -46,23 +46,29 @@ function laidOut(sink: TextSink, { indent, newline, space }: Layout): TextSink {
   /** The last byte outside of strings. */
   let last = 0;
   const put = (text: Buffer | undefined) => text && sink(text, 0, text.length);
-  const beginToken = (byte: number): void => {
-    if (isCloser(byte)) depth--;
-    if (last === COMMA || isContainer(last) !== isCloser(byte)) {
-      put(newline);
-      for (let level = indent?.length ? depth : 0; level > 0; level--) put(indent);
-    } else if (last === COLON) put(space);
-    if (isContainer(byte)) depth++;
-    last = byte;
+  const putSpace = (breaksLine: boolean): void => {
+    put(breaksLine ? newline : space);
+    for (let level = breaksLine && indent?.length ? depth : 0; level > 0; level--) put(indent);
   };
   return (bytes, start, end) => {
+    let written = start;
     for (let at = start; at < end; at++) {
       const byte = bytes[at]!;
-      if (!isInString) beginToken(byte);
-      if (byte === QUOTE && !isEscaped) isInString = !isInString;
-      isEscaped = byte === BACKSLASH && !isEscaped;
-      writeByte(sink, byte);
+      if (isInString) {
+        isInString = byte !== QUOTE || isEscaped;
+        isEscaped = byte === BACKSLASH && !isEscaped;
+        continue;
+      }
+      depth += Number(isContainer(last)) - Number(isCloser(byte));
+      if (last === COLON || last === COMMA || isContainer(last) !== isCloser(byte)) {
+        sink(bytes, written, at);
+        written = at;
+        putSpace(last !== COLON);
+      }
+      isInString = byte === QUOTE;
+      last = byte;
     }
+    sink(bytes, written, end);
   };
 }
 
@@ -77,6 +83,7 @@ function* writeMatches(
   if (!isLegacy) writeByte(sink, JsonKind.ARRAY);
   yield* selection.visit(path, function* ({ value }) {
     if (count++ > 0) writeByte(sink, COMMA);
+    selection.spend(value.textBytes);
     yield* selection.reader.write(value, sink);
     return isLegacy;
   });

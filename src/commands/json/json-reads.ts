@@ -84,7 +84,10 @@ function ask(context: CommandContext, path: JsonPath, question: Question, keyInd
     yield* selection.visit(path, function* ({ value }) {
       if (hasAnswer(question, path, value, long.writer)) {
         if (answer !== undefined) answer(value, long.writer);
-        else yield* answerInSteps!(value, long, selection);
+        else {
+          selection.spend(value.textBytes);
+          yield* answerInSteps!(value, long, selection);
+        }
       }
       long.count++;
       long.settle();

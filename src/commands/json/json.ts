@@ -10,6 +10,7 @@ import {
   JsonKind,
   type JsonText,
   lastingText,
+  withPassingTexts,
 } from "../../store/types/json/json-text.ts";
 import { numberOf } from "../../store/types/json/numbers.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
@@ -186,7 +187,7 @@ function clear(context: CommandContext): void {
   context.reply.integer(count);
 }
 
-export const JSON_HANDLERS: Handlers = {
+const HANDLERS: Handlers = {
   ...JSON_GET_HANDLERS,
   ...JSON_READ_HANDLERS,
   ...JSON_CHANGE_HANDLERS,
@@ -197,3 +198,11 @@ export const JSON_HANDLERS: Handlers = {
   "json.forget": remove,
   "json.clear": clear,
 };
+
+/** Only a run that starts a job leaves texts behind, and that run ends with an interrupt. */
+export const JSON_HANDLERS: Handlers = Object.fromEntries(
+  Object.entries(HANDLERS).map(([name, handler]) => [
+    name,
+    (context: CommandContext) => withPassingTexts(handler, context),
+  ]),
+);

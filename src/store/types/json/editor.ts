@@ -71,7 +71,10 @@ export class JsonEditor {
     const step = stepWithin(value, route[depth]!);
     if (step === undefined) return undefined;
     const old = this.child(value, step);
-    const changed = old && this.update(old, route, change, depth + 1);
+    if (old === undefined) return undefined;
+    const before = old instanceof JsonTree ? old.copy() : undefined;
+    const changed = this.update(old, route, change, depth + 1);
+    if (changed instanceof JsonTree && before?.equals(changed)) return value;
     return changed && this.put(value, step, changed, old);
   }
 

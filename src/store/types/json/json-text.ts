@@ -101,6 +101,14 @@ export const allocateText = (length: number): JsonText => {
   return new JsonText(shared, sharedEnd - length, sharedEnd);
 };
 
+/** Runs `action`, and uses the memory of its short texts again unless it throws. REQUIRES: none of them outlives its return. */
+export const withPassingTexts = <T>(action: (argument: T) => void, argument: T): void => {
+  const buffer = shared;
+  const end = sharedEnd;
+  action(argument);
+  sharedEnd = shared === buffer ? end : 0;
+};
+
 export const copyText = (bytes: Uint8Array, start: number, end: number): JsonText => {
   const text = allocateText(end - start);
   copyFewBytes(bytes, start, end, text.bytes, text.start);

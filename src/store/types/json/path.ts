@@ -78,6 +78,15 @@ function jsonEscape(found: string): string {
   return /^\\(?:u....|["\\/bfnrt])$/.test(found) ? found : JSON.stringify(found).slice(1, -1);
 }
 
+const cachedPaths = new Map<string, JsonPath>();
+/** Paths that differ in an index share their names. */
+const cachedNames = new Map<string, PathSegment>();
+
+function remember<T>(cache: Map<string, T>, source: string, parsed: T): void {
+  if (cache.size === CACHED_PATHS_MAX) cache.clear();
+  cache.set(source, parsed);
+}
+
 class PathParser {
   readonly #source: string;
   #at = 0;
@@ -154,9 +163,13 @@ class PathParser {
     }
     const at = this.#at;
     const name = this.#match(NAME) ?? this.#fail("expected a name, '*' or '['");
+    let segment = cachedNames.get(name);
+    if (segment !== undefined) return segment;
     const bytes = Buffer.from(name.replaceAll("\\", "\\\\"), "latin1");
     if (!isUtf8(bytes)) this.#fail("expected UTF-8", at);
-    return { type: "steps", steps: [this.#checkName(new JsonText(bytes))] };
+    segment = { type: "steps", steps: [this.#checkName(new JsonText(bytes))] };
+    if (this.#source.length <= CACHED_BYTES_MAX) remember(cachedNames, name, segment);
+    return segment;
   }
 
   #checkName(name: JsonText): JsonText {
@@ -267,15 +280,12 @@ class PathParser {
   }
 }
 
-const cachedPaths = new Map<string, JsonPath>();
-
 /** Throws a CommandError with the offset of a mistake. */
 export function parsePath(source: string): JsonPath {
   if (source.length > PATH_BYTES_MAX) throw LONG_PATH;
   let path = cachedPaths.get(source);
   if (path !== undefined) return path;
   path = new PathParser(source).parse();
-  if (cachedPaths.size === CACHED_PATHS_MAX) cachedPaths.clear();
-  if (source.length <= CACHED_BYTES_MAX) cachedPaths.set(source, path);
+  if (source.length <= CACHED_BYTES_MAX) remember(cachedPaths, source, path);
   return path;
 }

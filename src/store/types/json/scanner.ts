@@ -1,13 +1,15 @@
 /**
  * Checks JSON (RFC 8259), and rewrites it in normal form (json-text.ts). It makes no JavaScript values, and can pause.
  *
- *     │ output so far │ free │ input that is left │ 0 │      one buffer: only numbers such as 1e9 get longer
- *     start          out     at                  end
+ *     │ output │ gap │ input that stays as it is │ input that is left │ 0 │      one buffer: only numbers such as 1e9 get longer
+ *     start          kept                        at                  end
+ *
+ * Bytes move across the gap only when something after them changes. So a text in normal form is only read.
  *
  * A repeated name keeps its first place and its last value. The scanner does that in objects of up to TEXT_BYTES_MAX. Longer
  * ones keep their repetitions until they become trees, so the scanner needs no memory for their names.
  *
- * Hot: the 0 after the input ends each loop.
+ * Hot: the 0 after the input ends each loop. Methods take an offset in the input, and return the one after what they have read.
  */
 import { copyBytes } from "../../../base/bytes/bytes.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
@@ -32,11 +34,13 @@ const SPACE = 0x20;
 const PLUS = 0x2b;
 const DOT = 0x2e;
 const SLASH = 0x2f;
+/** The marks of UTF-8 and UTF-16 begin with 0xef, 0xfe and 0xff. */
+const BYTE_ORDER_MARK_MIN = 0xef;
 const NUMBER_BYTES_MAX = 4096;
 const GROWTH_BYTES_MIN = 64;
 
 /** The next thing in the input. */
-const Next = { VALUE: 0, STRING_REST: 1, SEPARATOR: 2, NOTHING: 3 } as const;
+const Next = { VALUE: 0, STRING_REST: 1, SEPARATOR: 2 } as const;
 
 /** 1 for each byte that a string has as it is, and that is a whole character. */
 const IS_PLAIN = new Uint8Array(256).fill(1, SPACE, 0x80);
@@ -59,6 +63,10 @@ const sequenceLength = (bytes: Buffer, at: number): number => {
   const isNoCharacter = (lead === 0xed && second >= 0xa0) || (lead === 0xf4 && second >= 0x90);
   return isOverlong || isNoCharacter ? 0 : length;
 };
+
+const hashWith = (hash: number, byte: number): number => (Math.imul(hash, 257) + byte) | 0;
+const isSpace = (byte: number): boolean =>
+  byte === SPACE || byte === 0x0a || byte === 0x0d || byte === 0x09;
 
 /** A container that is not closed yet. */
 interface Open {
@@ -84,7 +92,8 @@ export class JsonScanner implements ParsedJson {
   readonly #admit: ((bytes: number) => void) | undefined;
   #bytes: Buffer;
   #start: number;
-  #out: number;
+  #gap = 0;
+  #kept: number;
   #at: number;
   #end: number;
   #next: number = Next.VALUE;
@@ -103,7 +112,7 @@ export class JsonScanner implements ParsedJson {
     this.#inputBytes = length;
     this.#admit = admit;
     this.#bytes = bytes;
-    this.#start = this.#out = this.#at = this.#end = start;
+    this.#start = this.#kept = this.#at = this.#end = start;
     for (const piece of pieces) {
       bytes.set(piece, this.#end);
       this.#end += piece.length;
@@ -112,183 +121,185 @@ export class JsonScanner implements ParsedJson {
   }
 
   get text(): JsonText {
-    return new JsonText(this.#bytes, this.#start, this.#out);
+    return new JsonText(this.#bytes, this.#start, this.#end - this.#gap);
   }
 
   /** Reads about `byteCount` more bytes. Returns true at the end. Throws a CommandError with the offset of a mistake. */
   scan(byteCount = this.#inputBytes): boolean {
-    const left = Math.max(0, this.#end - this.#at - byteCount);
-    while (this.#next !== Next.NOTHING) {
-      if (this.#end - this.#at < left) return false;
-      if (this.#next === Next.VALUE) this.#value();
-      if (this.#next === Next.STRING_REST && this.#stringRest(this.#end - left))
-        this.#next = Next.SEPARATOR;
-      if (this.#next === Next.SEPARATOR) this.#separator();
-    }
-    return true;
-  }
-
-  #fail(problem: string, at = this.#at): never {
-    const offset = this.#inputBytes - (this.#end - at);
-    throw new CommandError(`ERR invalid JSON at offset ${offset}: ${problem}`);
-  }
-
-  /** Skips white space, and returns the next byte. */
-  #peek(): number {
-    let byte = this.#bytes[this.#at]!;
-    while (byte <= SPACE && (byte === SPACE || byte === 0x0a || byte === 0x0d || byte === 0x09))
-      byte = this.#bytes[++this.#at]!;
-    return byte;
-  }
-
-  #keepByte(): void {
-    this.#bytes[this.#out++] = this.#bytes[this.#at++]!;
-  }
-
-  #keepUpTo(end: number): void {
-    if (this.#out === this.#at) this.#out = this.#at = end;
-    while (this.#at < end) this.#keepByte();
-  }
-
-  #put(ascii: string): void {
-    for (let i = 0; i < ascii.length; i++) this.#bytes[this.#out++] = ascii.charCodeAt(i);
-  }
-
-  #value(): void {
-    const byte = this.#peek();
-    this.#next = byte === QUOTE ? Next.STRING_REST : Next.SEPARATOR;
-    if (byte === QUOTE) this.#keepByte();
-    else if (isContainer(byte)) this.#enter(byte);
-    else if (byte === MINUS || isDigit(byte)) this.#number();
-    else if (byte === JsonKind.TRUE) this.#word("true");
-    else this.#word(byte === JsonKind.FALSE ? "false" : "null");
-  }
-
-  #word(word: string): void {
-    for (let i = 0; i < word.length; i++)
-      if (this.#bytes[this.#at + i] !== word.charCodeAt(i)) this.#fail("expected a value");
-    this.#keepUpTo(this.#at + word.length);
-  }
-
-  #enter(kind: number): void {
-    const outer = this.#open;
-    const depth = (outer?.depth ?? 0) + 1;
-    if (depth > this.#depthMax) this.#fail(`more than ${this.#depthMax} levels of nesting`);
-    this.depth = Math.max(this.depth, depth);
-    const offset = this.#out - this.#start;
-    this.#open = { outer, kind, depth, offset, firstHash: this.#hashCount, mayRepeat: false };
-    this.#keepByte();
-    if (this.#peek() !== kind + TO_CLOSER) this.#beginChild(this.#open);
-  }
-
-  #separator(): void {
-    const byte = this.#peek();
-    const open = this.#open;
-    if (open === undefined) {
-      if (this.#at < this.#end) this.#fail("expected the end of the text");
-      this.#next = Next.NOTHING;
-      return;
-    }
-    if (byte !== COMMA && byte !== open.kind + TO_CLOSER)
-      this.#fail(`expected ',' or '${String.fromCharCode(open.kind + TO_CLOSER)}'`);
-    this.#keepByte();
-    if (byte === COMMA) this.#beginChild(open);
-    else this.#leave(open);
-  }
-
-  #beginChild(open: Open): void {
-    this.#next = Next.VALUE;
-    if (open.kind === JsonKind.ARRAY) return;
-    if (this.#peek() !== QUOTE) this.#fail("expected a name in double quotes");
-    const nameAt = this.#at;
-    this.#keepByte();
-    const from = this.#out;
-    this.#stringRest(this.#end);
-    if (this.#out - 1 - from > MEMBER_NAME_BYTES_MAX)
-      this.#fail(`a name has at most ${MEMBER_NAME_BYTES_MAX} bytes`, nameAt);
-    if (this.#isShort(open)) this.#noteName(open, from);
-    if (this.#peek() !== COLON) this.#fail("expected ':'");
-    this.#keepByte();
-  }
-
-  #isShort({ offset }: Open): boolean {
-    return this.#out - this.#start - offset <= TEXT_BYTES_MAX;
-  }
-
-  #noteName(open: Open, from: number): void {
-    const hashes = this.#hashes;
-    let hash = 0;
-    for (let at = from; at < this.#out; at++) hash = (Math.imul(hash, 257) + this.#bytes[at]!) | 0;
-    for (let i = open.firstHash; i < this.#hashCount; i++)
-      if (hashes[i] === hash) open.mayRepeat = true;
-    hashes[this.#hashCount++] = hash;
-  }
-
-  #leave(open: Open): void {
-    this.#open = open.outer;
-    this.#hashCount = open.firstHash;
-    if (!open.mayRepeat || !this.#isShort(open)) return;
-    const start = this.#start + open.offset;
-    const members = new Map<string, string>();
-    for (const { step, value } of childrenOfText(new JsonText(this.#bytes, start, this.#out)))
-      members.set(`${step}`, `"${step}":${value}`);
-    this.#out = start + this.#bytes.write(`{${[...members.values()].join(",")}}`, start);
-  }
-
-  /** Returns false if it has passed `last` before the closing quote. */
-  #stringRest(last: number): boolean {
-    const bytes = this.#bytes;
-    while (this.#at <= last) {
-      let at = this.#at;
-      let out = this.#out;
-      let byte = bytes[at]!;
-      for (; IS_PLAIN[byte] === 1 && at <= last; byte = bytes[++at]!) bytes[out++] = byte;
-      this.#at = at;
-      this.#out = out;
-      if (byte === QUOTE) {
-        this.#keepByte();
+    const left = Math.max(0, this.#end - this.#at - byteCount) | 0;
+    let at = this.#at;
+    while (this.#end - at >= left) {
+      if (this.#next === Next.VALUE) at = this.#value(this.#skipSpace(at));
+      if (this.#next === Next.STRING_REST) at = this.#stringRest(at, this.#end - left);
+      if (this.#next !== Next.SEPARATOR) continue;
+      at = this.#skipSpace(at);
+      if (this.#open === undefined) {
+        if (at < this.#end) this.#fail("expected the end of the text", at);
+        this.#replace(at, at, "");
         return true;
       }
-      if (byte === BACKSLASH) this.#escape();
-      else if (byte >= 0x80)
-        this.#keepUpTo(at + (sequenceLength(bytes, at) || this.#fail("expected UTF-8")));
-      else if (byte < SPACE)
-        this.#fail(
-          at === this.#end ? "the string has no end" : "a control character needs an escape",
-        );
+      at =
+        this.#bytes[at] === COMMA
+          ? this.#beginChild(this.#open, at + 1)
+          : this.#leave(this.#open, at);
     }
+    this.#replace(at, at, "");
+    this.#at = at;
     return false;
   }
 
-  #escape(): void {
-    const at = this.#at;
-    const byte = UNESCAPED[this.#bytes[at + 1]!]!;
-    if (byte === SLASH) this.#at++;
-    if (byte !== 0) {
-      this.#keepUpTo(at + 2);
-      return;
-    }
-    let code = this.#codeUnit("an unknown escape");
-    if (code >= 0xd800 && code < 0xe000) {
-      const low = code < 0xdc00 ? this.#codeUnit("a lone surrogate") : 0;
-      if (low < 0xdc00 || low >= 0xe000) this.#fail("a lone surrogate", at);
-      code = 0x10000 + ((code - 0xd800) << 10) + (low - 0xdc00);
-    }
-    if (code < 0x80) this.#put(ASCII_FORMS[code]!);
-    else this.#out += this.#bytes.write(String.fromCodePoint(code), this.#out);
+  #fail(problem: string, at: number): never {
+    const offset = this.#inputBytes - (this.#end - at);
+    const hasMark = offset === 0 && this.#bytes[at]! >= BYTE_ORDER_MARK_MIN;
+    const advice = hasMark ? "; send UTF-8 without a byte order mark" : "";
+    throw new CommandError(`ERR invalid JSON at offset ${offset}: ${problem}${advice}`);
   }
 
-  /** Reads \uXXXX. */
-  #codeUnit(problem: string): number {
+  /** Completes the output up to `to`, with `text` in place of the input from `from` on. REQUIRES: it fits. */
+  #replace(from: number, to: number, text: string): number {
     const bytes = this.#bytes;
-    if (bytes[this.#at] !== BACKSLASH || bytes[this.#at + 1] !== 0x75) this.#fail(problem);
+    const gap = this.#gap;
+    if (gap > 0) for (let at = this.#kept; at < from; at++) bytes[at - gap] = bytes[at]!;
+    this.#gap += to - from - (text === "" ? 0 : bytes.write(text, from - gap));
+    this.#kept = to;
+    return to;
+  }
+
+  #skipSpace(from: number): number {
+    if (this.#bytes[from]! > SPACE) return from;
+    let at = from;
+    while (isSpace(this.#bytes[at]!)) at++;
+    return this.#replace(from, at, "");
+  }
+
+  #value(at: number): number {
+    const byte = this.#bytes[at]!;
+    this.#next = byte === QUOTE ? Next.STRING_REST : Next.SEPARATOR;
+    if (byte === QUOTE) return at + 1;
+    if (byte === MINUS || isDigit(byte)) return this.#number(at);
+    if (isContainer(byte)) return this.#enter(byte, at);
+    if (byte === JsonKind.TRUE) return this.#word("true", at);
+    return this.#word(byte === JsonKind.FALSE ? "false" : "null", at);
+  }
+
+  #word(word: string, at: number): number {
+    for (let i = 0; i < word.length; i++)
+      if (this.#bytes[at + i] !== word.charCodeAt(i)) this.#fail("expected a value", at);
+    return at + word.length;
+  }
+
+  #enter(kind: number, from: number): number {
+    const outer = this.#open;
+    const depth = (outer?.depth ?? 0) + 1;
+    if (depth > this.#depthMax) this.#fail(`more than ${this.#depthMax} levels of nesting`, from);
+    this.depth = Math.max(this.depth, depth);
+    const offset = from - this.#gap - this.#start;
+    const at = this.#skipSpace(from + 1);
+    if (this.#bytes[at] === kind + TO_CLOSER) return at + 1;
+    this.#open = { outer, kind, depth, offset, firstHash: this.#hashCount, mayRepeat: false };
+    return this.#beginChild(this.#open, at);
+  }
+
+  #beginChild(open: Open, from: number): number {
+    let at = from;
+    if (open.kind === JsonKind.OBJECT) {
+      at = this.#skipSpace(this.#name(open, this.#skipSpace(at)));
+      if (this.#bytes[at++] !== COLON) this.#fail("expected ':'", at - 1);
+    }
+    this.#next = Next.VALUE;
+    return at;
+  }
+
+  #name(open: Open, from: number): number {
+    const bytes = this.#bytes;
+    if (bytes[from] !== QUOTE) this.#fail("expected a name in double quotes", from);
+    const gap = this.#gap;
+    let at = from + 1;
+    let hash = 0;
+    for (let byte = bytes[at]!; IS_PLAIN[byte] === 1; byte = bytes[++at]!)
+      hash = hashWith(hash, byte);
+    if (bytes[at] !== QUOTE) {
+      const rest = at - gap;
+      at = this.#stringRest(at, this.#end) - 1;
+      this.#replace(at, at, "");
+      for (let out = rest; out < at - this.#gap; out++) hash = hashWith(hash, bytes[out]!);
+    }
+    if (at - this.#gap - (from + 1 - gap) > MEMBER_NAME_BYTES_MAX)
+      this.#fail(`a name has at most ${MEMBER_NAME_BYTES_MAX} bytes`, from);
+    if (this.#isShort(open, at)) {
+      const hashes = this.#hashes;
+      const count = this.#hashCount++;
+      for (let i = open.firstHash; i < count; i++) if (hashes[i] === hash) open.mayRepeat = true;
+      hashes[count] = hash;
+    }
+    return at + 1;
+  }
+
+  #isShort({ offset }: Open, at: number): boolean {
+    return at - this.#gap - this.#start - offset <= TEXT_BYTES_MAX;
+  }
+
+  #leave(open: Open, at: number): number {
+    const closer = open.kind + TO_CLOSER;
+    if (this.#bytes[at] !== closer)
+      this.#fail(`expected ',' or '${String.fromCharCode(closer)}'`, at);
+    this.#open = open.outer;
+    this.#hashCount = open.firstHash;
+    if (open.mayRepeat && this.#isShort(open, at + 1)) this.#dropRepetitions(open, at + 1);
+    return at + 1;
+  }
+
+  #dropRepetitions({ offset }: Open, end: number): void {
+    this.#replace(end, end, "");
+    const start = this.#start + offset;
+    const members = new Map<string, string>();
+    for (const { step, value } of childrenOfText(new JsonText(this.#bytes, start, end - this.#gap)))
+      members.set(`${step}`, `"${step}":${value}`);
+    this.#gap = end - start - this.#bytes.write(`{${[...members.values()].join(",")}}`, start);
+  }
+
+  /** Stops early once it has passed `last`. */
+  #stringRest(from: number, last: number): number {
+    const bytes = this.#bytes;
+    let at = from;
+    while (at <= last) {
+      const byte = bytes[at]!;
+      if (IS_PLAIN[byte] === 1) at++;
+      else if (byte !== QUOTE) at = this.#specialCharacter(at);
+      else {
+        this.#next = Next.SEPARATOR;
+        return at + 1;
+      }
+    }
+    return at;
+  }
+
+  #specialCharacter(at: number): number {
+    const bytes = this.#bytes;
+    if (at === this.#end) this.#fail("the string has no end", at);
+    if (bytes[at]! < SPACE) this.#fail("a control character needs an escape", at);
+    if (bytes[at] !== BACKSLASH)
+      return at + (sequenceLength(bytes, at) || this.#fail("expected UTF-8", at));
+    if (bytes[at + 1] === SLASH) return this.#replace(at, at + 1, "");
+    if (UNESCAPED[bytes[at + 1]!] !== 0) return at + 2;
+    const code = this.#codeUnit(at, "an unknown escape");
+    if (code < 0xd800 || code >= 0xe000)
+      return this.#replace(at, at + 6, ASCII_FORMS[code] ?? String.fromCharCode(code));
+    const low = code < 0xdc00 ? this.#codeUnit(at + 6, "a lone surrogate") : 0;
+    if (low < 0xdc00 || low >= 0xe000) this.#fail("a lone surrogate", at);
+    return this.#replace(at, at + 12, String.fromCharCode(code, low));
+  }
+
+  /** Returns the number in the \uXXXX at `at`. */
+  #codeUnit(at: number, problem: string): number {
+    const bytes = this.#bytes;
+    if (bytes[at] !== BACKSLASH || bytes[at + 1] !== 0x75) this.#fail(problem, at);
     let code = 0;
     for (let i = 2; i < 6; i++) {
-      const digit = HEX_VALUES[bytes[this.#at + i]!]!;
-      if (digit < 0) this.#fail("expected a hexadecimal digit", this.#at + i);
+      const digit = HEX_VALUES[bytes[at + i]!]!;
+      if (digit < 0) this.#fail("expected a hexadecimal digit", at + i);
       code = code * 16 + digit;
     }
-    this.#at += 6;
     return code;
   }
 
@@ -299,12 +310,12 @@ export class JsonScanner implements ParsedJson {
     return at;
   }
 
-  #number(): void {
+  #number(from: number): number {
     const bytes = this.#bytes;
-    const first = bytes[this.#at] === MINUS ? this.#at + 1 : this.#at;
+    const first = bytes[from] === MINUS ? from + 1 : from;
     const isBelowOne = bytes[first] === ZERO;
     let end = isBelowOne ? first + 1 : this.#digitsEnd(first);
-    let isNormal = !isBelowOne || first === this.#at;
+    let isNormal = !isBelowOne || first === from;
     if (bytes[end] === DOT) {
       const fraction = end + 1;
       end = this.#digitsEnd(fraction);
@@ -316,33 +327,34 @@ export class JsonScanner implements ParsedJson {
       end = this.#digitsEnd(end + (hasSign ? 2 : 1));
       isNormal = false;
     }
-    if (isNormal && end - first <= EXACT_DIGITS) this.#keepUpTo(end);
-    else this.#rewriteNumber(end);
+    return isNormal && end - first <= EXACT_DIGITS ? end : this.#rewriteNumber(from, end);
   }
 
-  #rewriteNumber(end: number): void {
-    if (end - this.#at > NUMBER_BYTES_MAX)
-      this.#fail(`a number has at most ${NUMBER_BYTES_MAX} bytes`);
-    const text = normalNumber(this.#bytes.toString("latin1", this.#at, end));
-    if (text === undefined) this.#fail("the number is out of range");
-    this.#at = end;
-    if (this.#out + text.length > end) this.#grow();
-    this.#put(text);
+  #rewriteNumber(from: number, to: number): number {
+    if (to - from > NUMBER_BYTES_MAX)
+      this.#fail(`a number has at most ${NUMBER_BYTES_MAX} bytes`, from);
+    const given = this.#bytes.toString("latin1", from, to);
+    const text = normalNumber(given) ?? this.#fail("the number is out of range", from);
+    if (text === given) return to;
+    const shift = text.length > given.length + this.#gap ? this.#widenGap() : 0;
+    return this.#replace(from + shift, to + shift, text);
   }
 
-  #grow(): void {
+  /** Returns how far the input has moved. */
+  #widenGap(): number {
     const length = this.#end + 1 - this.#start;
     const growth = GROWTH_BYTES_MIN + (length >>> 2);
     this.#admit?.(growth);
     const { bytes, start } = allocateText(length + growth);
-    const shift = start - this.#start;
-    copyBytes(this.#bytes, this.#start, this.#out, bytes, start);
-    copyBytes(this.#bytes, this.#at, this.#end + 1, bytes, this.#at + shift + growth);
+    const shift = start - this.#start + growth;
+    copyBytes(this.#bytes, this.#start, this.#kept - this.#gap, bytes, start);
+    copyBytes(this.#bytes, this.#kept, this.#end + 1, bytes, this.#kept + shift);
     this.#bytes = bytes;
     this.#start = start;
-    this.#out += shift;
-    this.#at += shift + growth;
-    this.#end += shift + growth;
+    this.#gap += growth;
+    this.#kept += shift;
+    this.#end += shift;
+    return shift;
   }
 }
 

@@ -81,6 +81,24 @@ export class JsonTree {
     return tree;
   }
 
+  copy(): JsonTree {
+    const tree = new JsonTree(this.kind);
+    tree.top = this.top;
+    tree.namesTop = this.namesTop;
+    tree.count = this.count;
+    tree.textBytes = this.textBytes;
+    return tree;
+  }
+
+  equals({ top, namesTop, count, textBytes }: JsonTree): boolean {
+    return (
+      top === this.top &&
+      namesTop === this.namesTop &&
+      count === this.count &&
+      textBytes === this.textBytes
+    );
+  }
+
   /** Leaves the link to a long name as it is. */
   write(bytes: Uint8Array, at: number): void {
     putWord(bytes, at, this.top);

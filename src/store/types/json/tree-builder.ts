@@ -44,7 +44,7 @@ export class TreeBuilder {
     const copy = new TreeBuilder(this.#trees, this.#text);
     copy.#at = this.#at;
     for (const [depth, { tree, name }] of this.#open.entries())
-      copy.#open[depth] = { tree: Object.assign(new JsonTree(tree.kind), tree), name };
+      copy.#open[depth] = { tree: tree.copy(), name };
     return copy;
   }
 

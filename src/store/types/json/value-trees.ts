@@ -205,11 +205,7 @@ export class ValueTrees {
     const nameTop = nameTopOf(page, index);
     const linkCount = linkCountOf(value, nameTop);
     const entry = encodeEntry(step, nameTop, value);
-    if (
-      linkCount !== page.linkCount(index) ||
-      !entry.isAt(page.bytes, page.valueAt(index), page.valueEnd(index))
-    )
-      rewriteItem(items, linkCount, entry);
+    rewriteItem(items, linkCount, entry);
     tree.top = items.top;
     tree.textBytes += value.textBytes - old.textBytes;
     return old instanceof JsonTree ? old : undefined;
