@@ -9,6 +9,7 @@ import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { compareCollections, compareInScanOrder } from "./collections-model.ts";
 import { compareCommands } from "./commands-model.ts";
 import { compareDatabases, DATABASE_FLAGS } from "./databases-model.ts";
+import { compareDocuments } from "./json-run.ts";
 import { compareStreams, STREAM_FLAGS } from "./streams-model.ts";
 import { HAS_REDIS, MODEL_MS_MAX, modelRuns, type Subject } from "./subject.ts";
 
@@ -35,6 +36,7 @@ describe.skipIf(why !== "")("a replica of a plain cluster answers as redis-serve
 
   test("random commands", () => compareCommands(replica.port, RUNS), MODEL_MS_MAX);
   test("streams", () => compareStreams(replica, RUNS), MODEL_MS_MAX);
+  test("JSON, by its model", () => compareDocuments(replica, 3 * RUNS), MODEL_MS_MAX);
   // CONFIG SET changes only the node that gets it, and OBJECT ENCODING follows the settings of the writer.
   test("collections", () => compareCollections(replica.port, RUNS, ["CONFIG"]), MODEL_MS_MAX);
   test("databases, also after a failover", () => compareDatabases(replica, RUNS), MODEL_MS_MAX);
