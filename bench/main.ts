@@ -2,6 +2,7 @@
 
 import { Command } from "commander";
 import { anySizeCommand } from "./any-size/any-size.ts";
+import { largeDocumentCommand } from "./any-size/large-document.ts";
 import { backupCommand } from "./backup/backup.ts";
 import { bloomCommand } from "./bloom.ts";
 import { clusterCommand } from "./cluster/cluster.ts";
@@ -16,6 +17,7 @@ import { evictionCommand } from "./eviction.ts";
 import { expiryCommand } from "./expiry.ts";
 import { followCommand } from "./follow.ts";
 import { importCommand } from "./import.ts";
+import { jsonCommand } from "./json.ts";
 import { largeCommand } from "./large.ts";
 import { noisyCommand } from "./noisy.ts";
 import { pubsubCommand } from "./pubsub/pubsub.ts";
@@ -39,6 +41,8 @@ const COMMANDS = [
   streamsCommand,
   longStreamCommand,
   bloomCommand,
+  jsonCommand,
+  largeDocumentCommand,
   noisyCommand,
   anySizeCommand,
   expiryCommand,
