@@ -59,13 +59,13 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
   ],
 };
 
-/** Returns the types that a command works on; all of them if it has no category of a type. */
+/** Returns the types that a command works on; those of Redis 7.0 if it has no category of a type. */
 export function typesOf({ aclCategories }: CommandSpec): string[] {
   if (aclCategories.includes("bitmap") || aclCategories.includes("scripting")) return ["string"];
   const own = aclCategories.filter((category) => category in MAKERS);
   return own.length > 0
     ? own
-    : ["string", "hash", "list", "set", "sortedset", "stream", "json", "bloom"];
+    : ["string", "hash", "list", "set", "sortedset", "stream"];
 }
 
 export const sampleKey = (type: string, size: Size): string => `${TAG}sample:${type}:${size}`;
