@@ -13,6 +13,9 @@ import type { Division } from "./table/own-flags.ts";
 export const WHOLE_ARGUMENTS_MAX = 8192;
 /** The same for a command that only reads. Other clients run while a whole one waits for the disk, but not between parts. */
 export const WHOLE_READ_ARGUMENTS_MAX = 65_536;
+const HEAVY_ITEM_WEIGHT = 8;
+/** No command with so few arguments is divided. */
+export const FEW_ARGUMENTS_MAX = WHOLE_ARGUMENTS_MAX / HEAVY_ITEM_WEIGHT;
 /** Words between the key and FIELDS, as in HSETEX key XX FNX EX 10 FIELDS, or after the items. */
 const OPTION_WORDS_MAX = 4;
 /** Words between the key and ITEMS of BF.INSERT. */
@@ -50,7 +53,8 @@ function endOfItems({ headWords, itemWords, hasTail }: Division, request: Reques
 
 export function isDivided({ division, mayWrite }: CommandSpec, request: Request): boolean {
   const wholeMax = mayWrite ? WHOLE_ARGUMENTS_MAX : WHOLE_READ_ARGUMENTS_MAX;
-  if (request.count <= wholeMax || division === undefined) return false;
+  if (division === undefined) return false;
+  if (request.count * (division.hasHeavyItems ? HEAVY_ITEM_WEIGHT : 1) <= wholeMax) return false;
   const head = headWordsOf(division, request);
   const end = endOfItems(division, request);
   if (!(end <= request.count && request.count - end <= OPTION_WORDS_MAX)) return false;

@@ -31,7 +31,7 @@ import { NO_USER, SYSTEM_USER } from "../access/user.ts";
 import { ElementsMissing } from "../clients/elements-missing.ts";
 import { feedMonitors } from "../clients/monitor.ts";
 import { followWrites, unwatchAll } from "../clients/watched-keys.ts";
-import { isDivided, WHOLE_ARGUMENTS_MAX } from "../command-parts.ts";
+import { FEW_ARGUMENTS_MAX, isDivided } from "../command-parts.ts";
 import { type Executor, TAKES_LONG } from "../executor.ts";
 import { refusalWhenFed } from "../following.ts";
 import { refusalWhenFull } from "../full-server.ts";
@@ -252,7 +252,7 @@ export class Dispatcher {
     const startMicros = isTimed ? this.#clock.monotonicMicros() - (long?.elapsedMs ?? 0) * 1000 : 0;
     const isPlain = this.#topology?.isPlain === true;
     if (isPlain) noteCommand(this.#server, client, spec);
-    const isWhole = request.count <= WHOLE_ARGUMENTS_MAX || !isDivided(spec, request);
+    const isWhole = request.count <= FEW_ARGUMENTS_MAX || !isDivided(spec, request);
     const wait =
       long === undefined
         ? this.#runUnit(client, isWhole ? this.#handlers[spec.id]! : takeLong, start)

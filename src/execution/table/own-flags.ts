@@ -56,6 +56,8 @@ export interface Division {
   readonly lastWord?: string;
   /** Whether the reply is an array of booleans that may end early, with an error. */
   readonly mayEndEarly?: boolean;
+  /** Whether an item may use about eight pages, so that fewer items run whole. */
+  readonly hasHeavyItems?: boolean;
   /** Whether the head ends with the number of items, and each part also repeats the options that follow the items. */
   readonly hasTail?: boolean;
   /**
@@ -73,6 +75,7 @@ const OF_FILTER: Division = {
   itemWords: 1,
   reply: "array",
   mayEndEarly: true,
+  hasHeavyItems: true,
 };
 
 const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
@@ -97,7 +100,7 @@ const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
   [among("exists touch"), { headWords: 1, options: [], itemWords: 1, reply: "sum" }],
   [among("mget"), { headWords: 1, options: [], itemWords: 1, reply: "array" }],
   [
-    among("hmget smismember zmscore geopos geohash bf.mexists"),
+    among("hmget smismember zmscore geopos geohash"),
     { headWords: 2, options: [], itemWords: 1, reply: "array" },
   ],
   [
@@ -105,7 +108,7 @@ const DIVISIONS: readonly [(name: string) => boolean, Division][] = [
       hgetdel hgetex`),
     { ...OF_FIELDS, itemWords: 1, reply: "array" },
   ],
-  [among("bf.madd"), OF_FILTER],
+  [among("bf.madd bf.mexists"), OF_FILTER],
   [among("bf.insert"), { ...OF_FILTER, lastWord: "items" }],
   [among("hsetex"), { ...OF_FIELDS, itemWords: 2, reply: "all" }],
 ];

@@ -1,5 +1,5 @@
 /** The commands of Bloom filters. store/types/bloom has the model test, and migration/module-types.long.ts the ways in and out. */
-import { afterAll, beforeAll, beforeEach, expect, test } from "bun:test";
+import { afterAll, beforeAll, beforeEach, expect, spyOn, test } from "bun:test";
 import { imageOf, StartingNode } from "../../migration/load/starting-node.ts";
 import { FilterModel } from "../../store/types/bloom/filter-model.ts";
 import { askValue, encodeRequest, RawConnection } from "../../support/raw-connection.ts";
@@ -102,16 +102,18 @@ test("a filter works up to its limits, and keeps its items there", async () => {
 
 test.each([
   ["BF.MADD k", new FilterModel(100, 0.01, 2)],
-  ["BF.INSERT k CAPACITY 5000 EXPANSION 3 ITEMS", new FilterModel(5000, 0.01, 3)],
+  ["BF.INSERT k CAPACITY 900 EXPANSION 3 ITEMS", new FilterModel(900, 0.01, 3)],
   ["BF.INSERT k CAPACITY 31 NONSCALING ITEMS", new FilterModel(31, 0.01, 0)],
 ])(
-  "%s with 8,300 items answers as if it had run whole",
+  "%s with 1,100 items runs in parts, and answers as if it had run whole",
   async (line, model) => {
     const expected: (string | number)[] = [];
-    for (const item of items(8300))
+    for (const item of items(1100))
       if (expected.at(-1) !== FULL)
         expected.push({ added: 1, present: 0, full: FULL }[model.add(Buffer.from(item))]);
-    expect(await ask(line, ...items(8300))).toEqual(expected);
+    using holds = spyOn(dkv.server.context.store, "takeHold");
+    expect(await ask(line, ...items(1100))).toEqual(expected);
+    expect(holds).toHaveBeenCalled();
     const bits = (await chunksOf("k")).slice(1).map(([, bytes]) => bytes);
     expect(bits.join("")).toBe(model.bits.toString("latin1"));
   },

@@ -63,9 +63,7 @@ const MAKERS: Readonly<Record<string, (key: string, count: number) => Words[]>> 
 export function typesOf({ aclCategories }: CommandSpec): string[] {
   if (aclCategories.includes("bitmap") || aclCategories.includes("scripting")) return ["string"];
   const own = aclCategories.filter((category) => category in MAKERS);
-  return own.length > 0
-    ? own
-    : ["string", "hash", "list", "set", "sortedset", "stream"];
+  return own.length > 0 ? own : ["string", "hash", "list", "set", "sortedset", "stream"];
 }
 
 export const sampleKey = (type: string, size: Size): string => `${TAG}sample:${type}:${size}`;
