@@ -50,12 +50,12 @@ export interface BloomLayer {
 export const areKnownOptions = (options: number): boolean =>
   options === BloomOptions.SCALING || options === BloomOptions.NONSCALING;
 
-export function emptyLayer(capacity: number, errorRate: number): BloomLayer {
+export const emptyLayer = (capacity: number, errorRate: number): BloomLayer => {
   const bitsPerItem = -Math.log(errorRate) / LN2_SQUARED;
   const bytes = 8 * Math.max(1, Math.ceil(Math.floor(capacity * bitsPerItem) / 64));
   const hashes = Math.ceil(LN2 * bitsPerItem);
   return { bytes, bits: 8 * bytes, items: 0, errorRate, bitsPerItem, hashes, capacity };
-}
+};
 
 const isWithin = (count: number, least: number, most: number): boolean =>
   count >= least && count <= most;

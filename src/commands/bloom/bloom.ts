@@ -115,7 +115,7 @@ const card = (context: CommandContext): void => {
   context.reply.integer(filter.exists ? filter.shape.items : 0);
 };
 
-function figuresOf(shape: BloomShape) {
+const figuresOf = (shape: BloomShape) => {
   const capacity = shape.layers().reduce((sum, layer) => sum + layer.capacity, 0);
   const size = FILTER_OVERHEAD_BYTES + shape.layerCount * LAYER_OVERHEAD_BYTES + shape.bitBytes;
   const expansion = shape.isScaling ? shape.expansion : undefined;
@@ -126,7 +126,7 @@ function figuresOf(shape: BloomShape) {
     { word: "items", title: "Number of items inserted", value: shape.items },
     { word: "expansion", title: "Expansion rate", value: expansion },
   ];
-}
+};
 
 const info = (context: CommandContext): void => {
   const { request, reply } = context;
@@ -150,12 +150,12 @@ const info = (context: CommandContext): void => {
 };
 
 /** Returns the bytes from `offset` to the end of its layer; 0 if no layer has that byte. */
-function restOfLayer(shape: BloomShape, offset: number): number {
+const restOfLayer = (shape: BloomShape, offset: number): number => {
   let end = 0;
   for (let layer = 0; layer < shape.layerCount && end <= offset; layer++)
     end += shape.bytesOf(layer);
   return offset < 0 ? 0 : Math.max(0, end - offset);
-}
+};
 
 /** The iterator 0 asks for the shape. Any other one is 1 + the bytes of bits that have been sent. */
 const scanDump = (context: CommandContext): void => {

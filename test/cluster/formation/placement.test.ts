@@ -13,6 +13,7 @@ import {
   type PresentNode,
   setsToJoin,
 } from "../../../src/cluster/formation/placement.ts";
+import { FORMAT_MAX } from "../../../src/wal/frame.ts";
 import { Config } from "../../../src/config/config.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { CLUSTER, FormingWorld, nodeIdOf } from "../node/forming-world.ts";
@@ -29,7 +30,7 @@ function nodesAt(places: readonly NodePlace[], random?: SimRandom): PresentNode[
     nodeId: random === undefined ? nodeIdOf(at + 1) : Buffer.from(random.bytes(20)).toString("hex"),
     incarnation: 1,
     setId: "",
-    format: 4,
+    format: FORMAT_MAX,
     place,
   }));
 }

@@ -190,7 +190,12 @@ test("the import divides the same writes of many keys as the command table", () 
   const ofManyKeys = COMMANDS.filter(
     ({ lastKey, keySpecs }) => lastKey < 0 || keySpecs[0]?.keynum !== undefined,
   );
-  const divided = ofManyKeys.filter((spec) => spec.has(FLAG_WRITE) && spec.division !== undefined);
-  const itemWords = divided.map(({ name, division }) => [name, division!.itemWords]);
+  const divided = ofManyKeys.filter(
+    (spec) => spec.has(FLAG_WRITE) && (spec.division ?? spec.gathering),
+  );
+  const itemWords = divided.map(({ name, division, keyStep }) => [
+    name,
+    division?.itemWords ?? keyStep,
+  ]);
   expect(Object.fromEntries(ITEM_WORDS)).toEqual(Object.fromEntries(itemWords));
 });

@@ -161,14 +161,14 @@ export class BitParts {
 }
 
 /** Divides `length` bytes from `offset` on: bytes [from, to) of them begin at byte `at` of the part `number`. */
-function eachPart(
+const eachPart = (
   offset: number,
   length: number,
   visit: (number: number, at: number, from: number, to: number) => void,
-): void {
+): void => {
   for (let from = 0, to = 0; from < length; from = to) {
     const at = (offset + from) % PART_BYTES;
     to = Math.min(length, from + PART_BYTES - at);
     visit((offset + from - at) / PART_BYTES, at, from, to);
   }
-}
+};

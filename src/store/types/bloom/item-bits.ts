@@ -39,11 +39,11 @@ export class ItemBits {
 }
 
 /** Returns the parts to load together with a missed one: those of the first item that needs it, and of the items after that. */
-export function upcomingParts(
+export const upcomingParts = (
   root: Uint8Array,
   missed: number,
   items: Iterable<Uint8Array>,
-): number[] {
+): number[] => {
   const layers = new BloomShape(root.subarray(ROOT_SHAPE_OFFSET)).layers();
   const item = new ItemBits();
   const parts = new Set<number>();
@@ -61,4 +61,4 @@ export function upcomingParts(
     if (parts.size >= UPCOMING_PARTS_MAX) break;
   }
   return [...parts];
-}
+};
