@@ -7,8 +7,8 @@ import type { CommandContext } from "../../execution/handler.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import type { JsonRoute } from "../../store/types/json/editor.ts";
 import {
+  type ChildStep,
   DEPTH_MAX,
-  type JsonStep,
   type JsonText,
   lastingText,
 } from "../../store/types/json/json-text.ts";
@@ -35,7 +35,7 @@ const TOO_MUCH = new CommandError(
 function* collectRoutes(selection: JsonSelection, path: JsonPath): Steps<JsonRoute[]> {
   const routes: JsonRoute[] = [];
   const names = new Map<string, JsonText>();
-  const kept = (step: JsonStep): JsonStep => {
+  const kept = (step: ChildStep): ChildStep => {
     selection.spend(STEP_WORK + (typeof step === "number" ? 0 : step.textBytes));
     if (typeof step === "number") return step;
     const name = step.toString();
@@ -77,7 +77,7 @@ export const deepestFirst = (routes: readonly JsonRoute[]): readonly number[] =>
     : [...routes.keys()].sort((a, b) => routes[b]!.length - routes[a]!.length);
 
 /** A route ends at each null. */
-type RouteTree = Map<JsonStep, RouteTree | null>;
+type RouteTree = Map<ChildStep, RouteTree | null>;
 
 /** Leaves out repeated routes, and those that lead through another. The rest is in an order for removal: high indexes first. */
 export function outermost(routes: readonly JsonRoute[]): readonly JsonRoute[] {

@@ -5,10 +5,10 @@
  * return. It never changes text, so an argument can be stored in several places.
  */
 import {
+  type ChildStep,
   childOfText,
   childrenOfText,
   JsonKind,
-  type JsonStep,
   JsonText,
   lastingText,
   splice,
@@ -27,7 +27,7 @@ const NEXT_NAME = lastingText(',"');
 const AFTER_NAME = lastingText('":');
 
 /** The steps from a document's value to one within it. A negative index counts from the end. */
-export type JsonRoute = readonly JsonStep[];
+export type JsonRoute = readonly ChildStep[];
 
 /** Returns the new value; undefined if nothing has changed. */
 export type JsonChange = (value: JsonValue) => JsonValue | undefined;
@@ -36,7 +36,7 @@ const hasRoom = (value: JsonValue, growth: number): boolean =>
   value.textBytes + growth <= TEXT_BYTES_MAX;
 
 /** Returns the step with an index from the start; undefined if it cannot lead to a child of `parent`. */
-export function stepWithin(parent: JsonValue, step: JsonStep): JsonStep | undefined {
+export function stepWithin(parent: JsonValue, step: ChildStep): ChildStep | undefined {
   if (typeof step !== "number") return parent.kind === JsonKind.OBJECT ? step : undefined;
   if (parent.kind !== JsonKind.ARRAY) return undefined;
   const index = step < 0 ? step + countOf(parent) : step;
@@ -50,7 +50,7 @@ export class JsonEditor {
     this.#trees = trees;
   }
 
-  child(parent: JsonValue, anyStep: JsonStep): JsonValue | undefined {
+  child(parent: JsonValue, anyStep: ChildStep): JsonValue | undefined {
     const step = stepWithin(parent, anyStep);
     if (step === undefined) return undefined;
     return parent instanceof JsonTree ? this.#trees.get(parent, step) : childOfText(parent, step);
@@ -79,7 +79,7 @@ export class JsonEditor {
   }
 
   /** Stores a child in place of `old`, the result of child(), which it does not free. Without `old` it adds a member. */
-  put(parent: JsonValue, step: JsonStep, value: JsonValue, old?: JsonValue): JsonValue {
+  put(parent: JsonValue, step: ChildStep, value: JsonValue, old?: JsonValue): JsonValue {
     const growth = old === undefined ? childBytes(step, value) : value.textBytes - old.textBytes;
     if (parent instanceof JsonText && value instanceof JsonText && hasRoom(parent, growth)) {
       if (old instanceof JsonText) return splice(parent, old.start, old.end, [value]);
@@ -106,7 +106,7 @@ export class JsonEditor {
   }
 
   /** Returns undefined if there is no such child. */
-  remove(parent: JsonValue, step: JsonStep): JsonValue | undefined {
+  remove(parent: JsonValue, step: ChildStep): JsonValue | undefined {
     const old = this.child(parent, step);
     if (old === undefined) return undefined;
     const bytes = childBytes(step, old);

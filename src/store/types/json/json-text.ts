@@ -85,7 +85,7 @@ export class JsonText {
 }
 
 /** An index in an array, or the name of a member. */
-export type JsonStep = number | JsonText;
+export type ChildStep = number | JsonText;
 
 let shared: Buffer = Buffer.alloc(0);
 let sharedEnd = 0;
@@ -171,7 +171,7 @@ export const valueEnd = (bytes: Buffer, start: number, limit: number): number =>
 /** Returns a range within `text`. REQUIRES: a name for an object, an index that is not negative for an array. */
 export const childOfText = (
   { bytes, start, end }: JsonText,
-  step: JsonStep,
+  step: ChildStep,
 ): JsonText | undefined => {
   for (let at = start + 1, index = 0; at < end - 1; index++) {
     const isIndex = typeof step === "number";
@@ -185,7 +185,7 @@ export const childOfText = (
 };
 
 export interface JsonChild<Value> {
-  readonly step: JsonStep;
+  readonly step: ChildStep;
   readonly value: Value;
 }
 

@@ -13,8 +13,8 @@ import { CommandError } from "../../../base/reply-errors.ts";
 import { patternOf } from "./comparison.ts";
 import type { JsonRoute } from "./editor.ts";
 import {
+  type ChildStep,
   JsonKind,
-  type JsonStep,
   JsonText,
   lastingText,
   MEMBER_NAME_BYTES_MAX,
@@ -57,7 +57,7 @@ export type PathFilter =
     };
 
 export type PathSegment =
-  | { readonly type: "steps"; readonly steps: readonly JsonStep[] }
+  | { readonly type: "steps"; readonly steps: readonly ChildStep[] }
   | { readonly type: "slice"; readonly from: number; readonly to: number; readonly stride: number }
   | { readonly type: "filter"; readonly filter: PathFilter }
   | { readonly type: "children" | "descendants" };
@@ -108,7 +108,7 @@ class PathParser {
     else if (source[0] !== ".") segments.push(this.#afterDot());
     this.#addSegments(segments);
     if (this.#at < source.length) this.#fail("expected '.' or '['");
-    const route: JsonStep[] = [];
+    const route: ChildStep[] = [];
     for (const segment of segments) {
       if (this.#readsRoot || segment.type !== "steps" || segment.steps.length > 1) break;
       route.push(segment.steps[0]!);
@@ -205,7 +205,7 @@ class PathParser {
     return digits === undefined ? undefined : Number(digits) || 0;
   }
 
-  #step(): JsonStep {
+  #step(): ChildStep {
     const string = this.#string();
     if (string !== undefined) return this.#checkName(string.inner);
     return this.#index() ?? this.#fail("expected an index, or a name in quotes");

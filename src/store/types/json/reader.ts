@@ -6,12 +6,12 @@ import { copyFewBytes } from "../../../base/bytes/bytes.ts";
 import { type Job, NO_OUTLET, type Outlet, type Steps } from "../../jobs/job.ts";
 import {
   allocateText,
+  type ChildStep,
   COLON,
   COMMA,
   childOfText,
   childrenOfText,
   JsonKind,
-  type JsonStep,
   JsonText,
   QUOTE,
   TO_CLOSER,
@@ -76,7 +76,7 @@ export class JsonReader {
   }
 
   /** REQUIRES: the step is a result of stepWithin(). */
-  *child(parent: JsonValue, step: JsonStep): Steps<JsonValue | undefined> {
+  *child(parent: JsonValue, step: ChildStep): Steps<JsonValue | undefined> {
     if (parent instanceof JsonText) return childOfText(parent, step);
     return yield* this.access(() => this.#trees.get(parent, step));
   }
@@ -87,7 +87,7 @@ export class JsonReader {
    */
   *each(
     parent: JsonValue,
-    visit: (value: JsonValue, step: JsonStep) => Steps<unknown> | boolean,
+    visit: (value: JsonValue, step: ChildStep) => Steps<unknown> | boolean,
     from = 0,
     to = Infinity,
   ): Steps<boolean> {
@@ -146,7 +146,7 @@ export class JsonReader {
   /** Returns the sum of childBytes() of the elements [from, to). Reads them, or the others if those are fewer. */
   *measure(array: JsonTree, from: number, to: number): Steps<number> {
     let bytes = 0;
-    const add = (value: JsonValue, step: JsonStep): boolean => {
+    const add = (value: JsonValue, step: ChildStep): boolean => {
       bytes += childBytes(step, value);
       return false;
     };

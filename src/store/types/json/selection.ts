@@ -12,10 +12,10 @@ import type { Steps } from "../../jobs/job.ts";
 import { areEqualTexts, orderOf, patternOf } from "./comparison.ts";
 import { type JsonRoute, stepWithin } from "./editor.ts";
 import {
+  type ChildStep,
   isContainer,
   isNumber,
   JsonKind,
-  type JsonStep,
   JsonText,
   unescaped,
 } from "./json-text.ts";
@@ -41,7 +41,7 @@ export interface JsonMatch {
   readonly value: JsonValue;
   /** Undefined for the document's own value. */
   readonly parent: JsonMatch | undefined;
-  readonly step: JsonStep;
+  readonly step: ChildStep;
 }
 
 /** May return steps. The search ends when it or its steps return true. */
@@ -49,7 +49,7 @@ export type MatchVisitor = (match: JsonMatch) => Steps<unknown> | boolean;
 
 /** Its indexes count from the start. */
 export function routeOf(match: JsonMatch): JsonRoute {
-  const route: JsonStep[] = [];
+  const route: ChildStep[] = [];
   for (let at = match; at.parent !== undefined; at = at.parent) route.push(at.step);
   return route.reverse();
 }
@@ -126,14 +126,14 @@ export class JsonSelection {
     const from = boundWithin(segment.from, count);
     const to = boundWithin(segment.to, count);
     this.spend(Math.max(0, to - from) * VISIT_WORK);
-    const visit = (value: JsonValue, step: JsonStep) =>
+    const visit = (value: JsonValue, step: ChildStep) =>
       ((step as number) - from) % segment.stride === 0 && next({ value, parent, step });
     return yield* reader.each(parent.value, visit, from, to);
   }
 
   *#pick(
     parent: JsonMatch,
-    steps: readonly JsonStep[],
+    steps: readonly ChildStep[],
     next: (match: JsonMatch) => Steps<boolean>,
   ): Steps<boolean> {
     for (const anyStep of steps) {

@@ -12,10 +12,10 @@ import { TreeKey } from "../streams/keys.ts";
 import type { StreamPages } from "../streams/stream-pages.ts";
 import {
   afterStringByte,
+  type ChildStep,
   copyText,
   type JsonChild,
   JsonKind,
-  type JsonStep,
   JsonText,
   QUOTE,
   splice,
@@ -70,7 +70,7 @@ const linkCountOf = (value: JsonValue, nameTop: number): number =>
   value instanceof JsonTree || nameTop !== 0 ? REFERENCE_LINKS : 0;
 
 /** The result is valid until the next call. */
-function encodeEntry(step: JsonStep, nameTop: number, value: JsonValue): JsonText {
+function encodeEntry(step: ChildStep, nameTop: number, value: JsonValue): JsonText {
   let at = 0;
   if (linkCountOf(value, nameTop) > 0) {
     at = TREE_REFERENCE_BYTES;
@@ -106,7 +106,7 @@ export const ownValue = (value: JsonValue): JsonValue =>
   value instanceof JsonTree ? value : copyText(value.bytes, value.start, value.end);
 
 /** Returns the bytes that a child has in its parent's text, with quotes, colon and comma. */
-export const childBytes = (step: JsonStep, value: JsonValue): number =>
+export const childBytes = (step: ChildStep, value: JsonValue): number =>
   value.textBytes + (typeof step === "number" ? 1 : step.textBytes + 4);
 
 export interface ChildBatch {
@@ -135,7 +135,7 @@ export class ValueTrees {
   }
 
   /** Returns the items, positioned at a child. REQUIRES: an array has the index. */
-  #goTo(tree: JsonTree, step: JsonStep): ItemTree | undefined {
+  #goTo(tree: JsonTree, step: ChildStep): ItemTree | undefined {
     const items = this.#itemsOf(tree);
     if (typeof step === "number") {
       items.goTo(step);
@@ -149,7 +149,7 @@ export class ValueTrees {
     return items;
   }
 
-  get(tree: JsonTree, step: JsonStep): JsonValue | undefined {
+  get(tree: JsonTree, step: ChildStep): JsonValue | undefined {
     const items = this.#goTo(tree, step);
     return items && ownValue(valueIn(tree, items.page, items.index));
   }
@@ -194,7 +194,7 @@ export class ValueTrees {
   }
 
   /** Replaces a child, or adds a member. Returns the tree that was there, which it does not free. */
-  set(tree: JsonTree, step: JsonStep, value: JsonValue): JsonTree | undefined {
+  set(tree: JsonTree, step: ChildStep, value: JsonValue): JsonTree | undefined {
     const items = this.#goTo(tree, step);
     if (items === undefined) {
       this.#addMember(tree, step as JsonText, value);
@@ -271,7 +271,7 @@ export class ValueTrees {
   }
 
   /** Removes a child that exists, and frees it. */
-  remove(tree: JsonTree, step: JsonStep): void {
+  remove(tree: JsonTree, step: ChildStep): void {
     const items = this.#goTo(tree, step)!;
     tree.textBytes -= childBytes(step, valueIn(tree, items.page, items.index));
     tree.count--;
