@@ -87,6 +87,8 @@ export class CommandParts {
   #next: number;
   #items = PART_ITEMS_MIN;
   #sum = 0;
+  /** The elements of a reply that may end early. They wait here until their number is known. */
+  readonly #elements: Buffer[] = [];
 
   /** REQUIRES: isDivided(). */
   constructor(spec: CommandSpec, request: Request) {
@@ -129,11 +131,9 @@ export class CommandParts {
     return part;
   }
 
-  /** Whether the part whose reply begins at `start` has refused to write, so that no other part may. */
-  isRefusal(writer: ReplyWriter, start: number): boolean {
-    const { reply, mayEndEarly } = this.#division;
-    if (mayEndEarly === true) return writer.buffer.subarray(start, writer.length).includes("-");
-    return reply === "all" && writer.lineAt(start) === "0";
+  /** Whether a part with this line as its reply has refused to write, so that no other part may. */
+  isRefusal(line: string): boolean {
+    return this.#division.reply === "all" && line === "0";
   }
 
   /** Writes what precedes the replies of the parts. */
@@ -151,16 +151,28 @@ export class CommandParts {
       writer.removeLine(start);
       return;
     }
-    const isSummed = reply === "sum" || reply === "any";
+    const isSummed = reply === "sum" || reply === "any" || reply === "booleans";
     this.#sum = Number(writer.lineAt(start)) + (isSummed ? this.#sum : 0);
+    if (reply === "booleans") this.#keepElements(writer, start);
     writer.truncate(start);
+  }
+
+  #keepElements(writer: ReplyWriter, start: number): void {
+    writer.removeLine(start);
+    const elements = Buffer.from(writer.buffer.subarray(start, writer.length));
+    this.#elements.push(elements);
+    const isShort = this.#sum < this.#next - this.#headWords;
+    if (isShort || elements.includes("-")) this.#next = this.#end;
   }
 
   /** Writes what follows the replies of the parts. */
   endReply(writer: ReplyWriter): void {
     const { reply } = this.#division;
     if (reply === "ok") writer.ok();
-    else if (reply !== "array")
+    else if (reply === "booleans") {
+      writer.array(this.#sum);
+      for (const elements of this.#elements) writer.raw(elements);
+    } else if (reply !== "array")
       writer.integer(reply === "any" ? Math.min(1, this.#sum) : this.#sum);
   }
 }

@@ -323,7 +323,8 @@ export class LongCommand implements LongWork {
         const startMs = clock.monotonicMs();
         hasRun = keyEvents.withoutRepeats(events, () => this.#attempt(unit, spec, part));
         if (!hasRun) continue;
-        if (this.#error !== undefined || parts.isRefusal(reply, start)) this.#runWholeAgain(unit);
+        const line = reply.lineAt(start);
+        if (this.#error !== undefined || parts.isRefusal(line)) this.#runWholeAgain(unit);
         parts.note(reply, start, clock.monotonicMs() - startMs);
       }
     }

@@ -54,17 +54,15 @@ export interface Division {
   readonly countWord?: string;
   /** If given, the head ends with this word. */
   readonly lastWord?: string;
-  /** Whether the reply is an array of booleans that may end early, with an error. */
-  readonly mayEndEarly?: boolean;
   /** Whether an item may use about eight pages, so that fewer items run whole. */
   readonly hasHeavyItems?: boolean;
   /** Whether the head ends with the number of items, and each part also repeats the options that follow the items. */
   readonly hasTail?: boolean;
   /**
    * The command answers OK, the sum of its parts' replies, the reply of its last part, 1 if all parts do, 1 if any does, or the
-   * elements of their arrays, one for each item.
+   * elements of their arrays, one for each item. An array of booleans may end early, as after an error.
    */
-  readonly reply: "ok" | "sum" | "last" | "all" | "any" | "array";
+  readonly reply: "ok" | "sum" | "last" | "all" | "any" | "array" | "booleans";
 }
 
 const OF_FIELDS = { headWords: 2, options: [], countWord: "fields" };
@@ -73,8 +71,7 @@ const OF_FILTER: Division = {
   headWords: 2,
   options: [],
   itemWords: 1,
-  reply: "array",
-  mayEndEarly: true,
+  reply: "booleans",
   hasHeavyItems: true,
 };
 

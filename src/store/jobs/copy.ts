@@ -2,8 +2,9 @@
 
 import { RecordType } from "../../base/record/record.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
-import { partsUnderOtherKey } from "../records/long-keys.ts";
+import { partsUnderOtherKey, refuseMoreParts } from "../records/long-keys.ts";
 import { LEAF_BYTES } from "../types/collections/ordered-pages.ts";
+import { PageContent } from "../types/collections/page.ts";
 import { decodeRoot, partCount, partNumberAt } from "../types/collections/root.ts";
 import type { BuiltCollection } from "./builders.ts";
 import type { JobPlan } from "./jobs.ts";
@@ -29,6 +30,8 @@ export function copyPlan(
 ): JobPlan<BuiltCollection> {
   const value = Buffer.from(found.bytes.subarray(found.valueStart, found.valueEnd));
   const root = decodeRoot(value, 0);
+  // A filter writes its empty parts later, without another check.
+  if (root.content === PageContent.BLOOM) refuseMoreParts(target.length, 0, partCount(root));
   return {
     sources: [source],
     target,

@@ -11,6 +11,7 @@ import { copyBytes, uint48At, wordAt } from "../../../base/bytes/bytes.ts";
 import { BloomShape, emptyLayer, SHAPE_BYTES_MAX } from "../../../base/record/bloom-shape.ts";
 import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType, VERSION_BYTES } from "../../../base/record/record.ts";
+import { Refusal } from "../../../base/reply-errors.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import { refuseMoreParts } from "../../records/long-keys.ts";
 import { NOT_PATCHED } from "../../records/patches.ts";
@@ -38,6 +39,11 @@ interface FilterHost {
 }
 
 const NO_BITS = new Uint8Array(0);
+/** Other clients wait from open() to save(). An item usually tests a dozen bits, but loaded layers can make that half a million. */
+const TESTED_BITS_MAX = 4_000_000;
+const TOO_MANY_BITS = new Refusal(
+  `ERR this command would test over ${TESTED_BITS_MAX} bits of the filter at once: send fewer items`,
+);
 
 export class BloomFilter {
   readonly #records: Records;
@@ -59,6 +65,7 @@ export class BloomFilter {
   /** Position of the record in the memtable; 0 if it has to be written whole. */
   #position = 0;
   #hasChanged = false;
+  #testedBits = 0;
   /** While this is false, only create() may be called. */
   exists = false;
 
@@ -90,6 +97,7 @@ export class BloomFilter {
     const isThere = this.#host.findAny();
     this.exists = isThere && contentOf(found) === PageContent.BLOOM;
     this.#hasChanged = false;
+    this.#testedBits = 0;
     if (!this.exists) return !isThere;
     this.#expiry = found.expiry;
     this.#position = this.#records.foundPosition;
@@ -146,6 +154,7 @@ export class BloomFilter {
   /** Returns false if the item was never added. */
   has(item: Uint8Array): boolean {
     const { shape } = this;
+    if (this.#testedBits > TESTED_BITS_MAX) throw TOO_MANY_BITS;
     this.#parts.flush();
     this.#item.hash(item);
     let offset = this.#bitsOffset + shape.bitBytes;
@@ -160,6 +169,7 @@ export class BloomFilter {
   #hasAllBits(first: number, bits: number, hashes: number): boolean {
     for (let index = 0; index < hashes; index++) {
       const bit = first + this.#item.at(index, bits);
+      this.#testedBits++;
       const isSet = this.#isPacked
         ? (this.#bytes[bit >> 3]! & (1 << (bit & 7))) !== 0
         : this.#parts.has(bit);
