@@ -10,7 +10,7 @@ import {
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
-import type { Job } from "../../store/jobs/job.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
@@ -110,9 +110,32 @@ export function jsonArgument(context: CommandContext, index: number): ParsedJson
     };
   }
   if (bytes < LONG_TEXT_BYTES) return parseJson(context.request.pieces(index), ARGUMENT_DEPTH_MAX);
-  const pieces = lastingPieces(context, index);
-  const steps = (job: Job) => scanInSteps(job, pieces, ARGUMENT_DEPTH_MAX);
-  return runJob(context, { sources: [], size: jobSizeOf(bytes), steps }, index);
+  return jsonArguments(context, index, Infinity)[0]!;
+}
+
+/** As jsonArgument(), for every `stride`th argument from `first` on. The long ones share a job, since the handler runs again after each. */
+export function jsonArguments(
+  context: CommandContext,
+  first: number,
+  stride: number,
+): ParsedJson[] {
+  const { request } = context;
+  const values: ParsedJson[] = [];
+  const inputs: (readonly Uint8Array[])[] = [];
+  for (let index = first; index < request.count; index += stride)
+    if (request.byteLength(index) >= LONG_TEXT_BYTES) inputs.push(lastingPieces(context, index));
+  function* steps(job: Job): Steps<ParsedJson[]> {
+    const scanned: ParsedJson[] = [];
+    for (const pieces of inputs) scanned.push(yield* scanInSteps(job, pieces, ARGUMENT_DEPTH_MAX));
+    return scanned;
+  }
+  const long =
+    inputs.length === 0 ? [] : runJob(context, { sources: [], size: LONG_ELEMENTS, steps }, first);
+  for (let index = first, taken = 0; index < request.count; index += stride)
+    values.push(
+      request.byteLength(index) < LONG_TEXT_BYTES ? jsonArgument(context, index) : long[taken++]!,
+    );
+  return values;
 }
 
 export function typeNameOf(value: JsonValue): string {

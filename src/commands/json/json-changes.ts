@@ -21,6 +21,7 @@ import {
   BAD_SYNTAX,
   indexArgument,
   jsonArgument,
+  jsonArguments,
   NO_SUCH_KEY,
   noSuchPath,
   openDocument,
@@ -30,7 +31,7 @@ import {
 import { replyInBrackets } from "./json-get.ts";
 import { readInJob } from "./json-jobs.ts";
 import { replyNumber } from "./json-reads.ts";
-import { checkGrowth, deepestFirst, routesOf } from "./json-targets.ts";
+import { checkGrowth, routesOf, updateAll } from "./json-targets.ts";
 
 const TRUE = lastingText("true");
 const FALSE = lastingText("false");
@@ -58,12 +59,11 @@ function changeMatches<T>(
   const routes = routesOf(context, path);
   if (bytes > 0) checkGrowth(context, routes, bytes, depth);
   const results: (T | undefined)[] = path.isStatic ? [] : routes.map(() => undefined);
-  for (const index of deepestFirst(routes))
-    document.update(routes[index]!, (value) => {
-      const outcome = change(value);
-      results[index] = outcome?.result;
-      return outcome?.value;
-    });
+  updateAll(document, routes, (value, index) => {
+    const outcome = change(value);
+    results[index] = outcome?.result;
+    return outcome?.value;
+  });
   document.save();
   return results;
 }
@@ -151,8 +151,7 @@ function insertIntoArrays(context: CommandContext, first: number, position?: num
   const texts: JsonText[] = [];
   let bytes = 0;
   let depthMax = 0;
-  for (let index = first; index < context.request.count; index++) {
-    const { text, depth } = jsonArgument(context, index);
+  for (const { text, depth } of jsonArguments(context, first, 1)) {
     texts.push(text);
     bytes += text.textBytes;
     depthMax = Math.max(depthMax, depth);

@@ -3,7 +3,8 @@ import { CommandError, OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import { isWord, keysFit } from "../../execution/arguments.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import type { Steps } from "../../store/jobs/job.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
+import type { JsonDocument } from "../../store/types/json/document.ts";
 import {
   BACKSLASH,
   COLON,
@@ -16,13 +17,16 @@ import {
   TO_CLOSER,
 } from "../../store/types/json/json-text.ts";
 import { type JsonPath, LONG_PATH, PATH_BYTES_MAX } from "../../store/types/json/path.ts";
-import { type TextSink, writeByte } from "../../store/types/json/reader.ts";
-import type { JsonSelection } from "../../store/types/json/selection.ts";
-import { JsonTree } from "../../store/types/json/stored-form.ts";
-import { keyAt } from "../shared/long-replies.ts";
+import { readerInJob, type TextSink, writeByte } from "../../store/types/json/reader.ts";
+import { JsonSelection } from "../../store/types/json/selection.ts";
+import { JsonTree, type JsonValue } from "../../store/types/json/stored-form.ts";
+import { ownValue } from "../../store/types/json/value-trees.ts";
+import { keyAt, runJob } from "../shared/long-replies.ts";
 import { countLookup } from "../shared/lookups.ts";
 import {
   findDocument,
+  jobSizeOf,
+  LONG_TEXT_BYTES,
   noSuchPath,
   pathArgument,
   selectDocument,
@@ -32,6 +36,8 @@ import { JsonReply, reachOf, readInJob } from "./json-jobs.ts";
 
 const LAYOUT_OPTIONS = ["indent", "newline", "space"] as const;
 const LAYOUT_BYTES_MAX = 128;
+/** The memory of a key in the job of JSON.MGET, beside its text. */
+const RESULT_BYTES = 256;
 const LONG_LAYOUT = new CommandError(
   `ERR INDENT, NEWLINE and SPACE have at most ${LAYOUT_BYTES_MAX} bytes`,
 );
@@ -162,10 +168,14 @@ function replyInJob(
     return { text, missing: yield* writePaths(selection, paths, sink) };
   });
   if (missing !== undefined) return missing;
+  replyAsBulk(reply, text);
+  return undefined;
+}
+
+function replyAsBulk(reply: ReplyWriter, text: JsonReply): void {
   reply.bulkHeader(text.pieces.reduce((sum, piece) => sum + piece.length, 0));
   text.appendTo(reply);
   reply.crlf();
-  return undefined;
 }
 
 function get(context: CommandContext): void {
@@ -193,15 +203,76 @@ function get(context: CommandContext): void {
   if (missing !== undefined) throw noSuchPath(missing, "", paths.length > 1);
 }
 
+interface KeyResult {
+  readonly exists: boolean;
+  /** Undefined if the reply is null. */
+  readonly text?: JsonReply | Buffer;
+}
+
+function* readKey(job: Job, document: JsonDocument, key: Buffer, path: JsonPath): Steps<KeyResult> {
+  let root: JsonValue | undefined;
+  yield () => {
+    job.select(key);
+    document.tryOpen();
+    root = document.value && ownValue(document.value);
+  };
+  job.use(RESULT_BYTES);
+  if (root === undefined) return { exists: false };
+  const selection = new JsonSelection(readerInJob(job, document, key), root);
+  const text = new JsonReply(job, 2);
+  if (!(yield* writeMatches(selection, path, path.isLegacy, text.sink))) return { exists: true };
+  const { pieces, writer } = text;
+  job.use(writer.length);
+  if (pieces.length > 1) return { exists: true, text };
+  // The writer's buffer may be far longer than its text.
+  const copy = Buffer.from(pieces[0]!);
+  writer.truncate(0);
+  return { exists: true, text: copy };
+}
+
+/** Replies for the keys of JSON.MGET from `first` on. They share a job, since the handler runs again after each. */
+function replyRestInJob(
+  context: CommandContext,
+  first: number,
+  path: JsonPath,
+  reach: number,
+): void {
+  const { request, reply, store } = context;
+  const sources: Buffer[] = [];
+  for (let index = first; index < request.count - 1; index++) sources.push(keyAt(context, index));
+  function* steps(job: Job): Steps<KeyResult[]> {
+    if (path.isStatic) yield* job.reserve(reach, 1);
+    const results: KeyResult[] = [];
+    for (const key of sources) results.push(yield* readKey(job, store.json, key, path));
+    return results;
+  }
+  for (const { exists, text } of runJob(
+    context,
+    { sources, size: jobSizeOf(reach), steps },
+    first,
+  )) {
+    countLookup(context, exists);
+    if (text === undefined) reply.nullBulk();
+    else if (text instanceof JsonReply) replyAsBulk(reply, text);
+    else reply.bulkBytes(text);
+  }
+}
+
 function getMany(context: CommandContext): void {
   const { request, reply } = context;
   const end = request.count - 1;
-  const paths = [pathArgument(context, end)];
+  const path = pathArgument(context, end);
+  const paths = [path];
   if (!keysFit(context, 1, end, 1)) return;
   reply.array(end - 1);
-  for (let index = 1; index < end; index++) {
+  for (let index = 1, reach = 0; index < end; index++) {
     const document = selectDocument(context, index);
     const exists = document.tryOpen() && document.value !== undefined;
+    if (!path.isStatic || document.value instanceof JsonTree) reach += reachOf(context, path);
+    if (reach >= LONG_TEXT_BYTES) {
+      replyRestInJob(context, index, path, reach);
+      return;
+    }
     countLookup(context, exists);
     if (!exists || replyText(context, index, paths) !== undefined) reply.nullBulk();
   }

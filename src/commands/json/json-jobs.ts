@@ -9,9 +9,9 @@ import { ownValue } from "../../store/types/json/value-trees.ts";
 import { keyAt, LongReply, runJob } from "../shared/long-replies.ts";
 import { jobSizeOf } from "./json-arguments.ts";
 
-/** Returns the bytes of the open document that a path may read. */
+/** Returns the bytes of the open document that a path may read, counting repetitions. */
 export const reachOf = ({ store }: CommandContext, path: JsonPath): number =>
-  store.json.find(path.route)?.textBytes ?? 0;
+  (store.json.find(path.route)?.textBytes ?? 0) * path.passes;
 
 /**
  * Runs steps that read about `textBytes` of the open document, whose key is the argument `keyIndex`. The document is not open

@@ -5,6 +5,7 @@
 import { CommandError } from "../../base/reply-errors.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Steps } from "../../store/jobs/job.ts";
+import type { JsonDocument } from "../../store/types/json/document.ts";
 import type { JsonRoute } from "../../store/types/json/editor.ts";
 import {
   type ChildStep,
@@ -14,6 +15,7 @@ import {
 } from "../../store/types/json/json-text.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
 import { type JsonSelection, routeOf } from "../../store/types/json/selection.ts";
+import type { JsonValue } from "../../store/types/json/stored-form.ts";
 import { openDocument } from "./json-arguments.ts";
 import { reachOf, readInJob } from "./json-jobs.ts";
 
@@ -71,10 +73,40 @@ export function routesOf(
 const ONLY_INDEX = [0];
 
 /** Returns the indexes of the routes in the order of their changes. */
-export const deepestFirst = (routes: readonly JsonRoute[]): readonly number[] =>
+const deepestFirst = (routes: readonly JsonRoute[]): readonly number[] =>
   routes.length === 1
     ? ONLY_INDEX
     : [...routes.keys()].sort((a, b) => routes[b]!.length - routes[a]!.length);
+
+/** Returns true if both routes lead to elements of one array, and `next` to a later one. */
+function isLaterElement(route: JsonRoute, next: JsonRoute): boolean {
+  const last = route.length - 1;
+  if (next.length !== route.length || typeof route[last] !== "number") return false;
+  for (let depth = 0; depth < last; depth++) if (route[depth] !== next[depth]) return false;
+  return (next[last] as number) > route[last];
+}
+
+/** Changes the values at the routes. `change` also gets the index of the route. Elements of one array are changed together. */
+export function updateAll(
+  document: JsonDocument,
+  routes: readonly JsonRoute[],
+  change: (value: JsonValue, index: number) => JsonValue | undefined,
+): void {
+  const order = deepestFirst(routes);
+  for (let from = 0, to = 1; from < order.length; from = to++) {
+    while (to < order.length && isLaterElement(routes[order[to - 1]!]!, routes[order[to]!]!)) to++;
+    const route = routes[order[from]!]!;
+    let at = from;
+    const changeNext = (value: JsonValue) => change(value, order[at++]!);
+    if (to - from === 1) document.update(route, changeNext);
+    else {
+      const indexes = order.slice(from, to).map((index) => routes[index]!.at(-1) as number);
+      document.update(route.slice(0, -1), (array) =>
+        document.editor.updateElements(array, indexes, changeNext),
+      );
+    }
+  }
+}
 
 /** A route ends at each null. */
 type RouteTree = Map<ChildStep, RouteTree | null>;

@@ -23,6 +23,7 @@ import {
   BAD_SYNTAX,
   jobSizeOf,
   jsonArgument,
+  jsonArguments,
   LONG_TEXT_BYTES,
   lastingPieces,
   lastPathArgument,
@@ -34,7 +35,7 @@ import {
 import { JSON_CHANGE_HANDLERS } from "./json-changes.ts";
 import { JSON_GET_HANDLERS } from "./json-get.ts";
 import { JSON_READ_HANDLERS } from "./json-reads.ts";
-import { checkGrowth, deepestFirst, outermost, routesOf } from "./json-targets.ts";
+import { checkGrowth, outermost, routesOf, updateAll } from "./json-targets.ts";
 
 const NOT_AT_ROOT = new CommandError("ERR new objects must be created at the root");
 const NOT_STATIC = new CommandError(
@@ -58,10 +59,14 @@ type Target = "document" | "member" | "nothing" | readonly JsonRoute[];
 const isRoot = ({ segments }: JsonPath): boolean => segments.length === 0;
 const isExcluded = (mode: Mode, exists: boolean): boolean => mode === (exists ? "nx" : "xx");
 
-const assignmentAt = (context: CommandContext, keyIndex: number): Assignment => ({
+const assignmentAt = (
+  context: CommandContext,
+  keyIndex: number,
+  json?: ParsedJson,
+): Assignment => ({
   keyIndex,
   path: pathArgument(context, keyIndex + 1),
-  json: jsonArgument(context, keyIndex + 2),
+  json: json ?? jsonArgument(context, keyIndex + 2),
 });
 
 /** Opens the document, and writes nothing. Throws each CommandError of the assignment. */
@@ -101,7 +106,7 @@ function assign(context: CommandContext, assignment: Assignment, mode: Mode): bo
   else {
     const change = (old: JsonValue) =>
       mode === "merge" ? editor.merge(old, text) : editor.replace(old, text);
-    for (const index of deepestFirst(target)) document.update(target[index]!, change);
+    updateAll(document, target, change);
   }
   document.save();
   return true;
@@ -141,9 +146,9 @@ function set(context: CommandContext): void {
 function setMany(context: CommandContext): void {
   const { request, reply } = context;
   if (request.count % 3 !== 1) throw wrongArity("json.mset");
-  const assignments: Assignment[] = [];
-  for (let index = 1; index < request.count; index += 3)
-    assignments.push(assignmentAt(context, index));
+  const assignments = jsonArguments(context, 3, 3).map((json, index) =>
+    assignmentAt(context, 1 + 3 * index, json),
+  );
   for (const assignment of assignments) targetOf(context, assignment, "set");
   try {
     for (const assignment of assignments) assign(context, assignment, "set");

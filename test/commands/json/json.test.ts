@@ -3,6 +3,9 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { info } from "../../../bench/client.ts";
+import { patternOf } from "../../../src/store/types/json/comparison.ts";
+import { lastingText } from "../../../src/store/types/json/json-text.ts";
+import { parsePath } from "../../../src/store/types/json/path.ts";
 import { playScript, REWRITES } from "../../golden/script-files.ts";
 import { DkvProcess } from "../../support/dkv-process.ts";
 import { askValue, RawConnection } from "../../support/raw-connection.ts";
@@ -130,6 +133,86 @@ test(
     isDone = true;
     await rotating;
     other.close();
+  },
+  TIMEOUT_MS,
+);
+
+test("a pattern with far too many states is refused before it is compiled", () => {
+  const compiled: number[] = [];
+  const compile = (source: string) =>
+    patternOf(lastingText(JSON.stringify(source)), (states) => compiled.push(states));
+  expect(compile(`(${".".repeat(50)}[(]\\(){1000}`)).toContain("at most 2048 states");
+  expect(compile(`((${".".repeat(50)}){1,30}){30,}`)).toContain("at most 2048 states");
+  expect(compiled).toEqual([]);
+  expect(compile(`${"([0-9a-f]{1,4}:){7}".repeat(8)}\\x{2028}{99}`)).not.toBeString();
+});
+
+test("patterns and repeated descents count in the size of a search", () => {
+  for (const path of ["$.a[0]", "$..a", "$[?@.a>1]"]) expect(parsePath(path).passes).toBe(1);
+  for (const path of ["$[?@=~'a{99}']", "$[?@.a=~@.b]", "$..*..*..a"])
+    expect(parsePath(path).passes).toBeGreaterThan(99);
+});
+
+test(
+  "commands with several long values or documents keep them apart",
+  async () => {
+    const [a, b] = ["a", "b"].map((letter) => `["${letter.repeat(300_000)}"]`) as [string, string];
+    expect(await json("MSET", "$", a, "short", "$", "[1]", "twin", "$", b)).toBe("OK");
+    await askValue(connection, "SET", "string", "[]");
+    expect(await json("MGET", "none", "short", "string", "twin", ".")).toEqual([
+      a,
+      null,
+      "[1]",
+      null,
+      b,
+    ]);
+    expect(await json("MGET", "short", "[?@==1]")).toEqual([null, "1"]);
+    expect(await json("ARRAPPEND", "$", b, "2", a)).toEqual([4]);
+    expect(await json("GET", "$[1:]")).toBe(`[${b},2,${a}]`);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "elements that change together may repeat, and may outgrow their text",
+  async () => {
+    const [long, added] = ["l".repeat(3000), "a".repeat(2000)];
+    await json(
+      "SET",
+      "$",
+      JSON.stringify([
+        ["", 1, long, "x"],
+        [2, 3],
+      ]),
+    );
+    expect(await json("NUMINCRBY", "$[1][0,1,1,0]", "10")).toBe("[12,13,23,22]");
+    expect(await json("STRAPPEND", "$[0][*]", `"${added}"`)).toEqual([2000, null, 5000, 2001]);
+    expect(await json("GET")).toBe(
+      JSON.stringify([
+        [added, 1, long + added, `x${added}`],
+        [22, 23],
+      ]),
+    );
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a long text that replaces a document keeps its expiry",
+  async () => {
+    await json("SET", "$", "1");
+    await askValue(connection, "EXPIRE", "doc", "9000");
+    expect(await json("SET", "$", `"${"s".repeat(300_000)}"`)).toBe("OK");
+    expect(await askValue(connection, "PERSIST", "doc")).toBe(1);
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "a value that is too long for all matches together is refused",
+  async () => {
+    await json("SET", "$", JSON.stringify(Array(1000).fill([])));
+    expect(await json("ARRAPPEND", "$[*]", `"${"s".repeat(200_000)}"`)).toContain("all matches");
   },
   TIMEOUT_MS,
 );

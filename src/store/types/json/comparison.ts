@@ -11,7 +11,13 @@ import {
 import { numberOf } from "./numbers.ts";
 
 const PATTERN_BYTES_MAX = 512;
-const PATTERN_STATES_MAX = 2048;
+export const PATTERN_STATES_MAX = 2048;
+const TOO_MANY_STATES = `a pattern has at most ${PATTERN_STATES_MAX} states`;
+/** The compiler takes about 400 bytes a state. The margin is for estimates that are too high. */
+const ESTIMATED_STATES_MAX = 16 * PATTERN_STATES_MAX;
+/** A quotation, an escape, a class, a repetition with its bounds, or a character. */
+const PATTERN_TOKENS =
+  /\\Q.*?\\E|\\[pPx]\{\w*\}|\\.|\[\^?\]?(?:\\.|[^\]\\])*\]|\{(\d{1,4})(?:,(\d{0,4}))?\}|./gs;
 const CACHED_PATTERNS_MAX = 16;
 
 /** The order of members does not count, and 1 is not 1.0. So equal values have texts of the same length. */
@@ -46,6 +52,24 @@ export function orderOf(left: JsonText, right: JsonText): number {
   return unescaped(left.inner).compare(unescaped(right.inner));
 }
 
+/** Returns about the length of a pattern with its repetitions written out. */
+function estimateStates(source: string): number {
+  const groupStarts: number[] = [];
+  let count = 0;
+  let operandStart = 0;
+  for (const [token, least, most] of source.matchAll(PATTERN_TOKENS)) {
+    if (least !== undefined)
+      count += (count - operandStart) * Math.max(0, Number(most || least) - 1);
+    else if (token === "(") groupStarts.push(count);
+    else if (token === ")") operandStart = groupStarts.pop() ?? 0;
+    else {
+      operandStart = count;
+      count += token.startsWith("\\Q") ? token.length : 1;
+    }
+  }
+  return count;
+}
+
 const patterns = new Map<string, RE2JS>();
 
 /** Returns the pattern in a string, or the reason why there is none. Matching takes linear time. */
@@ -55,6 +79,7 @@ export function patternOf(string: JsonText, onCompiled?: (states: number) => voi
   const source = unescaped(string.inner).toString();
   let pattern = patterns.get(source);
   if (pattern !== undefined) return pattern;
+  if (estimateStates(source) > ESTIMATED_STATES_MAX) return TOO_MANY_STATES;
   // Most servers never need the library.
   const library: typeof import("re2js") = require("re2js");
   try {
@@ -64,8 +89,7 @@ export function patternOf(string: JsonText, onCompiled?: (states: number) => voi
     throw error;
   }
   onCompiled?.(pattern.programSize());
-  if (pattern.programSize() > PATTERN_STATES_MAX)
-    return `a pattern has at most ${PATTERN_STATES_MAX} states`;
+  if (pattern.programSize() > PATTERN_STATES_MAX) return TOO_MANY_STATES;
   if (patterns.size === CACHED_PATTERNS_MAX) patterns.delete(patterns.keys().next().value!);
   patterns.set(source, pattern);
   return pattern;

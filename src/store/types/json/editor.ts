@@ -78,6 +78,37 @@ export class JsonEditor {
     return changed && this.put(value, step, changed, old);
   }
 
+  /** As update() for some elements, but copies a text only once. REQUIRES: `indexes` ascend, and the array has them. */
+  updateElements(
+    array: JsonValue,
+    indexes: readonly number[],
+    change: JsonChange,
+  ): JsonValue | undefined {
+    if (array instanceof JsonTree) {
+      let result: JsonValue | undefined;
+      for (const index of indexes) result = this.update(array, [index], change) ?? result;
+      return result;
+    }
+    const parts: JsonText[] = [];
+    const trees = new Map<number, JsonTree>();
+    let copiedEnd = array.start;
+    let count = 0;
+    for (const { step, value } of childrenOfText(array)) {
+      if (step !== indexes[count]) continue;
+      count++;
+      const changed = change(value);
+      if (changed instanceof JsonTree) trees.set(step as number, changed);
+      else if (changed !== undefined) {
+        parts.push(new JsonText(array.bytes, copiedEnd, value.start), changed);
+        copiedEnd = value.end;
+      }
+    }
+    if (parts.length === 0 && trees.size === 0) return undefined;
+    let result: JsonValue = splice(array, array.start, copiedEnd, parts);
+    for (const [index, tree] of trees) result = this.put(result, index, tree);
+    return result;
+  }
+
   /** Stores a child in place of `old`, the result of child(), which it does not free. Without `old` it adds a member. */
   put(parent: JsonValue, step: ChildStep, value: JsonValue, old?: JsonValue): JsonValue {
     const growth = old === undefined ? childBytes(step, value) : value.textBytes - old.textBytes;

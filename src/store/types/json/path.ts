@@ -10,7 +10,7 @@
  */
 import { isUtf8 } from "node:buffer";
 import { CommandError } from "../../../base/reply-errors.ts";
-import { patternOf } from "./comparison.ts";
+import { PATTERN_STATES_MAX, patternOf } from "./comparison.ts";
 import type { JsonRoute } from "./editor.ts";
 import {
   type ChildStep,
@@ -27,6 +27,9 @@ const SEGMENTS_MAX = 1024;
 const PARENTHESES_MAX = 32;
 const FILTER_DEPTH_MAX = 3;
 const PATTERNS_MAX = 16;
+/** Each `..` after the first reads a value again for each level above it. */
+const ASSUMED_DEPTH = 16;
+const PASSES_MAX = 2 ** 20;
 const CACHED_PATHS_MAX = 1024;
 const CACHED_BYTES_MAX = 128;
 
@@ -70,6 +73,8 @@ export interface JsonPath {
   readonly route: JsonRoute;
   /** Whether the route is the whole path. It has one match at most then. */
   readonly isStatic: boolean;
+  /** Estimates how often the path reads each byte below its route. */
+  readonly passes: number;
 }
 
 /** Returns the form in JSON of an escape or a special byte. An unknown escape keeps its backslash, as patterns need it. */
@@ -92,6 +97,8 @@ class PathParser {
   #at = 0;
   #segmentCount = 0;
   #patternCount = 0;
+  #stateCount = 0;
+  #descentCount = 0;
   #filterDepth = 0;
   #parentheses = 0;
   #readsRoot = false;
@@ -113,7 +120,16 @@ class PathParser {
       if (this.#readsRoot || segment.type !== "steps" || segment.steps.length > 1) break;
       route.push(segment.steps[0]!);
     }
-    return { source, isLegacy, segments, route, isStatic: route.length === segments.length };
+    const repetitions = ASSUMED_DEPTH ** Math.max(0, this.#descentCount - 1);
+    const passes = Math.min(PASSES_MAX, repetitions * (1 + this.#stateCount));
+    return {
+      source,
+      isLegacy,
+      segments,
+      route,
+      passes,
+      isStatic: route.length === segments.length,
+    };
   }
 
   #fail(problem: string, at = this.#at): never {
@@ -146,8 +162,10 @@ class PathParser {
 
   #addSegments(segments: PathSegment[]): PathSegment[] {
     for (;;) {
-      if (this.#take("..")) segments.push({ type: "descendants" });
-      else if (!this.#take(".") && this.#peek() !== "[") return segments;
+      if (this.#take("..")) {
+        segments.push({ type: "descendants" });
+        this.#descentCount++;
+      } else if (!this.#take(".") && this.#peek() !== "[") return segments;
       segments.push(this.#afterDot());
     }
   }
@@ -264,7 +282,8 @@ class PathParser {
         this.#fail(`a path has at most ${PATTERNS_MAX} patterns`, at);
       const pattern = patternOf(right);
       if (typeof pattern === "string") this.#fail(pattern, at);
-    }
+      this.#stateCount += pattern.programSize();
+    } else if (operator === "=~") this.#stateCount += PATTERN_STATES_MAX;
     return { type: "compare", operator, left, right };
   }
 
