@@ -1,6 +1,6 @@
 /** The tree of prefixes, and the walks that sum up and delete the keys of a server. */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
-import { KeyDeletion, KeySurvey } from "../../../src/http/console/page/keys/bulk/key-walk.ts";
+import { DeletionWalk, KeySurvey } from "../../../src/http/console/page/keys/bulk/key-walk.ts";
 import {
   type PrefixFolder,
   PrefixTree,
@@ -84,7 +84,7 @@ describe("at a server", () => {
   }
 
   async function deleted(at: BrowsedDatabase, typed: string, type?: string) {
-    const deletion = new KeyDeletion(at, { pattern: patternOf(typed), type });
+    const deletion = new DeletionWalk(at, { pattern: patternOf(typed), type });
     await deletion.resume();
     return deletion;
   }
@@ -106,7 +106,7 @@ describe("at a server", () => {
     await fill(numbered(12_000, "k"));
     await database.read(["SADD", "k-set", "m"]);
     await server.ask("SET", "k1", "v");
-    const deletion = new KeyDeletion(database, { pattern: "k*", type: "string" });
+    const deletion = new DeletionWalk(database, { pattern: "k*", type: "string" });
     const running = deletion.resume();
     deletion.stop();
     await running;

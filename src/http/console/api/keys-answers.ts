@@ -30,7 +30,7 @@ export interface ScanAnswer {
 }
 
 /** The keys that `keys-sizes` and `keys-delete` work on. */
-export interface KeySelection {
+export interface WalkedKeys {
   readonly pattern: string;
   readonly type?: string | undefined;
 }

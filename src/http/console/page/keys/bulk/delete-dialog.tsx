@@ -9,7 +9,7 @@ import type { BrowsedDatabase } from "../database.ts";
 import { KeyName } from "../key-list.tsx";
 import { KEY_TYPES } from "../location.ts";
 import { patternOf } from "../spelling.ts";
-import { KeyDeletion, KeySurvey } from "./key-walk.ts";
+import { DeletionWalk, KeySurvey } from "./key-walk.ts";
 import { type PrefixFolder, PrefixTree, type SizedKey } from "./prefix-tree.ts";
 import { sumsText, useWalk, WalkStatus } from "./walk-status.tsx";
 
@@ -53,7 +53,7 @@ function Kept({ count }: { readonly count: number }) {
 }
 
 interface PreviewProps extends DeletionScope {
-  onConfirm(deletion: KeyDeletion): void;
+  onConfirm(deletion: DeletionWalk): void;
   onClose(): void;
 }
 
@@ -101,7 +101,7 @@ function DeletionPreview({ database, match, type, onConfirm, onClose }: PreviewP
         <Button
           kind="danger"
           disabled={!canDelete}
-          onClick={() => onConfirm(new KeyDeletion(database, selection))}
+          onClick={() => onConfirm(new DeletionWalk(database, selection))}
         >
           {isComplete ? `Delete ${countOf(count, "key")}` : "Delete all that match"}
         </Button>
@@ -110,7 +110,7 @@ function DeletionPreview({ database, match, type, onConfirm, onClose }: PreviewP
   );
 }
 
-function DeletionProgress({ deletion }: { readonly deletion: KeyDeletion }) {
+function DeletionProgress({ deletion }: { readonly deletion: DeletionWalk }) {
   const { deleted, isExact, status, isBusy, hidden } = deletion;
   const text = `Deleted ${isExact ? "" : "at least "}${countOf(deleted, "key")}`;
   return (
@@ -132,7 +132,7 @@ export function DeleteDialog({ scope, onClose }: DeleteDialogProps) {
   const { mode } = useSession();
   const [text, setText] = useState(textOfBytes(scope.match));
   const [previewed, setPreviewed] = useState(text);
-  const [deletion, setDeletion] = useState<KeyDeletion>();
+  const [deletion, setDeletion] = useState<DeletionWalk>();
   useWalk(deletion);
   const close = () =>
     deletion?.status === "running" ? deletion.stop() : onClose(deletion !== undefined);

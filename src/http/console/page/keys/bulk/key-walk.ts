@@ -1,9 +1,9 @@
 /** Walks over all keys that match, one call at a time: to sum up their sizes, or to delete them. */
 import type {
   DeletionAnswer,
-  KeySelection,
   SizesAnswer,
   WalkAnswer,
+  WalkedKeys,
 } from "../../../api/keys-answers.ts";
 import type { BrowsedDatabase } from "../database.ts";
 import { outcomeOfFailure } from "../edits.ts";
@@ -63,7 +63,7 @@ export abstract class KeyWalk {
   }
 }
 
-type SurveyedKeys = KeySelection & { readonly isForDeletion?: boolean };
+type SurveyedKeys = WalkedKeys & { readonly isForDeletion?: boolean };
 
 export class KeySurvey extends KeyWalk {
   readonly tree: PrefixTree;
@@ -90,14 +90,14 @@ export class KeySurvey extends KeyWalk {
   }
 }
 
-export class KeyDeletion extends KeyWalk {
+export class DeletionWalk extends KeyWalk {
   deleted = 0;
   /** False once the outcome of a deletion is unknown: more keys than `deleted` may be gone. */
   isExact = true;
   readonly #database: BrowsedDatabase;
-  readonly #selection: KeySelection;
+  readonly #selection: WalkedKeys;
 
-  constructor(database: BrowsedDatabase, selection: KeySelection) {
+  constructor(database: BrowsedDatabase, selection: WalkedKeys) {
     super();
     this.#database = database;
     this.#selection = selection;
