@@ -4,14 +4,14 @@ import { newHole } from "../../resp/reply-writer.ts";
 import type { Client } from "../client.ts";
 import type { ClientRegistry } from "../clients/client-registry.ts";
 import type { Broker } from "./broker.ts";
-import type { InvalidKeys } from "./tracker.ts";
+import { type InvalidKeys, RecentReads } from "./tracker.ts";
 
 /** Long enough for a client to have handled the packet before. */
 const REPEAT_MS = 10;
 /** A busy client reads the first repetition together with the reply, and misses both. */
 const LAST_REPEAT_MS = 1000;
-/** Longer than an ordinary reply of another node takes, and shorter than a failover. */
-const HELD_UP_MS = 400;
+/** A client has handled a reply this long after it was sent. */
+const READ_PERIOD_MS = 500;
 /** Keys in one repeated message. */
 const REPEATED_KEYS_MAX = 10_000;
 
@@ -101,22 +101,24 @@ export function repeatInvalidation(
   later(begin);
 }
 
-/** Repeats the invalidation that the client has just got, if a slow reply of another node holds it up together with a read's reply. */
-export function repeatIfHeldUp(
-  parts: Recipients & { readonly clock: Clock },
-  client: Client,
-  keys: readonly string[],
-): void {
-  const { tracker, outbox, reply } = client;
-  if (reply.openHoles === 0 || !tracker!.mayAwaitRead) return;
-  const end = outbox.position;
-  const leftMs = tracker!.progressMs + HELD_UP_MS - parts.clock.monotonicMs();
-  if (leftMs <= 0) repeatInvalidation(parts, client, keys);
-  else
-    parts.clock.after(leftMs, () => {
-      if (client.tracker === tracker && !outbox.hasSent(end))
-        repeatInvalidation(parts, client, keys);
+/** Notes the keys of a read if the client is one that can miss their invalidation: see repeatInvalidation(). */
+export function noteRead(clock: Clock, client: Client, keys: readonly string[]): void {
+  const { tracker, outbox } = client;
+  if (tracker?.options.redirect !== 0 || !client.libraryName.startsWith("node-redis")) return;
+  const reads = tracker.recentReads ?? new RecentReads();
+  for (const key of keys) reads.add(key);
+  if (reads === tracker.recentReads) return;
+  tracker.recentReads = reads;
+  const beginPeriod = (): void => {
+    const { sentBytes } = outbox;
+    clock.after(READ_PERIOD_MS, () => {
+      const isWaiting = client.isParked || client.reply.length + client.reply.pieces.length > 0;
+      reads.endPeriod(isWaiting && sentBytes === outbox.sentBytes);
+      if (reads.isEmpty || client.tracker !== tracker) tracker.recentReads = undefined;
+      else beginPeriod();
     });
+  };
+  beginPeriod();
 }
 
 /** Encodes keys for another node: an array in RESP, or no bytes for all keys. */

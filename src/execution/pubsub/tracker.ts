@@ -13,6 +13,35 @@ export interface TrackerOptions {
   readonly redirectNode: string | undefined;
 }
 
+/** The keys of reads whose replies the client may not have handled yet. A key stays for two periods. */
+export class RecentReads {
+  #newer = new Set<string>();
+  #older = new Set<string>();
+
+  get isEmpty(): boolean {
+    return this.#newer.size + this.#older.size === 0;
+  }
+
+  add(key: string): void {
+    this.#newer.add(key);
+  }
+
+  has(key: string): boolean {
+    return this.#newer.has(key) || this.#older.has(key);
+  }
+
+  among(keys: InvalidKeys): string[] {
+    return keys === "all" ? [...this.#older, ...this.#newer] : keys.filter((key) => this.has(key));
+  }
+
+  /** `isHeldUp`: replies have waited for the whole period. All keys then begin again. */
+  endPeriod(isHeldUp: boolean): void {
+    const newer = this.#newer;
+    this.#newer = isHeldUp ? newer.union(this.#older) : new Set();
+    this.#older = newer;
+  }
+}
+
 export class Tracker {
   options: TrackerOptions;
   readonly prefixes = new Set<string>();
@@ -27,9 +56,8 @@ export class Tracker {
   mayAwaitWrite = false;
   /** The invalidations of this turn that go before those replies; undefined if there are none. */
   ahead: InvalidKeys[] | undefined = undefined;
-  /** The time of the last forwarded command before which replies had left, and the bytes that had left by then. */
-  progressMs = 0;
-  progressBytes = -1;
+  /** Undefined unless the client is a node-redis that has read lately. */
+  recentReads: RecentReads | undefined = undefined;
   /** The keys whose invalidation is repeated next; undefined if no repetition is under way. */
   repeated: Set<string> | undefined = undefined;
   /** The keys that have left `repeated` and await their last repetition, by message. */

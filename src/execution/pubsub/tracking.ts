@@ -25,7 +25,7 @@ import { type Broker, NOTICE_BYTES } from "./broker.ts";
 import { keysOfRequest } from "./command-outcome.ts";
 import {
   encodeKeys,
-  repeatIfHeldUp,
+  noteRead,
   repeatInvalidation,
   reportBrokenRedirect,
   sendAhead,
@@ -209,11 +209,13 @@ export class Tracking {
   }
 
   /** Called after a command of a tracking client has run here. A script's own commands say what it has read. */
-  stageRead({ id, tracker }: Client, spec: CommandSpec, request: Request): void {
+  stageRead(client: Client, spec: CommandSpec, request: Request): void {
+    const { id, tracker } = client;
     tracker!.mayAwaitRead ||= spec.has(FLAG_READONLY);
     const isRemembered = tracker!.isCaching && tracker!.options.mode !== "bcast";
     if (!isRemembered || !spec.has(FLAG_READONLY) || spec.isScript) return;
     const keys = keysOfRequest(spec, request);
+    noteRead(this.#parts.clock, client, keys);
     this.#parts.broker.stage(() => {
       for (const key of keys) this.remember(id, key);
     });
@@ -228,10 +230,7 @@ export class Tracking {
       return isRead && tracker.isCaching ? keysOfRequest(each, requests.at(index)!) : [];
     });
     tracker.forwardedKeys = keys;
-    if (tracker.progressBytes !== client.outbox.sentBytes) {
-      tracker.progressBytes = client.outbox.sentBytes;
-      tracker.progressMs = this.#parts.clock.monotonicMs();
-    }
+    noteRead(this.#parts.clock, client, keys);
     if (client.reply.openHoles === 0) tracker.mayAwaitRead = tracker.mayAwaitWrite = false;
     tracker.mayAwaitRead ||= specs.some((each) => each.has(FLAG_READONLY) || each.isScript);
     tracker.mayAwaitWrite ||= specs.some((each) => each.mayWrite);
@@ -434,7 +433,7 @@ export class Tracking {
       this.#isToldWithReply(id) &&
       sendAhead(this.#parts.clock, client, keys);
     if (!isAhead || client.tracker!.mayAwaitRead) this.#tell(id, keys);
-    if (keys !== "all" && this.#isToldWithReply(id)) repeatIfHeldUp(this.#parts, client!, keys);
+    else this.#repeatIfRecent(client, keys);
   }
 
   /** Tells of keys whose changes may go unreported. That comes with failovers, when reads wait and clients lose connections. */
@@ -459,5 +458,12 @@ export class Tracking {
     if (redirectNode === undefined) sendInvalidation(this.#parts, client, keys);
     else if (this.peers?.redirect(redirectNode, redirect, encodeKeys(keys)) !== true)
       this.endRedirectsTo(redirectNode);
+    this.#repeatIfRecent(client, keys);
+  }
+
+  /** The client may read an invalidation together with the reply to a recent read, and miss it. */
+  #repeatIfRecent(client: Client, keys: InvalidKeys): void {
+    const recent = client.tracker?.recentReads?.among(keys);
+    if (recent !== undefined && recent.length > 0) repeatInvalidation(this.#parts, client, recent);
   }
 }

@@ -205,7 +205,7 @@ test.each(["early", "late"])(
     await until("the read has run", () => new Set(tracking.table.keys()).has(lab.here));
     client.clientSideCache!.onError();
     if (when === "early") await near.ask(`SET ${lab.here} other`);
-    await Bun.sleep(600);
+    await Bun.sleep(1200);
     if (when === "late") await near.ask(`SET ${lab.here} other`);
     await far.ask("CLIENT UNPAUSE");
     expect(await replies).toEqual(["OK", null]);
@@ -213,6 +213,32 @@ test.each(["early", "late"])(
     expect(await client.get(lab.here)).toBe("own");
   },
 );
+
+test.each(["SET", "FLUSHALL"])(
+  "node-redis drops a reply that it has read together with the invalidation of a %s",
+  async (command) => {
+    const socket = { host: "127.0.0.1", port: lab.writer.port };
+    const client = await createClient({ socket, RESP: 3, clientSideCache: {} }).connect();
+    using _ = { [Symbol.dispose]: () => client.destroy() };
+    await client.set(lab.here, "old");
+    // Commands that have waited for a new connection leave together, and each failed attempt has emptied the cache.
+    const write = command === "SET" ? [command, lab.here, "new"] : [command];
+    const replies = Promise.all([client.get(lab.here), client.sendCommand(write)]);
+    client.clientSideCache!.onError();
+    expect(await replies).toEqual(["old", "OK"]);
+    await until("the cache has dropped the key", () => client.clientSideCache!.size() === 0);
+  },
+);
+
+test("node-redis gets one invalidation for a key that it has read some time ago", async () => {
+  const reader = await cache(lab.writer, "CLIENT SETINFO LIB-NAME node-redis", `GET ${lab.here}`);
+  const { tracker } = [...lab.writer.server.clientSessions].findLast((each) => each.tracker)!;
+  expect(tracker!.recentReads!.has(lab.here)).toBe(true);
+  await until("the read is old", () => tracker!.recentReads === undefined);
+  await reader.ask(`SET ${lab.here} v`);
+  expect(await reader.drain()).toEqual([`invalidate ${lab.here}`]);
+  expect(tracker!.isRepeating).toBe(false);
+});
 
 test("an invalidation is repeated twice, and a later write of the key brings no further one", async () => {
   await makeOtherOld();
@@ -304,6 +330,7 @@ test("the cache of node-redis follows the writes at another node", async () => {
   const url = `redis://127.0.0.1:${lab.writer.port}`;
   const client = await createClient({ url, RESP: 3, clientSideCache: {} }).connect();
   const writer = await lab.connect(lab.writer);
+  using _ = delayRepetitions();
   for (const value of ["1", "2", "3"]) {
     await writer.ask(`SET ${lab.there} ${value}`);
     await client.ping();
