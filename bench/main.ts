@@ -19,6 +19,7 @@ import { followCommand } from "./follow.ts";
 import { importCommand } from "./import.ts";
 import { jsonCommand } from "./json.ts";
 import { largeCommand } from "./large.ts";
+import { memoryCommand } from "./memory/memory.ts";
 import { noisyCommand } from "./noisy.ts";
 import { pubsubCommand } from "./pubsub/pubsub.ts";
 import { scanCommand } from "./scan.ts";
@@ -44,6 +45,7 @@ const COMMANDS = [
   jsonCommand,
   largeDocumentCommand,
   noisyCommand,
+  memoryCommand,
   anySizeCommand,
   expiryCommand,
   importCommand,

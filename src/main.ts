@@ -28,7 +28,7 @@ import { DiskFileSystem } from "./base/disk/file-system.ts";
 import { readTextFile } from "./base/disk/text-file.ts";
 import { CorruptionError, DiskError, StartupError } from "./base/errors.ts";
 import { createLogger, type Logger, type RootLogger } from "./base/logger.ts";
-import { ByteBudget } from "./base/memory/byte-budget.ts";
+import { MemoryAccount } from "./base/memory/memory-account.ts";
 import { SystemProcessMemory } from "./base/memory/process-memory.ts";
 import { reportReady, startInBackground } from "./base/process/background.ts";
 import { SystemHost } from "./base/process/host.ts";
@@ -38,6 +38,7 @@ import { ServiceManager } from "./base/process/service-manager.ts";
 import { finishLeaving, giveUpData } from "./cluster/node/leave-set.ts";
 import { Config, type ConfigSources, whyNoReload } from "./config/config.ts";
 import { informationFor } from "./config/help.ts";
+import { LOADED_BYTES_MIN } from "./config/memory-limit.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
 import { WorkerExecutor } from "./lsm/worker/storage-executor.ts";
 import { passRedisFiles } from "./migration/load/first-start.ts";
@@ -211,8 +212,11 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
   });
   node = await startNode(config, {
     ...{ config, logger, clock, ring, tls, fileSystem, directory, plan, onFatal },
-    executor: await WorkerExecutor.start(config.memoryBytes, tableFiles),
-    largeBytes: new ByteBudget(plan.clientBytes),
+    executor: await WorkerExecutor.start(
+      Math.max(LOADED_BYTES_MIN, config.memoryBytes),
+      tableFiles,
+    ),
+    account: new MemoryAccount(config.memoryBytes),
     host,
     processMemory: new SystemProcessMemory(),
     variables: process.env,

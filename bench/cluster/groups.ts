@@ -93,9 +93,13 @@ export class DkvGroup extends DkvNodes implements Group {
   readonly name = "dkv";
   readonly waitReplicas = 0;
 
-  static async start(workspace: Workspace, settings: GroupSettings): Promise<DkvGroup> {
+  static async start(
+    workspace: Workspace,
+    settings: GroupSettings,
+    flags: readonly string[] = [],
+  ): Promise<DkvGroup> {
     const group = new DkvGroup(await startZookeeper(), workspace, settings);
-    await group.startNodes([], COPIES);
+    await group.startNodes(flags, COPIES);
     await group.untilComplete();
     return group;
   }

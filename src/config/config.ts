@@ -25,6 +25,7 @@ import {
   BUDGET_BYTES_MIN,
   BUDGET_RAISED,
   defaultBudgetBytes,
+  LOADED_BYTES_MIN,
   type MachineView,
   thisMachine,
 } from "./memory-limit.ts";
@@ -128,8 +129,7 @@ export class Config {
   readonly file: string | undefined;
   /** What should be logged once at start: directives without effect and the like. */
   readonly warnings: readonly string[];
-  /** maxmemory, or what was derived for it: the budget of the whole process. */
-  readonly memoryBytes: number;
+  readonly #defaultBudgetBytes: number;
   /** What `rename-command` gave, in the order in which it applies. The names are not checked against the commands. */
   readonly renamedCommands: readonly RenamedCommand[];
   /** The `user` lines of all sources. execution/access reads their rules. */
@@ -187,11 +187,15 @@ export class Config {
     if (withoutEffect.size > 0)
       warnings.push(`directives without effect in dkv: ${[...withoutEffect].join(", ")}`);
     for (const [name, slot] of this.#slots) this.#values[name] = slot.value;
-    const wantedBytes = this.get("maxmemory") || defaultBudgetBytes(options.machine);
-    if (wantedBytes < BUDGET_BYTES_MIN) warnings.push(BUDGET_RAISED);
-    this.memoryBytes = Math.max(wantedBytes, BUDGET_BYTES_MIN);
+    this.#defaultBudgetBytes = defaultBudgetBytes(options.machine);
+    if (this.memoryBytes < LOADED_BYTES_MIN) warnings.push(BUDGET_RAISED);
     this.renamedCommands = renames;
     this.warnings = [...warnings, ...pathWarnings(this, hasTls)];
+  }
+
+  /** maxmemory, or what was derived for it: the budget of the whole process. */
+  get memoryBytes(): number {
+    return Math.max(this.get("maxmemory") || this.#defaultBudgetBytes, BUDGET_BYTES_MIN);
   }
 
   #assign(assignment: Assignment): CatalogueEntry {

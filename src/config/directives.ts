@@ -220,9 +220,9 @@ const ENCODINGS = {
 };
 
 const MEMORY = {
-  maxmemory: fixed("memory", memory(UNBOUNDED, true), {
+  maxmemory: settable("memory", memory(UNBOUNDED, true), {
     default: "0",
-    help: "Memory of the whole process in bytes, not of the data, which may be many times larger. Automatic: 60 % of the container's limit or else of the machine's memory. Less than 128mb counts as 128mb.",
+    help: "Memory of the whole process in bytes, not of the data, which may be many times larger. Automatic: 60 % of the container's limit or else of the machine's memory. Less than 128mb counts as 128mb, and under load the process needs 192mb.",
   }),
   "maxmemory-policy": settable("memory", choice(...EVICTION_POLICIES), {
     default: "noeviction",

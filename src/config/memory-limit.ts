@@ -20,7 +20,9 @@ const MIB = KIB ** 2;
 const BUDGET_SHARE = 0.6;
 const BUDGET_MIB_MIN = 128;
 export const BUDGET_BYTES_MIN = BUDGET_MIB_MIN * MIB;
-export const BUDGET_RAISED = `maxmemory is below the ${BUDGET_MIB_MIN}mb that dkv needs, and counts as ${BUDGET_MIB_MIN}mb. It bounds the process, not the data: set max-data to bound the data`;
+/** The least that the process can keep to under load (bench memory). */
+export const LOADED_BYTES_MIN = 192 * MIB;
+export const BUDGET_RAISED = `maxmemory is below the ${LOADED_BYTES_MIN / MIB}mb that dkv needs under load, so leave it that much; less than ${BUDGET_MIB_MIN}mb counts as ${BUDGET_MIB_MIN}mb. It bounds the process, not the data: set max-data to bound the data`;
 
 function readFile(file: string): string | undefined {
   try {

@@ -4,6 +4,7 @@
  */
 
 import type { Clock } from "../base/clock.ts";
+import type { MemoryHolder } from "../base/memory/memory-account.ts";
 import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import { UnitWork } from "../store/units/interrupt.ts";
@@ -223,6 +224,8 @@ export abstract class Client {
   abstract fillFrom(hole: Piece, bytes: Buffer, start: number, end: number): void;
   /** Ends the connection in place of the reply that `hole` is kept for. Earlier replies are sent first. */
   abstract endAt(hole: Piece): void;
+  /** Takes over the memory of another node's long reply, until that has been sent. */
+  abstract adoptArrival(arrival: MemoryHolder): void;
   /** Answers the command that waits. Later commands run once its wait has ended. */
   abstract answerParked(write: (reply: ReplyWriter) => void): void;
   /**

@@ -9,7 +9,7 @@
 
 import type { Clock } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
-import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { TlsCredentials } from "../base/net/tls-credentials.ts";
 import type { Host } from "../base/process/host.ts";
 import type { Config } from "../config/config.ts";
@@ -60,7 +60,7 @@ export interface ServerContext {
   readonly denials: DenialLog;
   readonly limits: MonitorLimits;
   /** Memory for the large arguments and values of all clients. */
-  readonly largeBytes: ByteBudget;
+  readonly account: MemoryAccount;
   readonly slowLog: SlowLog;
   readonly latency: LatencyMonitor;
   readonly host: Host;

@@ -156,6 +156,10 @@ export class Lsm {
     this.#compactor.isBulkLoading = isLoading;
   }
 
+  get tableMemory(): { limit(bytesMax: number): void } {
+    return this.#tables.memory;
+  }
+
   get info(): LsmInfo {
     const { levels } = this.#tables.state;
     const cache = this.#tables.cache.counters;

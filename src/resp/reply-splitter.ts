@@ -49,6 +49,14 @@ export class ReplyScanner {
     return -1;
   }
 
+  /** Forgets the unfinished reply. */
+  reset(): void {
+    this.#marker = NO_MARKER;
+    this.#number = this.#bulkBytes = 0;
+    this.#isNegative = false;
+    this.#values = 1;
+  }
+
   #skipBulk(at: number, end: number): number {
     const skipped = Math.min(this.#bulkBytes, end - at);
     this.#bulkBytes -= skipped;

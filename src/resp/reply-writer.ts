@@ -9,8 +9,9 @@
 
 import { assert } from "../base/assert.ts";
 import { copyFewBytes } from "../base/bytes/bytes.ts";
+import { releasePages } from "../base/memory/memory-pages.ts";
 import { ObjectPool } from "../base/memory/object-pool.ts";
-import { freeBuffer } from "../base/memory/slab-pool.ts";
+import { freeBuffer, moveBytes } from "../base/memory/slab-pool.ts";
 
 /** The smallest buffer of the pool; each class is twice as large as the one before. */
 const POOLED_BYTES = 16 * 1024;
@@ -53,12 +54,14 @@ const takeBuffer = (bytes: number): Buffer => {
 
 const giveBuffer = (buffer: Buffer): void => {
   const bytes = buffer.length;
-  if (bytes > POOLED_BYTES_MAX) freeBuffer(buffer);
+  // consume() may have left a view.
+  if (bytes > POOLED_BYTES_MAX) freeBuffer(new Uint8Array(buffer.buffer));
   if (bytes === 0 || bytes > POOLED_BYTES_MAX) return;
   const index = classOf(bytes);
   if (POOLED_BYTES << index !== bytes) return;
   const keptMax = index === 0 ? KEPT_BYTES_MAX : KEPT_LARGER_BYTES_MAX;
   if (pool[index]!.length * bytes < keptMax) pool[index]!.push(buffer);
+  else freeBuffer(buffer);
 };
 
 /** A reply encoded once, for replies that never change: `OK`, error words. */
@@ -113,6 +116,8 @@ export const retirePiece = (piece: Piece): void => {
 
 /** Bounds the memory of long replies. */
 export interface ReplyGuard {
+  /** Whether it is asked for all but the smallest buffers. */
+  readonly isStrict?: boolean;
   /**
    * Called before the current reply takes `bytes` more. Returns how many it may take without asking again, at least `bytes`.
    * Throws if it may not grow now.
@@ -130,6 +135,8 @@ export class ReplyWriter {
   readonly pieces: Piece[] = [];
   /** Replies that have their place here and are not there yet. */
   openHoles = 0;
+  /** The number of calls of openHole(). */
+  holeCount = 0;
   /** Bytes that the last batch had, as far as a pooled buffer holds them. */
   #expected = 0;
   /** Asked when the buffer grows beyond the pooled ones, and for pieces. */
@@ -159,8 +166,12 @@ export class ReplyWriter {
   #grow(count: number): void {
     assert(Number.isFinite(count), "the length of a reply is not finite");
     // A batch is as long as the one before, most of the time: then nothing is copied from one buffer to the next.
-    const needed = Math.max(this.length + count, this.#expected);
+    let needed = Math.max(this.length + count, this.#expected);
     if (needed <= POOLED_BYTES_MAX) {
+      if (needed > POOLED_BYTES && this.guard?.isStrict === true) {
+        needed = this.length + count;
+        this.guard.admit(count);
+      }
       this.#moveTo(takeBuffer(needed));
       return;
     }
@@ -182,7 +193,7 @@ export class ReplyWriter {
   }
 
   #moveTo(buffer: Buffer): void {
-    if (this.length > 0) this.buffer.copy(buffer, 0, 0, this.length);
+    moveBytes(this.buffer, 0, this.length, buffer);
     giveBuffer(this.buffer);
     this.buffer = buffer;
   }
@@ -218,6 +229,7 @@ export class ReplyWriter {
     const hole = newHole(this.length);
     this.pieces.push(hole);
     this.openHoles++;
+    this.holeCount++;
     return hole;
   }
 
@@ -254,8 +266,13 @@ export class ReplyWriter {
   consume(count: number): void {
     if (count === this.length) {
       this.#expected = Math.min(count, POOLED_BYTES_MAX);
-      this.length = 0;
+      this.length = this.#admitted = 0;
       this.#dropBuffer();
+    } else if (this.length - count > DOUBLED_BYTES_MAX) {
+      // Moving the rest after each write would cost the square of its length.
+      releasePages(this.buffer.subarray(0, count));
+      this.buffer = this.buffer.subarray(count);
+      this.length -= count;
     } else {
       this.buffer.copyWithin(0, count, this.length);
       this.length -= count;

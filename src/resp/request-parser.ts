@@ -13,7 +13,7 @@
  * Hot: `next` runs once per command; it allocates nothing and throws nothing.
  */
 
-import { freeBuffer, type SlabPool } from "../base/memory/slab-pool.ts";
+import { freeBuffer, moveBytes, type SlabPool } from "../base/memory/slab-pool.ts";
 import { splitInline } from "./inline.ts";
 import { LARGE_ARGUMENT_BYTES, LargeArgument, Request } from "./request.ts";
 
@@ -72,6 +72,8 @@ export class RequestParser {
   error = "";
   /** False until the connection has authenticated: tighter limits hold. */
   isTrusted = true;
+  /** Grows whenever copiedBytes begins to count another request. */
+  copyNumber = 0;
   readonly #limits: ParserLimits;
   readonly #pool: SlabPool | undefined;
   #bytes: Buffer = NO_BYTES;
@@ -115,6 +117,13 @@ export class RequestParser {
   /** What it has copied and not given out as requests takes, without large arguments. */
   get copiedBytes(): number {
     return this.#owned ? this.#end + this.#partial.offsetBytes : 0;
+  }
+
+  /** Bytes that the argument lacks which has begun to arrive. */
+  get lackingBytes(): number {
+    if (this.#large !== undefined) return this.#large.byteLength - this.#large.received;
+    if (this.#bulkBytes < 0 || this.#refusal !== "") return 0;
+    return Math.max(0, this.#position + this.#bulkBytes + 2 - this.#end);
   }
 
   /** Bytes that it refers to, copied or not. */
@@ -178,6 +187,7 @@ export class RequestParser {
 
   #borrow(chunk: Buffer, start: number): void {
     const isSpare = this.#owned && this.#bytes.length <= KEPT_BUFFER_BYTES_MAX;
+    if (this.#owned && !isSpare) freeBuffer(this.#bytes);
     this.#spare = isSpare ? this.#bytes : NO_BYTES;
     this.#bytes = chunk;
     this.#owned = false;
@@ -212,10 +222,23 @@ export class RequestParser {
     if (this.#restAt === rest.length) this.#rest = undefined;
   }
 
+  /** Frees the long copy of a request that has run, before a wait. REQUIRES: no request that next() has returned is in use. */
+  trim(): void {
+    if (!this.#owned || this.#remaining >= 0 || this.#position <= KEPT_BUFFER_BYTES_MAX) return;
+    const unread = Buffer.from(this.#bytes.subarray(this.#position, this.#end));
+    freeBuffer(this.#bytes);
+    this.#bytes = unread;
+    this.#position = this.#requestStart = 0;
+    this.#end = unread.length;
+    this.copyNumber++;
+  }
+
   /** Nothing more will be fed, or asked for: the memory of an unfinished request is given back now. */
   abandon(): void {
     // In the middle of a request nobody else uses what it was copied to.
     if (this.#owned && this.#remaining >= 0) freeBuffer(this.#bytes);
+    this.#large?.release();
+    if (this.#remaining >= 0) for (const large of this.#partial.large) large.release();
   }
 
   /**
@@ -481,11 +504,13 @@ export class RequestParser {
     const length = this.#end - start;
     if (length + this.#largeBytes > this.#limits.requestBytesMax)
       return this.#refuseTooBig(request);
-    if (!this.#owned) {
+    if (!this.#owned || start > 0) this.copyNumber++;
+    if (!this.#owned || (start > 0 && this.#bytes.length > KEPT_BUFFER_BYTES_MAX)) {
       const bytes = Math.max(1024, length);
       const copy = this.#spare.length >= bytes ? this.#spare : Buffer.allocUnsafeSlow(bytes);
       this.#spare = NO_BYTES;
       this.#bytes.copy(copy, 0, start, this.#end);
+      if (this.#owned) freeBuffer(this.#bytes);
       this.#bytes = copy;
       this.#owned = true;
     } else if (start > 0) {
@@ -512,9 +537,11 @@ export class RequestParser {
       const held = this.#end - this.#requestStart;
       const grown = Buffer.allocUnsafeSlow(2 * held + added);
       // Offsets of arguments already taken count from #requestStart only after #suspend, where it is 0.
-      this.#bytes.copy(grown, 0, this.#requestStart, this.#end);
-      // In the middle of a request nobody else uses what it was copied to.
-      if (this.#owned && this.#remaining >= 0) freeBuffer(this.#bytes);
+      if (this.#owned && this.#remaining >= 0) {
+        // In the middle of a request no other code uses its copy.
+        moveBytes(this.#bytes, this.#requestStart, this.#end, grown);
+        freeBuffer(this.#bytes);
+      } else this.#bytes.copy(grown, 0, this.#requestStart, this.#end);
       this.#position -= this.#requestStart;
       this.#end -= this.#requestStart;
       this.#requestStart = 0;

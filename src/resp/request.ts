@@ -5,11 +5,12 @@
  * LARGE_ARGUMENT_BYTES do not lie in `bytes`: they lie in slabs, a piece in each, and
  * `starts[i]` is −1 − (their index in `large`).
  */
-import { SlabPool, SlabWriter } from "../base/memory/slab-pool.ts";
+import { freeBuffer, SlabPool, SlabWriter } from "../base/memory/slab-pool.ts";
 
 /** Longer arguments are never copied into one buffer: a 100 MB copy would stall every other client. */
 export const LARGE_ARGUMENT_BYTES = 1 << 20;
 
+const HEAD_BYTES_MAX = 32 * 1024;
 const ARGUMENTS_INITIAL = 64;
 const ARGUMENTS_KEPT_MAX = 4096;
 const NO_BYTES = Buffer.alloc(0);
@@ -24,6 +25,12 @@ export class LargeArgument {
   readonly #pool: SlabPool;
   readonly #slabs: Buffer[] = [];
   readonly #writer: SlabWriter;
+  /** A short beginning. It gets no slab yet, since the request may have to wait for memory. */
+  #head: Buffer | undefined = undefined;
+  /** Whether other code may refer to the slabs. */
+  #isShown = false;
+  /** The buffer that it has been moved to. */
+  #home: Buffer | undefined = undefined;
 
   constructor(byteLength: number, pool: SlabPool = UNPOOLED) {
     this.byteLength = byteLength;
@@ -32,21 +39,40 @@ export class LargeArgument {
   }
 
   get pieces(): readonly Buffer[] {
+    this.#isShown = true;
     return this.#writer.pieces;
   }
 
   /** Takes what it lacks from source[start, end); returns the bytes taken. */
   take(source: Uint8Array, start: number, end: number): number {
     const taken = Math.min(end - start, this.byteLength - this.received);
-    this.#writer.write(source, start, start + taken);
+    if (this.#head !== undefined) this.#writer.write(this.#head, 0, this.#head.length);
+    const isHead = this.received === 0 && taken <= HEAD_BYTES_MAX && taken < this.byteLength;
+    this.#head = isHead ? Buffer.from(source.subarray(start, start + taken)) : undefined;
+    if (!isHead) this.#writer.write(source, start, start + taken);
     this.received += taken;
     return taken;
+  }
+
+  /** Copies it to `home` at `from`, and gives its slabs back meanwhile if it can. release() frees `home`. */
+  moveTo(home: Buffer, from: number): void {
+    const { pieces } = this.#writer;
+    let at = from;
+    for (const [index, piece] of pieces.entries()) {
+      const start = at;
+      at += piece.copy(home, at);
+      if (this.#isShown) continue;
+      pieces[index] = home.subarray(start, at);
+      this.#pool.giveAll(this.#slabs.splice(0, 1));
+    }
+    this.#home = home;
   }
 
   /** Gives its memory back. REQUIRES: nobody uses its pieces any more. */
   release(): void {
     this.#writer.pieces.length = 0;
     this.#pool.giveAll(this.#slabs);
+    if (this.#home !== undefined) freeBuffer(this.#home);
   }
 
   get isComplete(): boolean {
@@ -92,7 +118,9 @@ export class Request {
    */
   materialize(): void {
     if (this.large.length === 0 || !this.#hasPieces) return;
-    const parts: Uint8Array[] = [];
+    let total = 0;
+    for (let index = 0; index < this.count; index++) total += this.byteLength(index);
+    const bytes = Buffer.allocUnsafeSlow(total);
     let length = 0;
     for (let index = 0; index < this.count; index++) {
       const start = this.starts[index]!;
@@ -100,15 +128,15 @@ export class Request {
       this.starts[index] = length;
       if (start < 0) {
         const large = this.large[-1 - start]!;
-        parts.push(...large.pieces);
+        large.moveTo(bytes, length);
         length += large.byteLength;
       } else {
-        parts.push(this.bytes.subarray(start, end));
+        this.bytes.copy(bytes, length, start, end);
         length += end - start;
       }
       this.ends[index] = length;
     }
-    this.bytes = Buffer.concat(parts);
+    this.bytes = bytes;
   }
 
   get #hasPieces(): boolean {

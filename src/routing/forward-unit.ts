@@ -11,9 +11,11 @@
  */
 
 import { copyBytes } from "../base/bytes/bytes.ts";
+import type { MemoryHolder } from "../base/memory/memory-account.ts";
 import { knowsForwardedClients } from "../base/record/formats.ts";
 import type { ReadIndexPort } from "../cluster/member/read-index-port.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
+import type { IncomingRequest } from "../cluster/transport/forward-server.ts";
 import type { NodeView } from "../execution/cluster-context.ts";
 import { encodeWords } from "../resp/request-encoder.ts";
 import type { MeshPort } from "./pubsub/mesh-port.ts";
@@ -90,6 +92,32 @@ export interface ForwardUnit extends RequestBytes {
   settle(outcome: ForwardOutcome): void;
   /** Settles the unit with the reply bytes[start, end), which is borrowed. Call it through answerUnit(). */
   answer?(bytes: Buffer, start: number, end: number): void;
+  /** At the sender: settles the unit with a reply that has come in pieces, and takes over its memory. */
+  answerLong?(reply: Buffer, holder: MemoryHolder): void;
+  /** At the sender. */
+  readonly hasClientLeft?: boolean;
+  /** At the owner; undefined unless the sender takes pieces (cluster/transport/forward-pieces.ts). */
+  readonly pieces?: UnitPieces | undefined;
+  /** Settles a unit whose reply has left through `pieces`. */
+  settlePut?(): void;
+}
+
+export type UnitPieces = Pick<
+  IncomingRequest,
+  "missingBytes" | "isAwaited" | "isSenderScarce" | "want" | "offer" | "put" | "prolong"
+>;
+
+/** Returns the first `count` bytes of the requests, and the others. */
+export function cutRequests(
+  { bytes, start, end }: RequestBytes,
+  count: number,
+): [Buffer, Buffer[]] {
+  const rest = end === undefined ? [...bytes] : [bytes[0]!.subarray(start, end)];
+  const head = Buffer.concat(rest, count);
+  let left = count;
+  while (rest[0]!.length <= left) left -= rest.shift()!.length;
+  rest[0] = rest[0]!.subarray(left);
+  return [head, rest];
 }
 
 export function lengthOfRequests({ bytes, start, end }: RequestBytes): number {

@@ -5,6 +5,7 @@
  */
 import { assert } from "../base/assert.ts";
 import type { ByteChunks } from "../base/memory/byte-chunks.ts";
+import type { MemoryHolder } from "../base/memory/memory-account.ts";
 import type { TopologySet } from "../cluster/topology.ts";
 import type { Client, RoutingView } from "../execution/client.ts";
 import type { CommandSpec } from "../execution/table/command-table.ts";
@@ -270,6 +271,10 @@ export class LaneUnit implements ForwardUnit {
     return this.plan?.watch;
   }
 
+  get hasClientLeft(): boolean {
+    return this.lane.client.hasLeft;
+  }
+
   get mayDefer(): boolean {
     return this.plan?.whenRefused === undefined;
   }
@@ -286,6 +291,12 @@ export class LaneUnit implements ForwardUnit {
   answer(bytes: Buffer, start: number, end: number): void {
     this.#noteSettled();
     this.#listener.onReply(this, bytes, start, end);
+  }
+
+  answerLong(bytes: Buffer, holder: MemoryHolder): void {
+    const { client } = this.lane;
+    this.settle({ kind: "reply", bytes });
+    client.adoptArrival(holder);
   }
 
   #noteSettled(): void {

@@ -23,7 +23,13 @@ import { DATABASE_COUNT_MAX } from "../base/slots/database.ts";
 import { SLOT_COUNT } from "../base/slots/slot.ts";
 import type { ForwardBatch } from "../cluster/transport/forward-codec.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
-import { copyRequests, type ForwardUnit, lengthOfRequests, type UnitUser } from "./forward-unit.ts";
+import {
+  copyRequests,
+  type ForwardUnit,
+  lengthOfRequests,
+  type RequestBytes,
+  type UnitUser,
+} from "./forward-unit.ts";
 
 export const UNIT_HEADER_BYTES = 24;
 
@@ -49,7 +55,7 @@ const USER_FIXED_BYTES = 16;
 const TWO_32 = 2 ** 32;
 
 /** The number of bytes that writeUnit() appends. */
-export function unitLength(unit: ForwardUnit): number {
+export function unitLength(unit: ForwardUnit, requests: RequestBytes = unit): number {
   const { user, address } = unit;
   const clientBytes =
     address === undefined
@@ -57,7 +63,7 @@ export function unitLength(unit: ForwardUnit): number {
       : CLIENT_FIXED_BYTES + address.length + (unit.clientName?.length ?? 0);
   const userBytes =
     user === undefined ? 0 : USER_FIXED_BYTES + user.name.length + user.address.length;
-  return UNIT_HEADER_BYTES + userBytes + clientBytes + lengthOfRequests(unit);
+  return UNIT_HEADER_BYTES + userBytes + clientBytes + lengthOfRequests(requests);
 }
 
 function putNumber(bytes: Buffer, at: number, value: number): void {
@@ -99,9 +105,13 @@ function putClient(bytes: Buffer, at: number, address: string, name: string): nu
 }
 
 /** Hot. */
-export function writeUnit(unit: ForwardUnit, batch: ForwardBatch): void {
+export function writeUnit(
+  unit: ForwardUnit,
+  batch: ForwardBatch,
+  requests: RequestBytes = unit,
+): void {
   const { database, kind, user, address } = unit;
-  const at = batch.extend(unitLength(unit));
+  const at = batch.extend(unitLength(unit, requests));
   const { buffer } = batch;
   const flags =
     (unit.isWatched ? FLAG_WATCHED : 0) |
@@ -119,7 +129,7 @@ export function writeUnit(unit: ForwardUnit, batch: ForwardBatch): void {
   let end = at + UNIT_HEADER_BYTES;
   if (user !== undefined) end = putUser(buffer, end, user);
   if (address !== undefined) end = putClient(buffer, end, address, unit.clientName ?? "");
-  copyRequests(unit, buffer, end);
+  copyRequests(requests, buffer, end);
 }
 
 /** The texts that units have had last, by the low bits of their client. A unit then seldom needs new strings. */

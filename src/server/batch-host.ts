@@ -7,7 +7,7 @@
 
 import { assert } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
-import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { Client } from "../execution/client.ts";
 import type { BlockedClients } from "../execution/clients/blocked-clients.ts";
 import type { Dispatcher } from "../execution/dispatch/dispatcher.ts";
@@ -17,25 +17,22 @@ import type { Broker } from "../execution/pubsub/broker.ts";
 import { Request } from "../resp/request.ts";
 import type { ParserLimits } from "../resp/request-parser.ts";
 import { KeyBatch } from "../store/records/key-batch.ts";
-import { ChunkMemory, InflowMemory } from "./inflow.ts";
-import { tooBigRequest } from "./large-memory.ts";
-import { ReplyMemory } from "./outbox.ts";
+import { KeptInput } from "./inflow.ts";
+import type { InputSpill } from "./input-spill.ts";
 import type { Session } from "./session.ts";
 import { BATCH_REQUESTS, type SessionHost, VALUE_TOO_LONG } from "./session.ts";
+import { tooBigRequest } from "./session-memory.ts";
 import { TimeSlice } from "./time-slice.ts";
 
 /** Number of sessions whose replies are sent together. */
 const SENT_TOGETHER = 8;
-/** Shares of the client budget. These three memories are not taken from it but come on top, and are as large together. */
-const INFLOW_SHARE = 0.25;
-const CHUNK_SHARE = 0.25;
-const REPLY_SHARE = 0.5;
 
 export interface BatchHostOptions {
   readonly server: ServerContext;
   readonly dispatcher: Dispatcher;
   /** Undefined if this is not a node of a cluster: every command may run, and every committed reply may leave. */
   readonly authority: NodeAuthority | undefined;
+  readonly spill?: InputSpill | undefined;
   onOpened(session: Session): void;
   onClosed(session: Session): void;
   onFatal(error: Error): void;
@@ -46,10 +43,8 @@ export class BatchHost implements SessionHost {
   readonly limits: ParserLimits;
   readonly batch = Array.from({ length: BATCH_REQUESTS }, () => new Request());
   readonly slice: TimeSlice;
-  readonly largeBytes: ByteBudget;
-  readonly inflowMemory: InflowMemory;
-  readonly chunkMemory: ChunkMemory;
-  readonly replyMemory: ReplyMemory;
+  readonly account: MemoryAccount;
+  readonly keptInput: KeptInput;
   /** Called after a bug, such as a failed assertion: ends the process. */
   readonly onFatal: (error: Error) => void;
   readonly #options: BatchHostOptions;
@@ -68,7 +63,7 @@ export class BatchHost implements SessionHost {
 
   constructor(options: BatchHostOptions) {
     const { server, dispatcher, authority } = options;
-    const { clock, largeBytes } = server;
+    const { clock, account } = server;
     this.#options = options;
     this.server = server;
     this.#clock = clock;
@@ -79,11 +74,9 @@ export class BatchHost implements SessionHost {
     this.onFatal = options.onFatal;
     this.limits = parserLimits(server);
     this.slice = new TimeSlice(clock);
-    this.largeBytes = largeBytes;
-    this.inflowMemory = new InflowMemory(largeBytes.capacity * INFLOW_SHARE);
-    const later = (action: () => void) => clock.immediate(action);
-    this.chunkMemory = new ChunkMemory(largeBytes.capacity * CHUNK_SHARE, later);
-    this.replyMemory = new ReplyMemory(largeBytes.capacity * REPLY_SHARE);
+    this.account = account;
+    account.clock = clock;
+    this.keptInput = new KeptInput(account, options.spill);
   }
 
   get committed(): number {
@@ -264,7 +257,7 @@ const ARGUMENT_BYTES = 16;
 const ARGUMENTS_MAX_LEAST = 1024 * 1024;
 
 const parserLimits = (server: ServerContext): ParserLimits => {
-  const { config, largeBytes } = server;
+  const { config, account } = server;
   return {
     get bulkBytesMax() {
       return Math.min(config.get("proto-max-bulk-len"), server.store.valueBytesMax);
@@ -275,12 +268,14 @@ const parserLimits = (server: ServerContext): ParserLimits => {
       return `${VALUE_TOO_LONG}${bytes} bytes, and maxmemory allows ${valueBytesMax} for a value: send a shorter one, or raise maxmemory`;
     },
     requestError: () =>
-      config.get("client-query-buffer-limit") > largeBytes.forcedMax
-        ? tooBigRequest(largeBytes)
+      config.get("client-query-buffer-limit") > account.holderBytesMax
+        ? tooBigRequest(account)
         : undefined,
-    argumentsMax: Math.max(ARGUMENTS_MAX_LEAST, Math.floor(largeBytes.capacity / ARGUMENT_BYTES)),
+    get argumentsMax() {
+      return Math.max(ARGUMENTS_MAX_LEAST, Math.floor(account.portionBytes / ARGUMENT_BYTES));
+    },
     get requestBytesMax() {
-      return Math.min(config.get("client-query-buffer-limit"), largeBytes.forcedMax);
+      return Math.min(config.get("client-query-buffer-limit"), account.holderBytesMax);
     },
   };
 };

@@ -17,8 +17,8 @@ export interface ClientLimitsOptions {
   readonly config: Config;
   readonly logger: Logger;
   readonly statistics: Statistics;
-  /** Longest value in bytes. */
-  readonly valueBytesMax: number;
+  /** The longest value has at most a portion. */
+  readonly account: { readonly portionBytes: number };
 }
 
 /** A client above the soft limit. */
@@ -81,7 +81,7 @@ export class ClientLimits {
 
   #isOverHardLimit(session: Session, pendingBytes: number): boolean {
     const { hardBytes } = this.#limitOf(session);
-    const allowance = isListening(session) ? 0 : this.#options.valueBytesMax;
+    const allowance = isListening(session) ? 0 : this.#options.account.portionBytes;
     return hardBytes > 0 && pendingBytes > hardBytes + allowance;
   }
 

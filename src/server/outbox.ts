@@ -14,7 +14,9 @@
 
 import { copyBytes, copyFewBytes } from "../base/bytes/bytes.ts";
 import { ByteChunks } from "../base/memory/byte-chunks.ts";
+import { type MemoryAccount, SCARCE_BYTES_MAX } from "../base/memory/memory-account.ts";
 import type { StreamSocket } from "../base/net/stream-socket.ts";
+import { isLarge } from "../execution/reply-memory.ts";
 import type { Statistics } from "../execution/statistics/statistics.ts";
 import { type Effect, type Withdrawal, withdraw } from "../execution/withdraw-replies.ts";
 import {
@@ -30,8 +32,6 @@ import {
 const JOINED_BYTES_MAX = 16 * 1024;
 /** Memory for such replies that an idle connection keeps. */
 const ARRIVED_BYTES_KEPT = 4 * 1024;
-/** With more unsent bytes than this, a session runs no commands until the client has read some. */
-const PENDING_MAX = 1 << 20;
 /**
  * Most replies of other nodes that one session may wait for, and most bytes of them, estimated from the last replies. The estimate
  * is the only bound with an owner of version 0.2, which defers nothing (routing/deferral.ts).
@@ -59,27 +59,11 @@ export interface Passed {
   readonly ticks: number;
 }
 
-/** Memory for unread replies. The more clients are slow to read, the fewer unread bytes each of them may have. */
-export class ReplyMemory {
-  readonly #capacity: number;
-  /** Number of clients whose sockets take no more bytes. */
-  slowClients = 0;
-
-  constructor(capacity: number) {
-    this.#capacity = capacity;
-  }
-
-  /** With more unsent bytes than this, a session runs no more commands. */
-  get pendingMax(): number {
-    return Math.max(SHORT_MAX, Math.min(PENDING_MAX, this.#capacity / this.slowClients));
-  }
-}
-
 export class Outbox {
   readonly reply = new ReplyWriter();
   #socket: Pick<StreamSocket, "write">;
   readonly #statistics: Statistics;
-  readonly #memory: ReplyMemory;
+  readonly #account: MemoryAccount;
   readonly #gateEnds: number[] = [];
   readonly #gateTags: number[] = [];
   readonly #gateRounds: number[] = [];
@@ -110,10 +94,10 @@ export class Outbox {
   /** Holes that stay open: the connection ends at the first of them. */
   #ends: Set<Piece> | undefined = undefined;
 
-  constructor(socket: StreamSocket, statistics: Statistics, memory: ReplyMemory) {
+  constructor(socket: StreamSocket, statistics: Statistics, account: MemoryAccount) {
     this.#socket = socket;
     this.#statistics = statistics;
-    this.#memory = memory;
+    this.#account = account;
   }
 
   /** Whether the socket took fewer bytes than it was given. It takes more after the event `drain`. */
@@ -122,9 +106,7 @@ export class Outbox {
   }
 
   set isBlocked(value: boolean) {
-    if (value === this.#isBlocked || this.#isCleared) return;
-    this.#memory.slowClients += value ? 1 : -1;
-    this.#isBlocked = value;
+    if (!this.#isCleared) this.#isBlocked = value;
   }
 
   /** Whether some replies wait for a commit, or for a round that confirms reads. */
@@ -142,33 +124,38 @@ export class Outbox {
   }
 
   get isLong(): boolean {
-    return this.reply.length > SHORT_MAX;
+    return this.reply.length > this.#shortBytesMax;
+  }
+
+  get #shortBytesMax(): number {
+    return this.#account.isScarce ? SCARCE_BYTES_MAX : SHORT_MAX;
   }
 
   /** Hot. */
   get isShort(): boolean {
-    return this.reply.length <= SHORT_MAX && this.reply.pieces.length === 0;
+    return this.reply.length <= this.#shortBytesMax && this.reply.pieces.length === 0;
   }
 
   /**
-   * Whether no more commands may run until some replies have left. `isLarge`: the session holds memory for large values. Then
+   * Whether no more commands may run until some replies have left. `isHolding`: the session has taken memory. Then
    * a large value must have left before the next one begins. So must a value in memory of its own if the client does not read.
    */
-  isFull(isLarge: boolean): boolean {
+  isFull(isHolding: boolean): boolean {
     const { pieces, openHoles, pendingBytes } = this.reply;
-    if ((isLarge && pieces.length > 0) || pendingBytes > this.#memory.pendingMax) return true;
+    if ((isHolding && isLarge(this.reply)) || pendingBytes > this.#account.freeBytes) return true;
     if (this.isBlocked && pieces[0]?.own !== undefined) return true;
     return openHoles >= HOLES_MAX || openHoles * this.#expectedBytes >= HOLE_BYTES_MAX;
   }
 
   /** Whether few enough bytes are unsent to ask other nodes for more. */
   get hasRoom(): boolean {
-    return this.reply.pendingBytes <= this.#memory.pendingMax;
+    return this.reply.pendingBytes <= this.#account.freeBytes;
   }
 
   /** Puts another node's reply into its place. Takes ownership of `encoded`. */
   fill(hole: Piece, encoded: Buffer): void {
     this.#expect(encoded.length);
+    if (encoded.length > SHORT_MAX) hole.own = encoded;
     this.reply.fill(hole, encoded);
   }
 

@@ -7,7 +7,7 @@
 
 import type { Clock, Timer } from "../base/clock.ts";
 import type { Logger } from "../base/logger.ts";
-import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { ProcessMemory } from "../base/memory/process-memory.ts";
 import type { TlsCredentials } from "../base/net/tls-credentials.ts";
 import type { Host } from "../base/process/host.ts";
@@ -49,6 +49,7 @@ import type { Store } from "../store/store.ts";
 import { BatchHost } from "./batch-host.ts";
 import { ClientEviction } from "./client-eviction.ts";
 import { ClientLimits } from "./client-limits.ts";
+import type { InputSpill } from "./input-spill.ts";
 import { KeyPreview } from "./key-preview.ts";
 import { LocalClient } from "./local-client.ts";
 import { makeMessaging, startMessaging } from "./messaging.ts";
@@ -63,13 +64,15 @@ import { StalledClients } from "./stalled-clients.ts";
 import { TroubleLog } from "./trouble-log.ts";
 
 export interface ServerOptions {
-  readonly largeBytes: ByteBudget;
+  readonly account: MemoryAccount;
   readonly config: Config;
   readonly store: Store;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly host: Host;
   readonly processMemory: ProcessMemory;
+  /** Undefined: input for which there is no memory stays there nevertheless. */
+  readonly spill?: InputSpill | undefined;
   readonly runId: string;
   /** Undefined: not a node of a cluster. */
   readonly cluster?: RoutedNode;
@@ -124,7 +127,6 @@ export class Server {
     this.#options = options;
     const { config, store, clock, logger } = options;
     const statistics = new Statistics(clock.wallMs());
-    const { valueBytesMax } = store;
     const node = options.cluster;
     const blockedClients = new BlockedClients(clock, statistics);
     const executor = new Executor(clock, COMMAND_HANDLERS);
@@ -132,7 +134,7 @@ export class Server {
     this.#functions = node && new FunctionSpread(node, scripts.functions);
     const access = this.#makeAccess(statistics);
     this.#router = node && this.#makeRouter(node, { blockedClients, scripts, ...access });
-    this.#limits = new ClientLimits({ config, logger, statistics, valueBytesMax });
+    this.#limits = new ClientLimits({ ...options, statistics });
     this.#migrateLinks = new MigrateLinkPool(options);
     const messaging = this.#makeMessaging();
     const shared = node && this.#makeSharedState(node, messaging.keyEvents, scripts);
@@ -145,7 +147,7 @@ export class Server {
       logger,
       statistics,
       limits: this.#limits,
-      largeBytes: options.largeBytes,
+      account: options.account,
       clients: this.#clients,
       ...access,
       slowLog: new SlowLog(),
@@ -178,6 +180,7 @@ export class Server {
       server: this.#context,
       dispatcher: this.#dispatcher,
       authority: this.#authority,
+      spill: options.spill,
       onOpened: (session) => this.#sessions.add(session),
       onClosed: (session) => this.#onClosed(session),
       onFatal: options.onFatal,
@@ -188,9 +191,9 @@ export class Server {
       this.#context.store.keepsExpired = isPaused;
     };
     if (node !== undefined) this.#followTopology(node);
-    const { largeBytes, inflowMemory } = this.#host;
-    this.#stalled = new StalledClients({ largeBytes, inflowMemory, logger });
-    this.#eviction = new ClientEviction({ config, clients: this.#clients, statistics, logger });
+    const { account, keptInput } = this.#host;
+    this.#stalled = new StalledClients({ account, keptInput, logger });
+    this.#eviction = new ClientEviction({ ...options, clients: this.#clients, statistics });
     this.#troubles = new TroubleLog(logger);
     this.admission = new ConnectionAdmission(this.#context);
     this.#listeners = this.#makeListeners();
@@ -302,7 +305,7 @@ export class Server {
       store: () => this.#context.store,
       onSent: (client) => {
         this.#limits.checkUnasked(client as Session);
-        this.#eviction.note(client as Session);
+        this.#eviction.noteUnasked(client as Session);
       },
     });
   }
@@ -529,6 +532,7 @@ export class Server {
     this.#limits.check([...clients.all()], nowMs);
     this.#stalled.check(this.#sessions, nowMs);
     this.#eviction.check();
+    this.#options.spill?.closeIfUnused();
   }
 }
 

@@ -14,7 +14,7 @@
  */
 
 import { assert, INVARIANTS } from "../base/assert.ts";
-import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import type { MemoryAccount, MemoryHolder } from "../base/memory/memory-account.ts";
 import { freeBuffer } from "../base/memory/slab-pool.ts";
 import { dropLastBytes, hasPeerEnded } from "../base/net/socket-end.ts";
 import type { StreamSocket } from "../base/net/stream-socket.ts";
@@ -38,9 +38,9 @@ import type { ClientRouting } from "../routing/client-routing.ts";
 import { mayWait } from "../routing/remote-waits.ts";
 import { endsInDoubt } from "../routing/write-in-doubt.ts";
 import type { Store } from "../store/store.ts";
-import { type ChunkMemory, Inflow, type InflowMemory } from "./inflow.ts";
-import { LargeMemory, tooBigRequest } from "./large-memory.ts";
-import { Outbox, type Passed, type ReplyMemory } from "./outbox.ts";
+import { Inflow, type KeptInput } from "./inflow.ts";
+import { Outbox, type Passed } from "./outbox.ts";
+import { SessionMemory, SIP_BYTES, tooBigRequest } from "./session-memory.ts";
 import { LOOK_MASK, type TimeSlice } from "./time-slice.ts";
 
 /** Most requests that are parsed before the first of them runs. */
@@ -53,14 +53,8 @@ export const VALUE_TOO_LONG = "ERR Protocol error: invalid bulk length: ";
 export interface SessionHost extends Passed {
   readonly server: ServerContext;
   readonly limits: ParserLimits;
-  /** Memory for the large arguments and values of all sessions. */
-  readonly largeBytes: ByteBudget;
-  /** Memory for bytes that clients send while they read no replies. */
-  readonly inflowMemory: InflowMemory;
-  /** Memory for chunks from sockets whose commands wait. */
-  readonly chunkMemory: ChunkMemory;
-  /** Memory for replies that clients have not read. */
-  readonly replyMemory: ReplyMemory;
+  readonly account: MemoryAccount;
+  readonly keptInput: KeptInput;
   /** BATCH_REQUESTS requests, which the running session uses. */
   readonly batch: Request[];
   /** Measures the running session's time, and has the queue of waiting sessions. */
@@ -108,8 +102,10 @@ export class Session extends Client implements RunningClient {
   #status: ParseStatus = ParseStatus.INCOMPLETE;
   /** Requests that are parsed but have not run, because an earlier one had to wait. */
   readonly #waiting: Request[] = [];
-  readonly #large: LargeMemory;
+  readonly memory: SessionMemory;
   #isRunning = false;
+  /** Whether the last run has stopped for unsent replies. Their limit may rise at any time, when memory ceases to be scarce. */
+  #isCutShort = false;
   readonly inflow: Inflow;
   /** Whether #readOn() will be called in the session's next turn. */
   #isReadingOn = false;
@@ -141,12 +137,13 @@ export class Session extends Client implements RunningClient {
     this.socket = socket;
     this.#host = host;
     this.#statistics = host.server.statistics;
-    this.outbox = new Outbox(socket, this.#statistics, host.replyMemory);
+    this.outbox = new Outbox(socket, this.#statistics, host.account);
     this.reply = this.outbox.reply;
-    this.inflow = new Inflow(socket, host.inflowMemory, host.chunkMemory);
-    this.parser = new RequestParser(host.limits, host.largeBytes.slabs);
+    this.inflow = new Inflow(socket, host.keptInput);
+    this.parser = new RequestParser(host.limits, host.account.slabs);
     this.parser.isTrusted = user !== NO_USER;
-    this.#large = new LargeMemory(host.largeBytes, this.work, this.parser);
+    this.memory = new SessionMemory(host.account, this.work, this.parser);
+    this.work.isAway = () => this.#hasForwarded;
     this.address = endOf(host.server, socket.remoteAddress, socket.remotePort);
     this.isOnUnixSocket = socket.remoteAddress === undefined;
     this.connectedMs = host.server.clock.monotonicMs();
@@ -223,7 +220,7 @@ export class Session extends Client implements RunningClient {
 
   /** Whether the client can only wait: for its current command, or for memory for its request. */
   get isHeldBack(): boolean {
-    return this.isParked || this.#large.isWaiting;
+    return this.isParked || this.memory.isWaiting;
   }
 
   /** Whether a command has run here or was forwarded, and its reply waits for a commit or for another node. */
@@ -238,7 +235,12 @@ export class Session extends Client implements RunningClient {
   /** Whether the session holds memory for large values, and waits only for its client. */
   get holdsUpLarge(): boolean {
     const isIdle = this.outbox.isEmpty && (!this.isParked || this.unblock !== undefined);
-    return this.#large.isTaken && (this.outbox.isBlocked || isIdle);
+    // A blocked client may have sent further commands.
+    if (this.isParked && this.memory.takenBytes === 0) return false;
+    const isOwn = this.routing?.isPeer !== true;
+    return (
+      isOwn && this.memory.isMissed && (this.outbox.isBlocked || (isIdle && !this.memory.isWaiting))
+    );
   }
 
   get upcoming(): readonly Request[] {
@@ -256,7 +258,11 @@ export class Session extends Client implements RunningClient {
     if (this.isClosing) return false;
     this.#statistics.reads++;
     this.#statistics.netInputBytes += chunk.length;
-    if (this.inflow.keep(chunk)) return true;
+    if (this.inflow.keep(chunk)) {
+      this.countMemory();
+      return true;
+    }
+    if (this.#host.account.isScarce && this.#takePart(chunk)) return false;
     this.#take(chunk);
     if (this.isParked || this.#isRunning || this.#waiting.length > 0 || this.parser.holds(chunk))
       return true;
@@ -264,12 +270,57 @@ export class Session extends Client implements RunningClient {
     return false;
   }
 
+  /** Takes as much of a long chunk as there is memory for, and puts the rest aside. Returns false if it has done nothing. */
+  #takePart(chunk: Buffer): boolean {
+    const count = this.memory.readBytesMax;
+    if (chunk.length <= count + SIP_BYTES || this.routing?.isPeer === true) return false;
+    if (!this.inflow.spill(chunk.subarray(count))) return false;
+    const part = Buffer.from(chunk.subarray(0, count));
+    freeBuffer(chunk);
+    this.#take(part);
+    this.#resumeIfReady();
+    return true;
+  }
+
+  /** Whether so much has come after the current request that the rest may wait in the client. */
+  get #isAhead(): boolean {
+    const { parser } = this;
+    return parser.isAhead || (this.#host.account.isScarce && parser.unparsedBytes > SIP_BYTES / 2);
+  }
+
+  /** Tells the account what the session has in its buffers. Hot: twice a batch. */
+  countMemory(): void {
+    const { parser, reply, inflow, transaction } = this;
+    let bytes = parser.unreadBytes + inflow.keptBytes + reply.length + this.memory.dueBytes;
+    if (!parser.isBorrowing) bytes += parser.awaitedLarge?.received ?? 0;
+    if (this.isParked && !parser.holds(this.request.bytes)) bytes += this.request.bytes.length;
+    // Subscribers share the pieces of messages.
+    if (reply.pieces.length > 0 && !this.isSubscribed)
+      bytes += reply.pieceBytes + (this.routing?.forwardedBytes ?? 0);
+    if (transaction !== undefined) bytes += transaction.bytes;
+    this.memory.count(this.#isClosed ? 0 : bytes);
+  }
+
+  adoptArrival(arrival: MemoryHolder): void {
+    this.memory.adopt(arrival);
+    if (this.#isClosed) this.memory.releaseArrivals();
+    else this.#host.continueLater(this);
+  }
+
+  #takeKept(): void {
+    const chunk = this.inflow.next(this.memory.readBytesMax);
+    // The disk has not given back the bytes that were put aside.
+    if (chunk === undefined) this.kill();
+    else this.#take(chunk);
+  }
+
   #take(chunk: Buffer): void {
     this.receivedEnd += chunk.length;
     if (this.parser.feed(chunk)) freeBuffer(chunk);
     // Stop reading only if necessary: a socket that is not read does not report that its client has gone.
-    if (this.#isRunning || (this.isParked && this.parser.isAhead)) this.#stopReading();
+    if (this.#isRunning || (this.isParked && this.#isAhead)) this.#stopReading();
     else if (!this.isParked) this.#run();
+    if (this.isParked) this.countMemory();
   }
 
   onDrain(): void {
@@ -357,6 +408,8 @@ export class Session extends Client implements RunningClient {
     this.inflow.clear();
     this.parser.abandon();
     this.#releaseLarge();
+    this.memory.releaseArrivals();
+    this.countMemory();
     this.#host.closed(this);
   }
 
@@ -466,7 +519,7 @@ export class Session extends Client implements RunningClient {
 
   /** The command that waits has been answered, depending on `tag` and `round`. Those behind it run when its wait ends. */
   endParked(tag: number, round: number): void {
-    if (this.request.large.length > 0) this.#large.spend(this.request);
+    if (this.request.large.length > 0) this.memory.spend(this.request);
     this.request = NO_REQUEST;
     this.flush(tag, round);
   }
@@ -491,6 +544,7 @@ export class Session extends Client implements RunningClient {
   /** Runs commands until one has to wait or no complete request is left. `hasWaited`: begins with the current request. */
   #run(hasWaited = false): void {
     this.#isRunning = true;
+    this.#isCutShort = false;
     this.#host.slice.begin();
     this.#host.beginBatch(this);
     try {
@@ -502,7 +556,9 @@ export class Session extends Client implements RunningClient {
     this.#host.endBatch();
     this.flush(this.#host.batchTag, this.#host.batchRound);
     this.#host.slice.end();
+    if (!this.isParked && this.#waiting.length === 0) this.parser.trim();
     this.#admitLarge();
+    this.countMemory();
   }
 
   /** Handles an unexpected error between commands, such as in the parser or in the delivery of messages. */
@@ -521,16 +577,16 @@ export class Session extends Client implements RunningClient {
     // Take no memory for the next request while a command waits, which may need some itself. The same holds while a reply uses
     // memory: after that has left, the session holds none and can wait for more.
     if (this.#isClosed || this.isParked || (this.inflow.isClosed && this.#isOutputFull)) return;
-    const wait = this.#large.admit();
-    if (this.#large.isRefused && !this.isClosing) {
+    const wait = this.memory.admit();
+    if (this.memory.isRefused && !this.isClosing) {
       // The request, or the transaction with it, needs more memory than one client can have.
-      const error = tooBigRequest(this.#host.largeBytes);
+      const error = tooBigRequest(this.#host.account);
       if (this.parser.refuseCurrent(error)) return;
       this.#endWith(error);
       this.flush(0, 0);
     }
     if (wait === undefined) return;
-    this.inflow.close(0);
+    this.inflow.close();
     const goOn = (): void => {
       if (this.#isClosed) this.#releaseLarge();
       else this.#resumeIfReady();
@@ -555,18 +611,18 @@ export class Session extends Client implements RunningClient {
   /** Returns what the client has sent too much of; undefined if `error` is about no limit. */
   #excessOf(error: string): string | undefined {
     if (error.startsWith(TOO_BIG_REQUEST))
-      return `a request of more than ${this.#host.limits.requestBytesMax} bytes, or more than other clients leave of them (client-query-buffer-limit, maxmemory)`;
+      return `a request of more than ${this.#host.limits.requestBytesMax} bytes (client-query-buffer-limit, maxmemory)`;
     const start = [VALUE_TOO_LONG, TOO_MANY_ARGUMENTS].find((each) => error.startsWith(each));
     return start && error.slice(start.length);
   }
 
   /** Gives back the memory of large arguments and values if nothing refers to them any more. */
   #releaseLarge(): void {
-    if (!this.#large.isHeld) return;
+    if (!this.memory.isHeld) return;
     // A waiting command still uses its arguments, even if the connection has closed.
     const isClosed = this.#isClosed;
     if (this.isParked || (isClosed ? this.#isRunning : isLarge(this.reply))) return;
-    this.#large.release({ isQueued: !isClosed && this.transaction?.isDirty === false, isClosed });
+    this.memory.release({ isQueued: !isClosed && this.transaction?.isDirty === false, isClosed });
   }
 
   #runCommands(): void {
@@ -634,7 +690,7 @@ export class Session extends Client implements RunningClient {
 
   /** Stops reading the socket, because commands that have arrived wait. */
   #stopReading(): void {
-    this.inflow.close(this.parser.unreadBytes);
+    this.inflow.close();
     if (!this.isParked) return;
     // The command may wait for deferred ones, which wait for a client that writes everything before it reads.
     if (this.outbox.isBlocked && this.routing?.deferral !== undefined) this.inflow.readOn();
@@ -653,10 +709,11 @@ export class Session extends Client implements RunningClient {
       this.#park(wait);
       return true;
     }
-    if (this.request.large.length > 0) this.#large.spend(this.request);
+    if (this.request.large.length > 0) this.memory.spend(this.request);
     // The next command takes memory of its own.
     if (this.work.heldBytes > 0 && this.transaction === undefined) this.#releaseLarge();
-    if (this.outbox.isShort && !this.routing?.isFull) return this.isClosing;
+    if (this.outbox.isShort && !this.routing?.isFull && this.work.heldBytes === 0)
+      return this.isClosing;
     return this.isClosing || (this.#isOutputFull && this.#isOutputStuck());
   }
 
@@ -704,6 +761,7 @@ export class Session extends Client implements RunningClient {
   #isOutputStuck(): boolean {
     this.flush(this.#host.batchTag, this.#host.batchRound);
     if (!this.#isOutputFull) return false;
+    this.#isCutShort = true;
     this.#stopReading();
     this.#resumeIfReady();
     return true;
@@ -712,7 +770,7 @@ export class Session extends Client implements RunningClient {
   #park(wait: Promise<void>): void {
     this.isParked = true;
     this.#releaseSpent();
-    if (this.parser.isAhead) this.#stopReading();
+    if (this.#isAhead) this.#stopReading();
     // Prepared work, such as that of WAIT, blocks the client only in a microtask, which comes before this one.
     if (this.work.pending !== undefined) queueMicrotask(() => this.lookForEnd());
     wait.then(() => this.#unpark()).catch((error: Error) => this.#host.onFatal(error));
@@ -724,7 +782,7 @@ export class Session extends Client implements RunningClient {
    */
   #releaseSpent(): void {
     const isOwn = this.transaction === undefined && this.routing === undefined;
-    if (isOwn && !isLarge(this.reply)) this.#large.releaseSpent();
+    if (isOwn && !isLarge(this.reply)) this.memory.releaseEarlier();
   }
 
   #unpark(): void {
@@ -768,6 +826,8 @@ export class Session extends Client implements RunningClient {
     if (this.#isClosed) return;
     this.outbox.send(this.#host);
     this.#releaseLarge();
+    if (!this.outbox.isBlocked && this.routing?.answer === undefined) this.memory.releaseArrivals();
+    this.countMemory();
     if (this.routing?.deferral !== undefined) {
       this.routing.deferral.onSent();
       if (this.isParked && this.inflow.isClosed) this.#stopReading();
@@ -784,7 +844,7 @@ export class Session extends Client implements RunningClient {
   /** Runs the commands that have waited for replies to leave. */
   #continue(): void {
     if (!this.#mayContinue) return;
-    if (!this.#isOutputFull) {
+    if (!this.#isOutputFull && !this.memory.isWaiting) {
       if (this.#host.isRunning) {
         // Another session is running. It uses the shared batch, and the store's tag and clock.
         this.#host.continueLater(this);
@@ -793,6 +853,7 @@ export class Session extends Client implements RunningClient {
       // The socket may have been read while replies were stuck. Stop that until the kept chunks have run.
       this.#stopReading();
       if (this.parser.hasUnread || this.#waiting.length > 0) this.#run();
+      else this.#admitLarge();
     }
     this.#resumeIfReady();
     this.#closeIfAnswered();
@@ -807,6 +868,10 @@ export class Session extends Client implements RunningClient {
     // Read the socket, though replies are stuck: a client that writes everything before it reads would wait for ever.
     if (this.#isOutputFull && this.outbox.isBlocked) this.inflow.readOn();
     if (this.#isHeldUp || this.#isReadingOn) return;
+    if (this.#isCutShort && (this.parser.hasUnread || this.#waiting.length > 0)) {
+      this.#host.continueLater(this);
+      return;
+    }
     if (this.inflow.isEmpty) {
       this.inflow.open();
       return;
@@ -825,8 +890,8 @@ export class Session extends Client implements RunningClient {
       if (this.#isBlocked) this.#stopReading();
       return;
     }
-    while (!this.parser.isAhead && !this.inflow.isEmpty) this.#take(this.inflow.next()!);
-    if (!this.parser.isAhead) this.inflow.open();
+    while (!this.#isAhead && !this.inflow.isEmpty) this.#takeKept();
+    if (!this.#isAhead) this.inflow.open();
   }
 
   get #isHeldUp(): boolean {
@@ -837,7 +902,7 @@ export class Session extends Client implements RunningClient {
   #readOn(): void {
     this.#isReadingOn = false;
     if (this.#isHeldUp) return;
-    this.#take(this.inflow.next()!);
+    this.#takeKept();
     this.#resumeIfReady();
     this.#closeIfAnswered();
   }

@@ -9,16 +9,16 @@
  */
 
 import type { Logger } from "../base/logger.ts";
-import type { ByteBudget } from "../base/memory/byte-budget.ts";
-import type { InflowMemory } from "./inflow.ts";
+import type { MemoryAccount } from "../base/memory/memory-account.ts";
+import type { KeptInput } from "./inflow.ts";
 import type { Session } from "./session.ts";
 
 /** Longer than a network needs to find another route, and shorter than clients wait for a reply. */
 const STALLED_MS = 10_000;
 
 export interface StalledClientsOptions {
-  readonly largeBytes: ByteBudget;
-  readonly inflowMemory: InflowMemory;
+  readonly account: MemoryAccount;
+  readonly keptInput: KeptInput;
   readonly logger: Logger;
 }
 
@@ -32,7 +32,7 @@ export class StalledClients {
   readonly #options: StalledClientsOptions;
   /** Clients that hold memory for large values while others wait for it. */
   #holders: ReadonlyMap<Session, Progress> = new Map();
-  /** Clients that send and do not read while InflowMemory is full. */
+  /** Clients that send and do not read while KeptInput is full. */
   #writers: ReadonlyMap<Session, Progress> = new Map();
 
   constructor(options: StalledClientsOptions) {
@@ -44,14 +44,14 @@ export class StalledClients {
     const all = [...sessions];
     this.#checkHolders(all, nowMs);
     this.#checkWriters(all, nowMs);
-    for (const { inflow, outbox, isTurnDue } of all) {
-      inflow.settle(outbox.sentBytes, !isTurnDue);
-      inflow.retry();
+    for (const session of all) {
+      session.countMemory();
+      session.inflow.retry();
     }
   }
 
   #checkHolders(all: readonly Session[], nowMs: number): void {
-    const isAwaited = this.#options.largeBytes.waiting > 0;
+    const isAwaited = this.#options.account.waitingCount > 0;
     const holders = isAwaited ? all.filter((session) => session.holdsUpLarge) : [];
     this.#holders = follow(this.#holders, nowMs, holders, (session) => session.movedBytes);
     for (const session of stalledOf(this.#holders, nowMs))
@@ -64,14 +64,17 @@ export class StalledClients {
   #checkWriters(all: readonly Session[], nowMs: number): void {
     const isShort = all.some(({ inflow }) => inflow.isStuck);
     const writers = isShort
-      ? all.filter(({ inflow, outbox }) => !inflow.isEmpty && outbox.isBlocked)
+      ? all.filter(
+          ({ inflow, outbox, routing }) =>
+            !inflow.isEmpty && outbox.isBlocked && routing?.isPeer !== true,
+        )
       : [];
     // Only reading counts as progress: sending more would only use up the memory that is left.
     this.#writers = follow(this.#writers, nowMs, writers, ({ outbox }) => outbox.sentBytes);
     const stalled = stalledOf(this.#writers, nowMs);
     stalled.sort((a, b) => b.inflow.keptBytes - a.inflow.keptBytes);
     for (const session of stalled) {
-      if (!this.#options.inflowMemory.isScarce) return;
+      if (!this.#options.keptInput.isScarce) return;
       this.#end(
         session,
         "it sends commands and reads no replies, and the memory for such clients is full",

@@ -8,7 +8,7 @@
 import type { Clock } from "../base/clock.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
 import { OverlayFileSystem } from "../base/disk/overlay-file-system.ts";
-import { ByteBudget } from "../base/memory/byte-budget.ts";
+import { MemoryAccount } from "../base/memory/memory-account.ts";
 import { TUNING_BOUNDS } from "../lsm/tuning.ts";
 import { InlineExecutor } from "../lsm/worker/storage-executor.ts";
 import { readIdentity, slotHashOf } from "./directory/identity.ts";
@@ -90,7 +90,7 @@ export async function openReadOnly(options: ReadOnlyOptions): Promise<ReadOnlySt
       slowReadMicros: TUNING_BOUNDS.slowReadMicros[1],
     },
     minFreeDiskBytes: () => 0,
-    largeBytes: new ByteBudget(segmentBytes),
+    account: new MemoryAccount(8 * segmentBytes),
     valueBytesMax: 0,
     replication: { commitIndex: Number.MAX_SAFE_INTEGER, retainBytesMax: 0 },
     onFatal: fail,

@@ -11,7 +11,6 @@ import { SLOT_MOVES_SUB_KEY } from "../base/record/record.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf, RecordView } from "../lsm/keys/order-key.ts";
 import { Lsm } from "../lsm/lsm.ts";
-import { IMAGE_ARENA_BYTES_MIN } from "../lsm/memtable/images.ts";
 import { segmentRecordsMax } from "../lsm/memtable/memory-segment.ts";
 import { Memtable } from "../lsm/memtable/memtable.ts";
 import { FindStatus } from "../lsm/table/table-reader.ts";
@@ -36,6 +35,7 @@ import type { ReplicationStart, StoreOptions } from "./store-options.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { applyEntry } from "./types/collections/apply-patch.ts";
 import { LOST_ROOT } from "./types/collections/root.ts";
+import { ownImageBytes, segmentCountOf } from "./upkeep/store-caches.ts";
 
 export interface RecoverySummary {
   readonly replayedBytes: number;
@@ -50,11 +50,6 @@ export interface OpenedStore {
   readonly recovery: RecoverySummary;
 }
 
-const SEGMENTS_MIN = 3;
-/** The images of more segments could use up their places (lsm/memtable/region.ts). */
-const SEGMENTS_MAX = 128;
-/** Of the segment pool. */
-const IMAGE_SHARE = 1 / 8;
 /** Share of `minFreeDiskBytes` that merges leave free. They may use the rest, since they free space in the end. */
 const SPARE_SHARE = 0.5;
 /** Bytes of arena per bucket of the memtable at its largest. A fifth of the buckets is for clean images. */
@@ -200,8 +195,7 @@ function summaryOf({ replayedBytes, cutBytes }: Recovered, records: number): Rec
 
 function makeMemory(options: StoreOptions, walDirectory: string, baseCounts: Float64Array) {
   const { segmentBytes } = options;
-  const fitting = Math.floor(options.segmentPoolBytes / segmentBytes);
-  const segmentCount = Math.max(SEGMENTS_MIN, Math.min(SEGMENTS_MAX, fitting));
+  const segmentCount = segmentCountOf(options.segmentPoolBytes, segmentBytes);
   const { arenas, executor } = options;
   const touch = executor.touch?.bind(executor);
   const pool =
@@ -213,25 +207,20 @@ function makeMemory(options: StoreOptions, walDirectory: string, baseCounts: Flo
   memtable.reserve(segmentRecordsMax(logBytes(options.fileSystem, walDirectory)));
   const counts = new KeyCounts(memtable);
   counts.load(baseCounts);
-  return { segmentBytes, segmentCount, pool, memtable, counts };
+  return { segmentBytes, pool, memtable, counts };
 }
 
 function makeSegments(
   options: StoreOptions,
   lsm: Lsm,
-  { segmentBytes, segmentCount, pool, memtable, counts }: ReturnType<typeof makeMemory>,
+  { segmentBytes, pool, memtable, counts }: ReturnType<typeof makeMemory>,
   effects: Pick<SegmentsParts, "deleteLogsBefore" | "onFlushed">,
 ): Segments {
-  const ownCacheBytes = lsm.cache.capacityBytes;
   return new Segments({
-    ...{ ...effects, clock: options.clock, counts, lsm, memtable, pool, segmentCount },
-    wideBytes: segmentBytes + (options.unitBytesMax ?? 0),
+    ...{ ...effects, clock: options.clock, counts, lsm, memtable, pool },
+    wideBytes: () => segmentBytes + (options.unitBytesMax ?? 0),
     onFatal: (error) => options.onFatal(error),
-    onWide: () => {
-      lsm.cache.resize(ownCacheBytes);
-      memtable.images.shrinkTo(ownImageBytes(options));
-      options.onWide?.();
-    },
+    onWide: (bytes) => options.account.makeRoom(bytes),
     onExtended: (count) => memtable.allow(bucketsFor(segmentBytes, count)),
   });
 }
@@ -334,11 +323,6 @@ async function takeArena(
     const mayWait = replica !== undefined || bytes > segments.arenas.segmentBytes;
     if (mayWait && segments.flushCount === flushCount) return segments.extend(bytes);
   }
-}
-
-/** The capacity of the clean images before it is resized. */
-function ownImageBytes({ segmentPoolBytes }: StoreOptions): number {
-  return Math.max(IMAGE_ARENA_BYTES_MIN, segmentPoolBytes * IMAGE_SHARE);
 }
 
 /** Most buckets that segments of these sizes need. A power of two. */

@@ -3,7 +3,7 @@
 import type { Clock } from "../base/clock.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
 import type { EvictionPolicy } from "../base/eviction-policy.ts";
-import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
 import type { LsmTuning } from "../lsm/tuning.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
@@ -45,7 +45,7 @@ export interface StoreOptions {
   /** Returns the current settings. Without it, the disk is the only limit and no key is evicted. */
   readonly eviction?: () => EvictionSettings;
   /** Memory for requests and replies too large to be copied. */
-  readonly largeBytes: ByteBudget;
+  readonly account: MemoryAccount;
   /** Longest value in bytes. */
   readonly valueBytesMax: number;
   /** Arenas of a store that has been abandoned, to be used again. */
@@ -66,8 +66,6 @@ export interface StoreOptions {
   onDiskFull?(error: Error): void;
   /** Called when a table is damaged. Work that needs the damaged bytes is left undone; everything else goes on. */
   onDamage?(error: Error): void;
-  /** Called before a unit or frame takes the memory of several segments. */
-  onWide?(): void;
   /** Called when Store.committed has grown: replies whose tag it has reached may leave. */
   onCommitted(): void;
   onRecovering(doneBytes: number, totalBytes: number): void;

@@ -14,14 +14,12 @@
 import { assert } from "../base/assert.ts";
 import { latin1Of } from "../base/bytes/bytes.ts";
 import { StoreFault } from "../base/errors.ts";
-import type { ByteBudget } from "../base/memory/byte-budget.ts";
+import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import { RecordType } from "../base/record/record.ts";
 import { EXPIRY_UNDECLARED, Refusal } from "../base/reply-errors.ts";
 import { SYSTEM_DATABASE, spaceOfSlot } from "../base/slots/database.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
-import type { Images } from "../lsm/memtable/images.ts";
-import type { BlockCache } from "../lsm/table/block-cache.ts";
 import { ColdReadError } from "../lsm/table/table-iterator.ts";
 import type { Log } from "../wal/log.ts";
 import { ColdReads } from "./cold-reads.ts";
@@ -64,6 +62,7 @@ import {
 import { Rest } from "./units/rest.ts";
 import { SharedTurns } from "./units/shared-turns.ts";
 import { Housekeeping } from "./upkeep/housekeeping.ts";
+import { cachesOf, type StoreCaches } from "./upkeep/store-caches.ts";
 
 const NO_BYTES = Buffer.alloc(0);
 /** Each wait for prepared work costs a held unit a whole run. */
@@ -201,7 +200,7 @@ export class Store {
       records: this.#records,
       values: this.#values,
       collections: this.collections,
-      budget: options.largeBytes,
+      account: options.account,
       clock,
       slotMoves: moves,
       work: () => this.work,
@@ -264,16 +263,6 @@ export class Store {
 
   get log(): LogView {
     return this.#parts.log;
-  }
-
-  /** The cache of table blocks. It may be resized between two units. */
-  get blockCache(): Pick<BlockCache, "capacityBytes" | "slabBytes" | "resize"> {
-    return this.#parts.lsm.cache;
-  }
-
-  /** The clean images of records. They may be resized between two commands. */
-  get imageCache(): Pick<Images, "capacityBytes" | "slabBytes" | "resize"> {
-    return this.#parts.memtable.images;
   }
 
   /** Bytes that the open unit has written. */
@@ -474,7 +463,7 @@ export class Store {
       }
       this.#records.abortUnit();
       this.#values.guards.abortUnit();
-      this.work.takeBack(this.largeBytes);
+      this.work.takeBack(this.account);
       if (this.work.coldWaits > 0) this.#cold.endRun();
     } catch (error) {
       throw StoreFault.of(error);
@@ -603,8 +592,8 @@ export class Store {
       }
     } finally {
       work.abandon();
-      this.largeBytes.slabs.giveAll(work.slabs);
-      this.largeBytes.release(work.heldBytes);
+      this.account.slabs.giveAll(work.slabs);
+      this.account.give(work, work.heldBytes);
     }
   }
 
@@ -678,12 +667,14 @@ export class Store {
     return false;
   }
 
-  /**
-   * Memory for large values and replies. Its capacity limits a single reply, and all replies together. The owner of a
-   * unit's work gives back the bytes that are noted there.
-   */
-  get largeBytes(): ByteBudget {
-    return this.#parts.options.largeBytes;
+  /** They may be resized between two commands. */
+  get caches(): StoreCaches {
+    return cachesOf(this.#parts);
+  }
+
+  /** The owner of a unit's work gives back the bytes that the unit takes from it. */
+  get account(): MemoryAccount {
+    return this.#parts.options.account;
   }
 
   /** The kind of collection that the found key holds, a PageContent; 0 for a string. */

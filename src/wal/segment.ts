@@ -88,9 +88,11 @@ export class Arena {
 export class ArenaPool {
   readonly segmentBytes: number;
   readonly #free: Arena[] = [];
+  /** Free arenas beyond `count`. They have no memory. */
+  readonly #idle: Arena[] = [];
   /** Those too that are in use. */
   readonly #made = new Set<Arena>();
-  #unmade: number;
+  #count: number;
   /** Arenas that there are beyond `count`. */
   #extra = 0;
   /** The wide arenas in use, and one that is not. They count nowhere else. */
@@ -101,20 +103,34 @@ export class ArenaPool {
   constructor(segmentBytes: number, count: number, touch?: PageToucher) {
     this.#touch = touch;
     this.segmentBytes = segmentBytes;
-    this.#unmade = count;
+    this.#count = count;
   }
 
   get freeCount(): number {
-    return this.#free.length + this.#unmade;
+    return Math.max(0, -this.excessCount);
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  /** The number of arenas in use beyond those that the pool has now. */
+  get excessCount(): number {
+    return this.#made.size - this.#free.length - this.#idle.length - this.#extra - this.#count;
+  }
+
+  /** With a lower `count`, arenas give up their memory as they become free. */
+  resize(count: number): void {
+    this.#count = count;
+    while (this.#free.length > this.freeCount) {
+      this.#free.at(-1)!.release();
+      this.#idle.push(this.#free.pop()!);
+    }
   }
 
   /** An arena whose content is unspecified, or undefined when all are in use. */
   take(): Arena | undefined {
-    const arena = this.#free.pop();
-    if (arena !== undefined) return arena;
-    if (this.#unmade === 0) return undefined;
-    this.#unmade--;
-    return this.#make();
+    return this.freeCount === 0 ? undefined : (this.#free.pop() ?? this.#make());
   }
 
   get hasWideInUse(): boolean {
@@ -138,13 +154,13 @@ export class ArenaPool {
   /** Takes all arenas back, for another log. REQUIRES: nobody uses one any more. */
   reclaim(): void {
     for (const arena of this.#wide) this.give(arena);
-    this.#free.splice(0, this.#free.length, ...[...this.#made].slice(this.#extra));
-    for (const arena of [...this.#made].slice(0, this.#extra)) this.#made.delete(arena);
-    this.#extra = 0;
+    this.#free.splice(0, this.#free.length, ...this.#made);
+    this.#idle.length = this.#extra = 0;
+    this.resize(this.#count);
   }
 
   #make(): Arena {
-    const arena = new Arena(this.segmentBytes, this.#touch);
+    const arena = this.#idle.pop() ?? new Arena(this.segmentBytes, this.#touch);
     this.#made.add(arena);
     return arena;
   }
@@ -166,12 +182,9 @@ export class ArenaPool {
       return;
     }
     assert(arena.bytes.length === this.segmentBytes, "an arena of another pool");
-    if (this.#extra === 0) {
-      this.#free.push(arena);
-      return;
-    }
-    this.#extra--;
-    this.#made.delete(arena);
+    if (this.#extra > 0) this.#extra--;
+    this.#free.push(arena);
+    this.resize(this.#count);
   }
 }
 

@@ -82,7 +82,8 @@ test("a maxmemory below 128mb counts as 128mb, with a warning", () => {
   const small = load("--maxmemory", "64mb");
   expect(small.memoryBytes).toBe(128 * 2 ** 20);
   expect(small.warnings).toEqual([expect.stringContaining("counts as 128mb")]);
-  expect(load("--maxmemory", "128mb").warnings).toEqual([]);
+  expect(load("--maxmemory", "128mb").warnings).toEqual([expect.stringContaining("192mb")]);
+  expect(load("--maxmemory", "192mb").warnings).toEqual([]);
 });
 
 describe("a way to start Redis that dkv has replaced ends with what to do", () => {

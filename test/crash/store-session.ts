@@ -3,7 +3,7 @@
  *
  * Every unit's reads are compared with the history as it goes.
  */
-import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { slotOf } from "../../src/base/slots/slot.ts";
 import type { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
@@ -93,7 +93,7 @@ export class StoreSession {
       },
       minFreeDiskBytes: () => 0,
       valueBytesMax: 16 * 1024 * KIB,
-      largeBytes: new ByteBudget(64 * 1024 * KIB),
+      account: new MemoryAccount(512 * 1024 * KIB),
       onFatal: (error) => {
         session.failure ??= error;
       },

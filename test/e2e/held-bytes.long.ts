@@ -258,10 +258,9 @@ test(
 );
 
 test(
-  "clients that each leave less than a megabyte lying are ended once all take more than they may, and others are not",
+  "clients that each leave less than a megabyte lying wait in their sockets once all have much, and others are served",
   async () => {
     const honest = await RawConnection.open(dkv.port);
-    expect(await ask(honest, "CONFIG", "SET", "maxmemory-clients", "25%")).toBe("+OK");
     const unfinished = encodeRequest(["SET", "k", "x".repeat(1_000_000)]).subarray(0, 950_000);
     const clients = await Promise.all(
       Array.from({ length: 600 }, () => silentClient(dkv.port, unfinished)),
@@ -273,8 +272,10 @@ test(
       }
     };
     expect(await peakBytes(talk())).toBeLessThan(BUDGET_BYTES);
-    const evicted = /evicted_clients:(\d+)/.exec(await ask(honest, "INFO", "stats"));
-    expect(Number(evicted?.[1])).toBeGreaterThan(500);
+    const waiting = /memory_waiting_clients:(\d+)/.exec(await ask(honest, "INFO", "dkv"));
+    expect(Number(waiting?.[1])).toBeGreaterThan(300);
+    expect(await ask(honest, "CONFIG", "SET", "maxmemory-clients", "1mb")).toBe("+OK");
+    expect(await ask(honest, "INFO", "stats")).toMatch(/evicted_clients:[1-9]/);
     for (const client of clients) client.terminate();
     honest.close();
   },

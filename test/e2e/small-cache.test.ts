@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { until } from "../support/dkv-cluster.ts";
 import { DkvProcess } from "../support/dkv-process.ts";
-import { askValue, RawConnection } from "../support/raw-connection.ts";
+import { askText, askValue, RawConnection } from "../support/raw-connection.ts";
 
 test("the log says how large the cache may get, at the start and after each change", async () => {
   const home = mkdtempSync(join(tmpdir(), "dkv-small-cache-"));
@@ -31,3 +31,30 @@ test("the log says how large the cache may get, at the start and after each chan
     rmSync(home, { recursive: true });
   }
 }, 120_000);
+
+test("CONFIG SET maxmemory changes the limits of values and writes, and keeps the data", async () => {
+  const home = mkdtempSync(join(tmpdir(), "dkv-small-cache-"));
+  const dkv = await DkvProcess.start({
+    directory: join(home, "data"),
+    arguments: ["--maxmemory", "128mb"],
+  });
+  try {
+    const connection = await RawConnection.open(dkv.port);
+    const ask = (...words: string[]) => askText(connection, ...words);
+    const fill =
+      "local v = string.rep('v', 30000) for i = 1, 1200 do redis.call('set', i, v) end return 1";
+    expect(await ask("SETRANGE", "long", "20000000", "v")).toStartWith("-ERR");
+    expect(await ask("EVAL", fill, "0")).toStartWith("-OOM");
+    expect(await ask("CONFIG", "SET", "maxmemory", "512mb")).toStartWith("+OK");
+    expect(await ask("SETRANGE", "long", "20000000", "v")).toStartWith(":20000001");
+    expect(await ask("EVAL", fill, "0")).toStartWith(":1");
+    expect(await ask("CONFIG", "SET", "maxmemory", "130mb")).toStartWith("+OK");
+    expect(await ask("INFO", "memory")).toContain(`maxmemory:${130 << 20}`);
+    expect(await ask("STRLEN", "1200")).toStartWith(":30000");
+    await until("the log warns", async () => dkv.output.includes("192mb that this process needs"));
+    connection.close();
+  } finally {
+    await dkv.kill();
+    rmSync(home, { recursive: true, force: true });
+  }
+});

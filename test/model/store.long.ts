@@ -11,7 +11,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import fc from "fast-check";
 import { DiskFileSystem, type FileSystem } from "../../src/base/disk/file-system.ts";
-import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { InlineExecutor, WorkerExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { Store } from "../../src/store/store.ts";
@@ -57,7 +57,7 @@ class Subject {
   readonly #names = new Set<string>();
   readonly #running = new Set<Promise<void>>();
   /** Room for two large values or so: others wait. */
-  readonly #largeBytes = new ByteBudget(4 * MIB);
+  readonly #account = new MemoryAccount(32 * MIB);
   #failure: Error | undefined = undefined;
   #store!: Store;
 
@@ -83,7 +83,7 @@ class Subject {
       tuning,
       minFreeDiskBytes: () => 0,
       valueBytesMax: 16 * MIB,
-      largeBytes: this.#largeBytes,
+      account: this.#account,
       onFatal: (error) => {
         this.#failure ??= error;
       },
@@ -301,12 +301,12 @@ class Subject {
         else store.endUnit();
         units++;
         this.#apply(changes);
-        this.#largeBytes.release(work.heldBytes);
+        this.#account.give(work, work.heldBytes);
         return;
       } catch (error) {
         store.abortUnit();
         if (error instanceof Refusal) {
-          this.#largeBytes.release(work.heldBytes);
+          this.#account.give(work, work.heldBytes);
           return;
         }
         if (error === PREPARING) {

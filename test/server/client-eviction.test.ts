@@ -8,11 +8,17 @@ import { encodeRequest } from "../support/raw-connection.ts";
 
 const BUDGET_BYTES = 10_000_000;
 
-function evictionOf({ sessions }: FakeClients, limit: MemoryLimit) {
+function evictionOf({ sessions, account }: FakeClients, limit: MemoryLimit) {
   const statistics = new Statistics(0);
   const config = { memoryBytes: BUDGET_BYTES, get: () => limit, onChange: () => undefined };
   const [clients, logger] = [{ all: () => sessions.values() }, { warn: () => undefined }];
-  const options = { config, clients, statistics, logger } as unknown as ClientEvictionOptions;
+  const options = {
+    account,
+    config,
+    clients,
+    statistics,
+    logger,
+  } as unknown as ClientEvictionOptions;
   return { eviction: new ClientEviction(options), statistics };
 }
 
@@ -124,4 +130,20 @@ test("ClientEviction ends nobody without a limit", () => {
     eviction.note(client.session);
   }
   expect(all.some(({ isClosed }) => isClosed)).toBe(false);
+});
+
+test("ClientEviction ends a subscriber that is far behind only once the process has no memory left", () => {
+  const clients = new FakeClients(4 << 20);
+  const { eviction } = evictionOf(clients, new MemoryLimit(1 << 30, false));
+  const [far, near] = [clients.open(), clients.open()];
+  const deliver = () =>
+    [near, far].map((client) => {
+      client.session.reply.raw(Buffer.alloc(client === far ? 20_000_000 : 1000));
+      client.session.sendMessages();
+      eviction.noteUnasked(client.session);
+      return client.isClosed;
+    });
+  expect(deliver()).toEqual([false, false]);
+  clients.account.isExhausted = true;
+  expect(deliver()).toEqual([false, true]);
 });

@@ -2,13 +2,17 @@ import { expect, test } from "bun:test";
 import { ClientLimits, type ClientLimitsOptions } from "../../src/server/client-limits.ts";
 import type { Session } from "../../src/server/session.ts";
 import { FakeClients } from "../support/fake-clients.ts";
+import { takeMemory } from "../support/taken-memory.ts";
 
 /** A time-out in seconds, or 0, and no limit of what is unread. */
 function limitsWith(timeout: number): ClientLimits {
   const normal = { hardBytes: 0, softBytes: 0, softSeconds: 0 };
   const values: Record<string, unknown> = { timeout, "client-output-buffer-limit": { normal } };
   const config = { get: (name: string) => values[name] };
-  return new ClientLimits({ config, valueBytesMax: 0 } as unknown as ClientLimitsOptions);
+  return new ClientLimits({
+    config,
+    account: { portionBytes: 0 },
+  } as unknown as ClientLimitsOptions);
 }
 
 test("ClientLimits ends connections that have broken while they were written to", () => {
@@ -53,8 +57,7 @@ test("ClientLimits ends no client that still sends, or whose large request waits
     client.send(["REPLY", "2000000"], ["PING"]);
     await clients.turns(2);
   }
-  const taken = 7 << 20;
-  expect(clients.largeBytes.acquire(taken)).toBeUndefined();
+  takeMemory(clients.account);
   waiting.session.onData(Buffer.from(`*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$${2 << 20}\r\nv`));
   expect(waiting.isPaused).toBe(true);
   for (let second = 0; second <= 11; second++) {

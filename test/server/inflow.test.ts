@@ -1,7 +1,7 @@
 /** What clients send while their session runs no commands: how much of it is read, and what others have of the room. */
 import { expect, test } from "bun:test";
 import type { Socket } from "bun";
-import { ChunkMemory, Inflow, InflowMemory } from "../../src/server/inflow.ts";
+import { Inflow, KeptInput } from "../../src/server/inflow.ts";
 import type { Session } from "../../src/server/session.ts";
 import { FakeClients } from "../support/fake-clients.ts";
 import { encodeRequest } from "../support/raw-connection.ts";
@@ -25,7 +25,7 @@ test("Session leaves in the client what comes behind a command that waits, also 
   for (let i = 0; i < 3; i++) loader.send(["REPLY", `${MIB}`]);
   loader.send(["HOLD"]);
   while (loader.send(load));
-  expect(clients.inflowMemory.usedBytes).toBeLessThan(MIB);
+  expect(clients.keptInput.usedBytes).toBeLessThan(MIB);
   clients.letGo();
   await clients.turns(20);
   expect(loader.send(load)).toBe(true);
@@ -38,14 +38,14 @@ test("Session keeps no more of a broken connection's last bytes than there is ro
   session.onData(Buffer.from(encodeRequest(["HOLD"])));
   for (let i = 0; i < 30; i++) session.onData(chunk());
   session.onClose();
-  expect(clients.inflowMemory.usedBytes).toBeWithin(0.8 * MIB, MIB);
+  expect(clients.keptInput.usedBytes).toBeWithin(0.8 * MIB, MIB);
   clients.letGo();
   await clients.turns(50);
   expect([session.isClosed, session.outbox.sentBytes]).toEqual([true, 12 * "+OK\r\n".length]);
 });
 
 test("Inflow is stuck only while there is no room for what it would read", () => {
-  const memory = new InflowMemory(1000);
+  const memory = new KeptInput({ limitBytes: 32_000 });
   let isPaused = false;
   const socket = {
     pause: () => {
@@ -55,13 +55,9 @@ test("Inflow is stuck only while there is no room for what it would read", () =>
       isPaused = false;
     },
   };
-  const inflow = new Inflow(
-    socket as unknown as Socket<Session>,
-    memory,
-    new ChunkMemory(1000, () => undefined),
-  );
+  const inflow = new Inflow(socket as unknown as Socket<Session>, memory);
   const state = () => ({ isStuck: inflow.isStuck, isPaused });
-  inflow.close(0);
+  inflow.close();
   inflow.readOn();
   expect(state()).toEqual({ isStuck: false, isPaused: false });
   inflow.keep(Buffer.alloc(1000));
@@ -73,7 +69,7 @@ test("Inflow is stuck only while there is no room for what it would read", () =>
   expect(state()).toEqual({ isStuck: false, isPaused: false });
   inflow.keep(Buffer.alloc(1000));
   // Whatever it is closed for now, room changes nothing.
-  inflow.close(0);
+  inflow.close();
   inflow.next();
   inflow.retry();
   expect(state()).toEqual({ isStuck: false, isPaused: true });

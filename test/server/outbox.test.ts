@@ -2,13 +2,15 @@
  * Outbox: whatever order replies of other nodes, commits, withdrawals and room in the socket come in, the client gets the
  * replies in the order of its requests, none before its tag is committed, and in the end one to each.
  */
+
 import { expect, test } from "bun:test";
 import type { Socket } from "bun";
 import fc from "fast-check";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import type { Effect } from "../../src/execution/withdraw-replies.ts";
 import type { Piece } from "../../src/resp/reply-writer.ts";
-import { Outbox, ReplyMemory } from "../../src/server/outbox.ts";
+import { Outbox } from "../../src/server/outbox.ts";
 import type { Session } from "../../src/server/session.ts";
 
 type Step =
@@ -70,7 +72,7 @@ class Harness {
     this.outbox = new Outbox(
       { write } as unknown as Socket<Session>,
       new Statistics(0),
-      new ReplyMemory(64 << 20),
+      new MemoryAccount(64 << 20),
     );
   }
 

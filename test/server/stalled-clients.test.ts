@@ -18,10 +18,10 @@ async function blocked(clients: FakeClients): Promise<FakeClient> {
 
 test("StalledClients ends who fills the room and hangs, not who finds it full", async () => {
   const clients = new FakeClients(ROOM);
-  const { largeBytes, inflowMemory, sessions } = clients;
-  const stalled = new StalledClients({ largeBytes, inflowMemory, logger });
+  const { account, keptInput, sessions } = clients;
+  const stalled = new StalledClients({ account, keptInput, logger });
   const [hanging, writing] = [await blocked(clients), await blocked(clients)];
-  while (inflowMemory.usedBytes < ROOM - 20_000) hanging.send(LOAD);
+  while (keptInput.usedBytes < ROOM - 20_000) hanging.send(LOAD);
   while (writing.send(LOAD));
   expect([hanging.isPaused, writing.isPaused]).toEqual([false, true]);
   for (let second = 0; second < 10; second++) stalled.check(sessions, second * 1000);
@@ -33,8 +33,9 @@ test("StalledClients ends who fills the room and hangs, not who finds it full", 
 
 test("StalledClients ends who writes for ever, though others make a little room each second", async () => {
   const clients = new FakeClients(ROOM);
-  const { largeBytes, inflowMemory, sessions } = clients;
-  const stalled = new StalledClients({ largeBytes, inflowMemory, logger });
+  const { account, keptInput, sessions } = clients;
+  const stalled = new StalledClients({ account, keptInput, logger });
+  account.resize(1 << 30);
   const [endless, reading] = [await blocked(clients), await blocked(clients)];
   for (let i = 0; i < 100; i++) reading.send(["REPLY", "100000"], LOAD);
   reading.read(900_000);
@@ -43,7 +44,7 @@ test("StalledClients ends who writes for ever, though others make a little room 
     while (endless.send(LOAD));
     reading.read(200_000);
     await clients.turns(5);
-    expect(inflowMemory.isFull).toBe(false);
+    expect(keptInput.isFull).toBe(false);
     stalled.check(sessions, second * 1000);
   }
   expect([endless.isClosed, reading.isClosed]).toEqual([true, false]);
@@ -51,10 +52,24 @@ test("StalledClients ends who writes for ever, though others make a little room 
 
 test("StalledClients lets clients take their time while there is room", async () => {
   const clients = new FakeClients(ROOM);
-  const { largeBytes, inflowMemory, sessions } = clients;
-  const stalled = new StalledClients({ largeBytes, inflowMemory, logger });
+  const { account, keptInput, sessions } = clients;
+  const stalled = new StalledClients({ account, keptInput, logger });
   const slow = await blocked(clients);
-  while (inflowMemory.usedBytes < ROOM - 20_000) slow.send(LOAD);
+  while (keptInput.usedBytes < ROOM - 20_000) slow.send(LOAD);
   for (let second = 0; second < 100; second++) stalled.check(sessions, second * 1000);
   expect(slow.isClosed).toBe(false);
+});
+
+test("StalledClients ends the clients whose unfinished requests make memory scarce, not those that wait for it", () => {
+  const clients = new FakeClients(ROOM);
+  const { account, keptInput, sessions } = clients;
+  const stalled = new StalledClients({ account, keptInput, logger });
+  const all = Array.from({ length: 40 }, () => clients.open());
+  for (const { session } of all)
+    session.onData(
+      Buffer.from(`*2\r\n$4\r\nECHO\r\n$900000\r\n${"v".repeat(account.isScarce ? 10 : 800_000)}`),
+    );
+  expect(account.isScarce).toBe(true);
+  for (let second = 0; second <= 10; second++) stalled.check(sessions, second * 1000);
+  expect([all[0]!.isClosed, all[39]!.isClosed, account.isScarce]).toEqual([true, false, false]);
 });

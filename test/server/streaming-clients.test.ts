@@ -1,9 +1,5 @@
 /** Clients that send commands without end and read every reply: none is disconnected, and others hardly notice them. */
-import { expect, test } from "bun:test";
-import type { Socket } from "bun";
-import { ChunkMemory, Inflow, InflowMemory } from "../../src/server/inflow.ts";
-import { ReplyMemory } from "../../src/server/outbox.ts";
-import type { Session } from "../../src/server/session.ts";
+import { expect, spyOn, test } from "bun:test";
 import { FakeClients } from "../support/fake-clients.ts";
 
 const MIB = 1 << 20;
@@ -112,37 +108,17 @@ test("a socket is read while its command waits, also after a wait in the queue",
   expect(all.map(({ session }) => session.outbox.sentBytes / 5)).toEqual([1, 2, 10_001, 101]);
 });
 
-test("ChunkMemory lets sockets be read on in order, as others give room back", () => {
-  const later: (() => void)[] = [];
-  const chunkMemory = new ChunkMemory(MIB, (action) => later.push(action));
-  const open: number[] = [];
-  const inflows = Array.from({ length: 6 }, (_, index) => {
-    const socket = { pause: () => undefined, resume: () => open.push(index) };
-    return new Inflow(socket as unknown as Socket<Session>, new InflowMemory(MIB), chunkMemory);
-  });
-  for (const inflow of inflows.slice(0, 4)) inflow.close(MIB / 4);
-  for (const inflow of inflows.slice(4)) inflow.close(0);
-  inflows[4]!.open();
-  inflows[5]!.open();
-  expect(open).toEqual([]);
-  inflows[0]!.open();
-  inflows[1]!.clear();
-  expect(open).toEqual([]);
-  while (later.length > 0) later.shift()!();
-  expect(open).toEqual([4, 5, 0]);
-  expect(chunkMemory.usedBytes).toBe(MIB / 2);
-  // A client that takes no replies keeps nobody waiting for long.
-  for (const inflow of inflows.slice(2, 4)) inflow.settle(0, true);
-  expect(chunkMemory.usedBytes).toBe(0);
-});
-
-test("ReplyMemory lets commands run ahead of slow readers less, the more there are", () => {
-  const memory = new ReplyMemory(32 * MIB);
-  const at = (slowClients: number) => {
-    memory.slowClients = slowClients;
-    return memory.pendingMax;
-  };
-  expect([at(0), at(10), at(64), at(10_000)]).toEqual([MIB, MIB, MIB / 2, MIB / 16]);
+test("commands run less far ahead of slow readers once many have unread replies", async () => {
+  const clients = new FakeClients(4 * MIB);
+  const readers = Array.from({ length: 100 }, () => clients.open());
+  for (const reader of readers)
+    reader.send(...Array.from({ length: 200 }, () => ["REPLY", "10000"]));
+  expect(readers[0]!.session.reply.length).toBeGreaterThan(MIB);
+  expect(readers[99]!.session.reply.length).toBe(20_000);
+  for (const reader of readers) reader.read(4 * MIB);
+  await clients.turns(20);
+  expect(readers.every(({ session }) => session.outbox.sentBytes === 2_000_000)).toBe(true);
+  expect(clients.account.looseBytes).toBe(0);
 });
 
 test("the queue has its short share again once the other clients leave time", async () => {
@@ -171,4 +147,19 @@ test("kept chunks stay counted while a command waits and much input waits after 
   clients.letGo();
   await clients.turns(10);
   expect(client.session.outbox.sentBytes / 5).toBe(60_001);
+});
+
+test("a pipeline that scarce memory has stopped continues if the scarcity ends in that moment", async () => {
+  const clients = new FakeClients(4 * MIB);
+  const client = clients.open();
+  client.send(["HOLD"], ["REPLY", "20000"], ["PING"]);
+  clients.account.count(8 * MIB);
+  using _ = spyOn(client.session.parser, "trim").mockImplementationOnce(() =>
+    clients.account.count(-8 * MIB),
+  );
+  clients.letGo();
+  await clients.turns(3);
+  client.read(MIB);
+  await clients.turns(3);
+  expect(client.session.outbox.sentBytes).toBe(20_010);
 });

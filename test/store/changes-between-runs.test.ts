@@ -1,6 +1,6 @@
 /** Work over several turns, and units that are taken back: what was seen before must not count afterwards. */
 import { afterEach, expect, spyOn, test } from "bun:test";
-import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { copyPlan } from "../../src/store/jobs/copy.ts";
 import type { Job, Steps } from "../../src/store/jobs/job.ts";
@@ -140,7 +140,7 @@ test("a volatile key stays if it loses its expiry after it was chosen as a victi
 test.each(["append", "find"] as const)(
   "the guard of a large value ends when Records.%s is refused in the middle of it",
   async (call) => {
-    await open({ valueBytesMax: 4 * MIB, largeBytes: new ByteBudget(16 * MIB) });
+    await open({ valueBytesMax: 4 * MIB, account: new MemoryAccount(128 * MIB) });
     const write = () => {
       select("key");
       store.strings.putPieces([Buffer.alloc(2 * MIB)], 0);

@@ -1,7 +1,7 @@
 /** A store whose disk has no room for tables: writes are refused, reads go on, and nothing is lost. */
 import { expect, test } from "bun:test";
 import { DiskFullError } from "../../src/base/errors.ts";
-import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { Store } from "../../src/store/store.ts";
@@ -51,7 +51,7 @@ async function open(
     tuning: {},
     minFreeDiskBytes: () => minFreeMib * KIB * KIB,
     valueBytesMax: 64 * KIB,
-    largeBytes: new ByteBudget(1024 * KIB),
+    account: new MemoryAccount(8192 * KIB),
     onFatal: (error) => {
       throw error;
     },

@@ -1,5 +1,5 @@
 /** What stores in memory are opened with by tests that have sizes of their own. */
-import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StoreOptions } from "../../src/store/store-options.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
@@ -21,7 +21,7 @@ export function memoryStoreOptions(fileSystem = new MemoryFileSystem()): StoreOp
     tuning: {},
     minFreeDiskBytes: () => 0,
     valueBytesMax: 64 * KIB,
-    largeBytes: new ByteBudget(1024 * KIB),
+    account: new MemoryAccount(8192 * KIB),
     onFatal: (error) => {
       throw error;
     },

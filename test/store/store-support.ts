@@ -7,7 +7,7 @@ import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { SystemClock, type Timer } from "../../src/base/clock.ts";
 import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
-import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { InlineExecutor, type StorageExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
 import type { Store } from "../../src/store/store.ts";
@@ -143,7 +143,7 @@ async function openAt(directory: string, clock: MovableClock, errors: Error[]): 
     segmentPoolBytes: 6 << 20,
     tuning: { targetTableBytes: 256 * 1024, levelBaseBytes: 1 << 20, level0Trigger: 2 },
     minFreeDiskBytes: () => 0,
-    largeBytes: new ByteBudget(64 << 20),
+    account: new MemoryAccount(512 << 20),
     valueBytesMax: 64 << 20,
     onFatal: (error) => errors.push(error),
     onCommitted: () => undefined,

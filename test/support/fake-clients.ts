@@ -6,13 +6,13 @@
  */
 
 import type { Socket } from "bun";
-import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { SYSTEM_USER } from "../../src/execution/access/user.ts";
 import type { ServerContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import { Request } from "../../src/resp/request.ts";
-import { ChunkMemory, InflowMemory } from "../../src/server/inflow.ts";
-import { ReplyMemory } from "../../src/server/outbox.ts";
+import { KeptInput } from "../../src/server/inflow.ts";
+import type { InputSpill } from "../../src/server/input-spill.ts";
 import { BATCH_REQUESTS, Session, type SessionHost } from "../../src/server/session.ts";
 import { TimeSlice } from "../../src/server/time-slice.ts";
 import { encodeRequest } from "./raw-connection.ts";
@@ -66,9 +66,8 @@ export class FakeClient {
 
 export class FakeClients {
   readonly clock = new SimulatedClock(1_700_000_000_000, true);
-  readonly largeBytes = new ByteBudget(8 << 20);
-  readonly inflowMemory: InflowMemory;
-  readonly chunkMemory = new ChunkMemory(4 << 20, (action) => this.clock.immediate(action));
+  readonly account = new MemoryAccount(128 << 20);
+  readonly keptInput: KeptInput;
   readonly sessions = new Set<Session>();
   /** What commands depend on from now on, and how far frames are committed. */
   readonly frames = { tag: 0, committed: 0 };
@@ -78,8 +77,8 @@ export class FakeClients {
   #isRunning = false;
   #nextId = 1;
 
-  constructor(inflowBytes: number) {
-    this.inflowMemory = new InflowMemory(inflowBytes);
+  constructor(inflowBytes: number, spill?: InputSpill) {
+    this.keptInput = new KeptInput({ limitBytes: 32 * inflowBytes }, spill);
     this.#host = this.#makeHost();
   }
 
@@ -117,21 +116,20 @@ export class FakeClients {
   }
 
   #makeHost(): SessionHost {
-    const { clock, largeBytes, inflowMemory } = this;
+    const { clock, account, keptInput } = this;
     const nextTurn = () => new Promise<void>((resolve) => clock.immediate(resolve));
     const server = {
       ...{ clock, statistics: new Statistics(0), store: { nowMs: clock.wallMs(), nextTurn } },
+      account,
       clients: { leavePause: () => undefined, isBlocked: () => false },
     };
     const isRunning = () => this.#isRunning;
     const { frames } = this;
     return {
-      ...{ server: server as unknown as ServerContext, largeBytes, inflowMemory },
+      ...{ server: server as unknown as ServerContext, account, keptInput },
       ...{ limits: { bulkBytesMax: 1 << 30, requestBytesMax: 1 << 30 } },
       batch: Array.from({ length: BATCH_REQUESTS }, () => new Request()),
       slice: new TimeSlice(clock),
-      chunkMemory: this.chunkMemory,
-      replyMemory: new ReplyMemory(64 << 20),
       ...{ confirmed: 0, ticks: 0, batchRound: 0 },
       get committed() {
         return frames.committed;

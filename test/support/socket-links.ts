@@ -1,6 +1,8 @@
 /** Links of a static cluster over the peer port: real transports on loopback, one per member. */
+
 import { SystemClock } from "../../src/base/clock.ts";
 import { createLogger } from "../../src/base/logger.ts";
+import type { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { SocketTransport } from "../../src/cluster/transport/socket-transport.ts";
 import type { PeerTarget } from "../../src/cluster/transport/transport.ts";
 import { type Forwarder, REFUSED, UNKNOWN } from "../../src/routing/forward-unit.ts";
@@ -18,14 +20,54 @@ interface Node {
 
 type Limits = Pick<
   PeerForwardingOptions,
-  "timeoutMs" | "unitBytesMax" | "messageBytesMax" | "crowdedBytes"
+  "timeoutMs" | "unitBytesMax" | "messageBytesMax" | "crowdedBytes" | "wholeBytesMax" | "account"
 >;
+
+/** A real clock whose timers a test can make due early. */
+class SkippingClock extends SystemClock {
+  #skippedMs = 0;
+  readonly #timers = new Set<{ dueMs: number; fire(): void }>();
+
+  override monotonicMs(): number {
+    return super.monotonicMs() + this.#skippedMs;
+  }
+
+  override after(delayMs: number, action: () => void) {
+    const cancel = (): void => {
+      real.cancel();
+      this.#timers.delete(timer);
+    };
+    const fire = (): void => {
+      cancel();
+      action();
+    };
+    const timer = { dueMs: this.monotonicMs() + delayMs, fire };
+    const real = super.after(delayMs, fire);
+    this.#timers.add(timer);
+    return { cancel };
+  }
+
+  override every(intervalMs: number, action: () => void) {
+    const repeat = (): void => {
+      timer = this.after(intervalMs, repeat);
+      action();
+    };
+    let timer = this.after(intervalMs, repeat);
+    return { cancel: () => timer.cancel() };
+  }
+
+  skip(ms: number): void {
+    this.#skippedMs += ms;
+    for (const { dueMs, fire } of [...this.#timers]) if (dueMs <= this.monotonicMs()) fire();
+  }
+}
 
 export class SocketLinks implements ClusterLinks {
   readonly modes = new Map<string, LinkMode>();
   readonly frames: { readonly to: string; readonly units: number }[] = [];
   readonly #nodes = new Map<string, Node>();
   readonly #clock = new SystemClock();
+  readonly forwardingClock = new SkippingClock();
   readonly #limits: Limits;
 
   constructor(limits: Limits = {}) {
@@ -58,8 +100,8 @@ export class SocketLinks implements ClusterLinks {
       transport.link(to, "forward")?.close("the test breaks it");
   }
 
-  forwarderOf(from: string): Forwarder {
-    const { forwarding } = this.#start(from);
+  forwarderOf(from: string, account?: MemoryAccount): Forwarder {
+    const { forwarding } = this.#start(from, account);
     return {
       forward: (node, units) => {
         this.frames.push({ to: node.id, units: units.length });
@@ -91,7 +133,7 @@ export class SocketLinks implements ClusterLinks {
     transport.stop();
   }
 
-  #start(id: string): Node {
+  #start(id: string, account?: MemoryAccount): Node {
     const clock = this.#clock;
     const transport = new SocketTransport({
       identity: { clusterId: "c".repeat(40), nodeId: id, incarnation: 1 },
@@ -106,7 +148,12 @@ export class SocketLinks implements ClusterLinks {
         throw error;
       },
     });
-    const forwarding = new PeerForwarding({ transport, clock, ...this.#limits });
+    const forwarding = new PeerForwarding({
+      transport,
+      clock: this.forwardingClock,
+      account,
+      ...this.#limits,
+    });
     transport.listen();
     const node = { transport, forwarding };
     this.#nodes.set(id, node);

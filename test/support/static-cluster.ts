@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { SystemClock, type Timer } from "../../src/base/clock.ts";
 import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
 import { createLogger } from "../../src/base/logger.ts";
-import { ByteBudget } from "../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { SystemProcessMemory } from "../../src/base/memory/process-memory.ts";
 import { SystemHost } from "../../src/base/process/host.ts";
 import { CommandError } from "../../src/base/reply-errors.ts";
@@ -167,7 +167,7 @@ export interface ClusterLinks {
   /** Frames in the order in which they were sent. */
   readonly frames: { readonly to: string; readonly units: number }[];
   /** Before add(). */
-  forwarderOf(from: string): Forwarder;
+  forwarderOf(from: string, account: MemoryAccount): Forwarder;
   add(id: string, server: Server): void;
   /** All members have been added. */
   ready(): Promise<void>;
@@ -472,7 +472,7 @@ export class StaticCluster {
       throw error;
     };
     let server: Server | undefined;
-    const largeBytes = new ByteBudget(64 << 20);
+    const account = new MemoryAccount(512 << 20);
     const { store } = await openStore({
       fileSystem,
       directory,
@@ -486,7 +486,7 @@ export class StaticCluster {
       unitBytesMax: options.unitBytesMax ?? 0,
       tuning: {},
       minFreeDiskBytes: () => 0,
-      largeBytes,
+      account,
       valueBytesMax: 64 << 20,
       onFatal,
       onCommitted: () => server?.onCommitted(),
@@ -508,7 +508,7 @@ export class StaticCluster {
       },
     };
     server = new Server({
-      largeBytes,
+      account,
       config,
       store,
       clock,
@@ -519,7 +519,7 @@ export class StaticCluster {
       cluster: {
         id,
         topology,
-        forwarder: this.links.forwarderOf(id),
+        forwarder: this.links.forwarderOf(id, account),
         authority: member.authority,
         ...(options.readIndexOf && { readIndex: options.readIndexOf(id) }),
         requestHandover: () => {

@@ -33,6 +33,9 @@ const CACHE_SHARE_MAX = 0.5;
 /** The block cache keeps this much of its own share, for scans and for commands that wait for blocks. */
 const BLOCKS_KEPT_SHARE = 0.25;
 
+/** Each cache keeps so much, whatever work needs. */
+const KEPT_BYTES = 3 * GROWTH_BYTES_MIN;
+
 /** Rounds down. The block cache loses a whole slab for each part of one that it gives up. */
 const wholeSlabs = (bytes: number): number => bytes - (bytes % GROWTH_BYTES_MIN);
 
@@ -58,6 +61,18 @@ class GrownCache {
 
   get grownBytes(): number {
     return this.#cache.capacityBytes - this.ownBytes;
+  }
+
+  get spareBytes(): number {
+    return Math.max(0, this.#cache.slabBytes - KEPT_BYTES);
+  }
+
+  /** Returns the bytes of memory that it has given up. */
+  free(bytes: number): number {
+    const { slabBytes, capacityBytes } = this.#cache;
+    if (bytes > 0)
+      this.#cache.resize(Math.min(capacityBytes, Math.max(KEPT_BYTES, slabBytes - bytes)));
+    return slabBytes - this.#cache.slabBytes;
   }
 
   /** Whether it has at most `freeBytes` left, and may grow. */
@@ -88,7 +103,7 @@ export class CacheSize {
   readonly #budgetBytes: number;
   readonly #timer: Timer;
 
-  /** The present capacity of each cache becomes its own share. Together they never shrink below these. */
+  /** The present capacity of each cache becomes its own share. Together they shrink below these only by shrink(). */
   constructor(
     caches: { readonly blocks: SizedCache; readonly images: SizedCache },
     memory: ProcessMemory,
@@ -104,6 +119,25 @@ export class CacheSize {
 
   stop(): void {
     this.#timer.cancel();
+  }
+
+  /** Whether shrink() can free nothing. */
+  get isEmpty(): boolean {
+    return this.#blocks.spareBytes + this.#images.spareBytes < 2 * GROWTH_BYTES_MIN;
+  }
+
+  /** Frees about `bytes` for work, from the fuller cache first. Returns how many it has freed. */
+  shrink(bytes: number): number {
+    const caches = [this.#blocks, this.#images].sort((a, b) => b.spareBytes - a.spareBytes);
+    return caches.reduce((freed, cache) => freed + cache.free(bytes - freed), 0);
+  }
+
+  /** Gives them a step of their own shares back. */
+  restore(): void {
+    const step = Math.max(GROWTH_BYTES_MIN, this.#budgetBytes * GROWTH_STEP);
+    if (this.#blocks.grownBytes + this.#images.grownBytes >= 0) return;
+    for (const cache of [this.#blocks, this.#images])
+      if (cache.grownBytes < 0) cache.grow(Math.min(step, -cache.grownBytes));
   }
 
   #look(): void {

@@ -34,13 +34,8 @@ import { Server } from "../../server/server.ts";
 import { watchBackup } from "./backup-watch.ts";
 import { announcedSentinelPort, type NodeSettings, preferenceOf } from "./cluster-settings.ts";
 import { FullDiskHandover } from "./full-disk.ts";
-import {
-  BudgetKeeper,
-  type NodeParts,
-  type RunningNode,
-  serverOptions,
-  storeOptions,
-} from "./node-parts.ts";
+import { MemoryKeeper } from "./memory-keeper.ts";
+import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "./node-parts.ts";
 import { openArchiver } from "./open-archiver.ts";
 import { inspectOwnData } from "./own-data.ts";
 import { originOf } from "./server-backup.ts";
@@ -81,7 +76,7 @@ export class ClusteredNode implements RunningNode {
   readonly #log: Logger;
   #node!: ClusterNode;
   #server!: Server;
-  #keeper!: BudgetKeeper;
+  #keeper!: MemoryKeeper;
   #transport!: WatchedTransport;
   #peers!: TransportPeers;
   #forwarding!: PeerForwarding;
@@ -239,7 +234,7 @@ export class ClusteredNode implements RunningNode {
     const { clock, config, onFatal } = this.#parts;
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
-    this.#keeper = new BudgetKeeper(this.#parts, this.#node.store);
+    this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
     this.#fullDisk = new FullDiskHandover({
       node: this.#node,
       forwarder: this.#forwarding,
@@ -388,7 +383,11 @@ export class ClusteredNode implements RunningNode {
     this.#transport = new WatchedTransport(sockets, clock);
     const others = { ofSet: [], ofAll: ["forward"] } as const;
     this.#peers = new TransportPeers(this.#transport, clock, logger, others);
-    this.#forwarding = new PeerForwarding({ transport: this.#transport, clock });
+    this.#forwarding = new PeerForwarding({
+      transport: this.#transport,
+      clock,
+      account: this.#parts.account,
+    });
     sockets.listen();
     return this.#peers;
   }

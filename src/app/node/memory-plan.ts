@@ -1,15 +1,10 @@
 /**
- * Divides the memory budget of the process (maxmemory):
- *
- *   runtime, heaps, thread     a fixed part, and a little per byte
- *   segments                   arenas of the log with their index arrays
- *   one wide unit              for a moment; block cache and flushed segments make room for it
- *   block cache, images        blocks of tables, and copies of their records
- *   filters and indexes        grow with the data up to their share; the Worker has its own, up to half as much
- *   clients                    requests being received, replies that wait
- *   backup                     its Worker, and copies of two pieces; taken off the budget before the caches get their shares
+ * Derives from maxmemory the limits of one value and one unit, and the sizes that log and caches have while work needs little.
+ * They shrink when it needs more (memory-keeper.ts).
  */
+
 import type { Config } from "../../config/config.ts";
+import { LOADED_BYTES_MIN } from "../../config/memory-limit.ts";
 import { DEFAULT_TUNING, type LsmTuning } from "../../lsm/tuning.ts";
 
 export interface MemoryPlan {
@@ -17,7 +12,6 @@ export interface MemoryPlan {
   readonly segmentPoolBytes: number;
   readonly unitBytesMax: number;
   readonly valueBytesMax: number;
-  readonly clientBytes: number;
   /** The size of the objects that a backup sends. */
   readonly backupPieceBytes: number;
   readonly tuning: Partial<LsmTuning>;
@@ -32,7 +26,6 @@ const SEGMENT_SHARE = 0.16;
 const SEGMENT_POOL_MAX = 4096 * MIB;
 const CACHE_SHARE = 0.08;
 const TABLE_MEMORY_SHARE = 0.2;
-const CLIENT_SHARE = 0.125;
 const SKETCH_SHARE = 1 / 16;
 /** The event loop passes over all of it once a minute. */
 const SKETCH_BYTES_MAX = 128 * MIB;
@@ -75,10 +68,14 @@ export function divideMemory(
     segmentPoolBytes,
     unitBytesMax: Math.min(UNIT_BYTES_MAX, Math.floor(budget * UNIT_SHARE)),
     valueBytesMax: Math.min(VALUE_BYTES_MAX, Math.floor(budget * VALUE_SHARE)),
-    clientBytes: Math.floor(budget * CLIENT_SHARE),
     backupPieceBytes,
     tuning: { ...engineTuning(config, budget - backupBytes), openTablesMax },
   };
+}
+
+/** Returns the memory that a process needs under load. Its segments keep their size, and it has a few with their indexes. */
+export function leastBytesOf(segmentBytes: number): number {
+  return LOADED_BYTES_MIN + SEGMENTS_WANTED * Math.max(0, segmentBytes - SEGMENT_BYTES_MIN);
 }
 
 /** Memory that records the use of keys, if there is an eviction policy. */

@@ -3,12 +3,10 @@ import { INVARIANTS } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import type { RootLogger } from "../../base/logger.ts";
-import type { ByteBudget } from "../../base/memory/byte-budget.ts";
-import { MemoryGuard } from "../../base/memory/memory-guard.ts";
+import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import type { ProcessMemory } from "../../base/memory/process-memory.ts";
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import type { Host } from "../../base/process/host.ts";
-import { RestingTimers } from "../../base/process/resting-timers.ts";
 import type { SocketRing } from "../../base/ring/socket-ring.ts";
 import type { StoreLogOptions } from "../../cluster/member/store-log.ts";
 import type { Config } from "../../config/config.ts";
@@ -16,11 +14,10 @@ import type { StorageExecutor } from "../../lsm/worker/storage-executor.ts";
 import { DumpFile } from "../../migration/export/dump-file.ts";
 import { LiveExport } from "../../migration/export/live-export.ts";
 import { SnapshotExports } from "../../migration/export/snapshot-export.ts";
+import { InputSpill } from "../../server/input-spill.ts";
 import type { Server, ServerOptions } from "../../server/server.ts";
 import { readOnlyMemoryBytes } from "../../store/open-read-only.ts";
-import type { Store } from "../../store/store.ts";
 import { Boundary } from "../../store/units/boundary.ts";
-import { CacheSize } from "./cache-size.ts";
 import { dataLimitOf } from "./data-limit.ts";
 import { type MemoryPlan, sketchBytesOf } from "./memory-plan.ts";
 
@@ -37,7 +34,7 @@ export interface NodeParts {
   readonly directory: string;
   readonly executor: StorageExecutor;
   readonly plan: MemoryPlan;
-  readonly largeBytes: ByteBudget;
+  readonly account: MemoryAccount;
   readonly host: Host;
   readonly processMemory: ProcessMemory;
   /** The environment, for the keys of S3. */
@@ -65,14 +62,12 @@ export interface RunningNode {
 }
 
 const RUN_ID_BYTES = 20;
-/** Growth of the process within a tenth of a second that counts as a sign of work. */
-const WORK_BYTES = 256 * 1024;
 
 type CommonStoreOptions = Omit<StoreLogOptions, "random" | "replication" | "onCommitted">;
 
 /** The options of the store that are the same for all kinds of nodes. */
 export function storeOptions(parts: NodeParts): CommonStoreOptions {
-  const { config, logger, clock, fileSystem, directory, executor, plan, largeBytes } = parts;
+  const { config, logger, clock, fileSystem, directory, executor, plan, account } = parts;
   const log = logger.child("server");
   const limitBytes = dataLimitOf(config, log);
   return {
@@ -80,7 +75,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     directory,
     clock,
     executor,
-    largeBytes,
+    account,
     boundary: INVARIANTS ? undefined : new Boundary({ clock, logger: log }),
     onFatal: parts.onFatal,
     ...plan,
@@ -98,19 +93,18 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     onDamage: (error) => log.error({ error }, "data on the disk is damaged"),
     onDiskFull: (error) =>
       log.warn({ error }, "no room on the disk for tables: writing them is tried again"),
-    onWide: () => parts.processMemory.collect(),
     onRecovering: (done, total) => log.info({ done, total }, "replaying the log"),
   };
 }
 
 /** The options of the server that are the same for all kinds of nodes. */
 export function serverOptions(parts: NodeParts): Omit<ServerOptions, "store"> {
-  const { largeBytes, config, clock, logger, host, processMemory, onShutdown, onFatal } = parts;
+  const { account, config, clock, logger, host, processMemory, onShutdown, onFatal } = parts;
   const named = { ...parts, logger: logger.child("server") };
   const childBytes = readOnlyMemoryBytes(parts.plan.segmentBytes);
   const exports = new SnapshotExports({ ...named, childBytes });
   return {
-    largeBytes,
+    account,
     config,
     clock,
     host,
@@ -120,57 +114,9 @@ export function serverOptions(parts: NodeParts): Omit<ServerOptions, "store"> {
     logger: logger.child("server"),
     rdbSender: new LiveExport({ ...named, exports }),
     dumpWriter: new DumpFile({ ...named, exports }),
+    spill: new InputSpill({ ...parts, minFreeDiskBytes: () => config.get("min-free-disk") }),
     ring: parts.ring,
     tls: parts.tls,
     runId: Buffer.from(parts.random(RUN_ID_BYTES)).toString("hex"),
   };
-}
-
-/**
- * Keeps the process within its memory budget and gives unused memory to the block cache. adopt() is called for each new
- * store.
- */
-export class BudgetKeeper {
-  readonly #parts: NodeParts;
-  readonly #guard: MemoryGuard;
-  readonly #timers: RestingTimers;
-  #residentBytes = 0;
-  #cacheSize: CacheSize | undefined = undefined;
-
-  constructor(parts: NodeParts, store: Store) {
-    this.#parts = parts;
-    this.#guard = new MemoryGuard(parts.processMemory, parts.config.memoryBytes);
-    this.#timers = new RestingTimers(parts.clock, () => this.#hasGrown());
-    this.#guard.watch(this.#timers);
-    this.adopt(store);
-  }
-
-  /** Called when a client has sent something: memory may now grow fast. */
-  wake(): void {
-    this.#timers.wake();
-  }
-
-  #hasGrown(): boolean {
-    const before = this.#residentBytes;
-    this.#residentBytes = this.#parts.processMemory.residentBytes();
-    return this.#residentBytes > before + WORK_BYTES;
-  }
-
-  adopt(store: Store): void {
-    const { config, processMemory } = this.#parts;
-    this.#cacheSize?.stop();
-    if (config.get("engine-block-cache-percent") !== 0) return;
-    this.#cacheSize = new CacheSize(
-      { blocks: store.blockCache, images: store.imageCache },
-      processMemory,
-      config.memoryBytes,
-      this.#timers,
-    );
-  }
-
-  stop(): void {
-    this.#timers.stop();
-    this.#guard.stop();
-    this.#cacheSize?.stop();
-  }
 }

@@ -8,13 +8,8 @@ import { Server } from "../../server/server.ts";
 import { RESTORED_SET_FILE } from "../../store/directory/restore-marker.ts";
 import { openStore } from "../../store/open-store.ts";
 import { watchBackup } from "./backup-watch.ts";
-import {
-  BudgetKeeper,
-  type NodeParts,
-  type RunningNode,
-  serverOptions,
-  storeOptions,
-} from "./node-parts.ts";
+import { MemoryKeeper } from "./memory-keeper.ts";
+import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "./node-parts.ts";
 import { openArchiver } from "./open-archiver.ts";
 import { storeUsersInFile } from "./stored-users.ts";
 
@@ -43,7 +38,7 @@ export async function startStandalone(parts: NodeParts): Promise<RunningNode> {
   logger.child("server").info({ ...recovery, ms }, "recovered");
   if (hasStore) firstStart = await FirstStart.prepareFor(store, parts);
   await Replicaof.configure(store, parts.config, logger.child("server"));
-  const keeper = new BudgetKeeper(parts, store);
+  const keeper = new MemoryKeeper(parts, store);
   const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
   server = listening;
   watchBackup(archiver, listening.context);

@@ -14,7 +14,7 @@ import type { FileSystem } from "../../base/disk/file-system.ts";
 import { readTextFile } from "../../base/disk/text-file.ts";
 import { StartupError } from "../../base/errors.ts";
 import { createLogger, type RootLogger } from "../../base/logger.ts";
-import { ByteBudget } from "../../base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../base/memory/memory-account.ts";
 import type { MemoryReading, ProcessMemory } from "../../base/memory/process-memory.ts";
 import type { Host } from "../../base/process/host.ts";
 import type { SlotHash } from "../../base/slots/slot.ts";
@@ -325,7 +325,7 @@ export class Playground {
         if (!life.hasEnded) onFatal(error);
       },
       executor: new TurnExecutor(fileSystem, clock),
-      largeBytes: new ByteBudget(plan.clientBytes),
+      account: new MemoryAccount(config.memoryBytes),
       processMemory: this.#memory,
       onShutdown: () => this.#shutDown(port),
     };

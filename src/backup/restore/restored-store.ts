@@ -1,7 +1,7 @@
 /** Counts and changes the data of a restore before any server sees it. The store replays the whole log for that. */
 
 import type { Clock } from "../../base/clock.ts";
-import { ByteBudget } from "../../base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { firstSlotOf, SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import { InlineExecutor } from "../../lsm/worker/storage-executor.ts";
 import { readIdentity, slotHashOf } from "../../store/directory/identity.ts";
@@ -50,7 +50,7 @@ export async function withRestoredStore<T>(
       openTablesMax: OPEN_TABLES_MAX,
     },
     minFreeDiskBytes: () => 0,
-    largeBytes: new ByteBudget(segmentBytes),
+    account: new MemoryAccount(8 * segmentBytes),
     valueBytesMax: 0,
     onFatal: failure.reject,
     onDamage: failure.reject,

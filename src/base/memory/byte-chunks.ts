@@ -3,6 +3,7 @@
  *
  * A full chunk is left to the strings that are in it, and the collector frees it after the last of them. Hot.
  */
+import { freeBuffer } from "./slab-pool.ts";
 
 const CHUNK_BYTES_MIN = 512;
 const CHUNK_BYTES_MAX = 64 * 1024;
@@ -52,7 +53,9 @@ export class ByteChunks {
   clear(): void {
     this.#lastBytes = this.#earlierBytes + this.#used;
     this.#earlierBytes = this.#used = 0;
-    if (this.chunk.length > this.#keptBytesMax) this.#use(NO_BYTES);
+    if (this.chunk.length <= this.#keptBytesMax) return;
+    if (this.chunk.length > this.#chunkBytesMax) freeBuffer(this.chunk);
+    this.#use(NO_BYTES);
   }
 
   #renew(count: number): void {

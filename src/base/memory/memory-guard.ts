@@ -1,5 +1,5 @@
 /**
- * Keeps the process inside its memory budget. Live data is limited by shares (memory-plan.ts), but the collector does not
+ * Keeps the process inside its memory budget. Live data is limited by the account (memory-account.ts), but the collector does not
  * know the budget and lets as much garbage gather as there is live data. When little of the budget is left, the guard
  * collects the garbage of its thread as the process grows. Each thread has its own guard.
  *
@@ -16,25 +16,27 @@ const INTERVAL_MS = 10;
 const WATCHED_SHARE = 0.5;
 /** Growth since the last collection that calls for one, as a share of the budget. */
 const GROWTH_SHARE = 0.03;
-/** Share of the budget from which a full collection runs, which also returns free heap memory to the system. */
+/** Share of the budget from which a full collection runs, and from which that returns free memory to the system at once. */
 const CRITICAL_SHARE = 0.75;
-/** Looks between two full collections, each of which takes 10 to 30 ms, and looks after one that freed little. */
-const LOOKS_BETWEEN = 25;
-const LOOKS_AFTER_USELESS = 200;
+const PURGED_SHARE = 0.92;
+/** A full collection is due when this share of the room that the last one has left is used. */
+const GARBAGE_SHARE = 0.4;
 
 export class MemoryGuard {
   readonly #memory: ProcessMemory;
-  readonly #budgetBytes: number;
+  budgetBytes: number;
   #timer: Timer | undefined = undefined;
   /** Resident bytes after the last collection, or fewer since. */
   #lowBytes = 0;
-  #looksLeft = 0;
+  /** The same for the last full collection. */
+  #liveBytes = 0;
+  #keptBytes = 0;
   youngCollections = 0;
   fullCollections = 0;
 
   constructor(memory: ProcessMemory, budgetBytes: number) {
     this.#memory = memory;
-    this.#budgetBytes = budgetBytes;
+    this.budgetBytes = budgetBytes;
   }
 
   /** Looks until stop(). */
@@ -50,19 +52,21 @@ export class MemoryGuard {
     return this.#memory.residentBytes() + (this.#memory.lentBytes ?? 0);
   }
 
-  /** Collects garbage if it is due. Called about every ten milliseconds while there is work. */
-  look(): void {
-    if (this.#looksLeft > 0) this.#looksLeft--;
+  /** Collects garbage if it is due. Called about every ten milliseconds while there is work. `keptBytes` are known to be no garbage. */
+  look(keptBytes = 0): void {
     const resident = this.#usedBytes();
     this.#lowBytes = Math.min(this.#lowBytes, resident);
-    if (resident < this.#budgetBytes * WATCHED_SHARE) return;
-    const growth = this.#budgetBytes * GROWTH_SHARE;
-    if (resident > this.#budgetBytes * CRITICAL_SHARE && this.#looksLeft === 0) {
-      this.#memory.collect();
+    this.#liveBytes = Math.min(this.#liveBytes + keptBytes - this.#keptBytes, resident);
+    this.#keptBytes = keptBytes;
+    if (resident < this.budgetBytes * WATCHED_SHARE) return;
+    const growth = this.budgetBytes * GROWTH_SHARE;
+    // A process that is over its budget even without garbage has no room to defend.
+    const roomBytes = Math.abs(this.budgetBytes - this.#liveBytes);
+    const isDue = resident > this.#liveBytes + Math.max(growth, roomBytes * GARBAGE_SHARE);
+    if (resident > this.budgetBytes * CRITICAL_SHARE && isDue) {
+      this.#memory.collect(resident > this.budgetBytes * PURGED_SHARE);
       this.fullCollections++;
-      this.#lowBytes = this.#usedBytes();
-      const isUseful = this.#lowBytes + growth < resident;
-      this.#looksLeft = isUseful ? LOOKS_BETWEEN : LOOKS_AFTER_USELESS;
+      this.#liveBytes = this.#lowBytes = this.#usedBytes();
     } else if (resident >= this.#lowBytes + growth) {
       this.#memory.collectYoung();
       this.youngCollections++;

@@ -19,6 +19,7 @@ const STEP_BYTES = 64 * 1024;
 const load = () =>
   loadFunctions({
     madvise: { args: [FFIType.u64, FFIType.u64, FFIType.i32], returns: FFIType.i32 },
+    getpagesize: { args: [], returns: FFIType.i32 },
   });
 let library: ReturnType<typeof load> | undefined;
 
@@ -32,8 +33,9 @@ export function releasePages(bytes: Uint8Array): void {
   if (process.platform !== "linux" || bytes.length < 2 * STEP_BYTES) return;
   library ??= load();
   const { start, end } = pagesOf(bytes);
-  const first = Math.ceil(start / STEP_BYTES) * STEP_BYTES;
-  library.madvise(first, Math.floor(end / STEP_BYTES) * STEP_BYTES - first, MADV_DONTNEED);
+  const pageBytes = library.getpagesize();
+  const first = Math.ceil(start / pageBytes) * pageBytes;
+  library.madvise(first, Math.floor(end / pageBytes) * pageBytes - first, MADV_DONTNEED);
 }
 
 /** Keeps the content, even if another thread writes meanwhile. Harmless if the memory has been freed. Needs Linux 5.14. */

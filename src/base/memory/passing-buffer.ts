@@ -8,7 +8,17 @@ import { edenGC } from "bun:jsc";
 const TURN_BYTES_MAX = 16 << 20;
 const COUNTED_BYTES_MIN = 4096;
 
+/** So many bytes, in any turns, are followed by a look of the watcher. */
+const WATCHED_BYTES = 2 << 20;
+
 let turnBytes = 0;
+let unwatchedBytes = 0;
+let watcher: (() => void) | undefined;
+
+/** `look` is called in the middle of commands, and may only collect garbage. */
+export function watchPassing(look: (() => void) | undefined): void {
+  watcher = look;
+}
 
 const endTurn = (): void => {
   turnBytes = 0;
@@ -28,4 +38,8 @@ export function notePassing(bytes: number): void {
     turnBytes = 0;
   }
   turnBytes += bytes;
+  unwatchedBytes += bytes;
+  if (unwatchedBytes < WATCHED_BYTES) return;
+  unwatchedBytes = 0;
+  watcher?.();
 }

@@ -23,8 +23,11 @@ export interface ProcessMemory {
    * objects are few, its buffers many: left to itself the collector lets as much garbage gather as there is live data.
    */
   collectYoung(): void;
-  /** Collects all garbage of this thread and gives its memory back, in ten to thirty milliseconds. */
-  collect(): void;
+  /**
+   * Collects all garbage of this thread, in ten to thirty milliseconds. The allocator gives its memory back within 100 ms; with
+   * `isPurging` at once, which takes several times as long.
+   */
+  collect(isPurging?: boolean): void;
 }
 
 const STATUS = "/proc/self/status";
@@ -98,7 +101,8 @@ export class SystemProcessMemory implements ProcessMemory {
     edenGC();
   }
 
-  collect(): void {
-    gcAndSweep();
+  collect(isPurging = false): void {
+    if (isPurging) Bun.gc(true);
+    else gcAndSweep();
   }
 }

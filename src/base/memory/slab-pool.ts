@@ -5,25 +5,44 @@
  * A slab belongs to the code that has taken it until it is given back. After that nothing may refer to it. A slab that
  * is never given back is collected like any other buffer.
  */
+import { releasePages } from "./memory-pages.ts";
 
 export const SLAB_BYTES = 256 * 1024;
 /** Shorter buffers are left to the collector: freeing one, and allocating the next, costs some microseconds each. */
 const FREED_BYTES_MIN = 64 * 1024;
+/** The allocator keeps freed memory for a while, and seldom finds a use for so long a range. */
+const RELEASED_BYTES_MIN = 2 << 20;
 
 /** Frees the memory of a buffer at once instead of at the next collection. REQUIRES: nothing uses the buffer any more. */
 export function freeBuffer(view: ArrayBufferView): void {
   const memory = view.buffer;
   const isOwn = memory instanceof ArrayBuffer && memory.byteLength === view.byteLength;
-  if (isOwn && view.byteLength >= FREED_BYTES_MIN) memory.transfer(0);
+  if (!isOwn || view.byteLength < FREED_BYTES_MIN) return;
+  if (view.byteLength >= RELEASED_BYTES_MIN) releasePages(new Uint8Array(memory));
+  memory.transfer(0);
+}
+
+/** Copies source[start, end) to the start of `target`. Long sources give up their pages as they go, so the bytes are in memory once. */
+export function moveBytes(source: Buffer, start: number, end: number, target: Buffer): void {
+  for (let at = start; at < end; at += RELEASED_BYTES_MIN) {
+    const stepEnd = Math.min(end, at + RELEASED_BYTES_MIN);
+    source.copy(target, at - start, at, stepEnd);
+    if (stepEnd < end) releasePages(source.subarray(at, stepEnd));
+  }
 }
 
 export class SlabPool {
   readonly #free: Buffer[] = [];
-  readonly #keptMax: number;
+  #keptMax = 0;
 
-  /** The pool keeps at most `keptBytes` of unused slabs. */
   constructor(keptBytes: number) {
-    this.#keptMax = Math.ceil(keptBytes / SLAB_BYTES);
+    this.keep(keptBytes);
+  }
+
+  /** The pool keeps at most `bytes` of unused slabs. */
+  keep(bytes: number): void {
+    this.#keptMax = Math.ceil(bytes / SLAB_BYTES);
+    this.giveAll(this.#free.splice(this.#keptMax));
   }
 
   take(): Buffer {
@@ -32,7 +51,13 @@ export class SlabPool {
 
   /** Takes back all of `slabs`, and empties the list. */
   giveAll(slabs: Buffer[]): void {
-    for (const slab of slabs) if (this.#free.length < this.#keptMax) this.#free.push(slab);
+    for (const slab of slabs) {
+      if (this.#free.length < this.#keptMax) this.#free.push(slab);
+      else {
+        releasePages(slab);
+        freeBuffer(slab);
+      }
+    }
     slabs.length = 0;
   }
 }

@@ -27,6 +27,8 @@ export interface StreamSocket {
 export interface SocketEvents {
   /** Returns true if it keeps `chunk`. Otherwise the socket may use that memory again. */
   onData(chunk: Buffer): boolean;
+  /** Returns the longest chunk that is wanted now. A socket may deliver more. */
+  readBytesMax?(): number;
   onDrain(): void;
   /** Called when the peer has closed its sending side. It may still read. */
   onEnd(): void;

@@ -7,7 +7,7 @@
  */
 import { ptr } from "bun:ffi";
 import { copyBytes } from "../bytes/bytes.ts";
-import type { InputPreview } from "../net/stream-socket.ts";
+import type { InputPreview, SocketEvents } from "../net/stream-socket.ts";
 import { ChunkPool } from "./chunk-pool.ts";
 import { type IoUring, mapMemory, putAddress } from "./io-uring.ts";
 import { Errno } from "./system-calls.ts";
@@ -80,13 +80,19 @@ export class ReceiveBuffers {
    * Returns a copy of the bytes of a completed receive, from `chunks`, if there are any. If the buffer is full, or none was
    * free, also reads what else has arrived on `descriptor`; −1 reads nothing more.
    */
-  take(result: number, flags: number, descriptor: number): Buffer | undefined {
+  take(
+    result: number,
+    flags: number,
+    descriptor: number,
+    events?: SocketEvents,
+  ): Buffer | undefined {
     // The kernel fills the buffer again only in the next call of its ring.
     const start = (flags & CQE_BUFFER) === 0 ? 0 : this.#provide(flags >>> 16);
     const length = Math.max(0, result);
     const isReadOn = descriptor >= 0 && hasMore(result);
-    const room = this.#shareBytes - length;
-    const more = isReadOn ? this.#transfers.receive(descriptor, this.#address, room) : 0;
+    const wanted = isReadOn ? (events?.readBytesMax?.() ?? CHUNK_BYTES_MAX) : 0;
+    const room = Math.min(this.#shareBytes, wanted) - length;
+    const more = room > 0 ? this.#transfers.receive(descriptor, this.#address, room) : 0;
     this.result = isReadOn && length === 0 ? more : result + Math.max(0, more);
     if (this.result <= 0) return undefined;
     const chunk = this.chunks.take(this.result);

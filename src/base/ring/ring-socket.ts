@@ -125,7 +125,7 @@ export class RingSocket implements StreamSocket, QueuedSender {
   onReceived(result: number, flags: number): void {
     const { buffers, loop } = this.#parts;
     const isWanted = !this.#isPaused && !this.#isEnding;
-    const chunk = buffers.take(result, flags, isWanted ? this.fd : -1);
+    const chunk = buffers.take(result, flags, isWanted ? this.fd : -1, this.#events);
     this.#isReceiving = false;
     if (this.#isClosed) {
       this.#parts.release(this.fd);

@@ -8,7 +8,7 @@
  *        8     4  length   of the bytes
  *       12     1  kind     of a reply: 0 replied, 1 not run, 2 unknown, 3 not run since its watches are gone, 4 deferred;
  *                          of a request: 1 if it may be deferred, else 0. Version 0.2 sends 0, and ignores a 1
- *       13     3  zero
+ *       13     3  flags    of a request to a node that takes pieces (forward-pieces.ts); else zero
  *       16     …  bytes    what the layers above understand; of replies of kinds 1 to 4 none
  *
  * All integers are little-endian. A message of requests is whole: what is in it is begun together, in order.
@@ -28,6 +28,15 @@ export const KIND_UNWATCHED = 3;
 export const KIND_DEFERRED = 4;
 /** The kind of a request that may be answered with KIND_DEFERRED. */
 export const KIND_MAY_DEFER = 1;
+
+/** The sender takes a long reply in pieces. */
+export const TAKES_PIECES = 1 << 8;
+/** The sender's memory is scarce. */
+export const IS_SCARCE = 2 << 8;
+/** The entry has only the beginning of the request, and then the number of its other bytes (4). */
+export const IS_CUT = 4 << 8;
+const FLAGS = TAKES_PIECES | IS_SCARCE | IS_CUT;
+export const NUMBER_BYTES = 4;
 
 export const ENTRY_BYTES = 16;
 /** Of one request or reply: a value of 64 MiB and what is around it. */
@@ -80,6 +89,11 @@ export class ForwardBatch {
     copyFewBytes(bytes, start, end, this.#buffer, at);
   }
 
+  appendNumber(number: number): void {
+    const at = this.extend(NUMBER_BYTES);
+    putWord(this.#buffer, at, number);
+  }
+
   end(): void {
     const length = this.#length - this.#entry - ENTRY_BYTES;
     assert(length <= FORWARD_BYTES_MAX, "an entry too large to forward");
@@ -98,8 +112,8 @@ export class ForwardBatch {
   /** Frees a long buffer at once: the collector would let hundreds of megabytes of them gather. */
   giveBack(bytes: Buffer): void {
     const isLong = bytes.buffer.byteLength > BATCH_BYTES_KEPT;
-    if (isLong) freeBuffer(Buffer.from(bytes.buffer));
-    else if (this.#buffer.length === 0) this.#buffer = Buffer.from(bytes.buffer);
+    if (isLong || this.#buffer.length > 0) freeBuffer(Buffer.from(bytes.buffer));
+    else this.#buffer = Buffer.from(bytes.buffer);
   }
 
   #grow(bytes: number): void {
@@ -117,6 +131,7 @@ export class EntryReader {
   message = 0;
   index = 0;
   kind = 0;
+  flags = 0;
   start = 0;
   end = 0;
   isMalformed: boolean;
@@ -128,6 +143,13 @@ export class EntryReader {
     this.isMalformed = parts.length !== 1;
   }
 
+  /** The number that the entry ends with; 0 if it is too short for one. */
+  get number(): number {
+    return this.end - this.start < NUMBER_BYTES
+      ? 0
+      : wordAt(this.bytes, this.end - NUMBER_BYTES) >>> 0;
+  }
+
   /** False at the end, and where the bytes are no entry. */
   next(): boolean {
     const { bytes } = this;
@@ -137,7 +159,9 @@ export class EntryReader {
     if (this.isMalformed) return false;
     this.message = wordAt(bytes, at) >>> 0;
     this.index = wordAt(bytes, at + 4) >>> 0;
-    this.kind = wordAt(bytes, at + 12) >>> 0;
+    const word = wordAt(bytes, at + 12);
+    this.kind = (word & ~FLAGS) >>> 0;
+    this.flags = word & FLAGS;
     this.start = at + ENTRY_BYTES;
     this.end = this.start + (wordAt(bytes, at + 8) >>> 0);
     this.isMalformed = this.end > bytes.length || this.kind > KIND_DEFERRED;

@@ -17,13 +17,32 @@ import {
   EntryReader,
   FORWARD_MESSAGE_BYTES_MAX,
   ForwardBatch,
+  IS_CUT,
+  IS_SCARCE,
   KIND_MAY_DEFER,
+  KIND_REPLIED,
+  NUMBER_BYTES,
+  TAKES_PIECES,
 } from "./forward-codec.ts";
+import {
+  CHANNEL_PIECES,
+  GREETING_MESSAGE,
+  keyOfEntry,
+  PIECE_BYTES,
+  PIECE_ENOUGH,
+  PIECE_OFFER,
+  PIECE_WAITS,
+  PIECE_WANT,
+  PieceSender,
+  type PieceSource,
+} from "./forward-pieces.ts";
 import type { HeldMessage, IncomingMessage, Link, Transport } from "./transport.ts";
 
 export interface ForwardServerOptions {
   readonly transport: Pick<Transport, "flush">;
   readonly clock: Clock;
+  /** Whether the layer above takes cut requests (forward-pieces.ts). */
+  readonly takesPieces?: boolean;
   /** In place of CROWDED_BYTES. */
   readonly crowdedBytes?: number | undefined;
   /**
@@ -50,6 +69,9 @@ const BATCH_BYTES = 1024 * 1024;
 interface Lane {
   readonly link: Link;
   readonly batch: ForwardBatch;
+  readonly pieces: PieceSender;
+  /** Takes the next entry of a request's transfer, by keyOfEntry(). Returns false if that is out of place. */
+  readonly transfers: Map<string, (entry: EntryReader) => boolean>;
   /** Messages that have not begun. */
   readonly held: HeldMessage[];
   /** Batches that the link did not take. */
@@ -57,12 +79,16 @@ interface Lane {
   unsentBytes: number;
   runningBytes: number;
   readonly onResponse: ResponseListener;
+  readonly prolonged: Map<string, IncomingRequest>;
+  onTransfer(): void;
   isUp: boolean;
   isAdvanceDue: boolean;
   /** Somebody has been told that there is no room. */
   isAwaited: boolean;
 }
 
+/** The response to a request whose reply has left in pieces. It is not sent. */
+export const KIND_PUT = -1;
 const NO_BYTES = Buffer.alloc(0);
 
 /** Hot: after its response the object is used for another request. */
@@ -75,25 +101,77 @@ export class IncomingRequest {
   index = 0;
   /** Whether the sender takes KIND_DEFERRED. */
   mayDefer = false;
-  #onResponse: ResponseListener | undefined = undefined;
+  /** Bytes of a cut request that have not arrived. */
+  missingBytes = 0;
+  /** False once the sender has said that no client waits for it. */
+  isAwaited = true;
+  #flags = 0;
+  #lane: Lane | undefined = undefined;
 
-  begin(reader: EntryReader, onResponse: ResponseListener): void {
+  get takesPieces(): boolean {
+    return (this.#flags & TAKES_PIECES) !== 0;
+  }
+
+  get isSenderScarce(): boolean {
+    return (this.#flags & IS_SCARCE) !== 0;
+  }
+
+  /** Asks for the next `count` of missingBytes. They come in pieces, which are borrowed. */
+  want(count: number, onPiece: (piece: Buffer) => void): void {
+    const leftBytes = this.missingBytes - count;
+    this.#lane!.pieces.tell(this, PIECE_WANT, count);
+    this.#lane!.onTransfer();
+    this.#lane!.transfers.set(keyOfEntry(this), ({ kind, bytes, start, end }) => {
+      if (kind !== PIECE_BYTES || this.missingBytes - (end - start) < leftBytes) return false;
+      this.missingBytes -= end - start;
+      onPiece(bytes.subarray(start, end));
+      return true;
+    });
+  }
+
+  /** Offers a reply of `length` bytes. `source` calls put() with all of them, and then responds with KIND_PUT. */
+  offer(length: number, source: PieceSource): void {
+    const { pieces, transfers } = this.#lane!;
+    pieces.tell(this, PIECE_OFFER, length);
+    this.#lane!.onTransfer();
+    transfers.set(keyOfEntry(this), ({ kind }) => {
+      if (kind === PIECE_WANT) pieces.add(source);
+      return kind === PIECE_WANT;
+    });
+  }
+
+  put(bytes: Buffer, start: number, end: number): void {
+    this.#lane!.pieces.put(this, bytes, start, end);
+  }
+
+  /** Has the sender begin the request's timeout again. */
+  prolong(): void {
+    this.#lane!.prolonged.set(keyOfEntry(this), this);
+    this.#lane!.pieces.tell(this, PIECE_WAITS);
+  }
+
+  begin(reader: EntryReader, lane: Lane): void {
+    this.#flags = reader.flags;
+    this.isAwaited = true;
+    this.missingBytes = (reader.flags & IS_CUT) === 0 ? 0 : reader.number;
     this.bytes = reader.bytes;
     this.start = reader.start;
-    this.end = reader.end;
+    this.end = this.missingBytes === 0 ? reader.end : reader.end - NUMBER_BYTES;
     this.message = reader.message;
     this.index = reader.index;
     this.mayDefer = reader.kind === KIND_MAY_DEFER;
-    this.#onResponse = onResponse;
+    this.#lane = lane;
   }
 
   /** The reply bytes[start, end) is copied; at most FORWARD_BYTES_MAX. */
   respond(kind: number, bytes: Uint8Array, start = 0, end = bytes.length): void {
-    const onResponse = this.#onResponse;
-    assert(onResponse !== undefined, "a request answered twice");
-    this.#onResponse = undefined;
+    const lane = this.#lane;
+    assert(lane !== undefined, "a request answered twice");
+    if (lane.transfers.size > 0) lane.transfers.delete(keyOfEntry(this));
+    if (lane.prolonged.size > 0) lane.prolonged.delete(keyOfEntry(this));
+    this.#lane = undefined;
     this.bytes = NO_BYTES;
-    onResponse(this, kind, bytes, start, end);
+    lane.onResponse(this, kind, bytes, start, end);
   }
 }
 
@@ -123,9 +201,14 @@ export class ForwardServer {
     const lane: Lane = {
       ...{ link, batch: new ForwardBatch(), held: [], unsent: [], isUp: true },
       ...{ unsentBytes: 0, runningBytes: 0, isAdvanceDue: false, isAwaited: false },
+      pieces: new PieceSender(link, this.#options.clock),
+      transfers: new Map(),
+      prolonged: new Map(),
+      onTransfer: () => this.#advanceSoon(lane),
       onResponse: (request, kind, bytes, start, end) => {
         lane.runningBytes -= weightOf(request);
-        if (!lane.isUp) return;
+        if (kind === KIND_PUT) this.#advanceSoon(lane);
+        if (!lane.isUp || kind === KIND_PUT) return;
         const { batch } = lane;
         if (batch.length + ENTRY_BYTES + end - start > FORWARD_MESSAGE_BYTES_MAX) this.#send(lane);
         batch.begin(request.message, request.index, kind);
@@ -137,6 +220,10 @@ export class ForwardServer {
       },
     };
     this.#lanes.set(link, lane);
+    if (this.#options.takesPieces !== true) return;
+    lane.batch.begin(GREETING_MESSAGE, 0, KIND_REPLIED);
+    lane.batch.end();
+    this.#flushSoon();
   }
 
   onDown(link: Link): void {
@@ -149,9 +236,21 @@ export class ForwardServer {
   onMessage(message: IncomingMessage): void {
     const lane = this.#lanes.get(message.link);
     if (lane === undefined) return;
-    if (message.channel !== CHANNEL_REQUESTS) this.#refuse(lane);
+    if (message.channel === CHANNEL_PIECES) this.#onPieces(lane, new EntryReader(message.parts));
+    else if (message.channel !== CHANNEL_REQUESTS) this.#refuse(lane);
     else if (lane.held.length === 0 && this.#mayBegin(lane)) this.#begin(lane, message.parts);
     else lane.held.push(message.hold());
+  }
+
+  /** Pieces are never held: they have been asked for, and the requests that run wait for them. */
+  #onPieces(lane: Lane, reader: EntryReader): void {
+    while (reader.next()) {
+      const key = keyOfEntry(reader);
+      if (reader.kind !== PIECE_ENOUGH)
+        reader.isMalformed = lane.transfers.get(key)?.(reader) === false;
+      else if (lane.prolonged.has(key)) lane.prolonged.get(key)!.isAwaited = false;
+    }
+    if (reader.isMalformed) this.#refuse(lane);
   }
 
   /** Returns true if so many requests of the link are unanswered that no further one should wait here. */
@@ -170,6 +269,7 @@ export class ForwardServer {
   onDrain(link: Link): void {
     const lane = this.#lanes.get(link);
     if (lane === undefined) return;
+    lane.pieces.sendSoon();
     this.#sendUnsent(lane);
   }
 
@@ -190,8 +290,9 @@ export class ForwardServer {
     }
   }
 
-  #mayBegin({ isUp, runningBytes, unsentBytes, batch }: Lane): boolean {
-    const isStopped = runningBytes >= STOPPED_FACTOR * this.#crowdedBytes;
+  #mayBegin({ isUp, runningBytes, unsentBytes, batch, transfers }: Lane): boolean {
+    // Held messages would take the credit that the pieces need. A sender of pieces bounds its requests by its own account.
+    const isStopped = transfers.size === 0 && runningBytes >= STOPPED_FACTOR * this.#crowdedBytes;
     return isUp && !isStopped && unsentBytes + batch.length < REPLY_BYTES;
   }
 
@@ -201,7 +302,7 @@ export class ForwardServer {
     let bytes = 0;
     while (reader.next()) {
       const request = this.#freeRequests.take() ?? new IncomingRequest();
-      request.begin(reader, lane.onResponse);
+      request.begin(reader, lane);
       bytes += weightOf(request);
       requests.push(request);
     }

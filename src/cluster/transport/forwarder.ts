@@ -19,15 +19,33 @@
  * which they come.
  */
 import type { Clock, Timer } from "../../base/clock.ts";
+import type { MemoryAccount, MemoryHolder } from "../../base/memory/memory-account.ts";
 import {
   CHANNEL_REPLIES,
   CHANNEL_REQUESTS,
   EntryReader,
+  FORWARD_BYTES_MAX,
   ForwardBatch,
+  IS_CUT,
+  IS_SCARCE,
   KIND_MAY_DEFER,
   KIND_NOT_RUN,
   KIND_UNKNOWN,
+  TAKES_PIECES,
 } from "./forward-codec.ts";
+import {
+  ArrivingReply,
+  CHANNEL_PIECES,
+  type EntryName,
+  GREETING_MESSAGE,
+  LeavingRequest,
+  PIECE_BYTES,
+  PIECE_ENOUGH,
+  PIECE_OFFER,
+  PIECE_WAITS,
+  PIECE_WANT,
+  PieceSender,
+} from "./forward-pieces.ts";
 import type { ForwardServer } from "./forward-server.ts";
 import type { IncomingMessage, Link, LinkHandlers, Transport } from "./transport.ts";
 
@@ -43,12 +61,26 @@ export interface ForwarderOptions<T> {
   mayDefer(request: T): boolean;
   /** The reply bytes[start, end) is borrowed; it is empty unless the kind is "replied". */
   settle(request: T, kind: number, bytes: Buffer, start: number, end: number): void;
+  /** Undefined: requests and replies pass whole. */
+  readonly pieces?: PieceOptions<T> | undefined;
+}
+
+export interface PieceOptions<T> {
+  readonly account: MemoryAccount;
+  isLong(request: T): boolean;
+  hasClientLeft(request: T): boolean;
+  /** Appends the beginning of a long request, and returns its other bytes. They stay until it is settled. */
+  writeHead(request: T, batch: ForwardBatch): readonly Buffer[];
+  /** Takes the place of settle(). The callee owns the reply, and gives back the bytes of `holder`. */
+  answer(request: T, reply: Buffer, holder: MemoryHolder): void;
 }
 
 /** The requests of one message; undefined where one has been settled. */
 interface Sent<T> {
   readonly requests: (T | undefined)[];
-  readonly deadlineMs: number;
+  deadlineMs: number;
+  /** By index; undefined until a request or a reply passes in pieces. */
+  transfers?: Map<number, LeavingRequest | ArrivingReply>;
   /** Of those that have no outcome. */
   open: number;
   /** As the link counts messages; 0: it waits. */
@@ -59,12 +91,14 @@ interface Sent<T> {
 interface Lane<T> {
   readonly link: Link;
   readonly batch: ForwardBatch;
-  /** By number, in the order of the calls, hence of the deadlines. */
+  /** By number, in the order of the calls. */
   readonly sent: Map<number, Sent<T>>;
   readonly waiting: Sent<T>[];
   /** Requests in `sent` without an outcome. */
   pending: number;
   lastNumber: number;
+  /** Undefined until the owner has said that it takes pieces. */
+  pieces: PieceSender | undefined;
 }
 
 const NUMBER_MAX = 2 ** 32 - 1;
@@ -116,28 +150,73 @@ export class TransportForwarder<T> {
     const lane = this.#lanes.get(message.link.peer);
     if (lane?.link !== message.link) return;
     const reader = new EntryReader(message.parts);
-    reader.isMalformed ||= message.channel !== CHANNEL_REPLIES;
+    if (message.channel === CHANNEL_REPLIES) this.#onReplies(lane, reader);
+    else if (message.channel !== CHANNEL_PIECES || lane.pieces === undefined)
+      reader.isMalformed = true;
+    else while (reader.next()) reader.isMalformed = !this.#onPiece(lane, reader);
+    if (reader.isMalformed) message.link.close("not a batch of replies");
+    else this.#sendWaiting(lane);
+  }
+
+  #onReplies(lane: Lane<T>, reader: EntryReader): void {
     let number = -1;
     let sent: Sent<T> | undefined;
     while (reader.next()) {
       if (reader.message !== number) sent = lane.sent.get(reader.message);
       number = reader.message;
+      if (number === GREETING_MESSAGE && this.#options.pieces !== undefined)
+        lane.pieces ??= new PieceSender(lane.link, this.#options.clock);
       const request = sent?.requests[reader.index];
       // Its time is over.
       if (sent === undefined || request === undefined) continue;
-      sent.requests[reader.index] = undefined;
-      lane.pending--;
-      if (--sent.open === 0) lane.sent.delete(reader.message);
+      sent.transfers?.get(reader.index)?.end();
+      this.#remove(lane, sent, reader);
       this.#options.settle(request, reader.kind, reader.bytes, reader.start, reader.end);
     }
-    if (reader.isMalformed) message.link.close("not a batch of replies");
-    else this.#sendWaiting(lane);
+  }
+
+  #remove(lane: Lane<T>, sent: Sent<T>, { message, index }: EntryReader): void {
+    sent.requests[index] = undefined;
+    sent.transfers?.delete(index);
+    lane.pending--;
+    if (--sent.open === 0) lane.sent.delete(message);
+  }
+
+  /** Returns false if the entry is out of place. */
+  #onPiece(lane: Lane<T>, reader: EntryReader): boolean {
+    const { clock, timeoutMs, pieces } = this.#options;
+    const { message, index, kind, number } = reader;
+    const sent = lane.sent.get(message);
+    const request = sent?.requests[index];
+    const want = () => lane.pieces!.tell({ message, index }, PIECE_WANT, number);
+    if (kind === PIECE_WAITS && (request === undefined || pieces!.hasClientLeft(request)))
+      lane.pieces!.tell(reader, PIECE_ENOUGH);
+    if (sent === undefined || request === undefined) {
+      if (kind === PIECE_OFFER) want();
+      return true;
+    }
+    const transfer = sent.transfers?.get(index);
+    if (kind === PIECE_WAITS) {
+      sent.deadlineMs = clock.monotonicMs() + timeoutMs;
+    } else if (kind === PIECE_WANT && transfer instanceof LeavingRequest) {
+      transfer.onWanted(number);
+    } else if (kind === PIECE_OFFER && number > 0 && number <= FORWARD_BYTES_MAX) {
+      transfer?.end();
+      sent.transfers ??= new Map();
+      sent.transfers.set(index, new ArrivingReply(pieces!.account, number, want));
+    } else if (kind === PIECE_BYTES && transfer instanceof ArrivingReply && transfer.add(reader)) {
+      if (!transfer.isComplete) return true;
+      this.#remove(lane, sent, reader);
+      pieces!.answer(request, transfer.bytes!, transfer);
+    } else return false;
+    return true;
   }
 
   onUp(link: Link): void {
     const batch = new ForwardBatch();
     this.#lanes.set(link.peer, {
       ...{ link, batch, sent: new Map(), waiting: [], pending: 0, lastNumber: 0 },
+      pieces: undefined,
     });
   }
 
@@ -151,7 +230,9 @@ export class TransportForwarder<T> {
 
   onDrain(link: Link): void {
     const lane = this.#lanes.get(link.peer);
-    if (lane?.link === link) this.#sendWaiting(lane);
+    if (lane?.link !== link) return;
+    lane.pieces?.sendSoon();
+    this.#sendWaiting(lane);
   }
 
   #sendWaiting(lane: Lane<T>): void {
@@ -168,10 +249,16 @@ export class TransportForwarder<T> {
     const { batch, link } = lane;
     const { requests } = sent;
     const number = (lane.lastNumber % NUMBER_MAX) + 1;
+    const pieces = lane.pieces && this.#options.pieces;
+    const flags =
+      pieces === undefined ? 0 : TAKES_PIECES | (pieces.account.isScarce ? IS_SCARCE : 0);
     for (let index = 0; index < requests.length; index++) {
       const request = requests[index]!;
-      batch.begin(number, index, this.#options.mayDefer(request) ? KIND_MAY_DEFER : 0);
-      this.#options.write(request, batch);
+      const kind = this.#options.mayDefer(request) ? KIND_MAY_DEFER : 0;
+      const isCut = pieces?.isLong(request) === true;
+      batch.begin(number, index, kind | flags | (isCut ? IS_CUT : 0));
+      if (isCut) this.#writeCut(lane, sent, { message: number, index });
+      else this.#options.write(request, batch);
       batch.end();
     }
     const bytes = batch.take();
@@ -188,6 +275,13 @@ export class TransportForwarder<T> {
     return false;
   }
 
+  #writeCut({ batch, pieces }: Lane<T>, sent: Sent<T>, name: EntryName): void {
+    const rest = this.#options.pieces!.writeHead(sent.requests[name.index]!, batch);
+    batch.appendNumber(rest.reduce((sum, part) => sum + part.length, 0));
+    sent.transfers ??= new Map();
+    sent.transfers.set(name.index, new LeavingRequest(pieces!, name, rest));
+  }
+
   readonly #expire = (): void => {
     const { clock } = this.#options;
     const nowMs = clock.monotonicMs();
@@ -196,7 +290,7 @@ export class TransportForwarder<T> {
       for (const [number, sent] of lane.sent) {
         if (sent.deadlineMs > nowMs) {
           nextMs = Math.min(nextMs, sent.deadlineMs);
-          break;
+          continue;
         }
         lane.sent.delete(number);
         lane.pending -= sent.open;
@@ -220,8 +314,13 @@ export class TransportForwarder<T> {
   }
 
   #settleAll(sent: Sent<T>, kind: number): void {
-    for (const request of sent.requests.splice(0))
-      if (request !== undefined) this.#options.settle(request, kind, NONE, 0, 0);
+    for (const [index, request] of sent.requests.splice(0).entries()) {
+      const transfer = sent.transfers?.get(index);
+      const isCutOff = transfer instanceof LeavingRequest && transfer.isIncomplete;
+      transfer?.end();
+      if (request !== undefined)
+        this.#options.settle(request, isCutOff ? KIND_NOT_RUN : kind, NONE, 0, 0);
+    }
   }
 }
 

@@ -8,6 +8,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import { copyOf } from "../../base/bytes/bytes.ts";
+import { freeBuffer, moveBytes } from "../../base/memory/slab-pool.ts";
 import { FRAME_FIXED_BYTES, FRAME_MAGIC, FRAME_TYPE_MAX, frameHeaderBytes } from "./frame.ts";
 import { MESSAGE_PARTS_MAX } from "./transport.ts";
 
@@ -67,11 +68,10 @@ export class FrameParser {
     return this.#nextInCarry();
   }
 
-  /** The parts of the frame that next() has just shown, to be kept: copied where keeping them would pin much more. */
+  /** The parts of the frame that next() has just shown, to be kept: copied unless they fill much of a buffer of their own. */
   own(): Uint8Array[] {
-    const buffer = this.#isInCarry ? this.#carry : this.#chunk;
-    if (this.frameBytes * PINNED_FACTOR >= buffer.length) {
-      if (this.#isInCarry) this.#carry = EMPTY;
+    if (this.#isInCarry && this.frameBytes * PINNED_FACTOR >= this.#carry.length) {
+      this.#carry = EMPTY;
       return this.parts;
     }
     return this.parts.map(copyOf);
@@ -143,7 +143,8 @@ export class FrameParser {
     if (bytes <= this.#carry.length) return;
     const grown = Math.max(CARRY_BYTES_MIN, Math.min(this.#needed, GROWTH * bytes));
     const carry = Buffer.allocUnsafeSlow(Math.max(bytes, grown));
-    this.#carry.copy(carry, 0, 0, this.#carried);
+    moveBytes(this.#carry, 0, this.#carried, carry);
+    freeBuffer(this.#carry);
     this.#carry = carry;
   }
 
@@ -151,7 +152,9 @@ export class FrameParser {
     this.#isInCarry = false;
     this.#carried = 0;
     this.#needed = FRAME_FIXED_BYTES;
-    if (this.#carry.length > CARRY_BYTES_KEPT) this.#carry = EMPTY;
+    if (this.#carry.length <= CARRY_BYTES_KEPT) return;
+    freeBuffer(this.#carry);
+    this.#carry = EMPTY;
   }
 
   /** The header's length, 0 when it is none. */

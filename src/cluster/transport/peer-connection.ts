@@ -189,7 +189,7 @@ export class PeerConnection implements Link {
     this.#tell(reason, refusal);
   }
 
-  /** Borrows `chunk` until it returns; held messages may keep it longer. */
+  /** Borrows `chunk` until it returns. */
   onData(chunk: Buffer): void {
     if (this.isClosed) return;
     this.#lastHeardMs = this.#host.clock.monotonicMs();

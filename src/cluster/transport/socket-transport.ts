@@ -7,11 +7,13 @@
  * All that is sent within a turn of the event loop leaves at its end, or at flush(). The system's socket takes what
  * fits and calls `drain`; the rest stays in the connection's OutQueue.
  */
+
 import type { Socket, TCPSocketListener } from "bun";
 import { assert } from "../../base/assert.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { RenewedListener } from "../../base/net/tls-listening.ts";
 import {
   AcceptorHandshake,
@@ -408,7 +410,10 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
         handshake: (socket: PeerSocket, _isDone: boolean, error: Error | null) =>
           this.#guard(() => this.#onTlsHandshake(socket, error)),
       }),
-      data: (socket: PeerSocket, chunk: Buffer) => this.#guard(() => socket.data?.onData(chunk)),
+      data: (socket: PeerSocket, chunk: Buffer) => {
+        this.#guard(() => socket.data?.onData(chunk));
+        freeBuffer(chunk);
+      },
       drain: (socket: PeerSocket) => this.#guard(() => socket.data?.onDrain()),
       close: (socket: PeerSocket) => this.#guard(() => this.#onSocketClosed(socket, isTls)),
       error: () => undefined,

@@ -52,7 +52,7 @@ export function dumpElements(context: CommandContext, facts: ValueFacts): void {
   function* steps(job: Job) {
     const body = new LongReply(job, 2);
     body.expectedCount = count;
-    const writer = new RdbWriter(undefined, job.parts.budget.forcedMax);
+    const writer = new RdbWriter(undefined, job.parts.account.holderBytesMax);
     const outlet: Outlet = {
       get isFull() {
         return writer.byteLength >= STEP_BYTES;

@@ -97,7 +97,7 @@ const dumpLongString = (context: CommandContext): void => {
 type WriteWhole = (context: CommandContext, bytesMax: number) => RdbWriter;
 
 const replyWhole = (context: CommandContext, write: WriteWhole): void =>
-  context.reply.bulkOwn(write(context, context.store.largeBytes.capacity).finish());
+  context.reply.bulkOwn(write(context, context.store.account.portionBytes).finish());
 
 /** Redis writes a collection of these encodings as one string, and others element by element. */
 const COMPACT: Readonly<Record<number, { encoding: string; write: WriteWhole }>> = {

@@ -33,7 +33,7 @@ function dialectsOf(context: CommandContext, facts: ValueFacts): RdbDialect[] {
 }
 
 function* payloadIn(store: Store, job: Job, facts: ValueFacts, dialect: RdbDialect) {
-  const writer = new RdbWriter(undefined, job.parts.budget.forcedMax);
+  const writer = new RdbWriter(undefined, job.parts.account.holderBytesMax);
   const pieces: Buffer[] = [];
   let crc: Crc64 | undefined;
   const outlet: Outlet = {

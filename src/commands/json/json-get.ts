@@ -160,7 +160,7 @@ function replyInJob(
   const { reply } = context;
   const reach = paths.reduce((sum, path) => sum + reachOf(context, path), 0);
   const isReachReplied = paths.length === 1 && paths[0]!.isStatic;
-  if (isReachReplied && reach > context.store.largeBytes.forcedMax) throw OUT_OF_MEMORY;
+  if (isReachReplied && reach > context.store.account.holderBytesMax) throw OUT_OF_MEMORY;
   const { text, missing } = readInJob(context, keyIndex, reach, function* (selection, job) {
     if (isReachReplied) yield* job.reserve(reach, 1);
     const text = new JsonReply(job, 2);

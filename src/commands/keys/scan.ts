@@ -37,9 +37,9 @@ const COUNT_DEFAULT = 10;
 /** Keys that KEYS reads between looks at the clock. */
 const SLICE_KEYS = 256;
 const SLICE_MS = 1;
-/** Length up to which the list of KEYS needs no memory from the budget for large values. */
+/** Length up to which the list of KEYS needs no memory from the account. */
 const LIST_BYTES_FREE = 1 << 20;
-/** A list longer than the whole budget for large values grows by this much at a time. */
+/** A list longer than a portion of the account grows by this much at a time. */
 const STEP_BYTES = 1 << 20;
 /** After this many steps of pattern matching, SCAN ends its page. */
 const MATCH_STEPS_MAX = 1 << 19;
@@ -188,12 +188,12 @@ function keys(context: CommandContext): void {
     list = store.prepare(() => collect(context, glob, pagesFor(context)), "keys");
     store.tagNewest();
   } else {
-    list = new KeyList(store.largeBytes.slabs, client.work.slabs);
+    list = new KeyList(store.account.slabs, client.work.slabs);
     let cursor = 0;
     do {
       const page = store.keyspace.scan(cursor, SLICE_KEYS);
       for (const { key } of page.keys) addIfMatching(list, glob, key);
-      if (list.byteLength > store.largeBytes.capacity) throw OUT_OF_MEMORY;
+      if (list.byteLength > store.account.portionBytes) throw OUT_OF_MEMORY;
       cursor = page.next;
     } while (cursor !== 0);
   }
@@ -240,7 +240,7 @@ async function collect(
 ): Promise<KeyList> {
   const { clock } = server;
   const positions = positionsOf(store.space);
-  const list = new KeyList(store.largeBytes.slabs, client.work.slabs);
+  const list = new KeyList(store.account.slabs, client.work.slabs);
   let page: KeyPage = { next: 0, keys: [] };
   let heldBytes = LIST_BYTES_FREE;
   let sliceEndMs = clock.monotonicMs() + SLICE_MS;
@@ -264,11 +264,11 @@ async function collect(
     const expected = Math.ceil((list.byteLength * positions) / page.next);
     const wanted = Math.min(
       expected,
-      Math.max(store.largeBytes.capacity, list.byteLength + STEP_BYTES),
+      Math.max(store.account.portionBytes, list.byteLength + STEP_BYTES),
     );
     const bytes = wanted - heldBytes;
     heldBytes += bytes;
-    await holdLarge(store.largeBytes, client.work, bytes);
+    await holdLarge(store.account, client.work, bytes);
   } while (page.next !== 0);
   return list;
 }

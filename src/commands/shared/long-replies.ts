@@ -1,6 +1,6 @@
 /**
  * Runs the job of a command (store/jobs/jobs.ts), and makes replies of very many elements. These are encoded some at a time into
- * memory of the budget for large values.
+ * memory of the account.
  */
 
 import { SlabWriter } from "../../base/memory/slab-pool.ts";
@@ -47,7 +47,7 @@ export class LongReply implements Outlet {
 
   constructor(job: Job, protocol: 2 | 3) {
     this.#job = job;
-    this.#slabs = new SlabWriter(job.parts.budget.slabs, job.slabs);
+    this.#slabs = new SlabWriter(job.parts.account.slabs, job.slabs);
     this.writer.protocol = protocol;
   }
 

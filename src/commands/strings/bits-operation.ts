@@ -220,7 +220,7 @@ function combined(
     let isOfThisRun = false;
     const fold = store.strings.fold(keys, { from: 0, to }, () => {
       isOfThisRun = true;
-      return new OperationFold(plan, store.largeBytes.slabs);
+      return new OperationFold(plan, store.account.slabs);
     });
     client.work.own(fold.giveAway(), !isOfThisRun);
     return fold.result;

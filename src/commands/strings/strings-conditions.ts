@@ -65,7 +65,7 @@ function digestOfFound(context: CommandContext): string {
   if (length <= SYNC_BYTES_MAX) return digestOf(strings.copy());
   // The commands of a transaction run one after the other, so they use the same memory.
   const held = client.transaction === undefined ? 0 : client.work.heldBytes;
-  const missing = Math.min(length + SYNC_BYTES_MAX, server.largeBytes.capacity) - held;
+  const missing = Math.min(length + SYNC_BYTES_MAX, server.account.portionBytes) - held;
   if (missing > 0) admitWork(context, missing);
   return strings.fold([keyAt(context, 1)], { from: 0, to: length }, () => new DigestFold(length))
     .digest;

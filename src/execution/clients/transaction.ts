@@ -1,12 +1,12 @@
 /** The commands that a client has queued since MULTI. */
-import type { ByteBudget } from "../../base/memory/byte-budget.ts";
+import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import type { Request } from "../../resp/request.ts";
 import type { UnitWork } from "../../store/units/interrupt.ts";
 import type { CommandSpec } from "../table/command-table.ts";
 import { QueuedRequests } from "./queued-requests.ts";
 
-/** Memory beyond this comes out of the budget for large values. Nearly all transactions need less. */
+/** Memory beyond this comes out of the account. Nearly all transactions need less. */
 const BYTES_FREE = 64 * 1024;
 /** Memory of a queued command besides its request: its places in five arrays. */
 const COMMAND_BYTES = 48;
@@ -63,17 +63,20 @@ export class Transaction {
     this.errors.push(error);
   }
 
-  /** Queues a copy of `request`. Returns false if there is not enough memory for it: call fail() then. */
-  add(spec: CommandSpec, request: Request, budget: ByteBudget, work: UnitWork): boolean {
-    if (this.#isDirty) return true;
+  /** Queues a copy of `request`. */
+  add(spec: CommandSpec, request: Request): void {
+    if (this.#isDirty) return;
     this.#bytes += this.requests.add(request) + COMMAND_BYTES;
-    const missing = this.#bytes - BYTES_FREE - work.queuedBytes;
-    if (missing > 0) {
-      if (!budget.tryForce(missing)) return false;
-      work.heldBytes += missing;
-      work.queuedBytes += missing;
-    }
     this.specs.push(spec);
-    return true;
+  }
+
+  /** Returns the memory that the client has to take before `request` is queued. */
+  missingBytes(request: Request, account: MemoryAccount, work: UnitWork): number {
+    if (this.#isDirty) return 0;
+    const freeBytes = Math.min(BYTES_FREE, account.freeBytes);
+    let bytes = this.#bytes - freeBytes - work.queuedBytes;
+    for (let at = 0; at < request.count; at++)
+      if (!request.isLarge(at)) bytes += request.byteLength(at);
+    return Math.max(0, bytes);
   }
 }

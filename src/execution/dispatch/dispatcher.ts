@@ -507,15 +507,22 @@ export class Dispatcher {
     return undefined;
   }
 
-  #queue(client: RunningClient, spec: CommandSpec): undefined {
+  #queue(client: RunningClient, spec: CommandSpec): Promise<void> | undefined {
     const { transaction, request, work } = client;
-    if (!transaction!.add(spec, request, this.#server.largeBytes, work)) {
-      const error = `OOM the transaction needs more memory than maxmemory leaves for it (${this.#server.largeBytes.forcedMax} bytes for all clients), and none of it will run: divide it, or raise maxmemory`;
+    const { account } = this.#server;
+    const missing = transaction!.missingBytes(request, account, work);
+    if (missing > 0 && !account.couldFit(work, missing)) {
+      const error = `OOM the transaction needs more memory than maxmemory leaves for it (${account.holderBytesMax} bytes for all clients), and none of it will run: divide it, or raise maxmemory`;
       return this.#reject(client, spec, error);
     }
+    work.queuedBytes += missing;
+    const wait = account.take(work, missing);
+    if (wait !== undefined) return wait;
+    transaction!.add(spec, request);
     const start = client.reply.length;
     client.reply.simple("QUEUED");
     if (client.replyMode.isSilent) client.dropReply(start);
+    return undefined;
   }
 
   /**

@@ -103,22 +103,24 @@ export function repeatInvalidation(
 
 /** Notes the keys of a read if the client is one that can miss their invalidation: see repeatInvalidation(). */
 export function noteRead(clock: Clock, client: Client, keys: readonly string[]): void {
-  const { tracker, outbox } = client;
+  const { tracker, outbox, reply } = client;
   if (tracker?.options.redirect !== 0 || !client.libraryName.startsWith("node-redis")) return;
   const reads = tracker.recentReads ?? new RecentReads();
   for (const key of keys) reads.add(key);
   if (reads === tracker.recentReads) return;
   tracker.recentReads = reads;
-  const beginPeriod = (): void => {
-    const { sentBytes } = outbox;
+  // A period lasts until the replies that were due at its start have left, and then some time more.
+  const beginPeriod = (end = outbox.position, holeCount = reply.holeCount): void => {
+    const unsentHoles = reply.pieces.filter(({ hole }) => hole !== "none").length;
+    const haveLeft = outbox.hasSent(end) && reply.holeCount - unsentHoles >= holeCount;
     clock.after(READ_PERIOD_MS, () => {
-      const isWaiting = client.isParked || client.reply.length + client.reply.pieces.length > 0;
-      reads.endPeriod(isWaiting && sentBytes === outbox.sentBytes);
+      if (haveLeft) reads.endPeriod();
       if (reads.isEmpty || client.tracker !== tracker) tracker.recentReads = undefined;
-      else beginPeriod();
+      else if (haveLeft) beginPeriod();
+      else beginPeriod(end, holeCount);
     });
   };
-  beginPeriod();
+  beginPeriod(0, 0);
 }
 
 /** Encodes keys for another node: an array in RESP, or no bytes for all keys. */

@@ -34,11 +34,9 @@ export class RecentReads {
     return keys === "all" ? [...this.#older, ...this.#newer] : keys.filter((key) => this.has(key));
   }
 
-  /** `isHeldUp`: replies have waited for the whole period. All keys then begin again. */
-  endPeriod(isHeldUp: boolean): void {
-    const newer = this.#newer;
-    this.#newer = isHeldUp ? newer.union(this.#older) : new Set();
-    this.#older = newer;
+  endPeriod(): void {
+    this.#older = this.#newer;
+    this.#newer = new Set();
   }
 }
 

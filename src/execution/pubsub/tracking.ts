@@ -253,8 +253,10 @@ export class Tracking {
   }
 
   /** Called with a forwarded reply that had no place in the client's buffer, so that invalidations may have overtaken it. */
-  stageLateReply({ id, tracker }: Client): void {
+  stageLateReply(client: Client): void {
+    const { id, tracker } = client;
     const keys = tracker!.forwardedKeys;
+    noteRead(this.#parts.clock, client, keys);
     if (keys.length > 0) this.#parts.broker.stage(() => this.#tell(id, keys));
   }
 

@@ -7,6 +7,7 @@
  * Hot: one object serves all short scripts.
  */
 
+import { notePassing } from "../../base/memory/passing-buffer.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import { slotOfKeySlot } from "../../base/slots/slot.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
@@ -84,6 +85,7 @@ const takeReply = (reply: ReplyWriter, start: number): Buffer => {
   }
   const bytes = Buffer.concat([...parts, reply.buffer.subarray(at, reply.length)]);
   reply.truncate(start);
+  notePassing(bytes.length);
   return bytes;
 };
 

@@ -46,14 +46,17 @@ export class ScriptRunner implements Scripting {
 
   /** An engine may take an eighth of maxmemory. */
   constructor(executor: Executor, clock: Clock, config: Config) {
-    const memoryBytes = Math.min(
-      ENGINE_BYTES_MAX,
-      Math.max(ENGINE_BYTES_MIN, config.memoryBytes / 8),
-    );
+    const engineBytes = () =>
+      Math.min(ENGINE_BYTES_MAX, Math.max(ENGINE_BYTES_MIN, config.memoryBytes / 8));
     this.#executor = executor;
-    this.engines = new EnginePool({ clock, random: this.#random, memoryBytes, release: config });
+    const options = { clock, random: this.#random, memoryBytes: engineBytes(), release: config };
+    this.engines = new EnginePool(options);
+    config.onChange("maxmemory", () => {
+      options.memoryBytes = engineBytes();
+      this.engines.clear();
+    });
     config.onChange("redis-compatibility", () => this.engines.clear());
-    this.cache = new ScriptCache(memoryBytes >> 4, ({ source }) => this.engines.forget(source));
+    this.cache = new ScriptCache(engineBytes() >> 4, ({ source }) => this.engines.forget(source));
     this.functions = new FunctionLibraries((source) => this.engines.forget(source));
   }
 

@@ -8,7 +8,19 @@ import type { Scrape } from "./scrape.ts";
 import type { Sample, SeriesRegistrar } from "./series.ts";
 
 const REPLICA_LABELS = ["node", "host", "port", "kind", "state"];
-const MEMORY_PARTS = ["segments", "memtable", "block_cache", "images", "tables", "clients", "heap"];
+const MEMORY_PARTS = [
+  "segments",
+  "memtable",
+  "block_cache",
+  "images",
+  "tables",
+  "clients",
+  "heap",
+  "held_by_clients",
+  "held_by_peers",
+  "held_by_replies",
+  "loose",
+];
 const LEVELS_MAX = 16;
 
 export function registerDkvSeries(registrar: SeriesRegistrar): void {

@@ -159,6 +159,7 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   log_durable_frame                dkv_log_durable_frame
   log_committed_frame              dkv_log_committed_frame
   memory_budget                    dkv_memory_budget_bytes
+  memory_waiting_clients           dkv_memory_waiting_clients
   feeds                            dkv_feeds
   replicaof_up                     dkv_replicaof_up
   replicaof_offset                 dkv_replicaof_offset
@@ -182,6 +183,8 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
 `);
 
 export const DKV_COUNTERS: readonly FieldMetric[] = table(`
+  memory_waits                     dkv_memory_waits_total
+  memory_waited_ms                 dkv_memory_waited_seconds_total 0.001
   internal_errors                  dkv_internal_errors_total
   pubsub_dropped_messages          dkv_pubsub_dropped_messages_total
   flushes                          dkv_lsm_flushes_total

@@ -16,7 +16,9 @@
  *
  * Hot: CacheSlots.locations, slabs and SLAB_SHIFT are read by TableReader.find directly.
  */
+
 import { assert } from "../../base/assert.ts";
+import { releasePages } from "../../base/memory/memory-pages.ts";
 
 export const SLAB_BYTES = 1024 * 1024;
 /** location >>> SLAB_SHIFT is the slab; (location & OFFSET_MASK) << 3 the payload's offset in it. */
@@ -45,6 +47,7 @@ export class Slab {
 
   /** Gives the memory back now, not when the collector finds out. */
   free(): void {
+    releasePages(this.bytes);
     (this.bytes.buffer as ArrayBuffer).transfer(0);
   }
 }

@@ -48,6 +48,11 @@ export class TableMemory {
     this.#indexes.add(table);
   }
 
+  limit(bytesMax: number): void {
+    this.bytesMax = bytesMax;
+    this.#add(0);
+  }
+
   /** The table is closed. */
   forget(table: HeldTable): void {
     this.#filters.delete(table);

@@ -17,6 +17,8 @@ export interface StorageExecutor {
   /** Takes the page faults of `bytes`, which will be written soon. Absent without a thread of its own. */
   touch?(bytes: Uint8Array): void;
   /** Waits for the jobs in progress. */
+  /** Called when the budget of the process has changed. */
+  limitMemory?(memoryBytes: number): void;
   close(): Promise<void>;
 }
 
@@ -64,9 +66,11 @@ export class WorkerExecutor implements StorageExecutor {
   readonly #ready = Promise.withResolvers<void>();
   readonly #closed = Promise.withResolvers<void>();
   #nextId = 1;
+  readonly #openTablesMax: number;
   #failure: Error | undefined = undefined;
 
-  private constructor() {
+  private constructor(openTablesMax: number) {
+    this.#openTablesMax = openTablesMax;
     this.#worker = new Worker(workerAddress("lsm/worker/storage-worker.ts"));
     this.#worker.onmessage = (event: MessageEvent<WorkerResponse>) => this.#receive(event.data);
     this.#worker.onerror = (event) => this.#fail(new Error(`storage worker: ${event.message}`));
@@ -74,14 +78,18 @@ export class WorkerExecutor implements StorageExecutor {
     this.#worker.addEventListener("close", () => this.#fail(new Error("storage worker ended")));
   }
 
+  limitMemory(memoryBytes: number): void {
+    this.#send({ kind: "budget", memoryBytes, openTablesMax: this.#openTablesMax });
+  }
+
   /**
    * Resolves when the Worker is ready for jobs. `memoryBytes`: the budget of the whole process. `openTablesMax`: files of tables
    * that the Worker may have open.
    */
   static async start(memoryBytes: number, openTablesMax: number): Promise<WorkerExecutor> {
-    const executor = new WorkerExecutor();
+    const executor = new WorkerExecutor(openTablesMax);
     await executor.#ready.promise;
-    executor.#send({ kind: "budget", memoryBytes, openTablesMax });
+    executor.limitMemory(memoryBytes);
     return executor;
   }
 

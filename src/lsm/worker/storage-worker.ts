@@ -4,6 +4,7 @@
  */
 import { SystemClock, type Timer } from "../../base/clock.ts";
 import { DiskFileSystem } from "../../base/disk/file-system.ts";
+import { RUNTIME_BYTES } from "../../base/memory/memory-account.ts";
 import { MemoryGuard } from "../../base/memory/memory-guard.ts";
 import { touchPages } from "../../base/memory/memory-pages.ts";
 import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
@@ -72,7 +73,8 @@ self.onmessage = (event: MessageEvent<WorkerRequest>) => {
   const request = event.data;
   if (request.kind === "budget") {
     guard = new MemoryGuard(memory, request.memoryBytes);
-    runner.limit(request.openTablesMax, request.memoryBytes * TABLE_MEMORY_SHARE);
+    const bytes = Math.max(request.memoryBytes / 2, request.memoryBytes - RUNTIME_BYTES);
+    runner.limit(request.openTablesMax, bytes * TABLE_MEMORY_SHARE);
     return;
   }
   if (request.kind === "touch") {

@@ -94,9 +94,9 @@ export class ValueSurvey {
   needsTrial: boolean;
   isEmpty = true;
 
-  constructor(store: Pick<Store, "largeBytes" | "unitBytesMax">, keyBytes: number) {
+  constructor(store: Pick<Store, "account" | "unitBytesMax">, keyBytes: number) {
     this.#keyBytes = keyBytes;
-    this.#memoryBytes = store.largeBytes.capacity;
+    this.#memoryBytes = store.account.portionBytes;
     this.#plainBytesMax = Math.min(this.#memoryBytes, store.unitBytesMax) * PLAIN_SHARE;
     this.needsTrial = keyBytes > SHORT_KEY_BYTES_MAX;
   }

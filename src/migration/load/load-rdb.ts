@@ -38,7 +38,7 @@ import { KeyBatch } from "../../store/records/key-batch.ts";
 import { KEY_TOO_LONG, refuseLongKey } from "../../store/records/long-keys.ts";
 import type { Store } from "../../store/store.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
-import { forceLarge } from "../../store/units/large-hold.ts";
+import { takeLarge } from "../../store/units/large-hold.ts";
 import { type CopySurvey, ValueSurvey } from "./copy-survey.ts";
 
 const BATCH_STRINGS_MAX = 256;
@@ -335,7 +335,7 @@ class RdbLoad {
     const pieces = [text];
     const store = this.#store;
     await this.#runUnit(() => {
-      forceLarge(store.largeBytes, store.work, text.length);
+      takeLarge(store.account, store.work, text.length);
       this.#select(item);
       store.strings.putPieces(pieces, item.expiresAtMs);
     });

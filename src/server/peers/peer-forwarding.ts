@@ -13,6 +13,7 @@
  */
 
 import type { Clock, Timer } from "../../base/clock.ts";
+import { type MemoryAccount, SCARCE_BYTES_MAX } from "../../base/memory/memory-account.ts";
 import { ObjectPool } from "../../base/memory/object-pool.ts";
 import type { TopologyNode } from "../../cluster/topology.ts";
 import {
@@ -25,16 +26,26 @@ import {
   KIND_UNKNOWN,
   KIND_UNWATCHED,
 } from "../../cluster/transport/forward-codec.ts";
-import { ForwardServer, type IncomingRequest } from "../../cluster/transport/forward-server.ts";
-import { forwardHandlers, TransportForwarder } from "../../cluster/transport/forwarder.ts";
+import {
+  ForwardServer,
+  type IncomingRequest,
+  KIND_PUT,
+} from "../../cluster/transport/forward-server.ts";
+import {
+  forwardHandlers,
+  type PieceOptions,
+  TransportForwarder,
+} from "../../cluster/transport/forwarder.ts";
 import type { Link, Transport } from "../../cluster/transport/transport.ts";
 import { UserLinks } from "../../cluster/users/user-links.ts";
 import {
   answerUnit,
+  cutRequests,
   DEFERRED,
   type Forwarder,
   type ForwardOutcome,
   type ForwardUnit,
+  lengthOfRequests,
   mayUse,
   REFUSED,
   UNKNOWN,
@@ -54,12 +65,20 @@ const CHECKS = 30;
 const PENDING_MAX = 64 * 1024;
 /** A node that stops still answers other nodes' commands for this long. */
 const DRAIN_MS_MAX = 2000;
+/** Longer requests and replies pass in pieces. That costs a round trip. */
+const WHOLE_BYTES_MAX = 128 * 1024;
+/** The beginning of a cut request. It mostly has the length of the value, for which the owner then takes memory. */
+const HEAD_BYTES = 1024;
 const EMPTY = Buffer.alloc(0);
 const NO_PARTS: readonly Buffer[] = [];
 
 export interface PeerForwardingOptions {
   readonly transport: Transport;
   readonly clock: Clock;
+  /** Undefined: requests and replies pass whole, as with a node of 0.4. */
+  readonly account?: MemoryAccount | undefined;
+  /** In place of WHOLE_BYTES_MAX. */
+  readonly wholeBytesMax?: number | undefined;
   readonly timeoutMs?: number;
   /** Most bytes of one request or reply, and of one message. Smaller in tests. */
   readonly unitBytesMax?: number;
@@ -76,6 +95,7 @@ export class PeerForwarding implements Forwarder {
   readonly #unitBytesMax: number;
   readonly #messageBytesMax: number;
   readonly #creditBytes: number | undefined;
+  readonly #wholeBytesMax: number;
   readonly #server: ForwardServer;
   readonly #links = new Map<Link, PeerLink>();
   #openLink: (() => PeerLink) | undefined = undefined;
@@ -97,12 +117,14 @@ export class PeerForwarding implements Forwarder {
     this.#unitBytesMax = options.unitBytesMax ?? FORWARD_BYTES_MAX;
     this.#messageBytesMax = options.messageBytesMax ?? FORWARD_MESSAGE_BYTES_MAX;
     this.#creditBytes = options.creditBytes;
+    this.#wholeBytesMax = options.wholeBytesMax ?? WHOLE_BYTES_MAX;
     this.#forwarder = new TransportForwarder<ForwardUnit>({
       transport,
       clock,
       timeoutMs,
       pendingMax: PENDING_MAX,
       write: writeUnit,
+      pieces: options.account && pieceOptions(options.account, this.#wholeBytesMax),
       mayDefer: (unit) => unit.mayDefer === true,
       settle(unit, kind, bytes, start, end) {
         if (kind === KIND_REPLIED) answerUnit(unit, bytes, start, end);
@@ -112,6 +134,7 @@ export class PeerForwarding implements Forwarder {
     this.#server = new ForwardServer({
       transport,
       clock,
+      takesPieces: options.account !== undefined,
       crowdedBytes: options.crowdedBytes,
       execute: (from, requests) => this.#execute(from, requests),
       onRoom: (from) => this.#links.get(from)?.onRoom(),
@@ -258,6 +281,8 @@ export class PeerForwarding implements Forwarder {
     link = this.#openLink();
     link.hasRoom = () => this.#server.hasRoom(from);
     link.creditBytes = this.#creditBytes ?? link.creditBytes;
+    link.wholeBytesMax = this.#wholeBytesMax;
+    link.refusalOfReply = (length) => this.#refusalOfReply(length);
     this.#links.set(from, link);
     return link;
   }
@@ -267,18 +292,48 @@ export class PeerForwarding implements Forwarder {
     this.#links.delete(from);
   }
 
+  #refusalOfReply(length: number): Buffer | undefined {
+    if (length <= this.#unitBytesMax) return undefined;
+    return this.#tooLargeReply(
+      "the command has run, but its reply",
+      length,
+      "ask the slot's owner",
+    );
+  }
+
   readonly #respond: Respond = (unit, kind, bytes, start, end) => {
     const { request } = unit;
-    if (end - start <= this.#unitBytesMax) {
-      request.respond(kind, bytes, start, end);
-    } else {
-      const what = "the command has run, but its reply";
-      request.respond(kind, this.#tooLargeReply(what, end - start, "ask the slot's owner"));
-    }
+    const refusal = this.#refusalOfReply(end - start);
+    if (refusal === undefined) request.respond(kind, bytes, start, end);
+    else request.respond(kind, refusal);
     unit.bytes = NO_PARTS;
     this.#freeUnits.give(unit);
     this.#executing--;
     if (this.#executing === 0) this.#onQuiet?.();
+  };
+}
+
+function pieceOptions(account: MemoryAccount, wholeBytesMax: number): PieceOptions<ForwardUnit> {
+  const scarceBytesMax = Math.min(wholeBytesMax, SCARCE_BYTES_MAX);
+  return {
+    account,
+    // Only the units of clients keep their bytes until they are settled.
+    isLong: (unit) =>
+      lengthOfRequests(unit) > (account.isScarce ? scarceBytesMax : wholeBytesMax) &&
+      unit.answerLong !== undefined,
+    hasClientLeft: (unit) => unit.hasClientLeft === true,
+    writeHead(unit, batch) {
+      const [head, rest] = cutRequests(unit, Math.min(HEAD_BYTES, wholeBytesMax));
+      writeUnit(unit, batch, { bytes: [head] });
+      return rest;
+    },
+    answer(unit, bytes, holder) {
+      if (unit.answerLong !== undefined) unit.answerLong(bytes, holder);
+      else {
+        account.give(holder, holder.heldBytes);
+        unit.settle({ kind: "reply", bytes });
+      }
+    },
   };
 }
 
@@ -311,6 +366,14 @@ class IncomingUnit extends UnitHeader implements ForwardUnit {
 
   get mayDefer(): boolean {
     return this.request.mayDefer;
+  }
+
+  get pieces(): IncomingRequest | undefined {
+    return this.request.takesPieces ? this.request : undefined;
+  }
+
+  settlePut(): void {
+    this.#respond(this, KIND_PUT, EMPTY, 0, 0);
   }
 
   settle(outcome: ForwardOutcome): void {

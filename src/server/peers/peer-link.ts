@@ -36,6 +36,9 @@ const IDLE_MAX = 256;
 /** A chunk for the input of sessions. A session that waits keeps its whole chunk. */
 const INPUT_CHUNK_BYTES = 16 * 1024;
 const CREDIT_BYTES = 1024 * 1024;
+/** The part of the timeout in which it may begin again. Later the sender might give up before it hears of that. */
+const PROLONGED_SHARE_MIN = 0.2;
+const PROLONGED_SHARE_MAX = 0.7;
 const OK = Buffer.from("+OK\r\n");
 
 /** The watches of one client of the other node. */
@@ -76,6 +79,10 @@ export class PeerLink {
   hasRoom: () => boolean = () => true;
   /** Bytes of replies after which a client's further units are deferred (peer-session.ts). */
   creditBytes = CREDIT_BYTES;
+  /** Longer replies leave in pieces, if the sender takes those. */
+  wholeBytesMax = Number.POSITIVE_INFINITY;
+  /** Returns the error that takes the place of a reply of that length, if the link cannot carry it. */
+  refusalOfReply: (length: number) => Buffer | undefined = () => undefined;
 
   constructor(parts: PeerLinkParts) {
     this.#parts = parts;
@@ -145,10 +152,13 @@ export class PeerLink {
 
   /** Ends the sessions with a unit that arrived more than `waitMsMax` ago, and work that clients no longer wait for. */
   expire(waitMsMax: number): void {
-    const beforeMs = this.#parts.server.clock.monotonicMs() - waitMsMax;
+    const nowMs = this.#parts.server.clock.monotonicMs();
     for (const peer of [...this.#sessions]) {
-      if (peer.waitsSinceMs < beforeMs) peer.close();
+      const waitedShare = (nowMs - peer.waitsSinceMs) / waitMsMax;
+      if (waitedShare > 1) peer.close();
       else this.#endUnwanted(peer);
+      if (waitedShare > PROLONGED_SHARE_MIN && waitedShare < PROLONGED_SHARE_MAX)
+        peer.prolongIfServed(nowMs);
     }
   }
 

@@ -6,17 +6,17 @@
  * The client has a credit of reply bytes. Once it is used up, the dispatcher defers all further requests, until every unit is
  * settled. So the other node gets little more than the credit for one message, and the deferred units are the client's last.
  *
+ * The rest of a cut request is asked for as the session takes input. The client's later units wait for it.
+ *
  * Hot: requests and replies are ranges of shared buffers.
  */
 
 import { equalBytes } from "../../base/bytes/bytes.ts";
 import type { ByteChunks } from "../../base/memory/byte-chunks.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
-import type { StreamSocket } from "../../base/net/stream-socket.ts";
 import { forgetSettings } from "../../commands/connection/connection.ts";
 import { NO_USER, SYSTEM_USER } from "../../execution/access/user.ts";
 import { DEFERRED_REPLY } from "../../execution/router.ts";
-import { ReplyScanner } from "../../resp/reply-splitter.ts";
 import { ClientRouting } from "../../routing/client-routing.ts";
 import {
   answerUnit,
@@ -27,75 +27,36 @@ import {
   lengthOfRequests,
   REFUSED,
   UNKNOWN,
+  type UnitPieces,
 } from "../../routing/forward-unit.ts";
 import { Session, type SessionHost } from "../session.ts";
+import { SIP_BYTES } from "../session-memory.ts";
+import { type PeerReplies, PeerSocket, type ReplyLink } from "./peer-socket.ts";
 
 /** Settled units are removed from the queue in groups of this size, unless it has run empty before. */
 const TRIM_UNITS = 1024;
+/** Bytes of a cut request that are asked for beyond the argument that is arriving, unless memory is scarce. */
+const AHEAD_BYTES = 256 * 1024;
+/** The credit while the sender is short of memory: about what the socket of a client takes that does not read. */
+const SCARCE_CREDIT_BYTES = 64 * 1024;
 const MOVED = Buffer.from("-MOVED ");
 const MINUS = 0x2d;
 const BLOB_ERROR = DEFERRED_REPLY[0];
 
-/** Takes the place of the socket for a session. */
-class PeerSocket implements StreamSocket {
-  readonly remoteAddress = "peer";
-  readonly remotePort = 0;
-  readonly localAddress = "peer";
-  readonly localPort = 0;
-  readonly #peer: PeerSession;
-  readonly #hasRoom: () => boolean;
-  readonly #scanner = new ReplyScanner();
-  /** Copies of the parts of an unfinished reply. */
-  readonly #parts: Buffer[] = [];
-
-  constructor(peer: PeerSession, hasRoom: () => boolean) {
-    this.#peer = peer;
-    this.#hasRoom = hasRoom;
-  }
-
-  write(bytes: Buffer, from: number, count: number): number {
-    if (!this.#hasRoom()) return 0;
-    const to = from + count;
-    // Ending the session gives `bytes` away.
-    for (let start = from; start < to && !this.#peer.isEnded; ) {
-      const end = this.#scanner.scan(bytes, start, to);
-      if (end < 0) {
-        this.#parts.push(Buffer.from(bytes.subarray(start, to)));
-        break;
-      }
-      if (this.#parts.length === 0) this.#peer.onReply(bytes, start, end);
-      else this.#finish(bytes.subarray(start, end));
-      start = end;
-    }
-    return count;
-  }
-
-  #finish(last: Buffer): void {
-    const reply = Buffer.concat([...this.#parts, last]);
-    for (const part of this.#parts.splice(0)) freeBuffer(part);
-    this.#peer.onReply(reply, 0, reply.length);
-    freeBuffer(reply);
-  }
-
-  end(): void {
-    this.#peer.close();
-  }
-
-  terminate(): void {
-    this.#peer.close();
-  }
-
-  /** Does nothing: the sending node limits the bytes under way. */
-  pause(): void {}
-
-  resume(): void {}
-}
-
-export class PeerSession {
+export class PeerSession implements PeerReplies {
   readonly session: Session;
   readonly #routing = new ClientRouting("peer");
   readonly #onIdle: (peer: PeerSession) => void;
-  readonly #creditBytes: number;
+  readonly #socket: PeerSocket;
+  readonly #creditBytesMax: number;
+  #creditBytes = 0;
+  /** The cut request that is arriving. */
+  #cut: UnitPieces | undefined = undefined;
+  /** The input after it. Each part ends with the beginning of a cut request, or with a whole unit. */
+  readonly #later: { readonly bytes: Buffer; readonly cut: UnitPieces | undefined }[] = [];
+  #hasUnrunCut = false;
+  /** Whether a piece has come since the timeout last began again. */
+  #hasMoved = false;
   readonly #ownAddress: string;
   /** The units that are not settled are [#head, #tail). Those from #unrun on have not been given to the session. */
   readonly #units: (ForwardUnit | undefined)[] = [];
@@ -132,14 +93,17 @@ export class PeerSession {
   constructor(
     id: number,
     host: SessionHost,
-    link: { readonly creditBytes: number; hasRoom(): boolean },
+    link: ReplyLink & { readonly creditBytes: number },
     onIdle: (peer: PeerSession) => void,
   ) {
-    this.#creditBytes = link.creditBytes;
+    this.#creditBytesMax = link.creditBytes;
+    this.#socket = new PeerSocket(this, link);
     this.#onIdle = onIdle;
-    this.session = new Session(id, new PeerSocket(this, () => link.hasRoom()), host, NO_USER);
+    this.session = new Session(id, this.#socket, host, NO_USER);
     this.#ownAddress = this.session.address;
     this.session.routing = this.#routing;
+    this.session.work.kind = "peer";
+    this.session.work.isAway = () => this.#socket.isAwaitingSender;
   }
 
   get isIdle(): boolean {
@@ -176,6 +140,10 @@ export class PeerSession {
       this.#mayDefer = unit.mayDefer === true;
       this.#routing.isDeferring = this.hasTurnedAway = false;
       this.#replyBytes = 0;
+      const isScarce = unit.pieces?.isSenderScarce === true;
+      this.#creditBytes = isScarce
+        ? Math.min(SCARCE_CREDIT_BYTES, this.#creditBytesMax)
+        : this.#creditBytesMax;
       this.#routing.creditEnd = Number.POSITIVE_INFINITY;
     }
     // The credit begins with the first unit that may be deferred, which may follow a WATCH.
@@ -184,6 +152,7 @@ export class PeerSession {
     this.#hasTransacted ||= unit.kind === "transaction";
     this.#arrivedMs[this.#tail] = arrivedMs;
     this.#units[this.#tail++] = unit;
+    this.#hasUnrunCut ||= (unit.pieces?.missingBytes ?? 0) > 0;
     this.#unrunBytes += lengthOfRequests(unit);
   }
 
@@ -216,6 +185,10 @@ export class PeerSession {
   /** Runs the units that have been added. Their requests are copied into `input`, and stay there only if the session has to wait. */
   run(input: ByteChunks, isCrowded: boolean): void {
     if (this.#unrun === this.#tail) return;
+    if (this.#hasUnrunCut || this.#cut !== undefined) {
+      this.#runWithCuts();
+      return;
+    }
     const start = input.take(this.#unrunBytes);
     const { chunk } = input;
     let end = start;
@@ -226,6 +199,84 @@ export class PeerSession {
     // A session in the queue has yet to run the units, and resets this itself.
     if (!this.session.isTurnDue) this.#routing.defersWaits = false;
     input.release(isKept ? end : start);
+  }
+
+  #runWithCuts(): void {
+    while (this.#unrun < this.#tail) {
+      const unit = this.#units[this.#unrun++]!;
+      const bytes = Buffer.allocUnsafe(lengthOfRequests(unit));
+      copyRequests(unit, bytes, 0);
+      this.#later.push({ bytes, cut: unit.pieces?.missingBytes ? unit.pieces : undefined });
+    }
+    this.#unrunBytes = 0;
+    this.#hasUnrunCut = false;
+    this.#feedLater();
+  }
+
+  #feedLater(): void {
+    while (this.#cut === undefined && this.#later.length > 0 && !this.isEnded) {
+      const { bytes, cut } = this.#later.shift()!;
+      this.#cut = cut;
+      this.session.onData(bytes);
+    }
+    this.#askForMore();
+  }
+
+  #askForMore(): void {
+    const cut = this.#cut;
+    const { isParked, inflow, parser, memory } = this.session;
+    if (cut === undefined || memory.dueBytes > 0 || this.isEnded || isParked || inflow.isClosed)
+      return;
+    const aheadBytes = Math.min(
+      AHEAD_BYTES,
+      Math.max(0, memory.readBytesMax - parser.lackingBytes) + SIP_BYTES,
+    );
+    memory.dueBytes = Math.min(cut.missingBytes, parser.lackingBytes + aheadBytes);
+    this.session.countMemory();
+    cut.want(memory.dueBytes, (piece) => {
+      const copy = Buffer.from(piece);
+      this.#hasMoved = true;
+      memory.dueBytes -= piece.length;
+      if (cut.missingBytes === 0) this.#cut = undefined;
+      if (!this.session.onData(copy)) freeBuffer(copy);
+      this.#feedLater();
+    });
+  }
+
+  /** The session may be running, and takes memory for its next request only after that. */
+  onResume(): void {
+    if (this.#cut !== undefined) queueMicrotask(() => this.#askForMore());
+  }
+
+  /** Begins the timeouts of the units again if they wait for memory at either node, or their bytes are on their way. */
+  prolongIfServed(nowMs: number): void {
+    const { work, context } = this.session;
+    if (this.#units[this.#head]?.pieces?.isAwaited !== true) return;
+    if (!this.#hasMoved && !this.#socket.hasOffered && !context.server.account.isWaiting(work))
+      return;
+    this.#hasMoved = false;
+    this.#arrivedMs.fill(nowMs, this.#head, this.#tail);
+    for (let at = this.#head; at < this.#tail; at++) this.#units[at]!.pieces?.prolong();
+  }
+
+  get replyPieces(): UnitPieces | undefined {
+    const unit = this.#units[this.#head];
+    return unit?.requests === this.#replies + 1 && this.#outcome === undefined
+      ? unit.pieces
+      : undefined;
+  }
+
+  onPut(length: number): void {
+    this.#countReply(length);
+    this.#shift().settlePut!();
+    if (this.isIdle && !this.isEnded) this.#onIdle(this);
+  }
+
+  #countReply(length: number): void {
+    this.#replyBytes += length;
+    if (this.#replyBytes >= this.#creditBytes && this.#units[this.#head]!.mayDefer === true)
+      this.#routing.isDeferring = true;
+    this.onResume();
   }
 
   close(): void {
@@ -248,15 +299,16 @@ export class PeerSession {
     if (bytes[start] === MINUS && equalBytes(bytes, start, MOVED, 0, MOVED.length))
       this.#outcome = REFUSED;
     if (bytes[start] === BLOB_ERROR) this.#outcome ??= mayDefer === true ? DEFERRED : REFUSED;
-    this.#replyBytes += end - start;
-    if (this.#replyBytes >= this.#creditBytes && mayDefer === true)
-      this.#routing.isDeferring = true;
+    this.#countReply(end - start);
     if (++this.#replies < requests) return;
     const outcome = this.#outcome;
     const unit = this.#shift();
+    // After a protocol error the rest of the request is not asked for.
+    const isCutOff = this.#cut !== undefined && this.#cut === unit.pieces;
     this.hasTurnedAway ||= outcome !== undefined;
     if (outcome === undefined) answerUnit(unit, bytes, start, end);
     else unit.settle(outcome);
+    if (isCutOff) this.close();
     if (this.isIdle && !this.isEnded) this.#onIdle(this);
   }
 

@@ -9,6 +9,7 @@ import type { Socket, SocketListener, UnixSocketOptions } from "bun";
 import type { Clock } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import type { SocketEvents, StreamSocket } from "../../base/net/stream-socket.ts";
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import type { SocketRing } from "../../base/ring/socket-ring.ts";
@@ -114,7 +115,7 @@ export class Listeners {
       socket: {
         open: (socket) => this.#onOpen(socket as Socket<Session>, isLocal, makeSession),
         data: ({ data: session }, chunk) => {
-          if (session !== undefined) onData(session, chunk);
+          if (session !== undefined && !onData(session, chunk)) freeBuffer(chunk);
         },
         drain: (socket) => socket.data?.onDrain(),
         end: (socket) => socket.data?.onEnd(),
@@ -164,6 +165,7 @@ export class Listeners {
     const { onData } = this.#options;
     return {
       onData: (chunk) => onData(session, chunk),
+      readBytesMax: () => session.memory.readBytesMax,
       onDrain: () => session.onDrain(),
       onEnd: () => session.onEnd(),
       onClose: () => session.onClose(),

@@ -7,8 +7,10 @@
  *
  * The runtime's `handshake` reports success for a foreign or expired certificate too. Only `socket.authorized` counts.
  */
+
 import type { Socket } from "bun";
 import type { Timer } from "../../base/clock.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import type { SocketEvents } from "../../base/net/stream-socket.ts";
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import { endMsOf } from "../../base/net/tls-files.ts";
@@ -107,7 +109,7 @@ export class TlsListener {
         open: (socket) => this.#onOpen(socket),
         handshake: (socket, isDone, error) => this.#onHandshake(socket, isDone, error),
         data: (socket, chunk) => {
-          socket.data?.onData(chunk);
+          if (socket.data?.onData(chunk) === false) freeBuffer(chunk);
         },
         drain: (socket) => socket.data?.onDrain(),
         end: (socket) => socket.data?.onEnd(),

@@ -100,7 +100,7 @@ export class ElementSorter implements ElementSink {
 
   /** Divides the runs into groups that can be merged at once. */
   #groups(): ElementQueue[][] {
-    const bytesMax = this.#job.parts.budget.capacity * MERGED_SHARE;
+    const bytesMax = this.#job.parts.account.portionBytes * MERGED_SHARE;
     const groups: ElementQueue[][] = [[]];
     let bytes = 0;
     for (const run of this.#runs) {

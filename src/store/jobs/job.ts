@@ -9,13 +9,14 @@
  */
 
 import type { Clock } from "../../base/clock.ts";
-import type { ByteBudget } from "../../base/memory/byte-budget.ts";
+import type { MemoryAccount } from "../../base/memory/memory-account.ts";
+import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import type { Records } from "../records/records.ts";
 import type { Collections } from "../types/collections/collections.ts";
 import type { HashedPlace } from "../types/collections/hashed-pages.ts";
 import type { UnitWork } from "../units/interrupt.ts";
 import type { FurtherKeys } from "../units/key-guards.ts";
-import { forceLarge, holdLarge } from "../units/large-hold.ts";
+import { holdLarge, takeLarge } from "../units/large-hold.ts";
 
 /** A function runs as a unit. A promise is awaited. Undefined marks a place where the turn may end. */
 export type JobStep = (() => void) | Promise<void> | undefined;
@@ -65,7 +66,7 @@ export interface JobTarget extends FurtherKeys {
 export interface JobParts {
   readonly records: Records;
   readonly collections: Collections;
-  readonly budget: ByteBudget;
+  readonly account: MemoryAccount;
   readonly clock: Clock;
 }
 
@@ -76,6 +77,8 @@ const STEP_ELEMENTS_MAX = 4096;
 const TIMED_ELEMENTS = 16;
 /** Memory that a job has without the budget, and the least that it takes from there. */
 const BYTES_FREE = 1 << 20;
+/** Any number of jobs may take turns at one time. */
+const BYTES_FREE_IN_TURNS = 32 * 1024;
 /** Share of the budget that a job waits for at most. */
 const RESERVED_SHARE = 0.5;
 export const BLOCK_BYTES = 16 * 1024;
@@ -130,11 +133,11 @@ export class Job {
 
   /** Waits until the memory that the job is likely to need is free. So many jobs at once take turns instead of failing. */
   *reserve(bytes: number, share = RESERVED_SHARE): Steps {
-    if (!this.canWait || this.#work.heldBytes > 0 || bytes <= BYTES_FREE) return;
-    const { budget } = this.parts;
-    const wanted = Math.ceil(Math.min(bytes, budget.capacity * share));
+    if (!this.canWait || this.#work.heldBytes > 0 || bytes <= BYTES_FREE_IN_TURNS) return;
+    const { account } = this.parts;
+    const wanted = Math.ceil(Math.min(bytes, account.portionBytes * share));
     this.reservedBytes += wanted;
-    yield holdLarge(budget, this.#work, wanted);
+    yield holdLarge(account, this.#work, wanted);
   }
 
   /** Counts memory that the job has allocated, or freed if `bytes` is negative. */
@@ -166,19 +169,36 @@ export class Job {
     else (block.buffer as ArrayBuffer).transfer(0);
   }
 
-  /** Takes the memory in use from the budget. Throws a Refusal if it is too much. Called between steps. */
+  /** Takes the memory in use from the account, without a wait. Throws a Refusal if it is too much. */
   settleMemory(): void {
-    const missing = this.#usedBytes - BYTES_FREE - this.reservedBytes;
-    if (missing <= 0) return;
-    const bytes = Math.max(missing, BYTES_FREE);
-    forceLarge(this.parts.budget, this.#work, bytes);
+    const bytes = this.#reserveMissing();
+    if (bytes === 0) return;
+    if (!this.isInTurns) takeLarge(this.parts.account, this.#work, bytes);
+    else if (!this.parts.account.tryForce(this.#work, bytes)) throw OUT_OF_MEMORY;
+  }
+
+  /** As settleMemory(), between two steps in turns. Returns a promise if the next step has to wait. */
+  awaitMemory(): Promise<void> | undefined {
+    if (this.canWait) return this.parts.account.take(this.#work, this.#reserveMissing());
+    this.settleMemory();
+    return undefined;
+  }
+
+  #reserveMissing(): number {
+    const freeBytes =
+      this.canWait && this.reservedBytes < BYTES_FREE ? BYTES_FREE_IN_TURNS : BYTES_FREE;
+    const missing = this.#usedBytes - freeBytes - this.reservedBytes;
+    if (missing <= 0) return 0;
+    const bytes = Math.max(missing, freeBytes);
+    if (!this.parts.account.couldFit(this.#work, bytes)) throw OUT_OF_MEMORY;
     this.reservedBytes += bytes;
+    return bytes;
   }
 
   /** Whether elements that are not needed now should wait in the store. Only a job that writes can put them there. */
   get isShortOfMemory(): boolean {
     const canSpill = this.isInTurns && this.target !== undefined;
-    return canSpill && this.#usedBytes > this.parts.budget.capacity * RESERVED_SHARE;
+    return canSpill && this.#usedBytes > this.parts.account.portionBytes * RESERVED_SHARE;
   }
 
   /** Runs a loop in steps that are short in time, and flushes the outlet whenever it is full. */

@@ -148,7 +148,7 @@ export class Jobs {
   }
 
   #begin<T>(plan: JobPlan<T>, name: string, last: Attempt<T> | undefined): Attempt<T> {
-    const { values, records, store, budget } = this.#parts;
+    const { values, records, store, account } = this.#parts;
     const guard = values.beginGuard(plan.sources, records.space, plan);
     const isHolding = last !== undefined && store.replica === undefined;
     if (isHolding) values.guards.hold(guard);
@@ -164,7 +164,7 @@ export class Jobs {
     };
     const abandon = (): void => {
       values.guards.break(guard);
-      budget.slabs.giveAll(job.slabs);
+      account.slabs.giveAll(job.slabs);
     };
     const beganFull = store.housekeeping.refusal !== undefined;
     const time = { nowMs: store.nowMs, findsExpired: this.#parts.work().findsExpired };
@@ -202,7 +202,8 @@ export class Jobs {
           writtenBytes += this.#runStep(attempt, value as () => void);
         });
       } else if (!done) await value;
-      attempt.job.settleMemory();
+      const memory = attempt.job.awaitMemory();
+      if (memory !== undefined) await memory;
       if (done) {
         attempt.outcome = { value };
         return;

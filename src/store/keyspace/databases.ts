@@ -16,7 +16,7 @@ import type { StoreParts } from "../store-parts.ts";
 import type { KeyGuards } from "../units/key-guards.ts";
 import { estimateExpiring } from "./expiry-estimate.ts";
 
-/** Share of the budget for large values that the filter of whileFilling() may take. */
+/** Share of a portion of the account that the filter of whileFilling() may take. */
 const FILTER_SHARE = 0.25;
 const FILTER_BYTES_MIN = 4096;
 
@@ -121,9 +121,12 @@ export class Databases {
    * REQUIRES: this node is the writer.
    */
   async whileFilling<T>(bytesMax: number, fill: () => Promise<T>): Promise<T> {
-    const budget = this.#parts.options.largeBytes;
-    const bytes = 2 ** Math.floor(Math.log2(Math.min(bytesMax, budget.capacity * FILTER_SHARE)));
-    if (bytes < FILTER_BYTES_MIN || !budget.tryForce(bytes)) return await fill();
+    const account = this.#parts.options.account;
+    const bytes =
+      2 ** Math.floor(Math.log2(Math.min(bytesMax, account.portionBytes * FILTER_SHARE)));
+    if (bytes < FILTER_BYTES_MIN) return await fill();
+    // The filter stays for minutes, and in the pool it would hold up the work that it serves.
+    account.makeRoom(bytes);
     const written = new WrittenKeys(bytes);
     this.#records.writtenKeys = written;
     try {
@@ -133,7 +136,6 @@ export class Databases {
     } finally {
       this.#parts.lsm.isBulkLoading = false;
       this.#records.writtenKeys = undefined;
-      budget.release(bytes);
     }
   }
 

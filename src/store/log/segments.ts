@@ -38,13 +38,11 @@ export interface SegmentsParts {
   readonly lsm: Lsm;
   readonly memtable: Memtable;
   readonly pool: ArenaPool;
-  /** Number of arenas in the pool. */
-  readonly segmentCount: number;
   /** Size of the wide arena for this node's own units. */
-  readonly wideBytes: number;
+  wideBytes(): number;
   onFatal(error: Error): void;
   /** Called before a wide arena is taken: caches have to make room. */
-  onWide(): void;
+  onWide(bytes: number): void;
   /** Called after the pool has grown to `segmentCount` arenas. */
   onExtended(segmentCount: number): void;
   /**
@@ -81,6 +79,8 @@ export class Segments {
   /** True if a frozen segment is committed and waits only for a sync to be flushed. */
   #awaitsSync = false;
   #retryCalls = 0;
+  /** The most arenas that the pool has had. */
+  #countMax: number;
   /** The group of the active segment. */
   #group = 0;
   readonly #waiters: (() => void)[] = [];
@@ -94,6 +94,7 @@ export class Segments {
 
   constructor(parts: SegmentsParts) {
     this.#parts = parts;
+    this.#countMax = parts.pool.count;
     this.#pace = new FlushPace(parts.clock);
     this.#counting = new KeyCounting(parts, this, (residents) => this.#onCounted(residents));
     parts.counts.unflushed = () => this.unflushed.map((resident) => resident.memory);
@@ -161,7 +162,10 @@ export class Segments {
   }
 
   get #freeArenas(): number {
-    return this.#parts.pool.freeCount + this.#residents.length - this.unflushed.length;
+    return Math.max(
+      0,
+      this.#residents.length - this.unflushed.length - this.#parts.pool.excessCount,
+    );
   }
 
   /** Whether the last flush found no room on the disk. Its segments wait for the next try. */
@@ -254,7 +258,7 @@ export class Segments {
     const hasImages = this.#parts.memtable.active.imageBytes > 0;
     this.adopt(log.roll(arena, hasImages), log.nextSequence);
     this.maybeFlush();
-    this.#pace.segmentBegins(this.#freeArenas, this.#parts.segmentCount);
+    this.#pace.segmentBegins(this.#freeArenas, this.#parts.pool.count);
   }
 
   /**
@@ -281,7 +285,10 @@ export class Segments {
     this.#pipeline!.endTurn();
     if (log.active.arena.isWide && log.hasRoomForFrame) return undefined;
     this.endWide();
-    const arena = this.takeArena(this.#parts.wideBytes);
+    const bytes = this.#parts.wideBytes();
+    this.#parts.onWide(bytes);
+    const isShrinking = this.#parts.pool.excessCount > 0 && this.isFlushing;
+    const arena = isShrinking ? undefined : this.takeArena(bytes);
     if (arena === undefined) {
       this.stallCount++;
       return this.arenaFreed();
@@ -321,9 +328,9 @@ export class Segments {
 
   /** Whether the images exceed the whole pool. That happens only if a node with larger segments has written the log. */
   get hasTooManyImages(): boolean {
-    const { pool, segmentCount } = this.#parts;
+    const { pool } = this.#parts;
     const bytes = this.#residents.reduce((sum, { memory }) => sum + memory.imageBytes, 0);
-    return this.#residents.length > 1 && bytes > pool.segmentBytes * segmentCount;
+    return this.#residents.length > 1 && bytes > pool.segmentBytes * this.#countMax;
   }
 
   /** Takes a free arena of at least `bytes`, or that of the oldest flushed segment. */
@@ -347,15 +354,33 @@ export class Segments {
 
   /** Returns an arena beyond the configured number. For callers that cannot wait until one is free. */
   extend(bytes = 0): Arena {
-    const { pool, segmentCount, wideBytes } = this.#parts;
+    const { pool, wideBytes } = this.#parts;
     if (bytes > pool.segmentBytes) {
-      this.#parts.onWide();
+      this.#parts.onWide(bytes);
       // This node may become the writer while the segment is active.
-      return pool.takeWide(Math.max(bytes, wideBytes));
+      return pool.takeWide(Math.max(bytes, wideBytes()));
     }
     const arena = pool.extend();
-    this.#parts.onExtended(segmentCount + pool.extraCount);
+    this.#parts.onExtended(pool.count + pool.extraCount);
     return arena;
+  }
+
+  /** Gives the pool `count` arenas. Segments beyond them are flushed, and retire in a later call. REQUIRES: no command is running. */
+  resize(count: number): void {
+    const { pool } = this.#parts;
+    const hasGrown = count > pool.count;
+    pool.resize(count);
+    if (hasGrown) {
+      this.#countMax = Math.max(this.#countMax, count);
+      this.#parts.onExtended(count);
+      this.#wake();
+    }
+    if (pool.excessCount <= 0 || this.#pipeline!.hold.isTaken || this.#isClosing) return;
+    const residents = this.#residents;
+    while (pool.excessCount > 0 && residents.length > 1 && residents[0]!.phase === "flushed")
+      this.#retire(residents.shift()!);
+    this.#spare.length = 0;
+    if (pool.excessCount > 0) this.maybeFlush();
   }
 
   /** Takes back the arena of a segment that was never adopted. */
@@ -385,6 +410,14 @@ export class Segments {
       this.#waiters.push(resolve);
       this.maybeFlush();
     });
+  }
+
+  /** Memory of the segments, as far as it has been written. */
+  get writtenBytes(): number {
+    return this.#residents.reduce(
+      (sum, { segment }) => sum + Math.max(segment.end, segment.arena.segmentBytes),
+      0,
+    );
   }
 
   /** Bytes of the log whose records are not in tables, and of their images. */
@@ -429,7 +462,7 @@ export class Segments {
     }
     if (size === 0) return false;
     if (this.#residents.at(-1)!.segment.arena.isWide) return true;
-    return size === FLUSH_SEGMENTS_MAX || size + live >= this.#parts.segmentCount - GROUP_SPARE;
+    return size === FLUSH_SEGMENTS_MAX || size + live >= this.#parts.pool.count - GROUP_SPARE;
   }
 
   /** Flushes the oldest group if it is complete and committed. If no arena is free, flushes a part of a group. */

@@ -111,7 +111,10 @@ export class WideUnits {
   #refusalOfSize(bytes: number): Refusal | undefined {
     const log = this.#log;
     const unitBytes = log.unitBytes + bytes;
-    const limit = this.#options.unitBytesMax ?? 0;
+    const { arena } = log.active;
+    // maxmemory may have been raised since the wide arena was taken.
+    const arenaBytes = arena.isWide ? arena.bytes.length - arena.segmentBytes : Infinity;
+    const limit = Math.min(arenaBytes, this.#options.unitBytesMax ?? 0);
     if (unitBytes + log.unitRecords * RECORD_INDEX_BYTES > limit) return this.#tooLarge();
     return unitBytes > this.#diskBytes ? NO_DISK_ROOM : undefined;
   }

@@ -1,7 +1,7 @@
 /** The reasons why a unit cannot go on, and the results that it gets when it runs again. */
 
 import type { CorruptionError } from "../../base/errors.ts";
-import type { ByteBudget } from "../../base/memory/byte-budget.ts";
+import type { HolderKind, MemoryAccount, MemoryHolder } from "../../base/memory/memory-account.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 
 /**
@@ -72,7 +72,7 @@ const KEEPS_STRAYING = new Refusal(
  * A script need not repeat its calls: it may use TIME, random numbers, or data that has changed. A run that has left out a call
  * with results has strayed, and does its slow work at once. The limits above end a unit for which that is impossible.
  */
-export class UnitWork {
+export class UnitWork implements MemoryHolder {
   /** The first `next` have been taken by this run. */
   readonly results: Prepared[] = [];
   /** Results that no run will take. They are released only when the unit ends: its next run may write the same keys. */
@@ -96,18 +96,22 @@ export class UnitWork {
   source: ErrorSource | undefined = undefined;
   /** Whether prepared work has had an effect outside this store. No error may then say that the command has not run. */
   isInDoubt = false;
-  /** Bytes taken from the budget for large values, by results and by requests of the owner. The owner releases them. */
+  /** Bytes taken from the account, by results and by requests of the owner. The owner gives them back. */
   heldBytes = 0;
+  kind: HolderKind = "client";
+  isAway: MemoryHolder["isAway"] = undefined;
   /** The part of heldBytes that an open transaction takes. */
   queuedBytes = 0;
   /** Offset of the command's reply in the reply buffer of the session. */
   replyStart = 0;
   /** The part of heldBytes that the current run has taken for a long reply. */
   replyBytes = 0;
+  /** The part that the unit has waited for, for its reply. It holds them in all further runs. */
+  awaitedReplyBytes = 0;
   /** Bytes of the reply that a held unit has set aside, and those of them that are not pieces of other memory. */
   asideBytes = 0;
   asideOwnBytes = 0;
-  /** Slabs of the budget that hold results. The owner gives them back. */
+  /** Slabs of the account that hold results. The owner gives them back. */
   readonly slabs: Buffer[] = [];
   /** Number of waits for blocks, and how many of them were for a chunk of a value. */
   coldWaits = 0;
@@ -159,15 +163,13 @@ export class UnitWork {
   }
 
   /** Called after a run was aborted. Gives back the memory that the run took; the next run takes it again. */
-  takeBack(budget: ByteBudget): void {
+  takeBack(account: MemoryAccount): void {
     this.isRunning = false;
     const slabs = this.slabs.splice(this.#keptSlabs);
     // Work that has just been started may read from the slabs. The collector frees them in that case.
-    if (this.pending === undefined) budget.slabs.giveAll(slabs);
+    if (this.pending === undefined) account.slabs.giveAll(slabs);
     const bytes = this.heldBytes - this.#keptBytes;
-    if (bytes === 0) return;
-    this.heldBytes = this.#keptBytes;
-    budget.release(bytes);
+    if (bytes > 0) account.give(this, bytes);
   }
 
   /** Counts a lookup for statistics. Returns false if an earlier run of the unit has counted it. Hot. */

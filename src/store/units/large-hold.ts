@@ -1,38 +1,46 @@
-/** Takes memory for one unit from the budget for large values and replies. The owner of the unit's work gives it back. */
-import type { ByteBudget } from "../../base/memory/byte-budget.ts";
+/** Takes memory for one unit from the account. The owner of the unit's work gives it back. */
+import type { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { OUT_OF_MEMORY } from "../../base/reply-errors.ts";
-import type { UnitWork } from "./interrupt.ts";
+import { Postponed, type UnitWork } from "./interrupt.ts";
 
 /** What admitLarge() needs of the store. */
 export interface LargeHost {
   readonly work: UnitWork;
-  readonly largeBytes: ByteBudget;
+  readonly account: MemoryAccount;
   readonly hasWaitedEnough: boolean;
   prepare<T>(start: () => Promise<T>, kind: string): T;
 }
 
 /** Interrupts the open unit until it holds the memory. A later run that needs more takes only the difference. */
 export function admitLarge(store: LargeHost, bytes: number): void {
-  const { largeBytes, work } = store;
-  const hold = () => holdLarge(largeBytes, work, bytes).then(() => bytes);
+  const { account, work } = store;
+  if (bytes > account.portionBytes && work.heldBytes === 0) throw OUT_OF_MEMORY;
+  const hold = () => holdLarge(account, work, bytes).then(() => bytes);
   const held = store.hasWaitedEnough ? 0 : store.prepare(hold, "memory");
-  if (bytes > held) forceLarge(largeBytes, work, bytes - held);
+  if (bytes > held) takeLarge(account, work, bytes - held);
 }
 
-/** Waits until the memory is free. */
-export async function holdLarge(budget: ByteBudget, work: UnitWork, bytes: number): Promise<void> {
-  // A unit that already holds memory must not wait: the others may wait for that.
-  if (work.heldBytes > 0) {
-    forceLarge(budget, work, bytes);
-    return;
-  }
-  if (bytes > budget.capacity) throw OUT_OF_MEMORY;
-  await budget.acquire(bytes);
-  work.heldBytes += bytes;
+/** Waits until the memory is free. Throws a Refusal if it is too much for one request. */
+export async function holdLarge(
+  account: MemoryAccount,
+  work: UnitWork,
+  bytes: number,
+): Promise<void> {
+  if (!account.couldFit(work, bytes)) throw OUT_OF_MEMORY;
+  await account.take(work, bytes);
 }
 
-/** Takes the memory at once, if necessary beyond the budget. Throws a Refusal if it is too much. */
-export function forceLarge(budget: ByteBudget, work: UnitWork, bytes: number): void {
-  if (!budget.tryForce(bytes)) throw OUT_OF_MEMORY;
-  work.heldBytes += bytes;
+/** Takes memory for the current run of a unit. If there is none, the unit runs again once it has a seat. */
+export function takeLarge(account: MemoryAccount, work: UnitWork, bytes: number): void {
+  if (!account.couldFit(work, bytes)) throw OUT_OF_MEMORY;
+  if (account.tryTake(work, bytes)) return;
+  const leastBytes = 2 * (work.heldBytes + bytes);
+  const wait = (): Promise<void> => {
+    work.atEnd(() => {
+      if (!account.cancel(work)) account.give(work, Math.min(1, work.heldBytes));
+    });
+    return account.takeSeat(work, leastBytes);
+  };
+  // The unit is taken back first.
+  throw new Postponed(Promise.resolve().then(wait));
 }

@@ -45,15 +45,20 @@ test("MemoryGuard collects young garbage once per growth, and not when memory st
   expect(guard.fullCollections).toBe(0);
 });
 
-test("MemoryGuard collects everything near the budget, seldom, and more seldom when it does not help", () => {
+test("MemoryGuard collects everything near the budget, and not again while the process keeps its size", () => {
   const { guard, state, lookAt } = guardOf();
-  state.afterYoung = 700;
-  state.afterFull = 600;
-  for (let i = 0; i < 52; i++) lookAt(800);
-  expect(guard.fullCollections).toBe(3);
-  state.afterFull = 790;
-  for (let i = 0; i < 200; i++) lookAt(800);
-  expect(guard.fullCollections).toBe(4);
+  state.afterYoung = state.afterFull = 790;
+  for (let i = 0; i < 500; i++) lookAt(800);
+  expect(guard.fullCollections).toBe(1);
+});
+
+test("MemoryGuard collects everything at once when garbage takes much of the room that is left", () => {
+  const { guard, state, lookAt } = guardOf();
+  state.afterYoung = state.afterFull = 800;
+  for (const resident of [800, 870]) lookAt(resident);
+  expect(guard.fullCollections).toBe(1);
+  lookAt(890);
+  expect(guard.fullCollections).toBe(2);
 });
 
 test("MemoryGuard counts the memory that a child process has", () => {

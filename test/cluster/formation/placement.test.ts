@@ -13,8 +13,8 @@ import {
   type PresentNode,
   setsToJoin,
 } from "../../../src/cluster/formation/placement.ts";
-import { FORMAT_MAX } from "../../../src/wal/frame.ts";
 import { Config } from "../../../src/config/config.ts";
+import { FORMAT_MAX } from "../../../src/wal/frame.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { CLUSTER, FormingWorld, nodeIdOf } from "../node/forming-world.ts";
 

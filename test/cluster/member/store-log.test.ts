@@ -1,7 +1,7 @@
 /** The log of a member, by its store, on a disk that is slower than the others' or full. */
 import { expect, test } from "bun:test";
 import { DiskFullError } from "../../../src/base/errors.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../../src/lsm/worker/storage-job.ts";
@@ -45,7 +45,11 @@ function open(
     ...{ fileSystem, directory: "/data", clock },
     ...{ executor, random: new Uint8Array(24).fill(7), syncPolicy, tuning: {} },
     ...{ segmentBytes: 128 * KIB, segmentPoolBytes: 512 * KIB },
-    ...{ minFreeDiskBytes: () => 0, largeBytes: new ByteBudget(KIB * KIB), valueBytesMax: 8 * KIB },
+    ...{
+      minFreeDiskBytes: () => 0,
+      account: new MemoryAccount(8 * KIB * KIB),
+      valueBytesMax: 8 * KIB,
+    },
     onFatal: (error) => {
       throw error;
     },

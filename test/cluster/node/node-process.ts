@@ -10,7 +10,7 @@
 import { SystemClock } from "../../../src/base/clock.ts";
 import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
 import { createLogger } from "../../../src/base/logger.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { Refusal } from "../../../src/base/reply-errors.ts";
 import { parseZookeeperAddress } from "../../../src/cluster/coordination/zookeeper-address.ts";
 import { ZookeeperCoordinator } from "../../../src/cluster/coordination/zookeeper-coordinator.ts";
@@ -65,7 +65,7 @@ const node: ClusterNode = await ClusterNode.start({
     executor: new InlineExecutor(fileSystem),
     syncPolicy: "always",
     ...{ segmentBytes: MIB, segmentPoolBytes: 8 * MIB, tuning: {}, valueBytesMax: MIB },
-    ...{ minFreeDiskBytes: () => 0, largeBytes: new ByteBudget(MIB) },
+    ...{ minFreeDiskBytes: () => 0, account: new MemoryAccount(8 * MIB) },
     ...{ onFatal, onCommitted: release, onRecovering: () => undefined },
   },
   retainBytesMax: Number(retainBytes),

@@ -4,7 +4,7 @@
  */
 
 import type { LogFields, Logger } from "../../../src/base/logger.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { DestinationMoveDriver } from "../../../src/cluster/resharding/destination-move-driver.ts";
 import type { MoveDocuments } from "../../../src/cluster/resharding/move-documents.ts";
@@ -210,7 +210,7 @@ export class MoveRig {
       segmentBytes: 512 * KIB,
       segmentPoolBytes: 3072 * KIB,
       minFreeDiskBytes: () => 0,
-      largeBytes: new ByteBudget(1024 * KIB),
+      account: new MemoryAccount(8192 * KIB),
       valueBytesMax: 1024 * KIB,
       onFatal: (error) => this.#errors.push(error),
       onCommitted: () => {

@@ -9,7 +9,7 @@ import { tmpdir } from "node:os";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
 import { createLogger } from "../../../src/base/logger.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { SystemProcessMemory } from "../../../src/base/memory/process-memory.ts";
 import { SystemHost } from "../../../src/base/process/host.ts";
 import { CommandError } from "../../../src/base/reply-errors.ts";
@@ -38,7 +38,7 @@ const options = {
   directory: "",
   executor: new InlineExecutor(fileSystem),
   clock: new SystemClock(),
-  largeBytes: new ByteBudget(1024 * KIB),
+  account: new MemoryAccount(8192 * KIB),
   valueBytesMax: 1024 * KIB,
   tuning: { forceAsync: true },
   onCommitted: () => server?.onCommitted(),
@@ -146,7 +146,7 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     const { damage } = checkDirectory({ ...options, onProgress: () => undefined });
     rmSync(options.directory, { recursive: true });
     expect(damage).toEqual([]);
-    expect(options.largeBytes.used).toBe(0);
+    expect(options.account.heldBytes).toBe(0);
   });
 
   test.each([

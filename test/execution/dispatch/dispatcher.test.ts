@@ -3,7 +3,7 @@
 import { describe, expect, test } from "bun:test";
 import type { Clock } from "../../../src/base/clock.ts";
 import { CorruptionError } from "../../../src/base/errors.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { SYSTEM_USER } from "../../../src/execution/access/user.ts";
 import { ReplyMode } from "../../../src/execution/client.ts";
@@ -67,7 +67,7 @@ class Fixture {
       },
       statistics,
       config: new Map([["cluster-slot-hash", "crc32"]]),
-      largeBytes: new ByteBudget(1024),
+      account: new MemoryAccount(8192),
       users: { restore() {} },
       commandNames: { areChanged: false },
       clients: { pausedUntilMs: 0, monitors: new Set() },

@@ -23,7 +23,7 @@ beforeAll(async () => {
   client = await RawConnection.open(cluster.writer(0).port);
 });
 beforeEach(async () => {
-  await until("all memory is given back", async () => store.largeBytes.used === 0);
+  await until("all memory is given back", async () => store.account.heldBytes === 0);
   await ask("FLUSHALL");
   await ask("MSET", "a", "\xff".repeat(2 * MIB), "b", "\x0f".repeat(2 * MIB));
 });
@@ -132,7 +132,7 @@ describe("a command whose value grows between two runs", () => {
   test("GET ends if that never stops, and holds memory for one copy", async () => {
     const used = new Set<number>();
     using _ = beforeWork(/^pieces/, () => {
-      used.add(Math.floor(store.largeBytes.used / MIB));
+      used.add(Math.floor(store.account.heldBytes / MIB));
       return append("a", "more");
     });
     expect(await ask("GET", "a")).toBe("-TRYAGAIN other clients keep changing this large value");

@@ -1,4 +1,5 @@
 /** Long commands in a plain cluster within this process: what happens beside a held unit, and that slices change nothing. */
+
 import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import { WHOLE_READ_ARGUMENTS_MAX } from "../../../src/execution/command-parts.ts";
 import { TAKES_LONG } from "../../../src/execution/executor.ts";
@@ -15,6 +16,7 @@ import {
 } from "../../support/raw-connection.ts";
 import { StaticCluster } from "../../support/static-cluster.ts";
 import { partsOf } from "../../support/store-parts.ts";
+import { takeMemory } from "../../support/taken-memory.ts";
 import { randomProgram } from "./random-programs.ts";
 
 /** A script waits here until go() is called. */
@@ -353,14 +355,14 @@ describe("a long script", () => {
   });
 
   test("waits for memory without the store", async () => {
-    const { largeBytes } = context();
+    const { account } = context();
     await ask("SET", "large", "x".repeat(2_000_000));
     const script = waiting("", "return #redis.call('get','large')");
     const { reply } = await hold(await connect(), script);
-    await largeBytes.acquire(largeBytes.capacity);
+    const giveBack = takeMemory(account);
     await go();
     expect(await ask("INCR", "n")).toBe(1);
-    largeBytes.release(largeBytes.capacity);
+    giveBack();
     expect(await reply).toBe(":2000000");
   });
 
@@ -424,12 +426,12 @@ test("random programs with a slice after every call answer and write as their sh
 test("digests of a large value in a transaction hold its memory, and only once", async () => {
   const length = 3 << 20;
   await ask("SETRANGE", "big", `${length - 1}`, "x");
-  const { strings, largeBytes } = writer().store;
+  const { strings, account } = writer().store;
   const fold = strings.fold.bind(strings);
   const used: number[] = [];
   using _fold = spyOn(strings, "fold").mockImplementation((keys, range, begin) =>
     fold(keys, range, () => {
-      used.push(largeBytes.used);
+      used.push(account.heldBytes);
       return begin();
     }),
   );
@@ -632,7 +634,7 @@ test("a transaction with a slice after every command has the reply of a short on
     "-WRONGTYPE Operation against a key holding the wrong kind of value",
     ...[`:${MANY}`, "+OK", "$1500000", "…"],
   ]);
-  await holds("the memory is given back", () => context().largeBytes.used === 0);
+  await holds("the memory is given back", () => context().account.heldBytes === 0);
 });
 
 test("a replica forwards a transaction of many commands, short and long, in their order", async () => {
@@ -647,19 +649,18 @@ test("a replica forwards a transaction of many commands, short and long, in thei
 
 test("held transactions with long replies take turns for memory, and give all of it back", async () => {
   await ask("SET", "value", "x".repeat(500_000));
-  const { largeBytes } = context();
+  const { account } = context();
   const gets = Array.from({ length: 40 }, () => ["GET", "value"]);
   const first = ["DEL", ...numbered(MANY, () => ["none"])];
   using _due = spyOn(HeldUnit.prototype, "isDue").mockReturnValue(true);
-  const taken = largeBytes.capacity - 2_000_000;
-  await largeBytes.acquire(taken);
+  const giveBack = takeMemory(account, 2_000_000);
   const replies = [await connect(), await connect(), await connect()].map((connection) =>
     lastReply(connection, ["MULTI"], first, ...gets, ["EXEC"]),
   );
-  await holds("a transaction waits", () => largeBytes.waiting > 0);
-  largeBytes.release(taken);
+  await holds("a transaction waits", () => account.awaitedBytes > 0);
+  giveBack();
   for (const reply of replies) expect((await reply).length).toBeGreaterThan(20_000_000);
-  await holds("the memory is given back", () => largeBytes.used === 0);
+  await holds("the memory is given back", () => account.heldBytes === 0);
 });
 
 test("a held command that misses a block after prepared work leaves no result for the next one", async () => {

@@ -21,7 +21,7 @@ beforeAll(async () => {
 });
 afterAll(async () => {
   expect(await dkv.stop()).toEqual([]);
-  expect(dkv.options.largeBytes.used).toBe(0);
+  expect(dkv.options.account.heldBytes).toBe(0);
 });
 
 const some = (count: number, item: (at: number) => Piece) =>

@@ -41,7 +41,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   expect(await dkv.stop()).toEqual([]);
-  expect(dkv.options.largeBytes.used).toBe(0);
+  expect(dkv.options.account.heldBytes).toBe(0);
 });
 
 const text = (key: string, value = "v"): Piece => keyOf(0, key, string(value));

@@ -2,7 +2,7 @@
 
 import { SystemClock, type Timer } from "../../../src/base/clock.ts";
 import { createLogger } from "../../../src/base/logger.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { SystemProcessMemory } from "../../../src/base/memory/process-memory.ts";
 import { SystemHost } from "../../../src/base/process/host.ts";
 import { Config } from "../../../src/config/config.ts";
@@ -59,7 +59,7 @@ export class LoadingServer {
   readonly options: StoreOptions = {
     ...memoryStoreOptions(this.fileSystem),
     clock: this.clock,
-    largeBytes: new ByteBudget(2 * MIB),
+    account: new MemoryAccount(16 * MIB),
     valueBytesMax: MIB,
     minFreeDiskBytes: () => this.minFreeBytes,
     onCommitted: () => this.server?.onCommitted(),

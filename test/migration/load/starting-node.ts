@@ -4,7 +4,7 @@ import { divideMemory } from "../../../src/app/node/memory-plan.ts";
 import type { NodeParts, RunningNode } from "../../../src/app/node/node-parts.ts";
 import { startStandalone } from "../../../src/app/node/standalone-node.ts";
 import type { LogFields, RootLogger } from "../../../src/base/logger.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { SystemProcessMemory } from "../../../src/base/memory/process-memory.ts";
 import { SystemHost } from "../../../src/base/process/host.ts";
 import { Config } from "../../../src/config/config.ts";
@@ -53,7 +53,7 @@ export class StartingNode {
       directory: DIRECTORY,
       executor: new InlineExecutor(fileSystem),
       plan: { ...divideMemory(config), ...small, valueBytesMax: 1024 * KIB },
-      largeBytes: new ByteBudget(2048 * KIB),
+      account: new MemoryAccount(16384 * KIB),
       host: new SystemHost(),
       processMemory: new SystemProcessMemory(),
       random: (bytes) => crypto.getRandomValues(new Uint8Array(bytes)),

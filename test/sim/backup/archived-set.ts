@@ -6,7 +6,7 @@ import type { ObjectStore } from "../../../src/backup/objects/object-store.ts";
 import type { BackupLayout } from "../../../src/backup/repository/documents.ts";
 import { SERVER_SET } from "../../../src/backup/repository/names.ts";
 import type { Logger } from "../../../src/base/logger.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import type { SlotRange } from "../../../src/base/slots/slot-ranges.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import { openStore } from "../../../src/store/open-store.ts";
@@ -93,7 +93,7 @@ export class ArchivedSet {
       ...{ ...place, clock, executor: new InlineExecutor(fileSystem), tuning: {} },
       ...{ random: new Uint8Array(24).fill(1), syncPolicy: "no", backup: this.archiver.hold },
       ...{ segmentBytes: 32 * KIB, segmentPoolBytes: 128 * KIB, valueBytesMax: 8 * KIB },
-      ...{ largeBytes: new ByteBudget(64 * KIB), minFreeDiskBytes: () => 0 },
+      ...{ account: new MemoryAccount(512 * KIB), minFreeDiskBytes: () => 0 },
       ...{ onCommitted: ignore, onRecovering: ignore },
       onFatal: (error) => {
         throw error;

@@ -11,7 +11,7 @@ import { Repository } from "../../../src/backup/repository/repository.ts";
 import { type CutSet, planCluster } from "../../../src/backup/restore/cluster-plan.ts";
 import { withCutStore } from "../../../src/backup/restore/cluster-slots.ts";
 import { restoreSet } from "../../../src/backup/restore/restore-set.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { hasSlot } from "../../../src/base/slots/slot-ranges.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
@@ -161,7 +161,7 @@ export class BackupAudit {
       segmentPoolBytes: 3 * MODEL_SEGMENT_BYTES,
       tuning: { isMerging: false },
       minFreeDiskBytes: () => 0,
-      largeBytes: new ByteBudget(MODEL_SEGMENT_BYTES),
+      account: new MemoryAccount(8 * MODEL_SEGMENT_BYTES),
       valueBytesMax: MIB,
       replication: { commitIndex: Number.MAX_SAFE_INTEGER, retainBytesMax: 0 },
       onFatal: (error) => life.exit(error),

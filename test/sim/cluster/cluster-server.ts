@@ -10,7 +10,7 @@ import { SetBackup } from "../../../src/app/node/set-backup.ts";
 import { NodeUsers } from "../../../src/app/node/stored-users.ts";
 import type { Archiver } from "../../../src/backup/archiver/archiver.ts";
 import type { Logger } from "../../../src/base/logger.ts";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { knowsReadIndex } from "../../../src/base/record/formats.ts";
 import type { SlotHash } from "../../../src/base/slots/slot.ts";
 import type { ReplicaSetDocument } from "../../../src/cluster/coordination/documents.ts";
@@ -97,6 +97,8 @@ const SESSION_MS = 4000;
 const RECONNECT_MS = 50;
 /** Owners defer units behind almost any reply, and with a few units unanswered. */
 const DEFERS_OFTEN = { creditBytes: 8, crowdedBytes: 4 * KIB };
+/** Most requests and many replies pass in pieces. */
+const CUTS_OFTEN = { wholeBytesMax: 12 };
 const RUN_ID = "0".repeat(40);
 /** What must hold is over sooner with a short wait for the quorum. */
 const ARGUMENTS = "--bind 127.0.0.1 --maxmemory 256mb --cluster-quorum-timeout 1000".split(" ");
@@ -106,7 +108,7 @@ const USERS_TIMEOUT_MS = 1000;
 export class ClusterServer {
   readonly #life: Life;
   readonly #options: ServerOptions;
-  readonly #largeBytes = new ByteBudget(LARGE_BYTES);
+  readonly #account = new MemoryAccount(8 * LARGE_BYTES);
   #node!: ClusterNode;
   #server: Server | undefined = undefined;
   #transport!: ForwardTransport;
@@ -170,7 +172,7 @@ export class ClusterServer {
     });
     this.#server = new Server({
       ...{ clock, logger, host: simHost(bootId), processMemory: SIM_MEMORY, runId: RUN_ID },
-      ...{ largeBytes: this.#largeBytes, store: this.store, cluster: this.#serverNode() },
+      ...{ account: this.#account, store: this.store, cluster: this.#serverNode() },
       config: Config.load({
         argv: [...this.#arguments(), "--cluster-slot-hash", slotHash, ...(hasUsers ? USERS : [])],
         environment: {},
@@ -241,8 +243,10 @@ export class ClusterServer {
     const { forwardMs } = this.#options;
     this.#forwarding = new PeerForwarding({
       ...{ transport: this.#transport, clock: life.clock, timeoutMs: forwardMs },
+      account: this.#account,
       // In a third of the seeds, without a random choice of its own: that would change all seeds.
       ...(Math.floor(forwardMs) % 3 === 0 ? DEFERS_OFTEN : {}),
+      ...(Math.floor(forwardMs) % 4 === 0 ? CUTS_OFTEN : {}),
     });
     const port = new SimPeerPort(life, nodeId, (peers) => this.#transport.setPeers(peers));
     port.knowsReadIndex = knowsReadIndex(this.#options.version);
@@ -411,7 +415,7 @@ export class ClusterServer {
       tuning: { ...tuning, levelMultiplier: 3 },
       minFreeDiskBytes: () => FREE_BYTES_MIN,
       valueBytesMax: LARGE_BYTES,
-      largeBytes: this.#largeBytes,
+      account: this.#account,
       onFatal: (error) => life.exit(error),
       onCommitted: () => {
         this.#server?.onCommitted();

@@ -4,7 +4,7 @@
  *
  * `bug` plants a mistake of the kind that the simulator must find.
  */
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import type { Store } from "../../../src/store/store.ts";
@@ -77,7 +77,7 @@ export class KvServer {
       },
       minFreeDiskBytes: () => FREE_BYTES_MIN,
       valueBytesMax: 1024 * KIB,
-      largeBytes: new ByteBudget(1024 * KIB),
+      account: new MemoryAccount(8192 * KIB),
       onFatal: (error) => life.exit(error),
       onCommitted: () => this.#release(),
       onRecovering: () => undefined,

@@ -2,7 +2,7 @@
  * A simulated cluster that is cheap enough for hundreds of nodes: production's ClusterNode and Store at the default times,
  * without a Server, clients or random faults. Each node has a machine of its own, and the machines are in three zones.
  */
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import { childrenOf } from "../../../src/cluster/coordination/memory-tree.ts";
@@ -215,7 +215,7 @@ function storeOptions(life: Life): ClusterNodeOptions["store"] {
     tuning: { cacheBytes: 0 },
     minFreeDiskBytes: () => SEGMENT_BYTES,
     valueBytesMax: SEGMENT_BYTES,
-    largeBytes: new ByteBudget(SEGMENT_BYTES),
+    account: new MemoryAccount(8 * SEGMENT_BYTES),
     onFatal: (error) => life.exit(error),
     onCommitted: () => undefined,
     onRecovering: () => undefined,

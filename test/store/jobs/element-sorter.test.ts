@@ -1,5 +1,5 @@
 import { expect, spyOn, test } from "bun:test";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { JobElement, Relay } from "../../../src/store/jobs/element.ts";
 import { ElementQueue } from "../../../src/store/jobs/element-queue.ts";
 import { ElementSorter } from "../../../src/store/jobs/element-sorter.ts";
@@ -10,7 +10,7 @@ const MIB = 1024 * 1024;
 
 test("ElementSorter reads as many runs of long elements at once as fit half of the budget", () => {
   // A job that is not in turns spills nothing, and needs no store.
-  const parts = { budget: new ByteBudget(9 * MIB), records: { space: 0 } } as JobParts;
+  const parts = { account: new MemoryAccount(72 * MIB), records: { space: 0 } } as JobParts;
   const sorter = new ElementSorter(new Job(parts, new UnitWork(), {}));
   const name = Buffer.alloc(MIB);
   for (let index = 0; index < 20; index++) {

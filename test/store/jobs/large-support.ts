@@ -21,7 +21,7 @@ export async function runCommand(store: Store, action: () => void): Promise<void
   const work = new UnitWork();
   while (!(await tryUnit(store, work, action)));
   work.clear();
-  store.largeBytes.release(work.heldBytes);
+  store.account.give(work, work.heldBytes);
   store.pipeline.endTurn();
 }
 

@@ -1,7 +1,7 @@
 /** Large values that are moved over several turns, while the node is a replica or stops being the writer. */
 
 import { expect, test } from "bun:test";
-import { ByteBudget } from "../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import type { Job } from "../../../src/store/jobs/job.ts";
 import { ReplicatedStore } from "../../../src/store/replicated-store.ts";
 import type { Store } from "../../../src/store/store.ts";
@@ -29,7 +29,7 @@ async function open(): Promise<ReplicatedStore> {
     ...memoryStoreOptions(),
     openStore,
     ...{ segmentBytes: 8 * MIB, segmentPoolBytes: 64 * MIB, valueBytesMax: 15 * MIB },
-    largeBytes: new ByteBudget(64 * MIB),
+    account: new MemoryAccount(512 * MIB),
     onFatal: (error) => {
       failure ??= error;
     },

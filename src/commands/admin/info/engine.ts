@@ -127,6 +127,7 @@ export function dkvFields(server: ServerContext): InfoField[] {
   const { tables, unresolvedCount } = server.store.statistics;
   const { cache } = tables;
   const memory = memoryParts(server);
+  const { account } = server;
   return [
     ["dkv_version", DKV_VERSION],
     ["slot_hash", server.store.slotHash],
@@ -140,8 +141,16 @@ export function dkvFields(server: ServerContext): InfoField[] {
     ["memory_images", memory.images],
     ["memory_tables", memory.tables],
     ["memory_clients", memory.clients],
-    ["memory_large_values", server.largeBytes.used],
-    ["memory_large_values_waiting", server.largeBytes.waiting],
+    ["memory_large_values", server.account.heldBytes],
+    ["memory_large_values_waiting", server.account.awaitedBytes],
+    ["memory_held_by_clients", account.heldBy("client")],
+    ["memory_held_by_peers", account.heldBy("peer")],
+    ["memory_held_by_replies", account.heldBy("reply")],
+    ["memory_loose", account.looseBytes],
+    ["memory_waiting_clients", account.waitingCount],
+    ["memory_waits", account.waits.count],
+    ["memory_waited_ms", Math.round(account.waits.totalMs)],
+    ["memory_longest_wait_ms", Math.round(account.waits.longestMs)],
     ["memory_heap", server.memory.read().heapUsedBytes],
     ["block_cache_hits", cache.hits],
     ["block_cache_misses", cache.misses],

@@ -131,7 +131,7 @@ export class ConsoleApi {
     const length = Number(headers.get("content-length") ?? 0);
     if (!(length <= BODY_BYTES_MAX))
       return textResponse(413, `ERR the console takes ${BODY_BYTES_MAX >> 20} MiB: use dkv cli`);
-    const share = this.#memory.begin();
+    const share = this.#memory.begin(admitted.server.context.account);
     if (share === undefined) return errorResponse(BUSY);
     let isSending = false;
     try {

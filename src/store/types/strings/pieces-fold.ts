@@ -1,4 +1,4 @@
-/** Copies a large value slice by slice for a reply, into memory of the budget for large values. */
+/** Copies a large value slice by slice for a reply, into memory of the account. */
 import { type SlabPool, SlabWriter } from "../../../base/memory/slab-pool.ts";
 import type { Fold } from "./values.ts";
 

@@ -6,7 +6,7 @@ import { CHUNK_BYTES, RecordType } from "../../../base/record/record.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import type { Records } from "../../records/records.ts";
 import type { KeyGuard } from "../../units/key-guards.ts";
-import { admitLarge, forceLarge, type LargeHost } from "../../units/large-hold.ts";
+import { admitLarge, type LargeHost, takeLarge } from "../../units/large-hold.ts";
 import { PiecesFold } from "./pieces-fold.ts";
 import { type Fold, type StagedValue, SYNC_BYTES_MAX, type Values } from "./values.ts";
 
@@ -64,9 +64,9 @@ export class Strings {
   pieces(): readonly Buffer[] {
     const length = this.length;
     if (length <= SYNC_BYTES_MAX) return [this.copy()];
-    const { slabs } = this.#store.largeBytes;
+    const { slabs } = this.#store.account;
     const key = this.#records.copySelectedKey();
-    if (this.#records.hasWrites) forceLarge(this.#store.largeBytes, this.#store.work, length);
+    if (this.#records.hasWrites) takeLarge(this.#store.account, this.#store.work, length);
     else admitLarge(this.#store, length);
     const isPrepared = !this.#isAtOnce;
     const fold = this.#fold("pieces", [key], { from: 0, to: length }, () => new PiecesFold(slabs));

@@ -1,5 +1,5 @@
 /** A store in memory for tests of collections, with a clock that the test moves. */
-import { ByteBudget } from "../../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../../src/base/memory/memory-account.ts";
 import { Refusal } from "../../../../src/base/reply-errors.ts";
 import { checkDirectory } from "../../../../src/store/check/check-directory.ts";
 import type { Store } from "../../../../src/store/store.ts";
@@ -24,7 +24,7 @@ export class CollectionsFixture {
   readonly #options = {
     ...memoryStoreOptions(new CheckableFiles()),
     clock: this.#clock,
-    largeBytes: new ByteBudget(MIB),
+    account: new MemoryAccount(8 * MIB),
     segmentBytes: MIB,
     segmentPoolBytes: 4 * MIB,
   };
@@ -33,7 +33,7 @@ export class CollectionsFixture {
   /** `largeBytes` is the budget for large values and jobs. */
   static async open(largeBytes = MIB): Promise<CollectionsFixture> {
     const fixture = new CollectionsFixture();
-    fixture.#options.largeBytes = new ByteBudget(largeBytes);
+    fixture.#options.account = new MemoryAccount(8 * largeBytes);
     fixture.store = (await openStore(fixture.#options)).store;
     return fixture;
   }

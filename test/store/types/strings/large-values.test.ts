@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { ByteBudget } from "../../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../../src/base/memory/memory-account.ts";
 import { CHUNK_BYTES, KEY_BYTES_MAX } from "../../../../src/base/record/record.ts";
 import type { Store } from "../../../../src/store/store.ts";
 import { PREPARING, UnitWork } from "../../../../src/store/units/interrupt.ts";
@@ -19,12 +19,12 @@ interface Opened {
 /** A store in memory, and what runs a unit as often as interrupts demand. */
 async function open(
   segmentBytes: number,
-  largeBytes: ByteBudget,
+  account: MemoryAccount,
   fileSystem?: MemoryFileSystem,
 ): Promise<Opened> {
   const { store } = await openStore({
     ...memoryStoreOptions(fileSystem),
-    ...{ segmentBytes, segmentPoolBytes: 16 * MIB, valueBytesMax: 16 * MIB, largeBytes },
+    ...{ segmentBytes, segmentPoolBytes: 16 * MIB, valueBytesMax: 16 * MIB, account },
   });
   const unit = async (action: () => void): Promise<void> => {
     const work = new UnitWork();
@@ -34,7 +34,7 @@ async function open(
       try {
         action();
         store.endUnit();
-        largeBytes.release(work.heldBytes);
+        account.give(work, work.heldBytes);
         return;
       } catch (error) {
         store.abortUnit();
@@ -51,8 +51,8 @@ test(
   "units that read several large values do not wait for each other's memory for ever",
   async () => {
     // Room for one of them.
-    const largeBytes = new ByteBudget(3 * MIB);
-    const { store, unit } = await open(4 * MIB, largeBytes);
+    const account = new MemoryAccount(24 * MIB);
+    const { store, unit } = await open(4 * MIB, account);
     for (const key of KEYS) {
       await unit(() => {
         store.select(key, 0, key.length);
@@ -72,14 +72,14 @@ test(
     expect(await Promise.race([Promise.all([readAll(), readAll()]), late])).not.toBe(
       "waits for ever",
     );
-    expect(largeBytes.used).toBe(0);
+    expect(account.heldBytes).toBe(0);
     await store.close();
   },
   2 * WAIT_MS,
 );
 
 test("a value of any length and key fits segments of the least size, and is not borrowed", async () => {
-  const { store, unit } = await open(MIB, new ByteBudget(16 * MIB));
+  const { store, unit } = await open(MIB, new MemoryAccount(128 * MIB));
   const keys = ["k", "l".repeat(65_535)].map((key) => Buffer.from(key));
   for (const key of keys) {
     for (const length of [MIB / 4, MIB / 4 + 1, MIB - 113, MIB - 112, MIB, MIB + 1]) {
@@ -125,7 +125,7 @@ const put = (store: Store, key: Buffer, value: Buffer) => () => {
 };
 
 test("a write of the key while its large value is staged is seen, whatever was written in the turn before", async () => {
-  const { store } = await open(4 * MIB, new ByteBudget(16 * MIB));
+  const { store } = await open(4 * MIB, new MemoryAccount(128 * MIB));
   const [key, other] = KEYS as [Buffer, Buffer];
   const work = new UnitWork();
   expect(begin(store, work, put(store, key, Buffer.alloc(2 * MIB, "a")))).toBe(false);
@@ -156,7 +156,7 @@ function valueAt(store: Store, key: Buffer): Buffer {
 }
 
 test("a large value that follows FLUSHALL in its unit is not hidden by that deletion", async () => {
-  const { store, unit } = await open(4 * MIB, new ByteBudget(16 * MIB));
+  const { store, unit } = await open(4 * MIB, new MemoryAccount(128 * MIB));
   const [key, other] = KEYS as [Buffer, Buffer];
   const value = Buffer.alloc(2 * MIB, "a");
   await unit(put(store, other, Buffer.from("deleted")));
@@ -169,14 +169,14 @@ test("a large value that follows FLUSHALL in its unit is not hidden by that dele
 });
 
 test("a copy made in a transaction is staged as it was, whoever takes memory meanwhile", async () => {
-  const largeBytes = new ByteBudget(16 * MIB);
-  const { store, unit } = await open(4 * MIB, largeBytes);
+  const account = new MemoryAccount(128 * MIB);
+  const { store, unit } = await open(4 * MIB, account);
   const [from, to] = KEYS as [Buffer, Buffer];
   const value = Buffer.alloc(3 * MIB, "a");
   await unit(put(store, from, value));
   const work = new UnitWork();
   expect(begin(store, work, copyAfterWrite(store, from, to))).toBe(false);
-  for (let i = 0; i < 24; i++) largeBytes.slabs.take().fill("x");
+  for (let i = 0; i < 24; i++) account.slabs.take().fill("x");
   work.results.push(await work.pending!);
   work.pending = undefined;
   expect(begin(store, work, copyAfterWrite(store, from, to))).toBe(true);
@@ -191,7 +191,7 @@ test.each([
 ])(
   "a write of the source while its copy is staged is in the copy (segments of %i, value of %i)",
   async (segmentBytes, length) => {
-    const { store, unit } = await open(segmentBytes, new ByteBudget(16 * MIB));
+    const { store, unit } = await open(segmentBytes, new MemoryAccount(128 * MIB));
     const [from, to] = KEYS as [Buffer, Buffer];
     await unit(put(store, from, Buffer.alloc(length, "a")));
     const copy = unit(copyAfterWrite(store, from, to));
@@ -206,7 +206,7 @@ test.each([
 );
 
 test("a run that takes another way than the one before does not write what that one has staged", async () => {
-  const { store, unit } = await open(4 * MIB, new ByteBudget(16 * MIB));
+  const { store, unit } = await open(4 * MIB, new MemoryAccount(128 * MIB));
   const [key, other] = KEYS as [Buffer, Buffer];
   const [first, second] = ["a", "b"].map((letter) => Buffer.alloc(2 * MIB, letter));
   // MULTI, MSETNX key first other x, SET key second, EXEC.
@@ -222,7 +222,7 @@ test("a run that takes another way than the one before does not write what that 
 });
 
 test("writes are not followed for a large value whose client has gone", async () => {
-  const { store } = await open(4 * MIB, new ByteBudget(16 * MIB));
+  const { store } = await open(4 * MIB, new MemoryAccount(128 * MIB));
   const work = new UnitWork();
   expect(begin(store, work, put(store, KEYS[0]!, Buffer.alloc(2 * MIB, "a")))).toBe(false);
   const prepared = await work.pending!;
@@ -235,7 +235,7 @@ test("writes are not followed for a large value whose client has gone", async ()
 });
 
 test("writes are not followed for a large value that the unit has not used in the end", async () => {
-  const { store } = await open(4 * MIB, new ByteBudget(16 * MIB));
+  const { store } = await open(4 * MIB, new MemoryAccount(128 * MIB));
   const work = new UnitWork();
   expect(begin(store, work, put(store, KEYS[0]!, Buffer.alloc(2 * MIB, "a")))).toBe(false);
   const prepared = await work.pending!;
@@ -261,7 +261,7 @@ async function tableBytes(store: Store): Promise<number> {
 }
 
 test("what was staged for a unit that never runs takes no space in the end", async () => {
-  const { store, unit } = await open(4 * MIB, new ByteBudget(16 * MIB));
+  const { store, unit } = await open(4 * MIB, new MemoryAccount(128 * MIB));
   const [missing, small, large] = KEYS as [Buffer, Buffer, Buffer];
   await store.runUnit(put(store, small, Buffer.from("small")));
   const value = Buffer.from(Buffer.alloc(2 * MIB).map((_, at) => (at * at) >>> 7));
@@ -288,7 +288,7 @@ test("what was on its way when the process ended takes no space after the next s
   const value = Buffer.from(Buffer.alloc(2 * MIB).map((_, at) => (at * at) >>> 7));
   const sizes: number[] = [];
   for (const key of [large, missing, large, missing, large]) {
-    const { store, unit } = await open(4 * MIB, new ByteBudget(16 * MIB), fileSystem);
+    const { store, unit } = await open(4 * MIB, new MemoryAccount(128 * MIB), fileSystem);
     if (sizes.length === 0) await unit(put(store, large, value));
     store.housekeeping.maintain();
     sizes.push(await tableBytes(store));
@@ -303,7 +303,7 @@ test("what was on its way when the process ended takes no space after the next s
 });
 
 test("what was staged for a unit that never runs is emptied under the longest key too", async () => {
-  const { store, unit } = await open(MIB, new ByteBudget(16 * MIB));
+  const { store, unit } = await open(MIB, new MemoryAccount(128 * MIB));
   const key = Buffer.alloc(KEY_BYTES_MAX, "k");
   const value = Buffer.from(Buffer.alloc(2 * MIB).map((_, at) => (at * at) >>> 7));
   await unit(put(store, key, value));
@@ -334,7 +334,7 @@ test.each([
   ["was prepared before the node's role changed", false],
   ["was being prepared when the node's role changed", false],
 ])("a staged value that %s is given back with the unit", async (what, isOther) => {
-  const { store, unit } = await open(4 * MIB, new ByteBudget(64 * MIB));
+  const { store, unit } = await open(4 * MIB, new MemoryAccount(512 * MIB));
   const [from, to] = KEYS as [Buffer, Buffer];
   const value = Buffer.from(Buffer.alloc(2 * MIB).map((_, at) => (at * at) >>> 7));
   await unit(put(store, from, value));
@@ -368,7 +368,7 @@ test.each([
 });
 
 test("what was staged is not emptied once a newer large value hides it", async () => {
-  const { store } = await open(4 * MIB, new ByteBudget(16 * MIB));
+  const { store } = await open(4 * MIB, new MemoryAccount(128 * MIB));
   const [key] = KEYS as [Buffer];
   const work = new UnitWork();
   const set = put(store, key, Buffer.alloc(2 * MIB, "a"));
@@ -386,7 +386,7 @@ test("what was staged is not emptied once a newer large value hides it", async (
 });
 
 test("a key that would fill the index of its table is refused for a long value", async () => {
-  const { store, unit } = await open(4 * MIB, new ByteBudget(64 * MIB));
+  const { store, unit } = await open(4 * MIB, new MemoryAccount(512 * MIB));
   const setting = unit(put(store, Buffer.alloc(65_000, "k"), Buffer.alloc(17 * MIB)));
   expect(await setting.catch((error) => error.reply)).toContain("too long");
   await store.close();

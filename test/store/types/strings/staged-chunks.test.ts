@@ -3,7 +3,7 @@
  * most a quarter of that (memory-plan.ts). Here all sizes are 1/256 of that.
  */
 import { expect, test } from "bun:test";
-import { ByteBudget } from "../../../../src/base/memory/byte-budget.ts";
+import { MemoryAccount } from "../../../../src/base/memory/memory-account.ts";
 import type { Store } from "../../../../src/store/store.ts";
 import { PREPARING, UnitWork } from "../../../../src/store/units/interrupt.ts";
 import { openStore, partsOf } from "../../../support/store-parts.ts";
@@ -37,7 +37,7 @@ test("a large value that is written while others change the old one fits a table
   const { store } = await openStore({
     ...memoryStoreOptions(),
     ...{ segmentBytes: 4 * MIB, segmentPoolBytes: 32 * MIB, valueBytesMax: VALUE_BYTES_MAX },
-    largeBytes: new ByteBudget(VALUE_BYTES_MAX),
+    account: new MemoryAccount(8 * VALUE_BYTES_MAX),
   });
   const key = Buffer.from("bitmap");
   const set = () => {

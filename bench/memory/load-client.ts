@@ -1,0 +1,86 @@
+/** A well-behaved client that costs its own process little: it copies no value, and keeps only the start of each reply. */
+import type { Socket } from "bun";
+import { ReplyScanner } from "../../src/resp/reply-splitter.ts";
+import { encodePieces } from "../../src/resp/request-encoder.ts";
+import { Violation } from "../harness.ts";
+
+export type LoadCommand = readonly (string | Buffer)[];
+
+const START_BYTES = 160;
+/** Shorter parts of a pipeline are joined into one write. */
+const JOINED_BYTES_MAX = 16 * 1024;
+
+export class LoadClient {
+  #socket!: Socket;
+  readonly #scanner = new ReplyScanner();
+  /** The next one is last. */
+  #unsent: Buffer[] = [];
+  #dueCount = 0;
+  #start = "";
+  #answer: PromiseWithResolvers<string> | undefined = undefined;
+
+  static async open(port: number): Promise<LoadClient> {
+    const client = new LoadClient();
+    await client.#connect(port);
+    return client;
+  }
+
+  async #connect(port: number): Promise<void> {
+    this.#socket = await Bun.connect({
+      hostname: "127.0.0.1",
+      port,
+      socket: {
+        data: (_socket, chunk) => this.#onData(chunk),
+        drain: () => this.#write(),
+        close: () => this.#answer?.reject(new Violation("a client was disconnected")),
+      },
+    });
+  }
+
+  /** Sends a pipeline. Throws if a reply is an error, or the last does not begin with `expected`. */
+  async ask(commands: readonly LoadCommand[], expected = "", readDelayMs = 0): Promise<string> {
+    const parts = commands.flatMap((words) => encodePieces(words));
+    const isShort = parts.every(({ length }) => length < JOINED_BYTES_MAX);
+    this.#unsent = isShort ? [Buffer.concat(parts)] : parts.reverse();
+    this.#dueCount = commands.length;
+    this.#answer = Promise.withResolvers();
+    this.#write();
+    if (readDelayMs > 0) {
+      this.#socket.pause();
+      setTimeout(() => this.#socket.resume(), readDelayMs);
+    }
+    const start = await this.#answer.promise;
+    if (start.startsWith(expected)) return start;
+    throw new Violation(`expected ${JSON.stringify(expected)}, got ${JSON.stringify(start)}`);
+  }
+
+  close(): void {
+    this.#socket.terminate();
+  }
+
+  #write(): void {
+    for (let part = this.#unsent.pop(); part !== undefined; part = this.#unsent.pop()) {
+      const written = this.#socket.write(part);
+      if (written === part.length) continue;
+      if (written < 0) this.#answer!.reject(new Violation("a client was disconnected"));
+      else this.#unsent.push(part.subarray(written));
+      return;
+    }
+  }
+
+  #onData(chunk: Buffer): void {
+    for (let at = 0; at < chunk.length; ) {
+      const end = this.#scanner.scan(chunk, at, chunk.length);
+      const shownEnd = Math.min(
+        end < 0 ? chunk.length : end,
+        at + START_BYTES - this.#start.length,
+      );
+      this.#start += chunk.toString("latin1", at, shownEnd);
+      if (end < 0) return;
+      if (this.#start.startsWith("-")) this.#answer!.reject(new Violation(this.#start.trim()));
+      if (--this.#dueCount === 0) this.#answer!.resolve(this.#start);
+      this.#start = "";
+      at = end;
+    }
+  }
+}

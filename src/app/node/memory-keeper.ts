@@ -1,0 +1,212 @@
+/**
+ * Keeps the process within maxmemory. The account knows only the bytes that work has taken, so the keeper measures the whole:
+ * that includes the runtime, its Workers, Lua, the buffers of replication, and garbage.
+ *
+ *     0 ─────────────── calm ──────────────── high ──────── full ──── maxmemory
+ *       caches and the         they keep        they give way    no seat takes more until they have
+ *       log get their shares   their size
+ *
+ * The order of giving way: garbage, block cache and images, segments of the log, and last the filters of tables.
+ */
+import type { Timer } from "../../base/clock.ts";
+import { MemoryGuard } from "../../base/memory/memory-guard.ts";
+import { watchPassing } from "../../base/memory/passing-buffer.ts";
+import { RestingTimers } from "../../base/process/resting-timers.ts";
+import { unitBytesMaxOf } from "../../cluster/member/frame-shipper.ts";
+import { LOADED_BYTES_MIN } from "../../config/memory-limit.ts";
+import type { Store } from "../../store/store.ts";
+import {
+  ownImageBytes,
+  SEGMENTS_MIN,
+  type StoreCaches,
+  segmentCountOf,
+} from "../../store/upkeep/store-caches.ts";
+import { CacheSize } from "./cache-size.ts";
+import { divideMemory, leastBytesOf, type MemoryPlan } from "./memory-plan.ts";
+import type { NodeParts } from "./node-parts.ts";
+
+const MIB = 1 << 20;
+/** Sockets can bring a megabyte in half a millisecond. */
+const INTERVAL_MS = 10;
+/** The room above `high`, for what one turn and one storage job allocate: a share of maxmemory, and at least some bytes. */
+const MARGIN_SHARE = 0.15;
+const MARGIN_BYTES_MIN = 44 * MIB;
+/** The distances of `calm`, of the mark from which the log gives way, and of `full` from maxmemory, in margins. */
+const CALM_MARGINS = 1.3;
+const LOG_MARGINS = 0.75;
+const FULL_MARGINS = 0.6;
+/** Looks after giving way before anything grows again, and between two steps of growth. */
+const CALM_LOOKS = 50;
+const GROWTH_LOOKS = 5;
+/** A change of the process within a tenth of a second that counts as a sign of work. */
+const WORK_BYTES = 256 * 1024;
+
+export type KeeperParts = Pick<
+  NodeParts,
+  "account" | "clock" | "config" | "executor" | "logger" | "plan" | "processMemory"
+>;
+
+export class MemoryKeeper {
+  readonly #parts: KeeperParts;
+  readonly #guard: MemoryGuard;
+  readonly #timers: RestingTimers;
+  readonly #timer: Timer;
+  #plan: MemoryPlan;
+  #caches!: StoreCaches;
+  #cacheSize!: CacheSize;
+  #residentBytes = 0;
+  /** #residentBytes at the last look for signs of work. */
+  #restingBytes = 0;
+  #looksLeft = 0;
+
+  constructor(parts: KeeperParts, store: Pick<Store, "caches">) {
+    this.#parts = parts;
+    this.#plan = parts.plan;
+    this.#guard = new MemoryGuard(parts.processMemory, this.#limitBytes);
+    this.#timers = new RestingTimers(parts.clock, () => this.#hasWork());
+    this.adopt(store);
+    this.#timer = this.#timers.every(INTERVAL_MS, () => this.#look());
+    parts.account.makeRoom = (bytes) => this.#makeRoom(bytes);
+    watchPassing(() => this.#collect());
+    // CONFIG SET runs within a unit, which may point into the caches.
+    parts.config.onChange("maxmemory", () => queueMicrotask(() => this.#followLimit()));
+  }
+
+  /** Called when a client has sent something: memory may now grow fast. */
+  wake(): void {
+    this.#timers.wake();
+  }
+
+  /** Called for each new store. */
+  adopt({ caches }: Pick<Store, "caches">): void {
+    const { config, processMemory, plan: firstPlan } = this.#parts;
+    const plan = this.#plan;
+    this.#caches = caches;
+    this.#cacheSize?.stop();
+    if (plan !== firstPlan) {
+      const { segments, blocks, images } = caches;
+      const { valueBytesMax, unitBytesMax: alone } = plan;
+      const isAlone = !config.get("cluster-enabled");
+      caches.limit({
+        valueBytesMax,
+        unitBytesMax: isAlone ? alone : unitBytesMaxOf(alone, segments.arenas.segmentBytes),
+      });
+      blocks.resize(plan.tuning.cacheBytes!);
+      images.resize(ownImageBytes(plan));
+      segments.resize(this.#ownSegmentCount);
+    }
+    this.#cacheSize = new CacheSize(caches, processMemory, config.memoryBytes, this.#timers);
+    if (config.get("engine-block-cache-percent") !== 0) this.#cacheSize.stop();
+  }
+
+  stop(): void {
+    this.#timers.stop();
+    this.#timer.cancel();
+    watchPassing(undefined);
+    this.#cacheSize.stop();
+    this.#parts.account.makeRoom = () => undefined;
+    this.#parts.account.setHeadroom(Number.POSITIVE_INFINITY, false);
+  }
+
+  get #limitBytes(): number {
+    return Math.max(LOADED_BYTES_MIN, this.#parts.config.memoryBytes);
+  }
+
+  get #ownSegmentCount(): number {
+    return segmentCountOf(this.#plan.segmentPoolBytes, this.#caches.segments.arenas.segmentBytes);
+  }
+
+  /** Returns the bytes that are free below the mark which is `margins` away from the limit. */
+  #roomBelow(margins: number): number {
+    const marginBytes = Math.max(MARGIN_BYTES_MIN, this.#limitBytes * MARGIN_SHARE);
+    return this.#limitBytes - margins * marginBytes - this.#residentBytes;
+  }
+
+  #measure(): void {
+    const { processMemory } = this.#parts;
+    this.#residentBytes = processMemory.residentBytes() + (processMemory.lentBytes ?? 0);
+  }
+
+  #hasWork(): boolean {
+    const { heldBytes, waitingCount } = this.#parts.account;
+    const before = this.#restingBytes;
+    this.#measure();
+    this.#restingBytes = this.#residentBytes;
+    return Math.abs(this.#residentBytes - before) > WORK_BYTES || heldBytes + waitingCount > 0;
+  }
+
+  #followLimit(): void {
+    const { config, account, executor, logger } = this.#parts;
+    const leastBytes = leastBytesOf(this.#caches.segments.arenas.segmentBytes);
+    this.#plan = divideMemory(config);
+    this.#guard.budgetBytes = this.#limitBytes;
+    account.resize(config.memoryBytes);
+    executor.limitMemory?.(this.#limitBytes);
+    this.adopt({ caches: this.#caches });
+    if (config.memoryBytes >= leastBytes) return;
+    logger
+      .child("server")
+      .warn(
+        {},
+        `maxmemory is below the ${Math.ceil(leastBytes / MIB)}mb that this process needs under load: raise it, or see "Changing maxmemory" in docs/sizing.md`,
+      );
+  }
+
+  #collect(): void {
+    const { segments, blocks, images } = this.#caches;
+    this.#guard.look(segments.writtenBytes + blocks.slabBytes + images.slabBytes);
+  }
+
+  #look(): void {
+    const { account } = this.#parts;
+    const { segments, tables } = this.#caches;
+    this.#collect();
+    this.#measure();
+    // The bytes of a seat may not be resident yet. The margin has room for those of the pool.
+    const comingBytes = Math.max(0, account.heldBytes - account.poolBytes) + account.lackedBytes;
+    const lackingBytes = comingBytes - this.#roomBelow(1);
+    if (lackingBytes > 0) this.#giveWay(comingBytes);
+    else if (--this.#looksLeft <= 0) this.#grow(comingBytes);
+    segments.resize(segments.arenas.count);
+    const { count, excessCount, hasWideInUse } = segments.arenas;
+    const hasMore =
+      count > SEGMENTS_MIN ||
+      !this.#cacheSize.isEmpty ||
+      ((excessCount > 0 || hasWideInUse) && segments.isFlushing);
+    const headroomBytes = this.#roomBelow(FULL_MARGINS);
+    const isTight = lackingBytes > 0 && count === SEGMENTS_MIN;
+    account.isExhausted = !hasMore && headroomBytes < 0;
+    tables.limit(this.#plan.tuning.tableMemoryBytes! / (account.isExhausted ? 4 : 1));
+    account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
+  }
+
+  #makeRoom(bytes: number): void {
+    this.wake();
+    this.#measure();
+    if (bytes <= this.#roomBelow(1)) return;
+    this.#giveWay(bytes);
+    this.#measure();
+    if (bytes > this.#roomBelow(FULL_MARGINS)) this.#parts.processMemory.collect(true);
+  }
+
+  /** The log goes later than the caches: with fewer segments, flushes are small and merges hold up writers. */
+  #giveWay(comingBytes: number): void {
+    const { segments, images } = this.#caches;
+    const { count, excessCount, segmentBytes } = segments.arenas;
+    this.#looksLeft = CALM_LOOKS;
+    const freedBytes = this.#cacheSize.shrink(comingBytes - this.#roomBelow(1));
+    const restBytes = comingBytes - this.#roomBelow(LOG_MARGINS) - freedBytes;
+    images.shrinkTo(images.capacityBytes);
+    const fewer = Math.ceil(restBytes / segmentBytes) - Math.max(0, excessCount);
+    if (fewer > 0) segments.resize(Math.max(SEGMENTS_MIN, count - fewer));
+  }
+
+  #grow(comingBytes: number): void {
+    const { segments } = this.#caches;
+    const { count, segmentBytes } = segments.arenas;
+    this.#looksLeft = GROWTH_LOOKS;
+    if (count < this.#ownSegmentCount && this.#roomBelow(1) - comingBytes > segmentBytes)
+      segments.resize(count + 1);
+    if (this.#roomBelow(CALM_MARGINS) > comingBytes) this.#cacheSize.restore();
+  }
+}
