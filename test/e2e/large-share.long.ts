@@ -8,7 +8,7 @@ import { ManagedDkv } from "../support/managed-dkv.ts";
 import { encodeRequest, RawConnection, silentClient } from "../support/raw-connection.ts";
 
 const TIMEOUT_MS = 60_000;
-/** The share is 24 MiB: two of these do not fit. */
+/** The pool has 12 MiB, so this needs the seat. */
 const LARGE = "x".repeat(14_000_000);
 let dkv: ManagedDkv;
 let httpPort: number;
@@ -58,10 +58,11 @@ test(
       await silentClient(httpPort, Buffer.from("GET /kv/read HTTP/1.1\r\nHost: dkv\r\n\r\n")),
     ];
     const sender = await RawConnection.open(dkv.port);
-    sender.send(encodeRequest(["SET", "sent", value]).subarray(0, 40));
+    sender.send(encodeRequest(["SET", "sent", LARGE]).subarray(0, 40));
     await Bun.sleep(500);
-    // Beside any of them there is no room for this one.
-    expect(await ask(other, "SET", "k", "x".repeat(18_000_000))).toBe("+OK");
+    // Beside the sender there is no room for this one.
+    const half = "x".repeat(20_000_000);
+    expect(await ask(other, "MSET", "k", half, "l", half)).toBe("+OK");
     expect(await sender.closes(30_000)).toBe(true);
     for (const reader of readers) reader.terminate();
     other.close();

@@ -77,8 +77,8 @@ const STEP_ELEMENTS_MAX = 4096;
 const TIMED_ELEMENTS = 16;
 /** Memory that a job has without the budget, and the least that it takes from there. */
 const BYTES_FREE = 1 << 20;
-/** Any number of jobs may take turns at one time. */
-const BYTES_FREE_IN_TURNS = 32 * 1024;
+/** Any number of jobs may take turns at one time. So one that uses more than this takes BYTES_FREE as a deposit. */
+const BYTES_WITHOUT_DEPOSIT = 32 * 1024;
 /** Share of the budget that a job waits for at most. */
 const RESERVED_SHARE = 0.5;
 export const BLOCK_BYTES = 16 * 1024;
@@ -107,6 +107,7 @@ export class Job {
   /** Bytes taken from the budget. The owner of the unit's work gives them back. */
   reservedBytes = 0;
   #usedBytes = 0;
+  #hasDeposit = false;
 
   constructor(
     parts: JobParts,
@@ -133,7 +134,9 @@ export class Job {
 
   /** Waits until the memory that the job is likely to need is free. So many jobs at once take turns instead of failing. */
   *reserve(bytes: number, share = RESERVED_SHARE): Steps {
-    if (!this.canWait || this.#work.heldBytes > 0 || bytes <= BYTES_FREE_IN_TURNS) return;
+    if (!this.canWait || bytes <= BYTES_FREE) return;
+    this.returnDeposit();
+    if (this.#work.heldBytes > 0) return;
     const { account } = this.parts;
     const wanted = Math.ceil(Math.min(bytes, account.portionBytes * share));
     this.reservedBytes += wanted;
@@ -179,20 +182,34 @@ export class Job {
 
   /** As settleMemory(), between two steps in turns. Returns a promise if the next step has to wait. */
   awaitMemory(): Promise<void> | undefined {
-    if (this.canWait) return this.parts.account.take(this.#work, this.#reserveMissing());
-    this.settleMemory();
-    return undefined;
+    if (!this.canWait) {
+      this.settleMemory();
+      return undefined;
+    }
+    const bytes = this.#reserveMissing();
+    const needsDeposit =
+      bytes + this.#work.heldBytes === 0 && this.#usedBytes > BYTES_WITHOUT_DEPOSIT;
+    this.#hasDeposit ||= needsDeposit;
+    return this.parts.account.take(this.#work, needsDeposit ? BYTES_FREE : bytes);
+  }
+
+  /** Called when the job ends or takes more. A script may run many jobs, so their deposits must not add up. */
+  returnDeposit(): void {
+    if (this.#hasDeposit)
+      this.parts.account.give(this.#work, Math.min(BYTES_FREE, this.#work.heldBytes));
+    this.#hasDeposit = false;
   }
 
   #reserveMissing(): number {
-    const freeBytes =
-      this.canWait && this.reservedBytes < BYTES_FREE ? BYTES_FREE_IN_TURNS : BYTES_FREE;
-    const missing = this.#usedBytes - freeBytes - this.reservedBytes;
+    const missing = this.#usedBytes - BYTES_FREE - this.reservedBytes;
     if (missing <= 0) return 0;
-    const bytes = Math.max(missing, freeBytes);
-    if (!this.parts.account.couldFit(this.#work, bytes)) throw OUT_OF_MEMORY;
+    const bytes = Math.max(missing, BYTES_FREE);
+    // The deposit becomes a part of these bytes, and the job keeps its place in the account.
+    const lacking = this.#hasDeposit ? bytes - BYTES_FREE : bytes;
+    if (!this.parts.account.couldFit(this.#work, lacking)) throw OUT_OF_MEMORY;
+    this.#hasDeposit = false;
     this.reservedBytes += bytes;
-    return bytes;
+    return lacking;
   }
 
   /** Whether elements that are not needed now should wait in the store. Only a job that writes can put them there. */

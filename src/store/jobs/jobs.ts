@@ -186,6 +186,8 @@ export class Jobs {
         throw error;
       }
       attempt.outcome = error;
+    } finally {
+      job.returnDeposit();
     }
     if (guard.hold !== undefined) clock.after(HOLD_MS, () => values.guards.letGo(guard));
     return attempt;

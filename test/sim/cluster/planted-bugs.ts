@@ -244,7 +244,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a move's last piece is the first one that is read after the freeze",
-    seed: 9,
+    seed: 11,
     file: "src/cluster/resharding/piece-reader.ts",
     correct:
       "const isLast = end.index >= (this.#options.frozenIndex() ?? Number.POSITIVE_INFINITY);",
