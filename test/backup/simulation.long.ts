@@ -18,7 +18,7 @@ interface BackupBug extends ClusterBug {
 const BUGS: readonly BackupBug[] = [
   {
     name: "a writer stores seen without its quorum",
-    seed: 62,
+    seed: 80,
     file: "src/backup/archiver/term.ts",
     correct: `    if (!(await this.source.isStillWriter()))
       throw new Superseded("this node cannot confirm that it is still the writer");
