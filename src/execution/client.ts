@@ -7,6 +7,7 @@ import type { Clock } from "../base/clock.ts";
 import type { MemoryHolder } from "../base/memory/memory-account.ts";
 import type { Piece, ReplyWriter } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
+import type { Steps } from "../store/jobs/job.ts";
 import { UnitWork } from "../store/units/interrupt.ts";
 import { NO_USER, type User } from "./access/user.ts";
 import type { ElementsMissing } from "./clients/elements-missing.ts";
@@ -14,6 +15,13 @@ import type { Transaction } from "./clients/transaction.ts";
 import type { Subscriber } from "./pubsub/subscriber.ts";
 import type { Tracker } from "./pubsub/tracker.ts";
 import type { CommandSpec } from "./table/command-table.ts";
+
+/** A held unit as its commands see it (command-steps.ts). */
+export interface UnitSlices {
+  isDue(): boolean;
+  /** The command that is half done. `takeUp` selects its key again. */
+  paused: { readonly steps: Steps; takeUp(): void } | undefined;
+}
 
 /** Time that a dismissed client has left to get its last reply. A write is committed or has failed by then. */
 const LEAVE_MS_MAX = 5000;
@@ -103,6 +111,8 @@ export abstract class Client {
   abstract readonly outbox: ReplyQueue;
   /** Slow work of the current command. */
   readonly work = new UnitWork(() => this.transaction?.place ?? 0);
+  /** Set while the store is held for the client's unit. */
+  slices: UnitSlices | undefined = undefined;
   /** Address and port, as Redis prints them. */
   abstract readonly address: string;
   /** Time of the connection on the monotonic clock. */

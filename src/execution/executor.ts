@@ -14,6 +14,8 @@ import { bindHandlers } from "./table/command-table.ts";
 
 /** The command runs again from its start, in slices of a held unit (scripts/long-command.ts). */
 export const TAKES_LONG = new Interrupt("the command continues in slices");
+/** A command of a held unit continues in the next slice, and nothing is taken back (command-steps.ts). */
+export const PAUSED = new Interrupt("the command pauses");
 /** A transaction that takes longer continues in slices. */
 const AT_ONCE_MICROS_MAX = 50_000;
 /** A transaction with more commands begins in slices: they would take longer. */

@@ -14,6 +14,8 @@ import type { Store } from "../store/store.ts";
 import type { RevokeHold } from "../store/units/hold.ts";
 import { COLD_READ, Interrupt } from "../store/units/interrupt.ts";
 import type { User } from "./access/user.ts";
+import type { UnitSlices } from "./client.ts";
+import { PAUSED } from "./executor.ts";
 import type { RunningClient, ServerContext } from "./handler.ts";
 import { keyIndexes } from "./table/command-keys.ts";
 import type { CommandSpec } from "./table/command-table.ts";
@@ -25,7 +27,8 @@ const SLICE_MS = 5;
 /** A command runs again after each wait for blocks. After so many waits it reads synchronously. */
 const COLD_WAITS_MAX = 8;
 
-export class HeldUnit {
+export class HeldUnit implements UnitSlices {
+  paused: UnitSlices["paused"] = undefined;
   readonly #client: RunningClient;
   readonly #server: ServerContext;
   readonly #store: Store;
@@ -62,6 +65,7 @@ export class HeldUnit {
     this.#user = client.user;
     const { nowMs } = store;
     store.takeHold(this.#revoke);
+    client.slices = this;
     this.#takeUp = () => {
       store.nowMs = nowMs;
       store.beginUnit(client.work);
@@ -171,20 +175,22 @@ export class HeldUnit {
   }
 
   /**
-   * Runs one command. Returns false if it has missed a block before its first write: call pause(), and then this again.
+   * Runs one command. Returns false if it has paused, or has missed a block before its first write: call pause(), and then this again.
    * Later blocks are read synchronously, since only the whole unit can be taken back. REQUIRES: a slice is under way.
    */
   attempt(spec: CommandSpec, request: Request, run: () => void): boolean {
     const store = this.#store;
     const { reply } = this.#client;
     const start = reply.length;
-    const isLast = this.#load !== undefined || this.#coldWaits === COLD_WAITS_MAX;
+    const isLast =
+      this.paused !== undefined || this.#load !== undefined || this.#coldWaits === COLD_WAITS_MAX;
     // A command that runs again would have its `keymiss` events twice.
     store.beginHeldCommand(!isLast && !this.#server.keyEvents.wants("m"));
     this.#load = undefined;
     try {
       run();
     } catch (error) {
+      if (error === PAUSED) return false;
       if (!store.isColdRead(error) || !store.mayHeldCommandWait) throw error;
       reply.truncate(start);
       this.#coldWaits++;
@@ -224,6 +230,8 @@ export class HeldUnit {
     if (!this.#isOpen || this.#isAborted) return;
     const client = this.#client;
     this.#resume();
+    this.paused?.steps.return();
+    this.paused = undefined;
     this.#store.abortUnit(reason);
     this.#isAborted = true;
     client.work.asideBytes = client.work.asideOwnBytes = 0;
@@ -237,6 +245,7 @@ export class HeldUnit {
 
   #release(): void {
     this.#isOpen = false;
+    this.#client.slices = undefined;
     this.#revoked ??= REVOKED;
     this.#store.releaseHold();
     this.#onReleased();

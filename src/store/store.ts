@@ -398,6 +398,16 @@ export class Store {
     };
   }
 
+  /** Called when a command of the held unit pauses. The result selects its key again, and continues with its document. */
+  setSelectionAside(): () => void {
+    const key = this.#records.copySelectedKey();
+    const takeUpDocument = this.json.setAside();
+    return () => {
+      this.select(key, 0, key.length);
+      takeUpDocument();
+    };
+  }
+
   /** Called before each command of the held unit. Unless `mayWait`, it reads all blocks synchronously. */
   beginHeldCommand(mayWait: boolean): void {
     this.#heldTag = Math.max(this.#heldTag, this.#records.tag);

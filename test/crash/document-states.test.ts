@@ -4,7 +4,7 @@
  */
 import { expect, test } from "bun:test";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
-import type { Job } from "../../src/store/jobs/job.ts";
+import { atOnce, type Job } from "../../src/store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../src/store/jobs/jobs.ts";
 import type { Store } from "../../src/store/store.ts";
 import { lastingText } from "../../src/store/types/json/json-text.ts";
@@ -59,9 +59,11 @@ function change(store: Store, plain: Plain, random: SimRandom): Promise<void> {
   const { route } = parsePath(Buffer.from(text).toString("latin1"));
   return store.runUnit(() => {
     store.select(KEY, 0, KEY.length);
-    store.json
-      .open()
-      .update(route, (old) => store.json.editor.replace(old, lastingText(textOf(value))));
+    atOnce(
+      store.json
+        .open()
+        .update(route, (old) => store.json.editor.replace(old, lastingText(textOf(value)))),
+    );
     store.json.save();
   });
 }

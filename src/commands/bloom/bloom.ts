@@ -3,8 +3,10 @@
 import { BloomShape, FILTER_LIMITS } from "../../base/record/bloom-shape.ts";
 import { Refusal } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
+import { endStep, inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
+import type { Steps } from "../../store/jobs/job.ts";
 import type { Addition, BloomFilter } from "../../store/types/bloom/bloom-filter.ts";
 import { wrongTypeOf } from "../../store/types/collections/collection.ts";
 import { LOST_CONTENT } from "../../store/types/collections/root.ts";
@@ -27,6 +29,8 @@ const FULL = "ERR non scaling filter is full";
 const AT_LIMIT = `ERR problem inserting into filter: ${FILTER_LIMITS}. Add further items to another key`;
 /** A chunk of BF.SCANDUMP is read within one turn. */
 const CHUNK_BYTES_MAX = 256 * 1024;
+/** One step of BF.LOADCHUNK. */
+const LOADED_BYTES = 32 * 1024;
 /** BF.INFO counts the structures that Redis has beside the bits. */
 const FILTER_OVERHEAD_BYTES = 32;
 const LAYER_OVERHEAD_BYTES = 64;
@@ -66,14 +70,16 @@ const add = (context: CommandContext): void => {
   const filter = openOrCreate(context, DEFAULT_SETTINGS);
   const addition = filter.add(bytesAt(context.request, 2));
   filter.save();
+  if (filter.isStepOver) endStep(context);
   replyAddition(context, addition);
 };
 
 /** Adds the arguments from `first` on. The reply ends with the first item that the filter has no room for. */
-const addItems = (context: CommandContext, filter: BloomFilter, first: number): void => {
+function* addItems(context: CommandContext, filter: BloomFilter, first: number): Steps {
   const { request, reply, client } = context;
   const additions: Addition[] = [];
   for (let at = first; at < request.count; at++) {
+    if (filter.isStepOver) yield* filter.pause();
     const addition = filter.add(bytesAt(request, at));
     // A feed would not notice an error within an array, and its source has the item.
     if (addition === "at limit" && client.isFeed) throw new Refusal(AT_LIMIT);
@@ -83,31 +89,49 @@ const addItems = (context: CommandContext, filter: BloomFilter, first: number): 
   filter.save();
   reply.array(additions.length);
   for (const addition of additions) replyAddition(context, addition);
-};
+}
 
-const addSeveral = (context: CommandContext): void => {
-  if (selectCollection(context, 1)) addItems(context, openOrCreate(context, DEFAULT_SETTINGS), 2);
-};
+function* addSeveral(context: CommandContext): Steps {
+  if (selectCollection(context, 1))
+    yield* addItems(context, openOrCreate(context, DEFAULT_SETTINGS), 2);
+}
 
-const insert = (context: CommandContext): void => {
+function* insert(context: CommandContext): Steps {
   if (!selectCollection(context, 1)) return;
   const insertion = insertArguments(context.request);
   if (!insertion.mayCreate && !context.store.filter.open().exists) refuse(NOT_FOUND);
-  addItems(context, openOrCreate(context, insertion), insertion.firstItem);
-};
+  yield* addItems(context, openOrCreate(context, insertion), insertion.firstItem);
+}
 
-const testItems = (context: CommandContext, isArray: boolean): void => {
-  if (!selectCollection(context, 1)) return;
-  const { store, request, reply } = context;
+const openForTests = (context: CommandContext): BloomFilter => {
+  const { store } = context;
   const { filter } = store;
   // As in Redis, a key of another type has no items. A damaged key may have had them.
   const isOther = !filter.tryOpen();
   if (isOther && store.collectionContent === LOST_CONTENT) throw wrongTypeOf(store.found);
   countLookup(context, isOther || filter.exists);
-  if (isArray) reply.array(request.count - 2);
-  for (let at = 2; at < request.count; at++)
-    reply.boolean(filter.exists && filter.has(bytesAt(request, at)));
+  return filter;
 };
+
+const testItem = (context: CommandContext): void => {
+  if (!selectCollection(context, 1)) return;
+  const filter = openForTests(context);
+  context.reply.boolean(filter.exists && filter.has(bytesAt(context.request, 2)));
+  if (filter.isStepOver) endStep(context);
+};
+
+function* testItems(context: CommandContext): Steps {
+  if (!selectCollection(context, 1)) return;
+  const { request, reply } = context;
+  const filter = openForTests(context);
+  const results: boolean[] = [];
+  for (let at = 2; at < request.count; at++) {
+    if (filter.isStepOver) yield* filter.pause();
+    results.push(filter.exists && filter.has(bytesAt(request, at)));
+  }
+  reply.array(results.length);
+  for (const result of results) reply.boolean(result);
+}
 
 const card = (context: CommandContext): void => {
   if (!selectCollection(context, 1)) return;
@@ -167,13 +191,14 @@ const scanDump = (context: CommandContext): void => {
   const length = Math.min(CHUNK_BYTES_MAX, restOfLayer(filter.shape, iterator - 1));
   const chunk = iterator === 0 ? filter.shape.encoded : Buffer.allocUnsafe(length);
   if (length > 0) filter.read(iterator - 1, chunk);
+  endStep(context);
   reply.array(2);
   if (iterator === 0) reply.integer(1);
   else reply.integer(length === 0 ? 0 : iterator + length);
   reply.bulk(chunk, 0, chunk.length);
 };
 
-const loadChunk = (context: CommandContext): void => {
+function* loadChunk(context: CommandContext): Steps {
   if (!selectCollection(context, 1)) return;
   const { store, request, reply } = context;
   const iterator = integerOf(request, 2, "ERR Second argument must be numeric");
@@ -185,7 +210,10 @@ const loadChunk = (context: CommandContext): void => {
     const room = restOfLayer(filter.shape, offset);
     if (room === 0) refuse("ERR invalid offset - no link found");
     if (chunk.length > room) refuse("ERR invalid chunk - Too big for current filter");
-    filter.write(offset, chunk);
+    for (let at = 0; at < chunk.length; at += LOADED_BYTES) {
+      filter.write(offset + at, chunk.subarray(at, at + LOADED_BYTES));
+      yield* filter.pause();
+    }
   } else {
     if (iterator !== 1) refuse(NOT_FOUND);
     const shape = new BloomShape(chunk);
@@ -194,17 +222,17 @@ const loadChunk = (context: CommandContext): void => {
   }
   filter.save();
   reply.ok();
-};
+}
 
 export const BLOOM_HANDLERS: Handlers = {
   "bf.add": add,
   "bf.card": card,
-  "bf.exists": (context) => testItems(context, false),
+  "bf.exists": testItem,
   "bf.info": info,
-  "bf.insert": insert,
-  "bf.loadchunk": loadChunk,
-  "bf.madd": addSeveral,
-  "bf.mexists": (context) => testItems(context, true),
+  "bf.insert": inSteps(insert),
+  "bf.loadchunk": inSteps(loadChunk),
+  "bf.madd": inSteps(addSeveral),
+  "bf.mexists": inSteps(testItems),
   "bf.reserve": reserve,
   "bf.scandump": scanDump,
 };

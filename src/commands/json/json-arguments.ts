@@ -7,6 +7,7 @@ import {
   NOT_AN_INTEGER,
   SYNTAX_ERROR,
 } from "../../execution/arguments.ts";
+import { endStep } from "../../execution/command-steps.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Request } from "../../resp/request.ts";
 import { ELEMENT_BYTES } from "../../store/jobs/copy.ts";
@@ -14,7 +15,12 @@ import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
-import { copyText, JsonKind, type JsonText } from "../../store/types/json/json-text.ts";
+import {
+  copyText,
+  JsonKind,
+  type JsonText,
+  TEXT_BYTES_MAX,
+} from "../../store/types/json/json-text.ts";
 import { EXACT_DIGITS, isInteger } from "../../store/types/json/numbers.ts";
 import {
   type JsonPath,
@@ -25,7 +31,7 @@ import {
 import { type ParsedJson, parseJson } from "../../store/types/json/scanner.ts";
 import type { JsonValue } from "../../store/types/json/stored-form.ts";
 import { scanInSteps } from "../../store/types/json/whole-text.ts";
-import { runJob } from "../shared/long-replies.ts";
+import { jobSteps } from "../shared/long-replies.ts";
 import { countLookup } from "../shared/lookups.ts";
 
 export const ARGUMENT_DEPTH_MAX = 127;
@@ -98,8 +104,8 @@ export function lastingPieces({ request }: CommandContext, index: number): reado
   return request.isLarge(index) ? pieces : [Buffer.from(pieces[0]!)];
 }
 
-/** May run a job, so it comes before the document is opened. */
-export function jsonArgument(context: CommandContext, index: number): ParsedJson {
+/** Returns undefined if the argument needs longJson(). */
+export function shortJson(context: CommandContext, index: number): ParsedJson | undefined {
   const bytes = context.request.byteLength(index);
   // Counters need no scanner: Redis's integers are in normal form.
   if (bytes <= EXACT_DIGITS && integerArgument(context.request, index) > 0) {
@@ -109,16 +115,22 @@ export function jsonArgument(context: CommandContext, index: number): ParsedJson
       depth: 0,
     };
   }
-  if (bytes < LONG_TEXT_BYTES) return parseJson(context.request.pieces(index), ARGUMENT_DEPTH_MAX);
-  return jsonArguments(context, index, Infinity)[0]!;
+  if (bytes >= LONG_TEXT_BYTES) return undefined;
+  if (bytes > TEXT_BYTES_MAX) endStep(context);
+  return parseJson(context.request.pieces(index), ARGUMENT_DEPTH_MAX);
 }
 
-/** As jsonArgument(), for every `stride`th argument from `first` on. The long ones share a job, since the handler runs again after each. */
-export function jsonArguments(
+/** Runs a job, so it comes before the document is opened. */
+export function* longJson(context: CommandContext, index: number): Steps<ParsedJson> {
+  return (yield* jsonArguments(context, index, Infinity))[0]!;
+}
+
+/** Reads every `stride`th argument from `first` on. The long ones share a job, since the handler runs again after each. */
+export function* jsonArguments(
   context: CommandContext,
   first: number,
   stride: number,
-): ParsedJson[] {
+): Steps<ParsedJson[]> {
   const { request } = context;
   const values: ParsedJson[] = [];
   const inputs: (readonly Uint8Array[])[] = [];
@@ -130,11 +142,13 @@ export function jsonArguments(
     return scanned;
   }
   const long =
-    inputs.length === 0 ? [] : runJob(context, { sources: [], size: LONG_ELEMENTS, steps }, first);
-  for (let index = first, taken = 0; index < request.count; index += stride)
-    values.push(
-      request.byteLength(index) < LONG_TEXT_BYTES ? jsonArgument(context, index) : long[taken++]!,
-    );
+    inputs.length === 0
+      ? []
+      : yield* jobSteps(context, { sources: [], size: LONG_ELEMENTS, steps }, first);
+  for (let index = first, taken = 0; index < request.count; index += stride) {
+    if (index > first) yield;
+    values.push(shortJson(context, index) ?? long[taken++]!);
+  }
   return values;
 }
 

@@ -3,9 +3,12 @@
  * array of results, with null for each other match. A legacy path gets the last result, or an error.
  */
 import { CommandError } from "../../base/reply-errors.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { SteppedHandler } from "../../execution/command-steps.ts";
+import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { Steps } from "../../store/jobs/job.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
+import { isLongText } from "../../store/types/json/editor.ts";
 import {
   isNumber,
   JsonKind,
@@ -14,18 +17,19 @@ import {
 } from "../../store/types/json/json-text.ts";
 import { type Arithmetic, calculate } from "../../store/types/json/numbers.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
-import { atOnce, JsonReader } from "../../store/types/json/reader.ts";
+import { JsonReader } from "../../store/types/json/reader.ts";
 import { boundWithin } from "../../store/types/json/selection.ts";
 import { countOf, JsonTree, type JsonValue } from "../../store/types/json/stored-form.ts";
 import {
   BAD_SYNTAX,
   indexArgument,
-  jsonArgument,
   jsonArguments,
+  longJson,
   NO_SUCH_KEY,
   noSuchPath,
   openDocument,
   pathArgument,
+  shortJson,
   wrongValue,
 } from "./json-arguments.ts";
 import { replyInBrackets } from "./json-get.ts";
@@ -47,25 +51,36 @@ interface Outcome<T> {
 type Results<T> = readonly (T | undefined)[];
 
 /** `change` returns undefined for a value of the wrong type. It adds at most `bytes` and `depth` to a value. */
-function changeMatches<T>(
+function* changeMatches<T>(
   context: CommandContext,
   path: JsonPath,
-  change: (value: JsonValue) => Outcome<T> | undefined,
+  change: (value: JsonValue) => Outcome<T> | undefined | Steps<Outcome<T> | undefined>,
   bytes = 0,
   depth = 0,
-): Results<T> {
+): Steps<Results<T>> {
   const document = openDocument(context);
   if (document.value === undefined) throw NO_SUCH_KEY;
-  const routes = routesOf(context, path);
+  const routes = path.isStatic ? [path.route] : yield* routesOf(context, path);
   if (bytes > 0) checkGrowth(context, routes, bytes, depth);
   const results: (T | undefined)[] = path.isStatic ? [] : routes.map(() => undefined);
-  updateAll(document, routes, (value, index) => {
+  yield* updateAll(document, routes, (value, index) => {
     const outcome = change(value);
+    if (outcome !== undefined && "next" in outcome) return noteResult(outcome, results, index);
     results[index] = outcome?.result;
     return outcome?.value;
   });
   document.save();
   return results;
+}
+
+function* noteResult<T>(
+  steps: Steps<Outcome<T> | undefined>,
+  results: (T | undefined)[],
+  index: number,
+): Steps<JsonValue | undefined> {
+  const outcome = yield* steps;
+  results[index] = outcome?.result;
+  return outcome?.value;
 }
 
 function lastResult<T>(results: Results<T>, path: JsonPath, problem: string): T {
@@ -101,13 +116,12 @@ function replyText(reply: ReplyWriter, text: JsonText | null): void {
   else reply.bulk(text.bytes, text.start, text.end);
 }
 
-const calculating =
-  (operation: Arithmetic) =>
-  (context: CommandContext): void => {
+const calculating = (operation: Arithmetic) =>
+  function* (context: CommandContext): Steps {
     const { reply } = context;
     const path = pathArgument(context, 2);
-    const operand = jsonArgument(context, 3).text;
-    const results = changeMatches(context, path, (old) => {
+    const operand = (shortJson(context, 3) ?? (yield* longJson(context, 3))).text;
+    const results = yield* changeMatches(context, path, (old) => {
       if (!isNumber(old.kind)) return undefined;
       if (!isNumber(operand.kind)) throw new CommandError("ERR bad input number");
       const value = calculate(operation, old as JsonText, operand);
@@ -121,9 +135,9 @@ const calculating =
     else reply.bulkLatin1(`[${results.map((result) => result ?? "null").join(",")}]`);
   };
 
-function toggle(context: CommandContext): void {
+function* toggle(context: CommandContext): Steps {
   const path = pathArgument(context, 2);
-  const results = changeMatches(context, path, ({ kind }) => {
+  const results = yield* changeMatches(context, path, ({ kind }) => {
     if (!isBoolean(kind)) return undefined;
     return kind === JsonKind.TRUE ? { value: FALSE, result: 0 } : { value: TRUE, result: 1 };
   });
@@ -131,51 +145,60 @@ function toggle(context: CommandContext): void {
   else replyText(context.reply, lastResult(results, path, "not a bool") === 1 ? TRUE : FALSE);
 }
 
-function appendToStrings(context: CommandContext): void {
+function* appendToStrings(context: CommandContext): Steps {
   const { count } = context.request;
   if (count > 4) throw BAD_SYNTAX;
   const path = pathArgument(context, count === 4 ? 2 : count);
-  const { text } = jsonArgument(context, count - 1);
-  const append = (old: JsonValue) => {
+  const { text } = shortJson(context, count - 1) ?? (yield* longJson(context, count - 1));
+  const append = function* (old: JsonValue) {
     if (old.kind !== JsonKind.STRING) return undefined;
     if (text.kind !== JsonKind.STRING) throw wrongValue("string", text);
-    const value = context.store.json.editor.concatenate(old, text);
+    const value = yield* context.store.json.editor.concatenate(old, text);
     return { value, result: countOf(value) };
   };
-  replyCounts(context, path, changeMatches(context, path, append, text.textBytes), "not a string");
+  replyCounts(
+    context,
+    path,
+    yield* changeMatches(context, path, append, text.textBytes),
+    "not a string",
+  );
 }
 
 /** Inserts the arguments from `first` on at `position`, or at the end. */
-function insertIntoArrays(context: CommandContext, first: number, position?: number): void {
+function* insertIntoArrays(context: CommandContext, first: number, position?: number): Steps {
   const path = pathArgument(context, 2);
+  const { editor } = context.store.json;
   const texts: JsonText[] = [];
   let bytes = 0;
   let depthMax = 0;
-  for (const { text, depth } of jsonArguments(context, first, 1)) {
+  for (const { text, depth } of yield* jsonArguments(context, first, 1)) {
     texts.push(text);
     bytes += text.textBytes;
     depthMax = Math.max(depthMax, depth);
   }
-  const insert = (array: JsonValue) => {
+  const insert = function* (array: JsonValue) {
     if (array.kind !== JsonKind.ARRAY) return undefined;
     const count = countOf(array);
     if (Math.abs(position ?? 0) > count) throw OUT_OF_BOUNDS;
     let index = boundWithin(position ?? count, count);
     let value = array;
-    for (const text of texts) value = context.store.json.editor.insert(value, index++, text);
+    for (const text of texts) {
+      value = editor.insert(value, index++, isLongText(text) ? yield* editor.build(text) : text);
+      if (texts.length > 1) yield;
+    }
     return { value, result: count + texts.length };
   };
-  replyCounts(context, path, changeMatches(context, path, insert, bytes, 1 + depthMax));
+  replyCounts(context, path, yield* changeMatches(context, path, insert, bytes, 1 + depthMax));
 }
 
-function popFromArrays(context: CommandContext): void {
+function* popFromArrays(context: CommandContext): Steps {
   const { reply, request, store } = context;
   if (request.count > 4) throw BAD_SYNTAX;
-  const { editor } = store.json;
+  const { editor, trees } = store.json;
   const path = pathArgument(context, 2);
   const position = indexArgument(context, 3, -1);
   let bytes = 0;
-  const results = changeMatches<JsonText | null>(context, path, (array) => {
+  const results = yield* changeMatches<JsonText | null>(context, path, function* (array) {
     if (array.kind !== JsonKind.ARRAY) return undefined;
     const count = countOf(array);
     if (count === 0) return { value: undefined, result: null };
@@ -184,14 +207,16 @@ function popFromArrays(context: CommandContext): void {
     bytes += element.textBytes;
     reply.expect(bytes);
     const result =
-      element instanceof JsonTree ? store.json.textOf(element) : lastingText(`${element}`);
+      element instanceof JsonTree
+        ? yield* new JsonReader(trees).load(element)
+        : lastingText(`${element}`);
     return { value: editor.remove(array, index), result };
   });
   if (path.isLegacy) replyText(reply, lastResult(results, path, "not an array"));
   else replyAll(reply, results, replyText);
 }
 
-function trimArrays(context: CommandContext): void {
+function* trimArrays(context: CommandContext): Steps {
   const { editor, trees } = context.store.json;
   const path = pathArgument(context, 2);
   const start = indexArgument(context, 3);
@@ -206,23 +231,23 @@ function trimArrays(context: CommandContext): void {
     const { from, to } = keptOf(only.count);
     const share = (to - from) / only.count;
     const bytes = only.textBytes * Math.min(share, 1 - share);
-    keptBytes = readInJob(context, 1, bytes, ({ reader }) => reader.measure(only, from, to));
+    keptBytes = yield* readInJob(context, 1, bytes, ({ reader }) => reader.measure(only, from, to));
   }
-  const counts = changeMatches(context, path, (array) => {
+  const counts = yield* changeMatches(context, path, function* (array) {
     if (array.kind !== JsonKind.ARRAY) return undefined;
     const count = countOf(array);
     const { from, to } = keptOf(count);
-    const measure = (tree: JsonTree) =>
-      keptBytes ?? atOnce(new JsonReader(trees).measure(tree, from, to));
-    return {
-      value: to - from === count ? undefined : editor.trim(array, from, to, measure),
-      result: to - from,
-    };
+    if (to - from === count) return { value: undefined, result: count };
+    const bytes =
+      array instanceof JsonTree
+        ? (keptBytes ?? (yield* new JsonReader(trees).measure(array, from, to)))
+        : 0;
+    return { value: editor.trim(array, from, to, bytes), result: to - from };
   });
   replyCounts(context, path, counts);
 }
 
-export const JSON_CHANGE_HANDLERS: Handlers = {
+export const JSON_CHANGE_HANDLERS: Record<string, SteppedHandler> = {
   "json.numincrby": calculating("add"),
   "json.nummultby": calculating("multiply"),
   "json.numpowby": calculating("power"),

@@ -1,7 +1,8 @@
 /** JSON.GET and JSON.MGET. */
 import { CommandError, OUT_OF_MEMORY } from "../../base/reply-errors.ts";
 import { isWord, keysFit } from "../../execution/arguments.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { endStep, type SteppedHandler } from "../../execution/command-steps.ts";
+import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
@@ -21,12 +22,11 @@ import { readerInJob, type TextSink, writeByte } from "../../store/types/json/re
 import { JsonSelection } from "../../store/types/json/selection.ts";
 import { JsonTree, type JsonValue } from "../../store/types/json/stored-form.ts";
 import { ownValue } from "../../store/types/json/value-trees.ts";
-import { keyAt, runJob } from "../shared/long-replies.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import { countLookup } from "../shared/lookups.ts";
 import {
   findDocument,
   jobSizeOf,
-  LONG_TEXT_BYTES,
   noSuchPath,
   pathArgument,
   selectDocument,
@@ -36,8 +36,10 @@ import { JsonReply, reachOf, readInJob } from "./json-jobs.ts";
 
 const LAYOUT_OPTIONS = ["indent", "newline", "space"] as const;
 const LAYOUT_BYTES_MAX = 128;
-/** The memory of a key in the job of JSON.MGET, beside its text. */
-const RESULT_BYTES = 256;
+/** JSON.MGET reads so many keys without a step. A job in turns guards all its keys at once, so it gets no more. */
+const KEYS_AT_ONCE_MAX = 4096;
+/** The header and the end of a bulk string, at most. */
+const FRAMING_BYTES = 16;
 const LONG_LAYOUT = new CommandError(
   `ERR INDENT, NEWLINE and SPACE have at most ${LAYOUT_BYTES_MAX} bytes`,
 );
@@ -132,54 +134,36 @@ export function replyInBrackets(reply: ReplyWriter, text: JsonText | undefined):
   reply.crlf();
 }
 
-/** Replies text of the open document. If a legacy path has no match, returns that path instead. */
-function replyText(
-  context: CommandContext,
-  keyIndex: number,
-  paths: readonly JsonPath[],
-  layout?: Layout,
-): JsonPath | undefined {
-  const { reply, store } = context;
-  const path = paths[0]!;
-  if (paths.length > 1 || layout !== undefined || !path.isStatic)
-    return replyInJob(context, keyIndex, paths, layout);
-  const value = store.json.find(path.route);
-  if (value instanceof JsonTree) return replyInJob(context, keyIndex, paths, layout);
+/** Replies the value at a static path; null if a legacy path has none. */
+function replyShort(reply: ReplyWriter, path: JsonPath, value: JsonText | undefined): void {
   if (!path.isLegacy) replyInBrackets(reply, value);
-  else if (value === undefined) return path;
+  else if (value === undefined) reply.nullBulk();
   else reply.bulk(value.bytes, value.start, value.end);
-  return undefined;
 }
 
-function replyInJob(
-  context: CommandContext,
-  keyIndex: number,
-  paths: readonly JsonPath[],
-  layout?: Layout,
-): JsonPath | undefined {
+function* replyInJob(context: CommandContext, paths: readonly JsonPath[], layout?: Layout): Steps {
   const { reply } = context;
-  const reach = paths.reduce((sum, path) => sum + reachOf(context, path), 0);
+  let reach = 0;
+  for (const path of paths) {
+    reach += reachOf(context, path);
+    yield;
+  }
   const isReachReplied = paths.length === 1 && paths[0]!.isStatic;
   if (isReachReplied && reach > context.store.account.holderBytesMax) throw OUT_OF_MEMORY;
-  const { text, missing } = readInJob(context, keyIndex, reach, function* (selection, job) {
+  const { text, missing } = yield* readInJob(context, 1, reach, function* (selection, job) {
     if (isReachReplied) yield* job.reserve(reach, 1);
     const text = new JsonReply(job, 2);
     const sink = layout === undefined ? text.sink : laidOut(text.sink, layout);
     return { text, missing: yield* writePaths(selection, paths, sink) };
   });
-  if (missing !== undefined) return missing;
-  replyAsBulk(reply, text);
-  return undefined;
-}
-
-function replyAsBulk(reply: ReplyWriter, text: JsonReply): void {
+  if (missing !== undefined) throw noSuchPath(missing, "", paths.length > 1);
   reply.bulkHeader(text.pieces.reduce((sum, piece) => sum + piece.length, 0));
   text.appendTo(reply);
   reply.crlf();
 }
 
-function get(context: CommandContext): void {
-  const { request, reply } = context;
+function get(context: CommandContext): Steps | undefined {
+  const { request } = context;
   const paths: JsonPath[] = [];
   let layout: Layout | undefined;
   for (let index = 2, pathBytes = 0; index < request.count; index++) {
@@ -195,87 +179,137 @@ function get(context: CommandContext): void {
     }
   }
   if (paths.length === 0) paths.push(pathArgument(context, request.count));
+  return replyPaths(context, paths, layout);
+}
+
+function replyPaths(
+  context: CommandContext,
+  paths: readonly JsonPath[],
+  layout?: Layout,
+): Steps | undefined {
+  const { reply } = context;
   if (!findDocument(context)) {
     reply.nullBulk();
-    return;
+    return undefined;
   }
-  const missing = replyText(context, 1, paths, layout);
-  if (missing !== undefined) throw noSuchPath(missing, "", paths.length > 1);
+  const path = paths[0]!;
+  if (paths.length > 1 || layout !== undefined || !path.isStatic)
+    return replyInJob(context, paths, layout);
+  const value = context.store.json.find(path.route);
+  if (value instanceof JsonTree) return replyInJob(context, paths);
+  if (value === undefined && path.isLegacy) throw noSuchPath(path);
+  replyShort(reply, path, value);
+  return undefined;
 }
 
-interface KeyResult {
-  readonly exists: boolean;
-  /** Undefined if the reply is null. */
-  readonly text?: JsonReply | Buffer;
-}
-
-function* readKey(job: Job, document: JsonDocument, key: Buffer, path: JsonPath): Steps<KeyResult> {
+/** Returns undefined if the key has no document. */
+function* selectionOf(
+  job: Job,
+  document: JsonDocument,
+  key: Buffer,
+): Steps<JsonSelection | undefined> {
   let root: JsonValue | undefined;
   yield () => {
     job.select(key);
     document.tryOpen();
     root = document.value && ownValue(document.value);
   };
-  job.use(RESULT_BYTES);
-  if (root === undefined) return { exists: false };
-  const selection = new JsonSelection(readerInJob(job, document, key), root);
-  const text = new JsonReply(job, 2);
-  if (!(yield* writeMatches(selection, path, path.isLegacy, text.sink))) return { exists: true };
-  const { pieces, writer } = text;
-  job.use(writer.length);
-  if (pieces.length > 1) return { exists: true, text };
-  // The writer's buffer may be far longer than its text.
-  const copy = Buffer.from(pieces[0]!);
-  writer.truncate(0);
-  return { exists: true, text: copy };
+  return root && new JsonSelection(readerInJob(job, document, key), root);
 }
 
-/** Replies for the keys of JSON.MGET from `first` on. They share a job, since the handler runs again after each. */
-function replyRestInJob(
-  context: CommandContext,
-  first: number,
+/** Returns the bytes that writeMatches() writes. */
+function* measureMatches(selection: JsonSelection, path: JsonPath): Steps<number> {
+  let bytes = 0;
+  yield* selection.visit(path, ({ value }) => {
+    bytes += value.textBytes + 1;
+    return path.isLegacy;
+  });
+  return path.isLegacy ? Math.max(0, bytes - 1) : Math.max(2, bytes + 1);
+}
+
+/** Measures all results first. So it refuses a reply beyond the memory early, and keeps nothing but the reply. */
+function* readKeys(
+  job: Job,
+  document: JsonDocument,
+  keys: () => Iterable<Buffer>,
   path: JsonPath,
-  reach: number,
-): void {
-  const { request, reply, store } = context;
-  const sources: Buffer[] = [];
-  for (let index = first; index < request.count - 1; index++) sources.push(keyAt(context, index));
-  function* steps(job: Job): Steps<KeyResult[]> {
-    if (path.isStatic) yield* job.reserve(reach, 1);
-    const results: KeyResult[] = [];
-    for (const key of sources) results.push(yield* readKey(job, store.json, key, path));
-    return results;
+  protocol: 2 | 3,
+): Steps<JsonReply> {
+  const lengths: number[] = [];
+  let bytes = 0;
+  for (const key of keys()) {
+    const selection = yield* selectionOf(job, document, key);
+    const length = selection === undefined ? 0 : yield* measureMatches(selection, path);
+    lengths.push(length);
+    bytes += length + FRAMING_BYTES;
+    if (bytes > job.parts.account.holderBytesMax) throw OUT_OF_MEMORY;
   }
-  for (const { exists, text } of runJob(
-    context,
-    { sources, size: jobSizeOf(reach), steps },
-    first,
-  )) {
-    countLookup(context, exists);
-    if (text === undefined) reply.nullBulk();
-    else if (text instanceof JsonReply) replyAsBulk(reply, text);
-    else reply.bulkBytes(text);
+  yield* job.reserve(bytes, 1);
+  const reply = new JsonReply(job, protocol);
+  for (const key of keys()) {
+    const length = lengths[reply.count++]!;
+    const selection = yield* selectionOf(job, document, key);
+    if (length === 0) reply.writer.nullBulk();
+    else {
+      reply.writer.bulkHeader(length);
+      yield* writeMatches(selection!, path, path.isLegacy, reply.sink);
+      reply.writer.crlf();
+    }
+    reply.settle();
   }
+  return reply;
 }
 
-function getMany(context: CommandContext): void {
+/** The lookups of the keys before the argument `uncounted` are in the statistics. */
+function* getManyInJob(context: CommandContext, path: JsonPath, uncounted: number): Steps {
+  const { request, reply, store } = context;
+  const { protocol } = reply;
+  const end = request.count - 1;
+  let reach = 0;
+  for (let index = uncounted; index < end; index++) {
+    selectDocument(context, index).tryOpen();
+    countLookup(context, store.json.value !== undefined);
+    reach += reachOf(context, path);
+    yield;
+  }
+  function* keys(): Generator<Buffer> {
+    for (let index = 1; index < end; index++) yield keyAt(context, index);
+  }
+  const isInUnit = end > KEYS_AT_ONCE_MAX;
+  const sources = isInUnit ? [] : [...keys()];
+  const steps = (job: Job) =>
+    readKeys(job, store.json, isInUnit ? keys : () => sources, path, protocol);
+  const size = isInUnit ? 0 : jobSizeOf(reach);
+  const results = yield* jobSteps(context, { sources, size, steps });
+  reply.array(end - 1);
+  results.appendTo(reply);
+}
+
+function getMany(context: CommandContext): Steps | undefined {
   const { request, reply } = context;
   const end = request.count - 1;
   const path = pathArgument(context, end);
-  const paths = [path];
-  if (!keysFit(context, 1, end, 1)) return;
+  if (!keysFit(context, 1, end, 1)) return undefined;
+  if (!path.isStatic || end > KEYS_AT_ONCE_MAX) return getManyInJob(context, path, 1);
+  const start = reply.length;
   reply.array(end - 1);
-  for (let index = 1, reach = 0; index < end; index++) {
+  for (let index = 1; index < end; index++) {
     const document = selectDocument(context, index);
     const exists = document.tryOpen() && document.value !== undefined;
-    if (!path.isStatic || document.value instanceof JsonTree) reach += reachOf(context, path);
-    if (reach >= LONG_TEXT_BYTES) {
-      replyRestInJob(context, index, path, reach);
-      return;
+    const value = document.find(path.route);
+    if (value instanceof JsonTree) {
+      reply.truncate(start);
+      return getManyInJob(context, path, index);
     }
     countLookup(context, exists);
-    if (!exists || replyText(context, index, paths) !== undefined) reply.nullBulk();
+    if (exists) replyShort(reply, path, value);
+    else reply.nullBulk();
   }
+  endStep(context);
+  return undefined;
 }
 
-export const JSON_GET_HANDLERS: Handlers = { "json.get": get, "json.mget": getMany };
+export const JSON_GET_HANDLERS: Record<string, SteppedHandler> = {
+  "json.get": get,
+  "json.mget": getMany,
+};

@@ -1,12 +1,12 @@
 /** Runs the part of a JSON command that reads more than one short value. */
 import { copyFewBytes } from "../../base/bytes/bytes.ts";
 import type { CommandContext } from "../../execution/handler.ts";
-import type { Job, Steps } from "../../store/jobs/job.ts";
+import { atOnce, type Job, type Steps } from "../../store/jobs/job.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
-import { atOnce, readerInJob, type TextSink } from "../../store/types/json/reader.ts";
+import { readerInJob, type TextSink } from "../../store/types/json/reader.ts";
 import { JsonSelection } from "../../store/types/json/selection.ts";
 import { ownValue } from "../../store/types/json/value-trees.ts";
-import { keyAt, LongReply, runJob } from "../shared/long-replies.ts";
+import { jobSteps, keyAt, LongReply } from "../shared/long-replies.ts";
 import { jobSizeOf } from "./json-arguments.ts";
 
 /** Returns the bytes of the open document that a path may read, counting repetitions. */
@@ -22,12 +22,12 @@ export function readInJob<T>(
   keyIndex: number,
   textBytes: number,
   read: (selection: JsonSelection, job: Job) => Steps<T>,
-): T {
+): Steps<T> {
   const document = context.store.json;
   const root = ownValue(document.value!);
   const key = keyAt(context, keyIndex);
   const steps = (job: Job) => read(new JsonSelection(readerInJob(job, document, key), root), job);
-  return runJob(context, { sources: [key], size: jobSizeOf(textBytes), steps }, keyIndex);
+  return jobSteps(context, { sources: [key], size: jobSizeOf(textBytes), steps }, keyIndex);
 }
 
 /** A reply that counts its memory within a step: indentation or many matches can make a short value very long. */

@@ -4,7 +4,8 @@
  */
 import type { CommandError } from "../../base/reply-errors.ts";
 import { formatShortest } from "../../base/text/double.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { SteppedHandler } from "../../execution/command-steps.ts";
+import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { areEqualTexts } from "../../store/types/json/comparison.ts";
@@ -23,17 +24,20 @@ import {
   BAD_SYNTAX,
   findDocument,
   indexArgument,
-  jsonArgument,
   lastPathArgument,
+  longJson,
   NO_SUCH_KEY,
   noSuchPath,
   pathArgument,
+  shortJson,
   typeNameOf,
   wrongValue,
 } from "./json-arguments.ts";
 import { JsonReply, reachOf, readInJob } from "./json-jobs.ts";
 
 interface Question {
+  /** Whether RESP3 has one more array around the reply. */
+  readonly isWrapped?: boolean;
   /** The only kind of value that has an answer, and the error of a legacy path for any other. */
   readonly only?: { readonly kind: number; error(path: JsonPath, value: JsonValue): CommandError };
   /** The error for a legacy path without a match; without it the reply is null. */
@@ -56,12 +60,17 @@ function hasAnswer(
   return false;
 }
 
+function wrap(reply: ReplyWriter, { isWrapped }: Question): void {
+  if (isWrapped === true && reply.protocol === 3) reply.array(1);
+}
+
 function beginReply(
   reply: ReplyWriter,
   path: JsonPath,
   question: Question,
   matchCount: number,
 ): void {
+  wrap(reply, question);
   if (!path.isLegacy) reply.array(matchCount);
   else if (matchCount > 0) return;
   else if (question.noMatch === undefined) reply.nullBulk();
@@ -69,7 +78,7 @@ function beginReply(
 }
 
 /** REQUIRES: the document is open, and exists. */
-function ask(context: CommandContext, path: JsonPath, question: Question, keyIndex = 1): void {
+function* ask(context: CommandContext, path: JsonPath, question: Question, keyIndex = 1): Steps {
   const { reply, store } = context;
   const { answer, answerInSteps } = question;
   if (path.isStatic && answer !== undefined) {
@@ -79,44 +88,43 @@ function ask(context: CommandContext, path: JsonPath, question: Question, keyInd
     return;
   }
   const { protocol } = reply;
-  const answers = readInJob(context, keyIndex, reachOf(context, path), function* (selection, job) {
-    const long = new JsonReply(job, protocol);
-    yield* selection.visit(path, function* ({ value }) {
-      if (hasAnswer(question, path, value, long.writer)) {
-        if (answer !== undefined) answer(value, long.writer);
-        else {
-          selection.spend(value.textBytes);
-          yield* answerInSteps!(value, long, selection);
+  const answers = yield* readInJob(
+    context,
+    keyIndex,
+    reachOf(context, path),
+    function* (selection, job) {
+      const long = new JsonReply(job, protocol);
+      yield* selection.visit(path, function* ({ value }) {
+        if (hasAnswer(question, path, value, long.writer)) {
+          if (answer !== undefined) answer(value, long.writer);
+          else {
+            selection.spend(value.textBytes);
+            yield* answerInSteps!(value, long, selection);
+          }
         }
-      }
-      long.count++;
-      long.settle();
-      return path.isLegacy;
-    });
-    return long;
-  });
+        long.count++;
+        long.settle();
+        return path.isLegacy;
+      });
+      return long;
+    },
+  );
   beginReply(reply, path, question, answers.count);
   answers.appendTo(reply);
 }
 
 /** Returns the handler of `key [path]`. A missing key is an error only with a JSONPath, and only if the question has a kind. */
-const asking =
-  (question: Question) =>
-  (context: CommandContext): void => {
+const asking = (question: Question) =>
+  function* (context: CommandContext): Steps {
     const path = lastPathArgument(context);
-    if (findDocument(context)) ask(context, path, question);
-    else if (path.isLegacy || question.only === undefined) context.reply.nullBulk();
-    else throw NO_SUCH_KEY;
+    if (findDocument(context)) yield* ask(context, path, question);
+    else if (path.isLegacy || question.only === undefined) {
+      wrap(context.reply, question);
+      context.reply.nullBulk();
+    } else throw NO_SUCH_KEY;
   };
 
 const answerCount = (value: JsonValue, reply: ReplyWriter): void => reply.integer(countOf(value));
-
-const askType = asking({ answer: (value, reply) => reply.bulkLatin1(typeNameOf(value)) });
-
-function type(context: CommandContext): void {
-  if (context.reply.protocol === 3) context.reply.array(1);
-  askType(context);
-}
 
 function* answerNames(object: JsonValue, reply: JsonReply, selection: JsonSelection): Steps {
   reply.writer.array(countOf(object));
@@ -160,14 +168,14 @@ function* answerInProtocol(value: JsonValue, reply: JsonReply, selection: JsonSe
   reply.settle();
 }
 
-function findInArrays(context: CommandContext): void {
+function* findInArrays(context: CommandContext): Steps {
   if (context.request.count > 6) throw BAD_SYNTAX;
   const path = pathArgument(context, 2);
-  const wanted = jsonArgument(context, 3).text;
+  const wanted = (shortJson(context, 3) ?? (yield* longJson(context, 3))).text;
   const start = indexArgument(context, 4);
   const stop = indexArgument(context, 5) || Infinity;
   if (!findDocument(context)) throw noSuchPath(path, "", true);
-  ask(context, path, {
+  yield* ask(context, path, {
     only: { kind: JsonKind.ARRAY, error: (_, value) => wrongValue("array", value) },
     noMatch: noSuchPath,
     *answerInSteps(array, reply, selection) {
@@ -192,15 +200,18 @@ const SIZE: Question = {
   answer: (value, reply) => reply.integer(value.textBytes),
 };
 
-function debugMemory(context: CommandContext): void {
+function* debugMemory(context: CommandContext): Steps {
   const path = lastPathArgument(context, 3);
-  if (findDocument(context, 2)) ask(context, path, SIZE, 2);
+  if (findDocument(context, 2)) yield* ask(context, path, SIZE, 2);
   else if (path.isLegacy) context.reply.integer(0);
   else context.reply.array(0);
 }
 
-export const JSON_READ_HANDLERS: Handlers = {
-  "json.type": type,
+export const JSON_READ_HANDLERS: Record<string, SteppedHandler> = {
+  "json.type": asking({
+    isWrapped: true,
+    answer: (value, reply) => reply.bulkLatin1(typeNameOf(value)),
+  }),
   "json.strlen": asking({
     only: { kind: JsonKind.STRING, error: (_, value) => wrongValue("string", value) },
     noMatch: noSuchPath,

@@ -6,7 +6,7 @@ import { CommandError } from "../../base/reply-errors.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
-import type { JsonRoute } from "../../store/types/json/editor.ts";
+import type { JsonChange, JsonRoute } from "../../store/types/json/editor.ts";
 import {
   type ChildStep,
   DEPTH_MAX,
@@ -57,26 +57,22 @@ function* collectRoutes(selection: JsonSelection, path: JsonPath): Steps<JsonRou
 }
 
 /** Returns the routes to the matches. That of a static path may lead nowhere. REQUIRES: the document is open, and exists. */
-export function routesOf(
+export function* routesOf(
   context: CommandContext,
   path: JsonPath,
   keyIndex = 1,
-): readonly JsonRoute[] {
+): Steps<readonly JsonRoute[]> {
   if (path.isStatic) return [path.route];
-  const routes = readInJob(context, keyIndex, reachOf(context, path), (selection) =>
+  const routes = yield* readInJob(context, keyIndex, reachOf(context, path), (selection) =>
     collectRoutes(selection, path),
   );
   openDocument(context, keyIndex);
   return routes;
 }
 
-const ONLY_INDEX = [0];
-
 /** Returns the indexes of the routes in the order of their changes. */
 const deepestFirst = (routes: readonly JsonRoute[]): readonly number[] =>
-  routes.length === 1
-    ? ONLY_INDEX
-    : [...routes.keys()].sort((a, b) => routes[b]!.length - routes[a]!.length);
+  [...routes.keys()].sort((a, b) => routes[b]!.length - routes[a]!.length);
 
 /** Returns true if both routes lead to elements of one array, and `next` to a later one. */
 function isLaterElement(route: JsonRoute, next: JsonRoute): boolean {
@@ -86,22 +82,35 @@ function isLaterElement(route: JsonRoute, next: JsonRoute): boolean {
   return (next[last] as number) > route[last];
 }
 
-/** Changes the values at the routes. `change` also gets the index of the route. Elements of one array are changed together. */
-export function updateAll(
+/** Also gets the index of the route. */
+type MatchChange = (value: JsonValue, index: number) => ReturnType<JsonChange>;
+
+/** Changes the values at the routes. Elements of one array are changed together. */
+export const updateAll = (
   document: JsonDocument,
   routes: readonly JsonRoute[],
-  change: (value: JsonValue, index: number) => JsonValue | undefined,
-): void {
+  change: MatchChange,
+): Steps<unknown> =>
+  routes.length === 1
+    ? document.update(routes[0]!, (value) => change(value, 0))
+    : updateMany(document, routes, change);
+
+function* updateMany(
+  document: JsonDocument,
+  routes: readonly JsonRoute[],
+  change: MatchChange,
+): Steps {
   const order = deepestFirst(routes);
   for (let from = 0, to = 1; from < order.length; from = to++) {
+    yield;
     while (to < order.length && isLaterElement(routes[order[to - 1]!]!, routes[order[to]!]!)) to++;
     const route = routes[order[from]!]!;
     let at = from;
     const changeNext = (value: JsonValue) => change(value, order[at++]!);
-    if (to - from === 1) document.update(route, changeNext);
+    if (to - from === 1) yield* document.update(route, changeNext);
     else {
       const indexes = order.slice(from, to).map((index) => routes[index]!.at(-1) as number);
-      document.update(route.slice(0, -1), (array) =>
+      yield* document.update(route.slice(0, -1), (array) =>
         document.editor.updateElements(array, indexes, changeNext),
       );
     }
@@ -112,7 +121,7 @@ export function updateAll(
 type RouteTree = Map<ChildStep, RouteTree | null>;
 
 /** Leaves out repeated routes, and those that lead through another. The rest is in an order for removal: high indexes first. */
-export function outermost(routes: readonly JsonRoute[]): readonly JsonRoute[] {
+export function* outermost(routes: readonly JsonRoute[]): Steps<readonly JsonRoute[]> {
   if (routes.length === 1) return routes;
   const top: RouteTree = new Map();
   const isNew = (route: JsonRoute): boolean => {
@@ -128,10 +137,14 @@ export function outermost(routes: readonly JsonRoute[]): readonly JsonRoute[] {
     const step = route.at(-1);
     return typeof step === "number" ? step : -1;
   };
-  return routes
-    .toSorted((a, b) => a.length - b.length || lastIndex(a) - lastIndex(b))
-    .filter(isNew)
-    .reverse();
+  const kept: JsonRoute[] = [];
+  for (const route of routes.toSorted(
+    (a, b) => a.length - b.length || lastIndex(a) - lastIndex(b),
+  )) {
+    if (isNew(route)) kept.push(route);
+    yield;
+  }
+  return kept.reverse();
 }
 
 /** Throws a CommandError unless each route may get so many more bytes and levels. */

@@ -1,9 +1,10 @@
 /** The commands of JSON documents. This file has those that set, merge and remove values of any type. */
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { isWord } from "../../execution/arguments.ts";
+import { inSteps, type SteppedHandler } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import type { Job } from "../../store/jobs/job.ts";
-import type { JsonRoute } from "../../store/types/json/editor.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
+import { isLongText, type JsonRoute } from "../../store/types/json/editor.ts";
 import {
   isContainer,
   isNumber,
@@ -17,19 +18,21 @@ import type { JsonPath } from "../../store/types/json/path.ts";
 import type { ParsedJson } from "../../store/types/json/scanner.ts";
 import { countOf, type JsonValue } from "../../store/types/json/stored-form.ts";
 import { buildDocument } from "../../store/types/json/whole-text.ts";
-import { keyAt, runJob } from "../shared/long-replies.ts";
+import { takeLarge } from "../../store/units/large-hold.ts";
+import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import {
   ARGUMENT_DEPTH_MAX,
   BAD_SYNTAX,
   jobSizeOf,
-  jsonArgument,
   jsonArguments,
   LONG_TEXT_BYTES,
   lastingPieces,
   lastPathArgument,
+  longJson,
   NO_SUCH_KEY,
   openDocument,
   pathArgument,
+  shortJson,
   wrongArity,
 } from "./json-arguments.ts";
 import { JSON_CHANGE_HANDLERS } from "./json-changes.ts";
@@ -59,22 +62,12 @@ type Target = "document" | "member" | "nothing" | readonly JsonRoute[];
 const isRoot = ({ segments }: JsonPath): boolean => segments.length === 0;
 const isExcluded = (mode: Mode, exists: boolean): boolean => mode === (exists ? "nx" : "xx");
 
-const assignmentAt = (
-  context: CommandContext,
-  keyIndex: number,
-  json?: ParsedJson,
-): Assignment => ({
-  keyIndex,
-  path: pathArgument(context, keyIndex + 1),
-  json: json ?? jsonArgument(context, keyIndex + 2),
-});
-
 /** Opens the document, and writes nothing. Throws each CommandError of the assignment. */
-function targetOf(
+function* targetOf(
   context: CommandContext,
   { keyIndex, path, json }: Assignment,
   mode: Mode,
-): Target {
+): Steps<Target> {
   const document = openDocument(context, keyIndex);
   const exists = document.value !== undefined;
   if (!exists || (isRoot(path) && mode !== "merge")) {
@@ -82,7 +75,7 @@ function targetOf(
     if (!isRoot(path)) throw NOT_AT_ROOT;
     return "document";
   }
-  const routes = routesOf(context, path, keyIndex);
+  const routes = yield* routesOf(context, path, keyIndex);
   const hasMatch = path.isStatic ? document.find(path.route) !== undefined : routes.length > 0;
   if (isExcluded(mode, hasMatch)) return "nothing";
   checkGrowth(context, routes, json.text.textBytes, json.depth);
@@ -93,65 +86,82 @@ function targetOf(
 }
 
 /** Returns false if there was nothing to write. */
-function assign(context: CommandContext, assignment: Assignment, mode: Mode): boolean {
-  const target = targetOf(context, assignment, mode);
+function* assign(context: CommandContext, assignment: Assignment, mode: Mode): Steps<boolean> {
+  const target = yield* targetOf(context, assignment, mode);
   const document = context.store.json;
   const { editor } = document;
   const { text } = assignment.json;
   const { route } = assignment.path;
   if (target === "nothing") return false;
-  if (target === "document") document.replace(text);
-  else if (target === "member")
-    document.update(route.slice(0, -1), (object) => editor.put(object, route.at(-1)!, text));
+  if (target === "document") {
+    document.replace(text);
+    if (isLongText(text)) yield* document.build();
+  } else if (target === "member")
+    yield* document.update(route.slice(0, -1), function* (object) {
+      return editor.put(object, route.at(-1)!, yield* editor.build(text));
+    });
   else {
+    const admit = (bytes: number) => takeLarge(context.store.account, context.store.work, bytes);
     const change = (old: JsonValue) =>
-      mode === "merge" ? editor.merge(old, text) : editor.replace(old, text);
-    updateAll(document, target, change);
+      mode === "merge" ? editor.merge(old, text, admit) : editor.replace(old, text);
+    yield* updateAll(document, target, change);
   }
   document.save();
   return true;
 }
 
 /** Writes a long text as a whole document over several turns. Returns false, and does nothing, for any other assignment. */
-function assignInJob(context: CommandContext, mode: Mode): boolean {
+function* assignInJob(context: CommandContext, mode: Mode): Steps<boolean> {
   const bytes = context.request.byteLength(3);
-  if (bytes < LONG_TEXT_BYTES || !isRoot(pathArgument(context, 2))) return false;
+  if (!isRoot(pathArgument(context, 2))) return false;
   const document = openDocument(context);
   const { expiry } = document;
   const exists = document.value !== undefined;
   if (isExcluded(mode, exists) || (exists && mode === "merge")) return false;
   const pieces = lastingPieces(context, 3);
   const steps = (job: Job) => buildDocument(job, document, pieces, ARGUMENT_DEPTH_MAX);
-  runJob(context, { sources: [], target: keyAt(context, 1), size: jobSizeOf(bytes), steps }).save(
-    expiry,
-  );
+  const plan = { sources: [], target: keyAt(context, 1), size: jobSizeOf(bytes), steps };
+  (yield* jobSteps(context, plan)).save(expiry);
   return true;
 }
 
-function assignOne(context: CommandContext, mode: Mode): void {
+function* assignOne(context: CommandContext, mode: Mode): Steps {
   const { request, reply } = context;
   if (request.count > (mode === "nx" || mode === "xx" ? 5 : 4)) throw BAD_SYNTAX;
-  if (assignInJob(context, mode) || assign(context, assignmentAt(context, 1), mode)) reply.ok();
+  if (request.byteLength(3) >= LONG_TEXT_BYTES && (yield* assignInJob(context, mode)))
+    return reply.ok();
+  const path = pathArgument(context, 2);
+  const json = shortJson(context, 3) ?? (yield* longJson(context, 3));
+  if (yield* assign(context, { keyIndex: 1, path, json }, mode)) reply.ok();
   else reply.nullBulk();
 }
 
-function set(context: CommandContext): void {
+function set(context: CommandContext): Steps {
   const { request } = context;
-  if (request.count === 4) assignOne(context, "set");
-  else if (isWord(request, 4, "nx")) assignOne(context, "nx");
-  else if (isWord(request, 4, "xx")) assignOne(context, "xx");
-  else throw BAD_SYNTAX;
+  if (request.count === 4) return assignOne(context, "set");
+  if (isWord(request, 4, "nx")) return assignOne(context, "nx");
+  if (isWord(request, 4, "xx")) return assignOne(context, "xx");
+  throw BAD_SYNTAX;
 }
 
-function setMany(context: CommandContext): void {
+function* setMany(context: CommandContext): Steps {
   const { request, reply } = context;
   if (request.count % 3 !== 1) throw wrongArity("json.mset");
-  const assignments = jsonArguments(context, 3, 3).map((json, index) =>
-    assignmentAt(context, 1 + 3 * index, json),
-  );
-  for (const assignment of assignments) targetOf(context, assignment, "set");
+  const values = yield* jsonArguments(context, 3, 3);
+  const assignmentOf = (index: number): Assignment => ({
+    keyIndex: 1 + 3 * index,
+    path: pathArgument(context, 2 + 3 * index),
+    json: values[index]!,
+  });
+  for (const index of values.keys()) {
+    yield* targetOf(context, assignmentOf(index), "set");
+    yield;
+  }
   try {
-    for (const assignment of assignments) assign(context, assignment, "set");
+    for (const index of values.keys()) {
+      yield* assign(context, assignmentOf(index), "set");
+      yield;
+    }
   } catch (error) {
     // One assignment has made a later one to the same key wrong. Only a Refusal takes it back.
     throw error instanceof CommandError ? new Refusal(error.reply) : error;
@@ -159,24 +169,27 @@ function setMany(context: CommandContext): void {
   reply.ok();
 }
 
-function remove(context: CommandContext): void {
+function* remove(context: CommandContext): Steps {
   const path = lastPathArgument(context);
   const document = openDocument(context);
   let count = 0;
-  for (const route of document.value === undefined ? [] : outermost(routesOf(context, path))) {
+  for (const route of document.value === undefined
+    ? []
+    : yield* outermost(yield* routesOf(context, path))) {
     const isRemoved =
       route.length === 0
         ? context.store.remove()
-        : document.update(route.slice(0, -1), (parent) =>
+        : yield* document.update(route.slice(0, -1), (parent) =>
             document.editor.remove(parent, route.at(-1)!),
           );
     if (isRemoved) count++;
+    yield;
   }
   document.save();
   context.reply.integer(count);
 }
 
-function clear(context: CommandContext): void {
+function* clear(context: CommandContext): Steps {
   const path = lastPathArgument(context);
   const document = openDocument(context);
   if (document.value === undefined) throw NO_SUCH_KEY;
@@ -186,13 +199,15 @@ function clear(context: CommandContext): void {
     return isNumber(value.kind) && numberOf(value as JsonText) !== 0 ? CLEARED_NUMBER : undefined;
   };
   let count = 0;
-  for (const route of outermost(routesOf(context, path)))
-    if (document.update(route, cleared)) count++;
+  for (const route of yield* outermost(yield* routesOf(context, path))) {
+    if (yield* document.update(route, cleared)) count++;
+    yield;
+  }
   document.save();
   context.reply.integer(count);
 }
 
-const HANDLERS: Handlers = {
+const HANDLERS: Record<string, SteppedHandler> = {
   ...JSON_GET_HANDLERS,
   ...JSON_READ_HANDLERS,
   ...JSON_CHANGE_HANDLERS,
@@ -204,10 +219,10 @@ const HANDLERS: Handlers = {
   "json.clear": clear,
 };
 
-/** Only a run that starts a job leaves texts behind, and that run ends with an interrupt. */
+/** Only a run that starts a job or pauses leaves texts behind, and that run ends with an interrupt. */
 export const JSON_HANDLERS: Handlers = Object.fromEntries(
-  Object.entries(HANDLERS).map(([name, handler]) => [
-    name,
-    (context: CommandContext) => withPassingTexts(handler, context),
-  ]),
+  Object.entries(HANDLERS).map(([name, stepped]) => {
+    const handler = inSteps(stepped);
+    return [name, (context: CommandContext) => withPassingTexts(handler, context)];
+  }),
 );

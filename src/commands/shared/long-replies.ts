@@ -8,7 +8,7 @@ import { digestOfRequest } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { ReplyWriter } from "../../resp/reply-writer.ts";
 import { bulkOf, ELEMENT_BYTES } from "../../store/jobs/copy.ts";
-import type { Job, Outlet, Steps } from "../../store/jobs/job.ts";
+import { atOnce, type Job, type Outlet, type Steps } from "../../store/jobs/job.ts";
 import { type JobPlan, LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 
 const STEP_BYTES = 128 * 1024;
@@ -23,10 +23,15 @@ export const keyAt = ({ request }: CommandContext, index: number): Buffer =>
  * `ordinal` tells the jobs of one command apart.
  */
 export function runJob<T>(context: CommandContext, plan: JobPlan<T>, ordinal = 0): T {
+  return atOnce(jobSteps(context, plan, ordinal));
+}
+
+/** As runJob(), for a handler in steps (execution/command-steps.ts). */
+export function jobSteps<T>(context: CommandContext, plan: JobPlan<T>, ordinal = 0): Steps<T> {
   const { server, store, client, request, reply } = context;
   const name = (): string => `${reply.protocol} ${ordinal} ${digestOfRequest(request)}`;
   const router = server.cluster?.router;
-  return store.jobs.run(plan, {
+  return store.jobs.steps(plan, {
     name,
     isGone: () => client.isClosed,
     // READONLY asks to spare the writer, and its replies may be too long to forward.

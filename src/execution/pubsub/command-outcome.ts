@@ -37,7 +37,8 @@ export class CommandOutcome {
   readonly request: Request;
   readonly #command: ObservedCommand;
   readonly #events: KeyEvents;
-  readonly #replyStart: number;
+  /** A command that pauses has a new one in each slice. */
+  replyStart: number;
   /** The keys that did not exist before the command; undefined unless the event `new` or `expired` is wanted. */
   readonly #absent: Set<string> | undefined;
   /** The keys that the command has written or deleted, in that order. */
@@ -48,7 +49,7 @@ export class CommandOutcome {
     this.request = command.request;
     this.#command = command;
     this.#events = events;
-    this.#replyStart = command.reply.length;
+    this.replyStart = command.reply.length;
     // The lookup also finds an expired key that SET would overwrite without a look.
     this.#absent =
       events.wants("n") || events.wants("x")
@@ -62,7 +63,7 @@ export class CommandOutcome {
 
   /** The number in the first line of the reply: an integer, or a length. Nil is −1. */
   get count(): number {
-    return Number(this.#command.reply.lineAt(this.#replyStart) || -1);
+    return Number(this.#command.reply.lineAt(this.replyStart) || -1);
   }
 
   word(index: number): string {

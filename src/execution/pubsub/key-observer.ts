@@ -39,6 +39,11 @@ export class KeyObserver implements StoreObserver {
   #written: string[] = [];
   /** The events that the running handler has noted. */
   #notes: KeyEvent[] = [];
+  /** The observations of a command's earlier slices. */
+  readonly #ofPaused = new WeakMap<
+    object,
+    { outcome: CommandOutcome | undefined; written: string[] }
+  >();
 
   constructor(parts: KeyObserverParts) {
     this.#parts = parts;
@@ -58,16 +63,23 @@ export class KeyObserver implements StoreObserver {
     const { events, tracking } = this.#parts;
     const spec = commandOf(command.request)!;
     const rule = events.isHeard ? EVENT_RULES.get(spec.name) : undefined;
-    const outcome = rule && new CommandOutcome(command, spec, events);
+    const paused = client.slices?.paused;
+    const earlier = paused && this.#ofPaused.get(paused);
+    const outcome = rule && (earlier?.outcome ?? new CommandOutcome(command, spec, events));
     const { database } = command.store;
-    for (const key of events.wants("m") ? missedKeys(command, spec) : [])
+    for (const key of paused === undefined && events.wants("m") ? missedKeys(command, spec) : [])
       events.stage({ eventClass: "m", name: "keymiss", key, database });
     const start = command.reply.length;
     if (this.#notes.length > 0) this.#notes = [];
+    if (earlier !== undefined) this.#written = earlier.written;
     let written: string[];
     try {
       run();
     } finally {
+      if (client.slices?.paused !== undefined) {
+        this.#ofPaused.set(client.slices.paused, { outcome, written: this.#written });
+        this.#written = [];
+      }
       written = this.#takeWritten();
     }
     tracking.stageWrites(written, client);
@@ -75,6 +87,7 @@ export class KeyObserver implements StoreObserver {
     if (command.reply.isErrorAt(start)) return;
     if (spec.changesAllKeys) tracking.stageFlush(client);
     if (outcome === undefined) return;
+    outcome.replyStart = start;
     outcome.written = written;
     rule!(outcome);
     for (const event of this.#notes) events.stage(event);

@@ -1,6 +1,6 @@
 /**
- * A command that takes long: a script, a transaction, or a write with very many arguments. It runs once more from its start, in
- * slices of one unit that has the store to itself (held-unit.ts).
+ * A command that takes long: a script, a transaction, a write with very many arguments, or a handler with many steps. It runs once more
+ * from its start, in slices of one unit that has the store to itself (held-unit.ts).
  *
  *     TAKES_LONG ─► a turn ─► the dispatcher's checks ─► start() ─► slices ─┬─► the dispatcher calls answer(), which ends the unit
  *                                        ▲                                  │

@@ -114,6 +114,8 @@ export class ScriptRun implements ScriptHost {
   #hasWritten = false;
   /** Set at the first tick, so that a short script never reads the clock. */
   #endMs = 0;
+  /** The request of a command that continues at the next call. */
+  #pausedRequest: Request | undefined = undefined;
 
   /** A run that takes longer than `msMax` is stopped with TAKES_LONG. */
   constructor({ server, executor }: RunParts, msMax: number) {
@@ -144,11 +146,9 @@ export class ScriptRun implements ScriptHost {
       const spec = request && commandOf(request);
       if (request === undefined || spec === undefined)
         return this.#refuse(undefined, "ERR Unknown Redis command called from script");
+      // A command that is half done has passed the checks, and has to end.
       const refusal =
-        refusalOfCommand(spec, request.count, this.#server.config.isRedis74) ??
-        this.#refusalOfRights(spec, request) ??
-        refusalOfWrite(this.#client.context, this.#invocation, spec, this.#hasWritten) ??
-        this.#refusalOfKeys(spec, request);
+        this.#pausedRequest === undefined ? this.#refusalOf(spec, request) : undefined;
       if (refusal !== undefined) return this.#refuse(spec, refusal);
       const bytes = this.perform(spec, request, protocol);
       if (bytes === undefined) return undefined;
@@ -174,6 +174,15 @@ export class ScriptRun implements ScriptHost {
     const spec = request && commandOf(request);
     if (request === undefined || spec === undefined) return undefined;
     return this.#user.denialOf(spec, request) === undefined;
+  }
+
+  #refusalOf(spec: CommandSpec, request: Request): string | undefined {
+    return (
+      refusalOfCommand(spec, request.count, this.#server.config.isRedis74) ??
+      this.#refusalOfRights(spec, request) ??
+      refusalOfWrite(this.#client.context, this.#invocation, spec, this.#hasWritten) ??
+      this.#refusalOfKeys(spec, request)
+    );
   }
 
   #refusalOfRights(spec: CommandSpec, request: Request): string | undefined {
@@ -226,7 +235,9 @@ export class ScriptRun implements ScriptHost {
     const { reply, transaction, database, request: ownRequest } = client;
     const { length: start, protocol: ownProtocol } = reply;
     const pieceCount = reply.pieces.length;
-    client.request = bytesOfRequest(request) > BORROWED_BYTES_MAX ? copyRequest(request) : request;
+    client.request =
+      this.#pausedRequest ??
+      (bytesOfRequest(request) > BORROWED_BYTES_MAX ? copyRequest(request) : request);
     client.transaction = IN_SCRIPT;
     reply.protocol = protocol;
     if (this.#database !== database) this.#select(this.#database);
@@ -237,6 +248,7 @@ export class ScriptRun implements ScriptHost {
       this.#database = client.database;
     } finally {
       client.work.endScriptCall();
+      this.#pausedRequest = client.slices?.paused && client.request;
       client.request = ownRequest;
       client.transaction = transaction;
       reply.protocol = ownProtocol;

@@ -22,6 +22,15 @@ import { holdLarge, takeLarge } from "../units/large-hold.ts";
 export type JobStep = (() => void) | Promise<void> | undefined;
 export type Steps<T = void> = Generator<JobStep, T, void>;
 
+/** Runs steps within the open unit. */
+export function atOnce<T>(steps: Steps<T>): T {
+  for (;;) {
+    const { done, value } = steps.next();
+    if (done) return value;
+    if (typeof value === "function") value();
+  }
+}
+
 /** Collects the output of a step, and passes it on between two steps. */
 export interface Outlet {
   readonly isFull: boolean;

@@ -14,7 +14,7 @@ import type { SlotMoves } from "../log/slot-moves.ts";
 import type { Values } from "../types/strings/values.ts";
 import type { UnitWork } from "../units/interrupt.ts";
 import type { KeyGuard } from "../units/key-guards.ts";
-import { Job, type JobParts, type JobTarget, type Steps, TURN_MICROS } from "./job.ts";
+import { atOnce, Job, type JobParts, type JobTarget, type Steps, TURN_MICROS } from "./job.ts";
 
 /** A job of fewer elements runs at once. */
 export const LONG_ELEMENTS = 4096;
@@ -99,8 +99,17 @@ export class Jobs {
 
   /** Returns the result of the job. Collections that the command has opened are not valid afterwards. */
   run<T>(plan: JobPlan<T>, caller: JobCaller): T {
+    return atOnce(this.steps(plan, caller));
+  }
+
+  /** As run(). A job that runs within the open unit yields after each of its steps, so a held unit can pause there. */
+  steps<T>(plan: JobPlan<T>, caller: JobCaller): Steps<T> {
+    const isInUnit = plan.size < LONG_ELEMENTS || !this.canTakeTurns;
+    return isInUnit ? this.#runInUnit(plan, 0) : this.#attempt(plan, caller);
+  }
+
+  *#attempt<T>(plan: JobPlan<T>, caller: JobCaller): Steps<T> {
     const { records, store, values } = this.#parts;
-    if (plan.size < LONG_ELEMENTS || !this.canTakeTurns) return this.#runAtOnce(plan, 0);
     const name = `${records.space} ${plan.targetSpace} ${plan.size} ${caller.name()}`;
     const attemptsMax = store.replica === undefined ? ATTEMPTS_MAX : REPLICA_ATTEMPTS_MAX;
     let last: Attempt<T> | undefined;
@@ -122,10 +131,10 @@ export class Jobs {
       return last.outcome!.value;
     }
     if (store.replica !== undefined && caller.canForward?.() === true) throw INPUT_CHANGES;
-    return this.#runAtOnce(plan, last!.job.reservedBytes);
+    return yield* this.#runInUnit(plan, last!.job.reservedBytes);
   }
 
-  #runAtOnce<T>(plan: JobPlan<T>, reservedBytes: number): T {
+  *#runInUnit<T>(plan: JobPlan<T>, reservedBytes: number): Steps<T> {
     const work = this.#parts.work();
     const job = new Job(this.#parts, work, plan);
     job.reservedBytes = reservedBytes;
@@ -137,6 +146,7 @@ export class Jobs {
         if (done) return value;
         this.#parts.collections.release();
         if (typeof value === "function") value();
+        yield;
       }
     } catch (error) {
       // Only a Refusal takes the pages back.

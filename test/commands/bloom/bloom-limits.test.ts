@@ -43,14 +43,6 @@ test("BF.LOADCHUNK refuses more hashes than any error rate needs", async () => {
   expect(await loadShape(1101)).toBe("-ERR received bad data");
 });
 
-test("a command that would test millions of bits is refused", async () => {
-  await loadShape(1100);
-  await ask("BF.ADD k x");
-  const reply = await ask("BF.MEXISTS k", ...Array(8000).fill("x"));
-  expect(`${reply}`.slice(0, 200)).toContain("send fewer items");
-  expect(await ask("BF.EXISTS k x")).toBe(1);
-}, 60_000);
-
 test.each(["COPY", "RENAME"])("%s gives no long key to a large, empty filter", async (name) => {
   await ask("BF.RESERVE k 0.01 9000000");
   expect(await ask(`${name} k`, "k".repeat(5000))).toStartWith("-ERR the key is too long");

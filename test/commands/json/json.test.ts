@@ -216,3 +216,13 @@ test(
   },
   TIMEOUT_MS,
 );
+
+test.each([1, 5000])(
+  "JSON.MERGE takes the last value of a name, beside %d bytes",
+  async (bytes) => {
+    const pad = `"pad":"${"p".repeat(bytes)}"`;
+    await json("SET", "$", '{"a":{"x":1},"b":{"x":1}}');
+    await json("MERGE", "$", `{"a":null,"c":null,"b":{"y":2},${pad},"a":{},"b":{"z":3},"c":4}`);
+    expect(await json("GET")).toBe(`{"a":{"x":1},"b":{"x":1,"z":3},"c":4,${pad}}`);
+  },
+);

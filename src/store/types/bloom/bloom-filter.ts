@@ -11,7 +11,6 @@ import { copyBytes, uint48At, wordAt } from "../../../base/bytes/bytes.ts";
 import { BloomShape, emptyLayer, SHAPE_BYTES_MAX } from "../../../base/record/bloom-shape.ts";
 import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType, VERSION_BYTES } from "../../../base/record/record.ts";
-import { Refusal } from "../../../base/reply-errors.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import { refuseMoreParts } from "../../records/long-keys.ts";
 import { NOT_PATCHED } from "../../records/patches.ts";
@@ -39,11 +38,8 @@ interface FilterHost {
 }
 
 const NO_BITS = new Uint8Array(0);
-/** Other clients wait from open() to save(). An item usually tests a dozen bits, but loaded layers can make that half a million. */
-const TESTED_BITS_MAX = 4_000_000;
-const TOO_MANY_BITS = new Refusal(
-  `ERR this command would test over ${TESTED_BITS_MAX} bits of the filter at once: send fewer items`,
-);
+/** An item usually has a dozen bits, but loaded layers can make that half a million. */
+const STEP_BITS = 1024;
 
 export class BloomFilter {
   readonly #records: Records;
@@ -65,7 +61,7 @@ export class BloomFilter {
   /** Position of the record in the memtable; 0 if it has to be written whole. */
   #position = 0;
   #hasChanged = false;
-  #testedBits = 0;
+  #usedBits = 0;
   /** While this is false, only create() may be called. */
   exists = false;
 
@@ -85,6 +81,19 @@ export class BloomFilter {
     return this.#length + (this.#isPacked ? 0 : this.shape.bitBytes);
   }
 
+  /** Whether so many bits were tested or set since open() that other work may be due. */
+  get isStepOver(): boolean {
+    return this.#usedBits >= STEP_BITS;
+  }
+
+  /** Saves the filter, ends a step, and opens the filter again. */
+  *pause(): Generator<undefined> {
+    this.save();
+    this.#records.selectKey();
+    yield;
+    this.open();
+  }
+
   /** Shows the selected key. Throws WRONG_TYPE. */
   open(): this {
     if (!this.tryOpen()) throw wrongTypeOf(this.#host.found);
@@ -97,7 +106,7 @@ export class BloomFilter {
     const isThere = this.#host.findAny();
     this.exists = isThere && contentOf(found) === PageContent.BLOOM;
     this.#hasChanged = false;
-    this.#testedBits = 0;
+    this.#usedBits = 0;
     if (!this.exists) return !isThere;
     this.#expiry = found.expiry;
     this.#position = this.#records.foundPosition;
@@ -154,7 +163,6 @@ export class BloomFilter {
   /** Returns false if the item was never added. */
   has(item: Uint8Array): boolean {
     const { shape } = this;
-    if (this.#testedBits > TESTED_BITS_MAX) throw TOO_MANY_BITS;
     this.#parts.flush();
     this.#item.hash(item);
     let offset = this.#bitsOffset + shape.bitBytes;
@@ -169,7 +177,7 @@ export class BloomFilter {
   #hasAllBits(first: number, bits: number, hashes: number): boolean {
     for (let index = 0; index < hashes; index++) {
       const bit = first + this.#item.at(index, bits);
-      this.#testedBits++;
+      this.#usedBits++;
       const isSet = this.#isPacked
         ? (this.#bytes[bit >> 3]! & (1 << (bit & 7))) !== 0
         : this.#parts.has(bit);
@@ -193,6 +201,7 @@ export class BloomFilter {
       if (this.#isPacked) this.#bytes[bit >> 3]! |= 1 << (bit & 7);
       else this.#parts.set(bit);
     }
+    this.#usedBits += shape.hashesOf(layer);
     shape.countItem();
     this.#hasChanged = true;
     return "added";

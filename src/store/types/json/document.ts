@@ -9,6 +9,7 @@ import { copyBytes } from "../../../base/bytes/bytes.ts";
 import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import { CommandError, Refusal } from "../../../base/reply-errors.ts";
+import { atOnce, type Steps } from "../../jobs/job.ts";
 import { optionalParts } from "../../records/long-keys.ts";
 import { NOT_PATCHED } from "../../records/patches.ts";
 import type { Records } from "../../records/records.ts";
@@ -19,9 +20,9 @@ import { contentOf } from "../collections/root.ts";
 import { viewOf } from "../streams/keys.ts";
 import type { StreamHost } from "../streams/stream.ts";
 import { StreamPages } from "../streams/stream-pages.ts";
-import { type JsonChange, JsonEditor, type JsonRoute } from "./editor.ts";
+import { isFinished, type JsonChange, JsonEditor, type JsonRoute } from "./editor.ts";
 import { JsonText, TEXT_BYTES_MAX } from "./json-text.ts";
-import { atOnce, JsonReader } from "./reader.ts";
+import { JsonReader } from "./reader.ts";
 import { DOCUMENT_ROOT_BYTES, DocumentRoot, JsonTree, type JsonValue } from "./stored-form.ts";
 import { ValueTrees } from "./value-trees.ts";
 
@@ -106,6 +107,15 @@ export class JsonDocument {
     return Buffer.from(this.#root.bytes);
   }
 
+  /** Called when the command pauses, and the result when it continues. Records may leave memory in between. */
+  setAside(): () => void {
+    const writes = this.#records.partsStamp - this.#partsStamp;
+    return () => {
+      this.#position = 0;
+      this.#partsStamp = this.#records.partsStamp - writes;
+    };
+  }
+
   /** Called when a unit that has written is taken back. */
   forget(): void {
     this.#pages.forget();
@@ -131,28 +141,45 @@ export class JsonDocument {
   }
 
   /** Returns whether there is a value at the route, and `change` has changed it. REQUIRES: the document exists. */
-  update(route: JsonRoute, change: JsonChange): boolean {
+  *update(route: JsonRoute, change: JsonChange): Steps<boolean> {
+    const { editor } = this;
     if (!this.#hasRoot) this.#beginRoot();
     try {
-      const value = this.editor.update(this.value!, route, change);
-      if (value === undefined) return false;
-      this.value = this.editor.storable(value);
+      const place = editor.locate(this.value!, route);
+      const begun = place && change(place.value);
+      const changed = isFinished(begun) ? begun : yield* editor.finish(begun);
+      if (changed === undefined) return false;
+      this.value = editor.putAt(place!, changed);
     } catch (error) {
       // Pages may reach the log before save(), and only a Refusal takes them back.
       const hasWritten = this.#records.partsStamp !== this.#partsStamp;
       throw hasWritten && error instanceof CommandError ? new Refusal(error.reply) : error;
     }
     this.#isChanged = true;
+    // Otherwise save() would free as many pages at once.
+    for (
+      const pages = this.#pages;
+      pages.createdCount > SWEEP_PAGES;
+      pages.createdCount -= SWEEP_PAGES
+    ) {
+      pages.collect(SWEEP_PAGES);
+      yield;
+    }
     return true;
   }
 
-  /** Creates the document, or replaces all of it. A new version hides the old pages. */
+  /** Creates the document, or replaces all of it. A new version hides the old pages. Long text needs build() next. */
   replace(text: JsonText): void {
     this.#records.raiseFormat(MODULES_FORMAT);
     this.#beginRoot();
     this.#position = 0;
-    this.value = this.editor.storable(text);
+    this.value = text;
     this.#isChanged = true;
+  }
+
+  /** Turns the text of replace() into a tree. */
+  *build(): Steps {
+    this.value = yield* this.editor.build(this.value!);
   }
 
   #beginRoot(): void {

@@ -3,7 +3,12 @@
  *
  * Each change returns the new value, which the caller stores in place of the old one. It frees a tree that it takes and does not
  * return. It never changes text, so an argument can be stored in several places.
+ *
+ * Work that grows with an argument is done in steps. The caller of any other method passes long text through build() first.
  */
+
+import type { Steps } from "../../jobs/job.ts";
+import { distinctMembers } from "./distinct-members.ts";
 import {
   type ChildStep,
   childOfText,
@@ -21,6 +26,8 @@ import { childBytes, type ValueTrees } from "./value-trees.ts";
 const EMPTY_ARRAY = lastingText("[]");
 const EMPTY_OBJECT = lastingText("{}");
 const EMPTY_BYTES = 2;
+const STEP_BYTES = 32 * 1024;
+const STEP_ITEMS = 256;
 const SEPARATOR = lastingText(",");
 const FIRST_NAME = lastingText('"');
 const NEXT_NAME = lastingText(',"');
@@ -29,8 +36,27 @@ const AFTER_NAME = lastingText('":');
 /** The steps from a document's value to one within it. A negative index counts from the end. */
 export type JsonRoute = readonly ChildStep[];
 
-/** Returns the new value; undefined if nothing has changed. */
-export type JsonChange = (value: JsonValue) => JsonValue | undefined;
+/** The new value; undefined if nothing has changed. */
+export type Changed = JsonValue | undefined;
+export type JsonChange = (value: JsonValue) => Changed | Steps<Changed>;
+
+/** A value, and the way back from it to the top. */
+interface Place {
+  readonly outer: Place | undefined;
+  readonly step: ChildStep;
+  readonly value: JsonValue;
+  /** The reference that the parent has stored. */
+  readonly stored: JsonTree | undefined;
+}
+
+export const isLongText = (value: Changed): boolean =>
+  value instanceof JsonText && value.textBytes > TEXT_BYTES_MAX;
+
+/** Whether the result of a change can be stored without finish(). */
+export const isFinished = (result: Changed | Steps<Changed>): result is Changed =>
+  result instanceof JsonText
+    ? hasRoom(result, 0)
+    : result === undefined || result instanceof JsonTree;
 
 const hasRoom = (value: JsonValue, growth: number): boolean =>
   value.textBytes + growth <= TEXT_BYTES_MAX;
@@ -65,30 +91,65 @@ export class JsonEditor {
     return value instanceof JsonTree ? value : new TreeBuilder(this.#trees, value).build().tree;
   }
 
-  /** Changes the value at a route from `depth` on. Returns undefined if there is none, or it has not changed. */
-  update(value: JsonValue, route: JsonRoute, change: JsonChange, depth = 0): JsonValue | undefined {
-    if (depth === route.length) return change(value);
-    const step = stepWithin(value, route[depth]!);
-    if (step === undefined) return undefined;
-    const old = this.child(value, step);
-    if (old === undefined) return undefined;
-    const before = old instanceof JsonTree ? old.copy() : undefined;
-    const changed = this.update(old, route, change, depth + 1);
-    if (changed instanceof JsonTree && before?.equals(changed)) return value;
-    return changed && this.put(value, step, changed, old);
+  /** As storable(), in steps. */
+  *build(value: JsonValue): Steps<JsonValue> {
+    if (!isLongText(value)) return value;
+    const builder = new TreeBuilder(this.#trees, value as JsonText);
+    while (!builder.isDone) {
+      builder.build(STEP_BYTES, STEP_ITEMS);
+      yield;
+    }
+    return builder.tree;
   }
 
-  /** As update() for some elements, but copies a text only once. REQUIRES: `indexes` ascend, and the array has them. */
-  updateElements(
+  /** Runs the steps of a change, and builds its value. */
+  *finish(result: JsonText | Steps<Changed>): Steps<Changed> {
+    const value = result instanceof JsonText ? result : yield* result;
+    return isLongText(value) ? yield* this.build(value!) : value;
+  }
+
+  /** Returns undefined if there is no value at the route. */
+  locate(top: JsonValue, route: JsonRoute): Place | undefined {
+    let place: Place = { outer: undefined, step: 0, value: top, stored: undefined };
+    for (const anyStep of route) {
+      const step = stepWithin(place.value, anyStep);
+      const value = step === undefined ? undefined : this.child(place.value, step);
+      if (value === undefined) return undefined;
+      const stored = value instanceof JsonTree ? value.copy() : undefined;
+      place = { outer: place, step: step!, value, stored };
+    }
+    return place;
+  }
+
+  /** Stores a changed value. Returns the new top. */
+  putAt(place: Place, value: JsonValue): JsonValue {
+    let changed = value;
+    for (let at = place; at.outer !== undefined; at = at.outer) {
+      const isStored = changed instanceof JsonTree && at.stored?.equals(changed) === true;
+      changed = isStored ? at.outer.value : this.put(at.outer.value, at.step, changed, at.value);
+    }
+    return changed;
+  }
+
+  /** Changes some elements, and copies a text only once. REQUIRES: `indexes` ascend, and the array has them. */
+  *updateElements(
     array: JsonValue,
     indexes: readonly number[],
     change: JsonChange,
-  ): JsonValue | undefined {
-    if (array instanceof JsonTree) {
-      let result: JsonValue | undefined;
-      for (const index of indexes) result = this.update(array, [index], change) ?? result;
-      return result;
+  ): Steps<Changed> {
+    if (array instanceof JsonText) return yield* this.#updateInText(array, indexes, change);
+    let result: Changed;
+    for (const index of indexes) {
+      const place = this.locate(array, [index])!;
+      const begun = change(place.value);
+      const changed = isFinished(begun) ? begun : yield* this.finish(begun);
+      if (changed !== undefined) result = this.putAt(place, changed);
+      yield;
     }
+    return result;
+  }
+
+  *#updateInText(array: JsonText, indexes: readonly number[], change: JsonChange): Steps<Changed> {
     const parts: JsonText[] = [];
     const trees = new Map<number, JsonTree>();
     let copiedEnd = array.start;
@@ -96,7 +157,9 @@ export class JsonEditor {
     for (const { step, value } of childrenOfText(array)) {
       if (step !== indexes[count]) continue;
       count++;
-      const changed = change(value);
+      yield;
+      const begun = change(value);
+      const changed = isFinished(begun) ? begun : yield* this.finish(begun);
       if (changed instanceof JsonTree) trees.set(step as number, changed);
       else if (changed !== undefined) {
         parts.push(new JsonText(array.bytes, copiedEnd, value.start), changed);
@@ -104,7 +167,7 @@ export class JsonEditor {
       }
     }
     if (parts.length === 0 && trees.size === 0) return undefined;
-    let result: JsonValue = splice(array, array.start, copiedEnd, parts);
+    let result = yield* this.build(splice(array, array.start, copiedEnd, parts));
     for (const [index, tree] of trees) result = this.put(result, index, tree);
     return result;
   }
@@ -152,8 +215,12 @@ export class JsonEditor {
   }
 
   /** REQUIRES: 0 ≤ index ≤ the length of the array. */
-  insert(array: JsonValue, index: number, value: JsonText): JsonValue {
-    if (array instanceof JsonText && hasRoom(array, childBytes(index, value))) {
+  insert(array: JsonValue, index: number, value: JsonValue): JsonValue {
+    if (
+      array instanceof JsonText &&
+      value instanceof JsonText &&
+      hasRoom(array, childBytes(index, value))
+    ) {
       const next = childOfText(array, index);
       if (next !== undefined) return splice(array, next.start, next.start, [value, SEPARATOR]);
       const parts = index === 0 ? [value] : [SEPARATOR, value];
@@ -164,16 +231,11 @@ export class JsonEditor {
     return tree;
   }
 
-  /** Keeps the elements [from, to). `measure` returns the sum of their childBytes(). */
-  trim(
-    array: JsonValue,
-    from: number,
-    to: number,
-    measure: (array: JsonTree) => number,
-  ): JsonValue {
+  /** Keeps the elements [from, to). A tree needs `bytes`, the sum of their childBytes(). */
+  trim(array: JsonValue, from: number, to: number, bytes: number): JsonValue {
     if (from >= to) return this.clear(array);
     if (array instanceof JsonTree) {
-      this.#trees.trim(array, from, to, measure(array));
+      this.#trees.trim(array, from, to, bytes);
       return array;
     }
     const kept = new JsonText(
@@ -184,23 +246,33 @@ export class JsonEditor {
     return splice(array, array.start + 1, array.end - 1, [kept]);
   }
 
-  concatenate(string: JsonValue, { inner }: JsonText): JsonValue {
+  *concatenate(string: JsonValue, { inner }: JsonText): Steps<JsonValue> {
     if (string instanceof JsonText && hasRoom(string, inner.textBytes))
       return splice(string, string.end - 1, string.end - 1, [inner]);
     const tree = this.#asTree(string);
-    this.#trees.extend(tree, inner);
+    for (let at = inner.start; at < inner.end; ) {
+      at = this.#trees.addPiece(tree, inner.bytes, at, inner.end);
+      yield;
+    }
     return tree;
   }
 
-  /** Applies a merge patch (RFC 7396). */
-  merge(target: JsonValue | undefined, patch: JsonText): JsonValue {
-    if (patch.kind !== JsonKind.OBJECT) return this.replace(target, patch);
+  /** Applies a merge patch (RFC 7396). `admit` is called with bytes of working memory. */
+  *merge(
+    target: JsonValue | undefined,
+    patch: JsonText,
+    admit: (bytes: number) => void,
+  ): Steps<JsonValue> {
+    if (patch.kind !== JsonKind.OBJECT) return yield* this.build(this.replace(target, patch));
     let object = target?.kind === JsonKind.OBJECT ? target : this.replace(target, EMPTY_OBJECT);
-    for (const { step, value } of childrenOfText(patch)) {
+    for (const member of yield* distinctMembers(patch, admit)) {
+      yield;
+      if (member === undefined) continue;
+      const { step, value } = member;
       if (value.kind === JsonKind.NULL) object = this.remove(object, step) ?? object;
       else {
         const old = this.child(object, step);
-        object = this.put(object, step, this.merge(old, value), old);
+        object = this.put(object, step, yield* this.merge(old, value, admit), old);
       }
     }
     return object;

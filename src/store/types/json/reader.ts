@@ -26,15 +26,6 @@ const ASCII = Buffer.from(Array.from({ length: 0x80 }, (_, byte) => byte));
 
 export const writeByte = (sink: TextSink, byte: number): void => sink(ASCII, byte, byte + 1);
 
-/** Runs steps within the open unit. */
-export function atOnce<T>(steps: Steps<T>): T {
-  for (;;) {
-    const { done, value } = steps.next();
-    if (done) return value;
-    if (typeof value === "function") value();
-  }
-}
-
 /** Returns a reader for a job that has `key` among its sources. */
 export function readerInJob(
   job: Job,

@@ -7,9 +7,12 @@
  * A path such as `$..*..*..*` visits values over and over. So work is counted, in bytes of text, and has a limit that grows with
  * the document.
  */
+
+import { notePassing } from "../../../base/memory/passing-buffer.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
 import type { Steps } from "../../jobs/job.ts";
 import { areEqualTexts, orderOf, patternOf } from "./comparison.ts";
+import { distinctMembers } from "./distinct-members.ts";
 import { type JsonRoute, stepWithin } from "./editor.ts";
 import {
   type ChildStep,
@@ -184,7 +187,7 @@ export class JsonSelection {
     return values;
   }
 
-  /** Loads a large value only if its kind and its length leave the result open. */
+  /** Reads a large value only if its kind and its length leave the result open. */
   *compare(left: JsonValue, operator: Exclude<Comparison, "!=">, right: JsonValue): Steps<boolean> {
     if (isContainer(left.kind) && operator !== "==") return false;
     if (operator === "==" && !isNumber(left.kind) && left.textBytes !== right.textBytes)
@@ -194,6 +197,10 @@ export class JsonSelection {
     const bytes = left.textBytes + right.textBytes;
     if (this.#isPauseDue(bytes)) yield;
     if (areTexts) return this.#compareTexts(left, operator, right);
+    if (isContainer(left.kind))
+      return yield* left instanceof JsonText
+        ? this.#hasChildrenOf(right, left)
+        : this.#hasChildrenOf(left, right);
     const { reader } = this;
     reader.use(bytes);
     const result = this.#compareTexts(
@@ -203,6 +210,28 @@ export class JsonSelection {
     );
     reader.use(-bytes);
     return result;
+  }
+
+  /** Compares two containers of one kind, child by child. */
+  *#hasChildrenOf(tree: JsonValue, other: JsonValue): Steps<boolean> {
+    let count = 0;
+    const differs = (value: JsonValue, step: ChildStep) => {
+      count++;
+      return this.#differsAt(tree, step, value);
+    };
+    if (other instanceof JsonText && other.kind === JsonKind.OBJECT) {
+      // The table of names is about as long as the argument at most, and is gone after this comparison.
+      for (const member of yield* distinctMembers(other, notePassing))
+        if (member === undefined || (yield* differs(member.value, member.step))) return false;
+    } else if (yield* this.reader.each(other, differs)) return false;
+    return count === countOf(tree);
+  }
+
+  *#differsAt(tree: JsonValue, step: ChildStep, value: JsonValue): Steps<boolean> {
+    if (stepWithin(tree, step) === undefined) return true;
+    const child = yield* this.reader.child(tree, step);
+    if (child instanceof JsonText && value instanceof JsonText) return !areEqualTexts(child, value);
+    return child === undefined || !(yield* this.compare(child, "==", value));
   }
 
   #compareTexts(left: JsonText, operator: Exclude<Comparison, "!=">, right: JsonText): boolean {
