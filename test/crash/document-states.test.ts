@@ -101,3 +101,29 @@ test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(
   },
   60_000,
 );
+
+const LONG_NAME = "n".repeat(600);
+const CHECKED = `{"":[${"true,".repeat(1000)}"element"],"member":false,"${LONG_NAME}":"${"€\\n😀".repeat(1000)}piece"}`;
+
+test.each([
+  ["true", "true", undefined],
+  ['"element"', '"element ', "no JSON"],
+  ["false", "1.000", "not in normal form"],
+  ["piece", 'pi"ce', "no JSON"],
+  ["memberfalse", "mumberfalse", "names and members"],
+])("the check reads a large document whose %s has become %s", async (old, changed, problem) => {
+  const disk = new TracedFileSystem(new Map(), () => 0);
+  const store = await open(disk);
+  await store.runUnit(() => {
+    store.select(KEY, 0, KEY.length);
+    store.json.open().replace(lastingText(CHECKED));
+    atOnce(store.json.build());
+    store.json.save();
+    const { bytes, end } = partsOf(store).log.active;
+    const log = Buffer.from(bytes.buffer, bytes.byteOffset, end);
+    log.write(changed, log.indexOf(old));
+  });
+  await store.close();
+  const messages = checkOf(disk).damage.map(({ message }) => message);
+  expect(messages).toEqual(problem === undefined ? [] : [expect.stringContaining(problem)]);
+});

@@ -88,10 +88,12 @@ export class StreamTally {
     this.#count(number - ORDERED_BASE, 1);
     const nextFree = wordAt(value, 0) - ORDERED_BASE;
     if (value.length === LINK_BYTES && nextFree >= 0) this.#count(nextFree, -1);
-    else if (value[0] === PageContent.STREAM && loadPage(value)) {
-      this.#addLinks(page);
-      this.#uncountedBytes += page.end;
-    }
+    else if (value[0] === PageContent.STREAM && loadPage(value)) this.addPage(page);
+  }
+
+  protected addPage(items: ItemPage): void {
+    this.#addLinks(items);
+    this.#uncountedBytes += items.end;
   }
 
   #addLinks(items: ItemPage): void {

@@ -7,8 +7,8 @@
  *     the base is missing, and a later range deletion is in force ──► the entry is skipped: that has freed the base's table
  *     it is missing otherwise, damaged, or not the writer's ────────► the record is lost, and its key says so
  *
- * A lost part becomes a tombstone, and the key's own record `lostRoot`. So the change is never dropped in silence, and one key's
- * damage stops neither a start nor a replica.
+ * A collection's lost page becomes a tombstone, any other lost part an empty one, and the key's own record `lostRoot`. So the
+ * change is never dropped in silence, and one key's damage stops neither a start nor a replica.
  *
  * Hot: allocates nothing.
  */
@@ -18,6 +18,7 @@ import { groupOffsetAt } from "../../base/record/part-groups.ts";
 import {
   type ApplyEntry,
   KEY_TARGET,
+  PAGE_ENTRY,
   PatchEntries,
   partOfTarget,
 } from "../../base/record/patch.ts";
@@ -214,7 +215,9 @@ export class PatchReplay {
     this.#report(query, isDamaged);
     base.flags = base.expiry = 0;
     if (query.subKeyEnd !== 0) {
-      base.type = RecordType.TOMBSTONE;
+      // A merge drops a tombstone, and a filter takes a part without a record for zeros.
+      const isPage = this.#targets.entry.guard >= PAGE_ENTRY;
+      base.type = isPage ? RecordType.TOMBSTONE : RecordType.CHUNK;
       return 0;
     }
     if (!existed) counts.add(query.slot, 1);

@@ -58,7 +58,7 @@ export class BitParts {
     const part = this.#found;
     this.#records.parts.select(this.version, number);
     const isFound = this.#records.find(part);
-    // A patch that cannot be applied leaves a tombstone. Zeros in its place would deny items that were added.
+    // A patch that cannot be applied leaves an empty part. Zeros in its place would deny items that were added.
     if (isFound ? part.valueEnd - part.valueStart !== PART_BYTES : this.#isComplete) throw DAMAGED;
     return isFound ? part : undefined;
   }

@@ -21,7 +21,7 @@
  *       68     …  shape
  *
  * Part n has exactly PART_BYTES: the bits from byte n × PART_BYTES on, and zeros after their end. A part without a record is all
- * zeros. No part is ever removed, and each change of a part also writes the key's record.
+ * zeros, and an empty one is lost. No part is ever removed, and each change of a part also writes the key's record.
  */
 import { BloomShape } from "../../../base/record/bloom-shape.ts";
 import { RecordType } from "../../../base/record/record.ts";

@@ -45,6 +45,7 @@ import { countOfText, JsonKind, type JsonText } from "./json-text.ts";
 export const REFERENCE_LINKS = 3;
 export const LONG_NAME_LINK = 2;
 export const TREE_REFERENCE_BYTES = 25;
+export const NAME_LENGTH_BYTES = 2;
 export const PLACE_BYTES = 6;
 export const KEY_NAME_BYTES_MAX = 64;
 export const ENTRY_NAME_BYTES_MAX = 512;

@@ -27,6 +27,7 @@ import {
   type JsonValue,
   KEY_NAME_BYTES_MAX,
   LONG_NAME_LINK,
+  NAME_LENGTH_BYTES,
   PLACE_BYTES,
   REFERENCE_LINKS,
   TREE_REFERENCE_BYTES,
@@ -37,7 +38,6 @@ const PIECE_BYTES = 2048;
 const BATCH_BYTES = 32 * 1024;
 /** A child counts so many bytes more in its batch. */
 const CHILD_BYTES = 24;
-const NAME_LENGTH_BYTES = 2;
 const NO_KEY = new TreeKey(Buffer.alloc(0));
 const NO_TEXT = new JsonText(Buffer.alloc(0));
 

@@ -208,6 +208,7 @@ export class StreamPages {
     const slot = this.#takeSlot();
     const found = this.#records.parts.find(this.#root.version, ORDERED_BASE + number);
     assert(found !== undefined, "a stream has each page that it links to");
+    assert(found.valueEnd > found.valueStart, "no page of a stream is lost");
     slot.page.load(found.bytes, found.valueStart, found.valueEnd);
     this.#assign(slot, number);
     slot.isFree = isFree;

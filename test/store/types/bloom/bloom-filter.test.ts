@@ -1,5 +1,6 @@
 /** Bloom filters in the store, against filter-model.ts. DKV_MODEL_RUNS: the number of seeds. */
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import { KEY_TARGET, PatchEntries } from "../../../../src/base/record/patch.ts";
 import { RecordType } from "../../../../src/base/record/record.ts";
 import { shapeOf } from "../../../../src/commands/bloom/bloom-arguments.ts";
 import { InlineExecutor } from "../../../../src/lsm/worker/storage-executor.ts";
@@ -196,4 +197,36 @@ test.each([
   await expect(contentsOf(store)).rejects.toThrow("a part of this filter is damaged");
   await store.close();
   expect(damageOf(disk)).toContain(problem);
+});
+
+test("a lost part of a sparse filter stays lost through a flush", async () => {
+  const disk = new TracedFileSystem(new Map(), () => 0);
+  let store = await open(disk);
+  for (const from of [0, 10]) {
+    const items = Array.from({ length: 10 }, (_, at) => Buffer.from(`${from + at}`));
+    await store.runUnit(() => add(store, LARGE, items));
+    await commit(store);
+  }
+  await store.close();
+  {
+    const { next } = PatchEntries.prototype;
+    // No patch of a part fits its base.
+    using _ = spyOn(PatchEntries.prototype, "next").mockImplementation(function (
+      this: PatchEntries,
+    ) {
+      const hasEntry = next.call(this);
+      if (this.target !== KEY_TARGET) this.guard ^= 1;
+      return hasEntry;
+    });
+    store = await open(disk);
+  }
+  const { segments, lsm } = partsOf(store);
+  const { nextSequence } = store.log;
+  segments.flushAll();
+  while (lsm.flushedSequence < nextSequence) await store.nextTurn();
+  await store.close();
+  store = await open(disk);
+  await expect(contentsOf(store)).rejects.toThrow("a part of this filter is damaged");
+  await store.close();
+  expect(damageOf(disk)).toContain("pages instead of");
 });
