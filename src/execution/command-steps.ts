@@ -16,16 +16,16 @@ import type { CommandContext, Handler } from "./handler.ts";
 /** Returns undefined if it has replied without steps. */
 export type SteppedHandler = (context: CommandContext) => Steps | undefined;
 
-/** Counts from the first step of a unit, so many short commands of a script share it. */
+/** Counts from the first step of a batch, so the commands of a script or a pipeline share it. */
 const AT_ONCE_MS_MAX = 20;
 const NO_KEY = Buffer.alloc(0);
 
 /** Called after the work of one step. Throws TAKES_LONG if the unit is not held, and should be. */
-export function endStep({ client, server }: CommandContext): void {
+export function endStep({ client, server, store }: CommandContext): void {
   if (client.slices !== undefined) return;
   const nowMs = server.clock.monotonicMs();
-  client.work.stepsEndMs ||= nowMs + AT_ONCE_MS_MAX;
-  if (nowMs > client.work.stepsEndMs) throw TAKES_LONG;
+  store.stepsEndMs ||= nowMs + AT_ONCE_MS_MAX;
+  if (nowMs > store.stepsEndMs) throw TAKES_LONG;
 }
 
 function runSteps(context: CommandContext, steps: Steps): void {

@@ -55,10 +55,10 @@ export function readModuleType(reader: RdbReader): ModuleType | undefined {
   return id === FILTER_ID && areKnownOptions(filterHead(reader).options) ? BLOOM_TYPE : undefined;
 }
 
-/** Yields the text, which is not checked here. */
+/** Yields the text in pieces. It is not checked here. */
 export function* readDocument(reader: RdbReader): Generator<Buffer> {
   reader.uint64();
-  yield tagged(reader, ModuleItem.STRING).text();
+  yield* tagged(reader, ModuleItem.STRING).textPieces(PIECE_BYTES);
   tagged(reader, ModuleItem.END);
 }
 

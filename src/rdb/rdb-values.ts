@@ -67,7 +67,7 @@ type RdbValues = ByDataType<{
   hash: { readonly type: "hash"; readonly elements: Iterable<RdbField> };
   zset: { readonly type: "sorted set"; readonly elements: Iterable<ScoredMember> };
   stream: { readonly type: "stream"; readonly elements: Iterable<StreamPart> };
-  /** The only element is the text. */
+  /** The elements are the pieces of the text. */
   [JSON_TYPE]: { readonly type: "JSON document"; readonly elements: Iterable<Buffer> };
   [BLOOM_TYPE]: { readonly type: "Bloom filter"; readonly elements: Iterable<FilterPart> };
 }>;

@@ -136,6 +136,8 @@ export class Store {
   readonly found = new RecordView();
   /** The batch's time: milliseconds since the epoch, never less than the log's clock. */
   nowMs = 0;
+  /** When the batch has spent too long in steps (execution/command-steps.ts), on the monotonic clock; 0 before the first one. */
+  stepsEndMs = 0;
   expiredKeys = 0;
   evictedKeys = 0;
   /** CLIENT PAUSE: expired keys are hidden, and removed once it has ended. */
@@ -344,6 +346,7 @@ export class Store {
   /** Starts a batch of units, for which the time is the same. */
   beginBatch(): void {
     this.#records.beginBatch();
+    this.stepsEndMs = 0;
     this.nowMs = this.#replica?.clockMs ?? this.#parts.pipeline.time.nowMs();
   }
 

@@ -5,12 +5,14 @@
 import { expect, test } from "bun:test";
 import { isUtf8 } from "node:buffer";
 import { CommandError } from "../../src/base/reply-errors.ts";
+import { atOnce, type Job } from "../../src/store/jobs/job.ts";
 import { DEPTH_MAX, lastingText } from "../../src/store/types/json/json-text.ts";
 import { parsePath } from "../../src/store/types/json/path.ts";
-import { atOnce, JsonReader } from "../../src/store/types/json/reader.ts";
+import { JsonReader } from "../../src/store/types/json/reader.ts";
 import { JsonScanner } from "../../src/store/types/json/scanner.ts";
 import { JsonSelection } from "../../src/store/types/json/selection.ts";
 import type { JsonValue } from "../../src/store/types/json/stored-form.ts";
+import { loadDocument } from "../../src/store/types/json/whole-text.ts";
 import { randomPath, randomValue, textOf } from "../model/json-values.ts";
 import { SimRandom } from "../sim/random.ts";
 import { Disk, openOn } from "../store/door-support.ts";
@@ -102,6 +104,7 @@ test(
         const text = lastingText(textOf(plain));
         store.select(Buffer.from("k"), 0, 1);
         json.open().replace(text);
+        atOnce(json.build());
         for (let left = 200; left > 0; left--) {
           const input = damaged(random, randomPath(random, plain).text, PATH_TOKENS);
           const path = unlessRefused(input, () => parsePath(input.toString("latin1")));
@@ -118,6 +121,46 @@ test(
         }
         json.save();
       });
+    await store.close();
+  },
+  TIMEOUT_MS,
+);
+
+test(
+  "loadDocument takes what the scanner takes, wherever the text is divided",
+  async () => {
+    const store = await openOn(new Disk());
+    const target = Buffer.from("doc");
+    const load = async (pieces: Buffer[]) => {
+      const steps = (job: Job) => loadDocument(job, store.json, pieces);
+      let text = "";
+      await store.runUnit(() => {
+        store.jobs
+          .run({ sources: [], target, size: 0, steps }, { name: () => "", isGone: () => false })
+          .save(0);
+        text = `${store.json.textOf(store.json.open().value!)}`;
+      });
+      return text;
+    };
+    for (const seed of SEEDS) {
+      const random = new SimRandom(seed);
+      for (let left = 40; left > 0; left--) {
+        const spaces = " ".repeat(random.between(4080, 4100));
+        const text = textOf(randomValue(random, random.below(60))).replace(
+          /[[{]|(?<=[:,])"/g,
+          (start) =>
+            random.chance(0.5) ? start : start + spaces + (start === '"' ? "😀\\ud83d\\ude00" : ""),
+        );
+        const input = damaged(random, text, JSON_TOKENS);
+        const cut = random.below(input.length + 1);
+        const loaded = await load([input.subarray(0, cut), input.subarray(cut)]).catch(
+          (error) => error.reply,
+        );
+        if (isValid(input))
+          expect(JSON.parse(loaded), `seed ${seed}`).toEqual(JSON.parse(`${input}`));
+        else expect(loaded, `seed ${seed}`).toStartWith("ERR invalid JSON");
+      }
+    }
     await store.close();
   },
   TIMEOUT_MS,

@@ -21,8 +21,16 @@ setDefaultTimeout(120_000);
 const LATER_MS = 4_000_000_000_000;
 const SMALL = '{"b":1.0,"10":[18446744073709551615,null],"a":"x"}';
 const ITEMS = Array.from({ length: 300 }, (_, at) => `item-${at}`);
-/** The large values are too long for one RESTORE of an import, and the filter for any one value of the target. */
+/** The large values are too long for one RESTORE of an import, and for any one value of the target. */
 const LARGE = JSON.stringify({ rows: ITEMS.map((name) => ({ name, text: name.repeat(130) })) });
+const GROWTH = Buffer.from(
+  JSON.stringify({
+    none: null,
+    'a "\\\0é': ["€\u0001😀\\".repeat(60_000), {}, []],
+    members: Object.fromEntries(ITEMS.map((name) => [name.repeat(20), { none: null }])),
+  }),
+).toString("latin1");
+const DEEP = "[".repeat(100) + "]".repeat(100);
 const CHANGES = {
   document: "JSON.SET k $.new 1",
   "large-document": "JSON.SET k $.rows[7].name 1",
@@ -77,6 +85,9 @@ beforeAll(async () => {
   target = await new StartingNode(imageOf({})).start();
   [atSource, atTarget] = await Promise.all([connect(source.port), connect(target.port)]);
   await atSource("JSON.MSET document $", SMALL, "large-document", "$", LARGE);
+  await atSource("JSON.SET large-document $.growth", GROWTH);
+  await atSource("JSON.SET large-document $.deep", DEEP);
+  await atSource(`JSON.SET large-document $.deep${"[0]".repeat(99)}`, DEEP);
   await atSource("BF.MADD filter", ...ITEMS);
   await atSource("BF.INSERT large-filter CAPACITY 50 EXPANSION 20000 ITEMS", ...ITEMS);
   for (const key of KEYS) expect(await atSource(`PEXPIREAT ${key} ${LATER_MS}`)).toBe(1);
@@ -164,8 +175,10 @@ test("each command that creates such a key asks the gate before its first record
   ];
   for (const name of ["SET", "MSET", "MERGE"])
     for (const text of [SMALL, LARGE]) requests.push([`JSON.${name} k $`, text]);
-  for (const key of ["document", "large-document", "filter", "k"])
+  for (const key of ["document", "filter", "k"])
     requests.push(["RESTORE k 0", `${await atSource(`DUMP ${key}`)}`]);
+  await atTarget("JSON.SET k $", LARGE);
+  requests.push(["RESTORE k 0", `${await atTarget("DUMP k")}`]);
   const { nextSequence } = log;
   for (const request of requests) expect(await ask(...request), request[0]).toBe("-ERR old");
   expect(log.nextSequence).toBe(nextSequence);

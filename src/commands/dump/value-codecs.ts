@@ -13,7 +13,7 @@ import type { Store } from "../../store/store.ts";
 import { FilterBuilder } from "../../store/types/bloom/filter-builder.ts";
 import { wrongTypeOf } from "../../store/types/collections/collection.ts";
 import { Hash } from "../../store/types/collections/hash.ts";
-import { buildDocument } from "../../store/types/json/whole-text.ts";
+import { loadDocument } from "../../store/types/json/whole-text.ts";
 import { openSelected } from "../shared/job-sources.ts";
 import { buildCollection, type CollectionValue } from "./collection-restore.ts";
 import { buildStream, checkStream } from "./stream-restore.ts";
@@ -86,14 +86,11 @@ function collection(rdbType: number): ValueCodec<CollectionValue> {
   };
 }
 
-function* buildJson(
+function buildJson(
   { store, job }: BuildParts,
   { elements }: RdbValue<typeof JSON_TYPE>,
 ): Steps<BuiltValue> {
-  let built: BuiltValue | undefined;
-  // The text is valid only until the reader continues.
-  for (const text of elements) built = yield* buildDocument(job, store.json, [text]);
-  return built ?? unreachable("a document has a text");
+  return loadDocument(job, store.json, elements);
 }
 
 function* buildFilter(

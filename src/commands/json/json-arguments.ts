@@ -16,6 +16,7 @@ import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
 import {
+  ARGUMENT_DEPTH_MAX,
   copyText,
   JsonKind,
   type JsonText,
@@ -34,7 +35,6 @@ import { scanInSteps } from "../../store/types/json/whole-text.ts";
 import { jobSteps } from "../shared/long-replies.ts";
 import { countLookup } from "../shared/lookups.ts";
 
-export const ARGUMENT_DEPTH_MAX = 127;
 /** Work on so much text takes several turns. */
 export const LONG_TEXT_BYTES = LONG_ELEMENTS * ELEMENT_BYTES;
 export const NO_SUCH_KEY = new CommandError(

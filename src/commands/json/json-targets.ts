@@ -117,6 +117,9 @@ function* updateMany(
   }
 }
 
+/** More than an array has elements. */
+const RANKS_PER_LEVEL = 2 ** 40;
+
 /** A route ends at each null. */
 type RouteTree = Map<ChildStep, RouteTree | null>;
 
@@ -133,17 +136,20 @@ export function* outermost(routes: readonly JsonRoute[]): Steps<readonly JsonRou
     }
     return true;
   };
-  const lastIndex = (route: JsonRoute): number => {
+  // A sort of the routes themselves could not pause.
+  const byRank = new Map<number, JsonRoute[]>();
+  for (const route of routes) {
     const step = route.at(-1);
-    return typeof step === "number" ? step : -1;
-  };
-  const kept: JsonRoute[] = [];
-  for (const route of routes.toSorted(
-    (a, b) => a.length - b.length || lastIndex(a) - lastIndex(b),
-  )) {
-    if (isNew(route)) kept.push(route);
+    const rank = route.length * RANKS_PER_LEVEL + (typeof step === "number" ? step : -1);
+    if (byRank.get(rank)?.push(route) === undefined) byRank.set(rank, [route]);
     yield;
   }
+  const kept: JsonRoute[] = [];
+  for (const rank of Float64Array.from(byRank.keys()).sort())
+    for (const route of byRank.get(rank)!) {
+      if (isNew(route)) kept.push(route);
+      yield;
+    }
   return kept.reverse();
 }
 

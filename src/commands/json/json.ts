@@ -6,6 +6,7 @@ import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { isLongText, type JsonRoute } from "../../store/types/json/editor.ts";
 import {
+  ARGUMENT_DEPTH_MAX,
   isContainer,
   isNumber,
   JsonKind,
@@ -21,7 +22,6 @@ import { buildDocument } from "../../store/types/json/whole-text.ts";
 import { takeLarge } from "../../store/units/large-hold.ts";
 import { jobSteps, keyAt } from "../shared/long-replies.ts";
 import {
-  ARGUMENT_DEPTH_MAX,
   BAD_SYNTAX,
   jobSizeOf,
   jsonArguments,

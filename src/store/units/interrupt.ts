@@ -91,8 +91,6 @@ export class UnitWork implements MemoryHolder {
   findsExpired = false;
   /** Whether a run of the unit is under way. */
   isRunning = false;
-  /** When this run has spent too long in steps (execution/command-steps.ts); 0 before the first one. */
-  stepsEndMs = 0;
   pending: Promise<Prepared> | undefined = undefined;
   /** The command that has ended the last run, by an unexpected error or by starting slow work. */
   source: ErrorSource | undefined = undefined;
@@ -148,7 +146,6 @@ export class UnitWork implements MemoryHolder {
   /** Called before each run of the unit. */
   rewind(): void {
     this.isRunning = true;
-    this.stepsEndMs = 0;
     this.#draws = this.#endedDraws;
     this.next = 0;
     this.#madeCalls = undefined;

@@ -10,14 +10,16 @@
  */
 
 import type { File } from "../../base/disk/file-system.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import { countText } from "../../base/text/figures.ts";
-import { BeyondLimit } from "../../rdb/byte-reader.ts";
+import { BAD_FORMAT, BeyondLimit } from "../../rdb/byte-reader.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
 import { type Obstacle, Obstacles, shownKey } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
 import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
 import type { Words } from "../../resp/request-encoder.ts";
+import { documentCommands } from "./document-commands.ts";
 import type { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
 import type { TargetFacts } from "./target-facts.ts";
@@ -182,7 +184,8 @@ export class RdbCopy {
       if (value.type === "string") return true;
       const outline = value.type === "stream" ? new StreamOutline() : undefined;
       let count = 0;
-      for (const element of value.elements) {
+      const isDocument = value.type === "JSON document";
+      for (const element of isDocument ? documentCommands(key, value.elements) : value.elements) {
         count++;
         if (outline === undefined) rdb.recycle();
         else outline.add(element as Parameters<StreamOutline["add"]>[0]);
@@ -195,7 +198,8 @@ export class RdbCopy {
       if (count === 0) report.warn(`the ${type} ${shownKey(key)} is empty, and is left out`);
       return count > 0;
     } catch (error) {
-      if (!(error instanceof BeyondLimit)) throw error;
+      if (!(error instanceof BeyondLimit))
+        throw error instanceof CommandError ? rdb.explain(BAD_FORMAT) : error;
       report.obstacles.meet({ kind: "oversized", reason: error.reason, key, database });
       return false;
     }

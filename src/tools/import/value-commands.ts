@@ -15,6 +15,7 @@ import { type StreamPart, streamIdText } from "../../rdb/rdb-stream.ts";
 import type { RdbField, RdbValue } from "../../rdb/rdb-values.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
 import type { Words } from "../../resp/request-encoder.ts";
+import { documentCommands } from "./document-commands.ts";
 
 type Word = Words[number];
 type PartOf<Kind> = StreamPart & { readonly kind: Kind };
@@ -199,8 +200,7 @@ export function* valueCommands(key: Word, read: () => RdbValue): Generator<Words
     case "stream":
       return yield* streamCommands(key, () => (read() as typeof value).elements);
     case "JSON document":
-      for (const text of value.elements) yield ["JSON.SET", key, "$", text];
-      return;
+      return yield* documentCommands(key, value.elements);
     case "Bloom filter":
       return yield* filterCommands(key, () => (read() as typeof value).elements);
     case "sorted set":

@@ -63,7 +63,7 @@ test.each([
   ["filters nest", `$${"[?@".repeat(4)}`],
   ["a pattern has at most 512 bytes", `$[?@=~"${"a".repeat(513)}"]`],
   ["at most 2048 states", '$[?@=~"a{999}b{999}c{999}"]'],
-  ["too long for the pattern", '$[?@=~"a{999}"]'],
+  ["too long for the pattern", '$[?@=~"a{99}"]'],
   ["[]", '$[?@=~"^(a+)+$"]'],
 ])(
   "a costly path gets the reply '%s'",
@@ -226,3 +226,12 @@ test.each([1, 5000])(
     expect(await json("GET")).toBe(`{"a":{"x":1},"b":{"x":1,"z":3},"c":4,${pad}}`);
   },
 );
+
+test.each([
+  ["white space has at most", " ", "1"],
+  ["a number has at most", "1", "."],
+  ["a name has at most", "n", ""],
+])("the scanner gives up early where it cannot pause: %s", async (reply, byte, end) => {
+  const text = `${byte === "n" ? '{"' : ""}${byte.repeat(1_100_000)}${end}`;
+  expect(await json("SET", "$", text)).toContain(reply);
+});

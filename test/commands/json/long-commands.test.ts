@@ -130,3 +130,13 @@ test("JSON.MGET refuses a reply beyond the memory before it reads the text", asy
   expect(await ask(`JSON.MGET ${"k ".repeat(500)}$`)).toStartWith("-OOM");
   expect(batches).not.toHaveBeenCalled();
 });
+
+test("the commands of a pipeline share the time of their turn", async () => {
+  await ask("JSON.SET k $ [1]");
+  let nowMs = dkv.clock.monotonicMs();
+  using _ = spyOn(dkv.clock, "monotonicMs").mockImplementation(() => nowMs++);
+  using waits = spyOn(dkv.server.context.scripts, "runInSlices");
+  client.send(Buffer.from("JSON.MGET k .\r\n".repeat(50)));
+  for (let count = 0; count < 50; count++) expect(await nextValue(client)).toEqual(["[1]"]);
+  expect(waits).toHaveBeenCalled();
+});

@@ -30,6 +30,7 @@ export const TO_CLOSER = 2;
 /** A longer value is stored as a tree. */
 export const TEXT_BYTES_MAX = 4096;
 export const DEPTH_MAX = 512;
+export const ARGUMENT_DEPTH_MAX = 127;
 export const MEMBER_NAME_BYTES_MAX = 64 * 1024;
 
 const CASE_BIT = 0x20;

@@ -36,7 +36,11 @@ const DOT = 0x2e;
 const SLASH = 0x2f;
 /** The marks of UTF-8 and UTF-16 begin with 0xef, 0xfe and 0xff. */
 const BYTE_ORDER_MARK_MIN = 0xef;
+/** The scanner cannot pause within a number, a name or white space. */
 const NUMBER_BYTES_MAX = 4096;
+const SPACE_BYTES_MAX = 1 << 20;
+export const ESCAPE_BYTES_MAX = 6;
+const GIVEN_NAME_BYTES_MAX = ESCAPE_BYTES_MAX * (MEMBER_NAME_BYTES_MAX + 2);
 const GROWTH_BYTES_MIN = 64;
 
 /** The next thing in the input. */
@@ -65,7 +69,7 @@ const sequenceLength = (bytes: Buffer, at: number): number => {
 };
 
 const hashWith = (hash: number, byte: number): number => (Math.imul(hash, 257) + byte) | 0;
-const isSpace = (byte: number): boolean =>
+export const isSpace = (byte: number): boolean =>
   byte === SPACE || byte === 0x0a || byte === 0x0d || byte === 0x09;
 
 /** A container that is not closed yet. */
@@ -90,6 +94,8 @@ export class JsonScanner implements ParsedJson {
   readonly #depthMax: number;
   readonly #inputBytes: number;
   readonly #admit: ((bytes: number) => void) | undefined;
+  readonly #pieces: readonly Uint8Array[];
+  #copiedCount = 0;
   #bytes: Buffer;
   #start: number;
   #gap = 0;
@@ -102,7 +108,7 @@ export class JsonScanner implements ParsedJson {
   #hashCount = 0;
   depth = 0;
 
-  /** Copies the input. `admit` is called with the bytes of memory that the scanner is about to add. */
+  /** Borrows the input until scan() has copied it. `admit` is called with the bytes of memory that the scanner is about to add. */
   constructor(pieces: readonly Uint8Array[], depthMax: number, admit?: (bytes: number) => void) {
     let length = 0;
     for (const piece of pieces) length += piece.length;
@@ -113,11 +119,20 @@ export class JsonScanner implements ParsedJson {
     this.#admit = admit;
     this.#bytes = bytes;
     this.#start = this.#kept = this.#at = this.#end = start;
-    for (const piece of pieces) {
-      bytes.set(piece, this.#end);
+    this.#pieces = pieces;
+    bytes[start + length] = 0;
+  }
+
+  /** Copies about `byteCount` more bytes of the input. Returns true if none is left. */
+  #copy(byteCount: number): boolean {
+    const stop = this.#end + byteCount;
+    while (this.#copiedCount < this.#pieces.length) {
+      if (this.#end > stop) return false;
+      const piece = this.#pieces[this.#copiedCount++]!;
+      this.#bytes.set(piece, this.#end);
       this.#end += piece.length;
     }
-    bytes[this.#end] = 0;
+    return true;
   }
 
   get text(): JsonText {
@@ -126,6 +141,7 @@ export class JsonScanner implements ParsedJson {
 
   /** Reads about `byteCount` more bytes. Returns true at the end. Throws a CommandError with the offset of a mistake. */
   scan(byteCount = this.#inputBytes): boolean {
+    if (!this.#copy(byteCount)) return false;
     const left = Math.max(0, this.#end - this.#at - byteCount) | 0;
     let at = this.#at;
     while (this.#end - at >= left) {
@@ -168,7 +184,9 @@ export class JsonScanner implements ParsedJson {
   #skipSpace(from: number): number {
     if (this.#bytes[from]! > SPACE) return from;
     let at = from;
-    while (isSpace(this.#bytes[at]!)) at++;
+    while (isSpace(this.#bytes[at]!))
+      if (++at - from > SPACE_BYTES_MAX)
+        this.#fail(`white space has at most ${SPACE_BYTES_MAX} bytes in a row`, from);
     return this.#replace(from, at, "");
   }
 
@@ -216,11 +234,12 @@ export class JsonScanner implements ParsedJson {
     const gap = this.#gap;
     let at = from + 1;
     let hash = 0;
-    for (let byte = bytes[at]!; IS_PLAIN[byte] === 1; byte = bytes[++at]!)
+    const last = Math.min(this.#end, from + GIVEN_NAME_BYTES_MAX);
+    for (let byte = bytes[at]!; IS_PLAIN[byte] === 1 && at < last; byte = bytes[++at]!)
       hash = hashWith(hash, byte);
     if (bytes[at] !== QUOTE) {
       const rest = at - gap;
-      at = this.#stringRest(at, this.#end) - 1;
+      at = this.#stringRest(at, last) - 1;
       this.#replace(at, at, "");
       for (let out = rest; out < at - this.#gap; out++) hash = hashWith(hash, bytes[out]!);
     }
@@ -305,7 +324,7 @@ export class JsonScanner implements ParsedJson {
 
   #digitsEnd(from: number): number {
     let at = from;
-    while (isDigit(this.#bytes[at]!)) at++;
+    while (isDigit(this.#bytes[at]!) && at - from <= NUMBER_BYTES_MAX) at++;
     if (at === from) this.#fail("expected a digit", at);
     return at;
   }

@@ -33,8 +33,8 @@ const COMPILE_WORK = 64;
 const WORK_FREE = 32 << 20;
 const WORK_PER_BYTE = 512;
 const STEP_WORK = 128 * 1024;
-/** Bytes of a string times the states of its pattern. A match cannot pause. */
-const MATCH_WORK_MAX = 16 << 20;
+/** Bytes of a string times the states of its pattern. A match cannot pause, and takes up to 150 ns for each. */
+const MATCH_WORK_MAX = 1 << 20;
 const TOO_MUCH_WORK = new CommandError(
   "ERR the path visits the same values too often: use fewer '..', unions or filters",
 );

@@ -5,15 +5,20 @@ import { StagedParts } from "../../jobs/staged-parts.ts";
 import { optionalParts } from "../../records/long-keys.ts";
 import { PAGE_BYTES } from "../streams/item-tree.ts";
 import type { JsonDocument } from "./document.ts";
-import { DEPTH_MAX, type JsonText, TEXT_BYTES_MAX } from "./json-text.ts";
+import { DEPTH_MAX, JsonKind, JsonText, TEXT_BYTES_MAX } from "./json-text.ts";
+import { PartsBuilder } from "./parts-builder.ts";
 import { readerInJob, type TextSink } from "./reader.ts";
 import { JsonScanner, type ParsedJson } from "./scanner.ts";
+import { JsonTree } from "./stored-form.ts";
+import { type TextPart, textParts } from "./text-parts.ts";
 import { TreeBuilder } from "./tree-builder.ts";
 import { ownValue } from "./value-trees.ts";
 
 const SCANNED_BYTES = 64 * 1024;
 const BUILT_BYTES = 64 * 1024;
 const BUILT_ITEMS = 1024;
+/** Stands in a staged root until the value is whole. */
+const UNFINISHED = new JsonTree(JsonKind.ARRAY);
 
 export interface BuiltDocument {
   /** Makes it the value of the job's target, whatever that is now. REQUIRES: the command's unit is open. */
@@ -42,7 +47,12 @@ export function* buildDocument(
   depthMax = DEPTH_MAX,
 ): Steps<BuiltDocument> {
   const { text } = yield* scanInSteps(job, pieces, depthMax);
-  if (text.textBytes > TEXT_BYTES_MAX) return yield* stagePages(job, document, text);
+  return text.textBytes > TEXT_BYTES_MAX
+    ? yield* stagePages(job, document, text)
+    : smallDocument(job, document, text);
+}
+
+function smallDocument(job: Job, document: JsonDocument, text: JsonText): BuiltDocument {
   return {
     save(expiry) {
       job.selectTarget();
@@ -53,7 +63,10 @@ export function* buildDocument(
   };
 }
 
-function* stagePages(job: Job, document: JsonDocument, text: JsonText): Steps<BuiltDocument> {
+/** Begins the pages of the target. Also returns the bytes of text and the items that one step may write. */
+function* beginPages(
+  job: Job,
+): Steps<{ staged: StagedParts; byteCount: number; itemCount: number }> {
   const { records } = job.parts;
   const staged = new StagedParts(job);
   yield () => records.raiseFormat(MODULES_FORMAT);
@@ -65,6 +78,11 @@ function* stagePages(job: Job, document: JsonDocument, text: JsonText): Steps<Bu
     job.target!.length + PAGE_BYTES,
     records.unitBytesMax,
   );
+  return { staged, byteCount, itemCount };
+}
+
+function* stagePages(job: Job, document: JsonDocument, text: JsonText): Steps<BuiltDocument> {
+  const { staged, byteCount, itemCount } = yield* beginPages(job);
   let builder = new TreeBuilder(document.trees, text);
   let root: Buffer | undefined;
   while (!builder.isDone)
@@ -77,6 +95,45 @@ function* stagePages(job: Job, document: JsonDocument, text: JsonText): Steps<Bu
     };
   return { save: (expiry) => staged.publish(root!, expiry) };
 }
+
+/** As buildDocument(), for a text that need not fit in memory. A piece is valid until the next. An error may come after writes. */
+export function* loadDocument(
+  job: Job,
+  document: JsonDocument,
+  pieces: Iterable<Uint8Array>,
+): Steps<BuiltDocument> {
+  const parts = textParts(pieces, TEXT_BYTES_MAX);
+  let part: TextPart | undefined = parts.next().value;
+  if (part?.type === "value" && parts.next().done)
+    return yield* buildDocument(job, document, [part.text]);
+  const { staged, byteCount, itemCount } = yield* beginPages(job);
+  let builder = new PartsBuilder(document);
+  let root: Buffer | undefined;
+  while (part !== undefined) {
+    const batch: TextPart[] = [];
+    for (
+      let bytes = 0;
+      part !== undefined && bytes < byteCount && batch.length < itemCount;
+      part = parts.next().value
+    ) {
+      batch.push(part);
+      bytes += bytesOfPart(part);
+    }
+    yield () => {
+      job.selectTarget();
+      document.openStaged(job.stagedVersion, root);
+      const next = builder.copy();
+      for (const each of batch) next.add(each);
+      root = document.saveStaged(next.value instanceof JsonTree ? next.value : UNFINISHED);
+      builder = next;
+    };
+  }
+  if (builder.value instanceof JsonText) return smallDocument(job, document, builder.value);
+  return { save: (expiry) => staged.publish(root!, expiry) };
+}
+
+const bytesOfPart = (part: TextPart): number =>
+  ("text" in part ? part.text.length : 0) + ("name" in part ? (part.name?.length ?? 0) : 0);
 
 /** Passes the text of the document at `key` to `sink`. */
 export function* writeDocument(

@@ -19,6 +19,7 @@ import {
   timeMsOf,
   ValueChanged,
 } from "../../remote/remote-value.ts";
+import { documentCommands } from "../document-commands.ts";
 import { bitCommands, StreamOutline, valueCommands } from "../value-commands.ts";
 
 const PENDING_PAGE = 1000;
@@ -50,18 +51,17 @@ async function* commandsOf(
   name: Buffer,
   bytesMax: number,
 ): AsyncGenerator<Words> {
-  if (type === JSON_TYPE) return yield ["JSON.SET", name, "$", await documentOf(value, bytesMax)];
+  if (type === JSON_TYPE) return yield* documentCommands(name, [await documentOf(value)]);
   if (type === BLOOM_TYPE) return yield* filterCommands(value, name);
   const { pageLength } = await value.size(type);
   if (type === "stream") yield* streamCommands(value, name, pageLength, bytesMax);
   else yield* pageCommands(pagesOf(value, type, pageLength), name);
 }
 
-async function documentOf(value: RemoteValue, bytesMax: number): Promise<Buffer> {
+async function documentOf(value: RemoteValue): Promise<Buffer> {
   const text = await value.document();
   if (text === undefined)
     throw new BeyondLimit("ERR a document that the source cannot send at once");
-  if (text.length > bytesMax) throw beyond("a document", text.length, bytesMax);
   return bytesOfText(text);
 }
 
