@@ -3,11 +3,11 @@
  * result of a whole number of units, the committed ones among them. DKV_CRASH_STATES: about how many states are checked.
  */
 import { expect, test } from "bun:test";
+import { lastingText } from "../../src/base/json/json-text.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { atOnce, type Job } from "../../src/store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../src/store/jobs/jobs.ts";
 import type { Store } from "../../src/store/store.ts";
-import { lastingText } from "../../src/store/types/json/json-text.ts";
 import { parsePath } from "../../src/store/types/json/path.ts";
 import { buildDocument } from "../../src/store/types/json/whole-text.ts";
 import { type Plain, randomPath, randomValue, textOf } from "../model/json-values.ts";

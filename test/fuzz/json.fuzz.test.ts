@@ -4,9 +4,9 @@
  */
 import { expect, test } from "bun:test";
 import { isUtf8 } from "node:buffer";
+import { DEPTH_MAX, lastingText } from "../../src/base/json/json-text.ts";
 import { CommandError } from "../../src/base/reply-errors.ts";
 import { atOnce, type Job } from "../../src/store/jobs/job.ts";
-import { DEPTH_MAX, lastingText } from "../../src/store/types/json/json-text.ts";
 import { parsePath } from "../../src/store/types/json/path.ts";
 import { JsonReader } from "../../src/store/types/json/reader.ts";
 import { JsonScanner } from "../../src/store/types/json/scanner.ts";

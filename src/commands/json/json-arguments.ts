@@ -1,4 +1,12 @@
 /** The keys, paths and values of JSON commands, and the errors that they share. */
+
+import {
+  ARGUMENT_DEPTH_MAX,
+  copyText,
+  JsonKind,
+  type JsonText,
+  TEXT_BYTES_MAX,
+} from "../../base/json/json-text.ts";
 import { KEY_BYTES_MAX } from "../../base/record/record.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import {
@@ -15,13 +23,6 @@ import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
-import {
-  ARGUMENT_DEPTH_MAX,
-  copyText,
-  JsonKind,
-  type JsonText,
-  TEXT_BYTES_MAX,
-} from "../../store/types/json/json-text.ts";
 import { EXACT_DIGITS, isInteger } from "../../store/types/json/numbers.ts";
 import {
   type JsonPath,

@@ -2,6 +2,8 @@
  * The JSON commands that change numbers, booleans, strings and arrays. Each changes all matches of its type. A JSONPath gets an
  * array of results, with null for each other match. A legacy path gets the last result, or an error.
  */
+
+import { isNumber, JsonKind, type JsonText, lastingText } from "../../base/json/json-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { SteppedHandler } from "../../execution/command-steps.ts";
 import type { CommandContext } from "../../execution/handler.ts";
@@ -9,12 +11,6 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
 import { isLongText } from "../../store/types/json/editor.ts";
-import {
-  isNumber,
-  JsonKind,
-  type JsonText,
-  lastingText,
-} from "../../store/types/json/json-text.ts";
 import { type Arithmetic, calculate } from "../../store/types/json/numbers.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
 import { JsonReader } from "../../store/types/json/reader.ts";

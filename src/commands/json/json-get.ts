@@ -1,11 +1,5 @@
 /** JSON.GET and JSON.MGET. */
-import { CommandError, OUT_OF_MEMORY } from "../../base/reply-errors.ts";
-import { isWord, keysFit } from "../../execution/arguments.ts";
-import { endStep, type SteppedHandler } from "../../execution/command-steps.ts";
-import type { CommandContext } from "../../execution/handler.ts";
-import type { ReplyWriter } from "../../resp/reply-writer.ts";
-import type { Job, Steps } from "../../store/jobs/job.ts";
-import type { JsonDocument } from "../../store/types/json/document.ts";
+
 import {
   BACKSLASH,
   COLON,
@@ -16,7 +10,14 @@ import {
   type JsonText,
   QUOTE,
   TO_CLOSER,
-} from "../../store/types/json/json-text.ts";
+} from "../../base/json/json-text.ts";
+import { CommandError, OUT_OF_MEMORY } from "../../base/reply-errors.ts";
+import { isWord, keysFit } from "../../execution/arguments.ts";
+import { endStep, type SteppedHandler } from "../../execution/command-steps.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
+import type { JsonDocument } from "../../store/types/json/document.ts";
 import { type JsonPath, LONG_PATH, PATH_BYTES_MAX } from "../../store/types/json/path.ts";
 import { readerInJob, type TextSink, writeByte } from "../../store/types/json/reader.ts";
 import { JsonSelection } from "../../store/types/json/selection.ts";

@@ -2,6 +2,8 @@
  * The JSON commands that describe values. A JSONPath gets an array with an answer for each match, and null for a match of the wrong
  * type. A legacy path gets the answer for its first match, or an error.
  */
+
+import { isContainer, isNumber, JsonKind, JsonText, unescaped } from "../../base/json/json-text.ts";
 import type { CommandError } from "../../base/reply-errors.ts";
 import { formatShortest } from "../../base/text/double.ts";
 import type { SteppedHandler } from "../../execution/command-steps.ts";
@@ -9,13 +11,6 @@ import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { areEqualTexts } from "../../store/types/json/comparison.ts";
-import {
-  isContainer,
-  isNumber,
-  JsonKind,
-  JsonText,
-  unescaped,
-} from "../../store/types/json/json-text.ts";
 import { isInt64, isInteger, numberOf } from "../../store/types/json/numbers.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
 import { boundWithin, type JsonSelection } from "../../store/types/json/selection.ts";

@@ -2,17 +2,18 @@
  * The values that a JSON command changes. A job finds the routes to all matches first. Then the command's unit changes them,
  * the deepest first: so no change moves a value that is still to come.
  */
-import { CommandError } from "../../base/reply-errors.ts";
-import type { CommandContext } from "../../execution/handler.ts";
-import type { Steps } from "../../store/jobs/job.ts";
-import type { JsonDocument } from "../../store/types/json/document.ts";
-import type { JsonChange, JsonRoute } from "../../store/types/json/editor.ts";
+
 import {
   type ChildStep,
   DEPTH_MAX,
   type JsonText,
   lastingText,
-} from "../../store/types/json/json-text.ts";
+} from "../../base/json/json-text.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import type { JsonDocument } from "../../store/types/json/document.ts";
+import type { JsonChange, JsonRoute } from "../../store/types/json/editor.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
 import { type JsonSelection, routeOf } from "../../store/types/json/selection.ts";
 import type { JsonValue } from "../../store/types/json/stored-form.ts";

@@ -1,10 +1,5 @@
 /** The commands of JSON documents. This file has those that set, merge and remove values of any type. */
-import { CommandError, Refusal } from "../../base/reply-errors.ts";
-import { isWord } from "../../execution/arguments.ts";
-import { inSteps, type SteppedHandler } from "../../execution/command-steps.ts";
-import type { CommandContext, Handlers } from "../../execution/handler.ts";
-import type { Job, Steps } from "../../store/jobs/job.ts";
-import { isLongText, type JsonRoute } from "../../store/types/json/editor.ts";
+
 import {
   ARGUMENT_DEPTH_MAX,
   isContainer,
@@ -13,7 +8,13 @@ import {
   type JsonText,
   lastingText,
   withPassingTexts,
-} from "../../store/types/json/json-text.ts";
+} from "../../base/json/json-text.ts";
+import { CommandError, Refusal } from "../../base/reply-errors.ts";
+import { isWord } from "../../execution/arguments.ts";
+import { inSteps, type SteppedHandler } from "../../execution/command-steps.ts";
+import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import type { Job, Steps } from "../../store/jobs/job.ts";
+import { isLongText, type JsonRoute } from "../../store/types/json/editor.ts";
 import { numberOf } from "../../store/types/json/numbers.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
 import type { ParsedJson } from "../../store/types/json/scanner.ts";

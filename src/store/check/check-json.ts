@@ -4,8 +4,9 @@
  * Pages come in any order, so an item has to show its tree (json/stored-form.ts). It does, since text has no byte below a space:
  * a place begins with such a byte, and the length of a name ends with one.
  */
+
+import { DEPTH_MAX, isContainer, JsonKind, TEXT_BYTES_MAX } from "../../base/json/json-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { DEPTH_MAX, isContainer, JsonKind, TEXT_BYTES_MAX } from "../types/json/json-text.ts";
 import { parseJson } from "../types/json/scanner.ts";
 import {
   DOCUMENT_ROOT_BYTES,

@@ -1,6 +1,7 @@
 /** The commands that build a JSON document of any size under a key that does not exist. */
+
+import { emptyTextOf, textParts } from "../../base/json/text-parts.ts";
 import type { Words } from "../../resp/request-encoder.ts";
-import { emptyTextOf, textParts } from "../../store/types/json/text-parts.ts";
 
 type Word = Words[number];
 

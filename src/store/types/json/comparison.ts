@@ -7,7 +7,7 @@ import {
   JsonKind,
   type JsonText,
   unescaped,
-} from "./json-text.ts";
+} from "../../../base/json/json-text.ts";
 import { numberOf } from "./numbers.ts";
 
 const PATTERN_BYTES_MAX = 512;

@@ -1,8 +1,14 @@
 /** The members of an object in an argument, whose text may repeat names if it is long (scanner.ts). */
 import { randomInt } from "node:crypto";
+import {
+  childrenOfText,
+  type JsonChild,
+  JsonText,
+  TEXT_BYTES_MAX,
+  valueEnd,
+} from "../../../base/json/json-text.ts";
 import { orderHash } from "../../../base/record/order-hash.ts";
 import type { Steps } from "../../jobs/job.ts";
-import { childrenOfText, type JsonChild, JsonText, TEXT_BYTES_MAX, valueEnd } from "./json-text.ts";
 
 const SLOTS_PER_MEMBER = 1.5;
 const STEP_MEMBERS = 256;

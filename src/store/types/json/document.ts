@@ -6,6 +6,7 @@
  * No other key may be selected in between. Each change writes the key's own record: WATCH, key events and jobs go by that.
  */
 import { copyBytes } from "../../../base/bytes/bytes.ts";
+import { JsonText, TEXT_BYTES_MAX } from "../../../base/json/json-text.ts";
 import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import { RecordType } from "../../../base/record/record.ts";
 import { CommandError, Refusal } from "../../../base/reply-errors.ts";
@@ -21,7 +22,6 @@ import { viewOf } from "../streams/keys.ts";
 import type { StreamHost } from "../streams/stream.ts";
 import { StreamPages } from "../streams/stream-pages.ts";
 import { isFinished, type JsonChange, JsonEditor, type JsonRoute } from "./editor.ts";
-import { JsonText, TEXT_BYTES_MAX } from "./json-text.ts";
 import { JsonReader } from "./reader.ts";
 import { DOCUMENT_ROOT_BYTES, DocumentRoot, JsonTree, type JsonValue } from "./stored-form.ts";
 import { ValueTrees } from "./value-trees.ts";

@@ -7,8 +7,6 @@
  * Work that grows with an argument is done in steps. The caller of any other method passes long text through build() first.
  */
 
-import type { Steps } from "../../jobs/job.ts";
-import { distinctMembers } from "./distinct-members.ts";
 import {
   type ChildStep,
   childOfText,
@@ -18,7 +16,9 @@ import {
   lastingText,
   splice,
   TEXT_BYTES_MAX,
-} from "./json-text.ts";
+} from "../../../base/json/json-text.ts";
+import type { Steps } from "../../jobs/job.ts";
+import { distinctMembers } from "./distinct-members.ts";
 import { countOf, JsonTree, type JsonValue } from "./stored-form.ts";
 import { TreeBuilder } from "./tree-builder.ts";
 import { childBytes, type ValueTrees } from "./value-trees.ts";

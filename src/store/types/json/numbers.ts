@@ -3,8 +3,9 @@
  *
  * A double has its shortest digits. It has a fraction from 0.00001 to below 1e16, and an exponent otherwise: 1.0, -0.0, 1e-6, 1.5e16.
  */
+
+import { asciiText, type JsonText } from "../../../base/json/json-text.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
-import { asciiText, type JsonText } from "./json-text.ts";
 
 /** A double keeps any number of so many digits. */
 export const EXACT_DIGITS = 15;

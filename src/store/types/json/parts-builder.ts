@@ -1,10 +1,16 @@
 /** Builds the trees of a document from the parts of its text (text-parts.ts). */
+
+import {
+  DEPTH_MAX,
+  type JsonText,
+  lastingText,
+  MEMBER_NAME_BYTES_MAX,
+} from "../../../base/json/json-text.ts";
+import { emptyTextOf, type TextPart } from "../../../base/json/text-parts.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
 import type { JsonDocument } from "./document.ts";
-import { DEPTH_MAX, type JsonText, lastingText, MEMBER_NAME_BYTES_MAX } from "./json-text.ts";
 import { parseJson } from "./scanner.ts";
 import { JsonTree, type JsonValue } from "./stored-form.ts";
-import { emptyTextOf, type TextPart } from "./text-parts.ts";
 
 const LONG_NAME = new CommandError(
   `ERR invalid JSON: a name has at most ${MEMBER_NAME_BYTES_MAX} bytes`,

@@ -9,16 +9,16 @@
  * The source has one character per byte.
  */
 import { isUtf8 } from "node:buffer";
-import { CommandError } from "../../../base/reply-errors.ts";
-import { PATTERN_STATES_MAX, patternOf } from "./comparison.ts";
-import type { JsonRoute } from "./editor.ts";
 import {
   type ChildStep,
   JsonKind,
   JsonText,
   lastingText,
   MEMBER_NAME_BYTES_MAX,
-} from "./json-text.ts";
+} from "../../../base/json/json-text.ts";
+import { CommandError } from "../../../base/reply-errors.ts";
+import { PATTERN_STATES_MAX, patternOf } from "./comparison.ts";
+import type { JsonRoute } from "./editor.ts";
 import { parseJson } from "./scanner.ts";
 
 export const PATH_BYTES_MAX = 128 * 1024;

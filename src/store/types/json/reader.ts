@@ -3,7 +3,6 @@
  * each level, and touches the store only in the functions that it yields.
  */
 import { copyFewBytes } from "../../../base/bytes/bytes.ts";
-import { type Job, NO_OUTLET, type Outlet, type Steps } from "../../jobs/job.ts";
 import {
   allocateText,
   type ChildStep,
@@ -15,7 +14,8 @@ import {
   JsonText,
   QUOTE,
   TO_CLOSER,
-} from "./json-text.ts";
+} from "../../../base/json/json-text.ts";
+import { type Job, NO_OUTLET, type Outlet, type Steps } from "../../jobs/job.ts";
 import type { JsonTree, JsonValue } from "./stored-form.ts";
 import { type ChildBatch, childBytes, type ValueTrees } from "./value-trees.ts";
 

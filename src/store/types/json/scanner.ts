@@ -12,14 +12,15 @@
  * Hot: the 0 after the input ends each loop. Methods take an offset in the input, and return the one after what they have read.
  */
 import { copyBytes } from "../../../base/bytes/bytes.ts";
-import { CommandError } from "../../../base/reply-errors.ts";
 import {
   allocateText,
   BACKSLASH,
   COLON,
   COMMA,
   childrenOfText,
+  ESCAPE_BYTES_MAX,
   isContainer,
+  isSpace,
   JsonKind,
   JsonText,
   MEMBER_NAME_BYTES_MAX,
@@ -27,7 +28,8 @@ import {
   TEXT_BYTES_MAX,
   TO_CLOSER,
   UNESCAPED,
-} from "./json-text.ts";
+} from "../../../base/json/json-text.ts";
+import { CommandError } from "../../../base/reply-errors.ts";
 import { EXACT_DIGITS, isDigit, MINUS, normalNumber, ZERO } from "./numbers.ts";
 
 const SPACE = 0x20;
@@ -39,7 +41,6 @@ const BYTE_ORDER_MARK_MIN = 0xef;
 /** The scanner cannot pause within a number, a name or white space. */
 const NUMBER_BYTES_MAX = 4096;
 const SPACE_BYTES_MAX = 1 << 20;
-export const ESCAPE_BYTES_MAX = 6;
 const GIVEN_NAME_BYTES_MAX = ESCAPE_BYTES_MAX * (MEMBER_NAME_BYTES_MAX + 2);
 const GROWTH_BYTES_MIN = 64;
 
@@ -69,8 +70,6 @@ const sequenceLength = (bytes: Buffer, at: number): number => {
 };
 
 const hashWith = (hash: number, byte: number): number => (Math.imul(hash, 257) + byte) | 0;
-export const isSpace = (byte: number): boolean =>
-  byte === SPACE || byte === 0x0a || byte === 0x0d || byte === 0x09;
 
 /** A container that is not closed yet. */
 interface Open {

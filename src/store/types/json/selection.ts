@@ -8,12 +8,6 @@
  * the document.
  */
 
-import { notePassing } from "../../../base/memory/passing-buffer.ts";
-import { CommandError } from "../../../base/reply-errors.ts";
-import type { Steps } from "../../jobs/job.ts";
-import { areEqualTexts, orderOf, patternOf } from "./comparison.ts";
-import { distinctMembers } from "./distinct-members.ts";
-import { type JsonRoute, stepWithin } from "./editor.ts";
 import {
   type ChildStep,
   isContainer,
@@ -21,7 +15,13 @@ import {
   JsonKind,
   JsonText,
   unescaped,
-} from "./json-text.ts";
+} from "../../../base/json/json-text.ts";
+import { notePassing } from "../../../base/memory/passing-buffer.ts";
+import { CommandError } from "../../../base/reply-errors.ts";
+import type { Steps } from "../../jobs/job.ts";
+import { areEqualTexts, orderOf, patternOf } from "./comparison.ts";
+import { distinctMembers } from "./distinct-members.ts";
+import { type JsonRoute, stepWithin } from "./editor.ts";
 import type { Comparison, JsonPath, PathFilter, PathOperand, PathSegment } from "./path.ts";
 import type { JsonReader } from "./reader.ts";
 import { countOf, type JsonValue } from "./stored-form.ts";

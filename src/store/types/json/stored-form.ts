@@ -36,11 +36,11 @@
  * A name has its escapes, but no quotes. Beyond 512 bytes it is a tree like that of a string, and its entry has the length 0.
  */
 import { copyBytes, putWord, uint48At, wordAt } from "../../../base/bytes/bytes.ts";
+import { countOfText, JsonKind, type JsonText } from "../../../base/json/json-text.ts";
 import { PageContent } from "../collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../collections/root.ts";
 import { viewOf } from "../streams/keys.ts";
 import type { PagesRoot } from "../streams/stream-pages.ts";
-import { countOfText, JsonKind, type JsonText } from "./json-text.ts";
 
 export const REFERENCE_LINKS = 3;
 export const LONG_NAME_LINK = 2;

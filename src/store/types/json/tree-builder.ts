@@ -7,7 +7,7 @@ import {
   QUOTE,
   TEXT_BYTES_MAX,
   valueEnd,
-} from "./json-text.ts";
+} from "../../../base/json/json-text.ts";
 import { JsonTree, type JsonValue } from "./stored-form.ts";
 import type { ValueTrees } from "./value-trees.ts";
 

@@ -6,10 +6,6 @@
 import { createHash } from "node:crypto";
 import { assert } from "../../../base/assert.ts";
 import { copyFewBytes, putWord } from "../../../base/bytes/bytes.ts";
-import { type ItemPage, LINK_BYTES } from "../streams/item-page.ts";
-import { ItemTree } from "../streams/item-tree.ts";
-import { TreeKey } from "../streams/keys.ts";
-import type { StreamPages } from "../streams/stream-pages.ts";
 import {
   afterStringByte,
   type ChildStep,
@@ -20,7 +16,11 @@ import {
   QUOTE,
   splice,
   TEXT_BYTES_MAX,
-} from "./json-text.ts";
+} from "../../../base/json/json-text.ts";
+import { type ItemPage, LINK_BYTES } from "../streams/item-page.ts";
+import { ItemTree } from "../streams/item-tree.ts";
+import { TreeKey } from "../streams/keys.ts";
+import type { StreamPages } from "../streams/stream-pages.ts";
 import {
   ENTRY_NAME_BYTES_MAX,
   JsonTree,

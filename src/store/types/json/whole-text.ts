@@ -1,16 +1,17 @@
 /** A whole document from its text and to its text, within a job. */
+
+import { DEPTH_MAX, JsonKind, JsonText, TEXT_BYTES_MAX } from "../../../base/json/json-text.ts";
+import { type TextPart, textParts } from "../../../base/json/text-parts.ts";
 import { MODULES_FORMAT } from "../../../base/record/formats.ts";
 import type { Job, Outlet, Steps } from "../../jobs/job.ts";
 import { StagedParts } from "../../jobs/staged-parts.ts";
 import { optionalParts } from "../../records/long-keys.ts";
 import { PAGE_BYTES } from "../streams/item-tree.ts";
 import type { JsonDocument } from "./document.ts";
-import { DEPTH_MAX, JsonKind, JsonText, TEXT_BYTES_MAX } from "./json-text.ts";
 import { PartsBuilder } from "./parts-builder.ts";
 import { readerInJob, type TextSink } from "./reader.ts";
 import { JsonScanner, type ParsedJson } from "./scanner.ts";
 import { JsonTree } from "./stored-form.ts";
-import { type TextPart, textParts } from "./text-parts.ts";
 import { TreeBuilder } from "./tree-builder.ts";
 import { ownValue } from "./value-trees.ts";
 

@@ -9,8 +9,8 @@
  *
  * Hot: they work on offsets, and short texts share their buffers.
  */
-import { copyFewBytes, equalBytes } from "../../../base/bytes/bytes.ts";
-import { allocatePassing } from "../../../base/memory/passing-buffer.ts";
+import { copyFewBytes, equalBytes } from "../bytes/bytes.ts";
+import { allocatePassing } from "../memory/passing-buffer.ts";
 
 export const QUOTE = 0x22;
 export const COMMA = 0x2c;
@@ -31,6 +31,7 @@ export const TO_CLOSER = 2;
 export const TEXT_BYTES_MAX = 4096;
 export const DEPTH_MAX = 512;
 export const ARGUMENT_DEPTH_MAX = 127;
+export const ESCAPE_BYTES_MAX = 6;
 export const MEMBER_NAME_BYTES_MAX = 64 * 1024;
 
 const CASE_BIT = 0x20;
@@ -40,6 +41,8 @@ const SHARED_BYTES = 64 * 1024;
 export const isContainer = (kind: number): boolean => (kind | CASE_BIT) === JsonKind.OBJECT;
 export const isCloser = (byte: number): boolean =>
   (byte | CASE_BIT) === JsonKind.OBJECT + TO_CLOSER;
+export const isSpace = (byte: number): boolean =>
+  byte === 0x20 || byte === 0x0a || byte === 0x0d || byte === 0x09;
 export const isNumber = (kind: number): boolean => kind > QUOTE && kind < COLON;
 
 /** The range bytes[start, end): a value, a name without its quotes, or a piece of a string. */
@@ -209,7 +212,7 @@ export function* childrenOfText({
 /** Returns the offset after the byte or the escape at `at` of a string. Either stands for one byte. */
 export const afterStringByte = (bytes: Buffer, at: number): number => {
   if (bytes[at] !== BACKSLASH) return at + 1;
-  return at + (bytes[at + 1] === LETTER_U ? 6 : 2);
+  return at + (bytes[at + 1] === LETTER_U ? ESCAPE_BYTES_MAX : 2);
 };
 
 /** Counts the elements, the members, or the bytes of a string. */

@@ -7,8 +7,8 @@
  * This checks only the punctuation between the parts. Their texts and names are JSON for the scanner.
  */
 
-import { notePassing } from "../../../base/memory/passing-buffer.ts";
-import { CommandError } from "../../../base/reply-errors.ts";
+import { notePassing } from "../memory/passing-buffer.ts";
+import { CommandError } from "../reply-errors.ts";
 import {
   ARGUMENT_DEPTH_MAX,
   afterStringByte,
@@ -16,8 +16,10 @@ import {
   COLON,
   COMMA,
   DEPTH_MAX,
+  ESCAPE_BYTES_MAX,
   isCloser,
   isContainer,
+  isSpace,
   JsonKind,
   MEMBER_NAME_BYTES_MAX,
   QUOTE,
@@ -25,7 +27,6 @@ import {
   TO_CLOSER,
   valueEnd,
 } from "./json-text.ts";
-import { ESCAPE_BYTES_MAX, isSpace } from "./scanner.ts";
 
 /** A member has a name, with its quotes. A piece has quotes, too. The bytes stay valid. */
 export type TextPart =
