@@ -283,9 +283,14 @@ export class Segments {
   nextWide(): Promise<void> | undefined {
     const log = this.#log!;
     this.#pipeline!.endTurn();
-    if (log.active.arena.isWide && log.hasRoomForFrame) return undefined;
-    this.endWide();
     const bytes = this.#parts.wideBytes();
+    const { isWide, bytes: activeBytes } = log.active.arena;
+    if (isWide && log.hasRoomForFrame) {
+      if (activeBytes.length >= bytes) return undefined;
+      // maxmemory has been raised.
+      if (this.roll()) this.#pipeline!.tellTime();
+    }
+    this.endWide();
     this.#parts.onWide(bytes);
     const isShrinking = this.#parts.pool.excessCount > 0 && this.isFlushing;
     const arena = isShrinking ? undefined : this.takeArena(bytes);

@@ -61,6 +61,8 @@ export class WideUnits {
     const { arena, end } = log.active;
     if (!log.canExtendRoom || end <= arena.segmentBytes) this.#enter(bytes);
     else this.#refuse(this.#refusalOfSize(bytes), bytes);
+    // maxmemory may have been raised since the wide arena was taken.
+    if (log.unitBytes + bytes > arena.bytes.length - arena.segmentBytes) throw SEGMENT_NARROW;
     // Commands often leave a copy of what they write.
     notePassing(bytes);
     log.extendRoom(bytes);
@@ -111,10 +113,7 @@ export class WideUnits {
   #refusalOfSize(bytes: number): Refusal | undefined {
     const log = this.#log;
     const unitBytes = log.unitBytes + bytes;
-    const { arena } = log.active;
-    // maxmemory may have been raised since the wide arena was taken.
-    const arenaBytes = arena.isWide ? arena.bytes.length - arena.segmentBytes : Infinity;
-    const limit = Math.min(arenaBytes, this.#options.unitBytesMax ?? 0);
+    const limit = this.#options.unitBytesMax ?? 0;
     if (unitBytes + log.unitRecords * RECORD_INDEX_BYTES > limit) return this.#tooLarge();
     return unitBytes > this.#diskBytes ? NO_DISK_ROOM : undefined;
   }

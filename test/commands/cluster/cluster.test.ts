@@ -108,8 +108,9 @@ describe.skipIf(!HAS_REDIS)("as redis-server", () => {
       });
     }
     test(`RESP${protocol}: HELLO says cluster`, async () => {
+      // The modules come last. This redis-server has none.
       const withoutNumbers = (reply: string) =>
-        reply.replaceAll(/(id\r\n):\d+|\d+\.\d+\.\d+/g, "$1");
+        reply.split("modules")[0]!.replaceAll(/(id\r\n):\d+|\d+\.\d+\.\d+/g, "$1");
       const expected = withoutNumbers(await ask(redis!.port, protocol, ["HELLO"]));
       const reply = await ask(single.members[0]!.port, protocol, ["HELLO"]);
       expect(withoutNumbers(reply)).toBe(expected);
