@@ -304,6 +304,7 @@ export class Log {
     const segment = this.#active;
     assert(clockMs >= this.clockMs, "the log's clock goes back");
     const recordsStart = this.#frameStart + FRAME_HEADER_BYTES;
+    if (segment.end > segment.arena.segmentBytes) segment.arena.swap?.prepareReturn();
     const malformed = findMalformed(segment.bytes, recordsStart, segment.end, this.#frameRecords);
     if (malformed !== undefined)
       throw new StoreFault(

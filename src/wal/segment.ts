@@ -19,6 +19,7 @@ import { assert } from "../base/assert.ts";
 import type { File } from "../base/disk/file-system.ts";
 import { DiskFullError } from "../base/errors.ts";
 import { releasePages } from "../base/memory/memory-pages.ts";
+import type { SwappedMemory } from "../base/memory/swapped-memory.ts";
 import { SEGMENT_HEADER_BYTES } from "./frame.ts";
 
 /** Of the frames in so many bytes one is marked, so that the others are near. */
@@ -59,6 +60,8 @@ export class Arena {
   readonly isWide: boolean;
   readonly #touch: PageToucher | undefined;
   #touchedEnd = 0;
+  /** Defined while a file backs a wide arena, because the process has no room for it. */
+  swap: SwappedMemory | undefined = undefined;
 
   constructor(segmentBytes: number, touch?: PageToucher, bytes = segmentBytes) {
     this.segmentBytes = segmentBytes;
@@ -177,6 +180,8 @@ export class ArenaPool {
 
   give(arena: Arena): void {
     if (this.#wide.delete(arena)) {
+      arena.swap?.end();
+      arena.swap = undefined;
       arena.release();
       this.#spareWide = arena;
       return;

@@ -6,7 +6,8 @@
  *       caches and the         they keep        they give way    no seat takes more until they have
  *       log get their shares   their size
  *
- * The order of giving way: garbage, block cache and images, segments of the log, and last the filters of tables.
+ * The order of giving way: garbage, block cache and images, segments of the log, and last the filters of tables. A wide
+ * segment that finds no room beside its request is swapped to a file until the request is gone.
  */
 import type { Timer } from "../../base/clock.ts";
 import { MemoryGuard } from "../../base/memory/memory-guard.ts";
@@ -21,6 +22,7 @@ import {
   type StoreCaches,
   segmentCountOf,
 } from "../../store/upkeep/store-caches.ts";
+import type { Arena } from "../../wal/segment.ts";
 import { CacheSize } from "./cache-size.ts";
 import { divideMemory, leastBytesOf, type MemoryPlan } from "./memory-plan.ts";
 import type { NodeParts } from "./node-parts.ts";
@@ -38,12 +40,22 @@ const FULL_MARGINS = 0.6;
 /** Looks after giving way before anything grows again, and between two steps of growth. */
 const CALM_LOOKS = 50;
 const GROWTH_LOOKS = 5;
+/** The code that is in use returns by some hundred page faults. */
+const CODE_KEPT_MS = 2000;
 /** A change of the process within a tenth of a second that counts as a sign of work. */
 const WORK_BYTES = 256 * 1024;
 
 export type KeeperParts = Pick<
   NodeParts,
-  "account" | "clock" | "config" | "executor" | "logger" | "plan" | "processMemory"
+  | "account"
+  | "clock"
+  | "config"
+  | "directory"
+  | "fileSystem"
+  | "executor"
+  | "logger"
+  | "plan"
+  | "processMemory"
 >;
 
 export class MemoryKeeper {
@@ -58,6 +70,9 @@ export class MemoryKeeper {
   /** #residentBytes at the last look for signs of work. */
   #restingBytes = 0;
   #looksLeft = 0;
+  #codeKeptUntilMs = 0;
+  /** Each wide segment gets one try. */
+  #maySwap = false;
 
   constructor(parts: KeeperParts, store: Pick<Store, "caches">) {
     this.#parts = parts;
@@ -154,7 +169,21 @@ export class MemoryKeeper {
 
   #collect(): void {
     const { segments, blocks, images } = this.#caches;
+    if (segments.growingWide !== undefined) this.#swap(segments.growingWide);
     this.#guard.look(segments.writtenBytes + blocks.slabBytes + images.slabBytes);
+  }
+
+  /** The file is made only if the disk then still has room for the log and the tables of the write. */
+  #swap(arena: Arena): void {
+    const { config, directory, fileSystem, processMemory } = this.#parts;
+    arena.swap?.evict();
+    if (arena.swap !== undefined || processMemory.swap === undefined) return;
+    this.#measure();
+    if (this.#roomBelow(FULL_MARGINS) > 0 || !this.#maySwap) return;
+    this.#maySwap = false;
+    if (fileSystem.freeBytes(directory) < config.get("min-free-disk") + 3 * arena.bytes.length)
+      return;
+    arena.swap = processMemory.swap(arena.bytes, directory);
   }
 
   #look(): void {
@@ -168,13 +197,15 @@ export class MemoryKeeper {
     if (lackingBytes > 0) this.#giveWay(comingBytes);
     else if (--this.#looksLeft <= 0) this.#grow(comingBytes);
     segments.resize(segments.arenas.count);
-    const { count, excessCount, hasWideInUse } = segments.arenas;
+    const { count, excessCount } = segments.arenas;
     const hasMore =
       count > SEGMENTS_MIN ||
       !this.#cacheSize.isEmpty ||
-      ((excessCount > 0 || hasWideInUse) && segments.isFlushing);
+      (excessCount > 0 && segments.isFlushing) ||
+      segments.isWideLeaving;
     const headroomBytes = this.#roomBelow(FULL_MARGINS);
     const isTight = lackingBytes > 0 && count === SEGMENTS_MIN;
+    account.spareBytes = this.#roomBelow(1);
     account.isExhausted = !hasMore && headroomBytes < 0;
     tables.limit(this.#plan.tuning.tableMemoryBytes! / (account.isExhausted ? 4 : 1));
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
@@ -182,6 +213,7 @@ export class MemoryKeeper {
 
   #makeRoom(bytes: number): void {
     this.wake();
+    this.#maySwap = true;
     this.#measure();
     if (bytes <= this.#roomBelow(1)) return;
     this.#giveWay(bytes);
@@ -199,6 +231,10 @@ export class MemoryKeeper {
     images.shrinkTo(images.capacityBytes);
     const fewer = Math.ceil(restBytes / segmentBytes) - Math.max(0, excessCount);
     if (fewer > 0) segments.resize(Math.max(SEGMENTS_MIN, count - fewer));
+    const { clock, processMemory } = this.#parts;
+    if (restBytes <= 0 || clock.monotonicMs() < this.#codeKeptUntilMs) return;
+    this.#codeKeptUntilMs = clock.monotonicMs() + CODE_KEPT_MS;
+    processMemory.releaseCode?.();
   }
 
   #grow(comingBytes: number): void {

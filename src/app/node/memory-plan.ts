@@ -3,6 +3,7 @@
  * They shrink when it needs more (memory-keeper.ts).
  */
 
+import { RUNTIME_BYTES } from "../../base/memory/memory-account.ts";
 import type { Config } from "../../config/config.ts";
 import { LOADED_BYTES_MIN } from "../../config/memory-limit.ts";
 import { DEFAULT_TUNING, type LsmTuning } from "../../lsm/tuning.ts";
@@ -31,6 +32,7 @@ const SKETCH_SHARE = 1 / 16;
 const SKETCH_BYTES_MAX = 128 * MIB;
 /** Tables are synced in longer steps if no client waits for the log's syncs, which queue behind them. */
 const LONG_SYNC_STEP_BYTES = 8 * MIB;
+const LEVEL_BASE_BYTES_MIN = 256 * MIB;
 const UNIT_SHARE = 0.25;
 /** Offsets in an arena have 31 bits. */
 const UNIT_BYTES_MAX = 1024 * MIB;
@@ -83,6 +85,12 @@ export function sketchBytesOf(config: Config): number {
   return Math.min(SKETCH_BYTES_MAX, 2 ** Math.floor(Math.log2(config.memoryBytes * SKETCH_SHARE)));
 }
 
+/** A merge of level 0 rewrites the base level. So the small flushes of a small log need a small one. */
+function levelBaseBytesOf(budget: number): number {
+  const bytes = Math.max(LEVEL_BASE_BYTES_MIN, 2 * (budget - RUNTIME_BYTES));
+  return Math.min(DEFAULT_TUNING.levelBaseBytes, bytes);
+}
+
 function engineTuning(config: Config, budget: number): Partial<LsmTuning> {
   const cacheShare = config.get("engine-block-cache-percent") / 100 || CACHE_SHARE;
   return {
@@ -93,7 +101,7 @@ function engineTuning(config: Config, budget: number): Partial<LsmTuning> {
     compression: config.get("engine-compression"),
     unsyncedBytesMax: config.get("appendfsync") === "always" ? undefined : LONG_SYNC_STEP_BYTES,
     level0Trigger: config.get("engine-level0-trigger"),
-    levelBaseBytes: config.get("engine-level-base-bytes") || DEFAULT_TUNING.levelBaseBytes,
+    levelBaseBytes: config.get("engine-level-base-bytes") || levelBaseBytesOf(budget),
     targetTableBytes: config.get("engine-table-bytes") || DEFAULT_TUNING.targetTableBytes,
     compactionBytesPerSecond: config.get("engine-compaction-rate"),
     slowReadMicros: config.get("engine-slow-read-micros"),

@@ -32,8 +32,8 @@ const SLOW_REVIEWS = 10;
 const LENT_REVIEWS = 100;
 /** … and after so many it counts as away, whatever it waits for. */
 const AWAY_REVIEWS = 300;
-/** A process that is near its limit lends nothing to a crowd. */
-const TIGHT_BORROWERS_MAX = 4;
+/** More waiting holders are a crowd, which borrows only memory that is spare. */
+const BORROWERS_MAX = 4;
 
 /** client: work for this node's clients. peer: for those of other nodes. reply: a reply of another node. */
 export type HolderKind = "client" | "peer" | "reply";
@@ -67,6 +67,8 @@ export class MemoryAccount {
   isScarce = false;
   /** Whether the process is near its limit although caches and log have given all that they can. */
   isExhausted = false;
+  /** The bytes by which the process may grow before caches give way, as last measured. */
+  spareBytes = Number.POSITIVE_INFINITY;
   /** The number of waits that have ended, their time, and the longest of them. */
   readonly waits = { count: 0, totalMs: 0, longestMs: 0 };
   #limitBytes = 0;
@@ -267,11 +269,12 @@ export class MemoryAccount {
   }
 
   get #room(): number {
-    const mayLend = !this.#isTight || this.#claims.length <= TIGHT_BORROWERS_MAX;
-    const isLent = mayLend && this.#seated.values().some((reviews) => reviews >= LENT_REVIEWS);
-    const lentBytes = isLent
-      ? Math.min(this.#headroomBytes, this.holderBytesMax - this.#heldBytes)
-      : 0;
+    const freeBytes =
+      this.#claims.length <= BORROWERS_MAX
+        ? this.#headroomBytes
+        : this.spareBytes - this.#heldBytes;
+    const isLent = this.#seated.values().some((reviews) => reviews >= LENT_REVIEWS);
+    const lentBytes = isLent ? Math.min(freeBytes, this.holderBytesMax - this.#heldBytes) : 0;
     return Math.max(this.#poolRoom, lentBytes);
   }
 

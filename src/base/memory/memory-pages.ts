@@ -3,6 +3,7 @@
  * gives pages back without a wait for the collectors. Needs Linux, and does nothing elsewhere.
  */
 import { FFIType, ptr } from "bun:ffi";
+import { readFileSync } from "node:fs";
 import { loadFunctions } from "../c-library.ts";
 
 /** Addresses, which all threads share. Unlike a buffer in a message, they keep no memory alive. */
@@ -36,6 +37,27 @@ export function releasePages(bytes: Uint8Array): void {
   const pageBytes = library.getpagesize();
   const first = Math.ceil(start / pageBytes) * pageBytes;
   library.madvise(first, Math.floor(end / pageBytes) * pageBytes - first, MADV_DONTNEED);
+}
+
+/** Hands the runtime's machine code back to the page cache. A quarter of it has run only at the start, and does not return. */
+export function releaseCode(): void {
+  if (process.platform !== "linux") return;
+  library ??= load();
+  for (const { start, end } of codeRanges()) library.madvise(start, end - start, MADV_DONTNEED);
+}
+
+function codeRanges(): PageRange[] {
+  try {
+    const lines = readFileSync("/proc/self/maps", "utf8").matchAll(
+      /^(\w+)-(\w+) r-xp [^/\n]*(.*)/gm,
+    );
+    return [...lines]
+      .filter(([, , , path]) => path === process.execPath)
+      .map(([, start, end]) => ({ start: Number(`0x${start}`), end: Number(`0x${end}`) }));
+  } catch {
+    // There may be no /proc, or no file left to ask with.
+    return [];
+  }
 }
 
 /** Keeps the content, even if another thread writes meanwhile. Harmless if the memory has been freed. Needs Linux 5.14. */

@@ -15,7 +15,7 @@ let turnBytes = 0;
 let unwatchedBytes = 0;
 let watcher: (() => void) | undefined;
 
-/** `look` is called in the middle of commands, and may only collect garbage. */
+/** `look` is called in the middle of commands, and must not move or drop live bytes. */
 export function watchPassing(look: (() => void) | undefined): void {
   watcher = look;
 }

@@ -1,6 +1,8 @@
 /** What memory this process takes, as the system counts it, and how garbage leaves it early. */
 import { edenGC, gcAndSweep } from "bun:jsc";
 import * as fs from "node:fs";
+import { releaseCode } from "./memory-pages.ts";
+import { SwappedMemory } from "./swapped-memory.ts";
 
 export interface MemoryReading {
   /** All of the process that is in memory. */
@@ -28,6 +30,9 @@ export interface ProcessMemory {
    * `isPurging` at once, which takes several times as long.
    */
   collect(isPurging?: boolean): void;
+  /** These two are undefined in a simulation. */
+  readonly releaseCode?: typeof releaseCode;
+  readonly swap?: typeof SwappedMemory.begin;
 }
 
 const STATUS = "/proc/self/status";
@@ -68,6 +73,8 @@ class ResidentPages {
 
 export class SystemProcessMemory implements ProcessMemory {
   readonly #pages = fs.existsSync(STATM) ? new ResidentPages(process.memoryUsage.rss()) : undefined;
+  readonly releaseCode = releaseCode;
+  readonly swap = SwappedMemory.begin;
   #last: MemoryReading | undefined = undefined;
 
   read(): MemoryReading {

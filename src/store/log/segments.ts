@@ -317,6 +317,18 @@ export class Segments {
     if (this.#parts.pool.hasWideInUse) this.maybeFlush();
   }
 
+  /** The arena in which the open unit has gone beyond the size of a segment. */
+  get growingWide(): Arena | undefined {
+    const { arena, end } = this.#log!.active;
+    return end > arena.segmentBytes && this.#log!.hasRoomForFrame ? arena : undefined;
+  }
+
+  /** Whether a wide frame is written, so that a flush will soon free its memory. */
+  get isWideLeaving(): boolean {
+    const isWritten = ({ segment }: Resident) => segment.writtenEnd > segment.arena.segmentBytes;
+    return !this.#isDiskFull && this.#residents.some(isWritten);
+  }
+
   /** Retires the wide segments that are flushed. Segments retire in order, so the earlier ones go too. */
   #retireWide(): void {
     if (this.heldUnit !== undefined) return;

@@ -32,7 +32,7 @@ export function cachesOf({
     tables: lsm.tableMemory,
     segments: segments as Pick<
       typeof segments,
-      "arenas" | "isFlushing" | "resize" | "writtenBytes"
+      "arenas" | "growingWide" | "isFlushing" | "isWideLeaving" | "resize" | "writtenBytes"
     >,
     /** Sets the limits of one value and of one unit. */
     limit(limits: Pick<StoreOptions, "unitBytesMax" | "valueBytesMax">): void {

@@ -1,7 +1,11 @@
 import { expect, test } from "bun:test";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { type KeeperParts, MemoryKeeper } from "../../../src/app/node/memory-keeper.ts";
 import { divideMemory } from "../../../src/app/node/memory-plan.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
+import { SwappedMemory } from "../../../src/base/memory/swapped-memory.ts";
 import { Config } from "../../../src/config/config.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
@@ -63,4 +67,53 @@ test("MemoryKeeper has the log give way to a large request, loses no record, and
   expect(store.caches.segments.arenas.count).toBe(10);
   keeper.stop();
   await store.close();
+});
+
+test.each([
+  ["swaps a wide segment of a full process", 250, 1000, true],
+  ["swaps nothing while there is room", 100, 1000, false],
+  ["leaves the rest of the disk to log and tables", 250, 150, false],
+])("MemoryKeeper %s, and loses no record", async (_, residentMib, diskMib, isExpected) => {
+  const argv = ["--maxmemory", "256mb", "--min-free-disk", "1mb"];
+  const config = Config.load({ argv, environment: {} });
+  const [plan, account] = [divideMemory(config), new MemoryAccount(256 * MIB)];
+  const directory = mkdtempSync(join(tmpdir(), "dkv-keeper-"));
+  const isSwapped = () => readFileSync("/proc/self/maps", "utf8").includes(directory);
+  const { store } = await openStore({
+    ...memoryStoreOptions(),
+    ...plan,
+    account,
+    syncPolicy: "always",
+  });
+  const processMemory = {
+    residentBytes: () => residentMib * MIB,
+    collect: () => undefined,
+    collectYoung: () => undefined,
+    swap: SwappedMemory.begin,
+  };
+  const fileSystem = { freeBytes: () => diskMib * MIB };
+  const clock = new SimulatedClock(0);
+  const parts = { config, plan, account, clock, processMemory, directory, fileSystem };
+  const keeper = new MemoryKeeper(parts as unknown as KeeperParts, store);
+  const eachKey = (action: (value: Buffer) => void) =>
+    store.runUnit(() => {
+      for (let index = 0; index < 400; index++) {
+        store.select(keyOf(index), 0, keyOf(index).length);
+        action(Buffer.alloc(30_000, index));
+      }
+    });
+  await eachKey((value) => store.strings.put(value, 0, value.length, 0));
+  expect(isSwapped()).toBe(isExpected);
+  // The next write ends the wide segment.
+  await store.runUnit(() => {
+    store.select(keyOf(-1), 0, keyOf(-1).length);
+    store.strings.put(keyOf(-1), 0, 1, 0);
+  });
+  for (let turn = 0; turn < 1000 && store.caches.segments.arenas.hasWideInUse; turn++)
+    await store.nextTurn();
+  expect(isSwapped()).toBe(false);
+  await eachKey((value) => expect(store.find() && store.strings.copy().equals(value)).toBe(true));
+  keeper.stop();
+  await store.close();
+  rmSync(directory, { recursive: true });
 });

@@ -134,3 +134,15 @@ test("MemoryAccount lends the unused room of a seat after a second, since one pr
   for (let ms = 0; ms < 5000; ms += 10) clock.advance(10);
   expect(holders.map(({ heldBytes }) => heldBytes)).toEqual([150, 150, 0]);
 });
+
+test("MemoryAccount lends a crowd only memory that is spare", () => {
+  const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
+  account.clock = clock;
+  account.spareBytes = 0;
+  for (let count = 0; count < 10; count++) void account.take(holderOf(), 150);
+  for (let ms = 0; ms < 2000; ms += 10) clock.advance(10);
+  expect(account.heldBytes).toBe(150);
+  account.spareBytes = 300;
+  clock.advance(10);
+  expect(account.heldBytes).toBe(300);
+});
