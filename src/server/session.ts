@@ -16,6 +16,7 @@
 import { assert, INVARIANTS } from "../base/assert.ts";
 import type { MemoryAccount, MemoryHolder } from "../base/memory/memory-account.ts";
 import { freeBuffer } from "../base/memory/slab-pool.ts";
+import { hasDroppedPackets } from "../base/net/dropped-packets.ts";
 import { dropLastBytes, hasPeerEnded } from "../base/net/socket-end.ts";
 import type { StreamSocket } from "../base/net/stream-socket.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
@@ -183,6 +184,10 @@ export class Session extends Client implements RunningClient {
   get hasLeft(): boolean {
     if (this.hasEnded || this.#isClosed) return true;
     return this.inflow.isBehind && hasPeerEnded(this.descriptor);
+  }
+
+  get hasDroppedPackets(): boolean {
+    return this.#socketState === "open" && hasDroppedPackets(this.descriptor);
   }
 
   get localAddress(): string {

@@ -15,6 +15,9 @@ import type { Session } from "./session.ts";
 
 /** Longer than a network needs to find another route, and shorter than clients wait for a reply. */
 const STALLED_MS = 10_000;
+/** The longest pause of TCP before it sends a packet again. */
+const RETRANSMISSION_MS_MAX = 120_000;
+const CHECK_MS = 1000;
 
 export interface StalledClientsOptions {
   readonly account: MemoryAccount;
@@ -34,6 +37,8 @@ export class StalledClients {
   #holders: ReadonlyMap<Session, Progress> = new Map();
   /** Clients that send and do not read while KeptInput is full. */
   #writers: ReadonlyMap<Session, Progress> = new Map();
+  /** How long the server has held back each client since that last held no memory. */
+  readonly #waitedMs = new WeakMap<Session, number>();
 
   constructor(options: StalledClientsOptions) {
     this.#options = options;
@@ -45,6 +50,9 @@ export class StalledClients {
     this.#checkHolders(all, nowMs);
     this.#checkWriters(all, nowMs);
     for (const session of all) {
+      if (session.isHeldBack)
+        this.#waitedMs.set(session, (this.#waitedMs.get(session) ?? 0) + CHECK_MS);
+      else if (!session.holdsUpLarge) this.#waitedMs.delete(session);
       session.countMemory();
       session.inflow.retry();
     }
@@ -54,11 +62,20 @@ export class StalledClients {
     const isAwaited = this.#options.account.waitingCount > 0;
     const holders = isAwaited ? all.filter((session) => session.holdsUpLarge) : [];
     this.#holders = follow(this.#holders, nowMs, holders, (session) => session.movedBytes);
-    for (const session of stalledOf(this.#holders, nowMs))
+    for (const session of stalledOf(this.#holders, nowMs)) {
+      if (nowMs - this.#holders.get(session)!.sinceMs < STALLED_MS + this.#backoffMsOf(session))
+        continue;
       this.#end(
         session,
         "others wait for the memory of its large values, and it neither sends nor reads",
       );
+    }
+  }
+
+  /** Returns how long the client's TCP may stay silent. It has doubled its pause with each packet that was dropped during the wait. */
+  #backoffMsOf(session: Session): number {
+    if (session.outbox.isBlocked || !session.hasDroppedPackets) return 0;
+    return Math.min(RETRANSMISSION_MS_MAX, 2 * (this.#waitedMs.get(session) ?? 0));
   }
 
   #checkWriters(all: readonly Session[], nowMs: number): void {

@@ -73,3 +73,27 @@ test("StalledClients ends the clients whose unfinished requests make memory scar
   for (let second = 0; second <= 10; second++) stalled.check(sessions, second * 1000);
   expect([all[0]!.isClosed, all[39]!.isClosed, account.isScarce]).toEqual([true, false, false]);
 });
+
+test.each([
+  [false, 41],
+  [true, 101],
+])(
+  "StalledClients waits for TCP to send again, if packets were dropped: %p",
+  (value, lastSecond) => {
+    const clients = new FakeClients(ROOM);
+    const { account, keptInput, sessions } = clients;
+    const stalled = new StalledClients({ account, keptInput, logger });
+    const other = { kind: "client", heldBytes: 0 } as const;
+    const bytes = account.portionBytes;
+    void account.take(other, bytes);
+    const [first, next] = [clients.open(), clients.open()];
+    for (const { session } of [first, next])
+      session.onData(Buffer.from(`*2\r\n$4\r\nECHO\r\n$${bytes}\r\nv`));
+    Object.defineProperty(first.session, "hasDroppedPackets", { value });
+    let second = 0;
+    while (second < 30) stalled.check(sessions, ++second * 1000);
+    account.give(other, bytes);
+    while (!first.isClosed && second < 200) stalled.check(sessions, ++second * 1000);
+    expect(second).toBe(lastSecond);
+  },
+);

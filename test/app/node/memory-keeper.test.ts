@@ -104,13 +104,10 @@ test.each([
     });
   await eachKey((value) => store.strings.put(value, 0, value.length, 0));
   expect(isSwapped()).toBe(isExpected);
-  // The next write ends the wide segment.
-  await store.runUnit(() => {
-    store.select(keyOf(-1), 0, keyOf(-1).length);
-    store.strings.put(keyOf(-1), 0, 1, 0);
-  });
-  for (let turn = 0; turn < 1000 && store.caches.segments.arenas.hasWideInUse; turn++)
-    await store.nextTurn();
+  await store.nextTurn();
+  expect(store.caches.segments.isWideLeaving).toBe(true);
+  store.caches.segments.endWide();
+  while (store.caches.segments.isWideLeaving) await store.caches.segments.arenaFreed();
   expect(isSwapped()).toBe(false);
   await eachKey((value) => expect(store.find() && store.strings.copy().equals(value)).toBe(true));
   keeper.stop();
