@@ -200,6 +200,27 @@ test.each(["a file", "a scan"])("dkv import copies both types from %s", async (w
   expect(await atTarget("BF.MEXISTS large-filter", ...ITEMS)).not.toContain(0);
 });
 
+test("a path beyond the limit is an obstacle only in a document that is imported in parts", async () => {
+  const name = "n".repeat(44_000);
+  const nested = (value: string) => `${`{"${name}":`.repeat(3)}${value}}}}`;
+  const fileOf = (text: string) =>
+    rdbOf(
+      "REDIS0010",
+      keyOf(7, "k", [
+        long(0x45e25238df912c03n),
+        5,
+        long(BigInt(text.length)),
+        Buffer.from(text),
+        0,
+      ]),
+    );
+  expect(await importBytes("large.rdb", fileOf(nested(LARGE)))).toMatch(/^1 .*oversized/s);
+  await atSource("JSON.SET k $", nested(`[${LARGE},${GROWTH}]`));
+  expect(await runImport(`redis://127.0.0.1:${source.port}`, "--scan")).toMatch(/^1 .*oversized/s);
+  await atTarget("FLUSHALL");
+  expect(await importBytes("small.rdb", fileOf(nested("1")))).toStartWith("0 ");
+});
+
 test("dkv verify ignores the order of members, and finds one digit, one item and one bit", async () => {
   await runImport(EXPORTED);
   await atTarget("JSON.DEL document $.b");

@@ -33,6 +33,7 @@ export const DEPTH_MAX = 512;
 export const ARGUMENT_DEPTH_MAX = 127;
 export const ESCAPE_BYTES_MAX = 6;
 export const MEMBER_NAME_BYTES_MAX = 64 * 1024;
+export const PATH_BYTES_MAX = 128 * 1024;
 
 const CASE_BIT = 0x20;
 const LETTER_U = 0x75;

@@ -5,6 +5,7 @@ import {
   copyText,
   JsonKind,
   type JsonText,
+  PATH_BYTES_MAX,
   TEXT_BYTES_MAX,
 } from "../../base/json/json-text.ts";
 import { KEY_BYTES_MAX } from "../../base/record/record.ts";
@@ -24,12 +25,7 @@ import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
 import { EXACT_DIGITS, isInteger } from "../../store/types/json/numbers.ts";
-import {
-  type JsonPath,
-  LONG_PATH,
-  PATH_BYTES_MAX,
-  parsePath,
-} from "../../store/types/json/path.ts";
+import { type JsonPath, LONG_PATH, parsePath } from "../../store/types/json/path.ts";
 import { type ParsedJson, parseJson } from "../../store/types/json/scanner.ts";
 import type { JsonValue } from "../../store/types/json/stored-form.ts";
 import { scanInSteps } from "../../store/types/json/whole-text.ts";

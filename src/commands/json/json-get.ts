@@ -8,6 +8,7 @@ import {
   isContainer,
   JsonKind,
   type JsonText,
+  PATH_BYTES_MAX,
   QUOTE,
   TO_CLOSER,
 } from "../../base/json/json-text.ts";
@@ -18,7 +19,7 @@ import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import type { JsonDocument } from "../../store/types/json/document.ts";
-import { type JsonPath, LONG_PATH, PATH_BYTES_MAX } from "../../store/types/json/path.ts";
+import { type JsonPath, LONG_PATH } from "../../store/types/json/path.ts";
 import { readerInJob, type TextSink, writeByte } from "../../store/types/json/reader.ts";
 import { JsonSelection } from "../../store/types/json/selection.ts";
 import { JsonTree, type JsonValue } from "../../store/types/json/stored-form.ts";

@@ -1,6 +1,8 @@
 /** The commands that build a JSON document of any size under a key that does not exist. */
 
+import { PATH_BYTES_MAX } from "../../base/json/json-text.ts";
 import { emptyTextOf, textParts } from "../../base/json/text-parts.ts";
+import { BeyondLimit } from "../../rdb/byte-reader.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 
 type Word = Words[number];
@@ -26,13 +28,36 @@ function additionOf(
   return { head: ["JSON.MSET"], items: [key, pathOf(parent, name), text] };
 }
 
+const stepBytesOf = (name: Buffer | undefined): number => "[]".length + (name ?? "-1").length;
+
+export function checkPathBytes(bytes: number): void {
+  if (bytes > PATH_BYTES_MAX)
+    throw new BeyondLimit(
+      `ERR a path of ${bytes} bytes within the document, where ${PATH_BYTES_MAX} are the most`,
+    );
+}
+
+/** Yields for each part of the text a length that its path in documentCommands() does not exceed. */
+export function* pathLengths(pieces: Iterable<Uint8Array>): Generator<number> {
+  const lengths: number[] = [];
+  for (const part of textParts(pieces, COMMAND_BYTES)) {
+    const parent = lengths.at(-1);
+    const stepBytes = "name" in part ? stepBytesOf(part.name) : 0;
+    const length = parent === undefined ? "$".length : parent + stepBytes;
+    if (part.type === "open") lengths.push(length);
+    else if (part.type === "close") lengths.pop();
+    yield length;
+  }
+}
+
 /** Returns the path of the value that was added last. */
 function pathOf(parent: Buffer | undefined, name: Buffer | undefined): Buffer {
   if (parent === undefined) return Buffer.from("$");
+  checkPathBytes(parent.length + stepBytesOf(name));
   return Buffer.from(`${parent.toString("latin1")}[${name?.toString("latin1") ?? -1}]`, "latin1");
 }
 
-/** Throws a CommandError if the text is no JSON; the target finds the mistakes within short values. */
+/** Throws BeyondLimit, and a CommandError if the text is no JSON; the target finds the mistakes within short values. */
 export function* documentCommands(key: Word, pieces: Iterable<Uint8Array>): Generator<Words> {
   const paths: Buffer[] = [];
   let words: Word[] = [];

@@ -19,7 +19,7 @@ import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
 import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
 import type { Words } from "../../resp/request-encoder.ts";
-import { documentCommands } from "./document-commands.ts";
+import { checkPathBytes, pathLengths } from "./document-commands.ts";
 import type { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
 import type { TargetFacts } from "./target-facts.ts";
@@ -185,7 +185,9 @@ export class RdbCopy {
       const outline = value.type === "stream" ? new StreamOutline() : undefined;
       let count = 0;
       const isDocument = value.type === "JSON document";
-      for (const element of isDocument ? documentCommands(key, value.elements) : value.elements) {
+      for (const element of isDocument
+        ? this.#checkDocument(rdb, value.elements, start)
+        : value.elements) {
         count++;
         if (outline === undefined) rdb.recycle();
         else outline.add(element as Parameters<StreamOutline["add"]>[0]);
@@ -203,6 +205,16 @@ export class RdbCopy {
       report.obstacles.meet({ kind: "oversized", reason: error.reason, key, database });
       return false;
     }
+  }
+
+  /** Yields after each part. A document that fits one RESTORE needs no paths. `start` is the offset of its value. */
+  *#checkDocument(rdb: RdbFile, pieces: Iterable<Uint8Array>, start: number): Generator<undefined> {
+    let pathBytes = 0;
+    for (const length of pathLengths(pieces)) {
+      pathBytes = Math.max(pathBytes, length);
+      yield;
+    }
+    if (rdb.offset - start > this.#payloadBytesMax) checkPathBytes(pathBytes);
   }
 
   #checkGroups(outline: StreamOutline): void {

@@ -15,13 +15,13 @@ import {
   JsonText,
   lastingText,
   MEMBER_NAME_BYTES_MAX,
+  PATH_BYTES_MAX,
 } from "../../../base/json/json-text.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
 import { PATTERN_STATES_MAX, patternOf } from "./comparison.ts";
 import type { JsonRoute } from "./editor.ts";
 import { parseJson } from "./scanner.ts";
 
-export const PATH_BYTES_MAX = 128 * 1024;
 export const LONG_PATH = new CommandError(`ERR a path has at most ${PATH_BYTES_MAX} bytes`);
 const SEGMENTS_MAX = 1024;
 const PARENTHESES_MAX = 32;
