@@ -44,6 +44,8 @@ const GROWTH_LOOKS = 5;
 const CODE_KEPT_MS = 2000;
 /** A change of the process within a tenth of a second that counts as a sign of work. */
 const WORK_BYTES = 256 * 1024;
+/** The file is written within one turn. A process with longer wide segments has room for them. */
+const SWAPPED_BYTES_MAX = 160 * MIB;
 
 export type KeeperParts = Pick<
   NodeParts,
@@ -213,7 +215,7 @@ export class MemoryKeeper {
 
   #makeRoom(bytes: number): void {
     this.wake();
-    this.#maySwap = true;
+    this.#maySwap = bytes <= SWAPPED_BYTES_MAX;
     this.#measure();
     if (bytes <= this.#roomBelow(1)) return;
     this.#giveWay(bytes);

@@ -309,7 +309,8 @@ export class Segments {
   endWide(): void {
     const log = this.#log!;
     const { arena, end } = log.active;
-    if (arena.isWide && end > arena.segmentBytes) {
+    // A unit that was taken back may have left its file.
+    if ((arena.isWide && end > arena.segmentBytes) || arena.swap !== undefined) {
       this.#pipeline!.endTurn();
       if (this.roll()) this.#pipeline!.tellTime();
     }

@@ -6,6 +6,7 @@ import { type KeeperParts, MemoryKeeper } from "../../../src/app/node/memory-kee
 import { divideMemory } from "../../../src/app/node/memory-plan.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { SwappedMemory } from "../../../src/base/memory/swapped-memory.ts";
+import { Refusal } from "../../../src/base/reply-errors.ts";
 import { Config } from "../../../src/config/config.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
@@ -102,6 +103,16 @@ test.each([
         action(Buffer.alloc(30_000, index));
       }
     });
+  const refused = eachKey((value) => {
+    store.strings.put(value, 0, value.length, 0);
+    if (store.unitBytes > 10 * MIB) throw new Refusal("ERR enough");
+  });
+  await expect(refused).rejects.toThrow("enough");
+  expect(isSwapped()).toBe(isExpected);
+  store.caches.segments.endWide();
+  while (store.caches.segments.isBusy) await store.nextTurn();
+  expect(isSwapped()).toBe(false);
+
   await eachKey((value) => store.strings.put(value, 0, value.length, 0));
   expect(isSwapped()).toBe(isExpected);
   await store.nextTurn();
