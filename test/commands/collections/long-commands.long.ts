@@ -220,7 +220,7 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
   test("the length of the members decides whether a removal builds the rest again", async () => {
     await ask(dkv, "COPY z out REPLACE");
     for (let at = 0; at < 20; at++) await ask(dkv, `ZADD out 0 ${at}${"x".repeat(100 * KIB)}`);
-    using _jobs = spyOn(store.jobs, "run").mockImplementation(() => {
+    using _jobs = spyOn(store.jobs, "steps").mockImplementation(() => {
       throw new CommandError("ERR built again");
     });
     using _removals = spyOn(SortedSet.prototype, "remove").mockImplementation(() => {
