@@ -725,8 +725,6 @@ export class ClusterRouter implements Router {
         answer(reply);
       };
       const plan = transactionPlan(transaction, slot, finish, this.#texts, isPlain);
-      // The plan has a copy, and `finish` would keep the queue in memory until the reply.
-      transaction.requests.clear();
       if (watch === undefined) return plan;
       const unwatch = () => this.forwarding.unwatch(client, watch);
       return watchedPlan(plan, watch, client.reply.protocol, unwatch);

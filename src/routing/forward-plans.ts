@@ -21,6 +21,8 @@ const NIL_2 = Buffer.from("*-1\r\n");
 const NIL_3 = Buffer.from("_\r\n");
 /** Begins the error that takes the place of a reply that is too large (peer-forwarding.ts). */
 const TOO_LARGE = Buffer.from("-ERR the command has run");
+const JOINED_BYTES_MAX = 8 * 1024;
+const JOINED_PARTS = 256;
 const MINUS = 0x2d;
 const ASTERISK = 0x2a;
 
@@ -77,7 +79,7 @@ export function watchPlan(
 
 /**
  * Commands that would act on the wrong connection are not sent, and each gets an error. In a sharded cluster the same holds for
- * commands that act on a node. In a plain one the writer is the node that clients mean.
+ * commands that act on a node. In a plain one the writer is the node that clients mean. Empties the transaction's queue.
  */
 export function transactionPlan(
   transaction: Transaction,
@@ -90,7 +92,7 @@ export function transactionPlan(
   const stays = queued.map((spec) => (isPlain ? spec.actsOnConnection : spec.actsOnNode));
   const specs = queued.filter((_, at) => !stays[at]);
   const encoded = transaction.requests
-    .entries()
+    .drain()
     .flatMap(([at, request]) => (stays[at] ? [] : texts.encode(queued[at]!, request)));
   return {
     slot,
@@ -99,12 +101,22 @@ export function transactionPlan(
     isWrite: specs.some((spec) => spec.mayWrite || spec.isPublishing),
     hasScript: specs.some((spec) => spec.isScript),
     lostOwners: specs.every((spec) => spec.has(FLAG_FAST)) ? undefined : new LostOwners(),
-    bytes: [MULTI, ...encoded, EXEC],
+    bytes: [MULTI, ...joined(encoded), EXEC],
     requests: specs.length + 2,
     whenRefused: undefined,
     finish:
       specs.length === queued.length ? finish : (reply) => finish(withErrors(queued, stays, reply)),
   };
+}
+
+/** Joins short parts: an object for each command would double the memory of a long transaction. */
+function* joined(parts: Iterable<Buffer>): Generator<Buffer> {
+  const short: Buffer[] = [];
+  for (const part of parts) {
+    if (part.length > JOINED_BYTES_MAX) yield* [...short.splice(0), part];
+    else if (short.push(part) === JOINED_PARTS) yield Buffer.concat(short.splice(0));
+  }
+  yield* short;
 }
 
 /** Returns true if the reply of EXEC is neither nil nor an error. */

@@ -16,6 +16,7 @@
 import { assert } from "../base/assert.ts";
 import type { FileSystem } from "../base/disk/file-system.ts";
 import { StoreFault } from "../base/errors.ts";
+import { takeBytes } from "../base/memory/loans.ts";
 import type { HashSeed } from "../base/record/order-hash.ts";
 import { findMalformed } from "../base/record/record-form.ts";
 import { type EpochRun, EpochRuns } from "./epoch-runs.ts";
@@ -391,7 +392,7 @@ export class Log {
     this.#takeFormat(fields.format);
     const segment = this.#active;
     const start = this.#frameStart;
-    bytes.copy(segment.bytes, start, frame.start, frame.end);
+    takeBytes(bytes, frame.start, frame.end, segment.bytes, start);
     if (start >= segment.markFrom) segment.mark(fields.index, start);
     if (fields.epoch !== this.#epoch || fields.index === 1)
       this.#epochs.note(fields.epoch, fields.index);

@@ -15,9 +15,11 @@
  * file can have zeros behind its frames. They are cut off when the segment ends. Recovery passes over zeros that are left if the
  * next file begins with the next frame.
  */
+
 import { assert } from "../base/assert.ts";
 import type { File } from "../base/disk/file-system.ts";
 import { DiskFullError } from "../base/errors.ts";
+import { Lender } from "../base/memory/loans.ts";
 import { releasePages } from "../base/memory/memory-pages.ts";
 import type { SwappedMemory } from "../base/memory/swapped-memory.ts";
 import { SEGMENT_HEADER_BYTES } from "./frame.ts";
@@ -58,6 +60,8 @@ export class Arena {
   /** The size of an ordinary arena. */
   readonly segmentBytes: number;
   readonly isWide: boolean;
+  /** Only a wide arena has one: its frame is shipped from where it lies. */
+  readonly lender: Lender | undefined;
   readonly #touch: PageToucher | undefined;
   #touchedEnd = 0;
   /** Defined while a file backs a wide arena, because the process has no room for it. */
@@ -68,6 +72,7 @@ export class Arena {
     this.isWide = bytes > segmentBytes;
     this.#touch = touch;
     this.shared = new SharedArrayBuffer(bytes);
+    this.lender = this.isWide ? new Lender(this.shared) : undefined;
     this.bytes = Buffer.from(this.shared);
     this.words = new Int32Array(this.shared);
     this.words64 = new BigUint64Array(this.shared);
@@ -180,10 +185,12 @@ export class ArenaPool {
 
   give(arena: Arena): void {
     if (this.#wide.delete(arena)) {
-      arena.swap?.end();
-      arena.swap = undefined;
-      arena.release();
-      this.#spareWide = arena;
+      arena.lender!.afterLoans(() => {
+        arena.swap?.end();
+        arena.swap = undefined;
+        arena.release();
+        this.#spareWide = arena;
+      });
       return;
     }
     assert(arena.bytes.length === this.segmentBytes, "an arena of another pool");

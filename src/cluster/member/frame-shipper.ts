@@ -18,8 +18,8 @@ export const FRAME_BYTES_MAX = 64 * 1024 * 1024;
 const NO_FRAMES = new Uint8Array(0);
 
 /**
- * Returns the limit of a unit in a cluster, given that of a node by itself. A frame is in memory twice while it is shipped: in
- * its arena, and in a message.
+ * Returns the limit of a unit in a cluster, given that of a node by itself. A replica that has forwarded the write has it in
+ * memory twice, as request and as frame.
  */
 export function unitBytesMaxOf(aloneBytes: number, segmentBytes: number): number {
   return Math.min(FRAME_BYTES_MAX, aloneBytes, Math.floor(aloneBytes / 2) + segmentBytes);

@@ -16,9 +16,9 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { copyOf } from "../../base/bytes/bytes.ts";
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
+import { takeCopy } from "../../base/memory/loans.ts";
 import type { ReplicaSetDocument } from "../coordination/documents.ts";
 import type { Action } from "../replication/action.ts";
 import type { Position } from "../replication/epoch-table.ts";
@@ -479,7 +479,7 @@ export class SetMember {
 
   #append(frames: Uint8Array): void {
     const { log } = this.#options;
-    const bytes = this.#work.isBusy ? copyOf(frames) : frames;
+    const bytes = this.#work.isBusy ? takeCopy(frames) : frames;
     this.#work.add(() => log.appendFrames(bytes));
   }
 

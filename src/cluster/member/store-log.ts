@@ -7,8 +7,10 @@
  * To follow again, a store that has led is opened anew. The same happens when a checkpoint replaces the data. `store`
  * returns another object then.
  */
+
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
+import { takeCopy } from "../../base/memory/loans.ts";
 import type { Checkpoint } from "../../store/directory/checkpoint.ts";
 import { ReplicatedStore, type ReplicatedStoreOptions } from "../../store/replicated-store.ts";
 import type { Store } from "../../store/store.ts";
@@ -83,7 +85,7 @@ export class StoreLog implements ReplicatedLog {
     const bytes = Buffer.from(frames.buffer, frames.byteOffset, frames.length);
     const taken = this.#replicated.replica.appendFrames(bytes);
     // The rest is appended after this event, when the borrowed bytes are no longer valid: copy it.
-    if (taken < bytes.length) return this.#appendRest(Buffer.from(bytes.subarray(taken)));
+    if (taken < bytes.length) return this.#appendRest(takeCopy(bytes.subarray(taken)));
   }
 
   appendEpochStart(epoch: number): void | Promise<void> {

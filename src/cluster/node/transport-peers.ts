@@ -9,14 +9,18 @@
  *
  * A control link that closes shows that the peer may be dead, long before its silence does.
  */
+
 import { copyOf } from "../../base/bytes/bytes.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { Logger } from "../../base/logger.ts";
+import { Lender } from "../../base/memory/loans.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { FRAME_HEADER_BYTES } from "../../wal/frame.ts";
 import { SHIPPED_BYTES_MAX } from "../member/frame-shipper.ts";
 import type { Message } from "../replication/message.ts";
 import { decodeMessage, encodeMessage } from "../replication/message-codec.ts";
 import { OnDemandLinks } from "../transport/on-demand-links.ts";
+import { COPIED_BYTES_MAX } from "../transport/out-queue.ts";
 import type {
   IncomingMessage,
   Link,
@@ -50,7 +54,8 @@ export class TransportPeers implements PeerPort {
   #peers: ReadonlyMap<string, PeerAddress> = new Map();
   /** Undefined until start(); messages are lost until then. */
   #receiver: PeerReceiver | undefined = undefined;
-  #longCopy: WeakRef<Uint8Array> | undefined = undefined;
+  /** Empty once it is freed. */
+  #longCopy: Uint8Array | undefined = undefined;
 
   /** REQUIRES: a transport that has no links yet. */
   constructor(transport: Transport, clock: Clock, logger: Logger, others: OtherPurposes) {
@@ -90,20 +95,33 @@ export class TransportPeers implements PeerPort {
     const head = encodeMessage(message, frames?.length ?? 0);
     // Messages without frames may be lost, since the core repeats them.
     if (frames === undefined) return this.#transport.send(to, "control", CHANNEL, [head]);
-    // Copied, since the arena may be reused before the frames are sent.
-    return this.#transport.send(to, "replication", CHANNEL, [head, this.#copyOf(frames)]);
+    if (frames.length <= COPIED_BYTES_MAX)
+      return this.#transport.send(to, "replication", CHANNEL, [head, copyOf(frames)]);
+    const [kept, release] = this.#keep(frames);
+    const isTaken = this.#transport.send(to, "replication", CHANNEL, [head, kept], release);
+    if (!isTaken) release();
+    return isTaken;
   }
 
-  /** Returns the same copy of a long frame for all replicas, and for each attempt. A header's checksum tells frames apart. */
-  #copyOf(frames: Uint8Array): Uint8Array {
-    if (frames.length <= SHIPPED_BYTES_MAX) return copyOf(frames);
-    const last = this.#longCopy?.deref();
+  /**
+   * Returns the frames in memory that stays until it is released, since an ordinary arena may be reused before they are sent. All
+   * replicas share the copy of a long frame. A header's checksum tells frames apart.
+   */
+  #keep(frames: Uint8Array): [kept: Uint8Array, release: () => void] {
+    const isLong = frames.length > SHIPPED_BYTES_MAX;
+    const last = this.#longCopy;
     const headerOf = (frame: Uint8Array) => frame.subarray(0, FRAME_HEADER_BYTES);
-    if (last?.length === frames.length && Buffer.compare(headerOf(last), headerOf(frames)) === 0)
-      return last;
+    const isSame =
+      last?.length === frames.length && Buffer.compare(headerOf(last), headerOf(frames)) === 0;
+    const source = isSame ? last : frames;
+    const loan = isLong ? Lender.of(source)?.lend() : undefined;
+    if (loan !== undefined) return [source, loan];
     const copy = copyOf(frames);
-    this.#longCopy = new WeakRef(copy);
-    return copy;
+    const lender = new Lender(copy.buffer);
+    const release = lender.lend();
+    lender.afterLoans(() => freeBuffer(copy));
+    if (isLong) this.#longCopy = copy;
+    return [copy, release];
   }
 
   sendBulk(to: string, parts: readonly Uint8Array[], release: () => void): boolean {

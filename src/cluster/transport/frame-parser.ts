@@ -6,8 +6,10 @@
  * A frame that lies whole in a chunk is seen there. Any other is put together in a buffer of its own that grows as
  * bytes arrive, to at most four times what has arrived, so an announced length takes no memory by itself.
  */
+
 import { assert } from "../../base/assert.ts";
 import { copyOf } from "../../base/bytes/bytes.ts";
+import { allowMoves } from "../../base/memory/loans.ts";
 import { freeBuffer, moveBytes } from "../../base/memory/slab-pool.ts";
 import { FRAME_FIXED_BYTES, FRAME_MAGIC, FRAME_TYPE_MAX, frameHeaderBytes } from "./frame.ts";
 import { MESSAGE_PARTS_MAX } from "./transport.ts";
@@ -145,6 +147,7 @@ export class FrameParser {
     const carry = Buffer.allocUnsafeSlow(Math.max(bytes, grown));
     moveBytes(this.#carry, 0, this.#carried, carry);
     freeBuffer(this.#carry);
+    if (carry.length > CARRY_BYTES_KEPT) allowMoves(carry);
     this.#carry = carry;
   }
 

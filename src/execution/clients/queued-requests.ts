@@ -5,6 +5,9 @@
  *     number of arguments (u16)   for each: its length (u16), its bytes
  */
 import { copyBytes } from "../../base/bytes/bytes.ts";
+import { releasePages } from "../../base/memory/memory-pages.ts";
+import { notePassing } from "../../base/memory/passing-buffer.ts";
+import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import { Request } from "../../resp/request.ts";
 
 const FIRST_REQUESTS = 64;
@@ -83,6 +86,20 @@ export class QueuedRequests {
   *entries(): Generator<[number, Request]> {
     const shown = this.newView();
     for (let index = 0; index < this.#entries.length; index++) yield [index, this.at(index, shown)];
+  }
+
+  /** As entries(), but frees the requests after their use, and leaves the queue empty. */
+  *drain(): Generator<[number, Request]> {
+    let freedCount = 0;
+    for (const [index, request] of this.entries()) {
+      if (request.bytes === this.#blocks[freedCount + 1]) {
+        releasePages(this.#blocks[freedCount]!);
+        freeBuffer(this.#blocks[freedCount++]!);
+        notePassing(BLOCK_BYTES);
+      }
+      yield [index, request];
+    }
+    this.clear();
   }
 
   get hasLargeArguments(): boolean {

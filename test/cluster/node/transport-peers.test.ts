@@ -1,9 +1,11 @@
 /** A replica set's messages over a transport: whole, with their frames, and lost where the contract says so. */
 import { expect, test } from "bun:test";
+import { takeCopy } from "../../../src/base/memory/loans.ts";
 import { SHIPPED_BYTES_MAX } from "../../../src/cluster/member/frame-shipper.ts";
 import { TransportPeers } from "../../../src/cluster/node/transport-peers.ts";
 import type { Append, Message } from "../../../src/cluster/replication/message.ts";
 import type { Transport } from "../../../src/cluster/transport/transport.ts";
+import { ArenaPool } from "../../../src/wal/segment.ts";
 import { MemoryNetwork } from "../../support/memory-transport.ts";
 import { CoordinatedWorld } from "./coordinated-world.ts";
 
@@ -197,4 +199,48 @@ test("only the links to present nodes of other sets may rest", () => {
   ])
     peers.setPeers(new Map([[B, { host: B, port: 1, ...standing }]]));
   expect(rests).toEqual([false, false, true]);
+});
+
+/** Sends the frames to two replicas. Returns the bytes that wait for each, and their release. */
+function sendTwice(frames) {
+  const { world } = start();
+  const sent = [];
+  const transport = {
+    handle: () => undefined,
+    send: (...[, , , parts, release]) => sent.push({ bytes: parts[1], release }) > 0,
+  };
+  const peers = new TransportPeers(transport, world.clock, world.logger, { ofSet: [], ofAll: [] });
+  for (const to of [A, B]) peers.send(to, APPEND, frames);
+  return sent;
+}
+
+test("the copy of a long frame is freed when the last replica has it", () => {
+  const [first, second] = sendTwice(Buffer.alloc(2 * SHIPPED_BYTES_MAX, 7));
+  first.release();
+  expect(second.bytes.at(-1)).toBe(7);
+  second.release();
+  expect(second.bytes.length).toBe(0);
+});
+
+test("a wide frame is sent from its arena, which is used again only after the last replica has it", () => {
+  const pool = new ArenaPool(SHIPPED_BYTES_MAX, 3);
+  const take = () => pool.takeWide(3 * SHIPPED_BYTES_MAX);
+  const arena = take();
+  const [first, second] = sendTwice(arena.bytes.fill(7));
+  pool.give(arena);
+  first.release();
+  expect([second.bytes.buffer === arena.shared, take() === arena]).toEqual([true, false]);
+  expect(second.bytes.includes(0)).toBe(false);
+  second.release();
+  expect(take() === arena).toBe(true);
+});
+
+test("a long frame that is taken over stays whole, and so does a source that allows no moves", () => {
+  const frame = Buffer.alloc(7 << 20, 7);
+  const moved = takeCopy(takeCopy(frame).subarray(5));
+  expect([frame.includes(0), moved.includes(0), moved.length]).toEqual([
+    false,
+    false,
+    frame.length - 5,
+  ]);
 });
