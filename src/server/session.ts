@@ -112,6 +112,8 @@ export class Session extends Client implements RunningClient {
   #isReadingOn = false;
   /** Whether the session waits in the queue for its turn. */
   #isTurnDue = false;
+  /** See SliceUser. */
+  briefScore = 0;
   /** lost: the socket has closed, and commands are left to run. ending: this side has closed it. */
   #socketState: "open" | "lost" | "ending" = "open";
   #isClosed = false;
@@ -560,7 +562,7 @@ export class Session extends Client implements RunningClient {
     this.#isRunning = false;
     this.#host.endBatch();
     this.flush(this.#host.batchTag, this.#host.batchRound);
-    this.#host.slice.end();
+    this.#host.slice.end(this);
     if (!this.isParked && this.#waiting.length === 0) this.parser.trim();
     this.#admitLarge();
     this.countMemory();
@@ -687,7 +689,7 @@ export class Session extends Client implements RunningClient {
 
   #awaitTurn(goOn: () => void): void {
     this.#isTurnDue = true;
-    this.#host.slice.wait(() => {
+    this.#host.slice.wait(this, () => {
       this.#isTurnDue = false;
       goOn();
     });

@@ -10,8 +10,10 @@
  * sessions begin in the queue. Otherwise a writer would send no heartbeats, and lose its role. To spare the clock, only a sample of
  * the runs is timed; whenever those add up to a millisecond, the rest of that turn is watched. If the queue is behind already, it
  * gets as much of such a turn as the others had: the clients that come early in each turn would otherwise have nearly all the time.
+ * A session whose last runs were brief has a queue of its own, so a small GET does not wait for a round of long commands.
  */
 import type { Clock } from "../base/clock.ts";
+import { lookAtPassing } from "../base/memory/passing-buffer.ts";
 
 /** Time of a session while no other one waits, and time of the queue in each turn. */
 const SLICE_MS = 5;
@@ -19,15 +21,31 @@ const SLICE_MS = 5;
 const SLICE_MS_MIN = 0.25;
 /** Time of a turn from the moment that it is watched. */
 const TURN_MS = 50;
+const BRIEF_MS = 0.25;
+const BRIEF_SCORE_MIN = 3;
+const BRIEF_SCORE_MAX = 8;
+/** No timer runs within a turn, so the memory is looked at after runs of this time. */
+const LOOK_MS = 5;
 /** One in so many runs is timed. */
 const SAMPLE_RUNS = 7;
 const SAMPLED_MS_MAX = 1;
 /** Within a batch, a session checks its time after every sixteenth command. Reading the clock costs a tenth of a short one. */
 export const LOOK_MASK = 15;
 
+export interface SliceUser {
+  /** Grows with each timed run that was brief, and falls with the others. */
+  briefScore: number;
+}
+
+interface Waiter {
+  readonly user: SliceUser;
+  goOn(): void;
+}
+
 export class TimeSlice {
   readonly #clock: Clock;
-  readonly #queue: (() => void)[] = [];
+  readonly #briefQueue: Waiter[] = [];
+  readonly #longQueue: Waiter[] = [];
   #isDue = false;
   #isServing = false;
   #beginMs = -1;
@@ -35,6 +53,7 @@ export class TimeSlice {
   /** When the current run began; −1 if it is not timed. */
   #timedSinceMs = -1;
   #sampledMs = 0;
+  #unwatchedMs = 0;
   /** −1 if this turn is not watched. */
   #watchedSinceMs = -1;
   #isTurnOver = false;
@@ -63,9 +82,10 @@ export class TimeSlice {
   }
 
   /** Called after a session has run, and has sent its long replies. */
-  end(): void {
+  end(user: SliceUser): void {
     if (this.#timedSinceMs < 0) return;
     const nowMs = this.#clock.monotonicMs();
+    this.#count(user, nowMs - this.#timedSinceMs);
     this.#sampledMs += nowMs - this.#timedSinceMs;
     if (this.#watchedSinceMs < 0 && this.#sampledMs >= SAMPLED_MS_MAX) {
       this.#watchedSinceMs = this.#timedSinceMs;
@@ -74,6 +94,17 @@ export class TimeSlice {
     this.#timedSinceMs = -1;
     this.#isTurnOver = this.#watchedSinceMs >= 0 && nowMs - this.#watchedSinceMs >= TURN_MS;
     if (this.#isTurnOver && this.#isBehind) this.#queueMs = TURN_MS;
+  }
+
+  #count(user: SliceUser, ms: number): void {
+    user.briefScore = Math.max(
+      0,
+      Math.min(BRIEF_SCORE_MAX, user.briefScore + (ms < BRIEF_MS ? 1 : -2)),
+    );
+    this.#unwatchedMs += ms;
+    if (this.#unwatchedMs < LOOK_MS) return;
+    this.#unwatchedMs = 0;
+    lookAtPassing();
   }
 
   readonly #endWatch = (): void => {
@@ -87,7 +118,7 @@ export class TimeSlice {
    * commands never reads the clock.
    */
   isOver(): boolean {
-    const shareMs = SLICE_MS / (1 + this.#queue.length);
+    const shareMs = SLICE_MS / (1 + this.#waitingCount);
     return this.#hasLasted(this.#isServing ? Math.max(SLICE_MS_MIN, shareMs) : shareMs);
   }
 
@@ -102,25 +133,41 @@ export class TimeSlice {
     return nowMs - this.#beginMs >= ms;
   }
 
-  /** Calls `goOn` in a later turn, after the sessions that already wait. */
-  wait(goOn: () => void): void {
-    this.#queue.push(goOn);
+  /** Calls `goOn` in a later turn, after the sessions of its kind that already wait. */
+  wait(user: SliceUser, goOn: () => void): void {
+    (user.briefScore >= BRIEF_SCORE_MIN ? this.#briefQueue : this.#longQueue).push({ user, goOn });
     if (this.#isDue) return;
     this.#isDue = true;
     this.#clock.immediate(this.#serve);
   }
 
+  get #waitingCount(): number {
+    return this.#briefQueue.length + this.#longQueue.length;
+  }
+
+  /** Serves each waiting session once. One that waits again comes in the next turn. */
   readonly #serve = (): void => {
-    const endMs = this.#clock.monotonicMs() + this.#queueMs;
+    const startMs = this.#clock.monotonicMs();
+    const longCount = this.#longQueue.length;
+    const endMs = startMs + this.#queueMs;
     this.#queueMs = SLICE_MS;
     this.#isServing = true;
-    // Serve each waiting session once. One that waits again comes in the next turn.
-    for (let left = this.#queue.length; left > 0; left--) {
-      this.#queue.shift()!();
-      if (this.#clock.monotonicMs() >= endMs) break;
-    }
+    const briefEndMs = longCount === 0 ? endMs : (startMs + endMs) / 2;
+    this.#serveFrom(this.#briefQueue, this.#briefQueue.length, briefEndMs);
+    this.#serveFrom(this.#longQueue, longCount, endMs);
     this.#isServing = false;
-    this.#isDue = this.#isBehind = this.#queue.length > 0;
+    this.#isDue = this.#isBehind = this.#waitingCount > 0;
     if (this.#isDue) this.#clock.immediate(this.#serve);
   };
+
+  #serveFrom(queue: Waiter[], count: number, endMs: number): void {
+    for (let left = count; left > 0; left--) {
+      const { user, goOn } = queue.shift()!;
+      const startMs = this.#clock.monotonicMs();
+      goOn();
+      const nowMs = this.#clock.monotonicMs();
+      this.#count(user, nowMs - startMs);
+      if (nowMs >= endMs) break;
+    }
+  }
 }

@@ -24,6 +24,11 @@ const endTurn = (): void => {
   turnBytes = 0;
 };
 
+/** Called every few milliseconds within a long turn. */
+export function lookAtPassing(): void {
+  watcher?.();
+}
+
 /** As Buffer.allocUnsafe(). */
 export function allocatePassing(bytes: number): Buffer {
   if (bytes >= COUNTED_BYTES_MIN) notePassing(bytes);
