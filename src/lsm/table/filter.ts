@@ -78,11 +78,14 @@ export class Filter {
     const mix = filterMix(slot, hash);
     const line = ((mix * this.#scale) | 0) * LINE_WORDS;
     let h = Math.imul(mix, GOLDEN) ^ (mix >>> 16);
-    for (let probe = this.#probes; probe > 0; probe--) {
+    let found = 1;
+    for (let probe = 1; probe <= this.#probes; probe++) {
       h = Math.imul(h, GOLDEN);
       // Bits 28 … 31 choose the word and 23 … 27 the bit in it (a shift takes its count modulo 32).
-      if (((words[line + (h >>> 28)]! >>> (h >>> 23)) & 1) === 0) return false;
+      found &= words[line + (h >>> 28)]! >>> (h >>> 23);
+      // The processor cannot predict one bit, but four are seldom all set (`bench disk --only set`).
+      if ((probe & 3) === 0 && found === 0) return false;
     }
-    return true;
+    return found === 1;
   }
 }

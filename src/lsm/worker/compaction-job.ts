@@ -33,7 +33,9 @@ import type { TablePool } from "./table-pool.ts";
 
 /** Bytes that are read between two yields: a flush that waits starts after a few milliseconds. */
 const SLICE_BYTES = 256 * 1024;
+/** For each run, and for all of them. */
 const READ_AHEAD_BYTES = 256 * 1024;
+const ALL_READ_AHEAD_BYTES = 16 * READ_AHEAD_BYTES;
 /** What a record takes beside its key and value, roughly. */
 const RECORD_OVERHEAD_BYTES = 16;
 
@@ -73,11 +75,12 @@ class ScanReaders {
   }
 
   /** Closes the table before it in the same run, with its index. */
-  scan(table: TableMeta, run: number): RecordIterator {
+  scan(table: TableMeta, run: number, runCount: number): RecordIterator {
     const reader = this.#pool.open(this.#directory, table);
     this.#open.get(run)?.close();
     this.#open.set(run, reader);
-    return reader.iterator({ readAheadBytes: READ_AHEAD_BYTES, useCache: false });
+    const readAheadBytes = Math.min(READ_AHEAD_BYTES, Math.floor(ALL_READ_AHEAD_BYTES / runCount));
+    return reader.iterator({ readAheadBytes, useCache: false });
   }
 
   close(): void {
@@ -93,7 +96,9 @@ function* merge(
 ): Generator<number, number, void> {
   const runs = [...job.newer, ...job.runs];
   const merged = new MergingIterator(
-    runs.map((tables, run) => new RunIterator(tables, (table) => readers.scan(table, run))),
+    runs.map(
+      (tables, run) => new RunIterator(tables, (table) => readers.scan(table, run, runs.length)),
+    ),
   );
   const newerCount = job.newer.length;
   const [start, end] = newerCount === 0 ? [0, Number.POSITIVE_INFINITY] : spanOf(job.runs.flat());

@@ -38,6 +38,9 @@ export class CountResolver {
   readonly #hidden: Float64Array;
   /** Runs of ordered tables that do not overlap, newest first. */
   readonly #runs: RunCursor[] = [];
+  /** The runs that have a table for the positions up to #spanEnd. */
+  #spanning: RunCursor[] = [];
+  #spanEnd = -1;
   /** Fingerprints of so many tables have been read. */
   columnsRead = 0;
   readonly #query = emptyQuery();
@@ -52,6 +55,10 @@ export class CountResolver {
     }
   }
 
+  get runCount(): number {
+    return this.#runs.length;
+  }
+
   /** Whether a range deletion hides the record. */
   hides(record: RecordView): boolean {
     return record.sequence < this.#hidden[record.slot]!;
@@ -59,28 +66,31 @@ export class CountResolver {
 
   /** False: no table holds any record of the key. REQUIRES: ascending positions over all calls. */
   mayHold(record: RecordView): boolean {
-    const position = positionOf(record.slot, record.hash);
-    for (let i = 0; i < this.#runs.length; i++) {
-      const table = this.#runs[i]!.at(position);
-      if (
-        table !== undefined &&
-        this.#reader(this.#runs[i]!, table).mayContain(record.slot, record.hash)
-      )
-        return true;
+    return this.#nextRun(record, 0) >= 0;
+  }
+
+  /** Returns the first index of #spanning from `from` on whose filter has the record's position, or −1. Hot. */
+  #nextRun({ slot, hash }: RecordView, from: number): number {
+    if (from === 0 && positionOf(slot, hash) > this.#spanEnd) this.#moveTo(positionOf(slot, hash));
+    const runs = this.#spanning;
+    for (let at = from; at < runs.length; at++) {
+      const run = runs[at]!;
+      if ((run.reader ?? this.#reader(run, run.table)).mayContain(slot, hash)) return at;
     }
-    return false;
+    return -1;
+  }
+
+  #moveTo(position: number): void {
+    this.#spanning = this.#runs.filter((run) => run.at(position) !== undefined);
+    this.#spanEnd = Math.min(...this.#runs.map((run) => run.unchangedUntil(position)));
   }
 
   /** Whether the tables hold the record's key alive and not hidden. REQUIRES: as mayHold. */
   holdsLive(record: RecordView): boolean {
-    const position = positionOf(record.slot, record.hash);
     let fingerprint = 0;
-    for (let i = 0; i < this.#runs.length; i++) {
-      const run = this.#runs[i]!;
-      const table = run.at(position);
-      if (table === undefined) continue;
-      const reader = this.#reader(run, table);
-      if (!reader.mayContain(record.slot, record.hash)) continue;
+    for (let at = this.#nextRun(record, 0); at >= 0; at = this.#nextRun(record, at + 1)) {
+      const run = this.#spanning[at]!;
+      const { table } = run;
       if (fingerprint === 0) {
         fingerprint = fingerprintOf(record.bytes, record.keyStart, record.keyEnd);
         this.#ask(record);
@@ -126,24 +136,24 @@ export class CountResolver {
     weight: number,
     isOther?: (older: RecordView) => boolean,
   ): void {
-    const position = positionOf(record.slot, record.hash);
     const fingerprint = fingerprintOf(record.bytes, record.keyStart, record.keyEnd);
     this.#ask(record);
     let isFound = false;
-    for (const run of this.#runs) {
-      const table = run.at(position);
-      const column = table && this.#columnFor(run, table, record);
+    for (let at = this.#nextRun(record, 0); at >= 0; at = this.#nextRun(record, at + 1)) {
+      const run = this.#spanning[at]!;
+      const { table } = run;
+      const column = this.#columnFor(run, table, record);
       if (column === undefined) continue;
       const state = column.find(this.#query, fingerprint);
       if (state !== KeyState.UNKNOWN) {
         if (isFound || state === KeyState.DEAD) return;
-        if (isOther !== undefined && !this.#holds(run, table!, isOther)) return;
+        if (isOther !== undefined && !this.#holds(run, table, isOther)) return;
         isFound = true;
       }
       // Chunks never lie in newer tables than the record that names them, but maybe in older ones.
       if (!isFound) continue;
       const bytes = column.bytesOf(this.#query, state === KeyState.LIVE);
-      if (bytes > 0) replaced.add(table!.id, bytes * weight);
+      if (bytes > 0) replaced.add(table.id, bytes * weight);
     }
   }
 
@@ -152,11 +162,11 @@ export class CountResolver {
    * REQUIRES: as mayHold.
    */
   noteReplacedPart(record: RecordView, replaced: ReplacedBytes, weight: number): boolean {
-    const position = positionOf(record.slot, record.hash);
     this.#ask(record);
-    for (const run of this.#runs) {
-      const table = run.at(position);
-      if (table === undefined || !this.#reader(run, table).mayHold(this.#query)) continue;
+    for (let at = this.#nextRun(record, 0); at >= 0; at = this.#nextRun(record, at + 1)) {
+      const run = this.#spanning[at]!;
+      const { table } = run;
+      if (!this.#reader(run, table).mayHold(this.#query)) continue;
       if (!this.#holds(run, table, () => true)) continue;
       replaced.add(table.id, (this.#found.valueEnd - this.#found.keyStart) * weight);
       return true;
@@ -166,7 +176,6 @@ export class CountResolver {
 
   /** Fingerprints of a table that may hold the record's key, and not as a range deletion hides it: that frees it anyway. */
   #columnFor(run: RunCursor, table: TableMeta, record: RecordView): FingerprintColumn | undefined {
-    if (!this.#reader(run, table).mayContain(record.slot, record.hash)) return undefined;
     const hidden = this.#hidden[record.slot]!;
     if (hidden > table.cleanSequence && hidden >= table.minSequence) return undefined;
     return this.#column(run, table);
@@ -231,6 +240,18 @@ class RunCursor {
     }
     const table = tables[this.#index];
     return table !== undefined && table.minPosition <= position ? table : undefined;
+  }
+
+  /** REQUIRES: the last at() has returned it. */
+  get table(): TableMeta {
+    return this.#tables[this.#index]!;
+  }
+
+  /** Returns the last position for which at() answers as it just has for `position`. */
+  unchangedUntil(position: number): number {
+    const table = this.#tables[this.#index];
+    if (table === undefined) return Number.POSITIVE_INFINITY;
+    return table.minPosition <= position ? table.maxPosition : table.minPosition - 1;
   }
 
   /** Columns follow each other faster than the collector would find out: a flush may read those of all tables. */

@@ -25,6 +25,8 @@ import type { TablePool } from "./table-pool.ts";
 const PARTITION_BYTES_MIN = 4 * 1024 * 1024;
 /** Keys of which a flush asks the tables how many bytes it has replaced; of more it takes a sample. */
 const REPLACED_KEYS_MAX = 32_768;
+/** With more runs each key costs more, so the sample is smaller. */
+const REPLACED_RUNS = 4;
 /** A part this short stands for a page that was freed. One in so many is looked up in the tables. */
 const EMPTIED_BYTES_MAX = 16;
 const EMPTIED_STEP = 31;
@@ -131,7 +133,9 @@ class Replacements {
     this.#tables = tables;
     this.#replaced = replaced;
     this.#firstSequence = sources[0]?.firstSequence ?? 0;
-    this.#step = Math.ceil(recordCount / REPLACED_KEYS_MAX);
+    this.#step = Math.ceil(
+      (recordCount * Math.max(1, tables.runCount / REPLACED_RUNS)) / REPLACED_KEYS_MAX,
+    );
   }
 
   /** REQUIRES: ascending positions over all calls. */
