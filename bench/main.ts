@@ -13,6 +13,7 @@ import { collectionsCommand } from "./collections.ts";
 import { compareCommand } from "./compare/compare.ts";
 import { consoleCommand } from "./console.ts";
 import { cpuCommand } from "./cpu/cpu.ts";
+import { diskCommand } from "./disk/disk.ts";
 import { evictionCommand } from "./eviction.ts";
 import { expiryCommand } from "./expiry.ts";
 import { followCommand } from "./follow.ts";
@@ -56,6 +57,7 @@ const COMMANDS = [
   usersCommand,
   evictionCommand,
   largeCommand,
+  diskCommand,
   clusterCommand,
   setsCommand,
   consoleCommand,

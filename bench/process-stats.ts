@@ -69,6 +69,11 @@ export function writtenBytes(pid: number): number {
   return Number(/^write_bytes: (\d+)/m.exec(readProc(pid, "io") ?? "")?.[1] ?? 0);
 }
 
+/** Bytes that the process has read from storage, not from the page cache. */
+export function readBytes(pid: number): number {
+  return Number(/^read_bytes: (\d+)/m.exec(readProc(pid, "io") ?? "")?.[1] ?? 0);
+}
+
 /** Seconds in which the main thread of a process was ready to run and had no processor. 0 where that is not counted. */
 export function waitedSeconds(pid: number): number {
   const fields = readProc(pid, `task/${pid}/schedstat`)?.split(" ") ?? [];

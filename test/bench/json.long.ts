@@ -1,4 +1,4 @@
-/** The benchmarks of JSON in smoke size: they run, check their replies and save. Figures are not judged. */
+/** The benchmarks of JSON and of the disk in smoke size: they run, check their replies and save. Figures are not judged. */
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -7,9 +7,9 @@ import { ownPorts } from "../support/ports.ts";
 const BENCH = `${import.meta.dir}/../../bench/main.ts`;
 const SMOKE_DEADLINE_MS = 300_000;
 const hasTools = Bun.which("redis-benchmark") !== null;
-if (!hasTools) console.log("skipped: the benchmarks of JSON need redis-benchmark");
+if (!hasTools) console.log("skipped: these benchmarks need redis-benchmark");
 
-test.skipIf(!hasTools).each(["json", "large-document"])(
+test.skipIf(!hasTools).each(["json", "large-document", "disk"])(
   "bench %s --smoke measures each of its budgets",
   async (name) => {
     const directory = mkdtempSync(`${tmpdir()}/dkv-bench-test-`);
