@@ -156,7 +156,7 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
   const clock = ring?.clock ?? new SystemClock();
   const tlsSetup = TlsSetup.open({ config, clock, logger: logger.child("tls") });
   const tls = tlsSetup?.credentials;
-  const fileSystem = new DiskFileSystem();
+  const fileSystem = new DiskFileSystem(clock);
   const directory = config.get("dir");
   makeDataDirectory(directory);
   const lock = DirectoryLock.acquire(directory);

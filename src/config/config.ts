@@ -27,6 +27,7 @@ import {
   defaultBudgetBytes,
   LOADED_BYTES_MIN,
   type MachineView,
+  memoryLimitBytes,
   thisMachine,
 } from "./memory-limit.ts";
 import { pathWarnings } from "./paths.ts";
@@ -129,6 +130,8 @@ export class Config {
   readonly file: string | undefined;
   /** What should be logged once at start: directives without effect and the like. */
   readonly warnings: readonly string[];
+  /** The memory of the container or the machine. */
+  readonly machineBytes: number;
   readonly #defaultBudgetBytes: number;
   /** What `rename-command` gave, in the order in which it applies. The names are not checked against the commands. */
   readonly renamedCommands: readonly RenamedCommand[];
@@ -187,6 +190,7 @@ export class Config {
     if (withoutEffect.size > 0)
       warnings.push(`directives without effect in dkv: ${[...withoutEffect].join(", ")}`);
     for (const [name, slot] of this.#slots) this.#values[name] = slot.value;
+    this.machineBytes = memoryLimitBytes(options.machine);
     this.#defaultBudgetBytes = defaultBudgetBytes(options.machine);
     if (this.memoryBytes < LOADED_BYTES_MIN) warnings.push(BUDGET_RAISED);
     this.renamedCommands = renames;

@@ -361,9 +361,13 @@ const ENGINE = {
     default: "0",
     help: "Bytes per second that compaction may write. Tables that are written anew to give space back take 32 MiB at most.",
   }),
+  "engine-direct-reads": fixed("engine", choice("auto", "yes", "no"), {
+    default: "auto",
+    help: "Whether lookups read past the page cache. `auto` does so while the tables are over twice the memory of the container or machine, and the page cache has under a third of the blocks that are read.",
+  }),
   "engine-slow-read-micros": fixed("engine", integer({ min: 1, max: 10_000_000 }), {
     default: "1000",
-    help: "A synchronous read of a table that takes longer is slow. Once slow reads take a tenth of the time, blocks are loaded asynchronously.",
+    help: "A synchronous read of a table that takes longer is slow. Once slow reads take a tenth of the time, only commands that cannot wait read synchronously.",
   }),
 };
 

@@ -14,6 +14,7 @@ import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/slots/database.ts";
 import type { Space } from "./compaction/compaction-pick.ts";
 import { Compactor, type ReclaimGoal } from "./compaction/compactor.ts";
 import { FarParts } from "./compaction/far-parts.ts";
+import { ITERATOR_LOOKUPS, WriteBurst } from "./compaction/write-burst.ts";
 import type { RecordIterator } from "./keys/iterator.ts";
 import type { KeyQuery, RecordView } from "./keys/order-key.ts";
 import type { LsmOptions } from "./lsm-options.ts";
@@ -36,6 +37,7 @@ import { FindStatus } from "./table/table-reader.ts";
 import type { OutputOptions } from "./table/table-writer.ts";
 import { TableSweeps } from "./table-sweeps.ts";
 import { completeTuning, type LsmTuning } from "./tuning.ts";
+import { BlockLoads, type BlockWait } from "./versions/block-loads.ts";
 import { TableStore } from "./versions/table-store.ts";
 import { VisibleIterator } from "./versions/visible-iterator.ts";
 import { runIfRoom } from "./worker/disk-room.ts";
@@ -78,6 +80,8 @@ export class Lsm {
   readonly #tables: TableStore;
   readonly #deletions = new RangeDeletionSet();
   readonly #compactor: Compactor;
+  readonly #burst: WriteBurst;
+  readonly #loads = new BlockLoads();
   readonly sweeps: TableSweeps;
   readonly farParts: FarParts;
   #surveying: Promise<void> | undefined = undefined;
@@ -111,7 +115,9 @@ export class Lsm {
       seed: options.hashSeed,
       prefetch: (queries) => this.prefetch(queries),
     });
+    this.#burst = new WriteBurst(this.#tuning);
     this.#compactor = new Compactor({
+      burst: this.#burst,
       farParts: this.farParts,
       tables: this.#tables,
       deletions: this.#deletions,
@@ -199,6 +205,7 @@ export class Lsm {
    * next read of tables.
    */
   find(query: KeyQuery, into: RecordView): FindStatus {
+    this.#burst.lookupCount++;
     const status = this.#tables.version.find(query, into);
     // The newest record is hidden, so all older ones are.
     if (status === FindStatus.FOUND && into.sequence < this.#deletions.hidden[query.slot]!) {
@@ -234,6 +241,12 @@ export class Lsm {
     }
   }
 
+  /** Adds the block to `wait` for which find() has just answered COLD. Returns false if the disk has enough to do without guesses. */
+  loadMissed(wait: BlockWait): boolean {
+    this.#loads.addMissed(this.#tables.version, wait);
+    return !this.#loads.isCrowded;
+  }
+
   /** What decides whether find() and iterators read synchronously. */
   get pace(): ReadPace {
     return this.#tables.pace;
@@ -256,6 +269,7 @@ export class Lsm {
   iterator(isGone: (slot: number) => boolean = () => false): RecordIterator {
     const { version } = this.#tables;
     const deletions = this.#deletions.inForce;
+    this.#burst.lookupCount += ITERATOR_LOOKUPS;
     // A deletion of all keys hides whole tables until its frame is durable: passing over every record would take long.
     const isHidden = (table: TableMeta) => deletions.some((deletion) => hidesAll(deletion, table));
     const source = version.iterator(deletions.length === 0 ? undefined : isHidden);
@@ -330,7 +344,7 @@ export class Lsm {
     const release = this.#tables.retain(state.levels.flat());
     this.#flushing = true;
     try {
-      const output = this.#outputOptions(0, bytesOfSources(sources), []);
+      const output = this.#outputOptions(0, bytesOfSources(sources), this.#burst.flushCuts);
       const result = await runIfRoom(this.#options, {
         kind: "flush",
         sources,
@@ -343,6 +357,7 @@ export class Lsm {
         this.#flushEdit(current, result, { knownDeltas, flushedSequence }),
       );
       this.#flushCount++;
+      this.#burst.noteFlush(result.tables);
       this.#flushBytesWritten += result.bytesWritten;
       return true;
     } catch (error) {
@@ -390,9 +405,10 @@ export class Lsm {
 
   /**
    * Starts what has become due by the clock alone, or has found no room on the disk.
-   * Cheap: call it every second or so.
+   * Cheap: call it every second or so. `roomBytes`: by how much the tables may grow.
    */
-  maintain(space: Space = "busy"): void {
+  maintain(space: Space = "busy", roomBytes = 0): void {
+    this.#burst.look(space === "busy" ? roomBytes : 0);
     this.#compactor.maintain(space);
     this.#surveyFarParts();
   }
@@ -513,7 +529,7 @@ export class Lsm {
       partitions: level === 0 ? partitions : 1,
       cuts: [...cuts, ...this.fixedCuts].sort((a, b) => a - b),
       blockBytes,
-      filterBitsPerKey,
+      filterBitsPerKey: level === 0 ? this.#burst.flushFilterBits : filterBitsPerKey,
       // Data above the last level is rewritten soon: only there does packing pay.
       compression: level === LEVEL_COUNT - 1 ? compression : "none",
       unsyncedBytesMax: this.#tuning.unsyncedBytesMax,

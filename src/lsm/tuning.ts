@@ -24,6 +24,8 @@ export interface LsmTuning {
   /** Depth of level 0 from which writers are slowed, and at which they must stop. */
   readonly level0SlowDepth: number;
   readonly level0StopDepth: number;
+  /** Bytes that level 0 gathers during a burst of writes (write-burst.ts); 0: there are no bursts. */
+  readonly burstBytes: number;
   /** Bytes of pending merges from which writers are slowed, and at which they must stop. */
   readonly pendingSlowBytes: number;
   readonly pendingStopBytes: number;
@@ -40,6 +42,8 @@ export interface LsmTuning {
   readonly manifestBytes: number;
   /** A synchronous read that takes longer is slow (read-pace.ts). */
   readonly slowReadMicros: number;
+  /** With more bytes of tables, lookups pass the page cache while it has few of their blocks. With 0 they always do. */
+  readonly directBytesMin: number;
   /** False for a store that is only read: its tables stay as they are. */
   readonly isMerging: boolean;
   /** For tests: every block that is not cached is cold. */
@@ -58,6 +62,7 @@ export const DEFAULT_TUNING: LsmTuning = {
   level0DepthMax: 12,
   level0SlowDepth: 16,
   level0StopDepth: 32,
+  burstBytes: 1024 * MIB,
   pendingSlowBytes: 8 * 1024 * MIB,
   pendingStopBytes: 32 * 1024 * MIB,
   levelBaseBytes: 1536 * MIB,
@@ -68,6 +73,7 @@ export const DEFAULT_TUNING: LsmTuning = {
   expiredPerJob: 16_384,
   manifestBytes: 4 * MIB,
   slowReadMicros: 1000,
+  directBytesMin: Number.POSITIVE_INFINITY,
   isMerging: true,
   forceAsync: false,
 };
@@ -87,6 +93,7 @@ export const TUNING_BOUNDS: Readonly<Record<NumberName, readonly [number, number
   level0DepthMax: [1, 256],
   level0SlowDepth: [1, 512],
   level0StopDepth: [2, 1024],
+  burstBytes: [0, 2 ** 40],
   pendingSlowBytes: [KIB, 2 ** 50],
   pendingStopBytes: [2 * KIB, 2 ** 50],
   levelBaseBytes: [KIB, 2 ** 45],
@@ -96,6 +103,7 @@ export const TUNING_BOUNDS: Readonly<Record<NumberName, readonly [number, number
   compactionBytesPerSecond: [0, 2 ** 40],
   expiredPerJob: [1, 1_000_000],
   manifestBytes: [KIB, 1024 * MIB],
+  directBytesMin: [0, Number.POSITIVE_INFINITY],
   slowReadMicros: [1, 1e9],
 };
 

@@ -26,6 +26,7 @@ import { TimeSlice } from "./time-slice.ts";
 
 /** Number of sessions whose replies are sent together. */
 const SENT_TOGETHER = 8;
+const LONE_LEAD = 4;
 
 export interface BatchHostOptions {
   readonly server: ServerContext;
@@ -57,6 +58,9 @@ export class BatchHost implements SessionHost {
   /** Whether the batch has read data that only a writer may show. */
   #hasRead = false;
   #isWriters = false;
+  /** The client with the most of the recent batches, and by how many it is ahead of all others together. */
+  #leaderId = 0;
+  #lead = 0;
   #unsent: Session[] = [];
   #gated: Session[] = [];
   readonly #keys = new KeyBatch();
@@ -113,9 +117,17 @@ export class BatchHost implements SessionHost {
       authority.beginBatch();
     }
     const { store } = this.server;
-    store.beginBatch();
+    store.beginBatch(this.#isAlone(session.id));
     session.lastActiveMs = store.nowMs;
     if (session.subscriber !== undefined) this.#broker.deliveries.send(session.subscriber);
+  }
+
+  /** Counts a batch. Returns true if nearly all recent batches were this client's, by a majority vote. */
+  #isAlone(id: number): boolean {
+    if (this.#lead === 0) this.#leaderId = id;
+    const isLeader = id === this.#leaderId;
+    this.#lead = isLeader ? Math.min(2 * LONE_LEAD, this.#lead + 1) : this.#lead - 1;
+    return isLeader && this.#lead > LONE_LEAD;
   }
 
   endBatch(): void {

@@ -12,15 +12,17 @@
  */
 
 import { uint48At } from "../base/bytes/bytes.ts";
-import { CorruptionError } from "../base/errors.ts";
+import { CorruptionError, DiskFullError } from "../base/errors.ts";
 import { partNumberOf, partVersionOf } from "../base/record/part-groups.ts";
 import { CHUNK_BYTES, RecordType, VERSION_BYTES } from "../base/record/record.ts";
 import { spaceOfSlot } from "../base/slots/database.ts";
 import { type KeyQuery, ownQuery, RecordView } from "../lsm/keys/order-key.ts";
 import { partQuery } from "../lsm/keys/part-query.ts";
 import type { Lsm } from "../lsm/lsm.ts";
+import { POINT_WAITS_MAX } from "../lsm/table/read-pace.ts";
 import type { ColdReadError } from "../lsm/table/table-iterator.ts";
 import { isReadingOn, upcomingPages } from "./jobs/upcoming-pages.ts";
+import { LookAhead } from "./look-ahead.ts";
 import type { Records } from "./records/records.ts";
 import { upcomingParts } from "./types/bloom/item-bits.ts";
 import { PageContent } from "./types/collections/page.ts";
@@ -35,10 +37,15 @@ const ALLOWANCE_MICROS = 500;
 /** Chunks that one wait loads at most. */
 const PARTS_MAX = 1024;
 
+/** Returns true for damage, and for a lack of descriptors. Other errors of the disk end the process. */
+const isOfOneBlock = (error: unknown): boolean =>
+  error instanceof CorruptionError || error instanceof DiskFullError;
+
 export class ColdReads {
   readonly #lsm: Lsm;
   readonly #records: Records;
   readonly #rest: Rest;
+  readonly #ahead: LookAhead;
   readonly #view = new RecordView();
   /** Whether blocks are kept in the cache for a unit that waits. */
   hasPins = false;
@@ -51,17 +58,43 @@ export class ColdReads {
     this.#lsm = lsm;
     this.#records = records;
     this.#rest = rest;
+    this.#ahead = new LookAhead(lsm, records);
   }
 
   /** Called before a unit runs again after a wait. */
   beginRun(work: UnitWork): void {
     this.#startReads = this.#reads;
+    this.#lsm.pace.waitCount = work.coldWaits;
     if (work.setbacks >= SETBACKS_MIN)
       this.#lsm.pace.allowanceMicros = ALLOWANCE_MICROS * 2 ** work.setbacks;
   }
 
   endRun(): void {
     this.#lsm.pace.allowanceMicros = 0;
+    this.#lsm.pace.waitCount = 0;
+  }
+
+  /**
+   * Loads the block that a lookup has missed, together with those of the keys that `guess` names. Copies no key and pins no block.
+   * Returns undefined if loadSelected() has to do it. `isByName`: the command finds the pages of a collection by names.
+   */
+  loadPoints(
+    work: UnitWork,
+    isByName: boolean,
+    guess: (ahead: LookAhead) => void,
+  ): Promise<void> | undefined {
+    const isPart = this.#records.query.subKeyEnd > 0;
+    if (work.coldWaits >= POINT_WAITS_MAX || (isPart && !isByName)) return undefined;
+    const loaded = this.#ahead.begin();
+    if (loaded === undefined) return undefined;
+    this.#noteMiss(work);
+    try {
+      guess(this.#ahead);
+    } catch (error) {
+      // A command meets the error itself if it needs that block.
+      if (!isOfOneBlock(error)) throw error;
+    }
+    return this.#rest.during(loaded);
   }
 
   /**
@@ -113,7 +146,7 @@ export class ColdReads {
     try {
       await load;
     } catch (error) {
-      if (!(error instanceof CorruptionError)) throw error;
+      if (!isOfOneBlock(error)) throw error;
       // The damaged block may belong to another key. The next run reads synchronously, and fails if it needs that block.
       if (work !== undefined) work.setbacks = Math.max(work.setbacks, SETBACKS_MIN);
     }

@@ -32,6 +32,7 @@ import { Keyspace } from "./keyspace/keyspace.ts";
 import { KeyScan } from "./keyspace/scan.ts";
 import type { CommitPipeline } from "./log/commit-pipeline.ts";
 import type { ReplicaLog } from "./log/replica-log.ts";
+import type { LookAhead } from "./look-ahead.ts";
 import type { KeyBatch } from "./records/key-batch.ts";
 import type { KeyUses } from "./records/key-uses.ts";
 import { Records } from "./records/records.ts";
@@ -103,6 +104,9 @@ export interface StoreObserver {
   /** Called after a unit outside of commands has ended, or was taken back. */
   onOwnUnit(hasEnded: boolean): void;
 }
+
+/** A wait costs a client more than it gains for a key and its page: `bench disk --only alone`. */
+const LONE_READS = 2;
 
 export class Store {
   readonly #parts: StoreParts;
@@ -343,8 +347,9 @@ export class Store {
     this.#records.uses = uses;
   }
 
-  /** Starts a batch of units, for which the time is the same. */
-  beginBatch(): void {
+  /** Starts a batch of units, for which the time is the same. `isAlone`: no other client is active. */
+  beginBatch(isAlone = false): void {
+    this.#parts.lsm.pace.loneReads = isAlone ? LONE_READS : 0;
     this.#records.beginBatch();
     this.stepsEndMs = 0;
     this.nowMs = this.#replica?.clockMs ?? this.#parts.pipeline.time.nowMs();
@@ -540,6 +545,11 @@ export class Store {
     if (interrupt === COLD_READ) return this.resolveCold(() => []);
     assert(interrupt instanceof ColdReadError, "an interrupt that the store does not know");
     return this.#cold.loadBlock(interrupt, this.work);
+  }
+
+  /** Resolves COLD_READ for a command that looks up a few keys. Returns undefined if resolveCold() has to do it. */
+  resolvePoints(isByName: boolean, guess: (ahead: LookAhead) => void): Promise<void> | undefined {
+    return this.#cold.loadPoints(this.work, isByName, guess);
   }
 
   /** Resolves COLD_READ. Loads the key that was missed together with `keysAfter`, the keys that the unit reads next, and the pages of `namesIn`. */

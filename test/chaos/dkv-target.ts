@@ -80,6 +80,8 @@ export class DkvTarget implements Target {
       "cluster-zookeeper-session-timeout": `${SESSION_MS}`,
       "cluster-redirect": "auto",
       "cluster-move-rate": MOVE_RATE,
+      // Every lookup in a table then waits for the disk. Earlier versions lack the directive.
+      ...(node.program === undefined && { "engine-direct-reads": "yes" }),
       ...(this.mode === "plain" && { "sentinel-port": `${SENTINEL_PORT}` }),
       ...(this.#options.announcesPrimary === true && { "cluster-announce-role": "primary" }),
       ...(hasBackup === true && { "backup-to": repositoryIn(directory), "backup-interval": "1s" }),

@@ -1,6 +1,7 @@
 /** Commands of many keys, or of many bytes, on a disk that every block has to be waited for: how often do they run? */
 import { expect, test } from "bun:test";
-import { upcomingKeys } from "../../src/execution/dispatch/upcoming-keys.ts";
+import { loadUpcoming } from "../../src/execution/dispatch/upcoming-keys.ts";
+import { commandOf } from "../../src/execution/table/command-table.ts";
 import { Request } from "../../src/resp/request.ts";
 import type { Session } from "../../src/server/session.ts";
 import type { Store } from "../../src/store/store.ts";
@@ -12,7 +13,11 @@ import { openStore, partsOf } from "../support/store-parts.ts";
 const MIB = 1024 * 1024;
 
 /** A store whose values are all in tables, and not in memory. */
-async function openCold(values: ReadonlyMap<string, Buffer>, cacheBytes: number): Promise<Store> {
+async function openCold(
+  values: ReadonlyMap<string, Buffer>,
+  cacheBytes: number,
+  fill?: (store: Store) => void,
+): Promise<Store> {
   const fileSystem = new MemoryFileSystem();
   const open = async () => {
     const options = {
@@ -30,6 +35,7 @@ async function openCold(values: ReadonlyMap<string, Buffer>, cacheBytes: number)
       store.strings.put(value, 0, value.length, 0);
     });
   }
+  if (fill !== undefined) await store.runUnit(() => fill(store));
   store.pipeline.endTurn();
   while (!partsOf(store).segments.roll()) await partsOf(store).segments.flush();
   await partsOf(store).segments.flush();
@@ -62,7 +68,8 @@ async function runsOf(
 ): Promise<number> {
   const request = requestOf(words);
   const work = new UnitWork();
-  const session = { request, transaction: undefined, upcoming: [], work } as unknown as Session;
+  const lastCommand = commandOf(request);
+  const session = { request, lastCommand, upcoming: [], work } as unknown as Session;
   for (let runs = 1; ; runs++) {
     store.beginBatch();
     store.beginUnit(work);
@@ -78,7 +85,7 @@ async function runsOf(
       store.abortUnit();
       if (runs === runsMax) return Number.POSITIVE_INFINITY;
       // As Dispatcher.#waitFor() does.
-      if (error === COLD_READ) await store.resolveCold((missed) => upcomingKeys(session, missed));
+      if (error === COLD_READ) await loadUpcoming(store, session);
       else await store.resolve(error);
     }
     await between();
@@ -125,4 +132,58 @@ test("MGET of more than the block cache holds is answered while others read", as
   );
   await store.close();
   expect(Math.max(alone, beside)).toBeLessThan(20);
+});
+
+/** Runs a pipeline in which each command calls `read`. Returns the numbers of its waits and of the blocks that were read. */
+async function costOf(store, commands, read) {
+  const requests = commands.map(requestOf);
+  const { cache } = partsOf(store).lsm;
+  const { misses } = cache;
+  let waits = 0;
+  for (const [at, request] of requests.entries()) {
+    const work = new UnitWork();
+    const session = {
+      request,
+      lastCommand: commandOf(request),
+      upcoming: requests.slice(at + 1),
+      work,
+    };
+    for (; session.lastCommand.name !== "set"; waits++) {
+      store.beginUnit(work);
+      try {
+        store.select(request.bytes, request.starts[1], request.ends[1]);
+        expect(read(request)).toBe(true);
+        store.endUnit();
+        break;
+      } catch (error) {
+        store.abortUnit();
+        expect(error).toBe(COLD_READ);
+        await loadUpcoming(store, session);
+      }
+    }
+  }
+  await store.close();
+  return { waits, blocks: cache.misses - misses };
+}
+
+test("a pipeline waits once, and reads nothing for its SETs", async () => {
+  const names = Array.from({ length: 60 }, (_, i) => `key-${i}`);
+  const store = await openCold(new Map(names.map((name) => [name, Buffer.alloc(600)])), MIB);
+  const commands = names.map((name, at) => (at % 2 === 0 ? ["GET", name] : ["SET", name, "v"]));
+  expect(await costOf(store, commands, () => store.find())).toEqual({ waits: 1, blocks: 30 });
+});
+
+test("a pipeline on many large sets waits once for their roots, and once for their pages", async () => {
+  const keys = Array.from({ length: 20 }, (_, i) => `set-${i}`);
+  const store = await openCold(new Map(), MIB, (filled) => {
+    for (const key of keys) {
+      filled.select(Buffer.from(key), 0, key.length);
+      const set = filled.collections.set();
+      for (let member = 1000; member < 3000; member++) set.add(Buffer.from(`m${member}`), 0, 5);
+      set.save();
+    }
+  });
+  const commands = keys.map((key, at) => ["SISMEMBER", key, `m${1000 + 7 * at}`]);
+  const has = ({ bytes, starts, ends }) => store.collections.set().has(bytes, starts[2], ends[2]);
+  expect((await costOf(store, commands, has)).waits).toBe(2);
 });

@@ -91,8 +91,18 @@ function levelBaseBytesOf(budget: number): number {
   return Math.min(DEFAULT_TUNING.levelBaseBytes, bytes);
 }
 
+/** Direct reads would keep a page cache empty that could hold most of the tables. */
+function directBytesMinOf(config: Config): number {
+  const bytes = { auto: 2 * config.machineBytes, yes: 0, no: Number.POSITIVE_INFINITY };
+  return bytes[config.get("engine-direct-reads")];
+}
+
 function engineTuning(config: Config, budget: number): Partial<LsmTuning> {
   const cacheShare = config.get("engine-block-cache-percent") / 100 || CACHE_SHARE;
+  const hasOwnLevels =
+    config.get("engine-level0-trigger") !== DEFAULT_TUNING.level0Trigger ||
+    config.get("engine-level-base-bytes") !== 0 ||
+    config.get("engine-bloom-bits") < DEFAULT_TUNING.filterBitsPerKey;
   return {
     tableMemoryBytes: Math.floor(budget * TABLE_MEMORY_SHARE),
     cacheBytes: Math.floor(budget * cacheShare),
@@ -102,8 +112,10 @@ function engineTuning(config: Config, budget: number): Partial<LsmTuning> {
     unsyncedBytesMax: config.get("appendfsync") === "always" ? undefined : LONG_SYNC_STEP_BYTES,
     level0Trigger: config.get("engine-level0-trigger"),
     levelBaseBytes: config.get("engine-level-base-bytes") || levelBaseBytesOf(budget),
+    burstBytes: hasOwnLevels ? 0 : DEFAULT_TUNING.burstBytes,
     targetTableBytes: config.get("engine-table-bytes") || DEFAULT_TUNING.targetTableBytes,
     compactionBytesPerSecond: config.get("engine-compaction-rate"),
     slowReadMicros: config.get("engine-slow-read-micros"),
+    directBytesMin: directBytesMinOf(config),
   };
 }

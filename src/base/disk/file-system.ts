@@ -10,6 +10,7 @@
  */
 import * as fs from "node:fs";
 import { promisify } from "node:util";
+import type { Clock } from "../clock.ts";
 import { DiskError, DiskFullError } from "../errors.ts";
 import {
   DESCRIPTOR_RETRY_MS,
@@ -17,6 +18,8 @@ import {
   lacksDescriptor,
   withDescriptor,
 } from "../process/spare-descriptors.ts";
+import { DirectReads } from "./direct-reads.ts";
+import { type Cached, readCached } from "./page-cache.ts";
 
 export type OpenMode = "read" | "create" | "read-write";
 
@@ -25,6 +28,8 @@ export interface File {
   /** Reads into `into` from `position`; returns the bytes read, fewer only at the end of the file. */
   read(into: Uint8Array, position: number): number;
   readAsync(into: Uint8Array, position: number): Promise<number>;
+  /** Fills `into` if that needs no wait for the disk. */
+  readCached?(into: Uint8Array, position: number): Cached;
   /** Writes all bytes or throws. */
   write(bytes: Uint8Array, position: number): void;
   /** Calls fdatasync(2). A failure is final and never retried. */
@@ -44,6 +49,8 @@ export interface PathStatus {
 export interface FileSystem {
   /** "create" truncates an existing file; "read-write" requires one. */
   open(path: string, mode: OpenMode): File;
+  /** Opens a file only for readAsync(), which passes the page cache, and reads 0 bytes if it fails. Throws if that is impossible. */
+  openDirect?(path: string): File;
   exists(path: string): boolean;
   status(path: string): PathStatus;
   /** Names in a directory, sorted. */
@@ -81,8 +88,10 @@ function attemptToGrow<T>(what: string, path: string, action: () => T): T {
 class DiskFile implements File {
   readonly path: string;
   readonly #descriptor: number;
+  readonly #direct: DirectReads | undefined;
 
-  constructor(path: string, descriptor: number) {
+  constructor(path: string, descriptor: number, direct?: DirectReads) {
+    this.#direct = direct;
     this.path = path;
     this.#descriptor = descriptor;
   }
@@ -105,7 +114,12 @@ class DiskFile implements File {
     });
   }
 
+  readCached(into: Uint8Array, position: number): Cached {
+    return readCached(this.#descriptor, into, position);
+  }
+
   readAsync(into: Uint8Array, position: number): Promise<number> {
+    if (this.#direct !== undefined) return this.#direct.read(this.#descriptor, into, position);
     return new Promise((resolve, reject) => {
       fs.read(this.#descriptor, into, 0, into.length, position, (cause, count) => {
         if (cause === null) resolve(count);
@@ -191,8 +205,22 @@ function openIfPossible(path: string): number | undefined {
 }
 
 export class DiskFileSystem implements FileSystem {
-  constructor() {
+  /** Undefined after the first openDirect(). */
+  #clock: Pick<Clock, "immediate"> | undefined;
+  #direct: DirectReads | undefined = undefined;
+
+  /** Without `clock` there are no direct reads. */
+  constructor(clock?: Pick<Clock, "immediate">) {
+    this.#clock = clock;
     keepSpares();
+  }
+
+  openDirect(path: string): File {
+    if (this.#clock !== undefined) this.#direct = DirectReads.open(this.#clock);
+    this.#clock = undefined;
+    if (this.#direct === undefined) throw new DiskError("no direct reads here", { path });
+    const descriptor = attempt("open", path, () => fs.openSync(path, fs.constants.O_DIRECT));
+    return new DiskFile(path, descriptor, this.#direct);
   }
 
   open(path: string, mode: OpenMode): File {

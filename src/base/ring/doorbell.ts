@@ -9,10 +9,9 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { IoUring, NO_TAG, type ShortageListener } from "./io-uring.ts";
 import { Readiness, SocketWatch } from "./socket-watch.ts";
-import { checked, O_CLOEXEC, RingError, systemCalls } from "./system-calls.ts";
+import { checked, O_CLOEXEC, O_NONBLOCK, RingError, systemCalls } from "./system-calls.ts";
 
 const REGISTER_EVENTFD = 4;
-const O_NONBLOCK = 0x800;
 const DESCRIPTORS = "/proc/self/fdinfo";
 
 export class Doorbell {

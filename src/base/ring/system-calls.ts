@@ -1,4 +1,4 @@
-/** The calls of Linux that the ring needs. Their numbers and constants are the same on x86-64 and arm64. */
+/** The calls of Linux that the ring and the reads of blocks need. Their numbers and constants are the same on x86-64 and arm64. */
 import { FFIType, read } from "bun:ffi";
 import { getSystemErrorName } from "node:util";
 import { loadFunctions } from "../c-library.ts";
@@ -8,10 +8,12 @@ export const Errno = {
   EAGAIN: 11,
   ENOMEM: 12,
   EBUSY: 16,
+  EINVAL: 22,
   ETIME: 62,
   ENOBUFS: 105,
 } as const;
 
+export const O_NONBLOCK = 0x800;
 export const O_CLOEXEC = 0x80000;
 
 /** The system has no usable io_uring, or a call that the ring depends on has failed. */

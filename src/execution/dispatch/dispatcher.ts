@@ -62,8 +62,7 @@ import {
 import type { Effect } from "../withdraw-replies.ts";
 import { isCrossProtocol, unknownCommand, unknownSubcommand } from "./error-text.ts";
 import { brakeFor } from "./slot-brakes.ts";
-import { upcomingKeys } from "./upcoming-keys.ts";
-import { upcomingNames } from "./upcoming-names.ts";
+import { loadUpcoming } from "./upcoming-keys.ts";
 
 const NOT_IN_MULTI = "ERR Command not allowed inside a transaction";
 
@@ -696,11 +695,7 @@ export class Dispatcher {
     if (interrupt === PREPARING) return client.work.finish();
     if (interrupt === TAKES_LONG) return this.#server.scripts.runInSlices(client);
     if (interrupt instanceof ElementsMissing) return this.#block(client, interrupt);
-    if (interrupt === COLD_READ)
-      return this.#store.resolveCold(
-        (missed) => upcomingKeys(client, missed),
-        (missed) => upcomingNames(client, missed),
-      );
+    if (interrupt === COLD_READ) return loadUpcoming(this.#store, client);
     return this.#store.resolve(interrupt);
   }
 

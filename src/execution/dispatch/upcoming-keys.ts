@@ -3,10 +3,13 @@
  * commands are loaded with it. So a pipeline of cold reads waits once, not once for each command.
  */
 import type { Request } from "../../resp/request.ts";
+import { LOOKUPS_MAX, type LookAhead } from "../../store/look-ahead.ts";
+import type { Store } from "../../store/store.ts";
 import type { Client } from "../client.ts";
 import type { QueuedRequests } from "../clients/queued-requests.ts";
 import { keyIndexes } from "../table/command-keys.ts";
-import { lookup } from "../table/command-table.ts";
+import { type CommandSpec, lookup } from "../table/command-table.ts";
+import { placesOfNames, upcomingNames } from "./upcoming-names.ts";
 
 /** Most keys of the waiting command or transaction. The number doubles with each further wait, up to OWN_KEYS_MAX. */
 const OWN_KEYS = 4096;
@@ -14,8 +17,40 @@ const OWN_KEYS_MAX = 65_536;
 /** Most keys of the commands that follow. */
 const NEXT_KEYS_MAX = 256;
 
+/** Resolves the COLD_READ of the client's command. */
+export function loadUpcoming(store: Store, client: Client): Promise<void> {
+  const { request, transaction } = client;
+  const spec = client.lastCommand!;
+  const guess = (ahead: LookAhead): void => {
+    if (request.count > 2) lookAt(request, spec, ahead);
+    for (const next of client.upcoming) if (!ahead.isFull) lookAt(next, spec, ahead);
+  };
+  const isShort = transaction === undefined && request.count <= LOOKUPS_MAX;
+  return (
+    (isShort ? store.resolvePoints(spec.looksUpNames, guess) : undefined) ??
+    store.resolveCold(
+      (missed) => upcomingKeys(client, missed),
+      (missed) => upcomingNames(client, missed),
+    )
+  );
+}
+
+/** Passes the keys and names of a request to `ahead`. `waiting` is the command that has missed a block. */
+function lookAt(request: Request, waiting: CommandSpec, ahead: LookAhead): void {
+  const { bytes, starts, ends, count } = request;
+  if (count < 2 || count > LOOKUPS_MAX || request.large.length > 0) return;
+  const spec = lookup(bytes, starts[0]!, ends[0]!);
+  if (spec === undefined || !spec.acceptsArity(count)) return;
+  if (spec.overwritesKeys && spec !== waiting) return;
+  for (const key of keyIndexes(spec, request)) {
+    if (!ahead.key(bytes, starts[key]!, ends[key]!) || !spec.looksUpNames) continue;
+    const [first, step] = placesOfNames(spec, count);
+    for (let at = first; at < count; at += step) ahead.name(bytes, starts[at]!, ends[at]!);
+  }
+}
+
 /** Returns `missed`, the key that the command waits for, and the keys behind it. Those before it have been read. */
-export function upcomingKeys(client: Client, missed: Buffer): Buffer[] {
+function upcomingKeys(client: Client, missed: Buffer): Buffer[] {
   const { request, transaction, work } = client;
   const ownMax = Math.min(OWN_KEYS_MAX, OWN_KEYS * 2 ** work.coldWaits);
   const own = transaction === undefined ? [request] : transaction.requests;

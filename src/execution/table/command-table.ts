@@ -124,6 +124,10 @@ export class CommandSpec {
   readonly hasFieldValuePairs: boolean;
   /** Whether it ends with scores and members, which alternate. */
   readonly hasScoreMemberPairs: boolean;
+  /** Whether it looks up fields or members, which follow its key. */
+  readonly looksUpNames: boolean;
+  /** Whether it reads no old value, as a rule. */
+  readonly overwritesKeys: boolean;
   /** Whether it sends a message to a channel. */
   readonly isPublishing: boolean;
   /** Which arguments are channels, or patterns of channels, that the user needs a right for. */
@@ -203,6 +207,8 @@ export class CommandSpec {
     this.division = own.divisionOf(name);
     this.gathering = own.gatheringOf(name);
     this.hasFieldValuePairs = own.hasFieldValuePairs(name);
+    this.looksUpNames = own.looksUpNames(name);
+    this.overwritesKeys = own.overwritesKeys(name);
     this.hasScoreMemberPairs = own.hasScoreMemberPairs(name);
     this.isPublishing = own.isPublishing(name);
     this.channelUse = own.channelUseOf(name);

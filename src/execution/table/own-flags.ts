@@ -42,6 +42,10 @@ export const isUnflaggedRead = among(`exec feed|list cluster|countkeysinslot clu
 export const onlyDeletes = among("del unlink migrate getdel delex delifeq xtrim flushdb flushall");
 export const changesAllKeys = among("flushall flushdb swapdb");
 export const hasFieldValuePairs = among("hset hmset hsetnx hincrby hincrbyfloat");
+export const looksUpNames =
+  among(`hget hmget hexists hstrlen hdel hset hmset hsetnx hincrby hincrbyfloat
+  sismember smismember sadd srem zscore zmscore zrank zrevrank zadd zincrby zrem`);
+export const overwritesKeys = among("set setex psetex mset");
 export const hasScoreMemberPairs = among("zadd zincrby");
 
 /** How a command with very many arguments is divided into several (command-parts.ts). */

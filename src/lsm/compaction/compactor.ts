@@ -37,6 +37,7 @@ import {
 import { DeadBytes } from "./dead-bytes.ts";
 import { pickDead } from "./dead-picker.ts";
 import type { FarParts } from "./far-parts.ts";
+import type { WriteBurst } from "./write-burst.ts";
 
 /** Calls of maintain(), each about a second after the one before, without another range deletion until they rest. */
 const RESTING_ROUNDS = 10;
@@ -57,6 +58,7 @@ export interface CompactorOptions extends DiskRoomOptions {
   readonly tables: TableStore;
   readonly deletions: RangeDeletionSet;
   readonly farParts: FarParts;
+  readonly burst: WriteBurst;
   readonly tuning: LsmTuning;
   outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions;
   onError(error: Error): void;
@@ -96,8 +98,8 @@ export class Compactor {
   #bytesWritten = 0;
   #count = 0;
   #depth = 0;
-  /** The depth of level 0 that slows no writer. It shrinks with the depth once the bulk load has ended. */
-  #bulkDepth = 0;
+  /** The depth of level 0 that slows no writer. It shrinks with the depth once a bulk load or a burst has ended. */
+  #bulkDepth: number;
   #pendingBytes = 0;
   /** Set while an empty store is filled and no client reads. */
   isBulkLoading = false;
@@ -105,6 +107,9 @@ export class Compactor {
   constructor(options: CompactorOptions) {
     this.#options = options;
     this.#room = new DiskRoom(options);
+    // The last process may have ended within a burst.
+    const depth = level0Depth(options.tables.state.levels[0]!);
+    this.#bulkDepth = depth > options.tuning.level0SlowDepth ? depth : 0;
   }
 
   get counters(): CompactorCounters {
@@ -148,9 +153,11 @@ export class Compactor {
     const { levels } = this.#options.tables.state;
     this.#readReplaced(levels);
     this.#depth = level0Depth(levels[0]!);
-    const bulkDepthMax = this.isBulkLoading ? BULK_DEPTH_MAX : this.#bulkDepth;
-    this.#bulkDepth = Math.min(bulkDepthMax, this.#depth);
-    this.#pendingBytes = pendingBytes(levels, this.#options.tuning);
+    const { burst } = this.#options;
+    // The last partition grows on while the others are merged.
+    const allowed = Math.max(this.isBulkLoading ? BULK_DEPTH_MAX : 0, 1.5 * burst.depth);
+    this.#bulkDepth = Math.min(Math.max(allowed, this.#bulkDepth), this.#depth);
+    this.#pendingBytes = pendingBytes(levels, burst.pickerTuning);
     if (this.#running !== undefined || this.#closing || this.#failure !== undefined) return;
     if (!this.#options.tuning.isMerging) return;
     if (this.#next() === undefined && this.#retirable(this.#options.tables.state).length === 0)
@@ -300,11 +307,11 @@ export class Compactor {
   }
 
   #pickerInput(): PickerInput {
-    const { tables, tuning } = this.#options;
+    const { tables, burst } = this.#options;
     const { levels, rangeDeletions } = tables.state;
     return {
       levels,
-      tuning,
+      tuning: burst.pickerTuning,
       hiddenRecords: (table) => this.#hiddenRecords(table, rangeDeletions),
       deadBytes: (table) => this.#deadBytes(table),
       replacedBytes: (table) => this.#dead.replacedBy(table),

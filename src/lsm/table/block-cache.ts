@@ -2,7 +2,7 @@
  * The cache of data-block payloads: slabs of 1 MiB off the JavaScript heap, filled one after the other.
  *
  *   slab:   | header | payload | header | payload | …                        | free |
- *   header: u32 owner, u32 block, u32 payload bytes, u32 1 when hit since it came here
+ *   header: u32 owner, u32 block, u32 payload bytes, u32 uses, up to HIT_USES
  *
  * There is no lookup: every open table has a column of locations, one per block (0: not cached), and a location is
  * slab << 17 | offset of the payload in the slab / 8. When all slabs are full the oldest one is emptied:
@@ -24,6 +24,8 @@ export const SLAB_BYTES = 1024 * 1024;
 /** location >>> SLAB_SHIFT is the slab; (location & OFFSET_MASK) << 3 the payload's offset in it. */
 export const SLAB_SHIFT = 17;
 export const OFFSET_MASK = (1 << SLAB_SHIFT) - 1;
+/** A block was loaded for its first use, so only the second one is a hit. */
+export const HIT_USES = 2;
 const HEADER_BYTES = 16;
 const SLABS_MIN = 2;
 const SLABS_MAX = 1 << (32 - SLAB_SHIFT);
@@ -79,7 +81,7 @@ export class BlockCache {
   #slabsMax = SLABS_MIN;
   readonly #owners: (CacheSlots | undefined)[] = [];
   #fill: number;
-  #pinned = 0;
+  readonly #pinned: Slab[] = [];
   #evictions = 0;
 
   constructor(capacityBytes: number) {
@@ -168,9 +170,9 @@ export class BlockCache {
   /** Keeps the block at `location` (with all of its slab) in place until unpinAll, unless half of the slabs are pinned. */
   pin(location: number): void {
     const slab = this.slabs[location >>> SLAB_SHIFT]!;
-    if (slab.pinned || this.#pinned >= this.#slabsMax >> 1) return;
+    if (slab.pinned || this.#pinned.length >= this.#slabsMax >> 1) return;
     slab.pinned = true;
-    this.#pinned++;
+    this.#pinned.push(slab);
   }
 
   /** Payload bytes of the block at `location`. */
@@ -180,8 +182,7 @@ export class BlockCache {
   }
 
   unpinAll(): void {
-    for (const slab of this.slabs) slab.pinned = false;
-    this.#pinned = 0;
+    for (const slab of this.#pinned.splice(0)) slab.pinned = false;
     this.#dropExcess();
   }
 
@@ -225,8 +226,8 @@ export class BlockCache {
       const locations = this.#owners[words[header]!]?.locations;
       // An owner number may have been given away again: only the location tells whose block this is.
       if (locations !== undefined && locations[block] === locationOf(slabIndex, at)) {
-        if (words[header + 3] === 1 && kept + size <= keepBytes) {
-          words[header + 3] = 0;
+        if (words[header + 3] === HIT_USES && kept + size <= keepBytes) {
+          words[header + 3] = HIT_USES - 1;
           slab.bytes.copyWithin(kept, at, at + size);
           locations[block] = locationOf(slabIndex, kept);
           kept += size;

@@ -24,7 +24,7 @@
  * Hot: findInBlock and decodeBody work on offsets and allocate nothing.
  */
 import { assert } from "../../base/assert.ts";
-import { compareBytes, copyBytes, equalBytes, uint48At } from "../../base/bytes/bytes.ts";
+import { compareBytes, copyBytes, equalBytes, uint48At, wordAt } from "../../base/bytes/bytes.ts";
 import { CHECKSUM_BYTES, checksumMatches, writeChecksum } from "../../base/bytes/checksum.ts";
 import { readVarint, varintBytes, varintEnd, writeVarint } from "../../base/bytes/varint.ts";
 import { CorruptionError } from "../../base/errors.ts";
@@ -192,6 +192,9 @@ export class BlockBuilder {
   }
 }
 
+export const isCompressed = (stored: Uint8Array): boolean =>
+  wordAt(stored, stored.length - BLOCK_TRAILER_BYTES) >>> COMPRESSION_SHIFT !== 0;
+
 /** Where a stored block lies, for errors. */
 export interface BlockPlace {
   readonly path: string;
@@ -216,10 +219,9 @@ export const openBlock = (
   if (!checksumMatches(stored.subarray(0, covered), stored, covered)) {
     fail("block checksum mismatch");
   }
-  const trailer = new DataView(stored.buffer, stored.byteOffset + payloadEnd, 8);
-  if (trailer.getUint32(4, true) !== blockNumber) fail("another block lies here");
-  const payloadBytes = trailer.getUint32(0, true) & PAYLOAD_BYTES_MAX;
-  const compression = trailer.getUint32(0, true) >>> COMPRESSION_SHIFT;
+  if (wordAt(stored, payloadEnd + 4) >>> 0 !== blockNumber) fail("another block lies here");
+  const payloadBytes = wordAt(stored, payloadEnd) & PAYLOAD_BYTES_MAX;
+  const compression = wordAt(stored, payloadEnd) >>> COMPRESSION_SHIFT;
   if (compression > ZSTD) fail("unknown block compression");
   let payload = stored.subarray(0, payloadEnd);
   if (compression === ZSTD) {

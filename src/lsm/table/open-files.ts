@@ -3,6 +3,7 @@
  * read for a while is closed. There is a limit for the process, and a store of terabytes has more tables than that.
  */
 import type { File, FileSystem } from "../../base/disk/file-system.ts";
+import { Cached } from "../../base/disk/page-cache.ts";
 
 export class OpenFiles {
   readonly #fileSystem: FileSystem;
@@ -19,7 +20,8 @@ export class OpenFiles {
   /** Opens the file, and closes another one if need be. If all are being read it is one more, for a moment. */
   open(file: TableFile): File {
     this.makeRoom();
-    const opened = this.#fileSystem.open(file.path, "read");
+    const direct = file.isDirect ? this.#fileSystem.openDirect?.(file.path) : undefined;
+    const opened = direct ?? this.#fileSystem.open(file.path, "read");
     this.#open.add(file);
     return opened;
   }
@@ -56,15 +58,27 @@ export class OpenFiles {
 /** One file, to be read at any time until its table is closed for good. */
 export class TableFile {
   readonly path: string;
+  /** See FileSystem.openDirect(). */
+  readonly isDirect: boolean;
   readonly #files: OpenFiles;
   #file: File | undefined = undefined;
   /** Asynchronous reads that are under way. */
   #readers = 0;
   wasRead = false;
 
-  constructor(files: OpenFiles, path: string) {
+  constructor(files: OpenFiles, path: string, isDirect = false) {
     this.#files = files;
     this.path = path;
+    this.isDirect = isDirect;
+  }
+
+  /** Returns the same file for direct reads. It has a descriptor of its own. */
+  asDirect(): TableFile {
+    return new TableFile(this.#files, this.path, true);
+  }
+
+  get isOpen(): boolean {
+    return this.#file !== undefined;
   }
 
   get isBusy(): boolean {
@@ -77,6 +91,10 @@ export class TableFile {
 
   read(into: Uint8Array, position: number): number {
     return this.#opened().read(into, position);
+  }
+
+  readCached(into: Uint8Array, position: number): Cached {
+    return this.#opened().readCached?.(into, position) ?? Cached.UNKNOWN;
   }
 
   async readAsync(into: Uint8Array, position: number): Promise<number> {

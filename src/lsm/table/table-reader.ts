@@ -2,23 +2,30 @@
  * Reads one table (table-format.ts). Filter and index stay in memory as long as there is room (table-memory.ts); data blocks
  * come through the cache.
  *
- * A block that is not cached is read synchronously unless the disk is slow (read-pace.ts). Then find answers COLD, the
- * caller awaits prefetch and runs its command again from the start.
+ * If a block has to come from the disk (read-pace.ts), find answers COLD. The caller awaits its load, and runs its command again
+ * from the start.
  *
  * Hot: mayContain and find.
  */
 
 import { assert } from "../../base/assert.ts";
-import { CorruptionError } from "../../base/errors.ts";
+import { Cached } from "../../base/disk/page-cache.ts";
+import { CorruptionError, DiskError } from "../../base/errors.ts";
 import { freeBuffer } from "../../base/memory/slab-pool.ts";
 import type { KeyQuery, RecordView } from "../keys/order-key.ts";
 import { LEVEL_COUNT } from "../manifest/version-edit.ts";
-import { findInBlock, openBlock } from "./block.ts";
-import { type BlockCache, type CacheSlots, OFFSET_MASK, SLAB_SHIFT } from "./block-cache.ts";
+import { findInBlock, isCompressed, openBlock } from "./block.ts";
+import {
+  type BlockCache,
+  type CacheSlots,
+  HIT_USES,
+  OFFSET_MASK,
+  SLAB_SHIFT,
+} from "./block-cache.ts";
 import { Filter } from "./filter.ts";
 import { FingerprintColumn } from "./fingerprint-column.ts";
 import { type OpenFiles, TableFile } from "./open-files.ts";
-import type { ReadPace } from "./read-pace.ts";
+import { type ReadPace, ReadWay } from "./read-pace.ts";
 import {
   checkSection,
   decodeFooter,
@@ -43,6 +50,9 @@ import { type HeldTable, type TableMemory, unboundedMemory } from "./table-memor
 export const FindStatus = { ABSENT: 0, FOUND: 1, COLD: 2 } as const;
 export type FindStatus = (typeof FindStatus)[keyof typeof FindStatus];
 
+/** A block comes past the page cache, or through it: after a probe that has missed, or without one. */
+export type BlockOrigin = "direct" | "probed" | "unprobed";
+
 export interface TableReaderOptions {
   readonly cache: BlockCache;
   /** That of the disk: shared by all of its tables. */
@@ -64,6 +74,13 @@ const NO_LOCATIONS = new Uint32Array(0);
 /** Passes every key. */
 const NO_FILTER = new Filter(new Uint32Array(0), 1);
 
+interface BlockRead {
+  readonly offset: number;
+  readonly read: number;
+  /** Whether the bytes were read into the memory of BlockCache.begin(). */
+  readonly isInCache: boolean;
+}
+
 interface TableParts {
   readonly file: TableFile;
   readonly id: number;
@@ -74,7 +91,7 @@ interface TableParts {
 
 /** Buffers of asynchronous reads, kept: thousands of them a second would outrun the collector. */
 const spareBuffers: Uint8Array[] = [];
-const SPARE_BUFFERS_MAX = 64;
+const SPARE_BUFFERS_MAX = 128;
 const SPARE_BYTES = 8 * 1024;
 
 const takeBuffer = (bytes: number): Uint8Array => {
@@ -92,7 +109,12 @@ export class TableReader implements BlockSource, HeldTable {
   readonly properties: TableProperties;
   readonly canDropFilter: boolean;
   wasRead = false;
+  /** After find() has answered COLD: the block that it lacks, or −1 for the index; and whether the page cache was passed over. */
+  missedBlock = -1;
+  isMissDirect = false;
   readonly #file: TableFile;
+  readonly #directFile: TableFile;
+  #hasDirectReads = true;
   readonly #footer: Footer;
   readonly #footerBytes: Uint8Array;
   readonly #memory: TableMemory;
@@ -112,6 +134,7 @@ export class TableReader implements BlockSource, HeldTable {
     this.id = parts.id;
     this.properties = parts.properties;
     this.#file = parts.file;
+    this.#directFile = parts.file.asDirect();
     this.#footer = parts.footer;
     this.#footerBytes = parts.footerBytes;
     this.#cache = options.cache;
@@ -170,6 +193,7 @@ export class TableReader implements BlockSource, HeldTable {
   find(query: KeyQuery, into: RecordView): FindStatus {
     let index = this.#index;
     if (index === undefined) {
+      this.missedBlock = -1;
       if (this.#pace.isAsync) return FindStatus.COLD;
       index = this.#loadIndex();
     }
@@ -178,14 +202,14 @@ export class TableReader implements BlockSource, HeldTable {
     if (block < 0) return FindStatus.ABSENT;
     let location = this.#locations[block]!;
     if (location === NO_LOCATION) {
-      if (this.#pace.isAsync) return FindStatus.COLD;
-      location = this.#load(block);
+      location = this.#loadNow(block, true);
+      if (location === NO_LOCATION) return FindStatus.COLD;
     } else this.#cache.hits++;
     const slab = this.#cache.slabs[location >>> SLAB_SHIFT]!;
     const base = (location & OFFSET_MASK) << 3;
     const words = slab.words;
     // The word before the payload earns the block a second chance; a write only when it is news.
-    if (words[(base >>> 2) - 1] === 0) words[(base >>> 2) - 1] = 1;
+    if (words[(base >>> 2) - 1]! < HIT_USES) words[(base >>> 2) - 1]!++;
     return findInBlock(slab.bytes, words, base, query, into) ? FindStatus.FOUND : FindStatus.ABSENT;
   }
 
@@ -198,19 +222,24 @@ export class TableReader implements BlockSource, HeldTable {
 
   /** Loads a block asynchronously and pins it, as long as the cache pins more, until the cache's unpinAll. */
   async loadBlock(block: number): Promise<void> {
-    const index = this.#index ?? (await this.#loadIndexAsync());
-    if (this.#locations[block] === NO_LOCATION) {
-      let loading = this.#loading.get(block);
-      if (loading === undefined) {
-        loading = this.#loadAsync(index, block).finally(() => this.#loading.delete(block));
-        this.#loading.set(block, loading);
-      }
-      await loading;
-      assert(!this.#closed, "a closed table is not read");
-    }
+    if (this.#index === undefined) await this.#loadIndexAsync();
+    const loading = this.startLoad(block, "unprobed");
+    if (loading !== undefined) await loading;
+    assert(!this.#closed, "a closed table is not read");
     // Where many are loaded at once, it may have left again: then it is in the page cache.
     const location = this.#locations[block] ?? NO_LOCATION;
     if (location !== NO_LOCATION) this.#cache.pin(location);
+  }
+
+  /** Loads a block asynchronously. Returns undefined if it is cached, or if the index has gone. */
+  startLoad(block: number, source: BlockOrigin): Promise<void> | undefined {
+    if (this.#locations[block] !== NO_LOCATION) return undefined;
+    let loading = this.#loading.get(block);
+    if (loading === undefined) {
+      loading = this.#loadAsync(this.#index!, block, source);
+      this.#loading.set(block, loading);
+    }
+    return loading;
   }
 
   /** Copies a payload for an iterator through the cache. Throws ColdBlockError where find would say COLD. */
@@ -222,8 +251,8 @@ export class TableReader implements BlockSource, HeldTable {
     this.wasRead = true;
     let location = this.#locations[block]!;
     if (location === NO_LOCATION) {
-      if (this.#pace.isAsync) throw new ColdBlockError(this.id, () => this.loadBlock(block));
-      location = this.#load(block);
+      location = this.#loadNow(block, false);
+      if (location === NO_LOCATION) throw new ColdBlockError(this.id, () => this.loadBlock(block));
     } else this.#cache.hits++;
     const base = (location & OFFSET_MASK) << 3;
     const bytes = this.#cache.slabs[location >>> SLAB_SHIFT]!.bytes;
@@ -276,6 +305,7 @@ export class TableReader implements BlockSource, HeldTable {
     this.#closed = true;
     this.#memory.forget(this);
     this.#file.close();
+    this.#directFile.close();
   }
 
   #loadFilter(): void {
@@ -334,6 +364,32 @@ export class TableReader implements BlockSource, HeldTable {
     return bytes;
   }
 
+  /** Reads a block into the cache, and returns its location. Returns NO_LOCATION if the caller has to wait for it. */
+  #loadNow(block: number, isLookup: boolean): number {
+    const pace = this.#pace;
+    const way = pace.choose(isLookup);
+    if (way === ReadWay.SYNC) return this.#load(block);
+    this.missedBlock = block;
+    this.isMissDirect = way === ReadWay.LATER;
+    if (way === ReadWay.LATER) return NO_LOCATION;
+    const cached = this.#probe(block);
+    if (cached === Cached.UNKNOWN) return pace.isAsync ? NO_LOCATION : this.#load(block);
+    if (isLookup) pace.noteProbe(cached === Cached.READ);
+    return this.#locations[block]!;
+  }
+
+  /** Reads a block into the cache if the page cache has it. */
+  #probe(block: number): Cached {
+    assert(!this.#closed, "a closed table is not read");
+    const offset = this.#index!.offsetOf(block);
+    const stored = this.#cache.begin(this.#index!.storedBytesOf(block));
+    const cached = this.#file.readCached(stored, offset);
+    if (cached !== Cached.READ) return cached;
+    this.#cache.misses++;
+    this.#insert(this.#slots!, block, stored, { offset, read: stored.length, isInCache: true });
+    return cached;
+  }
+
   /** Reads a block synchronously into the cache; its location. */
   #load(block: number): number {
     assert(!this.#closed, "a closed table is not read");
@@ -344,19 +400,38 @@ export class TableReader implements BlockSource, HeldTable {
     const start = this.#pace.start();
     const read = this.#file.read(stored, offset);
     this.#pace.note(start);
-    return this.#insert(this.#slots!, block, stored, { offset, read });
+    return this.#insert(this.#slots!, block, stored, { offset, read, isInCache: true });
   }
 
-  async #loadAsync(index: TableIndex, block: number): Promise<void> {
+  async #loadAsync(index: TableIndex, block: number, source: BlockOrigin): Promise<void> {
     this.#cache.misses++;
     const offset = index.offsetOf(block);
     const bytes = index.storedBytesOf(block);
     const buffer = takeBuffer(bytes);
     const stored = buffer.subarray(0, bytes);
-    const read = await this.#readAsync(stored, offset);
-    // The index may have gone meanwhile, and with it the places of blocks.
-    if (this.#slots !== undefined) this.#insert(this.#slots, block, stored, { offset, read });
-    giveBuffer(buffer);
+    try {
+      const read = await this.#readFrom(source, stored, offset);
+      // The index may have gone meanwhile, and with it the places of blocks.
+      if (this.#slots !== undefined)
+        this.#insert(this.#slots, block, stored, { offset, read, isInCache: false });
+      giveBuffer(buffer);
+    } finally {
+      this.#loading.delete(block);
+    }
+  }
+
+  async #readFrom(source: BlockOrigin, into: Uint8Array, offset: number): Promise<number> {
+    const direct = source === "direct" && this.#hasDirectReads ? this.#directFile : undefined;
+    try {
+      if (direct && (await direct.readAsync(into, offset)) === into.length) return into.length;
+    } catch (error) {
+      if (!(error instanceof DiskError)) throw error;
+      this.#hasDirectReads = false;
+    }
+    // A probe that misses starts the read, so the disk gets more of them at once than there are threads.
+    const mayProbe = source !== "probed" && this.#file.isOpen;
+    if (mayProbe && this.#file.readCached(into, offset) === Cached.READ) return into.length;
+    return await this.#readAsync(into, offset);
   }
 
   /** Returns the bytes read, fewer only at the end of the file. */
@@ -375,7 +450,7 @@ export class TableReader implements BlockSource, HeldTable {
     slots: CacheSlots,
     block: number,
     stored: Uint8Array,
-    { offset, read }: { readonly offset: number; readonly read: number },
+    { offset, read, isInCache }: BlockRead,
   ): number {
     const place = { path: this.#file.path, offset };
     if (read !== stored.length) throw new CorruptionError("table is cut short", place);
@@ -384,10 +459,7 @@ export class TableReader implements BlockSource, HeldTable {
       throw new CorruptionError("block is larger than any record", place);
     }
     // A payload that was read into the cache and is not compressed is where it belongs.
-    const target = this.#cache.begin(payload.length);
-    if (target.buffer !== payload.buffer || target.byteOffset !== payload.byteOffset) {
-      target.set(payload);
-    }
+    if (!isInCache || isCompressed(stored)) this.#cache.begin(payload.length).set(payload);
     return this.#cache.commit(slots, block, payload.length);
   }
 }

@@ -69,6 +69,7 @@ export class TableStore {
       nowMicros: () => options.nowMicros(),
       slowReadMicros: tuning.slowReadMicros,
       forceAsync: tuning.forceAsync,
+      directBytesMin: tuning.directBytesMin,
     });
     fileSystem.makeDirectory(directory);
     const found = readManifest(fileSystem, directory);
@@ -76,6 +77,7 @@ export class TableStore {
     const handles = new Map<number, TableHandle>();
     for (const table of state.levels.flat()) handles.set(table.id, this.#open(table));
     this.#version = new Version(state, handles);
+    this.pace.tableBytes = this.#version.bytes;
     this.#nextTableId = state.nextTableId;
     const oldId = found?.id ?? 0;
     this.#manifest = this.#createManifest(oldId, state, handles);
@@ -166,6 +168,7 @@ export class TableStore {
     }
     await this.#manifest.append(edit, state);
     this.#version = new Version(state, handles);
+    this.pace.tableBytes = this.#version.bytes;
     for (const id of edit.removed) if (!handles.has(id)) before.handles.get(id)!.release();
     this.#options.onInstalled();
     return true;

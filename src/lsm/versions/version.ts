@@ -50,6 +50,8 @@ export class Version {
   /** Sum of the sizes of the tables. */
   readonly bytes: number;
   readonly handles: ReadonlyMap<number, TableHandle>;
+  /** The table in which find() has last met a cold block. */
+  coldReader: TableReader | undefined = undefined;
   /** Runs of tables in position order that do not overlap, newest first: flushes, then the levels below. */
   readonly #runs: (readonly TableMeta[])[];
   readonly #readers: TableReader[][];
@@ -89,6 +91,7 @@ export class Version {
       const reader = this.#tableAt(run, position);
       if (reader === undefined || !reader.mayHold(query)) continue;
       const status = reader.find(query, into);
+      if (status === FindStatus.COLD) this.coldReader = reader;
       if (status !== FindStatus.ABSENT) return status;
     }
     return FindStatus.ABSENT;

@@ -406,6 +406,17 @@ export class Records {
     return true;
   }
 
+  /** As find(), for a guess: no reply waits for the record, and it becomes no image. */
+  peek(view: RecordView): FindStatus {
+    const position = this.findPosition();
+    if (position !== 0) {
+      this.#memtable.view(position, view);
+      return FindStatus.FOUND;
+    }
+    this.#needSlot();
+    return this.#lsm.find(this.query, view);
+  }
+
   #cache(view: RecordView): void {
     if (this.isWriteCommand && view.type === RecordType.VALUE) return;
     const position = this.#memtable.cache(this.query, this.#indexHash, view);

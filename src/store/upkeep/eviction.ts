@@ -90,6 +90,11 @@ export class Eviction {
     return this.#parts.lsm.bytes + this.#parts.segments.unflushedBytes;
   }
 
+  /** Bytes by which the data may grow before evictions start. */
+  get calmBytes(): number {
+    return this.limitBytes * START - this.dataBytes;
+  }
+
   /** Bytes of tables at which writes are refused if no key can be evicted. */
   get fullBytes(): number {
     return this.limitBytes * STOP;

@@ -111,7 +111,8 @@ export class Housekeeping {
   maintain(): void {
     const { lsm, log, segments, pipeline } = this.#parts;
     const space = this.#tidying.look(this.#isDiskShort);
-    lsm.maintain(space);
+    const diskBytes = this.freeBytes - this.#parts.options.minFreeDiskBytes();
+    lsm.maintain(space, Math.min(diskBytes, this.eviction.calmBytes));
     segments.retry();
     this.eviction.tick();
     this.#evictIfDue();

@@ -71,7 +71,7 @@ export class KeyRemover {
       if (units % TURN_UNITS === 0) await store.nextTurn();
       if (!this.isAllowed()) return false;
       const end = unitEnd(keys, start);
-      if (lsm.pace.isAsync) {
+      if (lsm.pace.isCold) {
         store.space = spaceOfSlot(slots[start]!);
         await store.prefetch(Array.from({ length: end - start }, (_, at) => keyAt(start + at)));
       }

@@ -2,6 +2,7 @@ import { describe, expect, test } from "bun:test";
 import {
   BlockCache,
   type CacheSlots,
+  HIT_USES,
   OFFSET_MASK,
   SLAB_BYTES,
   SLAB_SHIFT,
@@ -21,7 +22,7 @@ function insert(cache: BlockCache, slots: CacheSlots, block: number, bytes = PAY
 function hit(cache: BlockCache, slots: CacheSlots, block: number): void {
   const location = slots.locations[block]!;
   const base = (location & OFFSET_MASK) << 3;
-  cache.slabs[location >>> SLAB_SHIFT]!.words[(base >>> 2) - 1] = 1;
+  cache.slabs[location >>> SLAB_SHIFT]!.words[(base >>> 2) - 1] = HIT_USES;
 }
 
 /** Blocks that are cached; every one must hold its own bytes. */
