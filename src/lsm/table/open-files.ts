@@ -99,10 +99,10 @@ export class TableFile {
 
   async readAsync(into: Uint8Array, position: number): Promise<number> {
     while (this.#file === undefined && !this.#files.makeRoom()) await this.#files.changed();
-    const file = this.#opened();
     this.#readers++;
     try {
-      return await file.readAsync(into, position);
+      // An open that fails has to wake the next waiter, too.
+      return await this.#opened().readAsync(into, position);
     } finally {
       this.#readers--;
       if (this.#readers === 0) this.#files.noteIdle();

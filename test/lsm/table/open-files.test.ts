@@ -55,3 +55,17 @@ test("asynchronous reads of more files wait for each other", async () => {
   for (const file of files) file.close();
   expect(fileSystem.openFiles).toBe(0);
 });
+
+test("a read that cannot open its file passes its turn to those that wait", async () => {
+  const { fileSystem, files } = openFiles();
+  fileSystem.openDirect = () => {
+    throw new Error("no direct reads here");
+  };
+  const refused = [...files, ...files].map((file) => file.asDirect());
+  let endedCount = 0;
+  const count = () => endedCount++;
+  for (const file of [...files.slice(0, FILES_MAX), ...refused, files.at(-1)!])
+    file.readAsync(new Uint8Array(1), 0).then(count, count);
+  for (let turn = 0; turn < 100; turn++) await new Promise(setImmediate);
+  expect(endedCount).toBe(FILES_MAX + refused.length + 1);
+});
