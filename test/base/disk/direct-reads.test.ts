@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { SystemClock } from "../../../src/base/clock.ts";
 import { DIRECT_READS_MAX } from "../../../src/base/disk/direct-reads.ts";
 import { DiskFileSystem } from "../../../src/base/disk/file-system.ts";
+import { Cached } from "../../../src/base/disk/page-cache.ts";
 
 const onLinux = test.skipIf(process.platform !== "linux");
 // The usual temporary directory may be in memory.
@@ -47,4 +48,12 @@ onLinux("a direct read fails if it is long, or ends after the file", async () =>
     [content.length - 700, 701],
   ];
   expect(await readAll(ranges)).toEqual([false, false]);
+});
+
+test("a probe of the page cache that gets only some of the bytes has not read them", () => {
+  const file = fileSystem.open(written.path, "read");
+  const into = new Uint8Array(new ArrayBuffer(701));
+  file.read(into, content.length - 700);
+  expect(file.readCached(into, content.length - 700)).not.toBe(Cached.READ);
+  file.close();
 });

@@ -244,3 +244,14 @@ test("a long frame that is taken over stays whole, and so does a source that all
     frame.length - 5,
   ]);
 });
+
+test("a wide frame that the link refuses does not keep its arena", () => {
+  const { world } = start();
+  const transport = { handle: () => undefined, send: () => false };
+  const peers = new TransportPeers(transport, world.clock, world.logger, { ofSet: [], ofAll: [] });
+  const pool = new ArenaPool(SHIPPED_BYTES_MAX, 3);
+  const arena = pool.takeWide(3 * SHIPPED_BYTES_MAX);
+  expect(peers.send(A, APPEND, arena.bytes)).toBe(false);
+  pool.give(arena);
+  expect(pool.takeWide(3 * SHIPPED_BYTES_MAX) === arena).toBe(true);
+});
