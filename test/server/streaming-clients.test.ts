@@ -1,5 +1,6 @@
 /** Clients that send commands without end and read every reply: none is disconnected, and others hardly notice them. */
 import { expect, spyOn, test } from "bun:test";
+import { TimeSlice } from "../../src/server/time-slice.ts";
 import { FakeClients } from "../support/fake-clients.ts";
 
 const MIB = 1 << 20;
@@ -154,7 +155,7 @@ test("a pipeline that scarce memory has stopped continues if the scarcity ends i
   const client = clients.open();
   client.send(["HOLD"], ["REPLY", "20000"], ["PING"]);
   clients.account.count(8 * MIB);
-  using _ = spyOn(client.session.parser, "trim").mockImplementationOnce(() =>
+  using _ = spyOn(TimeSlice.prototype, "end").mockImplementationOnce(() =>
     clients.account.count(-8 * MIB),
   );
   clients.letGo();
