@@ -6,7 +6,7 @@
  *       caches and the         they keep        they give way    no seat takes more until they have
  *       log get their shares   their size
  *
- * The order of giving way: garbage, block cache and images, segments of the log, and last the filters of tables. A wide
+ * The order of giving way: garbage, block cache and images, segments of the log, the filters of tables, and last compiled code. A wide
  * segment that finds no room beside its request is swapped to a file until the request is gone.
  */
 import type { Timer } from "../../base/clock.ts";
@@ -42,6 +42,9 @@ const CALM_LOOKS = 50;
 const GROWTH_LOOKS = 5;
 /** The code that is in use returns by some hundred page faults. */
 const CODE_KEPT_MS = 2000;
+/** Compiled code goes so near to maxmemory, in margins, and then stays for this time. Commands are slower for a second or two. */
+const COMPILED_MARGINS = 0.35;
+const COMPILED_KEPT_MS = 20_000;
 /** A change of the process within a tenth of a second that counts as a sign of work. */
 const WORK_BYTES = 256 * 1024;
 /** The file is written within one turn. A process with longer wide segments has room for them. */
@@ -73,6 +76,7 @@ export class MemoryKeeper {
   #restingBytes = 0;
   #looksLeft = 0;
   #codeKeptUntilMs = 0;
+  #compiledKeptUntilMs = 0;
   /** Each wide segment gets one try. */
   #maySwap = false;
 
@@ -211,6 +215,14 @@ export class MemoryKeeper {
     account.isExhausted = !hasMore && headroomBytes < 0;
     tables.limit(this.#plan.tuning.tableMemoryBytes! / (account.isExhausted ? 4 : 1));
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
+    if (account.isExhausted && this.#roomBelow(COMPILED_MARGINS) < 0) this.#dropCompiled();
+  }
+
+  #dropCompiled(): void {
+    const { clock, processMemory } = this.#parts;
+    if (clock.monotonicMs() < this.#compiledKeptUntilMs) return;
+    this.#compiledKeptUntilMs = clock.monotonicMs() + COMPILED_KEPT_MS;
+    processMemory.dropCompiled?.();
   }
 
   #makeRoom(bytes: number): void {

@@ -30,6 +30,8 @@ export interface ProcessMemory {
    * `isPurging` at once, which takes several times as long.
    */
   collect(isPurging?: boolean): void;
+  /** Drops this thread's compiled code after the turn: up to 40 MiB, in a tenth of a second. Code in use is compiled again. */
+  dropCompiled?(): void;
   /** These two are undefined in a simulation. */
   readonly releaseCode?: typeof releaseCode;
   readonly swap?: typeof SwappedMemory.begin;
@@ -102,6 +104,12 @@ export class SystemProcessMemory implements ProcessMemory {
 
   residentBytes(): number {
     return this.#pages?.bytes ?? process.memoryUsage.rss();
+  }
+
+  dropCompiled(): void {
+    Bun.shrink();
+    // Half of the memory is free only after another collection.
+    setTimeout(() => this.collect(true), 0).unref();
   }
 
   collectYoung(): void {

@@ -125,3 +125,34 @@ test.each([
   await store.close();
   rmSync(directory, { recursive: true });
 });
+
+test.each([
+  [235, 0],
+  [250, 2],
+])(
+  "at %d of 256 MiB MemoryKeeper drops compiled code %d times in half a minute",
+  async (residentMib, expected) => {
+    const config = Config.load({ argv: ["--maxmemory", "256mb"], environment: {} });
+    const [plan, account, clock] = [
+      divideMemory(config),
+      new MemoryAccount(256 * MIB),
+      new SimulatedClock(0),
+    ];
+    const { store } = await openStore({ ...memoryStoreOptions(), ...plan, account });
+    let dropCount = 0;
+    const processMemory = {
+      residentBytes: () => residentMib * MIB,
+      collect: () => undefined,
+      collectYoung: () => undefined,
+      dropCompiled: () => dropCount++,
+    };
+    const keeper = new MemoryKeeper({ config, plan, account, clock, processMemory }, store);
+    for (let look = 0; look < 3000; look++) {
+      keeper.wake();
+      clock.advance(10);
+    }
+    keeper.stop();
+    await store.close();
+    expect(dropCount).toBe(expected);
+  },
+);
