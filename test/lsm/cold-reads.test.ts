@@ -110,10 +110,10 @@ test.each(["open", "read"])("an ordinary read follows a failed direct %s", async
   const fileSystem = new MemoryFileSystem();
   fileSystem.openDirect = (path) => {
     if (failing === "open") throw new DiskError("no direct reads here", { path });
-    const readAsync = async (into: Uint8Array) => {
+    const readAsync = (into: Uint8Array) => {
       // A reused buffer may still hold the block.
       into.fill(0);
-      return 0;
+      return Promise.resolve(0);
     };
     return Object.assign(fileSystem.open(path, "read"), { readAsync });
   };

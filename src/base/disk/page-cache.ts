@@ -20,7 +20,7 @@ const vector = new Int32Array(new ArrayBuffer(16));
 const vectorAddress = ptr(vector);
 
 /** Fills `into` if the page cache has all its bytes. REQUIRES: `into` is a view of an ArrayBuffer, so that it does not move. */
-export function readCached(descriptor: number, into: Uint8Array, position: number): Cached {
+export const readCached = (descriptor: number, into: Uint8Array, position: number): Cached => {
   if (!IS_LINUX) return Cached.UNKNOWN;
   putAddress(vector, 0, ptr(into));
   vector[2] = into.length;
@@ -28,4 +28,4 @@ export function readCached(descriptor: number, into: Uint8Array, position: numbe
   const count = syscall(SYS_PREADV2, descriptor, vectorAddress, 1, position, 0, RWF_NOWAIT);
   if (count === into.length) return Cached.READ;
   return count >= 0 || lastErrno() === Errno.EAGAIN ? Cached.ABSENT : Cached.UNKNOWN;
-}
+};
