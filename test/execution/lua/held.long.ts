@@ -4,6 +4,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, spyOn, test } from "b
 import { WHOLE_READ_ARGUMENTS_MAX } from "../../../src/execution/command-parts.ts";
 import { TAKES_LONG } from "../../../src/execution/executor.ts";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
+import { ReadWay } from "../../../src/lsm/table/read-pace.ts";
 import { COLD_READ } from "../../../src/store/units/interrupt.ts";
 import { SimRandom } from "../../sim/random.ts";
 import { until } from "../../support/dkv-cluster.ts";
@@ -373,16 +374,17 @@ describe("a long script", () => {
     // The segment's copy in memory lasts until its arena is needed.
     for (let i = 0; i < 8; i++) await flush();
     expect(segments.unflushedBytes).toBeLessThan(1000);
-    const pace = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(lsm.pace), "isAsync")!;
-    const isAsync = () => lsm.pace.isUrgent?.() !== true && lsm.pace.allowanceMicros <= 0;
-    Object.defineProperty(lsm.pace, "isAsync", { get: isAsync, configurable: true });
+    const choose = lsm.pace.choose.bind(lsm.pace);
+    // The page cache has every block.
+    using _cold = spyOn(lsm.pace, "choose").mockImplementation((isLookup) =>
+      choose(isLookup) === ReadWay.SYNC ? ReadWay.SYNC : ReadWay.LATER,
+    );
     await hold(client, waiting("", "for i=0,299 do redis.call('append','k'..i,'!') end"));
     using loads = spyOn(store, "resolveCold");
     using aborts = spyOn(store, "abortUnit");
     await go();
     const other = await connect();
     await askValue(other, "EXISTS", "none");
-    Object.defineProperty(lsm.pace, "isAsync", pace);
     expect(loads.mock.calls.length).toBeGreaterThan(20);
     expect(aborts.mock.calls.length).toBeLessThan(3);
     for (const key of ["k0", "k150", "k299"])
