@@ -5,7 +5,7 @@
  * Hot: once a key.
  */
 import { orderHash } from "../base/record/order-hash.ts";
-import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../base/record/record.ts";
+import { RecordType } from "../base/record/record.ts";
 import { RecordView } from "../lsm/keys/order-key.ts";
 import type { Lsm } from "../lsm/lsm.ts";
 import { FindStatus } from "../lsm/table/table-reader.ts";
@@ -25,7 +25,6 @@ export class LookAhead {
   readonly #records: Records;
   readonly #view = new RecordView();
   readonly #root = newRoot(PageContent.HASH, 0, 0);
-  readonly #subKey = Buffer.alloc(CHUNK_SUB_KEY_BYTES);
   #wait = new BlockWait();
   #lookupsLeft = 0;
 
@@ -58,9 +57,7 @@ export class LookAhead {
   name(bytes: Uint8Array, start: number, end: number): void {
     const { hashed, version } = this.#root;
     const hash = orderHash(bytes, start, end, hashed.seedLow, hashed.seedHigh);
-    this.#subKey.writeUIntBE(version, 0, VERSION_BYTES);
-    this.#subKey.writeUInt32BE(hashedPageOf(hash, hashed.pageCount), VERSION_BYTES);
-    this.#records.selectPart(this.#subKey, 0, CHUNK_SUB_KEY_BYTES);
+    this.#records.parts.select(version, hashedPageOf(hash, hashed.pageCount));
     this.#peek();
   }
 
