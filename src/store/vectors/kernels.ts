@@ -1,0 +1,102 @@
+/**
+ * The process's one instance of the SIMD kernels, assembled at its first use. Its memory has a fixed size, and holds only operands:
+ * callers copy them into the areas below. Arguments of kernels are addresses and lengths in bytes; elements are 32-bit floats.
+ */
+import { kernelSource } from "./kernel-source.ts";
+
+const KIB = 1024;
+const WASM_PAGE_BYTES = 64 * KIB;
+/** 32,768 doubles. */
+export const VECTOR_BYTES_MAX = 256 * KIB;
+/** 4,096 floats. */
+export const POINT_BYTES_MAX = 16 * KIB;
+export const ROWS_BYTES_MAX = 768 * KIB;
+
+let reservedBytes = 0;
+
+function reserve(bytes: number): number {
+  reservedBytes += bytes;
+  return reservedBytes - bytes;
+}
+
+export const Area = {
+  // distances.ts
+  QUERY: reserve(VECTOR_BYTES_MAX),
+  VECTOR: reserve(VECTOR_BYTES_MAX),
+  HALVES: reserve(VECTOR_BYTES_MAX / 4),
+  // points.ts and codes.ts
+  LEFT: reserve(POINT_BYTES_MAX),
+  RIGHT: reserve(POINT_BYTES_MAX),
+  FACTORS: reserve(2 * POINT_BYTES_MAX),
+  ROWS: reserve(ROWS_BYTES_MAX),
+  TABLES: reserve(POINT_BYTES_MAX),
+  TERMS: reserve(KIB),
+  PAGE: reserve(POINT_BYTES_MAX),
+  BOUNDS: reserve(KIB),
+} as const;
+
+type Reduction = (a: number, b: number, bytes: number) => number;
+type Mapping = (to: number, from: number, bytes: number, operand: number) => void;
+
+interface KernelExports {
+  readonly memory: WebAssembly.Memory;
+  readonly dot: Reduction;
+  readonly dot64: Reduction;
+  /** Returns the square of the Euclidean distance. */
+  readonly squaredGap: Reduction;
+  readonly squaredGap64: Reduction;
+  /** `bytes` is the length of the result. The operand is unused. */
+  readonly fromFloat16: Mapping;
+  readonly fromBfloat16: Mapping;
+  /** to = from / operand */
+  readonly divide: Mapping;
+  /** to += from × operand */
+  readonly addTimes: Mapping;
+  /** to = from, within ± operand */
+  readonly clamp: Mapping;
+  /** Multiplies the i-th elements of both halves by two factors. Their sum and difference become the elements 2i and 2i + 1. */
+  butterflies(to: number, from: number, bytes: number, factors: number): void;
+  /** Writes the sign bits. Returns the sum of the absolute values. */
+  packSigns(to: number, from: number, bytes: number): number;
+  /** Returns the greatest sum of absolute values in a group of four elements. */
+  widestGroup(from: number, bytes: number): number;
+  /** Writes a table for each group of four. It has a byte for each choice of signs: middle + factor × the signed sum. */
+  tabulate(to: number, from: number, bytes: number, factor: number, middle: number): void;
+  /**
+   * Looks up the signs of each entry of a block in `bytes` of tables, adds the results to a sum, and writes
+   *
+   *     base + squareWeight × square − sumWeight × scale × (sum − sumMiddle) − errorWeight × √(dimensions × scale² − square)
+   */
+  estimate(to: number, block: number, tables: number, bytes: number, terms: number): void;
+}
+
+/** The kernels, with views of their memory. */
+export interface Kernels extends KernelExports {
+  readonly bytes: Buffer;
+  readonly words: Int32Array;
+  readonly floats: Float32Array;
+  readonly doubles: Float64Array;
+}
+
+let loaded: Kernels | undefined;
+
+function load(): Kernels {
+  // An import would load the assembler at each start, and a handler cannot await one.
+  const assemble: (source: string) => Uint8Array<ArrayBuffer> = require("watr/compile").default;
+  const binary = assemble(kernelSource(Math.ceil(reservedBytes / WASM_PAGE_BYTES)));
+  const instance = new WebAssembly.Instance(new WebAssembly.Module(binary));
+  const functions = instance.exports as unknown as KernelExports;
+  const { buffer } = functions.memory;
+  return {
+    ...functions,
+    bytes: Buffer.from(buffer),
+    words: new Int32Array(buffer),
+    floats: new Float32Array(buffer),
+    doubles: new Float64Array(buffer),
+  };
+}
+
+export function kernels(): Kernels {
+  loaded ??= load();
+  return loaded;
+}

@@ -1,0 +1,60 @@
+/**
+ * The lists of a field, by the distance of their centres from a point. The directory has a code for each centre. A centre itself
+ * is read only when its lower bound says that it may be the next.
+ */
+import { BOUND_DEVIATIONS, Estimator } from "./codes.ts";
+import { linked, PartNumber } from "./field-parts.ts";
+import { IdHeap } from "./id-heap.ts";
+import type { ListPages } from "./list-pages.ts";
+import { distanceOf, type Point } from "./points.ts";
+import type { VectorSpec } from "./vector-spec.ts";
+
+/** Bounds one call of next() where codes tell centres apart badly. */
+const CENTRE_READS_MAX = 512;
+
+export class NearestLists {
+  readonly #pages: ListPages;
+  readonly #point: Point;
+  readonly #metric: VectorSpec["metric"];
+  readonly #byBound = new IdHeap();
+  readonly #byDistance = new IdHeap();
+
+  /** REQUIRES: the field has a directory. */
+  constructor(pages: ListPages, point: Point, metric: VectorSpec["metric"]) {
+    this.#pages = pages;
+    this.#point = point;
+    this.#metric = metric;
+    const estimator = new Estimator(point, { metric, deviations: BOUND_DEVIATIONS });
+    estimator.aim(linked(pages.head(PartNumber.DIRECTORY)).centre);
+    for (const { codes, count } of pages.pagesOf(PartNumber.DIRECTORY)) {
+      const bounds = estimator.estimate(codes);
+      for (let index = 0; index < count; index++)
+        this.#byBound.push(bounds[index]!, codes.idAt(index));
+    }
+  }
+
+  /** Returns the next list, which may be gone if units have passed; undefined after the last. An interrupt loses none. */
+  next(): number | undefined {
+    const byBound = this.#byBound;
+    const byDistance = this.#byDistance;
+    const sizeMax = byDistance.size + CENTRE_READS_MAX;
+    while (byBound.topKey < byDistance.topKey && byDistance.size < sizeMax) {
+      const head = this.#pages.head(byBound.topId);
+      const list = byBound.pop();
+      if (head !== undefined)
+        byDistance.push(distanceOf(this.#metric, this.#point, head.centre), list);
+    }
+    return byDistance.size === 0 ? undefined : byDistance.pop();
+  }
+
+  /** Returns up to `count` further lists that are not `excluded`. */
+  take(count: number, excluded: readonly number[]): number[] {
+    const lists = [];
+    while (lists.length < count) {
+      const list = this.next();
+      if (list === undefined) break;
+      if (!excluded.includes(list)) lists.push(list);
+    }
+    return lists;
+  }
+}

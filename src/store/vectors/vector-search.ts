@@ -1,0 +1,257 @@
+/**
+ * One query for the nearest vectors, in steps. Writes, sweeps and other searches may run between two steps.
+ *
+ *     exact   measures each allowed document
+ *     lists   scans the nearest lists until it has seen enough allowed codes, and measures the candidates: the documents that
+ *             their lower bound does not exclude. So a narrow filter scans more lists, and all distances are exact
+ *
+ * An interrupt would end a generator. So the plan is a generator that reads no part itself: it yields tasks, which are called until
+ * they return true. A task changes the search only after the read that the change needs, so it can be called again after an interrupt.
+ */
+import { copyOf } from "../../base/bytes/bytes.ts";
+import { BOUND_DEVIATIONS, Estimator } from "./codes.ts";
+import { Distances } from "./distances.ts";
+import type { FieldParts } from "./field-parts.ts";
+import { IdHeap } from "./id-heap.ts";
+import type { ListPage, ListPages } from "./list-pages.ts";
+import { NearestLists } from "./nearest-lists.ts";
+import { pointOf } from "./points.ts";
+import type { StoredVectors } from "./stored-vectors.ts";
+import type { VectorLists } from "./vector-lists.ts";
+import type { VectorSpec } from "./vector-spec.ts";
+
+export interface VectorQuery {
+  readonly query: Uint8Array;
+  /** The most hits that are wanted. */
+  readonly count: number;
+  /** The greatest distance of a hit. */
+  readonly radius?: number | undefined;
+  readonly efRuntime?: number | undefined;
+  /** A bit for each document that may be a hit. The search borrows it. */
+  readonly allowed: Uint32Array;
+  readonly allowedCount: number;
+}
+
+export interface VectorHit {
+  readonly document: number;
+  readonly distance: number;
+}
+
+export interface FieldData {
+  readonly spec: VectorSpec;
+  readonly parts: FieldParts;
+  readonly vectors: StoredVectors;
+  /** Undefined if the field is always scanned. */
+  readonly lists: VectorLists | undefined;
+}
+
+/** Measuring so many vectors costs about as much as scanning a list. */
+const VECTORS_PER_LIST = 3;
+/** A search of n documents sees this × √n codes, with lists of 1,024. `bench vectors` shows the recall. */
+const EFFORT = 64;
+const CODES_PER_HIT = 16;
+const DEFAULT_EF = 10;
+const CANDIDATES_MAX = 8192;
+const HITS_PER_STEP = 4096;
+const HIT_BYTES = 96;
+const CANDIDATE_BYTES = 24;
+
+/** Returns false if it needs another step. */
+type Task = () => boolean;
+type Plan<Result = void> = Generator<Task, Result>;
+
+function* resultOf<Result>(read: () => Result): Plan<Result> {
+  let result: Result;
+  yield () => {
+    result = read();
+    return true;
+  };
+  return result!;
+}
+
+export class VectorSearch {
+  /** By distance, then by document. Complete once step() has returned true. */
+  readonly hits: VectorHit[] = [];
+  readonly #field: FieldData;
+  readonly #query: VectorQuery;
+  readonly #distances: Distances;
+  readonly #plan: Plan;
+  #task: IteratorResult<Task>;
+  /** The nearest documents so far. Keys are negated distances, so the top is the farthest. */
+  readonly #best = new IdHeap();
+  readonly #bestDocuments = new Set<number>();
+  /** No hit is farther than this. */
+  #distanceMax: number;
+  /** By lower bound. */
+  readonly #candidates = new IdHeap();
+  /** The number of allowed codes that have been scanned. */
+  #seenCount = 0;
+
+  constructor(field: FieldData, query: VectorQuery) {
+    this.#field = field;
+    this.#query = { ...query, query: copyOf(query.query) };
+    this.#distances = new Distances(field.spec, this.#query.query);
+    this.#distanceMax = query.radius ?? Number.POSITIVE_INFINITY;
+    this.#plan = this.#run();
+    this.#task = this.#plan.next();
+  }
+
+  /** The memory that the search uses now. Its owner takes it from the account. */
+  get heldBytes(): number {
+    return this.#bestDocuments.size * HIT_BYTES + this.#candidates.size * CANDIDATE_BYTES;
+  }
+
+  /** Returns true if the search has ended. */
+  step(): boolean {
+    const { parts } = this.#field;
+    parts.beginStep();
+    for (; !this.#task.done; this.#task = this.#plan.next())
+      if (parts.isStepOver || !this.#task.value()) return false;
+    return true;
+  }
+
+  *#run(): Plan {
+    const { lists } = this.#field;
+    const { count, allowedCount } = this.#query;
+    if (count === 0) return;
+    const listCount = yield* resultOf(() => lists?.countLists() ?? 0);
+    const isExact =
+      lists === undefined ||
+      listCount === 0 ||
+      allowedCount <= Math.max(count, lists.lengthMax, VECTORS_PER_LIST * listCount);
+    if (isExact) yield this.#exactScan();
+    else yield* this.#searchLists(lists);
+    yield () => this.#collectHits();
+    this.hits.reverse();
+  }
+
+  #exactScan(): Task {
+    const { parts, vectors } = this.#field;
+    const { allowed } = this.#query;
+    const { slotCount } = vectors;
+    let first = 0;
+    return () => {
+      while (first < 32 * allowed.length) {
+        if (parts.isStepOver) return false;
+        const rest = allowed[first >>> 5]! >>> (first & 31);
+        if (rest << (32 - slotCount) !== 0) this.#measurePage(first);
+        first = rest === 0 ? (first | 31) + 1 : first + slotCount;
+      }
+      return true;
+    };
+  }
+
+  #measurePage(first: number): void {
+    const { vectors } = this.#field;
+    const page = vectors.pageOf(first);
+    for (let document = first; document < first + vectors.slotCount; document++)
+      if (this.#isAllowed(document)) this.#measure(page, document);
+  }
+
+  *#searchLists({ pages, journal, lengthMax }: VectorLists): Plan {
+    const { spec } = this.#field;
+    const { position } = journal;
+    const point = pointOf(spec, this.#query.query);
+    const estimator = new Estimator(point, { metric: spec.metric, deviations: BOUND_DEVIATIONS });
+    const nearest = yield* resultOf(() => new NearestLists(pages, point, spec.metric));
+    while (this.#seenCount < this.#codesWanted(lengthMax)) {
+      const list = yield* resultOf(() => nearest.next());
+      if (list === undefined) break;
+      yield this.#listScan(pages, list, estimator);
+      // The first hits give a distance that excludes most further codes.
+      yield () => this.#measureCandidates(this.#query.count);
+    }
+    // A sweep may have moved documents out of a list before the scan came to it.
+    const moved = journal.since(position);
+    if (moved === undefined) yield this.#exactScan();
+    for (const document of moved ?? [])
+      if (this.#isAllowed(document)) this.#candidates.push(Number.NEGATIVE_INFINITY, document);
+    yield () => this.#measureCandidates();
+  }
+
+  /** Grows with the hits, so a wide range continues for as long as it finds some. */
+  #codesWanted(lengthMax: number): number {
+    const { allowedCount, efRuntime = DEFAULT_EF } = this.#query;
+    const hitCount = this.#best.size;
+    const breadth = Math.max(1, efRuntime / DEFAULT_EF, Math.sqrt(hitCount / DEFAULT_EF));
+    return (
+      EFFORT * Math.sqrt((breadth * allowedCount * lengthMax) / 1024) + CODES_PER_HIT * hitCount
+    );
+  }
+
+  #listScan(pages: ListPages, list: number, estimator: Estimator): Task {
+    let nextPage = 0;
+    return () => {
+      if (this.#candidates.size > CANDIDATES_MAX && !this.#measureCandidates()) return false;
+      const head = pages.head(list);
+      if (head === undefined) return true;
+      estimator.aim(head.centre);
+      // If the next page is gone, the list now ends before it.
+      for (
+        let page = pages.page(nextPage) ?? pages.lastPage(list);
+        page !== undefined;
+        page = pages.pageBefore(page)
+      ) {
+        this.#scanPage(page, estimator);
+        nextPage = page.previous;
+        if (this.#field.parts.isStepOver) return nextPage === 0;
+      }
+      return true;
+    };
+  }
+
+  #scanPage({ codes, count }: ListPage, estimator: Estimator): void {
+    const bounds = estimator.estimate(codes);
+    const distanceMax = this.#distanceMax;
+    let seenCount = 0;
+    for (let index = 0; index < count; index++) {
+      const document = codes.idAt(index);
+      if (!this.#isAllowed(document)) continue;
+      seenCount++;
+      if (bounds[index]! <= distanceMax) this.#candidates.push(bounds[index]!, document);
+    }
+    this.#seenCount += seenCount;
+  }
+
+  /** Measures the most promising candidates, until there are `enough` hits. Returns false if it needs another step. */
+  #measureCandidates(enough = Number.POSITIVE_INFINITY): boolean {
+    const { parts, vectors } = this.#field;
+    const candidates = this.#candidates;
+    while (candidates.size > 0 && candidates.topKey <= this.#distanceMax) {
+      if (this.#best.size >= enough) return true;
+      if (parts.isStepOver) return false;
+      const page = vectors.pageOf(candidates.topId);
+      this.#measure(page, candidates.pop());
+    }
+    candidates.clear();
+    return true;
+  }
+
+  #measure(page: Uint8Array | undefined, document: number): void {
+    const { vectors } = this.#field;
+    if (!vectors.has(page, document)) return;
+    const distance = this.#distances.to(page, vectors.startOf(document));
+    if (distance > this.#distanceMax || this.#bestDocuments.has(document)) return;
+    const best = this.#best;
+    best.push(-distance, document);
+    this.#bestDocuments.add(document);
+    if (best.size > this.#query.count) this.#bestDocuments.delete(best.pop());
+    if (best.size === this.#query.count) this.#distanceMax = -best.topKey;
+  }
+
+  #collectHits(): boolean {
+    const best = this.#best;
+    for (let left = HITS_PER_STEP; left > 0 && best.size > 0; left--) {
+      const distance = -best.topKey;
+      this.hits.push({ document: best.pop(), distance });
+    }
+    return best.size === 0;
+  }
+
+  #isAllowed(document: number): boolean {
+    const { allowed } = this.#query;
+    return (
+      document >>> 5 < allowed.length && (allowed[document >>> 5]! & (1 << (document & 31))) !== 0
+    );
+  }
+}
