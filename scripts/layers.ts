@@ -54,14 +54,16 @@ const LAYOUT: Layout = {
       "types/collections types/strings",
       "jobs types/streams",
       "types/bloom types/json",
-      "keyspace",
+      "keyspace vectors",
+      "search",
+      "queries",
       "slots directory",
       "upkeep",
       "check repair",
     ],
     commands: [
       "shared",
-      "access admin bloom cluster collections connection dump feed json keys pubsub scripts streams strings transactions",
+      "access admin bloom cluster collections connection dump feed json keys pubsub scripts search streams strings transactions",
     ],
   },
 };

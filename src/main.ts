@@ -258,7 +258,7 @@ async function runTool(argv: readonly string[]): Promise<never> {
 
 async function check(argv: readonly string[]): Promise<void> {
   const { runCheck } = await import("./app/directory/check-command.ts");
-  process.exitCode = runCheck(argv, {
+  process.exitCode = await runCheck(argv, {
     fileSystem: new DiskFileSystem(),
     clock: new SystemClock(),
     stdout: process.stdout,

@@ -39,6 +39,7 @@ import { SCAN_HANDLERS } from "./keys/scan.ts";
 import { PUBSUB_HANDLERS } from "./pubsub/pubsub.ts";
 import { FUNCTION_HANDLERS } from "./scripts/functions.ts";
 import { SCRIPT_HANDLERS } from "./scripts/scripts.ts";
+import { SEARCH_HANDLERS } from "./search/search.ts";
 import { STREAM_DELETION_HANDLERS } from "./streams/stream-deletions.ts";
 import { STREAM_ENTRY_HANDLERS } from "./streams/stream-entries.ts";
 import { STREAM_GROUP_HANDLERS } from "./streams/stream-groups.ts";
@@ -99,6 +100,7 @@ export const COMMAND_HANDLERS: Handlers = {
   ...STREAM_PENDING_HANDLERS,
   ...STREAM_READ_HANDLERS,
   ...JSON_HANDLERS,
+  ...SEARCH_HANDLERS,
   ...DUMP_HANDLERS,
   ...MIGRATE_HANDLERS,
   ...RESTORE_HANDLERS,

@@ -291,7 +291,7 @@ export const UNSUPPORTED: ReadonlyMap<string, string> = new Map([
   ["test-memory", "there is no test of the memory. Start without this flag"],
   [
     "loadmodule",
-    "modules cannot be loaded; JSON and Bloom filters are built in. Remove the line if no client needs this one",
+    "modules cannot be loaded; JSON, Bloom filters and search are built in. Remove the line if no client needs this one",
   ],
 ]);
 

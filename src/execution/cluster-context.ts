@@ -89,6 +89,8 @@ export interface WholeKeys {
   page(client: Client, position: number, options: readonly Buffer[]): Promise<ClusterPage>;
   count(client: Client): Promise<number>;
   random(client: Client, random: number): Promise<Buffer>;
+  /** The bulk replies of all writers, or of the first `count`, to a command that may be repeated. Rejects with an error reply. */
+  askSets(client: Client, words: readonly (string | Buffer)[], count?: number): Promise<Buffer[]>;
   /** The reply to SCRIPT KILL or FUNCTION KILL at all writers. */
   kill(client: Client, container: "SCRIPT" | "FUNCTION"): Promise<Buffer>;
 }

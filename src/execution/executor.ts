@@ -58,7 +58,8 @@ export class Executor {
   }
 
   #call(client: RunningClient, handler: Handler, start: number): void {
-    client.context.server.store.uses?.begin(!client.isNoTouch);
+    const { uses, indexes } = client.context.server.store;
+    uses?.begin(!client.isNoTouch);
     try {
       handler(client.context);
     } catch (error) {
@@ -66,6 +67,7 @@ export class Executor {
       client.reply.truncate(start);
       client.reply.error(error.reply);
     }
+    if (indexes.hasNotes) indexes.settle();
   }
 
   /** Runs the queued commands of EXEC in order, within EXEC's own unit. Throws TAKES_LONG if they have to run in slices. */

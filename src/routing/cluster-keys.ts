@@ -23,7 +23,7 @@ import { encodeCommand, encodeWords } from "../resp/request-encoder.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
 import type { RoutedNode } from "./forward-unit.ts";
-import type { Forwarding } from "./forwarding.ts";
+import { type Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
 import { type ForwardPlan, LostOwners } from "./lane.ts";
 import type { Redirects } from "./redirects.ts";
 
@@ -31,8 +31,8 @@ const SLOT_POSITIONS = POSITIONS / SLOT_COUNT;
 
 const MINUS = 0x2d;
 const PLUS = 0x2b;
-/** How often the sets are counted at most, if the slots that they are asked by keep moving. */
-const COUNTS_MAX = 4;
+/** How often the sets are asked at most, if the slots that they are asked by keep moving. */
+const ROUNDS_MAX = 4;
 const DBSIZE = encodeWords("DBSIZE");
 const NOT_BUSY = Buffer.from("-NOTBUSY No scripts in execution right now.\r\n");
 const RANDOMKEY = encodeWords("RANDOMKEY");
@@ -121,6 +121,18 @@ export class ClusterKeys implements WholeKeys {
     return reply;
   }
 
+  async askSets(
+    client: RoutedClient,
+    words: readonly (string | Buffer)[],
+    count?: number,
+  ): Promise<Buffer[]> {
+await this.#quiet(client);
+const request = encodeCommand(words);
+const replies = await this.#ofEachSet((slot) => this.#ask(client, slot, request, new LostOwners()), count);
+if (replies.length === 0) throw new Refusal(SLOT_NOT_SERVED);
+return replies.map((reply) => bulkOf(reply));
+}
+
   /** Sends SCRIPT KILL or FUNCTION KILL to all writers. Returns OK if a script has ended, and else the error. */
   async kill(client: RoutedClient, container: "SCRIPT" | "FUNCTION"): Promise<Buffer> {
     await this.#quiet(client);
@@ -155,19 +167,22 @@ export class ClusterKeys implements WholeKeys {
   }
 
   /** The number of keys of each replica set, with a slot by which the set can be asked again. */
-  async #counts(client: RoutedClient): Promise<{ slot: number; count: number }[]> {
-    for (let round = 1; ; round++) {
-      const asked = [...this.#slotsOfSets()];
-      const counts = await Promise.all(
-        asked.map(async ([, slot]) => {
-          const reply = await this.#ask(client, slot, DBSIZE);
-          return { slot, count: Number(reply.toString("latin1", 1)) };
-        }),
-      );
-      // A refused question follows its slot. Then one set has been counted twice, and another not at all.
+#counts(client: RoutedClient): Promise<{ slot: number; count: number }[]> {
+return this.#ofEachSet(async (slot) => {
+const reply = await this.#ask(client, slot, DBSIZE);
+return { slot, count: Number(reply.toString("latin1", 1)) };
+});
+}
+
+/** Calls `ask` with a slot of each replica set, or of the first `count`. */
+async #ofEachSet<T>(ask: (slot: number) => Promise<T>, count?: number): Promise<T[]> {
+for (let round = 1; ; round++) {
+const asked = [...this.#slotsOfSets()].slice(0, count);
+const answers = await Promise.all(asked.map(([, slot]) => ask(slot)));
+      // A refused question follows its slot. Then one set has been asked twice, and another not at all.
       const { value } = this.#node.topology;
       const haveStayed = asked.every(([id, slot]) => value.ownerOf(slot)?.id === id);
-      if (haveStayed || round === COUNTS_MAX) return counts;
+      if (haveStayed || round === ROUNDS_MAX) return answers;
     }
   }
 

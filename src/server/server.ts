@@ -40,11 +40,11 @@ import { ClusterKeys } from "../routing/cluster-keys.ts";
 import { ClusterRouter } from "../routing/cluster-router.ts";
 import { clientsGone } from "../routing/departure.ts";
 import type { ForwardUnit, RoutedNode } from "../routing/forward-unit.ts";
-import { FunctionSpread } from "../routing/function-spread.ts";
 import { NodeQuestions } from "../routing/node-questions.ts";
 import type { MessageMesh } from "../routing/pubsub/message-mesh.ts";
 import { SharedState } from "../routing/pubsub/shared-state.ts";
 import { ReadAnswers } from "../routing/reads/read-answers.ts";
+import { VersionSpread } from "../routing/version-spread.ts";
 import type { Store } from "../store/store.ts";
 import { BatchHost } from "./batch-host.ts";
 import { ClientEviction } from "./client-eviction.ts";
@@ -114,7 +114,7 @@ export class Server {
   readonly #troubles: TroubleLog;
   readonly #migrateLinks: MigrateLinkPool;
   readonly #ticker: Timer;
-  readonly #functions: FunctionSpread | undefined;
+  readonly #spread: VersionSpread | undefined;
   readonly #router: ClusterRouter | undefined;
   readonly #readAnswers: ReadAnswers | undefined;
   readonly #mesh: MessageMesh | undefined;
@@ -131,7 +131,7 @@ export class Server {
     const blockedClients = new BlockedClients(clock, statistics);
     const executor = new Executor(clock, COMMAND_HANDLERS);
     const scripts = new ScriptRunner(executor, clock, config);
-    this.#functions = node && new FunctionSpread(node, scripts.functions);
+    this.#spread = node && new VersionSpread(node, scripts.functions);
     const access = this.#makeAccess(statistics);
     this.#router = node && this.#makeRouter(node, { blockedClients, scripts, ...access });
     this.#limits = new ClientLimits({ ...options, statistics });
@@ -241,7 +241,7 @@ export class Server {
       const isSameEpoch = epoch === value.setOf(id)?.epoch;
       epoch = value.setOf(id)?.epoch;
       this.#context.blockedClients.wakeElsewhere((key) => isSameEpoch && isHere(key));
-      this.#functions!.catchUp(this.#context.store).catch(this.#options.onFatal);
+      this.#spread!.catchUp(this.#context.store).catch(this.#options.onFatal);
     });
   }
 
@@ -522,7 +522,7 @@ export class Server {
     this.#context.memory.read();
     store.housekeeping.maintain();
     if (!store.hold.isTaken) this.#context.blockedClients.wakeWritten();
-    this.#functions?.catchUp(store).catch(this.#options.onFatal);
+    this.#spread?.catchUp(store).catch(this.#options.onFatal);
     this.#context.following?.look();
     this.#troubles.check(this.#context);
     if (clients.pausedUntilMs !== 0 && clock.monotonicMs() >= clients.pausedUntilMs) {

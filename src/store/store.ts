@@ -36,6 +36,7 @@ import type { LookAhead } from "./look-ahead.ts";
 import type { KeyBatch } from "./records/key-batch.ts";
 import type { KeyUses } from "./records/key-uses.ts";
 import { Records } from "./records/records.ts";
+import { Indexes } from "./search/indexes.ts";
 import { SlotData } from "./slots/slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { StoreStatistics } from "./store-statistics.ts";
@@ -134,6 +135,7 @@ export class Store {
   readonly pagesAhead: PagesAhead;
   readonly stream: Stream;
   readonly json: JsonDocument;
+  readonly indexes: Indexes;
   /** Work on many elements, over several turns. */
   readonly jobs: Jobs;
   /** The newest record of the selected key after a find() that was true. Valid until the next call. */
@@ -213,6 +215,8 @@ export class Store {
       store: this,
     });
     this.strings = new Strings(this, this.#records, this.#values, segmentBytes);
+    this.indexes = new Indexes(this, parts, this.#records, () => this.#hookWrites());
+    this.indexes.reset();
     this.nowMs = clock.wallMs();
     this.housekeeping = new Housekeeping(parts, this, this.#values);
     this.statistics = new StoreStatistics(parts);
@@ -242,6 +246,7 @@ export class Store {
     const uncommitted = this.#replica.lead();
     this.#replica = undefined;
     this.#parts.pipeline.beginOwn(uncommitted);
+    this.indexes.reset();
   }
 
   /**
@@ -254,6 +259,7 @@ export class Store {
     this.#replica = replica;
     // Keys now come by the frames of another node.
     this.#records.writtenKeys = undefined;
+    this.indexes.reset();
     this.#values.guards.breakAll();
     return true;
   }
@@ -631,6 +637,7 @@ export class Store {
       this.uses?.begin(false);
       try {
         action();
+        if (this.indexes.hasNotes) this.indexes.settle();
         this.endUnit();
         break;
       } catch (error) {
@@ -782,10 +789,13 @@ export class Store {
       if (this.space !== SYSTEM_DATABASE && !this.housekeeping.isAside) {
         this.#watcher?.(bytes, start, end, this.database);
         this.#observer?.onWrite(latin1Of(bytes, start, end));
+        if (this.indexes.isWatching && this.database === 0)
+          this.indexes.noteWrite(bytes, start, end);
       }
       if (
         this.#watcher === undefined &&
         this.#observer === undefined &&
+        !this.indexes.isWatching &&
         !this.#values.guards.areSome
       )
         this.#records.onWrite = undefined;

@@ -1,8 +1,9 @@
 /**
- * Held units, wide units, long members, JSON documents and Bloom filters during a campaign. Each ledger is a few keys of one slot, with a writer and two readers.
+ * Held units, wide units, long members, JSON documents, Bloom filters and search during a campaign. Each ledger is a few keys of one slot, with a writer and two readers.
  *
  *     a write   raises the ledger's generation, stamps all its keys with that, and adds a receipt; slowly, widely or in parts
  *     a read    compares all stamps, and returns the generation. One reader has said READONLY, so a replica reads by itself
+ *     a search  finds the document by a generation that is at least the newest one seen
  *
  * Half a unit leaves different stamps. The receipts show a write that is lost, that has run twice, or that was refused and has run.
  */
@@ -25,7 +26,7 @@ export interface LongUnitOptions {
   readonly nodes: readonly Address[];
   /** The hash tag of each ledger. */
   readonly tags: readonly string[];
-  /** False if a node may be too old for documents and filters. */
+  /** False if a node may be too old for documents, filters and indexes. */
   readonly hasModules: boolean;
   /** Mean time between two commands of a client. */
   readonly pauseMs: number;
@@ -66,6 +67,8 @@ const READ_MODULES = `
     if log[i] ~= i then return 'the document lacks ' .. i end
     if redis.call('bf.exists', KEYS[8], i) ~= 1 then return 'the filter lacks ' .. i end
   end`;
+
+const CREATE_INDEX = "FT._CREATEIFNX ledgers ON JSON PREFIX 1 ledger: SCHEMA $.n AS n NUMERIC".split(" ");
 
 const WRITE = `${PRELUDE}
   local n = redis.call('incr', KEYS[1])
@@ -113,6 +116,7 @@ export class LongUnits {
   readonly #faults: string[] = [];
   #reads = 0;
   #continues = true;
+#hasIndex = false;
 
   constructor(options: LongUnitOptions) {
     this.#options = options;
@@ -122,6 +126,7 @@ export class LongUnits {
       this.#repeat(() => this.#read(ledger, false)),
       this.#repeat(() => this.#read(ledger, true)),
     ]);
+if (options.hasModules) this.#clients.push(this.#repeat(() => (this.#hasIndex ? this.#search() : this.#createIndex())));
   }
 
   get counts(): LongUnitCounts {
@@ -189,7 +194,21 @@ export class LongUnits {
     } else if (reply !== undefined) this.#isRefused(ledger, reply);
   }
 
-  #chooseLoops(): string {
+  async #createIndex(): Promise<void> {
+const info = await this.#ask([CREATE_INDEX, ["FT.INFO", "ledgers"]]);
+this.#hasIndex = info instanceof Map && info.get("indexing") === 0;
+}
+
+async #search(): Promise<void> {
+for (const ledger of this.#ledgers.filter(({ generation }) => generation > 0)) {
+const { keys, generation } = ledger;
+const reply = await this.#ask([["FT.SEARCH", "ledgers", `@n>=${generation}`, "INKEYS", "1", keys[6]!, "NOCONTENT"]]);
+if (typeof reply === "string") this.#isRefused(ledger, reply);
+else if (reply instanceof Map && reply.get("total_results") !== 1) this.#faults.push(`a search misses ${keys[6]} of generation ${generation}`);
+}
+}
+
+#chooseLoops(): string {
     return this.#options.random.chance(0.5) ? SLOW_LOOPS : "0";
   }
 

@@ -6,8 +6,10 @@
  * format-3.tar.gz: made by commit 2345aead in the same way, from format-3-commands.ts. Its log has patches.
  * format-4.tar.gz: made by commit 040ac57c from format-3.tar.gz, and killed. It got XADD jobs 1-0 a b, XGROUP CREATE jobs g 0,
  * XREADGROUP GROUP g c STREAMS jobs >, and XNACK jobs g FAIL IDS 1 1-0, all in database 1.
+ * format-5.tar.gz: made by commit bdf1cff8, and killed. It got JSON.SET doc $ {"n":1} and BF.ADD filter x.
  */
 import { afterEach, expect, test } from "bun:test";
+import { until } from "../support/dkv-cluster.ts";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Redis } from "ioredis";
@@ -191,3 +193,16 @@ test.each([
   },
   120_000,
 );
+
+test("a directory of format 5 opens whole, and has format 6 only once it has an index", async () => {
+dkv = await startOn("format-5.tar.gz");
+const client = new Redis(dkv.port);
+const ask = (line: string) => client.call(...(line.split(" ") as [string]));
+expect(await ask("BF.EXISTS filter x")).toBe(1);
+for (const line of ["FT._LIST", "FT._DROPINDEXIFX i", "FT.CREATE i SCHEMA n"]) await ask(line).catch(() => null);
+expect(formatOf(dkv)).toBe(5);
+await ask("FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC");
+expect(formatOf(dkv)).toBe(6);
+await until("the document is found", async () => `${await ask("FT.SEARCH i @n:[1] NOCONTENT")}` === "1,doc");
+client.disconnect();
+}, 120_000);

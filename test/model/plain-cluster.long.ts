@@ -4,6 +4,7 @@
  * DKV_MODEL_RUNS: as in each model (default 10). With more, collections also change in the order of their scan.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
+import { compareSearches } from "./search-model.ts";
 import { PlainCluster } from "../support/plain-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { compareCollections, compareInScanOrder } from "./collections-model.ts";
@@ -37,7 +38,8 @@ describe.skipIf(why !== "")("a replica of a plain cluster answers as redis-serve
   test("random commands", () => compareCommands(replica.port, RUNS), MODEL_MS_MAX);
   test("streams", () => compareStreams(replica, RUNS), MODEL_MS_MAX);
   test("JSON, by its model", () => compareDocuments(replica, 3 * RUNS), MODEL_MS_MAX);
-  // CONFIG SET changes only the node that gets it, and OBJECT ENCODING follows the settings of the writer.
+  test("search, by its model", () => compareSearches(replica, Math.ceil(RUNS / 4)), MODEL_MS_MAX);
+// CONFIG SET changes only the node that gets it, and OBJECT ENCODING follows the settings of the writer.
   test("collections", () => compareCollections(replica.port, RUNS, ["CONFIG"]), MODEL_MS_MAX);
   test("databases, also after a failover", () => compareDatabases(replica, RUNS), MODEL_MS_MAX);
   // Its smallest round writes tens of megabytes to three nodes.

@@ -7,6 +7,7 @@
  * After a crash, the sets that were copied completely are not copied again.
  */
 import type { Repository } from "../../backup/repository/repository.ts";
+import type { IndexCatalog } from "../../store/search/catalog.ts";
 import { type ClusterPlan, type CutSet, latestMsOf } from "../../backup/restore/cluster-plan.ts";
 import {
   copySlots,
@@ -119,7 +120,7 @@ async function copySet(
 ): Promise<number> {
   let copiedBytes = 0;
   const use = async (source: Store): Promise<void> => {
-    await mergeLibraries(source, target);
+    await mergeDefinitions(source, target);
     await copySlots(source, target, set, (bytes) => {
       copiedBytes += bytes;
       run.onProgress(`the keys of ${name}`, copiedBytes, 0);
@@ -129,14 +130,17 @@ async function copySet(
   return copiedBytes;
 }
 
-/** A library may not have reached all sets at their cuts. */
-async function mergeLibraries(source: Store, target: Store): Promise<void> {
+/** A library or an index may not have reached all sets at their cuts. */
+async function mergeDefinitions(source: Store, target: Store): Promise<void> {
   let versions: readonly LibraryVersion[] = [];
+let catalog: IndexCatalog = [];
   await source.runUnit(() => {
     versions = new FunctionLibraries(() => undefined).read(source);
+catalog = source.indexes.catalog;
   });
   await target.runUnit(() => {
     const libraries = new FunctionLibraries(() => undefined);
     libraries.write(target, newestVersions([...libraries.read(target), ...versions]));
+target.indexes.merge(catalog);
   });
 }

@@ -8,8 +8,13 @@ import { Command } from "commander";
 import type { Clock } from "../../base/clock.ts";
 import { requireUnused } from "../../base/disk/directory-lock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
+import { makeScratchDirectory, removeTree } from "../../base/disk/scratch-files.ts";
 import { DiskError, StartupError } from "../../base/errors.ts";
+import { SEARCH_FORMAT } from "../../base/record/formats.ts";
+import { MemberFile } from "../../cluster/node/member-file.ts";
 import { type CheckReport, checkDirectory } from "../../store/check/check-directory.ts";
+import { checkIndexes } from "../../store/check/check-indexes.ts";
+import { openReadOnly } from "../../store/open-read-only.ts";
 import { parseArguments } from "../shared/command-arguments.ts";
 import { formatForPeople, formatJson, formatLines } from "./check-report.ts";
 import { repairCommandLine } from "./repair-report.ts";
@@ -40,13 +45,16 @@ interface CheckArguments {
 }
 
 /** Runs the command with the arguments after its name. Returns the exit status. */
-export function runCheck(argv: readonly string[], environment: CheckEnvironment): number {
+export async function runCheck(
+  argv: readonly string[],
+  environment: CheckEnvironment,
+): Promise<number> {
   const { stdout, stderr, clock } = environment;
   const parsed = parse(argv, environment);
   if (typeof parsed === "number") return parsed;
   const startMs = clock.monotonicMs();
   try {
-    const report = check(parsed.directory, environment);
+    const report = await check(parsed.directory, environment);
     const seconds = (clock.monotonicMs() - startMs) / 1000;
     const plain = stdout.isTTY ? formatForPeople : formatLines;
     const { directory, poisonedFrame } = report;
@@ -66,20 +74,46 @@ export function runCheck(argv: readonly string[], environment: CheckEnvironment)
   }
 }
 
-function check(directory: string, environment: CheckEnvironment): CheckReport {
+async function check(directory: string, environment: CheckEnvironment): Promise<CheckReport> {
   const { fileSystem } = environment;
   requireUnused(directory);
   try {
     const progress = new Progress(environment);
-    return checkDirectory({
+    const report = checkDirectory({
       fileSystem,
       directory,
       onProgress: (done, total) => progress.show(done, total),
     });
+    if (report.damageCount > 0 || (report.identity?.format ?? 0) < SEARCH_FORMAT) return report;
+    const problems = await problemsOfIndexes(directory, environment);
+    const damage = problems.map((message) => ({ message, path: directory, offset: undefined }));
+    return { ...report, damage, damageCount: damage.length };
   } finally {
     if (environment.stderr.isTTY) environment.stderr.write(CLEAR_LINE);
     // If a server has started meanwhile, the result of the check means nothing, whether it found damage or failed.
     requireUnused(directory);
+  }
+}
+
+async function problemsOfIndexes(
+  directory: string,
+  { fileSystem, clock }: CheckEnvironment,
+): Promise<string[]> {
+  const member = MemberFile.open(fileSystem, directory)?.state;
+  const marksFrom = member === undefined ? 0 : (member.marksFrom ?? Number.POSITIVE_INFINITY);
+  const scratch = makeScratchDirectory();
+  try {
+    const { store, close } = await openReadOnly({
+      fileSystem,
+      clock,
+      directory,
+      scratch,
+      marksFrom,
+      onRecovering: () => undefined,
+    });
+    return await checkIndexes(store).finally(close);
+  } finally {
+    await removeTree(scratch);
   }
 }
 

@@ -21,6 +21,7 @@ export const FORMATS: readonly FormatRow[] = [
   { format: 3, since: "0.3.0", brings: "long members, continued pages and wide units" },
   { format: 4, since: "0.4.0", brings: "feeds and released entries of streams" },
   { format: 5, since: "0.6.0", brings: "JSON documents and Bloom filters" },
+  { format: 6, since: "0.7.0", brings: "search indexes" },
 ];
 
 /** Libraries of functions are records of this format. */
@@ -37,6 +38,9 @@ export const FEED_FORMAT = 4;
 export const RELEASED_FORMAT = 4;
 /** JSON documents and Bloom filters are records of this format. */
 export const MODULES_FORMAT = 5;
+
+/** A log with a search index has this format: an older writer would change documents and not the index. */
+export const SEARCH_FORMAT = 6;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
@@ -75,6 +79,7 @@ export function knowsReadIndex(version: string): boolean {
 }
 
 /** An older version takes the names of these commands, but no subcommand and no first argument. */
+const RULE_SINCE_070 = /(?<= "?)[+-]ft\.\w+\|[^ )]*/;
 const RULE_SINCE_060 = /(?<= "?)[+-](bf|json)\.\w+\|[^ )]*/;
 const RULE_SINCE_050 = /(?<= "?)[+-]client\|reads(?=[ )]|$)/;
 /** A rule for FEED, or for a first argument of another command of 0.4.0. An older version takes the other commands' names. */
@@ -88,7 +93,8 @@ export function ruleUnknownTo(version: string, text: string): string | undefined
   return (
     unknown("0.4.0", RULE_SINCE_040) ??
     unknown("0.5.0", RULE_SINCE_050) ??
-    unknown("0.6.0", RULE_SINCE_060)
+    unknown("0.6.0", RULE_SINCE_060) ??
+    unknown("0.7.0", RULE_SINCE_070)
   );
 }
 

@@ -3,16 +3,6 @@
  * older GEORADIUS family.
  */
 
-import { formatShortest } from "../../base/text/double.ts";
-import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
-import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
-import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
-import {
-  collectionKeysFit,
-  doubleArgument,
-  NOT_A_FLOAT,
-  reselect,
-} from "../shared/collection-arguments.ts";
 import {
   distanceOf,
   distanceWithin,
@@ -25,7 +15,17 @@ import {
   type Shape,
   scoreOf,
   scoresAround,
-} from "./geohash.ts";
+} from "../../base/geohash.ts";
+import { formatShortest } from "../../base/text/double.ts";
+import { integerArgument, isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
+import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import type { SortedSet } from "../../store/types/collections/sorted-set.ts";
+import {
+  collectionKeysFit,
+  doubleArgument,
+  NOT_A_FLOAT,
+  reselect,
+} from "../shared/collection-arguments.ts";
 import { polygonOf } from "./polygon.ts";
 import { addMembers, addOptions, selectMember, sortedSetOf } from "./sorted-sets.ts";
 

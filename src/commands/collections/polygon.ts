@@ -1,5 +1,5 @@
 /** Polygons for GEOSEARCH BYPOLYGON. As in Valkey, their edges are straight in longitude and latitude. */
-import { degrees, distanceOf, type Place, radians, type Shape } from "./geohash.ts";
+import { degrees, distanceOf, type Place, radians, type Shape } from "../../base/geohash.ts";
 
 /** Returns the mean direction of the corners from the center of the earth. */
 function centerOf(corners: readonly Place[]): Place {

@@ -81,6 +81,8 @@ function swapdb(context: CommandContext): void {
   requireDatabase(context, one);
   requireDatabase(context, other);
   if (one !== other) {
+    if ((one === 0 || other === 0) && store.indexes.all.length > 0)
+      throw new CommandError("ERR database 0 has search indexes: drop them before SWAPDB");
     breakWatches(server, [one, other]);
     store.databases.swap(one, other);
     server.blockedClients.touchDatabase(one);

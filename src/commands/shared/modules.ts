@@ -5,6 +5,7 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 export const MODULES = [
   { name: "ReJSON", version: 20803, category: "json" },
   { name: "bf", version: 20802, category: "bloom" },
+  { name: "search", version: 21005, category: "search" },
 ] as const;
 
 /** For MODULE LIST and HELLO. */

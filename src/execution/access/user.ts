@@ -71,6 +71,12 @@ class Pattern {
     this.#glob = isDecided ? undefined : new Glob(Buffer.from(text, "latin1"));
   }
 
+  /** Returns true if the pattern is `head*`, and so matches all keys with this prefix. */
+  covers(prefix: Buffer): boolean {
+    if (this.#glob !== undefined) return this.#glob.isEverything;
+    return !this.#isLiteral && this.matches(prefix, 0, prefix.length);
+  }
+
   matches(bytes: Uint8Array, start: number, end: number): boolean {
     const head = this.#head;
     const { length } = head;
@@ -179,6 +185,13 @@ class Selector {
     return this.#channels.some((each) => each.matches(bytes, 0, bytes.length));
   }
 
+  coversPrefix(prefix: string, rights: number): boolean {
+    const bytes = Buffer.from(prefix, "latin1");
+    return (
+      this.#keys?.some((each) => (each.rights & rights) === rights && each.covers(bytes)) ?? true
+    );
+  }
+
   get readsAllKeys(): boolean {
     return this.#keys === undefined || ((this.#rules.keys.get("*") ?? 0) & READ) !== 0;
   }
@@ -228,6 +241,20 @@ export class User {
   readsAllKeysIn(spec: CommandSpec, request: Request): boolean {
     return this.#selectors.some(
       (each) => each.readsAllKeys && each.denialOf(spec, request) === undefined,
+    );
+  }
+
+  /** Returns true if a selector that allows the request has `rights` to every key with one of the prefixes. */
+  coversPrefixesIn(
+    spec: CommandSpec,
+    request: Request,
+    prefixes: readonly string[],
+    rights: number,
+  ): boolean {
+    return this.#selectors.some(
+      (each) =>
+        prefixes.every((prefix) => each.coversPrefix(prefix, rights)) &&
+        each.denialOf(spec, request) === undefined,
     );
   }
 

@@ -27,7 +27,7 @@ export interface LibraryVersion {
   readonly functions: readonly FunctionDescription[];
 }
 
-/** The other replica sets of a cluster (routing/function-spread.ts). */
+/** The other replica sets of a cluster (routing/version-spread.ts). */
 export interface FunctionPeers {
   /** Resolves when each of them has committed the versions, or cannot be reached. */
   send(versions: readonly LibraryVersion[]): Promise<void>;

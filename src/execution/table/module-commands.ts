@@ -1,4 +1,4 @@
-/** The commands that Redis has in its modules for JSON and Bloom filters, in the forms of COMMAND INFO and COMMAND DOCS. */
+/** The commands that Redis has in its modules for JSON, Bloom filters and search, in the forms of COMMAND INFO and COMMAND DOCS. */
 import type { AddedCommand } from "./raw-command.ts";
 
 interface Argument {
@@ -147,3 +147,55 @@ export const BLOOM_COMMANDS = commandsOf("bloom", BLOOM_WORK, {
   "bf.reserve": row(-4, `${GROWS} fast`, "Create an empty filter", ...SIZE, ...GROWTH),
   "bf.scandump": row(3, READS, "Return the next chunk of a filter", integer("iterator")),
 });
+
+/** Search commands have no keys. Its reads lack the flag `readonly`, since a replica does not answer them. */
+function searchCommand(
+  name: string,
+  arity: number,
+  flags: string,
+  summary: string,
+  parts: readonly Argument[],
+): AddedCommand {
+  const acl = `${flags.startsWith("write") ? "write" : "read"} slow search`;
+  const complexity = "O(N) where N is the number of documents that the command visits";
+  return {
+    info: { name, arity, flags, acl },
+    docs: {
+      summary,
+      since: "8.0.0",
+      group: "search",
+      complexity,
+      ...(parts.length > 0 && { arguments: parts }),
+    },
+    help: [],
+  };
+}
+
+const INDEX = text("index");
+const ALIAS = text("alias");
+const OPTIONS = optional(many(text("option")));
+const CREATED = [INDEX, OPTIONS, token("schema"), many(text("field"))];
+const ALTERED = [INDEX, token("schema"), token("add"), many(text("field"))];
+const DROPPED = [INDEX, optional(token("dd"))];
+const QUERY = [INDEX, text("query"), OPTIONS];
+const OF_NODES = "noscript skip_monitor";
+
+export const SEARCH_COMMANDS: readonly AddedCommand[] = [
+  searchCommand("ft._aliasaddifnx", 3, GROWS, "Add an alias unless it exists", [ALIAS, INDEX]),
+  searchCommand("ft._aliasdelifx", 2, SHRINKS, "Delete an alias if it exists", [ALIAS]),
+  searchCommand("ft._alterifnx", -5, GROWS, "Add fields unless they exist", ALTERED),
+  searchCommand("ft._createifnx", -3, GROWS, "Create an index unless it exists", CREATED),
+  searchCommand("ft._dropindexifx", -2, SHRINKS, "Drop an index if it exists", DROPPED),
+  searchCommand("ft._list", 1, "", "List the indexes", []),
+  searchCommand("ft._read", 2, OF_NODES, "Internal: read for another node", [VALUE]),
+  searchCommand("ft._write", 2, `write ${OF_NODES}`, "Internal: write for another node", [VALUE]),
+  searchCommand("ft.aggregate", -3, "", "Group and transform the matches of a query", QUERY),
+  searchCommand("ft.aliasadd", 3, GROWS, "Add an alias of an index", [ALIAS, INDEX]),
+  searchCommand("ft.aliasdel", 2, SHRINKS, "Delete an alias", [ALIAS]),
+  searchCommand("ft.aliasupdate", 3, GROWS, "Add or change an alias", [ALIAS, INDEX]),
+  searchCommand("ft.alter", -5, GROWS, "Add fields to an index", ALTERED),
+  searchCommand("ft.create", -3, GROWS, "Create an index of hashes or JSON documents", CREATED),
+  searchCommand("ft.dropindex", -2, SHRINKS, "Drop an index, and with DD its documents", DROPPED),
+  searchCommand("ft.info", 2, "", "Describe an index", [INDEX]),
+  searchCommand("ft.search", -3, "", "Return the documents that match a query", QUERY),
+];

@@ -4,7 +4,7 @@
  */
 
 import { assert } from "../../base/assert.ts";
-import { BLOOM_COMMANDS, JSON_COMMANDS } from "./module-commands.ts";
+import { BLOOM_COMMANDS, JSON_COMMANDS, SEARCH_COMMANDS } from "./module-commands.ts";
 import type { AddedCommand, RawCommand } from "./raw-command.ts";
 
 interface OwnSubcommand {
@@ -177,6 +177,7 @@ export const OWN_COMMANDS: readonly AddedCommand[] = [
   ...CLUSTER_COMMANDS,
   ...FEED_COMMANDS,
   ...JSON_COMMANDS,
+  ...SEARCH_COMMANDS,
 ];
 
 function subcommandsOf(container: string, own: readonly AddedCommand[]): AddedCommand[] {

@@ -18,7 +18,7 @@ export const runsWhileSubscribed =
 export const takesOneMoreWord = among("zrank zrevrank");
 export const ignoresPause = among("client|*");
 export const takesLongArguments = among(`echo ping publish cluster|functions function|restore
-  command|getkeys command|getkeysandflags`);
+  command|getkeys command|getkeysandflags ft._read ft._write`);
 /** Blocking commands do, too. */
 export const keepsArguments = among(`watch migrate subscribe psubscribe ssubscribe
   sunion sunionstore sinter sinterstore sintercard sdiff sdiffstore
@@ -38,8 +38,10 @@ export const isWritingScript = among("eval evalsha fcall");
 export const controlsFeeds = among("feed|open feed|mark feed|close replicaof slaveof");
 /** These show data, although neither their keys nor their flags say so. */
 export const isUnflaggedRead = among(`exec feed|list cluster|countkeysinslot cluster|getkeysinslot
-  function|dump function|list function|stats`);
-export const onlyDeletes = among("del unlink migrate getdel delex delifeq xtrim flushdb flushall");
+  function|dump function|list function|stats ft.search ft.aggregate ft.info ft._list ft._read`);
+export const onlyDeletes = among(
+  "del unlink migrate getdel delex delifeq xtrim flushdb flushall ft.dropindex",
+);
 export const changesAllKeys = among("flushall flushdb swapdb");
 export const hasFieldValuePairs = among("hset hmset hsetnx hincrby hincrbyfloat");
 export const looksUpNames =
@@ -184,10 +186,10 @@ export const needsOwnConnection =
 export const changesConnection =
   among(`multi exec discard watch unwatch select asking readonly readwrite script|debug
   client|setname client|setinfo client|caching client|no-evict client|no-touch`);
-export const trustsNodes = among("cluster|functions bgsave");
+export const trustsNodes = among("cluster|functions bgsave ft._read ft._write");
 export const isDrastic =
   among(`flushall flushdb swapdb shutdown debug replicaof slaveof script|flush function|flush function|restore
-  acl|deluser acl|load client|kill client|pause cluster|failover cluster|forget cluster|leave cluster|mode cluster|recover`);
+  ft.dropindex acl|deluser acl|load client|kill client|pause cluster|failover cluster|forget cluster|leave cluster|mode cluster|recover`);
 const isOnNode =
   among(`client client|* memory memory|* cluster cluster|* asking auth hello readonly readwrite
   acl acl|* info role lastsave flushall flushdb swapdb

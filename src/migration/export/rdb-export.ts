@@ -27,9 +27,11 @@ import { slotOfPosition } from "../../lsm/keys/order-key.ts";
 import { type Crc64, checksumBytes, crc64 } from "../../rdb/crc64.ts";
 import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
+import { quoteBytes } from "../../resp/reply-text.ts";
 import type { JobStep, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { ScanPage } from "../../store/keyspace/scan.ts";
 import type { ReadOnlyStore } from "../../store/open-read-only.ts";
+import { commandsOf, type IndexCatalog, newestEntries } from "../../store/search/catalog.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { ExpiryCommands } from "./expiry-commands.ts";
@@ -96,6 +98,7 @@ class RdbExport {
   #hasFilters = false;
   #highestDatabase = 0;
   #libraries: LibraryVersion[] = [];
+  #catalog: IndexCatalog = [];
   /** The source that has keys in each slot of database 0. */
   readonly #slotSources = new Array<ExportSource | undefined>(SLOT_COUNT);
   /** Returns the share of the current value that is written. */
@@ -193,6 +196,7 @@ class RdbExport {
     yield () => {
       const versions = new FunctionLibraries(() => undefined).read(store);
       this.#libraries = newestVersions([...this.#libraries, ...versions]);
+      this.#catalog = newestEntries([...this.#catalog, ...store.indexes.catalog]);
     };
     if (this.#options.isFunctionsOnly) return;
     if (store.slots.moves.awaitsDecision)
@@ -323,6 +327,10 @@ class RdbExport {
       note("the file has JSON documents: the server that loads it needs a module for JSON");
     if (this.#hasFilters)
       note("the file has Bloom filters: the server that loads it needs Redis's module for them");
+    for (const words of commandsOf(this.#catalog)) {
+      const line = words.map((word) => quoteBytes(Buffer.from(word, "latin1"))).join(" ");
+      note(`the file has no search indexes: after it is loaded, send ${line}`);
+    }
     if (this.#highestDatabase >= DEFAULT_DATABASES)
       note(`the server that loads the file needs 'databases ${this.#highestDatabase + 1}' or more`);
   }

@@ -47,7 +47,8 @@ export class CommandFilter {
   constructor(limits: FilterLimits, obstacles: Obstacles) {
     this.#limits = limits;
     this.#obstacles = obstacles;
-    this.#known = new NameTable([...limits.commands].map((name) => [name, true] as const));
+    const known = [...limits.commands].filter((name) => !obstacles.skipsCommand(name));
+this.#known = new NameTable(known.map((name) => [name, true] as const));
   }
 
   get databaseCount(): number {

@@ -14,6 +14,7 @@ import { BLOOM_TYPE, JSON_TYPE } from "../../base/record/data-types.ts";
 import { orderHash } from "../../base/record/order-hash.ts";
 import { groupOffsetAt, MARKER_NUMBER } from "../../base/record/part-groups.ts";
 import { CHUNK_SUB_KEY_BYTES, RecordType, VERSION_BYTES } from "../../base/record/record.ts";
+import { SYSTEM_DATABASE, spaceOfSlot } from "../../base/slots/database.ts";
 import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { dataTypeOf } from "../keyspace/value-types.ts";
@@ -45,7 +46,7 @@ import {
 import { decodeRoot, LOST_CONTENT, partCount, type Root } from "../types/collections/root.ts";
 import { keyScoreAt } from "../types/collections/sorted-set.ts";
 import { DocumentTally } from "./check-json.ts";
-import { StreamTally } from "./check-stream.ts";
+import { IndexTally, StreamTally } from "./check-stream.ts";
 import type { Findings } from "./findings.ts";
 
 /** Keys of different pages are compared by so many bytes. */
@@ -254,6 +255,7 @@ class Tally {
   /** Far parts whose groups come before the root. */
   readonly #early = new Set<number>();
   readonly #stream = new StreamTally();
+  readonly #index = new IndexTally();
   readonly #filter = new FilterTally();
   readonly #document = new DocumentTally();
   readonly #pieces = new PieceTally();
@@ -270,6 +272,7 @@ class Tally {
 
   /** A type with a tally of its own also needs a check of single records, in check-value.ts. */
   ownTallyOf({ content }: Root): OwnTally | undefined {
+    if (content === PageContent.INDEX) return this.#index;
     const type = dataTypeOf(content);
     switch (type) {
       case "stream":
@@ -302,9 +305,13 @@ class Tally {
     }
   }
 
-  addPart(number: number, { bytes, valueStart, valueEnd }: RecordView): void {
-    if (valueStart === valueEnd) return;
+  addPart(number: number, { slot, bytes, valueStart, valueEnd }: RecordView): void {
+    if (valueStart === valueEnd || this.root?.content === PageContent.PARTS) return;
     this.parts++;
+    if (spaceOfSlot(slot) === SYSTEM_DATABASE) {
+      this.#index.addPart(number, bytes.subarray(valueStart, valueEnd));
+      return;
+    }
     this.#filter.addPart(number, valueEnd - valueStart);
     this.#document.addPart(number, bytes.subarray(valueStart, valueEnd));
     this.#stream.addPart(number, bytes.subarray(valueStart, valueEnd));
@@ -417,6 +424,7 @@ class Tally {
   finish(root: Root): string | undefined {
     const { content, count, first, last } = root;
     if (Number(content) === LOST_CONTENT) return "lost a change that could not be applied";
+    if (content === PageContent.PARTS) return undefined;
     for (const [number, record] of this.#ungrouped) this.addPart(number, record);
     // A filter has no records for parts that are all zeros.
     const expected = content === PageContent.BLOOM ? count : partCount(root);

@@ -73,7 +73,14 @@ function problemOf(
     return "expires at time 0";
   const type = typeAt(words, offset);
   const valueStart = valueEnd - valueBytesAt(words, offset);
-  const problem = valueProblem({ type, bytes, subKeyEnd: valueStart, valueStart, valueEnd });
+  const problem = valueProblem({
+    type,
+    slot: slotAt(words, offset),
+    bytes,
+    subKeyEnd: valueStart,
+    valueStart,
+    valueEnd,
+  });
   if (problem !== undefined) return `has ${problem}`;
   if (seed === undefined) return undefined;
   const keyStart = keyStartAt(words, offset);

@@ -1,6 +1,7 @@
 /** Streams in `dkv check`: items lie within their page, keys ascend, the root agrees with its tail, and links match pages. */
 import { wordAt } from "../../base/bytes/bytes.ts";
 import { RecordType } from "../../base/record/record.ts";
+import { IndexRoot } from "../search/index-root.ts";
 import { ORDERED_BASE } from "../types/collections/ordered-pages.ts";
 import { PageContent } from "../types/collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../types/collections/root.ts";
@@ -111,5 +112,14 @@ export class StreamTally {
   get problem(): string | undefined {
     if (this.#unlinked !== 0) return "pages and links that do not match";
     return this.#uncountedBytes === 0 ? undefined : "pages whose sizes do not add up";
+  }
+}
+
+/** The pages of a search index. check-indexes.ts checks what they mean. */
+export class IndexTally extends StreamTally {
+  override addRoot(value: Uint8Array): void {
+    const index = new IndexRoot();
+    index.load(value, 0, value.length);
+    this.addRootLinks([...index.tops, index.free, index.garbage], index.pageBytes);
   }
 }

@@ -1,6 +1,7 @@
 /** The check of one record's value, by the type that it belongs to. check-collections.ts checks the parts of a key together. */
 
 import { RecordType } from "../../base/record/record.ts";
+import { SYSTEM_DATABASE, spaceOfSlot } from "../../base/slots/database.ts";
 import type { RecordView } from "../../lsm/keys/order-key.ts";
 import { isSoundFilter } from "../types/bloom/bloom-record.ts";
 import { PageContent, pageProblem } from "../types/collections/page.ts";
@@ -8,7 +9,10 @@ import { contentOf } from "../types/collections/root.ts";
 import { packedProblem } from "./check-json.ts";
 import { isBrokenStreamRecord } from "./check-stream.ts";
 
-type RecordValue = Pick<RecordView, "type" | "bytes" | "subKeyEnd" | "valueStart" | "valueEnd">;
+type RecordValue = Pick<
+  RecordView,
+  "type" | "slot" | "bytes" | "subKeyEnd" | "valueStart" | "valueEnd"
+>;
 
 /** Completes "the record has …"; undefined if the value is well formed. */
 export function valueProblem(record: RecordValue): string | undefined {
@@ -24,6 +28,8 @@ export function valueProblem(record: RecordValue): string | undefined {
       valueStart,
       valueEnd,
     );
+  // A part with vectors may begin with any bytes.
+  if (spaceOfSlot(record.slot) === SYSTEM_DATABASE) return undefined;
   const isBroken = isBrokenStreamRecord(type, bytes, subKeyEnd, valueStart, valueEnd);
   return isBroken ? "a malformed part of a stream" : undefined;
 }

@@ -21,6 +21,7 @@ interface KeyspaceHost {
   /** Undefined if this node is the writer. */
   readonly replica: { readonly clockMs: number } | undefined;
   readonly databases: Databases;
+  readonly indexes: { dropAll(): void };
   readonly slots: { decided(): Promise<void>; removeVisible(): void };
   readonly housekeeping: { readonly deletionRefusal: string | undefined };
   findAny(): boolean;
@@ -42,16 +43,18 @@ export class Keyspace {
     this.#scan = scan;
   }
 
-  /** Deletes the keys of all databases. */
+  /** Deletes the keys of all databases, and all search indexes. */
   removeAll(): void {
     this.#removeFirstSpace();
     this.#removeSpaces(1, DATABASE_COUNT_MAX - 1);
+    this.#store.indexes.dropAll();
   }
 
-  /** Deletes the keys of the selected database. */
+  /** Deletes the keys of the selected database. Search indexes go with those of database 0. */
   removeDatabase(): void {
     if (this.#records.space === 0) this.#removeFirstSpace();
     else this.#removeSpaces(this.#records.space, this.#records.space);
+    if (this.#store.databases.selected === 0) this.#store.indexes.dropAll();
   }
 
   #removeSpaces(first: number, last: number): void {

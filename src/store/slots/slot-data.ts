@@ -84,7 +84,10 @@ export interface SlotBrake {
 }
 
 export interface SlotDataParts extends SnapshotParts, BacklogParts {
-  readonly store: SnapshotParts["store"] & BacklogParts["store"];
+  readonly store: SnapshotParts["store"] &
+    BacklogParts["store"] & {
+      readonly indexes: { noteDeletion(start: number, end: number): void; maintain(): void };
+    };
   readonly clock: Clock;
   readonly log: Log;
   readonly values: Values;
@@ -174,6 +177,7 @@ export class SlotData {
         log.clockMs = Math.max(log.clockMs, move.sourceClockMs);
       }
       this.#write(removes ? this.moves.withLeft(id) : this.moves.without(id));
+      this.#parts.store.indexes.maintain();
     });
   }
 
@@ -234,6 +238,7 @@ export class SlotData {
     const { values, records } = this.#parts;
     values.guards.noteDeletion(startSlot, endSlot);
     records.appendDeletion(startSlot, endSlot);
+    this.#parts.store.indexes.noteDeletion(startSlot, endSlot);
   }
 
   #write(moves: readonly SlotMove[]): void {

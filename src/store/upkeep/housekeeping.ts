@@ -49,6 +49,7 @@ interface KeptStore extends RemovingStore, EvictingStore {
   readonly isSuspended: boolean;
   keepsExpired: boolean;
   readonly selectedSlot: number;
+  readonly indexes: { maintain(): void };
 }
 
 export class Housekeeping {
@@ -124,6 +125,7 @@ export class Housekeeping {
     if (!isNearLimit || space !== "busy") this.#tidying.tidy(space, !isNearLimit);
     if (!this.mayWrite) return;
     segments.endWide();
+    this.#store.indexes.maintain();
     for (const chunks of this.#parts.replay.orphans.take()) void this.#values.hideStaged(chunks);
     if (pipeline.isTimeStill && this.#haveSomeTime(log.clockMs)) {
       if (log.hasRoomForFrame || segments.roll()) pipeline.tellTime();

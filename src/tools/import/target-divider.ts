@@ -222,7 +222,11 @@ export class BatchDivider {
       if (batch.databaseBefore(this.#index + 1) < databaseCount) this.#passToAll();
       return true;
     }
-    if (name === "flushdb" && batch.databaseBefore(this.#index) >= databaseCount) return true;
+    if (this.#rules?.obstacles.skipsCommand(name) === true) {
+this.#refuseUnknown();
+return true;
+}
+if (name === "flushdb" && batch.databaseBefore(this.#index) >= databaseCount) return true;
     if (name === "flushall" || name === "flushdb" || name === "swapdb") {
       if (this.#rules?.isShared === true)
         throw stop(

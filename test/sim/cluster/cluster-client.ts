@@ -15,6 +15,7 @@
  *   (job-queue.ts)                             collections, and commands that wait for elements
  *   (own-keys.ts)                              long pipelines
  *   (own-collections.ts)                       long pipelines over collections; in the scenario "patches" only
+ *   (own-documents.ts)                         hashes and their index; in the scenario "search" only
  *   (own-databases.ts)                         long pipelines over many keys and databases; in a plain cluster only
  *
  * Reads at replicas are part of the history like all others. Only every third client accepts stale reads with READONLY.
@@ -23,6 +24,7 @@
  * wrong one disturbs two histories. The keys of a pair, of the queue and of one watch have different slots there.
  */
 import { type SlotHash, slotOfName } from "../../../src/base/slots/slot.ts";
+import { OwnDocuments } from "./own-documents.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
@@ -137,6 +139,7 @@ export class ClusterClient {
   readonly #links = new Map<string, ClientLink>();
   readonly #ownKeys: OwnKeys;
   readonly #ownCollections: OwnCollections;
+readonly #ownDocuments: OwnDocuments;
   /** Undefined in a sharded cluster, and if reads may be stale. */
   readonly #ownDatabases: OwnDatabases | undefined = undefined;
   readonly #isPlain: boolean;
@@ -155,7 +158,8 @@ export class ClusterClient {
     const { random } = life;
     this.#ownKeys = new OwnKeys({ id, random, valueBytes, tag, areReadsStale, onKey });
     this.#ownCollections = new OwnCollections({ id, random: life.random, onKey });
-    this.#isPlain = options.mode === "plain";
+    this.#ownDocuments = new OwnDocuments({ id, random, onKey });
+this.#isPlain = options.mode === "plain";
     this.#acceptsStale = id % 3 === 2;
     if (this.#isPlain && !areReadsStale)
       this.#ownDatabases = new OwnDatabases(id, life.random, options.count);
@@ -172,10 +176,12 @@ export class ClusterClient {
   async run(): Promise<void> {
     while (this.#options.goesOn()) {
       await this.#think();
-      await this.#step();
+if (this.#isChosen(this.#options.mix.searchShare)) await this.#pipeline(this.#ownDocuments, this.#random.magnitude(1, PIPELINE_MAX));
+else await this.#step();
     }
     await this.#readOwn(this.#ownKeys);
     await this.#readOwn(this.#ownCollections);
+if (this.#options.mix.searchShare !== undefined) await this.#readOwn(this.#ownDocuments);
     if (this.#ownDatabases !== undefined) await this.#readOwn(this.#ownDatabases);
   }
 

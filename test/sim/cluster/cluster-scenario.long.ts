@@ -13,6 +13,7 @@ import {
   clusterScenario,
   HELD_SCENARIO,
   PATCHES_SCENARIO,
+  SEARCH_SCENARIO,
   READS_SCENARIO,
   recoveryScenario,
   USERS_SCENARIO,
@@ -213,3 +214,7 @@ describe("a cluster survives, again and again,", () => {
     );
   }
 });
+
+test("a search of several replica sets finds what was acknowledged", () => {
+expect(SEARCH_SCENARIO.run(BUSY_SEED).acknowledged).toBeGreaterThan(0);
+}, TIMEOUT_MS);

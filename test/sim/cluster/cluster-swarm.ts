@@ -45,6 +45,8 @@ export interface ClientMix {
   readonly scriptShare?: number;
   /** Share of a client's steps that are pipelines over collections of its own. */
   readonly collectionShare?: number;
+/** The same for hashes and their search index. */
+readonly searchShare?: number;
   /** A hash tag for all keys of pipelines, which are then frequent. The operator moves only that slot. */
   readonly busyTag?: string;
   /** Clients do nothing but write and read a register and an expiring key. */
@@ -267,6 +269,12 @@ export function withHeldUnits(swarm: ClusterSwarm): ClusterSwarm {
 /** As withHeldUnits(). There are no spares: an older one would stay out of a set whose format was raised before it came. */
 export function withOlderNode(swarm: ClusterSwarm): ClusterSwarm {
   return { ...withHeldUnits(swarm), hasOlderNode: true, spares: 0, rebalances: false };
+}
+
+/** As withCollections(), for hashes and their search indexes. */
+export function withSearch(swarm: ClusterSwarm): ClusterSwarm {
+const { collectionShare: searchShare = 0, ...clients } = withCollections(swarm).clients;
+return { ...swarm, clients: { ...clients, searchShare } };
 }
 
 /** Clients change many collections, so that patches meet flushes. Their replies are checked at once, so no clock is wild. */

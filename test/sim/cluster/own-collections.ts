@@ -96,12 +96,12 @@ interface OwnCollection {
   readonly sent: string[];
 }
 
-interface Step {
+export interface CheckedStep {
   readonly command: Command;
   check(reply: Reply): void;
 }
 
-const pipelineOf = (steps: readonly Step[]): Pipeline => ({
+export const pipelineOf = (steps: readonly CheckedStep[]): Pipeline => ({
   commands: steps.map(({ command }) => command),
   check: (replies) => {
     for (const [index, step] of steps.entries()) step.check(replies[index]!);
@@ -119,7 +119,7 @@ export class OwnCollections {
 
   pipeline(length: number): Pipeline {
     const { random } = this.#options;
-    const choose = (key: OwnCollection): Step => {
+    const choose = (key: OwnCollection): CheckedStep => {
       if (random.chance(FILLER_SHARE))
         return { command: ["SET", `filler{${key.name}}`, FILLER], check: () => undefined };
       return random.chance(READ_SHARE) ? this.#read(key) : this.#add(key);
@@ -144,7 +144,7 @@ export class OwnCollections {
     return key;
   }
 
-  #add(key: OwnCollection): Step {
+  #add(key: OwnCollection): CheckedStep {
     const number = ++this.#lastNumber;
     const element = `${number}`.padStart(ELEMENT_BYTES, "0");
     key.sent.push(element);
@@ -157,7 +157,7 @@ export class OwnCollections {
     };
   }
 
-  #read(key: OwnCollection): Step {
+  #read(key: OwnCollection): CheckedStep {
     return {
       command: key.type.read(key.name, key.sent),
       check: ({ outcome, value }) => {

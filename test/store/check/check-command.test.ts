@@ -81,7 +81,7 @@ test("check --help has an example and the exit status", () => {
   expect(output).toContain("1 damage found");
 });
 
-test("runCheck on a terminal shows aligned tables", () => {
+test("runCheck on a terminal shows aligned tables", async () => {
   let text = "";
   const terminal: Terminal = {
     isTTY: true,
@@ -89,7 +89,7 @@ test("runCheck on a terminal shows aligned tables", () => {
       text += part;
     },
   };
-  const status = runCheck([sample.directory], {
+  const status = await runCheck([sample.directory], {
     fileSystem: new DiskFileSystem(),
     clock: new SystemClock(),
     stdout: terminal,

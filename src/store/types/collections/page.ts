@@ -58,6 +58,9 @@ export const PageContent = {
   NODE: 6,
   JSON: 7,
   BLOOM: 8,
+  /** These two are only in the system database (search/index-root.ts, search/part-file.ts). */
+  INDEX: 9,
+  PARTS: 10,
 } as const;
 export type PageContent = (typeof PageContent)[keyof typeof PageContent];
 

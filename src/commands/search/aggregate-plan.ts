@@ -1,0 +1,217 @@
+/** A request of FT.AGGREGATE. A field of the schema is loaded as soon as a stage before the first GROUPBY names it. */
+import { lowerCase } from "../../base/bytes/byte-text.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import type { ParsedQuery } from "../../store/queries/conditions.ts";
+import type { QueryMemory } from "../../store/queries/query-memory.ts";
+import { parseQuery } from "../../store/queries/query-parser.ts";
+import { unsupported } from "../../store/queries/query-text.ts";
+import type { FoundRow, LoadedField, RowSelection } from "../../store/queries/selection.ts";
+import { findField, type IndexDefinition } from "../../store/search/catalog.ts";
+import { numberOfText } from "../../store/search/terms.ts";
+import { parseExpression, type ValueRow } from "./expressions.ts";
+import {
+  LOADED_WORDS_MAX,
+  namedDistances,
+  propertyOf,
+  QueryOptions,
+  type QueryPlan,
+  type RowSource,
+  replyRows,
+  resolveLoads,
+  type ShownRow,
+  takeLoads,
+  type WriteReply,
+} from "./query-plan.ts";
+import type { SearchArguments } from "./search-arguments.ts";
+import {
+  applyStage,
+  bytesOfValues,
+  filterStage,
+  groupStage,
+  limitStage,
+  REDUCERS,
+  type Reduction,
+  type SortKey,
+  type Stage,
+  sortStage,
+  startStages,
+} from "./stages.ts";
+
+const KEY = "__key";
+const SCORE = "__score";
+const STAGES_MAX = 64;
+/** As in Redis, SORTBY keeps so many rows unless it has MAX or a LIMIT follows. */
+const SORTED_ROWS = 10;
+
+function notLoaded(property: string): CommandError {
+  return new CommandError(`Property \`${property}\` not loaded nor in pipeline`);
+}
+
+export class AggregatePlan implements QueryPlan {
+  readonly selection: RowSelection;
+  readonly timeoutMs: number;
+  readonly #options = new QueryOptions();
+  readonly #stages: Stage[] = [];
+  readonly #loads: LoadedField[] = [];
+  /** The loaded properties that are NUMERIC fields. */
+  readonly #numeric: ReadonlySet<string>;
+  /** The properties that stages have made so far, and those that they need of the documents. */
+  #made = new Set<string>();
+  readonly #needed = new Set<string>();
+  /** The last SORTBY, if it waits for a LIMIT. */
+  #openSort: { readonly at: number; readonly keys: readonly SortKey[] } | undefined = undefined;
+  /** The number of documents after which no row passes a LIMIT that comes first. */
+  #rowsMax = Infinity;
+  #isGrouped = false;
+  #loadsAll = false;
+  #hasScores = false;
+
+  /** Takes the arguments after the name of the index. */
+  constructor(words: SearchArguments, definition: IndexDefinition) {
+    const source = words.text();
+    while (words.hasMore) {
+      this.#takeOption(words);
+      if (this.#stages.length > STAGES_MAX)
+        throw words.bad(`there are at most ${STAGES_MAX} stages`);
+    }
+    const query = parseQuery(source, definition, this.#options);
+    for (const property of this.#needed) this.#provide(property, query, definition);
+    const loads = resolveLoads(this.#loads, definition);
+    const numeric = new Set(
+      definition.fields
+        .filter(({ type }) => type === "NUMERIC")
+        .map(({ identifier }) => identifier),
+    );
+    this.#numeric = new Set(
+      loads.filter(({ identifier }) => numeric.has(identifier)).map(({ name }) => name),
+    );
+    this.timeoutMs = this.#options.timeoutMs;
+    this.selection = {
+      query,
+      order: query.nearest && { by: query.nearest, isDescending: false },
+      offset: 0,
+      count: this.#rowsMax,
+      needsScores: this.#hasScores,
+      loads,
+      loadsAll: this.#loadsAll,
+      loadsArrays: false,
+    };
+  }
+
+  readonly #need = (property: string): string => {
+    if (this.#made.has(property)) return property;
+    if (this.#isGrouped) throw notLoaded(property);
+    this.#needed.add(property);
+    return property;
+  };
+
+  #provide(property: string, { clauses }: ParsedQuery, definition: IndexDefinition): void {
+    if (
+      this.#loads.some(({ name }) => name === property) ||
+      clauses.some(({ alias }) => alias === property)
+    )
+      return;
+    if (property === KEY || findField(definition, property) !== undefined)
+      this.#loads.push({ identifier: property, name: property });
+    else if (!this.#loadsAll && !(property === SCORE && this.#hasScores)) throw notLoaded(property);
+  }
+
+  #takeOption(words: SearchArguments): void {
+    if (words.take("LOAD")) this.#takeLoad(words);
+    else if (words.take("ADDSCORES")) this.#hasScores = true;
+    else if (words.take("APPLY")) this.#takeApply(words);
+    else if (words.take("FILTER"))
+      this.#stages.push(filterStage(parseExpression(words.text(), this.#need)));
+    else if (words.take("GROUPBY")) this.#takeGroup(words);
+    else if (words.take("SORTBY")) this.#takeSort(words);
+    else if (words.take("LIMIT")) this.#takeLimit(words);
+    else this.#options.take(words);
+  }
+
+  #takeLoad(words: SearchArguments): void {
+    if (this.#isGrouped) throw words.bad("it cannot follow GROUPBY");
+    if (words.take("*")) this.#loadsAll = true;
+    else if (this.#loads.push(...takeLoads(words)) > LOADED_WORDS_MAX)
+      throw words.bad(`there are at most ${LOADED_WORDS_MAX} fields`);
+  }
+
+  #takeApply(words: SearchArguments): void {
+    const source = words.text();
+    const name = words.take("AS") ? words.text() : source;
+    this.#stages.push(applyStage(parseExpression(source, this.#need), name));
+    this.#made.add(name);
+  }
+
+  #takeGroup(words: SearchArguments): void {
+    const properties = [...new Set(words.list(STAGES_MAX).rest.map(propertyOf))].map(this.#need);
+    const reductions: Reduction[] = [];
+    while (words.take("REDUCE")) reductions.push(this.#takeReduction(words));
+    this.#stages.push(groupStage(properties, reductions));
+    this.#made = new Set([...properties, ...reductions.map(({ name }) => name)]);
+    this.#isGrouped = true;
+    this.#openSort = undefined;
+  }
+
+  #takeReduction(words: SearchArguments): Reduction {
+    const kind = words.option();
+    const reducer = REDUCERS.get(kind);
+    if (reducer === undefined) throw unsupported(`The reducer ${kind}`);
+    const properties = words.list().rest.map(propertyOf).map(this.#need);
+    if (properties.length !== (kind === "COUNT" ? 0 : 1))
+      throw words.bad("wrong number of properties");
+    const [property = ""] = properties;
+    return {
+      reducer,
+      property,
+      name: words.take("AS") ? words.text() : lowerCase(`__generated_alias${kind}${property}`),
+    };
+  }
+
+  #takeSort(words: SearchArguments): void {
+    const keys: SortKey[] = [];
+    for (const list = words.list(STAGES_MAX); list.hasMore; )
+      keys.push({
+        property: this.#need(propertyOf(list.text())),
+        isDescending: !list.take("ASC") && list.take("DESC"),
+      });
+    const count = words.take("MAX") ? words.integer() : 0;
+    this.#openSort = count === 0 ? { at: this.#stages.length, keys } : undefined;
+    this.#stages.push(sortStage(keys, count || SORTED_ROWS));
+  }
+
+  #takeLimit(words: SearchArguments): void {
+    const { offset, count } = words.limit();
+    const stages = this.#stages;
+    if (this.#openSort !== undefined) {
+      const { at, keys } = this.#openSort;
+      stages[at] = sortStage(keys, at === stages.length - 1 ? offset + count : Infinity);
+    }
+    if (stages.length === 0) this.#rowsMax = offset + count;
+    this.#openSort = undefined;
+    stages.push(limitStage(offset, count));
+  }
+
+  *answer(source: RowSource, memory: QueryMemory): Steps<WriteReply> {
+    const rows: ShownRow[] = [];
+    const keep = (values: ValueRow): void => {
+      memory.use(bytesOfValues(values));
+      rows.push({ values });
+    };
+    const stages = startStages(this.#stages, keep, memory);
+    const total = yield* source((row) => stages[0]!.take(this.#valuesOf(row)));
+    for (const { end } of stages) if (end !== undefined) yield* end();
+    return (reply) => replyRows(reply, this.#isGrouped ? rows.length : total, rows);
+  }
+
+  #valuesOf(row: FoundRow): ValueRow {
+    const values = namedDistances(this.selection.query, row);
+    if (this.#hasScores) values.set(SCORE, row.score);
+    for (const [name, text] of row.fields)
+      if (!values.has(name))
+        values.set(name, (this.#numeric.has(name) ? numberOfText(text) : undefined) ?? text);
+    for (const { identifier, name } of this.#loads)
+      if (identifier === KEY) values.set(name, row.key);
+    return values;
+  }
+}

@@ -1,0 +1,147 @@
+/** The values in the rows of FT.AGGREGATE, and the expressions of APPLY and FILTER. */
+import { toBytes } from "../../base/bytes/byte-text.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import { compareValues } from "../../store/queries/best-rows.ts";
+import { QueryText, unsupported } from "../../store/queries/query-text.ts";
+import { numberOfText } from "../../store/search/terms.ts";
+import { decoded, folded, withoutEscapes } from "../../store/search/words.ts";
+
+export type RowValue = string | number | undefined | readonly RowValue[];
+export type ValueRow = Map<string, RowValue>;
+export type Expression = (row: ValueRow) => RowValue;
+type Operator = (left: Expression, right: Expression) => Expression;
+
+const SOURCE_BYTES_MAX = 8192;
+
+/** Returns NaN for a value that is no number. */
+export function toNumber(value: RowValue): number {
+  if (typeof value === "number") return value;
+  return (typeof value === "string" ? numberOfText(value) : undefined) ?? Number.NaN;
+}
+
+/** Compares as numbers if one is a number and the other can be read as one. A missing value is below all others. */
+export function compareRowValues(one: RowValue, other: RowValue): number {
+  if (one === undefined || other === undefined)
+    return Number(one !== undefined) - Number(other !== undefined);
+  const difference =
+    typeof one === "number" || typeof other === "number"
+      ? toNumber(one) - toNumber(other)
+      : Number.NaN;
+  return Number.isNaN(difference) ? compareValues(`${one}`, `${other}`) : difference;
+}
+
+const arithmetic =
+  (compute: (left: number, right: number) => number): Operator =>
+  (left, right) =>
+  (row) =>
+    compute(toNumber(left(row)), toNumber(right(row)));
+const comparison =
+  (holds: (order: number) => boolean): Operator =>
+  (left, right) =>
+  (row) =>
+    Number(holds(compareRowValues(left(row), right(row))));
+
+/** From the weakest binding to the strongest. A longer operator comes before its start. */
+const LEVELS: readonly Readonly<Record<string, Operator>>[] = [
+  { "||": (left, right) => (row) => (left(row) || right(row) ? 1 : 0) },
+  { "&&": (left, right) => (row) => (left(row) && right(row) ? 1 : 0) },
+  {
+    "==": comparison((order) => order === 0),
+    "!=": comparison((order) => order !== 0),
+    "<=": comparison((order) => order <= 0),
+    ">=": comparison((order) => order >= 0),
+    "<": comparison((order) => order < 0),
+    ">": comparison((order) => order > 0),
+  },
+  { "+": arithmetic((a, b) => a + b), "-": arithmetic((a, b) => a - b) },
+  {
+    "*": arithmetic((a, b) => a * b),
+    "/": arithmetic((a, b) => a / b),
+    "%": arithmetic((a, b) => a % b),
+  },
+  { "^": arithmetic(Math.pow) },
+];
+
+function raised(text: string): string {
+  const characters = decoded(text);
+  return characters === undefined ? text : toBytes(characters.toUpperCase());
+}
+
+const FUNCTIONS = new Map<string, (value: RowValue) => RowValue>([
+  ...(["abs", "ceil", "exp", "floor", "log", "log2", "sqrt"] as const).map(
+    (name) => [name, (value: RowValue) => Math[name](toNumber(value))] as const,
+  ),
+  ["exists", (value) => Number(value !== undefined)],
+  ["lower", (value) => (typeof value === "string" ? folded(value) : undefined)],
+  ["upper", (value) => (typeof value === "string" ? raised(value) : undefined)],
+]);
+
+/** `need` is called with each property that the expression reads. Throws a CommandError. */
+export function parseExpression(source: string, need: (property: string) => void): Expression {
+  if (source.length > SOURCE_BYTES_MAX)
+    throw new CommandError(`ERR an expression has at most ${SOURCE_BYTES_MAX} bytes`);
+  const text = new QueryText(source);
+  const expression = new ExpressionParser(text, need).binary(0);
+  text.expectEnd();
+  return expression;
+}
+
+class ExpressionParser {
+  readonly #text: QueryText;
+  readonly #need: (property: string) => void;
+
+  constructor(text: QueryText, need: (property: string) => void) {
+    this.#text = text;
+    this.#need = need;
+  }
+
+  binary(level: number): Expression {
+    const operators = LEVELS[level];
+    if (operators === undefined) return this.#text.nested(() => this.#unary());
+    let left = this.binary(level + 1);
+    for (;;) {
+      const token = Object.keys(operators).find((each) => this.#text.take(each));
+      if (token === undefined) return left;
+      left = operators[token]!(left, this.binary(level + 1));
+    }
+  }
+
+  #unary(): Expression {
+    const sign = this.#text.match(/[!-]/y);
+    if (sign === undefined) return this.#atom();
+    const operand = this.binary(LEVELS.length);
+    return sign === "!" ? (row) => Number(!operand(row)) : (row) => -toNumber(operand(row));
+  }
+
+  #atom(): Expression {
+    const text = this.#text;
+    if (text.isAt("(")) return this.#inParentheses();
+    if (text.take("@")) {
+      const property = withoutEscapes(text.word());
+      this.#need(property);
+      return (row) => row.get(property);
+    }
+    const literal = this.#literal();
+    if (literal !== undefined) return () => literal;
+    const name = text.word();
+    if (!text.isAt("(")) throw text.error();
+    const compute = FUNCTIONS.get(name.toLowerCase());
+    if (compute === undefined) throw unsupported(`The function ${name}`);
+    const argument = this.#inParentheses();
+    return (row) => compute(argument(row));
+  }
+
+  #literal(): RowValue {
+    const quoted = this.#text.quoted();
+    if (quoted !== undefined) return withoutEscapes(quoted);
+    const digits = this.#text.match(/(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?|inf\b/iy);
+    return digits && toNumber(digits);
+  }
+
+  #inParentheses(): Expression {
+    this.#text.expect("(");
+    const expression = this.binary(0);
+    this.#text.expect(")");
+    return expression;
+  }
+}

@@ -1,0 +1,235 @@
+/**
+ * FT.SEARCH and FT.AGGREGATE, on one replica set or on all.
+ *
+ * Each set answers with its best rows, and names the slots that it has served during the whole query. Unless these are all slots,
+ * each exactly once, the client's node asks again. So a move neither hides a document nor shows it twice.
+ */
+import { CommandError, Refusal } from "../../base/reply-errors.ts";
+import { SLOT_COUNT } from "../../base/slots/slot.ts";
+import { hasNone, hasSlot, rangesWhere, type SlotRange } from "../../base/slots/slot-ranges.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import { BestRows } from "../../store/queries/best-rows.ts";
+import type { QueryMemory } from "../../store/queries/query-memory.ts";
+import {
+  bytesOfRow,
+  type FoundRow,
+  type RowSelection,
+  rankOrder,
+  type SortOrder,
+  selectRows,
+} from "../../store/queries/selection.ts";
+import type { SearchIndex } from "../../store/search/search-index.ts";
+import { AggregatePlan } from "./aggregate-plan.ts";
+import { requireRights } from "./index-rights.ts";
+import type { QueryPlan, WriteReply } from "./query-plan.ts";
+import { runQuery } from "./query-run.ts";
+import {
+  askSets,
+  definitionOf,
+  isAnsweredHere,
+  type QueryKind,
+  type RowsQuestion,
+} from "./replica-sets.ts";
+import { argumentsOf, SearchArguments } from "./search-arguments.ts";
+import { SearchPlan } from "./search-plan.ts";
+
+const PLANS = { search: SearchPlan, aggregate: AggregatePlan };
+const RETRY_MS = 20;
+const RETRIES_MS_MAX = 10_000;
+const INDEX_CHANGED = new Refusal("TRYAGAIN the index was changed during the query");
+const NOT_COVERED = new Refusal(
+  "TRYAGAIN slots are moving, or their documents are still being indexed",
+);
+
+interface SetRows {
+  readonly slots: readonly SlotRange[];
+  readonly total: number;
+  readonly rows: readonly FoundRow[];
+}
+
+const NO_ROWS: SetRows = { slots: [], total: 0, rows: [] };
+
+export function* query(context: CommandContext, kind: QueryKind): Steps {
+  const [given, ...words] = argumentsOf(context.request);
+  const definition = definitionOf(context, given!);
+  if (definition === undefined) throw new CommandError(`${given}: no such index`);
+  requireRights(context, definition);
+  const plan = new PLANS[kind](new SearchArguments(words), definition);
+  const { name, created, fields } = definition;
+  const write = yield* isAnsweredHere(context)
+    ? answerHere(context, plan, context.store.indexes.named(name)!)
+    : answerFromSets(context, plan, { ask: kind, name, created, fieldCount: fields.length, words });
+  write(context.reply);
+}
+
+function requireCurrent({ store }: CommandContext, index: SearchIndex): void {
+  if (!store.indexes.all.includes(index)) throw INDEX_CHANGED;
+}
+
+function answerHere(
+  context: CommandContext,
+  plan: QueryPlan,
+  index: SearchIndex,
+): Steps<WriteReply> {
+  const { store } = context;
+  const { all: moves } = store.slots.moves;
+  // A drain or a restore may have brought the documents of other sets.
+  if (index.open().firstUnread() !== undefined)
+    throw NOT_COVERED;
+  return runQuery(context, {
+    timeoutMs: plan.timeoutMs,
+    steps: (memory) =>
+      plan.answer(
+        (take) => selectRows({ index, memory, store, hiddenSlots: [] }, plan.selection, take),
+        memory,
+      ),
+    check() {
+      requireCurrent(context, index);
+      if (store.slots.moves.all !== moves) throw NOT_COVERED;
+    },
+  });
+}
+
+function answerFromSets(
+  context: CommandContext,
+  plan: QueryPlan,
+  question: RowsQuestion,
+): Steps<WriteReply> {
+  const answers = context.store.prepare(
+    () => askUntilCovered(context, question, plan.timeoutMs),
+    "rows",
+  );
+  return runQuery(context, {
+    timeoutMs: plan.timeoutMs,
+    steps: (memory) =>
+      plan.answer((take) => mergeRows(answers, plan.selection, memory, take), memory),
+  });
+}
+
+function coverAllSlotsOnce(answers: readonly SetRows[]): boolean {
+  const ranges = answers
+    .flatMap(({ slots }) => slots)
+    .sort((one, other) => one.start - other.start);
+  return (
+    ranges.at(-1)?.end === SLOT_COUNT - 1 &&
+    ranges.every(({ start }, at) => start === (ranges[at - 1]?.end ?? -1) + 1)
+  );
+}
+
+async function askUntilCovered(
+  context: CommandContext,
+  question: RowsQuestion,
+  timeoutMs: number,
+): Promise<SetRows[]> {
+  const { clock } = context.server;
+  const endMs = clock.monotonicMs() + Math.min(timeoutMs, RETRIES_MS_MAX);
+  for (;;) {
+    const answers = await askSets<SetRows>(context, question);
+    if (coverAllSlotsOnce(answers)) return answers;
+    await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
+    if (clock.monotonicMs() > endMs || context.client.isClosed) throw NOT_COVERED;
+  }
+}
+
+function* bestOf<Row extends FoundRow>(
+  rows: readonly Row[],
+  count: number,
+  order: SortOrder,
+  memory: QueryMemory,
+): Steps<Row[]> {
+  const best = new BestRows<Row>(count, rankOrder(order), memory);
+  for (const row of rows) {
+    best.add(row);
+    yield;
+  }
+  return yield* best.sorted();
+}
+
+function* mergeRows(
+  answers: readonly SetRows[],
+  selection: RowSelection,
+  memory: QueryMemory,
+  take: (row: FoundRow) => void,
+): Steps<number> {
+  const {
+    query: { nearest, clauses },
+    order,
+    offset,
+    count,
+  } = selection;
+  let rows = answers.flatMap((answer) => answer.rows);
+  let total = answers.reduce((sum, answer) => sum + answer.total, 0);
+  memory.use(rows.reduce((sum, row) => sum + bytesOfRow(row), 0));
+  if (nearest !== undefined) {
+    const byDistance = rows.map((row) => ({
+      ...row,
+      sortValue: row.distances[clauses.indexOf(nearest)]!,
+      row,
+    }));
+    const hits = yield* bestOf(
+      byDistance,
+      nearest.count,
+      { by: nearest, isDescending: false },
+      memory,
+    );
+    rows = hits.map(({ row }) => row);
+    total = rows.length;
+  }
+  if (order !== undefined) rows = yield* bestOf(rows, offset + count, order, memory);
+  for (const row of rows.slice(offset, offset + count)) {
+    take(row);
+    yield;
+  }
+  return total;
+}
+
+function servedSlots({ server }: CommandContext): SlotRange[] {
+  const cluster = server.cluster!;
+  return rangesWhere(
+    (slot) =>
+      cluster.topology.value.ownerOf(slot)?.writer?.id === cluster.id && !cluster.isHeld(slot),
+  );
+}
+
+/** Answers another node. */
+export function* rowsOfSet(context: CommandContext, question: RowsQuestion): Steps<SetRows> {
+  const { store } = context;
+  const index = store.indexes.named(question.name);
+  if (
+    index?.definition.created !== question.created ||
+    index.definition.fields.length < question.fieldCount
+  )
+    return NO_ROWS;
+  if (index.open().firstUnread() !== undefined) return NO_ROWS;
+  const { selection: wanted, timeoutMs } = new PLANS[question.ask](
+    new SearchArguments(question.words),
+    index.definition,
+  );
+  const selection = {
+    ...wanted,
+    offset: 0,
+    count: wanted.query.nearest?.count ?? wanted.offset + wanted.count,
+  };
+  const slots = servedSlots(context);
+  const hiddenSlots = rangesWhere((slot) => !hasSlot(slots, slot));
+  let hasLostSlots = false;
+  return yield* runQuery(context, {
+    timeoutMs,
+    *steps(memory) {
+      const rows: FoundRow[] = [];
+      const total = yield* selectRows({ index, memory, store, hiddenSlots }, selection, (row) => {
+        // The row, and its copy as JSON.
+        memory.use(2 * bytesOfRow(row));
+        rows.push(row);
+      });
+      return hasLostSlots ? NO_ROWS : { slots, total, rows };
+    },
+    check() {
+      requireCurrent(context, index);
+      hasLostSlots ||= store.slots.moves.all.some(
+        (move) => move.kind !== "frozen" && !hasNone(slots, move.slots),
+      );
+    },
+  });
+}

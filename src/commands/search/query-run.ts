@@ -1,0 +1,112 @@
+/**
+ * Runs the steps of a query: for 2 ms within the command's unit, and then in units of their own, one a turn. A query holds no key,
+ * so writes continue beside it. In a transaction or a script it stays in that unit.
+ *
+ * Why not a job: each write of the index would void it.
+ */
+import { CommandError, Refusal } from "../../base/reply-errors.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import type { JobStep, Steps } from "../../store/jobs/job.ts";
+import { QueryMemory } from "../../store/queries/query-memory.ts";
+
+const TURN_MS = 2;
+/** A turn also ends after so many steps, whatever the clock says. */
+const TURN_STEPS = 1024;
+const WORK_KIND = "query";
+const TIMED_OUT = new CommandError("Timeout limit was reached");
+const ABANDONED = new Refusal("ERR the client has gone");
+
+export interface QueryWork<T> {
+  readonly timeoutMs: number;
+  steps(memory: QueryMemory): Steps<T>;
+  /** Called in each later unit, before its steps. Throws if the query cannot continue. */
+  check?(): void;
+}
+
+/** Whether the command shares its unit with others. */
+export function isNested({ client }: CommandContext): boolean {
+  return client.transaction !== undefined || client.lastCommand?.isScript === true;
+}
+
+/** The steps of a query, and the one that is due. It stays due if it is interrupted. */
+class QueryRun<T> {
+  readonly #context: CommandContext;
+  readonly #memory: QueryMemory;
+  readonly #steps: Steps<T>;
+  readonly #endMs: number;
+  #due: IteratorResult<JobStep, T> = { value: undefined };
+
+  constructor(context: CommandContext, work: QueryWork<T>) {
+    this.#context = context;
+    this.#memory = new QueryMemory(context.store.account);
+    this.#steps = work.steps(this.#memory);
+    this.#endMs = context.server.clock.monotonicMs() + work.timeoutMs;
+  }
+
+  /** REQUIRES: advance() was true. */
+  get result(): T {
+    return this.#due.value as T;
+  }
+
+  /** Runs the steps of one turn. Returns true after the last one. */
+  advance(): boolean {
+    const { clock } = this.#context.server;
+    const startMs = clock.monotonicMs();
+    if (startMs > this.#endMs) throw TIMED_OUT;
+    for (let count = 0; this.#due.done !== true; count++) {
+      if (count === TURN_STEPS || clock.monotonicMs() - startMs > TURN_MS) return false;
+      if (typeof this.#due.value === "function") this.#due.value();
+      this.#due = this.#steps.next();
+    }
+    return true;
+  }
+
+  close(): void {
+    this.#steps.return(undefined as T);
+    this.#memory.release();
+  }
+}
+
+async function finishInTurns<T>(
+  { store, client }: CommandContext,
+  run: QueryRun<T>,
+  work: QueryWork<T>,
+): Promise<T> {
+  try {
+    for (let isDone = false; !isDone; ) {
+      await store.nextTurn();
+      if (client.isClosed) throw ABANDONED;
+      await store.runUnit(() => {
+        work.check?.();
+        isDone = run.advance();
+      });
+    }
+    return run.result;
+  } catch (error) {
+    throw error instanceof CommandError ? new Refusal(error.reply) : error;
+  } finally {
+    run.close();
+  }
+}
+
+/** For a handler that runs inSteps(). */
+export function* runQuery<T>(context: CommandContext, work: QueryWork<T>): Steps<T> {
+  const { store } = context;
+  const run = new QueryRun(context, work);
+  let isHandedOver = false;
+
+  try {
+    if (isNested(context)) while (!run.advance()) yield;
+    else if (store.work.hasPrepared(WORK_KIND) || !run.advance())
+      return store.prepare(
+        () => finishInTurns(context, run, work),
+        WORK_KIND,
+        () => {
+          isHandedOver = true;
+        },
+      );
+    return run.result;
+  } finally {
+    if (!isHandedOver) run.close();
+  }
+}

@@ -1,0 +1,84 @@
+/**
+ * Search in a sharded cluster. Each replica set indexes its own documents, and the client's node asks all their writers:
+ *
+ *     FT._READ question     FT._WRITE question        both as JSON, as is the answer
+ *
+ * The client's node checks the user's rights. The set with slot 0 tells it the definitions.
+ */
+import { CommandError } from "../../base/reply-errors.ts";
+import { shardedCluster } from "../../execution/cluster-context.ts";
+import type { CommandContext } from "../../execution/handler.ts";
+import {
+  findDefinition,
+  type IndexCatalog,
+  type IndexDefinition,
+} from "../../store/search/catalog.ts";
+import { isNested } from "./query-run.ts";
+
+export type QueryKind = "search" | "aggregate";
+
+export type SetQuestion =
+  | { readonly ask: "catalog" }
+  | { readonly ask: "definition" | "figures"; readonly name: string }
+  | RowsQuestion;
+
+export interface RowsQuestion {
+  readonly ask: QueryKind;
+  readonly name: string;
+  /** These two tell whether the set has the same definition. */
+  readonly created: number;
+  readonly fieldCount: number;
+  readonly words: readonly string[];
+}
+
+export type SetChange = { readonly entries: IndexCatalog } | { readonly emptiedIndex: string };
+
+const NOT_NESTED = new CommandError(
+  "ERR this search command needs other nodes: send it outside of MULTI and scripts",
+);
+
+/** Returns true if this node answers by itself. Throws if it cannot, and cannot ask others either. */
+export function isAnsweredHere(context: CommandContext): boolean {
+  const { server, store, client } = context;
+  const cluster = shardedCluster(server);
+  const isOnlySet = cluster === undefined || cluster.topology.value.sets.length === 1;
+  // A feed has one replica set. Its definitions reach the others afterwards (routing/version-spread.ts).
+  if (store.replica === undefined && (isOnlySet || client.isFeed)) return true;
+  if (cluster === undefined || isNested(context)) throw NOT_NESTED;
+  return false;
+}
+
+export function encodeMessage(message: unknown): Buffer {
+  return Buffer.from(JSON.stringify(message ?? null), "latin1");
+}
+
+/** Resolves to the answers of all sets, or of the first `count`. Rejects with the error of any. */
+export async function askSets<Answer>(
+  { server, client }: CommandContext,
+  message: SetQuestion | SetChange,
+  count?: number,
+): Promise<Answer[]> {
+  const words = ["ask" in message ? "FT._READ" : "FT._WRITE", encodeMessage(message)];
+  const answers = await server.cluster!.keys.askSets(client, words, count);
+  return answers.map((answer) => JSON.parse(answer.toString("latin1")) ?? undefined);
+}
+
+/** As askSets(), for a handler: it runs again when the answers are there. */
+export function answersOf<Answer>(
+  context: CommandContext,
+  message: SetQuestion | SetChange,
+  count?: number,
+): Answer[] {
+  return context.store.prepare(() => askSets<Answer>(context, message, count), "sets");
+}
+
+export function catalogOf(context: CommandContext): IndexCatalog {
+  if (isAnsweredHere(context)) return context.store.indexes.catalog;
+  return answersOf<IndexCatalog>(context, { ask: "catalog" }, 1)[0]!;
+}
+
+/** `name` may be an alias. */
+export function definitionOf(context: CommandContext, name: string): IndexDefinition | undefined {
+  if (isAnsweredHere(context)) return findDefinition(context.store.indexes.catalog, name);
+  return answersOf<IndexDefinition | undefined>(context, { ask: "definition", name }, 1)[0];
+}

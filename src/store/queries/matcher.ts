@@ -1,0 +1,276 @@
+/**
+ * Finds the documents that match a query. Each condition narrows a set of candidates, the cheapest first.
+ *
+ * A condition can also be tested on one document. That serves where few candidates meet a wide range, for phrases, and for the
+ * documents that have changed meanwhile. So a document that matches during the whole query is found, however it changes.
+ */
+import { missingCase } from "../../base/assert.ts";
+import type { Steps } from "../jobs/job.ts";
+import type { IndexField } from "../search/catalog.ts";
+import type { TermList } from "../search/document-entry.ts";
+import { nameInSlot, type PostingBatch } from "../search/index-trees.ts";
+import { isInRange, type TermRange } from "../search/terms.ts";
+import { stopWordsOf, wordsOf } from "../search/words.ts";
+import { type Condition, EVERYTHING, type ParsedQuery, type VectorClause } from "./conditions.ts";
+import type { DocumentSet } from "./document-set.ts";
+import { type IndexView, STEP_ITEMS } from "./index-view.ts";
+import { OBJECT_BYTES } from "./query-memory.ts";
+
+/** The test of one document costs about as much as so many items of a scan. */
+const ITEMS_PER_TEST = 16;
+/** A range of vectors first asks for so many hits, and then for so many times more. */
+const HITS_MIN = 4096;
+const HITS_FACTOR = 16;
+/** Not a byte, so no word has it. */
+const GAP = "\u0100";
+
+interface Candidate {
+  readonly document: number;
+  readonly key: string;
+  readonly terms: TermList;
+}
+
+const isExact = ({ first, last, accepts }: TermRange): boolean =>
+  first === last && accepts === undefined;
+
+/** Only the order of the results counts. */
+function costOf(condition: Condition): number {
+  if ("parts" in condition)
+    return condition.parts.reduce((most, part) => Math.max(most, costOf(part)), 0);
+  if ("part" in condition) return costOf(condition.part) + Number(condition.type === "not");
+  if (condition.type === "terms") return condition.ranges.every(isExact) ? 0 : 2;
+  return condition.type === "keys" ? 0 : 4;
+}
+
+/** Returns true if only a document with some term can match. */
+function needsTerm(condition: Condition): boolean {
+  if (condition.type === "and") return condition.parts.some(needsTerm);
+  return condition.type === "or" ? condition.parts.every(needsTerm) : condition.type === "terms";
+}
+
+/** Returns a condition that holds for the same documents and maybe more; the same object if it has no phrase to leave out. */
+function withoutPhrases(condition: Condition): Condition {
+  if (!("parts" in condition)) return condition.type === "phrase" ? EVERYTHING : condition;
+  const parts = condition.parts.map(withoutPhrases);
+  return parts.every((part, at) => part === condition.parts[at])
+    ? condition
+    : { ...condition, parts };
+}
+
+function hasTermIn(terms: TermList, range: TermRange): boolean {
+  if (isExact(range)) return terms.has(range.first);
+  for (const term of terms.keys()) if (isInRange(range, term)) return true;
+  return false;
+}
+
+export class Matcher {
+  readonly #view: IndexView;
+  readonly #query: ParsedQuery;
+  readonly #distances = new Map<VectorClause, Map<number, number>>();
+
+  constructor(view: IndexView, query: ParsedQuery) {
+    this.#view = view;
+    this.#query = query;
+  }
+
+  *findAll(): Steps<DocumentSet> {
+    const { condition, nearest } = this.#query;
+    if (nearest === undefined) return yield* this.#find(condition);
+    // LangChain filters by a phrase that all documents have. If the nearest ones have it, the others need not be read.
+    const wider = withoutPhrases(condition);
+    if (wider !== condition) {
+      const hits = yield* this.#find(wider);
+      yield* this.#narrowByVector(nearest, hits);
+      const count = hits.count();
+      yield* this.#narrowByTest(condition, hits);
+      if (hits.count() === count) return hits;
+    }
+    const hits = yield* this.#find(condition);
+    yield* this.#narrowByVector(nearest, hits);
+    return hits;
+  }
+
+  /** Returns false if a result of findAll() has changed, and no longer matches. For use within a step, as is the next one. */
+  isStillMatch(document: number): boolean {
+    if (!this.#view.changed.has(document)) return true;
+    const { condition, nearest } = this.#query;
+    return (
+      this.#test(condition, document) &&
+      (nearest === undefined || this.distanceOf(nearest, document) !== undefined)
+    );
+  }
+
+  /** Returns undefined if the document has no vector within the clause's radius. */
+  distanceOf(clause: VectorClause, document: number): number | undefined {
+    const { index, changed } = this.#view;
+    const known = changed.has(document) ? undefined : this.#distances.get(clause)?.get(document);
+    const distance = known ?? index.vectors.get(clause.field)!.distance(clause.vector, document);
+    return distance !== undefined && distance <= (clause.radius ?? Infinity) ? distance : undefined;
+  }
+
+  *#find(condition: Condition): Steps<DocumentSet> {
+    const set = yield* this.#view.visible(needsTerm(condition));
+    yield* this.#narrow(condition, set);
+    yield* this.#narrowByTest(condition, set, this.#view.changed);
+    return set;
+  }
+
+  /** Removes the documents that do not meet the condition. */
+  *#narrow(condition: Condition, set: DocumentSet): Steps {
+    yield;
+    if (set.next(0) < 0) return;
+    switch (condition.type) {
+      case "and":
+        for (const part of condition.parts.toSorted((one, other) => costOf(one) - costOf(other)))
+          yield* this.#narrow(part, set);
+        return;
+      case "or": {
+        const others = this.#view.takeSet();
+        others.copy(set);
+        for (const part of condition.parts) yield* this.#exclude(part, others);
+        set.subtract(others);
+        return this.#view.giveSet(others);
+      }
+      case "not":
+        return yield* this.#exclude(condition.part, set);
+      case "optional":
+        return;
+      case "weighted":
+        return yield* this.#narrow(condition.part, set);
+      case "terms":
+        return yield* this.#narrowByTerms(condition.ranges, set);
+      case "phrase":
+        return yield* this.#narrowByTest(condition, set);
+      case "keys":
+        return yield* this.#narrowByKeys(condition.keys, set);
+      case "near":
+        return yield* this.#narrowByVector(condition.clause, set);
+      default:
+        return missingCase(condition);
+    }
+  }
+
+  *#exclude(condition: Condition, set: DocumentSet): Steps {
+    const matches = this.#view.takeSet();
+    matches.copy(set);
+    yield* this.#narrow(condition, matches);
+    set.subtract(matches);
+    this.#view.giveSet(matches);
+  }
+
+  /** Gives up a scan once it has cost as much as the test of all candidates will. */
+  *#narrowByTerms(ranges: readonly TermRange[], set: DocumentSet): Steps {
+    const found = this.#view.takeSet();
+    const add = ({ documents }: PostingBatch): void => {
+      for (const document of documents) found.add(document);
+    };
+    const stepsMax = (set.count() * ITEMS_PER_TEST) / STEP_ITEMS;
+    let isComplete = true;
+    for (const range of ranges) isComplete &&= yield* this.#view.scan(range, add, stepsMax);
+    if (isComplete) set.intersect(found);
+    else yield* this.#narrowByTest({ type: "terms", ranges }, set);
+    this.#view.giveSet(found);
+  }
+
+  *#narrowByKeys(keys: ReadonlySet<string>, set: DocumentSet): Steps {
+    const { index } = this.#view;
+    const found = this.#view.takeSet();
+    for (const key of keys)
+      yield () => {
+        if (!index.reader.find(key, index.definition.isJson)) return;
+        const document = index.open().names.get(nameInSlot(index.reader.slot, key));
+        if (document !== undefined) found.add(document);
+      };
+    set.intersect(found);
+    this.#view.giveSet(found);
+  }
+
+  *#narrowByVector(clause: VectorClause, set: DocumentSet): Steps {
+    const most = Math.min(clause.count, set.count());
+    let count = clause.radius === undefined ? most : Math.min(most, HITS_MIN);
+    let distances = yield* this.#search(clause, set, count);
+    while (distances.size === count && count < most) {
+      count = Math.min(most, count * HITS_FACTOR);
+      distances = yield* this.#search(clause, set, count);
+    }
+    this.#view.memory.use(distances.size * OBJECT_BYTES);
+    this.#distances.set(clause, distances);
+    set.clear();
+    for (const document of distances.keys()) set.add(document);
+  }
+
+  /** Returns the distances of the nearest `count` documents of the set. */
+  *#search(
+    { field, vector, radius, efRuntime }: VectorClause,
+    set: DocumentSet,
+    count: number,
+  ): Steps<Map<number, number>> {
+    const view = this.#view;
+    if (count === 0) return new Map();
+    view.memory.admit(count * OBJECT_BYTES);
+    const request = {
+      query: vector,
+      count,
+      efRuntime,
+      allowed: set.words,
+      allowedCount: set.count(),
+      ...(radius !== undefined && { radius }),
+    };
+    const search = yield* view.access(({ vectors }) => vectors.get(field)!.search(request));
+    for (let isDone = false; !isDone; view.memory.admit(search.heldBytes))
+      isDone = yield* view.access(() => search.step());
+    return new Map(search.hits.map(({ document, distance }) => [document, distance]));
+  }
+
+  /** Decides for each document of `tested` whether it belongs to `set`. */
+  *#narrowByTest(condition: Condition, set: DocumentSet, tested = set): Steps {
+    for (const document of tested)
+      yield () => (this.#test(condition, document) ? set.add(document) : set.delete(document));
+  }
+
+  #test(condition: Condition, document: number): boolean {
+    const head = this.#view.headOf(document);
+    if (head === undefined) return false;
+    return this.#holds(condition, {
+      document,
+      key: head.key,
+      terms: this.#view.index.termsOf(document),
+    });
+  }
+
+  #holds(condition: Condition, candidate: Candidate): boolean {
+    switch (condition.type) {
+      case "and":
+        return condition.parts.every((part) => this.#holds(part, candidate));
+      case "or":
+        return condition.parts.some((part) => this.#holds(part, candidate));
+      case "not":
+        return !this.#holds(condition.part, candidate);
+      case "optional":
+        return true;
+      case "weighted":
+        return this.#holds(condition.part, candidate);
+      case "terms":
+        return condition.ranges.some((range) => hasTermIn(candidate.terms, range));
+      case "phrase":
+        return condition.fields.some((field) =>
+          this.#hasPhrase(candidate.key, field, condition.words),
+        );
+      case "keys":
+        return condition.keys.has(candidate.key);
+      case "near":
+        return this.distanceOf(condition.clause, candidate.document) !== undefined;
+      default:
+        return missingCase(condition);
+    }
+  }
+
+  #hasPhrase(key: string, field: IndexField, words: readonly string[]): boolean {
+    if (field.flags.includes("NOINDEX")) return false;
+    const stopWords = stopWordsOf(this.#view.index.definition);
+    const spaced = (all: readonly string[]) => GAP + all.join(GAP) + GAP;
+    return this.#view
+      .valuesAt(key, field)
+      .some((text) => spaced(wordsOf(`${text}`, stopWords)).includes(spaced(words)));
+  }
+}

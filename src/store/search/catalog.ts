@@ -1,0 +1,138 @@
+/**
+ * The definitions of search indexes, and their aliases. All texts of search have one character per byte.
+ *
+ * Each name has one entry. Replica sets exchange their entries, and the highest stamp wins. An entry with neither a definition nor a
+ * target is a deletion.
+ */
+import { CommandError } from "../../base/reply-errors.ts";
+import type { VectorSpec } from "../vectors/vector-spec.ts";
+
+export const FIELDS_MAX = 256;
+export const WEIGHT_MAX = 1e6;
+const INDEXES_MAX = 64;
+const DELETIONS_MAX = 256;
+const CATALOG_BYTES_MAX = 512 * 1024;
+
+/** In the order of FT.INFO. */
+export const FIELD_FLAGS = [
+  "CASESENSITIVE",
+  "SORTABLE",
+  "UNF",
+  "NOSTEM",
+  "NOINDEX",
+  "WITHSUFFIXTRIE",
+  "INDEXEMPTY",
+  "INDEXMISSING",
+] as const;
+export type FieldFlag = (typeof FIELD_FLAGS)[number];
+
+export interface VectorSettings extends VectorSpec {
+  /** M and EF_CONSTRUCTION, which only FT.INFO uses. */
+  readonly links: number;
+  readonly efConstruction: number;
+  readonly efRuntime: number;
+}
+
+export type FieldKind =
+  | { readonly type: "TEXT"; readonly weight: number }
+  | { readonly type: "TAG"; readonly separator: string }
+  | { readonly type: "VECTOR"; readonly vector: VectorSettings }
+  | { readonly type: "NUMERIC" | "GEO" };
+
+export type IndexField = FieldKind & {
+  /** Its place in the schema. */
+  readonly number: number;
+  /** A field of a hash, or a path. */
+  readonly identifier: string;
+  /** Its name in queries. */
+  readonly name: string;
+  readonly flags: readonly FieldFlag[];
+};
+
+export interface IndexDefinition {
+  readonly name: string;
+  /** The stamp of FT.CREATE. It tells the index from an earlier one with its name. */
+  readonly created: number;
+  readonly isJson: boolean;
+  readonly prefixes: readonly string[];
+  readonly score: number;
+  /** Undefined for the default list. */
+  readonly stopWords?: readonly string[];
+  /** Whether documents that are older than the index or one of its fields may be left out. */
+  readonly skipsScan: boolean;
+  readonly fields: readonly IndexField[];
+  /** The arguments after the name with which FT.CREATE would make this index. */
+  readonly source: readonly string[];
+}
+
+export interface CatalogEntry {
+  readonly name: string;
+  readonly stamp: number;
+  readonly definition?: IndexDefinition;
+  /** The index that an alias stands for. */
+  readonly target?: string;
+}
+
+export type IndexCatalog = readonly CatalogEntry[];
+
+export function isDeletion({ definition, target }: CatalogEntry): boolean {
+  return definition === undefined && target === undefined;
+}
+
+export function definitionsOf(catalog: IndexCatalog): IndexDefinition[] {
+  return catalog.flatMap(({ definition }) => definition ?? []);
+}
+
+/** Returns the commands that make all indexes and aliases. */
+export function commandsOf(catalog: IndexCatalog): string[][] {
+  return [
+    ...definitionsOf(catalog).map(({ name, source }) => ["FT.CREATE", name, ...source]),
+    ...catalog.flatMap(({ name, target }) =>
+      target === undefined ? [] : [["FT.ALIASADD", name, target]],
+    ),
+  ];
+}
+
+/** `name` may be an alias. */
+export function findDefinition(catalog: IndexCatalog, name: string): IndexDefinition | undefined {
+  const entry = catalog.find((each) => each.name === name);
+  return entry?.definition ?? catalog.find((each) => each.name === entry?.target)?.definition;
+}
+
+export function findField({ fields }: IndexDefinition, name: string): IndexField | undefined {
+  return fields.find((field) => field.name === name);
+}
+
+export function coversKey({ prefixes }: IndexDefinition, key: string): boolean {
+  return prefixes.some((prefix) => key.startsWith(prefix));
+}
+
+/** Returns true if `later` is the index `earlier`, with any number of further fields. */
+export function isExtension(earlier: IndexDefinition, later: IndexDefinition): boolean {
+  const fields = later.fields.slice(0, earlier.fields.length);
+  const { source, skipsScan } = earlier;
+  return Bun.deepEquals(earlier, { ...later, fields, source, skipsScan });
+}
+
+function newestFirst(left: CatalogEntry, right: CatalogEntry): number {
+  return right.stamp - left.stamp || (JSON.stringify(left) < JSON.stringify(right) ? -1 : 1);
+}
+
+/** The result is the same in whatever order, and however often, the entries come. */
+export function newestEntries(entries: IndexCatalog): IndexCatalog {
+  const byName = Map.groupBy(entries.toSorted(newestFirst), ({ name }) => name);
+  let deletions = 0;
+  return [...byName.values()]
+    .map(([newest]) => newest!)
+    .filter((entry) => !isDeletion(entry) || deletions++ < DELETIONS_MAX);
+}
+
+/** Throws a CommandError if a command may not make the catalog so large. */
+export function checkCatalog(catalog: IndexCatalog): void {
+  if (definitionsOf(catalog).length > INDEXES_MAX)
+    throw new CommandError(`ERR there are at most ${INDEXES_MAX} indexes: drop one first`);
+  if (JSON.stringify(catalog).length > CATALOG_BYTES_MAX)
+    throw new CommandError(
+      `ERR all definitions and aliases together have at most ${CATALOG_BYTES_MAX} bytes: drop some first`,
+    );
+}

@@ -1,0 +1,232 @@
+/**
+ * Turns the values of a document into what an index keeps of it: a head, terms and vectors.
+ *
+ *   head        texts, each after its length (u16 BE): key, slot, expiry, length, digest, and a sort value for each field.
+ *               Numbers are decimal
+ *   term list   for each term: its length (1), its frequency (1), the term
+ */
+import { LATITUDE_MAX, LONGITUDE_MAX, type Place, scoreOf } from "../../base/geohash.ts";
+import { CommandError } from "../../base/reply-errors.ts";
+import { encodeVector, isVector, type VectorSpec } from "../vectors/vector-spec.ts";
+import type { IndexDefinition, IndexField } from "./catalog.ts";
+import type { DocumentReader } from "./document-reader.ts";
+import { FREQUENCY_MAX } from "./index-trees.ts";
+import { encodeNumber, numberOfText, TermKind, termOf } from "./terms.ts";
+import { folded, stemOf, stopWordsOf, trimmed, wordsOf } from "./words.ts";
+
+/** A document is indexed within one turn and one unit. */
+const INDEXED_BYTES_MAX = 2 << 20;
+const TERMS_MAX = 16_384;
+const SORT_BYTES_MAX = 64;
+/** The sort value of a field without a value. All others begin with "=". */
+export const NO_SORT_VALUE = "";
+/** Stands in a head for a sort value that has to be read from the document. */
+export const LONG_SORT_VALUE = "+";
+
+const MISFIT = new CommandError("ERR the document does not fit the schema");
+
+export interface DocumentHead {
+  readonly key: string;
+  readonly slot: number;
+  readonly expiry: number;
+  /** The number of words, each times the weight of its field. */
+  readonly length: number;
+  /** A hash of the indexed values; empty if they have not been read. */
+  readonly digest: string;
+  readonly sortValues: readonly string[];
+}
+
+/** The frequency of each term. */
+export type TermList = ReadonlyMap<string, number>;
+
+export function encodeHead({
+  key,
+  slot,
+  expiry,
+  length,
+  digest,
+  sortValues,
+}: DocumentHead): string {
+  let encoded = "";
+  for (const text of [key, `${slot}`, `${expiry}`, `${length}`, digest, ...sortValues])
+    encoded += String.fromCharCode(text.length >>> 8, text.length & 0xff) + text;
+  return encoded;
+}
+
+export function decodeHead(encoded: string): DocumentHead {
+  let end = 0;
+  const next = (): string => {
+    const start = end + 2;
+    end = start + ((encoded.charCodeAt(end) << 8) | encoded.charCodeAt(end + 1));
+    return encoded.slice(start, end);
+  };
+  const sortValues: string[] = [];
+  const head = {
+    key: next(),
+    slot: Number(next()),
+    expiry: Number(next()),
+    length: Number(next()),
+    digest: next(),
+    sortValues,
+  };
+  while (end < encoded.length) sortValues.push(next());
+  return head;
+}
+
+export function encodeTerms(terms: TermList): string {
+  let encoded = "";
+  for (const [term, frequency] of terms)
+    encoded += String.fromCharCode(term.length, frequency) + term;
+  return encoded;
+}
+
+export function decodeTerms(encoded: string): TermList {
+  const terms = new Map<string, number>();
+  for (let at = 0, end = 0; at < encoded.length; at = end) {
+    end = at + 2 + encoded.charCodeAt(at);
+    terms.set(encoded.slice(at + 2, end), encoded.charCodeAt(at + 1));
+  }
+  return terms;
+}
+
+/** Returns the result of `read`; undefined if the document does not fit the schema or a limit. */
+export function ifFitting<T>(read: () => T): T | undefined {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof CommandError) return undefined;
+    throw error;
+  }
+}
+
+/** Returns the texts of each field of the open document. For ifFitting(). */
+export function readIndexed(reader: DocumentReader, fields: readonly IndexField[]): string[][] {
+  let leftBytes = INDEXED_BYTES_MAX;
+  const admit = (bytes: number): void => {
+    leftBytes -= bytes;
+    if (leftBytes < 0) throw MISFIT;
+  };
+  return fields.map(({ identifier }) => reader.read(identifier, admit));
+}
+
+export function digestOf(texts: readonly string[][]): string {
+  let all = "";
+  for (const ofField of texts) {
+    for (const text of ofField) all += `${text.length}:${text}`;
+    all += ";";
+  }
+  return Bun.hash.xxHash64(all).toString(32);
+}
+
+/** Returns the values in the texts of a field. An array counts as its elements, and null as nothing. */
+export function valuesOf(
+  texts: readonly string[],
+  field: IndexField,
+  isJson: boolean,
+): readonly unknown[] {
+  if (isJson) return texts.flatMap((text) => JSON.parse(text)).filter((value) => value !== null);
+  return field.type === "NUMERIC" ? texts.map(numberOfText) : texts;
+}
+
+/** Sort values compare as bytes. */
+export function sortValueOf(value: unknown, field?: IndexField): string {
+  if (value === undefined) return NO_SORT_VALUE;
+  if (typeof value === "number") return `=${encodeNumber(value)}`;
+  return `=${field?.flags.includes("UNF") ? value : folded(`${value}`)}`;
+}
+
+export function tagOf(text: string, { flags }: IndexField): string {
+  return flags.includes("CASESENSITIVE") ? text : folded(text);
+}
+
+export function isOnEarth({ longitude, latitude }: Place): boolean {
+  return Math.abs(longitude) <= LONGITUDE_MAX && Math.abs(latitude) <= LATITUDE_MAX;
+}
+
+function geohashOf(text: string): number {
+  const numbers = trimmed(text).split(/[, ]+/, 3).map(numberOfText);
+  const [longitude = Number.NaN, latitude = Number.NaN] = numbers;
+  if (numbers.length > 2 || !isOnEarth({ longitude, latitude })) throw MISFIT;
+  return scoreOf({ longitude, latitude });
+}
+
+function vectorOf(values: readonly unknown[], spec: VectorSpec, isJson: boolean): Uint8Array {
+  if (
+    isJson &&
+    (values.length !== spec.dimensions || values.some((each) => typeof each !== "number"))
+  )
+    throw MISFIT;
+  const vector = isJson
+    ? encodeVector(spec, values as number[])
+    : Buffer.from(values[0] as string, "latin1");
+  if (!isVector(spec, vector)) throw MISFIT;
+  return vector;
+}
+
+export class DocumentEntry {
+  readonly #definition: IndexDefinition;
+  readonly terms = new Map<string, number>();
+  /** By field. */
+  readonly vectors: (Uint8Array | undefined)[] = [];
+  readonly sortValues: string[] = [];
+  length = 0;
+
+  /** Takes the result of readIndexed(). For ifFitting(). */
+  constructor(definition: IndexDefinition, texts: readonly string[][]) {
+    this.#definition = definition;
+    for (const [number, ofField] of texts.entries())
+      this.#addField(definition.fields[number]!, ofField);
+  }
+
+  #addField(field: IndexField, texts: readonly string[]): void {
+    const { isJson } = this.#definition;
+    const values = valuesOf(texts, field, isJson);
+    if (texts.length === 0 && field.flags.includes("INDEXMISSING"))
+      this.#addTerm(TermKind.MISSING, field, "");
+    if (field.type === "VECTOR") {
+      if (values.length > 0) this.vectors[field.number] = vectorOf(values, field.vector, isJson);
+      this.sortValues.push(NO_SORT_VALUE);
+      return;
+    }
+    for (const value of values) this.#addValue(field, value);
+    const [first] = values;
+    const isLong = typeof first === "string" && first.length > SORT_BYTES_MAX;
+    this.sortValues.push(isLong ? LONG_SORT_VALUE : sortValueOf(first, field));
+  }
+
+  #addValue(field: IndexField, value: unknown): void {
+    if (field.type === "NUMERIC" && typeof value === "number")
+      this.#addTerm(TermKind.NUMBER, field, encodeNumber(value));
+    else if (field.type === "TAG" && typeof value === "boolean")
+      this.#addTerm(TermKind.TAG, field, `${value}`);
+    else if (field.type === "NUMERIC" || typeof value !== "string") throw MISFIT;
+    else if (field.type === "TAG") this.#addTags(field, field.separator, value);
+    else if (field.type === "TEXT") this.#addWords(field, field.weight, value);
+    else this.#addTerm(TermKind.NUMBER, field, encodeNumber(geohashOf(value)));
+  }
+
+  #addTags(field: IndexField, separator: string, text: string): void {
+    for (const tag of separator === "" ? [text] : text.split(separator).map(trimmed))
+      if (tag !== "" || field.flags.includes("INDEXEMPTY"))
+        this.#addTerm(TermKind.TAG, field, tagOf(tag, field));
+  }
+
+  #addWords(field: IndexField, weight: number, text: string): void {
+    if (field.flags.includes("NOINDEX")) return;
+    if (text === "" && field.flags.includes("INDEXEMPTY")) this.#addTerm(TermKind.WORD, field, "");
+    const hasStems = !field.flags.includes("NOSTEM");
+    for (const word of wordsOf(text, stopWordsOf(this.#definition))) {
+      const stem = hasStems ? stemOf(word) : word;
+      this.#addTerm(TermKind.WORD, field, word);
+      if (stem !== word) this.#addTerm(TermKind.STEM, field, stem);
+      this.length += weight;
+    }
+  }
+
+  #addTerm(kind: TermKind, field: IndexField, value: string): void {
+    if (field.flags.includes("NOINDEX")) return;
+    const term = termOf(kind, field.number, value);
+    this.terms.set(term, Math.min(FREQUENCY_MAX, (this.terms.get(term) ?? 0) + 1));
+    if (this.terms.size > TERMS_MAX) throw MISFIT;
+  }
+}

@@ -1,0 +1,275 @@
+/**
+ * The trees of an index (streams/item-tree.ts). Numbers are big-endian.
+ *
+ *   tree               key of an item                              value
+ *   names              slot (2), shortened key                     number of the document (4)
+ *   heads, term lists  number of the document (4), piece (2)       a piece of its text; only the last one is not full
+ *   postings           zone (2), term, bucket (4)                  for each document: lowest byte of its number, frequency (1)
+ *
+ * A bucket is 256 numbers in a row. A text has many words, and each would change a page anywhere in a large tree. So words are sorted
+ * by zone first, which is 8,192 numbers in a row: new documents change only the pages of the last zone, and a query seeks once
+ * in each zone. All other terms are in zone 0.
+ *
+ * No position outlives a call. A scan returns the key at which it continues, so the trees may change in between.
+ */
+import type { ItemPage } from "../types/streams/item-page.ts";
+import { ItemTree } from "../types/streams/item-tree.ts";
+import { TreeKey } from "../types/streams/keys.ts";
+import type { StreamPages } from "../types/streams/stream-pages.ts";
+import { isInRange, isOfText, shortened, type TermRange } from "./terms.ts";
+
+const KEY_BYTES_MAX = 512;
+const PIECE_BYTES = 500;
+const ZONE_SHIFT = 13;
+const ZONE_BYTES = 2;
+const BUCKET_SHIFT = 8;
+const BUCKET_BYTES = 4;
+const BUCKET_MAX = 0xff_ffff;
+const POSTING_BYTES = 2;
+export const FREQUENCY_MAX = 255;
+export const DOCUMENTS_MAX = 2 ** (16 + ZONE_SHIFT);
+
+class IndexKey extends TreeKey {
+  constructor() {
+    super(Buffer.alloc(KEY_BYTES_MAX));
+  }
+
+  ofText(text: string, at = 0): this {
+    for (let i = 0; i < text.length; i++) this.bytes[at + i] = text.charCodeAt(i);
+    this.length = at + text.length;
+    return this;
+  }
+
+  ofPiece(document: number, piece: number): this {
+    this.view.setUint32(0, document);
+    this.view.setUint16(4, piece);
+    this.length = 6;
+    return this;
+  }
+
+  ofBucket(zone: number, term: string, bucket: number): this {
+    this.view.setUint16(0, zone);
+    this.view.setUint32(this.ofText(term, ZONE_BYTES).length, bucket);
+    this.length += BUCKET_BYTES;
+    return this;
+  }
+
+  ofPosting(term: string, document: number): this {
+    return this.ofBucket(
+      isOfText(term) ? document >>> ZONE_SHIFT : 0,
+      term,
+      document >>> BUCKET_SHIFT,
+    );
+  }
+}
+
+const key = new IndexKey();
+const lastKey = new IndexKey();
+
+function keyText(page: ItemPage, index: number): string {
+  return page.bytes.toString("latin1", page.keyAt(index), page.valueAt(index));
+}
+
+function termAt(page: ItemPage, index: number): string {
+  return page.bytes.toString(
+    "latin1",
+    page.keyAt(index) + ZONE_BYTES,
+    page.valueAt(index) - BUCKET_BYTES,
+  );
+}
+
+/** Without a key, the result is below all names of the slot. */
+export function nameInSlot(slot: number, documentKey = ""): string {
+  return String.fromCharCode(slot >>> 8, slot & 0xff) + shortened(documentKey);
+}
+
+/** Some documents of a scan. */
+export interface DocumentBatch {
+  readonly documents: number[];
+  /** Where the scan continues; undefined at its end. */
+  next: string | undefined;
+}
+
+export interface PostingBatch extends DocumentBatch {
+  readonly frequencies: number[];
+}
+
+class IndexTree {
+  readonly items: ItemTree;
+
+  constructor(pages: StreamPages) {
+    this.items = new ItemTree(pages, false);
+  }
+}
+
+export class NameTree extends IndexTree {
+  get(name: string): number | undefined {
+    return this.items.find(key.ofText(name)) ? this.#document : undefined;
+  }
+
+  get #document(): number {
+    const { page, index } = this.items;
+    return page.view.getUint32(page.valueAt(index));
+  }
+
+  /** REQUIRES: the name is new. */
+  add(name: string, document: number): void {
+    const { items } = this;
+    items.find(key.ofText(name));
+    items.insert(key, 0, 4);
+    const page = items.change();
+    page.view.setUint32(page.valueAt(items.index), document);
+  }
+
+  remove(name: string): void {
+    if (this.items.find(key.ofText(name))) this.items.remove();
+  }
+
+  /** Returns up to `count` documents with names in [from, end). */
+  scan(from: string, end: string, count: number): DocumentBatch {
+    const { items } = this;
+    const documents: number[] = [];
+    lastKey.ofText(end);
+    for (let has = items.seek(key.ofText(from)); has; has = items.next()) {
+      if (items.page.compare(lastKey, items.index) <= 0) break;
+      if (documents.length === count) return { documents, next: keyText(items.page, items.index) };
+      documents.push(this.#document);
+    }
+    return { documents, next: undefined };
+  }
+}
+
+/** A text for each document. */
+export class TextTree extends IndexTree {
+  /** Returns "" if there is none. */
+  get(document: number): string {
+    let text = "";
+    for (let piece = 0; text.length === piece * PIECE_BYTES; piece++) {
+      if (!this.items.find(key.ofPiece(document, piece))) break;
+      const { page, index } = this.items;
+      text += page.bytes.toString("latin1", page.valueAt(index), page.valueEnd(index));
+    }
+    return text;
+  }
+
+  /** Replaces the text `before`. */
+  put(document: number, text: string, before: string): void {
+    for (let at = 0; at < Math.max(text.length, before.length); at += PIECE_BYTES) {
+      const piece = text.slice(at, at + PIECE_BYTES);
+      if (piece !== before.slice(at, at + PIECE_BYTES))
+        this.#putPiece(key.ofPiece(document, at / PIECE_BYTES), piece);
+    }
+  }
+
+  #putPiece(place: TreeKey, piece: string): void {
+    const { items } = this;
+    const exists = items.find(place);
+    if (piece === "") {
+      items.remove();
+      return;
+    }
+    if (exists) items.change().resize(items.index, 0, piece.length);
+    else items.insert(place, 0, piece.length);
+    const page = items.change();
+    page.bytes.write(piece, page.valueAt(items.index), "latin1");
+    if (exists) items.settle();
+  }
+}
+
+export class PostingTree extends IndexTree {
+  /** Returns 0 if the document does not have the term. */
+  get(term: string, document: number): number {
+    const at = this.items.find(key.ofPosting(term, document)) ? this.#offsetOf(document) : -1;
+    return at < 0 ? 0 : this.items.page.bytes[at + 1]!;
+  }
+
+  /** Returns the offset of a document in the current item's page, or −1. */
+  #offsetOf(document: number): number {
+    const { page, index } = this.items;
+    const { bytes } = page;
+    for (let at = page.valueAt(index), end = page.valueEnd(index); at < end; at += POSTING_BYTES)
+      if (bytes[at] === (document & 0xff)) return at;
+    return -1;
+  }
+
+  put(term: string, document: number, frequency = 1): void {
+    const { items } = this;
+    const exists = items.find(key.ofPosting(term, document));
+    if (!exists) items.insert(key, 0, POSTING_BYTES);
+    const page = items.change();
+    const start = page.valueAt(items.index);
+    let at = exists ? this.#offsetOf(document) : start;
+    if (at < 0) {
+      at = page.valueEnd(items.index);
+      page.resize(items.index, 0, at + POSTING_BYTES - start);
+    }
+    page.bytes[at] = document & 0xff;
+    page.bytes[at + 1] = frequency;
+    if (exists) items.settle();
+  }
+
+  remove(term: string, document: number): void {
+    const { items } = this;
+    const at = items.find(key.ofPosting(term, document)) ? this.#offsetOf(document) : -1;
+    if (at < 0) return;
+    const page = items.change();
+    const end = page.valueEnd(items.index);
+    const keptBytes = end - POSTING_BYTES - page.valueAt(items.index);
+    page.bytes.copyWithin(at, at + POSTING_BYTES, end);
+    if (keptBytes === 0) items.remove();
+    else page.resize(items.index, 0, keptBytes);
+  }
+
+  /** Returns a document with the least term of a range that is not of words. */
+  first(range: TermRange): number | undefined {
+    return this.scan(range, undefined, 1).documents[0];
+  }
+
+  /** Reads up to `itemCount` items of the range: from its start, or from the `next` of an earlier batch. */
+  scan(range: TermRange, from: string | undefined, itemCount: number): PostingBatch {
+    const { items } = this;
+    const batch: PostingBatch = { documents: [], frequencies: [], next: undefined };
+    let has = items.seek(from === undefined ? key.ofBucket(0, range.first, 0) : key.ofText(from));
+    const zone = key.view.getUint16(0);
+    lastKey.ofBucket(zone, range.last, BUCKET_MAX);
+    // Between two keys of one length, each key of that length is in the range, and its term need not be read.
+const sureBytes = range.accepts === undefined && range.first.length === range.last.length ? lastKey.length : 0;
+for (let left = itemCount; has; has = items.next()) {
+      const { page, index } = items;
+      if (page.compare(lastKey, index) < 0) break;
+      if (left-- === 0) return { ...batch, next: keyText(page, index) };
+      if (page.keyBytes(index) === sureBytes || isInRange(range, termAt(page, index))) addPostings(batch, page, index);
+    }
+    if (has && isOfText(range.first) && zone < this.#lastZone)
+      batch.next = key.ofBucket(zone + 1, range.first, 0).bytes.toString("latin1", 0, key.length);
+    return batch;
+  }
+
+  get #lastZone(): number {
+    this.items.last();
+    const { page, index } = this.items;
+    return page.view.getUint16(page.keyAt(index));
+  }
+
+  /** Counts all postings, for a check. */
+  count(): number {
+    const { items } = this;
+    let bytes = 0;
+    for (let has = items.first(); has; has = items.next())
+      bytes += items.page.valueEnd(items.index) - items.page.valueAt(items.index);
+    return bytes / POSTING_BYTES;
+  }
+}
+
+function addPostings(
+  { documents, frequencies }: PostingBatch,
+  page: ItemPage,
+  index: number,
+): void {
+  const start = page.valueAt(index);
+  const base = page.view.getUint32(start - BUCKET_BYTES) << BUCKET_SHIFT;
+  for (let at = start, end = page.valueEnd(index); at < end; at += POSTING_BYTES) {
+    documents.push(base | page.bytes[at]!);
+    frequencies.push(page.bytes[at + 1]!);
+  }
+}

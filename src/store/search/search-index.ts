@@ -1,0 +1,348 @@
+/**
+ * One index, and the changes of its documents. Each document has a number, which is used again later:
+ *
+ *     free ── settle() ──► live ── its key is gone ──► dead ── release() ──► free
+ *                           ▲                           │
+ *                           └──── its key is back ──────┘
+ *
+ * A deletion writes one posting, so a full disk can still delete. index-sweeps.ts releases dead documents.
+ *
+ * All methods work within the open unit. The trees may be read after open(), until another key is selected.
+ */
+import { RecordType } from "../../base/record/record.ts";
+import { Refusal } from "../../base/reply-errors.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
+import type { SlotMoves } from "../log/slot-moves.ts";
+import { NOT_PATCHED } from "../records/patches.ts";
+import type { Records } from "../records/records.ts";
+import { PageContent } from "../types/collections/page.ts";
+import { contentOf } from "../types/collections/root.ts";
+import { StreamPages } from "../types/streams/stream-pages.ts";
+import { VectorField } from "../vectors/vector-field.ts";
+import type { IndexDefinition } from "./catalog.ts";
+import {
+  DocumentEntry,
+  type DocumentHead,
+  decodeHead,
+  decodeTerms,
+  digestOf,
+  encodeHead,
+  encodeTerms,
+  ifFitting,
+  readIndexed,
+  type TermList,
+} from "./document-entry.ts";
+import type { DocumentReader } from "./document-reader.ts";
+import { IndexRoot } from "./index-root.ts";
+import { DOCUMENTS_MAX, NameTree, nameInSlot, PostingTree, TextTree } from "./index-trees.ts";
+import { PartFile, removeSystemKey, selectSystemKey } from "./part-file.ts";
+import {
+  DEAD,
+  EMPTIED,
+  encodeNumber,
+  exactRange,
+  FREE,
+  numberRange,
+  TermKind,
+  termOf,
+} from "./terms.ts";
+
+/** With more dead documents, each new one releases one. So writers cannot outrun the sweep. */
+const DEAD_MAX = 1024;
+/** A unit does no more work of a sweep once it has written this share of a segment. */
+export const SWEEP_SHARE = 1 / 16;
+const FULL = new Refusal(
+  `ERR an index has at most ${DOCUMENTS_MAX} documents in one replica set: delete some`,
+);
+const DAMAGED = new Refusal("ERR a search index is damaged: drop it, and create it again");
+
+export interface IndexParts {
+  readonly records: Records;
+  readonly reader: DocumentReader;
+  readonly moves: SlotMoves;
+}
+
+export function expiryTerm(expiry: number): string {
+  return termOf(TermKind.EXPIRY, 0, encodeNumber(expiry));
+}
+
+export class SearchIndex {
+  readonly definition: IndexDefinition;
+  readonly reader: DocumentReader;
+  readonly root = new IndexRoot();
+  readonly names: NameTree;
+  readonly postings: PostingTree;
+  /** By field. */
+  readonly vectors = new Map<number, VectorField>();
+  /** Each query that is under way collects the documents that change. */
+  readonly followers = new Set<{ add(document: number): void }>();
+  readonly #records: Records;
+  readonly #moves: SlotMoves;
+  readonly #key: Buffer;
+  readonly #pages: StreamPages;
+  readonly #heads: TextTree;
+  readonly #termLists: TextTree;
+  /** In the order of the root's tops. */
+  readonly #trees: readonly { top: number }[];
+  #isLoaded = false;
+
+  constructor(definition: IndexDefinition, { records, reader, moves }: IndexParts) {
+    this.definition = definition;
+    this.reader = reader;
+    this.#records = records;
+    this.#moves = moves;
+    this.#key = Buffer.from(`index:${definition.name}`, "latin1");
+    this.#pages = new StreamPages(records, this.root);
+    this.names = new NameTree(this.#pages);
+    this.#heads = new TextTree(this.#pages);
+    this.#termLists = new TextTree(this.#pages);
+    this.postings = new PostingTree(this.#pages);
+    this.#trees = [this.names, this.#heads, this.#termLists, this.postings].map(
+      ({ items }) => items,
+    );
+    for (const field of definition.fields)
+      if (field.type === "VECTOR")
+        this.vectors.set(field.number, new VectorField(field.vector, this.#fileOf(field.number)));
+  }
+
+  #fileOf(field: number): PartFile {
+    return new PartFile(this.#records, `vectors:${field}:${this.definition.name}`);
+  }
+
+  /** Writes the records of a new index. */
+  create(): void {
+    const { root } = this;
+    root.version = this.#records.nextSequence;
+    selectSystemKey(this.#records, this.#key);
+    this.#records.append(RecordType.PAGED, 0, root.bytes, 0, root.encode(), 0);
+    this.addFields(0);
+  }
+
+  /** Writes the records of the fields from `first` on, and begins the backfill. */
+  addFields(first: number): void {
+    for (const field of this.vectors.keys()) if (field >= first) this.#fileOf(field).create();
+    if (this.definition.skipsScan) return;
+    this.change(() => {
+      this.root.fillCursor = 0;
+    });
+  }
+
+  drop(): void {
+    removeSystemKey(this.#records, this.#key);
+    for (const field of this.vectors.keys()) this.#fileOf(field).drop();
+  }
+
+  /** Discards all that is cached. */
+  readonly forget = (): void => {
+    this.#isLoaded = false;
+    this.#pages.forget();
+  };
+
+  open(): this {
+    selectSystemKey(this.#records, this.#key);
+    if (this.#isLoaded) return this;
+    const found = new RecordView();
+    if (!this.#records.find(found) || contentOf(found) !== PageContent.INDEX) throw DAMAGED;
+    this.root.load(found.bytes, found.valueStart, found.valueEnd);
+    for (const [at, tree] of this.#trees.entries()) tree.top = this.root.tops[at]!;
+    this.#isLoaded = true;
+    return this;
+  }
+
+  /** Opens the index for `action`, and writes what that has changed in root and trees. */
+  change(action: () => void): void {
+    this.#records.beginWrites();
+    this.#records.addUndo(this.forget);
+    this.open();
+    action();
+    this.open().#save();
+  }
+
+  #save(): void {
+    const { root } = this;
+    const records = this.#records;
+    if (this.#pages.hasDropped) this.#pages.collect(Number.POSITIVE_INFINITY);
+    this.#pages.flush();
+    for (let at = 0; at < root.tops.length; at++) root.tops[at] = this.#trees[at]!.top;
+    const end = root.encode();
+    const position = records.findPosition();
+    if (records.changePage(position, RecordType.PAGED, root.bytes, 0, end, 0, false)) return;
+    records.patches.begin(0);
+    if (records.patches.addRoot(position, 0, root, end) !== NOT_PATCHED) records.patches.end();
+    else records.append(RecordType.PAGED, 0, root.bytes, 0, end, 0);
+  }
+
+  /** Returns undefined if the number is free. */
+  headOf(document: number): DocumentHead | undefined {
+    const encoded = this.#heads.get(document);
+    return encoded === "" ? undefined : decodeHead(encoded);
+  }
+
+  termsOf(document: number): TermList {
+    return decodeTerms(this.#termLists.get(document));
+  }
+
+  isDead(document: number): boolean {
+    return this.root.deadCount > 0 && this.postings.get(DEAD, document) > 0;
+  }
+
+  /** Returns a document that has come with a slot which is open by now, and has not been read. */
+  firstUnread(): number | undefined {
+    for (let slot = 0; ; slot++) {
+      const document = this.postings.first(numberRange(TermKind.UNREAD, 0, slot, Infinity));
+      if (document === undefined) return undefined;
+      slot = this.headOf(document)!.slot;
+      if (!this.#moves.isImporting(slot)) return document;
+    }
+  }
+
+  /** Makes the index agree with what is stored at the key. REQUIRES: lookups find expired keys and fields. */
+  settle(key: string): void {
+    const { reader, definition } = this;
+    if (!reader.find(key, definition.isJson)) this.#leaveOut(key);
+    // The pages of a key that is on its way here need not agree with each other before its slot opens.
+    else if (reader.hasParts && this.#moves.isImporting(reader.slot)) this.#putUnread(key);
+    else if (!this.#putFound(key)) {
+      this.#leaveOut(key);
+      this.change(() => this.root.failures++);
+    }
+  }
+
+  #documentAt(key: string): number | undefined {
+    return this.open().names.get(nameInSlot(this.reader.slot, key));
+  }
+
+  #leaveOut(key: string): void {
+    const document = this.#documentAt(key);
+    if (document !== undefined) this.markDead(document);
+  }
+
+  #putUnread(key: string): void {
+    const { slot } = this.reader;
+    const entry = new DocumentEntry(this.definition, []);
+    entry.terms.set(termOf(TermKind.UNREAD, 0, encodeNumber(slot)), 1);
+    this.#put(
+      this.#documentAt(key),
+      { key, slot, expiry: 0, length: 0, digest: "", sortValues: [] },
+      entry,
+    );
+  }
+
+  /** Returns false if the document does not fit. */
+  #putFound(key: string): boolean {
+    const { reader, definition } = this;
+    const { slot, expiry } = reader;
+    reader.open(definition.isJson);
+    const texts = ifFitting(() => readIndexed(reader, definition.fields));
+    if (texts === undefined) return false;
+    const digest = digestOf(texts);
+    const known = this.#documentAt(key);
+    const before = known === undefined ? undefined : this.headOf(known);
+    if (before?.digest === digest) {
+      if (before.expiry !== expiry || this.isDead(known!))
+        this.#put(known, { ...before, expiry }, undefined);
+      return true;
+    }
+    const entry = ifFitting(() => new DocumentEntry(definition, texts));
+    if (entry === undefined) return false;
+    const { length, sortValues } = entry;
+    this.#put(known, { key, slot, expiry, length, digest, sortValues }, entry);
+    return true;
+  }
+
+  /** Without an entry, the document keeps its terms and vectors. */
+  #put(known: number | undefined, head: DocumentHead, entry: DocumentEntry | undefined): void {
+    const { root, postings } = this;
+    if (known === undefined && root.deadCount > DEAD_MAX) this.release();
+    this.change(() => {
+      const document = known ?? this.#takeNumber();
+      const before = known === undefined ? "" : this.#heads.get(document);
+      if (known === undefined) this.names.add(nameInSlot(head.slot, head.key), document);
+      else if (this.isDead(document)) {
+        postings.remove(DEAD, document);
+        root.deadCount--;
+      } else this.#count(document, decodeHead(before), -1);
+      this.#count(document, head, 1);
+      this.#heads.put(document, encodeHead(head), before);
+      if (entry !== undefined) this.#putEntry(document, entry);
+    });
+  }
+
+  #takeNumber(): number {
+    const { root, postings } = this;
+    if (root.count + root.deadCount === DOCUMENTS_MAX) throw FULL;
+    if (root.count + root.deadCount === root.numbersGiven) return root.numbersGiven++;
+    const document = postings.first(exactRange(FREE))!;
+    postings.remove(FREE, document);
+    return document;
+  }
+
+  /** Adds a document to the live ones, or takes it from them. */
+  #count(document: number, { length, expiry }: DocumentHead, sign: 1 | -1): void {
+    this.root.count += sign;
+    this.root.lengthSum += sign * length;
+    for (const follower of this.followers) follower.add(document);
+    if (expiry === 0) return;
+    if (sign === 1) this.postings.put(expiryTerm(expiry), document);
+    else this.postings.remove(expiryTerm(expiry), document);
+  }
+
+  /** Selects other keys. */
+  #putEntry(document: number, { terms, vectors }: DocumentEntry): void {
+    const encoded = this.#termLists.get(document);
+    const before = decodeTerms(encoded);
+    for (const term of before.keys()) if (!terms.has(term)) this.postings.remove(term, document);
+    for (const [term, frequency] of terms)
+      if (before.get(term) !== frequency) this.postings.put(term, document, frequency);
+    this.#termLists.put(document, encodeTerms(terms), encoded);
+    for (const [number, field] of this.vectors) {
+      const old = field.get(document);
+      const vector = vectors[number];
+      if (old !== undefined && vector !== undefined && Buffer.compare(old, vector) === 0) continue;
+      if (old !== undefined) field.remove(document);
+      const isSweepBehind = vector !== undefined && field.add(document, vector);
+if (isSweepBehind && this.#records.unitBytes < this.#records.unitBytesMax * SWEEP_SHARE) field.sweep();
+    }
+  }
+
+  markDead(document: number): void {
+    if (this.isDead(document)) return;
+    this.#records.isFreeing = true;
+    this.change(() => {
+      this.#count(document, this.headOf(document)!, -1);
+      this.postings.put(DEAD, document);
+      this.root.deadCount++;
+    });
+    this.#records.isFreeing = false;
+  }
+
+  /** Removes all that the index has of one dead document. REQUIRES: there is one. */
+  release(): void {
+    this.change(() => {
+      const document = this.postings.first(exactRange(DEAD))!;
+      const encoded = this.#heads.get(document);
+      const { slot, key } = decodeHead(encoded);
+      this.names.remove(nameInSlot(slot, key));
+      this.#heads.put(document, "", encoded);
+      this.postings.remove(DEAD, document);
+      this.postings.put(FREE, document);
+      this.root.deadCount--;
+      this.#putEntry(document, new DocumentEntry(this.definition, []));
+    });
+  }
+
+  /** Called after all keys of the slots [start, end) have been deleted. */
+  markEmptied(start: number, end: number): void {
+    if (this.open().names.scan(nameInSlot(start), nameInSlot(end), 1).documents.length === 0)
+      return;
+    this.change(() => {
+      for (let slot = start; slot < end; slot++) this.postings.put(EMPTIED, slot);
+      this.root.sweptName = "";
+    });
+  }
+
+  /** Does one step of the upkeep of vectors. Returns true if there is more to do. */
+  sweepVectors(): boolean {
+    return this.vectors.values().some((field) => field.sweep());
+  }
+}

@@ -1,0 +1,110 @@
+/**
+ * A term is one fact about a document, as bytes: its kind, the number of a field, and a value. An index maps terms to documents, so
+ * each condition of a query is some ranges of terms.
+ *
+ * A number is a big-endian double whose bits are changed so that it compares as bytes. A value beyond 128 bytes is stored as its
+ * start and a hash.
+ */
+import { parseDouble } from "../../base/text/double.ts";
+
+export const TermKind = {
+  WORD: "w",
+  /** The stem of a word, if it differs from the word. */
+  STEM: "s",
+  TAG: "t",
+  /** A number, or the geohash of a place. */
+  NUMBER: "n",
+  MISSING: "m",
+  /** When the key expires. This kind and the following ones have the field 0. */
+  EXPIRY: "e",
+  /** The document has come with the slot in the value, and has not been read yet. */
+  UNREAD: "u",
+  /** The document is gone, and still has its other terms. */
+  DEAD: "d",
+  /** No document has the number. */
+  FREE: "f",
+  /** Lists slots instead of documents: their keys were deleted all at once, and the index may still have some. */
+  EMPTIED: "x",
+} as const;
+export type TermKind = (typeof TermKind)[keyof typeof TermKind];
+
+const HEAD_BYTES = 2;
+export const VALUE_BYTES_MAX = 128;
+const ABOVE_ALL_VALUES = "\xff".repeat(VALUE_BYTES_MAX + 1);
+const double = Buffer.alloc(8);
+
+/** The terms from `first` to `last`, which have the same kind and field. */
+export interface TermRange {
+  readonly first: string;
+  readonly last: string;
+  /** Takes the value of a term. */
+  readonly accepts?: ((value: string) => boolean) | undefined;
+}
+
+export function shortened(value: string): string {
+  if (value.length <= VALUE_BYTES_MAX) return value;
+  return value.slice(0, VALUE_BYTES_MAX) + Bun.SHA256.hash(value, "base64url");
+}
+
+export function termOf(kind: TermKind, field = 0, value = ""): string {
+  return kind + String.fromCharCode(field) + shortened(value);
+}
+
+export const DEAD = termOf(TermKind.DEAD);
+export const FREE = termOf(TermKind.FREE);
+export const EMPTIED = termOf(TermKind.EMPTIED);
+
+export function fieldOfTerm(term: string): number {
+  return term.charCodeAt(1);
+}
+
+export function valueOfTerm(term: string): string {
+  return term.slice(HEAD_BYTES);
+}
+
+export function isOfText(term: string): boolean {
+  return term[0] === TermKind.WORD || term[0] === TermKind.STEM;
+}
+
+/** Returns undefined if the text is no number. */
+export function numberOfText(text: string): number | undefined {
+  const number = text === "" ? undefined : parseDouble(text);
+  return Number.isNaN(number) ? undefined : number;
+}
+
+function flipBits(isNegative: boolean): void {
+  if (isNegative) for (let at = 0; at < double.length; at++) double[at]! ^= 0xff;
+  else double[0]! ^= 0x80;
+}
+
+export function encodeNumber(number: number): string {
+  // The sum turns −0 into 0.
+  double.writeDoubleBE(number + 0);
+  flipBits(number < 0);
+  return double.toString("latin1");
+}
+
+export function decodeNumber(value: string): number {
+  double.write(value, "latin1");
+  flipBits(double[0]! < 0x80);
+  return double.readDoubleBE();
+}
+
+export function exactRange(term: string): TermRange {
+  return { first: term, last: term };
+}
+
+export function prefixRange(term: string, accepts?: TermRange["accepts"]): TermRange {
+  return { first: term, last: term + ABOVE_ALL_VALUES, accepts };
+}
+
+export function numberRange(kind: TermKind, field: number, least: number, most: number): TermRange {
+  return {
+    first: termOf(kind, field, encodeNumber(least)),
+    last: termOf(kind, field, encodeNumber(most)),
+  };
+}
+
+export function isInRange({ first, last, accepts }: TermRange, term: string): boolean {
+  return term >= first && term <= last && (accepts === undefined || accepts(valueOfTerm(term)));
+}

@@ -1,0 +1,64 @@
+/** An index of hashes in a store without a server. */
+import { parseDefinition } from "../../../src/commands/search/schema.ts";
+import { SearchArguments } from "../../../src/commands/search/search-arguments.ts";
+import { SearchPlan } from "../../../src/commands/search/search-plan.ts";
+import { QueryMemory } from "../../../src/store/queries/query-memory.ts";
+import { selectRows } from "../../../src/store/queries/selection.ts";
+import type { SearchIndex } from "../../../src/store/search/search-index.ts";
+import type { Store } from "../../../src/store/store.ts";
+import { hashWords } from "../../model/search-model.ts";
+import { type PlainDocument, schemaOf } from "../../model/search-queries.ts";
+
+export const DEFINITION = parseDefinition("index", 1, ["SCHEMA", ...schemaOf(false)]);
+
+export function createIndex(store: Store): Promise<void> {
+  return store.runUnit(() => store.indexes.merge([{ name: "index", stamp: 1, definition: DEFINITION }]));
+}
+
+export async function onIndex<T>(store: Store, action: (index: SearchIndex) => T): Promise<T> {
+  let result: T;
+  await store.runUnit(() => {
+    result = action(store.indexes.all[0]!.open());
+  });
+  return result!;
+}
+
+/** Replaces or deletes a hash, within the open unit. */
+export function putHash(store: Store, key: string, document: PlainDocument | undefined, expiry = 0): void {
+  store.select(Buffer.from(key), 0, key.length);
+  store.remove();
+  if (document === undefined) return;
+  store.collections.release();
+  const hash = store.collections.newHash(expiry);
+  for (const [at, word] of hashWords(document).entries()) {
+    const bytes = Buffer.from(word, "latin1");
+    if (at % 2 === 0) hash.has(bytes, 0, bytes.length);
+    else hash.put(bytes, 0, bytes.length);
+  }
+  hash.save();
+}
+
+/** Lets the sweeps run until the index is as wanted. */
+export async function sweepUntil(store: Store, isDone: (index: SearchIndex) => boolean): Promise<void> {
+  for (let turns = 0; !(await onIndex(store, isDone)); turns++) {
+    if (turns === 5000) throw new Error("the sweeps make no progress");
+    store.indexes.maintain();
+    await store.nextTurn();
+  }
+}
+
+/** Runs each step of a query as a unit, and `between` as another one after it. Returns the total and the keys. */
+export async function search(store: Store, words: readonly string[], between?: () => void): Promise<[number, string[]]> {
+  const { selection } = new SearchPlan(new SearchArguments([...words, "LIMIT", "0", "100000"]), DEFINITION);
+  const index = await onIndex(store, (opened) => opened);
+  const memory = new QueryMemory(store.account);
+  const keys: string[] = [];
+  const steps = selectRows({ index, memory, store, hiddenSlots: [] }, selection, ({ key }) => keys.push(key));
+  let step = steps.next();
+  for (; step.done !== true; step = steps.next()) {
+    if (typeof step.value === "function") await store.runUnit(step.value);
+    if (between !== undefined) await store.runUnit(between);
+  }
+  memory.release();
+  return [step.value, keys.sort()];
+}
