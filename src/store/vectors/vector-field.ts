@@ -17,6 +17,8 @@ import { type VectorSpec, vectorBytesOf } from "./vector-spec.ts";
 
 /** A longer list is split. Tuning, not format. */
 const LIST_LENGTH_MAX = 1024;
+/** A list that awaits its split asks for a step after so many adds. */
+const ADDS_PER_STEP = 4;
 
 export class VectorField {
   readonly #data: FieldData;
@@ -36,12 +38,16 @@ export class VectorField {
       new ListSweep(parts, lists, (document) => pointOf(spec, linked(vectors.get(document))));
   }
 
-  /** REQUIRES: the document has no vector, and isVector() accepts this one. */
-  add(document: number, vector: Uint8Array): void {
+  /**
+   * Returns true if the sweep lags, and the caller should do one step of it. A late split moves each vector many times.
+   * REQUIRES: the document has no vector, and isVector() accepts this one.
+   */
+  add(document: number, vector: Uint8Array): boolean {
     const { spec, vectors, lists } = this.#data;
     this.#assertLength(vector);
-    lists?.add(document, pointOf(spec, vector));
+    const length = lists?.add(document, pointOf(spec, vector)) ?? 0;
     vectors.add(document, vector);
+    return lists !== undefined && length > lists.lengthMax && length % ADDS_PER_STEP === 0;
   }
 
   /** REQUIRES: the document has a vector. */

@@ -76,14 +76,15 @@ export class VectorLists {
     this.#parts.writeWords(HEADER, [closed, first, second, ...due]);
   }
 
-  add(document: number, point: Point): void {
+  /** Returns the new length of the document's list, as append() does. */
+  add(document: number, point: Point): number {
     if (this.#parts.read(HEADER) === undefined) {
       this.writeHeader({ closed: 0, heirs: [], due: [] });
       this.pages.create(point, 0, DIRECTORY);
       this.createList(point, 0);
     }
     const [list] = this.nearest(point, 1, [this.readHeader().closed]);
-    this.append(linked(list), document, point);
+    return this.append(linked(list), document, point);
   }
 
   remove(document: number): void {
@@ -91,10 +92,11 @@ export class VectorLists {
     if (this.isShort(list)) this.noteDue(list);
   }
 
-  append(list: number, document: number, point: Point): void {
+  append(list: number, document: number, point: Point): number {
     const { page, length } = this.pages.append(list, document, point);
     this.#setPlace(document, page);
     if (length > this.lengthMax) this.noteDue(list);
+    return length;
   }
 
   /** Takes a document out of its list. Returns the list. */

@@ -1,6 +1,7 @@
 /** Vector fields against a model: recall, sweeps, aborted units, changes of the writer, and damage. */
 import { describe, expect, test } from "bun:test";
 import { DAMAGED_FIELD, PartNumber } from "../../../src/store/vectors/field-parts.ts";
+import { encodeVector } from "../../../src/store/vectors/vector-spec.ts";
 import { LIST_LENGTH_MAX, ModelField, type SearchOptions } from "./model-field.ts";
 
 /** A range that every vector is in. Lists have to answer it exactly. */
@@ -65,6 +66,13 @@ describe("The sweep", () => {
     for (let document = 0; document < 50; document++) model.remove(document);
     expect(model.settle().listLengths()).toEqual([0]);
     expect(model.parts.records.size).toBe(6);
+  });
+
+  test("keeps up with a load by the steps that add() asks for", () => {
+    const model = new ModelField({});
+    for (let document = 0; document < 600; document++)
+      if (model.field.add(document, encodeVector(model.spec, model.draw()))) model.field.sweep();
+    expect(Math.max(...model.listLengths())).toBeLessThan(2 * LIST_LENGTH_MAX);
   });
 
   test.each<[string, (document: number) => number[]]>([
