@@ -25,11 +25,13 @@ import { noisyCommand } from "./noisy.ts";
 import { pubsubCommand } from "./pubsub/pubsub.ts";
 import { scanCommand } from "./scan.ts";
 import { scriptsCommand } from "./scripts/scripts.ts";
+import { searchCommand } from "./search.ts";
 import { startCommand } from "./start.ts";
 import { longStreamCommand } from "./streams/long-stream.ts";
 import { streamsCommand } from "./streams/streams.ts";
 import { tlsCommand } from "./tls.ts";
 import { usersCommand } from "./users.ts";
+import { vectorsCommand } from "./vectors/vectors.ts";
 import { ycsbCommand } from "./ycsb.ts";
 
 /** In the order of `--help`. */
@@ -45,6 +47,8 @@ const COMMANDS = [
   bloomCommand,
   jsonCommand,
   largeDocumentCommand,
+  searchCommand,
+  vectorsCommand,
   noisyCommand,
   memoryCommand,
   anySizeCommand,
