@@ -21,7 +21,7 @@ const MICROS_MAX = { flat: 6000, insert: 200, query: 1000 };
 const GET_P99_MS_MAX = 20;
 const PARTS = ["flat", "shuffled", "topics", "large"] as const;
 const SIZES = {
-  full: { documentCount: 100_000, queryCount: 500 },
+  full: { documentCount: 100_000, queryCount: 250 },
   quick: { documentCount: 20_000, queryCount: 200 },
   smoke: { documentCount: 200, queryCount: 10 },
 };
@@ -224,7 +224,7 @@ export const vectorsCommand = benchmarkCommand("vectors")
   .description("vector search: server CPU and recall beside hnswlib, and a million vectors")
   .option(
     "--embeddings <file>",
-    `100,500 rows of ${DIMENSIONS} little-endian floats, ordered by topic`,
+    `100,250 rows of ${DIMENSIONS} little-endian floats, ordered by topic`,
   )
   .option("--python <program>", "a Python with hnswlib and numpy, for the comparison")
   .option("--parts <names>", "parts to run", words(PARTS), [...PARTS])

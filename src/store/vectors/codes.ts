@@ -122,15 +122,12 @@ export class Estimator {
 
   /** Returns a result for each code, valid until the next call. */
   estimate({ bytes, start, codeBytes }: CodeBlocks): Float32Array {
-    copyBytes(bytes, start, bytes.length, this.#kernels.bytes, PAGE);
-    for (let index = 0; start + index * codeBytes < bytes.length; index += Block.ENTRIES)
-      this.#kernels.estimate(
-        BOUNDS + 4 * index,
-        PAGE + index * codeBytes,
-        TABLES,
-        this.#query.length,
-        TERMS,
-      );
+    const { estimate, bytes: memory } = this.#kernels;
+    const end = bytes.length;
+    const tableBytes = this.#query.length;
+    copyBytes(bytes, start, end, memory, PAGE);
+    for (let index = 0; start + index * codeBytes < end; index += Block.ENTRIES)
+      estimate(BOUNDS + 4 * index, PAGE + index * codeBytes, TABLES, tableBytes, TERMS);
     return this.#results;
   }
 }

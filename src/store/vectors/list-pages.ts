@@ -1,7 +1,7 @@
 /**
  * Lists of codes. A list is a head and a chain of pages, each a part; all pages but the last are full.
  *
- *     head   last page, or 0 (u32) │ length of the list that it was split from (u32) │ centre
+ *     head   last page, or 0 (u32) │ length of its parent, or 0 once that split has succeeded (u32) │ centre
  *     page   head (u32) │ previous page, or 0 (u32) │ entries in this page and all before it (u32) │ blocks of codes
  *
  * So an append changes one page, as a rule. A removal fills its hole with the last entry. Entries therefore move only towards
@@ -116,6 +116,10 @@ export class ListPages {
     return list;
   }
 
+  forgetParent(list: number): void {
+    this.#changeHead(list, Head.PARENT_LENGTH_AT, 0);
+  }
+
   /** Returns the page of the new entry, and the new length of the list. */
   append(list: number, id: number, point: Point): { page: number; length: number } {
     const { lastPage, centre } = linked(this.head(list));
@@ -130,7 +134,7 @@ export class ListPages {
     if (isNew) putWord(bytes, Page.PREVIOUS_AT, lastPage);
     putWord(bytes, Page.END_AT, end + 1);
     this.#writeCode(page, bytes, index, code);
-    if (isNew) this.#setLastPage(list, page);
+    if (isNew) this.#changeHead(list, Head.LAST_PAGE_AT, page);
     return { page, length: end + 1 };
   }
 
@@ -152,7 +156,7 @@ export class ListPages {
   shorten({ number, list, previous, end, count }: ListPage, removedCount: number): void {
     if (removedCount === count) {
       this.#parts.remove(number);
-      this.#setLastPage(list, previous);
+      this.#changeHead(list, Head.LAST_PAGE_AT, previous);
       return;
     }
     const bytes = resized(this.#parts.read(number), this.#pageBytesOf(count - removedCount));
@@ -165,9 +169,9 @@ export class ListPages {
     this.#parts.write(page, bytes);
   }
 
-  #setLastPage(list: number, page: number): void {
+  #changeHead(list: number, at: number, word: number): void {
     const bytes = resized(this.#parts.read(list), this.#headBytes);
-    putWord(bytes, Head.LAST_PAGE_AT, page);
+    putWord(bytes, at, word);
     this.#parts.write(list, bytes);
   }
 

@@ -20,7 +20,7 @@ const MOVES_MAX = 64;
 /** Entries of a closed list choose among its heirs and so many lists around it. All these centres fit ROWS_BYTES_MAX. */
 const TARGET_COUNT = 32;
 /** An heir attracts vectors from so many lists. */
-const NEIGHBOUR_COUNT = 8;
+const NEIGHBOUR_COUNT = 16;
 
 interface Sample {
   readonly list: number;
@@ -35,7 +35,7 @@ interface Sample {
 interface Border {
   readonly heir: number;
   readonly list: number;
-  /** The list's documents whose codes are nearer to the heir; undefined before they are looked for. */
+  /** The list's documents that may be nearer to the heir, by their codes; undefined before they are looked for. */
   documents?: number[];
 }
 
@@ -134,8 +134,7 @@ export class ListSweep {
     const lists = this.#lists;
     lists.dropList(closed);
     lists.writeHeader({ closed: 0, heirs: [], due: due.filter((list) => list !== closed) });
-    // A short heir stays: it may hold the outliers that would spoil the next split, too.
-    for (const heir of heirs) if (lists.pages.lengthOf(heir) === 0) lists.noteDue(heir);
+    for (const heir of heirs) lists.endSplit(heir);
     this.#borders = heirs.flatMap((heir) =>
       lists.nearest(lists.centreOf(heir), NEIGHBOUR_COUNT, heirs).map((list) => ({ heir, list })),
     );
@@ -177,7 +176,7 @@ export class ListSweep {
     if (pages.lengthOf(list) > lengthMax) return [];
     const estimator = new Estimator(other, {
       metric: "L2",
-      deviations: 0,
+      deviations: 1,
       isRelative: true,
     });
     estimator.aim(own);

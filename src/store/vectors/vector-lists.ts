@@ -20,8 +20,8 @@ const DUE_MAX = 1024;
 /** A list is short below this share of the greatest length. */
 const SHORT_SHARE = 1 / 8;
 /** A split has failed if an heir has about the length of its parent, as with equal vectors. The next attempt waits for growth. */
-const FAILED_SHARE_MIN = 0.95;
-const FAILED_SHARE_MAX = 1.5;
+const FAILED_SHARE = 0.95;
+const RETRY_GROWTH = 1.5;
 const JOURNAL_LENGTH = 8192;
 
 export interface ListsHeader {
@@ -121,9 +121,16 @@ export class VectorLists {
   }
 
   isLong(list: number): boolean {
-    const length = this.pages.lengthOf(list);
-    const share = length / linked(this.pages.head(list)).parentLength;
-    return length > this.lengthMax && (share < FAILED_SHARE_MIN || share > FAILED_SHARE_MAX);
+    const { parentLength } = linked(this.pages.head(list));
+    return this.pages.lengthOf(list) > Math.max(this.lengthMax, RETRY_GROWTH * parentLength);
+  }
+
+  /** Called when the heir's parent is empty. A short heir stays: it may hold outliers that would spoil the next split, too. */
+  endSplit(heir: number): void {
+    const { parentLength } = linked(this.pages.head(heir));
+    const length = this.pages.lengthOf(heir);
+    if (length < FAILED_SHARE * parentLength) this.pages.forgetParent(heir);
+    if (length === 0) this.noteDue(heir);
   }
 
   noteDue(list: number): void {

@@ -46,9 +46,9 @@ export interface FieldData {
 }
 
 /** Measuring so many vectors costs about as much as scanning a list. */
-const VECTORS_PER_LIST = 3;
-/** A search of n documents sees this × √n codes, with lists of 1,024. `bench vectors` shows the recall. */
-const EFFORT = 64;
+const VECTORS_PER_LIST = 4;
+/** A search of n documents sees the codes of this × √n full lists. `bench vectors` shows the recall. */
+const EFFORT = 0.28;
 const CODES_PER_HIT = 16;
 const DEFAULT_EF = 10;
 const CANDIDATES_MAX = 8192;
@@ -112,17 +112,19 @@ export class VectorSearch {
 
   *#run(): Plan {
     const { lists } = this.#field;
-    const { count, allowedCount } = this.#query;
-    if (count === 0) return;
-    const listCount = yield* resultOf(() => lists?.countLists() ?? 0);
-    const isExact =
-      lists === undefined ||
-      listCount === 0 ||
-      allowedCount <= Math.max(count, lists.lengthMax, VECTORS_PER_LIST * listCount);
-    if (isExact) yield this.#exactScan();
+    if (this.#query.count === 0) return;
+    if (lists === undefined || (yield* resultOf(() => this.#isExactCheaper(lists))))
+      yield this.#exactScan();
     else yield* this.#searchLists(lists);
     yield () => this.#collectHits();
     this.hits.reverse();
+  }
+
+  #isExactCheaper(lists: VectorLists): boolean {
+    const { count, radius, allowedCount } = this.#query;
+    const listCount = lists.countLists();
+    if (listCount === 0 || (radius === undefined && allowedCount <= count)) return true;
+    return allowedCount <= Math.max(2 * lists.lengthMax, VECTORS_PER_LIST * listCount);
   }
 
   #exactScan(): Task {
@@ -174,9 +176,7 @@ export class VectorSearch {
     const { allowedCount, efRuntime = DEFAULT_EF } = this.#query;
     const hitCount = this.#best.size;
     const breadth = Math.max(1, efRuntime / DEFAULT_EF, Math.sqrt(hitCount / DEFAULT_EF));
-    return (
-      EFFORT * Math.sqrt((breadth * allowedCount * lengthMax) / 1024) + CODES_PER_HIT * hitCount
-    );
+    return EFFORT * lengthMax * Math.sqrt(breadth * allowedCount) + CODES_PER_HIT * hitCount;
   }
 
   #listScan(pages: ListPages, list: number, estimator: Estimator): Task {

@@ -68,6 +68,14 @@ describe("The sweep", () => {
     expect(model.parts.records.size).toBe(6);
   });
 
+  test("splits an heir that has grown to its parent's length", () => {
+    const model = new ModelField({});
+    for (let document = 0; document < 200; document++) {
+      model.add(document, model.draw());
+      expect(Math.max(...model.settle().listLengths())).toBeLessThanOrEqual(LIST_LENGTH_MAX);
+    }
+  });
+
   test("keeps up with a load by the steps that add() asks for", () => {
     const model = new ModelField({});
     for (let document = 0; document < 600; document++)
