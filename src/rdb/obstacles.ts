@@ -76,11 +76,11 @@ export class Obstacles {
    * Returns true for a command that dkv knows, and that counts as unknown. If the search indexes of a copy are skipped, later
    * commands for them would fail. `name` is in lower case.
    */
-skipsCommand(name: string): boolean {
-return name.startsWith("ft.") && this.#skipped.has("modules");
-}
+  skipsCommand(name: string): boolean {
+    return name.startsWith("ft.") && this.#skipped.has("modules");
+  }
 
-/** Throws ObstacleError, or returns if the caller has to leave the thing out and continue. */
+  /** Throws ObstacleError, or returns if the caller has to leave the thing out and continue. */
   meet(obstacle: Obstacle): void {
     const { kind } = obstacle;
     if (!this.#isListing && !this.#skipped.has(kind)) throw new ObstacleError(obstacle);

@@ -126,12 +126,15 @@ export class ClusterKeys implements WholeKeys {
     words: readonly (string | Buffer)[],
     count?: number,
   ): Promise<Buffer[]> {
-await this.#quiet(client);
-const request = encodeCommand(words);
-const replies = await this.#ofEachSet((slot) => this.#ask(client, slot, request, new LostOwners()), count);
-if (replies.length === 0) throw new Refusal(SLOT_NOT_SERVED);
-return replies.map((reply) => bulkOf(reply));
-}
+    await this.#quiet(client);
+    const request = encodeCommand(words);
+    const replies = await this.#ofEachSet(
+      (slot) => this.#ask(client, slot, request, new LostOwners()),
+      count,
+    );
+    if (replies.length === 0) throw new Refusal(SLOT_NOT_SERVED);
+    return replies.map((reply) => bulkOf(reply));
+  }
 
   /** Sends SCRIPT KILL or FUNCTION KILL to all writers. Returns OK if a script has ended, and else the error. */
   async kill(client: RoutedClient, container: "SCRIPT" | "FUNCTION"): Promise<Buffer> {
@@ -167,18 +170,18 @@ return replies.map((reply) => bulkOf(reply));
   }
 
   /** The number of keys of each replica set, with a slot by which the set can be asked again. */
-#counts(client: RoutedClient): Promise<{ slot: number; count: number }[]> {
-return this.#ofEachSet(async (slot) => {
-const reply = await this.#ask(client, slot, DBSIZE);
-return { slot, count: Number(reply.toString("latin1", 1)) };
-});
-}
+  #counts(client: RoutedClient): Promise<{ slot: number; count: number }[]> {
+    return this.#ofEachSet(async (slot) => {
+      const reply = await this.#ask(client, slot, DBSIZE);
+      return { slot, count: Number(reply.toString("latin1", 1)) };
+    });
+  }
 
-/** Calls `ask` with a slot of each replica set, or of the first `count`. */
-async #ofEachSet<T>(ask: (slot: number) => Promise<T>, count?: number): Promise<T[]> {
-for (let round = 1; ; round++) {
-const asked = [...this.#slotsOfSets()].slice(0, count);
-const answers = await Promise.all(asked.map(([, slot]) => ask(slot)));
+  /** Calls `ask` with a slot of each replica set, or of the first `count`. */
+  async #ofEachSet<T>(ask: (slot: number) => Promise<T>, count?: number): Promise<T[]> {
+    for (let round = 1; ; round++) {
+      const asked = [...this.#slotsOfSets()].slice(0, count);
+      const answers = await Promise.all(asked.map(([, slot]) => ask(slot)));
       // A refused question follows its slot. Then one set has been asked twice, and another not at all.
       const { value } = this.#node.topology;
       const haveStayed = asked.every(([id, slot]) => value.ownerOf(slot)?.id === id);

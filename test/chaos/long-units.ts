@@ -68,7 +68,8 @@ const READ_MODULES = `
     if redis.call('bf.exists', KEYS[8], i) ~= 1 then return 'the filter lacks ' .. i end
   end`;
 
-const CREATE_INDEX = "FT._CREATEIFNX ledgers ON JSON PREFIX 1 ledger: SCHEMA $.n AS n NUMERIC".split(" ");
+const CREATE_INDEX =
+  "FT._CREATEIFNX ledgers ON JSON PREFIX 1 ledger: SCHEMA $.n AS n NUMERIC".split(" ");
 
 const WRITE = `${PRELUDE}
   local n = redis.call('incr', KEYS[1])
@@ -116,7 +117,7 @@ export class LongUnits {
   readonly #faults: string[] = [];
   #reads = 0;
   #continues = true;
-#hasIndex = false;
+  #hasIndex = false;
 
   constructor(options: LongUnitOptions) {
     this.#options = options;
@@ -126,7 +127,10 @@ export class LongUnits {
       this.#repeat(() => this.#read(ledger, false)),
       this.#repeat(() => this.#read(ledger, true)),
     ]);
-if (options.hasModules) this.#clients.push(this.#repeat(() => (this.#hasIndex ? this.#search() : this.#createIndex())));
+    if (options.hasModules)
+      this.#clients.push(
+        this.#repeat(() => (this.#hasIndex ? this.#search() : this.#createIndex())),
+      );
   }
 
   get counts(): LongUnitCounts {
@@ -195,20 +199,23 @@ if (options.hasModules) this.#clients.push(this.#repeat(() => (this.#hasIndex ? 
   }
 
   async #createIndex(): Promise<void> {
-const info = await this.#ask([CREATE_INDEX, ["FT.INFO", "ledgers"]]);
-this.#hasIndex = info instanceof Map && info.get("indexing") === 0;
-}
+    const info = await this.#ask([CREATE_INDEX, ["FT.INFO", "ledgers"]]);
+    this.#hasIndex = info instanceof Map && info.get("indexing") === 0;
+  }
 
-async #search(): Promise<void> {
-for (const ledger of this.#ledgers.filter(({ generation }) => generation > 0)) {
-const { keys, generation } = ledger;
-const reply = await this.#ask([["FT.SEARCH", "ledgers", `@n>=${generation}`, "INKEYS", "1", keys[6]!, "NOCONTENT"]]);
-if (typeof reply === "string") this.#isRefused(ledger, reply);
-else if (reply instanceof Map && reply.get("total_results") !== 1) this.#faults.push(`a search misses ${keys[6]} of generation ${generation}`);
-}
-}
+  async #search(): Promise<void> {
+    for (const ledger of this.#ledgers.filter(({ generation }) => generation > 0)) {
+      const { keys, generation } = ledger;
+      const reply = await this.#ask([
+        ["FT.SEARCH", "ledgers", `@n>=${generation}`, "INKEYS", "1", keys[6]!, "NOCONTENT"],
+      ]);
+      if (typeof reply === "string") this.#isRefused(ledger, reply);
+      else if (reply instanceof Map && reply.get("total_results") !== 1)
+        this.#faults.push(`a search misses ${keys[6]} of generation ${generation}`);
+    }
+  }
 
-#chooseLoops(): string {
+  #chooseLoops(): string {
     return this.#options.random.chance(0.5) ? SLOW_LOOPS : "0";
   }
 

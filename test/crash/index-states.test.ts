@@ -23,7 +23,8 @@ const UNITS_WITHOUT_INDEX = 20;
 
 async function open(fileSystem: TracedFileSystem<number>): Promise<Store> {
   const options = { ...memoryStoreOptions(), fileSystem, executor: new InlineExecutor(fileSystem) };
-  return (await openStore({ ...options, syncPolicy: "always", tuning: { level0Trigger: 2 } })).store;
+  return (await openStore({ ...options, syncPolicy: "always", tuning: { level0Trigger: 2 } }))
+    .store;
 }
 
 /** Adds the keys with a number above 0 to `history` after each unit. */
@@ -41,24 +42,30 @@ async function writeDocuments(store: Store, random: SimRandom, history: string[]
   await store.close();
 }
 
-test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))("an index recovers with its documents, seed %d", async (seed) => {
-  const random = new SimRandom(seed);
-  const history: string[][] = [[]];
-  const fileSystem = new TracedFileSystem(new Map(), () => history.length - 1);
-  await writeDocuments(await open(fileSystem), random, history);
-  const states = new CrashStates(fileSystem);
-  const chance = seededRandom(seed);
-  for (const { change, stamp } of fileSystem.trace) {
-    if (random.chance(STATES_PER_SEED / fileSystem.trace.length)) {
-      const disk = new TracedFileSystem(states.choose(chance).image, () => 0);
-      const store = await open(disk);
-      if (stamp <= UNITS_WITHOUT_INDEX) await createIndex(store);
-      await sweepUntil(store, ({ root }) => root.fillCursor === FILLED && root.deadCount === 0);
-      expect(history.slice(stamp, stamp + 2)).toContainEqual((await search(store, ["@n>0", "NOCONTENT"]))[1]);
-      expect(await checkIndexes(store)).toEqual([]);
-      await store.close();
-      expect(checkOf(disk).damage).toEqual([]);
+test.each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(
+  "an index recovers with its documents, seed %d",
+  async (seed) => {
+    const random = new SimRandom(seed);
+    const history: string[][] = [[]];
+    const fileSystem = new TracedFileSystem(new Map(), () => history.length - 1);
+    await writeDocuments(await open(fileSystem), random, history);
+    const states = new CrashStates(fileSystem);
+    const chance = seededRandom(seed);
+    for (const { change, stamp } of fileSystem.trace) {
+      if (random.chance(STATES_PER_SEED / fileSystem.trace.length)) {
+        const disk = new TracedFileSystem(states.choose(chance).image, () => 0);
+        const store = await open(disk);
+        if (stamp <= UNITS_WITHOUT_INDEX) await createIndex(store);
+        await sweepUntil(store, ({ root }) => root.fillCursor === FILLED && root.deadCount === 0);
+        expect(history.slice(stamp, stamp + 2)).toContainEqual(
+          (await search(store, ["@n>0", "NOCONTENT"]))[1],
+        );
+        expect(await checkIndexes(store)).toEqual([]);
+        await store.close();
+        expect(checkOf(disk).damage).toEqual([]);
+      }
+      states.add(change);
     }
-    states.add(change);
-  }
-}, 120_000);
+  },
+  120_000,
+);

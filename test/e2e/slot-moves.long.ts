@@ -219,14 +219,15 @@ describe.skipIf(MISSING !== "")("slots of a cluster of two sets with three nodes
     expect(found.map((value, at) => value === values[at])).toEqual(values.map(() => true));
   });
 
-
-test("searches equal a scan while slots move there and back", async () => {
-const model = new SearchModel(await cluster.writerOf("key:0"));
-await model.begin();
-for (let trip = 0; trip < 2; trip++)
-await moveUnderLoad({ first: 700, last: 799 }, () => model.write().then(() => model.compare(4)));
-await model.compare();
-});
+  test("searches equal a scan while slots move there and back", async () => {
+    const model = new SearchModel(await cluster.writerOf("key:0"));
+    await model.begin();
+    for (let trip = 0; trip < 2; trip++)
+      await moveUnderLoad({ first: 700, last: 799 }, () =>
+        model.write().then(() => model.compare(4)),
+      );
+    await model.compare();
+  });
 
   for (const side of ["source", "destination"] as const) {
     test(`the ${side}'s writer is killed while slots move: nothing is lost, nothing is stale`, async () => {

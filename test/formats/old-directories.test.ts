@@ -195,14 +195,18 @@ test.each([
 );
 
 test("a directory of format 5 opens whole, and has format 6 only once it has an index", async () => {
-dkv = await startOn("format-5.tar.gz");
-const client = new Redis(dkv.port);
-const ask = (line: string) => client.call(...(line.split(" ") as [string]));
-expect(await ask("BF.EXISTS filter x")).toBe(1);
-for (const line of ["FT._LIST", "FT._DROPINDEXIFX i", "FT.CREATE i SCHEMA n"]) await ask(line).catch(() => null);
-expect(formatOf(dkv)).toBe(5);
-await ask("FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC");
-expect(formatOf(dkv)).toBe(6);
-await until("the document is found", async () => `${await ask("FT.SEARCH i @n:[1] NOCONTENT")}` === "1,doc");
-client.disconnect();
+  dkv = await startOn("format-5.tar.gz");
+  const client = new Redis(dkv.port);
+  const ask = (line: string) => client.call(...(line.split(" ") as [string]));
+  expect(await ask("BF.EXISTS filter x")).toBe(1);
+  for (const line of ["FT._LIST", "FT._DROPINDEXIFX i", "FT.CREATE i SCHEMA n"])
+    await ask(line).catch(() => null);
+  expect(formatOf(dkv)).toBe(5);
+  await ask("FT.CREATE i ON JSON SCHEMA $.n AS n NUMERIC");
+  expect(formatOf(dkv)).toBe(6);
+  await until(
+    "the document is found",
+    async () => `${await ask("FT.SEARCH i @n:[1] NOCONTENT")}` === "1,doc",
+  );
+  client.disconnect();
 }, 120_000);

@@ -39,7 +39,7 @@ describe.skipIf(why !== "")("a replica of a plain cluster answers as redis-serve
   test("streams", () => compareStreams(replica, RUNS), MODEL_MS_MAX);
   test("JSON, by its model", () => compareDocuments(replica, 3 * RUNS), MODEL_MS_MAX);
   test("search, by its model", () => compareSearches(replica, Math.ceil(RUNS / 4)), MODEL_MS_MAX);
-// CONFIG SET changes only the node that gets it, and OBJECT ENCODING follows the settings of the writer.
+  // CONFIG SET changes only the node that gets it, and OBJECT ENCODING follows the settings of the writer.
   test("collections", () => compareCollections(replica.port, RUNS, ["CONFIG"]), MODEL_MS_MAX);
   test("databases, also after a failover", () => compareDatabases(replica, RUNS), MODEL_MS_MAX);
   // Its smallest round writes tens of megabytes to three nodes.

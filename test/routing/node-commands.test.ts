@@ -51,8 +51,10 @@ test("each command without keys is refused in its place, or is known to be right
       `:${index + 1}\r\n`,
       bulk(`${index + 1}`),
     ]);
-    if (!own!.includes("in a transaction on another node") && !spec.name.endsWith("|help"))
-      forwarded.push(spec.name);
+    const isRefused = /in a transaction on another node|needs other nodes|only the nodes/.test(
+      own!,
+    );
+    if (!isRefused && !spec.name.endsWith("|help")) forwarded.push(spec.name);
     client.close();
   }
   expect(forwarded.join(" ")).toBe(

@@ -25,7 +25,8 @@ test("random queries equal a scan of both sets, also at a replica", async () => 
 
 test("a query has no partial result while no set serves a slot, or two do", async () => {
   const { cluster } = fixture;
-  const count = async (timeoutMs: number) => (await ask(client, `FT.SEARCH pair * LIMIT 0 0 TIMEOUT ${timeoutMs}`))[0];
+  const count = async (timeoutMs: number) =>
+    (await ask(client, `FT.SEARCH pair * LIMIT 0 0 TIMEOUT ${timeoutMs}`))[0];
   cluster.heldSlots.add(700);
   expect(await count(100)).toMatch(/^-(TRYAGAIN|Timeout) /);
   cluster.heldSlots.clear();
@@ -36,7 +37,14 @@ test("a query has no partial result while no set serves a slot, or two do", asyn
 });
 
 test("a forwarded transaction can neither search nor pass for a node", async () => {
-  const replies = await ask(client, "MULTI", `GET ${fixture.cluster.keyOf(1)}`, "FT.SEARCH pair *", 'FT._READ {"ask":"catalog"}', "EXEC");
+  const replies = await ask(
+    client,
+    "MULTI",
+    `GET ${fixture.cluster.keyOf(1)}`,
+    "FT.SEARCH pair *",
+    'FT._READ {"ask":"catalog"}',
+    "EXEC",
+  );
   expect(replies.at(-1)).toMatch(/outside of MULTI.*only the nodes/s);
 });
 
@@ -53,5 +61,7 @@ test("FLUSHALL at one set drops the indexes of the other, too", async () => {
 test("no index is created while a node is too old for it", async () => {
   fixture.cluster.oldNodes.add(fixture.cluster.writer(1).id);
   fixture.cluster.tellAll();
-  expect((await ask(client, "FT.CREATE late SCHEMA t TAG"))[0]).toMatch(/^-ERR .*has no search indexes/);
+  expect((await ask(client, "FT.CREATE late SCHEMA t TAG"))[0]).toMatch(
+    /^-ERR .*has no search indexes/,
+  );
 });

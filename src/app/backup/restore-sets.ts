@@ -133,14 +133,14 @@ async function copySet(
 /** A library or an index may not have reached all sets at their cuts. */
 async function mergeDefinitions(source: Store, target: Store): Promise<void> {
   let versions: readonly LibraryVersion[] = [];
-let catalog: IndexCatalog = [];
+  let catalog: IndexCatalog = [];
   await source.runUnit(() => {
     versions = new FunctionLibraries(() => undefined).read(source);
-catalog = source.indexes.catalog;
+    catalog = source.indexes.catalog;
   });
   await target.runUnit(() => {
     const libraries = new FunctionLibraries(() => undefined);
     libraries.write(target, newestVersions([...libraries.read(target), ...versions]));
-target.indexes.merge(catalog);
+    target.indexes.merge(catalog);
   });
 }

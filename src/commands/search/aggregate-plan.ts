@@ -16,7 +16,7 @@ import {
   propertyOf,
   QueryOptions,
   type QueryPlan,
-  type RowSource,
+  type MatchSource,
   replyRows,
   resolveLoads,
   type ShownRow,
@@ -192,7 +192,7 @@ export class AggregatePlan implements QueryPlan {
     stages.push(limitStage(offset, count));
   }
 
-  *answer(source: RowSource, memory: QueryMemory): Steps<WriteReply> {
+  *answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply> {
     const rows: ShownRow[] = [];
     const keep = (values: ValueRow): void => {
       memory.use(bytesOfValues(values));

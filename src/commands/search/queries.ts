@@ -75,8 +75,7 @@ function answerHere(
   const { store } = context;
   const { all: moves } = store.slots.moves;
   // A drain or a restore may have brought the documents of other sets.
-  if (index.open().firstUnread() !== undefined)
-    throw NOT_COVERED;
+  if (index.open().firstUnread() !== undefined) throw NOT_COVERED;
   return runQuery(context, {
     timeoutMs: plan.timeoutMs,
     steps: (memory) =>

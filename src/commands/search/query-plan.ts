@@ -27,14 +27,14 @@ const SCORERS = [
 export const LOADED_WORDS_MAX = 1024;
 
 /** Passes the selected rows to `take`. Returns the number of all matches. */
-export type RowSource = (take: (row: FoundRow) => void) => Steps<number>;
+export type MatchSource = (take: (row: FoundRow) => void) => Steps<number>;
 export type WriteReply = (reply: ReplyWriter) => void;
 
 export interface QueryPlan {
   readonly selection: RowSelection;
   readonly timeoutMs: number;
   /** Turns the rows into a reply. They may come from several replica sets. */
-  answer(source: RowSource, memory: QueryMemory): Steps<WriteReply>;
+  answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply>;
 }
 
 export class QueryOptions implements QuerySettings {

@@ -3,7 +3,7 @@ import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import {
   boundedRange,
-  type Condition,
+  type QueryCondition,
   joined,
   type NumberBound,
   type ParsedQuery,
@@ -26,7 +26,7 @@ import {
   propertyOf,
   QueryOptions,
   type QueryPlan,
-  type RowSource,
+  type MatchSource,
   replyRows,
   resolveLoads,
   type ShownRow,
@@ -48,7 +48,7 @@ export class SearchPlan implements QueryPlan {
   readonly timeoutMs: number;
   readonly #definition: IndexDefinition;
   readonly #options = new QueryOptions();
-  readonly #filters: Condition[] = [];
+  readonly #filters: QueryCondition[] = [];
   #limit = { offset: 0, count: 10 };
   #sort: { readonly name: string; readonly isDescending: boolean } | undefined = undefined;
   /** Undefined without RETURN. */
@@ -115,7 +115,7 @@ export class SearchPlan implements QueryPlan {
     return { by, isDescending };
   }
 
-  *answer(source: RowSource, memory: QueryMemory): Steps<WriteReply> {
+  *answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply> {
     // By key: one that is deleted and written again during the query may come twice.
     const rows = new Map<string, ShownRow>();
     const total = yield* source((row) => {

@@ -48,7 +48,7 @@ export class CommandFilter {
     this.#limits = limits;
     this.#obstacles = obstacles;
     const known = [...limits.commands].filter((name) => !obstacles.skipsCommand(name));
-this.#known = new NameTable(known.map((name) => [name, true] as const));
+    this.#known = new NameTable(known.map((name) => [name, true] as const));
   }
 
   get databaseCount(): number {

@@ -24,11 +24,11 @@ export interface VectorClause {
   alias: string | undefined;
 }
 
-export type Condition =
-  | { readonly type: "and" | "or"; readonly parts: readonly Condition[] }
+export type QueryCondition =
+  | { readonly type: "and" | "or"; readonly parts: readonly QueryCondition[] }
   /** An optional part holds for all documents, and only adds to scores. */
-  | { readonly type: "not" | "optional"; readonly part: Condition }
-  | { readonly type: "weighted"; readonly part: Condition; readonly weight: number }
+  | { readonly type: "not" | "optional"; readonly part: QueryCondition }
+  | { readonly type: "weighted"; readonly part: QueryCondition; readonly weight: number }
   /** The document has a term of one of the ranges. */
   | { readonly type: "terms"; readonly ranges: readonly TermRange[] }
   /** The words follow each other in one of the fields. Only the document's text can tell that. */
@@ -41,7 +41,7 @@ export type Condition =
   | { readonly type: "near"; readonly clause: VectorClause };
 
 export interface ParsedQuery {
-  readonly condition: Condition;
+  readonly condition: QueryCondition;
   readonly nearest: VectorClause | undefined;
   /** All clauses, `nearest` included. */
   readonly clauses: readonly VectorClause[];
@@ -59,14 +59,14 @@ export interface Affix {
   readonly isOpenAtEnd: boolean;
 }
 
-export const EVERYTHING: Condition = { type: "and", parts: [] };
-export const NOTHING: Condition = { type: "or", parts: [] };
+export const EVERYTHING: QueryCondition = { type: "and", parts: [] };
+export const NOTHING: QueryCondition = { type: "or", parts: [] };
 
 /** Leaves out undefined parts, which are stop words. Returns undefined if there are no others. */
 export function joined(
   type: "and" | "or",
-  all: readonly (Condition | undefined)[],
-): Condition | undefined {
+  all: readonly (QueryCondition | undefined)[],
+): QueryCondition | undefined {
   const parts = all.flatMap((part) =>
     part?.type === type && part.parts.length > 0 ? part.parts : (part ?? []),
   );

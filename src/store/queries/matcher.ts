@@ -11,7 +11,12 @@ import type { TermList } from "../search/document-entry.ts";
 import { nameInSlot, type PostingBatch } from "../search/index-trees.ts";
 import { isInRange, type TermRange } from "../search/terms.ts";
 import { stopWordsOf, wordsOf } from "../search/words.ts";
-import { type Condition, EVERYTHING, type ParsedQuery, type VectorClause } from "./conditions.ts";
+import {
+  type QueryCondition,
+  EVERYTHING,
+  type ParsedQuery,
+  type VectorClause,
+} from "./conditions.ts";
 import type { DocumentSet } from "./document-set.ts";
 import { type IndexView, STEP_ITEMS } from "./index-view.ts";
 import { OBJECT_BYTES } from "./query-memory.ts";
@@ -34,7 +39,7 @@ const isExact = ({ first, last, accepts }: TermRange): boolean =>
   first === last && accepts === undefined;
 
 /** Only the order of the results counts. */
-function costOf(condition: Condition): number {
+function costOf(condition: QueryCondition): number {
   if ("parts" in condition)
     return condition.parts.reduce((most, part) => Math.max(most, costOf(part)), 0);
   if ("part" in condition) return costOf(condition.part) + Number(condition.type === "not");
@@ -43,13 +48,13 @@ function costOf(condition: Condition): number {
 }
 
 /** Returns true if only a document with some term can match. */
-function needsTerm(condition: Condition): boolean {
+function needsTerm(condition: QueryCondition): boolean {
   if (condition.type === "and") return condition.parts.some(needsTerm);
   return condition.type === "or" ? condition.parts.every(needsTerm) : condition.type === "terms";
 }
 
 /** Returns a condition that holds for the same documents and maybe more; the same object if it has no phrase to leave out. */
-function withoutPhrases(condition: Condition): Condition {
+function withoutPhrases(condition: QueryCondition): QueryCondition {
   if (!("parts" in condition)) return condition.type === "phrase" ? EVERYTHING : condition;
   const parts = condition.parts.map(withoutPhrases);
   return parts.every((part, at) => part === condition.parts[at])
@@ -108,7 +113,7 @@ export class Matcher {
     return distance !== undefined && distance <= (clause.radius ?? Infinity) ? distance : undefined;
   }
 
-  *#find(condition: Condition): Steps<DocumentSet> {
+  *#find(condition: QueryCondition): Steps<DocumentSet> {
     const set = yield* this.#view.visible(needsTerm(condition));
     yield* this.#narrow(condition, set);
     yield* this.#narrowByTest(condition, set, this.#view.changed);
@@ -116,7 +121,7 @@ export class Matcher {
   }
 
   /** Removes the documents that do not meet the condition. */
-  *#narrow(condition: Condition, set: DocumentSet): Steps {
+  *#narrow(condition: QueryCondition, set: DocumentSet): Steps {
     yield;
     if (set.next(0) < 0) return;
     switch (condition.type) {
@@ -150,7 +155,7 @@ export class Matcher {
     }
   }
 
-  *#exclude(condition: Condition, set: DocumentSet): Steps {
+  *#exclude(condition: QueryCondition, set: DocumentSet): Steps {
     const matches = this.#view.takeSet();
     matches.copy(set);
     yield* this.#narrow(condition, matches);
@@ -223,12 +228,12 @@ export class Matcher {
   }
 
   /** Decides for each document of `tested` whether it belongs to `set`. */
-  *#narrowByTest(condition: Condition, set: DocumentSet, tested = set): Steps {
+  *#narrowByTest(condition: QueryCondition, set: DocumentSet, tested = set): Steps {
     for (const document of tested)
       yield () => (this.#test(condition, document) ? set.add(document) : set.delete(document));
   }
 
-  #test(condition: Condition, document: number): boolean {
+  #test(condition: QueryCondition, document: number): boolean {
     const head = this.#view.headOf(document);
     if (head === undefined) return false;
     return this.#holds(condition, {
@@ -238,7 +243,7 @@ export class Matcher {
     });
   }
 
-  #holds(condition: Condition, candidate: Candidate): boolean {
+  #holds(condition: QueryCondition, candidate: Candidate): boolean {
     switch (condition.type) {
       case "and":
         return condition.parts.every((part) => this.#holds(part, candidate));

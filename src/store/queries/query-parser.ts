@@ -16,7 +16,7 @@ import { exactRange, TermKind, type TermRange, termOf } from "../search/terms.ts
 import { folded, stopWordsOf, withoutEscapes, wordEnd, wordsOf } from "../search/words.ts";
 import {
   affixRange,
-  type Condition,
+  type QueryCondition,
   EVERYTHING,
   joined,
   NOTHING,
@@ -105,24 +105,24 @@ class QueryParser {
     if (this.#partCount > PARTS_MAX) throw this.#text.error(`More than ${PARTS_MAX} terms`);
   }
 
-  #terms(ranges: readonly TermRange[]): Condition {
+  #terms(ranges: readonly TermRange[]): QueryCondition {
     this.#countParts(ranges.length);
     return { type: "terms", ranges };
   }
 
-  #union(fields: Fields): Condition | undefined {
+  #union(fields: Fields): QueryCondition | undefined {
     const parts = [this.#sequence(fields)];
     while (this.#text.take("|")) parts.push(this.#sequence(fields));
     return joined("or", parts);
   }
 
-  #sequence(fields: Fields): Condition | undefined {
+  #sequence(fields: Fields): QueryCondition | undefined {
     const parts = [this.#factor(fields)];
     while (!")|=".includes(this.#peek() ?? ")")) parts.push(this.#factor(fields));
     return joined("and", parts);
   }
 
-  #factor(fields: Fields): Condition | undefined {
+  #factor(fields: Fields): QueryCondition | undefined {
     const text = this.#text;
     this.#countParts(1);
     return text.nested(() => {
@@ -135,7 +135,7 @@ class QueryParser {
   }
 
   /** Takes what a sign or a field covers. */
-  #operand(fields: Fields): Condition | undefined {
+  #operand(fields: Fields): QueryCondition | undefined {
     const isAtWord = () => this.#peek() !== undefined && this.#text.isAtWord;
     const takesAll = this.#settings.dialect === 1 && isAtWord();
     const parts = [this.#factor(fields)];
@@ -143,7 +143,7 @@ class QueryParser {
     return joined("and", parts);
   }
 
-  #atom(fields: Fields): Condition | undefined {
+  #atom(fields: Fields): QueryCondition | undefined {
     const text = this.#text;
     if (text.take("(")) return this.#closed(this.#union(fields), ")");
     if (text.isAt("@")) return this.#ofField();
@@ -176,7 +176,7 @@ class QueryParser {
     return folded(this.#values.parameter() ?? withoutEscapes(this.#text.word()));
   }
 
-  #ofWord(fields: Fields): Condition | undefined {
+  #ofWord(fields: Fields): QueryCondition | undefined {
     const affix = this.#values.affix(() => this.#word());
     if (affix.isOpenAtStart || affix.isOpenAtEnd)
       return this.#terms(fields.map(({ number }) => affixRange(TermKind.WORD, number, affix)));
@@ -184,12 +184,12 @@ class QueryParser {
     return this.#wordIn(fields, affix.text, this.#settings.isVerbatim);
   }
 
-  #wordIn(fields: Fields, word: string, isVerbatim: boolean): Condition {
+  #wordIn(fields: Fields, word: string, isVerbatim: boolean): QueryCondition {
     this.#countParts(fields.length * Math.floor(word.length / BYTES_PER_PART));
     return this.#terms(fields.flatMap((field) => wordRanges(field, word, isVerbatim)));
   }
 
-  #phrase(fields: Fields, phrase: string): Condition | undefined {
+  #phrase(fields: Fields, phrase: string): QueryCondition | undefined {
     const words = phrase === "" ? [""] : wordsOf(phrase, stopWordsOf(this.#definition));
     this.#countParts(words.length);
     const parts = words.map((word) => this.#wordIn(fields, word, true));
@@ -212,7 +212,7 @@ class QueryParser {
       throw this.#text.error(`Expected a ${type} field`);
   }
 
-  #missing(): Condition {
+  #missing(): QueryCondition {
     const { name, number, flags } = this.#field();
     if (!flags.includes("INDEXMISSING"))
       throw new CommandError(
@@ -221,7 +221,7 @@ class QueryParser {
     return this.#terms([exactRange(termOf(TermKind.MISSING, number))]);
   }
 
-  #ofField(): Condition | undefined {
+  #ofField(): QueryCondition | undefined {
     const text = this.#text;
     const field = this.#field();
     const operator = text.match(/[<>]=?|[=!]=/y);
@@ -243,14 +243,14 @@ class QueryParser {
     return joined("or", parts);
   }
 
-  #tags(field: IndexField): Condition {
+  #tags(field: IndexField): QueryCondition {
     this.#require([field], "TAG");
     const ranges = [this.#values.tag(field)];
     while (ranges.length <= PARTS_MAX && this.#text.take("|")) ranges.push(this.#values.tag(field));
     return this.#terms(ranges);
   }
 
-  #inBrackets(field: IndexField): Condition {
+  #inBrackets(field: IndexField): QueryCondition {
     const values = this.#values;
     if (this.#text.match(/VECTOR_RANGE\b/iy)) {
       const radius = values.number((distance) => distance >= 0);
@@ -282,7 +282,7 @@ class QueryParser {
   }
 
   /** Takes `=>{$name: value; …}` if that follows. */
-  #withAttributes(part: Condition | undefined): Condition | undefined {
+  #withAttributes(part: QueryCondition | undefined): QueryCondition | undefined {
     const text = this.#text;
     if (!text.match(/=>\s*\{/y)) return part;
     let weight = 1;

@@ -9,7 +9,7 @@
 import type { Steps } from "../jobs/job.ts";
 import { WEIGHT_MAX } from "../search/catalog.ts";
 import { fieldOfTerm, isOfText, type TermRange } from "../search/terms.ts";
-import type { Condition } from "./conditions.ts";
+import type { QueryCondition } from "./conditions.ts";
 import { type IndexView, STEP_ITEMS } from "./index-view.ts";
 
 const K1 = 1.2;
@@ -21,7 +21,7 @@ interface ScoredWord {
   readonly weight: number;
 }
 
-export function scoredWords(condition: Condition, weight = 1): ScoredWord[] {
+export function scoredWords(condition: QueryCondition, weight = 1): ScoredWord[] {
   if ("parts" in condition) return condition.parts.flatMap((part) => scoredWords(part, weight));
   if (condition.type === "optional") return scoredWords(condition.part, weight);
   if (condition.type === "weighted")

@@ -104,7 +104,8 @@ export function findField({ fields }: IndexDefinition, name: string): IndexField
 }
 
 export function coversKey({ prefixes }: IndexDefinition, key: string): boolean {
-  return prefixes.some((prefix) => key.startsWith(prefix));
+  for (const prefix of prefixes) if (key.startsWith(prefix)) return true;
+  return false;
 }
 
 /** Returns true if `later` is the index `earlier`, with any number of further fields. */

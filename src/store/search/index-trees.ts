@@ -233,12 +233,18 @@ export class PostingTree extends IndexTree {
     const zone = key.view.getUint16(0);
     lastKey.ofBucket(zone, range.last, BUCKET_MAX);
     // Between two keys of one length, each key of that length is in the range, and its term need not be read.
-const sureBytes = range.accepts === undefined && range.first.length === range.last.length ? lastKey.length : 0;
-for (let left = itemCount; has; has = items.next()) {
-      const { page, index } = items;
-      if (page.compare(lastKey, index) < 0) break;
-      if (left-- === 0) return { ...batch, next: keyText(page, index) };
-      if (page.keyBytes(index) === sureBytes || isInRange(range, termAt(page, index))) addPostings(batch, page, index);
+    const sureBytes =
+      range.accepts === undefined && range.first.length === range.last.length ? lastKey.length : 0;
+    for (let left = itemCount; has; has = items.next()) {
+      const { page } = items;
+      const end = page.lowerBound(lastKey, items.index);
+      for (let { index } = items; index < end; index++) {
+        if (left-- === 0) return { ...batch, next: keyText(page, index) };
+        if (page.keyBytes(index) === sureBytes || isInRange(range, termAt(page, index)))
+          addPostings(batch, page, index);
+      }
+      if (end < page.count) break;
+      items.index = end - 1;
     }
     if (has && isOfText(range.first) && zone < this.#lastZone)
       batch.next = key.ofBucket(zone + 1, range.first, 0).bytes.toString("latin1", 0, key.length);

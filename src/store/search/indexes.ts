@@ -79,7 +79,8 @@ export class Indexes {
   /** Starts the sweeps that are due. Needs no unit. A restore leaves them to the server. */
   maintain(): void {
     const { options } = this.#parts;
-if (this.isWatching && options.isRestoring !== true) this.#sweeps.run().catch((error) => options.onFatal(error));
+    if (this.isWatching && options.isRestoring !== true)
+      this.#sweeps.run().catch((error) => options.onFatal(error));
   }
 
   /** The same array as long as nothing changes. */

@@ -301,7 +301,8 @@ export class SearchIndex {
       if (old !== undefined && vector !== undefined && Buffer.compare(old, vector) === 0) continue;
       if (old !== undefined) field.remove(document);
       const isSweepBehind = vector !== undefined && field.add(document, vector);
-if (isSweepBehind && this.#records.unitBytes < this.#records.unitBytesMax * SWEEP_SHARE) field.sweep();
+      if (isSweepBehind && this.#records.unitBytes < this.#records.unitBytesMax * SWEEP_SHARE)
+        field.sweep();
     }
   }
 

@@ -223,10 +223,10 @@ export class BatchDivider {
       return true;
     }
     if (this.#rules?.obstacles.skipsCommand(name) === true) {
-this.#refuseUnknown();
-return true;
-}
-if (name === "flushdb" && batch.databaseBefore(this.#index) >= databaseCount) return true;
+      this.#refuseUnknown();
+      return true;
+    }
+    if (name === "flushdb" && batch.databaseBefore(this.#index) >= databaseCount) return true;
     if (name === "flushall" || name === "flushdb" || name === "swapdb") {
       if (this.#rules?.isShared === true)
         throw stop(

@@ -30,7 +30,8 @@ test("the example of docs/search.md gives its replies", async () => {
   const page = await Bun.file(`${import.meta.dir}/../../../docs/search.md`).text();
   const steps = [...page.matchAll(/^ {4}> (.*)(?:\n {4}(\[.*))?/gm)];
   expect(steps.length).toBeGreaterThan(4);
-  for (const [, line, shown] of steps) expect(await ask(line!)).toEqual(JSON.parse(shown ?? '"OK"'));
+  for (const [, line, shown] of steps)
+    expect(await ask(line!)).toEqual(JSON.parse(shown ?? '"OK"'));
 });
 
 test("a score is BM25", async () => {
@@ -44,7 +45,10 @@ test("a score is BM25", async () => {
 
 test("an expired field leaves the index", async () => {
   await ask("HPEXPIRE s:1 1 FIELDS 1 body");
-  await until("the field is gone", async () => `${await ask("FT.SEARCH scored dog LIMIT 0 0")}` === "1");
+  await until(
+    "the field is gone",
+    async () => `${await ask("FT.SEARCH scored dog LIMIT 0 0")}` === "1",
+  );
 });
 
 test("a document beyond the limits is written, and counts as a failure", async () => {
@@ -58,15 +62,23 @@ test("a query of many turns has the same result alone, in a transaction and in a
   const query = "FT.AGGREGATE many * GROUPBY 0 REDUCE SUM 1 n AS sum";
   const result = [1, ["sum", `${(COUNT * (COUNT - 1)) / 2}`]];
   expect(await ask(query)).toEqual(result);
-  expect(await ask(`EVAL "for i = 1, 5 do redis.call(unpack(ARGV)) end return redis.call(unpack(ARGV))" 0 ${query}`)).toEqual(result);
+  expect(
+    await ask(
+      `EVAL "for i = 1, 5 do redis.call(unpack(ARGV)) end return redis.call(unpack(ARGV))" 0 ${query}`,
+    ),
+  ).toEqual(result);
   for (const line of ["MULTI", query, "HGET m:7 n"]) await ask(line);
   expect(await ask("EXEC")).toEqual([result, "7"]);
 });
 
 test("a query beyond its time or the memory fails, and gives its memory back", async () => {
-  const wide = (copies: number) => Array.from({ length: copies }, (_, at) => `APPLY "'${"x".repeat(8000)}'" AS a${at}`).join(" ");
-  const sorted = (copies: number) => ask(`FT.AGGREGATE many * ${wide(copies)} SORTBY 1 @n MAX ${COUNT} GROUPBY 0`);
-  expect(await ask(`FT.SEARCH many "${"@n>0 ".repeat(5000)}" TIMEOUT 1`)).toBe("-Timeout limit was reached");
+  const wide = (copies: number) =>
+    Array.from({ length: copies }, (_, at) => `APPLY "'${"x".repeat(8000)}'" AS a${at}`).join(" ");
+  const sorted = (copies: number) =>
+    ask(`FT.AGGREGATE many * ${wide(copies)} SORTBY 1 @n MAX ${COUNT} GROUPBY 0`);
+  expect(await ask(`FT.SEARCH many "${"@n>0 ".repeat(5000)}" TIMEOUT 1`)).toBe(
+    "-Timeout limit was reached",
+  );
   expect(await sorted(7)).toStartWith("-OOM ");
   for (let round = 0; round < 2; round++) expect(await sorted(3)).toEqual([1, []]);
 });
@@ -74,8 +86,10 @@ test("a query beyond its time or the memory fails, and gives its memory back", a
 test("an export names the commands that make the indexes", async () => {
   await ask("FT.ALTER many SCHEMA ADD t TAG");
   await server.terminate();
-const file = `${server.directory}.rdb`;
+  const file = `${server.directory}.rdb`;
   const { stdout, stderr } = await runDkv(["export", server.directory, file]);
-await Bun.file(file).delete();
-  expect(stdout + stderr).toContain('"FT.CREATE" "many" "PREFIX" "1" "m:" "SCHEMA" "n" "NUMERIC" "t" "TAG"');
+  await Bun.file(file).delete();
+  expect(stdout + stderr).toContain(
+    '"FT.CREATE" "many" "PREFIX" "1" "m:" "SCHEMA" "n" "NUMERIC" "t" "TAG"',
+  );
 });

@@ -27,11 +27,13 @@ const wordsOf = (line: string): Words => line.split(" ").map((word) => word.repl
 function normalized(reply: ReplyValue): ReplyValue {
   if (Array.isArray(reply)) return reply.map(normalized);
   if (typeof reply !== "string" || !/[+-]@all/.test(reply)) return reply;
-  return reply.replace(/ [+-]@(json|bloom|search)/g, "").replace(/(?: [+-][a-z][^ )]*)+/g, (run) => {
-    const words = run.trim().split(" ");
-    const known = words.filter((word) => TARGETS.get(word.slice(1))?.isInRedis70 !== false);
-    return ["", ...known.sort()].join(" ");
-  });
+  return reply
+    .replace(/ [+-]@(json|bloom|search)/g, "")
+    .replace(/(?: [+-][a-z][^ )]*)+/g, (run) => {
+      const words = run.trim().split(" ");
+      const known = words.filter((word) => TARGETS.get(word.slice(1))?.isInRedis70 !== false);
+      return ["", ...known.sort()].join(" ");
+    });
 }
 
 describe.skipIf(!HAS_REDIS)("dkv answers as redis-server", () => {

@@ -5,7 +5,9 @@ import type { CommandSpec } from "../../../src/execution/table/command-table.ts"
 import { FIRST_KEY, formsOf, OTHER_KEY } from "../../commands/generated/command-forms.ts";
 
 /** The categories that Redis 7.0 has, too. */
-export const SHARED_CATEGORIES = CATEGORIES.filter((name) => !["json", "bloom", "search"].includes(name));
+export const SHARED_CATEGORIES = CATEGORIES.filter(
+  (name) => !["json", "bloom", "search"].includes(name),
+);
 const NAMES = [...TARGETS.values()].filter((each) => each.isInRedis70).map(({ name }) => name);
 const PATTERNS = ["a:*", "b:*", "a:1", "?:1", "[ab]:2", "*1", "m*", "m1", "a\\:*", "", "**"];
 const of = fc.constantFrom;

@@ -56,6 +56,7 @@ class Fixture {
       clock,
       store: {
         housekeeping: this.housekeeping,
+        indexes: { hasNotes: false },
         feeds: { sources: { isReadOnly: false } },
         slots: { brakes: this.brakes },
         hold: {},

@@ -139,7 +139,7 @@ export class ClusterClient {
   readonly #links = new Map<string, ClientLink>();
   readonly #ownKeys: OwnKeys;
   readonly #ownCollections: OwnCollections;
-readonly #ownDocuments: OwnDocuments;
+  readonly #ownDocuments: OwnDocuments;
   /** Undefined in a sharded cluster, and if reads may be stale. */
   readonly #ownDatabases: OwnDatabases | undefined = undefined;
   readonly #isPlain: boolean;
@@ -159,7 +159,7 @@ readonly #ownDocuments: OwnDocuments;
     this.#ownKeys = new OwnKeys({ id, random, valueBytes, tag, areReadsStale, onKey });
     this.#ownCollections = new OwnCollections({ id, random: life.random, onKey });
     this.#ownDocuments = new OwnDocuments({ id, random, onKey });
-this.#isPlain = options.mode === "plain";
+    this.#isPlain = options.mode === "plain";
     this.#acceptsStale = id % 3 === 2;
     if (this.#isPlain && !areReadsStale)
       this.#ownDatabases = new OwnDatabases(id, life.random, options.count);
@@ -176,12 +176,13 @@ this.#isPlain = options.mode === "plain";
   async run(): Promise<void> {
     while (this.#options.goesOn()) {
       await this.#think();
-if (this.#isChosen(this.#options.mix.searchShare)) await this.#pipeline(this.#ownDocuments, this.#random.magnitude(1, PIPELINE_MAX));
-else await this.#step();
+      if (this.#isChosen(this.#options.mix.searchShare))
+        await this.#pipeline(this.#ownDocuments, this.#random.magnitude(1, PIPELINE_MAX));
+      else await this.#step();
     }
     await this.#readOwn(this.#ownKeys);
     await this.#readOwn(this.#ownCollections);
-if (this.#options.mix.searchShare !== undefined) await this.#readOwn(this.#ownDocuments);
+    if (this.#options.mix.searchShare !== undefined) await this.#readOwn(this.#ownDocuments);
     if (this.#ownDatabases !== undefined) await this.#readOwn(this.#ownDatabases);
   }
 

@@ -215,6 +215,10 @@ describe("a cluster survives, again and again,", () => {
   }
 });
 
-test("a search of several replica sets finds what was acknowledged", () => {
-expect(SEARCH_SCENARIO.run(BUSY_SEED).acknowledged).toBeGreaterThan(0);
-}, TIMEOUT_MS);
+test(
+  "a search of several replica sets finds what was acknowledged",
+  () => {
+    expect(SEARCH_SCENARIO.run(BUSY_SEED).acknowledged).toBeGreaterThan(0);
+  },
+  TIMEOUT_MS,
+);

@@ -38,7 +38,8 @@ import {
   describeSwarm,
   withBackup,
   withBusySlot,
-  withCollections, withSearch,
+  withCollections,
+  withSearch,
   withHeldUnits,
   withLostEnsemble,
   withOlderNode,
@@ -111,8 +112,9 @@ export const PATCHES_SCENARIO: Scenario = {
 
 /** Search indexes, in a plain cluster for every fourth seed. */
 export const SEARCH_SCENARIO: Scenario = {
-name: "search",
-run: (seed, options) => clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withSearch).run(seed, options),
+  name: "search",
+  run: (seed, options) =>
+    clusterScenario(undefined, seed % 4 === 0 ? "plain" : "sharded", withSearch).run(seed, options),
 };
 
 /** In the seeds with several sets, a slot moves back and forth while all clients write to it. */

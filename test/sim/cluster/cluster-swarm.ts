@@ -45,8 +45,8 @@ export interface ClientMix {
   readonly scriptShare?: number;
   /** Share of a client's steps that are pipelines over collections of its own. */
   readonly collectionShare?: number;
-/** The same for hashes and their search index. */
-readonly searchShare?: number;
+  /** The same for hashes and their search index. */
+  readonly searchShare?: number;
   /** A hash tag for all keys of pipelines, which are then frequent. The operator moves only that slot. */
   readonly busyTag?: string;
   /** Clients do nothing but write and read a register and an expiring key. */
@@ -273,8 +273,8 @@ export function withOlderNode(swarm: ClusterSwarm): ClusterSwarm {
 
 /** As withCollections(), for hashes and their search indexes. */
 export function withSearch(swarm: ClusterSwarm): ClusterSwarm {
-const { collectionShare: searchShare = 0, ...clients } = withCollections(swarm).clients;
-return { ...swarm, clients: { ...clients, searchShare } };
+  const { collectionShare: searchShare = 0, ...clients } = withCollections(swarm).clients;
+  return { ...swarm, clients: { ...clients, searchShare } };
 }
 
 /** Clients change many collections, so that patches meet flushes. Their replies are checked at once, so no clock is wild. */

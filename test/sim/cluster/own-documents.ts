@@ -32,7 +32,10 @@ export class OwnDocuments {
   pipeline(length: number): Pipeline {
     const { random } = this.#options;
     if (!this.#hasIndex) return pipelineOf([this.#create()]);
-    return pipelineOf([...Array.from({ length }, () => this.#write()), this.#search(random.pick(TAGS))]);
+    return pipelineOf([
+      ...Array.from({ length }, () => this.#write()),
+      this.#search(random.pick(TAGS)),
+    ]);
   }
 
   readAll(): Pipeline {
@@ -59,7 +62,10 @@ export class OwnDocuments {
     const key = this.#keys[at];
     const tag = random.pick([...TAGS, undefined]);
     return {
-      command: tag === undefined ? ["DEL", key] : ["HSET", key, "tag", tag, ...(random.chance(0.1) ? ["filler", FILLER] : [])],
+      command:
+        tag === undefined
+          ? ["DEL", key]
+          : ["HSET", key, "tag", tag, ...(random.chance(0.1) ? ["filler", FILLER] : [])],
       check: ({ outcome }) => {
         if (outcome === "done") this.#tags.set(key, tag);
         if (outcome === "unknown") this.#doubted.add(key);
@@ -68,14 +74,35 @@ export class OwnDocuments {
   }
 
   #search(tag: string): CheckedStep {
-    const certain = (keys: string[]) => keys.filter((key) => !this.#doubted.has(key)).sort().join();
+    const certain = (keys: string[]) =>
+      keys
+        .filter((key) => !this.#doubted.has(key))
+        .sort()
+        .join();
     return {
-      command: ["FT.SEARCH", this.#index, `@tag:{${tag}}`, "NOCONTENT", "LIMIT", "0", "10000", "TIMEOUT", "0"],
+      command: [
+        "FT.SEARCH",
+        this.#index,
+        `@tag:{${tag}}`,
+        "NOCONTENT",
+        "LIMIT",
+        "0",
+        "10000",
+        "TIMEOUT",
+        "0",
+      ],
       check: ({ outcome, value }) => {
         if (outcome !== "done") return;
-        const found = certain(value instanceof Map ? value.get("results").map((row: Map<string, string>) => row.get("id")) : (value as string[]).slice(1));
-        const expected = certain([...this.#tags.keys()].filter((key) => this.#tags.get(key) === tag));
-        if (found !== expected) throw new Error(`a search for ${tag} finds [${found}] instead of [${expected}]`);
+        const found = certain(
+          value instanceof Map
+            ? value.get("results").map((row: Map<string, string>) => row.get("id"))
+            : (value as string[]).slice(1),
+        );
+        const expected = certain(
+          [...this.#tags.keys()].filter((key) => this.#tags.get(key) === tag),
+        );
+        if (found !== expected)
+          throw new Error(`a search for ${tag} finds [${found}] instead of [${expected}]`);
       },
     };
   }

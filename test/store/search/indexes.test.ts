@@ -17,7 +17,8 @@ let store: Store;
 
 const isFilled = ({ root }: SearchIndex) => root.fillCursor === FILLED;
 const isEmpty = ({ root }: SearchIndex) => root.count + root.deadCount === 0;
-const put = (...write: [string, Parameters<typeof putHash>[2], number?]) => fixture.run(() => putHash(store, ...write));
+const put = (...write: [string, Parameters<typeof putHash>[2], number?]) =>
+  fixture.run(() => putHash(store, ...write));
 
 beforeEach(async () => {
   fixture = await StoreFixture.open();
@@ -41,27 +42,34 @@ test("a unit that is taken back leaves no entry, and no dropped index", async ()
   }
 });
 
-test.each([2, 4, 5, 6, 7, 8, 12])("a query finds a document that moves within its range at step %d, and none that has left it", async (step) => {
-  await fixture.run(() => {
-    for (let n = 1; n <= 300; n++) putHash(store, `k${n}`, { n });
-  });
-  let count = 0;
-  const [, keys] = await search(store, ["@n:[0 300]"], () => {
-    if (++count !== step) return;
-    putHash(store, "k300", { n: 0 });
-    putHash(store, "k100", { n: -1 });
-  });
-  expect([keys.length, keys.includes("k300"), keys.includes("k100")]).toEqual([299, true, false]);
-});
+test.each([2, 4, 5, 6, 7, 8, 12])(
+  "a query finds a document that moves within its range at step %d, and none that has left it",
+  async (step) => {
+    await fixture.run(() => {
+      for (let n = 1; n <= 300; n++) putHash(store, `k${n}`, { n });
+    });
+    let count = 0;
+    const [, keys] = await search(store, ["@n:[0 300]"], () => {
+      if (++count !== step) return;
+      putHash(store, "k300", { n: 0 });
+      putHash(store, "k100", { n: -1 });
+    });
+    expect([keys.length, keys.includes("k300"), keys.includes("k100")]).toEqual([299, true, false]);
+  },
+);
 
 test("a word is found in every zone", async () => {
   for (const number of [0, 8191, 8192, 40_000])
-    await onIndex(store, (index) => index.change(() => index.postings.put(termOf(TermKind.WORD, 0, "word"), number)));
+    await onIndex(store, (index) =>
+      index.change(() => index.postings.put(termOf(TermKind.WORD, 0, "word"), number)),
+    );
   const term = termOf(TermKind.WORD, 0, "word");
   const found: number[] = [];
   let from: string | undefined;
   do {
-    const batch = await onIndex(store, ({ postings }) => postings.scan({ first: term, last: term }, from, 1));
+    const batch = await onIndex(store, ({ postings }) =>
+      postings.scan({ first: term, last: term }, from, 1),
+    );
     found.push(...batch.documents);
     from = batch.next;
   } while (from !== undefined);
@@ -84,41 +92,48 @@ test("an expired document does not count before its key is removed, and its numb
   expect(await onIndex(store, ({ root }) => root.numbersGiven)).toBe(2);
 });
 
-test.each(["before", "during"])("documents move with their slot to an index that is created %s the move", async (when) => {
-  await put("{s}small", { tags: "a" });
-  await put("{s}large", { tags: "a", text: "word ".repeat(60_000) });
-  const target = await StoreFixture.open();
-  const mover = new Mover(fixture, target, slotOfName("s", store.slotHash));
-  if (when === "before") await createIndex(target.store).then(() => sweepUntil(target.store, isFilled));
-  await target.store.slots.begin(MOVE, mover.slots);
-  while (await mover.step());
-  await createIndex(target.store);
-  await sweepUntil(target.store, ({ root }) => root.fillCursor !== 0);
-  await store.slots.freeze(MOVE, mover.slots);
-  await fixture.run(() => undefined);
-  while (await mover.step(store.nowMs));
-  await target.store.slots.end(MOVE, false);
-  await sweepUntil(target.store, (index) => isFilled(index) && index.firstUnread() === undefined);
-  expect(await search(target.store, ["@tags:{a}"])).toEqual([2, ["{s}large", "{s}small"]]);
-  expect(await checkIndexes(target.store)).toEqual([]);
-  await target.close();
+test.each(["before", "during"])(
+  "documents move with their slot to an index that is created %s the move",
+  async (when) => {
+    await put("{s}small", { tags: "a" });
+    await put("{s}large", { tags: "a", text: "word ".repeat(60_000) });
+    const target = await StoreFixture.open();
+    const mover = new Mover(fixture, target, slotOfName("s", store.slotHash));
+    if (when === "before")
+      await createIndex(target.store).then(() => sweepUntil(target.store, isFilled));
+    await target.store.slots.begin(MOVE, mover.slots);
+    while (await mover.step());
+    await createIndex(target.store);
+    await sweepUntil(target.store, ({ root }) => root.fillCursor !== 0);
+    await store.slots.freeze(MOVE, mover.slots);
+    await fixture.run(() => undefined);
+    while (await mover.step(store.nowMs));
+    await target.store.slots.end(MOVE, false);
+    await sweepUntil(target.store, (index) => isFilled(index) && index.firstUnread() === undefined);
+    expect(await search(target.store, ["@tags:{a}"])).toEqual([2, ["{s}large", "{s}small"]]);
+    expect(await checkIndexes(target.store)).toEqual([]);
+    await target.close();
 
-  store.keepsExpired = true;
-  await store.slots.end(MOVE, true);
-  expect(await search(store, ["*", "NOCONTENT"])).toEqual([0, []]);
-  store.keepsExpired = false;
-  await sweepUntil(store, isEmpty);
-});
+    store.keepsExpired = true;
+    await store.slots.end(MOVE, true);
+    expect(await search(store, ["*", "NOCONTENT"])).toEqual([0, []]);
+    store.keepsExpired = false;
+    await sweepUntil(store, isEmpty);
+  },
+);
 
 test.each([
   ["it lacks the document", "other", { n: 1 }],
   ["there is no document", "key", undefined],
   ["other values", "key", { n: 2, v: [1, 2] }],
   ["another vector", "key", { n: 1, v: [1, 3] }],
-])("the check says '%s' after a write that has passed the index by", async (problem, key, document) => {
-  await put("key", { n: 1, v: [1, 2] });
-  expect(await checkIndexes(store)).toEqual([]);
-  store.indexes.isWatching = false;
-  await put(key, document as Parameters<typeof putHash>[2]);
-  expect(await checkIndexes(store)).toEqual([expect.stringContaining(problem)]);
-});
+])(
+  "the check says '%s' after a write that has passed the index by",
+  async (problem, key, document) => {
+    await put("key", { n: 1, v: [1, 2] });
+    expect(await checkIndexes(store)).toEqual([]);
+    store.indexes.isWatching = false;
+    await put(key, document as Parameters<typeof putHash>[2]);
+    expect(await checkIndexes(store)).toEqual([expect.stringContaining(problem)]);
+  },
+);

@@ -12,7 +12,9 @@ import { type PlainDocument, schemaOf } from "../../model/search-queries.ts";
 export const DEFINITION = parseDefinition("index", 1, ["SCHEMA", ...schemaOf(false)]);
 
 export function createIndex(store: Store): Promise<void> {
-  return store.runUnit(() => store.indexes.merge([{ name: "index", stamp: 1, definition: DEFINITION }]));
+  return store.runUnit(() =>
+    store.indexes.merge([{ name: "index", stamp: 1, definition: DEFINITION }]),
+  );
 }
 
 export async function onIndex<T>(store: Store, action: (index: SearchIndex) => T): Promise<T> {
@@ -24,7 +26,12 @@ export async function onIndex<T>(store: Store, action: (index: SearchIndex) => T
 }
 
 /** Replaces or deletes a hash, within the open unit. */
-export function putHash(store: Store, key: string, document: PlainDocument | undefined, expiry = 0): void {
+export function putHash(
+  store: Store,
+  key: string,
+  document: PlainDocument | undefined,
+  expiry = 0,
+): void {
   store.select(Buffer.from(key), 0, key.length);
   store.remove();
   if (document === undefined) return;
@@ -39,7 +46,10 @@ export function putHash(store: Store, key: string, document: PlainDocument | und
 }
 
 /** Lets the sweeps run until the index is as wanted. */
-export async function sweepUntil(store: Store, isDone: (index: SearchIndex) => boolean): Promise<void> {
+export async function sweepUntil(
+  store: Store,
+  isDone: (index: SearchIndex) => boolean,
+): Promise<void> {
   for (let turns = 0; !(await onIndex(store, isDone)); turns++) {
     if (turns === 5000) throw new Error("the sweeps make no progress");
     store.indexes.maintain();
@@ -48,12 +58,21 @@ export async function sweepUntil(store: Store, isDone: (index: SearchIndex) => b
 }
 
 /** Runs each step of a query as a unit, and `between` as another one after it. Returns the total and the keys. */
-export async function search(store: Store, words: readonly string[], between?: () => void): Promise<[number, string[]]> {
-  const { selection } = new SearchPlan(new SearchArguments([...words, "LIMIT", "0", "100000"]), DEFINITION);
+export async function search(
+  store: Store,
+  words: readonly string[],
+  between?: () => void,
+): Promise<[number, string[]]> {
+  const { selection } = new SearchPlan(
+    new SearchArguments([...words, "LIMIT", "0", "100000"]),
+    DEFINITION,
+  );
   const index = await onIndex(store, (opened) => opened);
   const memory = new QueryMemory(store.account);
   const keys: string[] = [];
-  const steps = selectRows({ index, memory, store, hiddenSlots: [] }, selection, ({ key }) => keys.push(key));
+  const steps = selectRows({ index, memory, store, hiddenSlots: [] }, selection, ({ key }) =>
+    keys.push(key),
+  );
   let step = steps.next();
   for (; step.done !== true; step = steps.next()) {
     if (typeof step.value === "function") await store.runUnit(step.value);
