@@ -96,7 +96,7 @@ export class VectorSearch {
     this.#task = this.#plan.next();
   }
 
-  /** The memory that the search uses now. Its owner takes it from the account. */
+  /** The memory that the search uses now. Its owner charges it to the query. */
   get heldBytes(): number {
     return this.#bestDocuments.size * HIT_BYTES + this.#candidates.size * CANDIDATE_BYTES;
   }
