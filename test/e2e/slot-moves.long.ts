@@ -3,10 +3,10 @@
  * is stale; also while a writer is killed in the middle.
  */
 import { afterAll, beforeAll, describe, expect, setDefaultTimeout, test } from "bun:test";
-import { SearchModel } from "../model/search-model.ts";
 import { Cluster } from "ioredis";
 import { slotOf } from "../../src/base/slots/slot.ts";
 import { slotsOf } from "../../src/base/slots/slot-ranges.ts";
+import { SearchModel } from "../model/search-model.ts";
 import { DkvCluster, until } from "../support/dkv-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 

@@ -9,10 +9,10 @@
  * format-5.tar.gz: made by commit bdf1cff8, and killed. It got JSON.SET doc $ {"n":1} and BF.ADD filter x.
  */
 import { afterEach, expect, test } from "bun:test";
-import { until } from "../support/dkv-cluster.ts";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Redis } from "ioredis";
+import { until } from "../support/dkv-cluster.ts";
 import { ManagedDkv, runCommand, runDkv } from "../support/managed-dkv.ts";
 import { FAR_MS, FIELDS, LONG_STRING, MEMBERS } from "./format-2-commands.ts";
 import { LONG_MEMBER, NAMES } from "./format-3-commands.ts";

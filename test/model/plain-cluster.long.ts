@@ -4,13 +4,13 @@
  * DKV_MODEL_RUNS: as in each model (default 10). With more, collections also change in the order of their scan.
  */
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
-import { compareSearches } from "./search-model.ts";
 import { PlainCluster } from "../support/plain-cluster.ts";
 import { whyNoZookeeper } from "../support/zookeeper.ts";
 import { compareCollections, compareInScanOrder } from "./collections-model.ts";
 import { compareCommands } from "./commands-model.ts";
 import { compareDatabases, DATABASE_FLAGS } from "./databases-model.ts";
 import { compareDocuments } from "./json-run.ts";
+import { compareSearches } from "./search-model.ts";
 import { compareStreams, STREAM_FLAGS } from "./streams-model.ts";
 import { HAS_REDIS, MODEL_MS_MAX, modelRuns, type Subject } from "./subject.ts";
 

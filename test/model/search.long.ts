@@ -42,7 +42,9 @@ test(
     const original = await ManagedDkv.start([...FLAGS, "--backup-to", repository]);
     const restored = ManagedDkv.prepare(FLAGS);
     try {
-      await new SearchModel(original).begin();
+      const first = new SearchModel(original);
+      await first.begin();
+      expect(await first.send([["SAVE"]])).toEqual(["OK"]);
       expect(await original.terminate()).toBe(0);
       expect(await runDkv(["restore", repository, "--dir", restored.directory])).toMatchObject({
         exitCode: 0,

@@ -10,10 +10,10 @@ import {
   clusterScenario,
   HELD_SCENARIO,
   PATCHES_SCENARIO,
-  SEARCH_SCENARIO,
   PRIORITIES_SCENARIO,
   READS_SCENARIO,
   recoveryScenario,
+  SEARCH_SCENARIO,
   USERS_SCENARIO,
   ZONES_SCENARIO,
 } from "./cluster/cluster-scenario.ts";

@@ -7,7 +7,6 @@
  * After a crash, the sets that were copied completely are not copied again.
  */
 import type { Repository } from "../../backup/repository/repository.ts";
-import type { IndexCatalog } from "../../store/search/catalog.ts";
 import { type ClusterPlan, type CutSet, latestMsOf } from "../../backup/restore/cluster-plan.ts";
 import {
   copySlots,
@@ -28,6 +27,7 @@ import {
 } from "../../execution/scripts/function-libraries.ts";
 import { RESTORING_FILE } from "../../store/directory/restore-marker.ts";
 import type { FeedSource } from "../../store/log/feed-sources.ts";
+import type { IndexCatalog } from "../../store/search/catalog.ts";
 import type { Store } from "../../store/store.ts";
 
 const MERGING_FOLDER = "merging";

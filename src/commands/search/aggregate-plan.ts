@@ -12,11 +12,11 @@ import { numberOfText } from "../../store/search/terms.ts";
 import { parseExpression, type ValueRow } from "./expressions.ts";
 import {
   LOADED_WORDS_MAX,
+  type MatchSource,
   namedDistances,
   propertyOf,
   QueryOptions,
   type QueryPlan,
-  type MatchSource,
   replyRows,
   resolveLoads,
   type ShownRow,

@@ -3,10 +3,10 @@ import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import {
   boundedRange,
-  type QueryCondition,
   joined,
   type NumberBound,
   type ParsedQuery,
+  type QueryCondition,
 } from "../../store/queries/conditions.ts";
 import type { QueryMemory } from "../../store/queries/query-memory.ts";
 import { parseQuery } from "../../store/queries/query-parser.ts";
@@ -22,11 +22,11 @@ import { findField, type IndexDefinition } from "../../store/search/catalog.ts";
 import { numberOfText } from "../../store/search/terms.ts";
 import type { ValueRow } from "./expressions.ts";
 import {
+  type MatchSource,
   namedDistances,
   propertyOf,
   QueryOptions,
   type QueryPlan,
-  type MatchSource,
   replyRows,
   resolveLoads,
   type ShownRow,

@@ -12,9 +12,9 @@ import { nameInSlot, type PostingBatch } from "../search/index-trees.ts";
 import { isInRange, type TermRange } from "../search/terms.ts";
 import { stopWordsOf, wordsOf } from "../search/words.ts";
 import {
-  type QueryCondition,
   EVERYTHING,
   type ParsedQuery,
+  type QueryCondition,
   type VectorClause,
 } from "./conditions.ts";
 import type { DocumentSet } from "./document-set.ts";

@@ -16,11 +16,11 @@ import { exactRange, TermKind, type TermRange, termOf } from "../search/terms.ts
 import { folded, stopWordsOf, withoutEscapes, wordEnd, wordsOf } from "../search/words.ts";
 import {
   affixRange,
-  type QueryCondition,
   EVERYTHING,
   joined,
   NOTHING,
   type ParsedQuery,
+  type QueryCondition,
   typoRange,
   type VectorClause,
   wordRanges,

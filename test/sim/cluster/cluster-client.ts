@@ -24,7 +24,6 @@
  * wrong one disturbs two histories. The keys of a pair, of the queue and of one watch have different slots there.
  */
 import { type SlotHash, slotOfName } from "../../../src/base/slots/slot.ts";
-import { OwnDocuments } from "./own-documents.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import type { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
 import type { ClusterMode } from "../../../src/cluster/current-topology.ts";
@@ -39,6 +38,7 @@ import { SHARED_DATABASES } from "./cluster-protocol.ts";
 import type { ClientMix, ClientWay } from "./cluster-swarm.ts";
 import { OwnCollections } from "./own-collections.ts";
 import { OwnDatabases } from "./own-databases.ts";
+import { OwnDocuments } from "./own-documents.ts";
 import { OwnKeys, type Pipeline } from "./own-keys.ts";
 import { pairScript, WIDE_APPENDS, WIDE_VALUE_BYTES } from "./pair-scripts.ts";
 import { commandOf, resultOf } from "./string-requests.ts";

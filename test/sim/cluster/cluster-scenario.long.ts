@@ -13,9 +13,9 @@ import {
   clusterScenario,
   HELD_SCENARIO,
   PATCHES_SCENARIO,
-  SEARCH_SCENARIO,
   READS_SCENARIO,
   recoveryScenario,
+  SEARCH_SCENARIO,
   USERS_SCENARIO,
 } from "./cluster-scenario.ts";
 import { type AnyFaultKind, withWideUnits } from "./cluster-swarm.ts";

@@ -39,12 +39,12 @@ import {
   withBackup,
   withBusySlot,
   withCollections,
-  withSearch,
   withHeldUnits,
   withLostEnsemble,
   withOlderNode,
   withPrunes,
   withReplicaReads,
+  withSearch,
   withTakeOvers,
   withZones,
 } from "./cluster-swarm.ts";
