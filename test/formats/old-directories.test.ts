@@ -196,7 +196,7 @@ test.each([
 
 test("a directory of format 5 opens whole, and has format 6 only once it has an index", async () => {
   dkv = await startOn("format-5.tar.gz");
-  const client = new Redis(dkv.port);
+  const client = new Redis(dkv.port, { protocol: 2 });
   const ask = (line: string) => client.call(...(line.split(" ") as [string]));
   expect(await ask("BF.EXISTS filter x")).toBe(1);
   for (const line of ["FT._LIST", "FT._DROPINDEXIFX i", "FT.CREATE i SCHEMA n"])
