@@ -235,6 +235,9 @@ export class ClusteredNode implements RunningNode {
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
+    this.#keeper.onBusy = () => {
+      if (this.#node.member?.isServing === true) this.#peers.repeatHeartbeats();
+    };
     this.#fullDisk = new FullDiskHandover({
       node: this.#node,
       forwarder: this.#forwarding,

@@ -79,6 +79,8 @@ export class MemoryKeeper {
   #compiledKeptUntilMs = 0;
   /** Each wide segment gets one try. */
   #maySwap = false;
+  /** Called before a collection may run, which is also every few milliseconds of a long turn. */
+  onBusy: (() => void) | undefined = undefined;
 
   constructor(parts: KeeperParts, store: Pick<Store, "caches">) {
     this.#parts = parts;
@@ -176,6 +178,7 @@ export class MemoryKeeper {
   #collect(): void {
     const { segments, blocks, images } = this.#caches;
     if (segments.growingWide !== undefined) this.#swap(segments.growingWide);
+    this.onBusy?.();
     this.#guard.look(segments.writtenBytes + blocks.slabBytes + images.slabBytes);
   }
 
@@ -232,6 +235,7 @@ export class MemoryKeeper {
     if (bytes <= this.#roomBelow(1)) return;
     this.#giveWay(bytes);
     this.#measure();
+    this.onBusy?.();
     if (bytes > this.#roomBelow(FULL_MARGINS)) this.#parts.processMemory.collect(true);
   }
 

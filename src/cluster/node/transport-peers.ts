@@ -29,6 +29,7 @@ import type {
   Purpose,
   Transport,
 } from "../transport/transport.ts";
+import { BusyHeartbeats } from "./busy-heartbeats.ts";
 import type { PeerAddress, PeerPort, PeerReceiver } from "./cluster-node.ts";
 
 const PURPOSES: readonly Purpose[] = ["control", "replication", "bulk"];
@@ -51,6 +52,8 @@ export class TransportPeers implements PeerPort {
   readonly #ofSet: readonly Purpose[];
   readonly #ofAll: readonly Purpose[];
   readonly #moveLinks: OnDemandLinks;
+  readonly #heartbeats: BusyHeartbeats;
+  #isRepeating = false;
   #peers: ReadonlyMap<string, PeerAddress> = new Map();
   /** Undefined until start(); messages are lost until then. */
   #receiver: PeerReceiver | undefined = undefined;
@@ -61,6 +64,7 @@ export class TransportPeers implements PeerPort {
   constructor(transport: Transport, clock: Clock, logger: Logger, others: OtherPurposes) {
     this.#transport = transport;
     this.#logger = logger;
+    this.#heartbeats = new BusyHeartbeats(clock);
     this.#ofSet = [...PURPOSES, ...others.ofSet, ...others.ofAll];
     this.#ofAll = others.ofAll;
     this.#moveLinks = new OnDemandLinks({
@@ -93,14 +97,24 @@ export class TransportPeers implements PeerPort {
 
   send(to: string, message: Message, frames: Uint8Array | undefined): boolean {
     const head = encodeMessage(message, frames?.length ?? 0);
-    // Messages without frames may be lost, since the core repeats them.
-    if (frames === undefined) return this.#transport.send(to, "control", CHANNEL, [head]);
+    if (frames === undefined) {
+      this.#heartbeats.note(to, message, head);
+      // Messages without frames may be lost, since the core repeats them.
+      return this.#transport.send(to, "control", CHANNEL, [head]);
+    }
     if (frames.length <= COPIED_BYTES_MAX)
       return this.#transport.send(to, "replication", CHANNEL, [head, copyOf(frames)]);
     const [kept, release] = this.#keep(frames);
     const isTaken = this.#transport.send(to, "replication", CHANNEL, [head, kept], release);
     if (!isTaken) release();
     return isTaken;
+  }
+
+  /** Called within long turns of a writer, also in the middle of a unit. */
+  repeatHeartbeats(): void {
+    this.#isRepeating = true;
+    this.#heartbeats.repeat(CHANNEL, (to) => this.#transport.link(to, "control"));
+    this.#isRepeating = false;
   }
 
   /**
@@ -154,7 +168,11 @@ export class TransportPeers implements PeerPort {
         onRoom(link);
         if (purpose === "bulk" && link.isOutgoing) this.#moveLinks.onUp(link.peer);
       },
-      onDown: (link) => onLink(link, false),
+      onDown: (link) => {
+        // A write may end its link, and the core takes no event within a unit.
+        if (this.#isRepeating) queueMicrotask(() => onLink(link, false));
+        else onLink(link, false);
+      },
       onDrain: onRoom,
     };
   }

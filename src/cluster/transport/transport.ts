@@ -81,6 +81,8 @@ export interface Link {
    * REQUIRES: at most MESSAGE_PARTS_MAX parts of together at most MESSAGE_BYTES_MAX.
    */
   send(channel: number, parts: readonly Uint8Array[], release?: () => void): boolean;
+  /** As Transport.flush(), for this link alone. Undefined if its messages never wait for the end of the turn. */
+  flush?(): void;
   /** Ends it; an outgoing one is begun again. */
   close(reason: string): void;
 }

@@ -255,3 +255,29 @@ test("a wide frame that the link refuses does not keep its arena", () => {
   pool.give(arena);
   expect(pool.takeWide(3 * SHIPPED_BYTES_MAX) === arena).toBe(true);
 });
+
+/** Returns the times at which messages leave within one turn of five seconds that follows `messages`. */
+function timesInLongTurn(...messages: Message[]): number[] {
+  const times: number[] = [];
+  let nowMs = 0;
+  let queued = 0;
+  const link = {
+    send: () => ++queued > 0,
+    flush: () => {
+      for (; queued > 0; queued--) times.push(nowMs);
+    },
+  };
+  const transport = { handle: () => undefined, send: () => true, link: () => link };
+  const clock = { monotonicMs: () => nowMs, every: () => undefined };
+  const peers = new TransportPeers(transport, clock, undefined, { ofSet: [], ofAll: [] });
+  for (const message of messages) peers.send(B, message, undefined);
+  for (; nowMs < 5000; nowMs += 10) peers.repeatHeartbeats();
+  return times;
+}
+
+test("a busy writer repeats its heartbeat within the turn, for three seconds", () => {
+  const heartbeat = { ...APPEND, runs: [], last: 0 };
+  expect(timesInLongTurn(heartbeat)).toEqual(Array.from({ length: 20 }, (_, i) => 150 * (i + 1)));
+  expect(timesInLongTurn(SEAL)).toEqual([]);
+  expect(timesInLongTurn(heartbeat, { type: "lease-revoked", epoch: 1 })).toEqual([]);
+});
