@@ -96,14 +96,14 @@ function encodeSmall(request: Request): Buffer {
 }
 
 /** Returns the room that writeRequest() needs. */
-export function encodedBytesMax({ count, starts, ends }: Request): number {
+export const encodedBytesMax = ({ count, starts, ends }: Request): number => {
   let length = PREFIX_BYTES_MAX;
   for (let i = 0; i < count; i++) length += PREFIX_BYTES_MAX + ends[i]! - starts[i]! + 2;
   return length;
-}
+};
 
 /** Writes a request without large arguments at `from`. Returns where it ends. Hot: every forwarded command. */
-export function writeRequest(request: Request, target: Buffer, from: number): number {
+export const writeRequest = (request: Request, target: Buffer, from: number): number => {
   const { bytes, count, starts, ends } = request;
   let at = writePrefix(target, from, ASTERISK, count);
   for (let i = 0; i < count; i++) {
@@ -116,10 +116,10 @@ export function writeRequest(request: Request, target: Buffer, from: number): nu
     target[at++] = LF;
   }
   return at;
-}
+};
 
 /** Writes a marker, a number and a line end; where they end. */
-function writePrefix(target: Buffer, start: number, marker: number, value: number): number {
+const writePrefix = (target: Buffer, start: number, marker: number, value: number): number => {
   let digits = 1;
   for (let rest = value; rest >= 10; rest = (rest / 10) | 0) digits++;
   const end = start + 1 + digits;
@@ -132,4 +132,4 @@ function writePrefix(target: Buffer, start: number, marker: number, value: numbe
   target[end] = CR;
   target[end + 1] = LF;
   return end + 2;
-}
+};

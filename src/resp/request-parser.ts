@@ -13,6 +13,7 @@
  * Hot: `next` runs once per command; it allocates nothing and throws nothing.
  */
 
+import { wordAt } from "../base/bytes/bytes.ts";
 import { freeBuffer, moveBytes, type SlabPool } from "../base/memory/slab-pool.ts";
 import { splitInline } from "./inline.ts";
 import { LARGE_ARGUMENT_BYTES, LargeArgument, Request } from "./request.ts";
@@ -63,6 +64,13 @@ const DOLLAR = 0x24;
 const MINUS = 0x2d;
 const ZERO = 0x30;
 
+const SHORT_BULK_BYTES = UNAUTHENTICATED_BULK_BYTES_MAX;
+const EMPTY_BULK_BYTES = 6;
+/** The lines `*n` and `$n` as words, without their digit. */
+const ONE_DIGIT_MASK = ~0xff00;
+const ONE_DIGIT_COUNT = ASTERISK | (CR << 16) | (LF << 24);
+const ONE_DIGIT_LENGTH = DOLLAR | (CR << 16) | (LF << 24);
+
 const NUMBER_INCOMPLETE = -2;
 const NUMBER_INVALID = -3;
 const NO_BYTES = Buffer.alloc(0);
@@ -76,6 +84,8 @@ export class RequestParser {
   copyNumber = 0;
   readonly #limits: ParserLimits;
   readonly #pool: SlabPool | undefined;
+  /** Whether short requests are within the limits. No setting of a server lowers these so far. */
+  readonly #takesShort: boolean;
   #bytes: Buffer = NO_BYTES;
   #position = 0;
   #end = 0;
@@ -106,6 +116,7 @@ export class RequestParser {
   constructor(limits: ParserLimits, pool?: SlabPool) {
     this.#limits = limits;
     this.#pool = pool;
+    this.#takesShort = limits.bulkBytesMax >= SHORT_BULK_BYTES && (limits.argumentsMax ?? 9) >= 9;
   }
 
   /** Bytes held for an incomplete request. */
@@ -247,6 +258,48 @@ export class RequestParser {
    */
   next(request: Request): ParseStatus {
     request.reset();
+    const isBetween = this.#remaining < 0 && !this.#owned && this.#rest === undefined;
+    if (isBetween && this.error === "" && this.#nextShort(request)) return ParseStatus.COMPLETE;
+    return this.#nextAny(request);
+  }
+
+  /** Takes a whole request of up to nine arguments below SHORT_BULK_BYTES. Returns false, and takes nothing, for any other. */
+  #nextShort(request: Request): boolean {
+    const bytes = this.#bytes;
+    const end = this.#end;
+    const { starts, ends } = request;
+    let at = this.#position;
+    if (at + 4 > end || !this.#takesShort) return false;
+    const head = wordAt(bytes, at);
+    const count = ((head >> 8) & 0xff) - ZERO;
+    if ((head & ONE_DIGIT_MASK) !== ONE_DIGIT_COUNT || count < 1 || count > 9) return false;
+    if (count > starts.length) return false;
+    at += 4;
+    for (let index = 0; index < count; index++) {
+      if (at + EMPTY_BULK_BYTES > end) return false;
+      const line = wordAt(bytes, at);
+      let length = ((line >> 8) & 0xff) - ZERO;
+      if (length < 0 || length > 9) return false;
+      if ((line & ONE_DIGIT_MASK) === ONE_DIGIT_LENGTH) at += 4;
+      else {
+        length = (line & 0xff) === DOLLAR ? this.#readNumber(at + 1) : NUMBER_INVALID;
+        if (length < 0 || length >= SHORT_BULK_BYTES) return false;
+        at = this.#numberEnd;
+      }
+      starts[index] = at;
+      ends[index] = at + length;
+      at += length + 2;
+    }
+    if (at > end) return false;
+    this.#requestStart = this.#position;
+    this.#position = at;
+    this.#largeBytes = 0;
+    request.count = count;
+    request.bytes = bytes;
+    return true;
+  }
+
+  #nextAny(request: Request): ParseStatus {
     // Who had to wait before the error could be answered asks again; what follows it is no request.
     if (this.error !== "") return ParseStatus.MALFORMED;
     if (this.#remaining >= 0) {

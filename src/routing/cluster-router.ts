@@ -87,18 +87,18 @@ function needsWriter(spec: CommandSpec): boolean {
 }
 
 /** Returns true if the command gives the same reply on every node. Scripts are cached and killed where they run. */
-function isOrdinaryRead(spec: CommandSpec): boolean {
+const isOrdinaryRead = (spec: CommandSpec): boolean => {
   return spec.has(FLAG_READONLY) && !spec.isScript && !spec.showsSystemTime;
-}
+};
 
 /** Returns true if the command shows whatever keys the node has, such as SCAN. */
 function readsAllKeys(spec: CommandSpec): boolean {
   return !spec.hasKeys && spec.effect === "read" && spec.has(FLAG_READONLY);
 }
 
-function hasLarge(request: Request): boolean {
+const hasLarge = (request: Request): boolean => {
   return request.large.length > 0;
-}
+};
 
 function refuse(error: () => string): Route {
   return { kind: "refuse", error };

@@ -120,13 +120,13 @@ export function cutRequests(
   return [head, rest];
 }
 
-export function lengthOfRequests({ bytes, start, end }: RequestBytes): number {
+export const lengthOfRequests = ({ bytes, start, end }: RequestBytes): number => {
   if (end !== undefined) return end - start!;
   return bytes.reduce((sum, part) => sum + part.length, 0);
-}
+};
 
 /** Copies the requests to `target` at `from`. Returns where they end. */
-export function copyRequests(requests: RequestBytes, target: Buffer, from: number): number {
+export const copyRequests = (requests: RequestBytes, target: Buffer, from: number): number => {
   const { bytes, start, end } = requests;
   if (end !== undefined) {
     copyBytes(bytes[0]!, start!, end, target, from);
@@ -135,7 +135,7 @@ export function copyRequests(requests: RequestBytes, target: Buffer, from: numbe
   let at = from;
   for (const part of bytes) at += part.copy(target, at);
   return at;
-}
+};
 
 /** Returns the outcome with a copy of bytes[start, end) as its reply. */
 export function replyOutcome(bytes: Buffer, start: number, end: number): ForwardOutcome {
@@ -143,10 +143,10 @@ export function replyOutcome(bytes: Buffer, start: number, end: number): Forward
 }
 
 /** Settles a unit with the reply bytes[start, end), which is borrowed. */
-export function answerUnit(unit: ForwardUnit, bytes: Buffer, start: number, end: number): void {
+export const answerUnit = (unit: ForwardUnit, bytes: Buffer, start: number, end: number): void => {
   if (unit.answer !== undefined) unit.answer(bytes, start, end);
   else unit.settle(replyOutcome(bytes, start, end));
-}
+};
 
 export interface Forwarder {
   /** Carries published messages over the same links. Without it they stay on their node. */
@@ -206,19 +206,19 @@ let lastVersion: string | undefined;
 let isLastKnowing = true;
 
 /** Returns true if `node` passes knowsForwardedClients(). Hot: the last result is kept, since nodes mostly have one version. */
-export function knowsClients({ version }: TopologyNode): boolean {
+export const knowsClients = ({ version }: TopologyNode): boolean => {
   if (version === lastVersion) return isLastKnowing;
   lastVersion = version;
   isLastKnowing = version === undefined || knowsForwardedClients(version);
   return isLastKnowing;
-}
+};
 
 /** Returns true if the unit may use `link`. Binds the unit's watch to that link if it has none. */
-export function mayUse(link: object | undefined, { watch }: ForwardUnit): boolean {
+export const mayUse = (link: object | undefined, { watch }: ForwardUnit): boolean => {
   if (watch === undefined) return true;
   watch.link ??= link;
   return watch.link === link;
-}
+};
 
 export const REFUSED: ForwardOutcome = { kind: "refused" };
 export const DEFERRED: ForwardOutcome = { kind: "deferred" };

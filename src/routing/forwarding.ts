@@ -68,9 +68,9 @@ const MINUS = 0x2d;
 export const SLOT_NOT_SERVED = "CLUSTERDOWN Hash slot not served";
 
 /** Every lane is begun in this file, for a RoutedClient. */
-function clientOf(lane: Lane): RoutedClient {
+const clientOf = (lane: Lane): RoutedClient => {
   return lane.client as RoutedClient;
-}
+};
 
 export function noWriter(slot: number, { isPlain, isLost }: CurrentTopology): string {
   const text = `TRYAGAIN ${isPlain ? "The replica set" : `Slot ${slot}`} has no writer at the moment`;
@@ -87,9 +87,9 @@ function mayHaveRun({ hasScript }: LaneUnit, outcome: ForwardOutcome): boolean {
 }
 
 /** Returns undefined for a write, and for a read of constant cost. */
-export function lostOwnersOf(spec: CommandSpec): LostOwners | undefined {
+export const lostOwnersOf = (spec: CommandSpec): LostOwners | undefined => {
   return spec.mayWrite || spec.has(FLAG_FAST) ? undefined : new LostOwners();
-}
+};
 
 interface Frame {
   readonly node: TopologyNode;
@@ -490,8 +490,8 @@ export class Forwarding implements UnitListener {
 }
 
 /** Notes the write quorum for WAIT: at least that many nodes hold the write once it is answered. */
-function noteQuorum({ isWrite, set, lane }: LaneUnit): void {
+const noteQuorum = ({ isWrite, set, lane }: LaneUnit): void => {
   if (!isWrite || set === undefined) return;
   const routing = clientOf(lane).routing!;
   routing.forwardedQuorum = Math.min(routing.forwardedQuorum, set.writeQuorum);
-}
+};

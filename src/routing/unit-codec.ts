@@ -55,7 +55,7 @@ const USER_FIXED_BYTES = 16;
 const TWO_32 = 2 ** 32;
 
 /** The number of bytes that writeUnit() appends. */
-export function unitLength(unit: ForwardUnit, requests: RequestBytes = unit): number {
+export const unitLength = (unit: ForwardUnit, requests: RequestBytes = unit): number => {
   const { user, address } = unit;
   const clientBytes =
     address === undefined
@@ -64,52 +64,52 @@ export function unitLength(unit: ForwardUnit, requests: RequestBytes = unit): nu
   const userBytes =
     user === undefined ? 0 : USER_FIXED_BYTES + user.name.length + user.address.length;
   return UNIT_HEADER_BYTES + userBytes + clientBytes + lengthOfRequests(requests);
-}
+};
 
-function putNumber(bytes: Buffer, at: number, value: number): void {
+const putNumber = (bytes: Buffer, at: number, value: number): void => {
   putWord(bytes, at, value);
   putWord(bytes, at + 4, value < TWO_32 ? 0 : Math.floor(value / TWO_32));
-}
+};
 
-function numberAt(bytes: Buffer, at: number): number {
+const numberAt = (bytes: Buffer, at: number): number => {
   const low = wordAt(bytes, at) >>> 0;
   const high = wordAt(bytes, at + 4) >>> 0;
   return high === 0 ? low : low + high * TWO_32;
-}
+};
 
 /** Returns where the text ends. For short texts this is faster than Buffer.write. */
-function putText(bytes: Buffer, at: number, text: string): number {
+const putText = (bytes: Buffer, at: number, text: string): number => {
   for (let i = 0; i < text.length; i++) bytes[at + i] = text.charCodeAt(i);
   return at + text.length;
-}
+};
 
 /** Returns bytes[start, end) as text; `last` itself if it is that text, which it mostly is. */
-function textAt(bytes: Buffer, start: number, end: number, last = ""): string {
+const textAt = (bytes: Buffer, start: number, end: number, last = ""): string => {
   let isSame = last.length === end - start;
   for (let i = 0; isSame && i < last.length; i++) isSame = last.charCodeAt(i) === bytes[start + i];
   return isSame ? last : bytes.toString("latin1", start, end);
-}
+};
 
 /** Returns where the user ends. */
-function putUser(bytes: Buffer, at: number, { name, version, address }: UnitUser): number {
+const putUser = (bytes: Buffer, at: number, { name, version, address }: UnitUser): number => {
   putNumber(bytes, at, version);
   putWord(bytes, at + 8, name.length);
   putWord(bytes, at + 12, address.length);
   return putText(bytes, putText(bytes, at + USER_FIXED_BYTES, name), address);
-}
+};
 
 /** Returns where the client ends. CLIENT SETNAME takes no name that is too long for its field. */
-function putClient(bytes: Buffer, at: number, address: string, name: string): number {
+const putClient = (bytes: Buffer, at: number, address: string, name: string): number => {
   putWord(bytes, at, address.length | (name.length << 16));
   return putText(bytes, putText(bytes, at + CLIENT_FIXED_BYTES, address), name);
-}
+};
 
 /** Hot. */
-export function writeUnit(
+export const writeUnit = (
   unit: ForwardUnit,
   batch: ForwardBatch,
   requests: RequestBytes = unit,
-): void {
+): void => {
   const { database, kind, user, address } = unit;
   const at = batch.extend(unitLength(unit, requests));
   const { buffer } = batch;
@@ -130,7 +130,7 @@ export function writeUnit(
   if (user !== undefined) end = putUser(buffer, end, user);
   if (address !== undefined) end = putClient(buffer, end, address, unit.clientName ?? "");
   copyRequests(requests, buffer, end);
-}
+};
 
 /** The texts that units have had last, by the low bits of their client. A unit then seldom needs new strings. */
 const KNOWN_MASK = 1023;

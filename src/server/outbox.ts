@@ -460,17 +460,17 @@ export class Outbox {
 }
 
 /** Retires pieces[start, end). splice() would make an array of them. */
-function dropPieces(pieces: Piece[], start: number, end: number): void {
+const dropPieces = (pieces: Piece[], start: number, end: number): void => {
   if (start === end) return;
   for (let at = start; at < end; at++) retirePiece(pieces[at]!);
   for (let at = end; at < pieces.length; at++) pieces[at - end + start] = pieces[at]!;
   for (let left = end - start; left > 0; left--) pieces.pop();
-}
+};
 
 /**
  * Whether a piece may leave. A hole only needs the bytes before it. An ordinary piece is part of a reply that goes on behind
  * it, so these bytes must be ready, too.
  */
-function isReady(piece: Piece, ready: number): boolean {
+const isReady = (piece: Piece, ready: number): boolean => {
   return piece.hole === "none" ? piece.at < ready : piece.at <= ready;
-}
+};

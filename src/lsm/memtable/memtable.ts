@@ -29,6 +29,7 @@ import {
   RecordFlag,
   RecordType,
   recordBytes,
+  recordBytesAt,
   slotAt,
   subKeyBytesAt,
   typeAt,
@@ -78,6 +79,8 @@ export const WARMED_MAX = 64;
 /** In the cache lines after a record's first: a key and a value of 80 bytes together end there. */
 const SECOND_LINE_WORD = 16;
 const THIRD_LINE_WORD = 24;
+const PAGE_TYPES = (1 << RecordType.PACKED) | (1 << RecordType.CHUNK);
+const WARMED_BYTES_MAX = 768;
 /** Share of the buckets that may be used before no more keys are taken. */
 const LOAD_MAX = 0.8;
 /** Share of LOAD_MAX that a table at its largest may hold after it has lost its stale entries. Beyond that it doubles. */
@@ -353,8 +356,24 @@ export class Memtable implements ImageIndex {
       types |= 1 << words[word]!;
       touched ^= words[word + SECOND_LINE_WORD]! ^ words[word + THIRD_LINE_WORD]!;
     }
-    this.warmed = touched;
+    this.warmed = (types & PAGE_TYPES) === 0 ? touched : touched ^ this.#warmPages(count);
     return (types & (1 << RecordType.PAGED)) !== 0;
+  }
+
+  /** Reads the further lines of the records that warm() has met. A change of a page copies all of it. */
+  #warmPages(count: number): number {
+    let touched = 0;
+    for (let i = 0; i < count; i++) {
+      const position = this.#warmPositions[i]!;
+      if (position === 0) continue;
+      const region = this.regionAt(position);
+      const { words } = region;
+      const offset = region.offsetOf(position);
+      const end = (offset + Math.min(WARMED_BYTES_MAX, recordBytesAt(words, offset))) >> 2;
+      for (let word = end - 1; word > (offset >> 2) + THIRD_LINE_WORD; word -= SECOND_LINE_WORD)
+        touched ^= words[word]!;
+    }
+    return touched;
   }
 
   /** The position that the last warm() has met for its hash number `index`; 0 if none. It may be that of another key. */

@@ -320,6 +320,6 @@ export class PeerLink {
   }
 }
 
-function keyOf({ client, protocol }: Pick<ForwardUnit, "client" | "protocol">): number {
+const keyOf = ({ client, protocol }: Pick<ForwardUnit, "client" | "protocol">): number => {
   return protocol === 2 ? client : -1 - client;
-}
+};

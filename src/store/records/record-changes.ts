@@ -21,6 +21,10 @@ export class RecordChanges {
     this.#savedBytes = 0;
   }
 
+  hasRoomForWords(count: number): boolean {
+    return this.#count + count <= CHANGES_MAX && this.#savedBytes + 4 * count <= SAVED_BYTES_MAX;
+  }
+
   /** Keeps arena[offset, offset + length) for undo(); false: there is no room. */
   save(arena: Uint8Array, offset: number, length: number): boolean {
     const count = this.#count;

@@ -36,6 +36,7 @@ import {
   RecordType,
   recordBytesAt,
   subKeyBytesAt,
+  typeAt,
   valueBytesAt,
   valueStartAt,
 } from "../../base/record/record.ts";
@@ -392,7 +393,8 @@ export class Records {
     const position = this.#memtable.find(this.query, this.#indexHash);
     this.foundPosition = position;
     if (position !== 0) {
-      if (this.#pipeline.committed < this.#log.newestIndex) this.#gate(position);
+      const { newestIndex } = this.#log;
+      if (this.tag < newestIndex && this.#pipeline.committed < newestIndex) this.#gate(position);
       this.#memtable.view(position, view);
       return true;
     }
@@ -533,6 +535,48 @@ export class Records {
     this.beginWrites();
     if (offset < this.#log.unitStart && !this.#changes.save(bytes, start, 4)) return false;
     putWord(bytes, start, word);
+    this.#memtable.partsStamp++;
+    this.tag = this.#log.openIndex;
+    return true;
+  }
+
+  /**
+   * Returns the offset in `openView` of the selected key's root at `position`, if that lies in the open frame and may get
+   * `wordCount` words by putOpenWord(); else 0. noteWrite() follows them.
+   */
+  openRoot(position: number, expiry: number, wordCount: number): number {
+    const offset = this.#openOffset(position);
+    if (offset === 0) return 0;
+    const { words } = this.#log.active;
+    if (typeAt(words, offset) !== RecordType.PAGED || expiryAt(words, offset) !== expiry) return 0;
+    this.beginWrites();
+    this.tag = this.#log.openIndex;
+    return this.#changes.hasRoomForWords(wordCount) ? valueStartAt(words, offset) : 0;
+  }
+
+  get openView(): DataView {
+    return this.#memtable.regionAt(this.#memtable.active.base).view;
+  }
+
+  putOpenWord(view: DataView, at: number, word: number): void {
+    if (view.getInt32(at, true) === word) return;
+    if (at < this.#log.unitStart) this.#changes.save(this.#log.active.bytes, at, 4);
+    view.setInt32(at, word, true);
+  }
+
+  /** As changePage(), for a part whose record has a page of `oldLength` and room for page[0, length). */
+  changePart(position: number, page: Uint8Array, length: number, oldLength: number): boolean {
+    const offset = this.#openOffset(position);
+    if (offset === 0) return false;
+    const { words, bytes } = this.#log.active;
+    const changedBytes = Math.max(length, oldLength);
+    if (changedBytes > valueBytesAt(words, offset)) return false;
+    const start = valueStartAt(words, offset);
+    this.beginWrites();
+    if (offset < this.#log.unitStart && !this.#changes.save(bytes, start, changedBytes))
+      return false;
+    copyBytes(page, 0, length, bytes, start);
+    if (length < oldLength) bytes.fill(0, start + length, start + oldLength);
     this.#memtable.partsStamp++;
     this.tag = this.#log.openIndex;
     return true;

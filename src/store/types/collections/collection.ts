@@ -22,10 +22,12 @@ import { ORDERED_BASE } from "./ordered-pages.ts";
 import { NO_BYTES, PAGE_BYTES_MAX, Page, PageContent, type PagePlace } from "./page.ts";
 import { type PartRecords, Parts, type PartValue } from "./parts.ts";
 import {
+  COUNT_WORDS_MAX,
   contentOf,
   LOST_CONTENT,
   newRoot,
   partCount,
+  putCounts,
   ROOT_CONTENT_OFFSET,
   type Root,
   readRoot,
@@ -106,7 +108,14 @@ class StoredParts implements PartRecords {
     this.#records.parts.write(version, number, bytes, start, end);
   }
 
-  writePage(version: number, number: number, page: Page, position: number): number {
+  writePage(
+    version: number,
+    number: number,
+    page: Page,
+    position: number,
+    oldLength: number,
+  ): number {
+    if (this.#records.changePart(position, page.bytes, page.length, oldLength)) return position;
     this.#key.borrow();
     return this.#records.parts.putPageAt(version, number, page.bytes, page.length, position);
   }
@@ -235,15 +244,22 @@ class KeyRecord {
     // Sweeps may have read the record, and come back only at the time that it had then.
     if (due !== 0 && (this.earliestExpiry === 0 || due < this.earliestExpiry))
       this.appendRoot(root);
-    else this.#changeRoot(writeRoot(root), rootBytes(root.content));
+    else this.#changeRoot(root);
     this.earliestExpiry = due;
   }
 
-  #changeRoot(bytes: Uint8Array, length: number): void {
+  #changeRoot(root: Root): void {
     const records = this.#records;
     const { patches } = records;
     const { expiry } = this;
     const position = this.#locate();
+    const start = records.openRoot(position, expiry, COUNT_WORDS_MAX);
+    if (start !== 0 && putCounts(root, records, start)) {
+      records.noteWrite(false);
+      return;
+    }
+    const bytes = writeRoot(root);
+    const length = rootBytes(root.content);
     const type = RecordType.PAGED;
     if (records.changePage(position, type, bytes, 0, length, expiry, false)) return;
     if (patches.addRoot(position, expiry, WRITTEN_ROOT, length) === NOT_PATCHED)
@@ -298,6 +314,11 @@ export abstract class Collection {
     this.#key = key;
     this.pages = new Parts(new StoredParts(store.records, key));
     this.strings = new LongStrings(this.pages);
+  }
+
+  /** Called for the object that the first key of a command gets. */
+  keepMorePages(): void {
+    this.pages.keepMore();
   }
 
   get count(): number {

@@ -47,7 +47,7 @@ class Pool<T extends Collection> {
     let object = this.#objects[this.#used];
     if (object === undefined) {
       object = this.#make();
-      this.#objects.push(object);
+      if (this.#objects.push(object) === 1) object.keepMorePages();
     }
     this.#used++;
     return object;

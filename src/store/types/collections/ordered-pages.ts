@@ -182,6 +182,16 @@ const keyBefore = (page: Page, index: number): EntryKey => {
   return { bytes: bytes.subarray(from, from + same + (isCut ? 0 : 1)), isCut };
 };
 
+const HEAD_BYTES = 4;
+
+/** The first 31 bits of a key. They decide most comparisons. */
+const headAt = (bytes: Uint8Array, at: number): number =>
+  (bytes[at]! << 23) | (bytes[at + 1]! << 15) | (bytes[at + 2]! << 7) | (bytes[at + 3]! >> 1);
+
+/** As headAt(), for the key that begins `skipped` bytes into the string at `at`; −1 if that is too short, long or cut. */
+const headOf = (bytes: Uint8Array, at: number, skipped: number): number =>
+  bytes[at]! > skipped + HEAD_BYTES && bytes[at]! < 0x80 ? headAt(bytes, at + 1 + skipped) : -1;
+
 export class OrderedPages {
   readonly #parts: Parts;
   readonly #hasKeys: boolean;
@@ -235,11 +245,11 @@ export class OrderedPages {
   }
 
   /** Goes down from the node where the descent is. */
-  #descend(node: Page, entry: number): Page {
+  #descend(node: Page, entry: number, willChange = false): Page {
     this.#nodes[this.#depth] = this.#leaf;
     this.#entries[this.#depth++] = entry;
     this.#leaf = childAt(node, entry);
-    return this.#read(this.#leaf);
+    return willChange ? this.#parts.readCopy(ORDERED_BASE + this.#leaf) : this.#read(this.#leaf);
   }
 
   #arrive(leaf: Page, rank: number): void {
@@ -286,10 +296,17 @@ export class OrderedPages {
     let page = shown;
     const first = page.content === PageContent.NODE ? 1 : 0;
     const length = end - start;
+    const head = length < HEAD_BYTES ? -1 : headAt(key, start);
     let low = first;
     for (let high = page.count; low < high; ) {
       const middle = (low + high) >> 1;
       const at = page.bodyAt(middle);
+      const known = headOf(page.bytes, at, first * ENTRY_BYTES);
+      if (known !== head && (known | head) >= 0) {
+        if (known < head) low = middle + 1;
+        else high = middle;
+        continue;
+      }
       const to = page.readString(at);
       const from = page.from + first * ENTRY_BYTES;
       let order = compareBytes(page.bytes, from, key, start, Math.min(to - from, length));
@@ -327,12 +344,12 @@ export class OrderedPages {
     return this.#referredOrder!(page.bytes, at + MARK_BYTES);
   }
 
-  /** Goes to where key[start, end) is, or belongs. */
+  /** Goes to where key[start, end) is, or belongs, for a change. */
   #seek(key: Uint8Array, start: number, end: number): void {
     let page = this.#top();
     while (page.content === PageContent.NODE) {
       const entry = this.#search(page, key, start, end);
-      page = this.#descend(this.#searched(page), entry);
+      page = this.#descend(this.#searched(page), entry, true);
     }
     this.#index = this.#search(page, key, start, end);
   }

@@ -31,8 +31,14 @@ export interface PartRecords {
   /** Value of the record `number` of this version; undefined: there is none. Valid until the next call. */
   read(version: number, number: number): PartValue | undefined;
   write(version: number, number: number, bytes: Uint8Array, start: number, end: number): void;
-  /** Writes a page that begins at page.bytes[0]; what read() shows may be longer. `position` is that of read(), or 0. Returns the new one. */
-  writePage(version: number, number: number, page: Page, position: number): number;
+  /** Writes a page that begins at page.bytes[0]; what read() shows may be longer. `position` is that of read(), or 0, and has a page of `oldLength`. Returns the new one. */
+  writePage(
+    version: number,
+    number: number,
+    page: Page,
+    position: number,
+    oldLength: number,
+  ): number;
   /** Changes four bytes at offset `at` of the page at `position`. Returns false if the page has to be written as a whole. */
   writeWord(position: number, at: number, word: number): boolean;
   /** Returns false if changes of the page at `position` cannot be a patch. */
@@ -57,6 +63,9 @@ const KEPT_BYTES_MAX = 4096;
 /** Places for pages at hand. Hashed pages are met at random, so they get few. Powers of two. */
 const ORDERED_PLACES = 64;
 const HASHED_PLACES = 4;
+const SHARED_PLACES = ORDERED_PLACES + HASHED_PLACES;
+/** After keepMore() the first hashed pages have a place each. They are all pages of a hash with some thousand fields. */
+const OWN_PLACES = 256;
 /** For Part.changedAt. */
 const UNCHANGED = -2;
 const ANYWHERE = ANY_WORD;
@@ -112,6 +121,8 @@ export const appendElement = (source: Page, index: number, target: Page, hash: n
 class Part {
   number = 0;
   position = 0;
+  /** The length of the page at `position`. */
+  storedLength = 0;
   /** The part is valid while this is the era of its Parts. */
   era = 0;
   /** False while the page lies in the log's memory. */
@@ -152,11 +163,6 @@ const spareParts: Part[] = [];
 
 const NO_PART = new Part();
 
-const placeOf = (number: number): number =>
-  number >> 30 === 0
-    ? ORDERED_PLACES + (number & (HASHED_PLACES - 1))
-    : number & (ORDERED_PLACES - 1);
-
 export class Parts {
   readonly #records: PartRecords;
   #version = 0;
@@ -164,8 +170,8 @@ export class Parts {
   #changed: Part[] = [];
   #changedCount = 0;
   #changedByNumber: Map<number, Part> | undefined = undefined;
-  /** Pages at hand, by placeOf(). A new era makes all of them invalid. */
-  readonly #atHand: Part[] = new Array(ORDERED_PLACES + HASHED_PLACES).fill(NO_PART);
+  /** Pages at hand, by #placeOf(). A new era makes all of them invalid. */
+  readonly #atHand: Part[] = new Array(SHARED_PLACES).fill(NO_PART);
   #era = 1;
   /** The stamp of the records up to which they are valid; −1: only for the current command. */
   #stamp = -1;
@@ -176,6 +182,17 @@ export class Parts {
 
   constructor(records: PartRecords) {
     this.#records = records;
+  }
+
+  /** Keeps up to a megabyte more. REQUIRES: no page has been read. */
+  keepMore(): void {
+    this.#atHand.push(...new Array<Part>(OWN_PLACES).fill(NO_PART));
+  }
+
+  #placeOf(number: number): number {
+    if (number >> 30 !== 0) return number & (ORDERED_PLACES - 1);
+    const own = SHARED_PLACES + (number | 0);
+    return own < this.#atHand.length ? own : ORDERED_PLACES + (number & (HASHED_PLACES - 1));
   }
 
   /** Drops all changes. Each unit calls it before it reads: the log's memory is used again later. */
@@ -193,7 +210,7 @@ export class Parts {
       const part = this.#changed[i]!;
       part.changedAt = UNCHANGED;
       if (part.bytes !== undefined || part.page.bytes.length > KEPT_BYTES_MAX) part.empty();
-      if (this.#atHand[placeOf(part.number)] !== part && spareParts.length < SPARE_PARTS_MAX)
+      if (this.#atHand[this.#placeOf(part.number)] !== part && spareParts.length < SPARE_PARTS_MAX)
         spareParts.push(part);
     }
     if (this.#changedCount > SEARCHED_MAX) {
@@ -224,8 +241,15 @@ export class Parts {
     return (this.#known(number) ?? this.#load(number)).page;
   }
 
+  /** As read(), for a page that is searched and then changed. Its copy fetches all its memory at once, a search line by line. */
+  readCopy(number: number): Page {
+    const part = this.#known(number) ?? this.#load(number);
+    if (!part.isCopy) part.copyPage();
+    return part.page;
+  }
+
   #known(number: number): Part | undefined {
-    const part = this.#atHand[placeOf(number)]!;
+    const part = this.#atHand[this.#placeOf(number)]!;
     return part.number === number && part.era === this.#era ? part : this.#changedPart(number);
   }
 
@@ -241,6 +265,7 @@ export class Parts {
     const { bytes, start, position } = this.#find(number);
     const part = this.#take(number, position);
     part.page.open(bytes, start);
+    part.storedLength = part.page.length;
     if (position !== 0) return part;
     part.copyPage();
     this.#hasLongPage ||= part.page.bytes.length > KEPT_BYTES_MAX;
@@ -249,7 +274,7 @@ export class Parts {
 
   /** Returns a part at hand for a number that has none. */
   #take(number: number, position: number): Part {
-    const place = placeOf(number);
+    const place = this.#placeOf(number);
     let part = this.#atHand[place]!;
     if (part === NO_PART || part.changedAt !== UNCHANGED) {
       part = spareParts.pop() ?? new Part();
@@ -361,6 +386,7 @@ export class Parts {
     if (page.operations.isComplete)
       part.entry = records.patchPage(number, page, position, changedAt);
     if (part.entry === NOT_PATCHED)
-      part.position = records.writePage(this.#version, number, page, position);
+      part.position = records.writePage(this.#version, number, page, position, part.storedLength);
+    part.storedLength = page.length;
   }
 }

@@ -23,10 +23,11 @@
  * Parts are numbered from 0 (hashed pages), ORDERED_BASE (ordered ones, and those in which hashed pages continue) and
  * STRINGS_BASE (long strings) on.
  *
- * Hot: readRoot and writeRoot.
+ * Hot: readRoot, writeRoot and putCounts.
  */
 
-import { copyBytes } from "../../../base/bytes/bytes.ts";
+import { assert, INVARIANTS } from "../../../base/assert.ts";
+import { copyBytes, equalBytes } from "../../../base/bytes/bytes.ts";
 import { EARLIEST_EXPIRY_OFFSET, RecordType } from "../../../base/record/record.ts";
 import type { RecordView } from "../../../lsm/keys/order-key.ts";
 import type { HashedState } from "./hashed-pages.ts";
@@ -142,6 +143,50 @@ export const writeRoot = (root: Root): Buffer => {
   view.setInt32(72, last.number, true);
   view.setUint16(76, last.count, true);
   return encoded;
+};
+
+export const COUNT_WORDS_MAX = 4;
+
+interface OpenFrame {
+  readonly openView: DataView;
+  putOpenWord(view: DataView, at: number, word: number): void;
+}
+
+/**
+ * Turns the stored root at `start` into `root` if they differ only in counts, as they mostly do for a hot key. Returns false
+ * otherwise. One version has one origin and one seed.
+ */
+export const putCounts = (root: Root, frame: OpenFrame, start: number): boolean => {
+  const { count, version, content, hashed, ordered, strings, first, last } = root;
+  if ((count | 0) !== count || (hashed.bytes | 0) !== hashed.bytes || root.earliestExpiry !== 0)
+    return false;
+  const stored = frame.openView;
+  const differs =
+    (stored.getInt32(start + 4, true) ^ (version << 16)) |
+    (stored.getInt32(start + 8, true) ^ (version / 0x10000)) |
+    (stored.getInt32(start + ROOT_CONTENT_OFFSET, true) ^ (content | (root.encoding << 8))) |
+    stored.getUint16(start + 26, true) |
+    (stored.getInt32(start + 28, true) ^ hashed.pageCount) |
+    (stored.getInt32(start + 32, true) ^ ordered.given) |
+    (stored.getInt32(start + 36, true) ^ ordered.free) |
+    (stored.getInt32(start + 40, true) ^ ordered.top) |
+    (stored.getInt32(start + 44, true) ^ strings.given) |
+    (stored.getInt32(start + 48, true) ^ strings.free) |
+    stored.getInt32(start + EARLIEST_EXPIRY_OFFSET, true) |
+    stored.getUint16(start + EARLIEST_EXPIRY_OFFSET + 4, true);
+  if (differs !== 0) return false;
+  frame.putOpenWord(stored, start, count);
+  if (content === PageContent.LIST) {
+    frame.putOpenWord(stored, start + 66, first.number);
+    frame.putOpenWord(stored, start + 70, first.count | (last.number << 16));
+    frame.putOpenWord(stored, start + 74, (last.number >>> 16) | (last.count << 16));
+  } else frame.putOpenWord(stored, start + 22, hashed.bytes);
+  if (INVARIANTS) {
+    const length = rootBytes(content);
+    const isSame = equalBytes(new Uint8Array(stored.buffer), start, writeRoot(root), 0, length);
+    assert(isSame, "a root has changed in more than its counts");
+  }
+  return true;
 };
 
 /** Fills `root` from the record's value at source[start], and returns it. */
