@@ -55,6 +55,10 @@ export class ReplyMode {
 
 /** Replies on their way to the client. */
 export interface ReplyQueue {
+  /** Replies of other nodes that share the open hole of the reply before them. */
+  joinedCount: number;
+  /** Called with the number of other clients that wait for replies of other nodes. */
+  shareWith(others: number): void;
   readonly isEmpty: boolean;
   /** Whether the socket takes no more bytes, since the client does not read. */
   readonly isBlocked: boolean;
@@ -230,8 +234,14 @@ export abstract class Client {
   abstract sendMessages(): void;
   /** Puts another node's reply into the place that `hole` has kept for it. Takes ownership of `encoded`. */
   abstract fill(hole: Piece, encoded: Buffer): void;
-  /** As fill(), but copies bytes[start, end). */
-  abstract fillFrom(hole: Piece, bytes: Buffer, start: number, end: number): void;
+  /** As fill(), but copies bytes[start, end), which has `joinedCount` more replies after the first. */
+  abstract fillFrom(
+    hole: Piece,
+    bytes: Buffer,
+    start: number,
+    end: number,
+    joinedCount: number,
+  ): void;
   /** Ends the connection in place of the reply that `hole` is kept for. Earlier replies are sent first. */
   abstract endAt(hole: Piece): void;
   /** Takes over the memory of another node's long reply, until that has been sent. */

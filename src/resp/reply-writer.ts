@@ -233,6 +233,23 @@ export class ReplyWriter {
     return hole;
   }
 
+  /** Returns true if nothing has been written after `hole`. */
+  endsWith(hole: Piece): boolean {
+    return hole.at === this.length && this.pieces[this.pieces.length - 1] === hole;
+  }
+
+  /** Opens `count` more holes right after an open one. Returns all of them. */
+  divideHole(hole: Piece, count: number): Piece[] {
+    const more = Array.from({ length: count }, () => newHole(hole.at));
+    const index = this.pieces.indexOf(hole);
+    // The connection may have closed.
+    if (index >= 0) {
+      this.pieces.splice(index + 1, 0, ...more);
+      this.openHoles += count;
+    }
+    return [hole, ...more];
+  }
+
   /** The writer keeps encoded[start, end). */
   fill(hole: Piece, encoded: Buffer, start = 0, end = encoded.length): void {
     hole.bytes = encoded;

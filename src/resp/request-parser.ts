@@ -13,7 +13,6 @@
  * Hot: `next` runs once per command; it allocates nothing and throws nothing.
  */
 
-import { wordAt } from "../base/bytes/bytes.ts";
 import { freeBuffer, moveBytes, type SlabPool } from "../base/memory/slab-pool.ts";
 import { splitInline } from "./inline.ts";
 import { LARGE_ARGUMENT_BYTES, LargeArgument, Request } from "./request.ts";
@@ -66,10 +65,6 @@ const ZERO = 0x30;
 
 const SHORT_BULK_BYTES = UNAUTHENTICATED_BULK_BYTES_MAX;
 const EMPTY_BULK_BYTES = 6;
-/** The lines `*n` and `$n` as words, without their digit. */
-const ONE_DIGIT_MASK = ~0xff00;
-const ONE_DIGIT_COUNT = ASTERISK | (CR << 16) | (LF << 24);
-const ONE_DIGIT_LENGTH = DOLLAR | (CR << 16) | (LF << 24);
 
 const NUMBER_INCOMPLETE = -2;
 const NUMBER_INVALID = -3;
@@ -270,22 +265,15 @@ export class RequestParser {
     const { starts, ends } = request;
     let at = this.#position;
     if (at + 4 > end || !this.#takesShort) return false;
-    const head = wordAt(bytes, at);
-    const count = ((head >> 8) & 0xff) - ZERO;
-    if ((head & ONE_DIGIT_MASK) !== ONE_DIGIT_COUNT || count < 1 || count > 9) return false;
+    const count = bytes[at + 1]! - ZERO;
+    if (bytes[at] !== ASTERISK || bytes[at + 2] !== CR || count < 1 || count > 9) return false;
     if (count > starts.length) return false;
     at += 4;
     for (let index = 0; index < count; index++) {
-      if (at + EMPTY_BULK_BYTES > end) return false;
-      const line = wordAt(bytes, at);
-      let length = ((line >> 8) & 0xff) - ZERO;
-      if (length < 0 || length > 9) return false;
-      if ((line & ONE_DIGIT_MASK) === ONE_DIGIT_LENGTH) at += 4;
-      else {
-        length = (line & 0xff) === DOLLAR ? this.#readNumber(at + 1) : NUMBER_INVALID;
-        if (length < 0 || length >= SHORT_BULK_BYTES) return false;
-        at = this.#numberEnd;
-      }
+      if (at + EMPTY_BULK_BYTES > end || bytes[at] !== DOLLAR) return false;
+      const length = this.#readNumber(at + 1);
+      if (length < 0 || length >= SHORT_BULK_BYTES) return false;
+      at = this.#numberEnd;
       starts[index] = at;
       ends[index] = at + length;
       at += length + 2;

@@ -210,6 +210,7 @@ export class ClusterRouter implements Router {
         if (to.id === node.id) executeHere(units);
         else node.forwarder.forward(to, units);
       },
+      takesRuns: (to) => node.forwarder.takesRuns?.(to) === true,
       abandon: () => node.forwarder.abandon(),
     };
     this.forwarder = forwarder;

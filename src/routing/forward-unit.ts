@@ -1,5 +1,5 @@
 /**
- * A unit is work for another node: one command, one transaction, or a WATCH. This file has the unit, its possible outcomes,
+ * A unit is work for another node: one command, a run of commands, one transaction, or a WATCH. This file has the unit, its possible outcomes,
  * and the Forwarder that carries units to other nodes. forwarding.ts decides what is sent when.
  *
  *     Forwarder.forward(node, units) ──frame──► PeerLink.execute(units)      (peer-link.ts, at the node that owns the slots)
@@ -64,7 +64,8 @@ export interface ForwardUnit extends RequestBytes {
   readonly database?: number | undefined;
   /** Epoch of the replica set, as the sender knows it. */
   readonly epoch: number;
-  readonly kind: "command" | "transaction" | "watch" | "unwatch" | "poll" | "unwait";
+  /** run: commands of one client in a row. Its reply is all of theirs, of which none is an error; any other outcome holds for each. */
+  readonly kind: "command" | "run" | "transaction" | "watch" | "unwatch" | "poll" | "unwait";
   /** True for a transaction whose client watches keys at the owner. */
   readonly isWatched: boolean;
   /**
@@ -94,6 +95,8 @@ export interface ForwardUnit extends RequestBytes {
   answer?(bytes: Buffer, start: number, end: number): void;
   /** At the sender: settles the unit with a reply that has come in pieces, and takes over its memory. */
   answerLong?(reply: Buffer, holder: MemoryHolder): void;
+  /** Returns the commands of a run as units, which are settled in its place. */
+  split?(): ForwardUnit[];
   /** At the sender. */
   readonly hasClientLeft?: boolean;
   /** At the owner; undefined unless the sender takes pieces (cluster/transport/forward-pieces.ts). */
@@ -152,6 +155,8 @@ export interface Forwarder {
   /** Carries published messages over the same links. Without it they stay on their node. */
   readonly meshPort?: MeshPort;
   forward(node: TopologyNode, units: readonly ForwardUnit[]): void;
+  /** Returns true if units for the node may be runs. */
+  takesRuns?(node: TopologyNode): boolean;
   /** This node stops: it waits for no more replies of other nodes, and forwards nothing any more. */
   abandon(): void;
 }

@@ -10,6 +10,9 @@
  * A lane keeps the order of one client's commands for one slot. No command joins a lane that has been sent: later commands
  * wait until the lane has ended. In a plain cluster all keys count as one slot, and a lane has one database.
  *
+ * Commands that follow each other in a lane travel as one unit, a run. It becomes single units again at anything but short replies
+ * without an error, so the rules below are about single units.
+ *
  * All lanes of a client have one user: after AUTH, or after a change of its rights, the next command waits until they have ended.
  *
  * Invariant: a write is sent again, or answered with an error on which clients retry, only if it is certain that no node has
@@ -144,6 +147,8 @@ export class Forwarding implements UnitListener {
   #lastFrame: Frame | undefined = undefined;
   /** The clients that have begun a lane in this turn. */
   #senders: ClientRouting[] = [];
+  /** The number of clients that have lanes. */
+  #waitingCount = 0;
   #turn = 1;
   readonly #freeLanes = new ObjectPool<Lane>();
   readonly #freeUnits = new ObjectPool<LaneUnit>();
@@ -205,9 +210,31 @@ export class Forwarding implements UnitListener {
     slot: number,
     set: TopologySet | undefined,
   ): void {
+    const lane = this.#laneOf(client, slot);
+    const lostOwners = lostOwnersOf(spec);
+    // Messages and invalidations find their place among the replies by the number of holes.
+    const countsHoles = client.tracker !== undefined || client.subscriber !== undefined;
+    const mayJoin = lostOwners === undefined && !spec.isScript && !countsHoles;
+    if (mayJoin && this.#join(lane, spec, set)) return;
     const unit = this.#freeUnits.take() ?? new LaneUnit(this);
-    unit.beginCommand(this.#laneOf(client, slot), spec, lostOwnersOf(spec));
+    unit.beginCommand(lane, spec, lostOwners);
+    lane.joinable = mayJoin ? unit : undefined;
     this.#add(unit, set);
+  }
+
+  /** Returns true if the current request has joined the lane's newest unit. */
+  #join(lane: Lane, spec: CommandSpec, set: TopologySet | undefined): boolean {
+    const unit = lane.joinable;
+    if (unit === undefined || unit.set !== set || set?.writer === undefined) return false;
+    if (unit.joinedCount === 0 && this.#parts.forwarder.takesRuns?.(set.writer) !== true)
+      return false;
+    const bytes = unit.join(spec.mayWrite);
+    if (bytes === 0) return false;
+    lane.bytes += bytes;
+    clientOf(lane).routing!.forwardedBytes += bytes;
+    noteQuorum(unit);
+    this.sent++;
+    return true;
   }
 
   /** Ends the connection in place of the reply to a write in doubt, if the client is to learn of it so. Returns true if it has. */
@@ -259,6 +286,7 @@ export class Forwarding implements UnitListener {
     const lane = this.#freeLanes.take() ?? new Lane();
     lane.begin(client, slot, topology.isPlain ? client.database : undefined, this.#turn);
     lane.owner = topology.value.ownerOf(slot);
+    if (routing.lanes.size === 0) client.outbox.shareWith(this.#waitingCount++);
     routing.lanes.add(lane);
     if (routing.isTurnOpen) return lane;
     routing.isTurnOpen = lane.isFirstOfTurn = true;
@@ -344,18 +372,18 @@ export class Forwarding implements UnitListener {
 
   /** Hot. */
   onReply(unit: LaneUnit, bytes: Buffer, start: number, end: number): void {
-    const { lane, hole } = unit;
+    const { lane, hole, joinedCount } = unit;
     if (hole === undefined || bytes[start] === MINUS) {
       this.onSettled(unit, replyOutcome(bytes, start, end));
       return;
     }
     lane.open--;
-    if (unit.isWrite && unit.place > lane.lastWrite) lane.lastWrite = unit.place;
+    if (unit.isWrite) lane.lastWrite = Math.max(lane.lastWrite, unit.lastWritePlace);
     unit.clear();
     this.#freeUnits.give(unit);
     clientOf(lane).routing!.deferral?.noteReply();
     const isLast = lane.open === 0;
-    lane.client.fillFrom(hole, bytes, start, end);
+    lane.client.fillFrom(hole, bytes, start, end, joinedCount);
     if (isLast) this.#onLaneSettled(lane);
   }
 
@@ -419,6 +447,7 @@ export class Forwarding implements UnitListener {
     routing.forwardedBytes -= lane.bytes;
     if (lane.isFirstOfTurn) routing.turnsInFlight--;
     if (routing.lanes.size === 0) {
+      this.#waitingCount--;
       routing.requests.clear();
       routing.deferral = undefined;
     }

@@ -7,6 +7,7 @@ import { assert } from "../base/assert.ts";
 import type { ByteChunks } from "../base/memory/byte-chunks.ts";
 import type { MemoryHolder } from "../base/memory/memory-account.ts";
 import type { TopologySet } from "../cluster/topology.ts";
+import { RUN_REQUESTS_MAX } from "../cluster/transport/forward-codec.ts";
 import type { Client, RoutingView } from "../execution/client.ts";
 import type { CommandSpec } from "../execution/table/command-table.ts";
 import type { Piece } from "../resp/reply-writer.ts";
@@ -16,6 +17,8 @@ import type { RemoteWatch } from "./remote-watch.ts";
 
 /** Lane.turn of a lane that no unit may join. */
 export const CLOSED = -1;
+/** Longer requests gain little by a run. */
+const RUN_BYTES_MAX = 8 * 1024;
 const NO_BYTES: readonly Buffer[] = [];
 
 /** Returns true if both show the same set with the same writer in the same epoch. */
@@ -109,6 +112,8 @@ export class Lane {
   returned: LaneUnit[] | undefined = undefined;
   /** Whether one of `returned` was refused or lost. Otherwise all were deferred. */
   hasFailed = false;
+  /** The newest unit, if the next command may make a run with it. */
+  joinable: LaneUnit | undefined = undefined;
   /** The next lane in the same bucket of Lanes. */
   next: Lane | undefined = undefined;
   #waiters: (() => void)[] | undefined = undefined;
@@ -121,6 +126,7 @@ export class Lane {
     this.clientName = client.name;
     this.isNoTouch = client.isNoTouch;
     this.turn = turn;
+    this.joinable = undefined;
     this.bytes = this.lastWrite = this.attempts = 0;
     this.isFirstOfTurn = this.hasScript = this.isInDoubt = this.hasFailed = false;
   }
@@ -154,7 +160,7 @@ export class Lane {
   }
 }
 
-/** A unit has a plan, or it is a single command whose reply goes into `hole`. Nearly all are of the second kind. */
+/** A unit has a plan, or it is a command or a run of them whose replies go into `hole`. Few have a plan. */
 export class LaneUnit implements ForwardUnit {
   lane!: Lane;
   client = 0;
@@ -172,6 +178,10 @@ export class LaneUnit implements ForwardUnit {
   set: TopologySet | undefined = undefined;
   address: string | undefined = undefined;
   isSettled = true;
+  /** The number of commands that have joined the first one, where each begins, and a bit for each command that writes. */
+  joinedCount = 0;
+  #joinedStarts: number[] | undefined = undefined;
+  #writeBits = 0;
   readonly #listener: UnitListener;
 
   constructor(listener: UnitListener) {
@@ -196,12 +206,62 @@ export class LaneUnit implements ForwardUnit {
     this.#begin(lane, undefined);
     this.hole = reply.openHole();
     this.isWrite = spec.mayWrite;
+    this.#writeBits = spec.mayWrite ? 1 : 0;
     this.hasScript = spec.isScript;
     this.lostOwners = lostOwners;
     this.start = requests.take(encodedBytesMax(request));
     this.end = writeRequest(request, requests.chunk, this.start);
     this.bytes = requests.list;
     requests.trim(this.end);
+  }
+
+  /** Adds the client's current request, if it follows this unit's in order, replies and memory. Returns its bytes, or 0. */
+  join(isWrite: boolean): number {
+    const { request, reply, routing, outbox } = this.lane.client;
+    const { requests, unitCount } = routing!;
+    const bytesMax = encodedBytesMax(request);
+    const count = this.joinedCount + 1;
+    const start = this.end!;
+    if (this.place + this.joinedCount !== unitCount || !reply.endsWith(this.hole!)) return 0;
+    if (count === RUN_REQUESTS_MAX || start + bytesMax - this.start! > RUN_BYTES_MAX) return 0;
+    if (start + bytesMax > requests.chunk.length) return 0;
+    this.end = writeRequest(request, requests.chunk, requests.take(bytesMax));
+    requests.trim(this.end);
+    this.#joinedStarts ??= [];
+    this.#joinedStarts[this.joinedCount++] = start;
+    if (isWrite) this.#writeBits |= 1 << count;
+    this.isWrite ||= isWrite;
+    routing!.unitCount++;
+    outbox.joinedCount++;
+    return this.end - start;
+  }
+
+  /** The place of the last command that writes. REQUIRES: there is one, and no plan. */
+  get lastWritePlace(): number {
+    return this.place + 31 - Math.clz32(this.#writeBits);
+  }
+
+  split(): LaneUnit[] {
+    const { lane, joinedCount } = this;
+    const bounds = [this.start, ...this.#joinedStarts!.slice(0, joinedCount), this.end];
+    this.#noteSettled();
+    lane.open += joinedCount;
+    lane.client.outbox.joinedCount -= joinedCount;
+    return lane.client.reply.divideHole(this.hole!, joinedCount).map((hole, at) => {
+      const unit = new LaneUnit(this.#listener);
+      unit.lane = lane;
+      unit.client = this.client;
+      unit.place = this.place + at;
+      unit.hole = hole;
+      unit.#writeBits = (this.#writeBits >>> at) & 1;
+      unit.isWrite = unit.#writeBits === 1;
+      unit.bytes = this.bytes;
+      unit.start = bounds[at];
+      unit.end = bounds[at + 1];
+      unit.set = this.set;
+      unit.isSettled = false;
+      return unit;
+    });
   }
 
   #begin(lane: Lane, ownWatch: RemoteWatch | undefined): void {
@@ -219,8 +279,9 @@ export class LaneUnit implements ForwardUnit {
     this.bytes = this.plan.bytes;
   }
 
-  /** Lets go of what the pool must not keep. REQUIRES: a single command. */
+  /** Lets go of what the pool must not keep. REQUIRES: no plan. */
   clear(): void {
+    this.joinedCount = 0;
     this.hole = undefined;
     this.bytes = NO_BYTES;
   }
@@ -260,7 +321,7 @@ export class LaneUnit implements ForwardUnit {
   }
 
   get kind(): ForwardUnit["kind"] {
-    return this.plan?.kind ?? "command";
+    return this.plan?.kind ?? (this.joinedCount === 0 ? "command" : "run");
   }
 
   get isWatched(): boolean {
@@ -280,10 +341,14 @@ export class LaneUnit implements ForwardUnit {
   }
 
   get requests(): number {
-    return this.plan?.requests ?? 1;
+    return this.plan?.requests ?? 1 + this.joinedCount;
   }
 
   settle(outcome: ForwardOutcome): void {
+    if (this.joinedCount > 0) {
+      for (const unit of this.split()) unit.settle(outcome);
+      return;
+    }
     this.#noteSettled();
     this.#listener.onSettled(this, outcome);
   }

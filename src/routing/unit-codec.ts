@@ -5,7 +5,7 @@
  *        0     8  client    number at the sending node
  *        8     8  epoch     of the replica set, as the sender knows it
  *       16     2  slot      with flag 4: the database
- *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts)
+ *       18     1  kind      0 command, 1 transaction, 2 watch, 3 unwatch; 4 poll, 5 unwait (wait-messages.ts); 6 run
  *       19     1  flags     1: under WATCH (a transaction), 2: answers in RESP3, 4: of a plain cluster, 8: has a user,
  *                            16: the client uses TLS, 32: names its client, 64: CLIENT NO-TOUCH (both since 0.5.0)
  *       20     4  requests  their number, at least one
@@ -13,7 +13,7 @@
  *        …        with flag 32: the lengths of the client's address and name (2 each), address, name
  *        …     …  requests, in RESP, as a client would send them
  *
- * All integers are little-endian. The response is the reply to the unit's last request.
+ * All integers are little-endian. The response is the reply to the unit's last request; that of a run has all its replies.
  *
  * The flag 128 is free. It can announce another field between the header and the requests.
  * A node ends the link at a flag that it does not know, so a new one has to wait for a format (base/record/formats.ts).
@@ -21,7 +21,7 @@
 import { putWord, wordAt } from "../base/bytes/bytes.ts";
 import { DATABASE_COUNT_MAX } from "../base/slots/database.ts";
 import { SLOT_COUNT } from "../base/slots/slot.ts";
-import type { ForwardBatch } from "../cluster/transport/forward-codec.ts";
+import { type ForwardBatch, RUN_REQUESTS_MAX } from "../cluster/transport/forward-codec.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
 import {
   copyRequests,
@@ -40,6 +40,7 @@ const KINDS: readonly ForwardUnit["kind"][] = [
   "unwatch",
   "poll",
   "unwait",
+  "run",
 ];
 const FLAG_WATCHED = 1;
 const FLAG_RESP3 = 2;
@@ -198,6 +199,7 @@ export class UnitHeader {
     this.#named = undefined;
     if ((flags & FLAG_CLIENT) !== 0 && !this.#readClient(bytes, end)) return false;
     if (Math.max(this.client, this.epoch) > Number.MAX_SAFE_INTEGER) return false;
+    if (kind === "run" && this.requests > RUN_REQUESTS_MAX) return false;
     return this.requests > 0 && (!this.isWatched || kind === "transaction");
   }
 

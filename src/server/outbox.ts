@@ -89,6 +89,10 @@ export class Outbox {
   newestTag = 0;
   /** Estimated length of another node's reply. */
   #expectedBytes = EXPECTED_BYTES;
+  /** The length of the last one. Sessions share HOLE_BYTES_MAX, since a small GET waits on the link for all that they have asked for. */
+  #lastBytes = 0;
+  #shareBytes = HOLE_BYTES_MAX;
+  joinedCount = 0;
   /** The short replies of other nodes; undefined until the first one. */
   #arrived: ByteChunks | undefined = undefined;
   /** Holes that stay open: the connection ends at the first of them. */
@@ -144,7 +148,13 @@ export class Outbox {
     const { pieces, openHoles, pendingBytes } = this.reply;
     if ((isHolding && isLarge(this.reply)) || pendingBytes > this.#account.freeBytes) return true;
     if (this.isBlocked && pieces[0]?.own !== undefined) return true;
-    return openHoles >= HOLES_MAX || openHoles * this.#expectedBytes >= HOLE_BYTES_MAX;
+    const count = openHoles + this.joinedCount;
+    if (count >= HOLES_MAX || count * this.#lastBytes >= this.#shareBytes) return true;
+    return count * this.#expectedBytes >= HOLE_BYTES_MAX;
+  }
+
+  shareWith(others: number): void {
+    this.#shareBytes = Math.max(SCARCE_BYTES_MAX, Math.floor(HOLE_BYTES_MAX / (others + 1)));
   }
 
   /** Whether few enough bytes are unsent to ask other nodes for more. */
@@ -159,16 +169,18 @@ export class Outbox {
     this.reply.fill(hole, encoded);
   }
 
-  /** As fill(), but copies bytes[start, end). Hot. */
-  fillFrom(hole: Piece, bytes: Buffer, start: number, end: number): void {
+  /** As fill(), but copies bytes[start, end), which has `joinedCount` more replies after the first. Hot. */
+  fillFrom(hole: Piece, bytes: Buffer, start: number, end: number, joinedCount = 0): void {
     const length = end - start;
+    const meanBytes = Math.ceil(length / (joinedCount + 1));
+    this.joinedCount -= joinedCount;
+    for (let left = joinedCount; left >= 0; left--) this.#expect(meanBytes);
     if (length > JOINED_BYTES_MAX) {
       hole.own = Buffer.allocUnsafeSlow(length);
       copyBytes(bytes, start, end, hole.own, 0);
-      this.fill(hole, hole.own);
+      this.reply.fill(hole, hole.own);
       return;
     }
-    this.#expect(length);
     this.#arrived ??= new ByteChunks(ARRIVED_BYTES_KEPT);
     const at = this.#arrived.take(length);
     copyFewBytes(bytes, start, end, this.#arrived.chunk, at);
@@ -176,6 +188,7 @@ export class Outbox {
   }
 
   #expect(length: number): void {
+    this.#lastBytes = length;
     const excess = this.#expectedBytes - length;
     this.#expectedBytes = excess > 0 ? length + excess - Math.ceil(excess / 4) : length;
   }

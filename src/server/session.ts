@@ -497,9 +497,9 @@ export class Session extends Client implements RunningClient {
     this.#onFilled(hole);
   }
 
-  fillFrom(hole: Piece, bytes: Buffer, start: number, end: number): void {
+  fillFrom(hole: Piece, bytes: Buffer, start: number, end: number, joinedCount: number): void {
     if (this.#isClosed) return;
-    this.outbox.fillFrom(hole, bytes, start, end);
+    this.outbox.fillFrom(hole, bytes, start, end, joinedCount);
     this.#onFilled(hole);
   }
 

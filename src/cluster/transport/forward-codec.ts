@@ -12,6 +12,9 @@
  *       16     …  bytes    what the layers above understand; of replies of kinds 1 to 4 none
  *
  * All integers are little-endian. A message of requests is whole: what is in it is begun together, in order.
+ *
+ * A run is one entry for several requests. The indexes after its own are left free, one for each. The owner answers either the run,
+ * or each of its requests under that index. A node takes runs if the index of its greeting is GREETS_WITH_RUNS (since 0.7.0).
  */
 import { assert } from "../../base/assert.ts";
 import { copyFewBytes, putWord, wordAt } from "../../base/bytes/bytes.ts";
@@ -37,6 +40,9 @@ export const IS_SCARCE = 2 << 8;
 export const IS_CUT = 4 << 8;
 const FLAGS = TAKES_PIECES | IS_SCARCE | IS_CUT;
 export const NUMBER_BYTES = 4;
+
+export const GREETS_WITH_RUNS = 1;
+export const RUN_REQUESTS_MAX = 32;
 
 export const ENTRY_BYTES = 16;
 /** Of one request or reply: a value of 64 MiB and what is around it. */

@@ -17,6 +17,7 @@ import {
   EntryReader,
   FORWARD_MESSAGE_BYTES_MAX,
   ForwardBatch,
+  GREETS_WITH_RUNS,
   IS_CUT,
   IS_SCARCE,
   KIND_MAY_DEFER,
@@ -87,7 +88,7 @@ interface Lane {
   isAwaited: boolean;
 }
 
-/** The response to a request whose reply has left in pieces. It is not sent. */
+/** The response to a request whose reply has left in pieces, and to a run that was split. It is not sent. */
 export const KIND_PUT = -1;
 const NO_BYTES = Buffer.alloc(0);
 
@@ -163,6 +164,25 @@ export class IncomingRequest {
     this.#lane = lane;
   }
 
+  /** Returns the `count` requests of a run, without their bytes. They are responded to in its place. */
+  split(count: number): IncomingRequest[] {
+    const lane = this.#lane!;
+    const parts = Array.from({ length: count }, (_, at) => {
+      const part = new IncomingRequest();
+      part.message = this.message;
+      part.index = this.index + 1 + at;
+      part.mayDefer = this.mayDefer;
+      part.isAwaited = this.isAwaited;
+      part.#flags = this.#flags;
+      part.#lane = lane;
+      return part;
+    });
+    // The bytes count until the last one is answered.
+    parts.at(-1)!.end = this.end - this.start;
+    for (const part of parts) lane.runningBytes += weightOf(part);
+    return parts;
+  }
+
   /** The reply bytes[start, end) is copied; at most FORWARD_BYTES_MAX. */
   respond(kind: number, bytes: Uint8Array, start = 0, end = bytes.length): void {
     const lane = this.#lane;
@@ -221,7 +241,7 @@ export class ForwardServer {
     };
     this.#lanes.set(link, lane);
     if (this.#options.takesPieces !== true) return;
-    lane.batch.begin(GREETING_MESSAGE, 0, KIND_REPLIED);
+    lane.batch.begin(GREETING_MESSAGE, GREETS_WITH_RUNS, KIND_REPLIED);
     lane.batch.end();
     this.#flushSoon();
   }

@@ -26,11 +26,13 @@ import {
   EntryReader,
   FORWARD_BYTES_MAX,
   ForwardBatch,
+  GREETS_WITH_RUNS,
   IS_CUT,
   IS_SCARCE,
   KIND_MAY_DEFER,
   KIND_NOT_RUN,
   KIND_UNKNOWN,
+  RUN_REQUESTS_MAX,
   TAKES_PIECES,
 } from "./forward-codec.ts";
 import {
@@ -59,10 +61,19 @@ export interface ForwarderOptions<T> {
   /** Appends the request's bytes. At most FORWARD_BYTES_MAX, and of one message FORWARD_MESSAGE_BYTES_MAX. */
   write(request: T, batch: ForwardBatch): void;
   mayDefer(request: T): boolean;
+  /** Undefined: no request is a run. */
+  readonly runs?: RunOptions<T>;
   /** The reply bytes[start, end) is borrowed; it is empty unless the kind is "replied". */
   settle(request: T, kind: number, bytes: Buffer, start: number, end: number): void;
   /** Undefined: requests and replies pass whole. */
   readonly pieces?: PieceOptions<T> | undefined;
+}
+
+export interface RunOptions<T> {
+  /** Returns the number of requests of a run; 0 for a single request. */
+  lengthOf(request: T): number;
+  /** Returns the requests, which are settled in place of the run. */
+  split(run: T): readonly T[];
 }
 
 export interface PieceOptions<T> {
@@ -75,7 +86,7 @@ export interface PieceOptions<T> {
   answer(request: T, reply: Buffer, holder: MemoryHolder): void;
 }
 
-/** The requests of one message; undefined where one has been settled. */
+/** The requests of one message; undefined where one has been settled, and for those within a run. */
 interface Sent<T> {
   readonly requests: (T | undefined)[];
   deadlineMs: number;
@@ -99,6 +110,7 @@ interface Lane<T> {
   lastNumber: number;
   /** Undefined until the owner has said that it takes pieces. */
   pieces: PieceSender | undefined;
+  takesRuns: boolean;
 }
 
 const NUMBER_MAX = 2 ** 32 - 1;
@@ -118,8 +130,14 @@ export class TransportForwarder<T> {
     const lane = this.#lanes.get(node);
     const { clock, timeoutMs, transport } = this.#options;
     const deadlineMs = clock.monotonicMs() + timeoutMs;
-    const sent = { requests: requests.slice(), deadlineMs, open: requests.length, message: 0 };
-    if (lane === undefined || !lane.link.isUp) {
+    const sent = {
+      requests: this.#byIndex(requests),
+      deadlineMs,
+      open: requests.length,
+      message: 0,
+    };
+    const hasRuns = sent.requests.length > requests.length;
+    if (lane === undefined || !lane.link.isUp || (hasRuns && !lane.takesRuns)) {
       this.#settleAll(sent, KIND_NOT_RUN);
       return;
     }
@@ -128,6 +146,38 @@ export class TransportForwarder<T> {
     // The end of the turn is now: its requests have been gathered.
     transport.flush();
     this.#timer ??= clock.after(timeoutMs, this.#expire);
+  }
+
+  #byIndex(requests: readonly T[]): (T | undefined)[] {
+    const { runs } = this.#options;
+    const indexed: (T | undefined)[] = [];
+    for (const request of requests) {
+      indexed.push(request);
+      for (let left = runs?.lengthOf(request) ?? 0; left > 0; left--) indexed.push(undefined);
+    }
+    return indexed;
+  }
+
+  /** Returns undefined if the request has been settled. Splits the run that it is part of. */
+  #requestAt(lane: Lane<T>, sent: Sent<T>, index: number): T | undefined {
+    const { requests } = sent;
+    const { runs } = this.#options;
+    let at = index;
+    while (requests[at] === undefined && at > Math.max(0, index - RUN_REQUESTS_MAX)) at--;
+    const found = requests[at];
+    if (at === index) return found;
+    if (found === undefined || runs === undefined || at + runs.lengthOf(found) < index)
+      return undefined;
+    const parts = runs.split(found);
+    requests[at] = undefined;
+    for (const part of parts) requests[++at] = part;
+    sent.open += parts.length - 1;
+    lane.pending += parts.length - 1;
+    return requests[index];
+  }
+
+  takesRuns(node: string): boolean {
+    return this.#lanes.get(node)?.takesRuns === true;
   }
 
   /** The link that requests for a node go over now. */
@@ -164,9 +214,11 @@ export class TransportForwarder<T> {
     while (reader.next()) {
       if (reader.message !== number) sent = lane.sent.get(reader.message);
       number = reader.message;
-      if (number === GREETING_MESSAGE && this.#options.pieces !== undefined)
+      if (number === GREETING_MESSAGE && this.#options.pieces !== undefined) {
         lane.pieces ??= new PieceSender(lane.link, this.#options.clock);
-      const request = sent?.requests[reader.index];
+        lane.takesRuns = reader.index === GREETS_WITH_RUNS;
+      }
+      const request = sent && this.#requestAt(lane, sent, reader.index);
       // Its time is over.
       if (sent === undefined || request === undefined) continue;
       sent.transfers?.get(reader.index)?.end();
@@ -187,7 +239,7 @@ export class TransportForwarder<T> {
     const { clock, timeoutMs, pieces } = this.#options;
     const { message, index, kind, number } = reader;
     const sent = lane.sent.get(message);
-    const request = sent?.requests[index];
+    const request = sent && this.#requestAt(lane, sent, index);
     const want = () => lane.pieces!.tell({ message, index }, PIECE_WANT, number);
     if (kind === PIECE_WAITS && (request === undefined || pieces!.hasClientLeft(request)))
       lane.pieces!.tell(reader, PIECE_ENOUGH);
@@ -217,6 +269,7 @@ export class TransportForwarder<T> {
     this.#lanes.set(link.peer, {
       ...{ link, batch, sent: new Map(), waiting: [], pending: 0, lastNumber: 0 },
       pieces: undefined,
+      takesRuns: false,
     });
   }
 
@@ -253,7 +306,8 @@ export class TransportForwarder<T> {
     const flags =
       pieces === undefined ? 0 : TAKES_PIECES | (pieces.account.isScarce ? IS_SCARCE : 0);
     for (let index = 0; index < requests.length; index++) {
-      const request = requests[index]!;
+      const request = requests[index];
+      if (request === undefined) continue;
       const kind = this.#options.mayDefer(request) ? KIND_MAY_DEFER : 0;
       const isCut = pieces?.isLong(request) === true;
       batch.begin(number, index, kind | flags | (isCut ? IS_CUT : 0));

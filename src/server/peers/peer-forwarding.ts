@@ -126,6 +126,10 @@ export class PeerForwarding implements Forwarder {
       write: writeUnit,
       pieces: options.account && pieceOptions(options.account, this.#wholeBytesMax),
       mayDefer: (unit) => unit.mayDefer === true,
+      runs: {
+        lengthOf: (unit) => (unit.kind === "run" ? unit.requests : 0),
+        split: (unit) => unit.split!(),
+      },
       settle(unit, kind, bytes, start, end) {
         if (kind === KIND_REPLIED) answerUnit(unit, bytes, start, end);
         else unit.settle(outcomeOf(kind));
@@ -195,6 +199,11 @@ export class PeerForwarding implements Forwarder {
     else this.#forwardLarge(node.id, units);
   }
 
+  /** Under a lower limit a run could be too large, though none of its commands is. */
+  takesRuns(node: TopologyNode): boolean {
+    return this.#unitBytesMax === FORWARD_BYTES_MAX && this.#forwarder.takesRuns(node.id);
+  }
+
   abandon(): void {
     this.#isAbandoned = true;
     this.#forwarder.abandon();
@@ -260,7 +269,7 @@ export class PeerForwarding implements Forwarder {
     const units: IncomingUnit[] = [];
     const bytes = [requests[0]!.bytes];
     for (const request of requests) {
-      const unit = this.#freeUnits.take() ?? new IncomingUnit(this.#respond);
+      const unit = this.#takeUnit();
       unit.request = request;
       unit.bytes = bytes;
       if (!unit.read(request.bytes, request.start, request.end)) {
@@ -274,6 +283,25 @@ export class PeerForwarding implements Forwarder {
     if (link !== undefined) link.execute(units, this.#server.isCrowded(from));
     else for (const unit of units) unit.settle(REFUSED);
   }
+
+  #takeUnit(): IncomingUnit {
+    return this.#freeUnits.take() ?? new IncomingUnit(this.#respond, this.#split);
+  }
+
+  /** The units have run already, so they get only the fields that their replies need. */
+  readonly #split: Split = (run) => {
+    const units = run.request.split(run.requests).map((request) => {
+      const unit = this.#takeUnit();
+      unit.request = request;
+      unit.kind = "command";
+      unit.requests = 1;
+      unit.slot = run.slot;
+      return unit;
+    });
+    this.#executing += units.length;
+    run.settlePut();
+    return units;
+  };
 
   #linkOf(from: Link): PeerLink | undefined {
     let link = this.#links.get(from);
@@ -320,7 +348,8 @@ function pieceOptions(account: MemoryAccount, wholeBytesMax: number): PieceOptio
     // Only the units of clients keep their bytes until they are settled.
     isLong: (unit) =>
       lengthOfRequests(unit) > (account.isScarce ? scarceBytesMax : wholeBytesMax) &&
-      unit.answerLong !== undefined,
+      unit.answerLong !== undefined &&
+      unit.kind !== "run",
     hasClientLeft: (unit) => unit.hasClientLeft === true,
     writeHead(unit, batch) {
       const [head, rest] = cutRequests(unit, Math.min(HEAD_BYTES, wholeBytesMax));
@@ -345,15 +374,23 @@ type Respond = (
   end: number,
 ) => void;
 
+type Split = (run: IncomingUnit) => IncomingUnit[];
+
 /** Hot: once settled, the object is used for a unit of a later message. */
 class IncomingUnit extends UnitHeader implements ForwardUnit {
   request!: IncomingRequest;
   bytes = NO_PARTS;
   readonly #respond: Respond;
+  readonly #split: Split;
 
-  constructor(respond: Respond) {
+  constructor(respond: Respond, split: Split) {
     super();
     this.#respond = respond;
+    this.#split = split;
+  }
+
+  split(): IncomingUnit[] {
+    return this.#split(this);
   }
 
   get end(): number {

@@ -266,6 +266,27 @@ export class PeerSession implements PeerReplies {
       : undefined;
   }
 
+  get runLength(): number {
+    const unit = this.#head < this.#unrun ? this.#units[this.#head] : undefined;
+    return unit?.kind === "run" ? unit.requests : 0;
+  }
+
+  onRunReplies(bytes: Buffer, start: number, end: number): void {
+    this.#countReply(end - start);
+    answerUnit(this.#shift(), bytes, start, end);
+    if (this.isIdle && !this.isEnded) this.#onIdle(this);
+  }
+
+  splitRun(): void {
+    const head = this.#head;
+    const units = this.#units[head]!.split!();
+    this.#units.length = this.#arrivedMs.length = this.#tail;
+    this.#units.splice(head, 1, ...units);
+    this.#arrivedMs.splice(head, 1, ...units.map(() => this.#arrivedMs[head]!));
+    this.#unrun += units.length - 1;
+    this.#tail += units.length - 1;
+  }
+
   onPut(length: number): void {
     this.#countReply(length);
     this.#shift().settlePut!();

@@ -13,7 +13,9 @@ import type { UnitPieces } from "../../routing/forward-unit.ts";
 import type { Session } from "../session.ts";
 
 /** Errors decide the outcome of their unit, so they always pass whole. */
-const ERROR_MARKERS = Buffer.from("-!");
+const isErrorMarker = (byte: number): boolean => byte === MINUS || byte === BLOB_ERROR;
+const MINUS = 0x2d;
+const BLOB_ERROR = 0x21;
 
 export interface ReplyLink {
   readonly wholeBytesMax: number;
@@ -28,6 +30,10 @@ export interface PeerReplies {
   readonly replyPieces: UnitPieces | undefined;
   /** bytes[start, end) is borrowed. */
   onReply(bytes: Buffer, start: number, end: number): void;
+  /** The number of replies of the run that is answered next; 0 if the next unit is no run. */
+  readonly runLength: number;
+  onRunReplies(bytes: Buffer, start: number, end: number): void;
+  splitRun(): void;
   /** Called after the last piece of a reply. */
   onPut(length: number): void;
   onResume(): void;
@@ -80,13 +86,13 @@ export class PeerSocket implements StreamSocket {
         start = this.#put(this.#long, bytes, start, to);
         continue;
       }
+      if (this.#peer.runLength > 0) {
+        start = this.#answerRun(bytes, start, to, shortBytesMax);
+        continue;
+      }
       const end = this.#scanner.scan(bytes, start, to);
       const mayBeLong = (end < 0 || end - start > shortBytesMax) && this.#parts.length === 0;
-      if (
-        mayBeLong &&
-        !ERROR_MARKERS.includes(bytes[start]!) &&
-        this.#offer(end - start, start - from)
-      )
+      if (mayBeLong && !isErrorMarker(bytes[start]!) && this.#offer(end - start, start - from))
         continue;
       if (end < 0) {
         this.#parts.push(Buffer.from(bytes.subarray(start, to)));
@@ -97,6 +103,22 @@ export class PeerSocket implements StreamSocket {
       start = end;
     }
     return count;
+  }
+
+  /** Answers the run if all its replies are there, short and no errors, and returns where they end. Otherwise splits it. */
+  #answerRun(bytes: Buffer, start: number, to: number, shortBytesMax: number): number {
+    let at = start;
+    for (let left = this.#peer.runLength; left > 0; left--) {
+      const end = this.#scanner.scan(bytes, at, Math.min(to, at + shortBytesMax));
+      if (end < 0 || isErrorMarker(bytes[at]!)) {
+        this.#scanner.reset();
+        this.#peer.splitRun();
+        return start;
+      }
+      at = end;
+    }
+    this.#peer.onRunReplies(bytes, start, at);
+    return at;
   }
 
   /** Returns false if the reply at `offset` of the unsent ones passes whole. `known`: its length, or a negative number. */
