@@ -9,6 +9,7 @@ import { clusterCommand } from "./cluster/cluster.ts";
 import { forwardCommand } from "./cluster/forwarding.ts";
 import { setsCommand } from "./cluster/many-sets.ts";
 import { moveRateCommand } from "./cluster/move-rate.ts";
+import { silenceCommand } from "./cluster/silence.ts";
 import { collectionsCommand } from "./collections.ts";
 import { compareCommand } from "./compare/compare.ts";
 import { consoleCommand } from "./console.ts";
@@ -66,6 +67,7 @@ const COMMANDS = [
   setsCommand,
   consoleCommand,
   forwardCommand,
+  silenceCommand,
   moveRateCommand,
   startCommand,
 ];

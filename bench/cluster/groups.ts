@@ -54,7 +54,7 @@ export async function startZookeeper(): Promise<Zookeeper> {
 
 /** Returns the value of `--zookeeper` for the nodes of the cluster under `root`. */
 export function clusterAddress(zookeeper: Zookeeper, root = "dkv"): string {
-  return `127.0.0.1:${zookeeper.servers[0]!.clientPort}/${root}`;
+  return `${zookeeper.servers.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join(",")}/${root}`;
 }
 
 /** The nodes of one cluster, and the ZooKeeper server that coordinates them. */
@@ -97,8 +97,9 @@ export class DkvGroup extends DkvNodes implements Group {
     workspace: Workspace,
     settings: GroupSettings,
     flags: readonly string[] = [],
+    zookeeper?: Zookeeper,
   ): Promise<DkvGroup> {
-    const group = new DkvGroup(await startZookeeper(), workspace, settings);
+    const group = new DkvGroup(zookeeper ?? (await startZookeeper()), workspace, settings);
     await group.startNodes(flags, COPIES);
     await group.untilComplete();
     return group;

@@ -237,6 +237,14 @@ export const GROUPS: readonly CpuGroup[] = [
       { command: "hset", args: `hash:hot ${MEMBER} v:${ANY}`, range: () => data.HOT_MEMBERS },
     ],
   },
+  {
+    name: "young",
+    title: "a new process, without a pipeline",
+    pipeline: 1,
+    requestsFactor: 5,
+    isNewProcess: true,
+    cells: [{ ...SET, cpuRatioMax: 1.15 }],
+  },
 ];
 
 /** The words of `--only` that choose this cell. */

@@ -14,7 +14,7 @@ import type { TestCertificate } from "./certificates.ts";
 import { freePort } from "./ports.ts";
 
 const START_MS_MAX = 60_000;
-const TICK_MS = 200;
+const TIMES = { tickTime: 200, syncLimit: 50 };
 
 /** Empty: real servers can be started here. Else what is missing. */
 export function whyNoZookeeper(): string {
@@ -46,7 +46,7 @@ export class ZookeeperProcess {
     mkdirSync(join(directory, "data"), { recursive: true });
   }
 
-  configure(id: number, servers: readonly ZookeeperProcess[]): void {
+  configure(id: number, servers: readonly ZookeeperProcess[], times = TIMES): void {
     writeFileSync(join(this.#directory, "data", "myid"), `${id}\n`);
     const members = servers.map(({ place, peerPort, electionPort, clientPort }, index) => {
       const { address } = place;
@@ -54,9 +54,9 @@ export class ZookeeperProcess {
       return `server.${index + 1}=${peers};${address}:${clientPort}`;
     });
     const lines = [
-      `tickTime=${TICK_MS}`,
+      `tickTime=${times.tickTime}`,
       "initLimit=100",
-      "syncLimit=50",
+      `syncLimit=${times.syncLimit}`,
       `dataDir=${join(this.#directory, "data")}`,
       "maxSessionTimeout=60000",
       "maxClientCnxns=0",
@@ -134,7 +134,11 @@ export class Zookeeper {
   }
 
   /** Starts `count` servers; resolves once each takes sessions. */
-  static async start(count: 1 | 3, certificate?: TestCertificate): Promise<Zookeeper> {
+  static async start(
+    count: 1 | 3,
+    certificate?: TestCertificate,
+    times = TIMES,
+  ): Promise<Zookeeper> {
     const directory = mkdtempSync(join(tmpdir(), "dkv-zookeeper-"));
     const servers = Array.from(
       { length: count },
@@ -143,7 +147,7 @@ export class Zookeeper {
     const zookeeper = new Zookeeper(directory, servers);
     servers.forEach((server, index) => {
       server.certificate = certificate;
-      server.configure(index + 1, servers);
+      server.configure(index + 1, servers, times);
     });
     for (const server of servers) server.launch();
     try {
