@@ -407,7 +407,8 @@ export class ClusterRouter implements Router {
     if (this.#isPlain && needsWriter(spec)) return this.#routeSlot(client, spec, PLAIN_SLOT);
     // In a plain cluster CONFIG SET, CLIENT PAUSE and their like reach the writer, and must not overtake forwarded commands.
     if (spec.effect === "none" && !(this.#isPlain && spec.has(FLAG_ADMIN))) return undefined;
-    if (spec.mayWrite && !this.#isWriter) return refuse(() => READ_ONLY);
+    const asksWriters = spec.changesIndexes && client.transaction === undefined;
+    if (spec.mayWrite && !this.#isWriter && !asksWriters) return refuse(() => READ_ONLY);
     if (client.transaction !== undefined) return undefined;
     // A client that uses only this node is shown the keys of all writers.
     const isOwn = readsAllKeys(spec) && !this.redirects.isServedAlone(client);

@@ -48,6 +48,41 @@ test("a forwarded transaction can neither search nor pass for a node", async () 
   expect(replies.at(-1)).toMatch(/outside of MULTI.*only the nodes/s);
 });
 
+test("a replica changes the catalog of all sets", async () => {
+  const changes = ["FT.CREATE far SCHEMA t TAG", "FT.ALIASADD near far", "FT.DROPINDEX near"];
+  const replies = await ask(await fixture.named(0, 1), ...changes);
+  expect(replies).toEqual(changes.map(() => "+OK\r\n"));
+});
+
+test("a change that runs again after a change of role does not fail by its own effect", async () => {
+  const { cluster } = fixture;
+  const { server, store } = cluster.writer(0);
+  const other = await fixture.named();
+  for (const change of ["FT.CREATE twice SCHEMA t TAG", "FT.DROPINDEX twice"]) {
+    const [before] = await ask(other, "FT._LIST");
+    cluster.links.modes.set(cluster.writer(1).id, "refuse");
+    const waiting = ask(client, change);
+    await until("one set has the change", async () => (await ask(other, "FT._LIST"))[0] !== before);
+    await server.suspend();
+    server.resume(store);
+    cluster.links.modes.clear();
+    expect(await waiting).toEqual(["+OK\r\n"]);
+  }
+});
+
+test("a query that waits for a slot ends when its index is dropped", async () => {
+  const { heldSlots, links } = fixture.cluster;
+  await ask(client, "FT.CREATE brief PREFIX 1 b: SCHEMA t TAG");
+  heldSlots.add(700);
+  const sent = links.frames.length;
+  const waiting = ask(client, "FT.SEARCH brief *");
+  await until("the query asks again", async () => links.frames.length > sent + 2);
+  await ask(await fixture.named(1), "FT.DROPINDEX brief");
+  const [reply] = await waiting;
+  heldSlots.clear();
+  expect(reply).toMatch(/index was changed|no such index/);
+});
+
 test("DD deletes the documents of all sets", async () => {
   expect(await ask(client, "FT.DROPINDEX pair DD", "KEYS p:*")).toEqual(["+OK\r\n", "*0\r\n"]);
 });

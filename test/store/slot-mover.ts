@@ -1,6 +1,7 @@
 /** Moves a slot between two stores, and runs units as a session does. */
 import { expect } from "bun:test";
 import type { SlotMove } from "../../src/store/log/slot-moves.ts";
+import type { SlotPiece } from "../../src/store/slots/slot-data.ts";
 import { areRecords, filterFrames, recordBytesOf } from "../../src/store/slots/slot-records.ts";
 import type { Store } from "../../src/store/store.ts";
 import { PREPARING, type UnitWork } from "../../src/store/units/interrupt.ts";
@@ -50,6 +51,7 @@ export class Mover {
 
   /** A writer of the source has died: another one goes on from what the destination has. */
   forget(): void {
+    this.#snapshot?.close();
     this.#snapshot = undefined;
   }
 
@@ -67,6 +69,7 @@ export class Mover {
       piece.next === undefined
         ? { phase: "log", index, skip: 0 }
         : { phase: "keys", index, ...piece.next },
+      { search: piece.search },
     );
     return true;
   }
@@ -85,7 +88,7 @@ export class Mover {
     const isLast = found.index === log.writtenIndex;
     const { records, index, skip } = found;
     const resume = { phase: "log", index, skip } as const;
-    await this.#send(number, records, resume, isLast ? sourceClockMs : undefined);
+    await this.#send(number, records, resume, isLast ? { sourceClockMs } : {});
     return !isLast;
   }
 
@@ -93,14 +96,14 @@ export class Mover {
     number: number,
     bytes: Buffer,
     resume: NonNullable<Extract<SlotMove, { kind: "importing" }>["resume"]>,
-    sourceClockMs?: number,
+    rest: Pick<SlotPiece, "sourceClockMs" | "search">,
   ): Promise<void> {
     const records = recordBytesOf(bytes);
     expect(areRecords(records, this.slots)).toBe(true);
     const { slots } = this.#target.store;
     const before = slots.moves.importing(MOVE)!.chain;
     const { format } = partsOf(this.#source.store).log;
-    const piece = { number, before, records, resume, sourceClockMs, format };
+    const piece = { number, before, records, resume, format, ...rest };
     expect(await slots.importPiece(MOVE, { ...piece, before: "1" })).toBeUndefined();
     expect(await slots.importPiece(MOVE, piece)).toBeDefined();
     expect(await slots.importPiece(MOVE, piece)).toBeUndefined();

@@ -69,7 +69,7 @@ export async function copySlots(
   const snapshot = source.slots.snapshot(slots, undefined);
   await target.slots.begin(id, slots);
   for (let number = 0, isLast = false; !isLast; number++) {
-    const { records, next } = await snapshot.next(target.log.unitBytesMax * PIECE_SHARE);
+    const { records, search, next } = await snapshot.next(target.log.unitBytesMax * PIECE_SHARE);
     isLast = next === undefined;
     await target.slots.importPiece(id, {
       number,
@@ -78,6 +78,7 @@ export async function copySlots(
       resume: { phase: "log", index: 0, skip: 0 },
       sourceClockMs: isLast ? source.log.clockMs : undefined,
       format: source.log.format,
+      search,
     });
     onPiece(records.length);
     await target.nextTurn();

@@ -128,7 +128,7 @@ export class DestinationMoveDriver {
   }
 
   #import(message: PieceMessage, bytes: Uint8Array): void {
-    const { number, before, resume, sourceClockMs, format } = message;
+    const { number, before, resume, sourceClockMs, format, search } = message;
     const records = recordBytesOf(bytes);
     const { housekeeping } = this.#store;
     const { intake, clock } = this.#services;
@@ -142,7 +142,7 @@ export class DestinationMoveDriver {
       // Refuse the piece if the disk has no room, or if it has records that no reader could use. The source sends it again,
       // but not at once.
       const isUsable = housekeeping.refusal === undefined && areRecords(records, this.#slots);
-      const piece = { number, before, resume, records, sourceClockMs, format };
+      const piece = { number, before, resume, records, sourceClockMs, format, search };
       const index = isUsable ? await this.#take(piece) : undefined;
       const isRefused = index === undefined;
       if (isRefused) await new Promise<void>((resolve) => clock.after(REFUSED_MS, resolve));

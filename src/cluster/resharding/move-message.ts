@@ -37,6 +37,8 @@ const schema = z.discriminatedUnion("type", [
     sourceClockMs: count.optional(),
     /** Of the source's log. Left out up to format 2, which the records show by their types: dkv 0.2 refuses the field. */
     format: count.optional(),
+    /** Only from a log with search indexes (store/slots/slot-snapshot.ts). */
+    search: z.object({ stamp: count, hasWholePages: z.boolean() }).optional(),
   }),
   z.strictObject({
     type: z.literal("status"),

@@ -59,6 +59,7 @@ export class PieceReader {
   close(): void {
     this.isClosed = true;
     this.backlog?.close();
+    this.#keys?.snapshot.close();
     this.#wake?.();
   }
 
@@ -118,12 +119,12 @@ export class PieceReader {
 
   async #readKeys(bytesMax: number): Promise<ReadPiece> {
     const { snapshot, index } = this.#keys!;
-    const { records, next, index: readIndex } = await snapshot.next(bytesMax);
+    const { records, search, next, index: readIndex } = await snapshot.next(bytesMax);
     this.index = Math.max(this.index, readIndex);
     if (next !== undefined)
-      return { records, resume: { phase: "keys", index, ...next }, isLast: false };
+      return { records, search, resume: { phase: "keys", index, ...next }, isLast: false };
     this.#keys = undefined;
-    return { records, resume: { phase: "log", index, skip: 0 }, isLast: false };
+    return { records, search, resume: { phase: "log", index, skip: 0 }, isLast: false };
   }
 
   async #readLog(bytesMax: number): Promise<ReadPiece> {

@@ -24,6 +24,7 @@ import { type Decision, decisionOf, type MoveView } from "./move-view.ts";
 
 export interface ReadPiece {
   readonly records: Buffer;
+  readonly search?: PieceMessage["search"];
   readonly resume: ResumePoint;
   /** This piece and those before it have everything up to the freeze. */
   readonly isLast: boolean;
@@ -312,7 +313,7 @@ export class SourceMove {
       this.#window = [];
       return this.#ask(nowMs, confirmed.chain);
     }
-    const { records, resume, isLast } = piece;
+    const { records, search, resume, isLast } = piece;
     const before = this.#window.at(-1)?.message.after ?? confirmed.chain;
     const message: PieceMessage = {
       type: "piece",
@@ -321,6 +322,7 @@ export class SourceMove {
       resume,
       before,
       after: pieceChain(before, records, resume),
+      ...(search !== undefined && { search }),
       ...(isLast && this.#freeze !== undefined ? { sourceClockMs: this.#freeze.clockMs } : {}),
     };
     this.#window.push({ message, records });

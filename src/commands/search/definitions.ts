@@ -140,6 +140,22 @@ export function changeSet(context: CommandContext, change: SetChange): void {
   else deleteDocuments(context, change.emptiedIndex);
 }
 
+function saysDone(error: unknown): boolean {
+  const errors: unknown[] = [INDEX_EXISTS, NOTHING_TO_DROP, ALIAS_EXISTS, NO_ALIAS];
+  return errors.includes(error) || error instanceof DuplicateField;
+}
+
+function entriesOf(change: CatalogChange, request: CatalogRequest): IndexCatalog {
+  const { context, catalog, stamp } = request;
+  try {
+    return change(request).map((entry) => ({ ...entry, stamp }));
+  } catch (error) {
+    // After a change of the node's role the command runs again, and finds its own work. Other sets may still lack that.
+    if (context.client.work.isInDoubt && saysDone(error)) return catalog;
+    throw error;
+  }
+}
+
 function changing(change: CatalogChange): Handler {
   return (context) => {
     const { store, client, request, reply } = context;
@@ -154,10 +170,7 @@ function changing(change: CatalogChange): Handler {
       (highest, entry) => Math.max(highest, entry.stamp + 2),
       Math.floor(store.nowMs),
     );
-    const entries = change({ context, catalog, stamp, name, words }).map((entry) => ({
-      ...entry,
-      stamp,
-    }));
+    const entries = entriesOf(change, { context, catalog, stamp, name, words });
     if (!entries.every(isDeletion)) checkCatalog(newestEntries([...catalog, ...entries]));
     if (isAnsweredHere(context)) store.indexes.merge(entries);
     else {
@@ -177,10 +190,7 @@ function unlessDone(change: CatalogChange): Handler {
     try {
       return change(request);
     } catch (error) {
-      const isDone = [INDEX_EXISTS, NOTHING_TO_DROP, ALIAS_EXISTS, NO_ALIAS].some(
-        (each) => each === error,
-      );
-      if (isDone || error instanceof DuplicateField) return [];
+      if (saysDone(error)) return [];
       throw error;
     }
   });

@@ -4,7 +4,9 @@
  * Each set answers with its best rows, and names the slots that it has served during the whole query. Unless these are all slots,
  * each exactly once, the client's node asks again. So a move neither hides a document nor shows it twice.
  */
-import { CommandError, Refusal } from "../../base/reply-errors.ts";
+
+import { SCARCE_BYTES_MAX } from "../../base/memory/memory-account.ts";
+import { CommandError, OUT_OF_MEMORY, Refusal } from "../../base/reply-errors.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { hasNone, hasSlot, rangesWhere, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { CommandContext } from "../../execution/handler.ts";
@@ -19,7 +21,9 @@ import {
   type SortOrder,
   selectRows,
 } from "../../store/queries/selection.ts";
+import type { IndexDefinition } from "../../store/search/catalog.ts";
 import type { SearchIndex } from "../../store/search/search-index.ts";
+import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { AggregatePlan } from "./aggregate-plan.ts";
 import { requireRights } from "./index-rights.ts";
 import type { QueryPlan, WriteReply } from "./query-plan.ts";
@@ -28,15 +32,16 @@ import {
   askSets,
   definitionOf,
   isAnsweredHere,
+  mayAskAgain,
   type QueryKind,
+  RETRIES_MS_MAX,
   type RowsQuestion,
 } from "./replica-sets.ts";
 import { argumentsOf, SearchArguments } from "./search-arguments.ts";
 import { SearchPlan } from "./search-plan.ts";
 
 const PLANS = { search: SearchPlan, aggregate: AggregatePlan };
-const RETRY_MS = 20;
-const RETRIES_MS_MAX = 10_000;
+
 const INDEX_CHANGED = new Refusal("TRYAGAIN the index was changed during the query");
 const NOT_COVERED = new Refusal(
   "TRYAGAIN slots are moving, or their documents are still being indexed",
@@ -64,6 +69,7 @@ export function* query(context: CommandContext, kind: QueryKind): Steps {
 }
 
 function requireCurrent({ store }: CommandContext, index: SearchIndex): void {
+  if (store.replica !== undefined) throw SUSPENDED;
   if (!store.indexes.all.includes(index)) throw INDEX_CHANGED;
 }
 
@@ -116,6 +122,17 @@ function coverAllSlotsOnce(answers: readonly SetRows[]): boolean {
   );
 }
 
+/** The rows are in memory already, so the client cannot wait for room. */
+function charged(
+  { store: { account }, client: { work } }: CommandContext,
+  answers: SetRows[],
+): SetRows[] {
+  const bytes = answers.flatMap(({ rows }) => rows).reduce((sum, row) => sum + bytesOfRow(row), 0);
+  if (bytes > SCARCE_BYTES_MAX && !(account.couldFit(work, bytes) && account.tryForce(work, bytes)))
+    throw OUT_OF_MEMORY;
+  return answers;
+}
+
 async function askUntilCovered(
   context: CommandContext,
   question: RowsQuestion,
@@ -125,9 +142,14 @@ async function askUntilCovered(
   const endMs = clock.monotonicMs() + Math.min(timeoutMs, RETRIES_MS_MAX);
   for (;;) {
     const answers = await askSets<SetRows>(context, question);
-    if (coverAllSlotsOnce(answers)) return answers;
-    await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
-    if (clock.monotonicMs() > endMs || context.client.isClosed) throw NOT_COVERED;
+    if (coverAllSlotsOnce(answers)) return charged(context, answers);
+    const [current] = await askSets<IndexDefinition | undefined>(
+      context,
+      { ask: "definition", name: question.name },
+      1,
+    );
+    if (current?.created !== question.created) throw INDEX_CHANGED;
+    if (!(await mayAskAgain(context, endMs))) throw NOT_COVERED;
   }
 }
 
@@ -159,7 +181,7 @@ function* mergeRows(
   } = selection;
   let rows = answers.flatMap((answer) => answer.rows);
   let total = answers.reduce((sum, answer) => sum + answer.total, 0);
-  memory.use(rows.reduce((sum, row) => sum + bytesOfRow(row), 0));
+
   if (nearest !== undefined) {
     const byDistance = rows.map((row) => ({
       ...row,

@@ -7,7 +7,7 @@
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { JobStep, Steps } from "../../store/jobs/job.ts";
-import { QueryMemory } from "../../store/queries/query-memory.ts";
+import { LACKS_MEMORY, QueryMemory } from "../../store/queries/query-memory.ts";
 
 const TURN_MS = 2;
 /** A turn also ends after so many steps, whatever the clock says. */
@@ -28,18 +28,32 @@ export function isNested({ client }: CommandContext): boolean {
   return client.transaction !== undefined || client.lastCommand?.isScript === true;
 }
 
+/** Returns false if the step has to run again with more memory. */
+function attempt(step: JobStep): boolean {
+  try {
+    if (typeof step === "function") step();
+    return true;
+  } catch (error) {
+    if (error !== LACKS_MEMORY) throw error;
+    return false;
+  }
+}
+
 /** The steps of a query, and the one that is due. It stays due if it is interrupted. */
 class QueryRun<T> {
   readonly #context: CommandContext;
-  readonly #memory: QueryMemory;
+  readonly memory: QueryMemory;
   readonly #steps: Steps<T>;
   readonly #endMs: number;
   #due: IteratorResult<JobStep, T> = { value: undefined };
 
   constructor(context: CommandContext, work: QueryWork<T>) {
     this.#context = context;
-    this.#memory = new QueryMemory(context.store.account);
-    this.#steps = work.steps(this.#memory);
+    this.memory = new QueryMemory(
+      context.store.account,
+      isNested(context) ? undefined : context.client.work,
+    );
+    this.#steps = work.steps(this.memory);
     this.#endMs = context.server.clock.monotonicMs() + work.timeoutMs;
   }
 
@@ -55,7 +69,7 @@ class QueryRun<T> {
     if (startMs > this.#endMs) throw TIMED_OUT;
     for (let count = 0; this.#due.done !== true; count++) {
       if (count === TURN_STEPS || clock.monotonicMs() - startMs > TURN_MS) return false;
-      if (typeof this.#due.value === "function") this.#due.value();
+      if (this.memory.isShort || !attempt(this.#due.value)) return false;
       this.#due = this.#steps.next();
     }
     return true;
@@ -63,7 +77,7 @@ class QueryRun<T> {
 
   close(): void {
     this.#steps.return(undefined as T);
-    this.#memory.release();
+    this.memory.release();
   }
 }
 
@@ -74,9 +88,11 @@ async function finishInTurns<T>(
 ): Promise<T> {
   try {
     for (let isDone = false; !isDone; ) {
+      if (run.memory.isShort && !client.isClosed) await run.memory.grow();
       await store.nextTurn();
       if (client.isClosed) throw ABANDONED;
       await store.runUnit(() => {
+        store.work.findsExpired = false;
         work.check?.();
         isDone = run.advance();
       });

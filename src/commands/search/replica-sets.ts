@@ -5,14 +5,16 @@
  *
  * The client's node checks the user's rights. The set with slot 0 tells it the definitions.
  */
-import { CommandError } from "../../base/reply-errors.ts";
+import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext } from "../../execution/handler.ts";
+import { READ_ONLY } from "../../execution/router.ts";
 import {
   findDefinition,
   type IndexCatalog,
   type IndexDefinition,
 } from "../../store/search/catalog.ts";
+import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { isNested } from "./query-run.ts";
 
 export type QueryKind = "search" | "aggregate";
@@ -33,6 +35,10 @@ export interface RowsQuestion {
 
 export type SetChange = { readonly entries: IndexCatalog } | { readonly emptiedIndex: string };
 
+const RETRY_MS = 20;
+export const RETRIES_MS_MAX = 10_000;
+/** A node answers these when another one has become the writer. */
+const OF_FORMER_WRITER = [SUSPENDED.reply, READ_ONLY];
 const NOT_NESTED = new CommandError(
   "ERR this search command needs other nodes: send it outside of MULTI and scripts",
 );
@@ -52,15 +58,32 @@ export function encodeMessage(message: unknown): Buffer {
   return Buffer.from(JSON.stringify(message ?? null), "latin1");
 }
 
+/** Waits a moment. Resolves to false after `endMs`, or if the client has gone. */
+export async function mayAskAgain(
+  { server: { clock }, client }: CommandContext,
+  endMs: number,
+): Promise<boolean> {
+  await new Promise<void>((resolve) => clock.after(RETRY_MS, resolve));
+  return clock.monotonicMs() <= endMs && !client.isClosed;
+}
+
 /** Resolves to the answers of all sets, or of the first `count`. Rejects with the error of any. */
 export async function askSets<Answer>(
-  { server, client }: CommandContext,
+  context: CommandContext,
   message: SetQuestion | SetChange,
   count?: number,
 ): Promise<Answer[]> {
+  const { server, client } = context;
   const words = ["ask" in message ? "FT._READ" : "FT._WRITE", encodeMessage(message)];
-  const answers = await server.cluster!.keys.askSets(client, words, count);
-  return answers.map((answer) => JSON.parse(answer.toString("latin1")) ?? undefined);
+  const endMs = server.clock.monotonicMs() + RETRIES_MS_MAX;
+  for (;;)
+    try {
+      const answers = await server.cluster!.keys.askSets(client, words, count);
+      return answers.map((answer) => JSON.parse(answer.toString("latin1")) ?? undefined);
+    } catch (error) {
+      const isPassing = error instanceof Refusal && OF_FORMER_WRITER.includes(error.reply);
+      if (!isPassing || !(await mayAskAgain(context, endMs))) throw error;
+    }
 }
 
 /** As askSets(), for a handler: it runs again when the answers are there. */

@@ -562,10 +562,10 @@ export class Dispatcher {
       const isDiscarded = client.transaction?.isDirty === true && this.#store.replica !== undefined;
       return mayWrite(client, spec) && !isDiscarded ? "write" : "read";
     }
-    // A script without keys runs on a replica, too, which refuses its writes.
+    // A script without keys runs on a replica, too, which refuses its writes. A change of indexes only asks the writers.
     if (
       spec.mayWrite &&
-      !spec.has(FLAG_WRITE) &&
+      (!spec.has(FLAG_WRITE) || (spec.changesIndexes && this.#topology?.isPlain === false)) &&
       this.#store.replica !== undefined &&
       placesOfKeys(spec, client.request).length === 0
     )

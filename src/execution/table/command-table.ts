@@ -170,6 +170,8 @@ export class CommandSpec {
   readonly changesConnection: boolean;
   /** Whether it has another meaning when it comes from another node. Routing never forwards it for a client. */
   readonly trustsNodes: boolean;
+  /** Whether it changes the catalog of search. Its handler sends that to all writers, so a replica of a sharded cluster runs it, too. */
+  readonly changesIndexes: boolean;
   /** Whether it may remove much data or interrupt many clients. The console asks before it runs. */
   readonly isDrastic: boolean;
   /** What its reply reveals. EXEC is a read here; the dispatcher counts one with a write as a write. */
@@ -230,6 +232,7 @@ export class CommandSpec {
     this.needsOwnConnection = own.needsOwnConnection(name);
     this.changesConnection = own.changesConnection(name);
     this.trustsNodes = own.trustsNodes(name);
+    this.changesIndexes = own.changesIndexes(name);
     this.isDrastic = own.isDrastic(name);
     this.actsOnConnection = own.actsOnConnection(name);
     this.effect = effectOf(this);

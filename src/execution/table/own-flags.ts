@@ -186,6 +186,9 @@ export const needsOwnConnection =
 export const changesConnection =
   among(`multi exec discard watch unwatch select asking readonly readwrite script|debug
   client|setname client|setinfo client|caching client|no-evict client|no-touch`);
+export const changesIndexes =
+  among(`ft.create ft.alter ft.dropindex ft.aliasadd ft.aliasupdate ft.aliasdel
+  ft._createifnx ft._alterifnx ft._dropindexifx ft._aliasaddifnx ft._aliasdelifx`);
 export const trustsNodes = among("cluster|functions bgsave ft._read ft._write");
 export const isDrastic =
   among(`flushall flushdb swapdb shutdown debug replicaof slaveof script|flush function|flush function|restore

@@ -15,7 +15,7 @@ import {
 import { FILLED } from "../search/index-root.ts";
 import { nameInSlot } from "../search/index-trees.ts";
 import type { Indexes } from "../search/indexes.ts";
-import { expiryTerm, type SearchIndex } from "../search/search-index.ts";
+import { type SearchIndex, termsOfHead } from "../search/search-index.ts";
 import { EMPTIED, exactRange, FREE } from "../search/terms.ts";
 import { NO_BYTES } from "../types/collections/page.ts";
 
@@ -120,22 +120,27 @@ class IndexCheck {
       if (vectors.get(document) !== undefined) this.#holders.get(field)!.add(document);
   }
 
-  #checkLive(
-    document: number,
-    { key, slot, expiry, length, digest, sortValues }: DocumentHead,
-  ): void {
+  #checkLive(document: number, head: DocumentHead): void {
+    const { key, slot, expiry, fieldExpiry, length, digest, sortValues } = head;
     const index = this.#index;
     this.#liveCount++;
-    if (expiry !== 0) this.#expectPosting(expiryTerm(expiry), document);
+    for (const term of termsOfHead(head)) this.#expectPosting(term, document);
     const hasExpired = expiry !== 0 && expiry <= this.#store.nowMs;
     if (hasExpired || digest === "" || index.postings.get(EMPTIED, slot) > 0) return;
+    ensure(index.lengths.get(document) === Math.fround(length), "it has another length than", key);
     const terms = index.termsOf(document);
     // The backfill of FT.ALTER may not have reached it.
     const entry = this.#entryAt(key, sortValues.length);
     ensure(entry !== undefined, "there is no document for its entry", key);
     const isSame = Bun.deepEquals(
-      [terms, sortValues, length, expiry],
-      [entry!.terms, entry!.sortValues, entry!.length, index.reader.expiry],
+      [terms, sortValues, length, expiry, fieldExpiry],
+      [
+        entry!.terms,
+        entry!.sortValues,
+        entry!.length,
+        index.reader.expiry,
+        index.reader.fieldExpiry,
+      ],
     );
     ensure(isSame, "it has other values than", key);
     for (const [field, vectors] of index.vectors)

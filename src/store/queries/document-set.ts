@@ -34,9 +34,10 @@ export class DocumentSet {
     this.words.set(other.words);
   }
 
-  intersect(other: DocumentSet): void {
+  /** Keeps the members that one of the two sets has. */
+  intersect(one: DocumentSet, other = one): void {
     const { words } = this;
-    for (let at = 0; at < words.length; at++) words[at]! &= other.words[at]!;
+    for (let at = 0; at < words.length; at++) words[at]! &= one.words[at]! | other.words[at]!;
   }
 
   subtract(other: DocumentSet): void {

@@ -3,11 +3,19 @@
  * of these may run again after an interrupt, and other clients may write between two of them.
  *
  * The view hides documents that are dead, have expired, or belong to slots that the query does not cover. It notes those that change.
+ * A hash with expired fields counts as changed, and its terms come from the hash itself.
  */
 import { hasSlot, type SlotRange } from "../../base/slots/slot-ranges.ts";
 import type { Steps } from "../jobs/job.ts";
 import type { IndexField } from "../search/catalog.ts";
-import { type DocumentHead, ifFitting, readIndexed, valuesOf } from "../search/document-entry.ts";
+import {
+  DocumentEntry,
+  type DocumentHead,
+  ifFitting,
+  readIndexed,
+  type TermList,
+  valuesOf,
+} from "../search/document-entry.ts";
 import { nameInSlot, type PostingBatch } from "../search/index-trees.ts";
 import type { SearchIndex } from "../search/search-index.ts";
 import {
@@ -38,7 +46,7 @@ export interface ViewParts {
 export class IndexView {
   readonly index: SearchIndex;
   readonly memory: QueryMemory;
-  /** The documents that have been written since the view was made. */
+  /** The documents that have been written since the view was made, or have expired fields. */
   readonly changed: DocumentSet;
   readonly #parts: ViewParts;
   readonly #limit: number;
@@ -110,6 +118,9 @@ export class IndexView {
     set.fill();
     yield* this.scan(numberRange(TermKind.EXPIRY, 0, 0, nowMs), hide);
     if (hiddenCount > 0) yield () => store.keyspace.noteExpired(nowMs);
+    yield* this.scan(numberRange(TermKind.FIELD_EXPIRY, 0, 0, nowMs), ({ documents }) => {
+      for (const document of documents) this.changed.add(document);
+    });
     // Documents only move on in this order, so the scans miss none.
     const emptied: number[] = [];
     yield* this.scan(exactRange(EMPTIED), ({ documents }) => emptied.push(...documents));
@@ -143,15 +154,37 @@ export class IndexView {
     return !index.reader.find(index.open().headOf(document)!.key, index.definition.isJson);
   }
 
-  /** Returns undefined if the document is hidden now. For use within a step, as are the next two. */
+  /** Returns undefined if the document is hidden now. For use within a step, as are all further methods. */
   headOf(document: number): DocumentHead | undefined {
     const { store, hiddenSlots } = this.#parts;
     const head = this.index.open().headOf(document);
     if (head === undefined || head.digest === "" || this.index.isDead(document)) return undefined;
     if (hasSlot(hiddenSlots, head.slot)) return undefined;
-    if (head.expiry === 0 || head.expiry > store.nowMs) return head;
-    store.keyspace.noteExpired(head.expiry);
-    return undefined;
+    if (head.expiry !== 0 && head.expiry <= store.nowMs) {
+      store.keyspace.noteExpired(head.expiry);
+      return undefined;
+    }
+    if (!this.hasExpiredFields(head)) return head;
+    this.changed.add(document);
+    return this.openDocument(head.key) ? head : undefined;
+  }
+
+  hasExpiredFields({ fieldExpiry }: DocumentHead): boolean {
+    return fieldExpiry !== 0 && fieldExpiry <= this.#parts.store.nowMs;
+  }
+
+  /** REQUIRES: headOf() has just returned `head`. */
+  termsOf(document: number, head: DocumentHead): TermList {
+    const { reader, definition } = this.index;
+    if (!this.hasExpiredFields(head)) return this.index.termsOf(document);
+    const read = () => new DocumentEntry(definition, readIndexed(reader, definition.fields)).terms;
+    return ifFitting(read) ?? new Map();
+  }
+
+  isFieldExpired(document: number, field: number): boolean {
+    const head = this.changed.has(document) ? this.index.open().headOf(document) : undefined;
+    if (head === undefined || !this.hasExpiredFields(head)) return false;
+    return this.valuesAt(head.key, this.index.definition.fields[field]!).length === 0;
   }
 
   /** Returns true if the key has a document. The index's reader then shows it. */

@@ -5,6 +5,7 @@
  * documents that have changed meanwhile. So a document that matches during the whole query is found, however it changes.
  */
 import { missingCase } from "../../base/assert.ts";
+import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../jobs/job.ts";
 import type { IndexField } from "../search/catalog.ts";
 import type { TermList } from "../search/document-entry.ts";
@@ -26,6 +27,12 @@ const ITEMS_PER_TEST = 16;
 /** A range of vectors first asks for so many hits, and then for so many times more. */
 const HITS_MIN = 4096;
 const HITS_FACTOR = 16;
+/** The test of a document cannot pause. Its work is counted in bytes of text, and a term counts as so many. */
+const TERM_WORK = 8;
+const TEST_WORK_MAX = 8 << 20;
+const TOO_COSTLY = new CommandError(
+  "ERR the query has too many patterns and phrases for so long a document: use fewer",
+);
 /** Not a byte, so no word has it. */
 const GAP = "\u0100";
 
@@ -33,6 +40,8 @@ interface Candidate {
   readonly document: number;
   readonly key: string;
   readonly terms: TermList;
+  /** The work of its test so far. */
+  work: number;
 }
 
 const isExact = ({ first, last, accepts }: TermRange): boolean =>
@@ -62,8 +71,15 @@ function withoutPhrases(condition: QueryCondition): QueryCondition {
     : { ...condition, parts };
 }
 
-function hasTermIn(terms: TermList, range: TermRange): boolean {
+function spend(candidate: Candidate, work: number): void {
+  candidate.work += work;
+  if (candidate.work > TEST_WORK_MAX) throw TOO_COSTLY;
+}
+
+function hasTermIn(candidate: Candidate, range: TermRange): boolean {
+  const { terms } = candidate;
   if (isExact(range)) return terms.has(range.first);
+  spend(candidate, terms.size * TERM_WORK);
   for (const term of terms.keys()) if (isInRange(range, term)) return true;
   return false;
 }
@@ -108,6 +124,7 @@ export class Matcher {
   /** Returns undefined if the document has no vector within the clause's radius. */
   distanceOf(clause: VectorClause, document: number): number | undefined {
     const { index, changed } = this.#view;
+    if (this.#view.isFieldExpired(document, clause.field)) return undefined;
     const known = changed.has(document) ? undefined : this.#distances.get(clause)?.get(document);
     const distance = known ?? index.vectors.get(clause.field)!.distance(clause.vector, document);
     return distance !== undefined && distance <= (clause.radius ?? Infinity) ? distance : undefined;
@@ -143,7 +160,8 @@ export class Matcher {
       case "weighted":
         return yield* this.#narrow(condition.part, set);
       case "terms":
-        return yield* this.#narrowByTerms(condition.ranges, set);
+        if (yield* this.narrowByScan(condition.ranges, set)) return;
+        return yield* this.#narrowByTest(condition, set);
       case "phrase":
         return yield* this.#narrowByTest(condition, set);
       case "keys":
@@ -163,8 +181,11 @@ export class Matcher {
     this.#view.giveSet(matches);
   }
 
-  /** Gives up a scan once it has cost as much as the test of all candidates will. */
-  *#narrowByTerms(ranges: readonly TermRange[], set: DocumentSet): Steps {
+  /**
+   * Removes the unchanged documents that have no term of the ranges. Gives up, and returns false, once a scan has cost as much as the
+   * test of all candidates will.
+   */
+  *narrowByScan(ranges: readonly TermRange[], set: DocumentSet): Steps<boolean> {
     const found = this.#view.takeSet();
     const add = ({ documents }: PostingBatch): void => {
       for (const document of documents) found.add(document);
@@ -172,9 +193,9 @@ export class Matcher {
     const stepsMax = (set.count() * ITEMS_PER_TEST) / STEP_ITEMS;
     let isComplete = true;
     for (const range of ranges) isComplete &&= yield* this.#view.scan(range, add, stepsMax);
-    if (isComplete) set.intersect(found);
-    else yield* this.#narrowByTest({ type: "terms", ranges }, set);
+    if (isComplete) set.intersect(found, this.#view.changed);
     this.#view.giveSet(found);
+    return isComplete;
   }
 
   *#narrowByKeys(keys: ReadonlySet<string>, set: DocumentSet): Steps {
@@ -191,6 +212,8 @@ export class Matcher {
   }
 
   *#narrowByVector(clause: VectorClause, set: DocumentSet): Steps {
+    for (const document of this.#view.changed)
+      yield () => this.#view.isFieldExpired(document, clause.field) && set.delete(document);
     const most = Math.min(clause.count, set.count());
     let count = clause.radius === undefined ? most : Math.min(most, HITS_MIN);
     let distances = yield* this.#search(clause, set, count);
@@ -239,7 +262,8 @@ export class Matcher {
     return this.#holds(condition, {
       document,
       key: head.key,
-      terms: this.#view.index.termsOf(document),
+      terms: this.#view.termsOf(document, head),
+      work: 0,
     });
   }
 
@@ -256,11 +280,9 @@ export class Matcher {
       case "weighted":
         return this.#holds(condition.part, candidate);
       case "terms":
-        return condition.ranges.some((range) => hasTermIn(candidate.terms, range));
+        return condition.ranges.some((range) => hasTermIn(candidate, range));
       case "phrase":
-        return condition.fields.some((field) =>
-          this.#hasPhrase(candidate.key, field, condition.words),
-        );
+        return condition.fields.some((field) => this.#hasPhrase(candidate, field, condition.words));
       case "keys":
         return condition.keys.has(candidate.key);
       case "near":
@@ -270,12 +292,12 @@ export class Matcher {
     }
   }
 
-  #hasPhrase(key: string, field: IndexField, words: readonly string[]): boolean {
+  #hasPhrase(candidate: Candidate, field: IndexField, words: readonly string[]): boolean {
     if (field.flags.includes("NOINDEX")) return false;
     const stopWords = stopWordsOf(this.#view.index.definition);
     const spaced = (all: readonly string[]) => GAP + all.join(GAP) + GAP;
-    return this.#view
-      .valuesAt(key, field)
-      .some((text) => spaced(wordsOf(`${text}`, stopWords)).includes(spaced(words)));
+    const texts = this.#view.valuesAt(candidate.key, field).map(String);
+    for (const { length } of texts) spend(candidate, length);
+    return texts.some((text) => spaced(wordsOf(text, stopWords)).includes(spaced(words)));
   }
 }

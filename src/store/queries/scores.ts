@@ -77,10 +77,9 @@ export function* scoresOf(
   const lengths = new Float32Array(documents.length);
   const frequencies = new Float32Array(documents.length);
   for (let start = 0; start < documents.length; start += STEP_ITEMS)
-    yield* view.access((index) => {
-      const end = Math.min(documents.length, start + STEP_ITEMS);
-      for (let at = start; at < end; at++) lengths[at] = index.headOf(documents[at]!)?.length ?? 0;
-    });
+    yield* view.access((index) =>
+      index.lengths.read(documents.subarray(start, start + STEP_ITEMS), lengths.subarray(start)),
+    );
   const { count, lengthSum } = yield* view.access(({ root }) => root);
   const averageLength = count > 0 && lengthSum > 0 ? lengthSum / count : 1;
   for (const word of words) {

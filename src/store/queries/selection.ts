@@ -11,6 +11,9 @@ import {
   NO_SORT_VALUE,
   sortValueOf,
 } from "../search/document-entry.ts";
+import { FILLED } from "../search/index-root.ts";
+import type { SearchIndex } from "../search/search-index.ts";
+import { decodeNumber, numberRange, TermKind } from "../search/terms.ts";
 import { BestRows, compareValues, type RowOrder } from "./best-rows.ts";
 import type { ParsedQuery, VectorClause } from "./conditions.ts";
 import type { DocumentSet } from "./document-set.ts";
@@ -18,6 +21,9 @@ import { IndexView, STEP_ITEMS, type ViewParts } from "./index-view.ts";
 import { Matcher } from "./matcher.ts";
 import { OBJECT_BYTES } from "./query-memory.ts";
 import { scoredWords, scoresOf } from "./scores.ts";
+
+/** A denser sample saves too little. */
+const STRIDE_MIN = 4;
 
 /** A value that rows have. */
 export interface LoadedField {
@@ -120,8 +126,11 @@ class Selector {
     const words = needsScores || order?.by === "score" ? scoredWords(query.condition) : [];
     if (words.length > 0)
       this.#scores = yield* scoresOf(this.#view, words, this.#listOf(set, total));
+
     const matches =
-      order === undefined ? this.#unranked(set) : (yield* this.#ranked(set, order)).slice(offset);
+      order === undefined
+        ? this.#unranked(set)
+        : (yield* this.#best(set, total, order)).slice(offset);
     let left = count;
     for (const match of matches) {
       const row = yield* this.#view.access(() => this.#rowOf(match));
@@ -152,6 +161,34 @@ class Selector {
     )
       if (place >= this.#selection.offset)
         yield { document, key: "", score: this.#scoreAt(place), sortValue: NO_SORT_VALUE };
+  }
+
+  /**
+   * As #ranked(), but a sort by a number reads few heads. The last wanted row of a sample is a bound, and the postings tell which
+   * documents are within it (`bench search`).
+   */
+  *#best(set: DocumentSet, total: number, order: SortOrder): Steps<Match[]> {
+    const wanted = this.#selection.offset + this.#selection.count;
+    const stride = Math.floor(Math.sqrt(total / wanted));
+    const field =
+      stride < STRIDE_MIN || this.#scores !== undefined
+        ? undefined
+        : yield* this.#view.access((index) => postedNumberOf(index, order));
+    if (field === undefined) return yield* this.#ranked(set, order);
+    const some = this.#view.takeSet();
+    for (let place = 0, document = set.next(0); document >= 0; document = set.next(document + 1))
+      if (place++ % stride === 0) some.add(document);
+    const bound = (yield* this.#ranked(some, order))[wanted - 1];
+    if (bound === undefined || bound.sortValue === NO_SORT_VALUE)
+      return yield* this.#ranked(set, order);
+    const number = decodeNumber(bound.sortValue.slice(1));
+    const [least, most] = order.isDescending ? [number, Infinity] : [-Infinity, number];
+    some.copy(set);
+    yield* this.#matcher.narrowByScan([numberRange(TermKind.NUMBER, field, least, most)], some);
+    const rows = yield* this.#ranked(some, order);
+    // Documents of the sample may have changed meanwhile.
+    const isWithin = rows.length === wanted && rankOrder(order).compare(rows.at(-1)!, bound) <= 0;
+    return isWithin ? rows : yield* this.#ranked(set, order);
   }
 
   *#ranked(set: DocumentSet, order: SortOrder): Steps<Match[]> {
@@ -186,7 +223,7 @@ class Selector {
     if (by === "score") return NO_SORT_VALUE;
     if ("alias" in by) return sortValueOf(this.#matcher.distanceOf(by, document));
     const value = head.sortValues[by.number] ?? LONG_SORT_VALUE;
-    return value === LONG_SORT_VALUE
+    return value === LONG_SORT_VALUE || this.#view.hasExpiredFields(head)
       ? sortValueOf(this.#view.valuesAt(head.key, by)[0], by)
       : value;
   }
@@ -210,7 +247,7 @@ class Selector {
     let rowBytes = 0;
     const admit = (bytes: number): void => {
       rowBytes += bytes;
-      this.#view.memory.admit(2 * rowBytes);
+      this.#view.memory.reserve(2 * rowBytes);
     };
     const fields = loadsAll && !isJson ? reader.readFields(admit) : [];
     for (const { identifier, name } of loadsAll && isJson ? [...loads, WHOLE_DOCUMENT] : loads) {
@@ -219,6 +256,13 @@ class Selector {
     }
     return fields;
   }
+}
+
+/** Returns the field of the order if it is NUMERIC, and the postings have all its values. */
+function postedNumberOf({ definition, root }: SearchIndex, { by }: SortOrder): number | undefined {
+  if (by === "score" || "alias" in by || by.type !== "NUMERIC") return undefined;
+  const isFilled = !definition.skipsScan && root.fillCursor === FILLED;
+  return isFilled && !by.flags.includes("NOINDEX") ? by.number : undefined;
 }
 
 const WHOLE_DOCUMENT: LoadedField = { identifier: "$", name: "$" };

@@ -1,8 +1,8 @@
 /**
  * Turns the values of a document into what an index keeps of it: a head, terms and vectors.
  *
- *   head        texts, each after its length (u16 BE): key, slot, expiry, length, digest, and a sort value for each field.
- *               Numbers are decimal
+ *   head        texts, each after its length (u16 BE): key, slot, expiry, that of a field, length, digest, and a sort value for each
+ *               field. Numbers are decimal
  *   term list   for each term: its length (1), its frequency (1), the term
  */
 import { LATITUDE_MAX, LONGITUDE_MAX, type Place, scoreOf } from "../../base/geohash.ts";
@@ -29,6 +29,8 @@ export interface DocumentHead {
   readonly key: string;
   readonly slot: number;
   readonly expiry: number;
+  /** When the first field of a hash expires; 0 if none does. */
+  readonly fieldExpiry: number;
   /** The number of words, each times the weight of its field. */
   readonly length: number;
   /** A hash of the indexed values; empty if they have not been read. */
@@ -43,12 +45,21 @@ export function encodeHead({
   key,
   slot,
   expiry,
+  fieldExpiry,
   length,
   digest,
   sortValues,
 }: DocumentHead): string {
   let encoded = "";
-  for (const text of [key, `${slot}`, `${expiry}`, `${length}`, digest, ...sortValues])
+  for (const text of [
+    key,
+    `${slot}`,
+    `${expiry}`,
+    `${fieldExpiry}`,
+    `${length}`,
+    digest,
+    ...sortValues,
+  ])
     encoded += String.fromCharCode(text.length >>> 8, text.length & 0xff) + text;
   return encoded;
 }
@@ -65,6 +76,7 @@ export function decodeHead(encoded: string): DocumentHead {
     key: next(),
     slot: Number(next()),
     expiry: Number(next()),
+    fieldExpiry: Number(next()),
     length: Number(next()),
     digest: next(),
     sortValues,

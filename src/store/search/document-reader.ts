@@ -1,6 +1,6 @@
 /** Reads the hash or the JSON document at a key of database 0, within the open unit. It changes nothing, and removes no expired key. */
 import { latin1Of } from "../../base/bytes/bytes.ts";
-import { RecordType } from "../../base/record/record.ts";
+import { earliestFieldExpiry, RecordType } from "../../base/record/record.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
 import { atOnce } from "../jobs/job.ts";
 import type { Records } from "../records/records.ts";
@@ -33,9 +33,10 @@ export class DocumentReader {
   readonly #found = new RecordView();
   /** Undefined if the open document is JSON. */
   #hash: Hash | undefined = undefined;
-  /** These three describe the key of the last find(). */
+  /** These four describe the key of the last find(). */
   slot = 0;
   expiry = 0;
+  fieldExpiry = 0;
   hasParts = false;
 
   constructor(records: Records, store: DocumentHost) {
@@ -51,6 +52,7 @@ export class DocumentReader {
     this.slot = this.#records.slot;
     if (!this.#records.find(found)) return false;
     this.expiry = found.expiry;
+    this.fieldExpiry = isJson ? 0 : earliestFieldExpiry(found.type, found.bytes, found.valueStart);
     this.hasParts = found.type === RecordType.PAGED;
     if (found.expiry !== 0 && found.expiry <= this.#store.expiryMs) return false;
     return contentOf(found) === (isJson ? PageContent.JSON : PageContent.HASH);

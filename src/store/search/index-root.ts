@@ -10,14 +10,14 @@
  *       36     4  the first free page
  *       68     4  number of changes, modulo 2^32
  *       72     4  a page that is waiting to be freed, or 0
- *       76    16  tops of the trees: names, heads, term lists, postings (index-trees.ts)
- *       92     4  document numbers given out
- *       96     4  number of dead documents
- *      100     8  bytes of the pages in use; a double, as are the next three
- *      108     8  sum of the lengths of the documents that are not dead
- *      116     8  number of times that a document did not fit the schema
- *      124     8  SCAN cursor of the backfill, or FILLED
- *      132     …  the name at which the sweep of emptied slots continues
+ *       76    20  tops of the trees: names, heads, term lists, postings, lengths (index-trees.ts)
+ *       96     4  document numbers given out
+ *      100     4  number of dead documents
+ *      104     8  bytes of the pages in use; a double, as are the next three
+ *      112     8  sum of the lengths of the documents that are not dead
+ *      120     8  number of times that a document did not fit the schema
+ *      128     8  SCAN cursor of the backfill, or FILLED
+ *      136     …  the name at which the sweep of emptied slots continues
  */
 import { copyBytes } from "../../base/bytes/bytes.ts";
 import { PageContent } from "../types/collections/page.ts";
@@ -26,7 +26,7 @@ import { viewOf } from "../types/streams/keys.ts";
 import type { PagesRoot } from "../types/streams/stream-pages.ts";
 
 export const FILLED = -1;
-const FIELD_BYTES = 132;
+const FIELD_BYTES = 136;
 const ROOT_BYTES_MAX = 512;
 
 export class IndexRoot implements PagesRoot {
@@ -39,7 +39,7 @@ export class IndexRoot implements PagesRoot {
   free = 0;
   changes = 0;
   garbage = 0;
-  readonly tops = [0, 0, 0, 0];
+  readonly tops = [0, 0, 0, 0, 0];
   numbersGiven = 0;
   deadCount = 0;
   pageBytes = 0;
@@ -58,12 +58,12 @@ export class IndexRoot implements PagesRoot {
     this.changes = view.getInt32(68, true);
     this.garbage = view.getInt32(72, true);
     for (let tree = 0; tree < tops.length; tree++) tops[tree] = view.getInt32(76 + 4 * tree, true);
-    this.numbersGiven = view.getInt32(92, true);
-    this.deadCount = view.getInt32(96, true);
-    this.pageBytes = view.getFloat64(100, true);
-    this.lengthSum = view.getFloat64(108, true);
-    this.failures = view.getFloat64(116, true);
-    this.fillCursor = view.getFloat64(124, true);
+    this.numbersGiven = view.getInt32(96, true);
+    this.deadCount = view.getInt32(100, true);
+    this.pageBytes = view.getFloat64(104, true);
+    this.lengthSum = view.getFloat64(112, true);
+    this.failures = view.getFloat64(120, true);
+    this.fillCursor = view.getFloat64(128, true);
     this.sweptName = bytes.toString("latin1", FIELD_BYTES, end - start);
   }
 
@@ -78,12 +78,12 @@ export class IndexRoot implements PagesRoot {
     view.setInt32(68, this.changes, true);
     view.setInt32(72, this.garbage, true);
     for (let tree = 0; tree < tops.length; tree++) view.setInt32(76 + 4 * tree, tops[tree]!, true);
-    view.setInt32(92, this.numbersGiven, true);
-    view.setInt32(96, this.deadCount, true);
-    view.setFloat64(100, this.pageBytes, true);
-    view.setFloat64(108, this.lengthSum, true);
-    view.setFloat64(116, this.failures, true);
-    view.setFloat64(124, this.fillCursor, true);
+    view.setInt32(96, this.numbersGiven, true);
+    view.setInt32(100, this.deadCount, true);
+    view.setFloat64(104, this.pageBytes, true);
+    view.setFloat64(112, this.lengthSum, true);
+    view.setFloat64(120, this.failures, true);
+    view.setFloat64(128, this.fillCursor, true);
     return FIELD_BYTES + bytes.write(this.sweptName, FIELD_BYTES, "latin1");
   }
 }

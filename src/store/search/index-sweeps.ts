@@ -13,10 +13,11 @@ import { SLOT_POSITIONS } from "../../lsm/keys/order-key.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import type { SlotMoves } from "../log/slot-moves.ts";
 import type { Boundary } from "../units/boundary.ts";
+import { SUSPENDED } from "../units/interrupt.ts";
 import { coversKey } from "./catalog.ts";
 import { FILLED } from "./index-root.ts";
 import { nameInSlot } from "./index-trees.ts";
-import { type SearchIndex, SWEEP_SHARE } from "./search-index.ts";
+import { type ReadArrivals, type SearchIndex, SWEEP_SHARE } from "./search-index.ts";
 import { EMPTIED, exactRange, numberRange, TermKind } from "./terms.ts";
 
 /** A unit ends after this time, or after so many steps. */
@@ -86,6 +87,35 @@ export class IndexSweeps {
     this.#isRunning = false;
   }
 
+  /** Stops at a refusal: the remaining keys stay unread until their slot opens. */
+  async settleAll(keys: readonly string[], arrivals: ReadArrivals): Promise<void> {
+    const store = this.#store;
+    let first = 0;
+    let next = 0;
+    const settleSome = (): void => {
+      this.#beginUnit();
+      for (next = first; next < keys.length && (next === first || !this.#isUnitFull); next++)
+        for (const index of this.#indexes.all)
+          if (coversKey(index.definition, keys[next]!)) index.settle(keys[next]!, arrivals);
+    };
+    try {
+      for (; first < keys.length; first = next) {
+        await (store.housekeeping.throttled ?? store.nextTurn());
+        await store.runUnit(() => {
+          if (!store.housekeeping.mayWrite) throw SUSPENDED;
+          this.#indexes.asStored(settleSome);
+        });
+      }
+    } catch (error) {
+      store.boundary.refusalOf(error, { work: "index" });
+    }
+  }
+
+  #beginUnit(): void {
+    this.#unitEndMs = this.#clock.monotonicMs() + UNIT_MS;
+    this.#steps = 0;
+  }
+
   get #mayWrite(): boolean {
     const { housekeeping, keepsExpired } = this.#store;
     return housekeeping.mayWrite && housekeeping.changeRefusal === undefined && !keepsExpired;
@@ -108,8 +138,7 @@ export class IndexSweeps {
       () => mayGrow && this.#backfill(index),
       () => mayGrow && index.sweepVectors(),
     ];
-    this.#unitEndMs = this.#clock.monotonicMs() + UNIT_MS;
-    this.#steps = 0;
+    this.#beginUnit();
     do {
       chores = chores.filter((step) => step());
       this.#steps++;

@@ -5,6 +5,7 @@
  *   names              slot (2), shortened key                     number of the document (4)
  *   heads, term lists  number of the document (4), piece (2)       a piece of its text; only the last one is not full
  *   postings           zone (2), term, bucket (4)                  for each document: lowest byte of its number, frequency (1)
+ *   lengths            number of the document / 64 (4), 0 (2)      the length of each of these documents, a float (4)
  *
  * A bucket is 256 numbers in a row. A text has many words, and each would change a page anywhere in a large tree. So words are sorted
  * by zone first, which is 8,192 numbers in a row: new documents change only the pages of the last zone, and a query seeks once
@@ -26,6 +27,8 @@ const BUCKET_SHIFT = 8;
 const BUCKET_BYTES = 4;
 const BUCKET_MAX = 0xff_ffff;
 const POSTING_BYTES = 2;
+const LENGTHS_OF_ITEM = 64;
+const LENGTH_BYTES = 4;
 export const FREQUENCY_MAX = 255;
 export const DOCUMENTS_MAX = 2 ** (16 + ZONE_SHIFT);
 
@@ -173,6 +176,43 @@ export class TextTree extends IndexTree {
     const page = items.change();
     page.bytes.write(piece, page.valueAt(items.index), "latin1");
     if (exists) items.settle();
+  }
+}
+
+/** Repeats the lengths of the heads, densely: a score needs that of each match. */
+export class LengthTree extends IndexTree {
+  get(document: number): number {
+    return this.#find(document) ? this.items.page.view.getFloat32(this.#offsetOf(document)) : 0;
+  }
+
+  /** Reads the lengths of ascending documents. */
+  read(documents: Uint32Array, lengths: Float32Array): void {
+    let exists = false;
+    for (let at = 0, end = 0; at < documents.length; at++) {
+      const document = documents[at]!;
+      if (document >= end) exists = this.#find(document);
+      end = (document | (LENGTHS_OF_ITEM - 1)) + 1;
+      lengths[at] = exists ? this.items.page.view.getFloat32(this.#offsetOf(document)) : 0;
+    }
+  }
+
+  put(document: number, length: number): void {
+    const { items } = this;
+    if (this.get(document) === Math.fround(length)) return;
+    if (!this.#find(document)) {
+      items.insert(key, 0, LENGTHS_OF_ITEM * LENGTH_BYTES);
+      const page = items.change();
+      page.bytes.fill(0, page.valueAt(items.index), page.valueEnd(items.index));
+    }
+    items.change().view.setFloat32(this.#offsetOf(document), length);
+  }
+
+  #find(document: number): boolean {
+    return this.items.find(key.ofPiece(Math.floor(document / LENGTHS_OF_ITEM), 0));
+  }
+
+  #offsetOf(document: number): number {
+    return this.items.page.valueAt(this.items.index) + (document % LENGTHS_OF_ITEM) * LENGTH_BYTES;
   }
 }
 

@@ -199,13 +199,28 @@ export class Indexes {
         for (const { start, end } of this.#notedSlots) index.markEmptied(start, end);
         for (const key of this.#notedKeys) {
           if (!coversKey(index.definition, key)) continue;
-          index.settle(key);
+          index.settle(key, "none");
           needsSweep ||= index.vectors.size > 0;
         }
       }
     });
     this.#clearNotes();
     if (needsSweep) this.maintain();
+  }
+
+  /** The highest stamp of the catalog. */
+  get stamp(): number {
+    return this.catalog[0]?.stamp ?? 0;
+  }
+
+  /** The keys that the next settle() will look at. */
+  get notedKeys(): string[] {
+    return [...this.#notedKeys];
+  }
+
+  /** Indexes keys of an importing slot, which settle() has only listed, in units of its own. No piece may be imported meanwhile. */
+  readArrivals(keys: readonly string[], hasWholePages: boolean): Promise<void> {
+    return this.#sweeps.settleAll(keys, hasWholePages ? "all" : "packed");
   }
 
   /** Runs `action` on the keys as they are stored: nothing has expired, and no lookup counts as a use. */

@@ -34,7 +34,14 @@ import {
 } from "./document-entry.ts";
 import type { DocumentReader } from "./document-reader.ts";
 import { IndexRoot } from "./index-root.ts";
-import { DOCUMENTS_MAX, NameTree, nameInSlot, PostingTree, TextTree } from "./index-trees.ts";
+import {
+  DOCUMENTS_MAX,
+  LengthTree,
+  NameTree,
+  nameInSlot,
+  PostingTree,
+  TextTree,
+} from "./index-trees.ts";
 import { PartFile, removeSystemKey, selectSystemKey } from "./part-file.ts";
 import {
   DEAD,
@@ -49,6 +56,8 @@ import {
 
 /** With more dead documents, each new one releases one. So writers cannot outrun the sweep. */
 const DEAD_MAX = 1024;
+/** A step of the sweep removes so many terms. More than these are written in order, so that no page is written twice. */
+const FEW_TERMS_MAX = 1024;
 /** A unit does no more work of a sweep once it has written this share of a segment. */
 export const SWEEP_SHARE = 1 / 16;
 const FULL = new Refusal(
@@ -56,14 +65,26 @@ const FULL = new Refusal(
 );
 const DAMAGED = new Refusal("ERR a search index is damaged: drop it, and create it again");
 
+/** The keys of an importing slot that may be read. The pages of such a key need not agree with each other. */
+export type ReadArrivals = "none" | "packed" | "all";
+
 export interface IndexParts {
   readonly records: Records;
   readonly reader: DocumentReader;
   readonly moves: SlotMoves;
 }
 
-export function expiryTerm(expiry: number): string {
-  return termOf(TermKind.EXPIRY, 0, encodeNumber(expiry));
+/** Returns the terms that a live document has beside those of its list. */
+export function termsOfHead({ slot, expiry, fieldExpiry, digest }: DocumentHead): string[] {
+  const terms = [];
+  if (expiry !== 0) terms.push(termOf(TermKind.EXPIRY, 0, encodeNumber(expiry)));
+  if (fieldExpiry !== 0) terms.push(termOf(TermKind.FIELD_EXPIRY, 0, encodeNumber(fieldExpiry)));
+  if (digest === "") terms.push(termOf(TermKind.UNREAD, 0, encodeNumber(slot)));
+  return terms;
+}
+
+function inOrder(terms: TermList): TermList {
+  return new Map([...terms.keys()].sort().map((term) => [term, terms.get(term)!]));
 }
 
 export class SearchIndex {
@@ -72,6 +93,7 @@ export class SearchIndex {
   readonly root = new IndexRoot();
   readonly names: NameTree;
   readonly postings: PostingTree;
+  readonly lengths: LengthTree;
   /** By field. */
   readonly vectors = new Map<number, VectorField>();
   /** Each query that is under way collects the documents that change. */
@@ -97,7 +119,8 @@ export class SearchIndex {
     this.#heads = new TextTree(this.#pages);
     this.#termLists = new TextTree(this.#pages);
     this.postings = new PostingTree(this.#pages);
-    this.#trees = [this.names, this.#heads, this.#termLists, this.postings].map(
+    this.lengths = new LengthTree(this.#pages);
+    this.#trees = [this.names, this.#heads, this.#termLists, this.postings, this.lengths].map(
       ({ items }) => items,
     );
     for (const field of definition.fields)
@@ -196,12 +219,16 @@ export class SearchIndex {
     }
   }
 
-  /** Makes the index agree with what is stored at the key. REQUIRES: lookups find expired keys and fields. */
-  settle(key: string): void {
+  /**
+   * Makes the index agree with what is stored at the key. If its slot is on its way here, the document is only listed as unread,
+   * unless `arrivals` includes it. REQUIRES: lookups find expired keys and fields.
+   */
+  settle(key: string, arrivals: ReadArrivals = "packed"): void {
     const { reader, definition } = this;
-    if (!reader.find(key, definition.isJson)) this.#leaveOut(key);
-    // The pages of a key that is on its way here need not agree with each other before its slot opens.
-    else if (reader.hasParts && this.#moves.isImporting(reader.slot)) this.#putUnread(key);
+    const exists = reader.find(key, definition.isJson);
+    const mayRead = arrivals === "all" || (arrivals === "packed" && !reader.hasParts);
+    if (!exists) this.#leaveOut(key);
+    else if (!mayRead && this.#moves.isImporting(reader.slot)) this.#putUnread(key);
     else if (!this.#putFound(key)) {
       this.#leaveOut(key);
       this.change(() => this.root.failures++);
@@ -219,41 +246,37 @@ export class SearchIndex {
 
   #putUnread(key: string): void {
     const { slot } = this.reader;
-    const entry = new DocumentEntry(this.definition, []);
-    entry.terms.set(termOf(TermKind.UNREAD, 0, encodeNumber(slot)), 1);
-    this.#put(
-      this.#documentAt(key),
-      { key, slot, expiry: 0, length: 0, digest: "", sortValues: [] },
-      entry,
-    );
+    const head = { key, slot, expiry: 0, fieldExpiry: 0, length: 0, digest: "", sortValues: [] };
+    this.#put(this.#documentAt(key), head, undefined);
   }
 
   /** Returns false if the document does not fit. */
   #putFound(key: string): boolean {
     const { reader, definition } = this;
-    const { slot, expiry } = reader;
+    const { slot, expiry, fieldExpiry } = reader;
     reader.open(definition.isJson);
     const texts = ifFitting(() => readIndexed(reader, definition.fields));
     if (texts === undefined) return false;
     const digest = digestOf(texts);
     const known = this.#documentAt(key);
     const before = known === undefined ? undefined : this.headOf(known);
-    if (before?.digest === digest) {
-      if (before.expiry !== expiry || this.isDead(known!))
-        this.#put(known, { ...before, expiry }, undefined);
+    if (before?.digest === digest && !this.isDead(known!)) {
+      if (before.expiry !== expiry || before.fieldExpiry !== fieldExpiry)
+        this.#put(known, { ...before, expiry, fieldExpiry }, undefined);
       return true;
     }
     const entry = ifFitting(() => new DocumentEntry(definition, texts));
     if (entry === undefined) return false;
     const { length, sortValues } = entry;
-    this.#put(known, { key, slot, expiry, length, digest, sortValues }, entry);
+    this.#put(known, { key, slot, expiry, fieldExpiry, length, digest, sortValues }, entry);
     return true;
   }
 
   /** Without an entry, the document keeps its terms and vectors. */
   #put(known: number | undefined, head: DocumentHead, entry: DocumentEntry | undefined): void {
     const { root, postings } = this;
-    if (known === undefined && root.deadCount > DEAD_MAX) this.release();
+    if (known === undefined && root.deadCount > DEAD_MAX)
+      this.release(FEW_TERMS_MAX + 2 * (entry?.terms.size ?? 0));
     this.change(() => {
       const document = known ?? this.#takeNumber();
       const before = known === undefined ? "" : this.#heads.get(document);
@@ -278,23 +301,28 @@ export class SearchIndex {
   }
 
   /** Adds a document to the live ones, or takes it from them. */
-  #count(document: number, { length, expiry }: DocumentHead, sign: 1 | -1): void {
+  #count(document: number, head: DocumentHead, sign: 1 | -1): void {
     this.root.count += sign;
-    this.root.lengthSum += sign * length;
+    this.root.lengthSum += sign * head.length;
     for (const follower of this.followers) follower.add(document);
-    if (expiry === 0) return;
-    if (sign === 1) this.postings.put(expiryTerm(expiry), document);
-    else this.postings.remove(expiryTerm(expiry), document);
+    for (const term of termsOfHead(head))
+      if (sign === 1) this.postings.put(term, document);
+      else this.postings.remove(term, document);
   }
 
-  /** Selects other keys. */
-  #putEntry(document: number, { terms, vectors }: DocumentEntry): void {
+  #putTerms(document: number, terms: TermList): void {
     const encoded = this.#termLists.get(document);
     const before = decodeTerms(encoded);
     for (const term of before.keys()) if (!terms.has(term)) this.postings.remove(term, document);
     for (const [term, frequency] of terms)
       if (before.get(term) !== frequency) this.postings.put(term, document, frequency);
     this.#termLists.put(document, encodeTerms(terms), encoded);
+  }
+
+  /** Selects other keys. */
+  #putEntry(document: number, { terms, vectors, length }: DocumentEntry): void {
+    this.#putTerms(document, terms.size > FEW_TERMS_MAX ? inOrder(terms) : terms);
+    this.lengths.put(document, length);
     for (const [number, field] of this.vectors) {
       const old = field.get(document);
       const vector = vectors[number];
@@ -317,10 +345,15 @@ export class SearchIndex {
     this.#records.isFreeing = false;
   }
 
-  /** Removes all that the index has of one dead document. REQUIRES: there is one. */
-  release(): void {
+  /** Removes all that the index has of one dead document, or `termsMax` of its terms. REQUIRES: there is one. */
+  release(termsMax = FEW_TERMS_MAX): void {
     this.change(() => {
       const document = this.postings.first(exactRange(DEAD))!;
+      const terms = this.termsOf(document);
+      if (terms.size > termsMax) {
+        this.#putTerms(document, new Map([...terms].slice(0, -termsMax)));
+        return;
+      }
       const encoded = this.#heads.get(document);
       const { slot, key } = decodeHead(encoded);
       this.names.remove(nameInSlot(slot, key));

@@ -17,6 +17,8 @@ export const TermKind = {
   MISSING: "m",
   /** When the key expires. This kind and the following ones have the field 0. */
   EXPIRY: "e",
+  /** When the first field of a hash expires. */
+  FIELD_EXPIRY: "h",
   /** The document has come with the slot in the value, and has not been read yet. */
   UNREAD: "u",
   /** The document is gone, and still has its other terms. */

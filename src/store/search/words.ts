@@ -1,6 +1,6 @@
 /** The words of a text. Documents and queries are split by the same rules, which are part of the format of an index. */
 import { isUtf8 } from "node:buffer";
-import { stem } from "porter2";
+
 import { lowerCase, toBytes } from "../../base/bytes/byte-text.ts";
 import type { IndexDefinition } from "./catalog.ts";
 
@@ -77,6 +77,10 @@ export function wordsOf(text: string, stopWords: ReadonlySet<string>): string[] 
   return words;
 }
 
+let stemmer: typeof import("porter2") | undefined;
+
 export function stemOf(word: string): string {
-  return word.length > STEMMED_BYTES_MAX ? word : stem(word);
+  // An import would load it at each start.
+  stemmer ??= require("porter2");
+  return word.length > STEMMED_BYTES_MAX ? word : stemmer!.stem(word);
 }

@@ -49,7 +49,7 @@ import type { Values } from "../types/strings/values.ts";
 import { SUSPENDED } from "../units/interrupt.ts";
 import { type BacklogOptions, type BacklogParts, SlotBacklog } from "./slot-backlog.ts";
 import { deletedRange, eachRecord, type RecordBytes } from "./slot-records.ts";
-import { SlotSnapshot, type SnapshotParts } from "./slot-snapshot.ts";
+import { type PieceSearch, SlotSnapshot, type SnapshotParts } from "./slot-snapshot.ts";
 
 const NO_BYTES = Buffer.alloc(0);
 const ORIGIN_OFFSET = 12;
@@ -59,6 +59,9 @@ const DECISION_MS_MAX = 10_000;
 const OPENING_MS_MAX = 1000;
 /** Nobody tells that time has passed. */
 const LOOK_MS = 50;
+const LACKS_INDEXES = new Refusal(
+  "TRYAGAIN the definitions of search indexes are still on their way",
+);
 const UNDECIDED = new Refusal("TRYAGAIN slots are on the move, and it is not decided where to");
 
 export interface SlotPiece {
@@ -73,6 +76,7 @@ export interface SlotPiece {
   readonly sourceClockMs?: number | undefined;
   /** Of the source's log, if the types of the records do not show it. */
   readonly format?: number | undefined;
+  readonly search?: PieceSearch | undefined;
 }
 
 /** Makes writes to some slots wait, since their move has fallen behind. */
@@ -86,7 +90,12 @@ export interface SlotBrake {
 export interface SlotDataParts extends SnapshotParts, BacklogParts {
   readonly store: SnapshotParts["store"] &
     BacklogParts["store"] & {
-      readonly indexes: { noteDeletion(start: number, end: number): void; maintain(): void };
+      readonly indexes: {
+        readonly notedKeys: string[];
+        readArrivals(keys: readonly string[], hasWholePages: boolean): Promise<void>;
+        noteDeletion(start: number, end: number): void;
+        maintain(): void;
+      };
     };
   readonly clock: Clock;
   readonly log: Log;
@@ -150,7 +159,9 @@ export class SlotData {
 
   /** Writes a piece, if it is the next one; undefined: it is not. */
   async importPiece(id: string, piece: SlotPiece): Promise<number | undefined> {
+    const { indexes } = this.#parts.store;
     let isNext = false;
+    let documents: string[] = [];
     const index = await this.#run(() => {
       const move = this.moves.importing(id);
       isNext =
@@ -158,7 +169,10 @@ export class SlotData {
         move.chain === piece.before &&
         move.sourceClockMs === undefined;
       if (isNext) this.#import(move!, piece);
+      documents = indexes.notedKeys;
     });
+    if (documents.length > 0)
+      await indexes.readArrivals(documents, piece.search?.hasWholePages === true);
     return isNext ? index : undefined;
   }
 
@@ -251,6 +265,8 @@ export class SlotData {
   }
 
   #import(move: ImportingSlots, piece: SlotPiece): void {
+    if (piece.search !== undefined && piece.search.stamp > this.#parts.store.indexes.stamp)
+      throw LACKS_INDEXES;
     if (piece.format !== undefined) this.#parts.log.raiseFormat(piece.format);
     const versions = new Map(move.versions);
     this.#markedVersion = 0;

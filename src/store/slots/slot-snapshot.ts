@@ -19,6 +19,7 @@ import { isInParts, isLiveType, positionOf, RecordView } from "../../lsm/keys/or
 import type { KeyScan, ScannedKey } from "../keyspace/scan.ts";
 import type { Records } from "../records/records.ts";
 import { decodeRoot, partCount, partNumberAt, type Root } from "../types/collections/root.ts";
+import type { KeyGuard, KeyGuards } from "../units/key-guards.ts";
 import { RecordBuffer } from "./slot-records.ts";
 
 /** Bounds of one page of keys. A page is read again from its start after each block that it has had to wait for. */
@@ -28,10 +29,20 @@ const PAGE_BYTES = 128 * 1024;
 /** The lookup of a part that is not there counts as so many bytes of a piece. */
 const MISSING_BYTES = 64;
 
+/** The facts that a receiver needs to index the documents of a piece. */
+export interface PieceSearch {
+  /** The stamp that its catalog must have reached. Queries would miss documents that come before their index. */
+  readonly stamp: number;
+  /** No collection with its root in this piece has changed while its pages were read. */
+  readonly hasWholePages: boolean;
+}
+
 export interface SnapshotPiece {
   readonly records: Buffer;
   /** The frame that must be committed before the piece may leave. */
   readonly index: number;
+  /** Undefined without search indexes. */
+  readonly search: PieceSearch | undefined;
   /** The position of the next piece; undefined after the last one. */
   readonly next: { readonly slot: number; readonly cursor: number } | undefined;
 }
@@ -39,10 +50,13 @@ export interface SnapshotPiece {
 export interface SnapshotParts {
   readonly records: Records;
   readonly scan: KeyScan;
+  readonly values: { readonly guards: KeyGuards };
   readonly store: {
     /** Undefined: this node is the writer. */
     readonly replica: unknown;
     readonly isSuspended: boolean;
+    /** While it watches, the guards learn of writes. */
+    readonly indexes: { readonly isWatching: boolean; readonly stamp: number };
     runUnit(action: () => void): Promise<void>;
     prefetch(keys: readonly Buffer[]): Promise<void>;
   };
@@ -57,6 +71,8 @@ interface LargeValue {
   /** Of a collection; undefined: the value is a string. */
   readonly root: Root | undefined;
   readonly chunkCount: number;
+  /** Undefined without search indexes. */
+  readonly guard: KeyGuard | undefined;
   nextChunk: number;
 }
 
@@ -74,6 +90,9 @@ export class SlotSnapshot {
   /** The records of the piece that is being read, and the frame that they depend on. */
   readonly #piece = new RecordBuffer();
   #index = 0;
+  #stamp = 0;
+  #hasWholePages = true;
+  #isClosed = false;
   /** The records that the scan has copied for the current page. */
   readonly #copies = new RecordBuffer();
 
@@ -96,6 +115,7 @@ export class SlotSnapshot {
   async next(bytesMax: number): Promise<SnapshotPiece> {
     const piece = this.#piece;
     piece.length = 0;
+    this.#hasWholePages = true;
     let isFull = false;
     while (!isFull && piece.length < bytesMax && this.#slots.length > 0) {
       if (this.#large.length > 0) isFull = await this.#readChunks(bytesMax - piece.length);
@@ -104,7 +124,19 @@ export class SlotSnapshot {
     }
     const [slot] = this.#slots;
     const next = slot === undefined ? undefined : { slot, cursor: this.#cursor };
-    return { records: piece.copy(), index: this.#index, next };
+    const search =
+      this.#stamp === 0 ? undefined : { stamp: this.#stamp, hasWholePages: this.#hasWholePages };
+    return { records: piece.copy(), index: this.#index, search, next };
+  }
+
+  /** Called if the reading ends before the last piece. */
+  close(): void {
+    this.#isClosed = true;
+    for (const large of this.#large) this.#endGuard(large);
+  }
+
+  #endGuard({ guard }: LargeValue): void {
+    if (guard !== undefined) this.#parts.values.guards.break(guard);
   }
 
   /** Called when the current page has been read. */
@@ -133,7 +165,8 @@ export class SlotSnapshot {
     const { length } = this.#piece;
     await store.runUnit(() => {
       this.#piece.length = length;
-      this.#large.length = 0;
+      for (const large of this.#large.splice(0)) this.#endGuard(large);
+      this.#stamp = store.indexes.isWatching ? store.indexes.stamp : 0;
       this.#pageEnd = this.#readKeys(keys, bytesMax) ?? end;
       this.#noteIndex();
     });
@@ -184,8 +217,10 @@ export class SlotSnapshot {
       root === undefined
         ? Math.ceil(value.readUIntLE(0, VERSION_BYTES) / CHUNK_BYTES)
         : partCount(root);
+    const isGuarded = root !== undefined && this.#parts.store.indexes.isWatching && !this.#isClosed;
     this.#large.push({
       key,
+      guard: isGuarded ? this.#parts.values.guards.begin([key], records.space) : undefined,
       shown,
       version: value.readUIntLE(VERSION_BYTES, VERSION_BYTES),
       ...{ root, chunkCount, nextChunk: 0 },
@@ -214,6 +249,8 @@ export class SlotSnapshot {
     });
     if (large.nextChunk === large.chunkCount) {
       piece.addFrom(large.shown, 0, large.shown.length);
+      if (large.root !== undefined && large.guard?.isBroken !== false) this.#hasWholePages = false;
+      this.#endGuard(large);
       this.#large.shift();
     }
     return size >= bytesMax;

@@ -51,6 +51,24 @@ test("an expired field leaves the index", async () => {
   );
 });
 
+test("an expired field does not match while it is still stored", async () => {
+  const origin = `"${"\\x00".repeat(4)}"`;
+  const vector = "VECTOR FLAT 6 TYPE FLOAT32 DIM 1 DISTANCE_METRIC L2";
+  await ask(`FT.CREATE brief PREFIX 1 b: SCHEMA t TAG INDEXMISSING n NUMERIC v ${vector}`);
+  await ask(`HSET b:some t a n 1 v ${origin} other 1`);
+  await ask("HSET b:all t a");
+  await ask("HSET b:none t a n 2 v AAAA");
+  // A paused server removes nothing.
+  const expiries = ["HPEXPIRE b:some 1 FIELDS 3 t n v", "HPEXPIRE b:all 1 FIELDS 1 t"];
+  for (const line of ["MULTI", ...expiries, "CLIENT PAUSE 100000 WRITE", "EXEC"]) await ask(line);
+  await until("the fields have expired", async () => (await ask("HLEN b:some")) === 1);
+  const found = [];
+  for (const query of ["@t:{a}", "ismissing(@t)", "* SORTBY n", '"*=>[KNN 1 @v $q]"'])
+    found.push(await ask(`FT.SEARCH brief ${query} NOCONTENT DIALECT 2 PARAMS 2 q ${origin}`));
+  await ask("CLIENT UNPAUSE");
+  expect(found.map(String)).toEqual(["1,b:none", "1,b:some", "2,b:none,b:some", "1,b:none"]);
+});
+
 test("a document beyond the limits is written, and counts as a failure", async () => {
   expect(await askValue(connection, "HSET", "s:2", "title", "x".repeat(3 << 20))).toBe(1);
   expect(`${await ask("FT.INFO scored")}`).toMatch(/num_docs,1,.*hash_indexing_failures,[1-9]/);
@@ -81,6 +99,33 @@ test("a query beyond its time or the memory fails, and gives its memory back", a
   );
   expect(await sorted(7)).toStartWith("-OOM ");
   for (let round = 0; round < 2; round++) expect(await sorted(3)).toEqual([1, []]);
+});
+
+test("queries that need more memory together than there is wait for each other", async () => {
+  const wide = ["APPLY", `'${"x".repeat(8000)}'`, "AS", "a"];
+  const query = [
+    "FT.AGGREGATE",
+    "many",
+    "*",
+    ...wide,
+    ...`SORTBY 1 @n MAX ${COUNT} GROUPBY 0`.split(" "),
+  ];
+  const clients = await Promise.all(
+    Array.from({ length: 8 }, () => RawConnection.open(server.port)),
+  );
+  const replies = await Promise.all(clients.map((client) => askValue(client, ...query)));
+  for (const client of clients) client.close();
+  expect(replies).toEqual(clients.map(() => [1, []]));
+});
+
+test("the first rows of many by a number are those of a full sort", async () => {
+  for (const key of ["m:1", "m:1000", "m:1999"]) await ask(`HSET ${key} n 1995`);
+  await ask("HSET m:without other 1");
+  for (const query of ["* SORTBY n", "* SORTBY n DESC", "@n>700 SORTBY n"]) {
+    const page = (limit: string) => ask(`FT.SEARCH many ${query} NOCONTENT LIMIT ${limit}`);
+    const [total, ...keys] = (await page("0 9999")) as string[];
+    expect(await page("2 4")).toEqual([total!, ...keys.slice(2, 6)]);
+  }
 });
 
 test("an export names the commands that make the indexes", async () => {

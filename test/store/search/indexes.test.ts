@@ -92,17 +92,61 @@ test("an expired document does not count before its key is removed, and its numb
   expect(await onIndex(store, ({ root }) => root.numbersGiven)).toBe(2);
 });
 
+const MANY_WORDS = Array.from({ length: 1500 }, (_, at) => `w${at}`).join(" ");
+
+test("a long dead document goes in several steps, and may come back between them", async () => {
+  store.keepsExpired = true;
+  await put("long", { text: MANY_WORDS, v: [1, 2] });
+  await put("long", undefined);
+  await onIndex(store, (index) => index.release());
+  expect(await onIndex(store, ({ root }) => root.deadCount)).toBe(1);
+  expect(await checkIndexes(store)).toEqual([]);
+  await put("long", { text: MANY_WORDS, v: [1, 2] });
+  expect(await checkIndexes(store)).toEqual([]);
+  await put("long", undefined);
+  store.keepsExpired = false;
+  await sweepUntil(store, isEmpty);
+});
+
+test("the test of one document has a bounded cost", async () => {
+  await put("long", { tags: MANY_WORDS.replaceAll(" ", ",") });
+  await expect(search(store, [`@tags:{${"*x|".repeat(1000)}y}`])).rejects.toThrow(
+    "too many patterns",
+  );
+});
+
+test("a destination takes no keys before it has the index, and reads those that have come whole", async () => {
+  const large = { tags: "a", text: "word ".repeat(60_000) };
+  for (const isChanged of [false, true]) {
+    await put("{s}large", large);
+    const target = await StoreFixture.open();
+    const mover = new Mover(fixture, target, slotOfName("s", store.slotHash));
+    await target.store.slots.begin(MOVE, mover.slots);
+    await expect(mover.step()).rejects.toThrow("search indexes");
+    await createIndex(target.store);
+    mover.forget();
+    await mover.step();
+    if (isChanged) await put("{s}large", { tags: "b" });
+    await mover.step();
+    const [total] = await search(target.store, ["@tags:{a}", "NOCONTENT"]);
+    expect(total).toBe(isChanged ? 0 : 1);
+    await target.close();
+  }
+});
+
 test.each(["before", "during"])(
   "documents move with their slot to an index that is created %s the move",
   async (when) => {
     await put("{s}small", { tags: "a" });
     await put("{s}large", { tags: "a", text: "word ".repeat(60_000) });
+    if (when === "during") await store.runUnit(() => store.indexes.dropAll());
     const target = await StoreFixture.open();
     const mover = new Mover(fixture, target, slotOfName("s", store.slotHash));
     if (when === "before")
       await createIndex(target.store).then(() => sweepUntil(target.store, isFilled));
     await target.store.slots.begin(MOVE, mover.slots);
     while (await mover.step());
+    await createIndex(store, 3).then(() => sweepUntil(store, isFilled));
     await createIndex(target.store);
     await sweepUntil(target.store, ({ root }) => root.fillCursor !== 0);
     await store.slots.freeze(MOVE, mover.slots);

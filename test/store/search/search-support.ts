@@ -11,9 +11,9 @@ import { type PlainDocument, schemaOf } from "../../model/search-queries.ts";
 
 export const DEFINITION = parseDefinition("index", 1, ["SCHEMA", ...schemaOf(false)]);
 
-export function createIndex(store: Store): Promise<void> {
+export function createIndex(store: Store, stamp = 1): Promise<void> {
   return store.runUnit(() =>
-    store.indexes.merge([{ name: "index", stamp: 1, definition: DEFINITION }]),
+    store.indexes.merge([{ name: "index", stamp, definition: DEFINITION }]),
   );
 }
 
