@@ -21,7 +21,17 @@ async function run(directory: string, ...words: string[]): Promise<string> {
   return result.stdout;
 }
 
-/** Starts `words` as a server in `directory`, uses a key, Lua, the console and the backup, and ends it; returns its exit code. */
+/** Stems and vectors need packages that are loaded at their first use. */
+async function expectSearchWorks(connection: RawConnection): Promise<void> {
+  const ask = (line: string) => askValue(connection, ...line.split(","));
+  await ask("FT.CREATE,i,SCHEMA,t,TEXT,v,VECTOR,HNSW,6,TYPE,FLOAT32,DIM,1,DISTANCE_METRIC,L2");
+  await ask("HSET,h,t,walking,v,AAAA");
+  const query = "FT.SEARCH,i,walks=>[KNN 1 @v $q],NOCONTENT,DIALECT,2,PARAMS,2,q,BBBB";
+  expect(await ask(query)).toEqual([1, "h"]);
+  await ask("DEL,h");
+}
+
+/** Starts `words` as a server in `directory`, uses a key, Lua, search, the console and the backup, and ends it; returns its exit code. */
 async function serve(directory: string, words: string[], env = process.env): Promise<number> {
   const port = freePort();
   const args = ["--bind", "127.0.0.1", "--port", `${port}`, "--dir", join(directory, "data")];
@@ -43,6 +53,7 @@ async function serve(directory: string, words: string[], env = process.env): Pro
     expect(await askValue(connection, "SET", "key", "value")).toBe("OK");
     expect(await askValue(connection, "GET", "key")).toBe("value");
     expect(await askValue(connection, "EVAL", "return redis.call('get','key')", "0")).toBe("value");
+    await expectSearchWorks(connection);
     const script = await fetch(`http://127.0.0.1:${httpPort}/console/main.js`);
     expect(await script.text()).toContain("Log in to dkv");
     expect(await askValue(connection, "SAVE")).toBe("OK");

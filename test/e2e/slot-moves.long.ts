@@ -222,10 +222,17 @@ describe.skipIf(MISSING !== "")("slots of a cluster of two sets with three nodes
   test("searches equal a scan while slots move there and back", async () => {
     const model = new SearchModel(await cluster.writerOf("key:0"));
     await model.begin();
-    for (let trip = 0; trip < 2; trip++)
-      await moveUnderLoad({ first: 700, last: 799 }, () =>
-        model.write().then(() => model.compare(4)),
-      );
+    // These hash tags are those of the model's keys.
+    for (const tag of ["0", "0", "1", "1"]) {
+      const slot = slotOf(Buffer.from(tag), 0, 1, cluster.slotHash);
+      const before = await owners();
+      const to = before.find((id) => id !== before[slot])!;
+      await cluster.nodes[0]!.ask("CLUSTER", "MOVE", `${slot}`, "TO", to);
+      await model.write();
+      await model.compare(4);
+      await untilMoved();
+      await until("the node sees the new owner", async () => (await owners())[slot] === to);
+    }
     await model.compare();
   });
 
