@@ -104,7 +104,8 @@ export class SocketLinks implements ClusterLinks {
     const { forwarding } = this.#start(from, account);
     return {
       forward: (node, units) => {
-        this.frames.push({ to: node.id, units: units.length });
+        const counts = units.map(({ kind, requests }) => (kind === "run" ? requests : 1));
+        this.frames.push({ to: node.id, units: counts.reduce((sum, count) => sum + count, 0) });
         const mode = this.modes.get(node.id) ?? "carry";
         if (mode === "carry") {
           forwarding.forward(node, units);
@@ -122,6 +123,7 @@ export class SocketLinks implements ClusterLinks {
           setImmediate(() => units.forEach((unit) => void unit.settle(outcome)));
         }
       },
+      takesRuns: (node) => this.modes.get(node.id) !== "lose-reply" && forwarding.takesRuns(node),
       meshPort: forwarding.meshPort,
       abandon: () => forwarding.abandon(),
     };

@@ -241,16 +241,19 @@ export class TransportForwarder<T> {
     const sent = lane.sent.get(message);
     const request = sent && this.#requestAt(lane, sent, index);
     const want = () => lane.pieces!.tell({ message, index }, PIECE_WANT, number);
-    if (kind === PIECE_WAITS && (request === undefined || pieces!.hasClientLeft(request)))
-      lane.pieces!.tell(reader, PIECE_ENOUGH);
+    if (kind === PIECE_WAITS) {
+      if (request === undefined || pieces!.hasClientLeft(request))
+        lane.pieces!.tell(reader, PIECE_ENOUGH);
+      // Also without a request: a reply may have overtaken this notice and split its run, whose other requests still wait.
+      if (sent !== undefined) sent.deadlineMs = clock.monotonicMs() + timeoutMs;
+      return true;
+    }
     if (sent === undefined || request === undefined) {
       if (kind === PIECE_OFFER) want();
       return true;
     }
     const transfer = sent.transfers?.get(index);
-    if (kind === PIECE_WAITS) {
-      sent.deadlineMs = clock.monotonicMs() + timeoutMs;
-    } else if (kind === PIECE_WANT && transfer instanceof LeavingRequest) {
+    if (kind === PIECE_WANT && transfer instanceof LeavingRequest) {
       transfer.onWanted(number);
     } else if (kind === PIECE_OFFER && number > 0 && number <= FORWARD_BYTES_MAX) {
       transfer?.end();

@@ -288,7 +288,7 @@ export class PeerForwarding implements Forwarder {
     return this.#freeUnits.take() ?? new IncomingUnit(this.#respond, this.#split);
   }
 
-  /** The units have run already, so they get only the fields that their replies need. */
+  /** The session has the requests already, so the units get only the fields that their replies need. */
   readonly #split: Split = (run) => {
     const units = run.request.split(run.requests).map((request) => {
       const unit = this.#takeUnit();
