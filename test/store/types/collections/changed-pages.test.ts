@@ -205,3 +205,70 @@ test("pages at hand and counts of nodes follow other objects, errors and units t
   }
   expect(await fixture.closeAndCheck()).toEqual([]);
 });
+
+test("hot roots and pages of the open frame follow long units that are taken back", async () => {
+  const fixture = await CollectionsFixture.open();
+  const random = new Random(2);
+  const model: Model = new Map();
+  const elements: string[] = [];
+  const openList = () => {
+    select(fixture.store, "list");
+    return fixture.store.collections.list();
+  };
+  for (let step = 0; step < 300; step++) {
+    const isTakenBack = step > 0 && random.below(3) === 0;
+    // The long units save more words than there is room for.
+    const changes = Array.from({ length: step % 20 === 0 ? 400 : 2 }, () => ({
+      key: "one",
+      field: random.below(600),
+      value: random.below(3) === 0 ? undefined : `${step}`.padEnd(random.below(40), "."),
+    }));
+    const write = () => {
+      for (const change of changes) {
+        apply(fixture.store, change);
+        const list = openList();
+        const { value } = change;
+        if (value !== undefined) list.add(list.count, Buffer.from(value), 0, value.length);
+        else if (list.count > 1) list.remove(0, 1);
+        else continue;
+        list.save();
+      }
+    };
+    await run(fixture.store, write, isTakenBack);
+    for (const change of isTakenBack ? [] : changes) {
+      applyToModel(model, change);
+      if (change.value !== undefined) elements.push(change.value);
+      else if (elements.length > 1) elements.shift();
+    }
+    await run(fixture.store, () => expect(openList().count).toBe(elements.length));
+    if (step % 50 === 25) fixture.store.pipeline.endTurn();
+  }
+  await fixture.reopen();
+  expect(await contents(fixture.store)).toEqual(expected(model));
+  await run(fixture.store, () => {
+    const list = openList();
+    for (const [index, element] of elements.entries()) {
+      list.show(index);
+      expect(`${Buffer.from(list.bytes.subarray(list.from, list.to))}`).toBe(element);
+    }
+  });
+  expect(await fixture.closeAndCheck()).toEqual([]);
+});
+
+test("a root is not changed in place once its unit has no room to save more words", async () => {
+  const fixture = await CollectionsFixture.open();
+  const { store } = fixture;
+  await run(store, () => {
+    for (const key of KEYS)
+      for (let field = 0; field < 200; field++) apply(store, { key, field, value: "a value" });
+  });
+  const before = await contents(store);
+  const write = () => {
+    for (let step = 0; step < 2100; step++)
+      apply(store, { key: "one", field: 0, value: step % 2 === 0 ? undefined : "a value" });
+    apply(store, { key: "two", field: 0, value: undefined });
+  };
+  await run(store, write, true);
+  expect(await contents(store)).toEqual(before);
+  expect(await fixture.closeAndCheck()).toEqual([]);
+});
