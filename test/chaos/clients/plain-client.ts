@@ -24,11 +24,18 @@ export function byDatabase(open: (database: number) => ClusterClient): ClusterCl
   };
 }
 
-/** One connection to any node, with SELECT in a pipeline before each command. One call at a time. */
+/** Reads that make a forwarded run with the next command. The error of the second one splits the run. */
+const COMPANIONS = [
+  ["STRLEN", "absent"],
+  ["GETBIT", "absent", "no offset"],
+];
+
+/** One connection to any node, with SELECT and a companion in a pipeline before each command. One call at a time. */
 export class RawPlainClient implements ClusterClient {
   readonly #anyNode: () => Address;
   readonly #timeoutMs: number;
   #socket: RespSocket | undefined;
+  #callCount = 0;
 
   constructor(anyNode: () => Address, timeoutMs: number) {
     this.#anyNode = anyNode;
@@ -39,8 +46,9 @@ export class RawPlainClient implements ClusterClient {
     if (this.#socket === undefined || this.#socket.isClosed)
       this.#socket = await RespSocket.open(this.#anyNode(), this.#timeoutMs, RAW_CONNECT_MS_MAX);
     const socket = this.#socket;
-    const calls = [socket.call(["SELECT", `${databaseFor(words)}`]), socket.call(words)];
-    const [selected, reply] = await Promise.all(calls);
+    const select = ["SELECT", `${databaseFor(words)}`];
+    const companion = COMPANIONS[this.#callCount++ % COMPANIONS.length]!;
+    const [selected, , reply] = await socket.callAll([select, companion, words]);
     const isError = typeof reply === "string" && reply.startsWith("-");
     if (!isError && selected === "OK") return reply!;
     // A node that refuses may continue to refuse: the next command asks another one.

@@ -78,6 +78,14 @@ export class RespSocket {
     });
   }
 
+  /** As call(), for commands that leave in one write. */
+  callAll(commands: readonly (readonly string[])[]): Promise<ReplyValue[]> {
+    this.#socket.cork();
+    const calls = commands.map((words) => this.call(words));
+    this.#socket.uncork();
+    return Promise.all(calls);
+  }
+
   /** Sends commands that are answered by pushes. */
   send(...commands: readonly (readonly string[])[]): void {
     this.#socket.write(Buffer.concat(commands.map(encodeRequest)));

@@ -6,6 +6,7 @@
  */
 import { describe, expect, spyOn, test } from "bun:test";
 import { HeldUnit } from "../../../src/execution/held-unit.ts";
+import { PeerSession } from "../../../src/server/peers/peer-session.ts";
 import { PatchCounts } from "../../support/patch-counts.ts";
 import {
   BUSY_SCENARIO,
@@ -80,6 +81,8 @@ test(
 test(
   `a plain cluster does so in several databases, with any keys in a transaction, ${PLAIN_SEEDS} seeds`,
   () => {
+    using whole = spyOn(PeerSession.prototype, "onRunReplies");
+    using split = spyOn(PeerSession.prototype, "splitRun");
     const scenario = clusterScenario(undefined, "plain");
     const reports = Array.from({ length: PLAIN_SEEDS }, (_, at) =>
       scenario.run(FIRST_PLAIN_SEED + at),
@@ -89,6 +92,8 @@ test(
     expect(sumOf("writers")).toBeGreaterThan(PLAIN_SEEDS);
     for (const name of ["pipelines cut short", "databases swapped", "confirmed reads"])
       expect(sumOf(name), name).toBeGreaterThan(0);
+    expect(whole).toHaveBeenCalled();
+    expect(split).toHaveBeenCalled();
   },
   TIMEOUT_MS,
 );

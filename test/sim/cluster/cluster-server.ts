@@ -292,10 +292,13 @@ export class ClusterServer {
   #countedForwarder(): Forwarder {
     return {
       forward: (to, units) => {
-        for (const { client } of units)
-          this.#forwards.set(client, (this.#forwards.get(client) ?? 0) + 1);
+        for (const { client, kind, requests } of units) {
+          const count = kind === "run" ? requests : 1;
+          this.#forwards.set(client, (this.#forwards.get(client) ?? 0) + count);
+        }
         this.#forwarding.forward(to, units);
       },
+      takesRuns: (to) => this.#forwarding.takesRuns(to),
       abandon: () => this.#forwarding.abandon(),
     };
   }
