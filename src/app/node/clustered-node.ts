@@ -235,8 +235,8 @@ export class ClusteredNode implements RunningNode {
     for (const name of ["replica-priority", "cluster-replica-no-failover"] as const)
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
-    this.#keeper.onBusy = () => {
-      if (this.#node.member?.isServing === true) this.#peers.repeatHeartbeats();
+    this.#keeper.onBusy = (willPause) => {
+      if (this.#node.member?.isServing === true) this.#peers.repeatHeartbeats(willPause);
     };
     this.#fullDisk = new FullDiskHandover({
       node: this.#node,

@@ -79,13 +79,14 @@ export class MemoryKeeper {
   #compiledKeptUntilMs = 0;
   /** Each wide segment gets one try. */
   #maySwap = false;
-  /** Called before a collection may run, which is also every few milliseconds of a long turn. */
-  onBusy: (() => void) | undefined = undefined;
+  /** Called every few milliseconds of a long turn, and with `willPause` before a full collection. */
+  onBusy: ((willPause: boolean) => void) | undefined = undefined;
 
   constructor(parts: KeeperParts, store: Pick<Store, "caches">) {
     this.#parts = parts;
     this.#plan = parts.plan;
     this.#guard = new MemoryGuard(parts.processMemory, this.#limitBytes);
+    this.#guard.onFullDue = () => this.onBusy?.(true);
     this.#timers = new RestingTimers(parts.clock, () => this.#hasWork());
     this.adopt(store);
     this.#timer = this.#timers.every(INTERVAL_MS, () => this.#look());
@@ -178,7 +179,7 @@ export class MemoryKeeper {
   #collect(): void {
     const { segments, blocks, images } = this.#caches;
     if (segments.growingWide !== undefined) this.#swap(segments.growingWide);
-    this.onBusy?.();
+    this.onBusy?.(false);
     this.#guard.look(segments.writtenBytes + blocks.slabBytes + images.slabBytes);
   }
 
@@ -225,6 +226,7 @@ export class MemoryKeeper {
     const { clock, processMemory } = this.#parts;
     if (clock.monotonicMs() < this.#compiledKeptUntilMs) return;
     this.#compiledKeptUntilMs = clock.monotonicMs() + COMPILED_KEPT_MS;
+    this.onBusy?.(true);
     processMemory.dropCompiled?.();
   }
 
@@ -235,8 +237,9 @@ export class MemoryKeeper {
     if (bytes <= this.#roomBelow(1)) return;
     this.#giveWay(bytes);
     this.#measure();
-    this.onBusy?.();
-    if (bytes > this.#roomBelow(FULL_MARGINS)) this.#parts.processMemory.collect(true);
+    if (bytes <= this.#roomBelow(FULL_MARGINS)) return;
+    this.onBusy?.(true);
+    this.#parts.processMemory.collect(true);
   }
 
   /** The log goes later than the caches: with fewer segments, flushes are small and merges hold up writers. */

@@ -31,6 +31,8 @@ export class MemoryGuard {
   /** The same for the last full collection. */
   #liveBytes = 0;
   #keptBytes = 0;
+  /** Called before a full collection. */
+  onFullDue: (() => void) | undefined = undefined;
   youngCollections = 0;
   fullCollections = 0;
 
@@ -64,6 +66,7 @@ export class MemoryGuard {
     const roomBytes = Math.abs(this.budgetBytes - this.#liveBytes);
     const isDue = resident > this.#liveBytes + Math.max(growth, roomBytes * GARBAGE_SHARE);
     if (resident > this.budgetBytes * CRITICAL_SHARE && isDue) {
+      this.onFullDue?.();
       this.#memory.collect(resident > this.budgetBytes * PURGED_SHARE);
       this.fullCollections++;
       this.#liveBytes = this.#lowBytes = this.#usedBytes();

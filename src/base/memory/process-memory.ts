@@ -42,6 +42,7 @@ const STATUS = "/proc/self/status";
 const STATM = "/proc/self/statm";
 const STATM_BYTES = 128;
 const KIB = 1024;
+const BETWEEN_PAUSES_MS = 10;
 
 /** A field of /proc/self/status in bytes. */
 function field(status: string, name: string): number | undefined {
@@ -108,8 +109,9 @@ export class SystemProcessMemory implements ProcessMemory {
 
   dropCompiled(): void {
     Bun.shrink();
-    // Half of the memory is free only after another collection.
-    setTimeout(() => this.collect(true), 0).unref();
+    // Half of the memory is free only after another collection. Heartbeats leave between the two pauses.
+    const collectSoon = () => setTimeout(() => this.collect(true), BETWEEN_PAUSES_MS).unref();
+    setTimeout(collectSoon, 0).unref();
   }
 
   collectYoung(): void {

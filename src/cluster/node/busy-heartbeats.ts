@@ -35,11 +35,12 @@ export class BusyHeartbeats {
     this.#last.set(to, { bytes, madeMs: nowMs, sentMs: nowMs });
   }
 
-  repeat(channel: number, linkTo: (node: string) => Link | undefined): void {
+  /** `willPause`: a long step follows, which then has the whole timeout. */
+  repeat(channel: number, linkTo: (node: string) => Link | undefined, willPause: boolean): void {
     const nowMs = this.#clock.monotonicMs();
     for (const [to, heartbeat] of this.#last) {
       if (nowMs - heartbeat.madeMs > BUSY_MS_MAX) this.#last.delete(to);
-      else if (nowMs - heartbeat.sentMs >= INTERVAL_MS) {
+      else if (willPause || nowMs - heartbeat.sentMs >= INTERVAL_MS) {
         const link = linkTo(to);
         heartbeat.sentMs = nowMs;
         link?.send(channel, [heartbeat.bytes]);

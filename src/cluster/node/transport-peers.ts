@@ -111,9 +111,9 @@ export class TransportPeers implements PeerPort {
   }
 
   /** Called within long turns of a writer, also in the middle of a unit. */
-  repeatHeartbeats(): void {
+  repeatHeartbeats(willPause = false): void {
     this.#isRepeating = true;
-    this.#heartbeats.repeat(CHANNEL, (to) => this.#transport.link(to, "control"));
+    this.#heartbeats.repeat(CHANNEL, (to) => this.#transport.link(to, "control"), willPause);
     this.#isRepeating = false;
   }
 

@@ -271,13 +271,13 @@ function timesInLongTurn(...messages: Message[]): number[] {
   const clock = { monotonicMs: () => nowMs, every: () => undefined };
   const peers = new TransportPeers(transport, clock, undefined, { ofSet: [], ofAll: [] });
   for (const message of messages) peers.send(B, message, undefined);
-  for (; nowMs < 5000; nowMs += 10) peers.repeatHeartbeats();
+  for (; nowMs < 5000; nowMs += 10) peers.repeatHeartbeats(nowMs === 0);
   return times;
 }
 
-test("a busy writer repeats its heartbeat within the turn, for three seconds", () => {
+test("a busy writer repeats its heartbeat before a pause and within the turn, for three seconds", () => {
   const heartbeat = { ...APPEND, runs: [], last: 0 };
-  expect(timesInLongTurn(heartbeat)).toEqual(Array.from({ length: 20 }, (_, i) => 150 * (i + 1)));
+  expect(timesInLongTurn(heartbeat)).toEqual(Array.from({ length: 21 }, (_, i) => 150 * i));
   expect(timesInLongTurn(SEAL)).toEqual([]);
   expect(timesInLongTurn(heartbeat, { type: "lease-revoked", epoch: 1 })).toEqual([]);
 });
