@@ -91,6 +91,8 @@ export interface WholeKeys {
   random(client: Client, random: number): Promise<Buffer>;
   /** The bulk replies of all writers, or of the first `count`, to a command that may be repeated. Rejects with an error reply. */
   askSets(client: Client, words: readonly (string | Buffer)[], count?: number): Promise<Buffer[]>;
+  /** As askSets(), for the sets that own no slot. Leaves out those that give no such reply. */
+  askSetsWithoutSlots(words: readonly (string | Buffer)[]): Promise<Buffer[]>;
   /** The reply to SCRIPT KILL or FUNCTION KILL at all writers. */
   kill(client: Client, container: "SCRIPT" | "FUNCTION"): Promise<Buffer>;
 }

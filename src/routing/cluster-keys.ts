@@ -17,12 +17,13 @@
 import { assert } from "../base/assert.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import { SLOT_COUNT } from "../base/slots/slot.ts";
+import type { TopologyNode } from "../cluster/topology.ts";
 import { type ClusterPage, WHOLE, type WholeKeys } from "../execution/cluster-context.ts";
 import { bulkOf, elementsOf } from "../resp/reply-splitter.ts";
 import { encodeCommand, encodeWords } from "../resp/request-encoder.ts";
 import { POSITIONS } from "../store/keyspace/scan.ts";
 import { ClientRouting, type RoutedClient } from "./client-routing.ts";
-import type { RoutedNode } from "./forward-unit.ts";
+import { askNode, type RoutedNode } from "./forward-unit.ts";
 import { type Forwarding, SLOT_NOT_SERVED } from "./forwarding.ts";
 import { type ForwardPlan, LostOwners } from "./lane.ts";
 import type { Redirects } from "./redirects.ts";
@@ -134,6 +135,29 @@ export class ClusterKeys implements WholeKeys {
     );
     if (replies.length === 0) throw new Refusal(SLOT_NOT_SERVED);
     return replies.map((reply) => bulkOf(reply));
+  }
+
+  async askSetsWithoutSlots(words: readonly (string | Buffer)[]): Promise<Buffer[]> {
+    const { topology, forwarder } = this.#node;
+    const owners = this.#slotsOfSets();
+    const bytes = [encodeCommand(words)];
+    const ask = (writer: TopologyNode) =>
+      new Promise<Buffer[]>((resolve) =>
+        askNode(forwarder, writer, {
+          slot: 0,
+          bytes,
+          settle: (outcome) =>
+            resolve(
+              outcome.kind === "reply" && outcome.bytes[0] !== MINUS
+                ? [bulkOf(Buffer.from(outcome.bytes))]
+                : [],
+            ),
+        }),
+      );
+    const asked = topology.value.sets.flatMap(({ id, writer }) =>
+      owners.has(id) || writer === undefined || writer.health === "fail" ? [] : ask(writer),
+    );
+    return (await Promise.all(asked)).flat();
   }
 
   /** Sends SCRIPT KILL or FUNCTION KILL to all writers. Returns OK if a script has ended, and else the error. */

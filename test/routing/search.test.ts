@@ -1,6 +1,9 @@
 /** Search in a sharded cluster. */
-import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
+import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
+import { FILLED } from "../../src/store/search/index-root.ts";
 import { SearchModel } from "../model/search-model.ts";
+import { sweepUntil } from "../store/search/search-support.ts";
 import { until } from "../support/dkv-cluster.ts";
 import type { RawConnection } from "../support/raw-connection.ts";
 import { ask, RoutingFixture } from "./routing-fixture.ts";
@@ -81,6 +84,39 @@ test("a query that waits for a slot ends when its index is dropped", async () =>
   const [reply] = await waiting;
   heldSlots.clear();
   expect(reply).toMatch(/index was changed|no such index/);
+});
+
+test("the node that merges rows waits for memory", async () => {
+  const { account } = fixture.cluster.nodesOf(0)[1]!.store;
+  await ask(client, `HSET p:long t b text ${"x".repeat(40_000)}`);
+  const force = spyOn(account, "tryForce").mockReturnValue(false);
+  const [reply] = await ask(await fixture.named(0, 1), "FT.SEARCH pair @t:{b}");
+  force.mockRestore();
+  expect(reply).toStartWith("*3\r\n:1\r\n");
+  await until("the memory is back", async () => account.heldBytes === 0);
+});
+
+test("an index is not complete while a set without slots has keys to index", async () => {
+  const growing = await RoutingFixture.of("memory", [1, 1]);
+  const { cluster } = growing;
+  try {
+    cluster.move(
+      Array.from({ length: SLOT_COUNT }, (_, slot) => slot),
+      0,
+    );
+    const { slots } = cluster.writer(1).store;
+    await slots.begin("first", [{ start: 9, end: 9 }]);
+    const user = await growing.named();
+    const isComplete = async () =>
+      (await ask(user, "FT.INFO early"))[0]!.includes("+indexing\r\n:0");
+    await ask(user, "FT.CREATE early SCHEMA t TAG");
+    await sweepUntil(cluster.writer(0).store, ({ root }) => root.fillCursor === FILLED);
+    expect(await isComplete()).toBe(false);
+    await slots.end("first", true);
+    expect(await isComplete()).toBe(true);
+  } finally {
+    await cluster.stop();
+  }
 });
 
 test("DD deletes the documents of all sets", async () => {

@@ -7,7 +7,15 @@ import { FILLED } from "../../store/search/index-root.ts";
 import type { Store } from "../../store/store.ts";
 import { UNKNOWN_INDEX } from "./definitions.ts";
 import { hasRights, requireRights } from "./index-rights.ts";
-import { answersOf, catalogOf, definitionOf, isAnsweredHere } from "./replica-sets.ts";
+import {
+  askSets,
+  catalogOf,
+  decodeMessage,
+  definitionOf,
+  encodeMessage,
+  isAnsweredHere,
+  type SetQuestion,
+} from "./replica-sets.ts";
 
 const MIB = 1 << 20;
 
@@ -85,6 +93,25 @@ export function figuresOf(store: Store, name: string): IndexFigures {
   return { count, numbersGiven, failures, pageBytes, filled };
 }
 
+/** Returns the progress of a set that is getting its first slots; nothing if it gets none. The source still counts the documents. */
+export function arrivalsOf(store: Store, name: string): IndexFigures[] {
+  store.database = 0;
+  // The slots may have opened before the other node knows it.
+  if (!store.slots.moves.areSomeMoving && store.keyspace.scan(0, 1).keys.length === 0) return [];
+  return [{ ...figuresOf(store, name), count: 0, numbersGiven: 0, failures: 0, pageBytes: 0 }];
+}
+
+/** The owners come last, so a set that gets its first slot meanwhile is not missed. */
+async function figuresOfSets(context: CommandContext, name: string): Promise<IndexFigures[]> {
+  const question: SetQuestion = { ask: "arrivals", name };
+  const arrivals = await context.server.cluster!.keys.askSetsWithoutSlots([
+    "FT._READ",
+    encodeMessage(question),
+  ]);
+  const owners = await askSets<IndexFigures>(context, { ask: "figures", name });
+  return [...owners, ...arrivals.flatMap(decodeMessage<IndexFigures[]>)];
+}
+
 export function info(context: CommandContext): void {
   const { store, request, reply } = context;
   const definition = definitionOf(context, request.latin1(1));
@@ -93,7 +120,7 @@ export function info(context: CommandContext): void {
   const { name, isJson, prefixes, score, fields, stopWords } = definition;
   const sets = isAnsweredHere(context)
     ? [figuresOf(store, name)]
-    : answersOf<IndexFigures>(context, { ask: "figures", name });
+    : store.prepare(() => figuresOfSets(context, name), "figures");
   const sumOf = (figure: keyof IndexFigures) => sets.reduce((sum, set) => sum + set[figure], 0);
   replyInfo(reply, {
     index_name: name,

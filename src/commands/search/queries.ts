@@ -27,7 +27,7 @@ import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { AggregatePlan } from "./aggregate-plan.ts";
 import { requireRights } from "./index-rights.ts";
 import type { QueryPlan, WriteReply } from "./query-plan.ts";
-import { runQuery } from "./query-run.ts";
+import { ABANDONED, runQuery, TIMED_OUT } from "./query-run.ts";
 import {
   askSets,
   definitionOf,
@@ -102,7 +102,7 @@ function answerFromSets(
   question: RowsQuestion,
 ): Steps<WriteReply> {
   const answers = context.store.prepare(
-    () => askUntilCovered(context, question, plan.timeoutMs),
+    () => askWithinMemory(context, question, plan.timeoutMs),
     "rows",
   );
   return runQuery(context, {
@@ -122,15 +122,34 @@ function coverAllSlotsOnce(answers: readonly SetRows[]): boolean {
   );
 }
 
-/** The rows are in memory already, so the client cannot wait for room. */
-function charged(
-  { store: { account }, client: { work } }: CommandContext,
-  answers: SetRows[],
-): SetRows[] {
-  const bytes = answers.flatMap(({ rows }) => rows).reduce((sum, row) => sum + bytesOfRow(row), 0);
-  if (bytes > SCARCE_BYTES_MAX && !(account.couldFit(work, bytes) && account.tryForce(work, bytes)))
-    throw OUT_OF_MEMORY;
-  return answers;
+/** Rows must not wait for memory, since they are in it already. If there is none, the query drops them, waits, and asks again. */
+async function askWithinMemory(
+  context: CommandContext,
+  question: RowsQuestion,
+  timeoutMs: number,
+): Promise<SetRows[]> {
+  const {
+    store: { account },
+    client,
+    server: { clock },
+  } = context;
+  const endMs = clock.monotonicMs() + timeoutMs;
+  for (let heldBytes = 0; ; ) {
+    const answers = await askUntilCovered(context, question, timeoutMs);
+    const lackedBytes = bytesOfAnswers(answers) - heldBytes;
+    if (lackedBytes <= SCARCE_BYTES_MAX) return answers;
+    if (!account.couldFit(client.work, lackedBytes)) throw OUT_OF_MEMORY;
+    if (account.tryForce(client.work, lackedBytes)) return answers;
+    answers.length = 0;
+    if (!client.isClosed) await account.take(client.work, lackedBytes);
+    if (client.isClosed) throw ABANDONED;
+    if (clock.monotonicMs() > endMs) throw new Refusal(TIMED_OUT.reply);
+    heldBytes += lackedBytes;
+  }
+}
+
+function bytesOfAnswers(answers: readonly SetRows[]): number {
+  return answers.flatMap(({ rows }) => rows).reduce((sum, row) => sum + bytesOfRow(row), 0);
 }
 
 async function askUntilCovered(
@@ -142,7 +161,7 @@ async function askUntilCovered(
   const endMs = clock.monotonicMs() + Math.min(timeoutMs, RETRIES_MS_MAX);
   for (;;) {
     const answers = await askSets<SetRows>(context, question);
-    if (coverAllSlotsOnce(answers)) return charged(context, answers);
+    if (coverAllSlotsOnce(answers)) return answers;
     const [current] = await askSets<IndexDefinition | undefined>(
       context,
       { ask: "definition", name: question.name },

@@ -4,6 +4,8 @@
  *
  * Why not a job: each write of the index would void it.
  */
+
+import { lookAtPassing } from "../../base/memory/passing-buffer.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { JobStep, Steps } from "../../store/jobs/job.ts";
@@ -13,8 +15,8 @@ const TURN_MS = 2;
 /** A turn also ends after so many steps, whatever the clock says. */
 const TURN_STEPS = 1024;
 const WORK_KIND = "query";
-const TIMED_OUT = new CommandError("Timeout limit was reached");
-const ABANDONED = new Refusal("ERR the client has gone");
+export const TIMED_OUT = new CommandError("Timeout limit was reached");
+export const ABANDONED = new Refusal("ERR the client has gone");
 
 export interface QueryWork<T> {
   readonly timeoutMs: number;
@@ -112,7 +114,11 @@ export function* runQuery<T>(context: CommandContext, work: QueryWork<T>): Steps
   let isHandedOver = false;
 
   try {
-    if (isNested(context)) while (!run.advance()) yield;
+    if (isNested(context))
+      while (!run.advance()) {
+        lookAtPassing();
+        yield;
+      }
     else if (store.work.hasPrepared(WORK_KIND) || !run.advance())
       return store.prepare(
         () => finishInTurns(context, run, work),

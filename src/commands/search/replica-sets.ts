@@ -21,7 +21,7 @@ export type QueryKind = "search" | "aggregate";
 
 export type SetQuestion =
   | { readonly ask: "catalog" }
-  | { readonly ask: "definition" | "figures"; readonly name: string }
+  | { readonly ask: "definition" | "figures" | "arrivals"; readonly name: string }
   | RowsQuestion;
 
 export interface RowsQuestion {
@@ -58,6 +58,10 @@ export function encodeMessage(message: unknown): Buffer {
   return Buffer.from(JSON.stringify(message ?? null), "latin1");
 }
 
+export function decodeMessage<Message>(bytes: Buffer): Message {
+  return JSON.parse(bytes.toString("latin1")) ?? undefined;
+}
+
 /** Waits a moment. Resolves to false after `endMs`, or if the client has gone. */
 export async function mayAskAgain(
   { server: { clock }, client }: CommandContext,
@@ -79,7 +83,7 @@ export async function askSets<Answer>(
   for (;;)
     try {
       const answers = await server.cluster!.keys.askSets(client, words, count);
-      return answers.map((answer) => JSON.parse(answer.toString("latin1")) ?? undefined);
+      return answers.map((answer) => decodeMessage<Answer>(answer));
     } catch (error) {
       const isPassing = error instanceof Refusal && OF_FORMER_WRITER.includes(error.reply);
       if (!isPassing || !(await mayAskAgain(context, endMs))) throw error;

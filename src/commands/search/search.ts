@@ -8,7 +8,7 @@ import type { Steps } from "../../store/jobs/job.ts";
 import { findDefinition } from "../../store/search/catalog.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { changeSet, DEFINITION_HANDLERS } from "./definitions.ts";
-import { figuresOf, info, list } from "./index-info.ts";
+import { arrivalsOf, figuresOf, info, list } from "./index-info.ts";
 import { query, rowsOfSet } from "./queries.ts";
 import { isNested } from "./query-run.ts";
 import { encodeMessage, type SetQuestion } from "./replica-sets.ts";
@@ -33,6 +33,8 @@ function* answerOf(context: CommandContext, question: SetQuestion): Steps<unknow
       return findDefinition(store.indexes.catalog, question.name);
     case "figures":
       return figuresOf(store, question.name);
+    case "arrivals":
+      return arrivalsOf(store, question.name);
     default:
       return yield* rowsOfSet(context, question);
   }
