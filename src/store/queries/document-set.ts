@@ -1,11 +1,12 @@
 /** A set of document numbers below a limit, as a bitmap. Sets that are combined have the same limit. */
 export class DocumentSet {
-  readonly words: Uint32Array;
+  /** Signed, so that the compiler keeps each word an integer (`bench search`). */
+  readonly words: Int32Array;
   readonly limit: number;
 
   constructor(limit: number) {
     this.limit = limit;
-    this.words = new Uint32Array(Math.ceil(limit / 32));
+    this.words = new Int32Array(Math.ceil(limit / 32));
   }
 
   has(document: number): boolean {
@@ -22,7 +23,7 @@ export class DocumentSet {
   }
 
   fill(): void {
-    this.words.fill(0xffff_ffff, 0, this.limit >>> 5);
+    this.words.fill(-1, 0, this.limit >>> 5);
     for (let document = this.limit & ~31; document < this.limit; document++) this.add(document);
   }
 
@@ -37,19 +38,22 @@ export class DocumentSet {
   /** Keeps the members that one of the two sets has. */
   intersect(one: DocumentSet, other = one): void {
     const { words } = this;
-    for (let at = 0; at < words.length; at++) words[at]! &= one.words[at]! | other.words[at]!;
+    const first = one.words;
+    const second = other.words;
+    for (let at = 0; at < words.length; at++) words[at]! &= first[at]! | second[at]!;
   }
 
   subtract(other: DocumentSet): void {
     const { words } = this;
-    for (let at = 0; at < words.length; at++) words[at]! &= ~other.words[at]!;
+    const removed = other.words;
+    for (let at = 0; at < words.length; at++) words[at]! &= ~removed[at]!;
   }
 
   count(): number {
     const { words } = this;
     let count = 0;
     for (let at = 0; at < words.length; at++) {
-      const word = words[at]! | 0;
+      const word = words[at]!;
       if (word === 0) continue;
       const pairs = (word - ((word >>> 1) & 0x5555_5555)) | 0;
       const nibbles = (pairs & 0x3333_3333) + ((pairs >>> 2) & 0x3333_3333);

@@ -87,19 +87,20 @@ export class IndexView {
     return result!;
   }
 
-  /** Visits the postings of a range. Returns false if it has given up after `stepsMax`. */
+  /** Visits the postings of a range, or adds their documents to a set. Returns false if it has given up after `stepsMax`. */
   *scan(
     range: TermRange,
-    visit: (batch: PostingBatch) => void,
-    stepsMax = Infinity,
+    visit: DocumentSet | ((batch: PostingBatch) => void),
+    stepsMax = () => Infinity,
   ): Steps<boolean> {
     let batch: PostingBatch | undefined;
+    const into = typeof visit === "function" ? undefined : visit;
     const read = (): void => {
-      batch = this.index.open().postings.scan(range, batch?.next, STEP_ITEMS);
+      batch = this.index.open().postings.scan(range, batch?.next, STEP_ITEMS, into);
     };
-    for (let step = 0; step < stepsMax; step++) {
+    for (let step = 0; step === 0 || step < stepsMax(); step++) {
       yield read;
-      visit(batch!);
+      if (typeof visit === "function") visit(batch!);
       if (batch!.next === undefined) return true;
     }
     return false;
@@ -118,9 +119,7 @@ export class IndexView {
     set.fill();
     yield* this.scan(numberRange(TermKind.EXPIRY, 0, 0, nowMs), hide);
     if (hiddenCount > 0) yield () => store.keyspace.noteExpired(nowMs);
-    yield* this.scan(numberRange(TermKind.FIELD_EXPIRY, 0, 0, nowMs), ({ documents }) => {
-      for (const document of documents) this.changed.add(document);
-    });
+    yield* this.scan(numberRange(TermKind.FIELD_EXPIRY, 0, 0, nowMs), this.changed);
     // Documents only move on in this order, so the scans miss none.
     const emptied: number[] = [];
     yield* this.scan(exactRange(EMPTIED), ({ documents }) => emptied.push(...documents));

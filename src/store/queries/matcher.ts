@@ -9,7 +9,8 @@ import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../jobs/job.ts";
 import type { IndexField } from "../search/catalog.ts";
 import type { TermList } from "../search/document-entry.ts";
-import { nameInSlot, type PostingBatch } from "../search/index-trees.ts";
+import { nameInSlot } from "../search/index-trees.ts";
+import { noteWork, Work } from "../search/long-turns.ts";
 import { isInRange, type TermRange } from "../search/terms.ts";
 import { stopWordsOf, wordsOf } from "../search/words.ts";
 import {
@@ -80,6 +81,7 @@ function hasTermIn(candidate: Candidate, range: TermRange): boolean {
   const { terms } = candidate;
   if (isExact(range)) return terms.has(range.first);
   spend(candidate, terms.size * TERM_WORK);
+  noteWork(terms.size * Work.WORD);
   for (const term of terms.keys()) if (isInRange(range, term)) return true;
   return false;
 }
@@ -187,12 +189,14 @@ export class Matcher {
    */
   *narrowByScan(ranges: readonly TermRange[], set: DocumentSet): Steps<boolean> {
     const found = this.#view.takeSet();
-    const add = ({ documents }: PostingBatch): void => {
-      for (const document of documents) found.add(document);
+    // Most scans take one step, and need no count.
+    let count: number | undefined;
+    const stepsMax = (): number => {
+      count ??= set.count();
+      return (count * ITEMS_PER_TEST) / STEP_ITEMS;
     };
-    const stepsMax = (set.count() * ITEMS_PER_TEST) / STEP_ITEMS;
     let isComplete = true;
-    for (const range of ranges) isComplete &&= yield* this.#view.scan(range, add, stepsMax);
+    for (const range of ranges) isComplete &&= yield* this.#view.scan(range, found, stepsMax);
     if (isComplete) set.intersect(found, this.#view.changed);
     this.#view.giveSet(found);
     return isComplete;
@@ -240,7 +244,7 @@ export class Matcher {
       query: vector,
       count,
       efRuntime,
-      allowed: set.words,
+      allowed: new Uint32Array(set.words.buffer),
       allowedCount: set.count(),
       ...(radius !== undefined && { radius }),
     };

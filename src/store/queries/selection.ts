@@ -24,6 +24,11 @@ import { scoredWords, scoresOf } from "./scores.ts";
 
 /** A denser sample saves too little. */
 const STRIDE_MIN = 4;
+const STEP_SCORES = 4096;
+const HIGHEST_FIRST: RowOrder<number> = {
+  compare: (one, other) => other - one,
+  bytesOf: () => Float64Array.BYTES_PER_ELEMENT,
+};
 
 /** A value that rows have. */
 export interface LoadedField {
@@ -169,6 +174,11 @@ class Selector {
    */
   *#best(set: DocumentSet, total: number, order: SortOrder): Steps<Match[]> {
     const wanted = this.#selection.offset + this.#selection.count;
+    if (order.by === "score" && wanted * STRIDE_MIN < total) {
+      const top = yield* this.#ranked(set, order, yield* this.#leastOfBest(total, wanted));
+      // Otherwise some of them no longer match.
+      if (top.length === wanted) return top;
+    }
     const stride = Math.floor(Math.sqrt(total / wanted));
     const field =
       stride < STRIDE_MIN || this.#scores !== undefined
@@ -191,7 +201,18 @@ class Selector {
     return isWithin ? rows : yield* this.#ranked(set, order);
   }
 
-  *#ranked(set: DocumentSet, order: SortOrder): Steps<Match[]> {
+  /** Returns the least of the `wanted` highest scores. The heads of documents below it need not be read. */
+  *#leastOfBest(total: number, wanted: number): Steps<number> {
+    const best = new BestRows(wanted, HIGHEST_FIRST, this.#view.memory);
+    for (let place = 0; place < total; ) {
+      for (const end = Math.min(total, place + STEP_SCORES); place < end; place++)
+        best.add(this.#scoreAt(place));
+      yield;
+    }
+    return best.last!;
+  }
+
+  *#ranked(set: DocumentSet, order: SortOrder, scoreMin = 0): Steps<Match[]> {
     const { offset, count } = this.#selection;
     const best = new BestRows<Match>(offset + count, rankOrder(order), this.#view.memory);
     let document = set.next(0);
@@ -200,7 +221,7 @@ class Selector {
     const rankSome = (): void => {
       for (const end = place + STEP_ITEMS; document >= 0 && place < end; place++) {
         const score = this.#scoreAt(place);
-        const isBeaten = order.by === "score" && score < (best.last?.score ?? 0);
+        const isBeaten = order.by === "score" && score < (best.last?.score ?? scoreMin);
         const head =
           isBeaten || !this.#matcher.isStillMatch(document)
             ? undefined

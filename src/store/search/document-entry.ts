@@ -1,8 +1,8 @@
 /**
  * Turns the values of a document into what an index keeps of it: a head, terms and vectors.
  *
- *   head        texts, each after its length (u16 BE): key, slot, expiry, that of a field, length, digest, and a sort value for each
- *               field. Numbers are decimal
+ *   head        the slot (u16 BE), then texts, each after its length (u16 BE): key, expiry, that of a field, length, digest, and a
+ *               sort value for each field. Numbers are decimal, and 0 is empty
  *   term list   for each term: its length (1), its frequency (1), the term
  */
 import { LATITUDE_MAX, LONGITUDE_MAX, type Place, scoreOf } from "../../base/geohash.ts";
@@ -11,6 +11,7 @@ import { encodeVector, isVector, type VectorSpec } from "../vectors/vector-spec.
 import type { IndexDefinition, IndexField } from "./catalog.ts";
 import type { DocumentReader } from "./document-reader.ts";
 import { FREQUENCY_MAX } from "./index-trees.ts";
+import { noteWork, Work } from "./long-turns.ts";
 import { encodeNumber, numberOfText, TermKind, termOf } from "./terms.ts";
 import { folded, stemOf, stopWordsOf, trimmed, wordsOf } from "./words.ts";
 
@@ -41,48 +42,47 @@ export interface DocumentHead {
 /** The frequency of each term. */
 export type TermList = ReadonlyMap<string, number>;
 
-export function encodeHead({
-  key,
-  slot,
-  expiry,
-  fieldExpiry,
-  length,
-  digest,
-  sortValues,
-}: DocumentHead): string {
-  let encoded = "";
-  for (const text of [
-    key,
-    `${slot}`,
-    `${expiry}`,
-    `${fieldExpiry}`,
-    `${length}`,
-    digest,
-    ...sortValues,
-  ])
-    encoded += String.fromCharCode(text.length >>> 8, text.length & 0xff) + text;
+const encodeShort = (number: number): string => String.fromCharCode(number >>> 8, number & 0xff);
+const shortAt = (encoded: string, at: number): number =>
+  (encoded.charCodeAt(at) << 8) | encoded.charCodeAt(at + 1);
+const encodeText = (text: string): string => encodeShort(text.length) + text;
+const encodeDecimal = (number: number): string => (number === 0 ? "\0\0" : encodeText(`${number}`));
+/** These take the offset of a text's length. */
+const endOf = (encoded: string, at: number): number => at + 2 + shortAt(encoded, at);
+const textAt = (encoded: string, at: number): string => encoded.slice(at + 2, endOf(encoded, at));
+const decimalAt = (encoded: string, at: number): number =>
+  shortAt(encoded, at) === 0 ? 0 : Number(textAt(encoded, at));
+
+export function encodeHead(head: DocumentHead): string {
+  let encoded =
+    encodeShort(head.slot) +
+    encodeText(head.key) +
+    encodeDecimal(head.expiry) +
+    encodeDecimal(head.fieldExpiry) +
+    encodeDecimal(head.length) +
+    encodeText(head.digest);
+  for (const value of head.sortValues) encoded += encodeText(value);
   return encoded;
 }
 
 export function decodeHead(encoded: string): DocumentHead {
-  let end = 0;
-  const next = (): string => {
-    const start = end + 2;
-    end = start + ((encoded.charCodeAt(end) << 8) | encoded.charCodeAt(end + 1));
-    return encoded.slice(start, end);
-  };
+  const keyAt = 2;
+  const expiryAt = endOf(encoded, keyAt);
+  const fieldExpiryAt = endOf(encoded, expiryAt);
+  const lengthAt = endOf(encoded, fieldExpiryAt);
+  const digestAt = endOf(encoded, lengthAt);
   const sortValues: string[] = [];
-  const head = {
-    key: next(),
-    slot: Number(next()),
-    expiry: Number(next()),
-    fieldExpiry: Number(next()),
-    length: Number(next()),
-    digest: next(),
+  for (let at = endOf(encoded, digestAt); at < encoded.length; at = endOf(encoded, at))
+    sortValues.push(textAt(encoded, at));
+  return {
+    key: textAt(encoded, keyAt),
+    slot: shortAt(encoded, 0),
+    expiry: decimalAt(encoded, expiryAt),
+    fieldExpiry: decimalAt(encoded, fieldExpiryAt),
+    length: decimalAt(encoded, lengthAt),
+    digest: textAt(encoded, digestAt),
     sortValues,
   };
-  while (end < encoded.length) sortValues.push(next());
-  return head;
 }
 
 export function encodeTerms(terms: TermList): string {
@@ -237,6 +237,7 @@ export class DocumentEntry {
 
   #addTerm(kind: TermKind, field: IndexField, value: string): void {
     if (field.flags.includes("NOINDEX")) return;
+    noteWork(Work.WORD);
     const term = termOf(kind, field.number, value);
     this.terms.set(term, Math.min(FREQUENCY_MAX, (this.terms.get(term) ?? 0) + 1));
     if (this.terms.size > TERMS_MAX) throw MISFIT;

@@ -13,6 +13,7 @@ import { parsePath } from "../types/json/path.ts";
 import { JsonReader } from "../types/json/reader.ts";
 import { JsonSelection } from "../types/json/selection.ts";
 import type { JsonValue } from "../types/json/stored-form.ts";
+import { noteWork, Work } from "./long-turns.ts";
 
 /** A value counts as so many bytes more than it has. */
 const VALUE_BYTES = 16;
@@ -47,6 +48,7 @@ export class DocumentReader {
   /** Returns true if the key has a document of that type. Reads only the key's own record. */
   find(key: string, isJson: boolean): boolean {
     const found = this.#found;
+    noteWork(Work.LOOKUP);
     this.#store.database = 0;
     this.#records.select(Buffer.from(key, "latin1"), 0, key.length);
     this.slot = this.#records.slot;

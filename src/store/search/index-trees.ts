@@ -4,29 +4,38 @@
  *   tree               key of an item                              value
  *   names              slot (2), shortened key                     number of the document (4)
  *   heads, term lists  number of the document (4), piece (2)       a piece of its text; only the last one is not full
- *   postings           zone (2), term, bucket (4)                  for each document: lowest byte of its number, frequency (1)
+ *   postings           zone (2), term, bound (4)                   a run: for each document the low half of its number (2), frequency (1)
  *   lengths            number of the document / 64 (4), 0 (2)      the length of each of these documents, a float (4)
  *
- * A bucket is 256 numbers in a row. A text has many words, and each would change a page anywhere in a large tree. So words are sorted
+ * A bucket is 65,536 numbers in a row. A run has ascending documents of one bucket: those up to its bound that are above the bound of
+ * the run before. A term begins with one run for the whole bucket, and a full run is split.
+ *
+ * A text has many words, and each would change a page anywhere in a large tree. So words are sorted
  * by zone first, which is 8,192 numbers in a row: new documents change only the pages of the last zone, and a query seeks once
  * in each zone. All other terms are in zone 0.
  *
  * No position outlives a call. A scan returns the key at which it continues, so the trees may change in between.
  */
+
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import type { ItemPage } from "../types/streams/item-page.ts";
 import { ItemTree } from "../types/streams/item-tree.ts";
 import { TreeKey } from "../types/streams/keys.ts";
 import type { StreamPages } from "../types/streams/stream-pages.ts";
+import { noteWork, Work } from "./long-turns.ts";
 import { isInRange, isOfText, shortened, type TermRange } from "./terms.ts";
 
 const KEY_BYTES_MAX = 512;
 const PIECE_BYTES = 500;
 const ZONE_SHIFT = 13;
 const ZONE_BYTES = 2;
-const BUCKET_SHIFT = 8;
-const BUCKET_BYTES = 4;
-const BUCKET_MAX = 0xff_ffff;
-const POSTING_BYTES = 2;
+const BUCKET_MASK = 0xffff;
+const BOUND_BYTES = 4;
+const POSTING_BYTES = 3;
+const FREQUENCY_OFFSET = 2;
+/** These two are tuning, not format. A text changes a leaf for each word, and each change copies it (`bench search`). */
+const RUN_BYTES_MAX = 64 * POSTING_BYTES;
+const POSTING_LEAF_BYTES = 512;
 const LENGTHS_OF_ITEM = 64;
 const LENGTH_BYTES = 4;
 export const FREQUENCY_MAX = 255;
@@ -50,24 +59,26 @@ class IndexKey extends TreeKey {
     return this;
   }
 
-  ofBucket(zone: number, term: string, bucket: number): this {
+  ofRun(zone: number, term: string, bound: number): this {
     this.view.setUint16(0, zone);
-    this.view.setUint32(this.ofText(term, ZONE_BYTES).length, bucket);
-    this.length += BUCKET_BYTES;
+    this.view.setUint32(this.ofText(term, ZONE_BYTES).length, bound);
+    this.length += BOUND_BYTES;
     return this;
   }
 
   ofPosting(term: string, document: number): this {
-    return this.ofBucket(
-      isOfText(term) ? document >>> ZONE_SHIFT : 0,
-      term,
-      document >>> BUCKET_SHIFT,
-    );
+    return this.ofRun(isOfText(term) ? document >>> ZONE_SHIFT : 0, term, document);
+  }
+
+  /** Replaces the low half of a run's bound. */
+  withBound(low: number): void {
+    this.view.setUint16(this.length - 2, low);
   }
 }
 
 const key = new IndexKey();
 const lastKey = new IndexKey();
+const movedRun = Buffer.alloc(RUN_BYTES_MAX);
 
 function keyText(page: ItemPage, index: number): string {
   return page.bytes.toString("latin1", page.keyAt(index), page.valueAt(index));
@@ -77,7 +88,7 @@ function termAt(page: ItemPage, index: number): string {
   return page.bytes.toString(
     "latin1",
     page.keyAt(index) + ZONE_BYTES,
-    page.valueAt(index) - BUCKET_BYTES,
+    page.valueAt(index) - BOUND_BYTES,
   );
 }
 
@@ -97,11 +108,15 @@ export interface PostingBatch extends DocumentBatch {
   readonly frequencies: number[];
 }
 
+export interface DocumentSink {
+  add(document: number): void;
+}
+
 class IndexTree {
   readonly items: ItemTree;
 
-  constructor(pages: StreamPages) {
-    this.items = new ItemTree(pages, false);
+  constructor(pages: StreamPages, leafBytes?: number) {
+    this.items = new ItemTree(pages, false, leafBytes);
   }
 }
 
@@ -217,45 +232,101 @@ export class LengthTree extends IndexTree {
 }
 
 export class PostingTree extends IndexTree {
-  /** Returns 0 if the document does not have the term. */
-  get(term: string, document: number): number {
-    const at = this.items.find(key.ofPosting(term, document)) ? this.#offsetOf(document) : -1;
-    return at < 0 ? 0 : this.items.page.bytes[at + 1]!;
+  constructor(pages: StreamPages) {
+    super(pages, POSTING_LEAF_BYTES);
   }
 
-  /** Returns the offset of a document in the current item's page, or −1. */
-  #offsetOf(document: number): number {
+  /** Returns 0 if the document does not have the term. */
+  get(term: string, document: number): number {
+    const at = this.#find(term, document);
+    return at < 0 ? 0 : this.items.page.bytes[at + FREQUENCY_OFFSET]!;
+  }
+
+  /** Goes to the run that a document belongs in. Returns false if there is none. `key` is then that of the bucket's last run. */
+  #findRun(term: string, document: number): boolean {
+    const { items } = this;
+    noteWork(Work.POSTING);
+    let has = items.seek(key.ofPosting(term, document));
+    key.withBound(BUCKET_MASK);
+    // The keys of a term that begins with this one may come in between.
+    for (; has && items.page.compare(key, items.index) >= 0; has = items.next())
+      if (items.page.keyBytes(items.index) === key.length) return true;
+    return false;
+  }
+
+  /** Returns the offset in the current run at which a document is, or would be inserted. */
+  #placeOf(document: number): number {
     const { page, index } = this.items;
-    const { bytes } = page;
-    for (let at = page.valueAt(index), end = page.valueEnd(index); at < end; at += POSTING_BYTES)
-      if (bytes[at] === (document & 0xff)) return at;
-    return -1;
+    const start = page.valueAt(index);
+    let at = page.valueEnd(index);
+    while (at > start && page.view.getUint16(at - POSTING_BYTES) >= (document & BUCKET_MASK))
+      at -= POSTING_BYTES;
+    return at;
+  }
+
+  #isAt(at: number, document: number): boolean {
+    const { page, index } = this.items;
+    return at < page.valueEnd(index) && page.view.getUint16(at) === (document & BUCKET_MASK);
+  }
+
+  /** Goes to the run of a posting. Returns its offset in the page, or −1. */
+  #find(term: string, document: number): number {
+    if (!this.#findRun(term, document)) return -1;
+    const at = this.#placeOf(document);
+    return this.#isAt(at, document) ? at : -1;
   }
 
   put(term: string, document: number, frequency = 1): void {
     const { items } = this;
-    const exists = items.find(key.ofPosting(term, document));
-    if (!exists) items.insert(key, 0, POSTING_BYTES);
+    if (!this.#findRun(term, document)) {
+      const page = this.#addRun(POSTING_BYTES);
+      writePosting(page, page.valueAt(items.index), document, frequency);
+      return;
+    }
     const page = items.change();
     const start = page.valueAt(items.index);
-    let at = exists ? this.#offsetOf(document) : start;
-    if (at < 0) {
-      at = page.valueEnd(items.index);
-      page.resize(items.index, 0, at + POSTING_BYTES - start);
+    const end = page.valueEnd(items.index);
+    const at = this.#placeOf(document);
+    if (!this.#isAt(at, document)) {
+      page.resize(items.index, 0, end + POSTING_BYTES - start);
+      if (at < end) page.bytes.copyWithin(at + POSTING_BYTES, at, end);
     }
-    page.bytes[at] = document & 0xff;
-    page.bytes[at + 1] = frequency;
-    if (exists) items.settle();
+    writePosting(page, at, document, frequency);
+    if (page.valueEnd(items.index) - start <= RUN_BYTES_MAX) items.settle();
+    // Ascending numbers leave full runs behind.
+    else this.#splitRun(at === end ? RUN_BYTES_MAX : RUN_BYTES_MAX / 2);
+  }
+
+  /** Inserts a run at `key`, and returns its page. */
+  #addRun(bytes: number): ItemPage {
+    this.items.find(key);
+    this.items.insert(key, 0, bytes);
+    return this.items.change();
+  }
+
+  /** Moves the first `bytes` of the current run into a new one. */
+  #splitRun(bytes: number): void {
+    const { items } = this;
+    const start = items.page.valueAt(items.index);
+    copyBytes(items.page.bytes, start, start + bytes, movedRun, 0);
+    this.#cut(start, bytes);
+    key.withBound(movedRun.readUInt16BE(bytes - POSTING_BYTES));
+    const page = this.#addRun(bytes);
+    copyBytes(movedRun, 0, bytes, page.bytes, page.valueAt(items.index));
   }
 
   remove(term: string, document: number): void {
+    const at = this.#find(term, document);
+    if (at >= 0) this.#cut(at, POSTING_BYTES);
+  }
+
+  /** Removes bytes of the current run. */
+  #cut(at: number, bytes: number): void {
     const { items } = this;
-    const at = items.find(key.ofPosting(term, document)) ? this.#offsetOf(document) : -1;
-    if (at < 0) return;
     const page = items.change();
     const end = page.valueEnd(items.index);
-    const keptBytes = end - POSTING_BYTES - page.valueAt(items.index);
-    page.bytes.copyWithin(at, at + POSTING_BYTES, end);
+    const keptBytes = end - bytes - page.valueAt(items.index);
+    page.bytes.copyWithin(at, at + bytes, end);
     if (keptBytes === 0) items.remove();
     else page.resize(items.index, 0, keptBytes);
   }
@@ -265,13 +336,21 @@ export class PostingTree extends IndexTree {
     return this.scan(range, undefined, 1).documents[0];
   }
 
-  /** Reads up to `itemCount` items of the range: from its start, or from the `next` of an earlier batch. */
-  scan(range: TermRange, from: string | undefined, itemCount: number): PostingBatch {
+  /**
+   * Reads up to `itemCount` items of the range: from its start, or from the `next` of an earlier batch. With `into`, the documents go
+   * there instead of into the batch.
+   */
+  scan(
+    range: TermRange,
+    from: string | undefined,
+    itemCount: number,
+    into?: DocumentSink,
+  ): PostingBatch {
     const { items } = this;
     const batch: PostingBatch = { documents: [], frequencies: [], next: undefined };
-    let has = items.seek(from === undefined ? key.ofBucket(0, range.first, 0) : key.ofText(from));
+    let has = items.seek(from === undefined ? key.ofRun(0, range.first, 0) : key.ofText(from));
     const zone = key.view.getUint16(0);
-    lastKey.ofBucket(zone, range.last, BUCKET_MAX);
+    lastKey.ofRun(zone, range.last, DOCUMENTS_MAX);
     // Between two keys of one length, each key of that length is in the range, and its term need not be read.
     const sureBytes =
       range.accepts === undefined && range.first.length === range.last.length ? lastKey.length : 0;
@@ -279,15 +358,18 @@ export class PostingTree extends IndexTree {
       const { page } = items;
       const end = page.lowerBound(lastKey, items.index);
       for (let { index } = items; index < end; index++) {
-        if (left-- === 0) return { ...batch, next: keyText(page, index) };
-        if (page.keyBytes(index) === sureBytes || isInRange(range, termAt(page, index)))
-          addPostings(batch, page, index);
+        if (page.keyBytes(index) === sureBytes || isInRange(range, termAt(page, index))) {
+          if (into === undefined) addPostings(batch, page, index);
+          else addDocuments(into, page, index);
+        }
+        // Not the key of the next run: a split puts some of its documents before that.
+        if (--left === 0) return { ...batch, next: `${keyText(page, index)}\0` };
       }
       if (end < page.count) break;
       items.index = end - 1;
     }
     if (has && isOfText(range.first) && zone < this.#lastZone)
-      batch.next = key.ofBucket(zone + 1, range.first, 0).bytes.toString("latin1", 0, key.length);
+      batch.next = key.ofRun(zone + 1, range.first, 0).bytes.toString("latin1", 0, key.length);
     return batch;
   }
 
@@ -307,15 +389,28 @@ export class PostingTree extends IndexTree {
   }
 }
 
+function writePosting(page: ItemPage, at: number, document: number, frequency: number): void {
+  page.view.setUint16(at, document & BUCKET_MASK);
+  page.bytes[at + FREQUENCY_OFFSET] = frequency;
+}
+
+function addDocuments(into: DocumentSink, page: ItemPage, index: number): void {
+  const { view } = page;
+  const start = page.valueAt(index);
+  const base = view.getInt32(start - BOUND_BYTES) & ~BUCKET_MASK;
+  for (let at = start, end = page.valueEnd(index); at < end; at += POSTING_BYTES)
+    into.add(base | view.getUint16(at));
+}
+
 function addPostings(
   { documents, frequencies }: PostingBatch,
   page: ItemPage,
   index: number,
 ): void {
   const start = page.valueAt(index);
-  const base = page.view.getUint32(start - BUCKET_BYTES) << BUCKET_SHIFT;
+  const base = page.view.getUint32(start - BOUND_BYTES) & ~BUCKET_MASK;
   for (let at = start, end = page.valueEnd(index); at < end; at += POSTING_BYTES) {
-    documents.push(base | page.bytes[at]!);
-    frequencies.push(page.bytes[at + 1]!);
+    documents.push(base | page.view.getUint16(at));
+    frequencies.push(page.bytes[at + FREQUENCY_OFFSET]!);
   }
 }

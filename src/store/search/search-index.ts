@@ -36,6 +36,7 @@ import type { DocumentReader } from "./document-reader.ts";
 import { IndexRoot } from "./index-root.ts";
 import {
   DOCUMENTS_MAX,
+  type DocumentSink,
   LengthTree,
   NameTree,
   nameInSlot,
@@ -97,7 +98,7 @@ export class SearchIndex {
   /** By field. */
   readonly vectors = new Map<number, VectorField>();
   /** Each query that is under way collects the documents that change. */
-  readonly followers = new Set<{ add(document: number): void }>();
+  readonly followers = new Set<DocumentSink>();
   readonly #records: Records;
   readonly #moves: SlotMoves;
   readonly #key: Buffer;

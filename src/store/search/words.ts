@@ -1,8 +1,8 @@
 /** The words of a text. Documents and queries are split by the same rules, which are part of the format of an index. */
 import { isUtf8 } from "node:buffer";
-
 import { lowerCase, toBytes } from "../../base/bytes/byte-text.ts";
 import type { IndexDefinition } from "./catalog.ts";
+import { noteWork, Work } from "./long-turns.ts";
 
 const STOP_WORDS = new Set(
   `a an and are as at be but by for if in into is it no not of on or such that the their then there
@@ -71,6 +71,7 @@ export function wordsOf(text: string, stopWords: ReadonlySet<string>): string[] 
   for (let start = 0, end = 0; start < text.length; start = end + 1) {
     end = wordEnd(text, start);
     if (end === start) continue;
+    noteWork(Work.WORD);
     const word = folded(withoutEscapes(text.slice(start, end)));
     if (!stopWords.has(word)) words.push(word);
   }

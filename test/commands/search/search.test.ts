@@ -128,6 +128,16 @@ test("the first rows of many by a number are those of a full sort", async () => 
   }
 });
 
+test("the first rows of many by score are those of a full sort", async () => {
+  await ask("FT.CREATE ranked PREFIX 1 ranked: SCHEMA t TEXT");
+  for (let at = 0; at < 40; at++)
+    await ask(`HSET ranked:${at} t "${"word ".repeat(1 + (at % 9))}"`);
+  const page = (limit: string) => ask(`FT.SEARCH ranked word NOCONTENT LIMIT ${limit}`);
+  const [, ...keys] = (await page("0 40")) as string[];
+  expect(await page("2 4")).toEqual([40, ...keys.slice(2, 6)]);
+  await ask("FT.DROPINDEX ranked DD");
+});
+
 test("an export names the commands that make the indexes", async () => {
   await ask("FT.ALTER many SCHEMA ADD t TAG");
   await server.terminate();

@@ -1,11 +1,13 @@
 /** Indexes in a store: beside aborted units, concurrent writes, expiry and moves of slots, and under the check. */
 import { afterEach, beforeEach, expect, setDefaultTimeout, test } from "bun:test";
+import { watchPassing } from "../../../src/base/memory/passing-buffer.ts";
 import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { checkIndexes } from "../../../src/store/check/check-indexes.ts";
 import { FILLED } from "../../../src/store/search/index-root.ts";
 import type { SearchIndex } from "../../../src/store/search/search-index.ts";
-import { TermKind, termOf } from "../../../src/store/search/terms.ts";
+import { exactRange, TermKind, termOf } from "../../../src/store/search/terms.ts";
 import type { Store } from "../../../src/store/store.ts";
+import { SimRandom } from "../../sim/random.ts";
 import { MOVE, Mover } from "../slot-mover.ts";
 import { StoreFixture } from "../store-support.ts";
 import { createIndex, onIndex, putHash, search, sweepUntil } from "./search-support.ts";
@@ -106,6 +108,48 @@ test("a long dead document goes in several steps, and may come back between them
   await put("long", undefined);
   store.keepsExpired = false;
   await sweepUntil(store, isEmpty);
+});
+
+test("heartbeats continue while a long document is indexed", async () => {
+  let looks = 0;
+  watchPassing(() => looks++);
+  await put("long", { text: MANY_WORDS }).finally(() => watchPassing(undefined));
+  expect(looks).toBeGreaterThan(2);
+});
+
+test("a scan finds each lasting posting once, while runs are split", async () => {
+  const random = new SimRandom(1);
+  const terms = ["a", "a\0", "a\0\x01\0"].map((tag) => termOf(TermKind.TAG, 0, tag));
+  const model = terms.map(() => new Set<number>());
+  const toggleSome = ({ postings }: SearchIndex, lasting: Set<number>) => {
+    for (let count = 0; count < 90; count++) {
+      const [term, documents] = [terms[count % 3]!, model[count % 3]!];
+      const document = 65_000 + Math.floor(random.between(0, 1200));
+      expect(postings.get(term, document)).toBe(documents.has(document) ? 7 : 0);
+      lasting.delete(document);
+      if (documents.delete(document)) postings.remove(term, document);
+      else {
+        documents.add(document);
+        postings.put(term, document, 7);
+      }
+    }
+  };
+  for (let round = 0; round < 9; round++) {
+    const lasting = new Set(model[round % 3]);
+    const found: number[] = [];
+    let from: string | undefined;
+    do {
+      await onIndex(store, (index) => index.change(() => toggleSome(index, lasting)));
+      const batch = await onIndex(store, ({ postings }) =>
+        postings.scan(exactRange(terms[round % 3]!), from, 1),
+      );
+      found.push(...batch.documents);
+      from = batch.next;
+    } while (from !== undefined);
+    expect(found.filter((each) => lasting.has(each))).toEqual(
+      [...lasting].sort((one, other) => one - other),
+    );
+  }
 });
 
 test("the test of one document has a bounded cost", async () => {

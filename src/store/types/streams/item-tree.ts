@@ -36,6 +36,7 @@ const countBefore = (page: ItemPage, end: number): number => {
 export class ItemTree {
   readonly #pages: StreamPages;
   readonly #isCounted: boolean;
+  readonly #leafBytes: number;
   /** 0 if the tree has no page. */
   top = 0;
   /** The nodes above the position, and the item that was taken in each. */
@@ -46,9 +47,10 @@ export class ItemTree {
   /** The position within `page`. It may be behind the last item. */
   index = 0;
 
-  constructor(pages: StreamPages, isCounted: boolean) {
+  constructor(pages: StreamPages, isCounted: boolean, leafBytes = PAGE_BYTES) {
     this.#pages = pages;
     this.#isCounted = isCounted;
+    this.#leafBytes = leafBytes;
   }
 
   /** The leaf of the position. */
@@ -178,7 +180,7 @@ export class ItemTree {
 
   /** Called after the item at the position has grown. The page may double first, so most such changes stay patches. The position is lost. */
   settle(): void {
-    if (this.page.end > 2 * PAGE_BYTES) this.#splitIfFull();
+    if (this.page.end > 2 * this.#leafBytes) this.#splitIfFull();
   }
 
   /** Moves all items of `source` into a new last leaf. REQUIRES: they are above all items of the tree. */
@@ -204,7 +206,8 @@ export class ItemTree {
   /** Divides the page of the position, which has got the item at `index`. Returns the new page, or 0. */
   #splitIfFull(): number {
     const page = this.change();
-    if (page.end <= PAGE_BYTES || page.count < SPLIT_ITEMS_MIN) return 0;
+    if (page.end <= (page.isNode ? PAGE_BYTES : this.#leafBytes) || page.count < SPLIT_ITEMS_MIN)
+      return 0;
     // Ascending keys leave full pages behind.
     const kept = this.index === page.count - 1 ? this.index : page.count >>> 1;
     const right = this.#pages.create(page.isNode ? ItemPageKind.NODE : ItemPageKind.LEAF);

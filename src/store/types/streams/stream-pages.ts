@@ -52,6 +52,8 @@ export class StreamPages {
   readonly #root: PagesRoot;
   readonly #slots: Slot[] = [];
   #slotsUsed = 0;
+  /** Repeats the numbers of the slots, for a quick search (`bench search`). */
+  readonly #numbers = new Int32Array(SLOT_COUNT);
   /** By the low bits of a page's number: the slot where it probably is. */
   readonly #hints = new Uint8Array(HINT_MASK + 1);
   #lastTaken = 0;
@@ -200,8 +202,8 @@ export class StreamPages {
   }
 
   #search(number: number, isFree: boolean): Slot {
-    for (let index = 0; index < this.#slotsUsed; index++) {
-      if (this.#slots[index]!.number !== number) continue;
+    const index = this.#numbers.indexOf(number);
+    if (index >= 0 && index < this.#slotsUsed) {
       this.#hints[number & HINT_MASK] = index;
       return this.#slots[index]!;
     }
@@ -229,13 +231,13 @@ export class StreamPages {
     }
     const slot = this.#slots[this.#lastTaken]!;
     this.#write(slot);
-    slot.number = 0;
+    slot.number = this.#numbers[this.#lastTaken] = 0;
     slot.countedBytes = 0;
     return slot;
   }
 
   #assign(slot: Slot, number: number): void {
-    slot.number = number;
+    slot.number = this.#numbers[this.#lastTaken] = number;
     slot.usedAt = ++this.#uses;
     this.#hints[number & HINT_MASK] = this.#lastTaken;
   }
