@@ -1,5 +1,7 @@
 /** A well-behaved client that costs its own process little: it copies no value, and keeps only the start of each reply. */
+import { FFIType } from "bun:ffi";
 import type { Socket } from "bun";
+import { loadFunctions } from "../../src/base/c-library.ts";
 import { ReplyScanner } from "../../src/resp/reply-splitter.ts";
 import { encodePieces } from "../../src/resp/request-encoder.ts";
 import { Violation } from "../harness.ts";
@@ -9,6 +11,26 @@ export type LoadCommand = readonly (string | Buffer)[];
 const START_BYTES = 160;
 /** Shorter parts of a pipeline are joined into one write. */
 const JOINED_BYTES_MAX = 16 * 1024;
+
+const SOL_SOCKET = 1;
+const SO_SNDBUF = 7;
+const SEND_BUFFER_BYTES = Int32Array.of(64 * 1024);
+const { i32, ptr } = FFIType;
+
+/** Real clients have other machines. Here the unsent values of thousands would use up the kernel's memory for TCP, and stall all sockets. */
+function limitSendBuffer(socket: Socket): void {
+  calls ??= load();
+  calls.setsockopt(
+    (socket as Socket & { fd: number }).fd,
+    SOL_SOCKET,
+    SO_SNDBUF,
+    SEND_BUFFER_BYTES,
+    4,
+  );
+}
+
+const load = () => loadFunctions({ setsockopt: { args: [i32, i32, i32, ptr, i32], returns: i32 } });
+let calls: ReturnType<typeof load> | undefined;
 
 export class LoadClient {
   #socket!: Socket;
@@ -35,6 +57,7 @@ export class LoadClient {
         close: () => this.#answer?.reject(new Violation("a client was disconnected")),
       },
     });
+    limitSendBuffer(this.#socket);
   }
 
   /** Sends a pipeline. Throws if a reply is an error, or the last does not begin with `expected`. */

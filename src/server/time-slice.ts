@@ -21,7 +21,7 @@ const SLICE_MS = 5;
 const SLICE_MS_MIN = 0.25;
 /** Time of a turn from the moment that it is watched. */
 const TURN_MS = 50;
-const BRIEF_MS = 0.25;
+const BRIEF_MS = 1;
 const BRIEF_SCORE_MIN = 3;
 const BRIEF_SCORE_MAX = 8;
 /** No timer runs within a turn, so the memory is looked at after runs of this time. */
@@ -33,7 +33,7 @@ const SAMPLED_MS_MAX = 1;
 export const LOOK_MASK = 15;
 
 export interface SliceUser {
-  /** Grows with each timed run that was brief, and falls with the others. */
+  /** Grows with each run that was brief, and falls with the others. */
   briefScore: number;
 }
 
@@ -83,7 +83,11 @@ export class TimeSlice {
 
   /** Called after a session has run, and has sent its long replies. */
   end(user: SliceUser): void {
-    if (this.#timedSinceMs < 0) return;
+    if (this.#timedSinceMs < 0) {
+      // Nearly all runs of a calm turn are brief.
+      if (user.briefScore < BRIEF_SCORE_MAX && !this.#isServing && !this.#isTurnOver) user.briefScore++;
+      return;
+    }
     const nowMs = this.#clock.monotonicMs();
     this.#count(user, nowMs - this.#timedSinceMs);
     this.#sampledMs += nowMs - this.#timedSinceMs;

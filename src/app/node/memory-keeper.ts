@@ -45,6 +45,8 @@ const CODE_KEPT_MS = 2000;
 /** Compiled code goes so near to maxmemory, in margins, and then stays for this time. Commands are slower for a second or two. */
 const COMPILED_MARGINS = 0.35;
 const COMPILED_KEPT_MS = 20_000;
+/** Code of this age goes as soon as the log has given all. Much of it is of earlier loads, and compiling needs room itself. */
+const COMPILED_OLD_MS = 120_000;
 /** A change of the process within a tenth of a second that counts as a sign of work. */
 const WORK_BYTES = 256 * 1024;
 /** The file is written within one turn. A process with longer wide segments has room for them. */
@@ -76,7 +78,7 @@ export class MemoryKeeper {
   #restingBytes = 0;
   #looksLeft = 0;
   #codeKeptUntilMs = 0;
-  #compiledKeptUntilMs = 0;
+  #compiledDroppedMs = Number.NEGATIVE_INFINITY;
   /** Each wide segment gets one try. */
   #maySwap = false;
   /** Called every few milliseconds of a long turn, and with `willPause` before a full collection. */
@@ -219,13 +221,14 @@ export class MemoryKeeper {
     account.isExhausted = !hasMore && headroomBytes < 0;
     tables.limit(this.#plan.tuning.tableMemoryBytes! / (account.isExhausted ? 4 : 1));
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
-    if (account.isExhausted && this.#roomBelow(COMPILED_MARGINS) < 0) this.#dropCompiled();
+    if (!hasMore && this.#roomBelow(LOG_MARGINS) < 0) this.#dropCompiled();
   }
 
   #dropCompiled(): void {
     const { clock, processMemory } = this.#parts;
-    if (clock.monotonicMs() < this.#compiledKeptUntilMs) return;
-    this.#compiledKeptUntilMs = clock.monotonicMs() + COMPILED_KEPT_MS;
+    const isUrgent = this.#roomBelow(COMPILED_MARGINS) < 0;
+    if (clock.monotonicMs() - this.#compiledDroppedMs < (isUrgent ? COMPILED_KEPT_MS : COMPILED_OLD_MS)) return;
+    this.#compiledDroppedMs = clock.monotonicMs();
     this.onBusy?.(true);
     processMemory.dropCompiled?.();
   }

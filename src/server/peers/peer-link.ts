@@ -35,6 +35,7 @@ import { PeerWaits } from "./peer-waits.ts";
 const IDLE_MAX = 256;
 /** A chunk for the input of sessions. A session that waits keeps its whole chunk. */
 const INPUT_CHUNK_BYTES = 16 * 1024;
+const SCORE_MASK = 4095;
 const CREDIT_BYTES = 1024 * 1024;
 /** The part of the timeout in which it may begin again. Later the sender might give up before it hears of that. */
 const PROLONGED_SHARE_MIN = 0.2;
@@ -68,6 +69,8 @@ export class PeerLink {
   /** All sessions: those above, and those that run the EXEC of a watch. */
   readonly #sessions = new Set<PeerSession>();
   readonly #input = new ByteChunks(INPUT_CHUNK_BYTES, INPUT_CHUNK_BYTES);
+  /** By the low bits of a client's key. A session takes over its client's, which decides its queue (time-slice.ts). */
+  readonly #briefScores = new Uint8Array(SCORE_MASK + 1);
   readonly #waits: PeerWaits;
   readonly #unsubscribe: () => void;
   /** The sessions that stay with their clients until the current message ends. */
@@ -270,6 +273,7 @@ export class PeerLink {
       do peer = this.#idle.pop() ?? this.#open();
       while (peer.isEnded);
       peer.key = key;
+      peer.session.briefScore = this.#briefScores[key & SCORE_MASK]!;
       this.#busy.set(key, peer);
     }
     this.#lastTaken = peer;
@@ -310,6 +314,7 @@ export class PeerLink {
     if (peer.isEnded) this.#sessions.delete(peer);
     if (peer.isWatching || peer.isReserved || this.#isClosed) return;
     if (this.#busy.get(peer.key) === peer) this.#busy.delete(peer.key);
+    this.#briefScores[peer.key & SCORE_MASK] = peer.session.briefScore;
     const isFree = peer.session.watchedKeys.size === 0;
     if (!isFree || peer.isEnded || this.#idle.length >= IDLE_MAX) {
       peer.close();

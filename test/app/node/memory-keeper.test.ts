@@ -127,7 +127,8 @@ test.each([
 });
 
 test.each([
-  [235, 0],
+  [220, 0],
+  [235, 1],
   [250, 2],
 ])(
   "at %d of 256 MiB MemoryKeeper drops compiled code %d times in half a minute",
