@@ -62,14 +62,14 @@ export interface ForwarderOptions<T> {
   write(request: T, batch: ForwardBatch): void;
   mayDefer(request: T): boolean;
   /** Undefined: no request is a run. */
-  readonly runs?: RunOptions<T>;
+  readonly runs?: RunSplitter<T>;
   /** The reply bytes[start, end) is borrowed; it is empty unless the kind is "replied". */
   settle(request: T, kind: number, bytes: Buffer, start: number, end: number): void;
   /** Undefined: requests and replies pass whole. */
   readonly pieces?: PieceOptions<T> | undefined;
 }
 
-export interface RunOptions<T> {
+export interface RunSplitter<T> {
   /** Returns the number of requests of a run; 0 for a single request. */
   lengthOf(request: T): number;
   /** Returns the requests, which are settled in place of the run. */

@@ -273,9 +273,9 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   {
     name: "pieces are taken whatever the destination has",
     file: "src/cluster/resharding/destination-move-driver.ts",
-    correct: "const piece = { number, before, resume, records, sourceClockMs, format };",
+    correct: "const piece = { number, before, resume, records, sourceClockMs, format, search };",
     wrong:
-      "const piece = { number, before, resume, records: recordBytesOf(bytes.slice(0, 0)), sourceClockMs, format };",
+      "const piece = { number, before, resume, records: recordBytesOf(bytes.slice(0, 0)), sourceClockMs, format, search };",
   },
   {
     name: "the id of a set that is gone is given again",
