@@ -85,7 +85,8 @@ export class TimeSlice {
   end(user: SliceUser): void {
     if (this.#timedSinceMs < 0) {
       // Nearly all runs of a calm turn are brief.
-      if (user.briefScore < BRIEF_SCORE_MAX && !this.#isServing && !this.#isTurnOver) user.briefScore++;
+      const isCalm = !this.#isServing && !this.#isTurnOver;
+      if (isCalm && user.briefScore < BRIEF_SCORE_MAX) user.briefScore++;
       return;
     }
     const nowMs = this.#clock.monotonicMs();

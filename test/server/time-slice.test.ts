@@ -29,6 +29,6 @@ test("a session with brief commands waits for one turn, not for a round of long 
 });
 
 test("a crowd with brief commands leaves half of the time to long ones", () => {
-  const waits = lastWaits([...new Array(20).fill(0.5), ...new Array(500).fill(0.1)]);
+  const waits = lastWaits([...new Array(8).fill(1.25), ...new Array(500).fill(0.1)]);
   expect(waits[0]).toBeLessThan(30);
 });

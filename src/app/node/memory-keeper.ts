@@ -227,7 +227,8 @@ export class MemoryKeeper {
   #dropCompiled(): void {
     const { clock, processMemory } = this.#parts;
     const isUrgent = this.#roomBelow(COMPILED_MARGINS) < 0;
-    if (clock.monotonicMs() - this.#compiledDroppedMs < (isUrgent ? COMPILED_KEPT_MS : COMPILED_OLD_MS)) return;
+    const keptMs = isUrgent ? COMPILED_KEPT_MS : COMPILED_OLD_MS;
+    if (clock.monotonicMs() - this.#compiledDroppedMs < keptMs) return;
     this.#compiledDroppedMs = clock.monotonicMs();
     this.onBusy?.(true);
     processMemory.dropCompiled?.();
