@@ -54,6 +54,17 @@ test.skipIf(missing !== "")(
   SMOKE_DEADLINE_MS,
 );
 
+test.skipIf(missing !== "")("bench silence --smoke waits for the writer's timeout", async () => {
+  const directory = mkdtempSync(join(tmpdir(), "dkv-bench-test-"));
+  const out = join(directory, "results.json");
+  const flags = ["silence", "--smoke", "--out", out, "--dir", directory, ...ownPorts()];
+  const bench = Bun.spawn([...PATIENT, process.execPath, BENCH, ...flags], { stdout: "ignore" });
+  expect(await bench.exited).toBe(0);
+  const { results } = await Bun.file(out).json();
+  rmSync(directory, { recursive: true });
+  expect(results[0].seconds[0]).toBeGreaterThan(1);
+});
+
 test("ConstantLoad sees a pause, failures, lost writes and wrong reads", async () => {
   const values = new Map<string, string>();
   let isPaused = false;
