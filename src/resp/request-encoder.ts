@@ -1,5 +1,6 @@
 /** Requests as the bytes that clients send, for another node or server: arrays of bulk strings. */
 import { copyFewBytes } from "../base/bytes/bytes.ts";
+import { releasePages } from "../base/memory/memory-pages.ts";
 import type { Request } from "./request.ts";
 
 const CRLF = Buffer.from("\r\n");
@@ -10,6 +11,7 @@ const DOLLAR = 0x24;
 const ASTERISK = 0x2a;
 /** Of a marker, a number below 2^31 and a line end. */
 const PREFIX_BYTES_MAX = 13;
+const MOVED_STEP_BYTES = 2 << 20;
 
 /** The words of a command. Strings are sent as UTF-8, so binary data has to be bytes. */
 export type Words = readonly (string | Uint8Array)[];
@@ -104,9 +106,34 @@ export const encodedBytesMax = ({ count, starts, ends }: Request): number => {
 
 /** Writes a request without large arguments at `from`. Returns where it ends. Hot: every forwarded command. */
 export const writeRequest = (request: Request, target: Buffer, from: number): number => {
+  const at = writePrefix(target, from, ASTERISK, request.count);
+  return writeArguments(request, 0, request.count, target, at);
+};
+
+/** As writeRequest(), but a long request gives up its pages, so it is in memory once. Its arguments must not be read again. */
+export const moveRequest = (request: Request, target: Buffer, from: number): number => {
   const { bytes, count, starts, ends } = request;
+  if (bytes.length < MOVED_STEP_BYTES) return writeRequest(request, target, from);
   let at = writePrefix(target, from, ASTERISK, count);
-  for (let i = 0; i < count; i++) {
+  let first = 0;
+  for (let last = 0; last < count; last++) {
+    if (ends[last]! - starts[first]! < MOVED_STEP_BYTES) continue;
+    at = writeArguments(request, first, last + 1, target, at);
+    releasePages(bytes.subarray(starts[first]!, ends[last]!));
+    first = last + 1;
+  }
+  return writeArguments(request, first, count, target, at);
+};
+
+const writeArguments = (
+  { bytes, starts, ends }: Request,
+  first: number,
+  end: number,
+  target: Buffer,
+  from: number,
+): number => {
+  let at = from;
+  for (let i = first; i < end; i++) {
     const start = starts[i]!;
     const size = ends[i]! - start;
     at = writePrefix(target, at, DOLLAR, size);

@@ -11,7 +11,7 @@ import { RUN_REQUESTS_MAX } from "../cluster/transport/forward-codec.ts";
 import type { Client, RoutingView } from "../execution/client.ts";
 import type { CommandSpec } from "../execution/table/command-table.ts";
 import type { Piece } from "../resp/reply-writer.ts";
-import { encodedBytesMax, writeRequest } from "../resp/request-encoder.ts";
+import { encodedBytesMax, moveRequest, writeRequest } from "../resp/request-encoder.ts";
 import type { ForwardOutcome, ForwardUnit, UnitUser } from "./forward-unit.ts";
 import type { RemoteWatch } from "./remote-watch.ts";
 
@@ -210,7 +210,7 @@ export class LaneUnit implements ForwardUnit {
     this.hasScript = spec.isScript;
     this.lostOwners = lostOwners;
     this.start = requests.take(encodedBytesMax(request));
-    this.end = writeRequest(request, requests.chunk, this.start);
+    this.end = moveRequest(request, requests.chunk, this.start);
     this.bytes = requests.list;
     requests.trim(this.end);
   }

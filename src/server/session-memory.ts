@@ -13,6 +13,9 @@ import type { UnitWork } from "../store/units/interrupt.ts";
 
 /** While memory is scarce, a session reads only so much beyond the bytes that it has taken. */
 export const SIP_BYTES = 8 * 1024;
+/** The same while more clients than CROWD wait for memory. Each keeps its sip, and thousands may wait. */
+const CROWD_SIP_BYTES = 1024;
+const CROWD = 256;
 /** Fewer loose bytes belong to the memory of the connection itself. */
 const COUNTED_BYTES_MIN = 4096;
 /** More loose bytes than a session gathers while memory is scarce. */
@@ -72,14 +75,18 @@ export class SessionMemory {
     return this.#awaitedBytes > 0;
   }
 
+  get sipBytes(): number {
+    return this.#account.waitingCount > CROWD ? CROWD_SIP_BYTES : SIP_BYTES;
+  }
+
   /** The most input that the session takes in one step now. */
   get readBytesMax(): number {
     if (!this.#account.isScarce) return Number.POSITIVE_INFINITY;
     const { awaitedLarge, lackingBytes, copiedBytes, copyNumber } = this.#parser;
     if (awaitedLarge !== undefined)
-      return awaitedLarge === this.#admitted ? lackingBytes + 2 : SIP_BYTES;
+      return awaitedLarge === this.#admitted ? lackingBytes + 2 : this.sipBytes;
     return Math.max(
-      SIP_BYTES,
+      this.sipBytes,
       copyNumber === this.#copyNumber ? this.#copiedBytes - copiedBytes : 0,
     );
   }

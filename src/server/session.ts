@@ -279,8 +279,8 @@ export class Session extends Client implements RunningClient {
 
   /** Takes as much of a long chunk as there is memory for, and puts the rest aside. Returns false if it has done nothing. */
   #takePart(chunk: Buffer): boolean {
-    const count = this.memory.readBytesMax;
-    if (chunk.length <= count + SIP_BYTES || this.routing?.isPeer === true) return false;
+    const { readBytesMax: count, sipBytes } = this.memory;
+    if (chunk.length <= count + sipBytes || this.routing?.isPeer === true) return false;
     if (!this.inflow.spill(chunk.subarray(count))) return false;
     const part = Buffer.from(chunk.subarray(0, count));
     freeBuffer(chunk);

@@ -7,6 +7,7 @@ import {
   encodePieces,
   encodeRequest,
   encodeWords,
+  moveRequest,
 } from "../../src/resp/request-encoder.ts";
 import { SimRandom } from "../sim/random.ts";
 
@@ -47,4 +48,23 @@ test("encodeCommand sends strings as UTF-8, also beside bytes", () => {
   expect(encodeCommand(["é", Uint8Array.of(0xe9), "é"]).toString("latin1")).toBe(
     "*3\r\n$2\r\n\xc3\xa9\r\n$1\r\n\xe9\r\n$2\r\n\xc3\xa9\r\n",
   );
+});
+
+test("moveRequest gives up the pages of a long request, and none of its neighbours", () => {
+  const words = Array.from({ length: 7000 }, (_, index) => `${index}`.padEnd(1000, "v"));
+  const neighbour = "n".repeat(10_000);
+  const request = new Request();
+  request.bytes = Buffer.from(neighbour + words.join("") + neighbour);
+  request.reserve(words.length);
+  request.count = words.length;
+  for (const index of words.keys()) {
+    request.starts[index] = neighbour.length + 1000 * index;
+    request.ends[index] = request.starts[index] + 1000;
+  }
+  const target = Buffer.alloc(8 << 20);
+  const end = moveRequest(request, target, 3);
+  expect(target.subarray(3, end).equals(encodeCommand(words))).toBe(true);
+  const left = request.bytes.toString("latin1").replace(/\0+/g, "");
+  expect(left.length).toBeLessThan(1 << 20);
+  expect(left.startsWith(neighbour) && left.endsWith(neighbour)).toBe(true);
 });

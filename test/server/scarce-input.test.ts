@@ -60,3 +60,18 @@ test.each([
     spill.closeIfUnused();
   },
 );
+
+test("a client that waits behind hundreds of others keeps one KiB of its request", () => {
+  const directory = mkdtempSync(`${tmpdir()}/dkv-spill-`);
+  using _ = { [Symbol.dispose]: () => rmSync(directory, { recursive: true }) };
+  const fileSystem = new DiskFileSystem();
+  const spill = new InputSpill({ fileSystem, directory, minFreeDiskBytes: () => 0 });
+  const clients = new FakeClients(4 * MIB, spill);
+  const start = encodeRequest(["SET", "k", "v".repeat(900_000)]).subarray(0, 8192);
+  takeMemory(clients.account);
+  const sessions = Array.from({ length: 1000 }, () => clients.open().session);
+  for (const session of sessions) session.onData(Buffer.from(start));
+  expect(sessions.at(-1).parser.unreadBytes).toBe(1024);
+  for (const session of sessions) session.kill();
+  spill.closeIfUnused();
+});

@@ -221,12 +221,12 @@ export class MemoryKeeper {
     account.isExhausted = !hasMore && headroomBytes < 0;
     tables.limit(this.#plan.tuning.tableMemoryBytes! / (account.isExhausted ? 4 : 1));
     account.setHeadroom(hasMore ? headroomBytes : Number.POSITIVE_INFINITY, isTight);
-    if (!hasMore && this.#roomBelow(LOG_MARGINS) < 0) this.#dropCompiled();
+    if (!hasMore && this.#roomBelow(LOG_MARGINS) < comingBytes) this.#dropCompiled(comingBytes);
   }
 
-  #dropCompiled(): void {
+  #dropCompiled(comingBytes: number): void {
     const { clock, processMemory } = this.#parts;
-    const isUrgent = this.#roomBelow(COMPILED_MARGINS) < 0;
+    const isUrgent = this.#roomBelow(COMPILED_MARGINS) < comingBytes;
     const keptMs = isUrgent ? COMPILED_KEPT_MS : COMPILED_OLD_MS;
     if (clock.monotonicMs() - this.#compiledDroppedMs < keptMs) return;
     this.#compiledDroppedMs = clock.monotonicMs();

@@ -32,7 +32,7 @@ const SLOW_REVIEWS = 10;
 const LENT_REVIEWS = 100;
 /** … and after so many it counts as away, whatever it waits for. */
 const AWAY_REVIEWS = 300;
-/** More waiting holders are a crowd, which borrows only memory that is spare. */
+/** More holders, with bytes or waiting for them, are a crowd, which borrows only memory that is spare. */
 const BORROWERS_MAX = 4;
 
 /** client: work for this node's clients. peer: for those of other nodes. reply: a reply of another node. */
@@ -269,13 +269,17 @@ export class MemoryAccount {
   }
 
   get #room(): number {
-    const freeBytes =
-      this.#claims.length <= BORROWERS_MAX
-        ? this.#headroomBytes
-        : this.spareBytes - this.#heldBytes;
     const isLent = this.#seated.values().some((reviews) => reviews >= LENT_REVIEWS);
-    const lentBytes = isLent ? Math.min(freeBytes, this.holderBytesMax - this.#heldBytes) : 0;
-    return Math.max(this.#poolRoom, lentBytes);
+    if (!isLent) return Math.max(this.#poolRoom, 0);
+    const freeBytes = this.#isCrowded ? this.spareBytes - this.#heldBytes : this.#headroomBytes;
+    return Math.max(this.#poolRoom, Math.min(freeBytes, this.holderBytesMax - this.#heldBytes));
+  }
+
+  /** A crowd that comes one by one is served without a wait, so holders count as well. */
+  get #isCrowded(): boolean {
+    if (this.#claims.length > BORROWERS_MAX) return true;
+    const newcomers = this.#claims.filter(({ holder }) => holder.heldBytes === 0);
+    return this.#tickets.size + newcomers.length > BORROWERS_MAX;
   }
 
   get #poolRoom(): number {

@@ -127,12 +127,13 @@ test.each([
 });
 
 test.each([
-  [220, 0],
-  [235, 1],
-  [250, 2],
+  [220, 0, 0],
+  [235, 0, 1],
+  [250, 0, 2],
+  [220, 32, 2],
 ])(
-  "at %d of 256 MiB MemoryKeeper drops compiled code %d times in half a minute",
-  async (residentMib, expected) => {
+  "at %d of 256 MiB, with %d more to come, MemoryKeeper drops compiled code %d times in half a minute",
+  async (residentMib, comingMib, expected) => {
     const config = Config.load({ argv: ["--maxmemory", "256mb"], environment: {} });
     const [plan, account, clock] = [
       divideMemory(config),
@@ -148,6 +149,7 @@ test.each([
       dropCompiled: () => dropCount++,
     };
     const keeper = new MemoryKeeper({ config, plan, account, clock, processMemory }, store);
+    void account.take({ kind: "client", heldBytes: 0 }, comingMib * MIB);
     for (let look = 0; look < 3000; look++) {
       keeper.wake();
       clock.advance(10);

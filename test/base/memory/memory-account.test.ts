@@ -146,3 +146,13 @@ test("MemoryAccount lends a crowd only memory that is spare", () => {
   clock.advance(10);
   expect(account.heldBytes).toBe(300);
 });
+
+test("MemoryAccount lends a crowd that comes one by one only memory that is spare", () => {
+  const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
+  account.clock = clock;
+  account.spareBytes = 0;
+  for (let count = 0; count < 2; count++) void account.take(holderOf(), account.poolBytes + 1);
+  for (let ms = 0; ms < 2000; ms += 10) clock.advance(10);
+  for (let count = 0; count < 10; count++) void account.take(holderOf(), 5);
+  expect(account.waitingCount).toBe(7);
+});
