@@ -34,6 +34,8 @@ const LENT_REVIEWS = 100;
 const AWAY_REVIEWS = 300;
 /** More holders, with bytes or waiting for them, are a crowd, which borrows only memory that is spare. */
 const BORROWERS_MAX = 4;
+/** If only few wait for a lent seat during so many reviews, the holders are no crowd: one program may have them all. */
+const STUCK_REVIEWS = 100;
 
 /** client: work for this node's clients. peer: for those of other nodes. reply: a reply of another node. */
 export type HolderKind = "client" | "peer" | "reply";
@@ -81,6 +83,8 @@ export class MemoryAccount {
   readonly #tickets = new Map<MemoryHolder, number>();
   #lastTicket = 0;
   #review: Timer | undefined = undefined;
+  /** The reviews in a row at which few have waited for a lent seat. */
+  #stuckReviews = 0;
   /** By ticket. */
   #claims: Claim[] = [];
   /** With the number of reviews that each has been seated for. */
@@ -264,8 +268,16 @@ export class MemoryAccount {
       if (isSlow && holder.heldBytes <= this.#poolRoom) this.#seated.delete(holder);
       else this.#seated.set(holder, reviews + 1);
     }
+    this.#stuckReviews = this.#isStuck ? this.#stuckReviews + 1 : 0;
     this.#serve();
     this.#reviewSoon();
+  }
+
+  get #isStuck(): boolean {
+    if (this.#claims.length > BORROWERS_MAX) return false;
+    return this.#seated
+      .entries()
+      .some(([holder, reviews]) => reviews >= LENT_REVIEWS && holder.isAway?.() !== true);
   }
 
   get #room(): number {
@@ -278,6 +290,7 @@ export class MemoryAccount {
   /** A crowd that comes one by one is served without a wait, so holders count as well. */
   get #isCrowded(): boolean {
     if (this.#claims.length > BORROWERS_MAX) return true;
+    if (this.#stuckReviews >= STUCK_REVIEWS) return false;
     const newcomers = this.#claims.filter(({ holder }) => holder.heldBytes === 0);
     return this.#tickets.size + newcomers.length > BORROWERS_MAX;
   }

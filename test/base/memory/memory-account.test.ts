@@ -156,3 +156,38 @@ test("MemoryAccount lends a crowd that comes one by one only memory that is spar
   for (let count = 0; count < 10; count++) void account.take(holderOf(), 5);
   expect(account.waitingCount).toBe(7);
 });
+
+test.each([
+  ["one request waits, as in a program with many transactions", 1, false, true],
+  ["a crowd waits", 5, false, false],
+  ["the seat waits for another node", 1, true, false],
+])("MemoryAccount with many holders and no spare memory: %s", (_, waitingCount, isAway, lends) => {
+  const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
+  account.clock = clock;
+  account.spareBytes = 0;
+  void account.take({ ...holderOf(), isAway: () => isAway }, account.poolBytes + 1);
+  for (let count = 0; count < 4; count++) void account.take(holderOf(), account.poolBytes / 4);
+  const holders = Array.from({ length: waitingCount }, () => holderOf());
+  for (const holder of holders) void account.take(holder, 5);
+  for (let ms = 0; ms < 1500; ms += 10) clock.advance(10);
+  expect(account.waitingCount).toBe(waitingCount);
+  for (let ms = 0; ms < 1000; ms += 10) clock.advance(10);
+  expect(account.waitingCount).toBe(lends ? 0 : waitingCount);
+  for (const holder of holders) account.cancel(holder);
+  expect(account.tryTake(holderOf(), 5)).toBe(lends);
+});
+
+test("MemoryAccount counts holders as a crowd again after many have waited", () => {
+  const [account, clock] = [new MemoryAccount(LIMIT), new SimulatedClock(0)];
+  account.clock = clock;
+  account.spareBytes = 0;
+  for (let count = 0; count < 6; count++) void account.take(holderOf(), account.poolBytes / 4);
+  for (let ms = 0; ms < 2500; ms += 10) clock.advance(10);
+  expect(account.waitingCount).toBe(0);
+  const crowd = Array.from({ length: 5 }, () => holderOf());
+  for (const holder of crowd) void account.take(holder, account.holderBytesMax);
+  expect(account.tryTake(holderOf(), 5)).toBe(false);
+  clock.advance(10);
+  for (const holder of crowd) account.cancel(holder);
+  expect(account.tryTake(holderOf(), 5)).toBe(false);
+});
