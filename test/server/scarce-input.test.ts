@@ -71,6 +71,7 @@ test("a client that waits behind hundreds of others keeps one KiB of its request
   takeMemory(clients.account);
   const sessions = Array.from({ length: 1000 }, () => clients.open().session);
   for (const session of sessions) session.onData(Buffer.from(start));
+  expect(sessions[600].parser.unreadBytes).toBe(8192);
   expect(sessions.at(-1).parser.unreadBytes).toBe(1024);
   for (const session of sessions) session.kill();
   spill.closeIfUnused();

@@ -25,7 +25,7 @@ function lastWaits(costsMs) {
 }
 
 test("a session with brief commands waits for one turn, not for a round of long ones", () => {
-  expect(lastWaits([0.01, ...new Array(100).fill(2)])[0]).toBeLessThan(10);
+  expect(lastWaits([0.5, ...new Array(100).fill(2)])[0]).toBeLessThan(10);
 });
 
 test("a crowd with brief commands leaves half of the time to long ones", () => {

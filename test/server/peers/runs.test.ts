@@ -1,5 +1,6 @@
 /** Commands in a row travel to their owner as one run, which both ends may split. */
 import { afterAll, afterEach, beforeAll, beforeEach, expect, mock, spyOn, test } from "bun:test";
+import * as pages from "../../../src/base/memory/memory-pages.ts";
 import * as codec from "../../../src/cluster/transport/forward-codec.ts";
 import * as pieces from "../../../src/cluster/transport/forward-pieces.ts";
 import { TransportForwarder } from "../../../src/cluster/transport/forwarder.ts";
@@ -139,4 +140,17 @@ test("the timeout of a run begins again, even if a reply has overtaken the owner
   receive(codec.CHANNEL_REPLIES, 1, 2);
   expect(outcomes).toEqual({ a: codec.KIND_REPLIED, b: codec.KIND_REPLIED });
   expect(isAwaited()).toBe(false);
+});
+
+test("a long MSET gives up its pages as it is forwarded", async () => {
+  const pairs = Array.from({ length: 3000 }, (_, at) => `k${at} ${`${at}`.repeat(300)}`);
+  const { releasePages } = pages;
+  const starts = [];
+  spyOn(pages, "releasePages").mockImplementation((bytes) => {
+    starts.push(Buffer.from(bytes.subarray(0, 4)).toString());
+    releasePages(bytes);
+  });
+  const replies = await ask(client, `MSET ${pairs.join(" ")}`, "GET k999");
+  expect(replies).toEqual(["+OK\r\n", bulk("999".repeat(300))]);
+  expect(starts).toContain("MSET");
 });
