@@ -186,6 +186,18 @@ describe("the log", () => {
     const layouts = await Promise.all(times.map((ms) => repository.layoutAt(SET.history, ms)));
     expect(layouts.map((layout) => layout?.users?.[0]?.[1])).toEqual(["on", "off"]);
   });
+
+  test("a change of the users is stored before the writes that follow it", async () => {
+    const world = await ArchivedStore.open();
+    world.archiver.keepLayout({ mode: "server", sets: [], users: [["app", "off"]] });
+    await world.write();
+    const stored = [];
+    world.objects.before = (call, name) => {
+      if (call === "put") stored.push(/\/(layout|log)s?\//.exec(name)?.[1]);
+    };
+    await world.archive();
+    expect(stored.slice(0, 2)).toEqual(["layout", "log"]);
+  });
 });
 
 describe("a moment that could be restored", () => {

@@ -108,8 +108,8 @@ export class LineWriter {
     return end.index > (base?.readyIndex ?? 0) && end.nextSequence !== baseLink?.nextSequence;
   }
 
-  /** Archives all records that are written now. Calls `beforeSeen` once the node is confirmed as the writer. Throws LineEnded. */
-  async round(kind: RoundKind, beforeSeen: () => Promise<void>): Promise<void> {
+  /** Archives all records that are written now. Calls `sendLayouts` before the frames, and again before `seen`. Throws LineEnded. */
+  async round(kind: RoundKind, sendLayouts: () => Promise<void>): Promise<void> {
     const term = this.#term;
     const { clock } = term.options;
     const isSeenDue = kind === "last" || clock.monotonicMs() >= this.#seenAtMs + SEEN_PAUSE_MS;
@@ -124,12 +124,14 @@ export class LineWriter {
       await this.#checkObjects();
     }
     await term.settle(index);
+    // A moment that can be restored needs its users. A failure must not hold up the log: it shows again below.
+    if (isSending) await sendLayouts().catch(() => undefined);
     if (isSending) this.#listedIndex = this.end.index;
     while (isSending && this.end.index < index) await this.#send(index);
     await this.#checkObjects();
     await term.confirm();
     await this.#checkSlots();
-    await beforeSeen();
+    await sendLayouts();
     if (!isSeenDue) return;
     const { base, logBytes, end } = this;
     this.#seenAtMs = clock.monotonicMs();

@@ -307,6 +307,7 @@ export class Schedule {
 
   async #sendLayouts(): Promise<void> {
     const term = this.#term;
+    if (this.#layouts.length > 0) await term.confirm();
     for (; this.#layouts.length > 0; this.#layouts.shift()) {
       const { timeMs, layout } = this.#layouts[0]!;
       await term.sender.putLayout(term.source.history, timeMs, layout);

@@ -186,7 +186,8 @@ async function checkNewest(audit: BackupAudit, last: LastState): Promise<void> {
   }
   const layout = await audit.repository.layoutAt(last.clusterId, Infinity);
   const slots = new Map(layout?.sets.map((set) => [set.id, set.slots]));
-  if (!Bun.deepEquals(slots, last.slots)) throw new Error("the last layout has other sets");
+  if (!Bun.deepEquals(slots, last.slots))
+    throw new Error(`the last layout has ${Bun.inspect(slots)}, not ${Bun.inspect(last.slots)}`);
   const users = (layout?.users ?? []).map(([name]) => name).sort();
   if (users.join() !== last.users.join()) throw new Error(`the last layout has the users ${users}`);
 }
