@@ -12,13 +12,14 @@ const TIMEOUT_MS = 24 * 3_600_000;
 interface BackupBug extends ClusterBug {
   /** A `seen` is false only if a round meets the fault; a gap needs a flush between two rounds. */
   readonly intervalMs: number;
-  readonly valueBytes: number;
+  readonly clients: Partial<ClusterSwarm["clients"]>;
+  readonly clocks?: Partial<ClusterSwarm>;
 }
 
 const BUGS: readonly BackupBug[] = [
   {
     name: "a writer stores seen without its quorum",
-    seed: 80,
+    seed: 7,
     file: "src/backup/archiver/term.ts",
     correct: `    if (!(await this.source.isStillWriter()))
       throw new Superseded("this node cannot confirm that it is still the writer");
@@ -31,7 +32,9 @@ const BUGS: readonly BackupBug[] = [
     if (!this.store.hasRecordsAfter(this.store.linkAt(this.keptIndex) ?? ({} as never))) return;`,
     theme: "cut off",
     intervalMs: 100,
-    valueBytes: 16,
+    // The writer has to be idle when it is cut off, and its clock ahead of its successor's.
+    clients: { valueBytes: 16, count: 2, thinkMicros: 500_000 },
+    clocks: { wallOffsetMs: 5000, areClocksRight: false },
     shownBy: /false seen|has a gap/,
   },
   {
@@ -42,7 +45,7 @@ const BUGS: readonly BackupBug[] = [
     wrong: "archive.noteArchived(Number.MAX_SAFE_INTEGER);",
     theme: "handover",
     intervalMs: 5000,
-    valueBytes: 100_000,
+    clients: { valueBytes: 100_000 },
     shownBy: /has a gap/,
   },
 ];
@@ -67,13 +70,15 @@ for (const bug of BUGS) {
     async () => {
       const planted = await importWithBug(bug, "test/sim/cluster/cluster-scenario.ts");
       const scenario = (planted as { backupScenario: typeof backupScenario }).backupScenario;
-      const { intervalMs, valueBytes } = bug;
+      const { intervalMs, clients, clocks } = bug;
       const adjust = (swarm: ClusterSwarm): ClusterSwarm => ({
         ...swarm,
+        ...clocks,
         backup: { ...swarm.backup!, intervalMs, logBytesMax: Infinity, delayMicros: 1000 },
-        clients: { ...swarm.clients, valueBytes },
+        clients: { ...swarm.clients, ...clients },
       });
       const run = (seed: number) => scenario(bug.theme, adjust).run(seed);
+      expect(() => backupScenario(bug.theme, adjust).run(bug.seed!)).not.toThrow();
       expect(await isFound(bug, PLANTED_SEEDS_MAX, run)).toBe(true);
     },
     TIMEOUT_MS,

@@ -50,11 +50,27 @@ async function importInto(port: number, path: string): Promise<void> {
   expect(await ask(port, "FEED", "LIST")).toEqual([]);
 }
 
+/** A peer that loads a base of commands loses the pending entries whose entry is deleted. dkv keeps them. */
+const ACKNOWLEDGE_DELETED = `
+  for database = 0, 15 do
+    redis.call('SELECT', database)
+    for _, key in ipairs(redis.call('SCAN', 0, 'COUNT', 100000, 'TYPE', 'stream')[2]) do
+      for _, group in ipairs(redis.pcall('XINFO', 'GROUPS', key)) do
+        for _, pending in ipairs(redis.call('XPENDING', key, group[2], '-', '+', 100000)) do
+          local id = pending[1]
+          if #redis.call('XRANGE', key, id, id) == 0 then redis.call('XACK', key, group[2], id) end
+        end
+      end
+    end
+  end`;
+
 /** Returns a directory with the AOF of a random load, which was rewritten midway. */
 async function randomAof(peer: Peer, flags: readonly string[]): Promise<string> {
   const { port, directory } = await peerWith(peer, flags);
   const load = await RandomWrites.open(port, { seed: SEED, shortExpiryMs: SHORT_EXPIRY_MS });
   await load.run(STEPS);
+  if (flags.join(" ").includes("--aof-use-rdb-preamble no"))
+    expect(await ask(port, "EVAL", ACKNOWLEDGE_DELETED, "0")).toBeNull();
   await ask(port, "BGREWRITEAOF");
   await load.run(STEPS);
   await until("the rewrite ends", async () =>

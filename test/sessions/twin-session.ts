@@ -73,7 +73,7 @@ function received({ frames, isClosed }: Wire, translate: (text: string) => strin
     replies: replies
       .map(shortenClients)
       .join(" ")
-      .replace(/(?<=\$modules )\*2 .*?\$bf .*?\$args /g, "")
+      .replace(/(?<=\$modules )\*\d+( [%*]\d \$name .*?\$args \*0)+/g, "*0")
       .replace(/(?<=\$version )\S+|(?<=\$role )\S+|(?<=\$replicas :)\d+/g, "?"),
     unasked: unasked
       .filter((text) => !/"WAIT"|tracking-redir-broken/.test(text))

@@ -254,7 +254,7 @@ export const CLUSTER_BUGS: readonly ClusterBug[] = [
   },
   {
     name: "a window of pieces that is lost is not sent again",
-    seed: 14,
+    seed: 25,
     file: "src/cluster/resharding/source-move.ts",
     correct: "if (isLost) this.#sentCount = this.#rampBytes = 0;",
     wrong: "if (isLost) this.#rampBytes = 0;",
