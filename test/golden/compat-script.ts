@@ -21,6 +21,7 @@
  *     @sleep 20                   milliseconds
  *
  * A request that has to wait before the script continues follows a PING in one `raw>`: the PONG leaves when it waits.
+ * A replica answers the PING itself, so a script that is also played through one sleeps after it.
  *
  * run() plays a section and returns its text with every expectation that did not hold replaced by what the server
  * said: equal text means success, and the text itself is the rewritten file.

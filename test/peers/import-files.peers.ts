@@ -67,7 +67,13 @@ const ACKNOWLEDGE_DELETED = `
 /** Returns a directory with the AOF of a random load, which was rewritten midway. */
 async function randomAof(peer: Peer, flags: readonly string[]): Promise<string> {
   const { port, directory } = await peerWith(peer, flags);
-  const load = await RandomWrites.open(port, { seed: SEED, shortExpiryMs: SHORT_EXPIRY_MS });
+  // In a late load Redis 8.8 loses a field whose expiry was removed in time. dkv and Valkey keep it.
+  const without = peer.isValkey ? [] : ["HPERSIST", "HGETEX"];
+  const load = await RandomWrites.open(port, {
+    seed: SEED,
+    shortExpiryMs: SHORT_EXPIRY_MS,
+    without,
+  });
   await load.run(STEPS);
   if (flags.join(" ").includes("--aof-use-rdb-preamble no"))
     expect(await ask(port, "EVAL", ACKNOWLEDGE_DELETED, "0")).toBeNull();
