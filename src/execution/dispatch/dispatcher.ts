@@ -139,7 +139,7 @@ export class Dispatcher {
   }
 
   #execute(client: RunningClient): Promise<void> | undefined {
-    const { long } = this.#server.scripts;
+    const long = this.#server.scripts.longOf(client);
     this.effect = "none";
     // Before all checks: they were made when the unit began, and its commands may have changed their result.
     if (long !== undefined && this.#isAnswerDue(client, long))
@@ -155,7 +155,7 @@ export class Dispatcher {
     const spec = this.#specOf(client);
     if (spec === undefined) return undefined;
     const route = this.#router?.route(client, spec);
-    if (route === undefined) return this.#runHere(client, spec, long);
+    if (route === undefined) return this.#runHere(client, spec);
     return route.kind === "read"
       ? this.#runAtReplica(client, spec, route)
       : this.#follow(client, spec, route);
@@ -171,7 +171,7 @@ export class Dispatcher {
     if (route.clockMs > nowMs && store.replica !== undefined) store.nowMs = route.clockMs;
     store.forwardsExpired = route.clockMs > 0;
     try {
-      const wait = this.#runHere(client, spec, this.#server.scripts.long);
+      const wait = this.#runHere(client, spec);
       if (wait === undefined) route.count++;
       return wait;
     } finally {
@@ -180,26 +180,18 @@ export class Dispatcher {
     }
   }
 
-  #runHere(
-    client: RunningClient,
-    spec: CommandSpec,
-    long: LongWork | undefined,
-  ): Promise<void> | undefined {
+  #runHere(client: RunningClient, spec: CommandSpec): Promise<void> | undefined {
     if (this.#isRefusingWrites && this.#refuseWrite(client, spec)) return undefined;
     const busy = this.#refusalWhenBusy(client, spec);
     if (busy !== undefined && !isProbe(client, spec)) return this.#reject(client, spec, busy);
     if (client.transaction !== undefined && !spec.isUnqueued) {
       return this.#queue(client, spec);
     }
-    return this.#runOrWait(client, spec, long);
+    return this.#runOrWait(client, spec);
   }
 
-  #runOrWait(
-    client: RunningClient,
-    spec: CommandSpec,
-    long: LongWork | undefined,
-  ): Promise<void> | undefined {
-    const held = long?.waitOf(spec) ?? this.#hold(client, spec);
+  #runOrWait(client: RunningClient, spec: CommandSpec): Promise<void> | undefined {
+    const held = this.#server.scripts.long?.waitOf(spec) ?? this.#hold(client, spec);
     if (held === undefined) return this.#run(client, spec, undefined);
     return typeof held === "string" ? this.#reject(client, spec, held) : this.#wait(client, held);
   }
@@ -228,7 +220,7 @@ export class Dispatcher {
 
   /** Returns true if the client's long command is over. Takes it back instead if this node may no longer write. */
   #isAnswerDue(client: RunningClient, long: LongWork): boolean {
-    if (long.client !== client || !long.isOver) return false;
+    if (!long.isOver) return false;
     if (!long.isComplete) return true;
     const effect = this.#effectOf(client, client.lastCommand!);
     if (long.isRevoked || (effect === "write" && this.#authority?.admit(client) !== undefined)) {

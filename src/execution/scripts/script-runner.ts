@@ -5,7 +5,7 @@
  *              ├─ an interrupt ─────────────► the unit is taken back, and the script runs again from its start
  *              └─ too long, or too often ───► the same, but in slices of a held unit (long-command.ts)
  *
- * Hot: run.
+ * Hot: longOf, run.
  */
 
 import type { Clock } from "../../base/clock.ts";
@@ -60,6 +60,10 @@ export class ScriptRunner implements Scripting {
     this.functions = new FunctionLibraries((source) => this.engines.forget(source));
   }
 
+  longOf(client: RunningClient): LongCommand | undefined {
+    return this.#setbacks.size === 0 ? undefined : this.#setbacks.get(client)?.long;
+  }
+
   run(client: RunningClient, invocation: Invocation): void {
     if (this.#setbacks.size > 0 && this.#isLong(client, invocation)) return;
     this.#run ??= new ScriptRun(
@@ -90,7 +94,7 @@ export class ScriptRunner implements Scripting {
 
   /** ServerContext.runTransaction. */
   runTransaction(client: RunningClient): void {
-    if (this.#setbacks.get(client)?.long !== undefined) throw TAKES_LONG;
+    if (this.longOf(client) !== undefined) throw TAKES_LONG;
     this.#executor.runTransaction(client);
   }
 

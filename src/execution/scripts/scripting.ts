@@ -41,6 +41,8 @@ export interface Scripting {
   readonly engines: EnginePool;
   /** The command that holds the store, or that has held it last and waits to run again. */
   readonly long: LongWork | undefined;
+  /** Returns the client's own long command. One that has failed or waits holds nothing, so `long` may be another one by then. Hot. */
+  longOf(client: Client): LongWork | undefined;
   /** Runs a script within the open unit, and appends its reply. */
   run(client: Client, invocation: Invocation): void;
   /** Resolves TAKES_LONG. Returns what the client waits for. REQUIRES: the unit was taken back. */

@@ -62,7 +62,7 @@ export const noteCommand = (
   spec: CommandSpec,
 ): void => {
   // The calls of a long script are noted in its slices.
-  if (scripts.long?.client === client) return;
+  if (scripts.longOf(client) !== undefined) return;
   const { request } = client;
   client.footprint = client.database === 0 ? NO_SLOT : OTHER_DATABASE;
   if (spec.isUnqueued) {

@@ -195,9 +195,8 @@ export class PeerLink {
   /** Ends a WAIT whose reply is wanted now, and a long script whose client has gone. */
   #endUnwanted(peer: PeerSession): void {
     if (peer.isWaitOver) peer.session.unblock?.("timeout");
-    const { long } = this.#parts.server.scripts;
-    if (peer.isClientGone && long?.client === peer.session && long.invocation !== undefined)
-      peer.close();
+    const long = this.#parts.server.scripts.longOf(peer.session);
+    if (peer.isClientGone && long?.invocation !== undefined) peer.close();
   }
 
   #waitOf(ticket: number, session: Session): PeerWaitView {

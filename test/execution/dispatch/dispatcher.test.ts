@@ -75,7 +75,7 @@ class Fixture {
       latency: { thresholdMs: 0 },
       watchedKeys: { removeAll() {} },
       keyObserver: { isOn: false },
-      scripts: { long: undefined },
+      scripts: { long: undefined, longOf: () => undefined },
       broker: { takeBack() {} },
       logger: { error: (_: object, message: string) => this.logged.push(message) },
     } as unknown as ServerContext;
