@@ -1,7 +1,9 @@
 /**
  * Time, the only place that asks for it: production passes SystemClock, tests and the simulator their own.
  */
+
 import { assert } from "./assert.ts";
+import { Scheduler } from "./scheduler.ts";
 
 export interface Timer {
   cancel(): void;
@@ -17,6 +19,8 @@ export interface Clock {
   every(intervalMs: number, action: () => void): Timer;
   /** Runs `action` once the events that are ready now have been handled. */
   immediate(action: () => void): void;
+  /** Shares the event loop that runs these timers and immediates. */
+  readonly scheduler: Scheduler;
   /** Present if dkv runs the turns of its clients' sockets itself (ring/ring-loop.ts). */
   readonly turns?: Turns;
 }
@@ -43,6 +47,8 @@ export function sleep(clock: Clock, delayMs: number): Promise<void> {
 export const TIMER_MS_MAX = 2 ** 31 - 1;
 
 export class SystemClock implements Clock {
+  readonly scheduler: Scheduler = new Scheduler(this);
+
   wallMs(): number {
     return Date.now();
   }
@@ -107,5 +113,6 @@ export function stoppedAt(clock: Clock, wallMs: number): Clock {
     after: (delayMs, action) => clock.after(delayMs, action),
     every: (intervalMs, action) => clock.every(intervalMs, action),
     immediate: (action) => clock.immediate(action),
+    scheduler: clock.scheduler,
   };
 }

@@ -3,6 +3,7 @@
  *
  *     ZADD key NX 1 a 2 b 3 c   ─►   ZADD key NX 1 a 2 b   ZADD key NX 3 c
  */
+import { QUOTA_MS } from "../base/scheduler.ts";
 import type { ReplyWriter } from "../resp/reply-writer.ts";
 import { Request } from "../resp/request.ts";
 import { integerArgument, isWord } from "./arguments.ts";
@@ -24,7 +25,6 @@ const SETTING_WORDS_MAX = 8;
 /** Items of one part. Each may read a block from the disk; larger parts write a page less often. */
 const PART_ITEMS_MIN = 32;
 const PART_ITEMS_MAX = 2048;
-const PART_MS = 4;
 
 /** Returns the number of words that each part repeats. */
 function headWordsOf(
@@ -144,7 +144,7 @@ export class CommandParts {
 
   /** Called with a part's duration, and its reply, which begins at `start`. Leaves only what belongs to the whole reply. */
   note(writer: ReplyWriter, start: number, durationMs: number): void {
-    const items = durationMs < PART_MS ? this.#items * 2 : this.#items >> 1;
+    const items = durationMs < QUOTA_MS ? this.#items * 2 : this.#items >> 1;
     this.#items = Math.max(PART_ITEMS_MIN, Math.min(PART_ITEMS_MAX, items));
     const { reply } = this.#division;
     if (reply === "array") {

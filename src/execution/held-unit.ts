@@ -8,6 +8,7 @@
  * its writes, its messages, and its reply so far. REQUIRES: leave() comes before every `await`.
  */
 
+import { WorkGroup } from "../base/scheduler.ts";
 import { freePiece, type Piece } from "../resp/reply-writer.ts";
 import type { Request } from "../resp/request.ts";
 import type { Store } from "../store/store.ts";
@@ -23,7 +24,6 @@ import type { CommandSpec } from "./table/command-table.ts";
 /** The unit was taken back from outside, and its command begins again with the dispatcher's checks. */
 export const REVOKED = new Interrupt("the held unit was taken back");
 
-const SLICE_MS = 5;
 /** A command runs again after each wait for blocks. After so many waits it reads synchronously. */
 const COLD_WAITS_MAX = 8;
 
@@ -46,8 +46,6 @@ export class HeldUnit implements UnitSlices {
   /** The unit's own writes break the client's watches only when it ends. */
   #wasWatchBroken = false;
   #breaksWatch = false;
-  /** The first check ends the slice: the turn in which the unit begins has lasted long enough. */
-  #sliceEndMs = 0;
   /** The reply of earlier slices: copies of the writer's bytes, and its pieces. */
   readonly #reply: (Buffer | Piece)[] = [];
   /** The current command's waits for blocks, and what loads those that it has just missed. */
@@ -87,7 +85,7 @@ export class HeldUnit implements UnitSlices {
 
   /** Whether the slice has to end before the next command. */
   isDue(): boolean {
-    return this.#load !== undefined || this.#server.clock.monotonicMs() >= this.#sliceEndMs;
+    return this.#load !== undefined || this.#server.clock.scheduler.shouldYield();
   }
 
   /** Begins a slice, unless one is under way. */
@@ -170,8 +168,7 @@ export class HeldUnit implements UnitSlices {
     // The selection tells which key was missed, and leave() keeps it.
     this.leave();
     await load?.();
-    await this.#store.nextTurn();
-    this.#sliceEndMs = this.#server.clock.monotonicMs() + SLICE_MS;
+    await this.#store.nextTurn(WorkGroup.URGENT);
   }
 
   /**

@@ -8,6 +8,7 @@
 import { assert } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
+import type { Scheduler } from "../base/scheduler.ts";
 import type { Client } from "../execution/client.ts";
 import type { BlockedClients } from "../execution/clients/blocked-clients.ts";
 import type { Dispatcher } from "../execution/dispatch/dispatcher.ts";
@@ -22,7 +23,6 @@ import type { InputSpill } from "./input-spill.ts";
 import type { Session } from "./session.ts";
 import { BATCH_REQUESTS, type SessionHost, VALUE_TOO_LONG } from "./session.ts";
 import { tooBigRequest } from "./session-memory.ts";
-import { TimeSlice } from "./time-slice.ts";
 
 /** Number of sessions whose replies are sent together. */
 const SENT_TOGETHER = 8;
@@ -43,7 +43,7 @@ export class BatchHost implements SessionHost {
   readonly server: ServerContext;
   readonly limits: ParserLimits;
   readonly batch = Array.from({ length: BATCH_REQUESTS }, () => new Request());
-  readonly slice: TimeSlice;
+  readonly scheduler: Scheduler;
   readonly account: MemoryAccount;
   readonly keptInput: KeptInput;
   /** Called after a bug, such as a failed assertion: ends the process. */
@@ -77,7 +77,7 @@ export class BatchHost implements SessionHost {
     this.#broker = server.broker;
     this.onFatal = options.onFatal;
     this.limits = parserLimits(server);
-    this.slice = new TimeSlice(clock);
+    this.scheduler = clock.scheduler;
     this.account = account;
     account.clock = clock;
     this.keptInput = new KeptInput(account, options.spill);

@@ -19,6 +19,7 @@ import { freeBuffer } from "../base/memory/slab-pool.ts";
 import { hasDroppedPackets } from "../base/net/dropped-packets.ts";
 import { dropLastBytes, hasPeerEnded } from "../base/net/socket-end.ts";
 import type { StreamSocket } from "../base/net/stream-socket.ts";
+import type { Scheduler } from "../base/scheduler.ts";
 import { NO_USER, type User } from "../execution/access/user.ts";
 import { Client } from "../execution/client.ts";
 import type { CommandContext, RunningClient, ServerContext } from "../execution/handler.ts";
@@ -42,7 +43,6 @@ import type { Store } from "../store/store.ts";
 import { Inflow, type KeptInput } from "./inflow.ts";
 import { Outbox, type Passed } from "./outbox.ts";
 import { SessionMemory, SIP_BYTES, tooBigRequest } from "./session-memory.ts";
-import { LOOK_MASK, type TimeSlice } from "./time-slice.ts";
 
 /** Most requests that are parsed before the first of them runs. */
 export const BATCH_REQUESTS = 64;
@@ -58,8 +58,7 @@ export interface SessionHost extends Passed {
   readonly keptInput: KeptInput;
   /** BATCH_REQUESTS requests, which the running session uses. */
   readonly batch: Request[];
-  /** Measures the running session's time, and has the queue of waiting sessions. */
-  readonly slice: TimeSlice;
+  readonly scheduler: Scheduler;
   /** Fetches the memory that the first `count` requests of the batch will need. */
   warm(count: number): void;
   /** Begins a batch of commands. The store's clock stands still during a batch. */
@@ -86,6 +85,8 @@ export interface SessionHost extends Passed {
   onFatal(error: Error): void;
 }
 
+/** Within a batch, a session asks the scheduler after every sixteenth command. Reading the clock costs a tenth of a short one. */
+const LOOK_MASK = 15;
 const NO_REQUEST = new Request();
 /** Overwrites chunks that the session has let go, so that tests notice code that still reads them. */
 const POISON = 0xa5;
@@ -112,7 +113,7 @@ export class Session extends Client implements RunningClient {
   #isReadingOn = false;
   /** Whether the session waits in the queue for its turn. */
   #isTurnDue = false;
-  /** See SliceUser. */
+  /** See ScheduledSession. */
   briefScore = 0;
   /** lost: the socket has closed, and commands are left to run. ending: this side has closed it. */
   #socketState: "open" | "lost" | "ending" = "open";
@@ -552,7 +553,7 @@ export class Session extends Client implements RunningClient {
   #run(hasWaited = false): void {
     this.#isRunning = true;
     this.#isCutShort = false;
-    this.#host.slice.begin();
+    this.#host.scheduler.beginRun();
     this.#host.beginBatch(this);
     try {
       if (!hasWaited || !this.#runRequest()) this.#runCommands();
@@ -562,7 +563,7 @@ export class Session extends Client implements RunningClient {
     this.#isRunning = false;
     this.#host.endBatch();
     this.flush(this.#host.batchTag, this.#host.batchRound);
-    this.#host.slice.end(this);
+    this.#host.scheduler.endRun(this);
     if (!this.isParked && this.#waiting.length === 0) this.parser.trim();
     this.#admitLarge();
     this.countMemory();
@@ -633,7 +634,7 @@ export class Session extends Client implements RunningClient {
   }
 
   #runCommands(): void {
-    if (this.#host.slice.isTurnOver) {
+    if (this.#host.scheduler.isTurnOver) {
       this.#letOthersRun();
       return;
     }
@@ -641,7 +642,7 @@ export class Session extends Client implements RunningClient {
       this.request = this.#waiting.shift()!;
       this.batchEnd = 0;
       if (this.#runRequest()) return;
-      if ((count & LOOK_MASK) === 0 && this.#host.slice.isLong()) {
+      if ((count & LOOK_MASK) === 0 && this.#host.scheduler.shouldYield()) {
         this.#letOthersRun();
         return;
       }
@@ -664,7 +665,8 @@ export class Session extends Client implements RunningClient {
       this.request = batch[i]!;
       const hasStopped = this.request.count > 0 && this.#runRequest();
       const looks = (i & LOOK_MASK) === LOOK_MASK && i + 1 < count;
-      const isLong = !hasStopped && looks && this.#host.slice.isLong();
+      // Keeping the rest of a batch is expensive.
+      const isLong = !hasStopped && looks && this.#host.scheduler.mustYield();
       if (!hasStopped && !isLong) continue;
       this.batchEnd = 0;
       this.#waiting.push(...takeRest(batch, i, count));
@@ -673,7 +675,7 @@ export class Session extends Client implements RunningClient {
     }
     if (this.#status === ParseStatus.MALFORMED) this.#endWith(this.parser.error);
     if (this.#status !== ParseStatus.COMPLETE) return false;
-    if (!this.parser.hasUnread || !this.#host.slice.isOver()) return true;
+    if (!this.parser.hasUnread || !this.#host.scheduler.shouldYield()) return true;
     this.#letOthersRun();
     return false;
   }
@@ -689,7 +691,7 @@ export class Session extends Client implements RunningClient {
 
   #awaitTurn(goOn: () => void): void {
     this.#isTurnDue = true;
-    this.#host.slice.wait(this, () => {
+    this.#host.scheduler.queueSession(this, () => {
       this.#isTurnDue = false;
       goOn();
     });
@@ -793,7 +795,7 @@ export class Session extends Client implements RunningClient {
   }
 
   #unpark(): void {
-    if (this.#host.slice.isTurnOver) {
+    if (this.#host.scheduler.isTurnOver) {
       this.#awaitTurn(() => this.#unpark());
       return;
     }

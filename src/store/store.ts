@@ -17,6 +17,7 @@ import { StoreFault } from "../base/errors.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import { RecordType } from "../base/record/record.ts";
 import { EXPIRY_UNDECLARED, Refusal } from "../base/reply-errors.ts";
+import { type Scheduler, WorkGroup } from "../base/scheduler.ts";
 import { SYSTEM_DATABASE, spaceOfSlot } from "../base/slots/database.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
@@ -62,7 +63,6 @@ import {
   UnitWork,
 } from "./units/interrupt.ts";
 import { Rest } from "./units/rest.ts";
-import { SharedTurns } from "./units/shared-turns.ts";
 import { Housekeeping } from "./upkeep/housekeeping.ts";
 import { cachesOf, type StoreCaches } from "./upkeep/store-caches.ts";
 
@@ -152,7 +152,7 @@ export class Store {
   forwardsExpired = false;
   readonly slotHash: SlotHash;
   readonly #rest = new Rest();
-  readonly #turns: SharedTurns;
+  readonly #scheduler: Scheduler;
   /** The tag of a held unit's commands before the current one, and whether that one may wait for a block. */
   #heldTag = 0;
   #mayHeldWait = false;
@@ -163,7 +163,7 @@ export class Store {
 
   constructor(parts: StoreParts) {
     this.#parts = parts;
-    this.#turns = new SharedTurns(parts.options.clock);
+    this.#scheduler = parts.options.clock.scheduler;
     this.#replica = parts.replica;
     this.slotHash = parts.slotHash;
     this.boundary = parts.options.boundary ?? new Boundary();
@@ -748,9 +748,14 @@ export class Store {
     return snapshotFilesOf(this.#parts);
   }
 
+  /** Returns true if the running work should continue after nextTurn(). */
+  shouldYield(): boolean {
+    return this.#scheduler.shouldYield();
+  }
+
   /** Resolves in a later turn of the event loop. */
-  nextTurn(): Promise<void> {
-    return this.#turns.next();
+  nextTurn(group: WorkGroup = WorkGroup.LONG): Promise<void> {
+    return this.#scheduler.nextTurn(group);
   }
 
   /** Called after the commit index has grown. */

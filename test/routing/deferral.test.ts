@@ -2,13 +2,13 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "bun:test";
 import { connect, type Socket } from "node:net";
 import type { Clock } from "../../src/base/clock.ts";
+import { Scheduler } from "../../src/base/scheduler.ts";
 import { ReplySplitter } from "../../src/resp/reply-splitter.ts";
 import type { RoutedClient } from "../../src/routing/client-routing.ts";
 import { Deferral } from "../../src/routing/deferral.ts";
 import type { ForwardUnit } from "../../src/routing/forward-unit.ts";
 import { Lane, type LaneUnit } from "../../src/routing/lane.ts";
 import type { PeerLink } from "../../src/server/peers/peer-link.ts";
-import { TimeSlice } from "../../src/server/time-slice.ts";
 import { SimRandom } from "../sim/random.ts";
 import { askText, encodeRequest } from "../support/raw-connection.ts";
 import { SocketLinks } from "../support/socket-links.ts";
@@ -232,7 +232,7 @@ describe.each(["sharded", "plain"] as const)("in a %s cluster", (mode) => {
     const { server } = cluster.writer(far[0]);
     const link = server.peerLink();
     server.context.clients.pause(cluster.clock, 2000, false);
-    const { prototype } = TimeSlice;
+    const { prototype } = Scheduler;
     const isTurnOver = Object.getOwnPropertyDescriptor(prototype, "isTurnOver")!;
     Object.defineProperty(prototype, "isTurnOver", { get: () => true });
     const settled = execute(link, key, [[1, `INCR ${key}`]], true);

@@ -103,7 +103,7 @@ test("ClientEviction counts no commands that wait for their turn: those clients 
   }
   expect(streaming.map(({ session }) => session.isTurnDue)).toEqual(streaming.map(() => true));
   expect(statistics.evictedClients).toBe(0);
-  await clients.turns(1000);
+  await clients.turns(7000);
   eviction.check();
   expect(statistics.evictedClients).toBe(0);
   expect(streaming.every(({ session }) => session.outbox.sentBytes === 20_001 * 5)).toBe(true);

@@ -1,6 +1,6 @@
 /** Clients that send commands without end and read every reply: none is disconnected, and others hardly notice them. */
 import { expect, spyOn, test } from "bun:test";
-import { TimeSlice } from "../../src/server/time-slice.ts";
+import { Scheduler } from "../../src/base/scheduler.ts";
 import { FakeClients } from "../support/fake-clients.ts";
 
 const MIB = 1 << 20;
@@ -26,7 +26,7 @@ test("a client that sends one command waits for one turn, however many others st
   expect(streaming.every(({ session }) => session.outbox.sentBytes === 640 * 5)).toBe(true);
 });
 
-test("a session runs fewer commands at a time, the more of them wait", () => {
+test("a session with a long pipeline runs for about one quota at a time", () => {
   const clients = new FakeClients(4 * MIB);
   const work = Array.from({ length: 640 }, () => ["SPEND", "0.01"]);
   const spentMs = Array.from({ length: 20 }, () => {
@@ -34,8 +34,8 @@ test("a session runs fewer commands at a time, the more of them wait", () => {
     clients.open().send(...work);
     return clients.clock.monotonicMs() - sinceMs;
   });
-  expect(spentMs[0]).toBeGreaterThan(5);
-  expect(spentMs[19]).toBeLessThan(1.5);
+  expect(spentMs[0]).toBeGreaterThan(0.75);
+  expect(Math.max(...spentMs)).toBeLessThan(1.5);
 });
 
 test("a turn ends in time, however many clients bring work in it", async () => {
@@ -47,7 +47,7 @@ test("a turn ends in time, however many clients bring work in it", async () => {
     reader.send(["SPEND", "3"]);
   }
   for (let turn = 0; turn < readers.length; turn++) {
-    expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(80);
+    expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(40);
     sinceMs = clients.clock.monotonicMs();
     await clients.turns(1);
   }
@@ -68,7 +68,7 @@ test("a turn ends in time, however many commands end their waits in it", async (
   for (let turn = 0; turn < readers.length; turn++) {
     const sinceMs = clients.clock.monotonicMs();
     await clients.turns(1);
-    expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(80);
+    expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(40);
   }
   expect(readers.every(({ session }) => session.outbox.sentBytes === 5)).toBe(true);
 });
@@ -84,7 +84,7 @@ test("the queue gets its share while other clients use up every turn", async () 
     const turnSinceMs = clients.clock.monotonicMs();
     await clients.turns(1);
     for (const client of early) client.send(["SPEND", "3"]);
-    expect(clients.clock.monotonicMs() - turnSinceMs).toBeLessThan(140);
+    expect(clients.clock.monotonicMs() - turnSinceMs).toBeLessThan(50);
   }
   expect(clients.clock.monotonicMs() - sinceMs).toBeLessThan(3 * late.length * 3);
 });
@@ -155,7 +155,7 @@ test("a pipeline that scarce memory has stopped continues if the scarcity ends i
   const client = clients.open();
   client.send(["HOLD"], ["REPLY", "20000"], ["PING"]);
   clients.account.count(8 * MIB);
-  using _ = spyOn(TimeSlice.prototype, "end").mockImplementationOnce(() =>
+  using _ = spyOn(Scheduler.prototype, "endRun").mockImplementationOnce(() =>
     clients.account.count(-8 * MIB),
   );
   clients.letGo();

@@ -6,10 +6,14 @@
  *   monotonic = start of this life + machine − machine at the start of this life
  *   wall      = epoch + machine + offset
  */
+
 import type { Clock, Timer } from "../../src/base/clock.ts";
+import { Scheduler } from "../../src/base/scheduler.ts";
 import type { SimEvent } from "./scheduler.ts";
 
 const WALL_EPOCH_MS = 1_700_000_000_000;
+/** Work takes no virtual time. So each look of the node's scheduler at its clock costs one of these, the same for a whole life. */
+const LOOK_COSTS_MS = [0.002, 0.02, 0.2, 2];
 
 /** What outlives the processes of a machine. */
 export class MachineClock {
@@ -55,6 +59,7 @@ export interface NodeClockOptions {
 }
 
 export class NodeClock implements Clock {
+  readonly scheduler: Scheduler;
   readonly #host: ClockHost;
   readonly #machine: MachineClock;
   readonly #turnMicros: number;
@@ -65,6 +70,15 @@ export class NodeClock implements Clock {
     this.#machine = machine;
     this.#turnMicros = options.turnMicros;
     this.#baseMicros = options.startMicros - machine.micros(host.nowMicros());
+    const lookMs = LOOK_COSTS_MS[options.startMicros % LOOK_COSTS_MS.length]!;
+    let workMs = 0;
+    this.scheduler = new Scheduler({
+      monotonicMs: () => {
+        workMs += lookMs;
+        return workMs;
+      },
+      immediate: (action) => this.immediate(action),
+    });
   }
 
   wallMs(): number {

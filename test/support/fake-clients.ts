@@ -14,7 +14,6 @@ import { Request } from "../../src/resp/request.ts";
 import { KeptInput } from "../../src/server/inflow.ts";
 import type { InputSpill } from "../../src/server/input-spill.ts";
 import { BATCH_REQUESTS, Session, type SessionHost } from "../../src/server/session.ts";
-import { TimeSlice } from "../../src/server/time-slice.ts";
 import { encodeRequest } from "./raw-connection.ts";
 import { SimulatedClock } from "./simulated-clock.ts";
 
@@ -129,7 +128,7 @@ export class FakeClients {
       ...{ server: server as unknown as ServerContext, account, keptInput },
       ...{ limits: { bulkBytesMax: 1 << 30, requestBytesMax: 1 << 30 } },
       batch: Array.from({ length: BATCH_REQUESTS }, () => new Request()),
-      slice: new TimeSlice(clock),
+      scheduler: clock.scheduler,
       ...{ confirmed: 0, ticks: 0, batchRound: 0 },
       get committed() {
         return frames.committed;

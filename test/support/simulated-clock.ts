@@ -2,7 +2,9 @@
  * Time that passes only when a test says so. Immediates queue up until runImmediates(), or, with `isLive`, run in
  * the runtime's next turn.
  */
+
 import type { Clock, Timer } from "../../src/base/clock.ts";
+import { Scheduler } from "../../src/base/scheduler.ts";
 
 interface Alarm {
   dueMs: number;
@@ -11,6 +13,7 @@ interface Alarm {
 }
 
 export class SimulatedClock implements Clock {
+  readonly scheduler: Scheduler = new Scheduler(this);
   readonly isLive: boolean;
   #wallMs: number;
   #monotonicMs = 0;

@@ -9,6 +9,7 @@
 
 import type { Clock, Timer } from "../../base/clock.ts";
 import type { File, FileSystem, OpenMode } from "../../base/disk/file-system.ts";
+import { Scheduler } from "../../base/scheduler.ts";
 
 const NO_TIMER: Timer = { cancel: () => undefined };
 
@@ -69,7 +70,7 @@ export class NodeLifetime {
   }
 
   #clockOf(clock: Clock): Clock {
-    return {
+    const own: Omit<Clock, "scheduler"> = {
       wallMs: () => clock.wallMs(),
       monotonicMs: () => clock.monotonicMs(),
       monotonicMicros: () => clock.monotonicMicros(),
@@ -85,6 +86,7 @@ export class NodeLifetime {
         this.#hasEnded ? NO_TIMER : this.#keep(clock.every(intervalMs, action)),
       immediate: (action) => clock.immediate(() => this.#run(action)),
     };
+    return { ...own, scheduler: new Scheduler(own) };
   }
 
   #fileSystemOf(disk: FileSystem): FileSystem {

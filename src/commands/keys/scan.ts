@@ -36,7 +36,6 @@ const COUNT_MAX = 1000;
 const COUNT_DEFAULT = 10;
 /** Keys that KEYS reads between looks at the clock. */
 const SLICE_KEYS = 256;
-const SLICE_MS = 1;
 /** Length up to which the list of KEYS needs no memory from the account. */
 const LIST_BYTES_FREE = 1 << 20;
 /** A list longer than a portion of the account grows by this much at a time. */
@@ -234,30 +233,24 @@ function pagesFor({ server, client, store, request }: CommandContext): ReadPage 
 
 /** Reads the keys that match, over several turns of the event loop. A key that exists all the while is always included. */
 async function collect(
-  { store, server, client }: CommandContext,
+  { store, client }: CommandContext,
   glob: Glob,
   readPage: ReadPage,
 ): Promise<KeyList> {
-  const { clock } = server;
   const positions = positionsOf(store.space);
   const list = new KeyList(store.account.slabs, client.work.slabs);
   let page: KeyPage = { next: 0, keys: [] };
   let heldBytes = LIST_BYTES_FREE;
-  let sliceEndMs = clock.monotonicMs() + SLICE_MS;
-  const nextTurn = async (): Promise<void> => {
-    await new Promise<void>((resolve) => clock.immediate(resolve));
-    sliceEndMs = clock.monotonicMs() + SLICE_MS;
-  };
   do {
     page = await readPage(page.next);
     for (const { key } of page.keys) {
       addIfMatching(list, glob, key);
-      if (clock.monotonicMs() < sliceEndMs) continue;
-      await nextTurn();
+      if (!store.shouldYield()) continue;
+      await store.nextTurn();
       if (client.isClosed) return list;
     }
     // A page can be empty because its keys were deleted, and still has taken its time.
-    if (clock.monotonicMs() >= sliceEndMs) await nextTurn();
+    if (store.shouldYield()) await store.nextTurn();
     if (list.byteLength <= heldBytes || page.next === 0) continue;
     // Hashes are uniform, so the part that has been read predicts the length of the whole list. If many keys share a hash tag,
     // the prediction can be far too high: it is capped by the budget.

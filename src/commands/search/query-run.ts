@@ -1,17 +1,15 @@
 /**
- * Runs the steps of a query: for 2 ms within the command's unit, and then in units of their own, one a turn. A query holds no key,
+ * Runs the steps of a query: for one quota within the command's unit, and then in units of their own, one a turn. A query holds no key,
  * so writes continue beside it. In a transaction or a script it stays in that unit.
  *
  * Why not a job: each write of the index would void it.
  */
 
-import { lookAtPassing } from "../../base/memory/passing-buffer.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import type { JobStep, Steps } from "../../store/jobs/job.ts";
 import { LACKS_MEMORY, QueryMemory } from "../../store/queries/query-memory.ts";
 
-const TURN_MS = 2;
 /** A turn also ends after so many steps, whatever the clock says. */
 const TURN_STEPS = 1024;
 const WORK_KIND = "query";
@@ -67,10 +65,9 @@ class QueryRun<T> {
   /** Runs the steps of one turn. Returns true after the last one. */
   advance(): boolean {
     const { clock } = this.#context.server;
-    const startMs = clock.monotonicMs();
-    if (startMs > this.#endMs) throw TIMED_OUT;
+    if (clock.monotonicMs() > this.#endMs) throw TIMED_OUT;
     for (let count = 0; this.#due.done !== true; count++) {
-      if (count === TURN_STEPS || clock.monotonicMs() - startMs > TURN_MS) return false;
+      if (count === TURN_STEPS || (count > 0 && clock.scheduler.shouldYield())) return false;
       if (this.memory.isShort || !attempt(this.#due.value)) return false;
       this.#due = this.#steps.next();
     }
@@ -114,11 +111,7 @@ export function* runQuery<T>(context: CommandContext, work: QueryWork<T>): Steps
   let isHandedOver = false;
 
   try {
-    if (isNested(context))
-      while (!run.advance()) {
-        lookAtPassing();
-        yield;
-      }
+    if (isNested(context)) while (!run.advance()) yield;
     else if (store.work.hasPrepared(WORK_KIND) || !run.advance())
       return store.prepare(
         () => finishInTurns(context, run, work),

@@ -31,8 +31,9 @@ const BOTH_FORMS = "ERR If you want both the length and indexes, please just use
 const TABLE_TOO_LARGE =
   "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len";
 const REDIS_CELL_BYTES = 4;
-/** Cells filled per turn of the event loop. This takes about 4 ms. */
-const CELLS_PER_TURN = 1 << 21;
+/** A larger table is filled over several turns, in steps. */
+const AT_ONCE_CELLS_MAX = 1 << 21;
+const STEP_CELLS = 1 << 17;
 const NOT_STRINGS = new CommandError("ERR The specified keys must contain string values");
 const NO_BYTES = Buffer.alloc(0);
 
@@ -244,8 +245,8 @@ function tableOf(
   { wantsLength }: LcsOptions,
   [aLength, bLength]: readonly [number, number],
 ): LcsTable {
-  const { store, server, client } = context;
-  const isLong = (aLength + 1) * (bLength + 1) > CELLS_PER_TURN;
+  const { store, client } = context;
+  const isLong = (aLength + 1) * (bLength + 1) > AT_ONCE_CELLS_MAX;
   // A value long enough to be copied over several turns always makes a long table, so this covers the copies, too.
   if (isLong) admitWork(context, LcsTable.memoryBytes(aLength, bLength, wantsLength));
   const a = copyOf(context, 1);
@@ -258,8 +259,8 @@ function tableOf(
   return store.prepare(async () => {
     const table = new LcsTable(a, b, wantsLength);
     while (!table.isFull) {
-      table.fill(CELLS_PER_TURN);
-      await new Promise<void>((resolve) => server.clock.immediate(resolve));
+      table.fill(STEP_CELLS);
+      if (store.shouldYield()) await store.nextTurn();
     }
     return table;
   });

@@ -14,7 +14,9 @@
  * A forwarded read enters the tables of both nodes before it runs. Its reply has a place in the client's buffer by then, and an
  * invalidation always follows that place, if need be a second time. In every doubt more is invalidated, never less.
  */
+
 import type { Clock } from "../../base/clock.ts";
+import { WorkGroup } from "../../base/scheduler.ts";
 import type { Config } from "../../config/config.ts";
 import type { Request } from "../../resp/request.ts";
 import type { Client } from "../client.ts";
@@ -205,7 +207,11 @@ export class Tracking {
 
   #shrink(): void {
     this.#isShrinking = !this.#evict(EVICTED_KEYS_PER_TURN);
-    if (this.#isShrinking) this.#parts.clock.immediate(() => this.#shrink());
+    if (this.#isShrinking) this.#inLaterTurn(() => this.#shrink());
+  }
+
+  #inLaterTurn(step: () => void): void {
+    void this.#parts.clock.scheduler.nextTurn(WorkGroup.LONG).then(step);
   }
 
   /** Called after a command of a tracking client has run here. A script's own commands say what it has read. */
@@ -330,7 +336,7 @@ export class Tracking {
     for (const [id, told] of byReader) this.#tellOfDoubt(id, told);
     this.#afterKeysLeft();
     const rest = left - SWEPT_KEYS_PER_TURN;
-    if (rest > 0) this.#parts.clock.immediate(() => this.#sweep(scope, table, keys, rest));
+    if (rest > 0) this.#inLaterTurn(() => this.#sweep(scope, table, keys, rest));
     else this.#sweepNext();
   }
 

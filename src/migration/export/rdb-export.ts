@@ -179,6 +179,7 @@ class RdbExport {
         const next = steps.next();
         if (next.done) isDone = true;
         else step = next.value;
+        if (store.shouldYield()) return;
       }
     };
     while (!isDone) {

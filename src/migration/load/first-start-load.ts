@@ -151,7 +151,7 @@ class FilesLoad {
   }
 
   #pause(): Promise<void> {
-    return new Promise((resolve) => this.#server.context.clock.immediate(resolve));
+    return this.#server.context.store.nextTurn();
   }
 }
 

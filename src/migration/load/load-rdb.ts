@@ -43,7 +43,6 @@ import { type CopySurvey, ValueSurvey } from "./copy-survey.ts";
 
 const BATCH_STRINGS_MAX = 256;
 const BATCH_BYTES_MAX = 64 * 1024;
-const TURN_MICROS = 4000;
 /** An import gives up if the store refuses writes for so long. A flush or a merge may make room meanwhile. */
 export const PATIENCE_MS = 60_000;
 const ROOM_POLL_MS = 20;
@@ -113,7 +112,6 @@ class RdbLoad {
   readonly #totalBytes: number;
   readonly #strings = new StringBatch(BATCH_STRINGS_MAX, BATCH_BYTES_MAX);
   readonly #warmed = new KeyBatch();
-  #turnEndMicros = 0;
   #shownBytes = 0;
   /** The error for which JOB_FAILED stands. */
   #jobError: unknown = undefined;
@@ -140,8 +138,9 @@ class RdbLoad {
   async #loadItems(): Promise<LoadedRdb> {
     const rdb = this.#rdb;
     const aux = new Map<string, string>();
+    await this.#nextTurn();
     for (;;) {
-      if (this.#isTurnOver) await this.#nextTurn();
+      if (this.#store.shouldYield()) await this.#nextTurn();
       rdb.recycle();
       rdb.nextStrings(this.#strings);
       if (this.#strings.count > 0) {
@@ -159,17 +158,12 @@ class RdbLoad {
     return { end: rdb.offset, aux };
   }
 
-  get #isTurnOver(): boolean {
-    return this.#plan.server.clock.monotonicMicros() >= this.#turnEndMicros;
-  }
-
   async #nextTurn(): Promise<void> {
     this.#showProgress();
-    await this.#store.nextTurn();
     await this.#store.housekeeping.throttled;
+    await this.#store.nextTurn();
     if (this.#plan.survey === undefined) await this.#awaitRoom();
     this.#checkRole();
-    this.#turnEndMicros = this.#plan.server.clock.monotonicMicros() + TURN_MICROS;
   }
 
   async #awaitRoom(): Promise<void> {
@@ -301,7 +295,7 @@ class RdbLoad {
     let count = 0;
     for (const _ of elements) {
       this.#rdb.recycle();
-      if (++count % PASSED_PER_LOOK === 0 && this.#isTurnOver) await this.#nextTurn();
+      if (++count % PASSED_PER_LOOK === 0 && this.#store.shouldYield()) await this.#nextTurn();
     }
   }
 
@@ -408,10 +402,8 @@ class RdbLoad {
         }
         yield step.value;
         this.#rdb.recycle();
-        if (!this.#isTurnOver) continue;
         this.#showProgress();
         if (this.#rdb.offset - start > BULK_VALUE_BYTES_MAX) this.#store.databases.noteFillReads();
-        this.#turnEndMicros = this.#plan.server.clock.monotonicMicros() + TURN_MICROS;
       }
     } catch (error) {
       if (error instanceof StoreFault) throw error;

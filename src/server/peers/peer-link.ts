@@ -69,7 +69,7 @@ export class PeerLink {
   /** All sessions: those above, and those that run the EXEC of a watch. */
   readonly #sessions = new Set<PeerSession>();
   readonly #input = new ByteChunks(INPUT_CHUNK_BYTES, INPUT_CHUNK_BYTES);
-  /** By the low bits of a client's key. A session takes over its client's, which decides its queue (time-slice.ts). */
+  /** By the low bits of a client's key. A session takes over its client's, which decides its queue (base/scheduler.ts). */
   readonly #briefScores = new Uint8Array(SCORE_MASK + 1);
   readonly #waits: PeerWaits;
   readonly #unsubscribe: () => void;

@@ -79,11 +79,11 @@ export interface JobParts {
   readonly clock: Clock;
 }
 
-/** A turn of a job ends after this time. */
-export const TURN_MICROS = 2000;
 const STEP_ELEMENTS_MAX = 4096;
 /** Elements between two looks at the clock. Each may read a block from the disk. */
 const TIMED_ELEMENTS = 16;
+/** A unit may be unable to yield. Its steps stay long enough to pay for opening the collection. */
+const UNIT_STEP_ELEMENTS_MIN = 256;
 /** Memory that a job has without the budget, and the least that it takes from there. */
 const BYTES_FREE = 1 << 20;
 /** Any number of jobs may take turns at one time. So one that uses more than this takes BYTES_FREE as a deposit. */
@@ -229,7 +229,7 @@ export class Job {
 
   /** Runs a loop in steps that are short in time, and flushes the outlet whenever it is full. */
   *each<T>(loop: JobLoop<T>, outlet: Outlet): Steps {
-    const { clock } = this.parts;
+    const { scheduler } = this.parts.clock;
     let index = loop.from;
     let place: HashedPlace | undefined;
     const step = (): void => {
@@ -237,12 +237,12 @@ export class Job {
       const placed = collection as { place?: HashedPlace } | undefined;
       if (place !== undefined) placed!.place = place;
       const end = index + STEP_ELEMENTS_MAX;
-      const endMicros = clock.monotonicMicros() + TURN_MICROS;
+      const earliestEnd = this.isInTurns ? index : index + UNIT_STEP_ELEMENTS_MIN;
       while (index < end && index < loop.to && !outlet.isFull) {
         loop.visit(collection, index);
         if (++index % TIMED_ELEMENTS !== 0) continue;
         place = placed?.place;
-        if (clock.monotonicMicros() > endMicros) return;
+        if (index >= earliestEnd && scheduler.shouldYield()) return;
       }
     };
     while (index < loop.to) {

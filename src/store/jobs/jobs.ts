@@ -14,7 +14,7 @@ import type { SlotMoves } from "../log/slot-moves.ts";
 import type { Values } from "../types/strings/values.ts";
 import type { UnitWork } from "../units/interrupt.ts";
 import type { KeyGuard } from "../units/key-guards.ts";
-import { atOnce, Job, type JobParts, type JobTarget, type Steps, TURN_MICROS } from "./job.ts";
+import { atOnce, Job, type JobParts, type JobTarget, type Steps } from "./job.ts";
 
 /** A job of fewer elements runs at once. */
 export const LONG_ELEMENTS = 4096;
@@ -205,7 +205,6 @@ export class Jobs {
 
   async #runTurn<T>(attempt: Attempt<T>, steps: Steps<T>): Promise<void> {
     const { clock, store } = this.#parts;
-    const endMicros = clock.monotonicMicros() + TURN_MICROS;
     let writtenBytes = 0;
     for (let count = 0; count < TURN_STEPS_MAX && !attempt.guard.isBroken; count++) {
       const { done, value } = steps.next();
@@ -220,7 +219,7 @@ export class Jobs {
         attempt.outcome = { value };
         return;
       }
-      if (clock.monotonicMicros() > endMicros) break;
+      if (clock.scheduler.shouldYield()) break;
     }
     await (writtenBytes === 0 ? store.nextTurn() : store.housekeeping.logRoom(writtenBytes));
   }

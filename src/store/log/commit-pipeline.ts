@@ -314,12 +314,13 @@ export class CommitPipeline {
   }
 
   /**
-   * Whether the event loop may run the next sync: the disk is fast, and no client was answered since the last one.
+   * Whether the event loop may run the next sync: the disk is fast, no work waits, and no client was answered since the last one.
    * Never in a cluster, where the other nodes can commit while this node's disk stalls.
    */
   get #mayBlock(): boolean {
     if (this.#isReplicated || this.lastSyncDurationMs > BLOCKING_SYNC_MS_MAX) return false;
-    return this.#effects.clock.turns?.sendCount === this.#sendCount;
+    const { scheduler, turns } = this.#effects.clock;
+    return !scheduler.hasWaiters && turns?.sendCount === this.#sendCount;
   }
 
   readonly #onGatherTurn = (): void => {

@@ -19,9 +19,11 @@
  * - If they are committed but cannot be flushed now, as on a full disk, the replica takes no more frames until they are.
  *   The writer goes on without this node, so nothing else would limit the memory.
  */
+
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
 import { Refusal } from "../../base/reply-errors.ts";
+import { WorkGroup } from "../../base/scheduler.ts";
 import { FRAME_HEADER_BYTES, type FrameFields } from "../../wal/frame.ts";
 import type { AppendEffects, Log } from "../../wal/log.ts";
 import type { Arena, Segment } from "../../wal/segment.ts";
@@ -43,7 +45,7 @@ function pendingOf({ segment, end, fields }: ReplayedFrame): PendingFrame {
 export class ReplicaLog implements AppendEffects {
   readonly #segments: Segments;
   readonly #replay: Replay;
-  readonly #clock: Pick<Clock, "immediate">;
+  readonly #clock: Pick<Clock, "scheduler">;
   readonly #onDeletion: (deletion: { sequence: number; index: number }) => unknown;
   #log: Log | undefined = undefined;
   #pipeline: CommitPipeline | undefined = undefined;
@@ -64,7 +66,7 @@ export class ReplicaLog implements AppendEffects {
   constructor(
     segments: Segments,
     replay: Replay,
-    clock: Pick<Clock, "immediate">,
+    clock: Pick<Clock, "scheduler">,
     onDeletion: (deletion: { sequence: number; index: number }) => unknown,
   ) {
     this.#segments = segments;
@@ -133,7 +135,7 @@ export class ReplicaLog implements AppendEffects {
   /** The wait between two slices. */
   #nextTurn(): Promise<void> {
     const loading = this.#replay.load(this.#waiting, this.#next);
-    return loading ?? new Promise((resolve) => this.#clock.immediate(resolve));
+    return loading ?? this.#clock.scheduler.nextTurn(WorkGroup.URGENT);
   }
 
   /**

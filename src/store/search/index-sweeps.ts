@@ -7,7 +7,8 @@
  *   - settles the keys that are older than the index or one of its fields: the backfill
  *   - keeps the lists of vectors in shape
  */
-import type { Clock } from "../../base/clock.ts";
+
+import { WorkGroup } from "../../base/scheduler.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { SLOT_POSITIONS } from "../../lsm/keys/order-key.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
@@ -20,8 +21,7 @@ import { nameInSlot } from "./index-trees.ts";
 import { type ReadArrivals, type SearchIndex, SWEEP_SHARE } from "./search-index.ts";
 import { EMPTIED, exactRange, numberRange, TermKind } from "./terms.ts";
 
-/** A unit ends after this time, or after so many steps. */
-const UNIT_MS = 2;
+/** A unit ends with its quota, or after so many steps. */
 const UNIT_STEPS = 256;
 
 const SCANNED_KEYS = 64;
@@ -42,7 +42,8 @@ export interface SweptStore {
     readonly throttled: Promise<void> | undefined;
   };
   runUnit(action: () => void): Promise<void>;
-  nextTurn(): Promise<void>;
+  shouldYield(): boolean;
+  nextTurn(group: WorkGroup): Promise<void>;
 }
 
 interface SweptIndexes {
@@ -53,18 +54,15 @@ interface SweptIndexes {
 export class IndexSweeps {
   readonly #store: SweptStore;
   readonly #indexes: SweptIndexes;
-  readonly #clock: Clock;
   /** The number of indexes, from the last one that had work, that are known to have none. */
   #idleCount = 0;
   #turn = 0;
   #isRunning = false;
-  #unitEndMs = 0;
   #steps = 0;
 
-  constructor(store: SweptStore, indexes: SweptIndexes, clock: Clock) {
+  constructor(store: SweptStore, indexes: SweptIndexes) {
     this.#store = store;
     this.#indexes = indexes;
-    this.#clock = clock;
   }
 
   /** Begins in a later turn, and ends when no index has work. Rejects only with an error that ends the process. */
@@ -74,7 +72,7 @@ export class IndexSweeps {
     if (this.#isRunning) return;
     this.#isRunning = true;
     for (let count = 1; this.#idleCount < count; this.#turn++) {
-      await (store.housekeeping.throttled ?? store.nextTurn());
+      await this.#nextTurn(WorkGroup.UPKEEP);
       if (!this.#mayWrite) break;
       this.#idleCount++;
       const unit = store.runUnit(() => {
@@ -93,14 +91,14 @@ export class IndexSweeps {
     let first = 0;
     let next = 0;
     const settleSome = (): void => {
-      this.#beginUnit();
+      this.#steps = 0;
       for (next = first; next < keys.length && (next === first || !this.#isUnitFull); next++)
         for (const index of this.#indexes.all)
           if (coversKey(index.definition, keys[next]!)) index.settle(keys[next]!, arrivals);
     };
     try {
       for (; first < keys.length; first = next) {
-        await (store.housekeeping.throttled ?? store.nextTurn());
+        await this.#nextTurn(WorkGroup.LONG);
         await store.runUnit(() => {
           if (!store.housekeeping.mayWrite) throw SUSPENDED;
           this.#indexes.asStored(settleSome);
@@ -111,9 +109,10 @@ export class IndexSweeps {
     }
   }
 
-  #beginUnit(): void {
-    this.#unitEndMs = this.#clock.monotonicMs() + UNIT_MS;
-    this.#steps = 0;
+  async #nextTurn(group: WorkGroup): Promise<void> {
+    const { throttled } = this.#store.housekeeping;
+    if (throttled !== undefined) await throttled;
+    await this.#store.nextTurn(group);
   }
 
   get #mayWrite(): boolean {
@@ -124,7 +123,7 @@ export class IndexSweeps {
   get #isUnitFull(): boolean {
     const { unitBytes, log } = this.#store;
     if (this.#steps >= UNIT_STEPS || unitBytes > log.unitBytesMax * SWEEP_SHARE) return true;
-    return this.#clock.monotonicMs() > this.#unitEndMs;
+    return this.#store.shouldYield();
   }
 
   /** Each kind of work gets a step in each round, so none starves. */
@@ -138,7 +137,7 @@ export class IndexSweeps {
       () => mayGrow && this.#backfill(index),
       () => mayGrow && index.sweepVectors(),
     ];
-    this.#beginUnit();
+    this.#steps = 0;
     do {
       chores = chores.filter((step) => step());
       this.#steps++;

@@ -60,7 +60,7 @@ export class Indexes {
     this.#parts = parts;
     this.#records = records;
     this.#onWatching = onWatching;
-    this.#sweeps = new IndexSweeps(store, this, parts.options.clock);
+    this.#sweeps = new IndexSweeps(store, this);
     this.#indexParts = {
       records,
       reader: new DocumentReader(records, store),

@@ -1,5 +1,6 @@
 /** Removes expired keys that no client reads. A round takes all keys that had expired at its start, of memory or of the tables. */
 
+import { WorkGroup } from "../../base/scheduler.ts";
 import type { StoreParts } from "../store-parts.ts";
 import { ExpirySweep } from "./expiry-sweep.ts";
 import type { KeyRemover, RemovingStore } from "./key-remover.ts";
@@ -39,7 +40,7 @@ export class ExpiryRounds {
         this.#hasLeftFields = false;
         for (const keys of this.#memory.expired(this.#nowMs)) {
           await this.#remover.each(keys, this.#lookUp);
-          await this.#store.nextTurn();
+          await this.#store.nextTurn(WorkGroup.UPKEEP);
           while (hold.isTaken) await hold.released;
           if (!this.#remover.isAllowed()) return;
         }

@@ -20,7 +20,7 @@ import type { Segments } from "../log/segments.ts";
 
 const GROUP_RECORDS = 32;
 /** Groups that are read in one turn. */
-const TURN_GROUPS = 512;
+const TURN_GROUPS = 64;
 const NEVER = Number.POSITIVE_INFINITY;
 
 /**

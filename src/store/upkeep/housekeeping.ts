@@ -13,6 +13,7 @@
 
 import type { Timer } from "../../base/clock.ts";
 import { CorruptionError } from "../../base/errors.ts";
+import { WorkGroup } from "../../base/scheduler.ts";
 import type { StoreParts } from "../store-parts.ts";
 import type { Values } from "../types/strings/values.ts";
 import { SUSPENDED } from "../units/interrupt.ts";
@@ -254,7 +255,7 @@ export class Housekeeping {
     const run = () => (this.mayWrite ? this.#runOn(space, key, action) : Promise.resolve());
     // The caller may be in the middle of a batch.
     const done = this.#store
-      .nextTurn()
+      .nextTurn(WorkGroup.UPKEEP)
       .then(run)
       .catch((error) => this.#remover.contain(error, space, key));
     this.#report(done);

@@ -1,7 +1,9 @@
 /** Runs units for keys that the store has found itself, expired or to be evicted: many keys a unit, some units a turn. */
+
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { CorruptionError } from "../../base/errors.ts";
 import { Refusal } from "../../base/reply-errors.ts";
+import { WorkGroup } from "../../base/scheduler.ts";
 import { qualifiedKey, spaceOfSlot } from "../../base/slots/database.ts";
 import type { FoundKeys } from "../../lsm/keys/found-keys.ts";
 import type { StoreParts } from "../store-parts.ts";
@@ -11,7 +13,6 @@ import { SUSPENDED } from "../units/interrupt.ts";
 const UNIT_KEYS_MAX = 64;
 /** With longer keys a unit takes fewer, so that it fits a segment of any size. */
 const UNIT_KEY_BYTES = 4096;
-const TURN_UNITS = 4;
 /** A key whose removal has failed is passed over for so long. Beyond so many bytes of keys, the oldest is tried again earlier. */
 const PASSED_MS = 3_600_000;
 const PASSED_BYTES_MAX = 1 << 20;
@@ -26,7 +27,8 @@ export interface RemovingStore {
   findAny(): boolean;
   prefetch(keys: readonly Buffer[]): Promise<void>;
   runUnit(action: () => void): Promise<void>;
-  nextTurn(): Promise<void>;
+  shouldYield(): boolean;
+  nextTurn(group?: WorkGroup): Promise<void>;
 }
 
 export class KeyRemover {
@@ -67,8 +69,8 @@ export class KeyRemover {
         if (this.#passed.size === 0 || !this.#isPassed(store.space, keyAt(index))) remove();
       }
     };
-    for (let start = 0, units = 0; start < slots.length; units++) {
-      if (units % TURN_UNITS === 0) await store.nextTurn();
+    for (let start = 0; start < slots.length; ) {
+      if (start === 0 || store.shouldYield()) await store.nextTurn(WorkGroup.UPKEEP);
       if (!this.isAllowed()) return false;
       const end = unitEnd(keys, start);
       if (lsm.pace.isCold) {

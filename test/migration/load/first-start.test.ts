@@ -203,8 +203,7 @@ test("an import evicts nothing, and waits while a flush makes room", async () =>
   const cacheOf = (size: string) => {
     const node = beside(files, "--maxmemory-policy", "allkeys-random", "--max-data", size);
     // Each batch ends a turn, so the load meets every refusal, on a machine of any speed.
-    let micros = 0;
-    node.clock.monotonicMicros = () => (micros += 10_000);
+    node.clock.scheduler.shouldYield = () => true;
     return node;
   };
   expect((await cacheOf("1200kb").contents()).keys).toHaveLength(keys.length);

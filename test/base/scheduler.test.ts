@@ -1,0 +1,144 @@
+/** The scheduler, with a clock that only work advances. */
+import { expect, test } from "bun:test";
+import { watchPassing } from "../../src/base/memory/passing-buffer.ts";
+import { QUOTA_MS, Scheduler, WorkGroup } from "../../src/base/scheduler.ts";
+
+const { URGENT, LONG, UPKEEP } = WorkGroup;
+const STEP_MS = 0.125;
+
+class Loop {
+  nowMs = 0;
+  immediates = [];
+  scheduler = new Scheduler({
+    monotonicMs: () => this.nowMs,
+    immediate: (action) => this.immediates.push(action),
+  });
+
+  /** Starts work that never ends. */
+  start(group, stepMs = STEP_MS) {
+    const work = { spentMs: 0, stepMs };
+    const run = async () => {
+      for (;;) {
+        await this.scheduler.nextTurn(group);
+        do {
+          this.nowMs += work.stepMs;
+          work.spentMs += work.stepMs;
+        } while (!this.scheduler.shouldYield());
+      }
+    };
+    void run();
+    return work;
+  }
+
+  /** Starts a session that queues again after each run. */
+  open(costMs) {
+    const session = { briefScore: 0, waitedMs: Number.POSITIVE_INFINITY };
+    const queue = (sinceMs) =>
+      this.scheduler.queueSession(session, () => {
+        session.waitedMs = this.nowMs - sinceMs;
+        this.nowMs += costMs;
+        queue(this.nowMs);
+      });
+    queue(this.nowMs);
+    return session;
+  }
+
+  /** Runs turns, of which other work takes `othersMs`. Returns the longest round. */
+  async run(turns, othersMs = 0) {
+    let longestMs = 0;
+    for (let turn = 0; turn < turns; turn++) {
+      this.nowMs += othersMs;
+      const sinceMs = this.nowMs;
+      for (const action of this.immediates.splice(0)) await action();
+      longestMs = Math.max(longestMs, this.nowMs - sinceMs);
+    }
+    return longestMs;
+  }
+}
+
+test("all waiting work together takes one quota of a turn, and each piece gets the same time", async () => {
+  const loop = new Loop();
+  const jobs = Array.from({ length: 200 }, () => loop.start(LONG));
+  expect(await loop.run(400)).toBe(QUOTA_MS);
+  expect(new Set(jobs.map(({ spentMs }) => spentMs))).toEqual(new Set([2 * QUOTA_MS]));
+});
+
+test("the immediates of a turn do not grow with the number of waiters", async () => {
+  const loop = new Loop();
+  for (let count = 0; count < 10_000; count++) loop.start(LONG);
+  await loop.run(2);
+  expect(loop.immediates.length).toBeLessThan(200);
+});
+
+test("groups divide the time by their shares, however many waiters they have", async () => {
+  const loop = new Loop();
+  for (let count = 0; count < 20; count++) loop.start(LONG);
+  const [urgent, upkeep] = [loop.start(URGENT), loop.start(UPKEEP)];
+  await loop.run(1300);
+  expect(urgent.spentMs / loop.nowMs).toBeCloseTo(8 / 13, 2);
+  expect(upkeep.spentMs / loop.nowMs).toBeCloseTo(1 / 13, 2);
+});
+
+test("upkeep keeps a fifth of the time beside sessions that fill each turn", async () => {
+  const loop = new Loop();
+  const upkeep = loop.start(UPKEEP);
+  await loop.run(200, 10);
+  expect(upkeep.spentMs / loop.nowMs).toBeCloseTo(0.2, 2);
+});
+
+test("a round after a stall of the process is short", async () => {
+  const loop = new Loop();
+  loop.start(URGENT);
+  expect(await loop.run(3, 5000)).toBeLessThanOrEqual(10);
+});
+
+test("a group saves up no time while it has no work", async () => {
+  const loop = new Loop();
+  const job = loop.start(LONG);
+  await loop.run(1000);
+  job.spentMs = 0;
+  loop.start(UPKEEP);
+  await loop.run(10);
+  expect(job.spentMs).toBeGreaterThanOrEqual(7 * QUOTA_MS);
+});
+
+test("a group continues soon after the process has stood still in its step", async () => {
+  const loop = new Loop();
+  const upkeep = loop.start(UPKEEP, 5000);
+  loop.start(LONG);
+  await loop.run(2);
+  upkeep.stepMs = STEP_MS;
+  await loop.run(100);
+  expect(upkeep.spentMs).toBeGreaterThan(5000);
+});
+
+test("work that waits again continues in a later turn, also if time is left", async () => {
+  const loop = new Loop();
+  loop.open(0.001);
+  await loop.run(5);
+  expect(loop.nowMs).toBeCloseTo(0.005, 6);
+});
+
+test("a session with brief commands waits for one turn, not for a round of long ones", async () => {
+  const loop = new Loop();
+  const [brief] = [0.5, ...new Array(100).fill(2)].map((costMs) => loop.open(costMs));
+  await loop.run(1000);
+  expect(brief.waitedMs).toBeLessThanOrEqual(2);
+});
+
+test("a crowd with brief commands leaves half of the time to long ones", async () => {
+  const loop = new Loop();
+  const costsMs = [...new Array(8).fill(1.25), ...new Array(500).fill(0.1)];
+  const [long] = costsMs.map((costMs) => loop.open(costMs));
+  await loop.run(1000);
+  expect(long.waitedMs).toBeLessThan(22);
+});
+
+test("work that cannot yield lets heartbeats and the memory guard run every few milliseconds", () => {
+  const loop = new Loop();
+  let looks = 0;
+  watchPassing(() => looks++);
+  for (; loop.nowMs <= 100; loop.nowMs++) loop.scheduler.shouldYield();
+  watchPassing(undefined);
+  expect(looks).toBe(20);
+});
