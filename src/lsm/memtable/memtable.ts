@@ -1,10 +1,8 @@
 /**
  * The memtable: an index over the records in the arenas of the resident segments, and over images (images.ts).
  *
- * One open-addressing table serves all resident segments, so a lookup costs one probe however many segments
- * hold data that is not yet, or no longer only, in memory:
- *
- *   bucket = [ index hash i32 | position i32 ]       position 0: empty; region.ts has the others
+ * One hash table (position-index.ts) serves all resident segments, so a lookup costs one probe however many segments
+ * hold data that is not yet, or no longer only, in memory.
  *
  * A position whose region is gone, or that lies before `floor` (a deletion of all keys) or before the floor of its slot (a deletion
  * of slots), is stale: lookups pass over it, inserts reuse it, and `sweep` removes it long before positions wrap. A floor goes with
@@ -41,6 +39,7 @@ import type { KeyQuery, RecordView } from "../keys/order-key.ts";
 import { markDead, OFFSET_COUNT_UNKNOWN, unmarkDead } from "./flush-source.ts";
 import { type ImageIndex, Images } from "./images.ts";
 import { type MemorySegment, Region, segmentRecordsMax } from "./memory-segment.ts";
+import { type IndexedRecords, PositionIndex } from "./position-index.ts";
 import {
   IMAGE_DEAD,
   IMAGE_ORDINAL,
@@ -63,17 +62,12 @@ const NOT_CHAINED = 0xffffffff;
 const UNDO_INITIAL = 64;
 /** An undo log with more entries goes with the segment of the unit that needed it. */
 const UNDO_KEPT = 1 << 16;
-const BUCKETS_INITIAL = 1 << 15;
-/** Each step moves at most a few hundred thousand entries, some milliseconds; so the last step is a long one. */
-const GROWTH_FACTOR = 4;
-const GROWN_IN_STEPS_MAX = 1 << 20;
-/** Buckets that are swept for each record, so that few are stale; and in one go. */
+/** Buckets that are swept for each record, so that few are stale. */
 const SWEPT_PER_RECORD = 8;
-const SWEEP_RUN = 1024;
+/** A unit sweeps a deferred bucket for every 16 of its bytes, so that a segment of a few long units does its share. */
+const SWEPT_BYTES_SHIFT = 4;
 /** All buckets are swept while a quarter of the positions are given out: no stale one is ever taken for a new one. */
 const SWEEPS_PER_TURN = 4;
-/** Share of the buckets in use at which a table that can still grow does. */
-const LOAD_GROWTH = 0.5;
 /** Keys that one call of warm() takes. */
 export const WARMED_MAX = 64;
 /** In the cache lines after a record's first: a key and a value of 80 bytes together end there. */
@@ -81,10 +75,6 @@ const SECOND_LINE_WORD = 16;
 const THIRD_LINE_WORD = 24;
 const PAGE_TYPES = (1 << RecordType.PACKED) | (1 << RecordType.CHUNK);
 const WARMED_BYTES_MAX = 768;
-/** Share of the buckets that may be used before no more keys are taken. */
-const LOAD_MAX = 0.8;
-/** Share of LOAD_MAX that a table at its largest may hold after it has lost its stale entries. Beyond that it doubles. */
-const CLEANED_SHARE = 0.9;
 /** Clean images fill a table at its largest up to this share. The rest is for stale buckets. */
 const LOAD_WITH_CLEAN = 0.68;
 const SEGMENT_PLACES = PLACE_COUNT - IMAGE_PLACES;
@@ -94,35 +84,24 @@ const SWEEP_IMAGE_PLACES = IMAGE_PLACES / 16;
 const ROOM_SHIFT = 2;
 const ROOM_BYTES_MIN = 48;
 
-/** The table as it was when the open unit first outgrew it. */
-interface OutgrownTable {
-  readonly buckets: Int32Array;
-  readonly usedBuckets: number;
-  readonly undoCount: number;
-}
-
-export class Memtable implements ImageIndex {
+export class Memtable implements ImageIndex, IndexedRecords {
   readonly images: Images;
   readonly #segmentBytes: number;
-  #bucketCountMax: number;
-  #buckets: Int32Array;
-  #mask: number;
+  readonly #index: PositionIndex;
   readonly regions: (Region | undefined)[] = new Array(PLACE_COUNT).fill(undefined);
   /** The resident ones, oldest first. */
   readonly #segments: MemorySegment[] = [];
   /** Places that segments have skipped, or have taken beyond those of an ordinary one. */
   #extraPlaces = 0;
-  #usedBuckets = 0;
   #floor = 0;
   #hasFloor = false;
   readonly #slotFloors = new SlotFloors();
-  #sweepBucket = 0;
-  #sweepDue = 0;
-  sweepEnds = 0;
+  /** True while a deletion may still be undone: hidden records keep their entries. */
+  #mayUnhide = false;
+  /** For each insert of the open unit: index hash, position, and the key's position before. */
   #undo = new Int32Array(UNDO_INITIAL * 3);
   #undoCount = 0;
   #unitFirstRecord = 0;
-  #outgrown: OutgrownTable | undefined = undefined;
   #unitUnknownCounts = 0;
   #unitExpiring = 0;
   #unitImageBytes = 0;
@@ -135,15 +114,11 @@ export class Memtable implements ImageIndex {
   /** False if all records so far have been of the first key space. */
   hasOtherSpaces = false;
 
-  /** Both powers of two. The table starts small, because a small one stays in the processor's cache, and grows. */
+  /** Both are powers of two. */
   constructor(segmentBytes: number, bucketCountMax: number) {
     assert((segmentBytes & (segmentBytes - 1)) === 0, "segment size is not a power of two");
-    assert((bucketCountMax & (bucketCountMax - 1)) === 0, "bucket count is not a power of two");
-    const bucketCount = Math.min(BUCKETS_INITIAL, bucketCountMax);
-    this.#bucketCountMax = bucketCountMax;
     this.#segmentBytes = segmentBytes;
-    this.#buckets = new Int32Array(bucketCount * 2);
-    this.#mask = bucketCount - 1;
+    this.#index = new PositionIndex(this, bucketCountMax);
     this.images = new Images(this, segmentBytes);
   }
 
@@ -151,29 +126,24 @@ export class Memtable implements ImageIndex {
     return this.#active!;
   }
 
-  get usedBuckets(): number {
-    return this.#usedBuckets;
-  }
-
   get memoryBytes(): number {
-    return this.#buckets.byteLength;
+    return this.#index.memoryBytes;
   }
 
-  /** True when insert() would make probe runs too long: the caller calls grow() or growInUnit(). */
-  get isCrowded(): boolean {
-    const load = this.#mask + 1 === this.#bucketCountMax ? LOAD_MAX : LOAD_GROWTH;
-    return this.#usedBuckets > (this.#mask + 1) * load;
+  get sweepEnds(): number {
+    return this.#index.sweepEnds;
   }
 
   get cleanCountMax(): number {
-    let count = this.#bucketCountMax * LOAD_WITH_CLEAN - segmentRecordsMax(this.#segmentBytes);
+    let count =
+      this.#index.bucketCountMax * LOAD_WITH_CLEAN - segmentRecordsMax(this.#segmentBytes);
     for (const segment of this.#segments)
       if (segment !== this.#active) count -= segment.indexedCount;
     return count;
   }
 
   onPlaceTaken(): void {
-    this.#sweepDue += Math.ceil((this.#mask + 1) / SWEEP_IMAGE_PLACES);
+    this.#index.deferSweep(1 / SWEEP_IMAGE_PLACES);
   }
 
   onDropped(): void {
@@ -182,52 +152,12 @@ export class Memtable implements ImageIndex {
 
   /** More segments are resident than the table was limited for. A power of two. */
   allow(bucketCountMax: number): void {
-    this.#bucketCountMax = Math.max(this.#bucketCountMax, bucketCountMax);
+    this.#index.allow(bucketCountMax);
   }
 
-  /** Makes room for about `keys` keys in one step, before recovery inserts them. REQUIRES: no open unit. */
+  /** Makes room for about `keys` keys, before recovery inserts the first. */
   reserve(keys: number): void {
-    let count = this.#mask + 1;
-    while (count * LOAD_GROWTH < keys && count < this.#bucketCountMax) count *= 2;
-    if (count > this.#mask + 1) this.#resize(count);
-  }
-
-  /** Makes room for more keys: a larger table, or one without its stale entries. REQUIRES: no open unit. */
-  grow(): void {
-    let count = this.#mask + 1;
-    count = count >= GROWN_IN_STEPS_MAX ? this.#bucketCountMax : count * GROWTH_FACTOR;
-    this.#resize(Math.min(count, this.#bucketCountMax));
-    while (this.#usedBuckets > (this.#mask + 1) * LOAD_MAX * CLEANED_SHARE) {
-      this.#bucketCountMax *= 2;
-      this.#resize(this.#bucketCountMax);
-    }
-  }
-
-  /** As grow(), within a unit. undo() returns to the present table, since the new one lacks what the unit has hidden. */
-  growInUnit(): void {
-    this.#outgrown ??= {
-      buckets: this.#buckets,
-      usedBuckets: this.#usedBuckets,
-      undoCount: this.#undoCount,
-    };
-    this.grow();
-  }
-
-  #resize(count: number): void {
-    const old = this.#buckets;
-    this.#buckets = new Int32Array(count * 2);
-    this.#mask = count - 1;
-    this.#usedBuckets = 0;
-    this.#sweepBucket = 0;
-    for (let at = 0; at < old.length; at += 2) {
-      const position = old[at + 1]!;
-      if (position === 0 || !this.isVisible(position)) continue;
-      let bucket = old[at]! & this.#mask;
-      while (this.#buckets[bucket * 2 + 1] !== 0) bucket = (bucket + 1) & this.#mask;
-      this.#buckets[bucket * 2] = old[at]!;
-      this.#buckets[bucket * 2 + 1] = position;
-      this.#usedBuckets++;
-    }
+    this.#index.reserve(keys);
   }
 
   /** Makes `segment` the one that insert() writes to. */
@@ -240,7 +170,8 @@ export class Memtable implements ImageIndex {
     const first = IMAGE_PLACES + ((next + skipped) % SEGMENT_PLACES);
     this.#extraPlaces += skipped + span - ordinarySpan;
     const turns = (skipped + span) / SEGMENT_PLACES;
-    this.#sweep(Math.ceil((this.#mask + 1) * SWEEPS_PER_TURN * turns));
+    this.#index.deferSweep(SWEEPS_PER_TURN * turns);
+    this.#index.sweep(0, 0);
     const region = new Region(shared, false);
     region.base = segment.base = first << PLACE_SHIFT;
     region.segment = segment;
@@ -281,6 +212,7 @@ export class Memtable implements ImageIndex {
 
   /** Hides everything written before `position`: all keys were deleted. Returns what undoes it. */
   hideBefore(position: number): () => void {
+    this.#mayUnhide = true;
     this.#hideImages();
     const floor = this.#floor;
     const hasFloor = this.#hasFloor;
@@ -294,6 +226,7 @@ export class Memtable implements ImageIndex {
 
   /** The same for the records of slots [startSlot, endSlot). */
   hideSlotsBefore(startSlot: number, endSlot: number, position: number): () => void {
+    this.#mayUnhide = true;
     this.#hideImages();
     return this.#slotFloors.raise(startSlot, endSlot, position);
   }
@@ -307,7 +240,7 @@ export class Memtable implements ImageIndex {
   /** Starts a unit: what is inserted from here on can be undone by undo(). */
   begin(): void {
     this.#undoCount = 0;
-    this.#outgrown = undefined;
+    this.#mayUnhide = false;
     const active = this.#active!;
     this.#unitFirstRecord = active.recordCount;
     this.#unitUnknownCounts = active.unknownCounts;
@@ -322,8 +255,7 @@ export class Memtable implements ImageIndex {
 
   /** Position of the newest record of (key, sub-key), or 0. Hot. */
   find(query: KeyQuery, indexHash: number): number {
-    const bucket = this.#bucketOf(query, indexHash);
-    return bucket < 0 ? 0 : this.#buckets[bucket * 2 + 1]!;
+    return this.#index.find(query, indexHash);
   }
 
   /**
@@ -332,17 +264,9 @@ export class Memtable implements ImageIndex {
    * records is PAGED.
    */
   warm(hashes: Int32Array, count: number, salt: number): boolean {
-    const buckets = this.#buckets;
     const positions = this.#warmPositions;
+    this.#index.guess(hashes, count, salt, positions);
     let touched = 0;
-    for (let i = 0; i < count; i++) touched ^= buckets[((hashes[i]! ^ salt) & this.#mask) * 2]!;
-    for (let i = 0; i < count; i++) {
-      const hash = hashes[i]! ^ salt;
-      let bucket = hash & this.#mask;
-      while (buckets[bucket * 2] !== hash && buckets[bucket * 2 + 1] !== 0)
-        bucket = (bucket + 1) & this.#mask;
-      positions[i] = buckets[bucket * 2 + 1]!;
-    }
     let types = 0;
     for (let i = 0; i < count; i++) {
       const position = positions[i]!;
@@ -470,18 +394,9 @@ export class Memtable implements ImageIndex {
       this.hasOtherSpaces = true;
       this.#active!.widenChains();
     }
-    let bucket = this.#bucketOf(query, indexHash);
-    let previous = 0;
-    if (bucket < 0) {
-      bucket = this.#freeBucket(indexHash);
-      if (this.#buckets[bucket * 2 + 1] === 0) this.#usedBuckets++;
-    } else {
-      previous = this.#buckets[bucket * 2 + 1]!;
-      this.#markReplaced(previous);
-    }
-    this.#remember(bucket);
-    this.#buckets[bucket * 2] = indexHash | 0;
-    this.#buckets[bucket * 2 + 1] = position;
+    const previous = this.#index.put(query, indexHash, position);
+    if (previous !== 0) this.#markReplaced(previous);
+    this.#remember(indexHash, position, previous);
     return previous;
   }
 
@@ -503,7 +418,7 @@ export class Memtable implements ImageIndex {
 
   /**
    * Copies a record that a table has for the query to a clean image, if that is worth it. Returns its position, or 0.
-   * REQUIRES: the memtable has no record of the query; no open unit has written, since undo() could leave the bucket out of reach.
+   * REQUIRES: the memtable has no record of the query; no open unit has written.
    */
   cache(query: KeyQuery, indexHash: number, record: RecordView): number {
     const { bytes, valueStart, valueEnd, flags } = record;
@@ -511,20 +426,14 @@ export class Memtable implements ImageIndex {
     const subKeyBytes = query.subKeyEnd - query.subKeyStart;
     const size = recordBytes(flags, keyBytes, subKeyBytes, valueEnd - valueStart);
     if (!this.images.isWanted(indexHash, size)) return 0;
-    if (this.isCrowded) {
-      if (this.#mask + 1 === this.#bucketCountMax) return 0;
-      this.grow();
-    }
+    if (this.#index.isFull) return 0;
     const position = this.images.addClean(size);
     if (position === 0) return 0;
     const region = this.regionAt(position);
     const valueAt = layRecord(region, position, query, record);
     copyBytes(bytes, valueStart, valueEnd, region.bytes, valueAt);
-    const bucket = this.#freeBucket(indexHash);
-    if (this.#buckets[bucket * 2 + 1] === 0) this.#usedBuckets++;
-    this.#buckets[bucket * 2] = indexHash | 0;
-    this.#buckets[bucket * 2 + 1] = position;
-    this.#sweep(SWEPT_PER_RECORD);
+    this.#index.add(indexHash, position);
+    this.#index.sweep(SWEPT_PER_RECORD, size);
     return position;
   }
 
@@ -607,16 +516,11 @@ export class Memtable implements ImageIndex {
   /** Takes back every insert() since begin(). */
   undo(): void {
     this.partsStamp++;
-    if (this.#outgrown !== undefined) this.#returnTo(this.#outgrown);
-    const buckets = this.#buckets;
     const undo = this.#undo;
     for (let entry = this.#undoCount - 1; entry >= 0; entry--) {
-      const bucket = undo[entry * 3]!;
       const previous = undo[entry * 3 + 2]!;
       if (previous !== 0) this.#revive(previous);
-      buckets[bucket * 2] = undo[entry * 3 + 1]!;
-      buckets[bucket * 2 + 1] = previous;
-      if (previous === 0) this.#usedBuckets--;
+      this.#index.restore(undo[entry * 3]!, undo[entry * 3 + 1]!, previous);
     }
     const active = this.#active!;
     const words = active.arena!.words;
@@ -636,18 +540,6 @@ export class Memtable implements ImageIndex {
     this.#undoCount = 0;
   }
 
-  /** Drops the tables that the unit has grown into, and with them its inserts there. */
-  #returnTo({ buckets, usedBuckets, undoCount }: OutgrownTable): void {
-    for (; this.#undoCount > undoCount; this.#undoCount--) {
-      const previous = this.#undo[this.#undoCount * 3 - 1]!;
-      if (previous !== 0) this.#revive(previous);
-    }
-    this.#buckets = buckets;
-    this.#mask = buckets.length / 2 - 1;
-    this.#usedBuckets = usedBuckets;
-    this.#outgrown = undefined;
-  }
-
   /**
    * Calls `visit(offset)` with the first record of each key of one chain of `segment`, newest first: at most a few
    * thousand even when all keys share a slot.
@@ -662,26 +554,23 @@ export class Memtable implements ImageIndex {
 
   /** Removes stale buckets, as many as the unit that has ended may have made. */
   sweepForUnit(): void {
-    this.#sweep(Math.min(SWEPT_PER_RECORD * this.#undoCount, this.#mask + 1));
+    this.#mayUnhide = false;
+    const count = this.#undoCount;
+    if (count <= 1) {
+      this.#index.sweep(SWEPT_PER_RECORD * count, 0);
+      return;
+    }
+    const { offsets, recordCount } = this.#active!;
+    const bytes = offsets[recordCount - 1]! - offsets[this.#unitFirstRecord]!;
+    this.#index.sweep(
+      Math.min(SWEPT_PER_RECORD * count, this.#index.bucketCount),
+      Math.max(0, bytes >> SWEPT_BYTES_SHIFT) + this.unitImageBytes,
+    );
   }
 
-  /**
-   * Looks at the next `count` buckets. Many at a time, once so many are due: the processor fetches a run of buckets ahead,
-   * while a few each time would be a cache miss each time.
-   */
-  #sweep(count: number): void {
-    this.#sweepDue += count;
-    if (this.#sweepDue < SWEEP_RUN) return;
-    for (; this.#sweepDue > 0; this.#sweepDue--) {
-      const bucket = this.#sweepBucket;
-      const position = this.#buckets[bucket * 2 + 1]!;
-      if (position !== 0 && !this.isVisible(position)) this.#removeBucket(bucket);
-      else if (bucket < this.#mask) this.#sweepBucket = bucket + 1;
-      else {
-        this.#sweepBucket = 0;
-        this.sweepEnds++;
-      }
-    }
+  isStale(position: number): boolean {
+    if (this.isVisible(position)) return false;
+    return !this.#mayUnhide || this.regions[position >>> PLACE_SHIFT] === undefined;
   }
 
   /** Whether the region of `position` is resident, and no deletion hides its record. */
@@ -709,20 +598,7 @@ export class Memtable implements ImageIndex {
     else if (unmarkDead(segment.dead, offset)) segment.deadCount--;
   }
 
-  /** Bucket that holds the valid newest record of the query, or −1. */
-  #bucketOf(query: KeyQuery, indexHash: number): number {
-    const buckets = this.#buckets;
-    const wanted = indexHash | 0;
-    let bucket = indexHash & this.#mask;
-    for (;;) {
-      const position = buckets[bucket * 2 + 1]!;
-      if (position === 0) return -1;
-      if (buckets[bucket * 2] === wanted && this.#matches(position, query)) return bucket;
-      bucket = (bucket + 1) & this.#mask;
-    }
-  }
-
-  #matches(position: number, query: KeyQuery): boolean {
+  matches(position: number, query: KeyQuery): boolean {
     if (!this.isVisible(position)) return false;
     const region = this.regionAt(position);
     const offset = region.offsetOf(position);
@@ -738,48 +614,16 @@ export class Memtable implements ImageIndex {
     );
   }
 
-  /** First bucket that an insert of this hash may take: empty, or stale. */
-  #freeBucket(indexHash: number): number {
-    const buckets = this.#buckets;
-    let bucket = indexHash & this.#mask;
-    for (;;) {
-      const position = buckets[bucket * 2 + 1]!;
-      if (position === 0 || !this.isVisible(position)) return bucket;
-      bucket = (bucket + 1) & this.#mask;
-    }
-  }
-
-  #remember(bucket: number): void {
+  #remember(indexHash: number, position: number, previous: number): void {
     const entry = this.#undoCount++ * 3;
     if (entry === this.#undo.length) {
       const grown = new Int32Array(this.#undo.length * 2);
       grown.set(this.#undo);
       this.#undo = grown;
     }
-    this.#undo[entry] = bucket;
-    this.#undo[entry + 1] = this.#buckets[bucket * 2]!;
-    this.#undo[entry + 2] = this.#buckets[bucket * 2 + 1]!;
-  }
-
-  /** Empties a bucket and moves later ones of the probe run back over it. */
-  #removeBucket(bucket: number): void {
-    const buckets = this.#buckets;
-    let hole = bucket;
-    let next = bucket;
-    for (;;) {
-      next = (next + 1) & this.#mask;
-      if (buckets[next * 2 + 1] === 0) break;
-      const home = buckets[next * 2]! & this.#mask;
-      // The entry at `next` may fill the hole unless its home lies cyclically in (hole, next].
-      const isBetween = hole <= next ? hole < home && home <= next : hole < home || home <= next;
-      if (isBetween) continue;
-      buckets[hole * 2] = buckets[next * 2]!;
-      buckets[hole * 2 + 1] = buckets[next * 2 + 1]!;
-      hole = next;
-    }
-    buckets[hole * 2] = 0;
-    buckets[hole * 2 + 1] = 0;
-    this.#usedBuckets--;
+    this.#undo[entry] = indexHash;
+    this.#undo[entry + 1] = position;
+    this.#undo[entry + 2] = previous;
   }
 }
 

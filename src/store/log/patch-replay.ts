@@ -157,7 +157,6 @@ export class PatchReplay {
     const { query } = targets;
     let isFirst = false;
     for (targets.open(segment, offset); targets.next(); ) {
-      if (memtable.isCrowded) memtable.grow();
       const isKey = query.subKeyEnd === 0;
       const indexHash = indexHashOf(query);
       const position = memtable.find(query, indexHash);

@@ -142,7 +142,6 @@ export class Replay {
     const { memtable, counts, lsm } = this.#parts;
     // Recovery flushes when the log has more segments than there are arenas.
     if (lsm.flushedSequence > this.#flushedSequence) this.#tablesMayHoldKeys = true;
-    if (memtable.isCrowded) memtable.grow();
     memtable.begin();
     let offset = start + this.#doneBytes;
     let done = this.#doneRecords;
@@ -151,7 +150,6 @@ export class Replay {
     do {
       this.#record(segment, offset, fields.firstSequence + done, fields.index);
       offset += recordBytesAt(segment.words, offset);
-      if (memtable.isCrowded) memtable.grow();
     } while (++done < last && this.#patches.isSlow === wasSlow);
     counts.endUnit();
     memtable.sweepForUnit();

@@ -872,7 +872,6 @@ export class Records {
     const memtable = this.#memtable;
     // What one unit writes is bounded in bytes alone.
     if (memtable.active.isFull(this.#log.active.end)) throw SEGMENT_FULL;
-    if (memtable.isCrowded) memtable.grow();
     this.#hasWrites = true;
     this.#hasDeleted = false;
     this.#changes.clear();
@@ -882,7 +881,6 @@ export class Records {
 
   #reserve(bytes: number): number {
     const log = this.#log;
-    if (this.#hasWrites && this.#memtable.isCrowded) this.#memtable.growInUnit();
     this.beginWrites();
     let offset = log.reserve(bytes);
     if (offset < 0) offset = this.#wideUnits.reserve(bytes);

@@ -114,3 +114,23 @@ test("a wide segment takes several places, and none across the wrap of positions
     expect(keys.filter((key) => has(memtable, key))).toEqual(keys.slice(-1));
   }
 });
+
+test("Memtable.undo brings back the keys that a unit has deleted before it outgrew the index", () => {
+  const memtable = new Memtable(SEGMENT_BYTES, 1 << 8);
+  memtable.activate(segmentOf(1));
+  const keys = Array.from({ length: 2000 }, (_, at) => `k${at}`);
+  const kept = keys.slice(0, 100);
+  for (const [at, key] of kept.entries()) insert(memtable, key, FIRST + at * STEP);
+  const end = FIRST + kept.length * STEP;
+  for (const hide of [
+    (position: number) => memtable.hideBefore(position),
+    (position: number) => memtable.hideSlotsBefore(0, SLOT_COUNT, position),
+  ]) {
+    memtable.begin();
+    const unhide = hide(memtable.active.positionOf(end));
+    for (const [at, key] of keys.entries()) insert(memtable, key, end + at * STEP);
+    unhide();
+    memtable.undo();
+    expect(keys.filter((key) => has(memtable, key))).toEqual(kept);
+  }
+});
