@@ -60,6 +60,7 @@ import { ConnectionAdmission } from "./ports/admission.ts";
 import { Listeners } from "./ports/listeners.ts";
 import { Session } from "./session.ts";
 import { applyEncodingLimits, followSettings } from "./settings.ts";
+import { StallWatch } from "./stall-watch.ts";
 import { StalledClients } from "./stalled-clients.ts";
 import { TroubleLog } from "./trouble-log.ts";
 
@@ -108,6 +109,7 @@ export class Server {
   /** All sessions, also those of other nodes' clients and of HTTP clients. */
   readonly #sessions = new Set<Session>();
   readonly admission: ConnectionAdmission;
+  readonly stalls: StallWatch;
   readonly #listeners: Listeners;
   readonly #stalled: StalledClients;
   readonly #eviction: ClientEviction;
@@ -151,7 +153,7 @@ export class Server {
       clients: this.#clients,
       ...access,
       slowLog: new SlowLog(),
-      latency: new LatencyMonitor(),
+      latency: new LatencyMonitor(clock),
       host: options.host,
       memory: new MemoryGauge(options.processMemory),
       watchedKeys: new WatchedKeys(),
@@ -187,14 +189,13 @@ export class Server {
     });
     followSettings(this.#context, this.#dispatcher);
     this.#mesh = startMessaging(this.#context, node, this.#router?.redirects, shared);
-    this.#clients.onPause = (isPaused) => {
-      this.#context.store.keepsExpired = isPaused;
-    };
+    this.#followPauses();
     if (node !== undefined) this.#followTopology(node);
     const { account, keptInput } = this.#host;
     this.#stalled = new StalledClients({ account, keptInput, logger });
     this.#eviction = new ClientEviction({ ...options, clients: this.#clients, statistics });
     this.#troubles = new TroubleLog(logger);
+    this.stalls = new StallWatch(this.#context, options.processMemory);
     this.admission = new ConnectionAdmission(this.#context);
     this.#listeners = this.#makeListeners();
     this.#ticker = clock.every(TICK_MS, () => this.#tick());
@@ -214,6 +215,12 @@ export class Server {
       executeHere: (units) => this.#executeHere(units),
       appliedIndex: () => this.#context.store.committed,
     });
+  }
+
+  #followPauses(): void {
+    this.#clients.onPause = (isPaused) => {
+      this.#context.store.keepsExpired = isPaused;
+    };
   }
 
   #executeHere(units: readonly ForwardUnit[]): void {
@@ -383,6 +390,7 @@ export class Server {
     store.resume();
     for (const session of this.#sessions) session.adopt(store);
     this.#dispatcher.adopt(store);
+    this.stalls.adopt(store);
     this.#context.keyObserver.attach();
     this.#authority!.resume();
   }
@@ -399,6 +407,7 @@ export class Server {
 
   /** Begins to accept connections. Throws StartupError if an address cannot be used. */
   listen(): void {
+    this.stalls.adopt(this.#context.store);
     const { ring } = this.#options;
     if (ring !== undefined) ring.preview = new KeyPreview((keys) => this.#context.store.warm(keys));
     this.#listeners.listen(
@@ -471,6 +480,7 @@ export class Server {
     await this.#context.following?.pause();
     this.#context.broker.deliveries.sendAll();
     this.#ticker.cancel();
+    this.stalls.stop();
     this.#authority?.stop();
     const { clock } = this.#options;
     const clients = this.#clients;
@@ -519,6 +529,7 @@ export class Server {
     const { statistics, store } = this.#context;
     const clients = this.#clients;
     statistics.tick();
+    this.stalls.tick();
     this.#context.memory.read();
     store.housekeeping.maintain();
     if (!store.hold.isTaken) this.#context.blockedClients.wakeWritten();

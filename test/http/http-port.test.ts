@@ -24,8 +24,9 @@ function parseMetrics(text: string): Map<string, number> {
   const series = new Map<string, number>();
   const types = new Map<string, string>();
   for (const line of text.split("\n")) {
-    const type = /^# TYPE (\S+) (gauge|counter)$/.exec(line);
-    if (type !== null) types.set(type[1]!, type[2]!);
+    const type = /^# TYPE (\S+) (gauge|counter|histogram)$/.exec(line);
+    const endings = type?.[2] === "histogram" ? ["_bucket", "_sum", "_count"] : [""];
+    if (type !== null) for (const ending of endings) types.set(type[1] + ending, type[2]!);
     if (line === "" || line.startsWith("#")) continue;
     const match = /^([a-z_]+)(\{(?:[a-z_]+="[^"]*",?)*\})? (-?[0-9.e+-]+)$/.exec(line);
     if (match === null || !types.has(match[1]!)) throw new Error(`not a sample: ${line}`);

@@ -264,6 +264,7 @@ export class ClusteredNode implements RunningNode {
       store: this.#node.store,
       cluster: node,
     });
+    this.#keeper.onTimer = (lateMs) => this.#server.stalls.sample(lateMs);
     watchBackup(this.#archiver, this.#server.context);
     this.#users = this.#nodeUsers(coordinator);
     await this.#users.start(this.#server.context.users, this.#node.orphan.lost);

@@ -10,7 +10,7 @@
  * segment that finds no room beside its request is swapped to a file until the request is gone.
  */
 import type { Timer } from "../../base/clock.ts";
-import { MemoryGuard } from "../../base/memory/memory-guard.ts";
+import { AMPLE_BYTES, MemoryGuard } from "../../base/memory/memory-guard.ts";
 import { watchPassing } from "../../base/memory/passing-buffer.ts";
 import { RestingTimers } from "../../base/process/resting-timers.ts";
 import { unitBytesMaxOf } from "../../cluster/member/frame-shipper.ts";
@@ -83,6 +83,8 @@ export class MemoryKeeper {
   #maySwap = false;
   /** Called every few milliseconds of a long turn, and with `willPause` before a full collection. */
   onBusy: ((willPause: boolean) => void) | undefined = undefined;
+  /** Called before each look, with the delay of its timer. A second timer would double the wake-ups of an idle server. */
+  onTimer: ((lateMs: number) => void) | undefined = undefined;
 
   constructor(parts: KeeperParts, store: Pick<Store, "caches">) {
     this.#parts = parts;
@@ -91,7 +93,10 @@ export class MemoryKeeper {
     this.#guard.onFullDue = () => this.onBusy?.(true);
     this.#timers = new RestingTimers(parts.clock, () => this.#hasWork());
     this.adopt(store);
-    this.#timer = this.#timers.every(INTERVAL_MS, () => this.#look());
+    this.#timer = this.#timers.every(INTERVAL_MS, (lateMs) => {
+      this.onTimer?.(lateMs);
+      this.#look();
+    });
     parts.account.makeRoom = (bytes) => this.#makeRoom(bytes);
     watchPassing(() => this.#collect());
     // CONFIG SET runs within a unit, which may point into the caches.
@@ -241,7 +246,8 @@ export class MemoryKeeper {
     if (bytes <= this.#roomBelow(1)) return;
     this.#giveWay(bytes);
     this.#measure();
-    if (bytes <= this.#roomBelow(FULL_MARGINS)) return;
+    // Most writes use little of their wide segment, and the guard looks while it fills.
+    if (Math.min(bytes, AMPLE_BYTES) <= this.#roomBelow(FULL_MARGINS)) return;
     this.onBusy?.(true);
     this.#parts.processMemory.collect(true);
   }

@@ -41,6 +41,7 @@ export async function startStandalone(parts: NodeParts): Promise<RunningNode> {
   const keeper = new MemoryKeeper(parts, store);
   const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
   server = listening;
+  keeper.onTimer = (lateMs) => listening.stalls.sample(lateMs);
   watchBackup(archiver, listening.context);
   storeUsersInFile(parts, listening.context.users, logger.child("server"), (users) =>
     backup?.keepUsers(users),

@@ -73,6 +73,7 @@ export class MemoryAccount {
   spareBytes = Number.POSITIVE_INFINITY;
   /** The number of waits that have ended, their time, and the longest of them. */
   readonly waits = { count: 0, totalMs: 0, longestMs: 0 };
+  onWaited: ((ms: number) => void) | undefined = undefined;
   #limitBytes = 0;
   #isTight = false;
   /** The bytes that a seated holder may take before caches have to make room. */
@@ -355,6 +356,7 @@ export class MemoryAccount {
 
   #grant({ holder, bytes, roomBytes, ticket, sinceMs, onTaken, resolve }: Claim): void {
     const waitedMs = (this.clock?.monotonicMs() ?? 0) - sinceMs;
+    this.onWaited?.(waitedMs);
     this.waits.count++;
     this.waits.totalMs += waitedMs;
     this.waits.longestMs = Math.max(this.waits.longestMs, waitedMs);

@@ -21,6 +21,9 @@ const CRITICAL_SHARE = 0.75;
 const PURGED_SHARE = 0.92;
 /** A full collection is due when this share of the room that the last one has left is used. */
 const GARBAGE_SHARE = 0.4;
+/** With this much room, a full collection can wait for so many looks: the allocator returns young garbage only after 100 ms. */
+export const AMPLE_BYTES = 256 << 20;
+const PATIENT_LOOKS = 20;
 
 export class MemoryGuard {
   readonly #memory: ProcessMemory;
@@ -31,6 +34,8 @@ export class MemoryGuard {
   /** The same for the last full collection. */
   #liveBytes = 0;
   #keptBytes = 0;
+  /** The looks in a row at which a full collection was due. */
+  #dueLooks = 0;
   /** Called before a full collection. */
   onFullDue: (() => void) | undefined = undefined;
   youngCollections = 0;
@@ -65,12 +70,14 @@ export class MemoryGuard {
     // A process that is over its budget even without garbage has no room to defend.
     const roomBytes = Math.abs(this.budgetBytes - this.#liveBytes);
     const isDue = resident > this.#liveBytes + Math.max(growth, roomBytes * GARBAGE_SHARE);
-    if (resident > this.budgetBytes * CRITICAL_SHARE && isDue) {
+    this.#dueLooks = resident > this.budgetBytes * CRITICAL_SHARE && isDue ? this.#dueLooks + 1 : 0;
+    if (this.#dueLooks > (this.budgetBytes - resident > AMPLE_BYTES ? PATIENT_LOOKS : 0)) {
+      this.#dueLooks = 0;
       this.onFullDue?.();
       this.#memory.collect(resident > this.budgetBytes * PURGED_SHARE);
       this.fullCollections++;
       this.#liveBytes = this.#lowBytes = this.#usedBytes();
-    } else if (resident >= this.#lowBytes + growth) {
+    } else if (this.#dueLooks === 1 || resident >= this.#lowBytes + growth) {
       this.#memory.collectYoung();
       this.youngCollections++;
       this.#lowBytes = this.#usedBytes();

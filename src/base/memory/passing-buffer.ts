@@ -2,7 +2,7 @@
  * Buffers that are garbage soon, but have no owner that could free them: copies of long elements. The memory guard looks only
  * between turns, and one command can make hundreds of megabytes of them.
  */
-import { edenGC } from "bun:jsc";
+import { collectYoung } from "./garbage-collector.ts";
 
 /** So many bytes within one turn are followed by a young collection, which takes one to five milliseconds. */
 const TURN_BYTES_MAX = 16 << 20;
@@ -39,7 +39,7 @@ export function allocatePassing(bytes: number): Buffer {
 export function notePassing(bytes: number): void {
   if (turnBytes === 0) queueMicrotask(endTurn);
   if (turnBytes > TURN_BYTES_MAX) {
-    edenGC();
+    collectYoung();
     turnBytes = 0;
   }
   turnBytes += bytes;

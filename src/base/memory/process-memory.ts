@@ -1,6 +1,13 @@
 /** What memory this process takes, as the system counts it, and how garbage leaves it early. */
-import { edenGC, gcAndSweep } from "bun:jsc";
 import * as fs from "node:fs";
+import {
+  collectAll,
+  collectYoung,
+  dropCompiled,
+  type ForcedCollections,
+  forcedCollections,
+  recordCollections,
+} from "./garbage-collector.ts";
 import { releaseCode } from "./memory-pages.ts";
 import { SwappedMemory } from "./swapped-memory.ts";
 
@@ -32,7 +39,9 @@ export interface ProcessMemory {
   collect(isPurging?: boolean): void;
   /** Drops this thread's compiled code after the turn: up to 40 MiB, in a tenth of a second. Code in use is compiled again. */
   dropCompiled?(): void;
-  /** These two are undefined in a simulation. */
+  /** These are undefined in a simulation. */
+  readonly forcedCollections?: ForcedCollections;
+  readonly recordCollections?: typeof recordCollections;
   readonly releaseCode?: typeof releaseCode;
   readonly swap?: typeof SwappedMemory.begin;
 }
@@ -42,7 +51,6 @@ const STATUS = "/proc/self/status";
 const STATM = "/proc/self/statm";
 const STATM_BYTES = 128;
 const KIB = 1024;
-const BETWEEN_PAUSES_MS = 10;
 
 /** A field of /proc/self/status in bytes. */
 function field(status: string, name: string): number | undefined {
@@ -76,6 +84,11 @@ class ResidentPages {
 
 export class SystemProcessMemory implements ProcessMemory {
   readonly #pages = fs.existsSync(STATM) ? new ResidentPages(process.memoryUsage.rss()) : undefined;
+  readonly collectYoung = collectYoung;
+  readonly collect = collectAll;
+  readonly dropCompiled = dropCompiled;
+  readonly forcedCollections = forcedCollections;
+  readonly recordCollections = recordCollections;
   readonly releaseCode = releaseCode;
   readonly swap = SwappedMemory.begin;
   #last: MemoryReading | undefined = undefined;
@@ -105,21 +118,5 @@ export class SystemProcessMemory implements ProcessMemory {
 
   residentBytes(): number {
     return this.#pages?.bytes ?? process.memoryUsage.rss();
-  }
-
-  dropCompiled(): void {
-    Bun.shrink();
-    // Half of the memory is free only after another collection. Heartbeats leave between the two pauses.
-    const collectSoon = () => setTimeout(() => this.collect(true), BETWEEN_PAUSES_MS).unref();
-    setTimeout(collectSoon, 0).unref();
-  }
-
-  collectYoung(): void {
-    edenGC();
-  }
-
-  collect(isPurging = false): void {
-    if (isPurging) Bun.gc(true);
-    else gcAndSweep();
   }
 }

@@ -6,6 +6,7 @@ import { FFIType } from "bun:ffi";
 import { closeSync, openSync, unlinkSync, writeFileSync } from "node:fs";
 import { assert } from "../assert.ts";
 import { loadFunctions } from "../c-library.ts";
+import { collectAll } from "./garbage-collector.ts";
 import { pagesOf, releasePages } from "./memory-pages.ts";
 
 const PROT_READ_WRITE = 3;
@@ -78,7 +79,7 @@ export class SwappedMemory {
 
   /** Called before all pages are touched: frees the garbage that has taken their room. */
   prepareReturn(): void {
-    Bun.gc(true);
+    collectAll(true);
   }
 
   /** Deletes the file. The content of the memory is unspecified afterwards. */

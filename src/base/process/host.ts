@@ -1,6 +1,7 @@
 /** The machine and the process, as INFO describes them. */
 import * as fs from "node:fs";
 import * as os from "node:os";
+import { openThreadTimes, type ThreadTimes } from "./thread-times.ts";
 
 export interface CpuReading {
   readonly userMicros: number;
@@ -24,6 +25,8 @@ export interface Host {
   /** Addresses that other machines may reach, IPv4 first. */
   readonly addresses: readonly string[];
   cpu(): CpuReading;
+  /** Reads the times of the thread that runs commands; undefined if the system does not have them. */
+  readonly threadTimes?: (() => ThreadTimes) | undefined;
 }
 
 const LIMITS = "/proc/self/limits";
@@ -73,6 +76,7 @@ export class SystemHost implements Host {
   readonly system = `${os.type()} ${os.release()} ${os.machine()}`;
   readonly memoryBytes = os.totalmem();
   readonly openFilesMax = openFilesMax();
+  readonly threadTimes = openThreadTimes();
   readonly executable = process.execPath;
   readonly runtime = `bun-${Bun.version}`;
 

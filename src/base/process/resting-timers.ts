@@ -13,7 +13,8 @@ const LOOKS_AFTER_SIGN = 10;
 
 interface Entry {
   readonly intervalMs: number;
-  readonly action: () => void;
+  readonly action: (lateMs: number) => void;
+  dueMs: number;
   timer: Timer | undefined;
 }
 
@@ -32,9 +33,11 @@ export class RestingTimers {
     );
   }
 
-  every(intervalMs: number, action: () => void): Timer {
+  /** `action` gets the time by which the event loop has delayed it. */
+  every(intervalMs: number, action: (lateMs: number) => void): Timer {
     this.wake();
-    const entry: Entry = { intervalMs, action, timer: this.#clock.every(intervalMs, action) };
+    const entry: Entry = { intervalMs, action, dueMs: Number.POSITIVE_INFINITY, timer: undefined };
+    this.#start(entry);
     this.#entries.add(entry);
     return {
       cancel: () => {
@@ -56,8 +59,20 @@ export class RestingTimers {
 
   #workFor(looks: number): void {
     this.#looksLeft = looks;
-    for (const entry of this.#entries)
-      entry.timer ??= this.#clock.every(entry.intervalMs, entry.action);
+    for (const entry of this.#entries) if (entry.timer === undefined) this.#start(entry);
+  }
+
+  #start(entry: Entry): void {
+    // After a stall at rest, input may be handled before the slow timer. That delay is kept.
+    entry.dueMs = Math.min(entry.dueMs, this.#clock.monotonicMs()) + entry.intervalMs;
+    entry.timer = this.#clock.every(entry.intervalMs, () => this.#run(entry, entry.intervalMs));
+  }
+
+  #run(entry: Entry, nextInMs: number): void {
+    const nowMs = this.#clock.monotonicMs();
+    const lateMs = Math.max(0, nowMs - entry.dueMs);
+    entry.dueMs = nowMs + nextInMs;
+    entry.action(lateMs);
   }
 
   #onQuiet(): void {
@@ -66,7 +81,7 @@ export class RestingTimers {
     for (const entry of this.#entries) {
       entry.timer?.cancel();
       entry.timer = undefined;
-      entry.action();
+      this.#run(entry, LOOK_MS);
     }
   }
 }

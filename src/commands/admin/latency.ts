@@ -2,7 +2,9 @@
 
 import { echoed } from "../../execution/dispatch/error-text.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
+import { EVENT_ADVICE, STALL_ADVICE } from "../../execution/statistics/latency-advice.ts";
 import type { LatencyEvent } from "../../execution/statistics/latency-monitor.ts";
+import { type LoopDelays, STALL_CAUSES } from "../../execution/statistics/loop-delays.ts";
 import { COMMANDS, type CommandSpec, commandNamed } from "../../execution/table/command-table.ts";
 import { sparkline } from "./latency-graph.ts";
 
@@ -90,9 +92,15 @@ function describe(event: LatencyEvent): string {
   );
 }
 
-const ADVICE =
-  "A command's time is its own work: waits for the disk and for synced writes are not in it. " +
-  "Look at SLOWLOG GET for commands over many keys or large values, and at INFO dkv for stalls and compaction.";
+function adviceOn(events: readonly LatencyEvent[], { stalledMs }: LoopDelays): string[] {
+  const advice = [...new Set(events.map(({ name }) => EVENT_ADVICE[name]))];
+  if (!events.some(({ name }) => name === "event-loop")) return advice;
+  const stalls = STALL_CAUSES.filter((cause) => stalledMs[cause] > 0).map(
+    (cause) =>
+      `The event loop stalled for ${Math.round(stalledMs[cause])} ms in all: ${STALL_ADVICE[cause]}.`,
+  );
+  return [...advice, ...stalls];
+}
 
 function doctor({ server, reply }: CommandContext): void {
   const { events, thresholdMs } = server.latency;
@@ -103,7 +111,8 @@ function doctor({ server, reply }: CommandContext): void {
   } else if (events.length === 0) {
     reply.verbatim(`No latency spike of ${thresholdMs} ms or more has been observed.\n`);
   } else {
-    reply.verbatim(`${events.map(describe).join("\n")}\n\n${ADVICE}\n`);
+    const advice = adviceOn(events, server.statistics.loop);
+    reply.verbatim(`${events.map(describe).join("\n")}\n\n${advice.join("\n")}\n`);
   }
 }
 

@@ -524,7 +524,8 @@ export class Dispatcher {
     const paused = this.#pause(client, spec);
     if (paused !== undefined) return paused;
     const { throttled } = this.#store.housekeeping;
-    if (throttled !== undefined && mayWrite(client, spec)) return throttled;
+    if (throttled !== undefined && mayWrite(client, spec))
+      return this.#server.latency.time("write-throttle", throttled);
     if (this.#authority === undefined) return undefined;
     const { brakes } = this.#store.slots;
     if (brakes.length > 0) {

@@ -3,9 +3,20 @@
  * event the last 160 (https://redis.io/docs/latest/operate/oss_and_stack/management/optimization/latency-monitor/).
  *
  *   command, fast-command    the command's own work, without waits for the disk and for other clients
+ *   the others               server/stall-watch.ts
  */
+import type { Clock } from "../../base/clock.ts";
 
 const SAMPLES_MAX = 160;
+
+export type LatencyEventName =
+  | "command"
+  | "fast-command"
+  | "event-loop"
+  | "garbage-collection"
+  | "log-fsync"
+  | "memory-wait"
+  | "write-throttle";
 
 export interface LatencySample {
   /** Seconds since the epoch. */
@@ -14,13 +25,13 @@ export interface LatencySample {
 }
 
 export class LatencyEvent {
-  readonly name: string;
+  readonly name: LatencyEventName;
   /** Oldest first. */
   readonly samples: LatencySample[] = [];
   /** The worst spike since the start or the last reset. */
   maxMs = 0;
 
-  constructor(name: string) {
+  constructor(name: LatencyEventName) {
     this.name = name;
   }
 
@@ -33,6 +44,12 @@ export class LatencyMonitor {
   readonly #events = new Map<string, LatencyEvent>();
   /** Spikes below this are not kept; 0: none are. */
   thresholdMs = 0;
+  readonly #clock: Pick<Clock, "monotonicMs" | "wallMs">;
+  #timed: Promise<void> | undefined = undefined;
+
+  constructor(clock: Pick<Clock, "monotonicMs" | "wallMs">) {
+    this.#clock = clock;
+  }
 
   /** All events, ordered by name. */
   get events(): readonly LatencyEvent[] {
@@ -43,8 +60,24 @@ export class LatencyMonitor {
     return this.#events.get(name);
   }
 
+  /** Notes an event that has just ended. */
+  note(name: LatencyEventName, ms: number): void {
+    if (this.thresholdMs === 0 || ms < this.thresholdMs) return;
+    this.add(name, Math.floor(ms), Math.floor(this.#clock.wallMs() / 1000));
+  }
+
+  /** Notes the time from now to the end of `wait`, and returns `wait`. Of the clients that share it, the first waits longest. */
+  time(name: LatencyEventName, wait: Promise<void>): Promise<void> {
+    if (this.thresholdMs === 0 || wait === this.#timed) return wait;
+    this.#timed = wait;
+    const startMs = this.#clock.monotonicMs();
+    const end = () => this.note(name, this.#clock.monotonicMs() - startMs);
+    wait.then(end, end);
+    return wait;
+  }
+
   /** Notes that event `name` took `ms` at `time`, in seconds since the epoch. */
-  add(name: string, ms: number, time: number): void {
+  add(name: LatencyEventName, ms: number, time: number): void {
     if (this.thresholdMs === 0 || ms < this.thresholdMs) return;
     let event = this.#events.get(name);
     if (event === undefined) {

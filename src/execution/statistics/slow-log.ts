@@ -29,6 +29,19 @@ export class SlowLog {
     return this.#entries;
   }
 
+  get nextId(): number {
+    return this.#nextId;
+  }
+
+  slowestSince(firstId: number): SlowLogEntry | undefined {
+    let slowest: SlowLogEntry | undefined;
+    for (const entry of this.#entries) {
+      if (entry.id < firstId) break;
+      if (entry.micros > (slowest?.micros ?? 0)) slowest = entry;
+    }
+    return slowest;
+  }
+
   /** Keeps only the newest `lengthMax` entries. */
   trim(lengthMax: number): void {
     if (this.#entries.length > lengthMax) this.#entries.length = lengthMax;

@@ -7,6 +7,7 @@
  */
 import { COMMAND_COUNT } from "../table/command-table.ts";
 import { LatencyHistogram } from "./latency-histogram.ts";
+import { LoopDelays } from "./loop-delays.ts";
 
 /** A power of two. */
 export const SAMPLE_INTERVAL = 16;
@@ -28,6 +29,7 @@ export class Statistics {
   /** Whether every call is timed, since a fast command can reach a threshold. */
   timesAll = false;
   tracksLatency = true;
+  loop = new LoopDelays();
   commands = 0;
   connections = 0;
   rejectedConnections = 0;
@@ -113,6 +115,7 @@ export class Statistics {
 
   /** Updates the rates. Called once a second. */
   tick(): void {
+    this.loop.tick();
     this.commandsPerSecond = this.commands - this.#secondCommands;
     this.inputBytesPerSecond = this.netInputBytes - this.#secondInput;
     this.outputBytesPerSecond = this.netOutputBytes - this.#secondOutput;
@@ -126,6 +129,7 @@ export class Statistics {
     for (const counts of [this.calls, this.micros, this.rejected, this.failed]) counts.fill(0);
     this.#histograms.fill(undefined);
     this.errors.clear();
+    this.loop = new LoopDelays();
     this.commands = 0;
     this.crossSlotCommands = 0;
     this.otherDatabaseCommands = 0;

@@ -4,6 +4,11 @@ import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import { countAtRisk, DOMAIN_KINDS } from "../../base/slots/failure-domains.ts";
 import type { TransferStatus } from "../../cluster/replication-status.ts";
 import { DKV_VERSION } from "../../commands/shared/version.ts";
+import {
+  DELAY_BOUNDS_MS,
+  type LoopDelays,
+  STALL_CAUSES,
+} from "../../execution/statistics/loop-delays.ts";
 import type { Scrape } from "./scrape.ts";
 import type { Sample, SeriesRegistrar } from "./series.ts";
 
@@ -37,9 +42,33 @@ export function registerDkvSeries(registrar: SeriesRegistrar): void {
       value: scrape.number(`memory_${part}`) ?? 0,
     })),
   );
+  registrar.counter(
+    "dkv_event_loop_stalled_seconds_total",
+    "Time in stalls of the event loop, by their main cause.",
+    ["cause"],
+    ({ context }) =>
+      STALL_CAUSES.map((cause) => ({
+        labels: { cause },
+        value: context.statistics.loop.stalledMs[cause] / 1000,
+      })),
+  );
   registerLevels(registrar);
   registerReplication(registrar);
   registerRisks(registrar);
+}
+
+/** Returns the histogram as text, since one of prom-client cannot be filled from counts. */
+export function loopDelayText({ counts, totalMs }: LoopDelays): string {
+  const name = "dkv_event_loop_delay_seconds";
+  const buckets = DELAY_BOUNDS_MS.map(
+    (ms, at) => `${name}_bucket{le="${Number.isFinite(ms) ? ms / 1000 : "+Inf"}"} ${counts[at]}`,
+  );
+  return `# HELP ${name} Time by which the event loop has delayed a timer.
+# TYPE ${name} histogram
+${buckets.join("\n")}
+${name}_sum ${totalMs / 1000}
+${name}_count ${counts.at(-1)}
+`;
 }
 
 export function registerTlsSeries(

@@ -185,6 +185,11 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
 export const DKV_COUNTERS: readonly FieldMetric[] = table(`
   memory_waits                     dkv_memory_waits_total
   memory_waited_ms                 dkv_memory_waited_seconds_total 0.001
+  event_loop_stalls                dkv_event_loop_stalls_total
+  gc_forced_young                  dkv_gc_forced_young_total
+  gc_forced_full                   dkv_gc_forced_full_total
+  gc_forced_ms                     dkv_gc_forced_seconds_total 0.001
+  gc_code_drops                    dkv_gc_code_drops_total
   internal_errors                  dkv_internal_errors_total
   pubsub_dropped_messages          dkv_pubsub_dropped_messages_total
   flushes                          dkv_lsm_flushes_total

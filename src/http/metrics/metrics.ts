@@ -5,7 +5,7 @@
 import { Counter, Gauge, Registry } from "prom-client";
 import type { TlsCredentials } from "../../base/net/tls-credentials.ts";
 import type { ServerContext } from "../../execution/handler.ts";
-import { registerDkvSeries, registerTlsSeries } from "./dkv-series.ts";
+import { loopDelayText, registerDkvSeries, registerTlsSeries } from "./dkv-series.ts";
 import {
   DKV_COUNTERS,
   DKV_GAUGES,
@@ -57,7 +57,7 @@ export class Metrics implements SeriesRegistrar {
     this.#scrape = new Scrape(context, isReady);
     const text = await this.#registry.metrics();
     this.#scrape = undefined;
-    return text;
+    return `${text}\n${loopDelayText(context.statistics.loop)}`;
   }
 
   readonly gauge: Register = (name, help, labelNames, read) => {

@@ -88,6 +88,7 @@ export class CommitPipeline {
   /** Milliseconds on the monotonic clock at which the last sync ended, and how long it took. */
   lastSyncMs = 0;
   lastSyncDurationMs = 0;
+  onSynced: ((durationMs: number) => void) | undefined = undefined;
 
   /** The clock for new frames and for expiry. */
   readonly time: LogTime;
@@ -357,6 +358,7 @@ export class CommitPipeline {
         this.#syncing = undefined;
         this.lastSyncMs = this.#effects.clock.monotonicMs();
         this.lastSyncDurationMs = this.lastSyncMs - startMs;
+        this.onSynced?.(this.lastSyncDurationMs);
         if (this.#policy !== "always") {
           this.#effects.onCommitted();
           return;

@@ -91,6 +91,8 @@ export class Segments {
   flushCount = 0;
   /** How often a unit has waited because flushes were behind. */
   stallCount = 0;
+  /** Called with each wait of a unit for an arena. */
+  onStall: ((wait: Promise<void>) => void) | undefined = undefined;
 
   constructor(parts: SegmentsParts) {
     this.#parts = parts;
@@ -276,7 +278,13 @@ export class Segments {
       return undefined;
     }
     if (isHeld) this.stallCount++;
-    return this.arenaFreed();
+    return this.#stall();
+  }
+
+  #stall(): Promise<void> {
+    const wait = this.arenaFreed();
+    this.onStall?.(wait);
+    return wait;
   }
 
   /** As next(), for a unit that has to begin a frame in a wide segment. */
@@ -296,7 +304,7 @@ export class Segments {
     const arena = isShrinking ? undefined : this.takeArena(bytes);
     if (arena === undefined) {
       this.stallCount++;
-      return this.arenaFreed();
+      return this.#stall();
     }
     this.#rollInto(arena);
     return undefined;

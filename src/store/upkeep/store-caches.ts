@@ -32,7 +32,13 @@ export function cachesOf({
     tables: lsm.tableMemory,
     segments: segments as Pick<
       typeof segments,
-      "arenas" | "growingWide" | "isFlushing" | "isWideLeaving" | "resize" | "writtenBytes"
+      | "arenas"
+      | "growingWide"
+      | "isFlushing"
+      | "isWideLeaving"
+      | "onStall"
+      | "resize"
+      | "writtenBytes"
     >,
     /** Sets the limits of one value and of one unit. */
     limit(limits: Pick<StoreOptions, "unitBytesMax" | "valueBytesMax">): void {

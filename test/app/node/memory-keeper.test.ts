@@ -159,3 +159,29 @@ test.each([
     expect(dropCount).toBe(expected);
   },
 );
+
+test.each([
+  [2900, 0],
+  [3600, 1],
+])(
+  "at %d of 4096 MiB, a wide segment causes %d full collections",
+  async (residentMib, expected) => {
+    const config = Config.load({ argv: ["--maxmemory", "4gb"], environment: {} });
+    const account = new MemoryAccount(4096 * MIB);
+    const { store } = await openStore({ ...memoryStoreOptions(), account });
+    let count = 0;
+    const processMemory = { residentBytes: () => residentMib * MIB, collect: () => count++ };
+    const parts = {
+      config,
+      plan: divideMemory(config),
+      account,
+      clock: new SimulatedClock(0),
+      processMemory,
+    };
+    const keeper = new MemoryKeeper(parts as unknown as KeeperParts, store);
+    account.makeRoom(1024 * MIB);
+    keeper.stop();
+    await store.close();
+    expect(count).toBe(expected);
+  },
+);

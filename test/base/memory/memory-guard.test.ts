@@ -66,3 +66,18 @@ test("MemoryGuard counts the memory that a child process has", () => {
   lookAt(400);
   expect(guard.fullCollections).toBe(1);
 });
+
+test.each([
+  ["young garbage", 13, 11, 0],
+  ["old garbage", 13, 13, 1],
+  ["young garbage and little room", 15.9, 11, 1],
+])(
+  "MemoryGuard with 16 GiB and %s collects everything only as the last resort",
+  (_, firstGib, laterGib, expected) => {
+    const { guard, state, lookAt } = guardOf();
+    guard.budgetBytes = 16 * 2 ** 30;
+    state.afterYoung = state.afterFull = firstGib * 2 ** 30;
+    for (let look = 0; look < 100; look++) lookAt((look < 10 ? firstGib : laterGib) * 2 ** 30);
+    expect(guard.fullCollections).toBe(expected);
+  },
+);

@@ -31,3 +31,19 @@ test("RestingTimers slow down at rest, and are fast again after wake() or a sign
   timer.cancel();
   expect(callsIn(5000)).toBe(0);
 });
+
+test("RestingTimers tell an action its delay, of which a rest is no part", () => {
+  const clock = new SimulatedClock(0);
+  const timers = new RestingTimers(clock, () => false);
+  const delays: number[] = [];
+  timers.every(10, (lateMs) => lateMs > 0 && delays.push(lateMs));
+  for (let look = 0; look < 20; look++) clock.advance(100);
+  delays.length = 0;
+  clock.advance(100);
+  clock.advance(500);
+  clock.advance(50);
+  timers.wake();
+  clock.advance(10);
+  clock.advance(30);
+  expect(delays).toEqual([400, 20]);
+});

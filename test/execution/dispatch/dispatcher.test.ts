@@ -72,7 +72,7 @@ class Fixture {
       users: { restore() {} },
       commandNames: { areChanged: false },
       clients: { pausedUntilMs: 0, monitors: new Set() },
-      latency: { thresholdMs: 0 },
+      latency: { thresholdMs: 0, time: (_: string, wait: Promise<void>) => wait },
       watchedKeys: { removeAll() {} },
       keyObserver: { isOn: false },
       scripts: { long: undefined, longOf: () => undefined },

@@ -2,9 +2,10 @@
 import { describe, expect, test } from "bun:test";
 import { sparkline } from "../../../src/commands/admin/latency-graph.ts";
 import { LatencyMonitor } from "../../../src/execution/statistics/latency-monitor.ts";
+import { SimulatedClock } from "../../support/simulated-clock.ts";
 
 function monitorOf(samples: readonly (readonly [time: number, ms: number])[]): LatencyMonitor {
-  const monitor = new LatencyMonitor();
+  const monitor = new LatencyMonitor(new SimulatedClock(0));
   monitor.thresholdMs = 1;
   for (const [time, ms] of samples) monitor.add("command", ms, time);
   return monitor;
@@ -37,6 +38,19 @@ describe("LatencyMonitor", () => {
     expect(event.samples.length).toBe(160);
     expect(event.samples[0]!.time).toBe(40);
     expect(event.maxMs).toBe(500);
+  });
+
+  test("time() notes a shared wait from its first client", async () => {
+    const clock = new SimulatedClock(0);
+    const monitor = new LatencyMonitor(clock);
+    monitor.thresholdMs = 1;
+    const wait = Promise.resolve();
+    for (let client = 0; client < 3; client++) {
+      expect(monitor.time("write-throttle", wait)).toBe(wait);
+      clock.advance(500);
+    }
+    await wait;
+    expect(monitor.get("write-throttle")?.samples).toEqual([{ time: 1, ms: 1500 }]);
   });
 
   test("reset() forgets an event and says whether there was one", () => {

@@ -44,6 +44,9 @@ async function showsAll(page: Page, nodeCount: number, port: number): Promise<vo
       .getByText(/^[1-9][\d,]*\/s$/)
       .waitFor();
     await chart(page, "Latency").getByText("mean work").waitFor();
+    await chart(page, "Loop delay")
+      .getByText(/^(longest in|at )/)
+      .waitFor();
     await Bun.sleep(FILL_MS);
     await attention(page).getByText("All is well").waitFor();
     expect(await page.locator("[data-node]").count()).toBe(nodeCount);

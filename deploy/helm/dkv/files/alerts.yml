@@ -88,6 +88,20 @@ groups:
         annotations:
           summary: "A sync takes {{ $value | humanizeDuration }} on {{ $labels.instance }}."
           description: Every write waits for a sync. Look at the disk.
+      - alert: DkvStalling
+        expr: sum by (job, instance) (rate(dkv_event_loop_stalled_seconds_total{job="dkv"}[5m])) > 0.01
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} answers no client for {{ $value | humanizePercentage }} of the time."
+          description: event_loop_stalled_ms in INFO dkv has the cause. See "Stalls" in docs/monitoring.md.
+      - alert: DkvMemoryTight
+        expr: rate(dkv_gc_forced_seconds_total{job="dkv"}[5m]) > 0.05 and rate(dkv_gc_forced_full_total{job="dkv"}[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} collects garbage for {{ $value | humanizePercentage }} of the time, to stay within maxmemory."
+          description: Raise maxmemory.
       - alert: DkvInternalErrors
         expr: increase(dkv_internal_errors_total{job="dkv"}[15m]) > 0
         labels: { severity: warning }

@@ -13,6 +13,7 @@ import { DKV_VERSION } from "../../shared/version.ts";
 import { backupFields } from "./backup.ts";
 import { memoryParts } from "./memory.ts";
 import { clusterNodeFields } from "./replication.ts";
+import { stallFields } from "./stalls.ts";
 import { type InfoField, zeros } from "./text.ts";
 
 export function persistenceFields(server: ServerContext): InfoField[] {
@@ -156,6 +157,7 @@ export function dkvFields(server: ServerContext): InfoField[] {
     ["block_cache_misses", cache.misses],
     ["block_cache_evictions", cache.evictions],
     ["unresolved_counts", unresolvedCount],
+    ...stallFields(server),
     ...clusterNodeFields(server),
   ];
 }

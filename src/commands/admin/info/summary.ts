@@ -9,6 +9,7 @@ import { backupFields } from "./backup.ts";
 import { keyspaceFields } from "./engine.ts";
 import { feedFields } from "./following.ts";
 import { clusterNodeFields } from "./replication.ts";
+import { recentDelayField } from "./stalls.ts";
 import type { InfoField } from "./text.ts";
 
 /** The commands by which nodes are watched. They are left out, so that watching does not show as load. */
@@ -57,6 +58,7 @@ export function summaryFields(server: ServerContext): InfoField[] {
     ["pubsub_dropped_messages", server.broker.droppedMessages],
     ...(ends.length === 0 ? [] : [["tls_certificate_end_time", Math.min(...ends)] as const]),
     ...workFields(server.statistics),
+    recentDelayField(server),
     ...diskFields(server),
     ...keyspaceFields(server),
     ...backupFields(server),

@@ -32,6 +32,8 @@ export interface NodeFigures {
   readonly commandMicros: number | undefined;
   /** Duration of the last sync of the log. */
   readonly syncMicros: number | undefined;
+  /** The longest delay of the event loop in the last seconds. */
+  readonly delayMicros: number | undefined;
   readonly memoryBytes: number;
   readonly memoryBudgetBytes: number;
   readonly dataBytes: number;

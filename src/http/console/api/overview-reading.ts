@@ -135,6 +135,7 @@ export class NodeReading {
       commandsPerSecond: this.#commandsPerSecond(before),
       commandMicros: this.#commandMicros(before),
       syncMicros: this.number("log_last_fsync_usec") || undefined,
+      delayMicros: this.number("event_loop_delay_recent_usec"),
       memoryBytes: count("used_memory_rss"),
       memoryBudgetBytes: count("memory_budget"),
       dataBytes: this.number("data_bytes") ?? count("table_bytes") + count("log_bytes"),

@@ -72,6 +72,19 @@ const KINDS: readonly ChartKind[] = [
     note: (_, value) => (value === undefined ? "nothing timed just now" : "mean work, no waits"),
   },
   {
+    measure: "delay",
+    title: "Loop delay",
+    steps: POWERS_OF_TEN,
+    text: latencyText,
+    axisText: latencyText,
+    whole: (lines) => highestOf(lines.map(({ delay }) => delay)),
+    note({ nodes }, value) {
+      if (value === undefined) return "not known";
+      const slowest = nodes.find(({ figures }) => figures?.delayMicros === value);
+      return nodes.length > 1 ? `at ${slowest?.address}` : "longest in 5 s";
+    },
+  },
+  {
     measure: "memory",
     title: "Memory",
     steps: POWERS_OF_TWO,

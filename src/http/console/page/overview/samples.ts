@@ -8,7 +8,7 @@ export const KEPT_SECONDS = 600;
 /** Two samples are not joined if they are more than this many intervals apart. */
 const INTERVALS_MAX = 2.5;
 
-export type Measure = "commands" | "latency" | "memory" | "disk" | "backup";
+export type Measure = "commands" | "latency" | "delay" | "memory" | "disk" | "backup";
 export type Measures = Readonly<Record<Measure, number | undefined>>;
 
 export interface ChartSample {
@@ -41,6 +41,7 @@ function measuresOf(all: readonly NodeFigures[], working: readonly NodeFigures[]
   return {
     commands: isWhole ? sumOf(work.map(({ commands }) => commands)) : undefined,
     latency: meanLatency(work),
+    delay: highestOf(all.map(({ delayMicros }) => delayMicros)),
     memory: highestOf(all.map(({ memoryBytes }) => memoryBytes)),
     disk: highestOf(all.map(({ dataBytes }) => dataBytes)),
     backup: [...working, ...all].find(({ backup }) => backup)?.backup?.ageSeconds,
