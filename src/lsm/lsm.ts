@@ -14,6 +14,7 @@ import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/slots/database.ts";
 import type { Space } from "./compaction/compaction-pick.ts";
 import { Compactor, type ReclaimGoal } from "./compaction/compactor.ts";
 import { FarParts } from "./compaction/far-parts.ts";
+import { MergeDebt } from "./compaction/merge-debt.ts";
 import { ITERATOR_LOOKUPS, WriteBurst } from "./compaction/write-burst.ts";
 import type { RecordIterator } from "./keys/iterator.ts";
 import type { KeyQuery, RecordView } from "./keys/order-key.ts";
@@ -30,7 +31,7 @@ import {
   type VersionEdit,
   type VersionState,
 } from "./manifest/version-edit.ts";
-import { bytesOfSources, type FlushSource } from "./memtable/flush-source.ts";
+import { bytesOfSources, type FlushSource, logBytesOf } from "./memtable/flush-source.ts";
 import type { BlockCache } from "./table/block-cache.ts";
 import type { ReadPace } from "./table/read-pace.ts";
 import { FindStatus } from "./table/table-reader.ts";
@@ -41,7 +42,7 @@ import { BlockLoads, type BlockWait } from "./versions/block-loads.ts";
 import { TableStore } from "./versions/table-store.ts";
 import { VisibleIterator } from "./versions/visible-iterator.ts";
 import { runIfRoom } from "./worker/disk-room.ts";
-import type { StorageResult } from "./worker/storage-job.ts";
+import { newProgress, type StorageResult } from "./worker/storage-job.ts";
 
 /** Table ids that a job may use beyond what its bytes suggest: they may have been compressed to a hundredth. */
 const SPARE_TABLE_IDS = 4096;
@@ -82,6 +83,8 @@ export class Lsm {
   readonly #compactor: Compactor;
   readonly #burst: WriteBurst;
   readonly #loads = new BlockLoads();
+  readonly #flushProgress = newProgress();
+  readonly debt: MergeDebt;
   readonly sweeps: TableSweeps;
   readonly farParts: FarParts;
   #surveying: Promise<void> | undefined = undefined;
@@ -116,7 +119,9 @@ export class Lsm {
       prefetch: (queries) => this.prefetch(queries),
     });
     this.#burst = new WriteBurst(this.#tuning);
+    this.debt = new MergeDebt(this.#tuning, this.#burst, this.#tables.state.levels[0]!);
     this.#compactor = new Compactor({
+      debt: this.debt,
       burst: this.#burst,
       farParts: this.farParts,
       tables: this.#tables,
@@ -150,16 +155,24 @@ export class Lsm {
     return this.#baseCounts;
   }
 
-  /**
-   * 0 … 1: how much writers must be slowed so that merges keep up; 1 stops them. Changes with each version.
-   */
+  /** From 0 to 1: how far merges are behind. */
   get writePressure(): number {
-    return this.#compactor.writePressure;
+    return Math.min(1, this.debt.pressure);
+  }
+
+  /** Whether merges have met a damaged table, which they now leave out. */
+  get hasDamage(): boolean {
+    return this.#compactor.hasDamage;
+  }
+
+  /** The share of its records that the running flush has written. */
+  get flushProgress(): number {
+    return this.#flushProgress[0]!;
   }
 
   /** While this is set, level 0 may grow deeper before writers are slowed. Reads are slower until it is merged. */
   set isBulkLoading(isLoading: boolean) {
-    this.#compactor.isBulkLoading = isLoading;
+    this.debt.isBulkLoading = isLoading;
   }
 
   get tableMemory(): { limit(bytesMax: number): void } {
@@ -343,6 +356,7 @@ export class Lsm {
     const { state } = this.#tables;
     const release = this.#tables.retain(state.levels.flat());
     this.#flushing = true;
+    this.#flushProgress[0] = 0;
     try {
       const output = this.#outputOptions(0, bytesOfSources(sources), this.#burst.flushCuts);
       const result = await runIfRoom(this.#options, {
@@ -351,6 +365,8 @@ export class Lsm {
         levels: state.levels,
         rangeDeletions: state.rangeDeletions,
         output,
+        mergeShare: this.debt.mergeShare,
+        progress: this.#flushProgress,
       });
       if (result === undefined) return false;
       await this.#tables.apply((current) =>
@@ -358,6 +374,7 @@ export class Lsm {
       );
       this.#flushCount++;
       this.#burst.noteFlush(result.tables);
+      this.debt.noteFlush(logBytesOf(sources), result.bytesWritten);
       this.#flushBytesWritten += result.bytesWritten;
       return true;
     } catch (error) {
@@ -517,8 +534,8 @@ export class Lsm {
   }
 
   #outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions {
-    const { targetTableBytes, partitions, blockBytes, filterBitsPerKey, compression } =
-      this.#tuning;
+    const { targetTableBytes, blockBytes, filterBitsPerKey, compression } = this.#tuning;
+    const partitions = this.#burst.flushPartitions(inputBytes);
     const tableIdCount =
       Math.ceil(inputBytes / targetTableBytes) * 2 + partitions + cuts.length + SPARE_TABLE_IDS;
     return {

@@ -21,14 +21,14 @@ export interface LsmTuning {
   readonly level0Trigger: number;
   /** … and that are merged at any price. */
   readonly level0DepthMax: number;
-  /** Depth of level 0 from which writers are slowed, and at which they must stop. */
+  /** Depth of level 0 from which writers are slowed, and at which the pressure is full. */
   readonly level0SlowDepth: number;
-  readonly level0StopDepth: number;
+  readonly level0FullDepth: number;
   /** Bytes that level 0 gathers during a burst of writes (write-burst.ts); 0: there are no bursts. */
   readonly burstBytes: number;
-  /** Bytes of pending merges from which writers are slowed, and at which they must stop. */
+  /** Bytes of pending merges from which writers are slowed, and at which the pressure is full. */
   readonly pendingSlowBytes: number;
-  readonly pendingStopBytes: number;
+  readonly pendingFullBytes: number;
   /** The last level is the only one below level 0 until it is larger than this. */
   readonly levelBaseBytes: number;
   readonly levelMultiplier: number;
@@ -61,10 +61,10 @@ export const DEFAULT_TUNING: LsmTuning = {
   level0Trigger: 4,
   level0DepthMax: 12,
   level0SlowDepth: 16,
-  level0StopDepth: 32,
+  level0FullDepth: 32,
   burstBytes: 1024 * MIB,
   pendingSlowBytes: 8 * 1024 * MIB,
-  pendingStopBytes: 32 * 1024 * MIB,
+  pendingFullBytes: 32 * 1024 * MIB,
   levelBaseBytes: 1536 * MIB,
   levelMultiplier: 10,
   targetTableBytes: 32 * MIB,
@@ -92,10 +92,10 @@ export const TUNING_BOUNDS: Readonly<Record<NumberName, readonly [number, number
   level0Trigger: [1, 64],
   level0DepthMax: [1, 256],
   level0SlowDepth: [1, 512],
-  level0StopDepth: [2, 1024],
+  level0FullDepth: [2, 1024],
   burstBytes: [0, 2 ** 40],
   pendingSlowBytes: [KIB, 2 ** 50],
-  pendingStopBytes: [2 * KIB, 2 ** 50],
+  pendingFullBytes: [2 * KIB, 2 ** 50],
   levelBaseBytes: [KIB, 2 ** 45],
   levelMultiplier: [2, 100],
   targetTableBytes: [KIB, 1024 * MIB],
@@ -114,8 +114,8 @@ export function completeTuning(tuning: Partial<LsmTuning> | undefined): LsmTunin
     const value = complete[name];
     assert(value >= min && value <= max, "a tuning value is outside its bounds");
   }
-  assert(complete.level0SlowDepth < complete.level0StopDepth, "slow depth is below stop depth");
-  assert(complete.pendingSlowBytes < complete.pendingStopBytes, "slow bytes are below stop bytes");
+  assert(complete.level0SlowDepth < complete.level0FullDepth, "slow depth is below full depth");
+  assert(complete.pendingSlowBytes < complete.pendingFullBytes, "slow bytes are below full bytes");
   assert(1024 % complete.partitions === 0, "partitions is a power of two");
   return complete;
 }

@@ -66,9 +66,22 @@ export interface StoreOptions {
   onDiskFull?(error: Error): void;
   /** Called when a table is damaged. Work that needs the damaged bytes is left undone; everything else goes on. */
   onDamage?(error: Error): void;
+  /** Called at most once a minute while writers are slowed, and with undefined when that has ended. */
+  onSlowed?(report: SlowReport | undefined): void;
   /** Called when Store.committed has grown: replies whose tag it has reached may leave. */
   onCommitted(): void;
   onRecovering(doneBytes: number, totalBytes: number): void;
+}
+
+/** "disk" and "damage" keep merges from running. "replica": the merges of a replica are behind, which slows no writer. */
+export type SlowCause = "compaction" | "flush" | "eviction" | "disk" | "damage" | "replica";
+
+export interface SlowReport {
+  readonly cause: SlowCause;
+  readonly allowedBytesPerSecond: number;
+  readonly compactedBytesPerSecond: number;
+  readonly pendingBytes: number;
+  readonly level0Depth: number;
 }
 
 export interface ReplicationStart {

@@ -70,7 +70,7 @@ export class StoreStatistics {
       ...lsm.info,
       flushCount: segments.flushCount,
       isFlushing: segments.isFlushing,
-      /** How far merges are behind: 0 not at all, 1 so far that writers must wait. */
+      /** How far merges are behind: 0 not at all, 1 at their limit or beyond. */
       writePressure: lsm.writePressure,
       /** How often a writer has waited for an arena. */
       stallCount: segments.stallCount,

@@ -57,7 +57,6 @@ import {
   Interrupt,
   Postponed,
   PREPARING,
-  REMOVAL_FULL,
   SEGMENT_FULL,
   SEGMENT_NARROW,
   UnitWork,
@@ -543,9 +542,9 @@ export class Store {
     const isFreeing = this.#records.isFreeing;
     this.#records.isFreeing = false;
     if (interrupt === SEGMENT_NARROW) return this.#parts.segments.nextWide();
-    if (interrupt === SEGMENT_FULL || interrupt === REMOVAL_FULL) {
+    if (interrupt === SEGMENT_FULL) {
       this.#parts.pipeline.endTurn();
-      return this.#parts.segments.next(interrupt === REMOVAL_FULL, isFreeing);
+      return this.#parts.segments.next(isFreeing);
     }
     if (interrupt instanceof Postponed) return interrupt.until;
     if (interrupt === COLD_READ) return this.resolveCold(() => []);
@@ -761,7 +760,7 @@ export class Store {
   /** Called after the commit index has grown. */
   onCommitted(): void {
     this.#records.onCommitted();
-    this.housekeeping.throttle();
+    this.housekeeping.onCommitted();
   }
 
   /** Called after a range deletion whose frame may not be committed and durable yet. */

@@ -371,7 +371,7 @@ describe("Lsm", () => {
   test("writePressure rises with the depth of level 0", async () => {
     const fileSystem = new MemoryFileSystem();
     const executor = new InlineExecutor(fileSystem, { stepwise: true });
-    const tuning = { level0DepthMax: 1, level0SlowDepth: 2, level0StopDepth: 6 };
+    const tuning = { level0DepthMax: 1, level0SlowDepth: 2, level0FullDepth: 6 };
     const { lsm } = open("/lsm", { fileSystem, executor, tuning });
     const pressures: number[] = [];
     for (let round = 0; round < 7; round++) {
@@ -406,7 +406,7 @@ describe("Lsm", () => {
   });
 
   test("a bulk load slows no writer by its depth, also after its end, up to a limit", async () => {
-    const tuning = { level0SlowDepth: 2, level0StopDepth: 6, isMerging: false };
+    const tuning = { level0SlowDepth: 2, level0FullDepth: 6, isMerging: false };
     const { lsm } = open("/lsm", { fileSystem: new MemoryFileSystem(), tuning });
     let round = 0;
     const pressureAfter = async (flushes: number): Promise<number> => {

@@ -17,9 +17,24 @@ import { SnapshotExports } from "../../migration/export/snapshot-export.ts";
 import { InputSpill } from "../../server/input-spill.ts";
 import type { Server, ServerOptions } from "../../server/server.ts";
 import { readOnlyMemoryBytes } from "../../store/open-read-only.ts";
+import type { SlowCause } from "../../store/store-options.ts";
 import { Boundary } from "../../store/units/boundary.ts";
 import { dataLimitOf } from "./data-limit.ts";
 import { type MemoryPlan, sketchBytesOf } from "./memory-plan.ts";
+
+const SLOW_MESSAGES: Readonly<Record<SlowCause, string>> = {
+  compaction:
+    "writes are slowed to the rate of compaction. If this lasts, check engine-compaction-rate, use a faster disk or add a replica set",
+  flush:
+    "writes are slowed to the rate of flushes. If this lasts, use a faster disk or add a replica set",
+  eviction:
+    "writes are slowed to the rate of eviction. If this lasts, raise max-data or enlarge the disk",
+  disk: "writes are slowed: the disk has no room for the next compaction. Delete keys or free some space",
+  damage:
+    "writes are slowed: compaction cannot pass a damaged table. Replace this node's data from a replica or a backup",
+  replica:
+    "compaction on this replica is far behind, which slows its reads. If this lasts, give it a disk as fast as the primary's",
+};
 
 export interface NodeParts {
   readonly config: Config;
@@ -93,6 +108,12 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
     onDamage: (error) => log.error({ error }, "data on the disk is damaged"),
     onDiskFull: (error) =>
       log.warn({ error }, "no room on the disk for tables: writing them is tried again"),
+    onSlowed: (report) => {
+      if (report === undefined) log.info({}, "storage keeps up with writes again");
+      // Any load at full speed meets the rate of flushes.
+      else
+        log[report.cause === "flush" ? "info" : "warn"]({ ...report }, SLOW_MESSAGES[report.cause]);
+    },
     onRecovering: (done, total) => log.info({ done, total }, "replaying the log"),
   };
 }

@@ -147,6 +147,7 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   compaction_pending_bytes         dkv_lsm_compaction_pending_bytes
   range_deletions                  dkv_lsm_range_deletions
   write_pressure                   dkv_lsm_write_pressure
+  write_rate_limit                 dkv_write_rate_limit_bytes
   unresolved_counts                dkv_lsm_unresolved_counts
   writes_refused                   dkv_writes_refused
   data_bytes                       dkv_data_bytes

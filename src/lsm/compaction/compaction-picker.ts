@@ -9,18 +9,29 @@
  *   1. level 0, one group of overlapping tables (flushes cut at fixed slots, so a group is a part of the key
  *      space), when it is as deep as the trigger and no less than 1 / LEVEL0_RATIO of what it must rewrite, or
  *      when it is as deep as the limit;
- *   2. the level furthest above its aim: the table that rewrites the least below it per byte of its own;
+ *   2. a level above its aim: the table that rewrites the least below it per byte of its own;
  *   3. tables of which range deletions hide a good part, or anything once they rest; a last level's tables that still
  *      hold tombstones;
  *   4. a table of which newer ones have replaced or deleted much (dead-picker.ts).
+ *
+ * Among 1 and 2, the level goes first that is largest beside the one below it. So under a long load all levels keep the same ratio,
+ * which rewrites the least. If level 0 always went first, the base level would grow without bound, and each merge with it.
  *
  * A table weighs what it has replaced in older ones if that is more than its own bytes, so deletions return space early.
  */
 
 import { LEVEL_COUNT, overlaps, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import { firstTableFrom } from "../versions/run-iterator.ts";
-import type { CompactionPick, PickerInput, PickerTuning, PickReason } from "./compaction-pick.ts";
+import type { CompactionPick, PickerInput, PickReason } from "./compaction-pick.ts";
 import { pickDead, rewrite } from "./dead-picker.ts";
+import {
+  baseLevel,
+  lastLevel,
+  level0Depth,
+  levelBytes,
+  levelTargets,
+  spanned,
+} from "./level-shape.ts";
 
 /** A merge is worth its price when it rewrites at most this many times what it brings down. */
 const LEVEL0_RATIO = 4;
@@ -37,60 +48,15 @@ const JOB_TABLES = 16;
 
 export function pick(input: PickerInput): CompactionPick | undefined {
   const base = baseLevel(input.levels, input.tuning);
-  return (
-    pickLevel0(input, base) ??
-    pickBySize(input, base) ??
-    pickGarbage(input, base) ??
-    pickDead(input)
-  );
+  const level0 = pickLevel0(input, base);
+  const ratioMin = level0 === undefined ? 0 : level0Ratio(input, level0);
+  return pickBySize(input, base, ratioMin) ?? level0 ?? pickGarbage(input, base) ?? pickDead(input);
 }
 
-/** The lowest level that holds tables; 0 when none below level 0 does. */
-export function lastLevel(levels: readonly (readonly TableMeta[])[]): number {
-  for (let level = LEVEL_COUNT - 1; level > 0; level--) if (levels[level]!.length > 0) return level;
-  return 0;
-}
-
-/** Bytes that each level is aimed at; 0 above the base level, Infinity in the last one. */
-export function levelTargets(
-  levels: readonly (readonly TableMeta[])[],
-  tuning: PickerTuning,
-): number[] {
-  const targets = new Array<number>(LEVEL_COUNT).fill(0);
-  let largest = 0;
-  for (let level = 1; level < LEVEL_COUNT; level++) {
-    largest = Math.max(largest, totalBytes(levels[level]!));
-  }
-  let target = largest;
-  targets[LEVEL_COUNT - 1] = Number.POSITIVE_INFINITY;
-  for (let level = LEVEL_COUNT - 2; level > 0 && target > tuning.levelBaseBytes; level--) {
-    target /= tuning.levelMultiplier;
-    targets[level] = target;
-  }
-  return targets;
-}
-
-/** The level that level 0 is merged into: never below a level that holds tables. */
-export function baseLevel(levels: readonly (readonly TableMeta[])[], tuning: PickerTuning): number {
-  const targets = levelTargets(levels, tuning);
-  for (let level = 1; level < LEVEL_COUNT; level++) {
-    if (targets[level]! > 0 || levels[level]!.length > 0) return level;
-  }
-  return LEVEL_COUNT - 1;
-}
-
-/** The largest number of tables of level 0 that share a position. */
-export function level0Depth(tables: readonly TableMeta[]): number {
-  let depth = 0;
-  for (const table of tables) {
-    // The deepest point of a set of intervals is the start of one of them.
-    let here = 0;
-    for (const other of tables) {
-      if (other.minPosition <= table.minPosition && table.minPosition <= other.maxPosition) here++;
-    }
-    depth = Math.max(depth, here);
-  }
-  return depth;
+/** The size of a group of level 0 beside the tables below it. Depth beyond the limit counts too, since it slows reads. */
+function level0Ratio(input: PickerInput, { upper, lower }: CompactionPick): number {
+  const overdue = Math.max(1, level0Depth(upper) / input.tuning.level0DepthMax);
+  return (weight(input, upper) / totalBytes(lower)) * overdue ** 2;
 }
 
 function replacedBytes(input: PickerInput, tables: readonly TableMeta[]): number {
@@ -117,19 +83,6 @@ function overlapGroups(tables: readonly TableMeta[]): TableMeta[][] {
   return groups;
 }
 
-/**
- * The tables of a run that lie between the first and the last position of `upper`: outputs bridge its gaps. Found by
- * bisection: this is asked for every table of a level, on the event loop.
- */
-function spanned(run: readonly TableMeta[], upper: readonly TableMeta[]): TableMeta[] {
-  const start = Math.min(...upper.map((table) => table.minPosition));
-  const end = Math.max(...upper.map((table) => table.maxPosition));
-  const first = firstTableFrom(run, start);
-  let last = first;
-  while (last < run.length && run[last]!.minPosition <= end) last++;
-  return run.slice(first, last);
-}
-
 function pickLevel0(input: PickerInput, base: number): CompactionPick | undefined {
   const { levels, tuning } = input;
   let best: { group: TableMeta[]; lower: TableMeta[]; depth: number } | undefined;
@@ -153,21 +106,26 @@ function pickLevel0(input: PickerInput, base: number): CompactionPick | undefine
   });
 }
 
-function pickBySize(input: PickerInput, base: number): CompactionPick | undefined {
+/** Considers only levels that are more than `ratioMin` times as large as the next. */
+function pickBySize(
+  input: PickerInput,
+  base: number,
+  ratioMin: number,
+): CompactionPick | undefined {
   const { levels, tuning } = input;
   const targets = levelTargets(levels, tuning);
-  let level = 0;
-  let score = 1;
-  for (let candidate = base; candidate < LEVEL_COUNT - 1; candidate++) {
-    if (levels[candidate]!.length === 0) continue;
-    const ratio = weight(input, levels[candidate]!) / targets[candidate]!;
-    if (ratio > score) {
-      level = candidate;
-      score = ratio;
-    }
+  const due: { level: number; ratio: number }[] = [];
+  for (let level = base; level < LEVEL_COUNT - 1; level++) {
+    const bytes = weight(input, levels[level]!);
+    const ratio = bytes / Math.max(1, levelBytes(levels[level + 1]!));
+    if (bytes > targets[level]! && ratio > ratioMin) due.push({ level, ratio });
   }
-  if (level === 0) return undefined;
-  return pickCheapest(input, level, "size");
+  // A damaged table may block one level, and the others continue.
+  for (const { level } of due.sort((a, b) => b.ratio - a.ratio)) {
+    const picked = pickCheapest(input, level, "size");
+    if (picked !== undefined) return picked;
+  }
+  return undefined;
 }
 
 /** The table of a level whose merge rewrites the least per byte that it brings down. */
@@ -178,11 +136,18 @@ function pickCheapest(
 ): CompactionPick | undefined {
   const below = input.levels[level + 1]!;
   let best: { upper: TableMeta; lower: TableMeta[]; price: number } | undefined;
+  // Both levels are in order, so one pass finds the tables below each.
+  let first = 0;
   for (const table of input.levels[level]!) {
-    const lower = spanned(below, [table]);
-    if ([table, ...lower].some(input.isDamaged)) continue;
-    const price = totalBytes(lower) / Math.max(1, weight(input, [table]));
-    if (best === undefined || price < best.price) best = { upper: table, lower, price };
+    while (first < below.length && below[first]!.maxPosition < table.minPosition) first++;
+    let end = first;
+    let bytes = 0;
+    while (end < below.length && below[end]!.minPosition <= table.maxPosition)
+      bytes += below[end++]!.bytes;
+    const price = bytes / Math.max(1, table.bytes, input.replacedBytes(table));
+    if (best !== undefined && price >= best.price) continue;
+    const lower = below.slice(first, end);
+    if (![table, ...lower].some(input.isDamaged)) best = { upper: table, lower, price };
   }
   if (best === undefined) return undefined;
   return compaction(input, {
@@ -378,22 +343,4 @@ function firstWithin(
     end = groupEnd;
   }
   return tables.filter((table) => table.maxPosition <= end);
-}
-
-/** Bytes that must be rewritten until every level meets its aim; for back-pressure. */
-export function pendingBytes(
-  levels: readonly (readonly TableMeta[])[],
-  tuning: PickerTuning,
-): number {
-  const targets = levelTargets(levels, tuning);
-  const base = baseLevel(levels, tuning);
-  let pending = 0;
-  if (level0Depth(levels[0]!) >= tuning.level0Trigger) {
-    pending += totalBytes(levels[0]!) + totalBytes(spanned(levels[base]!, levels[0]!));
-  }
-  for (let level = base; level < LEVEL_COUNT - 1; level++) {
-    const excess = totalBytes(levels[level]!) - targets[level]!;
-    if (excess > 0) pending += excess * (1 + tuning.levelMultiplier);
-  }
-  return pending;
 }

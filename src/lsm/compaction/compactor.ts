@@ -25,18 +25,12 @@ import type { TableStore } from "../versions/table-store.ts";
 import { DiskRoom, type DiskRoomOptions, runIfRoom } from "../worker/disk-room.ts";
 import type { StorageResult } from "../worker/storage-job.ts";
 import type { CompactionPick, PickerInput, Space } from "./compaction-pick.ts";
-import {
-  cutsOf,
-  level0Depth,
-  pendingBytes,
-  pick,
-  pickReclaimed,
-  pickWhole,
-  type ReclaimLimits,
-} from "./compaction-picker.ts";
+import { cutsOf, pick, pickReclaimed, pickWhole, type ReclaimLimits } from "./compaction-picker.ts";
 import { DeadBytes } from "./dead-bytes.ts";
 import { pickDead } from "./dead-picker.ts";
 import type { FarParts } from "./far-parts.ts";
+import { spanned } from "./level-shape.ts";
+import type { MergeDebt } from "./merge-debt.ts";
 import type { WriteBurst } from "./write-burst.ts";
 
 /** Calls of maintain(), each about a second after the one before, without another range deletion until they rest. */
@@ -51,14 +45,12 @@ const EVERY_SLOT = new Uint8Array(STORED_SLOT_COUNT).fill(1);
 
 const ALWAYS = (): boolean => true;
 
-/** A bulk load may leave so many more overlapping flushes in level 0: one deep merge costs less than several flat ones. */
-const BULK_DEPTH_MAX = 24;
-
 export interface CompactorOptions extends DiskRoomOptions {
   readonly tables: TableStore;
   readonly deletions: RangeDeletionSet;
   readonly farParts: FarParts;
   readonly burst: WriteBurst;
+  readonly debt: MergeDebt;
   readonly tuning: LsmTuning;
   outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions;
   onError(error: Error): void;
@@ -97,40 +89,25 @@ export class Compactor {
   #bytesRead = 0;
   #bytesWritten = 0;
   #count = 0;
-  #depth = 0;
-  /** The depth of level 0 that slows no writer. It shrinks with the depth once a bulk load or a burst has ended. */
-  #bulkDepth: number;
-  #pendingBytes = 0;
-  /** Set while an empty store is filled and no client reads. */
-  isBulkLoading = false;
 
   constructor(options: CompactorOptions) {
     this.#options = options;
     this.#room = new DiskRoom(options);
-    // The last process may have ended within a burst.
-    const depth = level0Depth(options.tables.state.levels[0]!);
-    this.#bulkDepth = depth > options.tuning.level0SlowDepth ? depth : 0;
   }
 
   get counters(): CompactorCounters {
     return {
       isCompacting: this.#running !== undefined,
-      pendingCompactionBytes: this.#pendingBytes,
+      pendingCompactionBytes: this.#options.debt.pendingBytes,
       compactionBytesRead: this.#bytesRead,
       compactionBytesWritten: this.#bytesWritten,
       compactionCount: this.#count,
-      level0Depth: this.#depth,
+      level0Depth: this.#options.debt.level0Depth,
     };
   }
 
-  get writePressure(): number {
-    const { tuning } = this.#options;
-    const excess = this.#depth - this.#bulkDepth - tuning.level0SlowDepth;
-    const depth = excess / (tuning.level0StopDepth - tuning.level0SlowDepth);
-    const pending =
-      (this.#pendingBytes - tuning.pendingSlowBytes) /
-      (tuning.pendingStopBytes - tuning.pendingSlowBytes);
-    return Math.max(0, Math.min(1, Math.max(depth, pending)));
+  get hasDamage(): boolean {
+    return this.#damaged.size > 0;
   }
 
   /** Whether a merge is due that the disk has no room for. */
@@ -152,12 +129,7 @@ export class Compactor {
   schedule(): void {
     const { levels } = this.#options.tables.state;
     this.#readReplaced(levels);
-    this.#depth = level0Depth(levels[0]!);
-    const { burst } = this.#options;
-    // The last partition grows on while the others are merged.
-    const allowed = Math.max(this.isBulkLoading ? BULK_DEPTH_MAX : 0, 1.5 * burst.depth);
-    this.#bulkDepth = Math.min(Math.max(allowed, this.#bulkDepth), this.#depth);
-    this.#pendingBytes = pendingBytes(levels, burst.pickerTuning);
+    this.#options.debt.update(levels);
     if (this.#running !== undefined || this.#closing || this.#failure !== undefined) return;
     if (!this.#options.tuning.isMerging) return;
     if (this.#next() === undefined && this.#retirable(this.#options.tables.state).length === 0)
@@ -371,7 +343,7 @@ export class Compactor {
   }
 
   async #compact(chosen: CompactionPick): Promise<void> {
-    const { tables, deletions, farParts, tuning } = this.#options;
+    const { tables, deletions, farParts, tuning, debt } = this.#options;
     const { state } = tables;
     const inputs = [...chosen.upper, ...chosen.lower];
     const { outputLevel } = chosen;
@@ -379,6 +351,7 @@ export class Compactor {
     const options = this.#options.outputOptions(outputLevel, totalBytes(inputs), cuts);
     const output = { ...options, partitions: 1 };
     const release = tables.retain([...inputs, ...chosen.newer]);
+    debt.beginMerge(chosen);
     try {
       const result = await runIfRoom(this.#options, {
         kind: "compact",
@@ -393,6 +366,7 @@ export class Compactor {
         keepSequences: outputLevel === 0 ? EVERY_SLOT : deletions.coveredSlots(),
         output,
         bytesPerSecond: this.#paceOf(chosen),
+        progress: debt.progress,
       });
       if (result === undefined) {
         this.#room.noteFull();
@@ -412,6 +386,7 @@ export class Compactor {
         tables.discard(result.tables);
       }
     } finally {
+      debt.endMerge();
       release();
     }
   }
@@ -449,7 +424,7 @@ function tablesBelow(
     below.push(...older.filter((table) => overlaps(inputs[0]!, table)));
   }
   for (let level = outputLevel + 1; level < LEVEL_COUNT; level++) {
-    for (const table of state.levels[level]!) {
+    for (const table of spanned(state.levels[level]!, inputs)) {
       if (inputs.some((input) => overlaps(input, table))) below.push(table);
     }
   }

@@ -8,6 +8,7 @@
 
 import { overlaps, type TableMeta } from "../manifest/version-edit.ts";
 import type { CompactionPick, PickerInput, Space } from "./compaction-pick.ts";
+import { spanned } from "./level-shape.ts";
 
 /** Share of a table that must have been replaced. */
 const DEAD_SHARE: Readonly<Record<Space, number>> = { busy: 0.25, resting: 0.1, short: 0.01 };
@@ -18,24 +19,29 @@ export function pickDead(input: PickerInput): CompactionPick | undefined {
   const { levels, space } = input;
   let best: CompactionPick | undefined;
   let bestShare = DEAD_SHARE[space];
-  const above: TableMeta[] = [];
   levels.forEach((tables, level) => {
     for (const table of tables) {
       const dead = input.deadBytes(table);
       if (dead > 0 && dead >= bestShare * table.bytes) {
-        const newer = above.filter((other) => overlaps(other, table));
+        const newer = tablesAbove(levels, level, table);
         const isGain = space !== "busy" || dead >= GAIN * bytesWithin(newer, table);
         if (isGain && ![table, ...newer].some(input.isDamaged)) {
           best = { ...rewrite(level, table, "dead records"), newer };
           bestShare = dead / table.bytes;
         }
       }
-      // In level 0 newer tables come first.
-      if (level === 0) above.push(table);
     }
-    if (level > 0) above.push(...tables);
   });
   return best;
+}
+
+/** The newer tables that overlap a table of `level`, newest first. */
+function tablesAbove(levels: PickerInput["levels"], level: number, table: TableMeta): TableMeta[] {
+  // In level 0 newer tables come first.
+  const flushed = level === 0 ? levels[0]!.slice(0, levels[0]!.indexOf(table)) : levels[0]!;
+  const above = flushed.filter((other) => overlaps(other, table));
+  for (let upper = 1; upper < level; upper++) above.push(...spanned(levels[upper]!, [table]));
+  return above;
 }
 
 /** A table written anew in its own level. */

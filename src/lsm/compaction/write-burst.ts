@@ -7,7 +7,7 @@
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
 import { positionOf } from "../keys/order-key.ts";
 import { type TableMeta, totalBytes } from "../manifest/version-edit.ts";
-import { type LsmTuning, TUNING_BOUNDS } from "../tuning.ts";
+import { DEFAULT_TUNING, type LsmTuning, TUNING_BOUNDS } from "../tuning.ts";
 import type { PickerTuning } from "./compaction-pick.ts";
 
 /** A lookup in a deep level 0 costs about as much more as the merges of so many flushed bytes cost less. */
@@ -21,6 +21,7 @@ const ROOM_MIN = 6;
 const DEPTH_MAX = 64;
 /** With them, all filters of a deep level 0 together err about as often as those of a flat one. */
 const MORE_FILTER_BITS = 6;
+const PARTITIONS_MAX = 16;
 
 export class WriteBurst {
   /** Since the last look(). Hot. */
@@ -51,6 +52,14 @@ export class WriteBurst {
   get flushCuts(): number[] {
     const length = this.depth === 0 ? 0 : this.#tuning.partitions;
     return Array.from({ length }, (_, at) => positionOf((at * SLOT_COUNT) / length, 0)).slice(1);
+  }
+
+  /** Large flushes have more partitions, of at least half a table each, so that a merge of level 0 takes only seconds. */
+  flushPartitions(inputBytes: number): number {
+    const { partitions, targetTableBytes } = this.#tuning;
+    const partBytes = Math.max(targetTableBytes, DEFAULT_TUNING.targetTableBytes) / 2;
+    const fitting = 2 ** Math.floor(Math.log2((this.#flushBytes || inputBytes) / partBytes));
+    return Math.max(partitions, Math.min(PARTITIONS_MAX, fitting));
   }
 
   get flushFilterBits(): number {

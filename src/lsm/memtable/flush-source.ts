@@ -38,6 +38,13 @@ export const bytesOfSources = (sources: readonly FlushSource[]): number =>
     0,
   );
 
+/** Bytes of the log that the sources have, without the last record of each. */
+export const logBytesOf = (sources: readonly FlushSource[]): number =>
+  sources.reduce(
+    (sum, { offsets, recordCount }) => sum + (new Uint32Array(offsets)[recordCount - 1] ?? 0),
+    0,
+  );
+
 /** This record is the first write of its key since the key left memory: only tables know whether it existed. */
 export const OFFSET_COUNT_UNKNOWN = 1;
 

@@ -49,6 +49,7 @@ export function* runCompaction(job: CompactionJob, pool: TablePool): JobSteps {
     const kept = yield* merge(job, readers, writer);
     const tables = writer.finish();
     finished = true;
+    job.progress?.fill(1);
     return {
       ...EMPTY_RESULT,
       tables,
@@ -114,11 +115,16 @@ function* merge(
     (dead.size > 0 && dead.has(owners.of(record)));
   let kept = 0;
   let sliceBytes = 0;
+  // Records that the merge passes over are not counted, so the progress may be too low until the end.
+  const recordCount = runs.flat().reduce((sum, table) => sum + table.recordCount, 0);
+  let seen = 0;
   for (merged.seek(start); merged.isValid(); merged.next()) {
     const record = merged.current;
     if (newerCount > 0 && positionOf(record.slot, record.hash) > end) break;
     sliceBytes += record.valueEnd - record.keyStart + RECORD_OVERHEAD_BYTES;
+    seen++;
     if (sliceBytes >= SLICE_BYTES) {
+      job.progress?.fill(seen / recordCount);
       yield sliceBytes;
       sliceBytes = 0;
     }

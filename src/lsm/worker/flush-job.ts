@@ -32,7 +32,8 @@ const EMPTIED_BYTES_MAX = 16;
 const EMPTIED_STEP = 31;
 /** The empty pages of a new collection replace nothing. After so many misses in a row, one in as many is looked up. */
 const EMPTIED_MISSES_MAX = 16;
-/** Records between two yields. */
+/** Bytes that are written, or records that are read, between two yields. */
+const SLICE_BYTES = 1024 * 1024;
 const SLICE_RECORDS = 65_536;
 /** The same where nothing is written, only counted. */
 const COUNTED_RECORDS = 8192;
@@ -94,9 +95,14 @@ function* write(
   const record = new RecordView();
   const replacements = new Replacements(job.sources, sorted.count, tables, state.replaced);
   let written = 0;
+  let sliceBytes = 0;
   let isOlderVersion = false;
   for (let i = 0; i < sorted.count; i++) {
-    if (i % SLICE_RECORDS === SLICE_RECORDS - 1) yield 0;
+    if (sliceBytes >= SLICE_BYTES || i % SLICE_RECORDS === SLICE_RECORDS - 1) {
+      job.progress?.fill(i / sorted.count);
+      yield sliceBytes;
+      sliceBytes = 0;
+    }
     const skips = isOlderVersion;
     isOlderVersion = sorted.sameAsNext(i);
     const isMarked = sorted.isMarked(i);
@@ -109,7 +115,9 @@ function* write(
     writer.add(record);
     replacements.note(record);
     written++;
+    sliceBytes += record.valueEnd - record.valueStart + record.keyEnd - record.keyStart;
   }
+  job.progress?.fill(1);
   return written;
 }
 

@@ -1,6 +1,8 @@
 /**
  * Advances storage jobs a step at a time. Short jobs (flush, forget) run one after the other, each before the next step
  * of a long one. Long ones are merges, and jobs that only read tables (counts, sweeps): they take turns.
+ *
+ * While merges are behind, a flush leaves the running merge a share of the steps. Flushes in a row would starve it otherwise.
  */
 
 import type { FileSystem } from "../../base/disk/file-system.ts";
@@ -28,6 +30,8 @@ interface Task {
   readonly outcome: JobOutcome;
   /** 0: no limit. */
   readonly bytesPerSecond: number;
+  /** See FlushJob. */
+  readonly mergeShare: number;
 }
 
 export class JobRunner {
@@ -38,6 +42,8 @@ export class JobRunner {
   readonly #long: Task[] = [];
   readonly #counting: Task[] = [];
   #isCountingNext = false;
+  /** Bytes that the running merge may advance before the next step of a flush. */
+  #mergeCreditBytes = 0;
 
   constructor(fileSystem: FileSystem) {
     this.#pool = new TablePool(fileSystem);
@@ -46,7 +52,14 @@ export class JobRunner {
   add(job: StorageJob, outcome: JobOutcome): void {
     const isLong = job.kind === "compact";
     const bytesPerSecond = isLong ? job.bytesPerSecond : 0;
-    const task = { kind: job.kind, steps: start(job, this.#pool), outcome, bytesPerSecond };
+    const mergeShare = job.kind === "flush" ? (job.mergeShare ?? 0) : 0;
+    const task = {
+      kind: job.kind,
+      steps: start(job, this.#pool),
+      outcome,
+      bytesPerSecond,
+      mergeShare,
+    };
     if (job.kind === "resolve" || job.kind === "sweep" || job.kind === "victims")
       this.#counting.push(task);
     else (isLong ? this.#long : this.#short).push(task);
@@ -55,7 +68,8 @@ export class JobRunner {
   /** Does the next step; false when there is nothing to do. */
   step(): boolean {
     this.restMs = 0;
-    const queue = this.#short.length > 0 ? this.#short : this.#nextLong();
+    const hasShort = this.#short.length > 0;
+    const queue = hasShort ? this.#nextBesideShort() : this.#nextLong();
     const task = queue[0];
     if (task === undefined) return false;
     try {
@@ -63,6 +77,8 @@ export class JobRunner {
       if (step.done === true) {
         queue.shift();
         task.outcome.resolve(step.value);
+      } else if (hasShort) {
+        this.#mergeCreditBytes += queue === this.#long ? -step.value : step.value * task.mergeShare;
       } else if (task.bytesPerSecond > 0) {
         this.restMs = (step.value * 1000) / task.bytesPerSecond;
       }
@@ -73,10 +89,21 @@ export class JobRunner {
     return true;
   }
 
+  #nextBesideShort(): Task[] {
+    // A merge that keeps to a rate would have the flush rest too.
+    const mayMerge = this.#long[0]?.bytesPerSecond === 0 && !this.#seeksVictims;
+    if (!mayMerge) this.#mergeCreditBytes = 0;
+    return this.#mergeCreditBytes > 0 ? this.#long : this.#short;
+  }
+
+  /** A search for victims keeps the files of all tables, so each merge beside it would take more of a disk that is short. */
+  get #seeksVictims(): boolean {
+    return this.#counting.some(({ kind }) => kind === "victims");
+  }
+
   #nextLong(): Task[] {
     if (this.#counting.length === 0) return this.#long;
-    // A search for victims keeps the files of all tables, so each merge beside it would take more of a disk that is short.
-    if (this.#counting.some(({ kind }) => kind === "victims")) return this.#counting;
+    if (this.#seeksVictims) return this.#counting;
     // Merges that keep to a rate would have counts rest too.
     const isAlone = this.#long.length === 0 || this.#long[0]!.bytesPerSecond > 0;
     this.#isCountingNext = isAlone || !this.#isCountingNext;

@@ -27,6 +27,13 @@ export interface PlainError {
   readonly offset: number | undefined;
 }
 
+/** One number in shared memory: the share of a job that is done. The job writes it, and the event loop reads it at any time. */
+export type JobProgress = Float32Array;
+
+export function newProgress(): JobProgress {
+  return new Float32Array(new SharedArrayBuffer(Float32Array.BYTES_PER_ELEMENT));
+}
+
 export interface FlushJob {
   readonly kind: "flush";
   /** Oldest first. */
@@ -36,6 +43,9 @@ export interface FlushJob {
   /** Committed ones. */
   readonly rangeDeletions: readonly RangeDeletion[];
   readonly output: OutputOptions;
+  /** Bytes that a running merge advances for each byte of this flush; none if absent. */
+  readonly mergeShare?: number;
+  readonly progress?: JobProgress;
 }
 
 export interface ResolveJob {
@@ -71,6 +81,7 @@ export interface CompactionJob {
   readonly keepSequences: Uint8Array;
   readonly output: OutputOptions;
   readonly bytesPerSecond: number;
+  readonly progress?: JobProgress;
 }
 
 export interface SweptTable {

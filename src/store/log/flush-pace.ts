@@ -1,60 +1,27 @@
 /**
- * Spreads the waits of writers when segments fill faster than they are flushed. Otherwise all writers would stop at once
- * until the flush ends. Each new segment begins a little late, so that the last free arena is full about when the flush
- * ends.
+ * The rate at which writers may fill the log while segments fill faster than they are flushed. Without it all writers would stop
+ * at once until the flush ends.
  *
- *   flush      ├───────────────────────────────┤ as long as the last ones took, by the segments in it
- *   segments   ├───────┤├───────┤├───────┤├────┤ free arenas, and how long each has to last
+ *     rate = free bytes of the arenas / time that the flush still needs
+ *
+ * The time follows from the flush's own progress, and includes a margin. A flush that is late lowers the rate further, so that
+ * some room is always left.
  */
-import type { Clock, Timer } from "../../base/clock.ts";
 
-export class FlushPace {
-  readonly #clock: Clock;
-  /** Milliseconds that each segment of the last two flushes took. */
-  #lastMs = 0;
-  #secondLastMs = 0;
-  /** Number of segments in the current flush; 0 if none runs. */
-  #segments = 0;
-  #beganMs = 0;
-  /** The next segment begins at this time or later. */
-  #notBeforeMs = 0;
-  #pause: Timer | undefined = undefined;
+/** Writers are slowed only if at most this share of the arenas is free. */
+const FREE_SHARE = 1 / 3;
+/** Shares of a flush's time that are assumed for sorting, and for writing records. The rest is for syncs and the margin. */
+const SORT_SHARE = 0.2;
+const WRITE_SHARE = 0.6;
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
-
-  /** Called when a flush of `segments` segments begins. */
-  flushBegins(segments: number): void {
-    this.#segments = segments;
-    this.#beganMs = this.#clock.monotonicMs();
-  }
-
-  flushEnds(): void {
-    this.#secondLastMs = this.#lastMs;
-    this.#lastMs = (this.#clock.monotonicMs() - this.#beganMs) / this.#segments;
-    this.#segments = 0;
-  }
-
-  /** Called when a segment begins, with `free` of `all` arenas left. Writers wait only if at most a third is free. */
-  segmentBegins(free: number, all: number): void {
-    const nowMs = this.#clock.monotonicMs();
-    // One flush that was slow says little about the next.
-    const segmentMs = Math.min(this.#lastMs, this.#secondLastMs);
-    const leftMs = this.#beganMs + this.#segments * segmentMs - nowMs;
-    this.#notBeforeMs = free * 3 > all ? 0 : nowMs + leftMs / (free + 1);
-  }
-
-  /** Whether writers must wait for the next segment. If so, calls `onEnd` after the wait, unless endPause() ends it. */
-  holds(onEnd: () => void): boolean {
-    const waitMs = Math.ceil(this.#notBeforeMs - this.#clock.monotonicMs());
-    if (this.#segments === 0 || waitMs <= 0) return false;
-    this.#pause ??= this.#clock.after(waitMs, onEnd);
-    return true;
-  }
-
-  endPause(): void {
-    this.#pause?.cancel();
-    this.#pause = undefined;
-  }
+/** Returns bytes a millisecond, or Infinity. `progress`: the share of its records that the flush has written in `elapsedMs`. */
+export function rateDuringFlush(
+  freeBytes: number,
+  poolBytes: number,
+  elapsedMs: number,
+  progress: number,
+): number {
+  if (freeBytes > poolBytes * FREE_SHARE || elapsedMs <= 0) return Number.POSITIVE_INFINITY;
+  const done = SORT_SHARE + WRITE_SHARE * progress;
+  return freeBytes / ((elapsedMs * (1 - done)) / done);
 }

@@ -25,7 +25,7 @@ import type { Memtable } from "../../lsm/memtable/memtable.ts";
 import type { Log } from "../../wal/log.ts";
 import type { Arena, ArenaPool, Segment } from "../../wal/segment.ts";
 import type { CommitPipeline } from "./commit-pipeline.ts";
-import { FlushPace } from "./flush-pace.ts";
+import { rateDuringFlush } from "./flush-pace.ts";
 import { KeyCounting } from "./key-counting.ts";
 import type { KeyCounts } from "./key-counts.ts";
 import { flushSourceOf, type Resident } from "./resident.ts";
@@ -84,7 +84,7 @@ export class Segments {
   /** The group of the active segment. */
   #group = 0;
   readonly #waiters: (() => void)[] = [];
-  readonly #pace: FlushPace;
+  #flushBeganMs = 0;
   #failure: Error | undefined = undefined;
   /** True while a replica indexes frames in slices. */
   isIndexing = false;
@@ -97,7 +97,6 @@ export class Segments {
   constructor(parts: SegmentsParts) {
     this.#parts = parts;
     this.#countMax = parts.pool.count;
-    this.#pace = new FlushPace(parts.clock);
     this.#counting = new KeyCounting(parts, this, (residents) => this.#onCounted(residents));
     parts.counts.unflushed = () => this.unflushed.map((resident) => resident.memory);
   }
@@ -161,6 +160,30 @@ export class Segments {
     if (this.#flushing === undefined || this.#isClosing) return false;
     const free = this.#freeArenas;
     return free * RESERVE_DIVISOR < free + this.unflushed.length;
+  }
+
+  /** The rate of the log at which the free arenas last until the current flush ends; Infinity if enough are free. */
+  get allowedBytesPerMs(): number {
+    if (this.#flushing === undefined) return Number.POSITIVE_INFINITY;
+    const { clock, lsm, pool } = this.#parts;
+    const { count, segmentBytes } = pool;
+    let freeBytes = count * segmentBytes;
+    let logBytes = 0;
+    let usedBytes = 0;
+    for (const { phase, segment, memory } of this.#residents) {
+      if (phase === "flushed") continue;
+      const bytes = segment.end + memory.imageBytes;
+      if (phase === "active") freeBytes = Math.max(segmentBytes, freeBytes) - bytes;
+      else freeBytes -= segmentBytes;
+      logBytes += segment.end;
+      usedBytes += bytes;
+    }
+    // Without any room the next unit waits for an arena.
+    if (freeBytes <= 0 || usedBytes === 0) return Number.POSITIVE_INFINITY;
+    const elapsedMs = clock.monotonicMs() - this.#flushBeganMs;
+    const rate = rateDuringFlush(freeBytes, count * segmentBytes, elapsedMs, lsm.flushProgress);
+    // Images fill segments, too.
+    return (rate * logBytes) / usedBytes;
   }
 
   get #freeArenas(): number {
@@ -260,24 +283,20 @@ export class Segments {
     const hasImages = this.#parts.memtable.active.imageBytes > 0;
     this.adopt(log.roll(arena, hasImages), log.nextSequence);
     this.maybeFlush();
-    this.#pace.segmentBegins(this.#freeArenas, this.#parts.pool.count);
   }
 
   /**
    * Starts the next segment for a unit, or returns what the unit must wait for before it tries again.
    *
-   * Writers wait while flushes are behind. The removal of an expired key (`isRemoval`) does not, since it may be part of a
-   * read. A unit that deletes (`isFreeing`) gets an extra arena if the disk is full.
+   * A unit that deletes (`isFreeing`) gets an extra arena if the disk is full.
    */
-  next(isRemoval: boolean, isFreeing = false): Promise<void> | undefined {
-    const isHeld = !isRemoval && this.#pace.holds(() => this.#wake());
-    if (!isHeld && this.roll()) return undefined;
+  next(isFreeing: boolean): Promise<void> | undefined {
+    if (this.roll()) return undefined;
     // On a full disk no arena becomes free until something is deleted.
     if (isFreeing && this.#isDiskFull && this.arenas.extraCount === 0) {
       this.#rollInto(this.extend());
       return undefined;
     }
-    if (isHeld) this.stallCount++;
     return this.#stall();
   }
 
@@ -417,7 +436,6 @@ export class Segments {
   }
 
   #wake(): void {
-    this.#pace.endPause();
     for (const resolve of this.#waiters.splice(0)) resolve();
   }
 
@@ -430,7 +448,7 @@ export class Segments {
     this.#wake();
   }
 
-  /** Resolves when a flush or a pause of writers has ended, so that next() or roll() can be tried again. */
+  /** Resolves when a flush has ended, so that next() or roll() can be tried again. */
   arenaFreed(): Promise<void> {
     return new Promise((resolve) => {
       this.#waiters.push(resolve);
@@ -526,6 +544,7 @@ export class Segments {
     if (this.#flushing !== undefined) return this.#flushing;
     const ready = wanted ?? this.#ready();
     if (ready.length === 0) return Promise.resolve();
+    this.#flushBeganMs = this.#parts.clock.monotonicMs();
     this.#flushing = this.#run(ready).then(
       (hadRoom) => this.#finish(hadRoom),
       (error: Error) => this.#fail(error),
@@ -558,9 +577,7 @@ export class Segments {
       }
     }
     const before = this.#parts.lsm.baseCounts;
-    this.#pace.flushBegins(ready.length);
     const hadRoom = await this.#parts.lsm.flush(sources, deltas);
-    this.#pace.flushEnds();
     while (this.heldUnit !== undefined) await this.heldUnit;
     for (const resident of ready) resident.phase = hadRoom ? "flushed" : "frozen";
     if (!hadRoom) return false;

@@ -66,7 +66,7 @@ import type { CommitPipeline } from "../log/commit-pipeline.ts";
 import type { KeyCounts } from "../log/key-counts.ts";
 import { applyRangeDeletion } from "../log/range-deletion.ts";
 import type { WideUnits } from "../log/wide-units.ts";
-import { COLD_READ, Interrupt, REMOVAL_FULL, SEGMENT_FULL } from "../units/interrupt.ts";
+import { COLD_READ, Interrupt, SEGMENT_FULL } from "../units/interrupt.ts";
 import type { KeyBatch } from "./key-batch.ts";
 import { KeyParts } from "./key-parts.ts";
 import type { KeyUses } from "./key-uses.ts";
@@ -465,13 +465,9 @@ export class Records {
     this.tagAtLeast(isOpen ? log.openIndex : log.openIndex - 1);
   }
 
-  /** Writes down that the selected key has expired. Throws as append(), but REMOVAL_FULL for SEGMENT_FULL. */
+  /** Writes down that the selected key has expired. Throws as append(). */
   removeExpired(): void {
-    try {
-      this.append(RecordType.TOMBSTONE, RecordFlag.EXPIRED, NO_BYTES, 0, 0, 0);
-    } catch (interrupt) {
-      throw interrupt === SEGMENT_FULL ? REMOVAL_FULL : interrupt;
-    }
+    this.append(RecordType.TOMBSTONE, RecordFlag.EXPIRED, NO_BYTES, 0, 0, 0);
   }
 
   /**

@@ -17,8 +17,6 @@ export class Interrupt extends Error {
 
 /** The active segment has no room for the unit: it goes to the next one. */
 export const SEGMENT_FULL = new Interrupt("the active segment is full");
-/** The same where the unit removes a key that has expired: it may only be reading. */
-export const REMOVAL_FULL = new Interrupt("the active segment has no room for a removal");
 /** The unit may not fit any ordinary segment: it goes to a wide one (log/wide-units.ts). */
 export const SEGMENT_NARROW = new Interrupt("the unit needs a wide segment");
 /** A block that a read needs is not in memory. */

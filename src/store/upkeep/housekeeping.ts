@@ -3,7 +3,7 @@
  *
  *   - removes expired keys (expiry-rounds.ts)
  *   - evicts keys (eviction.ts)
- *   - slows writers down while merges are behind
+ *   - slows writers down while flushes, merges or eviction are behind (throttle.ts)
  *   - refuses writes while the disk is nearly full
  *   - frees space while little is written (tidying.ts)
  *
@@ -20,6 +20,7 @@ import { SUSPENDED } from "../units/interrupt.ts";
 import { DATA_FULL, type EvictingStore, Eviction } from "./eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";
 import { KeyRemover, type RemovingStore } from "./key-remover.ts";
+import { Throttle } from "./throttle.ts";
 import { Tidying } from "./tidying.ts";
 
 /** Free disk space that deletions need. Their records go to the log, and merges then free far more. */
@@ -35,12 +36,6 @@ const NO_RECORD_ROOM =
 const DISK_CHECK_MS = 1000;
 /** The disk is short of space if less than this many times `minFreeDiskBytes` is free. */
 const SHORT_FACTOR = 2;
-/** Bytes that writers may write per millisecond at a write pressure of 0.5. More pressure allows less. */
-const THROTTLED_BYTES_PER_MS = 128 * 1024;
-const THROTTLE_MS_MAX = 50;
-/** Factor of the pressure for large values, and the longest wait after each of their slices. */
-const LARGE_PRESSURE = 4;
-const LARGE_WAIT_MS_MAX = 50;
 const SWEEP_INTERVAL_MS = 100;
 
 /** What housekeeping asks of the store. */
@@ -76,13 +71,7 @@ export class Housekeeping {
   changeRefusal: string | undefined = undefined;
   /** The error reply for commands that only delete; undefined if they are accepted. */
   deletionRefusal: string | undefined = undefined;
-  /** Writers wait for this while merges are behind; undefined if they need not wait. */
-  throttled: Promise<void> | undefined = undefined;
-  /** Bytes written to the log at the last throttle(), and bytes of large values since then, which logRoom() slows. */
-  #writtenBytes = 0;
-  #largeBytes = 0;
-  /** Bytes that have been written, and for which writers have not waited yet. */
-  #owedBytes = 0;
+  readonly throttle: Throttle;
 
   constructor(parts: StoreParts, store: KeptStore, values: Values) {
     this.#parts = parts;
@@ -93,6 +82,11 @@ export class Housekeeping {
     this.#remover = remover;
     this.eviction = new Eviction(parts, store, remover, () => this.mayWrite);
     this.#expiry = new ExpiryRounds(parts, store, remover);
+    this.throttle = new Throttle(parts, {
+      takesWrites: () => this.#isWriter && this.refusal === undefined,
+      isReplica: () => store.replica !== undefined,
+      evictionPressure: () => this.eviction.pressure,
+    });
     const { clock } = parts.options;
     this.#sweepTimer = clock.every(SWEEP_INTERVAL_MS, () =>
       this.#report(this.#expiry.sweepMemory()),
@@ -115,6 +109,7 @@ export class Housekeeping {
     const space = this.#tidying.look(this.#isDiskShort);
     const diskBytes = this.freeBytes - this.#parts.options.minFreeDiskBytes();
     lsm.maintain(space, Math.min(diskBytes, this.eviction.calmBytes));
+    this.throttle.look();
     segments.retry();
     this.eviction.tick();
     this.#evictIfDue();
@@ -140,24 +135,22 @@ export class Housekeeping {
     return isInMemory || lsm.expiring(clockMs).leftMs > 0;
   }
 
-  /**
-   * Called after each commit. Delays writers so that they write no faster than the pressure allows. The rate falls to 0
-   * as merges fall behind, so merges catch up before writers have to stop.
-   */
-  throttle(): void {
+  /** Writers wait for this while they are slowed; undefined if they need not wait. */
+  get throttled(): Promise<void> | undefined {
+    return this.throttle.commands.wait;
+  }
+
+  onCommitted(): void {
     // Deletions go on, and may fill the disk before the next check by the clock.
-    if (this.refusal !== undefined || this.eviction.isFull) this.checkDisk();
+    if (this.refusal !== undefined || this.eviction.isFull || this.#areMergesStuck)
+      this.checkDisk();
     this.#evictIfDue();
-    const { writtenBytes } = this.#parts.log;
-    const bytes = writtenBytes - this.#writtenBytes - this.#largeBytes;
-    this.#writtenBytes = writtenBytes;
-    this.#largeBytes = 0;
-    if (this.#pressure === 0 || bytes <= 0) return;
-    this.#owedBytes += bytes;
-    if (this.throttled !== undefined || this.#owedBytes <= this.#bytesPerMs) return;
-    this.throttled = this.#hold().finally(() => {
-      this.throttled = undefined;
-    });
+    this.throttle.onCommitted();
+  }
+
+  get #areMergesStuck(): boolean {
+    const { lsm } = this.#parts;
+    return lsm.lacksRoom && lsm.writePressure >= 1;
   }
 
   #evictIfDue(): void {
@@ -173,49 +166,26 @@ export class Housekeeping {
     this.#evictIfDue();
   }
 
-  async #hold(): Promise<void> {
-    const { clock } = this.#parts.options;
-    while (this.#pressure > 0 && this.#owedBytes > this.#bytesPerMs) {
-      const bytesPerMs = this.#bytesPerMs;
-      const waitMs = Math.min(THROTTLE_MS_MAX, this.#owedBytes / bytesPerMs);
-      await new Promise<void>((resolve) => clock.after(waitMs, resolve));
-      this.#owedBytes -= bytesPerMs * waitMs;
-    }
-    this.#owedBytes = 0;
-  }
-
-  /** The write pressure; 0 if writers are not to be slowed, whatever the tables need. */
-  get #pressure(): number {
-    const isOver = this.#isClosing || this.#store.isSuspended || this.refusal !== undefined;
-    return isOver || this.#store.replica !== undefined
-      ? 0
-      : Math.max(this.#parts.lsm.writePressure, this.eviction.pressure);
-  }
-
-  /** The rate that the pressure allows. Its square covers the range from small records to large ones. */
-  get #bytesPerMs(): number {
-    return THROTTLED_BYTES_PER_MS * (1 / this.#pressure - 1) ** 2;
-  }
-
   /**
    * Delays a large value after `bytes` of it have gone to the log. Large values leave some arenas to small writes, which
-   * would otherwise wait for a flush, and they slow down earlier when merges are behind. Resolves in a later turn.
+   * would otherwise wait for a flush, and they keep to the rate of the merges. Resolves in a later turn.
    */
   async logRoom(bytes = 0): Promise<void> {
-    const { segments, lsm, options } = this.#parts;
-    this.#largeBytes += bytes;
+    const { segments } = this.#parts;
+    const wait = this.throttle.chargeSlice(bytes);
     await this.#store.nextTurn();
     while (segments.isShort && !this.#store.isSuspended) await segments.arenaFreed();
-    const waitMs = Math.min(1, lsm.writePressure * LARGE_PRESSURE) * LARGE_WAIT_MS_MAX;
-    if (waitMs > 0) await new Promise<void>((resolve) => options.clock.after(waitMs, resolve));
+    if (wait !== undefined) await wait;
+  }
+
+  get #isWriter(): boolean {
+    return this.#store.replica === undefined && !this.#store.isSuspended && !this.#isClosing;
   }
 
   /** Whether the store may write without a client now, for example to remove an expired key. */
   get mayWrite(): boolean {
-    const { replica, isSuspended } = this.#store;
-    const isWriter = replica === undefined && !isSuspended && !this.#isClosing;
     // Removing expired keys frees space, so a refusal of writes alone does not stop it.
-    return isWriter && this.deletionRefusal === undefined && !this.#parts.segments.isDiskFull;
+    return this.#isWriter && this.deletionRefusal === undefined && !this.#parts.segments.isDiskFull;
   }
 
   /** Whether expired keys may be removed now. */
@@ -282,8 +252,8 @@ export class Housekeeping {
   /** Decides from the free disk space and the settings whether writes are refused. */
   checkDisk(): void {
     const { lsm, options, segments } = this.#parts;
-    // Without this, writers would wait forever for a merge or flush that has no room.
-    const isStuck = segments.isDiskFull || (lsm.lacksRoom && lsm.writePressure >= 1);
+    // Without this, writers would wait forever for a flush that has no room, or level 0 would grow without bound.
+    const isStuck = segments.isDiskFull || this.#areMergesStuck;
     const unusedBytes = options.fileSystem.freeBytes(options.directory);
     const minFreeBytes = options.minFreeDiskBytes();
     const freeBytes = unusedBytes + (this.#parts.backupRoom?.look(unusedBytes, minFreeBytes) ?? 0);

@@ -3,15 +3,14 @@ import { describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import fc from "fast-check";
 import {
-  baseLevel,
   type CompactionPick,
   type PickerInput,
-  pendingBytes,
   pick,
   pickReclaimed,
   pickWhole,
   type Space,
 } from "../../../src/lsm/compaction/compaction-picker.ts";
+import { baseLevel, pendingBytes } from "../../../src/lsm/compaction/level-shape.ts";
 import { LEVEL_COUNT, overlaps, type TableMeta } from "../../../src/lsm/manifest/version-edit.ts";
 import { type GoldenCase, goldenTests } from "../../support/golden.ts";
 

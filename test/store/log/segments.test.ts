@@ -59,36 +59,32 @@ test("a flush that fails is the last one, and whoever waits for it learns why", 
   expect(segments.isFlushing).toBe(false);
 });
 
-test("while a flush is on, writers are held back before arenas run out, and who removes what has expired is not", async () => {
-  const { lsm, pipeline, segments } = partsOf(fixture.store);
+test("writers are slowed during a flush before the arenas run out, and the more the longer it takes", async () => {
+  const { lsm, segments } = partsOf(fixture.store);
   const { clock } = fixture;
   let nowMs = clock.monotonicMs();
   clock.monotonicMs = () => nowMs;
   const flush = lsm.flush.bind(lsm);
-  lsm.flush = (sources, deltas) => {
-    nowMs += 1000;
-    return flush(sources, deltas);
-  };
-  for (const value of ["one", "two"]) {
-    await putAll(value);
-    roll();
-    await segments.flush();
-  }
   const isOver = Promise.withResolvers<void>();
   lsm.flush = (sources, deltas) => isOver.promise.then(() => flush(sources, deltas));
-  await putAll("three");
+  await putAll("one");
   roll();
   const flushed = segments.flush();
-  let held: Promise<void> | undefined;
-  while (held === undefined) {
-    await putAll("four");
-    pipeline.endTurn();
-    held = segments.next(false);
+  nowMs += 1000;
+  expect(segments.allowedBytesPerMs).toBe(Number.POSITIVE_INFINITY);
+  while (segments.allowedBytesPerMs === Number.POSITIVE_INFINITY) {
+    await putAll("two");
+    roll();
   }
-  expect(segments.next(true)).toBeUndefined();
+  const rate = segments.allowedBytesPerMs;
+  nowMs += 1000;
+  expect(segments.allowedBytesPerMs).toBeCloseTo(rate / 2);
+  await putAll("three".repeat(20));
+  const { throttled } = fixture.store.housekeeping;
+  await throttled;
   isOver.resolve();
-  await held;
   await flushed;
+  expect(throttled).toBeDefined();
 });
 
 describe("groups of segments", () => {

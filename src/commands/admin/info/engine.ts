@@ -101,6 +101,8 @@ function tableFields({ store }: ServerContext): InfoField[] {
     ["compaction_bytes_written", tables.compactionBytesWritten],
     ["range_deletions", tables.rangeDeletions],
     ["write_pressure", tables.writePressure.toFixed(3)],
+    ["write_rate_limit", store.housekeeping.throttle.bytesPerSecond],
+    ["write_throttled_ms", store.housekeeping.throttle.waitedMs],
     ["write_stalls", tables.stallCount],
     ["writes_refused", store.housekeeping.refusal === undefined ? 0 : 1],
   ];

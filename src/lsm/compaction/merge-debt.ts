@@ -1,0 +1,118 @@
+/**
+ * How far merges are behind, and how much they have done. The running merge counts as it advances, so that neither figure waits
+ * for its end.
+ */
+import { type TableMeta, totalBytes, type VersionState } from "../manifest/version-edit.ts";
+import type { LsmTuning } from "../tuning.ts";
+import { newProgress } from "../worker/storage-job.ts";
+import type { CompactionPick } from "./compaction-pick.ts";
+import { amplification, level0Depth, pendingBytes } from "./level-shape.ts";
+import type { WriteBurst } from "./write-burst.ts";
+
+/** A bulk load may leave so many more overlapping flushes in level 0: one deep merge costs less than several flat ones. */
+const BULK_DEPTH_MAX = 24;
+/** Level 0 gets so much deeper than a burst aims at: the last partition grows while the others are merged. */
+const BURST_DEPTH = 1.5;
+/** The limits for pending bytes hold up to this amplification. Beyond it they grow, as the debt of a single flush does. */
+const AMPLIFICATION_PLAIN = 3;
+/** Bytes that a merge advances for each byte of a flush, once level 0 is overdue. Under high pressure both advance alike. */
+const MERGE_SHARE_MIN = 0.25;
+/** Weight of the earlier flushes beside a new one. */
+const FLUSHES_KEPT = 0.75;
+
+export class MergeDebt {
+  /** Written by the running merge. */
+  readonly progress = newProgress();
+  /** Set while an empty store is filled and no client reads. */
+  isBulkLoading = false;
+  level0Depth: number;
+  readonly #tuning: LsmTuning;
+  readonly #burst: WriteBurst;
+  /** The depth of level 0 that slows no writer. It shrinks with the depth once a bulk load or a burst has ended. */
+  #bulkDepth: number;
+  #pendingBytes = 0;
+  #amplification = 1;
+  /** Input of the running merge between two levels, and of all that have ended. */
+  #runningBytes = 0;
+  #endedBytes = 0;
+  /** Input and output of the recent flushes. */
+  #logBytes = 1;
+  #flushedBytes = 1;
+
+  constructor(tuning: LsmTuning, burst: WriteBurst, level0: readonly TableMeta[]) {
+    this.#tuning = tuning;
+    this.#burst = burst;
+    this.level0Depth = level0Depth(level0);
+    // The last process may have ended within a burst.
+    this.#bulkDepth = this.level0Depth > tuning.level0SlowDepth ? this.level0Depth : 0;
+  }
+
+  /** Called after the tables or the burst have changed. */
+  update(levels: VersionState["levels"]): void {
+    const { depth, pickerTuning } = this.#burst;
+    this.level0Depth = level0Depth(levels[0]!);
+    const allowed = Math.max(this.isBulkLoading ? BULK_DEPTH_MAX : 0, BURST_DEPTH * depth);
+    this.#bulkDepth = Math.min(Math.max(allowed, this.#bulkDepth), this.level0Depth);
+    this.#pendingBytes = pendingBytes(levels, pickerTuning);
+    this.#amplification = amplification(levels, pickerTuning);
+  }
+
+  noteFlush(logBytes: number, tableBytes: number): void {
+    this.#logBytes = this.#logBytes * FLUSHES_KEPT + logBytes;
+    this.#flushedBytes = this.#flushedBytes * FLUSHES_KEPT + tableBytes;
+  }
+
+  beginMerge({ level, outputLevel, upper, lower }: CompactionPick): void {
+    this.progress[0] = 0;
+    // A table that is rewritten in its level pays no debt, and keeps to a low rate.
+    this.#runningBytes = level === outputLevel ? 0 : totalBytes(upper) + totalBytes(lower);
+  }
+
+  endMerge(): void {
+    this.#endedBytes += this.#advancedBytes;
+    this.#runningBytes = 0;
+  }
+
+  get #advancedBytes(): number {
+    return Math.round(this.#runningBytes * this.progress[0]!);
+  }
+
+  get isMerging(): boolean {
+    return this.#runningBytes > 0;
+  }
+
+  /** Bytes that merges between levels have read since the start. */
+  get mergedBytes(): number {
+    return this.#endedBytes + this.#advancedBytes;
+  }
+
+  /** Bytes that merges must read until every level meets its aim. */
+  get pendingBytes(): number {
+    return Math.max(0, this.#pendingBytes - this.#advancedBytes);
+  }
+
+  /** Bytes that merges will read for each byte of the log. */
+  get bytesPerLogByte(): number {
+    return (this.#amplification * this.#flushedBytes) / this.#logBytes;
+  }
+
+  /** 0 while merges keep up, 1 at the limit of level 0 or of the pending bytes, and more beyond it. */
+  get pressure(): number {
+    const { level0SlowDepth, level0FullDepth, pendingSlowBytes, pendingFullBytes } = this.#tuning;
+    const depth = this.level0Depth - this.#bulkDepth;
+    const bytes = this.pendingBytes / Math.max(1, this.#amplification / AMPLIFICATION_PLAIN);
+    return Math.max(
+      0,
+      (depth - level0SlowDepth) /
+        Math.max(level0FullDepth - level0SlowDepth, BURST_DEPTH * this.#burst.depth),
+      (bytes - pendingSlowBytes) / (pendingFullBytes - pendingSlowBytes),
+    );
+  }
+
+  /** Bytes that the running merge may advance for each byte of a flush. */
+  get mergeShare(): number {
+    const { pressure } = this;
+    const isOverdue = this.level0Depth > this.#burst.pickerTuning.level0DepthMax;
+    return pressure === 0 && !isOverdue ? 0 : Math.min(1, MERGE_SHARE_MIN + pressure / 2);
+  }
+}

@@ -1,0 +1,55 @@
+import { expect, test } from "bun:test";
+import { RecordType } from "../../../src/base/record/record.ts";
+import { STORED_SLOT_COUNT } from "../../../src/base/slots/database.ts";
+import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
+import { ArenaBuilder } from "../../support/arena.ts";
+import { MemoryFileSystem } from "../../support/memory-file-system.ts";
+import { openLsm } from "../lsm-support.ts";
+
+const KEYS = 4000;
+const VALUE = "v".repeat(1000);
+
+/** Runs a third flush beside the merge of two. Returns the pending bytes and the flush's progress after each of its steps. */
+async function flushBesideMerge(level0SlowDepth: number) {
+  const fileSystem = new MemoryFileSystem();
+  const executor = new InlineExecutor(fileSystem, { stepwise: true });
+  const { lsm, errors } = openLsm({
+    fileSystem,
+    executor,
+    tuning: { level0Trigger: 2, level0SlowDepth },
+  });
+  const pending = new Set<number>();
+  const progress = new Set<number>();
+  for (let first = 0; first < 3 * KEYS; first += KEYS) {
+    const arena = new ArenaBuilder(first, 8 << 20);
+    for (let i = 0; i < KEYS; i++)
+      arena.add({ type: RecordType.VALUE, key: `key-${first + i}`, value: VALUE });
+    const flushed = lsm.flush([arena.source()], new Float64Array(STORED_SLOT_COUNT));
+    pending.clear();
+    while (lsm.flushProgress < 1 && executor.step()) {
+      pending.add(lsm.info.pendingCompactionBytes);
+      progress.add(lsm.flushProgress);
+    }
+    await flushed;
+    await new Promise(setImmediate);
+  }
+  const { bytesPerLogByte } = lsm.debt;
+  const closed = lsm.close();
+  while (executor.step());
+  await closed;
+  expect(errors).toEqual([]);
+  return { pending: [...pending], progress: [...progress], bytesPerLogByte };
+}
+
+test("a flush goes before a merge while merges keep up, and shows its progress", async () => {
+  const { pending, progress, bytesPerLogByte } = await flushBesideMerge(16);
+  expect(pending).toHaveLength(1);
+  expect(progress.length).toBeGreaterThan(3);
+  expect(bytesPerLogByte).toBeCloseTo(1, 1);
+});
+
+test("a merge advances during a flush under pressure, and the debt falls before it ends", async () => {
+  const { pending } = await flushBesideMerge(1);
+  expect(pending).toEqual(pending.toSorted((a, b) => b - a));
+  expect(pending[0]! - pending.at(-1)!).toBeWithin(500_000, 2_000_000);
+});
