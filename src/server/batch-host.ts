@@ -7,6 +7,7 @@
 
 import { assert } from "../base/assert.ts";
 import type { Clock } from "../base/clock.ts";
+import { DueList } from "../base/memory/due-list.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { Scheduler } from "../base/scheduler.ts";
 import type { Client } from "../execution/client.ts";
@@ -27,6 +28,9 @@ import { tooBigRequest } from "./session-memory.ts";
 /** Number of sessions whose replies are sent together. */
 const SENT_TOGETHER = 8;
 const LONE_LEAD = 4;
+
+const sendNow = (session: Session): void => session.sendNow();
+const release = (session: Session): void => session.release();
 
 export interface BatchHostOptions {
   readonly server: ServerContext;
@@ -61,8 +65,8 @@ export class BatchHost implements SessionHost {
   /** The client with the most of the recent batches, and by how many it is ahead of all others together. */
   #leaderId = 0;
   #lead = 0;
-  #unsent: Session[] = [];
-  #gated: Session[] = [];
+  readonly #unsent = new DueList<Session>();
+  readonly #gated = new DueList<Session>();
   readonly #keys = new KeyBatch();
 
   constructor(options: BatchHostOptions) {
@@ -220,34 +224,28 @@ export class BatchHost implements SessionHost {
    * of the turn would leave it idle until then.
    */
   sendSoon(session: Session): void {
-    const count = this.#unsent.push(session);
+    const count = this.#unsent.items.push(session);
     if (count === SENT_TOGETHER) this.#sendUnsent();
     else if (count === 1) this.#clock.immediate(this.#sendUnsent);
   }
 
   readonly #sendUnsent = (): void => {
-    const unsent = this.#unsent;
-    if (unsent.length === 0) return;
-    this.#unsent = [];
-    for (const session of unsent) session.sendNow();
+    this.#unsent.drain(sendNow);
   };
 
   gate(session: Session): void {
-    this.#gated.push(session);
+    this.#gated.items.push(session);
   }
 
   /** Sends the replies that have waited for the frames committed since the last call. */
   release(): void {
     this.#broker.onCommitted(this.isRunning);
-    const gated = this.#gated;
-    if (gated.length === 0) return;
-    this.#gated = [];
-    for (const session of gated) session.release();
+    this.#gated.drain(release);
   }
 
   /** Withdraws the replies that have waited since before `tick`. */
   withdrawBefore(tick: number): void {
-    for (const session of [...this.#gated]) {
+    for (const session of [...this.#gated.items]) {
       if (!session.outbox.isGated || session.outbox.waitsSinceTick >= tick) continue;
       this.#broker.withdraw();
       session.withdraw();

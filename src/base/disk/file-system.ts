@@ -79,10 +79,14 @@ function attemptToGrow<T>(what: string, path: string, action: () => T): T {
   try {
     return action();
   } catch (cause) {
-    const { code = "", message } = cause as NodeJS.ErrnoException;
-    const Kind = FULL.has(code) || lacksDescriptor(cause) ? DiskFullError : DiskError;
-    throw new Kind(`cannot ${what}: ${message}`, { path, cause });
+    throw growthError(what, path, cause);
   }
+}
+
+function growthError(what: string, path: string, cause: unknown): DiskError {
+  const { code = "", message } = cause as NodeJS.ErrnoException;
+  const Kind = FULL.has(code) || lacksDescriptor(cause) ? DiskFullError : DiskError;
+  return new Kind(`cannot ${what}: ${message}`, { path, cause });
 }
 
 class DiskFile implements File {
@@ -128,13 +132,16 @@ class DiskFile implements File {
     });
   }
 
+  /** Hot: once a turn, so without a closure. */
   write(bytes: Uint8Array, position: number): void {
-    attemptToGrow("write", this.path, () => {
+    try {
       let done = 0;
       while (done < bytes.length) {
         done += fs.writeSync(this.#descriptor, bytes, done, bytes.length - done, position + done);
       }
-    });
+    } catch (cause) {
+      throw growthError("write", this.path, cause);
+    }
   }
 
   sync(): void {

@@ -9,8 +9,10 @@
  *
  * Hot: once a turn.
  */
+
 import { drainMicrotasks } from "bun:jsc";
 import { SystemClock, type Turns } from "../clock.ts";
+import { DueList } from "../memory/due-list.ts";
 import type { Doorbell } from "./doorbell.ts";
 import { type IoUring, NO_TAG } from "./io-uring.ts";
 import type { ReceiveBuffers } from "./receive-buffers.ts";
@@ -42,7 +44,7 @@ export class RingLoop extends SystemClock implements Turns {
   readonly turns: Turns = this;
   readonly #parts: RingLoopParts;
   readonly #ring: IoUring;
-  #immediates: (() => void)[] = [];
+  readonly #immediates = new DueList<() => void>();
   /** Actions of afterInput(), and the number of chunks that they expect. */
   readonly #afterInput: (() => void)[] = [];
   #expectedCount = 0;
@@ -64,7 +66,7 @@ export class RingLoop extends SystemClock implements Turns {
   }
 
   override immediate(action: () => void): void {
-    this.#immediates.push(action);
+    this.#immediates.items.push(action);
     this.schedule();
   }
 
@@ -121,7 +123,7 @@ export class RingLoop extends SystemClock implements Turns {
     if (this.#isAwake) this.#serve();
     else this.#endTurn();
     this.#isScheduled = false;
-    if (this.#isAwake || this.#immediates.length > 0) this.schedule();
+    if (this.#isAwake || this.#immediates.items.length > 0) this.schedule();
   };
 
   #serve(): void {
@@ -148,7 +150,7 @@ export class RingLoop extends SystemClock implements Turns {
 
   #wait(): void {
     const ring = this.#ring;
-    if (this.#immediates.length > 0) ring.submit();
+    if (this.#immediates.items.length > 0) ring.submit();
     else if (this.#afterInput.length > 0)
       ring.wait(Math.min(GATHER_COUNT_MAX, this.#expectedCount), GATHER_MICROS, GATHER_MICROS);
     else if (this.#gatherCount > 1 && !ring.hasBacklog)
@@ -174,21 +176,21 @@ export class RingLoop extends SystemClock implements Turns {
       else if (ring.tag === ALARM_TAG) this.#isAlarmSet = false;
       else if (ring.tag !== NO_TAG) this.#parts.onCompletion(ring.tag, ring.result, ring.flags);
     }
-    if (this.#afterInput.length > 0) this.#immediates.push(...this.#afterInput.splice(0));
+    if (this.#afterInput.length > 0) this.#immediates.items.push(...this.#afterInput.splice(0));
     drainMicrotasks();
   }
 
   #endTurn(): void {
-    const actions = this.#immediates;
-    if (actions.length > 0) this.#immediates = [];
-    for (const action of actions) {
-      action();
-      drainMicrotasks();
-      // The next action may take milliseconds.
-      this.flush();
-    }
+    this.#immediates.drain(this.#runImmediate);
     this.flush();
   }
+
+  readonly #runImmediate = (action: () => void): void => {
+    action();
+    drainMicrotasks();
+    // The next action may take milliseconds.
+    this.flush();
+  };
 
   /** Leaves the waiting to the runtime, unless the ring has already taken input from a socket. */
   #sleep(): void {

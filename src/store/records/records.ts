@@ -844,6 +844,7 @@ export class Records {
    */
   onCommitted(): void {
     const deletions = this.#uncommittedDeletions;
+    if (deletions.length === 0) return;
     const committed = Math.min(this.#pipeline.committed, this.#log.durableIndex);
     const done: number[] = [];
     while (deletions.length > 0) {
