@@ -26,6 +26,26 @@ test("random queries equal a scan of both sets, also at a replica", async () => 
   await new SearchModel(fixture.cluster.nodesOf(0)[1]!).compare(24);
 });
 
+test("the types of JSON values and the last failure come from other sets", async () => {
+  const keys = [0, 1, 1, 1].map((set, at) => fixture.cluster.keyOf(set, 0, `j:${at}`));
+  const documents = ['{"s":10}', '{"s":9}', '{"s":null}', '{"n":"many"}'];
+  const [rows, arrays, info] = (
+    await ask(
+      client,
+      "FT.CREATE typed ON JSON PREFIX 1 j: SCHEMA $.n NUMERIC",
+      ...keys.map((key, at) => `JSON.SET ${key} $ ${documents[at]}`),
+      ...[2, 3].map(
+        (dialect) =>
+          `FT.AGGREGATE typed * LOAD 3 $.s AS s FILTER @s SORTBY 1 @s DIALECT ${dialect}`,
+      ),
+      "FT.INFO typed",
+    )
+  ).slice(-3);
+  expect(rows).toMatch(/^\*3\r.*\n9\r.*\n10\r\n$/s);
+  expect(arrays).toMatch(/^\*3\r.*\[9\].*\[10\]/s);
+  expect(info).toContain(keys[3]!);
+});
+
 test("a query has no partial result while no set serves a slot, or two do", async () => {
   const { cluster } = fixture;
   const count = async (timeoutMs: number) =>

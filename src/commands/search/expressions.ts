@@ -1,34 +1,20 @@
-/** The values in the rows of FT.AGGREGATE, and the expressions of APPLY and FILTER. */
+/** The expressions of APPLY and FILTER. */
 import { toBytes } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
-import { compareValues } from "../../store/queries/best-rows.ts";
 import { QueryText, unsupported } from "../../store/queries/query-text.ts";
-import { numberOfText } from "../../store/search/terms.ts";
 import { decoded, folded, withoutEscapes } from "../../store/search/words.ts";
+import {
+  compareRowValues,
+  type PlainValue,
+  plainOf,
+  toNumber,
+  type ValueRow,
+} from "./row-values.ts";
 
-export type RowValue = string | number | undefined | readonly RowValue[];
-export type ValueRow = Map<string, RowValue>;
-export type Expression = (row: ValueRow) => RowValue;
+export type Expression = (row: ValueRow) => PlainValue;
 type Operator = (left: Expression, right: Expression) => Expression;
 
 const SOURCE_BYTES_MAX = 8192;
-
-/** Returns NaN for a value that is no number. */
-export function toNumber(value: RowValue): number {
-  if (typeof value === "number") return value;
-  return (typeof value === "string" ? numberOfText(value) : undefined) ?? Number.NaN;
-}
-
-/** Compares as numbers if one is a number and the other can be read as one. A missing value is below all others. */
-export function compareRowValues(one: RowValue, other: RowValue): number {
-  if (one === undefined || other === undefined)
-    return Number(one !== undefined) - Number(other !== undefined);
-  const difference =
-    typeof one === "number" || typeof other === "number"
-      ? toNumber(one) - toNumber(other)
-      : Number.NaN;
-  return Number.isNaN(difference) ? compareValues(`${one}`, `${other}`) : difference;
-}
 
 const arithmetic =
   (compute: (left: number, right: number) => number): Operator =>
@@ -67,9 +53,9 @@ function raised(text: string): string {
   return characters === undefined ? text : toBytes(characters.toUpperCase());
 }
 
-const FUNCTIONS = new Map<string, (value: RowValue) => RowValue>([
+const FUNCTIONS = new Map<string, (value: PlainValue) => PlainValue>([
   ...(["abs", "ceil", "exp", "floor", "log", "log2", "sqrt"] as const).map(
-    (name) => [name, (value: RowValue) => Math[name](toNumber(value))] as const,
+    (name) => [name, (value: PlainValue) => Math[name](toNumber(value))] as const,
   ),
   ["exists", (value) => Number(value !== undefined)],
   ["lower", (value) => (typeof value === "string" ? folded(value) : undefined)],
@@ -119,7 +105,7 @@ class ExpressionParser {
     if (text.take("@")) {
       const property = withoutEscapes(text.word());
       this.#need(property);
-      return (row) => row.get(property);
+      return (row) => plainOf(row.get(property));
     }
     const literal = this.#literal();
     if (literal !== undefined) return () => literal;
@@ -131,7 +117,7 @@ class ExpressionParser {
     return (row) => compute(argument(row));
   }
 
-  #literal(): RowValue {
+  #literal(): PlainValue {
     const quoted = this.#text.quoted();
     if (quoted !== undefined) return withoutEscapes(quoted);
     const digits = this.#text.match(/(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?|inf\b/iy);

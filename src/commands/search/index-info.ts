@@ -1,9 +1,10 @@
-/** FT.INFO and FT._LIST. Libraries rebuild their schemas from FT.INFO, so its members have the names and the order of Redis. */
+/** FT.INFO and FT._LIST. Libraries read FT.INFO by name or by position, so it has all members of Redis in their order; 0 where dkv has no figure. */
 import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import { positionsOf } from "../../store/keyspace/scan.ts";
 import { definitionsOf, type IndexField } from "../../store/search/catalog.ts";
 import { FILLED } from "../../store/search/index-root.ts";
+import type { IndexFailure } from "../../store/search/search-index.ts";
 import type { Store } from "../../store/store.ts";
 import { UNKNOWN_INDEX } from "./definitions.ts";
 import { hasRights, requireRights } from "./index-rights.ts";
@@ -30,6 +31,7 @@ interface IndexFigures {
   readonly count: number;
   readonly numbersGiven: number;
   readonly failures: number;
+  readonly lastFailure?: IndexFailure | undefined;
   readonly pageBytes: number;
   /** The share of the backfill that is done. */
   readonly filled: number;
@@ -81,16 +83,29 @@ function attributeOf(field: IndexField, protocol: number): InfoValue {
     : [...Object.entries(members).flat(), ...flags];
 }
 
+function zeros(zero: InfoValue, names: string): InfoMap {
+  return Object.fromEntries(names.split(" ").map((name) => [name, zero]));
+}
+
+function errorsOf(count: number, last?: IndexFailure): InfoMap {
+  return {
+    "indexing failures": count,
+    "last indexing error": last?.reason ?? "N/A",
+    "last indexing error key": (reply) => reply.bulkLatin1(last?.key ?? "N/A"),
+  };
+}
+
 export function figuresOf(store: Store, name: string): IndexFigures {
+  const index = store.indexes.named(name)?.open();
   const {
     count = 0,
     numbersGiven = 0,
     failures = 0,
     pageBytes = 0,
     fillCursor = 0,
-  } = store.indexes.named(name)?.open().root ?? {};
+  } = index?.root ?? {};
   const filled = fillCursor === FILLED ? 1 : fillCursor / positionsOf(store.databases.spaceOf(0));
-  return { count, numbersGiven, failures, pageBytes, filled };
+  return { count, numbersGiven, failures, pageBytes, filled, lastFailure: index?.lastFailure() };
 }
 
 /** Returns the progress of a set that is getting its first slots; nothing if it gets none. The source still counts the documents. */
@@ -98,7 +113,16 @@ export function arrivalsOf(store: Store, name: string): IndexFigures[] {
   store.database = 0;
   // The slots may have opened before the other node knows it.
   if (!store.slots.moves.areSomeMoving && store.keyspace.scan(0, 1).keys.length === 0) return [];
-  return [{ ...figuresOf(store, name), count: 0, numbersGiven: 0, failures: 0, pageBytes: 0 }];
+  return [
+    {
+      ...figuresOf(store, name),
+      count: 0,
+      numbersGiven: 0,
+      failures: 0,
+      lastFailure: undefined,
+      pageBytes: 0,
+    },
+  ];
 }
 
 /** The owners come last, so a set that gets its first slot meanwhile is not missed. */
@@ -121,7 +145,8 @@ export function info(context: CommandContext): void {
   const sets = isAnsweredHere(context)
     ? [figuresOf(store, name)]
     : store.prepare(() => figuresOfSets(context, name), "figures");
-  const sumOf = (figure: keyof IndexFigures) => sets.reduce((sum, set) => sum + set[figure], 0);
+  const sumOf = (figure: Exclude<keyof IndexFigures, "lastFailure">) =>
+    sets.reduce((sum, set) => sum + set[figure], 0);
   replyInfo(reply, {
     index_name: name,
     index_options: [],
@@ -133,11 +158,37 @@ export function info(context: CommandContext): void {
     attributes: fields.map((field) => attributeOf(field, reply.protocol)),
     num_docs: sumOf("count"),
     max_doc_id: sumOf("numbersGiven"),
+    num_terms: 0,
+    num_records: 0,
     inverted_sz_mb: double(sumOf("pageBytes") / MIB),
+    vector_index_sz_mb: double(0),
+    total_inverted_index_blocks: 0,
+    ...zeros(double(0), "offset_vectors_sz_mb doc_table_size_mb sortable_values_size_mb"),
+    ...zeros(double(0), "key_table_size_mb tag_overhead_sz_mb text_overhead_sz_mb"),
+    ...zeros(double(0), "total_index_memory_sz_mb geoshapes_sz_mb records_per_doc_avg"),
+    ...zeros(double(0), "bytes_per_record_avg offsets_per_term_avg offset_bits_per_record_avg"),
     hash_indexing_failures: sumOf("failures"),
+    total_indexing_time: double(0),
     indexing: Number(sets.some(({ filled }) => filled < 1)),
     percent_indexed: double(sumOf("filled") / sets.length),
+    number_of_uses: 0,
+    cleaning: 0,
+    gc_stats: {
+      ...zeros(double(0), "bytes_collected total_ms_run total_cycles average_cycle_time_ms"),
+      ...zeros(double(0), "last_run_time_ms gc_numeric_trees_missed gc_blocks_denied"),
+    },
+    cursor_stats: zeros(0, "global_idle global_total index_capacity index_total"),
     ...(stopWords !== undefined && { stopwords_list: [...stopWords] }),
+    dialect_stats: zeros(0, "dialect_1 dialect_2 dialect_3 dialect_4"),
+    "Index Errors": errorsOf(
+      sumOf("failures"),
+      sets.find(({ lastFailure }) => lastFailure !== undefined)?.lastFailure,
+    ),
+    "field statistics": fields.map((field) => ({
+      identifier: field.identifier,
+      attribute: field.name,
+      "Index Errors": errorsOf(0),
+    })),
   });
 }
 

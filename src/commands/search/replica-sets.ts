@@ -31,6 +31,8 @@ export interface RowsQuestion {
   readonly created: number;
   readonly fieldCount: number;
   readonly words: readonly string[];
+  /** Missing if a node of 0.7.0 asks. Its stages compute with the texts of a row, so these must not be arrays. */
+  readonly readsValues?: true;
 }
 
 export type SetChange = { readonly entries: IndexCatalog } | { readonly emptiedIndex: string };

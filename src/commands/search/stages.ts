@@ -2,13 +2,20 @@
 import type { Steps } from "../../store/jobs/job.ts";
 import { BestRows } from "../../store/queries/best-rows.ts";
 import { OBJECT_BYTES, type QueryMemory } from "../../store/queries/query-memory.ts";
+import type { Expression } from "./expressions.ts";
 import {
+  bytesOfValue,
+  bytesOfValues,
   compareRowValues,
-  type Expression,
+  identityOf,
+  plainOf,
   type RowValue,
   toNumber,
   type ValueRow,
-} from "./expressions.ts";
+} from "./row-values.ts";
+
+/** As in Redis, SORTBY keeps so many rows unless it has MAX or a LIMIT. */
+const SORTED_ROWS = 10;
 
 type TakeRow = (row: ValueRow) => void;
 
@@ -39,17 +46,11 @@ export interface SortKey {
   readonly isDescending: boolean;
 }
 
-function bytesOfValue(value: RowValue): number {
-  return OBJECT_BYTES + (typeof value === "string" ? value.length : 0);
-}
-
-export function bytesOfValues(row: ValueRow): number {
-  return row.values().reduce((sum: number, value) => sum + bytesOfValue(value), 2 * OBJECT_BYTES);
-}
-
-/** Returns a text that only equal values have. */
-function identityOf(value: RowValue): string {
-  return typeof value === "number" ? `${value}` : (JSON.stringify(value) ?? "");
+/** SORTBY, MAX and LIMIT next to each other. In any order they mean one page of the sorted rows. */
+export interface Arrangement {
+  keys: readonly SortKey[] | undefined;
+  offset: number;
+  count: number | undefined;
 }
 
 function counting(): Accumulator {
@@ -72,14 +73,15 @@ function ofNumbers(combine: (one: number, other: number) => number, isMean = fal
   };
 }
 
-function ofDistinct(finish: (values: Set<RowValue>) => RowValue): Reducer {
+function ofDistinct(finish: (values: Map<string, RowValue>) => RowValue): Reducer {
   return (memory) => {
-    const values = new Set<RowValue>();
+    const values = new Map<string, RowValue>();
     return {
       add(value) {
-        if (value === undefined || values.has(value)) return;
-        memory.use(bytesOfValue(value));
-        values.add(value);
+        const identity = identityOf(value);
+        if (plainOf(value) === undefined || values.has(identity)) return;
+        memory.use(identity.length + bytesOfValue(value));
+        values.set(identity, value);
       },
       result: () => finish(values),
     };
@@ -91,7 +93,7 @@ const plus = (one: number, other: number): number => one + other;
 export const REDUCERS: ReadonlyMap<string, Reducer> = new Map([
   ["COUNT", counting],
   ["COUNT_DISTINCT", ofDistinct(({ size }) => size)],
-  ["TOLIST", ofDistinct((values) => [...values])],
+  ["TOLIST", ofDistinct((values) => [...values.values()])],
   ["SUM", ofNumbers(plus)],
   ["AVG", ofNumbers(plus, true)],
   ["MIN", ofNumbers(Math.min)],
@@ -110,7 +112,7 @@ export function filterStage(expression: Expression): Stage {
   });
 }
 
-export function limitStage(offset: number, count: number): Stage {
+function limitStage(offset: number, count: number): Stage {
   return (pass) => {
     let seen = 0;
     return {
@@ -122,11 +124,11 @@ export function limitStage(offset: number, count: number): Stage {
 }
 
 /** Missing values come last. */
-export function sortStage(keys: readonly SortKey[], count: number): Stage {
+function sortStage(keys: readonly SortKey[], count: number): Stage {
   const compare = (one: ValueRow, other: ValueRow): number => {
     for (const { property, isDescending } of keys) {
-      const left = one.get(property);
-      const right = other.get(property);
+      const left = plainOf(one.get(property));
+      const right = plainOf(other.get(property));
       const order = compareRowValues(left, right);
       if (order !== 0)
         return isDescending || left === undefined || right === undefined ? -order : order;
@@ -153,6 +155,15 @@ export function sortStage(keys: readonly SortKey[], count: number): Stage {
         }
       },
     };
+  };
+}
+
+/** The arrangement may change until the stage starts. */
+export function arrangeStage(arrangement: Arrangement): Stage {
+  return (pass, memory) => {
+    const { keys, offset, count = SORTED_ROWS } = arrangement;
+    const limit = limitStage(offset, count)(pass, memory);
+    return keys === undefined ? limit : sortStage(keys, offset + count)(limit.take, memory);
   };
 }
 

@@ -11,6 +11,7 @@ import {
   type DocumentHead,
   ifFitting,
   readIndexed,
+  SURE_TERMS_MAX,
 } from "../search/document-entry.ts";
 import { FILLED } from "../search/index-root.ts";
 import { nameInSlot } from "../search/index-trees.ts";
@@ -18,6 +19,7 @@ import type { Indexes } from "../search/indexes.ts";
 import { type SearchIndex, termsOfHead } from "../search/search-index.ts";
 import { EMPTIED, exactRange, FREE } from "../search/terms.ts";
 import { NO_BYTES } from "../types/collections/page.ts";
+import { parsePath } from "../types/json/path.ts";
 
 const SCANNED_KEYS = 256;
 const SHOWN_KEY_BYTES = 80;
@@ -183,6 +185,19 @@ class IndexCheck {
       return;
     const document = index.open().names.get(nameInSlot(index.reader.slot, key));
     const isIndexed = document !== undefined && !index.isDead(document);
-    ensure(isIndexed || this.#entryAt(key) === undefined, "it lacks the document", key);
+    ensure(isIndexed || this.#mayBeLeftOut(key), "it lacks the document", key);
+  }
+
+  /** The writer may have had lower limits: less memory, or version 0.7.0, which counted all that a wildcard could visit. */
+  #mayBeLeftOut(key: string): boolean {
+    const { root, reader, definition } = this.#index;
+    const entry = this.#entryAt(key);
+    if (entry === undefined) return true;
+    const hasWildcards =
+      definition.isJson &&
+      definition.fields.some(({ identifier }) => !parsePath(identifier).isStatic);
+    return (
+      root.failures > 0 && (entry.terms.size > SURE_TERMS_MAX || (hasWildcards && reader.hasParts))
+    );
   }
 }

@@ -90,10 +90,20 @@ export class Matcher {
   readonly #view: IndexView;
   readonly #query: ParsedQuery;
   readonly #distances = new Map<VectorClause, Map<number, number>>();
+  readonly #spareHits: number;
+  /** The distance of the last hit of KNN, if there may be documents beyond it. */
+  #reach: number | undefined = undefined;
 
-  constructor(view: IndexView, query: ParsedQuery) {
+  /** KNN finds `spareHits` more documents than the query asks for. */
+  constructor(view: IndexView, query: ParsedQuery, spareHits: number) {
     this.#view = view;
     this.#query = query;
+    this.#spareHits = spareHits;
+  }
+
+  /** Whether more spare hits may give more results of findAll(). */
+  get hasFartherHits(): boolean {
+    return this.#reach !== undefined;
   }
 
   *findAll(): Steps<DocumentSet> {
@@ -117,10 +127,10 @@ export class Matcher {
   isStillMatch(document: number): boolean {
     if (!this.#view.changed.has(document)) return true;
     const { condition, nearest } = this.#query;
-    return (
-      this.#test(condition, document) &&
-      (nearest === undefined || this.distanceOf(nearest, document) !== undefined)
-    );
+    if (!this.#test(condition, document)) return false;
+    if (nearest === undefined) return true;
+    const distance = this.distanceOf(nearest, document);
+    return distance !== undefined && distance <= (this.#reach ?? Infinity);
   }
 
   /** Returns undefined if the document has no vector within the clause's radius. */
@@ -218,7 +228,8 @@ export class Matcher {
   *#narrowByVector(clause: VectorClause, set: DocumentSet): Steps {
     for (const document of this.#view.changed)
       yield () => this.#view.isFieldExpired(document, clause.field) && set.delete(document);
-    const most = Math.min(clause.count, set.count());
+    const wanted = clause.count + this.#spareHits;
+    const most = Math.min(wanted, set.count());
     let count = clause.radius === undefined ? most : Math.min(most, HITS_MIN);
     let distances = yield* this.#search(clause, set, count);
     while (distances.size === count && count < most) {
@@ -227,6 +238,8 @@ export class Matcher {
     }
     this.#view.memory.use(distances.size * OBJECT_BYTES);
     this.#distances.set(clause, distances);
+    if (clause === this.#query.nearest)
+      this.#reach = distances.size === wanted ? [...distances.values()].at(-1) : undefined;
     set.clear();
     for (const document of distances.keys()) set.add(document);
   }

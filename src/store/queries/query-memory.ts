@@ -33,6 +33,10 @@ export class QueryMemory {
     return this.#lackedBytes > 0;
   }
 
+  get usedBytes(): number {
+    return this.#usedBytes;
+  }
+
   /** Counts bytes that are about to be allocated; a negative number, those that were freed. */
   use(bytes: number): void {
     this.admit(bytes);

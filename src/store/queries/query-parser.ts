@@ -8,7 +8,9 @@
  *     atom      "(" union ")"  |  "*"  |  word  |  "phrase"  |  %typo%  |  ismissing(@field)  |  @field operator number
  *               |  @field ":" ( "{" tags "}" | "[" values "]" | factor )
  *
- * In dialect 1, `-` and `@field:` cover all the words that follow, and there are no vectors. A stop word parses to undefined.
+ * In dialect 1, `-` and `@field:` cover all the words that follow, and there are no vectors.
+ *
+ * A bare stop word parses to undefined, and is left out. As a parameter or in quotes it matches nothing: its filter must not vanish.
  */
 import { CommandError } from "../../base/reply-errors.ts";
 import { findField, type IndexDefinition, type IndexField, WEIGHT_MAX } from "../search/catalog.ts";
@@ -95,6 +97,7 @@ class QueryParser {
 
   #isSeparator(next: string): boolean {
     const { source, at } = this.#text;
+    if (next === "=") return source[at + 1] !== ">";
     if (next !== "'") return SEPARATORS.includes(next);
     const isApostrophe = at > 0 && wordEnd(source, at - 1) === at;
     return isApostrophe || this.#settings.dialect === 1;
@@ -147,7 +150,7 @@ class QueryParser {
     const text = this.#text;
     if (text.take("(")) return this.#closed(this.#union(fields), ")");
     if (text.isAt("@")) return this.#ofField();
-    if (text.match(/\*(?![\w$\\\x80-\xff])/y)) return EVERYTHING;
+    if (text.match(/\*(?![\w$"'\\\x80-\xff])/y)) return EVERYTHING;
     if (text.match(/ismissing *\(/iy)) return this.#closed(this.#missing(), ")");
     const marks = text.match(/%{1,3}/y);
     if (marks !== undefined) {
@@ -157,8 +160,10 @@ class QueryParser {
         marks,
       );
     }
-    const quoted = text.quoted();
-    if (quoted === undefined) return this.#ofWord(fields);
+    return this.#ofWords(fields);
+  }
+
+  #ofQuoted(fields: Fields, quoted: string): QueryCondition | undefined {
     // Libraries escape punctuation in queries, and mostly not in documents.
     const readings = new Set([quoted, withoutEscapes(quoted)]);
     return joined(
@@ -173,14 +178,20 @@ class QueryParser {
   }
 
   #word(): string {
-    return folded(this.#values.parameter() ?? withoutEscapes(this.#text.word()));
+    return folded(this.#values.termParameter() ?? withoutEscapes(this.#text.word()));
   }
 
-  #ofWord(fields: Fields): QueryCondition | undefined {
-    const affix = this.#values.affix(() => this.#word());
+  #ofWords(fields: Fields): QueryCondition | undefined {
+    const isParameter = this.#text.isAt("$");
+    let quoted: string | undefined;
+    const affix = this.#values.affix(() => {
+      quoted = this.#text.quoted();
+      return quoted === undefined ? this.#word() : folded(withoutEscapes(quoted));
+    });
     if (affix.isOpenAtStart || affix.isOpenAtEnd)
       return this.#terms(fields.map(({ number }) => affixRange(TermKind.WORD, number, affix)));
-    if (stopWordsOf(this.#definition).has(affix.text)) return undefined;
+    if (quoted !== undefined) return this.#ofQuoted(fields, quoted);
+    if (stopWordsOf(this.#definition).has(affix.text)) return isParameter ? NOTHING : undefined;
     return this.#wordIn(fields, affix.text, this.#settings.isVerbatim);
   }
 
@@ -189,13 +200,13 @@ class QueryParser {
     return this.#terms(fields.flatMap((field) => wordRanges(field, word, isVerbatim)));
   }
 
-  #phrase(fields: Fields, phrase: string): QueryCondition | undefined {
+  #phrase(fields: Fields, phrase: string): QueryCondition {
     const words = phrase === "" ? [""] : wordsOf(phrase, stopWordsOf(this.#definition));
     this.#countParts(words.length);
     const parts = words.map((word) => this.#wordIn(fields, word, true));
     return words.length > 1
       ? { type: "and", parts: [...parts, { type: "phrase", fields, words }] }
-      : parts[0];
+      : (parts[0] ?? NOTHING);
   }
 
   #field(mark = "@"): IndexField {

@@ -48,6 +48,11 @@ export class ValueParser {
     return value;
   }
 
+  /** As parameter(), for a word or a tag. As in Redis, a backslash escapes only punctuation and white space there. */
+  termParameter(): string | undefined {
+    return this.parameter()?.replace(/\\([\t-\r -/:-@[-`{-~])/g, "$1");
+  }
+
   token(): string {
     const token = this.parameter() ?? this.#text.match(/[\w.+\x80-\xff-]+/y);
     if (token === undefined) throw this.#text.error();
@@ -79,7 +84,7 @@ export class ValueParser {
   }
 
   tag(field: IndexField): TermRange {
-    const affix = this.affix(() => tagOf(this.parameter() ?? this.#literalTag(), field));
+    const affix = this.affix(() => tagOf(this.termParameter() ?? this.#literalTag(), field));
     return affixRange(TermKind.TAG, field.number, affix);
   }
 

@@ -32,6 +32,7 @@ const CATALOG_PART_BYTES = 16_384;
 
 interface IndexedStore extends DocumentHost, SweptStore {
   readonly work: UnitWork;
+  readonly unitBytesMax: number;
 }
 
 interface Loaded {
@@ -65,6 +66,7 @@ export class Indexes {
       records,
       reader: new DocumentReader(records, store),
       moves: parts.slotMoves,
+      limits: store,
     };
   }
 

@@ -110,6 +110,16 @@ test("a long dead document goes in several steps, and may come back between them
   await sweepUntil(store, isEmpty);
 });
 
+test("a document with too many terms for a unit is left out by name, which is no damage", async () => {
+  await put("long", { tags: Array.from({ length: 17_000 }, (_, at) => at).join() });
+  await put("first", { tags: "a" });
+  expect(await onIndex(store, (index) => index.lastFailure())).toEqual({
+    key: "long",
+    reason: expect.stringContaining("maxmemory"),
+  });
+  expect(await checkIndexes(store)).toEqual([]);
+});
+
 test("heartbeats continue while a long document is indexed", async () => {
   let looks = 0;
   watchPassing(() => looks++);

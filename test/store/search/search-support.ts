@@ -3,7 +3,7 @@ import { parseDefinition } from "../../../src/commands/search/schema.ts";
 import { SearchArguments } from "../../../src/commands/search/search-arguments.ts";
 import { SearchPlan } from "../../../src/commands/search/search-plan.ts";
 import { QueryMemory } from "../../../src/store/queries/query-memory.ts";
-import { selectRows } from "../../../src/store/queries/selection.ts";
+import { type FoundRow, selectRows } from "../../../src/store/queries/selection.ts";
 import type { SearchIndex } from "../../../src/store/search/search-index.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { hashWords } from "../../model/search-model.ts";
@@ -57,21 +57,18 @@ export async function sweepUntil(
   }
 }
 
-/** Runs each step of a query as a unit, and `between` as another one after it. Returns the total and the keys. */
-export async function search(
+/** Runs each step of a query as a unit, and `between` as another one after it. */
+export async function searchRows(
   store: Store,
   words: readonly string[],
   between?: () => void,
-): Promise<[number, string[]]> {
-  const { selection } = new SearchPlan(
-    new SearchArguments([...words, "LIMIT", "0", "100000"]),
-    DEFINITION,
-  );
+): Promise<{ total: number; rows: FoundRow[] }> {
+  const { selection } = new SearchPlan(new SearchArguments(words), DEFINITION);
   const index = await onIndex(store, (opened) => opened);
   const memory = new QueryMemory(store.account);
-  const keys: string[] = [];
-  const steps = selectRows({ index, memory, store, hiddenSlots: [] }, selection, ({ key }) =>
-    keys.push(key),
+  const rows: FoundRow[] = [];
+  const steps = selectRows({ index, memory, store, hiddenSlots: [] }, selection, (row) =>
+    rows.push(row),
   );
   let step = steps.next();
   for (; step.done !== true; step = steps.next()) {
@@ -79,5 +76,15 @@ export async function search(
     if (between !== undefined) await store.runUnit(between);
   }
   memory.release();
-  return [step.value, keys.sort()];
+  return { total: step.value, rows };
+}
+
+/** As searchRows(). Returns the total and all keys. */
+export async function search(
+  store: Store,
+  words: readonly string[],
+  between?: () => void,
+): Promise<[number, string[]]> {
+  const { total, rows } = await searchRows(store, [...words, "LIMIT", "0", "100000"], between);
+  return [total, rows.map(({ key }) => key).sort()];
 }

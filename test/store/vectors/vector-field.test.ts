@@ -42,6 +42,16 @@ describe("A search of lists", () => {
     expect(model.search(query, { count: 0 })).toEqual([]);
   });
 
+  test("looks beyond a long list of equal vectors", () => {
+    const model = new ModelField({});
+    const zeros = new Array(model.spec.dimensions).fill(0);
+    model.fill(2400, (document) => (document % 4 === 0 ? model.draw(document) : zeros)).settle();
+    for (let document = 0; document < 400; document += 4) {
+      const query = model.vectors.get(document)!.map((element) => (element * 5) / 8);
+      expect(model.search(query, { count: 1 })).toEqual(model.expected(query, { count: 1 }));
+    }
+  });
+
   test.each([600, 4000])("misses none of %d documents that a sweep moves meanwhile", (count) => {
     const model = new ModelField({ dimensions: 4 }).fill(count);
     const query = model.draw();
