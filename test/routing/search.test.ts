@@ -46,6 +46,14 @@ test("the types of JSON values and the last failure come from other sets", async
   expect(info).toContain(keys[3]!);
 });
 
+test("FT.TAGVALS has the tags of all sets, each once", async () => {
+  const writes = [0, 1].map((set) => `HSET ${fixture.cluster.keyOf(set, 0, "t:")} t a,${set}`);
+  await ask(client, "FT.CREATE tagged PREFIX 1 t: SCHEMA t TAG", ...writes);
+  expect(await ask(client, "FT.TAGVALS tagged t")).toEqual([
+    "*3\r\n$1\r\na\r\n$1\r\n0\r\n$1\r\n1\r\n",
+  ]);
+});
+
 test("a query has no partial result while no set serves a slot, or two do", async () => {
   const { cluster } = fixture;
   const count = async (timeoutMs: number) =>

@@ -1,8 +1,8 @@
 /** The expressions of APPLY and FILTER. */
-import { toBytes } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { QueryText, unsupported } from "../../store/queries/query-text.ts";
-import { decoded, folded, withoutEscapes } from "../../store/search/words.ts";
+import { withoutEscapes } from "../../store/search/words.ts";
+import { ROW_FUNCTIONS } from "./row-functions.ts";
 import {
   compareRowValues,
   type PlainValue,
@@ -47,20 +47,6 @@ const LEVELS: readonly Readonly<Record<string, Operator>>[] = [
   },
   { "^": arithmetic(Math.pow) },
 ];
-
-function raised(text: string): string {
-  const characters = decoded(text);
-  return characters === undefined ? text : toBytes(characters.toUpperCase());
-}
-
-const FUNCTIONS = new Map<string, (value: PlainValue) => PlainValue>([
-  ...(["abs", "ceil", "exp", "floor", "log", "log2", "sqrt"] as const).map(
-    (name) => [name, (value: PlainValue) => Math[name](toNumber(value))] as const,
-  ),
-  ["exists", (value) => Number(value !== undefined)],
-  ["lower", (value) => (typeof value === "string" ? folded(value) : undefined)],
-  ["upper", (value) => (typeof value === "string" ? raised(value) : undefined)],
-]);
 
 /** `need` is called with each property that the expression reads. Throws a CommandError. */
 export function parseExpression(source: string, need: (property: string) => void): Expression {
@@ -111,10 +97,20 @@ class ExpressionParser {
     if (literal !== undefined) return () => literal;
     const name = text.word();
     if (!text.isAt("(")) throw text.error();
-    const compute = FUNCTIONS.get(name.toLowerCase());
-    if (compute === undefined) throw unsupported(`The function ${name}`);
-    const argument = this.#inParentheses();
-    return (row) => compute(argument(row));
+    return this.#call(name);
+  }
+
+  #call(name: string): Expression {
+    const text = this.#text;
+    const called = ROW_FUNCTIONS.get(name.toLowerCase());
+    if (called === undefined) throw unsupported(`The function ${name}`);
+    text.expect("(");
+    const operands = [this.binary(0)];
+    while (text.take(",")) operands.push(this.binary(0));
+    if (operands.length < called.argumentsMin || operands.length > called.argumentsMax)
+      throw text.error(`Wrong number of arguments for ${name}`);
+    text.expect(")");
+    return (row) => called.compute(...operands.map((operand) => operand(row)));
   }
 
   #literal(): PlainValue {

@@ -52,6 +52,20 @@ export function compareRowValues(one: PlainValue, other: PlainValue): number {
   return Number.isNaN(difference) ? compareValues(`${one}`, `${other}`) : difference;
 }
 
+/** Missing values come last in both directions. */
+export function compareForSort(one: RowValue, other: RowValue, isDescending: boolean): number {
+  const left = plainOf(one);
+  const right = plainOf(other);
+  const order = compareRowValues(left, right);
+  return isDescending || left === undefined || right === undefined ? -order : order;
+}
+
+/** An empty list counts as a missing value, and a single value as a list of one. */
+export function elementsOf(value: RowValue): readonly RowValue[] {
+  if (!Array.isArray(value)) return [value];
+  return value.length > 0 ? value : [undefined];
+}
+
 /** Returns a text that only equal values have. A number equals its text, which is all that a node of 0.7.0 sends of it. */
 export function identityOf(value: RowValue): string {
   if (value instanceof ShownValue) {
@@ -64,6 +78,8 @@ export function identityOf(value: RowValue): string {
 
 export function bytesOfValue(value: RowValue): number {
   if (value instanceof ShownValue) return value.text.length + bytesOfValue(value.value);
+  if (typeof value === "object")
+    return value.reduce((sum: number, each) => sum + bytesOfValue(each), OBJECT_BYTES);
   return OBJECT_BYTES + (typeof value === "string" ? value.length : 0);
 }
 

@@ -9,7 +9,7 @@ import { findDefinition } from "../../store/search/catalog.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { changeSet, DEFINITION_HANDLERS } from "./definitions.ts";
 import { arrivalsOf, figuresOf, info, list } from "./index-info.ts";
-import { query, rowsOfSet } from "./queries.ts";
+import { query, rowsOfSet, tagValues } from "./queries.ts";
 import { isNested } from "./query-run.ts";
 import { encodeMessage, type SetQuestion } from "./replica-sets.ts";
 
@@ -62,6 +62,7 @@ const HANDLERS: Handlers = {
   ...DEFINITION_HANDLERS,
   "ft.search": inSteps((context) => query(context, "search")),
   "ft.aggregate": inSteps((context) => query(context, "aggregate")),
+  "ft.tagvals": inSteps(tagValues),
   "ft.info": info,
   "ft._list": list,
   "ft._read": inSteps(readForNode),

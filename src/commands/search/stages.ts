@@ -1,21 +1,28 @@
 /** The stages of FT.AGGREGATE. Rows pass through them one by one, so only groups, sorted rows and the result take memory. */
+import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { BestRows } from "../../store/queries/best-rows.ts";
 import { OBJECT_BYTES, type QueryMemory } from "../../store/queries/query-memory.ts";
 import type { Expression } from "./expressions.ts";
+import type { Accumulator, Reducer } from "./reducers.ts";
 import {
   bytesOfValue,
   bytesOfValues,
-  compareRowValues,
+  compareForSort,
+  elementsOf,
   identityOf,
-  plainOf,
   type RowValue,
-  toNumber,
   type ValueRow,
 } from "./row-values.ts";
 
 /** As in Redis, SORTBY keeps so many rows unless it has MAX or a LIMIT. */
 const SORTED_ROWS = 10;
+/** A row joins all its groups in one step. */
+const GROUPS_OF_ROW_MAX = 4096;
+const COPIED_BYTES_MAX = 16 << 20;
+const TOO_MANY_GROUPS = new CommandError(
+  `ERR a row belongs to at most ${GROUPS_OF_ROW_MAX} groups, with ${COPIED_BYTES_MAX} bytes of values: group by fewer or shorter lists`,
+);
 
 type TakeRow = (row: ValueRow) => void;
 
@@ -27,17 +34,8 @@ interface RunningStage {
 
 export type Stage = (pass: TakeRow, memory: QueryMemory) => RunningStage;
 
-/** Reduces the values of one group. */
-interface Accumulator {
-  add(value: RowValue): void;
-  result(): RowValue;
-}
-
-type Reducer = (memory: QueryMemory) => Accumulator;
-
 export interface Reduction {
   readonly reducer: Reducer;
-  readonly property: string;
   readonly name: string;
 }
 
@@ -52,53 +50,6 @@ export interface Arrangement {
   offset: number;
   count: number | undefined;
 }
-
-function counting(): Accumulator {
-  let count = 0;
-  return { add: () => count++, result: () => count };
-}
-
-/** Values that are no numbers do not count. Without any number the result is 0. */
-function ofNumbers(combine: (one: number, other: number) => number, isMean = false): Reducer {
-  return () => {
-    let combined = 0;
-    let count = 0;
-    return {
-      add(value) {
-        const number = toNumber(value);
-        if (!Number.isNaN(number)) combined = count++ === 0 ? number : combine(combined, number);
-      },
-      result: () => (isMean && count > 0 ? combined / count : combined),
-    };
-  };
-}
-
-function ofDistinct(finish: (values: Map<string, RowValue>) => RowValue): Reducer {
-  return (memory) => {
-    const values = new Map<string, RowValue>();
-    return {
-      add(value) {
-        const identity = identityOf(value);
-        if (plainOf(value) === undefined || values.has(identity)) return;
-        memory.use(identity.length + bytesOfValue(value));
-        values.set(identity, value);
-      },
-      result: () => finish(values),
-    };
-  };
-}
-
-const plus = (one: number, other: number): number => one + other;
-
-export const REDUCERS: ReadonlyMap<string, Reducer> = new Map([
-  ["COUNT", counting],
-  ["COUNT_DISTINCT", ofDistinct(({ size }) => size)],
-  ["TOLIST", ofDistinct((values) => [...values.values()])],
-  ["SUM", ofNumbers(plus)],
-  ["AVG", ofNumbers(plus, true)],
-  ["MIN", ofNumbers(Math.min)],
-  ["MAX", ofNumbers(Math.max)],
-]);
 
 export function applyStage(expression: Expression, name: string): Stage {
   return (pass) => ({ take: (row) => pass(row.set(name, expression(row))) });
@@ -127,11 +78,8 @@ function limitStage(offset: number, count: number): Stage {
 function sortStage(keys: readonly SortKey[], count: number): Stage {
   const compare = (one: ValueRow, other: ValueRow): number => {
     for (const { property, isDescending } of keys) {
-      const left = plainOf(one.get(property));
-      const right = plainOf(other.get(property));
-      const order = compareRowValues(left, right);
-      if (order !== 0)
-        return isDescending || left === undefined || right === undefined ? -order : order;
+      const order = compareForSort(one.get(property), other.get(property), isDescending);
+      if (order !== 0) return order;
     }
     return 0;
   };
@@ -167,13 +115,25 @@ export function arrangeStage(arrangement: Arrangement): Stage {
   };
 }
 
+/** Returns the values of each group that a row belongs to. A list puts it into the group of each element. */
+function groupsOf(values: RowValue[]): RowValue[][] {
+  if (!values.some(Array.isArray)) return [values];
+  let groups: RowValue[][] = [[]];
+  for (const elements of values.map(elementsOf)) {
+    if (groups.length * elements.length > GROUPS_OF_ROW_MAX) throw TOO_MANY_GROUPS;
+    groups = groups.flatMap((group) => elements.map((element) => [...group, element]));
+  }
+  if (bytesOfValue(groups) > COPIED_BYTES_MAX) throw TOO_MANY_GROUPS;
+  return groups;
+}
+
 export function groupStage(properties: readonly string[], reductions: readonly Reduction[]): Stage {
   return (pass, memory) => {
     const groups = new Map<string, { row: ValueRow; accumulators: Accumulator[] }>();
-    const accumulatorsOf = (member: ValueRow): Accumulator[] => {
-      const identity = properties.map((property) => identityOf(member.get(property))).join();
+    const accumulatorsOf = (values: readonly RowValue[]): Accumulator[] => {
+      const identity = values.map(identityOf).join();
       if (!groups.has(identity)) {
-        const row = new Map(properties.map((property) => [property, member.get(property)]));
+        const row = new Map(properties.map((property, at) => [property, values[at]]));
         memory.use(identity.length + bytesOfValues(row) + 2 * OBJECT_BYTES * reductions.length);
         groups.set(identity, {
           row,
@@ -184,11 +144,13 @@ export function groupStage(properties: readonly string[], reductions: readonly R
     };
     return {
       take(row) {
-        for (const [at, accumulator] of accumulatorsOf(row).entries())
-          accumulator.add(row.get(reductions[at]!.property));
+        for (const values of groupsOf(properties.map((property) => row.get(property))))
+          for (const accumulator of accumulatorsOf(values)) accumulator.add(row);
       },
       *end() {
-        for (const { row, accumulators } of groups.values()) {
+        for (const [identity, { row, accumulators }] of groups) {
+          groups.delete(identity);
+          for (const { end } of accumulators) if (end !== undefined) yield* end();
           for (const [at, { name }] of reductions.entries())
             row.set(name, accumulators[at]!.result());
           pass(row);

@@ -198,4 +198,5 @@ export const SEARCH_COMMANDS: readonly AddedCommand[] = [
   searchCommand("ft.dropindex", -2, SHRINKS, "Drop an index, and with DD its documents", DROPPED),
   searchCommand("ft.info", 2, "", "Describe an index", [INDEX]),
   searchCommand("ft.search", -3, "", "Return the documents that match a query", QUERY),
+  searchCommand("ft.tagvals", 3, "", "List the tags of a field", [INDEX, text("field_name")]),
 ];

@@ -96,8 +96,40 @@ test.each<[string, unknown]>([
   ["h * GROUPBY 1 @raw", ["Oslo", "oslo", "OSLO"]],
   ["h * LOAD 1 @city GROUPBY 1 @city", ["Oslo", "oslo", "OSLO"]],
   ["h chair APPLY 2^60 AS x", ["1152921504606846976"]],
+  ["n @n<3 GROUPBY 0 REDUCE STDDEV 1 @n", ["1"]],
+  ["n * GROUPBY 0 REDUCE QUANTILE 2 @n 0.5", ["6"]],
+  ["n * GROUPBY 0 REDUCE QUANTILE 2 @n 0", ["0"]],
+  ["n * GROUPBY 0 REDUCE QUANTILE 2 @n 2", expect.stringContaining("from 0 to 1")],
+  ["n * GROUPBY 0 REDUCE SUM 2 @n @n", expect.stringContaining("wrong number")],
+  ["h * GROUPBY 0 REDUCE COUNT_DISTINCTISH 1 @level", ["2"]],
+  ["j * GROUPBY 0 REDUCE FIRST_VALUE 1 @__key", ["j1"]],
+  ["j * GROUPBY 0 REDUCE FIRST_VALUE 3 @__key BY @price", ["j2"]],
+  ["n * GROUPBY 0 REDUCE FIRST_VALUE 4 @__key BY @n DESC", ["n13"]],
+  [`h * APPLY 'split(@text," ")' AS w GROUPBY 1 @w`, ["garden", "hose", "willing", "chair"]],
+  [`h * APPLY 'split(@level,"s")' AS w GROUPBY 0 REDUCE TOLIST 1 @w`, [["ba", "ic", "gold"]]],
+  [
+    `h * APPLY 'split("${"x,".repeat(65)}")' AS a APPLY @a AS b GROUPBY 2 @a @b`,
+    expect.stringContaining("4096 groups"),
+  ],
 ])("FT.AGGREGATE %s gives %j", async (query, values) => {
   expect(await column(query)).toEqual(values);
+});
+
+test.each<[string, unknown]>([
+  ["h city", ["oslo"]],
+  ["j tags", ["x", "y"]],
+  ["j brand", ["acme"]],
+  ["j sold", ["true", "false"]],
+  ["h text", "-Not a tag field"],
+  ["h none", "-No such field"],
+])("FT.TAGVALS %s gives %j", async (field, tags) => {
+  expect<unknown>(await ask(`FT.TAGVALS ${field}`)).toEqual(tags);
+});
+
+test("GROUPBY does not copy a long value into thousands of groups", async () => {
+  const lists = `APPLY 'split("${"x,".repeat(64)}")' AS a APPLY @a AS b`;
+  const long = `APPLY '"${"y".repeat(5000)}"' AS c`;
+  expect(await column(`h * ${lists} ${long} GROUPBY 3 @a @b @c`)).toContain("bytes of values");
 });
 
 test("FT.SEARCH returns JSON's null as nil", async () => {
