@@ -21,6 +21,7 @@ import { followCommand } from "./follow.ts";
 import { importCommand } from "./import.ts";
 import { jsonCommand } from "./json.ts";
 import { largeCommand } from "./large.ts";
+import { latencyCommand } from "./latency/latency.ts";
 import { memoryCommand } from "./memory/memory.ts";
 import { noisyCommand } from "./noisy.ts";
 import { pubsubCommand } from "./pubsub/pubsub.ts";
@@ -39,6 +40,7 @@ import { ycsbCommand } from "./ycsb.ts";
 const COMMANDS = [
   compareCommand,
   cpuCommand,
+  latencyCommand,
   collectionsCommand,
   scriptsCommand,
   pubsubCommand,

@@ -9,7 +9,7 @@ import { atMost, printBudgets, printTable, saveResults } from "./report.ts";
 const VOCABULARY = 20_000;
 const PIPELINE = 16;
 const GET_MS_MAX = 20;
-const IS_INDEXING = `local info = redis.call('FT.INFO', ARGV[1])
+export const IS_INDEXING = `local info = redis.call('FT.INFO', ARGV[1])
 for at = 1, #info, 2 do if info[at].ok == 'indexing' then return info[at + 1] end end`;
 
 interface Cell {

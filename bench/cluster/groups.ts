@@ -26,7 +26,10 @@ const WAIT_MS_MAX = 60_000;
 const POLL_MS = 10;
 const SECRET = "of the benchmark's nodes";
 
-export type GroupSettings = Pick<LaunchOptions, "fsync" | "maxmemory">;
+export interface GroupSettings extends Pick<LaunchOptions, "fsync" | "maxmemory"> {
+  /** The dkv that the nodes run; by default that of this working tree. */
+  readonly kind?: ServerKind;
+}
 
 export interface Group {
   readonly name: string;
@@ -76,7 +79,10 @@ export class DkvNodes {
     const added: ServerProcess[] = [];
     for (let at = 0; at < copies; at++)
       added.push(
-        await this.#workspace.start(clusterNodeKind(address, flags, copies), this.#settings),
+        await this.#workspace.start(
+          clusterNodeKind(address, flags, copies, this.#settings.kind),
+          this.#settings,
+        ),
       );
     this.processes.push(...added);
     return added;
@@ -90,8 +96,11 @@ export class DkvNodes {
 }
 
 export class DkvGroup extends DkvNodes implements Group {
-  readonly name = "dkv";
   readonly waitReplicas = 0;
+
+  get name(): string {
+    return this.processes[0]!.name;
+  }
 
   static async start(
     workspace: Workspace,

@@ -1,7 +1,7 @@
 /** A chart of ratios as SVG: a bar for each, and a line at 1. It paints its own background, light or dark as the reader's system is. */
 
-const WIDTH = 760;
-const MARGIN = 16;
+export const WIDTH = 760;
+export const MARGIN = 16;
 const BARS_LEFT = 390;
 const BARS_WIDTH = 320;
 const BARS_TOP = 66;
@@ -28,7 +28,7 @@ export interface Bar {
   readonly value: number;
 }
 
-function text(x: number, y: number, content: string, attributes = ""): string {
+export function text(x: number, y: number, content: string, attributes = ""): string {
   return `<text x="${x}" y="${y}"${attributes}>${Bun.escapeHTML(content)}</text>`;
 }
 
@@ -53,17 +53,22 @@ export function barChart({ title, bars }: { title: string; bars: readonly Bar[] 
     );
     y += ROW_HEIGHT;
   }
-  const height = y + MARGIN;
+  return chartDocument(title, y + MARGIN, [
+    text(MARGIN, BARS_TOP - 14, "Shorter is better."),
+    text(xOf(1), BARS_TOP - 14, "1 = the same", ' text-anchor="middle"'),
+    ...shapes,
+    `<line class="one" x1="${xOf(1)}" x2="${xOf(1)}" y1="${BARS_TOP - 8}" y2="${y}"/>`,
+  ]);
+}
+
+export function chartDocument(title: string, height: number, shapes: readonly string[]): string {
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${WIDTH}" height="${height}" viewBox="0 0 ${WIDTH} ${height}" role="img">`,
     `<title>${Bun.escapeHTML(title)}</title>`,
     `<style>${STYLE}\n</style>`,
     `<rect class="ground" width="${WIDTH}" height="${height}" rx="6"/>`,
     text(MARGIN, 26, title, ' class="title"'),
-    text(MARGIN, BARS_TOP - 14, "Shorter is better."),
-    text(xOf(1), BARS_TOP - 14, "1 = the same", ' text-anchor="middle"'),
     ...shapes,
-    `<line class="one" x1="${xOf(1)}" x2="${xOf(1)}" y1="${BARS_TOP - 8}" y2="${y}"/>`,
     "</svg>\n",
   ].join("\n");
 }
