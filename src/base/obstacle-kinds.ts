@@ -7,4 +7,5 @@ export const OBSTACLE_KINDS = [
   "databases",
   "libraries",
   "commands",
+  "indexes",
 ] as const;

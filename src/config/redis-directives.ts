@@ -280,7 +280,7 @@ export const REPLACED_PROGRAMS: ReadonlyMap<string, string> = new Map([
   ["redis-check-rdb", NO_CHECKER],
   [
     "redis-stack-server",
-    "dkv has JSON and Bloom filters, but no other modules. If clients use no others, start it as redis-server",
+    "dkv has JSON, search and Bloom filters, but no other modules. If clients use no others, start it as redis-server",
   ],
 ]);
 

@@ -129,6 +129,8 @@ export abstract class Client {
   database = 0;
   name = "";
   libraryName = "";
+  /** The source that the client has named in FEED OPEN. */
+  feedSource = "";
   libraryVersion = "";
   /** Whether the client has used CLIENT ID. */
   hasAskedId = false;

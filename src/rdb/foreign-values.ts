@@ -52,11 +52,11 @@ function passBody(reader: RdbReader): boolean {
   return hasString;
 }
 
-/** Returns the name of the module's type. */
-export function passModule(reader: RdbReader): string {
-  const name = nameOf(reader.uint64() >> 10n, 9);
+export function passModule(reader: RdbReader): Obstacle {
+  const id = reader.uint64();
+  const type = nameOf(id >> 10n, 9);
   passBody(reader);
-  return name;
+  return { kind: "modules", reason: `a value of the module ${type}, version ${id & 1023n}`, type };
 }
 
 function passArray(reader: RdbReader): void {
@@ -80,17 +80,20 @@ export function passForeignValue(
   version: number,
 ): Obstacle | undefined {
   if (!isForeign(rdbType, version)) return undefined;
-  if (rdbType === RdbType.MODULE)
-    return { kind: "modules", reason: `a value of the module ${passModule(reader)}` };
+  if (rdbType === RdbType.MODULE) return passModule(reader);
   passArray(reader);
-  return { kind: "arrays", reason: "an array" };
+  return { kind: "arrays", reason: "an array", type: "array" };
 }
 
 /** Passes what a module keeps apart from keys. Returns undefined if that is an empty list. */
 export function passModuleData(reader: RdbReader): Obstacle | undefined {
   const name = nameOf(reader.uint64() >> 10n, 9);
   const isEmpty = !passBody(reader) && NAMED_LISTS.includes(name);
-  return isEmpty ? undefined : { kind: "modules", reason: `data of the module ${name}` };
+  if (isEmpty) return undefined;
+  if (name === "ft_index0") return { kind: "indexes", reason: "search indexes (module ft_index0)" };
+  if (name === "scdtype00")
+    return { kind: "indexes", reason: "dictionaries of FT.DICTADD (module scdtype00)" };
+  return { kind: "modules", reason: `data of the module ${name}` };
 }
 
 export function passKeyData(reader: RdbReader): Obstacle {

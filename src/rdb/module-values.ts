@@ -2,6 +2,7 @@
  * JSON documents and Bloom filters as Redis's modules write them: an ID and a body of items (foreign-values.ts).
  *
  *     ReJSON-RL, version 3   the text
+ *     ReJSON-RL, version 4   a string of CBOR (cbor.ts); dkv only reads it
  *     MBbloom--, version 4   items, number of layers, options, expansion; for each layer: capacity, error rate, hashes,
  *                            bits per item, bits, 0, the bits as a string, items
  *
@@ -18,11 +19,13 @@ import {
 } from "../base/record/bloom-shape.ts";
 import { BLOOM_TYPE, JSON_TYPE, type ModuleType } from "../base/record/data-types.ts";
 import { BeyondLimit, ensure } from "./byte-reader.ts";
+import { jsonOfCbor } from "./cbor.ts";
 import { ModuleItem, moduleIdOf } from "./foreign-values.ts";
 import type { RdbReader } from "./rdb-reader.ts";
 import type { RdbWriter } from "./rdb-writer.ts";
 
 const DOCUMENT_ID = moduleIdOf(JSON_TYPE, 3);
+const CBOR_DOCUMENT_ID = moduleIdOf(JSON_TYPE, 4);
 const FILTER_ID = moduleIdOf(BLOOM_TYPE, 4);
 const PIECE_BYTES = 64 * 1024;
 const TOO_LARGE = new BeyondLimit(`ERR a Bloom filter that is too large: ${FILTER_LIMITS}`);
@@ -51,14 +54,15 @@ const filterHead = (reader: RdbReader) => ({
 /** Reads the start of a module's value. Returns undefined if dkv cannot hold the value. */
 export function readModuleType(reader: RdbReader): ModuleType | undefined {
   const id = reader.uint64();
-  if (id === DOCUMENT_ID) return JSON_TYPE;
+  if (id === DOCUMENT_ID || id === CBOR_DOCUMENT_ID) return JSON_TYPE;
   return id === FILTER_ID && areKnownOptions(filterHead(reader).options) ? BLOOM_TYPE : undefined;
 }
 
 /** Yields the text in pieces. It is not checked here. */
 export function* readDocument(reader: RdbReader): Generator<Buffer> {
-  reader.uint64();
-  yield* tagged(reader, ModuleItem.STRING).textPieces(PIECE_BYTES);
+  const isCbor = reader.uint64() === CBOR_DOCUMENT_ID;
+  const pieces = tagged(reader, ModuleItem.STRING).textPieces(PIECE_BYTES);
+  yield* isCbor ? jsonOfCbor(pieces) : pieces;
   tagged(reader, ModuleItem.END);
 }
 

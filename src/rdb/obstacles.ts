@@ -15,6 +15,7 @@ export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
   databases: "keys in databases that dkv does not have",
   libraries: "libraries of functions that dkv cannot load",
   commands: "commands that dkv does not know, in an AOF or a replication stream",
+  indexes: "search indexes and their commands, but no key; modules includes this kind",
 };
 
 export interface Obstacle {
@@ -24,6 +25,8 @@ export interface Obstacle {
   /** Undefined if the obstacle is not one key. */
   readonly key?: Uint8Array | undefined;
   readonly database?: number | undefined;
+  /** The type of the key, if the whole key is left out. */
+  readonly type?: string | undefined;
 }
 
 export interface ObstacleTally {
@@ -35,6 +38,7 @@ export interface ObstacleTally {
 }
 
 const EXAMPLES_MAX = 20;
+const TYPES_MAX = 64;
 const SHOWN_KEY_BYTES_MAX = 100;
 
 /** Returns the key in quotes, cut if it is long, and with escapes for bytes that are not printable ASCII. */
@@ -61,15 +65,26 @@ export class ObstacleError extends Error {
   }
 }
 
+/** `name` is in lower case. The excepted commands of the module write keys. */
+export const isIndexCommand = (name: string): boolean =>
+  /^_?ft\.(?!sug|(?:safe)?add|del$)/.test(name);
+
 export class Obstacles {
-  readonly #skipped: ReadonlySet<ObstacleKind>;
+  readonly #skipped: Set<ObstacleKind>;
+  readonly #skippedKeys = new Map<string, number>();
   readonly #isListing: boolean;
   readonly #met = new Map<ObstacleKind, { count: number; readonly examples: string[] }>();
 
   /** With `isListing`, no obstacle stops the work: all are counted, as for a dry run. */
   constructor(skipped: Iterable<ObstacleKind>, { isListing = false } = {}) {
     this.#skipped = new Set(skipped);
+    if (this.#skipped.has("modules")) this.#skipped.add("indexes");
     this.#isListing = isListing;
+  }
+
+  /** Returns obstacles for a second pass over the same data: they skip the same, and count by themselves. */
+  forSecondPass(): Obstacles {
+    return new Obstacles(this.#skipped, { isListing: true });
   }
 
   /**
@@ -77,7 +92,7 @@ export class Obstacles {
    * commands for them would fail. `name` is in lower case.
    */
   skipsCommand(name: string): boolean {
-    return name.startsWith("ft.") && this.#skipped.has("modules");
+    return this.#skipped.has("indexes") && isIndexCommand(name);
   }
 
   /** Throws ObstacleError, or returns if the caller has to leave the thing out and continue. */
@@ -87,9 +102,24 @@ export class Obstacles {
     const met = this.#met.get(kind) ?? { count: 0, examples: [] };
     this.#met.set(kind, met);
     met.count++;
+    if (obstacle.type !== undefined && this.#skipped.has(kind)) this.#countKey(obstacle.type);
     if (met.examples.length === EXAMPLES_MAX) return;
     const example = describe(obstacle);
     if (!met.examples.includes(example)) met.examples.push(example);
+  }
+
+  #countKey(type: string): void {
+    const counts = this.#skippedKeys;
+    const name = counts.has(type) || counts.size < TYPES_MAX ? type : "other";
+    counts.set(name, (counts.get(name) ?? 0) + 1);
+  }
+
+  /** Such as "3 (TSDB-TYPE: 2, array: 1)"; undefined if no key was skipped. */
+  get skippedKeys(): string | undefined {
+    const counts = [...this.#skippedKeys];
+    if (counts.length === 0) return undefined;
+    const total = counts.reduce((sum, [, count]) => sum + count, 0);
+    return `${total} (${counts.map(([type, count]) => `${type}: ${count}`).join(", ")})`;
   }
 
   /** The kinds that were met. */

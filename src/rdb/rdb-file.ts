@@ -25,6 +25,7 @@ import {
   CHECKSUM_BYTES,
   FOOTER_BYTES,
   RdbOpcode,
+  RdbReader,
   RdbType,
   VALKEY_VERSION,
   VERSION_MAX,
@@ -41,6 +42,8 @@ import {
 
 const MAGIC = /^(?:REDIS(\d{4})|VALKEY(\d{3}))$/;
 const MAGIC_BYTES = 9;
+/** The release is among the first auxiliary fields. */
+const HEAD_BYTES = 1024;
 const CHECKSUM_VERSION_MIN = 5;
 /** A source without a disk ends its RDB with a mark, which some tools leave in the file. */
 const END_MARK_BYTES = 40;
@@ -129,6 +132,21 @@ export function isRdbAt(file: File, offset: number): boolean {
   const magic = Buffer.alloc(MAGIC_BYTES);
   file.read(magic, offset);
   return MAGIC.test(magic.toString("latin1"));
+}
+
+/** Returns the release of Redis that has written the RDB at the start of a file; empty if the file does not name one. */
+export function releaseOf(file: File): string {
+  const head = Buffer.alloc(HEAD_BYTES);
+  const reader = new RdbReader(head.subarray(MAGIC_BYTES, file.read(head, 0)), () => undefined);
+  try {
+    while (reader.byte() === RdbOpcode.AUX) {
+      const [name, value] = [`${reader.text()}`, `${reader.text()}`];
+      if (name === "redis-ver" && /^[\d.]{1,32}$/.test(value)) return value;
+    }
+  } catch (error) {
+    if (error !== BAD_FORMAT) throw error;
+  }
+  return "";
 }
 
 export class RdbFile {
@@ -405,7 +423,7 @@ export class RdbFile {
     if (key.length > KEY_BYTES_MAX) {
       form.pass(window);
       const reason = `a key of ${key.length} bytes, where ${KEY_BYTES_MAX} are the most`;
-      obstacles.meet({ kind: "oversized", reason, key, database });
+      obstacles.meet({ kind: "oversized", reason, key, database, type: form.type });
       return undefined;
     }
     const item: RdbKey = { kind: "key", database, key, expiresAtMs, type: form.type };

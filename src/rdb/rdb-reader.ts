@@ -18,7 +18,7 @@
 import { copyFewBytes } from "../base/bytes/bytes.ts";
 import { BAD_FORMAT, ByteReader, ensure } from "./byte-reader.ts";
 import { type Crc64, checksumBytes, crc64 } from "./crc64.ts";
-import { decompress, isPossibleLength } from "./lzf.ts";
+import { decompress, isPossibleLength, LzfStream } from "./lzf.ts";
 
 /** The version of Redis 7.0. */
 export const RDB_VERSION = 10;
@@ -132,12 +132,16 @@ export class RdbReader extends ByteReader {
     return this.#textFrom(this.byte());
   }
 
-  /** Yields the next string in pieces. Only a compressed string has to fit in memory. */
+  /** Yields the next string in pieces. It need not fit in memory. */
   *textPieces(bytesMax: number): Generator<Buffer> {
     const first = this.byte();
-    const source = first < ENCODED ? this : new ByteReader(this.#textFrom(first));
-    const length = first < ENCODED ? this.#lengthFrom(first) : source.bytes.length;
-    for (let left = length; left > 0; left -= bytesMax) yield source.take(Math.min(left, bytesMax));
+    if (first < ENCODED)
+      for (let left = this.#lengthFrom(first); left > 0; left -= bytesMax)
+        yield this.take(Math.min(left, bytesMax));
+    else if (isCompressed(first)) {
+      const compressedBytes = this.length();
+      yield* new LzfStream(this, compressedBytes).pieces(this.length(), bytesMax);
+    } else yield this.#textFrom(first);
   }
 
   #textFrom(first: number): Buffer {

@@ -15,7 +15,8 @@
  * - if this connection has read the map or sent its commands by the map. A connection that sends commands against the map
  *   gets none, whatever other clients with its address and library do.
  *
- * If WATCH was answered with MOVED, the transaction is, too: the watch is at another node. On a node that is about to end,
+ * Named and nameless clients get no MOVED within MULTI, since they would hand EXECABORT to the application. But
+ * if WATCH was answered with MOVED, the transaction is, too: the watch is at another node. On a node that is about to end,
  * forwarded clients get MOVED once per slot, so that they leave before their connections close.
  *
  * Order: after a MOVED the client sends the command again elsewhere. Until the MOVED has left, further commands for that
@@ -115,9 +116,9 @@ export class Redirects {
     // There is no node to name. The command is held until there is one.
     if (set.writer === undefined) return false;
     if (this.#wasTold(client, slot)) return false;
-    if (!isNamed(client)) return true;
     // MOVED would make EXEC fail.
     if (client.transaction !== undefined) return false;
+    if (!isNamed(client)) return true;
     return this.isLeaving || this.#shouldLearnWriter(client, set.writer.id);
   }
 

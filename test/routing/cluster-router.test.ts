@@ -202,19 +202,22 @@ describe.each(KINDS)("over %s:", (kind) => {
       ]);
     });
 
-    test("MOVED within MULTI makes EXEC abort", async () => {
+    test("MOVED within MULTI makes EXEC abort, so a client without a name gets none", async () => {
       const connection = await connect();
+      await ask(connection, "CLIENT SETINFO LIB-NAME crc32");
       expect(await ask(connection, "MULTI", `SET ${there} 1`, `SET ${here} 1`, "EXEC")).toEqual([
         "+OK\r\n",
         movedTo(there),
         "+QUEUED\r\n",
         "-EXECABORT Transaction discarded because of previous errors.\r\n",
       ]);
-      expect(await ask(connection, "MULTI", `SET ${there} 1`, "EXEC")).toEqual([
+      const nameless = await connect();
+      expect(await ask(nameless, "MULTI", `SET ${there} 1`, "EXEC")).toEqual([
         "+OK\r\n",
         "+QUEUED\r\n",
         "*1\r\n+OK\r\n",
       ]);
+      expect(await ask(nameless, `GET ${there}`)).toEqual([movedTo(there)]);
     });
 
     test("MOVED names an IPv6 address as Redis does, without brackets", async () => {

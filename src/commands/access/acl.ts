@@ -92,7 +92,7 @@ function tailOf(request: Request, first: number): Request {
   return tail;
 }
 
-function dryRun({ server: { users, commandNames }, request, reply }: CommandContext): void {
+function dryRun({ server: { users, commandNames, config }, request, reply }: CommandContext): void {
   const user = users.named(request.latin1(2));
   if (user === undefined) throw new CommandError(`ERR User '${echoed(request, 2)}' not found`);
   const call = commandNames.restore(tailOf(request, 3));
@@ -109,7 +109,8 @@ function dryRun({ server: { users, commandNames }, request, reply }: CommandCont
   const { reason, index } = denial;
   const act =
     reason === "command" ? `run the '${spec.name}'` : `access the '${call.latin1(index)}'`;
-  bulk(reply, `This user has no permissions to ${act} ${reason}`);
+  const subject = config.isRedis74 ? `User ${user.name}` : "This user";
+  bulk(reply, `${subject} has no permissions to ${act} ${reason}`);
 }
 
 function makePassword({ request, reply }: CommandContext): void {

@@ -3,6 +3,7 @@
  *
  *     FEED OPEN <source> [READONLY]      makes the connection a feed, and replies the source's mark
  *     MULTI, commands …, FEED MARK <source> <from> <to>, EXEC
+ *     FEED RELEASE <source> <release>    later commands have the meaning that this release of Redis gives them
  *     FEED CLOSE <source>
  *
  * The EXEC of a feed takes effect whole, or not at all. It answers `-FEEDMARK <mark>` if the mark is not <from>, and
@@ -36,6 +37,7 @@ function open(context: CommandContext): void {
   if (name !== REPLICAOF && isFollowing) throw new CommandError(IS_FOLLOWING);
   reply.bulkString(store.feeds.open(name, isReadOnly || isFollowing));
   client.isFeed = true;
+  client.feedSource = name;
 }
 
 function mark(context: CommandContext): void {
@@ -47,6 +49,13 @@ function mark(context: CommandContext): void {
   const current = store.feeds.markOf(name) ?? from;
   if (current !== from) throw new Refusal(`FEEDMARK ${current}`);
   store.feeds.change(name, { mark: to });
+  reply.ok();
+}
+
+function release(context: CommandContext): void {
+  const { client, store, reply } = context;
+  if (!client.isFeed) throw new CommandError("ERR FEED RELEASE without FEED OPEN");
+  store.feeds.change(textArgument(context, 2), { release: textArgument(context, 3) });
   reply.ok();
 }
 
@@ -68,6 +77,7 @@ function close(context: CommandContext): void {
 export const FEED_HANDLERS: Handlers = {
   "feed|open": open,
   "feed|mark": mark,
+  "feed|release": release,
   "feed|list": list,
   "feed|close": close,
 };

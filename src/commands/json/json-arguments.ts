@@ -82,9 +82,9 @@ export function pathArgument({ request }: CommandContext, index: number): JsonPa
 export const wrongArity = (name: string): CommandError =>
   new CommandError(`ERR wrong number of arguments for '${name}' command`);
 
-/** As pathArgument(), for a command that ends with it. */
+/** As pathArgument(), for a command that ends with it. Redis Stack ignores further arguments, and so does a feed. */
 export function lastPathArgument(context: CommandContext, index = 2): JsonPath {
-  if (context.request.count > index + 1) throw BAD_SYNTAX;
+  if (context.request.count > index + 1 && !context.client.isFeed) throw BAD_SYNTAX;
   return pathArgument(context, index);
 }
 
@@ -114,7 +114,12 @@ export function shortJson(context: CommandContext, index: number): ParsedJson | 
   }
   if (bytes >= LONG_TEXT_BYTES) return undefined;
   if (bytes > TEXT_BYTES_MAX) endStep(context);
-  return parseJson(context.request.pieces(index), ARGUMENT_DEPTH_MAX);
+  return parseJson(
+    context.request.pieces(index),
+    ARGUMENT_DEPTH_MAX,
+    undefined,
+    context.client.isFeed,
+  );
 }
 
 /** Runs a job, so it comes before the document is opened. */
@@ -129,13 +134,15 @@ export function* jsonArguments(
   stride: number,
 ): Steps<ParsedJson[]> {
   const { request } = context;
+  const { isFeed } = context.client;
   const values: ParsedJson[] = [];
   const inputs: (readonly Uint8Array[])[] = [];
   for (let index = first; index < request.count; index += stride)
     if (request.byteLength(index) >= LONG_TEXT_BYTES) inputs.push(lastingPieces(context, index));
   function* steps(job: Job): Steps<ParsedJson[]> {
     const scanned: ParsedJson[] = [];
-    for (const pieces of inputs) scanned.push(yield* scanInSteps(job, pieces, ARGUMENT_DEPTH_MAX));
+    for (const pieces of inputs)
+      scanned.push(yield* scanInSteps(job, pieces, ARGUMENT_DEPTH_MAX, isFeed));
     return scanned;
   }
   const long =

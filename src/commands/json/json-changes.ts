@@ -11,7 +11,7 @@ import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { isBoolean } from "../../store/types/json/comparison.ts";
 import { isLongText } from "../../store/types/json/editor.ts";
-import { type Arithmetic, calculate } from "../../store/types/json/numbers.ts";
+import { type Arithmetic, calculate, calculateWrapping } from "../../store/types/json/numbers.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
 import { JsonReader } from "../../store/types/json/reader.ts";
 import { boundWithin } from "../../store/types/json/selection.ts";
@@ -32,6 +32,7 @@ import { replyInBrackets } from "./json-get.ts";
 import { readInJob } from "./json-jobs.ts";
 import { replyNumber } from "./json-reads.ts";
 import { checkGrowth, routesOf, updateAll } from "./json-targets.ts";
+import { sourcePop, wrapsIntegers } from "./source-meaning.ts";
 
 const TRUE = lastingText("true");
 const FALSE = lastingText("false");
@@ -117,10 +118,11 @@ const calculating = (operation: Arithmetic) =>
     const { reply } = context;
     const path = pathArgument(context, 2);
     const operand = (shortJson(context, 3) ?? (yield* longJson(context, 3))).text;
+    const compute = wrapsIntegers(context) ? calculateWrapping : calculate;
     const results = yield* changeMatches(context, path, (old) => {
       if (!isNumber(old.kind)) return undefined;
       if (!isNumber(operand.kind)) throw new CommandError("ERR bad input number");
-      const value = calculate(operation, old as JsonText, operand);
+      const value = compute(operation, old as JsonText, operand);
       // A text would keep its shared buffer alive.
       return { value, result: path.isStatic ? value : lastingText(`${value}`) };
     });
@@ -142,8 +144,9 @@ function* toggle(context: CommandContext): Steps {
 }
 
 function* appendToStrings(context: CommandContext): Steps {
-  const { count } = context.request;
-  if (count > 4) throw BAD_SYNTAX;
+  const { request, client } = context;
+  if (request.count > 4 && !client.isFeed) throw BAD_SYNTAX;
+  const count = Math.min(request.count, 4);
   const path = pathArgument(context, count === 4 ? 2 : count);
   const { text } = shortJson(context, count - 1) ?? (yield* longJson(context, count - 1));
   const append = function* (old: JsonValue) {
@@ -189,10 +192,11 @@ function* insertIntoArrays(context: CommandContext, first: number, position?: nu
 
 function* popFromArrays(context: CommandContext): Steps {
   const { reply, request, store } = context;
-  if (request.count > 4) throw BAD_SYNTAX;
+  const fed = context.client.isFeed ? sourcePop(context) : undefined;
+  if (request.count > 4 && fed === undefined) throw BAD_SYNTAX;
   const { editor, trees } = store.json;
-  const path = pathArgument(context, 2);
-  const position = indexArgument(context, 3, -1);
+  const path = pathArgument(context, fed?.pathIndex ?? 2);
+  const position = fed?.position ?? indexArgument(context, 3, -1);
   let bytes = 0;
   const results = yield* changeMatches<JsonText | null>(context, path, function* (array) {
     if (array.kind !== JsonKind.ARRAY) return undefined;

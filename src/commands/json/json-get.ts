@@ -37,6 +37,7 @@ import {
 import { JsonReply, reachOf, readInJob } from "./json-jobs.ts";
 
 const LAYOUT_OPTIONS = ["indent", "newline", "space"] as const;
+const FORMATS = ["string", "strings", "expand", "expand1"];
 const LAYOUT_BYTES_MAX = 128;
 /** JSON.MGET reads so many keys without a step. A job in turns guards all its keys at once, so it gets no more. */
 const KEYS_AT_ONCE_MAX = 4096;
@@ -164,6 +165,20 @@ function* replyInJob(context: CommandContext, paths: readonly JsonPath[], layout
   reply.crlf();
 }
 
+/** Without a format after it, the word is the legacy path of a member. */
+const isFormat = ({ request }: CommandContext, index: number): boolean =>
+  index + 1 < request.count &&
+  isWord(request, index, "format") &&
+  FORMATS.some((format) => isWord(request, index + 1, format));
+
+function checkFormat({ request, reply }: CommandContext, index: number, pathCount: number): void {
+  if (reply.protocol === 2 && pathCount === 0)
+    throw new CommandError("ERR FORMAT argument is not supported on RESP2");
+  if (isWord(request, index, "strings")) throw new CommandError("ERR wrong reply format");
+  if (!isWord(request, index, "string"))
+    throw new CommandError("ERR dkv has only FORMAT STRING: parse that text, or use JSON.RESP");
+}
+
 function get(context: CommandContext): Steps | undefined {
   const { request } = context;
   const paths: JsonPath[] = [];
@@ -174,7 +189,8 @@ function get(context: CommandContext): Steps | undefined {
       if (++index === request.count) throw wrongArity("json.get");
       if (request.byteLength(index) > LAYOUT_BYTES_MAX) throw LONG_LAYOUT;
       layout = { ...layout, [option]: keyAt(context, index) };
-    } else if (!isWord(request, index, "noescape")) {
+    } else if (isFormat(context, index)) checkFormat(context, ++index, paths.length);
+    else if (!isWord(request, index, "noescape")) {
       pathBytes += request.byteLength(index);
       if (pathBytes > PATH_BYTES_MAX) throw LONG_PATH;
       paths.push(pathArgument(context, index));

@@ -26,7 +26,9 @@ export function readInJob<T>(
   const document = context.store.json;
   const root = ownValue(document.value!);
   const key = keyAt(context, keyIndex);
-  const steps = (job: Job) => read(new JsonSelection(readerInJob(job, document, key), root), job);
+  const { isFeed } = context.client;
+  const steps = (job: Job) =>
+    read(new JsonSelection(readerInJob(job, document, key), root, isFeed), job);
   return jobSteps(context, { sources: [key], size: jobSizeOf(textBytes), steps }, keyIndex);
 }
 

@@ -1,5 +1,6 @@
 /** The commands of JSON documents. This file has those that set, merge and remove values of any type. */
 
+import type { FloatWidth } from "../../base/json/floats.ts";
 import {
   ARGUMENT_DEPTH_MAX,
   isContainer,
@@ -15,6 +16,7 @@ import { inSteps, type SteppedHandler } from "../../execution/command-steps.ts";
 import type { CommandContext, Handlers } from "../../execution/handler.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { isLongText, type JsonRoute } from "../../store/types/json/editor.ts";
+import { narrowArrays } from "../../store/types/json/narrow-arrays.ts";
 import { numberOf } from "../../store/types/json/numbers.ts";
 import type { JsonPath } from "../../store/types/json/path.ts";
 import type { ParsedJson } from "../../store/types/json/scanner.ts";
@@ -33,6 +35,7 @@ import {
   NO_SUCH_KEY,
   openDocument,
   pathArgument,
+  selectDocument,
   shortJson,
   wrongArity,
 } from "./json-arguments.ts";
@@ -40,6 +43,7 @@ import { JSON_CHANGE_HANDLERS } from "./json-changes.ts";
 import { JSON_GET_HANDLERS } from "./json-get.ts";
 import { JSON_READ_HANDLERS } from "./json-reads.ts";
 import { checkGrowth, outermost, routesOf, updateAll } from "./json-targets.ts";
+import { deletesEmptied, sourceOptions } from "./source-meaning.ts";
 
 const NOT_AT_ROOT = new CommandError("ERR new objects must be created at the root");
 const NOT_STATIC = new CommandError(
@@ -60,6 +64,10 @@ interface Assignment {
 /** An assignment writes the whole document, a new member, nothing, or the values at some routes. */
 type Target = "document" | "member" | "nothing" | readonly JsonRoute[];
 
+const admitterOf =
+  ({ store }: CommandContext) =>
+  (bytes: number) =>
+    takeLarge(store.account, store.work, bytes);
 const isRoot = ({ segments }: JsonPath): boolean => segments.length === 0;
 const isExcluded = (mode: Mode, exists: boolean): boolean => mode === (exists ? "nx" : "xx");
 
@@ -102,9 +110,8 @@ function* assign(context: CommandContext, assignment: Assignment, mode: Mode): S
       return editor.put(object, route.at(-1)!, yield* editor.build(text));
     });
   else {
-    const admit = (bytes: number) => takeLarge(context.store.account, context.store.work, bytes);
     const change = (old: JsonValue) =>
-      mode === "merge" ? editor.merge(old, text, admit) : editor.replace(old, text);
+      mode === "merge" ? editor.merge(old, text, admitterOf(context)) : editor.replace(old, text);
     yield* updateAll(document, target, change);
   }
   document.save();
@@ -120,29 +127,92 @@ function* assignInJob(context: CommandContext, mode: Mode): Steps<boolean> {
   const exists = document.value !== undefined;
   if (isExcluded(mode, exists) || (exists && mode === "merge")) return false;
   const pieces = lastingPieces(context, 3);
-  const steps = (job: Job) => buildDocument(job, document, pieces, ARGUMENT_DEPTH_MAX);
+  const { isFeed } = context.client;
+  const steps = (job: Job) => buildDocument(job, document, pieces, ARGUMENT_DEPTH_MAX, isFeed);
   const plan = { sources: [], target: keyAt(context, 1), size: jobSizeOf(bytes), steps };
   (yield* jobSteps(context, plan)).save(expiry);
   return true;
 }
 
-function* assignOne(context: CommandContext, mode: Mode): Steps {
+function* assignOne(context: CommandContext, mode: Mode, width?: FloatWidth): Steps {
   const { request, reply } = context;
-  if (request.count > (mode === "nx" || mode === "xx" ? 5 : 4)) throw BAD_SYNTAX;
-  if (request.byteLength(3) >= LONG_TEXT_BYTES && (yield* assignInJob(context, mode)))
-    return reply.ok();
+  const isLong = request.byteLength(3) >= LONG_TEXT_BYTES;
+  if (isLong && width === undefined && (yield* assignInJob(context, mode))) return reply.ok();
   const path = pathArgument(context, 2);
-  const json = shortJson(context, 3) ?? (yield* longJson(context, 3));
+  let json = shortJson(context, 3) ?? (yield* longJson(context, 3));
+  if (width !== undefined)
+    json = { text: yield* narrowArrays(json.text, width, admitterOf(context)), depth: json.depth };
   if (yield* assign(context, { keyIndex: 1, path, json }, mode)) reply.ok();
   else reply.nullBulk();
 }
 
 function set(context: CommandContext): Steps {
-  const { request } = context;
+  const { request, client } = context;
   if (request.count === 4) return assignOne(context, "set");
-  if (isWord(request, 4, "nx")) return assignOne(context, "nx");
-  if (isWord(request, 4, "xx")) return assignOne(context, "xx");
-  throw BAD_SYNTAX;
+  if (request.count === 5 && isWord(request, 4, "nx")) return assignOne(context, "nx");
+  if (request.count === 5 && isWord(request, 4, "xx")) return assignOne(context, "xx");
+  if (!client.isFeed) throw BAD_SYNTAX;
+  const { condition = "set", width } = sourceOptions(context);
+  return assignOne(context, condition, width);
+}
+
+function merge(context: CommandContext): Steps {
+  if (context.client.isFeed) return assignOne(context, "merge", sourceOptions(context).width);
+  if (context.request.count > 4) throw BAD_SYNTAX;
+  return assignOne(context, "merge");
+}
+
+/** Returns the target with indexes that count from the start. A new member has the route to its object. REQUIRES: the document is open. */
+function fixedRoutes(
+  { store }: CommandContext,
+  path: JsonPath,
+  target: Target,
+): readonly JsonRoute[] {
+  if (target === "nothing" || target === "document") return [];
+  if (target !== "member" && !path.isStatic) return target;
+  const route = target === "member" ? path.route.slice(0, -1) : path.route;
+  const fixed = route.map((step, depth) =>
+    typeof step === "number" && step < 0
+      ? step + countOf(store.json.find(route.slice(0, depth))!)
+      : step,
+  );
+  return [fixed];
+}
+
+/** JSON.MSET of a feed. Redis finds all places before its first write, and leaves out those that are gone or taken afterwards. */
+function* assignAsSource(context: CommandContext, assignments: Iterable<Assignment>): Steps {
+  const plans: { assignment: Assignment; target: Target; routes: readonly JsonRoute[] }[] = [];
+  for (const assignment of assignments) {
+    const target = yield* targetOf(context, assignment, "set");
+    plans.push({ assignment, target, routes: fixedRoutes(context, assignment.path, target) });
+    yield;
+  }
+  for (const { assignment, target, routes } of plans) {
+    if (target === "document") yield* assign(context, assignment, "set");
+    else yield* assignAt(context, assignment, routes, target === "member");
+    yield;
+  }
+}
+
+function* assignAt(
+  context: CommandContext,
+  { keyIndex, path, json }: Assignment,
+  routes: readonly JsonRoute[],
+  isNewMember: boolean,
+): Steps {
+  const document = openDocument(context, keyIndex);
+  const { editor } = document;
+  const name = path.route.at(-1)!;
+  function* add(object: JsonValue): Steps<JsonValue | undefined> {
+    if (object.kind !== JsonKind.OBJECT || editor.child(object, name) !== undefined)
+      return undefined;
+    return editor.put(object, name, yield* editor.build(json.text));
+  }
+  for (const route of yield* outermost(routes)) {
+    yield* document.update(route, isNewMember ? add : (old) => editor.replace(old, json.text));
+    yield;
+  }
+  document.save();
 }
 
 function* setMany(context: CommandContext): Steps {
@@ -154,6 +224,10 @@ function* setMany(context: CommandContext): Steps {
     path: pathArgument(context, 2 + 3 * index),
     json: values[index]!,
   });
+  if (context.client.isFeed) {
+    yield* assignAsSource(context, values.keys().map(assignmentOf));
+    return reply.ok();
+  }
   for (const index of values.keys()) {
     yield* targetOf(context, assignmentOf(index), "set");
     yield;
@@ -186,7 +260,12 @@ function* remove(context: CommandContext): Steps {
     if (isRemoved) count++;
     yield;
   }
+  const isEmptied = count > 0 && !isRoot(path) && document.value!.textBytes === "{}".length;
   document.save();
+  if (isEmptied && deletesEmptied(context)) {
+    selectDocument(context, 1);
+    context.store.remove();
+  }
   context.reply.integer(count);
 }
 
@@ -214,7 +293,7 @@ const HANDLERS: Record<string, SteppedHandler> = {
   ...JSON_CHANGE_HANDLERS,
   "json.set": set,
   "json.mset": setMany,
-  "json.merge": (context) => assignOne(context, "merge"),
+  "json.merge": merge,
   "json.del": remove,
   "json.forget": remove,
   "json.clear": clear,

@@ -70,7 +70,8 @@ const drop: CatalogChange = (request) => {
   const { context, catalog } = request;
   const definition = indexNamed(request, request.name, NOTHING_TO_DROP);
   const words = new SearchArguments(request.words.filter((word) => word !== ""));
-  const deletesDocuments = words.take("DD");
+  // Redis passes every drop on with _FORCEKEEPDOCS, and the deletions by themselves.
+  const deletesDocuments = !words.take("_FORCEKEEPDOCS") && words.take("DD");
   if (words.hasMore) throw words.unknown();
   if (deletesDocuments) {
     requireRights(context, definition, READ | WRITE);

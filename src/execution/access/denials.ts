@@ -1,4 +1,4 @@
-/** Refuses commands for lack of rights, with the texts of Redis 7.0. */
+/** Refuses commands for lack of rights, with the texts of Redis 7.0 or 7.4. */
 import type { Request } from "../../resp/request.ts";
 import type { CommandContext } from "../handler.ts";
 import { type CommandSpec, commandNamed } from "../table/command-table.ts";
@@ -37,8 +37,16 @@ export interface DeniedCall {
   readonly place: DenialPlace;
 }
 
-export function denialText(place: DenialPlace, spec: CommandSpec, { reason }: Denial): string {
-  return TEXTS[place][reason].replace("%s", spec.name);
+export function denialText(
+  { isRedis74 }: { readonly isRedis74: boolean },
+  { user, spec, place }: DeniedCall,
+  { reason }: Denial,
+): string {
+  if (!isRedis74 || place === "exec") return TEXTS[place][reason].replace("%s", spec.name);
+  const lead = place === "script" ? "ERR ACL failure in script:" : "NOPERM";
+  return reason === "command"
+    ? `${lead} User ${user.name} has no permissions to run the '${spec.name}' command`
+    : `${lead} No permissions to access a ${reason}`;
 }
 
 /** Logs the denial, and returns its error. */
@@ -55,7 +63,7 @@ export function refuse(context: CommandContext, call: DeniedCall, denial: Denial
       username: user.name,
     });
   }
-  return denialText(place, spec, denial);
+  return denialText(server.config, call, denial);
 }
 
 /** Returns the error if the client's user may not run `request`, and logs the denial. */

@@ -120,6 +120,13 @@ const OF_FEED: readonly OwnSubcommand[] = [
     words: "MARK <source> <from> <to>",
     summary: "Advance the mark of a source, or take the whole transaction back.",
   },
+  {
+    name: "release",
+    arity: 4,
+    words: "RELEASE <source> <release>",
+    summary: "Record which release of Redis a source runs.",
+    since: "0.8.0",
+  },
   { name: "list", arity: 2, words: "LIST", summary: "Return the sources with their marks." },
   {
     name: "close",

@@ -35,7 +35,7 @@ export const isAfterRedis70 = among(`delex delifeq digest msetex
 // Data.
 export const isWritingScript = among("eval evalsha fcall");
 /** These write a record of the server's own. So they run at the writer, also if that is full or takes no writes of clients. */
-export const controlsFeeds = among("feed|open feed|mark feed|close replicaof slaveof");
+export const controlsFeeds = among("feed|open feed|mark feed|release feed|close replicaof slaveof");
 /** These show data, although neither their keys nor their flags say so. */
 export const isUnflaggedRead = among(`exec feed|list cluster|countkeysinslot cluster|getkeysinslot
   function|dump function|list function|stats ft.search ft.aggregate ft.tagvals ft.info ft._list ft._read`);

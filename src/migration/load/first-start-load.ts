@@ -8,7 +8,7 @@ import { whenDurable } from "../../commands/admin/server-wait.ts";
 import { Loading } from "../../execution/loading.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
 import { ObstacleError, Obstacles } from "../../rdb/obstacles.ts";
-import { RdbError, RdbFile } from "../../rdb/rdb-file.ts";
+import { RdbError, RdbFile, releaseOf } from "../../rdb/rdb-file.ts";
 import { AofError, type RedisFiles, type SourceFile } from "../../rdb/redis-files.ts";
 import type { Server } from "../../server/server.ts";
 import { DATA_FULL } from "../../store/upkeep/eviction.ts";
@@ -138,6 +138,7 @@ class FilesLoad {
       keepsExpired,
       onProgress: (progress) => this.#loading.advanceTo(before + progress.bytes),
     });
+    if (keepsExpired) await this.#feed!.tellRelease(releaseOf(file)).catch(failFeed);
     return end;
   }
 

@@ -212,9 +212,9 @@ class RdbLoad {
     return Math.min(Math.max(1, this.#plan.server.config.get("databases")), DATABASE_COUNT_MAX);
   }
 
-  #meetDatabase(database: number, key: Buffer): void {
+  #meetDatabase(database: number, key: Buffer, type = "string"): void {
     const reason = `the server has ${this.#databaseCount} databases (directive databases)`;
-    this.#report.obstacles.meet({ kind: "databases", reason, key, database });
+    this.#report.obstacles.meet({ kind: "databases", reason, key, database, type });
   }
 
   async #loadStrings(): Promise<void> {
@@ -267,14 +267,20 @@ class RdbLoad {
     const { database, key, expiresAtMs, type } = item;
     const { survey } = this.#plan;
     try {
-      if (database >= this.#databaseCount) this.#meetDatabase(database, key);
+      if (database >= this.#databaseCount) this.#meetDatabase(database, key, type);
       else if (expiresAtMs !== 0 && expiresAtMs <= this.#expiredMs) this.#report.expiredKeys++;
       else if (survey !== undefined) return await this.#surveyKey(item, survey);
       else return await (type === "string" ? this.#loadString(item) : this.#loadElements(item));
     } catch (thrown) {
       const error = thrown === JOB_FAILED ? this.#jobError : thrown;
       if (!isBeyondLimit(error)) throw error;
-      this.#report.obstacles.meet({ kind: "oversized", reason: reasonOf(error), key, database });
+      this.#report.obstacles.meet({
+        kind: "oversized",
+        reason: reasonOf(error),
+        key,
+        database,
+        type,
+      });
     } finally {
       this.#rdb.onLongText = undefined;
     }

@@ -77,6 +77,8 @@ export class LoadLog {
     for (const warning of warnings) log.warn({}, warning);
     for (const { kind, count, examples } of obstacles.tallies)
       log.warn({ kind, count, examples }, "left out, because of import-skip");
+    if (obstacles.skippedKeys !== undefined)
+      log.warn({}, `keys left out by import-skip: ${obstacles.skippedKeys}`);
     if (droppedProducerIds > 0)
       log.warn({ count: droppedProducerIds }, "left out the IDs that XADD IDMP has remembered");
     if (rdbVersion > RDB_VERSION && !context.config.isRedis74) log.warn({}, NEWER_SOURCE_HINT);

@@ -15,7 +15,7 @@ import type { ServerContext } from "../../execution/handler.ts";
 import { Loading } from "../../execution/loading.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
 import { Obstacles } from "../../rdb/obstacles.ts";
-import { RdbFile } from "../../rdb/rdb-file.ts";
+import { RdbFile, releaseOf } from "../../rdb/rdb-file.ts";
 import { encodeWords } from "../../resp/request-encoder.ts";
 import type { Server } from "../../server/server.ts";
 import type { Store } from "../../store/store.ts";
@@ -112,6 +112,7 @@ export class MasterTarget implements FollowTarget {
       await this.#feed.begin(COPY_MARK);
       await this.#setLoading(true, copy.signal);
       await this.#flush();
+      await this.#feed.tellRelease(releaseOf(file));
       await this.#load(file, copy);
       await this.#setLoading(false, copy.signal);
       await this.#feed.begin(copy.mark);

@@ -4,7 +4,12 @@
  *
  * Hot: once for each command. Nothing is allocated for a batch without obstacles.
  */
-import type { Obstacle, ObstacleKind, Obstacles } from "../../rdb/obstacles.ts";
+import {
+  isIndexCommand,
+  type Obstacle,
+  type ObstacleKind,
+  type Obstacles,
+} from "../../rdb/obstacles.ts";
 import { BatchRows, CommandBatch } from "./batch.ts";
 import { EncodedCommand, NameTable } from "./encoded-command.ts";
 
@@ -21,6 +26,7 @@ const SHOWN_NAME_MAX = 40;
 
 /** Returns the kind of obstacle that an unknown command is. `name` is in lower case. */
 export const kindOfCommand = (name: string): ObstacleKind => {
+  if (isIndexCommand(name)) return "indexes";
   if (name.includes(".") || /^v(add|rem|setattr)$/.test(name)) return "modules";
   return /^ar(del|insert|mset|ring|seek|set)/.test(name) ? "arrays" : "commands";
 };

@@ -68,6 +68,7 @@ type Kind =
   | "restore"
   | "set"
   | "relative"
+  | "index"
   | "script";
 
 const NAMES: Record<Kind, string> = {
@@ -83,6 +84,8 @@ const NAMES: Record<Kind, string> = {
   restore: "restore restore-asking",
   set: "set",
   relative: "expire pexpire setex psetex",
+  index: `_ft.create _ft._createifnx _ft.alter _ft._alterifnx _ft.dropindex _ft._dropindexifx
+    _ft.aliasadd _ft._aliasaddifnx _ft.aliasdel _ft._aliasdelifx _ft.aliasupdate`,
   script: "eval evalsha",
 };
 
@@ -240,9 +243,21 @@ export class CommandCutter {
 
   #inspect(kind: Kind): void {
     if (kind === "select") this.#readDatabase = this.#selected();
+    else if (kind === "index") this.#dropUnderscore();
     else if (kind === "script") this.#warnOnce(SCRIPTS);
     else if (kind === "relative" || (kind === "set" && this.#hasTimeToLive()))
       this.#warnOnce(RELATIVE_TIMES);
+  }
+
+  /** Redis 8 passes FT.ALIASUPDATE on as _FT.ALIASUPDATE, and so on. The shorter command ends where the original does. */
+  #dropUnderscore(): void {
+    const { count, starts, ends } = this.#words;
+    const nameStart = starts[0]! + 1;
+    const head = `*${count}\r\n$${ends[0]! - nameStart}\r\n`;
+    const start = nameStart - head.length;
+    this.#bytes.write(head, start, "latin1");
+    this.#readOffset += start - this.#read;
+    this.#read = start;
   }
 
   #selected(): number {

@@ -12,6 +12,7 @@
  */
 import { assert } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
+import { encodeWords } from "../../resp/request-encoder.ts";
 import { CommandBatch } from "./batch.ts";
 import { type ByteConnection, withoutArguments } from "./byte-connection.ts";
 import { FeedConnection, FeedRefusal } from "./feed-connection.ts";
@@ -74,6 +75,7 @@ const PASSING =
   /^(TRYAGAIN|UNKNOWN|CLUSTERDOWN|NOREPLICAS|LOADING|MOVED|READONLY|MISCONF|BUSY|FEEDMARK|OOM the data has reached|ERR max number of clients)\b/;
 const TOO_LARGE =
   /^(OOM|ERR Protocol error: too big request|ERR a command, transaction or script publishes)/;
+const NO_RELEASE = /^ERR unknown subcommand 'RELEASE'\. Try FEED|^NOPERM .*'feed\|release'/;
 const ANSWER_MS = 5000;
 const PAUSE_MS_MIN = 20;
 const PAUSE_MS_MAX = 1000;
@@ -173,6 +175,11 @@ export class Feed {
     return this.#push(CommandBatch.of(command, database), "", this.#lastMark());
   }
 
+  /** Records the source's release of Redis for the commands that follow; empty if it is unknown. */
+  tellRelease(release: string): Promise<void> {
+    return this.applyRepeatable(encodeWords("FEED", "RELEASE", this.#options.source, release), 0);
+  }
+
   /** Gives up the connection, since another node has become the writer. */
   reconnect(): void {
     this.#connection?.close();
@@ -240,6 +247,7 @@ export class Feed {
         this.#disconnect();
         if (isPassing(error)) await this.#pause((error as Error).message);
         else if (`${error}`.includes("ERR no such feed")) this.#fail(this.#lossOf(""));
+        else if (NO_RELEASE.test((error as Error).message)) this.#passRelease();
         else if (isOpen) this.#narrow(error as FeedRefusal);
         else this.#fail(error as FeedRefusal);
       }
@@ -354,6 +362,14 @@ export class Feed {
     const troubleMs = clock.monotonicMs() - this.#troubleSinceMs;
     if (troubleMs >= patienceMs) this.#fail(new Error(problem));
     else await this.#closed.waitAtMost(clock, Math.min(PAUSE_MS_MIN + troubleMs / 2, PAUSE_MS_MAX));
+  }
+
+  /** dkv 0.7 has no FEED RELEASE, and takes imports all the same. */
+  #passRelease(): void {
+    this.#options.warn?.(
+      "the target refuses FEED RELEASE, so JSON commands of Redis 8 may leave other data there: upgrade it, and give its user +feed",
+    );
+    this.#commit(1);
   }
 
   /** Cuts the first batch, so that all before the refused command is applied. Fails if there is nothing left to cut. */

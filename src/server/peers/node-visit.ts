@@ -71,7 +71,9 @@ export class NodeVisit {
     const denial = user.denialOf(spec, request);
     if (denial !== undefined && (denial.reason === "command" || spec.isScript)) {
       context.statistics.denied[denial.reason]++;
-      return errorReply(denialText("client", spec, denial));
+      return errorReply(
+        denialText(context.config, { user, spec, request, place: "client" }, denial),
+      );
     }
     if (shardedCluster(context) === undefined)
       return await this.#send(user, spec, PLAIN_SLOT, encodeRequest(request));

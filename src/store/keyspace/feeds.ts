@@ -60,7 +60,10 @@ export class Feeds {
     if (known?.isReadOnly === isReadOnly) return known.mark;
     if (this.#moves.areSomeMoving) throw SLOTS_MOVE;
     const mark = known?.mark ?? "";
-    this.#write([...all.filter((source) => source !== known), { name, mark, isReadOnly }]);
+    this.#write([
+      ...all.filter((source) => source !== known),
+      { ...known, name, mark, isReadOnly },
+    ]);
     return mark;
   }
 

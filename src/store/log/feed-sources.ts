@@ -17,6 +17,8 @@ export interface FeedSource {
   readonly mark: string;
   /** Whether clients may not write meanwhile. */
   readonly isReadOnly: boolean;
+  /** The release of Redis that the source runs, such as "8.2.1". Some commands depend on it. */
+  readonly release?: string;
   /** The address of the master, if the writer itself follows it (REPLICAOF). */
   readonly server?: { readonly host: string; readonly port: number };
   /** Whether the keys are only a part of the source's copy, which clients must not see. */

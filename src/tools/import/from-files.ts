@@ -6,8 +6,7 @@ import { countText } from "../../base/text/figures.ts";
 import { bytesOfSources, isCommandAt, readRedisFiles } from "../../migration/psync/aof-reader.ts";
 import type { CommandBatch } from "../../migration/psync/batch.ts";
 import { CommandFilter } from "../../migration/psync/command-filter.ts";
-import { Obstacles } from "../../rdb/obstacles.ts";
-import { RdbError } from "../../rdb/rdb-file.ts";
+import { RdbError, releaseOf } from "../../rdb/rdb-file.ts";
 import {
   AofError,
   aofOfManifest,
@@ -22,7 +21,7 @@ import {
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { ImportPass, untilInterrupted } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
-import { type CommandSink, RdbCopy } from "./rdb-copy.ts";
+import { RdbCopy } from "./rdb-copy.ts";
 import { checkSources } from "./source-records.ts";
 import { ImportTarget, SOURCE_PREFIX } from "./target.ts";
 import { askTarget, refuseKeys, stopImport, type TargetFacts } from "./target-facts.ts";
@@ -118,13 +117,14 @@ class FilesImport {
       );
   }
 
-  async write(sink: CommandSink, pass: ImportPass): Promise<void> {
-    const filter = new CommandFilter(this.#facts, new Obstacles([], { isListing: true }));
+  async write(sink: ImportTarget, pass: ImportPass): Promise<void> {
+    const filter = new CommandFilter(this.#facts, this.#request.obstacles.forSecondPass());
     const detail = () => `${countText(filter.passedCount)} commands`;
     await this.#read(pass, {
       readRdb: async (source) => {
         const { copy, end } = this.#copies.get(source)!;
         await copy.write(sink, pass);
+        if (this.#kind === "aof") await sink.tellRelease(releaseOf(source.file));
         return end;
       },
       apply: (batch) => {

@@ -28,6 +28,8 @@ export function importSummary(request: ImportRequest, seconds: number): string {
   if (counts.unmatchedKeys > 0)
     lines.push(`Left out by --match: ${counted(counts.unmatchedKeys, "key")}.`);
   lines.push(...counts.notes, ...obstacles.tallies.flatMap(tallyLines));
+  if (obstacles.skippedKeys !== undefined)
+    lines.push(`Keys left out by --skip: ${obstacles.skippedKeys}.`);
   lines.push(...counts.stoppers.map((text) => `Stops the import: ${text}`));
   return `${lines.join("\n")}\n`;
 }

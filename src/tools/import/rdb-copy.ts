@@ -163,7 +163,7 @@ export class RdbCopy {
     else if (this.#hasExpired(item)) report.expiredKeys++;
     else {
       const reason = `dkv's last database is ${this.#plan.facts.databases - 1}`;
-      report.obstacles.meet({ kind: "databases", reason, key, database });
+      report.obstacles.meet({ kind: "databases", reason, key, database, type: item.type });
     }
   }
 
@@ -202,7 +202,7 @@ export class RdbCopy {
     } catch (error) {
       if (!(error instanceof BeyondLimit))
         throw error instanceof CommandError ? rdb.explain(BAD_FORMAT) : error;
-      report.obstacles.meet({ kind: "oversized", reason: error.reason, key, database });
+      report.obstacles.meet({ kind: "oversized", reason: error.reason, key, database, type });
       return false;
     }
   }

@@ -2,7 +2,7 @@
 import type { CommandBatch } from "../../migration/psync/batch.ts";
 import type { FollowTarget, SourceCopy } from "../../migration/psync/follower.ts";
 import { isReplicationId, parseMark } from "../../migration/psync/mark.ts";
-import { RdbError } from "../../rdb/rdb-file.ts";
+import { RdbError, releaseOf } from "../../rdb/rdb-file.ts";
 import { EXIT_FAILED, ToolError } from "../tool-error.ts";
 import { ImportPass } from "./import-pass.ts";
 import type { ImportRequest } from "./import-request.ts";
@@ -90,6 +90,7 @@ export class ShardImport implements FollowTarget {
       if (target === undefined) return;
       if (this.#hasWritten) await this.#deleteFormerKeys(target, counts.keys === keys);
       await ImportPass.run(request, "copying", bytes, (pass) => copy.write(target, pass));
+      if (request.isFollowing) await target.tellRelease(releaseOf(file));
       await target.begin(mark);
     } finally {
       file.close();

@@ -96,7 +96,7 @@ export async function checkCommandStats(
     return;
   }
   const used = [...stats.matchAll(/^cmdstat_([^:]+):calls=[1-9]/gm)].map(([, name]) =>
-    name!.toLowerCase(),
+    name!.toLowerCase().replace(/^_ft\./, "ft."),
   );
   const others: string[] = [];
   for (const name of used.filter((each) => !facts.commands.has(each))) {

@@ -153,6 +153,12 @@ export class ImportTarget {
     return this.#window.drain();
   }
 
+  /** Records the source's release of Redis for the commands that follow. */
+  async tellRelease(release: string): Promise<void> {
+    await this.flush();
+    await settle(this.#feeds.map((feed) => feed.tellRelease(release)));
+  }
+
   /** Sets the mark from which apply() continues. */
   async begin(mark: FeedMark): Promise<void> {
     await this.flush();

@@ -116,3 +116,13 @@ export const MODULE: Piece = [long(0x45e25238df912c00n), MODULE_BODY];
 /** One class, "AAAB". */
 export const KEY_DATA: Piece = [243, 1, [0, 1, 0, 0], MODULE_BODY];
 export const ARRAY: Piece = [2, 1, 7, [0, 1, time(5)], [9, 0, string("text")]];
+
+export const releaseField = (release: string): Piece => [250, string("redis-ver"), string(release)];
+
+/** The value of a JSON document. `text` is a string of the RDB, with its length. */
+export const documentValue = (version: number, text: Piece): Piece => [
+  long(0x45e25238df912c00n + BigInt(version)),
+  5,
+  text,
+  0,
+];

@@ -64,6 +64,7 @@ class ModelWriter {
     if (words[1] === "OPEN") this.mark ??= "";
     if (words[1] === "OPEN") return `$${this.mark!.length}\r\n${this.mark}`;
     if (words[1] === "CLOSE") this.mark = undefined;
+    if (words[1] === "RELEASE") return "-ERR unknown subcommand 'RELEASE'. Try FEED HELP.";
     if (words[0] !== "EXEC") queued.push(words);
     if (words[0] !== "EXEC") return words[0] === "NOSUCH" ? "-ERR unknown command" : "+QUEUED";
     const fault = this.faults.shift() ?? "none";
@@ -210,3 +211,14 @@ test.each([[[]], [["AUTH", "pw"]]])(
     expect(writer.mark).toBeUndefined();
   },
 );
+
+test("a feed warns and continues if the writer has no FEED RELEASE", async () => {
+  const writer = new ModelWriter();
+  const warnings: string[] = [];
+  const feed = feedOf(writer, { warn: (text) => warnings.push(text) });
+  await feed.open();
+  await feed.tellRelease("8.0.0");
+  await applyAll(feed, [[["SET", "a"]]], 100);
+  feed.close();
+  expect([writer.units.flat(), warnings]).toEqual([["a"], [expect.stringContaining("upgrade")]]);
+});

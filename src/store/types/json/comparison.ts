@@ -8,6 +8,7 @@ import {
   type JsonText,
   unescaped,
 } from "../../../base/json/json-text.ts";
+import { CommandError } from "../../../base/reply-errors.ts";
 import { numberOf } from "./numbers.ts";
 
 const PATTERN_BYTES_MAX = 512;
@@ -76,7 +77,10 @@ const patterns = new Map<string, RE2JS>();
 export function patternOf(string: JsonText, onCompiled?: (states: number) => void): RE2JS | string {
   if (string.inner.textBytes > PATTERN_BYTES_MAX)
     return `a pattern has at most ${PATTERN_BYTES_MAX} bytes`;
-  const source = unescaped(string.inner).toString();
+  return compile(unescaped(string.inner).toString(), onCompiled);
+}
+
+function compile(source: string, onCompiled?: (states: number) => void): RE2JS | string {
   let pattern = patterns.get(source);
   if (pattern !== undefined) return pattern;
   if (estimateStates(source) > ESTIMATED_STATES_MAX) return TOO_MANY_STATES;
@@ -93,4 +97,49 @@ export function patternOf(string: JsonText, onCompiled?: (states: number) => voi
   if (patterns.size === CACHED_PATTERNS_MAX) patterns.delete(patterns.keys().next().value!);
   patterns.set(source, pattern);
   return pattern;
+}
+
+const WORD = String.raw`\p{Alphabetic}\p{M}\p{Nd}\p{Pc}\x{200c}\x{200d}`;
+/** In Redis these classes cover all of Unicode, and in RE2 only ASCII. */
+const UNICODE_CLASSES: Readonly<Record<string, string>> = {
+  "\\w": WORD,
+  "\\d": "\\p{Nd}",
+  "\\D": "\\P{Nd}",
+  "\\s": "\\p{White_Space}",
+  "\\S": "\\P{White_Space}",
+};
+const WIDE_WORD = /(?!\w)[\p{Alphabetic}\p{M}\p{Nd}\p{Pc}\p{Join_Control}]/u;
+const ESCAPES = /\\.|\[:\^?\w+:\]/gs;
+const ESCAPES_AND_CLASSES = /\\b\{|\\.|\[\^?\]?(?:\\.|\[:\^?\w+:\]|[^\]\\])*\]/gs;
+const OTHER_MEANING = new CommandError(
+  "ERR dkv cannot match this pattern as Redis does: import a new copy of the source",
+);
+
+/** Returns an escape or a class of Redis in the syntax of RE2. Throws if it might match `text` differently. */
+function translate(token: string, text: string): string {
+  if (token === "\\W") return `[^${WORD}]`;
+  // RE2 takes these boundaries, nested classes and operations on classes for plain characters.
+  if (/^\\(?:[<>]|b\{)/.test(token) || /.(?:\[|&&|--|~~)/s.test(token.replace(ESCAPES, "x")))
+    throw OTHER_MEANING;
+  const translated = token.replace(ESCAPES, (each) => {
+    if (/\\[bBW]/.test(each) && WIDE_WORD.test(text)) throw OTHER_MEANING;
+    return UNICODE_CLASSES[each] ?? each;
+  });
+  return token === "\\w" ? `[${translated}]` : translated;
+}
+
+/** Returns a pattern that matches `text` as Redis would; undefined if the string is no pattern. Throws a CommandError if RE2 has none. */
+export function sourcePatternOf(
+  string: JsonText,
+  text: string,
+  onCompiled: (states: number) => void,
+): RE2JS | undefined {
+  if (string.inner.textBytes > PATTERN_BYTES_MAX) throw OTHER_MEANING;
+  const source = unescaped(string.inner).toString();
+  const pattern = compile(
+    source.replace(ESCAPES_AND_CLASSES, (token) => translate(token, text)),
+    onCompiled,
+  );
+  if (pattern === TOO_MANY_STATES) throw OTHER_MEANING;
+  return typeof pattern === "string" ? undefined : pattern;
 }

@@ -4,6 +4,7 @@
  * A double has its shortest digits. It has a fraction from 0.00001 to below 1e16, and an exponent otherwise: 1.0, -0.0, 1e-6, 1.5e16.
  */
 
+import { doubleText } from "../../../base/json/floats.ts";
 import { asciiText, type JsonText } from "../../../base/json/json-text.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
 
@@ -19,13 +20,6 @@ const OVERFLOW = new CommandError(
 
 export const isDigit = (byte: number): boolean => byte >= ZERO && byte <= ZERO + 9;
 export const isInt64 = (value: bigint): boolean => BigInt.asIntN(64, value) === value;
-
-function doubleText(value: number): string {
-  if (value === 0) return Object.is(value, -0) ? "-0.0" : "0.0";
-  const size = Math.abs(value);
-  if (size < 1e-5 || size >= 1e16) return value.toExponential().replace("+", "");
-  return Number.isInteger(value) ? `${value}.0` : `${value}`;
-}
 
 /** Returns the normal form of a number of JSON other than 0; undefined if it is too large for a double. */
 export function normalNumber(text: string): string | undefined {
@@ -83,4 +77,29 @@ export function calculate(
   const exact = exactResult(operation, BigInt(left), BigInt(right));
   if (!isInt64(exact)) throw OVERFLOW;
   return asciiText(`${exact}`);
+}
+
+/** Redis Stack takes the lowest 32 bits of the exponent. */
+function wrappedPower(base: bigint, exponent: bigint): bigint {
+  let result = 1n;
+  for (const bit of BigInt.asUintN(32, exponent).toString(2))
+    result = BigInt.asIntN(64, result * result * (bit === "1" ? base : 1n));
+  return result;
+}
+
+/** Calculates as Redis Stack does: signed 64-bit integers wrap around, and a larger integer counts as a double. */
+export function calculateWrapping(
+  operation: Arithmetic,
+  leftText: JsonText,
+  rightText: JsonText,
+): JsonText {
+  if (!isInteger(leftText) || !isInteger(rightText))
+    return calculate(operation, leftText, rightText);
+  const left = BigInt(numberOf(leftText));
+  const right = BigInt(numberOf(rightText));
+  if (!isInt64(left) || !isInt64(right))
+    return calculate(operation, asciiText(doubleText(Number(left))), rightText);
+  const result =
+    operation === "power" ? wrappedPower(left, right) : exactResult(operation, left, right);
+  return asciiText(`${BigInt.asIntN(64, result)}`);
 }

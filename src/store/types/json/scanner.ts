@@ -106,6 +106,8 @@ export class JsonScanner implements ParsedJson {
   readonly #hashes: number[] = [];
   #hashCount = 0;
   depth = 0;
+  /** Whether any text may follow the value, as in Redis Stack. */
+  ignoresRest = false;
 
   /** Borrows the input until scan() has copied it. `admit` is called with the bytes of memory that the scanner is about to add. */
   constructor(pieces: readonly Uint8Array[], depthMax: number, admit?: (bytes: number) => void) {
@@ -149,8 +151,7 @@ export class JsonScanner implements ParsedJson {
       if (this.#next !== Next.SEPARATOR) continue;
       at = this.#skipSpace(at);
       if (this.#open === undefined) {
-        if (at < this.#end) this.#fail("expected the end of the text", at);
-        this.#replace(at, at, "");
+        this.#finish(at);
         return true;
       }
       at =
@@ -161,6 +162,11 @@ export class JsonScanner implements ParsedJson {
     this.#replace(at, at, "");
     this.#at = at;
     return false;
+  }
+
+  #finish(at: number): void {
+    if (at < this.#end && !this.ignoresRest) this.#fail("expected the end of the text", at);
+    this.#end = this.#replace(at, at, "");
   }
 
   #fail(problem: string, at: number): never {
@@ -381,8 +387,10 @@ export const parseJson = (
   pieces: readonly Uint8Array[],
   depthMax: number,
   admit?: (bytes: number) => void,
+  ignoresRest = false,
 ): ParsedJson => {
   const scanner = new JsonScanner(pieces, depthMax, admit);
+  scanner.ignoresRest = ignoresRest;
   scanner.scan();
   return scanner;
 };

@@ -19,7 +19,7 @@ import {
 import { notePassing } from "../../../base/memory/passing-buffer.ts";
 import { CommandError } from "../../../base/reply-errors.ts";
 import type { Steps } from "../../jobs/job.ts";
-import { areEqualTexts, orderOf, patternOf } from "./comparison.ts";
+import { areEqualTexts, orderOf, patternOf, sourcePatternOf } from "./comparison.ts";
 import { distinctMembers } from "./distinct-members.ts";
 import { type JsonRoute, stepWithin } from "./editor.ts";
 import type { Comparison, JsonPath, PathFilter, PathOperand, PathSegment } from "./path.ts";
@@ -35,6 +35,7 @@ const WORK_PER_BYTE = 512;
 const STEP_WORK = 128 * 1024;
 /** Bytes of a string times the states of its pattern. A match cannot pause, and takes up to 150 ns for each. */
 const MATCH_WORK_MAX = 1 << 20;
+const FEED_MATCH_WORK_MAX = 1 << 22;
 const TOO_MUCH_WORK = new CommandError(
   "ERR the path visits the same values too often: use fewer '..', unions or filters",
 );
@@ -68,14 +69,17 @@ export class JsonSelection {
   readonly reader: JsonReader;
   readonly #root: JsonMatch;
   readonly #workMax: number;
+  readonly #isOfFeed: boolean;
   #work = 0;
   #pauseAt = STEP_WORK;
   #rootOperands: Map<PathOperand, JsonValue[]> | undefined = undefined;
 
-  constructor(reader: JsonReader, root: JsonValue) {
+  /** A feed has no limit of work, since its source has done that work. Its patterns have the meaning of Redis. */
+  constructor(reader: JsonReader, root: JsonValue, isOfFeed = false) {
+    this.#isOfFeed = isOfFeed;
     this.reader = reader;
     this.#root = { value: root, parent: undefined, step: 0 };
-    this.#workMax = WORK_FREE + WORK_PER_BYTE * root.textBytes;
+    this.#workMax = isOfFeed ? Infinity : WORK_FREE + WORK_PER_BYTE * root.textBytes;
   }
 
   /** Returns true if the visitor has ended the search. Throws a CommandError at the limit of work. */
@@ -244,11 +248,23 @@ export class JsonSelection {
 
   #matches(string: JsonText, source: JsonText): boolean {
     if (string.kind !== JsonKind.STRING || source.kind !== JsonKind.STRING) return false;
+    if (this.#isOfFeed) return this.#matchesAsSource(string, source);
     const pattern = patternOf(source, (states) => this.spend(states * COMPILE_WORK));
     if (typeof pattern === "string") return false;
     const work = string.textBytes * pattern.programSize();
     if (work > MATCH_WORK_MAX) throw LONG_MATCH;
     this.spend(work);
     return pattern.matcher(unescaped(string.inner).toString()).find();
+  }
+
+  #matchesAsSource(string: JsonText, source: JsonText): boolean {
+    if (string.textBytes > FEED_MATCH_WORK_MAX) throw LONG_MATCH;
+    const text = unescaped(string.inner).toString();
+    const pattern = sourcePatternOf(source, text, (states) => this.spend(states * COMPILE_WORK));
+    if (pattern === undefined) return false;
+    const work = string.textBytes * pattern.programSize();
+    if (work > FEED_MATCH_WORK_MAX) throw LONG_MATCH;
+    this.spend(work);
+    return pattern.test(text);
   }
 }

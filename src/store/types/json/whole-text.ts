@@ -31,11 +31,13 @@ export function* scanInSteps(
   job: Job,
   pieces: readonly Uint8Array[],
   depthMax: number,
+  ignoresRest: boolean,
 ): Steps<ParsedJson> {
   const scanner = new JsonScanner(pieces, depthMax, (bytes) => {
     job.use(bytes);
     job.settleMemory();
   });
+  scanner.ignoresRest = ignoresRest;
   while (!scanner.scan(SCANNED_BYTES)) yield;
   return scanner;
 }
@@ -46,8 +48,9 @@ export function* buildDocument(
   document: JsonDocument,
   pieces: readonly Uint8Array[],
   depthMax = DEPTH_MAX,
+  ignoresRest = false,
 ): Steps<BuiltDocument> {
-  const { text } = yield* scanInSteps(job, pieces, depthMax);
+  const { text } = yield* scanInSteps(job, pieces, depthMax, ignoresRest);
   return text.textBytes > TEXT_BYTES_MAX
     ? yield* stagePages(job, document, text)
     : smallDocument(job, document, text);

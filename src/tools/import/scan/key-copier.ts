@@ -63,7 +63,7 @@ export class KeyCopier {
   async copySmall(source: RemoteKeyspace, places: readonly KeyPlace[]): Promise<KeyPlace[]> {
     const large: KeyPlace[] = [];
     const copy = async (place: KeyPlace) => {
-      const type = await this.#attempt(place, () => this.#copyWhole(source, place));
+      const type = await this.#attempt(place, (seen) => this.#copyWhole(source, place, seen));
       if (type !== undefined) large.push(place);
     };
     for (const result of await Promise.allSettled(places.map(copy)))
@@ -73,20 +73,23 @@ export class KeyCopier {
 
   /** REQUIRES: one call at a time, since keys of one slot share the temporary name. */
   async copyLarge(source: RemoteKeyspace, place: KeyPlace): Promise<void> {
-    await this.#attempt(place, async () => {
-      const type = await this.#copyWhole(source, place);
+    await this.#attempt(place, async (seen) => {
+      const type = await this.#copyWhole(source, place, seen);
       if (type !== undefined) await this.#copyPages(new RemoteValue(source, place), place, type);
     });
   }
 
   /** Repeats `copy` while the key changes its type, and turns what dkv cannot hold into an obstacle. */
-  async #attempt<T>(place: KeyPlace, copy: () => Promise<T>): Promise<T | undefined> {
+  async #attempt<T>(place: KeyPlace, copy: (seen: SeenKey) => Promise<T>): Promise<T | undefined> {
+    const seen: SeenKey = {};
     for (let attempt = 1; ; attempt++) {
       try {
-        return await copy();
+        return await copy(seen);
       } catch (error) {
-        if (error instanceof BeyondLimit) return this.#leaveOut(place, "oversized", error.reason);
-        if (error instanceof UnheldValue) return this.#leaveOut(place, error.kind, error.message);
+        if (error instanceof BeyondLimit)
+          return this.#leaveOut(place, "oversized", error.reason, seen);
+        if (error instanceof UnheldValue)
+          return this.#leaveOut(place, error.kind, error.message, seen);
         if (!(error instanceof ValueChanged)) throw error;
         if (attempt === ATTEMPTS_MAX) throw restless(place, error);
       }
@@ -94,12 +97,17 @@ export class KeyCopier {
   }
 
   /** Returns the type if the key is too large. */
-  async #copyWhole(source: RemoteKeyspace, place: KeyPlace): Promise<PagedType | undefined> {
+  async #copyWhole(
+    source: RemoteKeyspace,
+    place: KeyPlace,
+    seen: SeenKey,
+  ): Promise<PagedType | undefined> {
     const value = new RemoteValue(source, place);
     const { type, bytes } = await value.weigh();
+    seen.type = type;
     if (type === "none") return void this.delete(place);
     const obstacle = this.#obstacleOf(place, type);
-    if (obstacle !== undefined) return this.#leaveOut(place, obstacle.kind, obstacle.reason);
+    if (obstacle !== undefined) return this.#leaveOut(place, obstacle.kind, obstacle.reason, seen);
     assert(isDataType(type), "any other type is an obstacle");
     if (type === "stream") this.streamDatabases.add(place.database);
     if (type !== "string" && bytes > DUMPED_BYTES_MAX) return type;
@@ -192,11 +200,16 @@ export class KeyCopier {
   }
 
   /** Throws ObstacleError, unless the kind is skipped. An older copy of the key is deleted then. */
-  #leaveOut(place: KeyPlace, kind: Obstacle["kind"], reason: string): undefined {
+  #leaveOut(place: KeyPlace, kind: Obstacle["kind"], reason: string, { type }: SeenKey): undefined {
     const { database, key } = place;
-    this.#request.obstacles.meet({ kind, reason, key: bytesOfText(key), database });
+    this.#request.obstacles.meet({ kind, reason, key: bytesOfText(key), database, type });
     this.delete(place);
   }
+}
+
+/** The type that a key had at the last attempt. */
+interface SeenKey {
+  type?: string;
 }
 
 function hashOf({ database, key }: KeyPlace): bigint {
