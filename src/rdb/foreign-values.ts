@@ -1,5 +1,5 @@
 /**
- * Data that dkv cannot hold, and can pass and name: arrays, and that of modules apart from module-values.ts.
+ * Data that dkv cannot hold, and can pass and name: arrays, and that of modules apart from module-values.ts and search-indexes.ts.
  *
  *     module's value or data   ID, body
  *     ID                       a length of 64 bits: nine letters of 6 bits, and a version of 10
@@ -87,10 +87,15 @@ export function passForeignValue(
 
 /** Passes what a module keeps apart from keys. Returns undefined if that is an empty list. */
 export function passModuleData(reader: RdbReader): Obstacle | undefined {
-  const name = nameOf(reader.uint64() >> 10n, 9);
+  const id = reader.uint64();
+  const name = nameOf(id >> 10n, 9);
   const isEmpty = !passBody(reader) && NAMED_LISTS.includes(name);
   if (isEmpty) return undefined;
-  if (name === "ft_index0") return { kind: "indexes", reason: "search indexes (module ft_index0)" };
+  if (name === "ft_index0")
+    return {
+      kind: "indexes",
+      reason: `search indexes of a format or size that dkv does not read (module ft_index0, version ${id & 1023n})`,
+    };
   if (name === "scdtype00")
     return { kind: "indexes", reason: "dictionaries of FT.DICTADD (module scdtype00)" };
   return { kind: "modules", reason: `data of the module ${name}` };

@@ -15,7 +15,7 @@ export const OBSTACLE_MEANINGS: Readonly<Record<ObstacleKind, string>> = {
   databases: "keys in databases that dkv does not have",
   libraries: "libraries of functions that dkv cannot load",
   commands: "commands that dkv does not know, in an AOF or a replication stream",
-  indexes: "search indexes and their commands, but no key; modules includes this kind",
+  indexes: "all search indexes and their commands, but no key; modules includes this kind",
 };
 
 export interface Obstacle {
@@ -80,6 +80,10 @@ export class Obstacles {
     this.#skipped = new Set(skipped);
     if (this.#skipped.has("modules")) this.#skipped.add("indexes");
     this.#isListing = isListing;
+  }
+
+  skips(kind: ObstacleKind): boolean {
+    return this.#skipped.has(kind);
   }
 
   /** Returns obstacles for a second pass over the same data: they skip the same, and count by themselves. */

@@ -39,6 +39,7 @@ import {
   unknownType,
   type ValueForm,
 } from "./rdb-values.ts";
+import { indexObstacle, type RdbIndex, readIndexes } from "./search-indexes.ts";
 
 const MAGIC = /^(?:REDIS(\d{4})|VALKEY(\d{3}))$/;
 const MAGIC_BYTES = 9;
@@ -86,6 +87,7 @@ export type RdbItem =
   /** Texts have one character per byte. */
   | { readonly kind: "aux"; readonly name: string; readonly value: string }
   | { readonly kind: "library"; readonly code: Buffer }
+  | { readonly kind: "indexes"; readonly indexes: readonly RdbIndex[] }
   | RdbKey;
 
 export interface RdbFileOptions {
@@ -371,16 +373,30 @@ export class RdbFile {
       return { kind: "aux", name, value: window.text().toString("latin1") };
     }
     if (opcode === RdbOpcode.DATABASE) this.#database = window.length();
-    else if (opcode === RdbOpcode.MODULE_DATA) this.#readModuleData();
+    else if (opcode === RdbOpcode.MODULE_DATA) return this.#readModuleData();
     else if (opcode === RdbOpcode.END) this.#readEnd();
     else if (opcode === RdbOpcode.KEY_DATA_OR_SLOT_IMPORT) return this.#readKeyData();
     else if (!this.#readKeyPrefix(opcode)) return this.#readKey(opcode);
     return undefined;
   }
 
-  #readModuleData(): void {
+  #readModuleData(): RdbItem | undefined {
+    const { offset } = this;
+    const indexes = readIndexes(this.#window)?.filter((index) => this.#admitIndex(index));
+    if (indexes !== undefined) return { kind: "indexes", indexes };
+    this.#window.seek(offset);
     const obstacle = passModuleData(this.#window);
     if (obstacle !== undefined) this.#report.obstacles.meet(obstacle);
+    return undefined;
+  }
+
+  /** If the kind is skipped, so are the commands that would keep any index up to date. */
+  #admitIndex(index: RdbIndex): boolean {
+    const { obstacles } = this.#report;
+    const problem = index.lacking.length > 0 ? `dkv lacks ${index.lacking.join(", ")}` : undefined;
+    if (problem === undefined && !obstacles.skips("indexes")) return true;
+    obstacles.meet(indexObstacle(index, problem));
+    return false;
   }
 
   #peekModuleForm(): ValueForm | undefined {

@@ -11,6 +11,9 @@ import { runToolHere } from "../support/verify.ts";
 import {
   ARRAY,
   documentValue,
+  HASH_INDEX,
+  indexData,
+  JSON_INDEX,
   joined,
   keyOf,
   long,
@@ -121,8 +124,45 @@ test.each(WAYS)(
   },
 );
 
-test("REPLICAOF remembers the release of its master through a restart", async () => {
-  const copy = copyOf(CART);
+const DOCUMENTS = [
+  keyOf(4, "p:1", 1, string("title"), string("tides")),
+  keyOf(
+    7,
+    "j:1",
+    documentValue(3, string(`{"name":"ada","v":[1,0],"more":"${"x".repeat(9000)}"}`)),
+  ),
+];
+const indexed = (hashIndex = HASH_INDEX): Piece => [
+  247,
+  indexData(23, JSON_INDEX, hashIndex),
+  DOCUMENTS,
+];
+const QUERIES = ["FT.SEARCH shop tides NOCONTENT", "FT.SEARCH docs ada NOCONTENT"];
+const FOUND = [
+  [1, "p:1"],
+  [1, "j:1"],
+];
+
+test.each(WAYS)(
+  "%s creates the indexes and aliases of an RDB, or names the one that it cannot",
+  async (way) => {
+    expect(await importBy(way, copyOf(indexed()))).toStartWith("done");
+    await until("both are indexed", async () =>
+      Bun.deepEquals(await ask(node!, ...QUERIES), FOUND),
+    );
+    const filtered = copyOf(indexed(HASH_INDEX.replace("p:~ 0", "p:~ 1 @a>1~")));
+    expect(await importBy(way, filtered)).toMatch(
+      /^stopped.*index "i": dkv lacks FILTER.*skip indexes/s,
+    );
+    expect(await importBy(way, filtered, "indexes")).toMatch(/^done.*docs/s);
+    expect(await ask(node!, "FT._LIST", "DBSIZE")).toEqual([[], 2]);
+    const heavy = copyOf(indexed(HASH_INDEX.replace("1.0", "9999999.0")));
+    expect(await importBy(way, heavy)).toMatch(/^stopped.*"i".*WEIGHT/s);
+  },
+);
+
+test("REPLICAOF keeps the indexes and the release of its master through a restart", async () => {
+  const copy = copyOf(indexed(), CART);
   const first = commandsOf(...INDEXING, "SET step 1");
   const id = "a".repeat(40);
   const answerTo = (request: string) => {
@@ -150,6 +190,7 @@ test("REPLICAOF remembers the release of its master through a restart", async ()
     await dkv.terminate();
     await dkv.restart();
     await reach("2");
+    expect(await ask(dkv, ...QUERIES)).toEqual(FOUND);
     expect(await ask(dkv, "EXISTS cart", "GET offset")).toEqual([0, `${first.length + 1}`]);
   } finally {
     await dkv.dispose();

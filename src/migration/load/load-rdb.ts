@@ -32,6 +32,7 @@ import { BeyondLimit } from "../../rdb/byte-reader.ts";
 import type { ImportReport } from "../../rdb/import-report.ts";
 import { shownKey } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey, StringBatch } from "../../rdb/rdb-file.ts";
+import type { RdbIndex } from "../../rdb/search-indexes.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { KeyBatch } from "../../store/records/key-batch.ts";
@@ -40,6 +41,7 @@ import type { Store } from "../../store/store.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { takeLarge } from "../../store/units/large-hold.ts";
 import { type CopySurvey, ValueSurvey } from "./copy-survey.ts";
+import { indexEntries, STAMP_STEP } from "./index-entries.ts";
 
 const BATCH_STRINGS_MAX = 256;
 const BATCH_BYTES_MAX = 64 * 1024;
@@ -151,6 +153,7 @@ class RdbLoad {
       if (item === undefined) break;
       if (item.kind === "key") await this.#loadKey(item);
       else if (item.kind === "library") await this.#loadLibrary(item.code);
+      else if (item.kind === "indexes") await this.#loadIndexes(item.indexes);
       else if (aux.size < AUX_FIELDS_MAX) aux.set(item.name, item.value);
     }
     this.#checkRole();
@@ -416,6 +419,16 @@ class RdbLoad {
       this.#jobError = this.#rdb.explain(error);
       throw JOB_FAILED;
     }
+  }
+
+  /** Redis writes the indexes before the keys, so each key is indexed as it is loaded. */
+  async #loadIndexes(indexes: readonly RdbIndex[]): Promise<void> {
+    const store = this.#store;
+    if (this.#plan.survey !== undefined) return void indexEntries(indexes, store.nowMs);
+    await this.#runUnit(() => {
+      const stamp = Math.max(store.indexes.stamp + STAMP_STEP, Math.floor(store.nowMs));
+      store.indexes.merge(indexEntries(indexes, stamp));
+    });
   }
 
   async #loadLibrary(code: Buffer): Promise<void> {

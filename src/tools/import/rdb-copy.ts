@@ -14,10 +14,11 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { countText } from "../../base/text/figures.ts";
 import { BAD_FORMAT, BeyondLimit } from "../../rdb/byte-reader.ts";
 import { ImportReport } from "../../rdb/import-report.ts";
-import { type Obstacle, Obstacles, shownKey } from "../../rdb/obstacles.ts";
+import { type Obstacle, type ObstacleKind, Obstacles, shownKey } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey } from "../../rdb/rdb-file.ts";
 import { RDB_VERSION } from "../../rdb/rdb-reader.ts";
 import { NEWER_SOURCE_HINT } from "../../rdb/redis-files.ts";
+import type { RdbIndex } from "../../rdb/search-indexes.ts";
 import type { Words } from "../../resp/request-encoder.ts";
 import { checkPathBytes, pathLengths } from "./document-commands.ts";
 import type { ImportPass } from "./import-pass.ts";
@@ -72,6 +73,10 @@ class MatchedObstacles extends Obstacles {
     this.#request = request;
   }
 
+  override skips(kind: ObstacleKind): boolean {
+    return this.#request.obstacles.skips(kind);
+  }
+
   override meet(obstacle: Obstacle): void {
     const request = this.#request;
     if (obstacle.key === undefined || isMatched(request, obstacle.key))
@@ -87,6 +92,7 @@ export class RdbCopy {
   readonly #expiredMs: number;
   /** The numbers of the keys that check() has left out for their values. */
   readonly #leftOut = new Set<number>();
+  readonly #indexes = new Map<string, RdbIndex>();
 
   constructor(plan: RdbCopyPlan) {
     const { request, keepsExpired = request.isFollowing } = plan;
@@ -103,6 +109,7 @@ export class RdbCopy {
     let number = 0;
     for (let item = rdb.next(); item !== undefined; item = rdb.next()) {
       if (item.kind === "library") this.#checkLibrary(item.code);
+      if (item.kind === "indexes") this.#noteIndexes(item.indexes);
       if (item.kind !== "key") continue;
       number++;
       if (!this.#admits(item)) this.#countAbsent(item, report);
@@ -131,6 +138,29 @@ export class RdbCopy {
         await sink.room();
       }
       if (pass.isDue()) await pass.turn(rdb.offset);
+    }
+    this.#writeIndexes(sink);
+  }
+
+  #noteIndexes(indexes: readonly RdbIndex[]): void {
+    for (const index of indexes) {
+      this.#indexes.set(index.name, index);
+      this.#request.counts.notes.add(
+        `search index ${shownKey(Buffer.from(index.name, "latin1"))}: complete when FT.INFO shows indexing 0`,
+      );
+    }
+  }
+
+  /** Comes after the keys, or each part of a large value would index it again. All shards of a source have the same indexes. */
+  #writeIndexes(sink: CommandSink): void {
+    const write = (words: readonly string[]) =>
+      sink.write(
+        0,
+        words.map((word) => Buffer.from(word, "latin1")),
+      );
+    for (const { name, words, aliases } of this.#indexes.values()) {
+      write(["FT._CREATEIFNX", name, ...words]);
+      for (const alias of aliases) write(["FT._ALIASADDIFNX", alias, name]);
     }
   }
 

@@ -2,6 +2,7 @@
 
 import type { File } from "../../../src/base/disk/file-system.ts";
 import { checksumBytes, crc64 } from "../../../src/rdb/crc64.ts";
+import { moduleIdOf } from "../../../src/rdb/foreign-values.ts";
 import { ListpackWriter } from "../../../src/rdb/listpack.ts";
 import { length, string } from "../../commands/dump/old-encodings.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
@@ -126,3 +127,20 @@ export const documentValue = (version: number, text: Piece): Piece => [
   text,
   0,
 ];
+
+/** The data of search indexes, from items with spaces between them. A number with a dot is a double, and `~` a zero byte. */
+export function indexData(version: number, ...indexes: string[]): Piece {
+  const itemOf = (word: string): Piece => {
+    if (/^-?\d+$/.test(word)) return [2, long(BigInt.asUintN(64, BigInt(word)))];
+    if (/^\d+\.\d+$/.test(word)) return [4, Buffer.from(Float64Array.of(Number(word)).buffer)];
+    return [5, string(word.replace("~", "\0"))];
+  };
+  const items = [1, indexes.length, ...indexes].join(" ").split(/\s+/).map(itemOf);
+  return [long(moduleIdOf("ft_index0", version)), items, 0];
+}
+
+/** Two indexes as Redis Stack 7.4 has saved them, in version 23. */
+export const JSON_INDEX = `docs~ 573531 3  name~ 1 $.name~ 1 2 -1 0 2.0  tag~ 1 $.tags[*]~ 8 0 -1 7 ~
+  v~ 1 $.v~ 16 0 -1 8 2 1 0 0 2 2 0 1024 16 200 10  JSON~ 1 j:~ 0 0 0 0 1.0 0  1 und  -1000 0`;
+export const HASH_INDEX = `i~ 524371 5  title~ 0 1 0 -1 0 1.0  kind~ 0 8 0 -1 6 ,  price~ 0 2 33 0  place~ 0 4 0 -1
+  at~ 0 2 0 -1  HASH~ 1 p:~ 0 0 0 0 1.0 0  -1000 1 shop~`;
