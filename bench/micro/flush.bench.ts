@@ -132,7 +132,7 @@ let checksum = 0;
 for (let round = 0; round < ROUNDS; round++) {
   const source = fillArena(round * RECORDS + 1);
   measure(`sort alone, round ${round}`, RECORDS, () => {
-    const sorted = new SortedSources([source]);
+    const sorted = SortedSources.of([source]);
     sorted.read(0, view);
     checksum += view.hash + sorted.count;
   });

@@ -7,6 +7,8 @@ import type { StorageExecutor } from "./worker/storage-executor.ts";
 export interface LsmOptions extends DiskRoomOptions {
   /** Owned: close() closes it. */
   readonly executor: StorageExecutor;
+  /** Awaited between the steps of long work on the event loop. */
+  nextTurn?(): Promise<void>;
   nowMicros(): number;
   /** The time that new tables note as that of their creation. */
   clockMs(): number;

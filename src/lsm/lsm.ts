@@ -90,6 +90,8 @@ export class Lsm {
   #surveying: Promise<void> | undefined = undefined;
   /** Positions at which all new tables are cut, so that each merge takes a small part of the data. */
   fixedCuts: readonly number[] = [];
+  /** About how many bytes of tables resolveCounts() has read. */
+  countBytesRead = 0;
   #baseCounts: Float64Array;
   /** Range deletions that the next edit makes durable, ascending by sequence. */
   #committing: RangeDeletion[] = [];
@@ -107,6 +109,7 @@ export class Lsm {
       tuning: this.#tuning,
       nowMicros: () => options.nowMicros(),
       onError: (error) => options.onError(error),
+      nextTurn: () => options.nextTurn?.(),
       onInstalled: () => this.#onInstalled(),
       onUnused: (tableId) => this.#forget(tableId),
     });
@@ -391,7 +394,8 @@ export class Lsm {
    * where there are many tables; flushes go on.
    */
   async resolveCounts(sources: readonly FlushSource[]): Promise<Float64Array[]> {
-    const { deltas } = await this.#resolve(sources, false);
+    const { deltas, bytesRead } = await this.#resolve(sources, false);
+    this.countBytesRead += bytesRead;
     return sources.map((_, index) =>
       deltas.subarray(index * STORED_SLOT_COUNT, (index + 1) * STORED_SLOT_COUNT),
     );

@@ -8,6 +8,7 @@
 import { CorruptionError, StartupError } from "../base/errors.ts";
 import { type HashSeed, orderHash } from "../base/record/order-hash.ts";
 import { SLOT_MOVES_SUB_KEY } from "../base/record/record.ts";
+import { WorkGroup } from "../base/scheduler.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
 import { emptyQuery, type KeyQuery, prefixOf, RecordView } from "../lsm/keys/order-key.ts";
 import { Lsm } from "../lsm/lsm.ts";
@@ -136,6 +137,7 @@ function openTables(options: StoreOptions, seed: HashSeed): Lsm {
     fileSystem,
     directory: `${directory}/tables`,
     executor: options.executor,
+    nextTurn: () => clock.scheduler.nextTurn(WorkGroup.LONG),
     nowMicros: () => clock.monotonicMicros(),
     clockMs: () => clock.wallMs(),
     hashSeed: seed,

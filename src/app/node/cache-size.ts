@@ -25,6 +25,8 @@ const SHRINK_SHARE = 0.7;
  */
 const GROWTH_STEP = 0.01;
 const SHRINK_STEP = 0.06;
+/** Freeing takes time by the page, so the steps of a large budget are smaller shares. */
+const SHRINK_BYTES_MAX = 64 * 1024 * 1024;
 /** The smallest step: the cache allocates slabs of this size. */
 const GROWTH_BYTES_MIN = 1024 * 1024;
 /** The largest share of the budget that each cache may take. */
@@ -157,10 +159,10 @@ export class CacheSize {
     }
     const spareBytes = wholeSlabs(blocks.grownBytes + blocks.ownBytes * (1 - BLOCKS_KEPT_SHARE));
     if (resident > budget * SHRINK_SHARE && grownBytes > 0) {
-      const bytes = Math.min(grownBytes, budget * SHRINK_STEP);
+      const bytes = Math.min(grownBytes, budget * SHRINK_STEP, SHRINK_BYTES_MAX);
       images.shrink(bytes - blocks.shrink(Math.min(bytes, blocks.grownBytes)));
     } else if (imagesWant && spareBytes >= GROWTH_BYTES_MIN) {
-      const takenBytes = images.grow(Math.min(wholeSlabs(step), spareBytes));
+      const takenBytes = images.grow(Math.min(wholeSlabs(step), spareBytes, SHRINK_BYTES_MAX));
       blocks.shrink(Math.min(spareBytes, wholeSlabs(takenBytes + GROWTH_BYTES_MIN / 2)));
     }
   }

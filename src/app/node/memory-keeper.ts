@@ -51,6 +51,8 @@ const COMPILED_OLD_MS = 120_000;
 const WORK_BYTES = 256 * 1024;
 /** The file is written within one turn. A process with longer wide segments has room for them. */
 const SWAPPED_BYTES_MAX = 160 * MIB;
+/** After a change of maxmemory, each cache frees so much at a look. */
+const FOLLOW_BYTES = 16 * MIB;
 
 export type KeeperParts = Pick<
   NodeParts,
@@ -77,6 +79,8 @@ export class MemoryKeeper {
   /** #residentBytes at the last look for signs of work. */
   #restingBytes = 0;
   #looksLeft = 0;
+  /** True while the caches and the log shrink to the shares of a new maxmemory. */
+  #isFollowing = false;
   #codeKeptUntilMs = 0;
   #compiledDroppedMs = Number.NEGATIVE_INFINITY;
   /** Each wide segment gets one try. */
@@ -110,23 +114,43 @@ export class MemoryKeeper {
 
   /** Called for each new store. */
   adopt({ caches }: Pick<Store, "caches">): void {
-    const { config, processMemory, plan: firstPlan } = this.#parts;
+    const { config, plan: firstPlan } = this.#parts;
     const plan = this.#plan;
     this.#caches = caches;
     this.#cacheSize?.stop();
     if (plan !== firstPlan) {
-      const { segments, blocks, images } = caches;
+      const { segments } = caches;
       const { valueBytesMax, unitBytesMax: alone } = plan;
       const isAlone = !config.get("cluster-enabled");
       caches.limit({
         valueBytesMax,
         unitBytesMax: isAlone ? alone : unitBytesMaxOf(alone, segments.arenas.segmentBytes),
       });
-      blocks.resize(plan.tuning.cacheBytes!);
-      images.resize(ownImageBytes(plan));
-      segments.resize(this.#ownSegmentCount);
-    }
-    this.#cacheSize = new CacheSize(caches, processMemory, config.memoryBytes, this.#timers);
+      this.#followPlan();
+    } else this.#sizeCaches();
+  }
+
+  /** Takes a step towards the shares of the plan. Freeing gigabytes at once would stop the event loop for a second. */
+  #followPlan(): void {
+    const { segments, blocks, images } = this.#caches;
+    const blockBytes = this.#plan.tuning.cacheBytes!;
+    const imageBytes = ownImageBytes(this.#plan);
+    const blockBytesMin = Math.min(blocks.slabBytes, blocks.capacityBytes) - FOLLOW_BYTES;
+    const imageBytesMin = images.slabBytes - FOLLOW_BYTES;
+    const { count, segmentBytes } = segments.arenas;
+    const countMin = count - Math.ceil((4 * FOLLOW_BYTES) / segmentBytes);
+    blocks.resize(Math.max(blockBytes, blockBytesMin));
+    images.resize(Math.max(imageBytes, imageBytesMin));
+    segments.resize(Math.max(this.#ownSegmentCount, countMin));
+    this.#isFollowing =
+      blockBytesMin > blockBytes || imageBytesMin > imageBytes || countMin > this.#ownSegmentCount;
+    if (this.#isFollowing) this.wake();
+    else this.#sizeCaches();
+  }
+
+  #sizeCaches(): void {
+    const { config, processMemory } = this.#parts;
+    this.#cacheSize = new CacheSize(this.#caches, processMemory, config.memoryBytes, this.#timers);
     if (config.get("engine-block-cache-percent") !== 0) this.#cacheSize.stop();
   }
 
@@ -205,7 +229,12 @@ export class MemoryKeeper {
 
   #look(): void {
     const { account } = this.#parts;
-    const { segments, tables } = this.#caches;
+    const { segments, tables, images } = this.#caches;
+    if (images.isDue) images.trim();
+    if (this.#isFollowing) {
+      this.#followPlan();
+      return;
+    }
     this.#collect();
     this.#measure();
     // The bytes of a seat may not be resident yet. The margin has room for those of the pool.

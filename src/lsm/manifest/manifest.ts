@@ -198,7 +198,10 @@ export class Manifest {
   ): Manifest {
     const manifest = new Manifest(fileSystem, directory, options.bytesMax, options.id);
     try {
-      manifest.#begin(options.state);
+      for (const file of manifest.#begin(options.state)) {
+        if (file === "directory") fileSystem.syncDirectory(directory);
+        else file.sync();
+      }
     } catch (error) {
       manifest.close();
       throw error;
@@ -217,7 +220,7 @@ export class Manifest {
   /** Resolves once the edit, which led to `state`, is on stable storage. One call at a time. */
   async append(edit: VersionEdit, state: VersionState): Promise<void> {
     if (this.#bytes > this.#rollBytes) {
-      this.#roll(state);
+      await this.#roll(state);
       return;
     }
     const bytes = encodeManifestRecord(edit);
@@ -230,33 +233,37 @@ export class Manifest {
     this.#file.close();
   }
 
-  #begin(state: VersionState): void {
+  /** Writes the snapshot and CURRENT. The caller syncs what is yielded before it continues. */
+  *#begin(state: VersionState): Generator<File | "directory", void, void> {
     const bytes = encodeManifestRecord(snapshotEdit(state));
     this.#file.write(bytes, 0);
     this.#bytes = bytes.length;
     this.#rollBytes = Math.max(this.#bytesMax, GROWTH_MIN * bytes.length);
-    this.#file.sync();
+    yield this.#file;
     const temporary = `${this.#directory}/${CURRENT_TEMPORARY}`;
     const current = this.#fileSystem.open(temporary, "create");
     try {
       current.write(encoder.encode(`${manifestName(this.#id)}\n`), 0);
-      current.sync();
+      yield current;
     } finally {
       current.close();
     }
     // The manifest's own name must be durable before CURRENT can name it.
-    this.#fileSystem.syncDirectory(this.#directory);
+    yield "directory";
     this.#fileSystem.rename(temporary, `${this.#directory}/${CURRENT}`);
-    this.#fileSystem.syncDirectory(this.#directory);
+    yield "directory";
   }
 
-  #roll(state: VersionState): void {
+  async #roll(state: VersionState): Promise<void> {
     const old = this.#file;
     this.#id += 1;
     this.#file = this.#fileSystem.open(`${this.#directory}/${manifestName(this.#id)}`, "create");
-    this.#begin(state);
+    for (const file of this.#begin(state)) {
+      if (file === "directory") await this.#fileSystem.syncDirectoryAsync(this.#directory);
+      else await file.syncAsync();
+    }
     old.close();
     this.#fileSystem.remove(old.path);
-    this.#fileSystem.syncDirectory(this.#directory);
+    await this.#fileSystem.syncDirectoryAsync(this.#directory);
   }
 }

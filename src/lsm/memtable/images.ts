@@ -33,6 +33,8 @@ const REPLACED_SHARE_MAX = 0.75;
 const BYTES_PER_MARK = 256;
 /** A place is free again after a whole pass of the sweep, which is so many of its ends. */
 const SWEEP_ENDS = 2;
+/** Arenas whose memory one trim() gives back. A range deletion drops up to two thousand. */
+const RELEASED_ARENAS_MAX = 8;
 
 /** What images need of the memtable. */
 export interface ImageIndex {
@@ -96,13 +98,15 @@ export class Images {
     const marks = 2 ** Math.ceil(Math.log2(1 + capacity / BYTES_PER_MARK));
     if (marks > this.#firstReads.length || marks * 4 <= this.#firstReads.length)
       this.#firstReads = new Uint16Array(marks);
-    this.trim();
+    do this.trim();
+    while (this.isDue && this.slabBytes + this.#dropped.length * this.#arenaBytes > capacity);
   }
 
   /** Gives back all memory that can go. REQUIRES: as trim(). */
   shrinkTo(capacityBytes: number): void {
     for (const arena of this.#undone.splice(0)) this.#drop(arena);
     this.resize(Math.min(this.#capacityBytes, capacityBytes));
+    while (this.isDue) this.trim();
     for (const arena of this.#spare.splice(0)) this.#release(arena);
   }
 
@@ -214,11 +218,12 @@ export class Images {
   }
 
   #recycle(): void {
-    for (const arena of this.#dropped.splice(0)) {
+    const count = this.#spareMax - this.#spare.length + RELEASED_ARENAS_MAX;
+    for (const arena of this.#dropped.splice(-count)) {
       if (this.#spare.length < this.#spareMax) this.#spare.push(arena);
       else this.#release(arena);
     }
-    this.isDue = false;
+    this.isDue = this.#dropped.length > 0;
   }
 
   /** The arena is kept: a SharedArrayBuffer is freed only when the collectors of all threads agree. */

@@ -30,11 +30,17 @@ import { tableIdOf, tablePath } from "../table/table-writer.ts";
 import type { LsmTuning } from "../tuning.ts";
 import { TableHandle, Version } from "./version.ts";
 
+/** Opening a table reads its filter and index. An edit yields after it has opened tables of so many bytes. */
+const OPENED_BYTES_MAX = 16 * 1024 * 1024;
+/** Tables that are closed and removed in one step. A deletion of all keys may free thousands. */
+export const DROPPED_TABLES_MAX = 64;
+
 export interface TableStoreOptions {
   readonly fileSystem: FileSystem;
   readonly directory: string;
   readonly tuning: LsmTuning;
   nowMicros(): number;
+  nextTurn(): Promise<void> | undefined;
   onError(error: Error): void;
   /** Called after each edit, with the new version in place. */
   onInstalled(): void;
@@ -56,6 +62,10 @@ export class TableStore {
   #failure: Error | undefined = undefined;
   /** Files being removed. */
   #removals: Promise<void> = Promise.resolve();
+  /** Unused tables that wait for a later step, and the number dropped since the directory's last sync. */
+  readonly #unused: TableReader[] = [];
+  #droppedCount = 0;
+  #isSyncQueued = false;
   #closed = false;
 
   /** Opens the directory: reads the manifest, opens all tables, removes files that no version names. */
@@ -133,7 +143,8 @@ export class TableStore {
   /** Resolves when the edits asked for so far, and removals of files, are done. */
   async settled(): Promise<void> {
     await this.#edits;
-    await this.#removals;
+    for (let awaited: Promise<void> | undefined; awaited !== this.#removals; await awaited)
+      awaited = this.#removals;
   }
 
   /** Removes table files that no version will name. */
@@ -148,6 +159,7 @@ export class TableStore {
     this.#closed = true;
     this.#manifest.close();
     for (const handle of this.#version.handles.values()) handle.reader.close();
+    for (const reader of this.#unused.splice(0)) reader.close();
     // A store that takes this one's place has a cache of its own.
     this.cache.unpinAll();
     this.cache.resize(0);
@@ -163,8 +175,15 @@ export class TableStore {
     if (typeof state === "string") assert(false, `an edit does not fit: ${state}`);
     const handles = new Map(before.handles);
     for (const id of edit.removed) handles.delete(id);
+    let openedBytes = 0;
     for (const { table } of edit.added) {
-      handles.set(table.id, before.handles.get(table.id) ?? this.#open(table));
+      if (openedBytes >= OPENED_BYTES_MAX) {
+        await this.#options.nextTurn();
+        openedBytes = 0;
+      }
+      const moved = before.handles.get(table.id);
+      if (moved === undefined) openedBytes += table.bytes;
+      handles.set(table.id, moved ?? this.#open(table));
     }
     await this.#manifest.append(edit, state);
     this.#version = new Version(state, handles);
@@ -191,11 +210,18 @@ export class TableStore {
       pace: this.pace,
       memory: this.memory,
     });
-    return new TableHandle(reader, (handle) => {
-      handle.reader.close();
-      this.#options.onUnused(handle.reader.id);
-      this.#remove(handle.reader.id);
-    });
+    return new TableHandle(reader, () => this.#drop(reader));
+  }
+
+  #drop(reader: TableReader): void {
+    if (this.#droppedCount === DROPPED_TABLES_MAX) {
+      this.#unused.push(reader);
+      return;
+    }
+    this.#droppedCount++;
+    reader.close();
+    this.#options.onUnused(reader.id);
+    this.#remove(reader.id);
   }
 
   #remove(id: number): void {
@@ -206,10 +232,15 @@ export class TableStore {
       this.#fail(error as Error);
       return;
     }
+    if (this.#isSyncQueued) return;
+    this.#isSyncQueued = true;
     this.#removals = this.#removals.then(async () => {
+      this.#isSyncQueued = false;
       if (this.#closed) return;
       try {
         await fileSystem.syncDirectoryAsync(directory);
+        this.#droppedCount = 0;
+        for (const reader of this.#unused.splice(-DROPPED_TABLES_MAX)) this.#drop(reader);
       } catch (error) {
         this.#fail(error as Error);
       }

@@ -23,6 +23,11 @@ import type { TablePool } from "./table-pool.ts";
 
 /** Of smaller tables records are read: a few keys that were made to share a fingerprint would be many there. */
 const SMALL_TABLE_RECORDS = 256;
+/** The read of a block costs about as much as these bytes of a column, which has so many records in them. */
+const BLOCK_COST_BYTES = 5120;
+const BLOCK_COST_RECORDS = 1024;
+/** Share of a column's cost that may go into blocks before the keys have advanced in the table. */
+const BLOCKS_LEAD = 1 / 16;
 
 export interface CountTables {
   readonly pool: TablePool;
@@ -30,6 +35,8 @@ export interface CountTables {
   readonly levels: readonly (readonly TableMeta[])[];
   /** Per slot: records of lower sequences are hidden (range-deletions.ts). */
   readonly hidden: Float64Array;
+  /** If few keys pass the filter of a table, their blocks are read in place of its column. */
+  readonly mayReadBlocks?: boolean;
 }
 
 export class CountResolver {
@@ -41,8 +48,9 @@ export class CountResolver {
   /** The runs that have a table for the positions up to #spanEnd. */
   #spanning: RunCursor[] = [];
   #spanEnd = -1;
-  /** Fingerprints of so many tables have been read. */
-  columnsRead = 0;
+  /** About how many bytes of columns and blocks have been read. */
+  bytesRead = 0;
+  readonly #mayReadBlocks: boolean;
   readonly #query = emptyQuery();
   readonly #found = new RecordView();
 
@@ -50,6 +58,7 @@ export class CountResolver {
     this.#pool = tables.pool;
     this.#directory = tables.directory;
     this.#hidden = tables.hidden;
+    this.#mayReadBlocks = tables.mayReadBlocks ?? false;
     for (const run of [...level0Runs(tables.levels[0]!), ...tables.levels.slice(1)]) {
       if (run.length > 0) this.#runs.push(new RunCursor(run));
     }
@@ -99,7 +108,10 @@ export class CountResolver {
       // Tables below may hold newer records of other keys, so this one being hidden ends nothing.
       if (table.maxSequence < hidden) continue;
       const isPartlyHidden = hidden > table.cleanSequence && hidden >= table.minSequence;
-      const isRead = isPartlyHidden || table.recordCount < SMALL_TABLE_RECORDS;
+      const isRead =
+        isPartlyHidden ||
+        table.recordCount < SMALL_TABLE_RECORDS ||
+        this.#prefersBlock(run, record);
       const state = isRead
         ? KeyState.UNSURE
         : this.#column(run, table).find(this.#query, fingerprint);
@@ -111,8 +123,18 @@ export class CountResolver {
     return false;
   }
 
+  /** Whether blocks cost less than the table's column, at the rate at which keys have needed them so far. */
+  #prefersBlock(run: RunCursor, { slot, hash }: RecordView): boolean {
+    if (!this.#mayReadBlocks || run.column !== undefined) return false;
+    const { minPosition, maxPosition, recordCount } = run.table;
+    const passed = (positionOf(slot, hash) - minPosition) / (maxPosition - minPosition + 1);
+    return (run.blocksRead + 1) * BLOCK_COST_RECORDS < recordCount * (passed + BLOCKS_LEAD);
+  }
+
   /** What the table's record of the key says; undefined: there is none. */
   #readsLive(run: RunCursor, table: TableMeta, fingerprint: number): boolean | undefined {
+    run.blocksRead++;
+    this.bytesRead += BLOCK_COST_BYTES;
     try {
       const status = this.#reader(run, table).find(this.#query, this.#found);
       if (status !== FindStatus.FOUND) return undefined;
@@ -209,7 +231,7 @@ export class CountResolver {
   #column(run: RunCursor, table: TableMeta): FingerprintColumn {
     if (run.column === undefined) {
       run.column = this.#pool.fingerprints(this.#directory, table);
-      this.columnsRead++;
+      this.bytesRead += run.column.memoryBytes;
     }
     return run.column;
   }
@@ -224,6 +246,7 @@ export class CountResolver {
 class RunCursor {
   reader: TableReader | undefined = undefined;
   column: FingerprintColumn | undefined = undefined;
+  blocksRead = 0;
   readonly #tables: readonly TableMeta[];
   #index = 0;
 
@@ -236,6 +259,7 @@ class RunCursor {
     while (this.#index < tables.length && tables[this.#index]!.maxPosition < position) {
       this.#index++;
       this.reader = undefined;
+      this.blocksRead = 0;
       this.#freeColumn();
     }
     const table = tables[this.#index];

@@ -37,9 +37,10 @@ const SLICE_BYTES = 1024 * 1024;
 const SLICE_RECORDS = 65_536;
 /** The same where nothing is written, only counted. */
 const COUNTED_RECORDS = 8192;
+const COUNTED_BYTES = 1024 * 1024;
 
 export function* runFlush(job: FlushJob, pool: TablePool): JobSteps {
-  const sorted = new SortedSources(job.sources);
+  const sorted = yield* SortedSources.inSteps(job.sources);
   yield 0;
   const last = job.sources.at(-1)!;
   const sourceBytes = job.sources.reduce((sum, source) => sum + source.bytes.byteLength, 0);
@@ -202,19 +203,27 @@ const delta = (
 
 /** Flushes go on between two steps: they are short. */
 export function* runResolve(job: ResolveJob, pool: TablePool): JobSteps {
-  const sorted = new SortedSources(job.sources);
+  const sorted = yield* SortedSources.inSteps(job.sources);
   yield 0;
   const deltas = new Float64Array(STORED_SLOT_COUNT * job.sources.length);
   const hidden = hiddenBelow([...job.rangeDeletions, ...sorted.rangeDeletions]);
-  const tables = new CountResolver({ pool, directory: job.directory, levels: job.levels, hidden });
+  const tables = new CountResolver({
+    pool,
+    directory: job.directory,
+    levels: job.levels,
+    hidden,
+    mayReadBlocks: !job.withReplaced,
+  });
   const record = new RecordView();
   const replaced = new ReplacedBytes();
   const replacements = new Replacements(job.sources, sorted.count, tables, replaced);
   let isOlderVersion = false;
-  let columns = 0;
+  let stepEndBytes = COUNTED_BYTES;
   for (let i = 0; i < sorted.count; i++) {
-    if (i % COUNTED_RECORDS === COUNTED_RECORDS - 1 || tables.columnsRead > columns) yield 0;
-    columns = tables.columnsRead;
+    if (i % COUNTED_RECORDS === COUNTED_RECORDS - 1 || tables.bytesRead > stepEndBytes) {
+      yield 0;
+      stepEndBytes = tables.bytesRead + COUNTED_BYTES;
+    }
     const skips = isOlderVersion || !job.withReplaced;
     isOlderVersion = sorted.sameAsNext(i);
     const isMarked = sorted.isMarked(i);
@@ -230,6 +239,7 @@ export function* runResolve(job: ResolveJob, pool: TablePool): JobSteps {
   sorted.free();
   return {
     ...EMPTY_RESULT,
+    bytesRead: tables.bytesRead,
     deltas,
     rangeDeletions: sorted.rangeDeletions,
     replacedBytes: replaced.total,

@@ -60,12 +60,14 @@ const BATCH = 32;
 const LINE_WORDS = 16;
 /** An arena is numbered in two bytes. */
 const ARENAS_MAX = 1 << 16;
+/** A sort of more records yields after each source, and after so many records of a pass. */
+const STEP_RECORDS = 1 << 19;
 
 export class SortedSources {
   /** Records in order, without RANGE_DELETION and PATCH records. */
   count = 0;
   /** The RANGE_DELETION records that no newer one covers, ascending by sequence. */
-  readonly rangeDeletions: readonly RangeDeletion[];
+  readonly rangeDeletions: RangeDeletion[] = [];
   /** Only keeps the reads of #touch alive. */
   touched = 0;
   readonly #arenas: Uint8Array[] = [];
@@ -76,15 +78,28 @@ export class SortedSources {
   /** Per arena: the sequence of the record with rank r is sequenceBase − r; that of an image sequenceBase + its ordinal. */
   readonly #sequenceBase: number[] = [];
   readonly #sourceCount: number;
-  readonly #prefixes: Uint32Array;
-  readonly #order: Uint32Array;
+  #prefixes: Uint32Array;
+  #order: Uint32Array;
   /** Only until the sort: the key space by rank, all of them ORed, and the next rank. */
   readonly #spaces: Uint16Array;
   #allSpaces = 0;
   #rank = 0;
 
   /** Takes the sources oldest first. Borrows their memory. */
-  constructor(sources: readonly FlushSource[]) {
+  static *inSteps(sources: readonly FlushSource[]): Generator<number, SortedSources, void> {
+    const sorted = new SortedSources(sources);
+    yield* sorted.#sort(sources);
+    return sorted;
+  }
+
+  /** As inSteps(), at once. */
+  static of(sources: readonly FlushSource[]): SortedSources {
+    const sorted = new SortedSources(sources);
+    for (const _ of sorted.#sort(sources));
+    return sorted;
+  }
+
+  private constructor(sources: readonly FlushSource[]) {
     let total = 0;
     for (const source of sources) {
       this.#addArena(source.bytes);
@@ -97,19 +112,22 @@ export class SortedSources {
     this.#prefixes = new Uint32Array(total);
     this.#order = new Uint32Array(total);
     this.#spaces = new Uint16Array(total);
-    const deletions: RangeDeletion[] = [];
+  }
+
+  *#sort(sources: readonly FlushSource[]): Generator<number, void, void> {
     for (let s = sources.length - 1; s >= 0; s--) {
       for (const images of sources[s]!.images ?? []) this.#addImages(sources[s]!, images);
-      this.#addRecords(sources[s]!, s, deletions);
+      this.#addRecords(sources[s]!, s, this.rangeDeletions);
+      if (this.#rank > STEP_RECORDS) yield 0;
     }
-    this.rangeDeletions = deletions.reverse();
-    const byPrefix = radixSort(this.#prefixes, this.#order, this.count);
+    this.rangeDeletions.reverse();
+    const byPrefix = yield* radixSort(this.#prefixes, this.#order, this.count);
     const sorted =
       this.#allSpaces === 0 ? byPrefix : sortBySpace(byPrefix, this.#spaces, this.count);
     freeBuffer(this.#spaces);
     this.#prefixes = sorted.keys;
     this.#order = sorted.values;
-    this.#sortRuns();
+    for (let at = this.#sortRuns(0); at < this.count; at = this.#sortRuns(at)) yield 0;
   }
 
   #addArena(bytes: SharedArrayBuffer): number {
@@ -241,17 +259,20 @@ export class SortedSources {
     this.touched = sum;
   }
 
-  #sortRuns(): void {
+  /** Sorts the runs of one step. Returns the start of the next run. */
+  #sortRuns(first: number): number {
     const prefixes = this.#prefixes;
     const count = this.count;
-    let start = 0;
-    while (start < count) {
+    const stepEnd = Math.min(count, first + STEP_RECORDS);
+    let start = first;
+    while (start < stepEnd) {
       const prefix = prefixes[start]!;
       let end = start + 1;
       while (end < count && prefixes[end] === prefix) end++;
       if (end - start > 1) this.#sortRun(start, end);
       start = end;
     }
+    return start;
   }
 
   #sortRun(start: number, end: number): void {
@@ -366,8 +387,8 @@ const sortBySpace = ({ keys, values }: Pairs, spaces: Uint16Array, count: number
   return sorted;
 };
 
-/** Sorts `count` pairs by key, stably. Uses the arrays it is given as scratch. */
-const radixSort = (keys: Uint32Array, values: Uint32Array, count: number): Pairs => {
+/** Returns for each pass and digit where its keys begin. */
+const digitStarts = (keys: Uint32Array, count: number): Uint32Array => {
   const starts = new Uint32Array(3 * RADIX);
   for (let i = 0; i < count; i++) {
     const key = keys[i]!;
@@ -383,23 +404,47 @@ const radixSort = (keys: Uint32Array, values: Uint32Array, count: number): Pairs
       sum += size;
     }
   }
-  let fromKeys: Uint32Array = keys;
-  let fromValues: Uint32Array = values;
-  let toKeys: Uint32Array = new Uint32Array(count);
-  let toValues: Uint32Array = new Uint32Array(count);
-  for (let pass = 0; pass < 3; pass++) {
-    const shift = pass * RADIX_BITS;
-    const base = pass * RADIX;
-    for (let i = 0; i < count; i++) {
-      const key = fromKeys[i]!;
-      const at = starts[base + ((key >>> shift) & RADIX_MASK)]!++;
-      toKeys[at] = key;
-      toValues[at] = fromValues[i]!;
-    }
-    [fromKeys, toKeys] = [toKeys, fromKeys];
-    [fromValues, toValues] = [toValues, fromValues];
-  }
-  freeBuffer(toKeys);
-  freeBuffer(toValues);
-  return { keys: fromKeys, values: fromValues };
+  return starts;
 };
+
+/** Moves the pairs of one step to the places of their digits. */
+const distribute = (
+  from: Pairs,
+  to: Pairs,
+  starts: Uint32Array,
+  pass: number,
+  first: number,
+): void => {
+  const { keys, values } = from;
+  const { keys: toKeys, values: toValues } = to;
+  const shift = pass * RADIX_BITS;
+  const base = pass * RADIX;
+  const end = Math.min(first + STEP_RECORDS, keys.length, toKeys.length);
+  for (let i = first; i < end; i++) {
+    const key = keys[i]!;
+    const at = starts[base + ((key >>> shift) & RADIX_MASK)]!++;
+    toKeys[at] = key;
+    toValues[at] = values[i]!;
+  }
+};
+
+/** Sorts `count` pairs by key, stably. Uses the arrays it is given as scratch. */
+function* radixSort(
+  keys: Uint32Array,
+  values: Uint32Array,
+  count: number,
+): Generator<number, Pairs, void> {
+  const starts = digitStarts(keys, count);
+  let from: Pairs = { keys, values };
+  let to: Pairs = { keys: new Uint32Array(count), values: new Uint32Array(count) };
+  for (let pass = 0; pass < 3; pass++) {
+    for (let first = 0; first < count; first += STEP_RECORDS) {
+      if (count > STEP_RECORDS) yield 0;
+      distribute(from, to, starts, pass, first);
+    }
+    [from, to] = [to, from];
+  }
+  freeBuffer(to.keys);
+  freeBuffer(to.values);
+  return from;
+}

@@ -1,6 +1,7 @@
 /**
  * Advances storage jobs a step at a time. Short jobs (flush, forget) run one after the other, each before the next step
- * of a long one. Long ones are merges, and jobs that only read tables (counts, sweeps): they take turns.
+ * of a long one. Long ones are merges, and jobs that only read tables (surveys, sweeps): they take turns.
+ * A count of keys gets most steps, even beside a flush, since a client may wait for it.
  *
  * While merges are behind, a flush leaves the running merge a share of the steps. Flushes in a row would starve it otherwise.
  */
@@ -34,10 +35,15 @@ interface Task {
   readonly mergeShare: number;
 }
 
+/** Steps of a count for each step of another job. */
+const COUNT_STEPS = 12;
+
 export class JobRunner {
   /** How long the long job should rest after its last step to keep to its rate, in milliseconds. */
   restMs = 0;
   readonly #pool: TablePool;
+  readonly #keyCounts: Task[] = [];
+  #countStepsLeft = COUNT_STEPS;
   readonly #short: Task[] = [];
   readonly #long: Task[] = [];
   readonly #counting: Task[] = [];
@@ -60,7 +66,8 @@ export class JobRunner {
       bytesPerSecond,
       mergeShare,
     };
-    if (job.kind === "resolve" || job.kind === "sweep" || job.kind === "victims")
+    if (job.kind === "resolve" && !job.withReplaced) this.#keyCounts.push(task);
+    else if (job.kind === "resolve" || job.kind === "sweep" || job.kind === "victims")
       this.#counting.push(task);
     else (isLong ? this.#long : this.#short).push(task);
   }
@@ -69,7 +76,7 @@ export class JobRunner {
   step(): boolean {
     this.restMs = 0;
     const hasShort = this.#short.length > 0;
-    const queue = hasShort ? this.#nextBesideShort() : this.#nextLong();
+    const queue = this.#countOr(hasShort ? this.#nextBesideShort() : this.#nextLong());
     const task = queue[0];
     if (task === undefined) return false;
     try {
@@ -108,6 +115,15 @@ export class JobRunner {
     const isAlone = this.#long.length === 0 || this.#long[0]!.bytesPerSecond > 0;
     this.#isCountingNext = isAlone || !this.#isCountingNext;
     return this.#isCountingNext ? this.#counting : this.#long;
+  }
+
+  #countOr(others: Task[]): Task[] {
+    // A merge that keeps to a rate would have the count rest too.
+    const isAlone = others[0]?.bytesPerSecond !== 0;
+    if (this.#keyCounts.length > 0 && (isAlone || this.#countStepsLeft-- > 0))
+      return this.#keyCounts;
+    this.#countStepsLeft = COUNT_STEPS;
+    return others;
   }
 
   /** What jobs may take, about: files of tables, and memory for filters and indexes. */

@@ -16,7 +16,7 @@ export class SortedRun implements RecordIterator {
 
   /** Takes the sources oldest first. */
   constructor(sources: readonly FlushSource[]) {
-    this.#sorted = new SortedSources(sources);
+    this.#sorted = SortedSources.of(sources);
   }
 
   get rangeDeletions(): readonly RangeDeletion[] {

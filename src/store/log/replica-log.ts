@@ -9,7 +9,7 @@
  * neither reads nor tables get records that are not committed. The time of a replica is the clock of the newest applied
  * frame.
  *
- * A frame of many records is indexed in slices, so that this node goes on answering its writer. The store is held meanwhile.
+ * Many records, of one frame or of several, are indexed in slices, so that this node goes on answering its writer. The store is held meanwhile.
  * So it is while patches wait for a slow disk.
  *
  * Frames that wait must be in memory. They may fill every arena:
@@ -28,7 +28,7 @@ import { FRAME_HEADER_BYTES, type FrameFields } from "../../wal/frame.ts";
 import type { AppendEffects, Log } from "../../wal/log.ts";
 import type { Arena, Segment } from "../../wal/segment.ts";
 import type { CommitPipeline, PendingFrame } from "./commit-pipeline.ts";
-import type { Replay, ReplayedFrame } from "./replay.ts";
+import { type Replay, type ReplayedFrame, SLICE_RECORDS } from "./replay.ts";
 import type { Segments } from "./segments.ts";
 
 /** Applied frames are removed from the front of the queue in batches of this size. */
@@ -54,6 +54,8 @@ export class ReplicaLog implements AppendEffects {
   /** Frames, oldest first. Those from #next on are not applied yet. */
   readonly #waiting: ReplayedFrame[] = [];
   #next = 0;
+  /** The number of replayed records when the present slice began. */
+  #sliceStart = 0;
   #applied: PendingFrame = { index: 0, segment: 0, end: 0, nextSequence: 0 };
   /** The newest commit that has arrived while the store was held; 0 if none waits. */
   #deferredIndex = 0;
@@ -119,8 +121,8 @@ export class ReplicaLog implements AppendEffects {
   }
 
   /**
-   * Takes a frame that recovery has found; `knownCommitted` is the highest index that is known by then. Returns a promise if a
-   * long frame is indexed in slices: a deposed writer recovers while it has to answer other nodes.
+   * Takes a frame that recovery has found; `knownCommitted` is the highest index that is known by then. Returns a promise after
+   * each slice: a deposed writer recovers while it has to answer other nodes.
    */
   recover(frame: ReplayedFrame, knownCommitted: number): Promise<void> | undefined {
     this.#waiting.push(frame);
@@ -134,6 +136,7 @@ export class ReplicaLog implements AppendEffects {
 
   /** The wait between two slices. */
   #nextTurn(): Promise<void> {
+    this.#sliceStart = this.#replay.records;
     const loading = this.#replay.load(this.#waiting, this.#next);
     return loading ?? this.#clock.scheduler.nextTurn(WorkGroup.URGENT);
   }
@@ -167,6 +170,7 @@ export class ReplicaLog implements AppendEffects {
       this.#deferredIndex = Math.max(this.#deferredIndex, index);
       return;
     }
+    this.#sliceStart = this.#replay.records;
     if (this.#apply(index, true)) this.#commitNow(index);
     else this.#segments.report(this.#commitInSlices(index));
   }
@@ -273,11 +277,12 @@ export class ReplicaLog implements AppendEffects {
     this.#segments.adopt(this.#unadopted.shift()!, firstSequence);
   }
 
-  /** Applies the frames up to `index`. With `isSliced` it stops within each long one, and then returns false. */
+  /** Applies the frames up to `index`. With `isSliced` it stops after a slice, and then returns false. */
   #apply(index: number, isSliced = false): boolean {
     for (;;) {
       const frame = this.#waiting[this.#next];
       if (frame === undefined || frame.fields.index > index) break;
+      if (isSliced && this.#replay.records - this.#sliceStart >= SLICE_RECORDS) return false;
       if (!this.#indexRecords(frame, isSliced)) return false;
       this.#next++;
       this.#noteApplied(frame);

@@ -64,6 +64,10 @@ const RELEASE_DIVISOR = 8;
 const RETRY_CALLS = 5;
 /** A recovered segment with less free room than this takes no more records. */
 const RESUME_ROOM_BYTES = 64 * 1024;
+/** The flushes of a smaller pool keep the marks few by themselves (key-counting.ts). */
+const COUNT_AHEAD_POOL_BYTES = 192 * 1024 * 1024;
+/** One call of resize() releases the arenas of at most so many bytes, or one. */
+const RESIZE_BYTES_MAX = 64 * 1024 * 1024;
 
 export class Segments {
   readonly #parts: SegmentsParts;
@@ -422,7 +426,8 @@ export class Segments {
     }
     if (pool.excessCount <= 0 || this.#pipeline!.hold.isTaken || this.#isClosing) return;
     const residents = this.#residents;
-    while (pool.excessCount > 0 && residents.length > 1 && residents[0]!.phase === "flushed")
+    const keptMin = Math.max(1, residents.length - Math.ceil(RESIZE_BYTES_MAX / pool.segmentBytes));
+    while (pool.excessCount > 0 && residents.length > keptMin && residents[0]!.phase === "flushed")
       this.#retire(residents.shift()!);
     this.#spare.length = 0;
     if (pool.excessCount > 0) this.maybeFlush();
@@ -490,6 +495,11 @@ export class Segments {
   onCommitted(): void {
     const isSynced = this.#awaitsSync && !this.#pipeline!.isSyncing;
     if (this.#waiters.length > 0 || isSynced) this.maybeFlush();
+    const { count, segmentBytes } = this.#parts.pool;
+    if (this.#isClosing || count * segmentBytes < COUNT_AHEAD_POOL_BYTES) return;
+    const { firstSequence, recordCount } = this.#parts.memtable.active;
+    const counted = this.#counting.countAhead(firstSequence + recordCount);
+    if (counted !== undefined) this.report(counted);
   }
 
   /**

@@ -185,3 +185,30 @@ test.each([
     expect(count).toBe(expected);
   },
 );
+
+test("MemoryKeeper follows a lower maxmemory in steps", async () => {
+  const config = Config.load({ argv: ["--maxmemory", "4gb"], environment: {} });
+  const plan = divideMemory(config);
+  const account = new MemoryAccount(4096 * MIB);
+  const clock = new SimulatedClock(0);
+  const { store } = await openStore({ ...memoryStoreOptions(), ...plan, account });
+  const processMemory = {
+    residentBytes: () => 650 * MIB,
+    collect: () => undefined,
+    collectYoung: () => undefined,
+  };
+  const keeper = new MemoryKeeper(
+    { config, plan, account, clock, processMemory, executor: {} } as unknown as KeeperParts,
+    store,
+  );
+  const { blocks, segments } = store.caches;
+  const slots = blocks.register(1);
+  while (blocks.slabBytes < 300 * MIB) blocks.commit(slots, 0, blocks.begin(500_000).length);
+  config.set([["maxmemory", "1gb"]]);
+  await store.nextTurn();
+  expect([blocks.slabBytes / MIB, segments.arenas.count]).toEqual([284, 9]);
+  for (let look = 0; look < 20; look++) clock.advance(10);
+  expect([blocks.slabBytes / MIB, segments.arenas.count]).toEqual([81, 3]);
+  keeper.stop();
+  await store.close();
+});

@@ -134,3 +134,15 @@ test("Memtable.undo brings back the keys that a unit has deleted before it outgr
     expect(keys.filter((key) => has(memtable, key))).toEqual(kept);
   }
 });
+
+test("the images that a deletion drops are released over several calls", () => {
+  const memtable = new Memtable(PLACE_BYTES, 1 << 16);
+  memtable.activate(segmentOf(1));
+  const { images } = memtable;
+  images.resize(8 * PLACE_BYTES);
+  while (images.slabBytes < images.capacityBytes) images.addClean(4096);
+  memtable.hideBefore(memtable.active.positionOf(FIRST));
+  let calls = 0;
+  for (; images.isDue && calls < 100; calls++) images.trim();
+  expect(calls).toBeWithin(10, 20);
+});

@@ -36,7 +36,7 @@ test("SortedSources orders records of several arenas, newest version first", () 
           sequence = arena.nextSequence;
           return arena.source(first);
         });
-        const sorted = new SortedSources(sources);
+        const sorted = SortedSources.of(sources);
         const views = Array.from({ length: sorted.count }, (_, i) => {
           const view = new RecordView();
           sorted.read(i, view);

@@ -280,6 +280,23 @@ describe("a replica", () => {
     },
   );
 
+  test("indexes many short frames of one commit over several turns", async () => {
+    const count = SLICE_RECORDS / 4;
+    const world = await openWorld(4096 * KIB);
+    const [node] = world.replicas;
+    for (const name of "abcdefgh") {
+      await write(world.writer.session.store, name, count, 1);
+      await settle();
+    }
+    while (await world.ship(node!));
+    const { store } = node!.session;
+    node!.replicated.replica.commit(node!.last);
+    expect(partsOf(store).replay.records).toBe(SLICE_RECORDS);
+    expect(await countOf(store, "h", count)).toBe(count);
+    expect([await sizeOf(store), store.committed]).toEqual([8 * count, node!.last]);
+    await world.close();
+  });
+
   test("becomes the writer with a long frame whose commit has waited for a hold", async () => {
     const count = SLICE_RECORDS + 1;
     const world = await openWorld(2048 * KIB);
