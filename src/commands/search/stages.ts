@@ -131,16 +131,15 @@ export function groupStage(properties: readonly string[], reductions: readonly R
   return (pass, memory) => {
     const groups = new Map<string, { row: ValueRow; accumulators: Accumulator[] }>();
     const accumulatorsOf = (values: readonly RowValue[]): Accumulator[] => {
-      const identity = values.map(identityOf).join();
-      if (!groups.has(identity)) {
+      const identity = values.length === 1 ? identityOf(values[0]) : values.map(identityOf).join();
+      let group = groups.get(identity);
+      if (group === undefined) {
         const row = new Map(properties.map((property, at) => [property, values[at]]));
         memory.use(identity.length + bytesOfValues(row) + 2 * OBJECT_BYTES * reductions.length);
-        groups.set(identity, {
-          row,
-          accumulators: reductions.map(({ reducer }) => reducer(memory)),
-        });
+        group = { row, accumulators: reductions.map(({ reducer }) => reducer(memory)) };
+        groups.set(identity, group);
       }
-      return groups.get(identity)!.accumulators;
+      return group.accumulators;
     };
     return {
       take(row) {

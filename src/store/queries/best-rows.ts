@@ -69,3 +69,34 @@ export class BestRows<Row> {
     rows[at] = row;
   }
 }
+
+/** As BestRows, for rows that mostly come in order: each of those costs one comparison (`bench search`). */
+export class SortedRows<Row> {
+  readonly rows: Row[] = [];
+  readonly #count: number;
+  readonly #order: RowOrder<Row>;
+  readonly #memory: QueryMemory;
+
+  constructor(count: number, order: RowOrder<Row>, memory: QueryMemory) {
+    this.#count = count;
+    this.#order = order;
+    this.#memory = memory;
+  }
+
+  get last(): Row | undefined {
+    return this.rows.length < this.#count ? undefined : this.rows.at(-1);
+  }
+
+  add(row: Row): void {
+    const { rows } = this;
+    const { compare, bytesOf } = this.#order;
+    this.#memory.use(bytesOf(row));
+    let low = 0;
+    for (let high = rows.length, at = high - 1; low < high; at = (low + high) >>> 1)
+      if (compare(rows[at]!, row) <= 0) low = at + 1;
+      else high = at;
+    if (low === rows.length) rows.push(row);
+    else rows.splice(low, 0, row);
+    if (rows.length > this.#count) this.#memory.use(-bytesOf(rows.pop()!));
+  }
+}
