@@ -22,6 +22,7 @@ import { openRing } from "./app/node/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node/node-parts.ts";
 import { startStandalone } from "./app/node/standalone-node.ts";
 import { TlsSetup } from "./app/node/tls-setup.ts";
+import { WarmUp } from "./app/warm-up/warm-up.ts";
 import { type Clock, SystemClock } from "./base/clock.ts";
 import { DirectoryLock } from "./base/disk/directory-lock.ts";
 import { DiskFileSystem } from "./base/disk/file-system.ts";
@@ -56,6 +57,7 @@ const COMMAND = process.env["DKV_COMMAND"] ?? "dkv";
 
 /** The node that `config` describes. Its parts are made here, from the real clock, disk and network. */
 async function startNode(config: Config, parts: NodeParts): Promise<RunningNode> {
+  const warmUp = new WarmUp(parts, parts.logger.child("server"));
   if (!config.get("cluster-enabled")) {
     if (config.get("zookeeper") !== "")
       parts.logger.child("server").warn({}, "zookeeper has no effect without cluster-enabled yes");
@@ -63,7 +65,7 @@ async function startNode(config: Config, parts: NodeParts): Promise<RunningNode>
       parts.logger
         .child("server")
         .warn({}, "sentinel-port has no effect without cluster-enabled yes");
-    return startStandalone(parts);
+    return startStandalone(parts, (store) => warmUp.beforeServing(store));
   }
   // Loaded only here: a server by itself starts sooner (`npm run bench -- start`).
   const [{ clusterSettings }, { openCoordinator }, { ClusteredNode }] = await Promise.all([
@@ -80,7 +82,12 @@ async function startNode(config: Config, parts: NodeParts): Promise<RunningNode>
   const log = logger.child("cluster");
   log.info({ zookeeper: config.get("zookeeper") }, "joining the cluster");
   const coordinator = openCoordinator(config, { clock, logger: log, random: Math.random });
-  return ClusteredNode.start(parts, settings, coordinator);
+  const node = await ClusteredNode.start(parts, settings, coordinator);
+  const { server } = node;
+  warmUp.whileReplica(() =>
+    node.member?.role === "replica" && !server.isStopping ? server.context.store : undefined,
+  );
+  return node;
 }
 
 /** Loaded only where it is asked for: a server without it starts sooner. */

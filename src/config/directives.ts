@@ -365,6 +365,10 @@ const ENGINE = {
     default: "auto",
     help: "Whether lookups read past the page cache. `auto` does so while the tables are over twice the memory of the container or machine, and the page cache has under a third of the blocks that are read.",
   }),
+  "engine-warm-up-ms": fixed("engine", integer({ min: 0, max: 60_000 }), {
+    default: "3000",
+    help: "Longest time for which a standalone server with 32 MiB of data or more runs commands on a scratch store before it listens, so that their code is compiled. A replica does so in the background, for up to ten times as long. 0 turns both off.",
+  }),
   "engine-slow-read-micros": fixed("engine", integer({ min: 1, max: 10_000_000 }), {
     default: "1000",
     help: "A synchronous read of a table that takes longer is slow. Once slow reads take a tenth of the time, only commands that cannot wait read synchronously.",

@@ -51,7 +51,7 @@ export interface ServerContext {
   /** Set while a copy of Redis's data is loaded. */
   loading: Loading | undefined;
   /** Undefined on a server that cannot follow a master, as in tests. */
-  following?: Following;
+  following: Following | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly statistics: Statistics;

@@ -57,7 +57,7 @@ import { MigrateLinkPool } from "./migrate-links.ts";
 import { NodeVisit, type NodeVisitParts } from "./peers/node-visit.ts";
 import { PeerLink } from "./peers/peer-link.ts";
 import { ConnectionAdmission } from "./ports/admission.ts";
-import { Listeners } from "./ports/listeners.ts";
+import { Listeners, type SessionFactory } from "./ports/listeners.ts";
 import { Session } from "./session.ts";
 import { applyEncodingLimits, followSettings } from "./settings.ts";
 import { StallWatch } from "./stall-watch.ts";
@@ -127,9 +127,8 @@ export class Server {
 
   constructor(options: ServerOptions) {
     this.#options = options;
-    const { config, store, clock, logger } = options;
+    const { config, store, clock, logger, cluster: node } = options;
     const statistics = new Statistics(clock.wallMs());
-    const node = options.cluster;
     const blockedClients = new BlockedClients(clock, statistics);
     const executor = new Executor(clock, COMMAND_HANDLERS);
     const scripts = new ScriptRunner(executor, clock, config);
@@ -145,6 +144,7 @@ export class Server {
       commandNames: new CommandNames(config.renamedCommands),
       store,
       loading: undefined,
+      following: undefined,
       clock,
       logger,
       statistics,
@@ -410,11 +410,16 @@ export class Server {
     this.stalls.adopt(this.#context.store);
     const { ring } = this.#options;
     if (ring !== undefined) ring.preview = new KeyPreview((keys) => this.#context.store.warm(keys));
-    this.#listeners.listen(
-      (socket) =>
-        new Session(this.#newClientId(), socket, this.#host, this.#context.users.newcomer),
-    );
+    this.#listeners.listen(this.#makeSession);
   }
+
+  /** Returns the handler that serves a local socket which is connected already. */
+  socketHandler(): Bun.SocketHandler<Session | undefined> {
+    return this.#listeners.handlerOf(true, this.#makeSession);
+  }
+
+  readonly #makeSession: SessionFactory = (socket) =>
+    new Session(this.#newClientId(), socket, this.#host, this.#context.users.newcomer);
 
   /** Opens a PeerLink for the units that another node forwards over one link. REQUIRES: a node of a cluster. */
   peerLink(): PeerLink {

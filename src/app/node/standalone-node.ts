@@ -7,6 +7,7 @@ import { Replicaof } from "../../migration/load/replicaof.ts";
 import { Server } from "../../server/server.ts";
 import { RESTORED_SET_FILE } from "../../store/directory/restore-marker.ts";
 import { openStore } from "../../store/open-store.ts";
+import type { Store } from "../../store/store.ts";
 import { watchBackup } from "./backup-watch.ts";
 import { MemoryKeeper } from "./memory-keeper.ts";
 import { type NodeParts, type RunningNode, serverOptions, storeOptions } from "./node-parts.ts";
@@ -19,7 +20,10 @@ const STORE_RANDOM_BYTES = 24;
  * Resolves when the node is ready, which is after an import of Redis's files. Throws StartupError if the directory belongs to a
  * node of a cluster, if a port is taken, or if the import fails.
  */
-export async function startStandalone(parts: NodeParts): Promise<RunningNode> {
+export async function startStandalone(
+  parts: NodeParts,
+  warmUp?: (store: Store) => Promise<void>,
+): Promise<RunningNode> {
   const { clock, logger, random } = parts;
   refuseMember(parts);
   const archiver = await openArchiver(parts);
@@ -41,7 +45,6 @@ export async function startStandalone(parts: NodeParts): Promise<RunningNode> {
   const keeper = new MemoryKeeper(parts, store);
   const listening = new Server({ ...serverOptions(parts), store, onInput: () => keeper.wake() });
   server = listening;
-  keeper.onTimer = (lateMs) => listening.stalls.sample(lateMs);
   watchBackup(archiver, listening.context);
   storeUsersInFile(parts, listening.context.users, logger.child("server"), (users) =>
     backup?.keepUsers(users),
@@ -53,6 +56,8 @@ export async function startStandalone(parts: NodeParts): Promise<RunningNode> {
     await archiver?.close();
     await store.close();
   };
+  if (firstStart === undefined) await warmUp?.(store);
+  keeper.onTimer = (lateMs) => listening.stalls.sample(lateMs);
   listening.listen();
   if (firstStart !== undefined) {
     // An import that fails is deleted, so its log is not kept. The first base has its data.

@@ -5,7 +5,7 @@
  *
  * A connection to `tls-port` comes here after its handshake (tls-listener.ts), and the ring never adopts it.
  */
-import type { Socket, SocketListener, UnixSocketOptions } from "bun";
+import type { Socket, SocketHandler, SocketListener, UnixSocketOptions } from "bun";
 import type { Clock } from "../../base/clock.ts";
 import { StartupError } from "../../base/errors.ts";
 import type { Logger } from "../../base/logger.ts";
@@ -76,6 +76,21 @@ export class Listeners {
     this.#listeners.push(...listenOnAll(tcp, (place) => this.#listenOn(place, makeSession)));
   }
 
+  /** Returns the handler for the sockets of a port without TLS. */
+  handlerOf(isLocal: boolean, makeSession: SessionFactory): SocketHandler<Session | undefined> {
+    const { onData } = this.#options;
+    return {
+      open: (socket) => this.#onOpen(socket as Socket<Session>, isLocal, makeSession),
+      data: ({ data: session }, chunk) => {
+        if (session !== undefined && !onData(session, chunk)) freeBuffer(chunk);
+      },
+      drain: (socket) => socket.data?.onDrain(),
+      end: (socket) => socket.data?.onEnd(),
+      close: (socket) => socket.data?.onClose(),
+      error: () => undefined,
+    };
+  }
+
   /** Accepts no more connections. Those that are open stay. */
   stop(): void {
     this.#isStopped = true;
@@ -106,22 +121,13 @@ export class Listeners {
     place: TcpPlace | { unix: string },
     makeSession: SessionFactory,
   ): SocketListener<Session | undefined> {
-    const { listen, onData } = this.#options;
+    const { listen } = this.#options;
     const isLocal = "unix" in place;
     const options: Omit<UnixSocketOptions<Session | undefined>, "unix"> = {
       // A client may close its sending side and still read its replies.
       allowHalfOpen: true,
       data: undefined,
-      socket: {
-        open: (socket) => this.#onOpen(socket as Socket<Session>, isLocal, makeSession),
-        data: ({ data: session }, chunk) => {
-          if (session !== undefined && !onData(session, chunk)) freeBuffer(chunk);
-        },
-        drain: (socket) => socket.data?.onDrain(),
-        end: (socket) => socket.data?.onEnd(),
-        close: (socket) => socket.data?.onClose(),
-        error: () => undefined,
-      },
+      socket: this.handlerOf(isLocal, makeSession),
     };
     return isLocal ? listen({ ...options, ...place }) : listen({ ...options, ...place });
   }
