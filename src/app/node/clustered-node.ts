@@ -236,7 +236,8 @@ export class ClusteredNode implements RunningNode {
       config.onChange(name, () => this.#node.candidacy.configure(preferenceOf(config)));
     this.#keeper = new MemoryKeeper(this.#parts, this.#node.store);
     this.#keeper.onBusy = (willPause) => {
-      if (this.#node.member?.isServing === true) this.#peers.repeatHeartbeats(willPause);
+      if (this.#node.member?.role === "writer") this.#peers.repeatHeartbeats(willPause);
+      this.#transport.keepAlive();
     };
     this.#fullDisk = new FullDiskHandover({
       node: this.#node,

@@ -8,10 +8,11 @@
 import type { Clock } from "../../base/clock.ts";
 import type { Message } from "../replication/message.ts";
 import type { Link } from "../transport/transport.ts";
+import { BUSY_MS_MAX } from "../transport/transport-limits.ts";
 
 const INTERVAL_MS = 150;
-/** A writer whose turn takes longer falls silent, and is replaced. */
-const BUSY_MS_MAX = 3000;
+/** A node that the core has left out of its heartbeats for so long is no peer any more. */
+const LEFT_OUT_MS = 3000;
 
 interface Heartbeat {
   readonly bytes: Uint8Array;
@@ -22,24 +23,29 @@ interface Heartbeat {
 export class BusyHeartbeats {
   readonly #clock: Pick<Clock, "monotonicMs">;
   readonly #last = new Map<string, Heartbeat>();
+  #newestMs = 0;
 
   constructor(clock: Pick<Clock, "monotonicMs">) {
     this.#clock = clock;
   }
 
-  /** Called with each message without frames. */
-  note(to: string, { type }: Message, bytes: Uint8Array): void {
+  /** Called with each message without frames. Returns true for a late heartbeat, which must not wait for the end of the turn. */
+  note(to: string, { type }: Message, bytes: Uint8Array): boolean {
     if (type === "lease-revoked") this.#last.delete(to);
-    if (type !== "append") return;
+    if (type !== "append") return false;
     const nowMs = this.#clock.monotonicMs();
+    const silentMs = nowMs - (this.#last.get(to)?.sentMs ?? nowMs);
     this.#last.set(to, { bytes, madeMs: nowMs, sentMs: nowMs });
+    this.#newestMs = nowMs;
+    return silentMs > INTERVAL_MS;
   }
 
   /** `willPause`: a long step follows, which then has the whole timeout. */
   repeat(channel: number, linkTo: (node: string) => Link | undefined, willPause: boolean): void {
     const nowMs = this.#clock.monotonicMs();
     for (const [to, heartbeat] of this.#last) {
-      if (nowMs - heartbeat.madeMs > BUSY_MS_MAX) this.#last.delete(to);
+      const isLeftOut = this.#newestMs - heartbeat.madeMs > LEFT_OUT_MS;
+      if (isLeftOut || nowMs - heartbeat.madeMs > BUSY_MS_MAX) this.#last.delete(to);
       else if (willPause || nowMs - heartbeat.sentMs >= INTERVAL_MS) {
         const link = linkTo(to);
         heartbeat.sentMs = nowMs;

@@ -98,9 +98,11 @@ export class TransportPeers implements PeerPort {
   send(to: string, message: Message, frames: Uint8Array | undefined): boolean {
     const head = encodeMessage(message, frames?.length ?? 0);
     if (frames === undefined) {
-      this.#heartbeats.note(to, message, head);
+      const isLate = this.#heartbeats.note(to, message, head);
       // Messages without frames may be lost, since the core repeats them.
-      return this.#transport.send(to, "control", CHANNEL, [head]);
+      const isTaken = this.#transport.send(to, "control", CHANNEL, [head]);
+      if (isLate) this.#transport.link(to, "control")?.flush?.();
+      return isTaken;
     }
     if (frames.length <= COPIED_BYTES_MAX)
       return this.#transport.send(to, "replication", CHANNEL, [head, copyOf(frames)]);

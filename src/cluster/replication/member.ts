@@ -185,6 +185,8 @@ export class Member {
     if (this.#hasHalted) return [];
     assert(nowMs >= this.#nowMs, "a monotonic clock that went back");
     if (nowMs - this.#nowMs > this.#context.options.suspicionMs / 2) this.#onPaused(nowMs);
+    else if (nowMs - this.#nowMs > this.#context.options.heartbeatMs)
+      this.#suspicion.onDelayed(this.#nowMs, nowMs);
     this.#nowMs = nowMs;
     if (event.type === "retired") return this.#retire();
     this.#handle(event, nowMs);

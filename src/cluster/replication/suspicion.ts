@@ -5,6 +5,7 @@
  *   1. A member suspects a writer that it has not heard for suspicionMs, whose connection closed, or that says that it
  *      does not hear its quorum (stalled: e.g. cut off in one direction only); a node suspects itself when the document
  *      names it and it has no such role, since the role does not survive a restart.
+ *      A member that has not run for a while first reads and answers what has arrived.
  *   2. It tells the other members, with where its log ends, and again with every heartbeat.
  *   3. |M| − Q + 1 members suspect, this one included: enough to seal. If the writer is stalled and so still alive, Q
  *      must, or the next one would stall as well.
@@ -37,6 +38,10 @@ export class SuspicionDetector {
   #heardMs = Number.NEGATIVE_INFINITY;
   #isStalled = false;
   #isDisconnected = false;
+  /** Until then, a closed connection or a writer without its quorum may be the result of this member's own pause. */
+  #excusedUntilMs = Number.NEGATIVE_INFINITY;
+  /** Until then, a heartbeat may still be unread after a short delay of this process. */
+  #readingUntilMs = Number.NEGATIVE_INFINITY;
   readonly #reports = new Map<string, Report>();
   /** Since when enough members have suspected without a pause. */
   #sharedSinceMs: number | undefined;
@@ -83,6 +88,14 @@ export class SuspicionDetector {
   onPaused(nowMs: number): void {
     this.#lastSignMs = nowMs;
     this.#sharedSinceMs = undefined;
+    // A member that pauses again and again must still replace a dead writer.
+    if (!this.#isDisconnected) this.#excusedUntilMs = nowMs + this.#context.options.suspicionMs;
+  }
+
+  /** This process did not run since `sinceMs`, which is too short for onPaused(). Timers may run before sockets are read. */
+  onDelayed(sinceMs: number, nowMs: number): void {
+    const { suspicionMs, heartbeatMs } = this.#context.options;
+    if (sinceMs - this.#lastSignMs <= suspicionMs) this.#readingUntilMs = nowMs + heartbeatMs;
   }
 
   onDocument(document: SetState, nowMs: number): void {
@@ -151,12 +164,15 @@ export class SuspicionDetector {
   }
 
   #suspects(document: SetState, nowMs: number): boolean {
-    return this.#isStalled || this.#isSilent(document, nowMs);
+    return (this.#isStalled && nowMs >= this.#excusedUntilMs) || this.#isSilent(document, nowMs);
   }
 
   #isSilent(document: SetState, nowMs: number): boolean {
     if (document.writer === null || document.writer === this.#context.nodeId) return true;
-    return this.#isDisconnected || nowMs - this.#lastSignMs > this.#context.options.suspicionMs;
+    if (this.#isDisconnected && nowMs >= this.#excusedUntilMs) return true;
+    return (
+      nowMs >= this.#readingUntilMs && nowMs - this.#lastSignMs > this.#context.options.suspicionMs
+    );
   }
 
   #isOwnTurn(document: SetState, nowMs: number): boolean {

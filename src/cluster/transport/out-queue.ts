@@ -135,6 +135,13 @@ export class OutQueue {
     }
   }
 
+  /** Writes a control frame without parts, if it can leave now. Messages stay, so none is released. */
+  interject(type: number): void {
+    if (this.isBlocked || this.#written !== this.#boundary) return;
+    this.appendControl(type, []);
+    this.#writeControl();
+  }
+
   /** The connection has ended. */
   clear(): void {
     this.isBlocked = true;

@@ -96,6 +96,7 @@ export class PeerConnection implements Link {
   #peer: PeerIdentity | undefined;
   #handlers: LinkHandlers | undefined;
   #lastHeardMs: number;
+  #isKeepingAlive = false;
   #lastSentMs: number;
   #restingEnds = NEITHER;
   #wantsDrain = false;
@@ -217,7 +218,8 @@ export class PeerConnection implements Link {
 
   /** The wire has closed, by whichever side. */
   onWireClosed(reason = "connection closed"): void {
-    if (this.#shut()) this.#tell(reason);
+    if (this.#isKeepingAlive) this.#host.clock.immediate(() => this.onWireClosed(reason));
+    else if (this.#shut()) this.#tell(reason);
   }
 
   tick(nowMs: number): void {
@@ -232,6 +234,16 @@ export class PeerConnection implements Link {
     } else if (this.isUp && nowMs - this.#lastSentMs >= pingMs) {
       this.#ping(this.#mayRest);
     }
+  }
+
+  /** As Transport.keepAlive(). A resting link is pinged too, since a request may wait unread. */
+  keepAlive(nowMs: number): void {
+    if (!this.isUp || nowMs - this.#lastSentMs < this.#host.limits.pingMs) return;
+    this.#endRest();
+    this.#lastSentMs = nowMs;
+    this.#isKeepingAlive = true;
+    this.#queue.interject(FRAME_PING);
+    this.#isKeepingAlive = false;
   }
 
   /** Ends a rest: the link is over unless the peer is heard within `silenceMs`. */

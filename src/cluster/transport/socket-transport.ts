@@ -45,7 +45,7 @@ import {
   type Purpose,
   type Transport,
 } from "./transport.ts";
-import { TRANSPORT_LIMITS, type TransportLimits } from "./transport-limits.ts";
+import { BUSY_MS_MAX, TRANSPORT_LIMITS, type TransportLimits } from "./transport-limits.ts";
 
 export interface TransportRandom {
   /** Unpredictable. */
@@ -222,6 +222,13 @@ export class SocketTransport implements Transport, ConnectionHost, DialerHost {
     if (unflushed.length === 0) return;
     this.#unflushed = [];
     for (const connection of unflushed) connection.flush();
+  }
+
+  keepAlive(): void {
+    const nowMs = this.clock.monotonicMs();
+    const busyMs = nowMs - this.#lastTickMs;
+    if (busyMs < this.limits.pingMs || busyMs > BUSY_MS_MAX) return;
+    for (const connection of this.#connections) connection.keepAlive(nowMs);
   }
 
   stop(): void {

@@ -25,6 +25,9 @@ export interface TransportLimits {
   readonly linksMax: number;
 }
 
+/** A node whose work advances keeps its links and its role through a turn of this length. After that it may be in an endless loop. */
+export const BUSY_MS_MAX = 30_000;
+
 export const TRANSPORT_LIMITS: TransportLimits = {
   pingMs: 1000,
   silenceMs: 5000,

@@ -130,6 +130,8 @@ export interface Transport {
   ): boolean;
   /** Writes now what would be written at the end of the turn. */
   flush(): void;
+  /** Pings within a long turn, in which no timer runs. Calls no handler. Undefined if links never end for silence. */
+  keepAlive?(): void;
   /** Ends all links, calling onDown, and begins none. */
   stop(): void;
 }

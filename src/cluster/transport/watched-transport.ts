@@ -74,6 +74,10 @@ export class WatchedTransport implements Transport {
     this.#transport.flush();
   }
 
+  keepAlive(): void {
+    this.#transport.keepAlive?.();
+  }
+
   stop(): void {
     this.#transport.stop();
   }

@@ -256,7 +256,7 @@ test("a wide frame that the link refuses does not keep its arena", () => {
   expect(pool.takeWide(3 * SHIPPED_BYTES_MAX) === arena).toBe(true);
 });
 
-/** Returns the times at which messages leave within one turn of five seconds that follows `messages`. */
+/** Returns the times at which messages leave within one turn of forty seconds that follows `messages`. */
 function timesInLongTurn(...messages: Message[]): number[] {
   const times: number[] = [];
   let nowMs = 0;
@@ -271,13 +271,27 @@ function timesInLongTurn(...messages: Message[]): number[] {
   const clock = { monotonicMs: () => nowMs, every: () => undefined };
   const peers = new TransportPeers(transport, clock, undefined, { ofSet: [], ofAll: [] });
   for (const message of messages) peers.send(B, message, undefined);
-  for (; nowMs < 5000; nowMs += 10) peers.repeatHeartbeats(nowMs === 0);
+  for (; nowMs < 40_000; nowMs += 10) peers.repeatHeartbeats(nowMs === 0);
   return times;
 }
 
-test("a busy writer repeats its heartbeat before a pause and within the turn, for three seconds", () => {
+test("a busy writer repeats its heartbeat before a pause and within the turn, for thirty seconds", () => {
   const heartbeat = { ...APPEND, runs: [], last: 0 };
-  expect(timesInLongTurn(heartbeat)).toEqual(Array.from({ length: 21 }, (_, i) => 150 * i));
+  expect(timesInLongTurn(heartbeat)).toEqual(Array.from({ length: 201 }, (_, i) => 150 * i));
   expect(timesInLongTurn(SEAL)).toEqual([]);
   expect(timesInLongTurn(heartbeat, { type: "lease-revoked", epoch: 1 })).toEqual([]);
+});
+
+test("a late heartbeat leaves at once, and a node that the core leaves out gets no copies", () => {
+  const flushed: string[] = [];
+  let nowMs = 0;
+  const link = (to: string) => ({ send: () => true, flush: () => flushed.push(`${to} ${nowMs}`) });
+  const transport = { handle: () => undefined, send: () => true, link };
+  const clock = { monotonicMs: () => nowMs, every: () => undefined };
+  const peers = new TransportPeers(transport, clock, undefined, { ofSet: [], ofAll: [] });
+  const heartbeat = { ...APPEND, runs: [], last: 0 };
+  peers.send(A, heartbeat, undefined);
+  for (nowMs of [0, 100, 4000, 4100]) peers.send(B, heartbeat, undefined);
+  peers.repeatHeartbeats(true);
+  expect(flushed).toEqual([`${B} 4000`, `${B} 4100`]);
 });

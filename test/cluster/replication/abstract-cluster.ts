@@ -159,6 +159,13 @@ export class AbstractCluster {
     };
   }
 
+  /** Starts the nodes without faults, for a test that makes its own. */
+  startCalm(): void {
+    this.#calmDown();
+    this.#every(20, () => this.random.pick(this.nodes)!.write(1), 0);
+    this.#every(20, () => this.random.pick(this.nodes)!.read(), 0);
+  }
+
   describe(): string {
     const nodes = this.nodes.map((node) => {
       const { member, disk } = node;

@@ -502,3 +502,27 @@ test("a writer whose set is due a higher quorum commits by it already, so that t
   expect(a.member.commitIndex).toBe(5);
   expect(writeOf(a.receive("b", ack(5), 260))!.document.writeQuorum).toBe(2);
 });
+
+/** Returns the time at which a replica, which has heard its writer at 0, first suspects it. */
+function firstSuspicion(tickTimes: readonly number[], closedMs?: number): number | undefined {
+  const { step } = start("c");
+  step({ type: "document", document: { ...DOCUMENT, phase: "ACTIVE" }, version: 1 });
+  return tickTimes.find((nowMs) => {
+    const event: Event =
+      nowMs === closedMs ? { type: "link", node: "a", isUp: false } : { type: "tick" };
+    return sent(step(event, nowMs)).some(({ type }) => type === "suspicion");
+  });
+}
+
+const every = (ms: number, fromMs = 0) => Array.from({ length: 30 }, (_, at) => fromMs + at * ms);
+
+test("a replica that was delayed reads its sockets once before it judges silence", () => {
+  expect(firstSuspicion(every(50))).toBe(750);
+  expect(firstSuspicion(every(300))).toBe(1200);
+});
+
+test("a closed connection counts at once, unless it follows the replica's own pause", () => {
+  expect(firstSuspicion(every(50), 100)).toBe(100);
+  expect(firstSuspicion(every(50, 6000), 6000)).toBe(6700);
+  expect(firstSuspicion(every(400), 400)).toBe(1200);
+});

@@ -215,6 +215,19 @@ describe("PeerConnection", () => {
     expect(pair.closed).toEqual([["silent"], ["silent"]]);
   });
 
+  test("stays up through a long turn of one end, at one ping a second", () => {
+    const pair = Pair.up();
+    pair.writes = 0;
+    for (let passed = 0; passed < 20_000; passed += 250) {
+      pair.clock.advance(250);
+      pair.ends[0].keepAlive(pair.clock.monotonicMs());
+      pair.ends[1].tick(pair.clock.monotonicMs());
+      pair.pump();
+    }
+    expect(pair.closed).toEqual([[], []]);
+    expect(pair.writes).toBe(2 * 20);
+  });
+
   test("a handshake that does not go on ends", () => {
     const pair = new Pair();
     pair.isSilent = true;

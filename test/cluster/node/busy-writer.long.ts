@@ -1,0 +1,63 @@
+/** Real processes: a busy writer keeps its role, and one that hangs or dies loses it. */
+import { afterAll, beforeAll, expect, setDefaultTimeout, test } from "bun:test";
+import { join } from "node:path";
+import { field, replicasOf, writerOf } from "../../support/cluster-view.ts";
+import { DkvCluster, until } from "../../support/dkv-cluster.ts";
+
+setDefaultTimeout(300_000);
+
+/** Longer than a link may be silent, and than the session with ZooKeeper. */
+const TURN_MS = 8000;
+
+let cluster: DkvCluster;
+
+beforeAll(async () => {
+  cluster = await DkvCluster.start({
+    sets: 1,
+    nodesPerSet: 3,
+    writeQuorum: 2,
+    flags: ["--cluster-mode", "plain", "--cluster-writer-timeout", "2000"],
+    preload: join(import.meta.dirname, "long-turn.ts"),
+  });
+});
+
+afterAll(() => cluster.stop());
+
+test("a writer answers a forwarded write of one long turn, in the same epoch", async () => {
+  const writer = await writerOf(cluster);
+  const [replica] = await replicasOf(cluster);
+  await until("a replica forwards", async () => (await replica!.ask("SET", "a", "1")) === "OK");
+  const epoch = await field(writer, "dkv", "cluster_epoch");
+  expect(await replica!.ask("SET", `busy:${TURN_MS}`, "1")).toBe("OK");
+  expect(await writer.ask("INCR", "a")).toBe(2);
+  await writer.untilLogged(/"ms":\d{4}.*the event loop stalled/);
+  expect(await field(writer, "dkv", "cluster_epoch")).toBe(epoch);
+});
+
+test("replicas that were stopped together keep their writer", async () => {
+  const writer = await writerOf(cluster);
+  const replicas = await replicasOf(cluster);
+  const epoch = await field(writer, "dkv", "cluster_epoch");
+  for (const node of replicas) node.signal("SIGSTOP");
+  await Bun.sleep(5500);
+  for (const node of replicas) node.signal("SIGCONT");
+  await Bun.sleep(2500);
+  expect(await writer.ask("SET", "b", "1")).toBe("OK");
+  expect(await field(writer, "dkv", "cluster_epoch")).toBe(epoch);
+});
+
+test.each(["stopped", "killed"])("a writer that is %s is replaced", async (fate) => {
+  await until("the set is whole", async () => {
+    const counts = cluster.nodes.map((node) => field(node, "dkv", "cluster_members"));
+    return (await Promise.all(counts)).every((count) => count === "3");
+  });
+  const writer = await writerOf(cluster);
+  const nodes = await replicasOf(cluster);
+  expect(await writer.ask("SET", "last", fate)).toBe("OK");
+  if (fate === "stopped") writer.signal("SIGSTOP");
+  else await writer.kill();
+  expect(await (await writerOf({ nodes })).ask("GET", "last")).toBe(fate);
+  if (fate === "killed") return;
+  writer.signal("SIGCONT");
+  await until("it follows", async () => (await field(writer, "dkv", "cluster_role")) === "replica");
+});

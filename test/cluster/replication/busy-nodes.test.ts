@@ -1,0 +1,81 @@
+/** Simulated sets whose nodes have long turns. The checker watches leases and commits throughout. */
+import { expect, setDefaultTimeout, test } from "bun:test";
+import { BusyHeartbeats } from "../../../src/cluster/node/busy-heartbeats.ts";
+import { decodeMessage, encodeMessage } from "../../../src/cluster/replication/message-codec.ts";
+import type { Link } from "../../../src/cluster/transport/transport.ts";
+import { AbstractCluster } from "./abstract-cluster.ts";
+
+setDefaultTimeout(120_000);
+
+const SETTLED_MS = 8000;
+const SEEDS = Array.from({ length: 200 }, (_, seed) => seed)
+  .filter((seed) => {
+    const { members, writeQuorum } = new AbstractCluster(seed).coordinator.document;
+    return writeQuorum > 1 && writeQuorum < members.length;
+  })
+  .slice(0, 6);
+
+/** Turns every pause of a writer into work that advances. */
+function repeatHeartbeats(cluster: AbstractCluster): void {
+  const all = cluster.nodes.map((node) => {
+    const heartbeats = new BusyHeartbeats({ monotonicMs: () => cluster.scheduler.now });
+    const linkTo = (to: string) =>
+      ({
+        send: (_: number, [bytes]: Uint8Array[]) =>
+          cluster.send(node, to, { message: decodeMessage(bytes!)!, frames: [] }),
+      }) as unknown as Link;
+    const look = () => {
+      if (node.member?.role === "writer") heartbeats.repeat(0, linkTo, false);
+      cluster.scheduler.after(50, look);
+    };
+    look();
+    return [node.nodeId, heartbeats] as const;
+  });
+  const byNode = new Map(all);
+  cluster.onTrace = (_, nodeId, action) => {
+    if (action.type === "send")
+      byNode.get(nodeId)!.note(action.to, action.message, encodeMessage(action.message, 0));
+  };
+}
+
+/** Pauses the writer or all other nodes. Returns the time until the next claim; undefined if there is none. */
+function claimedAfterMs(
+  seed: number,
+  who: "busy writer" | "hung writer" | "replicas",
+  pauseMs: number,
+) {
+  const cluster = new AbstractCluster(seed);
+  const { scheduler, coordinator, checker } = cluster;
+  if (who === "busy writer") repeatHeartbeats(cluster);
+  cluster.startCalm();
+  scheduler.run(SETTLED_MS);
+  const { epoch, writer } = coordinator.document;
+  const isClaimed = () => coordinator.document.epoch > epoch;
+  for (const node of cluster.nodes)
+    if ((node.nodeId === writer) !== (who === "replicas")) node.pausedUntil = SETTLED_MS + pauseMs;
+  scheduler.run(SETTLED_MS + pauseMs, isClaimed);
+  const { acknowledged } = checker;
+  scheduler.run(SETTLED_MS + pauseMs + 3000, isClaimed);
+  if (isClaimed()) return scheduler.now - SETTLED_MS;
+  expect(checker.acknowledged).toBeGreaterThan(acknowledged);
+  return undefined;
+}
+
+test.each(SEEDS)("a busy writer stays, but not in an endless loop (seed %d)", (seed) => {
+  expect(claimedAfterMs(seed, "busy writer", 20_000)).toBeUndefined();
+  expect(claimedAfterMs(seed, "busy writer", 60_000)).toBeLessThan(31_000);
+});
+
+test.each(SEEDS)("a writer that hangs is replaced after its timeout (seed %d)", (seed) => {
+  expect(claimedAfterMs(seed, "hung writer", 20_000)).toBeLessThan(1000);
+});
+
+test.each(SEEDS)("replicas that stall together keep their writer (seed %d)", (seed) => {
+  expect(claimedAfterMs(seed, "replicas", 2500)).toBeUndefined();
+});
+
+test.each(SEEDS)("repeated heartbeats break no lease under random faults (seed %d)", (seed) => {
+  const cluster = new AbstractCluster(seed);
+  repeatHeartbeats(cluster);
+  expect(cluster.run().acknowledged).toBeGreaterThan(0);
+});
