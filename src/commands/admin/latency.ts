@@ -38,13 +38,13 @@ function reset({ server, request, reply }: CommandContext): void {
   reply.integer(wanted.filter((name) => server.latency.reset(name)).length);
 }
 
-function graph({ server, store, request, reply }: CommandContext): void {
+function graph({ server, request, reply }: CommandContext): void {
   const event = server.latency.get(request.text(2));
   if (event === undefined) {
     reply.error(`ERR No samples available for event '${echoed(request, 2)}'`);
     return;
   }
-  reply.verbatim(sparkline(event, Math.floor(store.nowMs / 1000)));
+  reply.verbatim(sparkline(event, Math.floor(server.clock.wallMs() / 1000)));
 }
 
 /** Returns the commands that HISTOGRAM names, each once. A container also stands for its subcommands. */

@@ -708,7 +708,7 @@ export class Dispatcher {
     const { config, latency, slowLog } = this.#server;
     if (latency.thresholdMs > 0 && micros >= latency.thresholdMs * 1000) {
       const event = spec.has(FLAG_FAST) ? "fast-command" : "command";
-      latency.add(event, Math.floor(micros / 1000), Math.floor(this.#store.nowMs / 1000));
+      latency.note(event, micros / 1000);
     }
     const threshold = this.slowLogMicros;
     if (threshold < 0 || micros < threshold || spec.has(FLAG_SKIP_SLOWLOG)) return;

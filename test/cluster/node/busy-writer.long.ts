@@ -23,6 +23,16 @@ beforeAll(async () => {
 
 afterAll(() => cluster.stop());
 
+test("LATENCY of a replica has the time of day, although the clock of its log stands still", async () => {
+  const [replica] = await replicasOf(cluster);
+  await Bun.sleep(1000);
+  const seconds = Math.floor(Date.now() / 1000);
+  await replica!.ask("CONFIG", "SET", "latency-monitor-threshold", "1");
+  await replica!.ask("COMMAND", "DOCS");
+  const samples = (await replica!.ask("LATENCY", "HISTORY", "command")) as number[][];
+  expect(samples[0]![0]).toBeGreaterThanOrEqual(seconds);
+});
+
 test("a writer answers a forwarded write of one long turn, in the same epoch", async () => {
   const writer = await writerOf(cluster);
   const [replica] = await replicasOf(cluster);
