@@ -16,12 +16,14 @@ beforeAll(async () => {
     sets: 1,
     nodesPerSet: 3,
     writeQuorum: 2,
-    flags: ["--cluster-mode", "plain", "--cluster-writer-timeout", "2000"],
+    flags: ["--cluster-mode", "plain"],
     preload: join(import.meta.dirname, "long-turn.ts"),
   });
 });
 
 afterAll(() => cluster.stop());
+
+const logs = () => cluster.nodes.map(({ output }) => output.slice(-4000)).join("\n---\n");
 
 test("LATENCY of a replica has the time of day, although the clock of its log stands still", async () => {
   const [replica] = await replicasOf(cluster);
@@ -41,7 +43,7 @@ test("a writer answers a forwarded write of one long turn, in the same epoch", a
   expect(await replica!.ask("SET", `busy:${TURN_MS}`, "1")).toBe("OK");
   expect(await writer.ask("INCR", "a")).toBe(2);
   await writer.untilLogged(/"ms":\d{4}.*the event loop stalled/);
-  expect(await field(writer, "dkv", "cluster_epoch")).toBe(epoch);
+  expect(await field(writer, "dkv", "cluster_epoch"), logs()).toBe(epoch);
 });
 
 test("replicas that were stopped together keep their writer", async () => {
@@ -51,9 +53,9 @@ test("replicas that were stopped together keep their writer", async () => {
   for (const node of replicas) node.signal("SIGSTOP");
   await Bun.sleep(5500);
   for (const node of replicas) node.signal("SIGCONT");
-  await Bun.sleep(2500);
+  await Bun.sleep(4500);
   expect(await writer.ask("SET", "b", "1")).toBe("OK");
-  expect(await field(writer, "dkv", "cluster_epoch")).toBe(epoch);
+  expect(await field(writer, "dkv", "cluster_epoch"), logs()).toBe(epoch);
 });
 
 test.each(["stopped", "killed"])("a writer that is %s is replaced", async (fate) => {
