@@ -20,7 +20,7 @@ const POLL_MS_MAX = 500;
 const POLL_SHARE = 0.1;
 const DEFAULT_FLAGS = [
   ...["--maxmemory", "256mb", "--engine-segment-bytes", "4mb", "--bind", "127.0.0.1"],
-  ...["--loglevel", "verbose"],
+  ...["--loglevel", "verbose", "--engine-warm-up-ms", "0"],
   // These outlast a stall of some seconds. Replicas notice a kill at once, by their connections.
   ...["--cluster-writer-timeout", "4000", "--cluster-zookeeper-session-timeout", "6000"],
 ];

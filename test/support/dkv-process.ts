@@ -11,6 +11,7 @@ const SMALL = [
   ...["--maxmemory", "256mb", "--engine-segment-bytes", "1mb"],
   ...["--engine-segment-pool-percent", "2", "--engine-table-bytes", "1mb"],
   ...["--engine-level-base-bytes", "1mb", "--engine-level0-trigger", "2"],
+  ...["--engine-warm-up-ms", "0"],
 ];
 
 export interface DkvOptions {

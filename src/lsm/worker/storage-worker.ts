@@ -8,6 +8,7 @@ import { RUNTIME_BYTES } from "../../base/memory/memory-account.ts";
 import { MemoryGuard } from "../../base/memory/memory-guard.ts";
 import { touchPages } from "../../base/memory/memory-pages.ts";
 import { SystemProcessMemory } from "../../base/memory/process-memory.ts";
+import { CoreYield } from "../../base/process/core-yield.ts";
 import { JobRunner } from "./job-runner.ts";
 import { plainError, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
 
@@ -19,6 +20,7 @@ const TABLE_MEMORY_SHARE = 0.1;
 const COLLECTION_INTERVAL_MS = 1000;
 
 const clock = new SystemClock();
+const core = new CoreYield(clock);
 const memory = new SystemProcessMemory();
 const runner = new JobRunner(new DiskFileSystem());
 let guard: MemoryGuard | undefined;
@@ -48,6 +50,7 @@ function collectSoon(): void {
 function pump(): void {
   resting = undefined;
   if (runner.step()) {
+    core.offer();
     guard?.look();
     if (runner.restMs >= 1) resting = clock.after(runner.restMs, pump);
     else clock.immediate(pump);
