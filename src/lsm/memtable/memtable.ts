@@ -569,8 +569,9 @@ export class Memtable implements ImageIndex, IndexedRecords {
   }
 
   isStale(position: number): boolean {
-    if (this.isVisible(position)) return false;
-    return !this.#mayUnhide || this.regions[position >>> PLACE_SHIFT] === undefined;
+    if (this.regions[position >>> PLACE_SHIFT] === undefined) return true;
+    if (!this.#hasFloor && this.#slotFloors.isEmpty) return false;
+    return !this.#mayUnhide && this.#isHidden(position);
   }
 
   /** Whether the region of `position` is resident, and no deletion hides its record. */

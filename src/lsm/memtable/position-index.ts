@@ -166,20 +166,26 @@ export class PositionIndex {
    * processor waits for all of them about as long as for one.
    */
   guess(hashes: Int32Array, count: number, salt: number, positions: Int32Array): void {
-    // Reads end a rehash that writes have left unfinished.
-    if (this.#old !== undefined) this.#rehash(count);
-    for (let i = 0; i < count; i++) {
-      const hash = hashes[i]! ^ salt;
-      const table = this.#tableOf(hash);
-      positions[i] = table[(hash << 1) & (table.length - 1)]!;
+    if (this.#old !== undefined) {
+      this.#guessInRehash(hashes, count, salt, positions);
+      return;
     }
+    const table = this.#table;
+    const mask = (table.length - 1) | 0;
+    let touched = 0;
+    for (let i = 0; i < count; i++) touched ^= table[((hashes[i]! ^ salt) << 1) & mask]!;
+    // The store keeps those loads from being optimised away.
+    positions[0] = touched;
+    for (let i = 0; i < count; i++) positions[i] = firstPosition(table, mask, hashes[i]! ^ salt);
+  }
+
+  /** Also continues the rehash, which writes may have left unfinished. */
+  #guessInRehash(hashes: Int32Array, count: number, salt: number, positions: Int32Array): void {
+    this.#rehash(count);
     for (let i = 0; i < count; i++) {
       const hash = hashes[i]! ^ salt;
       const table = this.#tableOf(hash);
-      const mask = table.length - 1;
-      let at = (hash << 1) & mask;
-      while (table[at] !== hash && table[at + 1] !== 0) at = (at + 2) & mask;
-      positions[i] = table[at + 1]!;
+      positions[i] = firstPosition(table, table.length - 1, hash);
     }
   }
 
@@ -203,14 +209,16 @@ export class PositionIndex {
       return;
     }
     const table = this.#table;
+    const records = this.#records;
+    const end = table.length;
     let at = this.#cursor;
     for (let left = count | 0; left > 0; left--) {
-      if (at === table.length) {
+      if (at === end) {
         at = 0;
         this.sweepEnds++;
       }
       const position = table[at + 1]!;
-      if (position !== 0 && this.#records.isStale(position)) this.#remove(table, at);
+      if (position !== 0 && records.isStale(position)) this.#remove(table, at);
       else at += 2;
     }
     this.#cursor = at;
@@ -313,6 +321,12 @@ export class PositionIndex {
     this.#entryCount--;
   }
 }
+
+const firstPosition = (table: Int32Array, mask: number, hash: number): number => {
+  let at = (hash << 1) & mask;
+  while (table[at] !== hash && table[at + 1] !== 0) at = (at + 2) & mask;
+  return table[at + 1]!;
+};
 
 const bytesOf = (table: Int32Array, startWord: number, endWord: number): Uint8Array =>
   new Uint8Array(table.buffer).subarray(4 * startWord, 4 * endWord);

@@ -120,3 +120,17 @@ test("PositionIndex spreads a deferred sweep over calls, and lags by half a pass
   keys.staleBelow = 0;
   expect([keys.count(1, 50_000), keys.count(50_001, 100_000)]).toEqual([0, 50_000]);
 });
+
+test("PositionIndex.guess finds positions during a rehash, and ends it", () => {
+  const keys = new Keys(1 << 17);
+  for (let key = 1; key <= 16_500; key++) keys.put(key);
+  const expected = Int32Array.from({ length: 64 }, (_, at) => (at + 1) * VERSIONS);
+  const hashes = expected.map((position) => scatter(position / VERSIONS) ^ 7);
+  expect(keys.index.memoryBytes).toBeLessThan(1 << 20);
+  for (let batch = 0; batch < 512; batch++) {
+    const positions = new Int32Array(64);
+    keys.index.guess(hashes, 64, 7, positions);
+    expect(positions).toEqual(expected);
+  }
+  expect(keys.index.memoryBytes).toBe(1 << 20);
+});
