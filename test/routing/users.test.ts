@@ -151,7 +151,9 @@ describe.each([...KINDS])("links: %s", (kind) => {
     const client = await logIn("root");
     const { clients } = fixture.cluster.writer(0).server.context;
     links.modes.set(owner().id, "refuse");
+    const sent = links.frames.length;
     const replies = ask(client, `GET ${secret}`, "AUTH default -");
+    await until("the first attempt is refused", async () => links.frames.length > sent);
     await until("the client is another user", async () =>
       [...clients.all()].every(({ user }) => user.name !== "root"),
     );
