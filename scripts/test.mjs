@@ -12,7 +12,15 @@ import { join } from "node:path";
 import { runChecks } from "./checks.mjs";
 import { Failures } from "./failures.mjs";
 import { readPlan } from "./test-plan.mjs";
-import { findBun, installMoto, installNeeds, installPackages, ROOT, say } from "./toolchain.mjs";
+import {
+  findBun,
+  installMoto,
+  installNeeds,
+  installPackages,
+  NO_COLLECTOR_TIMER,
+  ROOT,
+  say,
+} from "./toolchain.mjs";
 
 const USAGE = `Usage: npm test [-- <path>… <option of bun test>…]
 
@@ -78,7 +86,13 @@ async function runPass(program, files, args, behind) {
   const options = {
     cwd: ROOT,
     // Bun gives the servers that tests start its first environment, not what test/support/setup.ts adds.
-    env: { ...LATE_COMPILER, ...process.env, DKV_INVARIANTS: "1", DKV_TEST_PROGRAM: program },
+    env: {
+      ...LATE_COMPILER,
+      ...NO_COLLECTOR_TIMER,
+      ...process.env,
+      DKV_INVARIANTS: "1",
+      DKV_TEST_PROGRAM: program,
+    },
     stdio: ["ignore", "inherit", "pipe"],
   };
   const child =

@@ -248,6 +248,12 @@ export function findBun() {
   }
 }
 
+/**
+ * Bun would collect garbage once a second, however little there is, and each collection stops the event loop for milliseconds.
+ * It reads this only at its start. The Dockerfile and the systemd unit have the same variable.
+ */
+export const NO_COLLECTOR_TIMER = { BUN_GC_TIMER_DISABLE: "1" };
+
 const FORWARDED = ["SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT", "SIGUSR1", "SIGUSR2"];
 const FROM_TERMINAL = ["SIGINT", "SIGQUIT"];
 
@@ -256,7 +262,8 @@ const FROM_TERMINAL = ["SIGINT", "SIGQUIT"];
  * A terminal sends Ctrl-C to the whole process group, so that signal is not passed on a second time.
  */
 export function replaceBy(program, args) {
-  const child = spawn(program, args, { stdio: "inherit" });
+  const env = { ...NO_COLLECTOR_TIMER, ...process.env };
+  const child = spawn(program, args, { stdio: "inherit", env });
   for (const signal of FORWARDED) {
     process.on(signal, () => {
       if (process.stdin.isTTY && FROM_TERMINAL.includes(signal)) return;

@@ -45,6 +45,14 @@ test.each([
   expect([stdout, stderr]).toEqual(["undefined undefined field\n", ""]);
 });
 
+test("the launcher, the unit and the image turn off the runtime's timer for collections", async () => {
+  const name = "BUN_GC_TIMER_DISABLE";
+  const launcher = ["env", "-u", name, "node", join(ROOT, "scripts/bun.mjs")];
+  expect((await runCommand([...launcher, "-p", `process.env.${name}`])).stdout).toBe("1\n");
+  expect(read("deploy/systemd/dkv.service")).toContain(` ${name}=1`);
+  expect(read("Dockerfile")).toContain(` ${name}=1`);
+});
+
 test(
   "bin/dkv keeps its settings, also in the process that daemonize starts",
   async () => {
