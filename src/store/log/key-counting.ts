@@ -33,8 +33,6 @@ interface CountedSegments {
   /** Segments whose records are not in tables, oldest first. */
   readonly unflushed: readonly Resident[];
   readonly flushing: Promise<void> | undefined;
-  /** Whether writers are about to wait for a flush. */
-  readonly isShort: boolean;
   readonly heldUnit: Promise<void> | undefined;
 }
 
@@ -91,8 +89,7 @@ export class KeyCounting {
       return undefined;
     this.#aheadSequence = sequence + LOOK_RECORDS;
     const marks = this.#newest().reduce((sum, { memory }) => sum + memory.unknownCounts, 0);
-    if (marks < AHEAD_MARKS || this.#segments.isShort || this.#lsm.writePressure > 0)
-      return undefined;
+    if (marks < AHEAD_MARKS || this.#lsm.writePressure > 0) return undefined;
     return this.#begin(this.#countNewest());
   }
 
