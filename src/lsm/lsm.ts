@@ -473,6 +473,8 @@ export class Lsm {
   /** Resolves when no merge is due, and all edits and removals of files are done. */
   async waitIdle(): Promise<void> {
     if (this.#surveying !== undefined) await this.#surveying;
+    // An edit that is under way may make a merge due.
+    await this.#tables.settled();
     await this.#compactor.idle();
     await this.#tables.settled();
   }
