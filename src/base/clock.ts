@@ -34,6 +34,11 @@ export interface Turns {
   flush(): void;
 }
 
+/** Returns the calendar date of a given moment. It asks no clock. */
+export function dateAt(wallMs: number): Date {
+  return new Date(wallMs);
+}
+
 /** Returns the time as HTTP writes it: `Sun, 06 Nov 1994 08:49:37 GMT`. */
 export function httpDate(wallMs: number): string {
   return new Date(wallMs).toUTCString();

@@ -1,5 +1,7 @@
 /** The functions of APPLY and FILTER. An argument of the wrong type gives a missing value, or NaN in arithmetic. */
+
 import { toBytes } from "../../base/bytes/byte-text.ts";
+import { dateAt } from "../../base/clock.ts";
 import { distanceOf } from "../../base/geohash.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { decoded, folded, trimmed } from "../../store/search/words.ts";
@@ -45,7 +47,7 @@ function ofTexts(
 }
 
 function dateOf(seconds: PlainValue): Date | undefined {
-  const date = new Date(toNumber(seconds) * 1000);
+  const date = dateAt(toNumber(seconds) * 1000);
   return Number.isNaN(date.getTime()) ? undefined : date;
 }
 
@@ -142,7 +144,7 @@ export const ROW_FUNCTIONS: ReadonlyMap<string, RowFunction> = new Map([
   ["minute", ofDate((date) => date.setUTCSeconds(0, 0) / 1000)],
   ["hour", ofDate((date) => date.setUTCMinutes(0, 0, 0) / 1000)],
   ["day", ofDate((date) => date.setUTCHours(0, 0, 0, 0) / 1000)],
-  ["month", ofDate((date) => new Date(date.setUTCDate(1)).setUTCHours(0, 0, 0, 0) / 1000)],
+  ["month", ofDate((date) => dateAt(date.setUTCDate(1)).setUTCHours(0, 0, 0, 0) / 1000)],
   ["year", ofDate((date) => date.getUTCFullYear())],
   ["monthofyear", ofDate((date) => date.getUTCMonth())],
   ["dayofweek", ofDate((date) => date.getUTCDay())],

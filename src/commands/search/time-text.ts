@@ -1,4 +1,5 @@
 /** The formats of timefmt() and parsetime(): the common directives of strftime, in UTC and in English. */
+import { dateAt } from "../../base/clock.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { unsupported } from "../../store/queries/query-text.ts";
 import { isBlank } from "../../store/search/words.ts";
@@ -18,7 +19,7 @@ const SHORTHANDS: Readonly<Record<string, string>> = {
 
 /** January 1 is day 0. */
 export function dayOfYear(date: Date): number {
-  return (date.getTime() - new Date(date).setUTCMonth(0, 1)) / DAY_MS;
+  return (date.getTime() - dateAt(date.getTime()).setUTCMonth(0, 1)) / DAY_MS;
 }
 
 const padded = (number: number, digits = 2): string => `${number}`.padStart(digits, "0");
@@ -87,7 +88,7 @@ export function parseTime(text: string, format: string): number | undefined {
 }
 
 function secondsOf(numbers: Readonly<Record<string, number>>): number {
-  const date = new Date(0);
+  const date = dateAt(0);
   date.setUTCFullYear(numbers["%Y"] ?? 1900, (numbers["%m"] ?? 1) - 1, numbers["%d"] ?? 1);
   return date.setUTCHours(numbers["%H"] ?? 0, numbers["%M"] ?? 0, numbers["%S"] ?? 0) / 1000;
 }
