@@ -43,6 +43,15 @@ class Loop {
     return session;
   }
 
+  /** Runs sessions with new input until one has to queue. */
+  fillTurn() {
+    for (let count = 0; count < 1000 && !this.scheduler.isTurnOver; count++) {
+      this.scheduler.beginRun();
+      this.nowMs += STEP_MS;
+      this.scheduler.endRun({ briefScore: 0 });
+    }
+  }
+
   /** Runs turns, of which other work takes `othersMs`. Returns the longest round. */
   async run(turns, othersMs = 0) {
     let longestMs = 0;
@@ -141,4 +150,38 @@ test("work that cannot yield lets heartbeats and the memory guard run every few 
   for (; loop.nowMs <= 100; loop.nowMs++) loop.scheduler.shouldYield();
   watchPassing(undefined);
   expect(looks).toBe(20);
+});
+
+test("a crowd with new input has to queue after a part of it has filled the turn", async () => {
+  const loop = new Loop();
+  loop.fillTurn();
+  expect(loop.nowMs).toBeWithin(10, 20);
+  await loop.run(1);
+  expect(loop.scheduler.isTurnOver).toBe(false);
+});
+
+test("a session that has queued may run, although new input has filled the turn", async () => {
+  const loop = new Loop();
+  const seen: boolean[] = [];
+  loop.scheduler.queueSession({ briefScore: 0 }, () => seen.push(loop.scheduler.isTurnOver));
+  loop.fillTurn();
+  await loop.run(1);
+  expect(seen).toEqual([false]);
+});
+
+test("a session does not inherit the quota of earlier work", () => {
+  const loop = new Loop();
+  loop.scheduler.shouldYield();
+  loop.nowMs += 100;
+  loop.scheduler.beginRun();
+  expect(loop.scheduler.shouldYield()).toBe(false);
+});
+
+test("steps that are too short for the clock starve no other group", async () => {
+  const loop = new Loop();
+  const spin = (): void => void loop.scheduler.nextTurn(URGENT).then(spin);
+  for (let count = 0; count < 200; count++) spin();
+  const upkeep = loop.start(UPKEEP);
+  await loop.run(3);
+  expect(upkeep.spentMs).toBeGreaterThan(0);
 });

@@ -37,6 +37,7 @@ class Fixture {
   };
   readonly brakes: SlotBrake[] = [];
   readonly ran: string[] = [];
+  readonly latencyEvents: string[] = [];
   readonly logged: string[] = [];
   /** What handlers throw from now on. */
   failure: Error | undefined = undefined;
@@ -72,7 +73,13 @@ class Fixture {
       users: { restore() {} },
       commandNames: { areChanged: false },
       clients: { pausedUntilMs: 0, monitors: new Set() },
-      latency: { thresholdMs: 0, time: (_: string, wait: Promise<void>) => wait },
+      latency: {
+        thresholdMs: 0,
+        time: (event: string, wait: Promise<void>) => {
+          this.latencyEvents.push(event);
+          return wait;
+        },
+      },
       watchedKeys: { removeAll() {} },
       keyObserver: { isOn: false },
       scripts: { long: undefined, longOf: () => undefined },
@@ -160,6 +167,15 @@ test("reads wait for nothing and are not refused while writes are", () => {
   expect(fixture.run("SET", "k", "v").reply).toBe(REFUSAL);
   expect(fixture.run("GET", "k").wait).toBeUndefined();
   expect(fixture.ran).toEqual(["get", "get"]);
+});
+
+test("the wait of a slowed write is an event of LATENCY", () => {
+  const fixture = new Fixture();
+  fixture.run("SET", "k", "v");
+  fixture.housekeeping.throttled = Promise.resolve();
+  fixture.run("GET", "k");
+  fixture.run("SET", "k", "v");
+  expect(fixture.latencyEvents).toEqual(["write-throttle"]);
 });
 
 test("only commands that may write the slots of a move wait for its brake", () => {
