@@ -381,7 +381,7 @@ export class Member {
   }
 
   #onPaused(nowMs: number): void {
-    this.#suspicion.onPaused(nowMs);
+    this.#suspicion.onPaused(this.#nowMs, nowMs);
     this.#writer?.onPaused(nowMs);
   }
 

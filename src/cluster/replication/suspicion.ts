@@ -23,6 +23,8 @@ import { isListed, sealQuorum } from "./quorum.ts";
 
 /** A member with a better priority gets a lead of this many ranks: it may suspect later, or write the document more slowly. */
 const PRIORITY_RANKS = 6;
+/** A member that pauses again and again must still replace a writer that is dead or cut off. */
+const EXCUSES_MAX = 3;
 
 interface Report {
   readonly last: Position;
@@ -40,6 +42,8 @@ export class SuspicionDetector {
   #isDisconnected = false;
   /** Until then, a closed connection or a writer without its quorum may be the result of this member's own pause. */
   #excusedUntilMs = Number.NEGATIVE_INFINITY;
+  /** Pauses that have excused the writer since it was last heard with its quorum. */
+  #excuseCount = 0;
   /** Until then, a heartbeat may still be unread after a short delay of this process. */
   #readingUntilMs = Number.NEGATIVE_INFINITY;
   readonly #reports = new Map<string, Report>();
@@ -77,19 +81,23 @@ export class SuspicionDetector {
     this.#heardMs = nowMs;
     this.#isDisconnected = false;
     this.#isStalled = !isQuorate;
-    if (isQuorate) this.#failures = 0;
+    if (!isQuorate) return;
+    this.#failures = 0;
+    this.#excuseCount = 0;
   }
 
   onLink(node: string, isUp: boolean): void {
     if (!isUp && node === this.#context.register.document?.writer) this.#isDisconnected = true;
   }
 
-  /** This process did not run for a while: it heard nobody because it did not listen. */
-  onPaused(nowMs: number): void {
+  /** This process did not run since `sinceMs`: it heard nobody because it did not listen. */
+  onPaused(sinceMs: number, nowMs: number): void {
     this.#lastSignMs = nowMs;
     this.#sharedSinceMs = undefined;
-    // A member that pauses again and again must still replace a dead writer.
-    if (!this.#isDisconnected) this.#excusedUntilMs = nowMs + this.#context.options.suspicionMs;
+    const wasSuspected = this.#isDisconnected && sinceMs >= this.#excusedUntilMs;
+    if (wasSuspected || this.#excuseCount === EXCUSES_MAX) return;
+    this.#excuseCount++;
+    this.#excusedUntilMs = nowMs + this.#context.options.suspicionMs;
   }
 
   /** This process did not run since `sinceMs`, which is too short for onPaused(). Timers may run before sockets are read. */
@@ -106,6 +114,7 @@ export class SuspicionDetector {
     this.#isDisconnected = false;
     this.#isStalled = false;
     this.#sharedSinceMs = undefined;
+    this.#excuseCount = 0;
     this.#reports.clear();
   }
 

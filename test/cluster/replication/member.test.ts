@@ -524,5 +524,26 @@ test("a replica that was delayed reads its sockets once before it judges silence
 test("a closed connection counts at once, unless it follows the replica's own pause", () => {
   expect(firstSuspicion(every(50), 100)).toBe(100);
   expect(firstSuspicion(every(50, 6000), 6000)).toBe(6700);
-  expect(firstSuspicion(every(400), 400)).toBe(1200);
+  expect(firstSuspicion(every(400), 400)).toBe(2000);
+});
+
+test("a replica that pauses again before it has reconnected still excuses the closed connection", () => {
+  expect(firstSuspicion([6000, ...every(50, 7000)], 6000)).toBe(7700);
+});
+
+test("a pause does not excuse a connection that had closed before it", () => {
+  const { step } = start("c");
+  step({ type: "document", document: { ...DOCUMENT, phase: "ACTIVE" }, version: 1 });
+  step({ type: "link", node: "a", isUp: false }, 50);
+  expect(sent(step({ type: "tick" }, 1000))[0]?.type).toBe("suspicion");
+});
+
+test("a replica that always pauses suspects a writer that stays without its quorum", () => {
+  const { step, receive } = start("c");
+  step({ type: "document", document: { ...DOCUMENT, phase: "ACTIVE" }, version: 1 });
+  const suspectedMs = every(400).find((nowMs) => {
+    const heartbeat = append({ epoch: 3, isQuorate: nowMs <= 4000 });
+    return sent(receive("a", heartbeat, nowMs)).some(({ type }) => type === "suspicion");
+  });
+  expect(suspectedMs).toBe(6000);
 });
