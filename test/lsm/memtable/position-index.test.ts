@@ -134,3 +134,17 @@ test("PositionIndex.guess finds positions during a rehash, and ends it", () => {
   }
   expect(keys.index.memoryBytes).toBe(1 << 20);
 });
+
+test("PositionIndex counts new entries that probe over stale ones which a rehash has dropped", () => {
+  const keys = new Keys(4096);
+  // The first 500 keys have their home in the first run of the rehash, and fill buckets of the second.
+  keys.hashOf = (key) => (key <= 500 ? 1023 : key + 1100);
+  let last = 0;
+  while (!keys.index.isFull) keys.put(++last);
+  const capacity = last;
+  keys.staleBelow = 501;
+  while (keys.index.isFull) keys.put(++last);
+  keys.hashOf = () => 1024;
+  while (!keys.index.isFull) keys.put(++last);
+  expect(last - 500).toBe(capacity);
+});

@@ -73,3 +73,23 @@ test("a large pool has its marks counted while they are written, even beside a s
   expect(lsm.baseCounts.reduce((sum, count) => sum + count)).toBe(200_000);
   await store.close();
 });
+
+test("a count adds no keys that were all deleted while it ran", async () => {
+  const options = memoryStoreOptions();
+  const executor: StorageExecutor = {
+    run: async (job) => {
+      const result = await options.executor.run(job);
+      if (job.kind === "resolve") await store.runUnit(() => store.keyspace.removeAll());
+      return result;
+    },
+    close: () => options.executor.close(),
+  };
+  const { store } = await openStore({ ...options, executor });
+  const { counts, segments } = partsOf(store);
+  await put(store, 0, 100);
+  await flush(store);
+  await put(store, 100, 150);
+  await segments.countKeys();
+  expect([counts.total, counts.unresolved]).toEqual([0, 0]);
+  await store.close();
+});

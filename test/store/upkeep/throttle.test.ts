@@ -143,3 +143,13 @@ test("a replica reports merges that are far behind, and does not wait for them",
   expect(writers.longestMs).toBe(0);
   expect(writers.reports).toMatchObject([{ cause: "replica" }]);
 });
+
+test("writers that keep sending huge writes wait a second at most", async () => {
+  const writers = new Writers(1);
+  await writers.write(100 * MIB, 15_000);
+  expect(writers.longestMs).toBeWithin(900, 1100);
+});
+
+test("writers keep the least rate under any pressure", () => {
+  expect(new Writers(1000).throttle.bytesPerSecond).toBe(128 * KIB);
+});
