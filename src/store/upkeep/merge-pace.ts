@@ -16,6 +16,8 @@ const FACTOR_DIVISOR = 8;
 const FALL = 0.96;
 const RISE = 1.05;
 const PRESSURE_SMOOTH = 4;
+/** A rate far below its goal, as after a full disk, returns to this share of it at once. */
+const GOAL_SHARE_MIN = 1 / 8;
 /** Writers keep this rate even if no merge can run. */
 export const BYTES_PER_SECOND_MIN = 128 * 1024;
 /** Assumed until a merge has been seen. */
@@ -44,15 +46,15 @@ export class MergePace {
     if (seconds > 0) this.#measure(debt, seconds, writtenBytes);
     const { pressure } = debt;
     const slackRate = SLACK * this.#writtenPerSecond;
-    const highest = this.bytesPerSecond * RISE ** seconds;
+    const sustained = this.mergedPerSecond / debt.bytesPerLogByte;
+    const divisor = pressure < 1 ? FACTOR_DIVISOR ** pressure : FACTOR_DIVISOR * pressure;
+    const goal = (sustained * FACTOR_FIRST) / divisor;
+    const highest = Math.max(goal * GOAL_SHARE_MIN, this.bytesPerSecond * RISE ** seconds);
     if (pressure === 0) {
       const isOver = highest > slackRate || debt.pendingBytes === 0;
       this.bytesPerSecond = isOver ? Number.POSITIVE_INFINITY : highest;
       return;
     }
-    const sustained = this.mergedPerSecond / debt.bytesPerLogByte;
-    const divisor = pressure < 1 ? FACTOR_DIVISOR ** pressure : FACTOR_DIVISOR * pressure;
-    const goal = (sustained * FACTOR_FIRST) / divisor;
     const fall = FALL ** (seconds * Math.max(1, pressure - PRESSURE_SMOOTH + 1));
     const lowest = Math.min(this.bytesPerSecond, slackRate) * fall;
     this.bytesPerSecond = Math.max(BYTES_PER_SECOND_MIN, lowest, Math.min(goal, highest));
