@@ -158,6 +158,10 @@ test.each(WAYS)(
     expect(await ask(node!, "FT._LIST", "DBSIZE")).toEqual([[], 2]);
     const heavy = copyOf(indexed(HASH_INDEX.replace("1.0", "9999999.0")));
     expect(await importBy(way, heavy)).toMatch(/^stopped.*"i".*WEIGHT/s);
+    for (const copy of [filtered, heavy, copyOf(indexed("unknown~ layout~"))]) {
+      expect(await importBy(way, copy, "modules")).toStartWith("done");
+      expect(await ask(node!, "FT._LIST", "DBSIZE")).toEqual([[], 2]);
+    }
   },
 );
 

@@ -12,6 +12,7 @@ import { wrongTypeOf } from "../../store/types/collections/collection.ts";
 import { LOST_CONTENT } from "../../store/types/collections/root.ts";
 import { selectCollection } from "../shared/collection-arguments.ts";
 import { countLookup } from "../shared/lookups.ts";
+import { compareRelease } from "../shared/source-release.ts";
 import {
   DEFAULT_SETTINGS,
   type FilterSettings,
@@ -23,6 +24,8 @@ import {
   shapeOf,
 } from "./bloom-arguments.ts";
 
+/** Redis 8 lowers a higher error rate to this, and passes the command on unchanged. */
+const REDIS_8_RATE_MAX = 0.25;
 const NOT_FOUND = "ERR not found";
 const BAD_DATA = "ERR received bad data";
 const FULL = "ERR non scaling filter is full";
@@ -44,9 +47,11 @@ const openForRead = (context: CommandContext): BloomFilter => {
   return filter;
 };
 
-const openOrCreate = ({ store }: CommandContext, settings: FilterSettings): BloomFilter => {
-  const filter = store.filter.open();
-  if (!filter.exists) filter.create(shapeOf(settings));
+const openOrCreate = (context: CommandContext, settings: FilterSettings): BloomFilter => {
+  const filter = context.store.filter.open();
+  if (filter.exists) return filter;
+  const isLowered = settings.errorRate > REDIS_8_RATE_MAX && compareRelease(context, 8, 0) >= 0;
+  filter.create(shapeOf(isLowered ? { ...settings, errorRate: REDIS_8_RATE_MAX } : settings));
   return filter;
 };
 

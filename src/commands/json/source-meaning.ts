@@ -7,19 +7,12 @@ import { FLOAT_WIDTHS, type FloatWidth } from "../../base/json/floats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { integerArgument, isWord } from "../../execution/arguments.ts";
 import type { CommandContext } from "../../execution/handler.ts";
+import { compareRelease } from "../shared/source-release.ts";
 import { BAD_SYNTAX } from "./json-arguments.ts";
 
 const NO_BSON = new CommandError(
   "ERR dkv does not read FORMAT BSON: import a new copy of the source",
 );
-
-/** Returns a negative number if the source is older than this release. Returns NaN for a client, and for an unknown release. */
-function compareRelease({ client, store }: CommandContext, major: number, minor: number): number {
-  if (!client.isFeed) return Number.NaN;
-  const source = store.feeds.sources.all.find(({ name }) => name === client.feedSource);
-  const [, ownMajor, ownMinor] = /^(\d+)\.(\d+)/.exec(source?.release ?? "") ?? [];
-  return Number(ownMajor) - major || Number(ownMinor) - minor;
-}
 
 /** Whether a JSON.DEL that leaves `{}` or `[]` deletes the key. */
 export const deletesEmptied = (context: CommandContext): boolean =>
