@@ -3,10 +3,10 @@ import type { Steps } from "../../store/jobs/job.ts";
 import { BestRows, compareValues, type RowOrder } from "../../store/queries/best-rows.ts";
 import type { QueryMemory } from "../../store/queries/query-memory.ts";
 import {
+  bareIdentityOf,
   bytesOfValue,
   compareForSort,
   elementsOf,
-  identityOf,
   plainOf,
   type RowValue,
   toNumber,
@@ -102,10 +102,10 @@ function distinct(property: string, isList: boolean): Reducer {
     const values = new Map<string, RowValue>();
     let heldBytes = 0;
     const addValue = (value: RowValue): void => {
-      const identity = identityOf(value);
+      const identity = bareIdentityOf(value);
       if (plainOf(value) === undefined || values.has(identity)) return;
       const kept = isList ? value : undefined;
-      const bytes = identity.length + bytesOfValue(kept);
+      const bytes = (kept === identity ? 0 : identity.length) + bytesOfValue(kept);
       memory.use(bytes);
       heldBytes += bytes;
       values.set(identity, kept);

@@ -66,14 +66,23 @@ export function elementsOf(value: RowValue): readonly RowValue[] {
   return value.length > 0 ? value : [undefined];
 }
 
+function comparedOf(given: RowValue): PlainValue {
+  if (!(given instanceof ShownValue)) return given;
+  const { value, text } = given;
+  const isRounded = typeof value === "number" && Math.abs(value) > Number.MAX_SAFE_INTEGER;
+  return isRounded ? text : value;
+}
+
 /** Returns a text that only equal values have. A number equals its text, which is all that a node of 0.7.0 sends of it. */
-export function identityOf(value: RowValue): string {
-  if (value instanceof ShownValue) {
-    const isRounded =
-      typeof value.value === "number" && Math.abs(value.value) > Number.MAX_SAFE_INTEGER;
-    return identityOf(isRounded ? value.text : value.value);
-  }
+export function identityOf(given: RowValue): string {
+  const value = comparedOf(given);
   return typeof value === "number" ? `"${value}"` : (JSON.stringify(value) ?? "");
+}
+
+/** As identityOf(), among the values of one property. A text stands for itself, so it is not copied. */
+export function bareIdentityOf(value: RowValue): string {
+  const compared = comparedOf(value);
+  return typeof compared === "object" ? identityOf(compared) : `${compared}`;
 }
 
 export function bytesOfValue(value: RowValue): number {
