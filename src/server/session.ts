@@ -563,6 +563,8 @@ export class Session extends Client implements RunningClient {
     this.#isRunning = false;
     this.#host.endBatch();
     this.flush(this.#host.batchTag, this.#host.batchRound);
+    // The scheduler's round comes before the end of the turn, and would delay the replies by a quota.
+    if (this.#host.scheduler.hasWaiters && !this.isClosing) this.#send();
     this.#host.scheduler.endRun(this);
     if (!this.isParked && this.#waiting.length === 0) this.parser.trim();
     this.#admitLarge();

@@ -164,3 +164,12 @@ test("a pipeline that scarce memory has stopped continues if the scarcity ends i
   await clients.turns(3);
   expect(client.session.outbox.sentBytes).toBe(20_010);
 });
+
+test("a reply leaves before the waiting work of its turn", () => {
+  const clients = new FakeClients(4 * MIB);
+  clients.open().send(...Array.from({ length: 640 }, () => ["SPEND", "0.1"]));
+  const quick = clients.open();
+  quick.read(MIB);
+  quick.send(["PING"]);
+  expect(quick.session.outbox.sentBytes).toBe(5);
+});

@@ -181,6 +181,7 @@ export class RingLoop extends SystemClock implements Turns {
   }
 
   #endTurn(): void {
+    if (this.scheduler.hasWaiters) this.flush();
     this.#immediates.drain(this.#runImmediate);
     this.flush();
   }

@@ -7,6 +7,7 @@
  * Slots count from the first one of the key space.
  */
 
+import { copyBytes } from "../../base/bytes/bytes.ts";
 import {
   CHUNK_SUB_KEY_BYTES,
   hashAt,
@@ -444,7 +445,7 @@ export class KeyScan {
     if (!isLiveType(view.type) || this.#hasExpired(view)) return;
     if (this.#parts.slotMoves.isImporting(view.slot)) return;
     const position = positionOf(view.slot, view.hash);
-    const key = Buffer.from(view.bytes.subarray(view.keyStart, view.keyEnd));
+    const key = copyKey(view);
     // A deletion of all keys can leave a key twice in a chain.
     for (let i = keys.length - 1; i >= 0 && keys[i]!.position === position; i--) {
       if (keys[i]!.key.equals(key)) return;
@@ -492,7 +493,7 @@ export class KeyScan {
       if (this.#parts.slotMoves.isImporting(view.slot)) continue;
       if (this.#isNewerInMemory(view)) continue;
       const scanned = this.#copy(view, NO_KEY, position) ?? {
-        key: Buffer.from(view.bytes.subarray(view.keyStart, view.keyEnd)),
+        key: copyKey(view),
         position,
         content: contentOf(view),
       };
@@ -556,6 +557,12 @@ export class KeyScan {
 /** Whether a position, or the end of a scan, lies behind the slot that starts at `slotStart`. */
 function isBehind(position: number, slotStart: number): boolean {
   return position === 0 || position >= slotStart + SLOT_POSITIONS;
+}
+
+function copyKey({ bytes, keyStart, keyEnd }: RecordView): Buffer {
+  const key = Buffer.allocUnsafe(keyEnd - keyStart);
+  copyBytes(bytes, keyStart, keyEnd, key, 0);
+  return key;
 }
 
 function bytesOf({ key, copyStart, copyEnd }: ScannedKey): number {
