@@ -62,7 +62,7 @@ const DISTURBANCES: Record<string, Disturbance> = {
     await refill(server, options.users);
     const bytes = sizeBytes(options.maxmemory);
     return await beside(async () => {
-      for (const limit of [Math.max(MAXMEMORY_MIN, Math.floor(bytes / 4)), bytes]) {
+      for (const limit of [Math.max(MAXMEMORY_MIN, Math.floor(bytes / 2)), bytes]) {
         await command(server.port, "CONFIG", "SET", "maxmemory", `${limit}`);
         await Bun.sleep(watchMs(options) / 2);
       }

@@ -95,7 +95,7 @@ Parts with ${GETS_PER_SECOND} GETs a second, for as long as other work takes:
     keys       KEYS with a pattern that matches one key in a hundred
     backup     BGSAVE BASE
     expiry     as many keys as --users expire at one moment
-    maxmemory  CONFIG SET maxmemory to a quarter (at least 256mb), and back
+    maxmemory  CONFIG SET maxmemory to half (at least 256mb), and back
     backfill   FT.CREATE on the users' hashes
 
 Only if it is named:

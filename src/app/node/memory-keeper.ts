@@ -52,7 +52,7 @@ const WORK_BYTES = 256 * 1024;
 /** The file is written within one turn. A process with longer wide segments has room for them. */
 const SWAPPED_BYTES_MAX = 160 * MIB;
 /** After a change of maxmemory, each cache frees so much at a look. */
-const FOLLOW_BYTES = 16 * MIB;
+const FOLLOW_BYTES = 8 * MIB;
 
 export type KeeperParts = Pick<
   NodeParts,
@@ -138,7 +138,7 @@ export class MemoryKeeper {
     const blockBytesMin = Math.min(blocks.slabBytes, blocks.capacityBytes) - FOLLOW_BYTES;
     const imageBytesMin = images.slabBytes - FOLLOW_BYTES;
     const { count, segmentBytes } = segments.arenas;
-    const countMin = count - Math.ceil((4 * FOLLOW_BYTES) / segmentBytes);
+    const countMin = count - Math.ceil(FOLLOW_BYTES / segmentBytes);
     blocks.resize(Math.max(blockBytes, blockBytesMin));
     images.resize(Math.max(imageBytes, imageBytesMin));
     segments.resize(Math.max(this.#ownSegmentCount, countMin));
