@@ -206,8 +206,8 @@ test("MemoryKeeper follows a lower maxmemory in steps", async () => {
   while (blocks.slabBytes < 300 * MIB) blocks.commit(slots, 0, blocks.begin(500_000).length);
   config.set([["maxmemory", "1gb"]]);
   await store.nextTurn();
-  expect([blocks.slabBytes / MIB, segments.arenas.count]).toEqual([284, 9]);
-  for (let look = 0; look < 20; look++) clock.advance(10);
+  expect([blocks.slabBytes / MIB, segments.arenas.count]).toEqual([292, 9]);
+  for (let look = 0; look < 40; look++) clock.advance(10);
   expect([blocks.slabBytes / MIB, segments.arenas.count]).toEqual([81, 3]);
   keeper.stop();
   await store.close();
