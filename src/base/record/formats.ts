@@ -22,6 +22,7 @@ export const FORMATS: readonly FormatRow[] = [
   { format: 4, since: "0.4.0", brings: "feeds and released entries of streams" },
   { format: 5, since: "0.6.0", brings: "JSON documents and Bloom filters" },
   { format: 6, since: "0.7.0", brings: "search indexes" },
+  { format: 7, since: "0.8.0", brings: "tables with names apart from values" },
 ];
 
 /** Libraries of functions are records of this format. */
@@ -41,6 +42,9 @@ export const MODULES_FORMAT = 5;
 
 /** A log with a search index has this format: an older writer would change documents and not the index. */
 export const SEARCH_FORMAT = 6;
+
+/** Tables with name blocks or compressed long values need this format (lsm/table/table-format.ts). */
+export const NAMES_FORMAT = 7;
 
 /** Returns the latest format that `version` of dkv reads. A text that is no version reads the first format only. */
 export function formatOfVersion(version: string, formats = FORMATS): number {
