@@ -72,6 +72,8 @@ export function parseCsv(output: string, requests: number): LoadResult | undefin
   const numbers = fields.slice(-7).map((field) => Number(field[1]));
   const [rate, , , p50Ms, , p99Ms] = numbers;
   if (rate === undefined || p50Ms === undefined || p99Ms === undefined) return undefined;
+  // It counts whole milliseconds, and a few requests may take less than one.
+  if (fields.at(-7)?.[1] === "inf") return { operations: requests, seconds: 0.001, p50Ms, p99Ms };
   if (!(rate > 0)) return undefined;
   return { operations: requests, seconds: requests / rate, p50Ms, p99Ms };
 }

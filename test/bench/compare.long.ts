@@ -116,3 +116,8 @@ test("comparisonBudgets marks what others disturbed", () => {
     "SET 64 B, everysec, pipeline 64: cpu ratio",
   ]);
 });
+
+test("parseCsv takes a run that has ended within a millisecond", () => {
+  const line = '"GET key","inf","0.153","0.040","0.111","0.311","0.311","0.311"';
+  expect(parseCsv(line, 3)).toEqual({ operations: 3, seconds: 0.001, p50Ms: 0.111, p99Ms: 0.311 });
+});
