@@ -1,7 +1,7 @@
 /** The vectors of the benchmark, and their true neighbours. */
 import { readFileSync } from "node:fs";
-import { Distances } from "../../src/store/vectors/distances.ts";
-import { IdHeap } from "../../src/store/vectors/id-heap.ts";
+import { Distances } from "../../src/search/vectors/distances.ts";
+import { IdHeap } from "../../src/search/vectors/id-heap.ts";
 import { SetupError } from "../harness.ts";
 import { Random } from "../load/random.ts";
 

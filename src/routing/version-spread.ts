@@ -1,10 +1,11 @@
 /**
  * Brings the libraries of functions (execution/scripts/function-libraries.ts) and the catalog of search indexes
- * (store/search/catalog.ts) to all replica sets.
+ * (search/index/catalog.ts) to all replica sets.
  *
  * A command sends its change at once. Besides, each writer sends all its versions to every set that has not confirmed them. That
  * reaches a set that was down, or is new.
  */
+
 import type { TopologySet } from "../cluster/topology.ts";
 import type {
   FunctionLibraries,
@@ -12,6 +13,7 @@ import type {
   LibraryVersion,
 } from "../execution/scripts/function-libraries.ts";
 import { encodeCommand, encodeWords } from "../resp/request-encoder.ts";
+import { indexesOf } from "../search/index/indexes.ts";
 import type { Store } from "../store/store.ts";
 import { askNode, type RoutedNode } from "./forward-unit.ts";
 
@@ -63,7 +65,7 @@ export class VersionSpread implements FunctionPeers {
     await store
       .runUnit(() => {
         libraries = this.#libraries.read(store);
-        catalog = store.indexes.catalog;
+        catalog = indexesOf(store).catalog;
       })
       .catch((error) => store.boundary.refusalOf(error, { work: "functions" }));
     await Promise.all(

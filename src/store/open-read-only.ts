@@ -13,7 +13,7 @@ import { TUNING_BOUNDS } from "../lsm/tuning.ts";
 import { InlineExecutor } from "../lsm/worker/storage-executor.ts";
 import { readIdentity, slotHashOf } from "./directory/identity.ts";
 import { logSizes } from "./log/recovery.ts";
-import { openStore } from "./open-store.ts";
+import { type OpeningOptions, openStore } from "./open-store.ts";
 import { abandon } from "./replicated-store.ts";
 import type { Store } from "./store.ts";
 
@@ -27,7 +27,7 @@ const OPEN_TABLES_MAX = 128;
 /** The runtime with its heap, and the two caches. Measured. */
 const FIXED_BYTES = 96 * MIB;
 
-export interface ReadOnlyOptions {
+export interface ReadOnlyOptions extends Pick<OpeningOptions, "openIndexes"> {
   readonly fileSystem: FileSystem;
   readonly clock: Clock;
   readonly directory: string;
@@ -93,6 +93,7 @@ export async function openReadOnly(options: ReadOnlyOptions): Promise<ReadOnlySt
     account: new MemoryAccount(8 * segmentBytes),
     valueBytesMax: 0,
     replication: { commitIndex: Number.MAX_SAFE_INTEGER, retainBytesMax: 0 },
+    openIndexes: options.openIndexes,
     onFatal: fail,
     onDamage: fail,
     onCommitted: () => undefined,

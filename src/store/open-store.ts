@@ -31,7 +31,7 @@ import { ReplicaLog } from "./log/replica-log.ts";
 import { Segments, type SegmentsParts } from "./log/segments.ts";
 import { decodeSlotMoves, SlotMoves } from "./log/slot-moves.ts";
 import { WideUnits } from "./log/wide-units.ts";
-import { Store } from "./store.ts";
+import { type OpenIndexes, Store } from "./store.ts";
 import type { ReplicationStart, StoreOptions } from "./store-options.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { applyEntry } from "./types/collections/apply-patch.ts";
@@ -42,6 +42,10 @@ export interface RecoverySummary {
   readonly replayedBytes: number;
   readonly cutBytes: number;
   readonly records: number;
+}
+
+export interface OpeningOptions extends StoreOptions {
+  readonly openIndexes: OpenIndexes;
 }
 
 export interface OpenedStore {
@@ -56,7 +60,7 @@ const SPARE_SHARE = 0.5;
 /** Bytes of arena per bucket of the memtable at its largest. A fifth of the buckets is for clean images. */
 const ARENA_BYTES_PER_BUCKET = 51.2;
 
-export async function openStore(options: StoreOptions): Promise<OpenedStore> {
+export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
   const { fileSystem, directory, clock, slotHash = "crc32" } = options;
   const walDirectory = `${directory}/wal`;
   const seed = prepareDirectory(options, slotHash);
@@ -127,7 +131,7 @@ export async function openStore(options: StoreOptions): Promise<OpenedStore> {
   const backupRoom = options.backup && new BackupRoom(options.backup, { log, lsm, segments });
   const own = { applyEntry, slotHash, replay, log, pipeline, segments, options, replica };
   const parts = { ...data, ...own, wideUnits, backupRoom };
-  store = new Store(parts);
+  store = new Store(parts, options.openIndexes);
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
 }
 

@@ -22,11 +22,11 @@ import {
 } from "./directory/checkpoint-staging.ts";
 import type { ReplicaLog } from "./log/replica-log.ts";
 import type { Replicator } from "./log/replicator.ts";
-import { type OpenedStore, openStore } from "./open-store.ts";
+import { type OpenedStore, type OpeningOptions, openStore } from "./open-store.ts";
 import type { Store } from "./store.ts";
-import type { ReplicationStart, StoreOptions } from "./store-options.ts";
+import type { ReplicationStart } from "./store-options.ts";
 
-export interface ReplicatedStoreOptions extends StoreOptions {
+export interface ReplicatedStoreOptions extends OpeningOptions {
   readonly replication: ReplicationStart;
   /** Gets the reports of every store that is opened on this directory. */
   readonly replicator: Replicator;

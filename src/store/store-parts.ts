@@ -1,4 +1,4 @@
-/** The parts of a store. openStore() makes them, and they belong to the store: no other folder uses them. */
+/** The parts of a store. openStore() makes them, and they belong to the store: only it and its indexes use them. */
 
 import type { HashSeed } from "../base/record/order-hash.ts";
 import type { ApplyEntry } from "../base/record/patch.ts";

@@ -37,7 +37,6 @@ import type { LookAhead } from "./look-ahead.ts";
 import type { KeyBatch } from "./records/key-batch.ts";
 import type { KeyUses } from "./records/key-uses.ts";
 import { Records } from "./records/records.ts";
-import { Indexes } from "./search/indexes.ts";
 import { SlotData } from "./slots/slot-data.ts";
 import type { StoreParts } from "./store-parts.ts";
 import { StoreStatistics } from "./store-statistics.ts";
@@ -52,6 +51,7 @@ import { Strings } from "./types/strings/strings.ts";
 import { Values } from "./types/strings/values.ts";
 import { Boundary } from "./units/boundary.ts";
 import type { Hold, RevokeHold } from "./units/hold.ts";
+import type { IndexHook } from "./units/index-hook.ts";
 import {
   COLD_READ,
   Interrupt,
@@ -105,6 +105,14 @@ export interface StoreObserver {
   onOwnUnit(hasEnded: boolean): void;
 }
 
+/** Makes the hook of a store. The hook calls `onWatching` when it begins to need the writes. */
+export type OpenIndexes = (
+  store: Store,
+  parts: StoreParts,
+  records: Records,
+  onWatching: () => void,
+) => IndexHook;
+
 /** A wait costs a client more than it gains for a key and its page: `bench disk --only alone`. */
 const LONE_READS = 2;
 
@@ -134,7 +142,7 @@ export class Store {
   readonly pagesAhead: PagesAhead;
   readonly stream: Stream;
   readonly json: JsonDocument;
-  readonly indexes: Indexes;
+  readonly indexes: IndexHook;
   /** Work on many elements, over several turns. */
   readonly jobs: Jobs;
   /** The newest record of the selected key after a find() that was true. Valid until the next call. */
@@ -160,7 +168,7 @@ export class Store {
   #watcher: WriteWatcher | undefined = undefined;
   #observer: StoreObserver | undefined = undefined;
 
-  constructor(parts: StoreParts) {
+  constructor(parts: StoreParts, openIndexes: OpenIndexes) {
     this.#parts = parts;
     this.#scheduler = parts.options.clock.scheduler;
     this.#replica = parts.replica;
@@ -214,7 +222,7 @@ export class Store {
       store: this,
     });
     this.strings = new Strings(this, this.#records, this.#values, segmentBytes);
-    this.indexes = new Indexes(this, parts, this.#records, () => this.#hookWrites());
+    this.indexes = openIndexes(this, parts, this.#records, () => this.#hookWrites());
     this.indexes.reset();
     this.nowMs = clock.wallMs();
     this.housekeeping = new Housekeeping(parts, this, this.#values);

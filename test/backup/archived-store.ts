@@ -15,9 +15,8 @@ import type { Logger } from "../../src/base/logger.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import { checkDirectory } from "../../src/store/check/check-directory.ts";
 import { removeTableLinks } from "../../src/store/directory/archive-access.ts";
-import { type OpenedStore, openStore } from "../../src/store/open-store.ts";
+import { type OpenedStore, type OpeningOptions, openStore } from "../../src/store/open-store.ts";
 import type { Store } from "../../src/store/store.ts";
-import type { StoreOptions } from "../../src/store/store-options.ts";
 import { memoryStoreOptions } from "../store/memory-store.ts";
 import { type HeldObject, MemoryObjects } from "../support/memory-objects.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
@@ -47,10 +46,10 @@ export interface ArchivedOptions {
   /** Copies stand for links, which this disk lacks. */
   readonly hasLinks?: boolean;
   readonly logFilesMax?: number;
-  readonly store?: Partial<StoreOptions>;
+  readonly store?: Partial<OpeningOptions>;
 }
 
-function storeOptionsFor(fileSystem: FileSystem, clock: SimulatedClock): StoreOptions {
+function storeOptionsFor(fileSystem: FileSystem, clock: SimulatedClock): OpeningOptions {
   return {
     ...memoryStoreOptions(),
     fileSystem,

@@ -4,14 +4,14 @@
  */
 import { expect, test } from "bun:test";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
-import { checkIndexes } from "../../src/store/check/check-indexes.ts";
-import { FILLED } from "../../src/store/search/index-root.ts";
+import { checkIndexes } from "../../src/search/index/check-indexes.ts";
 import type { Store } from "../../src/store/store.ts";
+import { FILLED } from "../../src/store/types/streams/index-root.ts";
 import { type PlainDocument, randomDocument } from "../model/search-queries.ts";
+import { createIndex, putHash, search, sweepUntil } from "../search/search-support.ts";
 import { SimRandom } from "../sim/random.ts";
 import { checkOf } from "../store/door-support.ts";
 import { memoryStoreOptions } from "../store/memory-store.ts";
-import { createIndex, putHash, search, sweepUntil } from "../store/search/search-support.ts";
 import { CrashStates, seededRandom } from "../support/crash-states.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";
 import { TracedFileSystem } from "../support/traced-file-system.ts";

@@ -3,14 +3,16 @@
  *
  * Every unit's reads are compared with the history as it goes.
  */
+
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { slotOf } from "../../src/base/slots/slot.ts";
 import type { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import { openIndexes } from "../../src/search/index/indexes.ts";
 import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import { decodeSlotMoves, encodeSlotMoves } from "../../src/store/log/slot-moves.ts";
+import type { OpeningOptions } from "../../src/store/open-store.ts";
 import type { Store } from "../../src/store/store.ts";
-import type { StoreOptions } from "../../src/store/store-options.ts";
 import { PageContent } from "../../src/store/types/collections/page.ts";
 import { PREPARING, UnitWork } from "../../src/store/units/interrupt.ts";
 import type { SimulatedClock } from "../support/simulated-clock.ts";
@@ -36,10 +38,10 @@ export interface SessionOptions {
   readonly segmentCount?: number;
   readonly executor: InlineExecutor;
   /** Opens the store; openStore() unless told. */
-  readonly open?: (options: StoreOptions) => Promise<Store>;
+  readonly open?: (options: OpeningOptions) => Promise<Store>;
 }
 
-async function openAlone(options: StoreOptions): Promise<Store> {
+async function openAlone(options: OpeningOptions): Promise<Store> {
   return (await openStore(options)).store;
 }
 
@@ -98,6 +100,7 @@ export class StoreSession {
         session.failure ??= error;
       },
       onCommitted: () => session.onCommitted(),
+      openIndexes,
       onRecovering: () => undefined,
     });
     return session;

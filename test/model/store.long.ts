@@ -6,6 +6,7 @@
  *
  * DKV_MODEL_RUNS: stores (default 12). DKV_MODEL_SEED: the first seed; a failure prints its own.
  */
+
 import { expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -14,6 +15,7 @@ import { DiskFileSystem, type FileSystem } from "../../src/base/disk/file-system
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { Refusal } from "../../src/base/reply-errors.ts";
 import { InlineExecutor, WorkerExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import { openIndexes } from "../../src/search/index/indexes.ts";
 import type { Store } from "../../src/store/store.ts";
 import { PREPARING, UnitWork } from "../../src/store/units/interrupt.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
@@ -88,6 +90,7 @@ class Subject {
         this.#failure ??= error;
       },
       onCommitted: () => undefined,
+      openIndexes,
       onRecovering: () => undefined,
     });
     this.#store = store;

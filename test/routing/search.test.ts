@@ -1,9 +1,9 @@
 /** Search in a sharded cluster. */
 import { afterAll, beforeAll, expect, setDefaultTimeout, spyOn, test } from "bun:test";
 import { SLOT_COUNT } from "../../src/base/slots/slot.ts";
-import { FILLED } from "../../src/store/search/index-root.ts";
+import { FILLED } from "../../src/store/types/streams/index-root.ts";
 import { SearchModel } from "../model/search-model.ts";
-import { sweepUntil } from "../store/search/search-support.ts";
+import { sweepUntil } from "../search/search-support.ts";
 import { until } from "../support/dkv-cluster.ts";
 import type { RawConnection } from "../support/raw-connection.ts";
 import { ask, RoutingFixture } from "./routing-fixture.ts";

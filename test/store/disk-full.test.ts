@@ -1,9 +1,11 @@
 /** A store whose disk has no room for tables: writes are refused, reads go on, and nothing is lost. */
+
 import { expect, test } from "bun:test";
 import { DiskFullError } from "../../src/base/errors.ts";
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
+import { openIndexes } from "../../src/search/index/indexes.ts";
 import type { Store } from "../../src/store/store.ts";
 import { UnitWork } from "../../src/store/units/interrupt.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
@@ -57,6 +59,7 @@ async function open(
     },
     onDiskFull: (error) => full.push(error),
     onCommitted: () => undefined,
+    openIndexes,
     onRecovering: () => undefined,
   });
   return store;

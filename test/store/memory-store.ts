@@ -1,6 +1,8 @@
 /** What stores in memory are opened with by tests that have sizes of their own. */
+
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import { openIndexes } from "../../src/search/index/indexes.ts";
 import type { StoreOptions } from "../../src/store/store-options.ts";
 import { MemoryFileSystem } from "../support/memory-file-system.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
@@ -26,6 +28,7 @@ export function memoryStoreOptions(fileSystem = new MemoryFileSystem()): StoreOp
       throw error;
     },
     onCommitted: () => undefined,
+    openIndexes,
     onRecovering: () => undefined,
   };
 }

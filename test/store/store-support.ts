@@ -10,6 +10,7 @@ import { DiskFileSystem } from "../../src/base/disk/file-system.ts";
 import { MemoryAccount } from "../../src/base/memory/memory-account.ts";
 import { InlineExecutor, type StorageExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
+import { openIndexes } from "../../src/search/index/indexes.ts";
 import type { Store } from "../../src/store/store.ts";
 import { PREPARING, UnitWork } from "../../src/store/units/interrupt.ts";
 import { openStore, partsOf } from "../support/store-parts.ts";
@@ -147,6 +148,7 @@ async function openAt(directory: string, clock: MovableClock, errors: Error[]): 
     valueBytesMax: 64 << 20,
     onFatal: (error) => errors.push(error),
     onCommitted: () => undefined,
+    openIndexes,
     onRecovering: () => undefined,
   });
   return store;

@@ -2,6 +2,7 @@
  * Servers of a cluster in one process, each with a store of its own, a topology that changes when a test says so, and
  * links in memory that do what a test wants. Nothing is replicated: a replica holds what a test puts there.
  */
+
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -37,6 +38,7 @@ import {
   UNKNOWN,
   UNWATCHED,
 } from "../../src/routing/forward-unit.ts";
+import { openIndexes } from "../../src/search/index/indexes.ts";
 import type { PeerLink } from "../../src/server/peers/peer-link.ts";
 import { Server } from "../../src/server/server.ts";
 import type { Store } from "../../src/store/store.ts";
@@ -490,6 +492,7 @@ export class StaticCluster {
       valueBytesMax: 64 << 20,
       onFatal,
       onCommitted: () => server?.onCommitted(),
+      openIndexes,
       onRecovering: () => undefined,
     });
     const topology = new CurrentTopology(new Topology(0, []), options.mode);

@@ -1,4 +1,5 @@
 /** A moment of a backup as the sources of an export. Each replica set is restored into a scratch directory when its turn comes. */
+
 import type { RestorePoint } from "../../backup/repository/catalog.ts";
 import { SERVER_SET } from "../../backup/repository/names.ts";
 import type { Repository } from "../../backup/repository/repository.ts";
@@ -7,6 +8,7 @@ import type { RestoredPlace } from "../../backup/restore/restored-store.ts";
 import { stoppedAt } from "../../base/clock.ts";
 import type { DirectoryParts } from "../../migration/export/directory-sources.ts";
 import type { ExportSource } from "../../migration/export/export-source.ts";
+import { openIndexes } from "../../search/index/indexes.ts";
 import { openReadOnly } from "../../store/open-read-only.ts";
 
 /** The size of a set is not known before its turn, so all have the same share of the progress. */
@@ -45,7 +47,12 @@ export function backupSources(
         onProgress: parts.onRestoring,
         settle: async ({ segmentBytes }) => await settle?.({ ...place, segmentBytes }),
       });
-      return await openReadOnly({ ...place, marksFrom: 0, scratch: parts.makeScratch() });
+      return await openReadOnly({
+        ...place,
+        openIndexes,
+        marksFrom: 0,
+        scratch: parts.makeScratch(),
+      });
     },
   }));
 }

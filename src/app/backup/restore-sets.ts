@@ -6,6 +6,7 @@
  *
  * After a crash, the sets that were copied completely are not copied again.
  */
+
 import type { Repository } from "../../backup/repository/repository.ts";
 import { type ClusterPlan, type CutSet, latestMsOf } from "../../backup/restore/cluster-plan.ts";
 import {
@@ -25,9 +26,10 @@ import {
   type LibraryVersion,
   newestVersions,
 } from "../../execution/scripts/function-libraries.ts";
+import type { IndexCatalog } from "../../search/index/catalog.ts";
+import { indexesOf } from "../../search/index/indexes.ts";
 import { RESTORING_FILE } from "../../store/directory/restore-marker.ts";
 import type { FeedSource } from "../../store/log/feed-sources.ts";
-import type { IndexCatalog } from "../../store/search/catalog.ts";
 import type { Store } from "../../store/store.ts";
 
 const MERGING_FOLDER = "merging";
@@ -136,11 +138,11 @@ async function mergeDefinitions(source: Store, target: Store): Promise<void> {
   let catalog: IndexCatalog = [];
   await source.runUnit(() => {
     versions = new FunctionLibraries(() => undefined).read(source);
-    catalog = source.indexes.catalog;
+    catalog = indexesOf(source).catalog;
   });
   await target.runUnit(() => {
     const libraries = new FunctionLibraries(() => undefined);
     libraries.write(target, newestVersions([...libraries.read(target), ...versions]));
-    target.indexes.merge(catalog);
+    indexesOf(target).merge(catalog);
   });
 }

@@ -3,6 +3,7 @@
  *
  *   0 clean    1 damage found    2 cannot check: no such directory, in use, wrong arguments
  */
+
 import * as path from "node:path";
 import { Command } from "commander";
 import type { Clock } from "../../base/clock.ts";
@@ -12,8 +13,9 @@ import { makeScratchDirectory, removeTree } from "../../base/disk/scratch-files.
 import { DiskError, StartupError } from "../../base/errors.ts";
 import { SEARCH_FORMAT } from "../../base/record/formats.ts";
 import { MemberFile } from "../../cluster/node/member-file.ts";
+import { checkIndexes } from "../../search/index/check-indexes.ts";
+import { openIndexes } from "../../search/index/indexes.ts";
 import { type CheckReport, checkDirectory } from "../../store/check/check-directory.ts";
-import { checkIndexes } from "../../store/check/check-indexes.ts";
 import { openReadOnly } from "../../store/open-read-only.ts";
 import { parseArguments } from "../shared/command-arguments.ts";
 import { formatForPeople, formatJson, formatLines } from "./check-report.ts";
@@ -104,6 +106,7 @@ async function problemsOfIndexes(
   const scratch = makeScratchDirectory();
   try {
     const { store, close } = await openReadOnly({
+      openIndexes,
       fileSystem,
       clock,
       directory,

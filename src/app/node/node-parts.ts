@@ -1,4 +1,5 @@
 /** The parts of which every kind of node is built. main.ts and playground.ts make them. */
+
 import { INVARIANTS } from "../../base/assert.ts";
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
@@ -14,6 +15,7 @@ import type { StorageExecutor } from "../../lsm/worker/storage-executor.ts";
 import { DumpFile } from "../../migration/export/dump-file.ts";
 import { LiveExport } from "../../migration/export/live-export.ts";
 import { SnapshotExports } from "../../migration/export/snapshot-export.ts";
+import { openIndexes } from "../../search/index/indexes.ts";
 import { InputSpill } from "../../server/input-spill.ts";
 import type { Server, ServerOptions } from "../../server/server.ts";
 import { readOnlyMemoryBytes } from "../../store/open-read-only.ts";
@@ -114,6 +116,7 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
       else
         log[report.cause === "flush" ? "info" : "warn"]({ ...report }, SLOW_MESSAGES[report.cause]);
     },
+    openIndexes,
     onRecovering: (done, total) => log.info({ done, total }, "replaying the log"),
   };
 }

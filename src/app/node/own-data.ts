@@ -8,9 +8,8 @@ import { FRAME_BYTES_MAX } from "../../cluster/member/frame-shipper.ts";
 import { MEMBER_FILE } from "../../cluster/node/member-file.ts";
 import { InlineExecutor } from "../../lsm/worker/storage-executor.ts";
 import { RESTORED_SET_FILE } from "../../store/directory/restore-marker.ts";
-import { openStore } from "../../store/open-store.ts";
+import { type OpeningOptions, openStore } from "../../store/open-store.ts";
 import type { Store } from "../../store/store.ts";
-import type { StoreOptions } from "../../store/store-options.ts";
 
 /** Only a new directory needs random bytes. */
 const NO_RANDOM = new Uint8Array(0);
@@ -21,7 +20,7 @@ const COPY_KEYS = "Start it with cluster-enabled no, and copy its keys into a ne
  * Throws StartupError if its data can begin no cluster of this mode.
  */
 export async function inspectOwnData(
-  options: Omit<StoreOptions, "random" | "onCommitted">,
+  options: Omit<OpeningOptions, "random" | "onCommitted">,
   mode: ClusterMode,
 ): Promise<FounderLog | undefined> {
   const { fileSystem, directory } = options;

@@ -4,6 +4,7 @@ import type { Clock } from "../../base/clock.ts";
 import { MemoryAccount } from "../../base/memory/memory-account.ts";
 import { firstSlotOf, SYSTEM_DATABASE } from "../../base/slots/database.ts";
 import { InlineExecutor } from "../../lsm/worker/storage-executor.ts";
+import { openIndexes } from "../../search/index/indexes.ts";
 import { readIdentity, slotHashOf } from "../../store/directory/identity.ts";
 import type { FeedSource } from "../../store/log/feed-sources.ts";
 import { openStore } from "../../store/open-store.ts";
@@ -55,6 +56,7 @@ export async function withRestoredStore<T>(
     onFatal: failure.reject,
     onDamage: failure.reject,
     onCommitted: () => undefined,
+    openIndexes,
     onRecovering: (done, total) => place.onRecovering?.(done, total),
   });
   return await Promise.race([failure.promise, action(store).finally(() => store.close())]);

@@ -6,6 +6,7 @@ import { isWord, SYNTAX_ERROR } from "../../execution/arguments.ts";
 import { findWatched } from "../../execution/clients/watched-keys.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext, Handlers, ServerContext } from "../../execution/handler.ts";
+import { indexesOf } from "../../search/index/indexes.ts";
 import { randomNumbers } from "../shared/random.ts";
 import { databaseArgument, refuseInCluster, requireDatabase } from "./database-argument.ts";
 
@@ -81,7 +82,7 @@ function swapdb(context: CommandContext): void {
   requireDatabase(context, one);
   requireDatabase(context, other);
   if (one !== other) {
-    if ((one === 0 || other === 0) && store.indexes.all.length > 0)
+    if ((one === 0 || other === 0) && indexesOf(store).all.length > 0)
       throw new CommandError("ERR database 0 has search indexes: drop them before SWAPDB");
     breakWatches(server, [one, other]);
     store.databases.swap(one, other);

@@ -1,4 +1,5 @@
 /** The commands that change the catalog: FT.CREATE, FT.ALTER, FT.DROPINDEX, and those of aliases. */
+
 import { SEARCH_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { READ, WRITE } from "../../execution/access/rules.ts";
@@ -11,14 +12,15 @@ import {
   type IndexDefinition,
   isDeletion,
   newestEntries,
-} from "../../store/search/catalog.ts";
+} from "../../search/index/catalog.ts";
+import { indexesOf } from "../../search/index/indexes.ts";
+import { argumentsOf, SearchArguments } from "../../search/plans/search-arguments.ts";
 import type { Store } from "../../store/store.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { requireRights } from "./index-rights.ts";
 import { isNested } from "./query-run.ts";
 import { answersOf, catalogOf, isAnsweredHere, type SetChange } from "./replica-sets.ts";
 import { DuplicateField, parseDefinition, parseExtension } from "./schema.ts";
-import { argumentsOf, SearchArguments } from "./search-arguments.ts";
 
 const NAME_BYTES_MAX = 256;
 const UNIT_DOCUMENTS = 64;
@@ -103,7 +105,7 @@ const deleteAlias: CatalogChange = (request) => {
 
 /** Deletes the keys of some documents from the number `first` on. Returns false if there are no such numbers. */
 function deleteSome(store: Store, name: string, first: number): boolean {
-  const index = store.indexes.named(name);
+  const index = indexesOf(store).named(name);
   if (index === undefined || first >= index.open().root.numbersGiven) return false;
   if (store.slots.moves.areSomeMoving) throw SLOTS_MOVE;
   for (let document = first; document < first + UNIT_DOCUMENTS; document++) {
@@ -137,7 +139,7 @@ function deleteDocuments(context: CommandContext, name: string): void {
 
 /** Makes the change that another node has sent. */
 export function changeSet(context: CommandContext, change: SetChange): void {
-  if ("entries" in change) context.store.indexes.merge(change.entries);
+  if ("entries" in change) indexesOf(context.store).merge(change.entries);
   else deleteDocuments(context, change.emptiedIndex);
 }
 
@@ -173,7 +175,7 @@ function changing(change: CatalogChange): Handler {
     );
     const entries = entriesOf(change, { context, catalog, stamp, name, words });
     if (!entries.every(isDeletion)) checkCatalog(newestEntries([...catalog, ...entries]));
-    if (isAnsweredHere(context)) store.indexes.merge(entries);
+    if (isAnsweredHere(context)) indexesOf(store).merge(entries);
     else {
       // Definitions go to every replica set, so it is not enough that one log has their format.
       const refusal = store.log.refusalOfFormat(SEARCH_FORMAT);

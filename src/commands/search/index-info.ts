@@ -1,11 +1,13 @@
 /** FT.INFO and FT._LIST. Libraries read FT.INFO by name or by position, so it has all members of Redis in their order; 0 where dkv has no figure. */
+
 import type { CommandContext } from "../../execution/handler.ts";
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import { definitionsOf, type IndexField } from "../../search/index/catalog.ts";
+import { indexesOf } from "../../search/index/indexes.ts";
+import type { IndexFailure } from "../../search/index/search-index.ts";
 import { positionsOf } from "../../store/keyspace/scan.ts";
-import { definitionsOf, type IndexField } from "../../store/search/catalog.ts";
-import { FILLED } from "../../store/search/index-root.ts";
-import type { IndexFailure } from "../../store/search/search-index.ts";
 import type { Store } from "../../store/store.ts";
+import { FILLED } from "../../store/types/streams/index-root.ts";
 import { UNKNOWN_INDEX } from "./definitions.ts";
 import { hasRights, requireRights } from "./index-rights.ts";
 import {
@@ -96,7 +98,7 @@ function errorsOf(count: number, last?: IndexFailure): InfoMap {
 }
 
 export function figuresOf(store: Store, name: string): IndexFigures {
-  const index = store.indexes.named(name)?.open();
+  const index = indexesOf(store).named(name)?.open();
   const {
     count = 0,
     numbersGiven = 0,

@@ -4,7 +4,7 @@ import { refuse } from "../../execution/access/denials.ts";
 import { READ } from "../../execution/access/rules.ts";
 import type { CommandContext } from "../../execution/handler.ts";
 import { commandOf } from "../../execution/table/command-table.ts";
-import type { IndexDefinition } from "../../store/search/catalog.ts";
+import type { IndexDefinition } from "../../search/index/catalog.ts";
 
 export function hasRights(
   { client: { user }, request }: CommandContext,

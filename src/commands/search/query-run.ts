@@ -7,8 +7,8 @@
 
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import type { CommandContext } from "../../execution/handler.ts";
+import { LACKS_MEMORY, QueryMemory } from "../../search/query/query-memory.ts";
 import type { JobStep, Steps } from "../../store/jobs/job.ts";
-import { LACKS_MEMORY, QueryMemory } from "../../store/queries/query-memory.ts";
 
 /** A turn also ends after so many steps, whatever the clock says. */
 const TURN_STEPS = 1024;

@@ -5,6 +5,7 @@
  *
  * The client's node checks the user's rights. The set with slot 0 tells it the definitions.
  */
+
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import type { CommandContext } from "../../execution/handler.ts";
@@ -13,7 +14,8 @@ import {
   findDefinition,
   type IndexCatalog,
   type IndexDefinition,
-} from "../../store/search/catalog.ts";
+} from "../../search/index/catalog.ts";
+import { indexesOf } from "../../search/index/indexes.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { isNested } from "./query-run.ts";
 
@@ -102,12 +104,12 @@ export function answersOf<Answer>(
 }
 
 export function catalogOf(context: CommandContext): IndexCatalog {
-  if (isAnsweredHere(context)) return context.store.indexes.catalog;
+  if (isAnsweredHere(context)) return indexesOf(context.store).catalog;
   return answersOf<IndexCatalog>(context, { ask: "catalog" }, 1)[0]!;
 }
 
 /** `name` may be an alias. */
 export function definitionOf(context: CommandContext, name: string): IndexDefinition | undefined {
-  if (isAnsweredHere(context)) return findDefinition(context.store.indexes.catalog, name);
+  if (isAnsweredHere(context)) return findDefinition(indexesOf(context.store).catalog, name);
   return answersOf<IndexDefinition | undefined>(context, { ask: "definition", name }, 1)[0];
 }

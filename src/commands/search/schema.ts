@@ -1,6 +1,5 @@
 /** Parses the arguments of FT.CREATE and FT.ALTER into the definition of an index. */
 import { CommandError } from "../../base/reply-errors.ts";
-import { unsupported } from "../../store/queries/query-text.ts";
 import {
   FIELD_FLAGS,
   FIELDS_MAX,
@@ -10,10 +9,11 @@ import {
   type IndexField,
   type VectorSettings,
   WEIGHT_MAX,
-} from "../../store/search/catalog.ts";
-import { folded } from "../../store/search/words.ts";
+} from "../../search/index/catalog.ts";
+import { SearchArguments } from "../../search/plans/search-arguments.ts";
+import { unsupported } from "../../search/query/query-text.ts";
+import { folded } from "../../search/text/words.ts";
 import { parsePath } from "../../store/types/json/path.ts";
-import { SearchArguments } from "./search-arguments.ts";
 
 const DIMENSIONS_MAX = 32_768;
 const PREFIXES_MAX = 256;

@@ -1,11 +1,13 @@
 /** The handlers of FT.*, with the two by which nodes ask each other (replica-sets.ts). */
+
 import { CommandError } from "../../base/reply-errors.ts";
 import { SYSTEM_USER } from "../../execution/access/user.ts";
 import { shardedCluster } from "../../execution/cluster-context.ts";
 import { inSteps } from "../../execution/command-steps.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
+import { findDefinition } from "../../search/index/catalog.ts";
+import { indexesOf } from "../../search/index/indexes.ts";
 import type { Steps } from "../../store/jobs/job.ts";
-import { findDefinition } from "../../store/search/catalog.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
 import { changeSet, DEFINITION_HANDLERS } from "./definitions.ts";
 import { arrivalsOf, figuresOf, info, list } from "./index-info.ts";
@@ -28,9 +30,9 @@ function* answerOf(context: CommandContext, question: SetQuestion): Steps<unknow
   const { store } = context;
   switch (question.ask) {
     case "catalog":
-      return store.indexes.catalog;
+      return indexesOf(store).catalog;
     case "definition":
-      return findDefinition(store.indexes.catalog, question.name);
+      return findDefinition(indexesOf(store).catalog, question.name);
     case "figures":
       return figuresOf(store, question.name);
     case "arrivals":

@@ -4,9 +4,11 @@
  * A node does not store how far its log is committed. So one directory gives its whole log: less could lack an answered write. Of
  * several directories of one replica set, the export takes the log that an election would take: the latest epoch, then the longest.
  */
+
 import type { Clock } from "../../base/clock.ts";
 import type { FileSystem } from "../../base/disk/file-system.ts";
 import { MemberFile, type MemberState } from "../../cluster/node/member-file.ts";
+import { openIndexes } from "../../search/index/indexes.ts";
 import { IMPORTING_FILE } from "../../store/directory/import-marker.ts";
 import { refuseUnfinishedRestore } from "../../store/directory/restore-marker.ts";
 import { openReadOnly } from "../../store/open-read-only.ts";
@@ -57,7 +59,7 @@ function sourceOf(directory: string, parts: DirectoryParts): DirectorySource {
     bytes: bytesIn(fileSystem, `${directory}/tables`) + bytesIn(fileSystem, `${directory}/wal`),
     member,
     setId: member?.setId,
-    open: () => openReadOnly({ ...options, scratch: parts.makeScratch() }),
+    open: () => openReadOnly({ ...options, openIndexes, scratch: parts.makeScratch() }),
   };
 }
 

@@ -28,10 +28,11 @@ import { type Crc64, checksumBytes, crc64 } from "../../rdb/crc64.ts";
 import type { RdbDialect } from "../../rdb/rdb-dialects.ts";
 import { RdbWriter } from "../../rdb/rdb-writer.ts";
 import { quoteBytes } from "../../resp/reply-text.ts";
+import { commandsOf, type IndexCatalog, newestEntries } from "../../search/index/catalog.ts";
+import { indexesOf } from "../../search/index/indexes.ts";
 import type { JobStep, Outlet, Steps } from "../../store/jobs/job.ts";
 import type { ScanPage } from "../../store/keyspace/scan.ts";
 import type { ReadOnlyStore } from "../../store/open-read-only.ts";
-import { commandsOf, type IndexCatalog, newestEntries } from "../../store/search/catalog.ts";
 import type { Store } from "../../store/store.ts";
 import { PageContent } from "../../store/types/collections/page.ts";
 import { ExpiryCommands } from "./expiry-commands.ts";
@@ -197,7 +198,7 @@ class RdbExport {
     yield () => {
       const versions = new FunctionLibraries(() => undefined).read(store);
       this.#libraries = newestVersions([...this.#libraries, ...versions]);
-      this.#catalog = newestEntries([...this.#catalog, ...store.indexes.catalog]);
+      this.#catalog = newestEntries([...this.#catalog, ...indexesOf(store).catalog]);
     };
     if (this.#options.isFunctionsOnly) return;
     if (store.slots.moves.awaitsDecision)

@@ -4,7 +4,7 @@ import { CommandError } from "../../base/reply-errors.ts";
 import { parseDefinition } from "../../commands/search/schema.ts";
 import { ObstacleError } from "../../rdb/obstacles.ts";
 import { indexObstacle, type RdbIndex } from "../../rdb/search-indexes.ts";
-import { checkCatalog, type IndexCatalog } from "../../store/search/catalog.ts";
+import { checkCatalog, type IndexCatalog } from "../../search/index/catalog.ts";
 
 /** The stamp after an entry's own is that of its deletion by FLUSHALL. */
 export const STAMP_STEP = 2;

@@ -33,6 +33,7 @@ import type { ImportReport } from "../../rdb/import-report.ts";
 import { shownKey } from "../../rdb/obstacles.ts";
 import { RdbFile, type RdbKey, StringBatch } from "../../rdb/rdb-file.ts";
 import type { RdbIndex } from "../../rdb/search-indexes.ts";
+import { indexesOf } from "../../search/index/indexes.ts";
 import type { Job, Steps } from "../../store/jobs/job.ts";
 import { LONG_ELEMENTS } from "../../store/jobs/jobs.ts";
 import { KeyBatch } from "../../store/records/key-batch.ts";
@@ -427,7 +428,7 @@ class RdbLoad {
     if (this.#plan.survey !== undefined) return void indexEntries(indexes, store.nowMs);
     await this.#runUnit(() => {
       const stamp = Math.max(store.indexes.stamp + STAMP_STEP, Math.floor(store.nowMs));
-      store.indexes.merge(indexEntries(indexes, stamp));
+      indexesOf(store).merge(indexEntries(indexes, stamp));
     });
   }
 

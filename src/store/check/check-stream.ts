@@ -1,10 +1,10 @@
 /** Streams in `dkv check`: items lie within their page, keys ascend, the root agrees with its tail, and links match pages. */
 import { wordAt } from "../../base/bytes/bytes.ts";
 import { RecordType } from "../../base/record/record.ts";
-import { IndexRoot } from "../search/index-root.ts";
 import { ORDERED_BASE } from "../types/collections/ordered-pages.ts";
 import { PageContent } from "../types/collections/page.ts";
 import { ROOT_CONTENT_OFFSET } from "../types/collections/root.ts";
+import { IndexRoot } from "../types/streams/index-root.ts";
 import { ItemPage, isItemPage, LINK_BYTES } from "../types/streams/item-page.ts";
 import { viewOf } from "../types/streams/keys.ts";
 import { StreamRoot, TAIL_OFFSET } from "../types/streams/stream-root.ts";

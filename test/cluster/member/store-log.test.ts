@@ -1,10 +1,12 @@
 /** The log of a member, by its store, on a disk that is slower than the others' or full. */
+
 import { expect, test } from "bun:test";
 import { DiskFullError } from "../../../src/base/errors.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
 import type { StorageJob, StorageResult } from "../../../src/lsm/worker/storage-job.ts";
+import { openIndexes } from "../../../src/search/index/indexes.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import { settle } from "../../store/replicated-nodes.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
@@ -54,6 +56,7 @@ function open(
       throw error;
     },
     onCommitted: () => undefined,
+    openIndexes,
     onRecovering: () => undefined,
     replication: { commitIndex: 0, retainBytesMax: KIB * KIB },
     openStore,

@@ -19,6 +19,7 @@ import { TransportPeers } from "../../../src/cluster/node/transport-peers.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";
 import { SocketTransport } from "../../../src/cluster/transport/socket-transport.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
+import { openIndexes } from "../../../src/search/index/indexes.ts";
 import { UnitWork } from "../../../src/store/units/interrupt.ts";
 import { openStore, partsOf } from "../../support/store-parts.ts";
 
@@ -66,7 +67,7 @@ const node: ClusterNode = await ClusterNode.start({
     syncPolicy: "always",
     ...{ segmentBytes: MIB, segmentPoolBytes: 8 * MIB, tuning: {}, valueBytesMax: MIB },
     ...{ minFreeDiskBytes: () => 0, account: new MemoryAccount(8 * MIB) },
-    ...{ onFatal, onCommitted: release, onRecovering: () => undefined },
+    ...{ onFatal, onCommitted: release, openIndexes, onRecovering: () => undefined },
   },
   retainBytesMax: Number(retainBytes),
   shape: { initialSets: 1, replicationFactor: 3, writeQuorum: 2 },

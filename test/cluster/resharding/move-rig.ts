@@ -19,6 +19,7 @@ import type { MoveView } from "../../../src/cluster/resharding/move-view.ts";
 import { PiecePace } from "../../../src/cluster/resharding/piece-pace.ts";
 import { SourceMoveDriver } from "../../../src/cluster/resharding/source-move-driver.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
+import { openIndexes } from "../../../src/search/index/indexes.ts";
 import type { Store } from "../../../src/store/store.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
 import { SimulatedClock } from "../../support/simulated-clock.ts";
@@ -216,6 +217,7 @@ export class MoveRig {
       onCommitted: () => {
         for (const { source } of this.moves) source?.onCommitted();
       },
+      openIndexes,
       onRecovering: () => undefined,
     });
     return { store, fileSystem };

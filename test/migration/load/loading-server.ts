@@ -11,7 +11,7 @@ import { ImportReport } from "../../../src/rdb/import-report.ts";
 import { type ObstacleKind, Obstacles } from "../../../src/rdb/obstacles.ts";
 import { Server } from "../../../src/server/server.ts";
 import { checkDirectory } from "../../../src/store/check/check-directory.ts";
-import type { StoreOptions } from "../../../src/store/store-options.ts";
+import type { OpeningOptions } from "../../../src/store/open-store.ts";
 import { memoryStoreOptions } from "../../store/memory-store.ts";
 import { freePort } from "../../support/dkv-process.ts";
 import { MemoryFileSystem } from "../../support/memory-file-system.ts";
@@ -56,7 +56,7 @@ export type LoadOptions = Partial<LoadPlan> & { readonly skipped?: readonly Obst
 export class LoadingServer {
   readonly clock = new StillClock();
   readonly fileSystem = new DiskWithFolders();
-  readonly options: StoreOptions = {
+  readonly options: OpeningOptions = {
     ...memoryStoreOptions(this.fileSystem),
     clock: this.clock,
     account: new MemoryAccount(16 * MIB),

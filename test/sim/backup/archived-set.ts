@@ -1,4 +1,5 @@
 /** One replica set of the simulation in rules-run.ts: a real store and a real archiver, on a disk in memory and a clock of its own. */
+
 import { Archiver } from "../../../src/backup/archiver/archiver.ts";
 import { Sender } from "../../../src/backup/archiver/sender.ts";
 import type { ArchiverSettings } from "../../../src/backup/archiver/term.ts";
@@ -9,6 +10,7 @@ import type { Logger } from "../../../src/base/logger.ts";
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import type { SlotRange } from "../../../src/base/slots/slot-ranges.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
+import { openIndexes } from "../../../src/search/index/indexes.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import { moveStatesOf } from "../../../src/store/slots/frame-steps.ts";
 import type { Store } from "../../../src/store/store.ts";
@@ -94,7 +96,7 @@ export class ArchivedSet {
       ...{ random: new Uint8Array(24).fill(1), syncPolicy: "no", backup: this.archiver.hold },
       ...{ segmentBytes: 32 * KIB, segmentPoolBytes: 128 * KIB, valueBytesMax: 8 * KIB },
       ...{ account: new MemoryAccount(512 * KIB), minFreeDiskBytes: () => 0 },
-      ...{ onCommitted: ignore, onRecovering: ignore },
+      ...{ onCommitted: ignore, openIndexes, onRecovering: ignore },
       onFatal: (error) => {
         throw error;
       },

@@ -16,6 +16,7 @@ import { slotOfName } from "../../../src/base/slots/slot.ts";
 import { hasSlot } from "../../../src/base/slots/slot-ranges.ts";
 import { StoreLog } from "../../../src/cluster/member/store-log.ts";
 import { InlineExecutor } from "../../../src/lsm/worker/storage-executor.ts";
+import { openIndexes } from "../../../src/search/index/indexes.ts";
 import { readIdentity } from "../../../src/store/directory/identity.ts";
 import { MemoryObjects } from "../../support/memory-objects.ts";
 import type { History } from "../history.ts";
@@ -167,6 +168,7 @@ export class BackupAudit {
       onFatal: (error) => life.exit(error),
       onDamage: (error) => life.exit(error),
       onCommitted: () => undefined,
+      openIndexes,
       onRecovering: () => undefined,
     });
     for (const { bytes, index } of frames) {

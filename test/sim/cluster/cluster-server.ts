@@ -32,6 +32,7 @@ import type { Client } from "../../../src/execution/client.ts";
 import { TAKES_LONG } from "../../../src/execution/executor.ts";
 import type { Authority } from "../../../src/execution/node-authority.ts";
 import type { Forwarder, RoutedNode } from "../../../src/routing/forward-unit.ts";
+import { openIndexes } from "../../../src/search/index/indexes.ts";
 import { PeerForwarding } from "../../../src/server/peers/peer-forwarding.ts";
 import { Server } from "../../../src/server/server.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
@@ -424,6 +425,7 @@ export class ClusterServer {
         this.#server?.onCommitted();
         this.#options.observer.onCommitted(this);
       },
+      openIndexes,
       onRecovering: () => undefined,
     };
   }

@@ -4,7 +4,9 @@
  *
  * `bug` plants a mistake of the kind that the simulator must find.
  */
+
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
+import { openIndexes } from "../../../src/search/index/indexes.ts";
 import type { SyncPolicy } from "../../../src/store/log/commit-pipeline.ts";
 import { openStore } from "../../../src/store/open-store.ts";
 import type { Store } from "../../../src/store/store.ts";
@@ -80,6 +82,7 @@ export class KvServer {
       account: new MemoryAccount(8192 * KIB),
       onFatal: (error) => life.exit(error),
       onCommitted: () => this.#release(),
+      openIndexes,
       onRecovering: () => undefined,
     });
     this.#store = store;

@@ -2,6 +2,7 @@
  * A simulated cluster that is cheap enough for hundreds of nodes: production's ClusterNode and Store at the default times,
  * without a Server, clients or random faults. Each node has a machine of its own, and the machines are in three zones.
  */
+
 import { MemoryAccount } from "../../../src/base/memory/memory-account.ts";
 import { MemoryCoordinator } from "../../../src/cluster/coordination/memory-coordinator.ts";
 import { MemoryEnsemble } from "../../../src/cluster/coordination/memory-ensemble.ts";
@@ -10,6 +11,7 @@ import { MOVES_PATH } from "../../../src/cluster/coordination/paths.ts";
 import { ClusterNode, type ClusterNodeOptions } from "../../../src/cluster/node/cluster-node.ts";
 import { DEFAULT_REPLICATION_OPTIONS } from "../../../src/cluster/replication/options.ts";
 import { DKV_VERSION } from "../../../src/commands/shared/version.ts";
+import { openIndexes } from "../../../src/search/index/indexes.ts";
 import { openStore } from "../../support/store-parts.ts";
 import { SimPeerPort } from "../cluster/sim-peer-port.ts";
 import { TraceLogger } from "../cluster/trace-logger.ts";
@@ -218,6 +220,7 @@ function storeOptions(life: Life): ClusterNodeOptions["store"] {
     account: new MemoryAccount(8 * SEGMENT_BYTES),
     onFatal: (error) => life.exit(error),
     onCommitted: () => undefined,
+    openIndexes,
     onRecovering: () => undefined,
   };
 }

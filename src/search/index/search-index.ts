@@ -1,0 +1,431 @@
+/**
+ * One index, and the changes of its documents. Each document has a number, which is used again later:
+ *
+ *     free ── settle() ──► live ── its key is gone ──► dead ── release() ──► free
+ *                           ▲                           │
+ *                           └──── its key is back ──────┘
+ *
+ * A deletion writes one posting, so a full disk can still delete. index-sweeps.ts releases dead documents.
+ *
+ * All methods work within the open unit. The trees may be read after open(), until another key is selected.
+ */
+import { RecordType } from "../../base/record/record.ts";
+import { CommandError, Refusal } from "../../base/reply-errors.ts";
+import { RecordView } from "../../lsm/keys/order-key.ts";
+import type { SlotMoves } from "../../store/log/slot-moves.ts";
+import { NOT_PATCHED } from "../../store/records/patches.ts";
+import type { Records } from "../../store/records/records.ts";
+import { PageContent } from "../../store/types/collections/page.ts";
+import { contentOf } from "../../store/types/collections/root.ts";
+import { IndexRoot } from "../../store/types/streams/index-root.ts";
+import { StreamPages } from "../../store/types/streams/stream-pages.ts";
+import { VectorField } from "../vectors/vector-field.ts";
+import type { IndexDefinition } from "./catalog.ts";
+import {
+  DocumentEntry,
+  type DocumentHead,
+  decodeHead,
+  decodeTerms,
+  digestOf,
+  encodeHead,
+  encodeTerms,
+  orMisfit,
+  readIndexed,
+  SURE_TERMS_MAX,
+  startOfLastTerms,
+  type TermList,
+} from "./document-entry.ts";
+import type { DocumentReader } from "./document-reader.ts";
+import {
+  DOCUMENTS_MAX,
+  type DocumentSink,
+  FAILURE_PIECE,
+  LengthTree,
+  NameTree,
+  nameInSlot,
+  PostingTree,
+  TextTree,
+} from "./index-trees.ts";
+import { PartFile, removeSystemKey, selectSystemKey } from "./part-file.ts";
+import {
+  DEAD,
+  EMPTIED,
+  encodeNumber,
+  exactRange,
+  FREE,
+  numberRange,
+  TermKind,
+  termOf,
+} from "./terms.ts";
+
+/** With more dead documents, each new one releases one. So writers cannot outrun the sweep. */
+const DEAD_MAX = 1024;
+/** A step of the sweep removes so many terms. More than these are written in order, so that no page is written twice. */
+const FEW_TERMS_MAX = 1024;
+/** A unit does no more work of a sweep once it has written this share of a segment. */
+export const SWEEP_SHARE = 1 / 16;
+/** Each term may change a page of its own. A document whose pages might not fit a unit is left out, so that its write succeeds. */
+const UNIT_BYTES_PER_TERM = 1024;
+/** A unit that has written this share of its limit takes no document beyond SURE_TERMS_MAX: its other writes need the room. */
+const LONG_DOCUMENTS_SHARE = 1 / 8;
+const FAILURE_TEXT_BYTES_MAX = 1024;
+const BEYOND_UNIT = new CommandError(
+  "The document has too many different terms for this write: write it by itself, split it, or raise maxmemory",
+);
+const FULL = new Refusal(
+  `ERR an index has at most ${DOCUMENTS_MAX} documents in one replica set: delete some`,
+);
+const DAMAGED = new Refusal("ERR a search index is damaged: drop it, and create it again");
+
+/** The keys of an importing slot that may be read. The pages of such a key need not agree with each other. */
+export type ReadArrivals = "none" | "packed" | "all";
+
+export interface IndexParts {
+  readonly records: Records;
+  readonly reader: DocumentReader;
+  readonly moves: SlotMoves;
+  readonly limits: { readonly unitBytesMax: number };
+}
+
+/** A document that was left out. */
+export interface IndexFailure {
+  readonly key: string;
+  readonly reason: string;
+}
+
+/** Returns the terms that a live document has beside those of its list. */
+export function termsOfHead({ slot, expiry, fieldExpiry, digest }: DocumentHead): string[] {
+  const terms = [];
+  if (expiry !== 0) terms.push(termOf(TermKind.EXPIRY, 0, encodeNumber(expiry)));
+  if (fieldExpiry !== 0) terms.push(termOf(TermKind.FIELD_EXPIRY, 0, encodeNumber(fieldExpiry)));
+  if (digest === "") terms.push(termOf(TermKind.UNREAD, 0, encodeNumber(slot)));
+  return terms;
+}
+
+function inOrder(terms: TermList): TermList {
+  return new Map([...terms.keys()].sort().map((term) => [term, terms.get(term)!]));
+}
+
+export class SearchIndex {
+  readonly definition: IndexDefinition;
+  readonly reader: DocumentReader;
+  readonly root = new IndexRoot();
+  readonly names: NameTree;
+  readonly postings: PostingTree;
+  readonly lengths: LengthTree;
+  /** By field. */
+  readonly vectors = new Map<number, VectorField>();
+  /** Each query that is under way collects the documents that change. */
+  readonly followers = new Set<DocumentSink>();
+  readonly #records: Records;
+  readonly #moves: SlotMoves;
+  readonly #limits: IndexParts["limits"];
+  readonly #key: Buffer;
+  readonly #pages: StreamPages;
+  readonly #heads: TextTree;
+  readonly #termLists: TextTree;
+  /** In the order of the root's tops. */
+  readonly #trees: readonly { top: number }[];
+  #isLoaded = false;
+
+  constructor(definition: IndexDefinition, { records, reader, moves, limits }: IndexParts) {
+    this.definition = definition;
+    this.reader = reader;
+    this.#records = records;
+    this.#moves = moves;
+    this.#limits = limits;
+    this.#key = Buffer.from(`index:${definition.name}`, "latin1");
+    this.#pages = new StreamPages(records, this.root);
+    this.names = new NameTree(this.#pages);
+    this.#heads = new TextTree(this.#pages);
+    this.#termLists = new TextTree(this.#pages);
+    this.postings = new PostingTree(this.#pages);
+    this.lengths = new LengthTree(this.#pages);
+    this.#trees = [this.names, this.#heads, this.#termLists, this.postings, this.lengths].map(
+      ({ items }) => items,
+    );
+    for (const field of definition.fields)
+      if (field.type === "VECTOR")
+        this.vectors.set(field.number, new VectorField(field.vector, this.#fileOf(field.number)));
+  }
+
+  #fileOf(field: number): PartFile {
+    return new PartFile(this.#records, `vectors:${field}:${this.definition.name}`);
+  }
+
+  /** Writes the records of a new index. */
+  create(): void {
+    const { root } = this;
+    root.version = this.#records.nextSequence;
+    selectSystemKey(this.#records, this.#key);
+    this.#records.append(RecordType.PAGED, 0, root.bytes, 0, root.encode(), 0);
+    this.addFields(0);
+  }
+
+  /** Writes the records of the fields from `first` on, and begins the backfill. */
+  addFields(first: number): void {
+    for (const field of this.vectors.keys()) if (field >= first) this.#fileOf(field).create();
+    if (this.definition.skipsScan) return;
+    this.change(() => {
+      this.root.fillCursor = 0;
+    });
+  }
+
+  drop(): void {
+    removeSystemKey(this.#records, this.#key);
+    for (const field of this.vectors.keys()) this.#fileOf(field).drop();
+  }
+
+  /** Discards all that is cached. */
+  readonly forget = (): void => {
+    this.#isLoaded = false;
+    this.#pages.forget();
+  };
+
+  open(): this {
+    selectSystemKey(this.#records, this.#key);
+    if (this.#isLoaded) return this;
+    const found = new RecordView();
+    if (!this.#records.find(found) || contentOf(found) !== PageContent.INDEX) throw DAMAGED;
+    this.root.load(found.bytes, found.valueStart, found.valueEnd);
+    for (const [at, tree] of this.#trees.entries()) tree.top = this.root.tops[at]!;
+    this.#isLoaded = true;
+    return this;
+  }
+
+  /** Opens the index for `action`, and writes what that has changed in root and trees. */
+  change(action: () => void): void {
+    this.#records.beginWrites();
+    this.#records.addUndo(this.forget);
+    this.open();
+    action();
+    this.open().#save();
+  }
+
+  #save(): void {
+    const { root } = this;
+    const records = this.#records;
+    if (this.#pages.hasDropped) this.#pages.collect(Number.POSITIVE_INFINITY);
+    this.#pages.flush();
+    for (let at = 0; at < root.tops.length; at++) root.tops[at] = this.#trees[at]!.top;
+    const end = root.encode();
+    const position = records.findPosition();
+    if (records.changePage(position, RecordType.PAGED, root.bytes, 0, end, 0, false)) return;
+    records.patches.begin(0);
+    if (records.patches.addRoot(position, 0, root, end) !== NOT_PATCHED) records.patches.end();
+    else records.append(RecordType.PAGED, 0, root.bytes, 0, end, 0);
+  }
+
+  /** Returns undefined if the number is free. */
+  headOf(document: number): DocumentHead | undefined {
+    const encoded = this.#heads.get(document);
+    return encoded === "" ? undefined : decodeHead(encoded);
+  }
+
+  termsOf(document: number): TermList {
+    return decodeTerms(this.#termLists.get(document));
+  }
+
+  isDead(document: number): boolean {
+    return this.root.deadCount > 0 && this.postings.get(DEAD, document) > 0;
+  }
+
+  /** Returns a document that has come with a slot which is open by now, and has not been read. */
+  firstUnread(): number | undefined {
+    for (let slot = 0; ; slot++) {
+      const document = this.postings.first(numberRange(TermKind.UNREAD, 0, slot, Infinity));
+      if (document === undefined) return undefined;
+      slot = this.headOf(document)!.slot;
+      if (!this.#moves.isImporting(slot)) return document;
+    }
+  }
+
+  /**
+   * Makes the index agree with what is stored at the key. If its slot is on its way here, the document is only listed as unread,
+   * unless `arrivals` includes it. REQUIRES: lookups find expired keys and fields.
+   */
+  settle(key: string, arrivals: ReadArrivals = "packed"): void {
+    const { reader, definition } = this;
+    const exists = reader.find(key, definition.isJson);
+    const mayRead = arrivals === "all" || (arrivals === "packed" && !reader.hasParts);
+    if (!exists) this.#leaveOut(key);
+    else if (!mayRead && this.#moves.isImporting(reader.slot)) this.#putUnread(key);
+    else {
+      const misfit = this.#putFound(key);
+      if (misfit !== undefined) this.#fail(key, misfit);
+    }
+  }
+
+  #fail(key: string, { reply }: CommandError): void {
+    const failure: IndexFailure = {
+      key: key.slice(0, FAILURE_TEXT_BYTES_MAX),
+      reason: reply.slice(0, FAILURE_TEXT_BYTES_MAX),
+    };
+    this.#leaveOut(key);
+    this.change(() => {
+      this.root.failures++;
+      this.#heads.put(0, JSON.stringify(failure), this.#heads.get(0, FAILURE_PIECE), FAILURE_PIECE);
+    });
+  }
+
+  lastFailure(): IndexFailure | undefined {
+    const text = this.#heads.get(0, FAILURE_PIECE);
+    return text === "" ? undefined : JSON.parse(text);
+  }
+
+  #documentAt(key: string): number | undefined {
+    return this.open().names.get(nameInSlot(this.reader.slot, key));
+  }
+
+  #leaveOut(key: string): void {
+    const document = this.#documentAt(key);
+    if (document !== undefined) this.markDead(document);
+  }
+
+  #putUnread(key: string): void {
+    const { slot } = this.reader;
+    const head = { key, slot, expiry: 0, fieldExpiry: 0, length: 0, digest: "", sortValues: [] };
+    this.#put(this.#documentAt(key), head, undefined);
+  }
+
+  /** Returns the reason if the document does not fit. */
+  #putFound(key: string): CommandError | undefined {
+    const { reader, definition } = this;
+    const { slot, expiry, fieldExpiry } = reader;
+    reader.open(definition.isJson);
+    const texts = orMisfit(() => readIndexed(reader, definition.fields));
+    if (texts instanceof CommandError) return texts;
+    const digest = digestOf(texts);
+    const known = this.#documentAt(key);
+    const before = known === undefined ? undefined : this.headOf(known);
+    if (before?.digest === digest && !this.isDead(known!)) {
+      if (before.expiry !== expiry || before.fieldExpiry !== fieldExpiry)
+        this.#put(known, { ...before, expiry, fieldExpiry }, undefined);
+      return undefined;
+    }
+    const entry = orMisfit(() => new DocumentEntry(definition, texts));
+    if (entry instanceof CommandError) return entry;
+    if (!this.#hasRoomFor(entry)) return BEYOND_UNIT;
+    const { length, sortValues } = entry;
+    this.#put(known, { key, slot, expiry, fieldExpiry, length, digest, sortValues }, entry);
+    return undefined;
+  }
+
+  #hasRoomFor({ terms }: DocumentEntry): boolean {
+    if (terms.size <= SURE_TERMS_MAX) return true;
+    const { unitBytesMax } = this.#limits;
+    if (this.#records.unitBytes > unitBytesMax * LONG_DOCUMENTS_SHARE) return false;
+    return terms.size * UNIT_BYTES_PER_TERM <= unitBytesMax;
+  }
+
+  /** Without an entry, the document keeps its terms and vectors. */
+  #put(known: number | undefined, head: DocumentHead, entry: DocumentEntry | undefined): void {
+    const { root, postings } = this;
+    if (known === undefined && root.deadCount > DEAD_MAX)
+      this.release(FEW_TERMS_MAX + 2 * (entry?.terms.size ?? 0));
+    this.change(() => {
+      const document = known ?? this.#takeNumber();
+      const before = known === undefined ? "" : this.#heads.get(document);
+      if (known === undefined) this.names.add(nameInSlot(head.slot, head.key), document);
+      else if (this.isDead(document)) {
+        postings.remove(DEAD, document);
+        root.deadCount--;
+      } else this.#count(document, decodeHead(before), -1);
+      this.#count(document, head, 1);
+      this.#heads.put(document, encodeHead(head), before);
+      if (entry !== undefined) this.#putEntry(document, entry);
+    });
+  }
+
+  #takeNumber(): number {
+    const { root, postings } = this;
+    if (root.count + root.deadCount === DOCUMENTS_MAX) throw FULL;
+    if (root.count + root.deadCount === root.numbersGiven) return root.numbersGiven++;
+    const document = postings.first(exactRange(FREE))!;
+    postings.remove(FREE, document);
+    return document;
+  }
+
+  /** Adds a document to the live ones, or takes it from them. */
+  #count(document: number, head: DocumentHead, sign: 1 | -1): void {
+    this.root.count += sign;
+    this.root.lengthSum += sign * head.length;
+    for (const follower of this.followers) follower.add(document);
+    for (const term of termsOfHead(head))
+      if (sign === 1) this.postings.put(term, document);
+      else this.postings.remove(term, document);
+  }
+
+  #putTerms(document: number, terms: TermList): void {
+    const encoded = this.#termLists.get(document);
+    const before = decodeTerms(encoded);
+    for (const term of before.keys()) if (!terms.has(term)) this.postings.remove(term, document);
+    for (const [term, frequency] of terms)
+      if (before.get(term) !== frequency) this.postings.put(term, document, frequency);
+    this.#termLists.put(document, encodeTerms(terms), encoded);
+  }
+
+  /** Selects other keys. */
+  #putEntry(document: number, { terms, vectors, length }: DocumentEntry): void {
+    this.#putTerms(document, terms.size > FEW_TERMS_MAX ? inOrder(terms) : terms);
+    this.lengths.put(document, length);
+    for (const [number, field] of this.vectors) {
+      const old = field.get(document);
+      const vector = vectors[number];
+      if (old !== undefined && vector !== undefined && Buffer.compare(old, vector) === 0) continue;
+      if (old !== undefined) field.remove(document);
+      const isSweepBehind = vector !== undefined && field.add(document, vector);
+      if (isSweepBehind && this.#records.unitBytes < this.#records.unitBytesMax * SWEEP_SHARE)
+        field.sweep();
+    }
+  }
+
+  markDead(document: number): void {
+    if (this.isDead(document)) return;
+    this.#records.isFreeing = true;
+    this.change(() => {
+      this.#count(document, this.headOf(document)!, -1);
+      this.postings.put(DEAD, document);
+      this.root.deadCount++;
+    });
+    this.#records.isFreeing = false;
+  }
+
+  /** Removes all that the index has of one dead document, or `termsMax` of its terms. REQUIRES: there is one. */
+  release(termsMax = FEW_TERMS_MAX): void {
+    this.change(() => {
+      const document = this.postings.first(exactRange(DEAD))!;
+      const list = this.#termLists.get(document);
+      const keptBytes = startOfLastTerms(list, termsMax);
+      if (keptBytes > 0) {
+        for (const term of decodeTerms(list.slice(keptBytes)).keys())
+          this.postings.remove(term, document);
+        this.#termLists.put(document, list.slice(0, keptBytes), list);
+        return;
+      }
+      const encoded = this.#heads.get(document);
+      const { slot, key } = decodeHead(encoded);
+      this.names.remove(nameInSlot(slot, key));
+      this.#heads.put(document, "", encoded);
+      this.postings.remove(DEAD, document);
+      this.postings.put(FREE, document);
+      this.root.deadCount--;
+      this.#putEntry(document, new DocumentEntry(this.definition, []));
+    });
+  }
+
+  /** Called after all keys of the slots [start, end) have been deleted. */
+  markEmptied(start: number, end: number): void {
+    if (this.open().names.scan(nameInSlot(start), nameInSlot(end), 1).documents.length === 0)
+      return;
+    this.change(() => {
+      for (let slot = start; slot < end; slot++) this.postings.put(EMPTIED, slot);
+      this.root.sweptName = "";
+    });
+  }
+
+  /** Does one step of the upkeep of vectors. Returns true if there is more to do. */
+  sweepVectors(): boolean {
+    return this.vectors.values().some((field) => field.sweep());
+  }
+}

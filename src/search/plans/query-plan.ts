@@ -1,0 +1,163 @@
+/** What FT.SEARCH and FT.AGGREGATE share: their common options, the form of a parsed request, and the frame of their replies. */
+import type { ReplyWriter } from "../../resp/reply-writer.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import { parsePath } from "../../store/types/json/path.ts";
+import { findField, type IndexDefinition } from "../index/catalog.ts";
+import { NO_SORT_VALUE } from "../index/document-entry.ts";
+import { decodeNumber } from "../index/terms.ts";
+import type { ParsedQuery } from "../query/conditions.ts";
+import type { QueryMemory } from "../query/query-memory.ts";
+import type { QuerySettings } from "../query/query-parser.ts";
+import type { LoadedField } from "../query/row-fields.ts";
+import type { FoundRow, RowSelection } from "../query/selection.ts";
+import { numberText, type RowValue, ShownValue, type ValueRow } from "./row-values.ts";
+import type { SearchArguments } from "./search-arguments.ts";
+
+const DEFAULT_TIMEOUT_MS = 30_000;
+const SCORERS = [
+  "BM25",
+  "BM25STD",
+  "BM25STD.NORM",
+  "BM25STD.TANH",
+  "DISMAX",
+  "DOCSCORE",
+  "TFIDF",
+  "TFIDF.DOCNORM",
+];
+export const LOADED_WORDS_MAX = 1024;
+
+/** Passes the selected rows to `take`. Returns the number of all matches. */
+export type MatchSource = (take: (row: FoundRow) => void) => Steps<number>;
+export type WriteReply = (reply: ReplyWriter) => void;
+
+export interface QueryPlan {
+  readonly selection: RowSelection;
+  readonly timeoutMs: number;
+  /** Turns the rows into a reply. They may come from several replica sets. */
+  answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply>;
+}
+
+export class QueryOptions implements QuerySettings {
+  dialect = 1;
+  readonly parameters = new Map<string, string>();
+  isVerbatim = false;
+  inFields: readonly string[] | undefined = undefined;
+  timeoutMs = DEFAULT_TIMEOUT_MS;
+
+  /** Takes the next option. Throws if it is not one of both commands. */
+  take(words: SearchArguments): void {
+    if (words.take("DIALECT")) this.dialect = words.integer(1, 4);
+    else if (words.take("VERBATIM")) this.isVerbatim = true;
+    else if (words.take("TIMEOUT"))
+      this.timeoutMs = words.integer(0, Number.MAX_SAFE_INTEGER) || Infinity;
+    else if (words.take("SCORER")) words.oneOf(SCORERS);
+    else if (words.take("LANGUAGE")) words.oneOf(["ENGLISH"]);
+    else if (words.take("PARAMS"))
+      for (const list = words.list(); list.hasMore; ) this.parameters.set(list.text(), list.text());
+    else if (!words.take("WITHCOUNT") && !words.take("WITHOUTCOUNT")) throw words.unknown();
+  }
+}
+
+export function propertyOf(word: string): string {
+  return word.startsWith("@") ? word.slice(1) : word;
+}
+
+/** Takes the list of RETURN or LOAD. Its identifiers may be names of the schema. */
+export function takeLoads(words: SearchArguments): LoadedField[] {
+  const loads: LoadedField[] = [];
+  for (const list = words.list(LOADED_WORDS_MAX); list.hasMore; ) {
+    const identifier = propertyOf(list.text());
+    loads.push({ identifier, name: list.take("AS") ? list.text() : identifier });
+  }
+  return loads;
+}
+
+/** Returns the loads that a document can answer, with the identifiers that it has. */
+export function resolveLoads(
+  loads: readonly LoadedField[],
+  definition: IndexDefinition,
+): LoadedField[] {
+  return loads.flatMap((load) => {
+    const field = findField(definition, load.identifier);
+    if (field !== undefined) return { ...load, identifier: field.identifier };
+    if (!definition.isJson) return load;
+    return load.identifier.startsWith("$")
+      ? { ...load, identifier: parsePath(load.identifier).source }
+      : [];
+  });
+}
+
+/** Returns the distances of a row that the query has named. */
+export function namedDistances({ clauses }: ParsedQuery, { distances }: FoundRow): ValueRow {
+  const values: ValueRow = new Map();
+  for (const [at, { alias }] of clauses.entries())
+    if (alias !== undefined && distances[at] !== NO_SORT_VALUE)
+      values.set(alias, decodeNumber(distances[at]!.slice(1)));
+  return values;
+}
+
+function replyValue(reply: ReplyWriter, value: RowValue): void {
+  if (value === undefined) reply.nullBulk();
+  else if (value instanceof ShownValue) reply.bulkLatin1(value.text);
+  else if (typeof value !== "object")
+    reply.bulkLatin1(typeof value === "number" ? numberText(value) : value);
+  else {
+    reply.array(value.length);
+    for (const element of value) replyValue(reply, element);
+  }
+}
+
+/** A row of a reply has the parts that are not undefined. */
+export interface ShownRow {
+  readonly key?: string;
+  readonly score?: number | undefined;
+  readonly values: ValueRow | undefined;
+}
+
+function partCountOf({ key, score, values }: ShownRow): number {
+  return Number(key !== undefined) + Number(score !== undefined) + Number(values !== undefined);
+}
+
+function replyRow(reply: ReplyWriter, { key, score, values }: ShownRow): void {
+  const label = (name: string) => reply.protocol === 3 && reply.simple(name);
+  if (key !== undefined) {
+    label("id");
+    reply.bulkLatin1(key);
+  }
+  if (score !== undefined) {
+    label("score");
+    reply.double(`${score}`);
+  }
+  if (values === undefined) return;
+  label("extra_attributes");
+  reply.map(values.size);
+  for (const [name, value] of values) {
+    reply.bulkLatin1(name);
+    replyValue(reply, value);
+  }
+}
+
+export function replyRows(reply: ReplyWriter, total: number, rows: readonly ShownRow[]): void {
+  if (reply.protocol === 2) {
+    reply.array(rows.reduce((sum, row) => sum + partCountOf(row), 1));
+    reply.integer(total);
+    for (const row of rows) replyRow(reply, row);
+    return;
+  }
+  const emptyMember = (name: string): void => {
+    reply.simple(name);
+    reply.array(0);
+  };
+  reply.map(5);
+  emptyMember("attributes");
+  reply.simple("total_results");
+  reply.integer(total);
+  for (const word of ["format", "STRING", "results"]) reply.simple(word);
+  reply.array(rows.length);
+  for (const row of rows) {
+    reply.map(partCountOf(row) + 1);
+    replyRow(reply, row);
+    emptyMember("values");
+  }
+  emptyMember("warning");
+}

@@ -1,0 +1,142 @@
+/** A request of FT.SEARCH. */
+import { CommandError } from "../../base/reply-errors.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import { findField, type IndexDefinition } from "../index/catalog.ts";
+import { numberOfText } from "../index/terms.ts";
+import {
+  boundedRange,
+  joined,
+  type NumberBound,
+  type ParsedQuery,
+  type QueryCondition,
+} from "../query/conditions.ts";
+import type { QueryMemory } from "../query/query-memory.ts";
+import { parseQuery } from "../query/query-parser.ts";
+import type { LoadedField } from "../query/row-fields.ts";
+import { scoredWords } from "../query/scores.ts";
+import {
+  bytesOfRow,
+  type FoundRow,
+  type RowSelection,
+  type SortOrder,
+} from "../query/selection.ts";
+import {
+  type MatchSource,
+  namedDistances,
+  propertyOf,
+  QueryOptions,
+  type QueryPlan,
+  replyRows,
+  resolveLoads,
+  type ShownRow,
+  takeLoads,
+  type WriteReply,
+} from "./query-plan.ts";
+import type { ValueRow } from "./row-values.ts";
+import type { SearchArguments } from "./search-arguments.ts";
+
+function takeBound(words: SearchArguments): NumberBound {
+  const text = words.text();
+  const isExcluded = text.startsWith("(");
+  const value = numberOfText(isExcluded ? text.slice(1) : text);
+  if (value === undefined) throw words.bad("expected a number");
+  return { value, isExcluded };
+}
+
+export class SearchPlan implements QueryPlan {
+  readonly selection: RowSelection;
+  readonly timeoutMs: number;
+  readonly #definition: IndexDefinition;
+  readonly #options = new QueryOptions();
+  readonly #filters: QueryCondition[] = [];
+  #limit = { offset: 0, count: 10 };
+  #sort: { readonly name: string; readonly isDescending: boolean } | undefined = undefined;
+  /** Undefined without RETURN. */
+  #returned: readonly LoadedField[] | undefined = undefined;
+  #hasContent = true;
+  #hasScores = false;
+
+  /** Takes the arguments after the name of the index. */
+  constructor(words: SearchArguments, definition: IndexDefinition) {
+    this.#definition = definition;
+    const source = words.text();
+    while (words.hasMore) this.#takeOption(words);
+    if (this.#returned?.length === 0) this.#hasContent = false;
+    const parsed = parseQuery(source, definition, this.#options);
+    const query = { ...parsed, condition: joined("and", [parsed.condition, ...this.#filters])! };
+    const sorted =
+      this.#sort === undefined ? [] : [{ identifier: this.#sort.name, name: this.#sort.name }];
+    this.timeoutMs = this.#options.timeoutMs;
+    this.selection = {
+      query,
+      order: this.#orderOf(query),
+      ...this.#limit,
+      needsScores: this.#hasScores,
+      loads: this.#hasContent ? resolveLoads(this.#returned ?? sorted, definition) : [],
+      loadsAll: this.#hasContent && this.#returned === undefined,
+      loadsArrays: this.#options.dialect >= 3,
+    };
+  }
+
+  #takeOption(words: SearchArguments): void {
+    if (words.take("LIMIT")) this.#limit = words.limit();
+    else if (words.take("NOCONTENT")) this.#hasContent = false;
+    else if (words.take("WITHSCORES")) this.#hasScores = true;
+    else if (words.take("RETURN")) this.#returned = takeLoads(words);
+    else if (words.take("SORTBY"))
+      this.#sort = {
+        name: propertyOf(words.text()),
+        isDescending: !words.take("ASC") && words.take("DESC"),
+      };
+    else if (words.take("INFIELDS")) this.#options.inFields = words.list().rest;
+    else if (words.take("INKEYS"))
+      this.#filters.push({ type: "keys", keys: new Set(words.list().rest) });
+    else if (words.take("FILTER")) this.#takeFilter(words);
+    else this.#options.take(words);
+  }
+
+  #takeFilter(words: SearchArguments): void {
+    const field = findField(this.#definition, words.text());
+    if (field?.type !== "NUMERIC") throw words.bad("expected a NUMERIC field");
+    this.#filters.push({
+      type: "terms",
+      ranges: [boundedRange(field.number, takeBound(words), takeBound(words))],
+    });
+  }
+
+  #orderOf({ condition, nearest, clauses }: ParsedQuery): SortOrder | undefined {
+    if (this.#sort === undefined) {
+      if (nearest !== undefined) return { by: nearest, isDescending: false };
+      return scoredWords(condition).length > 0 ? { by: "score", isDescending: true } : undefined;
+    }
+    const { name, isDescending } = this.#sort;
+    const by = clauses.find(({ alias }) => alias === name) ?? findField(this.#definition, name);
+    if (by === undefined) throw new CommandError(`Property \`${name}\` not loaded nor in schema`);
+    return { by, isDescending };
+  }
+
+  *answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply> {
+    // By key: one that is deleted and written again during the query may come twice.
+    const rows = new Map<string, ShownRow>();
+    const total = yield* source((row) => {
+      memory.use(bytesOfRow(row));
+      rows.set(row.key, {
+        key: row.key,
+        score: this.#hasScores ? row.score : undefined,
+        values: this.#hasContent ? this.#valuesOf(row) : undefined,
+      });
+    });
+    return (reply) => replyRows(reply, total, [...rows.values()]);
+  }
+
+  #valuesOf(row: FoundRow): ValueRow {
+    const distances = namedDistances(this.selection.query, row);
+    const values: ValueRow = this.#returned === undefined ? distances : new Map();
+    for (const { identifier, name } of this.#returned ?? [])
+      if (distances.has(identifier)) values.set(name, distances.get(identifier));
+    for (const [name, text, value] of row.fields)
+      if (!values.has(name))
+        values.set(name, value === null && !this.selection.loadsArrays ? undefined : text);
+    return values;
+  }
+}

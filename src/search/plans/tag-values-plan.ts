@@ -1,0 +1,63 @@
+/**
+ * A request of FT.TAGVALS. It is a search that returns one field of all documents, so replica sets of any version answer it.
+ *
+ * Why not the postings: they have the tags of hidden documents, and only the start of a long tag.
+ */
+import { CommandError } from "../../base/reply-errors.ts";
+import type { Steps } from "../../store/jobs/job.ts";
+import { findField, type IndexDefinition, type IndexField } from "../index/catalog.ts";
+import { tagsIn } from "../index/document-entry.ts";
+import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
+import type { RowSelection } from "../query/selection.ts";
+import { ROWS_MAX } from "../query/value-parser.ts";
+import type { MatchSource, QueryPlan, WriteReply } from "./query-plan.ts";
+import { SearchArguments } from "./search-arguments.ts";
+import { SearchPlan } from "./search-plan.ts";
+
+const TOO_MANY = new CommandError(
+  `ERR FT.TAGVALS reads at most ${ROWS_MAX} documents: use FT.AGGREGATE with GROUPBY`,
+);
+
+export class TagValuesPlan implements QueryPlan {
+  /** The arguments of the search. */
+  readonly words: readonly string[];
+  readonly selection: RowSelection;
+  readonly timeoutMs: number;
+  readonly #field: IndexField & { readonly type: "TAG" };
+  readonly #isJson: boolean;
+
+  constructor(name: string, definition: IndexDefinition) {
+    const field = findField(definition, name);
+    if (field === undefined) throw new CommandError("No such field");
+    if (field.type !== "TAG") throw new CommandError("Not a tag field");
+    this.#field = field;
+    this.#isJson = definition.isJson;
+    this.words = ["*", "RETURN", "1", `@${name}`, "DIALECT", "3", "LIMIT", "0", `${ROWS_MAX}`];
+    const search = new SearchPlan(new SearchArguments(this.words), definition);
+    this.selection = search.selection;
+    this.timeoutMs = search.timeoutMs;
+  }
+
+  *answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply> {
+    const tags = new Set<string>();
+    const total = yield* source(({ fields }) => {
+      for (const tag of fields.flatMap(([, text]) => this.#tagsOf(text))) {
+        if (!tags.has(tag)) memory.use(OBJECT_BYTES + tag.length);
+        tags.add(tag);
+      }
+    });
+    if (total > ROWS_MAX) throw TOO_MANY;
+    return (reply) => {
+      reply.set(tags.size);
+      for (const tag of tags) reply.bulkLatin1(tag);
+    };
+  }
+
+  #tagsOf(text: string): string[] {
+    const values: unknown[] = this.#isJson ? JSON.parse(text).flat() : [text];
+    return values.flatMap((value) => {
+      if (typeof value === "boolean") return `${value}`;
+      return typeof value === "string" ? tagsIn(value, this.#field) : [];
+    });
+  }
+}

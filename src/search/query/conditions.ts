@@ -1,0 +1,137 @@
+/** The parsed form of a query, and the ranges of terms that its words, tags, numbers and places stand for. */
+import { distanceWithin, type Place, placeOf, scoresAround } from "../../base/geohash.ts";
+import type { IndexField } from "../index/catalog.ts";
+import {
+  decodeNumber,
+  encodeNumber,
+  exactRange,
+  numberRange,
+  prefixRange,
+  TermKind,
+  type TermRange,
+  termOf,
+} from "../index/terms.ts";
+import { decoded, stemOf } from "../text/words.ts";
+
+/** KNN or VECTOR_RANGE. */
+export interface VectorClause {
+  readonly field: number;
+  readonly vector: Uint8Array;
+  readonly count: number;
+  readonly radius: number | undefined;
+  efRuntime: number;
+  /** The name of the distance in rows; undefined if they do not have it. */
+  alias: string | undefined;
+}
+
+export type QueryCondition =
+  | { readonly type: "and" | "or"; readonly parts: readonly QueryCondition[] }
+  /** An optional part holds for all documents, and only adds to scores. */
+  | { readonly type: "not" | "optional"; readonly part: QueryCondition }
+  | { readonly type: "weighted"; readonly part: QueryCondition; readonly weight: number }
+  /** The document has a term of one of the ranges. */
+  | { readonly type: "terms"; readonly ranges: readonly TermRange[] }
+  /** The words follow each other in one of the fields. Only the document's text can tell that. */
+  | {
+      readonly type: "phrase";
+      readonly fields: readonly IndexField[];
+      readonly words: readonly string[];
+    }
+  | { readonly type: "keys"; readonly keys: ReadonlySet<string> }
+  | { readonly type: "near"; readonly clause: VectorClause };
+
+export interface ParsedQuery {
+  readonly condition: QueryCondition;
+  readonly nearest: VectorClause | undefined;
+  /** All clauses, `nearest` included. */
+  readonly clauses: readonly VectorClause[];
+}
+
+export interface NumberBound {
+  readonly value: number;
+  readonly isExcluded: boolean;
+}
+
+/** A word or a tag, with a `*` before or after it. */
+export interface Affix {
+  readonly text: string;
+  readonly isOpenAtStart: boolean;
+  readonly isOpenAtEnd: boolean;
+}
+
+export const EVERYTHING: QueryCondition = { type: "and", parts: [] };
+export const NOTHING: QueryCondition = { type: "or", parts: [] };
+
+/** Leaves out undefined parts, which are stop words. Returns undefined if there are no others. */
+export function joined(
+  type: "and" | "or",
+  all: readonly (QueryCondition | undefined)[],
+): QueryCondition | undefined {
+  const parts = all.flatMap((part) =>
+    part?.type === type && part.parts.length > 0 ? part.parts : (part ?? []),
+  );
+  return parts.length > 1 ? { type, parts } : parts[0];
+}
+
+export function wordRanges(
+  { number, flags }: IndexField,
+  word: string,
+  isVerbatim: boolean,
+): TermRange[] {
+  if (isVerbatim || flags.includes("NOSTEM"))
+    return [exactRange(termOf(TermKind.WORD, number, word))];
+  const stem = stemOf(word);
+  return [TermKind.WORD, TermKind.STEM].map((kind) => exactRange(termOf(kind, number, stem)));
+}
+
+export function affixRange(
+  kind: TermKind,
+  field: number,
+  { text, isOpenAtStart, isOpenAtEnd }: Affix,
+): TermRange {
+  if (!isOpenAtStart) return (isOpenAtEnd ? prefixRange : exactRange)(termOf(kind, field, text));
+  return prefixRange(termOf(kind, field), (value) =>
+    isOpenAtEnd ? value.includes(text) : value.endsWith(text),
+  );
+}
+
+export function typoRange(field: number, word: string, edits: number): TermRange {
+  const wanted = decoded(word) ?? word;
+  return prefixRange(termOf(TermKind.WORD, field), (value) =>
+    isWithinEdits(wanted, decoded(value) ?? value, edits),
+  );
+}
+
+/** Returns true if so many insertions, deletions and replacements turn one text into the other. */
+function isWithinEdits(one: string, other: string, edits: number): boolean {
+  if (one === other) return true;
+  if (edits === 0 || Math.abs(one.length - other.length) > edits) return false;
+  let same = 0;
+  while (one[same] === other[same]) same++;
+  return (
+    isWithinEdits(one.slice(same + 1), other.slice(same + 1), edits - 1) ||
+    isWithinEdits(one.slice(same + 1), other.slice(same), edits - 1) ||
+    isWithinEdits(one.slice(same), other.slice(same + 1), edits - 1)
+  );
+}
+
+export function boundedRange(field: number, least: NumberBound, most: NumberBound): TermRange {
+  const excluded = [least, most]
+    .filter(({ isExcluded }) => isExcluded)
+    .map(({ value }) => encodeNumber(value));
+  const range = numberRange(TermKind.NUMBER, field, least.value, most.value);
+  return excluded.length === 0
+    ? range
+    : { ...range, accepts: (value) => !excluded.includes(value) };
+}
+
+/** The radius is in meters. */
+export function circleRanges(field: number, center: Place, radius: number): TermRange[] {
+  const circle = { center, radius };
+  const accepts = (value: string) =>
+    distanceWithin(circle, placeOf(decodeNumber(value))) !== undefined;
+  return scoresAround(circle).map(({ from, to }) => ({
+    ...numberRange(TermKind.NUMBER, field, from, to - 1),
+    accepts,
+  }));
+}
