@@ -5,7 +5,9 @@
  *   <dir>/wal/         segments of the log (wal/segment.ts)
  *   <dir>/tables/      tables, manifests and CURRENT (lsm/)
  */
+
 import { CorruptionError, StartupError } from "../base/errors.ts";
+import { DerivedMemory } from "../base/memory/derived-memory.ts";
 import { type HashSeed, orderHash } from "../base/record/order-hash.ts";
 import { SLOT_MOVES_SUB_KEY } from "../base/record/record.ts";
 import { WorkGroup } from "../base/scheduler.ts";
@@ -130,7 +132,13 @@ export async function openStore(options: OpeningOptions): Promise<OpenedStore> {
   const wideUnits = new WideUnits(log, segments, options);
   const backupRoom = options.backup && new BackupRoom(options.backup, { log, lsm, segments });
   const own = { applyEntry, slotHash, replay, log, pipeline, segments, options, replica };
-  const parts = { ...data, ...own, wideUnits, backupRoom };
+  const parts = {
+    ...data,
+    ...own,
+    wideUnits,
+    backupRoom,
+    derived: new DerivedMemory(options.account),
+  };
   store = new Store(parts, options.openIndexes);
   return { store, parts, recovery: summaryOf(recovered, replay.records) };
 }

@@ -1,5 +1,6 @@
 /** The parts of a store. openStore() makes them, and they belong to the store: only it and its indexes use them. */
 
+import type { DerivedMemory } from "../base/memory/derived-memory.ts";
 import type { HashSeed } from "../base/record/order-hash.ts";
 import type { ApplyEntry } from "../base/record/patch.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
@@ -25,6 +26,7 @@ export interface StoreParts {
   readonly pipeline: CommitPipeline;
   readonly counts: KeyCounts;
   readonly segments: Segments;
+  readonly derived: DerivedMemory;
   readonly wideUnits: WideUnits;
   readonly slotMoves: SlotMoves;
   readonly spaces: DatabaseSpaces;

@@ -793,6 +793,7 @@ export class Store {
     await this.#parts.lsm.close();
     this.#parts.log.close();
     this.#parts.memtable.releaseImages();
+    this.#parts.derived.clear();
   }
 
   #hookWrites(): void {

@@ -12,7 +12,9 @@
  * An image is found in half the time of a record in a cached block. And a block holds the keys of one range of hashes, of
  * which few are in use. So images get what the block cache has grown by and most of its own share, if they need it.
  */
+
 import type { Clock, Timer } from "../../base/clock.ts";
+import type { DerivedMemory } from "../../base/memory/derived-memory.ts";
 import type { ProcessMemory } from "../../base/memory/process-memory.ts";
 
 const INTERVAL_MS = 20;
@@ -101,19 +103,25 @@ class GrownCache {
 export class CacheSize {
   readonly #blocks: GrownCache;
   readonly #images: GrownCache;
+  readonly #derived: DerivedMemory;
   readonly #memory: ProcessMemory;
   readonly #budgetBytes: number;
   readonly #timer: Timer;
 
   /** The present capacity of each cache becomes its own share. Together they shrink below these only by shrink(). */
   constructor(
-    caches: { readonly blocks: SizedCache; readonly images: SizedCache },
+    caches: {
+      readonly blocks: SizedCache;
+      readonly images: SizedCache;
+      readonly derived: DerivedMemory;
+    },
     memory: ProcessMemory,
     budgetBytes: number,
     clock: Pick<Clock, "every">,
   ) {
     this.#blocks = new GrownCache(caches.blocks, budgetBytes);
     this.#images = new GrownCache(caches.images, budgetBytes);
+    this.#derived = caches.derived;
     this.#memory = memory;
     this.#budgetBytes = budgetBytes;
     this.#timer = clock.every(INTERVAL_MS, () => this.#look());
@@ -125,18 +133,23 @@ export class CacheSize {
 
   /** Whether shrink() can free nothing. */
   get isEmpty(): boolean {
-    return this.#blocks.spareBytes + this.#images.spareBytes < 2 * GROWTH_BYTES_MIN;
+    return (
+      this.#blocks.spareBytes + this.#images.spareBytes + this.#derived.usedBytes <
+      2 * GROWTH_BYTES_MIN
+    );
   }
 
-  /** Frees about `bytes` for work, from the fuller cache first. Returns how many it has freed. */
+  /** Frees about `bytes` for work, from the fuller cache first, and last from the derived ones. Returns how many it has freed. */
   shrink(bytes: number): number {
     const caches = [this.#blocks, this.#images].sort((a, b) => b.spareBytes - a.spareBytes);
-    return caches.reduce((freed, cache) => freed + cache.free(bytes - freed), 0);
+    const freedBytes = caches.reduce((freed, cache) => freed + cache.free(bytes - freed), 0);
+    return freedBytes + this.#derived.shrink(bytes - freedBytes);
   }
 
   /** Gives them a step of their own shares back. */
   restore(): void {
     const step = Math.max(GROWTH_BYTES_MIN, this.#budgetBytes * GROWTH_STEP);
+    this.#derived.restore(step);
     if (this.#blocks.grownBytes + this.#images.grownBytes >= 0) return;
     for (const cache of [this.#blocks, this.#images])
       if (cache.grownBytes < 0) cache.grow(Math.min(step, -cache.grownBytes));

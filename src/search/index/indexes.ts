@@ -11,10 +11,10 @@ import { assert } from "../../base/assert.ts";
 import { latin1Of } from "../../base/bytes/bytes.ts";
 import { SEARCH_FORMAT } from "../../base/record/formats.ts";
 import type { Records } from "../../store/records/records.ts";
-import type { OpenIndexes } from "../../store/store.ts";
+import type { OpenIndexes, Store } from "../../store/store.ts";
 import type { StoreParts } from "../../store/store-parts.ts";
 import type { IndexHook } from "../../store/units/index-hook.ts";
-import type { UnitWork } from "../../store/units/interrupt.ts";
+import { StoreCacheHost } from "../shared/cache-host.ts";
 
 import {
   coversKey,
@@ -25,18 +25,13 @@ import {
   isExtension,
   newestEntries,
 } from "./catalog.ts";
-import { type DocumentHost, DocumentReader } from "./document-reader.ts";
-import { IndexSweeps, type SweptStore } from "./index-sweeps.ts";
+import { DocumentReader } from "./document-reader.ts";
+import { IndexSweeps } from "./index-sweeps.ts";
 import { PartFile } from "./part-file.ts";
 import { type IndexParts, SearchIndex } from "./search-index.ts";
 
 const CATALOG_KEY = "indexes";
 const CATALOG_PART_BYTES = 16_384;
-
-interface IndexedStore extends DocumentHost, SweptStore {
-  readonly work: UnitWork;
-  readonly unitBytesMax: number;
-}
 
 interface Loaded {
   readonly catalog: IndexCatalog;
@@ -47,7 +42,8 @@ interface Loaded {
 class Indexes implements IndexHook {
   isWatching = false;
   hasNotes = false;
-  readonly #store: IndexedStore;
+  readonly cacheHost: StoreCacheHost;
+  readonly #store: Store;
   readonly #parts: StoreParts;
   readonly #records: Records;
   readonly #indexParts: IndexParts;
@@ -57,13 +53,15 @@ class Indexes implements IndexHook {
   readonly #notedKeys = new Set<string>();
   #notedSlots: { readonly start: number; readonly end: number }[] = [];
 
-  constructor(store: IndexedStore, parts: StoreParts, records: Records, onWatching: () => void) {
+  constructor(store: Store, parts: StoreParts, records: Records, onWatching: () => void) {
     this.#store = store;
     this.#parts = parts;
     this.#records = records;
     this.#onWatching = onWatching;
     this.#sweeps = new IndexSweeps(store, this);
+    this.cacheHost = new StoreCacheHost(store, records, (error) => parts.options.onFatal(error));
     this.#indexParts = {
+      cacheHost: this.cacheHost,
       records,
       reader: new DocumentReader(records, store),
       moves: parts.slotMoves,
@@ -72,6 +70,7 @@ class Indexes implements IndexHook {
   }
 
   reset(): void {
+    this.cacheHost.memory.clear();
     this.#clearNotes();
     this.#install(
       this.#parts.log.format >= SEARCH_FORMAT ? undefined : { catalog: [], indexes: [] },
@@ -81,6 +80,7 @@ class Indexes implements IndexHook {
   /** A restore leaves the sweeps to the server. */
   maintain(): void {
     const { options } = this.#parts;
+    this.cacheHost.memory.tick(options.clock.monotonicMs());
     if (this.isWatching && options.isRestoring !== true)
       this.#sweeps.run().catch((error) => options.onFatal(error));
   }
@@ -116,7 +116,10 @@ class Indexes implements IndexHook {
 
   #install(loaded: Loaded | undefined): void {
     for (const index of this.#cached?.indexes ?? [])
-      if (!loaded?.indexes.includes(index)) index.forget();
+      if (!loaded?.indexes.includes(index)) {
+        index.forget();
+        this.cacheHost.dropSteps();
+      }
     this.#cached = loaded;
     this.isWatching = loaded === undefined || loaded.indexes.length > 0;
     if (this.isWatching) this.#onWatching();

@@ -9,6 +9,7 @@
  *
  * All methods work within the open unit. The trees may be read after open(), until another key is selected.
  */
+
 import { RecordType } from "../../base/record/record.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { RecordView } from "../../lsm/keys/order-key.ts";
@@ -19,6 +20,7 @@ import { PageContent } from "../../store/types/collections/page.ts";
 import { contentOf } from "../../store/types/collections/root.ts";
 import { IndexRoot } from "../../store/types/streams/index-root.ts";
 import { StreamPages } from "../../store/types/streams/stream-pages.ts";
+import type { CacheHost } from "../shared/cache-host.ts";
 import { VectorField } from "../vectors/vector-field.ts";
 import type { IndexDefinition } from "./catalog.ts";
 import {
@@ -81,6 +83,7 @@ const DAMAGED = new Refusal("ERR a search index is damaged: drop it, and create 
 export type ReadArrivals = "none" | "packed" | "all";
 
 export interface IndexParts {
+  readonly cacheHost: CacheHost;
   readonly records: Records;
   readonly reader: DocumentReader;
   readonly moves: SlotMoves;

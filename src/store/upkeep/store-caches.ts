@@ -21,14 +21,16 @@ export function ownImageBytes({
 }
 
 export function cachesOf({
+  derived,
   lsm,
   memtable,
   segments,
   options,
-}: Pick<StoreParts, "lsm" | "memtable" | "segments" | "options">) {
+}: Pick<StoreParts, "derived" | "lsm" | "memtable" | "segments" | "options">) {
   return {
     blocks: lsm.cache,
     images: memtable.images,
+    derived,
     tables: lsm.tableMemory,
     segments: segments as Pick<
       typeof segments,

@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { CacheSize } from "../../../src/app/node/cache-size.ts";
 import type { Clock } from "../../../src/base/clock.ts";
+import { DerivedMemory } from "../../../src/base/memory/derived-memory.ts";
 import { BlockCache } from "../../../src/lsm/table/block-cache.ts";
 
 const MIB = 1024 * 1024;
@@ -42,7 +43,12 @@ function setUp() {
     ...NO_MEMORY,
     residentBytes: () => state.others + cache.slabBytes + images.slabBytes,
   };
-  new CacheSize({ blocks: cache, images }, memory, BUDGET, clock);
+  new CacheSize(
+    { blocks: cache, images, derived: new DerivedMemory({ limitBytes: BUDGET }) },
+    memory,
+    BUDGET,
+    clock,
+  );
   const looks = (count: number) => {
     for (let i = 0; i < count; i++) look();
     return cache.capacityBytes / MIB;
@@ -114,7 +120,12 @@ test("images get all that the block cache loses, which has whole slabs", () => {
     images.resize(images.capacityBytes);
     const own = blocks.capacityBytes;
     const memory = { ...NO_MEMORY, residentBytes: () => budget * 0.65 };
-    new CacheSize({ blocks, images }, memory, budget, { every });
+    new CacheSize(
+      { blocks, images, derived: new DerivedMemory({ limitBytes: budget }) },
+      memory,
+      budget,
+      { every },
+    );
     for (let i = 0; i < 100; i++) look();
     expect(blocks.capacityBytes + images.capacityBytes).toBe(own + 2 * MIB);
     expect(blocks.capacityBytes / MIB).toBe(Math.ceil(own / 4 / MIB));
