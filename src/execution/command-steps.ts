@@ -37,7 +37,7 @@ function runSteps(context: CommandContext, steps: Steps): void {
       assert(reply.length === start, "a reply comes after the last step");
       endStep(context);
       if (client.slices?.isDue() !== true) continue;
-      client.slices.paused = { steps, takeUp: store.setSelectionAside() };
+      client.slices.paused = { steps, takeUp: store.held.setSelectionAside() };
       throw PAUSED;
     }
   } catch (error) {

@@ -62,7 +62,7 @@ export class HeldUnit implements UnitSlices {
     this.#database = client.database;
     this.#user = client.user;
     const { nowMs } = store;
-    store.takeHold(this.#revoke);
+    store.held.take(this.#revoke);
     client.slices = this;
     this.#takeUp = () => {
       store.nowMs = nowMs;
@@ -131,7 +131,7 @@ export class HeldUnit implements UnitSlices {
     client.work.isRunning = false;
     this.#breaksWatch ||= client.isWatchBroken;
     client.isWatchBroken = this.#wasWatchBroken;
-    const takeUpWrites = this.#store.setUnitAside();
+    const takeUpWrites = this.#store.held.setUnitAside();
     const takeUpMessages = this.#server.broker.setAside();
     this.#takeUp = () => {
       takeUpWrites();
@@ -182,18 +182,18 @@ export class HeldUnit implements UnitSlices {
     const isLast =
       this.paused !== undefined || this.#load !== undefined || this.#coldWaits === COLD_WAITS_MAX;
     // A command that runs again would have its `keymiss` events twice.
-    store.beginHeldCommand(!isLast && !this.#server.keyEvents.wants("m"));
+    store.held.beginCommand(!isLast && !this.#server.keyEvents.wants("m"));
     this.#load = undefined;
     try {
       run();
     } catch (error) {
       if (error === PAUSED) return false;
-      if (!store.isColdRead(error) || !store.mayHeldCommandWait) throw error;
+      if (!store.waits.isColdRead(error) || !store.held.mayCommandWait) throw error;
       reply.truncate(start);
       this.#coldWaits++;
       const keys = keysOf(spec, request);
       this.#load = () =>
-        error === COLD_READ ? store.resolveCold(() => keys) : store.resolve(error);
+        error === COLD_READ ? store.waits.resolveCold(() => keys) : store.resolve(error);
       return false;
     }
     this.#coldWaits = 0;
@@ -212,7 +212,7 @@ export class HeldUnit implements UnitSlices {
       if (Buffer.isBuffer(part)) reply.raw(part);
       else reply.pieces.push({ ...part, at: reply.length });
     }
-    this.#store.endHeldUnit();
+    this.#store.held.endUnit();
     this.#release();
   }
 
@@ -244,7 +244,7 @@ export class HeldUnit implements UnitSlices {
     this.#isOpen = false;
     this.#client.slices = undefined;
     this.#revoked ??= REVOKED;
-    this.#store.releaseHold();
+    this.#store.held.release();
     this.#onReleased();
   }
 

@@ -6,7 +6,7 @@
  * A unit is indivisible: it either ends, or abortUnit() takes back all that it did. If a unit cannot go on now, the
  * store throws an Interrupt (interrupt.ts). resolve() then says what to wait for before the unit runs again.
  *
- * A unit ends within its turn of the event loop, unless the store is held for it (units/hold.ts).
+ * A unit ends within its turn of the event loop, unless the store is held for it (held-slices.ts).
  *
  * Replies of a batch may leave once `committed` has reached the batch's `tag`.
  */
@@ -16,9 +16,8 @@ import { latin1Of } from "../base/bytes/bytes.ts";
 import { StoreFault } from "../base/errors.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import { RecordType } from "../base/record/record.ts";
-import { EXPIRY_UNDECLARED, Refusal } from "../base/reply-errors.ts";
+import { EXPIRY_UNDECLARED } from "../base/reply-errors.ts";
 import { type Scheduler, WorkGroup } from "../base/scheduler.ts";
-import { SYSTEM_DATABASE, spaceOfSlot } from "../base/slots/database.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
 import { isLiveType, RecordView } from "../lsm/keys/order-key.ts";
 import { ColdReadError } from "../lsm/table/table-iterator.ts";
@@ -26,6 +25,7 @@ import type { Log } from "../wal/log.ts";
 import { ColdReads } from "./cold-reads.ts";
 import { ArchiveAccess } from "./directory/archive-access.ts";
 import { type SnapshotFile, snapshotFilesOf } from "./directory/snapshot.ts";
+import { HeldSlices } from "./held-slices.ts";
 import { Jobs } from "./jobs/jobs.ts";
 import { Databases } from "./keyspace/databases.ts";
 import { Feeds } from "./keyspace/feeds.ts";
@@ -33,7 +33,7 @@ import { Keyspace } from "./keyspace/keyspace.ts";
 import { KeyScan } from "./keyspace/scan.ts";
 import type { CommitPipeline } from "./log/commit-pipeline.ts";
 import type { ReplicaLog } from "./log/replica-log.ts";
-import type { LookAhead } from "./look-ahead.ts";
+import { OwnUnits } from "./own-units.ts";
 import type { KeyBatch } from "./records/key-batch.ts";
 import type { KeyUses } from "./records/key-uses.ts";
 import { Records } from "./records/records.ts";
@@ -49,21 +49,15 @@ import { JsonDocument } from "./types/json/document.ts";
 import { Stream, type StreamHost } from "./types/streams/stream.ts";
 import { Strings } from "./types/strings/strings.ts";
 import { Values } from "./types/strings/values.ts";
+import { UnitWaits } from "./unit-waits.ts";
 import { Boundary } from "./units/boundary.ts";
-import type { Hold, RevokeHold } from "./units/hold.ts";
+import type { Hold } from "./units/hold.ts";
 import type { IndexHook } from "./units/index-hook.ts";
-import {
-  COLD_READ,
-  Interrupt,
-  Postponed,
-  PREPARING,
-  SEGMENT_FULL,
-  SEGMENT_NARROW,
-  UnitWork,
-} from "./units/interrupt.ts";
+import { Interrupt, UnitWork } from "./units/interrupt.ts";
 import { Rest } from "./units/rest.ts";
 import { Housekeeping } from "./upkeep/housekeeping.ts";
 import { cachesOf, type StoreCaches } from "./upkeep/store-caches.ts";
+import { type StoreEvent, WriteHooks } from "./write-hooks.ts";
 
 const NO_BYTES = Buffer.alloc(0);
 /** Each wait for prepared work costs a held unit a whole run. */
@@ -86,25 +80,6 @@ export type LogView = Readonly<
 > &
   Pick<Log, "refusalOfFormat">;
 
-/** Gets the key bytes[start, end) of a write. */
-export type WriteWatcher = (
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  database: number,
-) => void;
-
-/** Something that happens to a key besides the writes of commands. */
-export type StoreEvent = "expired" | "evicted" | "hexpired" | "del";
-
-/** Follows the changes of keys, for key events and tracking. Keys have one character per byte. */
-export interface StoreObserver {
-  onWrite(key: string): void;
-  onEvent(event: StoreEvent, key: string, database: number): void;
-  /** Called after a unit outside of commands has ended, or was taken back. */
-  onOwnUnit(hasEnded: boolean): void;
-}
-
 /** Makes the hook of a store. The hook calls `onWatching` when it begins to need the writes. */
 export type OpenIndexes = (
   store: Store,
@@ -126,6 +101,10 @@ export class Store {
   readonly archive: ArchiveAccess;
   readonly boundary: Boundary;
   readonly hold: Readonly<Pick<Hold, "isTaken" | "released">>;
+  readonly held: HeldSlices;
+  readonly waits: UnitWaits;
+  readonly hooks: WriteHooks;
+  readonly ownUnits: OwnUnits;
   /** Slots that move between replica sets. */
   readonly slots: SlotData;
   readonly databases: Databases;
@@ -160,13 +139,6 @@ export class Store {
   readonly slotHash: SlotHash;
   readonly #rest = new Rest();
   readonly #scheduler: Scheduler;
-  /** The tag of a held unit's commands before the current one, and whether that one may wait for a block. */
-  #heldTag = 0;
-  #mayHeldWait = false;
-  /** The number of prepared results that those commands have taken. */
-  #heldResults = 0;
-  #watcher: WriteWatcher | undefined = undefined;
-  #observer: StoreObserver | undefined = undefined;
 
   constructor(parts: StoreParts, openIndexes: OpenIndexes) {
     this.#parts = parts;
@@ -180,10 +152,21 @@ export class Store {
       runUnit: (action) => this.runUnit(action),
       nextTurn: () => this.nextTurn(),
       logRoom: (bytes) => this.housekeeping.logRoom(bytes),
-      hookWrites: () => this.#hookWrites(),
+      hookWrites: () => this.hooks.install(),
       runAside: (space, key, action) => this.housekeeping.runAside(space, key, action),
     });
     this.#cold = new ColdReads(parts.lsm, this.#records, this.#rest);
+    const { guards } = this.#values;
+    this.hooks = new WriteHooks(this, this.#records, guards, parts.replica);
+    this.waits = new UnitWaits(this, parts, this.#records, this.#cold);
+    this.ownUnits = new OwnUnits(this, this.#rest, this.hooks);
+    this.held = new HeldSlices(this, {
+      ...parts,
+      records: this.#records,
+      guards,
+      cold: this.#cold,
+      rest: this.#rest,
+    });
     this.collections = new Collections({
       records: this.#records,
       found: this.found,
@@ -222,7 +205,7 @@ export class Store {
       store: this,
     });
     this.strings = new Strings(this, this.#records, this.#values, segmentBytes);
-    this.indexes = openIndexes(this, parts, this.#records, () => this.#hookWrites());
+    this.indexes = openIndexes(this, parts, this.#records, () => this.hooks.install());
     this.indexes.reset();
     this.nowMs = clock.wallMs();
     this.housekeeping = new Housekeeping(parts, this, this.#values);
@@ -273,7 +256,7 @@ export class Store {
 
   /** Highest frame index that the replies of the current batch depend on; 0 if none. */
   get tag(): number {
-    return this.#records.tag;
+    return this.#records.unit.tag;
   }
 
   get pipeline(): CommitPipeline {
@@ -299,21 +282,8 @@ export class Store {
     return this.#parts.options.valueBytesMax;
   }
 
-  /** Called with each key that is written; undefined if no key is watched. */
-  set watcher(watcher: WriteWatcher | undefined) {
-    this.#watcher = watcher;
-    this.#hookWrites();
-  }
-
-  set observer(observer: StoreObserver | undefined) {
-    this.#observer = observer;
-    this.#hookWrites();
-  }
-
-  /** Tells the observer of an event of the selected key. A removal is announced right after its record was written. */
   announce(event: StoreEvent): void {
-    if (this.#observer === undefined || this.space === SYSTEM_DATABASE) return;
-    this.#observer.onEvent(event, this.selectedKey, this.database);
+    this.hooks.announce(event);
   }
 
   /** One character per byte. */
@@ -369,92 +339,6 @@ export class Store {
   }
 
   /**
-   * Keeps other work from the store until releaseHold(). `revoke` is called if the store cannot wait for that. Without it,
-   * suspend() waits. REQUIRES: the store is not held, and no unit is open.
-   */
-  takeHold(revoke?: RevokeHold): void {
-    const { pipeline, options } = this.#parts;
-    if (this.#replica === undefined) pipeline.endTurn();
-    // This comes before all that waits for the hold, so that they see the frames.
-    const caughtUp = pipeline.hold.take(revoke).then(() => this.#replica?.commitDeferred());
-    this.#rest.during(caughtUp).catch((error: Error) => options.onFatal(error));
-  }
-
-  /** Throws a Refusal if the disk has lost the room for the held unit while that ran. REQUIRES: a slice is under way. */
-  checkHeldUnit(): void {
-    this.#parts.wideUnits.checkDisk(this.unitBytes);
-  }
-
-  /** Ends the held unit. The replies of the current batch then wait for all that it has written and read. */
-  endHeldUnit(): void {
-    this.#records.tagAtLeast(this.#heldTag);
-    this.endUnit();
-  }
-
-  /** REQUIRES: the holder's unit has ended, or was taken back. */
-  releaseHold(): void {
-    const { pipeline } = this.#parts;
-    this.#parts.lsm.pace.isUrgent = undefined;
-    this.#heldTag = 0;
-    pipeline.hold.release();
-    if (this.#replica === undefined) pipeline.schedule();
-  }
-
-  /** Ends a slice of the held unit. Units that need no data may run until the result is called, which begins the next slice. */
-  setUnitAside(): () => void {
-    const { work, nowMs } = this;
-    const records = this.#records;
-    const tag = Math.max(this.#heldTag, records.tag);
-    const takeUpRecords = records.setAside();
-    const takeUpGuards = this.#values.guards.setAside();
-    this.#heldTag = 0;
-    this.#parts.lsm.pace.isUrgent = undefined;
-    if (this.#cold.hasPins) this.#cold.unpin();
-    return () => {
-      takeUpRecords();
-      takeUpGuards();
-      this.work = work;
-      this.nowMs = nowMs;
-      this.#heldTag = tag;
-    };
-  }
-
-  /** Called when a command of the held unit pauses. The result selects its key again, and continues with its document. */
-  setSelectionAside(): () => void {
-    const key = this.#records.copySelectedKey();
-    const takeUpDocument = this.json.setAside();
-    return () => {
-      this.select(key, 0, key.length);
-      takeUpDocument();
-    };
-  }
-
-  /** Called before each command of the held unit. Unless `mayWait`, it reads all blocks synchronously. */
-  beginHeldCommand(mayWait: boolean): void {
-    this.#heldTag = Math.max(this.#heldTag, this.#records.tag);
-    this.#records.tag = 0;
-    this.#mayHeldWait = mayWait;
-    this.#heldResults = this.work.next;
-    this.#parts.lsm.pace.isUrgent = this.#isHeldReadUrgent;
-  }
-
-  /**
-   * Whether that command can run again after a wait for a block. Any write would have raised its tag to the open frame. After a
-   * prepared result it would ask for a second one, which a later command might get in the next run.
-   */
-  get mayHeldCommandWait(): boolean {
-    const isUnchanged = this.#records.tag < this.#parts.log.openIndex;
-    return this.#mayHeldWait && isUnchanged && this.work.next === this.#heldResults;
-  }
-
-  readonly #isHeldReadUrgent = (): boolean => !this.mayHeldCommandWait;
-
-  /** Whether the running command is one beside a hold, and so must not use data. */
-  get isHeldByOther(): boolean {
-    return this.hold.isTaken && this.#parts.lsm.pace.isUrgent === undefined;
-  }
-
-  /**
    * Whether the running command should do slow work at once where it can, instead of calling prepare(): its unit is held and has
    * waited often, or its script would not come back for the result.
    */
@@ -470,12 +354,12 @@ export class Store {
     if (work.coldWaits > 0) this.#cold.beginRun(work);
     this.#records.mayCache = work.coldWaits === 0;
     this.collections.release();
-    this.#records.beginUnit();
+    this.#records.unit.begin();
   }
 
   endUnit(): void {
     try {
-      this.#records.endUnit();
+      this.#records.unit.end();
       if (this.#cold.hasPins) this.#cold.unpin();
       if (this.work.coldWaits > 0) this.#cold.endRun();
       if (this.#values.guards.areSome) this.#values.guards.endUnit();
@@ -492,7 +376,7 @@ export class Store {
         this.stream.pages.forget();
         this.json.forget();
       }
-      this.#records.abortUnit();
+      this.#records.unit.abort();
       this.#values.guards.abortUnit();
       this.work.takeBack(this.account);
       if (this.work.coldWaits > 0) this.#cold.endRun();
@@ -509,27 +393,7 @@ export class Store {
    * has to tell that apart. `before` is called if the work is to start, while the data is still as this run has seen it.
    */
   prepare<T>(start: () => Promise<T>, kind = "", before?: () => void): T {
-    const work = this.work;
-    if (work.hasPrepared(kind)) {
-      const value = work.take();
-      if (value instanceof Refusal) throw value;
-      return value as T;
-    }
-    work.expectResult();
-    before?.();
-    const { space, nowMs } = this;
-    const { call } = work;
-    // Start later: the work runs units of its own, and this unit has not been taken back yet.
-    work.pending = Promise.resolve()
-      .then(() => {
-        this.space = space;
-        // A confirmed read at a replica is ahead of the log's clock.
-        this.nowMs = Math.max(this.nowMs, nowMs);
-        return start();
-      })
-      .catch((error) => this.boundary.refusalOf(error, work.source))
-      .then((value) => ({ call, kind, value }));
-    throw PREPARING;
+    return this.waits.prepare(start, kind, before);
   }
 
   /** Makes the replies of the batch wait for all records written so far, which prepare() may have read. */
@@ -539,49 +403,12 @@ export class Store {
 
   /** Returns what an interrupted unit waits for; undefined if it can run again now. REQUIRES: the unit was aborted. */
   resolve(interrupt: unknown): Promise<void> | undefined {
-    try {
-      return this.#resolve(interrupt);
-    } catch (error) {
-      throw StoreFault.of(error);
-    }
-  }
-
-  #resolve(interrupt: unknown): Promise<void> | undefined {
-    const isFreeing = this.#records.isFreeing;
-    this.#records.isFreeing = false;
-    if (interrupt === SEGMENT_NARROW) return this.#parts.segments.nextWide();
-    if (interrupt === SEGMENT_FULL) {
-      this.#parts.pipeline.endTurn();
-      return this.#parts.segments.next(isFreeing);
-    }
-    if (interrupt instanceof Postponed) return interrupt.until;
-    if (interrupt === COLD_READ) return this.resolveCold(() => []);
-    assert(interrupt instanceof ColdReadError, "an interrupt that the store does not know");
-    return this.#cold.loadBlock(interrupt, this.work);
-  }
-
-  /** Resolves COLD_READ for a command that looks up a few keys. Returns undefined if resolveCold() has to do it. */
-  resolvePoints(isByName: boolean, guess: (ahead: LookAhead) => void): Promise<void> | undefined {
-    return this.#cold.loadPoints(this.work, isByName, guess);
-  }
-
-  /** Resolves COLD_READ. Loads the key that was missed together with `keysAfter`, the keys that the unit reads next, and the pages of `namesIn`. */
-  resolveCold(
-    keysAfter: (missed: Buffer) => readonly Buffer[],
-    namesIn?: (missed: Buffer) => Iterable<Uint8Array>,
-  ): Promise<void> {
-    const missed = this.#records.copySelectedKey();
-    return this.#cold.loadSelected(keysAfter(missed), this.work, namesIn?.(missed));
+    return this.waits.resolve(interrupt);
   }
 
   /** Loads the blocks that `keys` will need, all together. */
   prefetch(keys: readonly Buffer[]): Promise<void> {
     return this.#cold.load(keys);
-  }
-
-  /** Whether this interrupt only waits for blocks. */
-  isColdRead(error: unknown): boolean {
-    return error === COLD_READ || error instanceof ColdReadError;
   }
 
   /** Whether resolve() understands this error. */
@@ -611,60 +438,17 @@ export class Store {
 
   /** Runs `action` as a unit outside of any command, in database 0. Repeats it after each interrupt. */
   runUnit(action: () => void): Promise<void> {
-    return this.#rest.during(this.#repeatUnit(action, new UnitWork()));
-  }
-
-  /** As runUnit(), for an action that may call prepare() or run a job, as a command does. */
-  async runPreparingUnit(action: () => void): Promise<void> {
-    const work = new UnitWork();
-    try {
-      for (;;) {
-        try {
-          return await this.#rest.during(this.#repeatUnit(action, work));
-        } catch (error) {
-          if (error !== PREPARING) throw error;
-          await work.finish();
-        }
-      }
-    } finally {
-      work.abandon();
-      this.account.slabs.giveAll(work.slabs);
-      this.account.give(work, work.heldBytes);
-    }
-  }
-
-  async #repeatUnit(action: () => void, work: UnitWork): Promise<void> {
-    for (;;) {
-      while (this.hold.isTaken) await this.hold.released;
-      work.findsExpired = this.feeds.sources.areSome;
-      this.#rest.check();
-      this.beginBatch();
-      this.beginUnit(work);
-      this.database = 0;
-      this.uses?.begin(false);
-      try {
-        action();
-        if (this.indexes.hasNotes) this.indexes.settle();
-        this.endUnit();
-        break;
-      } catch (error) {
-        this.abortUnit(error);
-        this.#observer?.onOwnUnit(false);
-        if (!this.isInterrupt(error) || error === PREPARING) throw error;
-        await this.resolve(error);
-      }
-    }
-    this.#observer?.onOwnUnit(true);
+    return this.ownUnits.run(action);
   }
 
   /** Fetches the memory that lookups of these keys need, so that they wait less. */
   warm(keys: KeyBatch): void {
-    this.#records.warm(keys);
+    this.#records.hashes.warm(keys, this.space);
   }
 
   /** As warm(), for the requests of the running batch: their lookups then save the hashes, too. Returns true if `pagesAhead` has work. */
   warmBatch(keys: KeyBatch): boolean {
-    return this.#records.warmBatch(keys);
+    return this.#records.hashes.warmBatch(keys, this.space);
   }
 
   /** Selects the key bytes[start, end) for the calls that follow. Borrows the bytes. Hot. */
@@ -767,13 +551,13 @@ export class Store {
 
   /** Called after the commit index has grown. */
   onCommitted(): void {
-    this.#records.onCommitted();
+    this.#records.deletions.onCommitted();
     this.housekeeping.onCommitted();
   }
 
   /** Called after a range deletion whose frame may not be committed and durable yet. */
   noteDeletion(deletion: { sequence: number; index: number }): void {
-    this.#records.noteDeletion(deletion);
+    this.#records.deletions.noteApplied(deletion);
     this.#values.guards.breakAll();
   }
 
@@ -794,30 +578,5 @@ export class Store {
     this.#parts.log.close();
     this.#parts.memtable.releaseImages();
     this.#parts.derived.clear();
-  }
-
-  #hookWrites(): void {
-    this.#records.onWrite = (bytes, start, end) => {
-      this.#values.guards.noteWrite(bytes, start, end, this.space);
-      if (this.space !== SYSTEM_DATABASE && !this.housekeeping.isAside) {
-        this.#watcher?.(bytes, start, end, this.database);
-        this.#observer?.onWrite(latin1Of(bytes, start, end));
-        if (this.indexes.isWatching && this.database === 0)
-          this.indexes.noteWrite(bytes, start, end);
-      }
-      if (
-        this.#watcher === undefined &&
-        this.#observer === undefined &&
-        !this.indexes.isWatching &&
-        !this.#values.guards.areSome
-      )
-        this.#records.onWrite = undefined;
-    };
-    const { replica } = this.#parts;
-    if (replica === undefined) return;
-    replica.onApplied = ({ bytes, keyStart, keyEnd, slot }) => {
-      this.#values.guards.noteApplied(bytes, keyStart, keyEnd, spaceOfSlot(slot));
-      if (!this.#values.guards.areSome) replica.onApplied = undefined;
-    };
   }
 }

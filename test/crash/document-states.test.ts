@@ -43,7 +43,7 @@ async function read(store: Store): Promise<string> {
 function build(store: Store, plain: Plain): Promise<void> {
   const steps = (job: Job) => buildDocument(job, store.json, [Buffer.from(textOf(plain))]);
   const plan = { sources: [], target: KEY, size: LONG_ELEMENTS, steps };
-  return store.runPreparingUnit(() =>
+  return store.ownUnits.runPreparing(() =>
     store.jobs.run(plan, { name: () => "", isGone: () => false }).save(0),
   );
 }

@@ -161,19 +161,19 @@ export class StoreSession {
     const work = new UnitWork();
     for (;;) {
       store.beginBatch();
-      store.takeHold();
+      store.held.take();
       store.beginUnit(work);
       try {
         const changes = await this.#runSlices(actions);
         if (!isKept) throw new Refusal("ERR killed");
-        store.endHeldUnit();
-        store.releaseHold();
+        store.held.endUnit();
+        store.held.release();
         StoreSession.heldUnits++;
         this.note({ changes, tag: store.tag });
         return;
       } catch (error) {
         store.abortUnit();
-        store.releaseHold();
+        store.held.release();
         if (error instanceof Refusal) return;
         if (!store.isInterrupt(error)) throw error;
         await (error === PREPARING ? work.finish() : store.resolve(error));
@@ -186,9 +186,9 @@ export class StoreSession {
     const { store } = this;
     const changes: Changes = [];
     for (const action of actions) {
-      store.beginHeldCommand(false);
+      store.held.beginCommand(false);
       changes.push(...action());
-      const takeUp = store.setUnitAside();
+      const takeUp = store.held.setUnitAside();
       store.pipeline.sync();
       store.housekeeping.maintain();
       await new Promise((resolve) => setImmediate(resolve));

@@ -63,7 +63,7 @@ test.each(WITH_OPTIONS)(
       for (const options of sequences(words, 4)) {
         const request = [...head.split(" "), ...options];
         written.clear();
-        store.watcher = (bytes, start, end) =>
+        store.hooks.watcher = (bytes, start, end) =>
           void written.add(Buffer.from(bytes.subarray(start, end)).toString());
         const [reply] = await ask(owner, request.join(" "));
         if (reply!.startsWith("-")) continue;
@@ -78,7 +78,7 @@ test.each(WITH_OPTIONS)(
         stores += written.size;
       }
     } finally {
-      store.watcher = undefined;
+      store.hooks.watcher = undefined;
       router.route = route;
     }
     expect(stores).toBeGreaterThan(20);

@@ -57,8 +57,8 @@ const BUGS: Record<string, (records: Records) => void> = {
     r.put(PACKED, BYTES, 40, 0);
     r.changePage(r.findPosition(), PACKED, BYTES, 30, 0, 0, true);
   },
-  "a deletion of no slots": (r) => r.appendDeletion(5, 5),
-  "a deletion beyond the last slot": (r) => r.appendDeletion(0, STORED_SLOT_COUNT + 1),
+  "a deletion of no slots": (r) => r.deletions.append(5, 5),
+  "a deletion beyond the last slot": (r) => r.deletions.append(0, STORED_SLOT_COUNT + 1),
   "moves that are no JSON": (r) => writeMoves(r, "["),
   "a slot in two moves": (r) => writeMoves(r, JSON.stringify([frozen("a"), frozen("b")])),
 };
@@ -136,12 +136,12 @@ describe("Records", () => {
         throw new RangeError("in the core");
       });
       expect(() => {
-        records.beginUnit();
+        records.unit.begin();
         records.select(BYTES, 0, 3);
         records.append(VALUE, 0, BYTES, 0, 1, 0);
-        records.appendDeletion(0, 1);
-        if (method === "undo") records.abortUnit();
-        else records.endUnit();
+        records.deletions.append(0, 1);
+        if (method === "undo") records.unit.abort();
+        else records.unit.end();
       }).toThrow(StoreFault);
     },
   );

@@ -12,11 +12,14 @@ import type { CommandContext } from "../../src/execution/handler.ts";
 import { Statistics } from "../../src/execution/statistics/statistics.ts";
 import { Memtable } from "../../src/lsm/memtable/memtable.ts";
 import { RequestParser } from "../../src/resp/request-parser.ts";
+import { OpenFrame } from "../../src/store/records/open-frame.ts";
+import { OpenUnit } from "../../src/store/records/open-unit.ts";
 import { Records } from "../../src/store/records/records.ts";
+import { SlotDeletions } from "../../src/store/records/slot-deletions.ts";
 
 const CALLS = [
-  ...["select", "selectPart", "find", "append", "appendDeletion", "removeExpired"],
-  ...["layPatch", "appendPage", "changePage", "changeWord"],
+  ...["select", "selectPart", "find", "append", "removeExpired"],
+  ...["layPatch", "appendPage", "changePage"],
 ];
 let order: string[] = [];
 let callsLeft = 0;
@@ -38,9 +41,15 @@ function fail(): never {
   throw new TypeError("an error that the test has ordered");
 }
 
-for (const name of ["beginUnit", "endUnit", "abortUnit"])
-  wrap(Records.prototype, name, (call) => {
-    isInUnit = name === "beginUnit";
+function failIfDue(call: () => unknown): unknown {
+  if (order[0] !== "fail" || !isInUnit || --callsLeft !== 0) return call();
+  if (order[2] === "after") call();
+  return fail();
+}
+
+for (const name of ["begin", "end", "abort"])
+  wrap(OpenUnit.prototype, name, (call) => {
+    isInUnit = name === "begin";
     return call();
   });
 
@@ -49,10 +58,10 @@ for (const name of CALLS)
     const { subKeyStart, subKeyEnd } = records.query;
     const isPart = name === "find" && poisoned !== undefined && subKeyEnd > subKeyStart;
     if (isPart && `${records.copySelectedKey()}` === poisoned) fail();
-    if (order[0] !== "fail" || !isInUnit || --callsLeft !== 0) return call();
-    if (order[2] === "after") call();
-    return fail();
+    return failIfDue(call);
   });
+wrap(SlotDeletions.prototype, "append", failIfDue);
+wrap(OpenFrame.prototype, "changeWord", failIfDue);
 
 wrap(Memtable.prototype, "insert", (call, self) => {
   memtable = self;

@@ -124,7 +124,7 @@ function stats(context: CommandContext): void {
   const { server, reply } = context;
   const { long } = server.scripts;
   // Beside a held unit the counts are those of the last read.
-  if (!context.store.isHeldByOther) librariesOf(context);
+  if (!context.store.held.isByOther) librariesOf(context);
   const { libraries, functions } = server.scripts.functions.counts;
   reply.map(2);
   replyTexts(reply, "running_script");

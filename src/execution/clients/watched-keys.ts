@@ -83,10 +83,10 @@ interface Written {
 
 /** Has the store tell of writes for as long as keys are watched or waited for. */
 export function followWrites({ watchedKeys, blockedClients, store }: Written): void {
-  store.watcher = (bytes, start, end, database) => {
+  store.hooks.watcher = (bytes, start, end, database) => {
     watchedKeys.touch(bytes, start, end, database);
     blockedClients.touch(bytes, start, end, database);
-    if (watchedKeys.count + blockedClients.count === 0) store.watcher = undefined;
+    if (watchedKeys.count + blockedClients.count === 0) store.hooks.watcher = undefined;
   };
 }
 

@@ -27,8 +27,8 @@ export function loadUpcoming(store: Store, client: Client): Promise<void> {
   };
   const isShort = transaction === undefined && request.count <= LOOKUPS_MAX;
   return (
-    (isShort ? store.resolvePoints(spec.looksUpNames, guess) : undefined) ??
-    store.resolveCold(
+    (isShort ? store.waits.resolvePoints(spec.looksUpNames, guess) : undefined) ??
+    store.waits.resolveCold(
       (missed) => upcomingKeys(client, missed),
       (missed) => upcomingNames(client, missed),
     )

@@ -7,7 +7,8 @@
  */
 
 import type { EventClass } from "../../config/event-classes.ts";
-import type { Store, StoreEvent, StoreObserver } from "../../store/store.ts";
+import type { Store } from "../../store/store.ts";
+import type { StoreEvent, StoreObserver } from "../../store/write-hooks.ts";
 import type { Client } from "../client.ts";
 import { commandOf } from "../table/command-table.ts";
 import type { Broker } from "./broker.ts";
@@ -55,7 +56,7 @@ export class KeyObserver implements StoreObserver {
   attach(): void {
     const { events, tracking, store } = this.#parts;
     this.isOn = events.isOn || tracking.isOn;
-    store().observer = this.isOn ? this : undefined;
+    store().hooks.observer = this.isOn ? this : undefined;
   }
 
   /** Calls `run`, which runs the client's current request. The commands within EXEC or a script come here again. */

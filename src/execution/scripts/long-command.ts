@@ -150,7 +150,7 @@ export class LongCommand implements LongWork {
         if (script !== undefined) await this.#runScript(unit, script);
         else if (this.client.transaction !== undefined) await this.#runTransaction(unit);
         else await this.#runCommand(unit, this.#spec, this.client.request);
-        unit.within(() => store.checkHeldUnit());
+        unit.within(() => store.held.checkDisk());
         unit.leave();
         this.#outcome = { error: undefined };
         return;

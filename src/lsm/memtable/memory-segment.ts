@@ -4,13 +4,19 @@
  */
 
 import { releasePages } from "../../base/memory/memory-pages.ts";
+import { hashAt, RecordType, slotAt, typeAt } from "../../base/record/record.ts";
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 import { SLOT_COUNT } from "../../base/slots/slot.ts";
-import { deadSetBytes } from "./flush-source.ts";
+import { deadSetBytes, OFFSET_COUNT_UNKNOWN } from "./flush-source.ts";
+import { IMAGE_PATCH } from "./region.ts";
 
 /** Chains in the order of positions: slot << 6 | top 6 bits of the hash. */
 export const SLOT_CHAINS = 64;
 export const CHAIN_COUNT = STORED_SLOT_COUNT * SLOT_CHAINS;
+const CHAIN_HASH_SHIFT = 26;
+const CHAIN_SLOT_SHIFT = 6;
+/** `next` of a record that is in no chain. Links are ordinal + 1, 0 ends a chain. */
+const NOT_CHAINED = 0xffffffff;
 /**
  * Mean record size that a segment's arrays and the buckets are sized for: a segment of smaller records closes early, and
  * the keys of all segments fill two thirds of the buckets.
@@ -49,7 +55,17 @@ export class Region {
   positionOf(offset: number): number {
     return (this.base + (offset >>> 3)) | 0;
   }
+
+  /** Where the log has the last change of the record at `position`; 0 for a clean image. Hot. */
+  loggedAt(position: number): number {
+    if (!this.hasImages) return position;
+    if (this.segment === undefined) return 0;
+    return this.words[(this.offsetOf(position) >>> 2) + IMAGE_PATCH]!;
+  }
 }
+
+/** By place (region.ts). */
+export type Regions = readonly (Region | undefined)[];
 
 /** Records behind which a segment takes no more units. One unit may have more than that. */
 export function segmentRecordsMax(segmentBytes: number): number {
@@ -186,6 +202,39 @@ export class MemorySegment {
     return chain < this.chains.length ? this.chains[chain]! : 0;
   }
 
+  /** Makes a record the head of its chain. */
+  chain(ordinal: number, slot: number, hash: number): void {
+    const chain = (slot << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT);
+    this.next[ordinal] = this.chains[chain]!;
+    this.chains[chain] = ordinal + 1;
+  }
+
+  /**
+   * Calls `visit(offset)` with the first record of each key of one chain, newest first: at most a few
+   * thousand even when all keys share a slot.
+   */
+  eachInChain(chain: number, visit: (offset: number) => void): void {
+    let link = this.headOf(chain);
+    while (link !== 0) {
+      visit(this.offsets[link - 1]! & ~OFFSET_COUNT_UNKNOWN);
+      link = this.next[link - 1]!;
+    }
+  }
+
+  /** Forgets all but the first `recordCount` records. */
+  cutBack(recordCount: number): void {
+    const words = this.arena!.words;
+    for (let ordinal = this.recordCount - 1; ordinal >= recordCount; ordinal--) {
+      const offset = this.offsets[ordinal]! & ~OFFSET_COUNT_UNKNOWN;
+      if (typeAt(words, offset) === RecordType.PATCH) this.patchCount--;
+      const next = this.next[ordinal]!;
+      if (next === NOT_CHAINED) continue;
+      const hash = hashAt(words, offset);
+      this.chains[(slotAt(words, offset) << CHAIN_SLOT_SHIFT) | (hash >>> CHAIN_HASH_SHIFT)] = next;
+    }
+    this.recordCount = recordCount;
+  }
+
   noteExpiry(expiry: number): void {
     this.expiringCount++;
     this.noteDue(expiry);
@@ -222,10 +271,13 @@ export class MemorySegment {
     return this.imageBytes > 0 && logBytes + this.imageBytes >= this.#segmentBytes;
   }
 
-  /** The ordinal of one more record. Who reads what there was before keeps the arrays that it has. */
-  add(): number {
+  /** Adds the record at `offset`, in no chain, and returns its ordinal. A reader of earlier records keeps the arrays that it has. */
+  add(offset: number): number {
     if (this.recordCount === this.offsets.length) this.#resize(2 * this.recordCount);
-    return this.recordCount++;
+    const ordinal = this.recordCount++;
+    this.offsets[ordinal] = offset;
+    this.next[ordinal] = NOT_CHAINED;
+    return ordinal;
   }
 
   #resize(records: number): void {

@@ -35,6 +35,8 @@ const REHASHED_PER_ENTRY = 32;
 const RUN_BUCKETS = 1024;
 /** Pages are taken and released each time the cursor has passed so many words. */
 const PAGING_WORDS = 1 << 15;
+/** Buckets that are swept for each record, so that few are stale. */
+export const SWEPT_PER_RECORD = 8;
 /** Share of a pass by which the sweep may lag. */
 const SWEEP_LAG_MAX = 0.5;
 

@@ -1,7 +1,7 @@
 /**
  * Where the records of each slot begin that count: those at positions before a slot's floor were deleted with the slot.
  *
- * Positions are compared within half of their range, so a floor must not outlive what it hides (memtable.ts).
+ * Positions are compared within half of their range, so a floor must not outlive what it hides (visibility.ts).
  */
 import { STORED_SLOT_COUNT } from "../../base/slots/database.ts";
 

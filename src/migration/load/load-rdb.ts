@@ -202,7 +202,7 @@ class RdbLoad {
 
   async #runUnit(action: () => void): Promise<void> {
     try {
-      await this.#store.runPreparingUnit(() => {
+      await this.#store.ownUnits.runPreparing(() => {
         this.#checkRole();
         action();
         if (this.#plan.survey !== undefined) throw TRIED;

@@ -89,7 +89,7 @@ export class Databases {
     const isUsed =
       memtable.hasOtherSpaces ||
       lsm.tables.some((table) => overlapsSlots(table, startSlot, endSlot));
-    if (isUsed) this.#records.appendDeletion(startSlot, endSlot);
+    if (isUsed) this.#records.deletions.append(startSlot, endSlot);
   }
 
   /** Number of keys by database, without a wait. Each write that is not resolved yet counts as a new key. */

@@ -114,9 +114,9 @@ class Candidates {
     this.offsets.length = 0;
   }
 
-  addAll(resident: Resident, memtable: Memtable): void {
+  addAll(resident: Resident): void {
     this.#resident = resident;
-    memtable.eachInChain(resident.memory, this.chain, this.#add);
+    resident.memory.eachInChain(this.chain, this.#add);
   }
 
   sort(): void {
@@ -378,7 +378,7 @@ export class KeyScan {
     const remembered = this.#remembered;
     if (remembered?.chain === chain && isSameList(remembered.heads, heads)) return remembered;
     candidates.begin(chain);
-    for (const resident of unflushed) candidates.addAll(resident, this.#parts.memtable);
+    for (const resident of unflushed) candidates.addAll(resident);
     candidates.sort();
     // Records are only ever added to a chain, and the newest one is its head: the same heads, the same records.
     if (isSettled && candidates.count > REMEMBERED_MIN) {

@@ -175,15 +175,16 @@ export class PatchReplay {
     if (position !== 0) memtable.view(position, base);
     const isFound = position !== 0 || this.#findInTables();
     let length = isFound ? patchRecord(applyEntry, entry, base, this.#value) : -1;
-    const isInPlace = length >= 0 && position !== 0 && memtable.hasRoomAt(position, length);
+    const isInPlace =
+      length >= 0 && position !== 0 && memtable.imageWriter.hasRoomAt(position, length);
     if (length < 0) length = this.#lose(isFound, position === 0 && this.#isDamaged);
     const image = isInPlace
       ? position
-      : memtable.addImage(query, indexHash, base, length, position);
+      : memtable.imageWriter.addDirty(query, indexHash, base, length, position);
     const region = memtable.regionAt(image);
     const start = valueStartAt(region.words, region.offsetOf(image));
     copyBytes(this.#value, 0, length, region.bytes, start);
-    memtable.stamp(image, length, patchOffset);
+    memtable.imageWriter.stamp(image, length, patchOffset);
   }
 
   #findInTables(): boolean {

@@ -1,5 +1,5 @@
 /** Keys that are about to be looked up, for Store.warm(): bytes[starts[i], ends[i]). Hot. */
-import { WARMED_MAX } from "../../lsm/memtable/memtable.ts";
+import { WARMED_MAX } from "../../lsm/memtable/warmer.ts";
 
 export class KeyBatch {
   bytes: Uint8Array = new Uint8Array(0);

@@ -127,7 +127,7 @@ interface PatchedRecords {
   readonly keyHash: number;
   readonly indexHash: number;
   findPosition(): number;
-  isInOpenFrame(position: number): boolean;
+  readonly frame: { has(position: number): boolean };
   useFormat(format: number, isNeeded: boolean): boolean;
   beginWrites(): void;
   layPatch(bytes: Uint8Array, length: number, changesKey: boolean): number;
@@ -239,7 +239,7 @@ export class Patches {
     entry.repeats = 0;
     if (region.hasImages && region.segment !== undefined) {
       const word = offset >>> 2;
-      if (records.isInOpenFrame(words[word + IMAGE_PATCH]!))
+      if (records.frame.has(words[word + IMAGE_PATCH]!))
         entry.repeats = words[word + IMAGE_ROOM]! >>> IMAGE_REPEATS_SHIFT;
       if ((entry.repeats - REPEATS_FREE) * BYTES_PER_REPEAT > entry.baseLength) return undefined;
     } else if (!this.#mayBegin(position, keyBytesAt(words, offset), entry.baseLength))
@@ -255,7 +255,7 @@ export class Patches {
   /** Whether a record that is no dirty image may become one. */
   #mayBegin(position: number, keyBytes: number, valueBytes: number): boolean {
     if (keyBytes > PATCH_KEY_BYTES_MAX || valueBytes > CHUNK_BYTES) return false;
-    if (this.#records.isInOpenFrame(position)) return false;
+    if (this.#records.frame.has(position)) return false;
     return this.#log.format >= PATCH_FORMAT || this.#raiseFormat();
   }
 
@@ -296,7 +296,7 @@ export class Patches {
     if (this.#length + ENTRY_HEAD_BYTES_MAX + operations.length > PATCH_BYTES_MAX)
       return NOT_PATCHED;
     this.#records.beginWrites();
-    entry.isInPlace = this.#memtable.hasRoomAt(entry.position, entry.length);
+    entry.isInPlace = this.#memtable.imageWriter.hasRoomAt(entry.position, entry.length);
     if (!(entry.isInPlace ? this.#saveImage(entry) : this.#mayCopy(entry))) return NOT_PATCHED;
     const guard = guardOf(region.bytes, start, start + entry.baseLength) | kind;
     let at = writeVarint(bytes, this.#length, target);
@@ -394,7 +394,7 @@ export class Patches {
     const word = (offset >>> 2) + IMAGE_ROOM;
     const room = region.words[word]! & IMAGE_ROOM_MASK;
     region.words[word] = room | ((entry.repeats + 1) << IMAGE_REPEATS_SHIFT);
-    this.#memtable.stamp(entry.position, length, patchOffset);
+    this.#memtable.imageWriter.stamp(entry.position, length, patchOffset);
   }
 
   /** Makes the entry that of a new image, which has no value yet. REQUIRES: its record is selected. */
@@ -402,7 +402,7 @@ export class Patches {
     const memtable = this.#memtable;
     const { query } = this.#records;
     memtable.view(entry.position, this.#base);
-    entry.position = memtable.addImage(
+    entry.position = memtable.imageWriter.addDirty(
       query,
       this.#records.indexHash,
       this.#base,

@@ -243,7 +243,7 @@ export class SlotData {
     await store.runUnit(() => {
       action();
       records.tagNewest();
-      index = records.tag;
+      index = records.unit.tag;
     });
     return index;
   }
@@ -251,7 +251,7 @@ export class SlotData {
   #remove(startSlot: number, endSlot: number): void {
     const { values, records } = this.#parts;
     values.guards.noteDeletion(startSlot, endSlot);
-    records.appendDeletion(startSlot, endSlot);
+    records.deletions.append(startSlot, endSlot);
     this.#parts.store.indexes.noteDeletion(startSlot, endSlot);
   }
 

@@ -178,7 +178,7 @@ export class SlotSnapshot {
   #noteIndex(): void {
     const { records } = this.#parts;
     records.tagNewest();
-    this.#index = Math.max(this.#index, records.tag);
+    this.#index = Math.max(this.#index, records.unit.tag);
   }
 
   /** Stops after `bytesMax`, but never between keys of one position. Returns the position of the first key not read. */

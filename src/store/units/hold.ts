@@ -1,7 +1,7 @@
 /**
  * Gives the store to one piece of work for several turns of the event loop: a long command, or a replica that indexes a long frame.
  *
- *     Store.takeHold() ─► turns … ─► Store.releaseHold()
+ *     Store.held.take() ─► turns … ─► Store.held.release()
  *
  * Meanwhile other units wait, no frame is closed and no segment begins. Sweeps, counts and a writer's flushes wait as well: they
  * would see records that may be taken back. A replica logs and acknowledges frames, and applies them after the hold. While

@@ -111,7 +111,7 @@ test.each([
     for (const item of items(1100))
       if (expected.at(-1) !== FULL)
         expected.push({ added: 1, present: 0, full: FULL }[model.add(Buffer.from(item))]);
-    using holds = spyOn(dkv.server.context.store, "takeHold");
+    using holds = spyOn(dkv.server.context.store.held, "take");
     expect(await ask(line, ...items(1100))).toEqual(expected);
     expect(holds).toHaveBeenCalled();
     const bits = (await chunksOf("k")).slice(1).map(([, bytes]) => bytes);

@@ -321,7 +321,7 @@ describe.skipIf(Bun.which("redis-server") === null)("commands on many elements",
     const { lsm, segments } = partsOf(store);
     await segments.flush();
     await lsm.waitIdle();
-    const waits = spyOn(store, "resolvePoints");
+    const waits = spyOn(store.waits, "resolvePoints");
     const fields = Array.from({ length: 50 }, (_, index) => index + 1);
     dkv.send(Buffer.concat(fields.map((index) => encodeRequest(["HGET", "cold", name(index)]))));
     for (const index of fields) expect(await nextValue(dkv)).toBe(name(mixed(index)));

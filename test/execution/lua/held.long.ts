@@ -380,7 +380,7 @@ describe("a long script", () => {
       choose(isLookup) === ReadWay.SYNC ? ReadWay.SYNC : ReadWay.LATER,
     );
     await hold(client, waiting("", "for i=0,299 do redis.call('append','k'..i,'!') end"));
-    using loads = spyOn(store, "resolveCold");
+    using loads = spyOn(store.waits, "resolveCold");
     using aborts = spyOn(store, "abortUnit");
     await go();
     const other = await connect();
@@ -450,7 +450,7 @@ describe("a command with very many arguments", () => {
     const subscriber = await connect();
     await ask("CONFIG", "SET", "notify-keyspace-events", "Klshzg");
     await askValue(subscriber, "SUBSCRIBE", "__keyspace@0__:c");
-    using held = spyOn(writer().store, "takeHold");
+    using held = spyOn(writer().store.held, "take");
     const steps: [string[], string | number, string[]][] = [
       [["SADD", "c", ...names], 8000, ["sadd"]],
       [["SREM", "c", ...names], 8000, ["srem", "del"]],
@@ -511,7 +511,7 @@ describe("a command with very many arguments", () => {
       [["XDEL", "s", ...ids, "wrong"], "-ERR Invalid stream ID"],
       [["XDEL", "s", ...ids], ":200"],
     ];
-    using held = spyOn(writer().store, "takeHold");
+    using held = spyOn(writer().store.held, "take");
     for (const [words, reply] of steps) {
       held.mockClear();
       expect(await lastReply(client, words), words[0]).toStartWith(reply);
@@ -539,7 +539,7 @@ describe("a command with very many arguments", () => {
       all: items,
       of: (some: string[]) => [...head, ...some],
     });
-    using held = spyOn(writer().store, "takeHold");
+    using held = spyOn(writer().store.held, "take");
     for (const { all, of } of [
       plain("MGET"),
       plain("EXISTS"),
@@ -576,7 +576,7 @@ describe("a command with very many arguments", () => {
       large,
       ...nils,
     ]);
-    using held = spyOn(writer().store, "takeHold");
+    using held = spyOn(writer().store.held, "take");
     expect([
       await ask("PFADD", "p", ...names, ...names),
       await ask("PFADD", "p", ...names),
@@ -672,7 +672,7 @@ test("a held command that misses a block after prepared work leaves no result fo
   let isCold = true;
   using _fold = spyOn(store.strings, "fold").mockImplementation((...parts) => {
     const result = fold(...parts);
-    if (!isCold || !store.mayHeldCommandWait) return result;
+    if (!isCold || !store.held.mayCommandWait) return result;
     isCold = false;
     throw COLD_READ;
   });

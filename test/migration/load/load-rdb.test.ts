@@ -347,10 +347,10 @@ test("a load waits while the store is held", async () => {
   const hold = (): void => {
     if (events.length > 0) return;
     events.push("held");
-    store.takeHold();
+    store.held.take();
     setTimeout(() => {
       events.push("released");
-      store.releaseHold();
+      store.held.release();
     }, 20);
   };
   await dkv.load(rdbOf(MAGIC, text("a")), { onProgress: hold });

@@ -124,7 +124,7 @@ class CollectionWorld extends ModelWorld<Contents> {
   #removeSlot(slot: number): Command {
     const records = recordsOf(this.writer.session.store);
     return (_, contents) => {
-      records.appendDeletion(slot, slot + 1);
+      records.deletions.append(slot, slot + 1);
       for (const key of KEYS)
         if (key.database === 0 && slotOfKey(key.name) === slot) contents.delete(key);
     };

@@ -305,7 +305,7 @@ describe("a replica", () => {
     await settle();
     while (await world.ship(node!));
     const { store } = node!.session;
-    store.takeHold(() => store.releaseHold());
+    store.held.take(() => store.held.release());
     node!.replicated.replica.commit(node!.last);
     node!.replicated.lead();
     expect([store.hold.isTaken, store.committed]).toEqual([false, node!.last]);
@@ -344,9 +344,9 @@ describe("a replica", () => {
     const [node] = world.replicas;
     const { store } = node!.session;
     const refusals: (string | undefined)[] = [];
-    store.takeHold((refusal) => {
+    store.held.take((refusal) => {
       refusals.push(refusal?.reply);
-      store.releaseHold();
+      store.held.release();
     });
     const { pipeline } = partsOf(world.writer.session.store);
     let frames = 0;

@@ -152,7 +152,7 @@ test("Units that are taken back use up neither places nor memory of images", asy
   const arenas = new Set<unknown>();
   store.beginBatch();
   for (let i = 0; i <= IMAGE_PLACES; i++) {
-    records.beginUnit();
+    records.unit.begin();
     addTo("key", 3);
     arenas.add(memtable.active.images[0]);
     store.abortUnit();
@@ -172,7 +172,7 @@ test("A pool of small segments has no more of them than their images have places
 
 test.each([
   ["all keys", () => store.keyspace.removeAll()],
-  ["a slot", () => recordsOf(store).appendDeletion(slotOfKey("k"), slotOfKey("k") + 1)],
+  ["a slot", () => recordsOf(store).deletions.append(slotOfKey("k"), slotOfKey("k") + 1)],
 ])("A deletion of %s hides clean and dirty images, also after it retires", async (_, remove) => {
   const keys = ["{k}clean", "{k}dirty"];
   for (const key of keys) await add(key, 0, 3);
@@ -202,7 +202,7 @@ test("A unit that has written makes no clean image, nor does a read beside it", 
   expect(await isInMemory("key")).toBe(false);
   await inFrame(store, () => {
     addTo("other", 1);
-    const takeUp = store.setUnitAside();
+    const takeUp = store.held.setUnitAside();
     select("key");
     store.findAny();
     takeUp();
@@ -404,7 +404,8 @@ test("A patch tells the watcher of its key", async () => {
   await add("small", 0, 3);
   await add("large", 0, 500);
   const told: string[] = [];
-  store.watcher = (bytes, start, end) => told.push(`${Buffer.from(bytes.subarray(start, end))}`);
+  store.hooks.watcher = (bytes, start, end) =>
+    told.push(`${Buffer.from(bytes.subarray(start, end))}`);
   for (const key of ["small", "large"]) await add(key, 500);
   expect([counts.written, told]).toEqual([2, ["small", "large"]]);
 });

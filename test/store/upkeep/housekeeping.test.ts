@@ -26,7 +26,7 @@ test("Housekeeping.runAside hides its writes from watchers and keeps expired key
   const key = Buffer.from("key");
   await put(key);
   let writes = 0;
-  store.watcher = () => writes++;
+  store.hooks.watcher = () => writes++;
   let keptExpired = false;
   await store.housekeeping.runAside(0, key, () => {
     keptExpired = store.keepsExpired;

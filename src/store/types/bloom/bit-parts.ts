@@ -114,7 +114,7 @@ export class BitParts {
   #changeInPlace({ position, wordAt, bytes, view }: ChangedPart): boolean {
     if (wordAt === ANY_WORD)
       return this.#records.changePage(position, RecordType.CHUNK, bytes, 0, PART_BYTES, 0, false);
-    return this.#records.changeWord(position, wordAt, view.getInt32(wordAt, true));
+    return this.#records.frame.changeWord(position, wordAt, view.getInt32(wordAt, true));
   }
 
   #addToPatch(part: ChangedPart): number {

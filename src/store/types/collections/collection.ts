@@ -115,13 +115,14 @@ class StoredParts implements PartRecords {
     position: number,
     oldLength: number,
   ): number {
-    if (this.#records.changePart(position, page.bytes, page.length, oldLength)) return position;
+    if (this.#records.frame.changePart(position, page.bytes, page.length, oldLength))
+      return position;
     this.#key.borrow();
     return this.#records.parts.putPageAt(version, number, page.bytes, page.length, position);
   }
 
   writeWord(position: number, at: number, word: number): boolean {
-    return this.#records.changeWord(position, at, word);
+    return this.#records.frame.changeWord(position, at, word);
   }
 
   patchPage(number: number, page: Page, position: number, wordAt: number): number {
@@ -130,7 +131,7 @@ class StoredParts implements PartRecords {
   }
 
   mayPatch(position: number): boolean {
-    return position !== 0 && !this.#records.isInOpenFrame(position);
+    return position !== 0 && !this.#records.frame.has(position);
   }
 
   endPatch(): void {
@@ -164,7 +165,7 @@ class KeyRecord {
   /** Where the record was found. That holds while the log's next sequence is `#sequence`. */
   #position = 0;
   #sequence = 0;
-  /** Records.stampOf() that position, as of beginChange(). */
+  /** OpenFrame.stampOf() that position, as of beginChange(). */
   #stamp = 0;
   exists = false;
   expiry = 0;
@@ -197,8 +198,8 @@ class KeyRecord {
   /** Called when the page of the record that find() has met is copied. Returns false if its changes cannot be a patch. */
   beginChange(): boolean {
     const records = this.#records;
-    this.#stamp = records.stampOf(this.#position);
-    return this.#position !== 0 && !records.isInOpenFrame(this.#position);
+    this.#stamp = records.frame.stampOf(this.#position);
+    return this.#position !== 0 && !records.frame.has(this.#position);
   }
 
   /** Selects the key, unless it or one of its parts is selected: that saves working out its hash and its slot. */
@@ -232,7 +233,7 @@ class KeyRecord {
     patches.begin(0);
     // Another object may have written the key since this one copied its page.
     const isPatched =
-      records.stampOf(position) === this.#stamp &&
+      records.frame.stampOf(position) === this.#stamp &&
       patches.addPacked(position, expiry, page) !== NOT_PATCHED;
     if (isPatched) patches.end();
     else records.appendPage(position, type, bytes, 0, length, expiry, true);
@@ -253,8 +254,8 @@ class KeyRecord {
     const { patches } = records;
     const { expiry } = this;
     const position = this.#locate();
-    const start = records.openRoot(position, expiry, COUNT_WORDS_MAX);
-    if (start !== 0 && putCounts(root, records, start)) {
+    const start = records.frame.openRoot(position, expiry, COUNT_WORDS_MAX);
+    if (start !== 0 && putCounts(root, records.frame, start)) {
       records.noteWrite(false);
       return;
     }

@@ -17,7 +17,8 @@ import {
   valueStartAt,
 } from "../../../base/record/record.ts";
 import { emptyQuery, indexHashOf } from "../../../lsm/keys/order-key.ts";
-import { type Memtable, WARMED_MAX } from "../../../lsm/memtable/memtable.ts";
+import type { Memtable } from "../../../lsm/memtable/memtable.ts";
+import { WARMED_MAX } from "../../../lsm/memtable/warmer.ts";
 import { hashedPageOf } from "./hashed-pages.ts";
 import { PageContent } from "./page.ts";
 import { ROOT_CONTENT_OFFSET, ROOT_PAGE_COUNT_OFFSET, ROOT_SEED_OFFSET } from "./root.ts";
@@ -48,7 +49,7 @@ export class PagesAhead {
 
   /** Takes the command whose key was number `key` of the batch. */
   add(key: number, { bytes, starts, ends, count }: CommandWords): void {
-    const position = this.#memtable.warmedAt(key);
+    const position = this.#memtable.warmer.warmedAt(key);
     if (position === 0 || count < 3) return;
     const region = this.#memtable.regionAt(position);
     const { words, view } = region;
@@ -73,7 +74,7 @@ export class PagesAhead {
   }
 
   finish(): void {
-    if (this.#count > 1) this.#memtable.warm(this.#hashes, this.#count, 0);
+    if (this.#count > 1) this.#memtable.warmer.warm(this.#hashes, this.#count, 0);
     this.#count = 0;
   }
 }

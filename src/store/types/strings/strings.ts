@@ -130,7 +130,7 @@ export class Strings {
 
   /** Whether a value is written within the unit. A deletion in the unit would hide a value that was staged before it. */
   #fitsUnit(length: number): boolean {
-    return length <= this.#unitValueBytesMax || this.#records.hasDeleted;
+    return length <= this.#unitValueBytesMax || this.#records.unit.hasDeleted;
   }
 
   /** Writes a value in pieces for the selected key. A large value is written over several turns before the unit ends. */

@@ -192,7 +192,7 @@ test.each([
     records.select(Buffer.from(LARGE), 0, LARGE.length);
     records.parts.select(decodeRoot(store.found.bytes, store.found.valueStart).version, 7);
     records.append(type, 0, Buffer.alloc(length), 0, length, 0);
-    records.endUnit();
+    records.unit.end();
   });
   await expect(contentsOf(store)).rejects.toThrow("a part of this filter is damaged");
   await store.close();

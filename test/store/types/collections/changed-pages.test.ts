@@ -146,7 +146,7 @@ test("a new collection has one record in its frame, later changes have a patch e
   const { store } = await openStore(memoryStoreOptions());
   const { log, pipeline } = partsOf(store);
   const told: string[] = [];
-  store.watcher = (bytes, start, end) => {
+  store.hooks.watcher = (bytes, start, end) => {
     told.push(Buffer.from(bytes.subarray(start, end)).toString());
   };
   const write = async (value: string): Promise<number> => {

@@ -77,7 +77,7 @@ test.each([1, 30_000])(
     for (let i = 0; i < 8; i++) await push(Buffer.alloc(300_000), key);
     await changeList((list) => list.remove(1, 7), key);
     let writes = 0;
-    fixture.store.watcher = () => writes++;
+    fixture.store.hooks.watcher = () => writes++;
     await fixture.settle();
     expect((await stored(key)).bytes).toBeWithin(300_000, 300_000 + OVERHEAD_BYTES);
     expect(writes).toBe(0);
@@ -143,11 +143,11 @@ test("a sweep waits while the store is held, and continues after it", async () =
   const { store } = fixture;
   for (let i = 0; i < 2; i++) await push(Buffer.alloc(300_000));
   await changeList((list) => list.remove(1, 1));
-  store.takeHold();
+  store.held.take();
   const { writtenBytes } = store.log;
   await fixture.advance(1000);
   expect(store.log.writtenBytes).toBe(writtenBytes);
-  store.releaseHold();
+  store.held.release();
   await fixture.settle();
   expect(store.log.writtenBytes).toBeGreaterThan(writtenBytes);
   expect((await stored()).bytes).toBeLessThan(300_000 + OVERHEAD_BYTES);
