@@ -49,11 +49,12 @@ export async function info(port: number, section = ""): Promise<Map<string, stri
   return fields;
 }
 
-/** Runs `count` commands in order through one pipelined connection, 1000 at a time; rejects on the first error reply. */
+/** Runs `count` commands in order through one pipelined connection, `batchCount` at a time; rejects on the first error reply. */
 export function pipeline(
   port: number,
   count: number,
   encode: (index: number) => Buffer,
+  batchCount = LOAD_BATCH,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     let sent = 0;
@@ -72,7 +73,7 @@ export function pipeline(
     };
     const nextBatch = (socket: Bun.Socket): void => {
       const batch: Buffer[] = [];
-      for (; batch.length < LOAD_BATCH && sent < count; sent++) batch.push(encode(sent));
+      for (; batch.length < batchCount && sent < count; sent++) batch.push(encode(sent));
       unsent = Buffer.concat(batch);
       push(socket);
     };

@@ -15,6 +15,7 @@ import { compareCommand } from "./compare/compare.ts";
 import { consoleCommand } from "./console.ts";
 import { cpuCommand } from "./cpu/cpu.ts";
 import { diskCommand } from "./disk/disk.ts";
+import { fillCommand } from "./disk/fill.ts";
 import { evictionCommand } from "./eviction.ts";
 import { expiryCommand } from "./expiry.ts";
 import { followCommand } from "./follow.ts";
@@ -65,6 +66,7 @@ const COMMANDS = [
   evictionCommand,
   largeCommand,
   diskCommand,
+  fillCommand,
   clusterCommand,
   setsCommand,
   consoleCommand,

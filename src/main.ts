@@ -21,6 +21,7 @@ import { divideMemory } from "./app/node/memory-plan.ts";
 import { openRing } from "./app/node/multiplexing.ts";
 import type { NodeParts, RunningNode } from "./app/node/node-parts.ts";
 import { startStandalone } from "./app/node/standalone-node.ts";
+import { startStorageWorkers } from "./app/node/storage-workers.ts";
 import { TlsSetup } from "./app/node/tls-setup.ts";
 import { WarmUp } from "./app/warm-up/warm-up.ts";
 import { type Clock, SystemClock } from "./base/clock.ts";
@@ -41,7 +42,6 @@ import { Config, type ConfigSources, whyNoReload } from "./config/config.ts";
 import { informationFor } from "./config/help.ts";
 import { LOADED_BYTES_MIN } from "./config/memory-limit.ts";
 import type { HttpPort, HttpPortOptions } from "./http/http-port.ts";
-import { WorkerExecutor } from "./lsm/worker/storage-executor.ts";
 import { passRedisFiles } from "./migration/load/first-start.ts";
 import { openTablesMax } from "./server/ports/admission.ts";
 import { refuseUnfinishedRestore } from "./store/directory/restore-marker.ts";
@@ -219,9 +219,10 @@ async function serve(sources: ConfigSources, config: Config, logger: RootLogger)
   });
   node = await startNode(config, {
     ...{ config, logger, clock, ring, tls, fileSystem, directory, plan, onFatal },
-    executor: await WorkerExecutor.start(
+    executor: await startStorageWorkers(
       Math.max(LOADED_BYTES_MIN, config.memoryBytes),
       tableFiles,
+      log,
     ),
     account: new MemoryAccount(config.memoryBytes),
     host,

@@ -1,6 +1,7 @@
 /**
  * The memory that this process may have: the lowest limit of its control groups (version 2 or 1, on every level) and of
  * the machine's memory. In LXC the limit is that of a group outside of the container, and only /proc/meminfo shows it.
+ * The same groups may limit its CPU time.
  */
 import * as fs from "node:fs";
 import * as os from "node:os";
@@ -13,6 +14,8 @@ export interface MachineView {
 }
 
 const ROOT = "/sys/fs/cgroup";
+/** Above memory.high a process is not killed, but slowed down until it hardly runs. */
+const LIMIT_FILES = ["memory.max", "memory.high", "memory.limit_in_bytes"];
 const MEMORY_INFORMATION = "/proc/meminfo";
 const KIB = 1024;
 const MIB = KIB ** 2;
@@ -43,33 +46,44 @@ function ancestors(group: string): string[] {
   return out;
 }
 
-function limitFiles(groups: string): string[] {
-  const files: string[] = [];
-  for (const line of groups.split("\n")) {
+/** Returns the directories of this process's groups that may have a limit of `controller`. */
+function groupsOf(machine: MachineView, controller: string): string[] {
+  return (machine.read("/proc/self/cgroup") ?? "").split("\n").flatMap((line) => {
     // The path may have colons, as containerd's have.
     const [, hierarchy, controllers, group] = /^([^:]*):([^:]*):(.*)$/.exec(line) ?? [];
-    if (group === undefined || !group.startsWith("/")) continue;
-    if (hierarchy === "0") {
-      // Above memory.high a process is not killed, but slowed down until it hardly runs.
-      for (const name of ancestors(group))
-        files.push(path.join(ROOT, name, "memory.max"), path.join(ROOT, name, "memory.high"));
-    } else if (controllers?.split(",").includes("memory") === true) {
-      const base = path.join(ROOT, "memory");
-      files.push(...ancestors(group).map((name) => path.join(base, name, "memory.limit_in_bytes")));
-    }
-  }
-  return files;
+    if (group === undefined || !group.startsWith("/")) return [];
+    if (hierarchy !== "0" && !controllers!.split(",").includes(controller)) return [];
+    return ancestors(group).map((name) =>
+      path.join(ROOT, hierarchy === "0" ? "" : controller, name),
+    );
+  });
+}
+
+/** Returns the cores' worth of CPU time that the control groups allow; Infinity without a limit. */
+export function coreLimit(machine: MachineView): number {
+  const limits = groupsOf(machine, "cpu").map((group) => {
+    const read = (name: string) => machine.read(path.join(group, name));
+    const [quota, period] = read("cpu.max")?.split(" ") ?? [
+      read("cpu.cfs_quota_us"),
+      read("cpu.cfs_period_us"),
+    ];
+    return Number(quota) / Number(period);
+  });
+  // Version 2 writes "max" for no limit, version 1 writes -1.
+  return Math.min(...limits.filter((cores) => cores > 0));
 }
 
 /** Bytes that this process may use before the system kills it. */
 export function memoryLimitBytes(machine: MachineView): number {
-  const groups = machine.read("/proc/self/cgroup") ?? "";
+  const files = groupsOf(machine, "memory").flatMap((group) =>
+    LIMIT_FILES.map((name) => path.join(group, name)),
+  );
   const information = machine.read(MEMORY_INFORMATION) ?? "";
   const totalKib = Number(
     /^MemTotal: +(\d+) kB$/m.exec(information)?.[1] ?? Number.POSITIVE_INFINITY,
   );
   let limit = Math.min(machine.totalBytes, totalKib * KIB);
-  for (const file of limitFiles(groups)) {
+  for (const file of files) {
     // Version 2 writes "max" for no limit, version 1 a number beyond any machine.
     const bytes = Number.parseInt(machine.read(file) ?? "", 10);
     if (bytes > 0) limit = Math.min(limit, bytes);

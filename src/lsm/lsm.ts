@@ -14,6 +14,7 @@ import { SPACE_COUNT, STORED_SLOT_COUNT } from "../base/slots/database.ts";
 import type { Space } from "./compaction/compaction-pick.ts";
 import { Compactor, type ReclaimGoal } from "./compaction/compactor.ts";
 import { FarParts } from "./compaction/far-parts.ts";
+import type { FullOutcome } from "./compaction/full-compaction.ts";
 import { MergeDebt } from "./compaction/merge-debt.ts";
 import { ITERATOR_LOOKUPS, WriteBurst } from "./compaction/write-burst.ts";
 import type { RecordIterator } from "./keys/iterator.ts";
@@ -57,6 +58,7 @@ export interface LevelInfo {
 export interface LsmInfo {
   readonly levels: readonly LevelInfo[];
   readonly isCompacting: boolean;
+  readonly runningCompactions: number;
   readonly pendingCompactionBytes: number;
   readonly flushBytesWritten: number;
   readonly compactionBytesRead: number;
@@ -458,11 +460,26 @@ export class Lsm {
 
   /** Gives back the space of keys that were deleted or overwritten, now. One call at a time. */
   async reclaim(goal: ReclaimGoal): Promise<void> {
+    await this.#surveyAgain();
+    if (!this.#closing) await this.#compactor.reclaim(goal);
+  }
+
+  /** Rewrites all present tables into the last level, beside any writes. One call at a time. */
+  async compactFully(): Promise<FullOutcome> {
+    await this.#surveyAgain();
+    return await this.#compactor.compactFully();
+  }
+
+  /** The share of compactFully() that is done; 0 while none runs. */
+  get fullCompactionProgress(): number {
+    return this.#compactor.fullProgress;
+  }
+
+  async #surveyAgain(): Promise<void> {
     // A survey that runs may have begun before the last flush.
     await this.#surveying;
     this.#surveyFarParts();
     await this.#surveying;
-    if (!this.#closing) await this.#compactor.reclaim(goal);
   }
 
   /** Bytes of all tables. */

@@ -144,6 +144,9 @@ export async function abandon(store: Store): Promise<void> {
 /** An executor that survives the close of its store. It forgets all tables then: the next store may reuse their ids. */
 function borrowed(executor: StorageExecutor): StorageExecutor {
   return {
+    get mergesMax() {
+      return executor.mergesMax;
+    },
     run: (job) => executor.run(job),
     close: async () => {
       await executor.run({ kind: "forget", tableIds: "all" });

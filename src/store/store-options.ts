@@ -5,6 +5,7 @@ import type { FileSystem } from "../base/disk/file-system.ts";
 import type { EvictionPolicy } from "../base/eviction-policy.ts";
 import type { MemoryAccount } from "../base/memory/memory-account.ts";
 import type { SlotHash } from "../base/slots/slot.ts";
+import type { FullOutcome } from "../lsm/compaction/full-compaction.ts";
 import type { LsmTuning } from "../lsm/tuning.ts";
 import type { StorageExecutor } from "../lsm/worker/storage-executor.ts";
 import type { ArenaPool } from "../wal/segment.ts";
@@ -68,6 +69,8 @@ export interface StoreOptions {
   onDamage?(error: Error): void;
   /** Called at most once a minute while writers are slowed, and with undefined when that has ended. */
   onSlowed?(report: SlowReport | undefined): void;
+  /** Called when COMPACT starts and ends, and once a minute in between. */
+  onCompact?(report: CompactReport): void;
   /** Called when Store.committed has grown: replies whose tag it has reached may leave. */
   onCommitted(): void;
   onRecovering(doneBytes: number, totalBytes: number): void;
@@ -75,6 +78,13 @@ export interface StoreOptions {
 
 /** "disk" and "damage" keep merges from running. "replica": the merges of a replica are behind, which slows no writer. */
 export type SlowCause = "compaction" | "flush" | "eviction" | "disk" | "damage" | "replica";
+
+export interface CompactReport {
+  readonly state: "started" | "running" | FullOutcome;
+  readonly percent: number | undefined;
+  readonly seconds: number;
+  readonly tableBytes: number;
+}
 
 export interface SlowReport {
   readonly cause: SlowCause;

@@ -168,6 +168,16 @@ async function shunWriter(lab: Lab): Promise<void> {
   await setPriority("100");
 }
 
+/** All nodes of a set get COMPACT, and one dies meanwhile. A node that is down or of an older release does not take it. */
+async function killCompacting(lab: Lab): Promise<void> {
+  const { writer, replicas } = await lab.membersOf(lab.anySet());
+  const nodes = [writer, ...replicas];
+  await Promise.allSettled(nodes.map((node) => command(node, "COMPACT")));
+  await lab.hold(500, 2500);
+  await lab.random.pick(nodes).process.kill();
+  await lab.hold(...RESTART_MS);
+}
+
 async function terminateWriter(lab: Lab): Promise<void> {
   const { writer } = await lab.membersOf(lab.anySet());
   const hasEnded = await lab.terminate(writer);
@@ -242,5 +252,6 @@ export const FAULTS: readonly Fault[] = [
   { name: "wipe-replica", on: BOTH, weight: 2, overlaps: false, run: wipeReplica },
   { name: "lagging-failover", on: BOTH, weight: 2, overlaps: true, run: laggingFailover },
   { name: "unsynced-failover", on: BOTH, weight: 1, overlaps: false, run: unsyncedFailover },
+  { name: "kill-compacting", on: DKV, weight: 1, overlaps: false, run: killCompacting },
   { name: "disk-error", on: DKV, weight: 1, overlaps: false, run: diskError },
 ];

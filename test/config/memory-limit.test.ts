@@ -1,6 +1,6 @@
 /** The memory budget's default under control groups of both versions. */
 import { expect, test } from "bun:test";
-import { defaultBudgetBytes, memoryLimitBytes } from "../../src/config/memory-limit.ts";
+import { coreLimit, defaultBudgetBytes, memoryLimitBytes } from "../../src/config/memory-limit.ts";
 
 const MIB = 1024 ** 2;
 
@@ -71,4 +71,20 @@ test("memoryLimitBytes finds a group whose path has colons", () => {
     [`/sys/fs/cgroup/memory${group}/memory.limit_in_bytes`]: `${2048 * MIB}\n`,
   });
   expect([second, first].map(memoryLimitBytes)).toEqual([2048 * MIB, 2048 * MIB]);
+});
+
+test("the limit of cores is the lowest quota of the control groups, in either version", () => {
+  const second = { "/proc/self/cgroup": "0::/a/b\n", "/sys/fs/cgroup/a/b/cpu.max": "max 100000\n" };
+  expect(coreLimit(machine(second))).toBe(Number.POSITIVE_INFINITY);
+  expect(coreLimit(machine({ ...second, "/sys/fs/cgroup/a/cpu.max": "150000 100000\n" }))).toBe(
+    1.5,
+  );
+  const first = {
+    "/proc/self/cgroup": "5:cpu,cpuacct:/x\n",
+    "/sys/fs/cgroup/cpu/x/cpu.cfs_quota_us": "200000\n",
+    "/sys/fs/cgroup/cpu/x/cpu.cfs_period_us": "100000\n",
+    "/sys/fs/cgroup/cpu/cpu.cfs_quota_us": "-1\n",
+    "/sys/fs/cgroup/cpu/cpu.cfs_period_us": "100000\n",
+  };
+  expect(coreLimit(machine(first))).toBe(2);
 });

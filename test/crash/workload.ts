@@ -4,9 +4,11 @@
  * Everything that can wait (turns, syncs, steps of storage jobs) ends at random moments between units, so that
  * writes go on while syncs, flushes and merges are under way.
  */
+
 import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
 import type { SyncPolicy } from "../../src/store/log/commit-pipeline.ts";
 import type { Random } from "../support/crash-states.ts";
+import { RacingExecutor } from "../support/racing-executor.ts";
 import { SimulatedClock } from "../support/simulated-clock.ts";
 import { partsOf } from "../support/store-parts.ts";
 import { type DiskImage, TracedFileSystem } from "../support/traced-file-system.ts";
@@ -115,7 +117,10 @@ export class Workload {
   }
 
   #newExecutor(): InlineExecutor {
-    return new InlineExecutor(this.#fileSystem, { stepwise: this.#options.stepwise });
+    const { stepwise, random } = this.#options;
+    return stepwise
+      ? new RacingExecutor(this.#fileSystem, random)
+      : new InlineExecutor(this.#fileSystem);
   }
 
   /** One turn of everything that goes on by itself. */
@@ -145,6 +150,7 @@ export class Workload {
     // A second one right after it leaves a segment without frames.
     if (chance < 0.01) await this.#session!.flush();
     if (chance < 0.03) return await this.#session!.flush();
+    if (chance < 0.035) return this.#compact();
     if (chance < 0.04) return await partsOf(this.#session!.store).lsm.compactAll();
     if (chance < 0.05) return await this.#restart();
     if (chance < 0.07) return await this.#kill();
@@ -154,6 +160,13 @@ export class Workload {
     if (chance < (this.#trip === undefined ? 0.1 : 0.4)) return await this.#travel();
     if (chance > 0.94) return await this.#runHeld();
     await this.#session!.run(this.#chooseUnit());
+  }
+
+  /** Continues beside the next steps. */
+  #compact(): void {
+    const { compaction } = this.#session!.store.housekeeping;
+    compaction.start();
+    compaction.tick(false);
   }
 
   #runHeld(): Promise<void> {

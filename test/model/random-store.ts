@@ -103,6 +103,7 @@ export const step = fc.oneof(
       count: fc.integer({ min: 1, max: 5 }),
     }),
   },
+  { weight: 1, arbitrary: fc.record({ do: fc.constant("compact" as const) }) },
   { weight: 3, arbitrary: fc.record({ do: fc.constant("flush" as const) }) },
   {
     weight: 2,

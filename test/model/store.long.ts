@@ -113,6 +113,7 @@ class Subject {
     else if (each.do === "advance") this.#clock.advance(each.ms);
     else if (each.do === "turns") for (let i = 0; i < each.count; i++) await turn();
     else if (each.do === "flush") await this.#flush();
+    else if (each.do === "compact") this.#compact();
     else if (each.do === "scan") await this.#scan(each.count);
     else if (each.do === "reopen") await this.reopen();
     else await this.checkAll();
@@ -178,6 +179,13 @@ class Subject {
       this.#store.keyspace.removeAll();
       return "all";
     });
+  }
+
+  /** Continues beside the next steps. */
+  #compact(): void {
+    const { compaction } = this.#store.housekeeping;
+    compaction.start();
+    compaction.tick(false);
   }
 
   async #flush(): Promise<void> {

@@ -80,6 +80,17 @@ export interface RunningNode {
 
 const RUN_ID_BYTES = 20;
 
+const COMPACT_MESSAGES = {
+  started: "COMPACT has started",
+  running: "COMPACT is running",
+  ok: "COMPACT is done",
+  "no-room":
+    "COMPACT has ended early: the disk has no room for its next step. Free some space, and send it again",
+  damage:
+    "COMPACT has left out damaged tables. Replace this node's data from a replica or a backup",
+  interrupted: "COMPACT was interrupted. Send it again",
+};
+
 type CommonStoreOptions = Omit<StoreLogOptions, "random" | "replication" | "onCommitted">;
 
 /** The options of the store that are the same for all kinds of nodes. */
@@ -117,6 +128,11 @@ export function storeOptions(parts: NodeParts): CommonStoreOptions {
         log[report.cause === "flush" ? "info" : "warn"]({ ...report }, SLOW_MESSAGES[report.cause]);
     },
     openIndexes,
+    onCompact: ({ state, ...figures }) =>
+      log[state === "no-room" || state === "damage" ? "warn" : "info"](
+        figures,
+        COMPACT_MESSAGES[state],
+      ),
     onRecovering: (done, total) => log.info({ done, total }, "replaying the log"),
   };
 }

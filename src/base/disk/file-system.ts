@@ -260,8 +260,12 @@ export class DiskFileSystem implements FileSystem {
   remove(path: string): void {
     attempt("remove", path, () => {
       const descriptor = openIfPossible(path);
-      if (descriptor !== undefined) closeSoon(descriptor);
-      fs.unlinkSync(path);
+      try {
+        fs.unlinkSync(path);
+      } finally {
+        // If the close came first, the unlink would free the blocks on this thread.
+        if (descriptor !== undefined) closeSoon(descriptor);
+      }
     });
   }
 

@@ -1,5 +1,5 @@
 /**
- * Commands about the server as a whole: TIME, ROLE, MONITOR, SHUTDOWN and saving
+ * Commands about the server as a whole: TIME, ROLE, MONITOR, SHUTDOWN, COMPACT and saving
  * (https://redis.io/docs/latest/commands/?group=server).
  *
  * dkv needs no snapshots and has no file to rewrite: every write is in the log, and compaction runs all the time. SAVE and BGSAVE
@@ -116,6 +116,17 @@ function rewriteLog({ reply, client }: CommandContext): void {
   reply.simple(`Background append only file rewriting ${begun(client)}`);
 }
 
+/** The replies are those of Kvrocks. A transaction may run again, and then meets its own compaction. */
+function compact({ store, client, reply }: CommandContext): void {
+  const { compaction } = store.housekeeping;
+  if (compaction.isRunning && client.transaction === undefined) {
+    reply.error("ERR compact in-progress");
+    return;
+  }
+  compaction.start();
+  reply.ok();
+}
+
 /** Returns the word for the reply. In a transaction, Redis postpones the work until EXEC has finished. */
 function begun({ transaction }: Client): string {
   return transaction === undefined ? "started" : "scheduled";
@@ -160,6 +171,7 @@ function monitor({ server, client, reply }: CommandContext): void {
 export const SERVER_HANDLERS: Handlers = {
   bgrewriteaof: rewriteLog,
   bgsave: backgroundSave,
+  compact,
   lastsave: lastSave,
   "module|list": ({ reply }) => replyModules(reply),
   monitor,

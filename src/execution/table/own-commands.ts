@@ -178,10 +178,28 @@ const CLIENT_READS: AddedCommand = {
   help: ["READS (CONFIRMED|STALE)", `    ${READS_SUMMARY}`],
 };
 
+const COMPACT: AddedCommand = {
+  info: {
+    name: "compact",
+    arity: 1,
+    flags: "admin noscript stale no_async_loading",
+    acl: aclOf("admin"),
+  },
+  docs: {
+    summary:
+      "Rewrite this node's data files in the background, without deleted and overwritten values.",
+    since: "0.8.0",
+    group: "server",
+    complexity: "O(1)",
+  },
+  help: [],
+};
+
 export const OWN_COMMANDS: readonly AddedCommand[] = [
   ...BLOOM_COMMANDS,
   CLIENT_READS,
   ...CLUSTER_COMMANDS,
+  COMPACT,
   ...FEED_COMMANDS,
   ...JSON_COMMANDS,
   ...SEARCH_COMMANDS,

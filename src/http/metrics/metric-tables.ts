@@ -145,6 +145,9 @@ export const DKV_GAUGES: readonly FieldMetric[] = table(`
   flush_running                    dkv_lsm_flush_running
   compaction_running               dkv_lsm_compaction_running
   compaction_pending_bytes         dkv_lsm_compaction_pending_bytes
+  compaction_jobs                  dkv_lsm_compaction_jobs
+  compact_in_progress              dkv_compact_in_progress
+  compact_percent                  dkv_compact_progress_ratio   1e-2
   range_deletions                  dkv_lsm_range_deletions
   write_pressure                   dkv_lsm_write_pressure
   write_rate_limit                 dkv_write_rate_limit_bytes

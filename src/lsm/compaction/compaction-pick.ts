@@ -8,6 +8,7 @@ export type PickReason =
   | "tombstones"
   | "dead records"
   | "reclaimed"
+  | "outdated"
   | "whole";
 
 export interface PickerTuning {
@@ -38,8 +39,8 @@ export interface PickerInput {
   /** Bytes of older tables that this one has replaced or deleted, about. */
   replacedBytes(table: TableMeta): number;
   readonly space: Space;
-  /** The table cannot be read as a whole, and takes part in nothing. */
-  isDamaged(table: TableMeta): boolean;
+  /** The table takes part in nothing: it is damaged, or another job is in its way. */
+  isBlocked(table: TableMeta): boolean;
 }
 
 export interface CompactionPick {
@@ -54,3 +55,5 @@ export interface CompactionPick {
   /** Tables above that take no part: what they have replaced is dropped, and they stay as they are. */
   readonly newer: readonly TableMeta[];
 }
+
+export const inputsOf = ({ upper, lower }: CompactionPick): TableMeta[] => [...upper, ...lower];

@@ -22,7 +22,12 @@
 
 import { LEVEL_COUNT, overlaps, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import { firstTableFrom } from "../versions/run-iterator.ts";
-import type { CompactionPick, PickerInput, PickReason } from "./compaction-pick.ts";
+import {
+  type CompactionPick,
+  inputsOf,
+  type PickerInput,
+  type PickReason,
+} from "./compaction-pick.ts";
 import { pickDead, rewrite } from "./dead-picker.ts";
 import {
   baseLevel,
@@ -90,7 +95,7 @@ function pickLevel0(input: PickerInput, base: number): CompactionPick | undefine
     const depth = level0Depth(group);
     if (best !== undefined && depth <= best.depth) continue;
     const lower = spanned(levels[base]!, group);
-    if ([...group, ...lower].some(input.isDamaged)) continue;
+    if ([...group, ...lower].some(input.isBlocked)) continue;
     const isDue =
       depth >= tuning.level0Trigger && weight(input, group) * LEVEL0_RATIO >= totalBytes(lower);
     if (isDue || depth >= tuning.level0DepthMax) best = { group, lower, depth };
@@ -147,7 +152,7 @@ function pickCheapest(
     const price = bytes / Math.max(1, table.bytes, input.replacedBytes(table));
     if (best !== undefined && price >= best.price) continue;
     const lower = below.slice(first, end);
-    if (![table, ...lower].some(input.isDamaged)) best = { upper: table, lower, price };
+    if (![table, ...lower].some(input.isBlocked)) best = { upper: table, lower, price };
   }
   if (best === undefined) return undefined;
   return compaction(input, {
@@ -168,10 +173,10 @@ function pickGarbage(input: PickerInput, base: number): CompactionPick | undefin
       const isHidden =
         hidden > 0 && (input.areDeletionsResting || hidden >= table.recordCount * HIDDEN_SHARE);
       const isStale = level > 0 && level === last && table.tombstoneCount > 0;
-      if ((!isHidden && !isStale) || input.isDamaged(table)) continue;
+      if ((!isHidden && !isStale) || input.isBlocked(table)) continue;
       const reason = isHidden ? "range deletion" : "tombstones";
       const picked = level === 0 ? pickGroup(input, table, base) : rewrite(level, table, reason);
-      if (![...picked.upper, ...picked.lower].some(input.isDamaged)) return picked;
+      if (![...picked.upper, ...picked.lower].some(input.isBlocked)) return picked;
     }
   }
   return undefined;
@@ -211,8 +216,6 @@ export function pickReclaimed(
   return mayReclaim(input, group, limits) ? { ...group, reason: "level0" } : dead;
 }
 
-const inputsOf = ({ upper, lower }: CompactionPick): TableMeta[] => [...upper, ...lower];
-
 function deadShare(input: PickerInput, tables: readonly TableMeta[]): number {
   return tables.reduce((sum, table) => sum + input.deadBytes(table), 0) / totalBytes(tables);
 }
@@ -220,7 +223,7 @@ function deadShare(input: PickerInput, tables: readonly TableMeta[]): number {
 function mayReclaim(input: PickerInput, job: CompactionPick, limits: ReclaimLimits): boolean {
   const tables = inputsOf(job);
   const isSmall = totalBytes(tables) <= totalBytes(input.levels.flat()) * limits.jobShareMax;
-  return isSmall && ![...tables, ...job.newer].some(input.isDamaged);
+  return isSmall && ![...tables, ...job.newer].some(input.isBlocked);
 }
 
 /** The merge between two levels below level 0 that takes `table`, and drops what the levels above both have replaced. */
@@ -305,6 +308,38 @@ function compaction(
   return { kind: movable ? "move" : "compact", ...plan, newer: [] };
 }
 
+/** The rewrite of a table that was written with other settings. The last level goes first, since merges reach it last. */
+export function pickOutdated(
+  input: PickerInput,
+  isOutdated: (table: TableMeta, level: number) => boolean,
+): CompactionPick | undefined {
+  for (let level = LEVEL_COUNT - 1; level >= 0; level--) {
+    const table = input.levels[level]!.find(
+      (each) => isOutdated(each, level) && !input.isBlocked(each),
+    );
+    if (table !== undefined) return rewrite(level, table, "outdated");
+  }
+  return undefined;
+}
+
+/** The smallest job that takes the first wanted table of `level` one level down. */
+export function pickDown(
+  input: PickerInput,
+  level: number,
+  isWanted: (table: TableMeta) => boolean,
+): CompactionPick | undefined {
+  const { levels, tuning } = input;
+  const outputLevel = level === 0 ? baseLevel(levels, tuning) : level + 1;
+  for (const group of overlapGroups(levels[level]!)) {
+    if (!group.some(isWanted)) continue;
+    const upper = group.sort((a, b) => b.maxSequence - a.maxSequence);
+    const lower = spanned(levels[outputLevel]!, upper);
+    if (![...upper, ...lower].some(input.isBlocked))
+      return compaction(input, { reason: "whole", level, outputLevel, upper, lower });
+  }
+  return undefined;
+}
+
 /** The next job that brings all tables into the last level, level by level; undefined when all are in one. */
 export function pickWhole(input: PickerInput): CompactionPick | undefined {
   const { levels } = input;
@@ -315,7 +350,7 @@ export function pickWhole(input: PickerInput): CompactionPick | undefined {
     const bytesMax = JOB_TABLES * input.tuning.targetTableBytes;
     const upper = firstWithin(bytesMax, levels[level]!, levels[outputLevel]!);
     const lower = spanned(levels[outputLevel]!, upper);
-    if ([...upper, ...lower].some(input.isDamaged)) return undefined;
+    if ([...upper, ...lower].some(input.isBlocked)) return undefined;
     return compaction(input, { reason: "whole", level, outputLevel, upper, lower });
   }
   return undefined;

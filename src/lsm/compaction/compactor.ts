@@ -1,5 +1,8 @@
 /**
- * Keeps the levels in shape: one merge or move at a time, chosen by the picker after every change.
+ * Keeps the levels in shape: runs the merges and moves that the picker chooses after every change.
+ *
+ * A lane runs one job after the other until none is due. While merges are behind, there are as many lanes as the
+ * executor can advance, if the disk has ample room for all their jobs.
  */
 
 import { assert } from "../../base/assert.ts";
@@ -24,22 +27,49 @@ import type { LsmTuning } from "../tuning.ts";
 import type { TableStore } from "../versions/table-store.ts";
 import { DiskRoom, type DiskRoomOptions, runIfRoom } from "../worker/disk-room.ts";
 import type { StorageResult } from "../worker/storage-job.ts";
-import type { CompactionPick, PickerInput, Space } from "./compaction-pick.ts";
-import { cutsOf, pick, pickReclaimed, pickWhole, type ReclaimLimits } from "./compaction-picker.ts";
+import { type CompactionPick, inputsOf, type PickerInput, type Space } from "./compaction-pick.ts";
+import {
+  cutsOf,
+  pick,
+  pickOutdated,
+  pickReclaimed,
+  pickWhole,
+  type ReclaimLimits,
+} from "./compaction-picker.ts";
 import { DeadBytes } from "./dead-bytes.ts";
 import { pickDead } from "./dead-picker.ts";
 import type { FarParts } from "./far-parts.ts";
+import { FullCompaction, type FullOutcome } from "./full-compaction.ts";
 import { spanned } from "./level-shape.ts";
 import type { MergeDebt } from "./merge-debt.ts";
+import { RunningJobs } from "./running-jobs.ts";
 import type { WriteBurst } from "./write-burst.ts";
 
 /** Calls of maintain(), each about a second after the one before, without another range deletion until they rest. */
 const RESTING_ROUNDS = 10;
+/** Calls of maintain() for which a full compaction waits for room. The files of its last job take a moment to go. */
+const ROOM_ROUNDS = 10;
 /**
  * For tables that are written anew to give space back: all copies of a replica set have the same ones to do at about the same
  * time. A second for one of them is no long wait for what comes next, or for a store that closes.
  */
 const GARBAGE_BYTES_PER_SECOND = 32 * 2 ** 20;
+
+/**
+ * Multiples of the spare bytes that a job leaves free if it can wait. The rewrite of one table may use the room of any merge. A larger
+ * job never has writes refused. Jobs beside others, and rewrites that make tables larger, do not even make the disk short.
+ */
+const SPARE_FACTOR = { table: 1, merge: 2, ample: 5 };
+/** A rewrite with this much more output than input has made its table larger, as after compression was turned off. */
+const GROWTH_MIN = 1.02;
+
+/** Share of the lanes that COMPACT uses. */
+const FULL_LANES = 1 / 2;
+
+/** A store with fewer tables' worth of bytes needs no second thread. */
+const APART_TABLES_MIN = 4;
+/** Tables' worth of room for the flush that runs beside merges. */
+const FLUSH_TABLES = 16;
 
 const EVERY_SLOT = new Uint8Array(STORED_SLOT_COUNT).fill(1);
 
@@ -53,6 +83,8 @@ export interface CompactorOptions extends DiskRoomOptions {
   readonly debt: MergeDebt;
   readonly tuning: LsmTuning;
   outputOptions(level: number, inputBytes: number, cuts: readonly number[]): OutputOptions;
+  /** Whether the table is to be rewritten with today's settings. Asked often. REQUIRES: false for the tables that this writes. */
+  isOutdated?(table: TableMeta, level: number): boolean;
   onError(error: Error): void;
 }
 
@@ -63,6 +95,7 @@ export interface ReclaimGoal extends ReclaimLimits {
 
 export interface CompactorCounters {
   readonly isCompacting: boolean;
+  readonly runningCompactions: number;
   readonly pendingCompactionBytes: number;
   readonly compactionBytesRead: number;
   readonly compactionBytesWritten: number;
@@ -78,12 +111,19 @@ export class Compactor {
   #levels: VersionState["levels"] | undefined = undefined;
   #space: Space = "busy";
   #reclaiming: (ReclaimGoal & { readonly done: () => void }) | undefined = undefined;
-  #running: Promise<void> | undefined = undefined;
+  readonly #lanes = new Set<Promise<void>>();
+  readonly #running = new RunningJobs();
+  /** The outputs of merges whose edit is being written. */
+  readonly #installing = new Map<CompactionPick, readonly TableMeta[]>();
+  #full: FullCompaction | undefined = undefined;
+  /** Output over input of the last job that could have waited. */
+  #growth = 1;
   /** Whether merging everything goes on, asked before each job; undefined: nobody wants it. */
   #goesOn: (() => boolean) | undefined = undefined;
   /** The newest range deletion that maintain() has seen, and for how many calls there has been no newer one. */
   #newestDeletion = 0;
   #restingRounds = 0;
+  #roundsWithoutJob = 0;
   #closing = false;
   #failure: Error | undefined = undefined;
   #bytesRead = 0;
@@ -97,7 +137,8 @@ export class Compactor {
 
   get counters(): CompactorCounters {
     return {
-      isCompacting: this.#running !== undefined,
+      isCompacting: this.#lanes.size > 0,
+      runningCompactions: this.#running.count,
       pendingCompactionBytes: this.#options.debt.pendingBytes,
       compactionBytesRead: this.#bytesRead,
       compactionBytesWritten: this.#bytesWritten,
@@ -119,32 +160,48 @@ export class Compactor {
   maintain(space: Space): void {
     this.#space = space;
     this.#room.maintain();
+    this.#roundsWithoutJob++;
     const newest = newestOf(this.#options.tables.state);
     this.#restingRounds = newest > this.#newestDeletion ? 0 : this.#restingRounds + 1;
     this.#newestDeletion = Math.max(newest, this.#newestDeletion);
     this.schedule();
   }
 
-  /** The tables, or the clock, have changed: starts what is due unless something runs. */
+  /** The tables, or the clock, have changed: starts what is due if a lane is free. */
   schedule(): void {
     const { levels } = this.#options.tables.state;
     this.#readReplaced(levels);
     this.#options.debt.update(levels);
-    if (this.#running !== undefined || this.#closing || this.#failure !== undefined) return;
+    if (this.#lanes.size >= this.#lanesMax || this.#closing || this.#failure !== undefined) return;
     if (!this.#options.tuning.isMerging) return;
     if (this.#next() === undefined && this.#retirable(this.#options.tables.state).length === 0)
       return;
-    this.#running = this.#loop().finally(() => {
-      this.#running = undefined;
+    const lane = this.#loop().finally(() => {
+      this.#lanes.delete(lane);
       // What became due after the loop's last look.
       this.#again();
     });
+    this.#lanes.add(lane);
+  }
+
+  get #lanesMax(): number {
+    const { debt, executor, tuning } = this.#options;
+    if (this.#isSavingRoom || tuning.compactionBytesPerSecond > 0) return 1;
+    const mergesMax = executor.mergesMax ?? 1;
+    return Math.max(
+      debt.lanesOf(mergesMax),
+      this.#full === undefined ? 1 : Math.ceil(mergesMax * FULL_LANES),
+    );
+  }
+
+  get #isSavingRoom(): boolean {
+    return this.#reclaiming !== undefined || this.#space === "short";
   }
 
   /** Resolves when nothing is due; rejects when a job has failed. */
   async idle(): Promise<void> {
     this.schedule();
-    while (this.#running !== undefined) await this.#running;
+    while (this.#lanes.size > 0) await Promise.all(this.#lanes);
     if (this.#failure !== undefined) throw this.#failure;
   }
 
@@ -156,6 +213,29 @@ export class Compactor {
     if (this.#goesOn !== ALWAYS) this.#goesOn = goesOn;
     await this.idle();
     await this.#options.tables.settled();
+  }
+
+  /** Rewrites all present tables into the last level, whenever no other job is due. One call at a time. */
+  compactFully(): Promise<FullOutcome> {
+    assert(this.#full === undefined, "one full compaction at a time");
+    if (this.#closing) return Promise.resolve("interrupted");
+    const { levels, flushedSequence } = this.#options.tables.state;
+    const full = new FullCompaction(levels.flat(), flushedSequence);
+    for (const [job, outputs] of this.#installing) full.noteMerge(job, outputs);
+    this.#full = full;
+    this.#growth = 1;
+    this.#roundsWithoutJob = 0;
+    this.schedule();
+    return full.outcome.promise;
+  }
+
+  get fullProgress(): number {
+    return this.#full?.progress(this.#options.tables.state.levels) ?? 0;
+  }
+
+  #endFull(outcome: FullOutcome): void {
+    this.#full?.outcome.resolve(outcome);
+    this.#full = undefined;
   }
 
   /** Writes the tables with the most dead bytes anew, before all other merges, until the goal is met or none is left. */
@@ -179,7 +259,8 @@ export class Compactor {
   /** Waits for what runs; starts nothing more. */
   async close(): Promise<void> {
     this.#closing = true;
-    while (this.#running !== undefined) await this.#running;
+    this.#endFull("interrupted");
+    while (this.#lanes.size > 0) await Promise.all(this.#lanes);
   }
 
   #readReplaced(levels: VersionState["levels"]): void {
@@ -196,6 +277,49 @@ export class Compactor {
 
   /** What is due and has room. */
   #next(): CompactionPick | undefined {
+    if (this.#full?.leftOf(this.#options.tables.state.levels).length === 0) this.#endFull("ok");
+    if (this.#running.count > 0) return this.#nextBeside();
+    return this.#nextNeeded() ?? this.#nextOfFull() ?? this.#nextOutdated();
+  }
+
+  #nextBeside(): CompactionPick | undefined {
+    if (this.#running.count >= this.#lanesMax) return undefined;
+    const job = this.#running.pickBeside(
+      this.#pickerInput(),
+      (input) => pick(input) ?? this.#full?.jobs(input, false).next().value,
+    );
+    return job !== undefined && this.#hasAmpleRoom(totalBytes(inputsOf(job))) ? job : undefined;
+  }
+
+  #hasAmpleRoom(moreBytes: number): boolean {
+    const flushBytes = FLUSH_TABLES * this.#options.tuning.targetTableBytes;
+    return this.#room.fits(this.#running.inputBytes + flushBytes + moreBytes, SPARE_FACTOR.ample);
+  }
+
+  #nextOfFull(): CompactionPick | undefined {
+    if (this.#full === undefined) return undefined;
+    const jobs = [...this.#full.jobs(this.#pickerInput(), true)];
+    const job = jobs.find((each) => this.#mayAfford(each));
+    if (job !== undefined) return job;
+    if (jobs.length === 0) this.#endFull("damage");
+    else if (this.#roundsWithoutJob >= ROOM_ROUNDS) this.#endFull("no-room");
+    return undefined;
+  }
+
+  #nextOutdated(): CompactionPick | undefined {
+    const { isOutdated } = this.#options;
+    const job = isOutdated && pickOutdated(this.#pickerInput(), isOutdated);
+    return job !== undefined && this.#mayAfford(job) ? job : undefined;
+  }
+
+  /** Whether the disk has room for a job that can wait. */
+  #mayAfford(job: CompactionPick): boolean {
+    const bytes = totalBytes(inputsOf(job));
+    if (this.#growth >= GROWTH_MIN) return this.#hasAmpleRoom(bytes * this.#growth);
+    return this.#room.fits(bytes, SPARE_FACTOR[job.level === job.outputLevel ? "table" : "merge"]);
+  }
+
+  #nextNeeded(): CompactionPick | undefined {
     const due = this.#pickReclaimed() ?? this.#due();
     if (due?.kind !== "compact") {
       this.#room.noteNone();
@@ -246,13 +370,18 @@ export class Compactor {
     try {
       // Lets whoever made the change finish its turn.
       await Promise.resolve();
-      while (!this.#closing) {
+      while (!this.#closing && this.#failure === undefined) {
         await this.#retire();
         const next = this.#next();
         if (next === undefined) return;
-        await this.#run(next).catch((error: Error) => this.#putAside(next, error));
+        this.#running.add(next);
+        const job = this.#run(next).catch((error: Error) => this.#putAside(next, error));
+        if (this.#lanes.size < this.#lanesMax) this.schedule();
+        await job;
+        this.#running.delete(next);
       }
     } catch (error) {
+      if (this.#failure !== undefined) return;
       this.#failure = error as Error;
       this.#options.onError(error as Error);
     }
@@ -289,7 +418,7 @@ export class Compactor {
       replacedBytes: (table) => this.#dead.replacedBy(table),
       // A merge of everything frees the rest, too.
       space: this.#goesOn !== undefined && this.#space === "resting" ? "busy" : this.#space,
-      isDamaged: (table) => this.#damaged.has(table.id),
+      isBlocked: (table) => this.#damaged.has(table.id),
       areDeletionsResting: this.#goesOn !== undefined || this.#areDeletionsResting,
     };
   }
@@ -351,7 +480,7 @@ export class Compactor {
     const options = this.#options.outputOptions(outputLevel, totalBytes(inputs), cuts);
     const output = { ...options, partitions: 1 };
     const release = tables.retain([...inputs, ...chosen.newer]);
-    debt.beginMerge(chosen);
+    const progress = debt.beginMerge(chosen);
     try {
       const result = await runIfRoom(this.#options, {
         kind: "compact",
@@ -366,12 +495,19 @@ export class Compactor {
         keepSequences: outputLevel === 0 ? EVERY_SLOT : deletions.coveredSlots(),
         output,
         bytesPerSecond: this.#paceOf(chosen),
-        progress: debt.progress,
+        mayRunApart:
+          tables.version.bytes >= APART_TABLES_MIN * tuning.targetTableBytes &&
+          !this.#isSavingRoom &&
+          this.#hasAmpleRoom(0),
+        progress,
       });
       if (result === undefined) {
         this.#room.noteFull();
         return;
       }
+      if (chosen.reason === "outdated" || chosen.reason === "whole")
+        this.#growth = result.bytesWritten / result.bytesRead;
+      this.#roundsWithoutJob = 0;
       this.#count++;
       this.#bytesRead += result.bytesRead;
       this.#bytesWritten += result.bytesWritten;
@@ -380,13 +516,16 @@ export class Compactor {
         result.tables,
         chosen.reason === "dead records" || chosen.reason === "reclaimed",
       );
+      this.#installing.set(chosen, result.tables);
+      this.#full?.noteMerge(chosen, result.tables);
       const applied = await tables.apply((current) => compactionEdit(current, chosen, result));
       if (!applied) {
         // A range deletion took an input away meanwhile.
         tables.discard(result.tables);
       }
     } finally {
-      debt.endMerge();
+      this.#installing.delete(chosen);
+      debt.endMerge(progress);
       release();
     }
   }
@@ -394,8 +533,7 @@ export class Compactor {
   /** Bytes a second; 0: no limit. */
   #paceOf({ level, outputLevel }: CompactionPick): number {
     const { compactionBytesPerSecond: limit } = this.#options.tuning;
-    const isUrgent =
-      this.#goesOn !== undefined || this.#reclaiming !== undefined || this.#space === "short";
+    const isUrgent = this.#goesOn !== undefined || this.#full !== undefined || this.#isSavingRoom;
     if (isUrgent || level !== outputLevel) return limit;
     return limit === 0 ? GARBAGE_BYTES_PER_SECOND : Math.min(limit, GARBAGE_BYTES_PER_SECOND);
   }

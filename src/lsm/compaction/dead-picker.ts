@@ -25,7 +25,7 @@ export function pickDead(input: PickerInput): CompactionPick | undefined {
       if (dead > 0 && dead >= bestShare * table.bytes) {
         const newer = tablesAbove(levels, level, table);
         const isGain = space !== "busy" || dead >= GAIN * bytesWithin(newer, table);
-        if (isGain && ![table, ...newer].some(input.isDamaged)) {
+        if (isGain && ![table, ...newer].some(input.isBlocked)) {
           best = { ...rewrite(level, table, "dead records"), newer };
           bestShare = dead / table.bytes;
         }

@@ -1,5 +1,5 @@
 /** Measures of the levels: their aims, the depth of level 0, and the work that merges have before them. Pure functions. */
-import { LEVEL_COUNT, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
+import { LEVEL_COUNT, spanOf, type TableMeta, totalBytes } from "../manifest/version-edit.ts";
 import { firstTableFrom } from "../versions/run-iterator.ts";
 import type { PickerTuning } from "./compaction-pick.ts";
 
@@ -64,8 +64,7 @@ export function level0Depth(tables: readonly TableMeta[]): number {
  * bisection: this is asked for every table of a level, on the event loop.
  */
 export function spanned(run: readonly TableMeta[], upper: readonly TableMeta[]): TableMeta[] {
-  const start = Math.min(...upper.map((table) => table.minPosition));
-  const end = Math.max(...upper.map((table) => table.maxPosition));
+  const { minPosition: start, maxPosition: end } = spanOf(upper);
   const first = firstTableFrom(run, start);
   let last = first;
   while (last < run.length && run[last]!.minPosition <= end) last++;

@@ -1,10 +1,10 @@
 /**
- * How far merges are behind, and how much they have done. The running merge counts as it advances, so that neither figure waits
+ * How far merges are behind, and how much they have done. A running merge counts as it advances, so that neither figure waits
  * for its end.
  */
 import { type TableMeta, totalBytes, type VersionState } from "../manifest/version-edit.ts";
 import type { LsmTuning } from "../tuning.ts";
-import { newProgress } from "../worker/storage-job.ts";
+import { type JobProgress, newProgress } from "../worker/storage-job.ts";
 import type { CompactionPick } from "./compaction-pick.ts";
 import { amplification, level0Depth, pendingBytes } from "./level-shape.ts";
 import type { WriteBurst } from "./write-burst.ts";
@@ -17,12 +17,12 @@ const BURST_DEPTH = 1.5;
 const AMPLIFICATION_PLAIN = 3;
 /** Bytes that a merge advances for each byte of a flush, once level 0 is overdue. Under high pressure both advance alike. */
 const MERGE_SHARE_MIN = 0.25;
+/** Share of the lanes that is used while merges keep up. The rest of cores and disk is left to clients. */
+const CALM_LANES = 1 / 4;
 /** Weight of the earlier flushes beside a new one. */
 const FLUSHES_KEPT = 0.75;
 
 export class MergeDebt {
-  /** Written by the running merge. */
-  readonly progress = newProgress();
   /** Set while an empty store is filled and no client reads. */
   isBulkLoading = false;
   level0Depth: number;
@@ -32,8 +32,8 @@ export class MergeDebt {
   #bulkDepth: number;
   #pendingBytes = 0;
   #amplification = 1;
-  /** Input of the running merge between two levels, and of all that have ended. */
-  #runningBytes = 0;
+  /** Input of each running merge between two levels, and of all that have ended. */
+  readonly #runningBytes = new Map<JobProgress, number>();
   #endedBytes = 0;
   /** Input and output of the recent flushes. */
   #logBytes = 1;
@@ -62,23 +62,28 @@ export class MergeDebt {
     this.#flushedBytes = this.#flushedBytes * FLUSHES_KEPT + tableBytes;
   }
 
-  beginMerge({ level, outputLevel, upper, lower }: CompactionPick): void {
-    this.progress[0] = 0;
+  /** Returns the number that the merge writes its progress to. */
+  beginMerge({ level, outputLevel, upper, lower }: CompactionPick): JobProgress {
+    const progress = newProgress();
     // A table that is rewritten in its level pays no debt, and keeps to a low rate.
-    this.#runningBytes = level === outputLevel ? 0 : totalBytes(upper) + totalBytes(lower);
+    if (level !== outputLevel)
+      this.#runningBytes.set(progress, totalBytes(upper) + totalBytes(lower));
+    return progress;
   }
 
-  endMerge(): void {
-    this.#endedBytes += this.#advancedBytes;
-    this.#runningBytes = 0;
+  endMerge(progress: JobProgress): void {
+    this.#endedBytes += Math.round((this.#runningBytes.get(progress) ?? 0) * progress[0]!);
+    this.#runningBytes.delete(progress);
   }
 
   get #advancedBytes(): number {
-    return Math.round(this.#runningBytes * this.progress[0]!);
+    let sum = 0;
+    for (const [progress, bytes] of this.#runningBytes) sum += Math.round(bytes * progress[0]!);
+    return sum;
   }
 
   get isMerging(): boolean {
-    return this.#runningBytes > 0;
+    return this.#runningBytes.size > 0;
   }
 
   /** Bytes that merges between levels have read since the start. */
@@ -111,8 +116,16 @@ export class MergeDebt {
 
   /** Bytes that the running merge may advance for each byte of a flush. */
   get mergeShare(): number {
-    const { pressure } = this;
-    const isOverdue = this.level0Depth > this.#burst.pickerTuning.level0DepthMax;
-    return pressure === 0 && !isOverdue ? 0 : Math.min(1, MERGE_SHARE_MIN + pressure / 2);
+    return this.#isBehind ? Math.min(1, MERGE_SHARE_MIN + this.pressure / 2) : 0;
+  }
+
+  /** Returns how many merges should run, of those that could. */
+  lanesOf(mergesMax: number): number {
+    return this.#isBehind ? mergesMax : Math.ceil(mergesMax * CALM_LANES);
+  }
+
+  /** Whether level 0 is overdue, or there is pressure. */
+  get #isBehind(): boolean {
+    return this.level0Depth > this.#burst.pickerTuning.level0DepthMax || this.pressure > 0;
   }
 }

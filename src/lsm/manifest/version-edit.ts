@@ -205,8 +205,18 @@ function describeProblem(table: TableMeta): string | undefined {
   return undefined;
 }
 
+export type Span = Pick<TableMeta, "minPosition" | "maxPosition">;
+
+/** Returns the first and the last position of some tables. */
+export function spanOf(tables: readonly Span[]): Span {
+  return {
+    minPosition: Math.min(...tables.map((table) => table.minPosition)),
+    maxPosition: Math.max(...tables.map((table) => table.maxPosition)),
+  };
+}
+
 /** Whether the positions of two tables overlap. */
-export function overlaps(a: TableMeta, b: TableMeta): boolean {
+export function overlaps(a: Span, b: Span): boolean {
   return a.minPosition <= b.maxPosition && b.minPosition <= a.maxPosition;
 }
 

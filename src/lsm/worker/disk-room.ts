@@ -71,6 +71,13 @@ export class DiskRoom {
     return hasRoom;
   }
 
+  /** As hasRoom(), for a merge that can wait: a no is not reported. It leaves the spare bytes `spareFactor` times. */
+  fits(bytes: number, spareFactor: number): boolean {
+    const { fileSystem, directory, spareDiskBytes } = this.#options;
+    const spareBytes = Math.max(REST_SPARE_BYTES, spareFactor * (spareDiskBytes?.() ?? 0));
+    return this.#waitCalls === 0 && bytes + spareBytes <= fileSystem.freeBytes(directory);
+  }
+
   /** Whether what is left of a table may be written, in place of more: all of the disk is there for that. */
   hasRoomForRest(bytes: number): boolean {
     const { fileSystem, directory } = this.#options;

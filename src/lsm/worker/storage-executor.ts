@@ -12,6 +12,8 @@ import type { StorageJob, StorageResult } from "./storage-job.ts";
 import { reviveError, type WorkerRequest, type WorkerResponse } from "./storage-message.ts";
 
 export interface StorageExecutor {
+  /** Merges that can advance at the same time; one if absent. */
+  readonly mergesMax?: number | undefined;
   /** Rejects with DiskError, CorruptionError or AssertionError; the job's files are removed then. */
   run(job: StorageJob): Promise<StorageResult>;
   /** Takes the page faults of `bytes`, which will be written soon. Absent without a thread of its own. */

@@ -81,6 +81,8 @@ export interface CompactionJob {
   readonly keepSequences: Uint8Array;
   readonly output: OutputOptions;
   readonly bytesPerSecond: number;
+  /** Whether the job is worth a thread of its own, and the disk has room for it beside flushes. */
+  readonly mayRunApart?: boolean;
   readonly progress?: JobProgress;
 }
 

@@ -20,6 +20,7 @@ import { SUSPENDED } from "../units/interrupt.ts";
 import { DATA_FULL, type EvictingStore, Eviction } from "./eviction.ts";
 import { ExpiryRounds } from "./expiry-rounds.ts";
 import { KeyRemover, type RemovingStore } from "./key-remover.ts";
+import { ManualCompaction } from "./manual-compaction.ts";
 import { Throttle } from "./throttle.ts";
 import { Tidying } from "./tidying.ts";
 
@@ -72,6 +73,7 @@ export class Housekeeping {
   /** The error reply for commands that only delete; undefined if they are accepted. */
   deletionRefusal: string | undefined = undefined;
   readonly throttle: Throttle;
+  readonly compaction: ManualCompaction;
 
   constructor(parts: StoreParts, store: KeptStore, values: Values) {
     this.#parts = parts;
@@ -80,6 +82,7 @@ export class Housekeeping {
     this.#tidying = new Tidying(parts);
     const remover = new KeyRemover(parts, store, () => this.mayExpire);
     this.#remover = remover;
+    this.compaction = new ManualCompaction(parts);
     this.eviction = new Eviction(parts, store, remover, () => this.mayWrite);
     this.#expiry = new ExpiryRounds(parts, store, remover);
     this.throttle = new Throttle(parts, {
@@ -111,6 +114,7 @@ export class Housekeeping {
     lsm.maintain(space, Math.min(diskBytes, this.eviction.calmBytes));
     this.throttle.look();
     segments.retry();
+    this.compaction.tick(this.mayWrite);
     this.eviction.tick();
     this.#evictIfDue();
     if (this.#store.replica !== undefined) return;

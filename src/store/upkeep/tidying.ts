@@ -10,8 +10,10 @@
 import type { Space } from "../../lsm/compaction/compaction-pick.ts";
 import type { StoreParts } from "../store-parts.ts";
 
-/** Seconds without a write after which a store is at rest. */
+/** Calm seconds after which a store is at rest, and the most that is written in one. */
 const REST_SECONDS = 2;
+const CALM_RECORDS = 100;
+const CALM_BYTES = 128 * 1024;
 /** Seconds between two surveys of what a flush would free, while the store is written to. */
 const SURVEY_SECONDS = 15;
 /** A store at rest keeps up to this much log unflushed. */
@@ -29,7 +31,9 @@ export class Tidying {
   #isMerging = false;
   #isSurveying = false;
   #sequenceSeen = 0;
+  #bytesSeen = 0;
   #idleSeconds = 0;
+  #calmSeconds = 0;
   #surveySeconds = 0;
   /** The next record's sequence at the last survey. */
   #surveyed = 0;
@@ -43,12 +47,23 @@ export class Tidying {
 
   /** Called once a second. Returns how much effort freed space is worth now. */
   look(isDiskShort: boolean): Space {
-    const { nextSequence } = this.#parts.log;
+    const { nextSequence, writtenBytes } = this.#parts.log;
+    this.#calmSeconds = this.#isCalm ? this.#calmSeconds + 1 : 0;
+    this.#bytesSeen = writtenBytes;
     this.#idleSeconds = nextSequence === this.#sequenceSeen ? this.#idleSeconds + 1 : 0;
     this.#sequenceSeen = nextSequence;
     this.#count();
     if (isDiskShort) return "short";
-    return this.#idleSeconds >= REST_SECONDS ? "resting" : "busy";
+    return this.#calmSeconds >= REST_SECONDS ? "resting" : "busy";
+  }
+
+  /** Whether little has been written since the last look(). */
+  get #isCalm(): boolean {
+    const { nextSequence, writtenBytes } = this.#parts.log;
+    return (
+      nextSequence - this.#sequenceSeen <= CALM_RECORDS &&
+      writtenBytes - this.#bytesSeen <= CALM_BYTES
+    );
   }
 
   /** Starts the work that is due. REQUIRES: this node is the writer. */
@@ -57,7 +72,9 @@ export class Tidying {
     if (segments.isBusy || segments.isClosing) return;
     this.#surveySeconds++;
     if (space === "resting" && (this.#flushLog() || (mayMerge && this.#merge()))) return;
-    if (space === "busy" && this.#surveySeconds < SURVEY_SECONDS) return;
+    const isPrompt =
+      space === "short" || this.#idleSeconds >= REST_SECONDS || this.#calmSeconds === REST_SECONDS;
+    if (!isPrompt && this.#surveySeconds < SURVEY_SECONDS) return;
     this.#surveySeconds = 0;
     const { nextSequence } = this.#parts.log;
     if (this.#isSurveying || this.#surveyed === nextSequence) return;
@@ -90,18 +107,17 @@ export class Tidying {
     return true;
   }
 
-  /** Merges all tables if many keys are in several of them. Stops when something is written. */
+  /** Merges all tables if many keys are in several of them. Stops when the rest ends. */
   #merge(): boolean {
     if (this.#isMerging) return true;
-    const { log, lsm, segments } = this.#parts;
+    const { lsm, segments } = this.#parts;
     const bytes = lsm.info.levels.map((level) => level.bytes);
     const last = bytes.findLastIndex((level) => level > 0);
     const above = last < 0 ? 0 : this.#tableBytes - bytes[last]!;
     if (!this.#isWorth(above)) return false;
     this.#isMerging = true;
-    const { nextSequence } = log;
     const merged = lsm
-      .compactAll(() => log.nextSequence === nextSequence)
+      .compactAll(() => this.#calmSeconds > 0 && this.#isCalm)
       .finally(() => {
         this.#isMerging = false;
       });

@@ -6,6 +6,7 @@ import {
   type CompactionPick,
   type PickerInput,
   pick,
+  pickOutdated,
   pickReclaimed,
   pickWhole,
   type Space,
@@ -96,7 +97,7 @@ function parseInput(golden: GoldenCase): PickerInput {
     areDeletionsResting: option("resting", 0) === 1,
     deadBytes: (table) => layout.dead.get(table.id)!,
     replacedBytes: (table) => layout.replaced.get(table.id)!,
-    isDamaged: () => false,
+    isBlocked: () => false,
     space: (golden.options.get("space") ?? "busy") as Space,
   };
 }
@@ -119,6 +120,8 @@ goldenTests(join(import.meta.dir, "../../golden/compaction-picker.txt"), (golden
       return describePick(pick(input));
     case "pick-reclaimed":
       return describePick(pickReclaimed(input, { deadShare: 0.02, jobShareMax: 0.1 }));
+    case "pick-outdated":
+      return describePick(pickOutdated(input, ({ id }) => id % 2 === 1));
     case "pick-whole":
       return describePick(pickWhole(input));
     case "base-level":
@@ -165,7 +168,7 @@ function inputOf(upper: readonly TableMeta[], lower: readonly TableMeta[]): Pick
     hiddenRecords: () => 0,
     deadBytes: () => 0,
     replacedBytes: () => 0,
-    isDamaged: () => false,
+    isBlocked: () => false,
     space: "busy",
     areDeletionsResting: false,
   };

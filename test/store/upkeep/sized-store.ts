@@ -1,11 +1,13 @@
 /**
  * A store whose tables have only sizes, under writers that never rest. The picker, the burst, the debt and both paces are the real
- * ones. The Worker is a budget of time, and keys are spread evenly.
+ * ones. Each Worker is a budget of time, and keys are spread evenly.
  */
+
 import { SLOT_COUNT } from "../../../src/base/slots/slot.ts";
 import type { CompactionPick, PickerInput } from "../../../src/lsm/compaction/compaction-pick.ts";
 import { cutsOf, pick } from "../../../src/lsm/compaction/compaction-picker.ts";
 import { MergeDebt } from "../../../src/lsm/compaction/merge-debt.ts";
+import { RunningJobs } from "../../../src/lsm/compaction/running-jobs.ts";
 import { WriteBurst } from "../../../src/lsm/compaction/write-burst.ts";
 import { positionOf } from "../../../src/lsm/keys/order-key.ts";
 import { LEVEL_COUNT, type TableMeta, totalBytes } from "../../../src/lsm/manifest/version-edit.ts";
@@ -28,6 +30,17 @@ export interface SizedOptions {
   readonly flushCount?: number;
   /** The size of all keys, if they are overwritten at random. */
   readonly keyBytes?: number;
+  /** One by default. */
+  readonly workers?: number;
+  /** Cores that writers and Workers share. By default each has its own. */
+  readonly cores?: number;
+}
+
+interface Merge {
+  readonly job: CompactionPick;
+  readonly bytes: number;
+  readonly progress: Float32Array;
+  doneBytes: number;
 }
 
 export class SizedStore {
@@ -40,18 +53,21 @@ export class SizedStore {
   /** Bytes that were written in each second. */
   readonly rates: number[] = [];
   readonly most = { pressure: 0, depth: 0, pendingBytes: 0, mergeBytes: 0 };
-  /** Time in which the Worker had no job. */
+  /** Time in which the first Worker had no job. */
   idleMs = 0;
+  readonly #running = new RunningJobs();
   readonly #options: SizedOptions;
   readonly #tuning: LsmTuning;
   readonly #burst: WriteBurst;
   #nextId = 1;
   #unflushedBytes = 0;
   #flush: { doneBytes: number; elapsedMs: number; readonly mergeShare: number } | undefined;
-  #merge: { doneBytes: number; readonly bytes: number; readonly job: CompactionPick } | undefined;
+  /** By Worker. The first one also flushes. */
+  readonly #merges: (Merge | undefined)[];
 
   constructor(options: SizedOptions) {
     this.#options = options;
+    this.#merges = new Array(options.workers ?? 1).fill(undefined);
     this.#tuning = completeTuning(options.tuning);
     this.#burst = new WriteBurst(this.#tuning);
     options.levelBytes?.forEach((bytes, at, all) => {
@@ -74,7 +90,7 @@ export class SizedStore {
       hiddenRecords: () => 0,
       deadBytes: () => 0,
       replacedBytes: () => 0,
-      isDamaged: (table) => this.damaged.has(table),
+      isBlocked: (table) => this.damaged.has(table),
       areDeletionsResting: false,
       space: "busy",
     };
@@ -123,21 +139,26 @@ export class SizedStore {
         (flush?.doneBytes ?? 0) / flushBytes,
       ),
     );
-    const bytes = Math.min(freeBytes, bytesPerMs * STEP_MS);
+    const { cores = Number.POSITIVE_INFINITY } = this.#options;
+    const busyCount = this.#merges.filter((merge, at) => merge ?? (at === 0 && flush)).length;
+    const coreBytes = (this.speeds.write * STEP_MS) / 1000;
+    const bytes = Math.min(freeBytes, bytesPerMs * STEP_MS, (coreBytes * cores) / (busyCount + 1));
+    const workerMs = STEP_MS * Math.min(1, (cores - bytes / coreBytes) / busyCount);
     this.#unflushedBytes += bytes;
     if (this.#unflushedBytes >= flushBytes)
       this.#flush ??= { doneBytes: 0, elapsedMs: 0, mergeShare: this.debt.mergeShare };
-    this.#advanceMerge(STEP_MS - this.#advanceFlush());
+    this.#advanceMerge(0, workerMs - this.#advanceFlush(workerMs));
+    for (let at = 1; at < this.#merges.length; at++) this.#advanceMerge(at, workerMs);
     return bytes;
   }
 
   /** Returns the milliseconds of this step that the flush takes. */
-  #advanceFlush(): number {
+  #advanceFlush(workerMs: number): number {
     const flush = this.#flush;
     if (flush === undefined) return 0;
     const { speeds } = this;
-    const share = this.#merge === undefined ? 0 : flush.mergeShare;
-    const ms = STEP_MS / (1 + (share * speeds.flush) / speeds.merge);
+    const share = this.#merges[0] === undefined ? 0 : flush.mergeShare;
+    const ms = workerMs / (1 + (share * speeds.flush) / speeds.merge);
     flush.elapsedMs += STEP_MS;
     flush.doneBytes += (speeds.flush * ms) / 1000;
     const { flushBytes } = this.#options;
@@ -161,38 +182,45 @@ export class SizedStore {
     return bytes;
   }
 
-  #advanceMerge(ms: number): void {
-    const merge = this.#merge;
+  #advanceMerge(worker: number, ms: number): void {
+    const merge = this.#merges[worker];
     if (merge === undefined) {
-      this.idleMs += ms;
+      if (worker === 0) this.idleMs += ms;
       return;
     }
     merge.doneBytes += (this.speeds.merge * ms) / 1000;
-    this.debt.progress[0] = Math.min(1, merge.doneBytes / merge.bytes);
+    merge.progress[0] = Math.min(1, merge.doneBytes / merge.bytes);
     if (merge.doneBytes < merge.bytes) return;
     this.#install(merge.job, this.#merged(merge.job));
-    this.#merge = undefined;
-    this.debt.endMerge();
+    this.#merges[worker] = undefined;
+    this.#running.delete(merge.job);
+    this.debt.endMerge(merge.progress);
     this.#schedule();
   }
 
   #schedule(): void {
-    while (this.#merge === undefined) {
-      const job = pick(this.pickerInput);
+    this.debt.update(this.levels);
+    while (this.#running.count < this.debt.lanesOf(this.#merges.length)) {
+      const job = this.#running.pickBeside(this.pickerInput, pick);
       if (job === undefined) break;
       if (job.kind === "move") {
         this.#install(
           job,
           job.upper.toSorted((a, b) => a.minPosition - b.minPosition),
         );
+        this.debt.update(this.levels);
         continue;
       }
       const bytes = totalBytes([...job.upper, ...job.lower]);
       this.most.mergeBytes = Math.max(this.most.mergeBytes, bytes);
-      this.#merge = { doneBytes: 0, bytes, job };
-      this.debt.beginMerge(job);
+      this.#running.add(job);
+      this.#merges[this.#merges.lastIndexOf(undefined)] = {
+        doneBytes: 0,
+        bytes,
+        job,
+        progress: this.debt.beginMerge(job),
+      };
     }
-    this.debt.update(this.levels);
   }
 
   #install({ level, outputLevel, upper, lower }: CompactionPick, outputs: TableMeta[]): void {

@@ -152,7 +152,7 @@ test("a store whose disk is nearly full takes writes again when half of its valu
   await store.close();
 });
 
-test("a store at rest merges everything until the next write", async () => {
+test("a store at rest merges everything beside a few writes, until there are many", async () => {
   const fixture = await StoreFixture.open();
   const { lsm } = partsOf(fixture.store);
   const levels = lsm.info.levels.map((level, index) => ({ ...level, bytes: index * 10 ** 8 }));
@@ -167,11 +167,17 @@ test("a store at rest merges everything until the next write", async () => {
       store.select(value, 0, 1);
       store.strings.put(value, 0, 1, 0);
     });
-  await put();
-  new Tidying(partsOf(fixture.store)).tidy("resting");
+  const tidying = new Tidying(partsOf(fixture.store));
+  for (let second = 0; second < 2; second++) {
+    await put();
+    tidying.tidy(tidying.look(false));
+  }
   const [goesOn] = asked;
-  expect(goesOn!()).toBe(true);
   await put();
+  expect(goesOn!()).toBe(true);
+  for (let count = 0; count < 100; count++) await put();
+  expect(goesOn!()).toBe(false);
+  expect(tidying.look(false)).toBe("busy");
   expect(goesOn!()).toBe(false);
   await fixture.close();
 });

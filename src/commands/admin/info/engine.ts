@@ -80,6 +80,7 @@ export function keyspaceFields({ store, scripts }: ServerContext): InfoField[] {
 function tableFields({ store }: ServerContext): InfoField[] {
   const { tables } = store.statistics;
   const { dataBytes, limitBytes } = store.housekeeping.eviction;
+  const { compaction } = store.housekeeping;
   const levels = tables.levels.flatMap(({ tables: count, bytes, records }, level): InfoField[] => [
     [`level${level}_tables`, count],
     [`level${level}_bytes`, bytes],
@@ -99,6 +100,10 @@ function tableFields({ store }: ServerContext): InfoField[] {
     ["compaction_pending_bytes", tables.pendingCompactionBytes],
     ["compaction_bytes_read", tables.compactionBytesRead],
     ["compaction_bytes_written", tables.compactionBytesWritten],
+    ["compaction_jobs", tables.runningCompactions],
+    ["compact_in_progress", compaction.isRunning ? 1 : 0],
+    ["compact_percent", compaction.percent],
+    ["compact_last_status", compaction.lastOutcome],
     ["range_deletions", tables.rangeDeletions],
     ["write_pressure", tables.writePressure.toFixed(3)],
     ["write_rate_limit", store.housekeeping.throttle.bytesPerSecond],

@@ -1,0 +1,34 @@
+/** Runs each merge as if it had a thread of its own: the jobs advance, and end, in a random order. */
+import type { FileSystem } from "../../src/base/disk/file-system.ts";
+import { InlineExecutor } from "../../src/lsm/worker/storage-executor.ts";
+import type { StorageJob, StorageResult } from "../../src/lsm/worker/storage-job.ts";
+
+export class RacingExecutor extends InlineExecutor {
+  /** Three run while merges keep up. */
+  readonly mergesMax = 12;
+  /** The most merges that have run at once. */
+  mostMerges = 0;
+  readonly #fileSystem: FileSystem;
+  readonly #random: () => number;
+  readonly #merges = new Set<InlineExecutor>();
+
+  constructor(fileSystem: FileSystem, random: () => number) {
+    super(fileSystem, { stepwise: true });
+    this.#fileSystem = fileSystem;
+    this.#random = random;
+  }
+
+  override run(job: StorageJob): Promise<StorageResult> {
+    if (job.kind !== "compact") return super.run(job);
+    const thread = new InlineExecutor(this.#fileSystem, { stepwise: true });
+    this.#merges.add(thread);
+    this.mostMerges = Math.max(this.mostMerges, this.#merges.size);
+    return thread.run(job).finally(() => this.#merges.delete(thread));
+  }
+
+  override step(): boolean {
+    const merges = [...this.#merges];
+    const chosen = merges[merges.length && Math.floor(this.#random() * (merges.length + 1))];
+    return chosen?.step() || super.step() || merges.some((merge) => merge.step());
+  }
+}
