@@ -115,11 +115,12 @@ class Indexes implements IndexHook {
   }
 
   #install(loaded: Loaded | undefined): void {
-    for (const index of this.#cached?.indexes ?? [])
-      if (!loaded?.indexes.includes(index)) {
-        index.forget();
-        this.cacheHost.dropSteps();
-      }
+    const gone = this.#cached?.indexes.filter((index) => !loaded?.indexes.includes(index)) ?? [];
+    if (gone.length > 0) this.cacheHost.dropSteps();
+    for (const index of gone) {
+      index.forget();
+      for (const field of index.vectors.values()) field.releaseCaches();
+    }
     this.#cached = loaded;
     this.isWatching = loaded === undefined || loaded.indexes.length > 0;
     if (this.isWatching) this.#onWatching();

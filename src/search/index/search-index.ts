@@ -131,7 +131,10 @@ export class SearchIndex {
   readonly #trees: readonly { top: number }[];
   #isLoaded = false;
 
-  constructor(definition: IndexDefinition, { records, reader, moves, limits }: IndexParts) {
+  constructor(
+    definition: IndexDefinition,
+    { records, reader, moves, limits, cacheHost }: IndexParts,
+  ) {
     this.definition = definition;
     this.reader = reader;
     this.#records = records;
@@ -149,7 +152,10 @@ export class SearchIndex {
     );
     for (const field of definition.fields)
       if (field.type === "VECTOR")
-        this.vectors.set(field.number, new VectorField(field.vector, this.#fileOf(field.number)));
+        this.vectors.set(
+          field.number,
+          new VectorField(field.vector, this.#fileOf(field.number), cacheHost),
+        );
   }
 
   #fileOf(field: number): PartFile {

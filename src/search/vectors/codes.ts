@@ -10,10 +10,10 @@
  *
  * The sum comes from tables, one for each four signs. One instruction looks up 16 codes (André and others, VLDB 2015).
  */
-import { copyBytes, copyOf, putWord, wordAt } from "../../base/bytes/bytes.ts";
-import { Block } from "./kernel-source.ts";
+import { copyOf, putWord, wordAt } from "../../base/bytes/bytes.ts";
+import { Block, LIMIT_AT } from "./kernel-source.ts";
 import { Area, kernels } from "./kernels.ts";
-import { distanceOf, type Point } from "./points.ts";
+import { distanceAt, distanceOf, type Point } from "./points.ts";
 import type { VectorSpec } from "./vector-spec.ts";
 
 const SIGNS_AT = 12;
@@ -22,7 +22,7 @@ const TABLE_VALUE_MAX = 127;
 const SUM_MAX = 0xffff;
 /** A lower bound is so many standard deviations below the estimate. The paper's value. */
 export const BOUND_DEVIATIONS = 1.9;
-const { LEFT, RIGHT, TABLES, TERMS, PAGE, BOUNDS } = Area;
+const { LEFT, RIGHT, TABLES, TERMS, BOUNDS } = Area;
 
 export const codeBytesOf = (pointBytes: number): number => SIGNS_AT + pointBytes / 32;
 
@@ -87,27 +87,34 @@ export interface EstimateOptions {
   readonly isRelative?: boolean;
 }
 
+/** Blocks in the kernels' memory. */
+interface LoadedCodes {
+  readonly at: number;
+  readonly count: number;
+}
+
 /** Estimates the distances from one query to coded points. */
 export class Estimator {
   readonly #kernels = kernels();
-  readonly #results = this.#kernels.floats.subarray(BOUNDS / 4);
+  readonly #codeBytes: number;
   readonly #query: Point;
   readonly #options: EstimateOptions;
 
   constructor(query: Point, options: EstimateOptions) {
+    this.#codeBytes = codeBytesOf(query.length) | 0;
     this.#query = query;
     this.#options = options;
   }
 
-  /** Prepares for the codes around `centre`. That holds until the next aim() of any Estimator. */
-  aim(centre: Point): void {
+  /** Prepares for the codes around a centre. That holds until the next aim() of any Estimator. */
+  aim(centreAt: number): void {
     const { floats, addTimes, dot, widestGroup, tabulate } = this.#kernels;
     const { metric, deviations, isRelative } = this.#options;
-    const { length } = centre;
+    const { length } = this.#query;
     const dimensions = length / 4;
     const tableCount = dimensions / 4;
-    const base = distanceOf(metric, this.#query, centre);
-    if (metric !== "IP") addTimes(LEFT, RIGHT, length, -1);
+    const base = distanceAt(metric, this.#query, centreAt);
+    if (metric !== "IP") addTimes(LEFT, centreAt, length, -1);
     const middle = Math.floor(Math.min(TABLE_VALUE_MAX, SUM_MAX / tableCount) / 2);
     const unit = widestGroup(LEFT, length) / middle;
     tabulate(TABLES, LEFT, length, unit === 0 ? 0 : 1 / unit, middle);
@@ -120,14 +127,41 @@ export class Estimator {
     );
   }
 
-  /** Returns a result for each code, valid until the next call. */
-  estimate({ bytes, start, codeBytes }: CodeBlocks): Float32Array {
-    const { estimate, bytes: memory } = this.#kernels;
-    const end = bytes.length;
+  /** Calls `take` for each code whose result is at most `limit`. */
+  scan(
+    { at, count }: LoadedCodes,
+    limit: number,
+    take: (result: number, id: number) => void,
+  ): void {
+    const { estimate, floats, words } = this.#kernels;
     const tableBytes = this.#query.length;
-    copyBytes(bytes, start, end, memory, PAGE);
-    for (let index = 0; start + index * codeBytes < end; index += Block.ENTRIES)
-      estimate(BOUNDS + 4 * index, PAGE + index * codeBytes, TABLES, tableBytes, TERMS);
-    return this.#results;
+    floats[(TERMS + LIMIT_AT) >> 2] = limit;
+    for (let first = 0; first < count; first += Block.ENTRIES) {
+      const block = at + first * this.#codeBytes;
+      for (
+        let bits = estimate(BOUNDS, block, TABLES, tableBytes, TERMS);
+        bits !== 0;
+        bits &= bits - 1
+      ) {
+        const column = 31 - Math.clz32(bits & -bits);
+        if (first + column < count)
+          take(floats[(BOUNDS >> 2) + column]!, words[(block >> 2) + column]!);
+      }
+    }
+  }
+
+  /** Returns the number of codes whose id has a bit in `bitmap`. */
+  countIn({ at, count }: LoadedCodes, bitmap: Uint32Array): number {
+    const { words } = this.#kernels;
+    let sum = 0;
+    for (let first = 0; first < count; first += Block.ENTRIES) {
+      const start = (at + first * this.#codeBytes) >> 2;
+      const end = start + Math.min(Block.ENTRIES, count - first);
+      for (let index = start; index < end; index++) {
+        const id = words[index]!;
+        if (id >>> 5 < bitmap.length) sum += (bitmap[id >>> 5]! >> id) & 1;
+      }
+    }
+    return sum;
   }
 }

@@ -34,11 +34,16 @@ export const DAMAGED_FIELD = new Refusal(
 /** Work is counted in bytes, and an access costs so many beside its own. A step takes about 1 ms if its parts are in the page cache. */
 const ACCESS_WORK = 4096;
 const STEP_WORK = 768 * 1024;
+/** Cached bytes are scanned 2³ times as fast as parts are read. Each scan costs something beside its bytes. */
+const SCAN_SHIFT = 3;
+const SCAN_WORK = 64;
 const NO_BYTES = Buffer.alloc(0);
 
 export class FieldParts implements VectorParts {
   readonly #parts: VectorParts;
   #work = 0;
+  /** Called before a part is written or removed. */
+  onChange: ((number: number) => void) | undefined = undefined;
 
   constructor(parts: VectorParts) {
     this.#parts = parts;
@@ -52,6 +57,11 @@ export class FieldParts implements VectorParts {
     return this.#work >= STEP_WORK;
   }
 
+  /** Counts the work on bytes in the kernels' memory. */
+  countScan(bytes: number): void {
+    this.#work += SCAN_WORK + (bytes >> SCAN_SHIFT);
+  }
+
   read(number: number): Uint8Array | undefined {
     const bytes = this.#parts.read(number);
     // A patch that cannot be applied leaves an empty part.
@@ -62,10 +72,12 @@ export class FieldParts implements VectorParts {
 
   write(number: number, bytes: Uint8Array): void {
     this.#work += ACCESS_WORK + bytes.length;
+    this.onChange?.(number);
     this.#parts.write(number, bytes);
   }
 
   remove(number: number): void {
+    this.onChange?.(number);
     this.#parts.remove(number);
   }
 

@@ -36,7 +36,7 @@ const load = (pointer: string, offset = 0): string =>
   `(v128.load offset=${offset} (local.get ${pointer}))`;
 const splat = (name: string): string => `(f32x4.splat (local.get ${name}))`;
 
-type Shape = "f32x4" | "f64x2";
+type Shape = "f32x4" | "f64x2" | "i32x4";
 
 function addLanes(shape: Shape, name: string): string {
   const [scalar, lanes] = shape.split("x");
@@ -149,16 +149,18 @@ const TERMS = [
   "sumMiddle",
   "errorWeight",
   "dimensions",
+  "limit",
 ] as const;
+export const LIMIT_AT = 4 * TERMS.indexOf("limit");
 
 function estimate(): string {
   const term = (name: (typeof TERMS)[number]) =>
     `(v128.load32_splat offset=${4 * TERMS.indexOf(name)} (local.get $terms))`;
-  const addRow = `
-    (local.set $signs ${load("$row", Block.ROWS_AT)})
+  const addRow = (i: number) => `
+    (local.set $signs ${load("$row", Block.ROWS_AT + Block.ENTRIES * i)})
     (local.set $found (i8x16.add
-      (i8x16.swizzle ${load("$tables")} (v128.and (local.get $signs) (local.get $nibble)))
-      (i8x16.swizzle ${load("$tables", 16)} (v128.and (i16x8.shr_u (local.get $signs) (i32.const 4)) (local.get $nibble)))))
+      (i8x16.swizzle ${load("$tables", 32 * i)} (v128.and (local.get $signs) (local.get $nibble)))
+      (i8x16.swizzle ${load("$tables", 32 * i + 16)} (v128.and (i16x8.shr_u (local.get $signs) (i32.const 4)) (local.get $nibble)))))
     (local.set $sums0 (i16x8.add (local.get $sums0) (i16x8.extend_low_i8x16_u (local.get $found))))
     (local.set $sums1 (i16x8.add (local.get $sums1) (i16x8.extend_high_i8x16_u (local.get $found))))`;
   const storeFour = (i: number) => `
@@ -175,19 +177,34 @@ function estimate(): string {
       (f32x4.add
         (f32x4.mul (f32x4.mul (local.get $sum) ${term("sumWeight")}) (local.get $scale))
         (f32x4.mul (local.get $error) ${term("errorWeight")}))))`;
+  const markFour = (i: number) => `
+    (i32x4.bitmask (f32x4.le ${load("$to", 16 * i)} ${term("limit")}))
+    (i32.const ${4 * i}) i32.shl i32.or`;
   return `
-  (func (export "estimate") (param $to i32) (param $block i32) (param $tables i32) (param $bytes i32) (param $terms i32)
+  (func (export "estimate") (param $to i32) (param $block i32) (param $tables i32) (param $bytes i32) (param $terms i32) (result i32)
     (local $end i32) (local $row i32) (local $nibble v128) (local $signs v128) (local $found v128)
     (local $sums0 v128) (local $sums1 v128) (local $square v128) (local $scale v128) (local $sum v128) (local $error v128)
     (local.set $nibble (i8x16.splat (i32.const 15)))
     (local.set $row (local.get $block))
-    ${loop({ $tables: 32, $row: Block.ENTRIES }, addRow)}
-    ${times(4, storeFour)})`;
+    ${loop({ $tables: 4 * 32, $row: 4 * Block.ENTRIES }, times(4, addRow))}
+    ${times(4, storeFour)}
+    (i32.const 0) ${times(4, markFour)})`;
+}
+
+function dotLevels(): string {
+  const addEight = (i: number) => `
+    (i32x4.dot_i16x8_s (v128.load8x8_s offset=${8 * i} (local.get $narrow)) ${load("$wide", 16 * i)}) i32x4.add`;
+  const body = `(local.get $sum) ${times(STRIDE_BYTES / 8, addEight)} local.set $sum`;
+  return `
+  (func (export "dotLevels") (param $narrow i32) (param $wide i32) (param $bytes i32) (result i32)
+    (local $end i32) (local $sum v128)
+    ${loop({ $narrow: STRIDE_BYTES, $wide: 2 * STRIDE_BYTES }, body)}
+    ${addLanes("i32x4", "$sum")})`;
 }
 
 export const kernelSource = (pageCount: number): string => `
 (module
-  (memory (export "memory") ${pageCount} ${pageCount})
+  (memory (export "memory") ${pageCount})
   ${reduction("dot", "f32x4", product)}
   ${reduction("dot64", "f64x2", product)}
   ${reduction("squaredGap", "f32x4", squaredGap)}
@@ -197,6 +214,7 @@ export const kernelSource = (pageCount: number): string => `
   ${mapping("divide", 16, `(f32x4.div ${load("$from")} ${splat("$number")})`)}
   ${mapping("addTimes", 16, `(f32x4.add ${load("$to")} (f32x4.mul ${load("$from")} ${splat("$number")}))`)}
   ${mapping("clamp", 16, `(f32x4.pmax (f32x4.pmin ${load("$from")} ${splat("$number")}) (f32x4.neg ${splat("$number")}))`)}
+  ${dotLevels()}
   ${butterflies()}
   ${packSigns()}
   ${widestGroup()}

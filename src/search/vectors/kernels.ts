@@ -1,6 +1,6 @@
 /**
- * The process's one instance of the SIMD kernels, assembled at its first use. Its memory has a fixed size, and holds only operands:
- * callers copy them into the areas below. Arguments of kernels are addresses and lengths in bytes; elements are 32-bit floats.
+ * The process's one instance of the SIMD kernels, assembled at its first use. Callers copy operands into the areas below.
+ * The slabs of caches follow these (slabs.ts). Arguments of kernels are addresses and lengths in bytes; elements are 32-bit floats.
  */
 import { kernelSource } from "./kernel-source.ts";
 
@@ -33,6 +33,10 @@ export const Area = {
   TERMS: reserve(KIB),
   PAGE: reserve(POINT_BYTES_MAX),
   BOUNDS: reserve(KIB),
+  // sketches.ts
+  FLOATS: reserve(VECTOR_BYTES_MAX / 2),
+  LEVELS: reserve(VECTOR_BYTES_MAX / 4),
+  END: reserve(0),
 } as const;
 
 type Reduction = (a: number, b: number, bytes: number) => number;
@@ -42,6 +46,8 @@ interface KernelExports {
   readonly memory: WebAssembly.Memory;
   readonly dot: Reduction;
   readonly dot64: Reduction;
+  /** The dot product of signed bytes with as many signed 16-bit numbers. */
+  readonly dotLevels: Reduction;
   /** Returns the square of the Euclidean distance. */
   readonly squaredGap: Reduction;
   readonly squaredGap64: Reduction;
@@ -66,11 +72,13 @@ interface KernelExports {
    * Looks up the signs of each entry of a block in `bytes` of tables, adds the results to a sum, and writes
    *
    *     base + squareWeight × square − sumWeight × scale × (sum − sumMiddle) − errorWeight × √(dimensions × scale² − square)
+   *
+   * Returns a bit for each entry whose result is within the limit.
    */
-  estimate(to: number, block: number, tables: number, bytes: number, terms: number): void;
+  estimate(to: number, block: number, tables: number, bytes: number, terms: number): number;
 }
 
-/** The kernels, with views of their memory. */
+/** The kernels, with views of their memory. growMemory() replaces the views. */
 export interface Kernels extends KernelExports {
   readonly bytes: Buffer;
   readonly words: Int32Array;
@@ -86,9 +94,11 @@ function load(): Kernels {
   const binary = assemble(kernelSource(Math.ceil(reservedBytes / WASM_PAGE_BYTES)));
   const instance = new WebAssembly.Instance(new WebAssembly.Module(binary));
   const functions = instance.exports as unknown as KernelExports;
-  const { buffer } = functions.memory;
+  return { ...functions, ...viewsOf(functions.memory) };
+}
+
+function viewsOf({ buffer }: WebAssembly.Memory): Omit<Kernels, keyof KernelExports> {
   return {
-    ...functions,
     bytes: Buffer.from(buffer),
     words: new Int32Array(buffer),
     floats: new Float32Array(buffer),
@@ -99,4 +109,17 @@ function load(): Kernels {
 export function kernels(): Kernels {
   loaded ??= load();
   return loaded;
+}
+
+/** Returns false if the system refuses. New pages take no memory before their first use. */
+export function growMemory(bytes: number): boolean {
+  const { memory } = kernels();
+  try {
+    memory.grow(Math.ceil(bytes / WASM_PAGE_BYTES));
+  } catch (error) {
+    if (error instanceof RangeError) return false;
+    throw error;
+  }
+  Object.assign(kernels(), viewsOf(memory));
+  return true;
 }

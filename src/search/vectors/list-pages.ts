@@ -45,6 +45,9 @@ export function idsOf({ count, codes }: ListPage): number[] {
 }
 
 export class ListPages {
+  readonly pointBytes: number;
+  /** The length of the blocks of a full page. */
+  readonly blocksBytesMax: number;
   readonly #parts: FieldParts;
   readonly #headBytes: number;
   readonly #codeBytes: number;
@@ -56,6 +59,8 @@ export class ListPages {
     this.#codeBytes = codeBytesOf(pointBytes);
     const blockCount = Math.floor(PAGE_BYTES / (Block.ENTRIES * this.#codeBytes));
     this.#pageEntries = Block.ENTRIES * Math.max(1, blockCount);
+    this.pointBytes = pointBytes;
+    this.blocksBytesMax = this.#pageEntries * this.#codeBytes;
   }
 
   head(list: number): ListHead | undefined {

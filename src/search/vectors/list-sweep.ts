@@ -156,7 +156,7 @@ export class ListSweep {
     const lists = this.#lists;
     const own = lists.centreOf(border.list);
     const other = lists.centreOf(border.heir);
-    border.documents ??= this.#findNearer(border.list, own, other);
+    border.documents ??= this.#findNearer(border.list, other);
     const { documents } = border;
     for (; documents.length > 0 && !this.#parts.isStepOver; documents.pop()) {
       const document = documents.at(-1)!;
@@ -170,8 +170,8 @@ export class ListSweep {
     return documents.length === 0;
   }
 
-  #findNearer(list: number, own: Point, other: Point): number[] {
-    const { pages, lengthMax } = this.#lists;
+  #findNearer(list: number, other: Point): number[] {
+    const { pages, cache, lengthMax } = this.#lists;
     // The split of a long list will move all its vectors.
     if (pages.lengthOf(list) > lengthMax) return [];
     const estimator = new Estimator(other, {
@@ -179,12 +179,11 @@ export class ListSweep {
       deviations: 1,
       isRelative: true,
     });
-    estimator.aim(own);
-    const documents = [];
-    for (const page of pages.pagesOf(list)) {
-      const changes = estimator.estimate(page.codes);
-      documents.push(...idsOf(page).filter((_, index) => changes[index]! < 0));
-    }
+    const head = linked(cache.head(list));
+    estimator.aim(head.at);
+    const documents: number[] = [];
+    for (let page = cache.lastPage(head); page !== undefined; page = cache.pageBefore(page))
+      estimator.scan(page, 0, (change, document) => change < 0 && documents.push(document));
     return documents;
   }
 

@@ -5,32 +5,31 @@
 import { BOUND_DEVIATIONS, Estimator } from "./codes.ts";
 import { linked, PartNumber } from "./field-parts.ts";
 import { IdHeap } from "./id-heap.ts";
-import type { ListPages } from "./list-pages.ts";
-import { distanceOf, type Point } from "./points.ts";
+import type { ListCache } from "./list-cache.ts";
+import { distanceAt, type Point } from "./points.ts";
 import type { VectorSpec } from "./vector-spec.ts";
 
 /** Bounds one call of next() where codes tell centres apart badly. */
 const CENTRE_READS_MAX = 512;
 
 export class NearestLists {
-  readonly #pages: ListPages;
+  readonly #pages: ListCache;
   readonly #point: Point;
   readonly #metric: VectorSpec["metric"];
   readonly #byBound = new IdHeap();
   readonly #byDistance = new IdHeap();
 
   /** REQUIRES: the field has a directory. */
-  constructor(pages: ListPages, point: Point, metric: VectorSpec["metric"]) {
+  constructor(pages: ListCache, point: Point, metric: VectorSpec["metric"]) {
     this.#pages = pages;
     this.#point = point;
     this.#metric = metric;
     const estimator = new Estimator(point, { metric, deviations: BOUND_DEVIATIONS });
-    estimator.aim(linked(pages.head(PartNumber.DIRECTORY)).centre);
-    for (const { codes, count } of pages.pagesOf(PartNumber.DIRECTORY)) {
-      const bounds = estimator.estimate(codes);
-      for (let index = 0; index < count; index++)
-        this.#byBound.push(bounds[index]!, codes.idAt(index));
-    }
+    const head = linked(pages.head(PartNumber.DIRECTORY));
+    const take = (bound: number, list: number) => this.#byBound.push(bound, list);
+    estimator.aim(head.at);
+    for (let page = pages.lastPage(head); page !== undefined; page = pages.pageBefore(page))
+      estimator.scan(page, Number.POSITIVE_INFINITY, take);
   }
 
   /** Returns the next list, which may be gone if units have passed; undefined after the last. An interrupt loses none. */
@@ -41,8 +40,7 @@ export class NearestLists {
     while (byBound.topKey < byDistance.topKey && byDistance.size < sizeMax) {
       const head = this.#pages.head(byBound.topId);
       const list = byBound.pop();
-      if (head !== undefined)
-        byDistance.push(distanceOf(this.#metric, this.#point, head.centre), list);
+      if (head !== undefined) byDistance.push(distanceAt(this.#metric, this.#point, head.at), list);
     }
     return byDistance.size === 0 ? undefined : byDistance.pop();
   }

@@ -59,11 +59,16 @@ export function pointOf(spec: VectorSpec, vector: Uint8Array): Point {
 
 /** Returns the distance of two points, and leaves them in LEFT and RIGHT. For unit vectors, COSINE is half of L2. */
 export function distanceOf(metric: VectorSpec["metric"], left: Point, right: Point): number {
+  kernels().bytes.set(right, RIGHT);
+  return distanceAt(metric, left, RIGHT);
+}
+
+/** As distanceOf(), to a point that is in the kernels' memory. */
+export function distanceAt(metric: VectorSpec["metric"], left: Point, rightAt: number): number {
   const { bytes, dot, squaredGap } = kernels();
   bytes.set(left, LEFT);
-  bytes.set(right, RIGHT);
-  if (metric === "IP") return 1 - dot(LEFT, RIGHT, left.length);
-  return squaredGap(LEFT, RIGHT, left.length) / (metric === "COSINE" ? 2 : 1);
+  if (metric === "IP") return 1 - dot(LEFT, rightAt, left.length);
+  return squaredGap(LEFT, rightAt, left.length) / (metric === "COSINE" ? 2 : 1);
 }
 
 /** Points in the kernels' memory, valid until the next PointRows is made. */

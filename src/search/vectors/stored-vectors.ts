@@ -65,7 +65,10 @@ export class StoredVectors {
 
   /** The result is valid until the next use of a part. */
   get(document: number): Uint8Array | undefined {
-    const page = this.pageOf(document);
+    return this.vectorIn(this.pageOf(document), document);
+  }
+
+  vectorIn(page: Uint8Array | undefined, document: number): Uint8Array | undefined {
     const start = this.startOf(document);
     return this.has(page, document) ? page.subarray(start, start + this.#vectorBytes) : undefined;
   }

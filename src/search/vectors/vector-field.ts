@@ -1,15 +1,20 @@
 /**
- * One vector field of an index (docs/internals/vectors.md). All its data is in its parts, and it caches none of them. So an aborted
- * unit or a change of the node's role needs no call here. Sweeps and searches of a field have to use the same object.
+ * One vector field of an index (docs/internals/vectors.md). All its data is in its parts. Its caches follow the rule of cache-host.ts,
+ * so an aborted unit needs no call here. Writes, sweeps and searches of a field have to use the same object.
  */
+
 import { assert } from "../../base/assert.ts";
 import { copyOf } from "../../base/bytes/bytes.ts";
+import type { CacheHost } from "../shared/cache-host.ts";
+import { CacheFiller } from "./cache-filler.ts";
 import { checkVectors } from "./check-vectors.ts";
 import { Distances } from "./distances.ts";
 import { FieldParts, linked, type VectorParts } from "./field-parts.ts";
 import { POINT_BYTES_MAX, VECTOR_BYTES_MAX } from "./kernels.ts";
 import { ListSweep } from "./list-sweep.ts";
 import { pointBytesOf, pointOf } from "./points.ts";
+import { Sketches } from "./sketches.ts";
+import { Slabs } from "./slabs.ts";
 import { StoredVectors } from "./stored-vectors.ts";
 import { VectorLists } from "./vector-lists.ts";
 import { type FieldData, type VectorQuery, VectorSearch } from "./vector-search.ts";
@@ -22,17 +27,29 @@ const ADDS_PER_STEP = 4;
 
 export class VectorField {
   readonly #data: FieldData;
+  readonly #filler: CacheFiller;
   readonly #sweep: ListSweep | undefined;
 
-  constructor(spec: VectorSpec, records: VectorParts, listLengthMax = LIST_LENGTH_MAX) {
+  constructor(
+    spec: VectorSpec,
+    records: VectorParts,
+    host: CacheHost,
+    listLengthMax = LIST_LENGTH_MAX,
+  ) {
     assert(spec.dimensions > 0, "a vector field has no dimensions");
     assert(8 * spec.dimensions <= VECTOR_BYTES_MAX, "a vector field has too many dimensions");
     const parts = new FieldParts(records);
     const pointBytes = pointBytesOf(spec);
     const isScanned = spec.algorithm === "FLAT" || pointBytes > POINT_BYTES_MAX;
     const vectors = new StoredVectors(parts, vectorBytesOf(spec), isScanned);
-    const lists = isScanned ? undefined : new VectorLists(parts, pointBytes, listLengthMax);
-    this.#data = { spec, parts, vectors, lists };
+    const sketchSlabs = new Slabs(host);
+    const listSlabs = new Slabs(host, sketchSlabs);
+    const sketches = new Sketches(spec, sketchSlabs);
+    const lists = isScanned
+      ? undefined
+      : new VectorLists(parts, pointBytes, listLengthMax, listSlabs);
+    this.#data = { spec, parts, vectors, sketches, lists };
+    this.#filler = new CacheFiller(this.#data, { lists: listSlabs, sketches: sketchSlabs }, host);
     this.#sweep =
       lists &&
       new ListSweep(parts, lists, (document) => pointOf(spec, linked(vectors.get(document))));
@@ -43,15 +60,17 @@ export class VectorField {
    * REQUIRES: the document has no vector, and isVector() accepts this one.
    */
   add(document: number, vector: Uint8Array): boolean {
-    const { spec, vectors, lists } = this.#data;
+    const { spec, vectors, sketches, lists } = this.#data;
     this.#assertLength(vector);
     const length = lists?.add(document, pointOf(spec, vector)) ?? 0;
+    sketches.discard(document);
     vectors.add(document, vector);
     return lists !== undefined && length > lists.lengthMax && length % ADDS_PER_STEP === 0;
   }
 
   /** REQUIRES: the document has a vector. */
   remove(document: number): void {
+    this.#data.sketches.discard(document);
     this.#data.vectors.remove(document);
     this.#data.lists?.remove(document);
   }
@@ -71,7 +90,13 @@ export class VectorField {
   /** Reads nothing before the first step. REQUIRES: isVector() accepts the query. */
   search(query: VectorQuery): VectorSearch {
     this.#assertLength(query.query);
+    this.#filler.noteSearch(32 * query.allowed.length);
     return new VectorSearch(this.#data, query);
+  }
+
+  /** Called when the field is no longer in use. */
+  releaseCaches(): void {
+    this.#filler.release();
   }
 
   /** Does one step of splitting and joining lists. Returns false if there was nothing to do. */

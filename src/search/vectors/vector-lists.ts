@@ -7,11 +7,14 @@
  *
  * A write only notes that a list is due. list-sweep.ts splits or joins it.
  */
+
 import { copyOf, putWord, wordAt } from "../../base/bytes/bytes.ts";
 import { type FieldParts, linked, PartNumber, resized } from "./field-parts.ts";
+import { ListCache } from "./list-cache.ts";
 import { idsOf, ListPages } from "./list-pages.ts";
 import { NearestLists } from "./nearest-lists.ts";
 import type { Point } from "./points.ts";
+import type { Slabs } from "./slabs.ts";
 
 const { DIRECTORY, HEADER, PLACES } = PartNumber;
 const PLACES_OF_PART = 64;
@@ -53,12 +56,14 @@ class MoveJournal {
 
 export class VectorLists {
   readonly pages: ListPages;
+  readonly cache: ListCache;
   readonly journal = new MoveJournal();
   readonly lengthMax: number;
   readonly #parts: FieldParts;
 
-  constructor(parts: FieldParts, pointBytes: number, lengthMax: number) {
+  constructor(parts: FieldParts, pointBytes: number, lengthMax: number, slabs: Slabs) {
     this.pages = new ListPages(parts, pointBytes);
+    this.cache = new ListCache(parts, this.pages, slabs);
     this.lengthMax = lengthMax;
     this.#parts = parts;
   }
@@ -109,7 +114,7 @@ export class VectorLists {
 
   /** Points belong to centres by L2, whatever the metric of the field is. */
   nearest(point: Point, count: number, excluded: readonly number[]): number[] {
-    return new NearestLists(this.pages, point, "L2").take(count, excluded);
+    return new NearestLists(this.cache, point, "L2").take(count, excluded);
   }
 
   centreOf(list: number): Point {

@@ -5,17 +5,21 @@
  *     lists   scans the nearest lists until it has seen enough allowed codes, and measures the candidates: the documents that
  *             their lower bound does not exclude. So a narrow filter scans more lists, and all distances are exact
  *
+ * Neither reads a vector that its sketch excludes.
+ *
  * An interrupt would end a generator. So the plan is a generator that reads no part itself: it yields tasks, which are called until
  * they return true. A task changes the search only after the read that the change needs, so it can be called again after an interrupt.
  */
+
 import { copyOf } from "../../base/bytes/bytes.ts";
 import { BOUND_DEVIATIONS, Estimator } from "./codes.ts";
 import { Distances } from "./distances.ts";
 import type { FieldParts } from "./field-parts.ts";
 import { IdHeap } from "./id-heap.ts";
-import type { ListPage, ListPages } from "./list-pages.ts";
+import type { ListCache } from "./list-cache.ts";
 import { NearestLists } from "./nearest-lists.ts";
 import { pointOf } from "./points.ts";
+import { SketchBounds, type Sketches } from "./sketches.ts";
 import type { StoredVectors } from "./stored-vectors.ts";
 import type { VectorLists } from "./vector-lists.ts";
 import type { VectorSpec } from "./vector-spec.ts";
@@ -41,6 +45,7 @@ export interface FieldData {
   readonly spec: VectorSpec;
   readonly parts: FieldParts;
   readonly vectors: StoredVectors;
+  readonly sketches: Sketches;
   /** Undefined if the field is always scanned. */
   readonly lists: VectorLists | undefined;
 }
@@ -52,6 +57,10 @@ const EFFORT = 0.28;
 const CODES_PER_HIT = 16;
 const DEFAULT_EF = 10;
 const CANDIDATES_MAX = 8192;
+/** An exact scan measures sooner: that gives it a distance which excludes nearly all further sketches. */
+const SKETCHED_CANDIDATES_MAX = 256;
+/** A filter counts as none if all that it excludes is below this share of the wanted codes. */
+const IGNORED_SHARE = 1 / 16;
 const HITS_PER_STEP = 4096;
 const HIT_BYTES = 96;
 const CANDIDATE_BYTES = 24;
@@ -75,6 +84,7 @@ export class VectorSearch {
   readonly #field: FieldData;
   readonly #query: VectorQuery;
   readonly #distances: Distances;
+  readonly #bounds: SketchBounds;
   readonly #plan: Plan;
   #task: IteratorResult<Task>;
   /** The nearest documents so far. Keys are negated distances, so the top is the farthest. */
@@ -82,15 +92,17 @@ export class VectorSearch {
   readonly #bestDocuments = new Set<number>();
   /** No hit is farther than this. */
   #distanceMax: number;
-  /** By lower bound. */
+  /** Pages of vectors by lower bound, each as its first document. */
   readonly #candidates = new IdHeap();
   /** The number of allowed codes that have been scanned. */
   #seenCount = 0;
+  #isFiltered = true;
 
   constructor(field: FieldData, query: VectorQuery) {
     this.#field = field;
     this.#query = { ...query, query: copyOf(query.query) };
     this.#distances = new Distances(field.spec, this.#query.query);
+    this.#bounds = new SketchBounds(field.spec, this.#query.query);
     this.#distanceMax = query.radius ?? Number.POSITIVE_INFINITY;
     this.#plan = this.#run();
     this.#task = this.#plan.next();
@@ -135,27 +147,62 @@ export class VectorSearch {
     return () => {
       while (first < 32 * allowed.length) {
         if (parts.isStepOver) return false;
+        if (this.#candidates.size > SKETCHED_CANDIDATES_MAX && !this.#measureCandidates())
+          return false;
         const rest = allowed[first >>> 5]! >>> (first & 31);
-        if (rest << (32 - slotCount) !== 0) this.#measurePage(first);
+        if (rest << (32 - slotCount) !== 0) this.#offerPage(first);
         first = rest === 0 ? (first | 31) + 1 : first + slotCount;
       }
-      return true;
+      return this.#measureCandidates();
     };
   }
 
-  #measurePage(first: number): void {
-    const { vectors } = this.#field;
-    const page = vectors.pageOf(first);
-    for (let document = first; document < first + vectors.slotCount; document++)
-      if (this.#isAllowed(document)) this.#measure(page, document);
+  #offerPage(first: number): void {
+    const bound = this.#boundOfPage(first);
+    // Pages without sketches are read in their order.
+    if (bound === Number.NEGATIVE_INFINITY) this.#measurePage(first);
+    else if (this.#isWithinReach(bound)) this.#candidates.push(bound, first);
   }
 
-  *#searchLists({ pages, journal, lengthMax }: VectorLists): Plan {
-    const { spec } = this.#field;
+  /** Returns the least bound that the sketches give for the allowed documents of a page. */
+  #boundOfPage(first: number): number {
+    const { parts, vectors, sketches } = this.#field;
+    let least = Number.POSITIVE_INFINITY;
+    for (let document = first; document < first + vectors.slotCount; document++)
+      if (this.#isAllowed(document))
+        least = Math.min(least, this.#bounds.of(sketches.rowOf(document)));
+    parts.countScan(vectors.slotCount * sketches.rowBytes);
+    return least;
+  }
+
+  #isWithinReach(sketchBound: number): boolean {
+    return sketchBound <= this.#distanceMax && sketchBound !== Number.POSITIVE_INFINITY;
+  }
+
+  /** Reads the page only if a sketch is within reach. */
+  #measurePage(first: number): void {
+    const { parts, vectors, sketches } = this.#field;
+    let page: Uint8Array | undefined;
+    let isRead = false;
+    for (let document = first; document < first + vectors.slotCount; document++) {
+      if (!this.#isAllowed(document)) continue;
+      if (!this.#isWithinReach(this.#bounds.of(sketches.rowOf(document)))) continue;
+      if (!isRead) page = vectors.pageOf(first);
+      isRead = true;
+      if (sketches.lacks(document)) sketches.put(document, vectors.vectorIn(page, document));
+      this.#measure(page, document);
+    }
+    parts.countScan(vectors.slotCount * sketches.rowBytes);
+  }
+
+  *#searchLists({ cache: pages, journal, lengthMax }: VectorLists): Plan {
+    const { spec, vectors } = this.#field;
     const { position } = journal;
     const point = pointOf(spec, this.#query.query);
     const estimator = new Estimator(point, { metric: spec.metric, deviations: BOUND_DEVIATIONS });
     const nearest = yield* resultOf(() => new NearestLists(pages, point, spec.metric));
+    const excludedCount = (yield* resultOf(() => vectors.extent)) - this.#query.allowedCount;
+    this.#isFiltered = excludedCount > IGNORED_SHARE * this.#codesWanted(lengthMax);
     while (this.#seenCount < this.#codesWanted(lengthMax)) {
       const list = yield* resultOf(() => nearest.next());
       if (list === undefined) break;
@@ -164,13 +211,14 @@ export class VectorSearch {
       yield this.#listScan(pages, list, estimator);
       this.#seenCount = Math.min(this.#seenCount, seenMax);
       // The first hits give a distance that excludes most further codes.
-      yield () => this.#measureCandidates(this.#query.count);
+      if (this.#best.size < this.#query.count)
+        yield () => this.#measureCandidates(this.#query.count);
+      if (this.#candidates.size > CANDIDATES_MAX / 2) yield () => this.#measureCandidates();
     }
     // A sweep may have moved documents out of a list before the scan came to it.
     const moved = journal.since(position);
     if (moved === undefined) yield this.#exactScan();
-    for (const document of moved ?? [])
-      if (this.#isAllowed(document)) this.#candidates.push(Number.NEGATIVE_INFINITY, document);
+    for (const document of moved ?? []) this.#offer(Number.NEGATIVE_INFINITY, document);
     yield () => this.#measureCandidates();
   }
 
@@ -182,20 +230,23 @@ export class VectorSearch {
     return EFFORT * lengthMax * Math.sqrt(breadth * allowedCount) + CODES_PER_HIT * hitCount;
   }
 
-  #listScan(pages: ListPages, list: number, estimator: Estimator): Task {
+  #listScan(pages: ListCache, list: number, estimator: Estimator): Task {
     let nextPage = 0;
     return () => {
       if (this.#candidates.size > CANDIDATES_MAX && !this.#measureCandidates()) return false;
       const head = pages.head(list);
       if (head === undefined) return true;
-      estimator.aim(head.centre);
+      estimator.aim(head.at);
       // If the next page is gone, the list now ends before it.
       for (
-        let page = pages.page(nextPage) ?? pages.lastPage(list);
+        let page = pages.page(nextPage) ?? pages.lastPage(head);
         page !== undefined;
         page = pages.pageBefore(page)
       ) {
-        this.#scanPage(page, estimator);
+        estimator.scan(page, this.#distanceMax, this.#offer);
+        this.#seenCount += this.#isFiltered
+          ? estimator.countIn(page, this.#query.allowed)
+          : page.count;
         nextPage = page.previous;
         if (this.#field.parts.isStepOver) return nextPage === 0;
       }
@@ -203,28 +254,19 @@ export class VectorSearch {
     };
   }
 
-  #scanPage({ codes, count }: ListPage, estimator: Estimator): void {
-    const bounds = estimator.estimate(codes);
-    const distanceMax = this.#distanceMax;
-    let seenCount = 0;
-    for (let index = 0; index < count; index++) {
-      const document = codes.idAt(index);
-      if (!this.#isAllowed(document)) continue;
-      seenCount++;
-      if (bounds[index]! <= distanceMax) this.#candidates.push(bounds[index]!, document);
-    }
-    this.#seenCount += seenCount;
-  }
+  readonly #offer = (bound: number, document: number): void => {
+    if (this.#isAllowed(document)) this.#candidates.push(bound, document);
+  };
 
   /** Measures the most promising candidates, until there are `enough` hits. Returns false if it needs another step. */
   #measureCandidates(enough = Number.POSITIVE_INFINITY): boolean {
-    const { parts, vectors } = this.#field;
+    const { parts } = this.#field;
     const candidates = this.#candidates;
     while (candidates.size > 0 && candidates.topKey <= this.#distanceMax) {
       if (this.#best.size >= enough) return true;
       if (parts.isStepOver) return false;
-      const page = vectors.pageOf(candidates.topId);
-      this.#measure(page, candidates.pop());
+      this.#measurePage(candidates.topId);
+      candidates.pop();
     }
     candidates.clear();
     return true;

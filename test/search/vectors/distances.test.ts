@@ -1,4 +1,5 @@
 /** The kernels against plain arithmetic: element types, exact distances, the rotation, and estimates from codes. */
+
 import { expect, test } from "bun:test";
 import {
   BOUND_DEVIATIONS,
@@ -8,6 +9,7 @@ import {
   Estimator,
 } from "../../../src/search/vectors/codes.ts";
 import { Distances } from "../../../src/search/vectors/distances.ts";
+import { Area, kernels } from "../../../src/search/vectors/kernels.ts";
 import { distanceOf, pointOf } from "../../../src/search/vectors/points.ts";
 import {
   encodeVector,
@@ -34,6 +36,7 @@ test.each(TYPES.flatMap((type) => METRICS.map((metric) => [type, metric] as cons
       );
       const query = model.draw();
       const hits = model.search(query);
+      expect(model.warm().search(query, { count: 1 })).toEqual(hits.slice(0, 1));
       const expected = model.expected(query);
       expect(hits.map(({ document }) => document)).toEqual(
         expected.map(({ document }) => document),
@@ -81,8 +84,11 @@ test.each(METRICS)("Estimates of %s have no bias, and their bounds seldom fail",
     const shareTooHigh = (deviations: number) => {
       const tooHigh = queries.flatMap((query) => {
         const estimator = new Estimator(query, { metric, deviations });
-        estimator.aim(centre!);
-        const results = estimator.estimate(codes);
+        const results: number[] = [];
+        kernels().bytes.set(centre!, Area.RIGHT);
+        kernels().bytes.set(codes.bytes, Area.PAGE);
+        estimator.aim(Area.RIGHT);
+        estimator.scan({ at: Area.PAGE, count: 16 }, Infinity, (result) => results.push(result));
         return points.filter((point, id) => results[id]! > distanceOf(metric, query, point));
       });
       return tooHigh.length / (queries.length * points.length);

@@ -1,6 +1,9 @@
 /** A vector field on parts in a Map, beside a model that computes distances in plain arithmetic. */
+
 import { assert } from "../../../src/base/assert.ts";
+import { DerivedMemory } from "../../../src/base/memory/derived-memory.ts";
 import { CHUNK_BYTES } from "../../../src/base/record/record.ts";
+import type { CacheHost, FillStep } from "../../../src/search/shared/cache-host.ts";
 import {
   FieldParts,
   PartNumber,
@@ -8,6 +11,7 @@ import {
 } from "../../../src/search/vectors/field-parts.ts";
 import { idsOf } from "../../../src/search/vectors/list-pages.ts";
 import { pointBytesOf } from "../../../src/search/vectors/points.ts";
+import { Slabs } from "../../../src/search/vectors/slabs.ts";
 import { VectorField } from "../../../src/search/vectors/vector-field.ts";
 import { VectorLists } from "../../../src/search/vectors/vector-lists.ts";
 import type {
@@ -30,6 +34,7 @@ class MapParts implements VectorParts {
   #lentBytes = 0;
   #interruptAt = -1;
   callCount = 0;
+  hasWrites = false;
 
   read(number: number): Uint8Array | undefined {
     this.#noteCall();
@@ -43,6 +48,7 @@ class MapParts implements VectorParts {
   write(number: number, bytes: Uint8Array | undefined): void {
     this.#noteCall();
     assert(bytes === undefined || bytes.length <= CHUNK_BYTES, "a part is too long");
+    this.hasWrites = true;
     if (!this.#undo.has(number)) this.#undo.set(number, this.records.get(number));
     this.#set(number, bytes && new Uint8Array(bytes));
   }
@@ -54,6 +60,7 @@ class MapParts implements VectorParts {
   /** Runs `work` until its call number `interruptAt` or its end, and takes all writes back. */
   abort(interruptAt: number, work: () => unknown): void {
     this.#undo.clear();
+    this.hasWrites = false;
     this.#interruptAt = this.callCount + interruptAt;
     try {
       work();
@@ -86,7 +93,10 @@ export interface SearchOptions
   readonly filter?: (document: number) => boolean;
 }
 
-export class ModelField {
+export class ModelField implements CacheHost {
+  readonly account = { limitBytes: 1 << 30 };
+  readonly memory = new DerivedMemory(this.account);
+  readonly #fillSteps = new Set<FillStep>();
   readonly spec: VectorSpec;
   readonly random: SimRandom;
   readonly parts = new MapParts();
@@ -103,13 +113,57 @@ export class ModelField {
       new FieldParts(this.parts),
       pointBytesOf(this.spec),
       LIST_LENGTH_MAX,
+      new Slabs(this),
     );
     this.field = this.open();
   }
 
   /** Returns the field as another node would have it. */
   open(): VectorField {
-    return new VectorField(this.spec, this.parts, LIST_LENGTH_MAX);
+    return new VectorField(this.spec, this.parts, this, LIST_LENGTH_MAX);
+  }
+
+  /** Does what a store does when its role changes. */
+  changeWriter(field: VectorField): void {
+    this.memory.clear();
+    this.#fillSteps.clear();
+    this.field = field;
+  }
+
+  get mayFill(): boolean {
+    return !this.parts.hasWrites;
+  }
+
+  fillLater(step: FillStep): void {
+    this.#fillSteps.add(step);
+  }
+
+  /** Does a step of each background work. Returns true if there is more. */
+  stepFills(): boolean {
+    for (const step of this.#fillSteps) if (!this.unit(step)) this.#fillSteps.delete(step);
+    return this.#fillSteps.size > 0;
+  }
+
+  /** Has the caches filled, without a step of a search. */
+  warm(): this {
+    this.begin(this.draw());
+    for (let steps = 0; this.stepFills(); steps++)
+      assert(steps < STEPS_MAX, "the fill does not end");
+    return this;
+  }
+
+  /** Empties the caches, and leaves them room for `bytes`. */
+  limitCaches(bytes: number): this {
+    this.memory.clear();
+    this.memory.shrink(1);
+    this.memory.restore(bytes);
+    return this;
+  }
+
+  callsOf(work: () => unknown): number {
+    const before = this.parts.callCount;
+    work();
+    return this.parts.callCount - before;
   }
 
   /** Returns a vector near others of its topic. All element types hold it exactly. */
@@ -139,6 +193,7 @@ export class ModelField {
   unit<Result>(work: () => Result): Result {
     while (this.random.chance(this.abortChance))
       this.parts.abort(this.random.magnitude(1, 400), work);
+    this.parts.hasWrites = false;
     return work();
   }
 

@@ -16,12 +16,6 @@ function recallOf(model: ModelField, options?: SearchOptions): number {
   return areFound.filter(Boolean).length / areFound.length;
 }
 
-function callsOf({ parts }: ModelField, work: () => unknown): number {
-  const before = parts.callCount;
-  work();
-  return parts.callCount - before;
-}
-
 describe("A search of lists", () => {
   test.each([
     { metric: "L2", type: "FLOAT64", dimensions: 2 },
@@ -36,9 +30,9 @@ describe("A search of lists", () => {
     expect(recallOf(model, { filter: (document) => document % 47 === 0 })).toBe(1);
     const radius = model.expected(query, { count: 100 }).at(-1)!.distance;
     expect(recallOf(model, { count: 1e6, radius })).toBeGreaterThan(0.95);
-    const calls = callsOf(model, () => model.search(query));
+    const calls = model.limitCaches(0).callsOf(() => model.search(query));
     expect(calls).toBeLessThan(250);
-    expect(callsOf(model, () => model.search(query, { efRuntime: 100 }))).toBeGreaterThan(calls);
+    expect(model.callsOf(() => model.search(query, { efRuntime: 100 }))).toBeGreaterThan(calls);
     expect(model.search(query, { count: 0 })).toEqual([]);
   });
 
@@ -53,9 +47,9 @@ describe("A search of lists", () => {
   });
 
   test.each([600, 4000])("misses none of %d documents that a sweep moves meanwhile", (count) => {
-    const model = new ModelField({ dimensions: 4 }).fill(count);
+    const model = new ModelField({ dimensions: 4 }).limitCaches(0).fill(count);
     const query = model.draw();
-    const searches = [5, 8, 12].map((interruptAt) => {
+    const searches = [6, 9, 13].map((interruptAt) => {
       const search = model.begin(query, EVERYTHING);
       model.parts.abort(interruptAt, () => search.step());
       return search;
@@ -118,7 +112,7 @@ describe.each(["FLAT", "HNSW"] as const)("A field of %s", (algorithm) => {
         if (model.vectors.has(document)) model.remove(document);
         if (random.chance(0.8)) model.add(document, model.draw(turn >> 8));
         if (random.chance(0.2)) model.unit(() => model.field.sweep());
-        if (random.chance(0.05)) model.field = random.pick(writers);
+        if (random.chance(0.05)) model.changeWriter(random.pick(writers));
         if (turn % 250 !== 0) continue;
         const query = model.draw();
         expect(model.check()).toEqual([]);
