@@ -3,13 +3,14 @@
  * the server, whose reply is printed.
  */
 
+import { CommandDocs } from "../../base/text/command-docs.ts";
 import { bareReply, hasTextReply, terminalReply } from "../../resp/reply-text.ts";
 import type { FollowingClient } from "../client/following-client.ts";
+import { listOf } from "../client/reply-value.ts";
 import { errorOf, formatAddress } from "../client/resp-client.ts";
 import { slotReport } from "../client/slot-report.ts";
 import type { ToolEnvironment } from "../environment.ts";
 import { ToolError } from "../tool-error.ts";
-import { CommandDocs } from "./command-docs.ts";
 
 /** Commands after which the server keeps sending. */
 const LISTENING = ["monitor", "subscribe", "psubscribe", "ssubscribe"];
@@ -94,7 +95,7 @@ export class CliSession {
   }
 
   async #readDocs(): Promise<CommandDocs> {
-    this.#docs ??= await CommandDocs.read(this.#client);
+    this.#docs ??= new CommandDocs(listOf(await this.#client.lookUp(["COMMAND", "DOCS"])));
     return this.#docs;
   }
 

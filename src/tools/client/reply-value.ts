@@ -1,5 +1,7 @@
 /** Replies of RESP2 as values, decoded by redis-parser; for tools that read replies rather than show them. */
+
 import RedisParser from "redis-parser";
+import { replyMapOf } from "../../base/text/reply-map.ts";
 import { CLUSTER_HINT, PASSWORD_HINT, ToolError } from "../tool-error.ts";
 
 export type ReplyValue = string | number | null | Error | readonly ReplyValue[];
@@ -40,13 +42,7 @@ export function listOf(reply: Buffer): readonly ReplyValue[] {
   return Array.isArray(value) ? value : [];
 }
 
-/** An array of names and values as RESP2 sends a map. */
-export function mapOf(value: ReplyValue | undefined): ReadonlyMap<string, ReplyValue> {
-  const map = new Map<string, ReplyValue>();
-  if (!Array.isArray(value)) return map;
-  for (let at = 0; at + 1 < value.length; at += 2) map.set(`${value[at]}`, value[at + 1]);
-  return map;
-}
+export const mapOf = replyMapOf<ReplyValue>;
 
 /** The fields of INFO and CLUSTER INFO. */
 export function infoFields(text: string): ReadonlyMap<string, string> {

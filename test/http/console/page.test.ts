@@ -5,6 +5,7 @@ import { HttpServer } from "../http-server.ts";
 import { ConsoleBrowser, HAS_CHROMIUM } from "./browser.ts";
 import { editsKey } from "./keys-scenarios.ts";
 import { warnsOfFullDisk } from "./overview-scenarios.ts";
+import { searchesIndex } from "./search-scenarios.ts";
 import { logsInAndOut, runsCommands, showsSlowLogAndClients } from "./tool-scenarios.ts";
 
 setDefaultTimeout(180_000);
@@ -29,6 +30,7 @@ describe.skipIf(!HAS_CHROMIUM)("the console in a browser", () => {
   test("the command line answers as redis-cli, and asks before FLUSHDB", () =>
     runsCommands(page, server));
   test("the slow log is reset, and a client is killed", () => showsSlowLogAndClients(page, server));
+  test("an index shows its last error, and a query its pages", () => searchesIndex(page, server));
   test("a key shows as text and is edited, but not by a reader", () => editsKey(page, server));
   test("the overview has figures, and warns of a full disk", () => warnsOfFullDisk(page, server));
 });

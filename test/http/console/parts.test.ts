@@ -9,6 +9,7 @@ import {
   bytesOfText,
   isText,
   showBytes,
+  showEscaped,
   textOfBytes,
 } from "../../../src/http/console/page/bytes.ts";
 import { ConsoleTerminal } from "../../../src/http/console/page/command-line/terminal.ts";
@@ -25,6 +26,14 @@ test.each([
 ])("bytes %j are shown as %j", (bytes, shown, isEditable) => {
   expect([showBytes(bytes), isText(bytes)]).toEqual([shown, isEditable]);
   if (isEditable) expect(bytesOfText(textOfBytes(bytes))).toBe(bytes);
+});
+
+test.each([
+  ["gr\\xc3\\xb6\\xc3\\x9fe \\xf0\\x9f\\x98\\x80\\xff", "größe 😀\\xff"],
+  ["\\\\xc3\\xb6", "\\\\xc3\\xb6"],
+  ["\\xe2\\x80\\xae", "\\xe2\\x80\\xae"],
+])("the printed reply %s is shown as %s", (printed, shown) => {
+  expect(showEscaped(printed)).toBe(shown);
 });
 
 test("microsText has three digits", () => {
@@ -110,6 +119,7 @@ describe("ConsoleTerminal", () => {
           replies: given.map((text) => ({ text, isError: text.includes("99") })),
         });
       },
+      readDocs: () => Promise.resolve([]),
       confirm: () => Promise.resolve(isAgreed),
       onChange: () => undefined,
     });

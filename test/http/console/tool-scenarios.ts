@@ -61,6 +61,15 @@ export async function runsCommands(page: Page, server: HttpServer): Promise<void
   await page.getByText("(not run)").waitFor();
   expect(`${await server.ask("INFO", "keyspace")}`).toContain("db9:");
   expect(await replyTo(page, "GET 'my list'")).toStartWith("(error) WRONGTYPE");
+  expect(await replyTo(page, "ECHO größe")).toBe('"größe"');
+  expect(await replyTo(page, "help lrange")).toContain("LRANGE key start stop");
+  const field = page.getByRole("textbox", { name: "Command" });
+  for (const [typed, completed] of Object.entries({ hinc: "hincrby", "CONFIG G": "CONFIG GET " })) {
+    await field.fill(typed);
+    await page.keyboard.press("Tab");
+    expect(await field.inputValue()).toBe(completed);
+  }
+  await page.getByText("CONFIG GET parameter").waitFor();
   await screenshot(page, "command-line");
 }
 

@@ -11,6 +11,7 @@ import { KeysPage } from "./keys/keys-page.tsx";
 import { type ConsoleLink, useLink } from "./link.ts";
 import { LoginForm } from "./login.tsx";
 import { OverviewPage } from "./overview/overview-page.tsx";
+import { SearchPage } from "./search/search-page.tsx";
 import { SlowLogPage } from "./slowlog/slowlog-page.tsx";
 import { switchTheme, useTheme } from "./theme.ts";
 import { Button, Empty, Notice } from "./ui/parts.tsx";
@@ -26,6 +27,7 @@ const PAGES: readonly PageEntry[] = [
   // Data and cluster.
   { path: "overview", title: "Overview", Page: OverviewPage },
   { path: "keys", title: "Keys", Page: KeysPage },
+  { path: "search", title: "Search", Page: SearchPage },
   { path: "actions", title: "Actions", Page: ActionsPage },
 
   // Tools.

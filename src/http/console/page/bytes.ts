@@ -29,6 +29,14 @@ export function showBytes(bytes: string): string {
   });
 }
 
+/** Takes a reply as redis-cli prints it, and turns the escaped bytes that showBytes() shows as text into that text. */
+export function showEscaped(printed: string): string {
+  const byteOf = (escaped: string) => String.fromCharCode(Number.parseInt(escaped.slice(2), 16));
+  return printed.replace(/\\\\|\\x[c-f][\da-f](?:\\x[89ab][\da-f]){1,3}/g, (part) =>
+    showBytes(part.replace(/\\x../g, byteOf)),
+  );
+}
+
 export function bytesOfText(text: string): string {
   let bytes = "";
   for (const byte of new TextEncoder().encode(text)) bytes += String.fromCharCode(byte);

@@ -1,6 +1,6 @@
 /** The command line. Its output and history last until the page is loaded again or the user changes; neither is stored. */
 import { useEffect, useLayoutEffect, useReducer, useRef, useState } from "preact/hooks";
-import { call, useSession } from "../api.ts";
+import { call, isErrorReply, run, useSession } from "../api.ts";
 import { NodeSelect, useNodes } from "../ui/node-choice.tsx";
 import { Button, Card, Confirm } from "../ui/parts.tsx";
 import { ConsoleTerminal } from "./terminal.ts";
@@ -18,6 +18,11 @@ class KeptTerminal {
   render: () => void = () => undefined;
   readonly terminal = new ConsoleTerminal({
     send: (body, signal) => call("lines", body, signal),
+    async readDocs() {
+      const [reply] = await run([["COMMAND", "DOCS"]]);
+      if (isErrorReply(reply)) throw new Error(reply.error);
+      return reply;
+    },
     onChange: () => this.render(),
     confirm: (command) =>
       new Promise((resolve) => {
@@ -33,6 +38,11 @@ class KeptTerminal {
 
   constructor(user: string) {
     this.user = user;
+    // `help NAME` tries again, and shows the error.
+    this.terminal.loadDocs().then(
+      () => this.render(),
+      () => undefined,
+    );
   }
 }
 
@@ -49,16 +59,29 @@ function LineInput({
   /** How many lines back the history is shown, and what was typed before. */
   const recalled = useRef({ back: 0, draft: "" });
   useEffect(() => input.current!.focus(), []);
+  const [typed, setTyped] = useState("");
+  const show = (line: string) => {
+    input.current!.value = line;
+    setTyped(line);
+  };
+  const complete = (event: KeyboardEvent) => {
+    const line = terminal.completed(input.current!.value);
+    // With nothing to add, Tab leaves the field.
+    if (line === input.current!.value) return;
+    event.preventDefault();
+    show(line);
+  };
   const recall = (step: number) => {
     const { history } = terminal;
     const field = input.current!;
     const draft = recalled.current.back === 0 ? field.value : recalled.current.draft;
     const back = Math.max(0, Math.min(history.length, recalled.current.back + step));
     recalled.current = { back, draft };
-    field.value = back === 0 ? draft : history.at(-back)!;
+    show(back === 0 ? draft : history.at(-back)!);
   };
   const onKeyDown = (event: KeyboardEvent) => {
     if (event.key === "Escape") terminal.stop();
+    if (event.key === "Tab" && !event.shiftKey) complete(event);
     if (event.key !== "ArrowUp" && event.key !== "ArrowDown") return;
     event.preventDefault();
     recall(event.key === "ArrowUp" ? 1 : -1);
@@ -67,7 +90,7 @@ function LineInput({
     event.preventDefault();
     const line = input.current!.value.trim();
     if (line === "" || terminal.isBusy) return;
-    input.current!.value = "";
+    show("");
     recalled.current.back = 0;
     void terminal.enter(line, prompt);
   };
@@ -81,12 +104,17 @@ function LineInput({
         autocomplete="off"
         autocapitalize="off"
         spellcheck={false}
+        aria-describedby="terminal-hint"
+        onInput={(event) => setTyped(event.currentTarget.value)}
         onKeyDown={onKeyDown}
       />
       {terminal.isBusy && <Button onClick={() => terminal.stop()}>Stop</Button>}
       <Button type="submit" kind="primary" aria-disabled={terminal.isBusy}>
         Run
       </Button>
+      <p id="terminal-hint" class="terminal-hint mono muted">
+        {terminal.hintOf(typed)}
+      </p>
     </form>
   );
 }

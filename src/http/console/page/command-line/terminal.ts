@@ -3,12 +3,15 @@
  *
  * Each line runs on a new connection. So SELECT is remembered here, and the lines after MULTI wait here until EXEC sends them all.
  */
+import { CommandDocs } from "../../../../base/text/command-docs.ts";
 import type { LinesAnswer } from "../../api/answers.ts";
+import { showEscaped } from "../bytes.ts";
 
 const ENTRIES_MAX = 200;
 /** Earlier replies are dropped beyond this number of characters. */
 const OUTPUT_LENGTH_MAX = 2_000_000;
-const HELP = `Type a command as in redis-cli; "…" takes \\n and \\xNN. Up and down recall earlier lines.
+const HELP = `Type a command as in redis-cli; "…" takes \\n and \\xNN. Up and down recall earlier lines, and Tab completes a name.
+  help NAME        describes a command
   SELECT n         changes the database
   MULTI … EXEC     the lines wait in this page, and EXEC sends them together
   clear            empties the output
@@ -33,6 +36,8 @@ export interface TerminalHost {
     body: { lines: string[]; nodeId?: string; database: number; isConfirmed: boolean },
     signal: AbortSignal,
   ): Promise<LinesAnswer>;
+  /** Returns the reply to COMMAND DOCS. Rejects if that is an error. */
+  readDocs(): Promise<unknown>;
   /** Asks the user whether the command is to run. */
   confirm(command: string): Promise<boolean>;
   onChange(): void;
@@ -52,6 +57,7 @@ export class ConsoleTerminal {
   readonly #host: TerminalHost;
   #running: AbortController | undefined = undefined;
   #nextId = 0;
+  #docs: CommandDocs | undefined = undefined;
 
   constructor(host: TerminalHost) {
     this.#host = host;
@@ -65,6 +71,29 @@ export class ConsoleTerminal {
     return `${address}${this.database === 0 ? "" : `[${this.database}]`}${this.queued ? "(TX)" : ""}>`;
   }
 
+  /** Until this has succeeded, there are no hints and no completions. */
+  async loadDocs(): Promise<CommandDocs> {
+    this.#docs ??= new CommandDocs(await this.#host.readDocs());
+    return this.#docs;
+  }
+
+  /** Returns the line with all that the commands which it may become have in common. */
+  completed(line: string): string {
+    const names = this.#docs?.complete(line) ?? [];
+    const [first = line] = names;
+    if (names.length === 1) return `${first} `;
+    let length = line.length;
+    while (length < first.length && first[length] === names.at(-1)![length]) length++;
+    return line + first.slice(line.length, length);
+  }
+
+  /** Returns the commands that the line may become, or the arguments of its command. */
+  hintOf(line: string): string {
+    if (line === "" || this.#docs === undefined) return "";
+    const names = this.#docs.complete(line);
+    return names.length > 1 ? names.join(", ") : (this.#docs.syntax(names[0] ?? line) ?? "");
+  }
+
   /** REQUIRES: not busy. */
   async enter(line: string, prompt: string): Promise<void> {
     const name = /^["']?([^\s"']*)/.exec(line)![1]!.toLowerCase();
@@ -72,7 +101,8 @@ export class ConsoleTerminal {
     if (name === "clear") return this.clear();
     const entry: TerminalEntry = { id: this.#nextId++, prompt, line, reply: undefined };
     this.entries = [...this.entries, entry].slice(-ENTRIES_MAX);
-    entry.reply = this.#answerHere(name, line) ?? (await this.#run(name, line));
+    if (name === "help") entry.reply = await this.#help(line.split(/\s+/).slice(1).join(" "));
+    else entry.reply = this.#answerHere(name, line) ?? (await this.#run(name, line));
     let length = 0;
     const dropped = this.entries.findLastIndex(({ reply }) => {
       length += reply?.text.length ?? 0;
@@ -92,8 +122,17 @@ export class ConsoleTerminal {
     this.#running?.abort();
   }
 
+  async #help(command: string): Promise<TerminalReply> {
+    if (command === "") return said(HELP);
+    try {
+      const text = (await this.loadDocs()).help(command);
+      return said(text || `(error) There is no command ${command}.`, text === "");
+    } catch (error) {
+      return said(`(error) ${(error as Error).message}`, true);
+    }
+  }
+
   #answerHere(name: string, line: string): TerminalReply | undefined {
-    if (name === "help") return said(HELP);
     if (name === "watch") return said(NO_WATCH, true);
     if (this.queued === undefined || name === "exec") return undefined;
     if (name === "multi") return said("(error) ERR MULTI calls can not be nested", true);
@@ -123,7 +162,7 @@ export class ConsoleTerminal {
       if (name === "multi" && !last.isError) this.queued = [line];
       // The errors of queued lines say why EXEC has failed.
       const shown = answer.replies.filter((reply) => reply.isError || reply === last);
-      return said(shown.map(({ text }) => text).join("\n"), last.isError);
+      return said(shown.map(({ text }) => showEscaped(text)).join("\n"), last.isError);
     } catch (error) {
       if (signal.aborted) return said("(stopped; the command may have run)");
       const isUnanswered = (error as { status?: number }).status === 0;

@@ -1,6 +1,5 @@
 /** What the server says of its commands (COMMAND DOCS), for completion and help. */
-import type { FollowingClient } from "../client/following-client.ts";
-import { listOf, mapOf, type ReplyValue } from "../client/reply-value.ts";
+import { replyMapOf } from "./reply-map.ts";
 
 interface CommandDoc {
   readonly summary: string;
@@ -11,8 +10,8 @@ interface CommandDoc {
 }
 
 /** `key`, `[EX seconds | PX milliseconds]`, `key value [key value …]`. */
-function argumentSyntax(value: ReplyValue): string {
-  const argument = mapOf(value);
+function argumentSyntax(value: unknown): string {
+  const argument = replyMapOf(value);
   const flags = listElements(argument.get("flags"));
   const inner = listElements(argument.get("arguments")).map(argumentSyntax);
   const token = argument.get("token");
@@ -26,25 +25,21 @@ function argumentSyntax(value: ReplyValue): string {
   return flags.includes("optional") ? `[${text}]` : text;
 }
 
-function listElements(value: ReplyValue | undefined): readonly ReplyValue[] {
+function listElements(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }
 
 export class CommandDocs {
   readonly #commands = new Map<string, CommandDoc>();
 
-  private constructor(reply: ReplyValue) {
+  /** Takes the decoded reply in RESP2. */
+  constructor(reply: unknown) {
     this.#add(reply);
   }
 
-  static async read(client: FollowingClient): Promise<CommandDocs> {
-    const reply = await client.lookUp(["COMMAND", "DOCS"]);
-    return new CommandDocs(listOf(reply));
-  }
-
-  #add(reply: ReplyValue | undefined): void {
-    for (const [name, value] of mapOf(reply)) {
-      const doc = mapOf(value);
+  #add(reply: unknown): void {
+    for (const [name, value] of replyMapOf(reply)) {
+      const doc = replyMapOf(value);
       this.#commands.set(name.replace("|", " ").toUpperCase(), {
         summary: `${doc.get("summary") ?? ""}`,
         since: `${doc.get("since") ?? ""}`,
@@ -63,6 +58,13 @@ export class CommandDocs {
       .filter((name) => name.startsWith(typed) && name.split(" ").length === words)
       .sort()
       .map((name) => (line === line.toLowerCase() ? name.toLowerCase() : name));
+  }
+
+  /** Returns the name and the arguments of the command that the line begins with. */
+  syntax(line: string): string | undefined {
+    const [first = "", second] = line.toUpperCase().split(/ +/, 2);
+    const name = [`${first} ${second}`, first].find((each) => this.#commands.has(each));
+    return name && `${name} ${this.#commands.get(name)!.syntax}`;
   }
 
   /** What HELP prints of a command, or of all that begin with its name; empty: there is none. */
