@@ -1,4 +1,6 @@
 /** What commands need so that the nodes of a plain cluster look like one server. In a sharded cluster each node stands for itself. */
+import type { TopologyNode } from "../cluster/topology.ts";
+import type { Client } from "./client.ts";
 import type { Script } from "./lua/script.ts";
 
 export interface NodeAnswer {
@@ -15,6 +17,8 @@ export interface OtherNodes {
   writerIndex(): Promise<number | undefined>;
   /** Returns the reply of this set's writer, in RESP2; undefined if that is this node, or does not answer. For both modes. */
   askWriter(...words: string[]): Promise<Buffer | undefined>;
+  /** Has a node run the client's command as its user, and never repeats it. Returns undefined if no reply comes. For both modes. */
+  passOn(to: TopologyNode, client: Client, usersVersion: number): Promise<Buffer | undefined>;
 }
 
 /** Implemented by routing/pubsub/shared-state.ts. Broker.holdReply() waits until the other nodes have a change. */

@@ -1,14 +1,17 @@
 /** Sends a request to all other nodes, for the commands that concern the clients of a whole plain cluster. */
+
 import type { Clock } from "../base/clock.ts";
 import { Refusal } from "../base/reply-errors.ts";
 import type { TopologyNode } from "../cluster/topology.ts";
+import type { Client } from "../execution/client.ts";
 import type { NodeAnswer, OtherNodes } from "../execution/other-nodes.ts";
 import { PLAIN_SLOT } from "../execution/router.ts";
-import { encodeWords } from "../resp/request-encoder.ts";
+import { encodeRequest, encodeWords } from "../resp/request-encoder.ts";
 import { askNode, type RoutedNode } from "./forward-unit.ts";
 
 /** The longest time for which a silent node holds up a command. */
 const ANSWER_MS_MAX = 2000;
+const PASSED_ON_MS_MAX = 10_000;
 const MINUS = 0x2d;
 
 type AskingNode = Pick<RoutedNode, "id" | "topology" | "forwarder">;
@@ -42,6 +45,30 @@ export class NodeQuestions implements OtherNodes {
 
   askWriter(...words: string[]): Promise<Buffer | undefined> {
     return this.#askFor(this.#writer, words);
+  }
+
+  async passOn(
+    to: TopologyNode,
+    { request, reply, user, address }: Client,
+    version: number,
+  ): Promise<Buffer | undefined> {
+    const bytes = [Buffer.concat(encodeRequest(request))];
+    // The caller is within a unit.
+    await undefined;
+    return new Promise((resolve) => {
+      const timer = this.#clock.after(PASSED_ON_MS_MAX, () => resolve(undefined));
+      askNode(this.#node.forwarder, to, {
+        slot: PLAIN_SLOT,
+        protocol: reply.protocol === 3 ? 3 : 2,
+        ...(this.#node.topology.isPlain && { database: 0 }),
+        ...(!user.isUnrestricted && { user: { name: user.name, version, address } }),
+        bytes,
+        settle(outcome) {
+          timer.cancel();
+          resolve(outcome.kind === "reply" ? Buffer.from(outcome.bytes) : undefined);
+        },
+      });
+    });
   }
 
   get #writer(): TopologyNode | undefined {

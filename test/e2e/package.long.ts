@@ -25,7 +25,9 @@ async function run(directory: string, ...words: string[]): Promise<string> {
 async function expectSearchWorks(connection: RawConnection): Promise<void> {
   const ask = (line: string) => askValue(connection, ...line.split(","));
   await ask("FT.CREATE,i,SCHEMA,t,TEXT,v,VECTOR,HNSW,6,TYPE,FLOAT32,DIM,1,DISTANCE_METRIC,L2");
-  await ask("HSET,h,t,walking,v,AAAA");
+  await ask("FT.CREATE,de,LANGUAGE,german,SCHEMA,de,TEXT");
+  await ask("HSET,h,t,walking,v,AAAA,de,kindern");
+  expect(await ask("FT.SEARCH,de,kinder,NOCONTENT")).toEqual([1, "h"]);
   const query = "FT.SEARCH,i,walks=>[KNN 1 @v $q],NOCONTENT,DIALECT,2,PARAMS,2,q,BBBB";
   expect(await ask(query)).toEqual([1, "h"]);
   await ask("DEL,h");

@@ -13,6 +13,7 @@ import {
 } from "../support/raw-connection.ts";
 import {
   blobOf,
+  KM_PER_DEGREE,
   type PlainDocument,
   randomDocument,
   randomQuery,
@@ -114,6 +115,14 @@ function randomQuestion(random: SimRandom, index: IndexName): Question {
       command: commandOf("FT.SEARCH", text, "NOCONTENT LIMIT 0 10000"),
       expected: (found) => [found.length, found.map(([key]) => key)],
       shown: ([total, ...keys]) => [total, keys.sort()],
+    },
+    {
+      command: commandOf("FT.SEARCH", text, `GEOFILTER place 0 0 ${50 * count} km LIMIT 0 0`),
+      expected: (found) => [
+        found.filter(
+          ([, { place = "" }]) => Math.abs(Number.parseFloat(place)) * KM_PER_DEGREE < 50 * count,
+        ).length,
+      ],
     },
     {
       command: commandOf("FT.SEARCH", text, `SORTBY n DESC RETURN 1 tags LIMIT ${offset} ${count}`),

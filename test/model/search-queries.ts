@@ -38,7 +38,7 @@ const TAGS = [
 ];
 const NUMBERS = [-1e9, -2.5, -1, 0, 0.5, 1, 2, 3, 1e15];
 /** On the equator. */
-const KM_PER_DEGREE = 111.2;
+export const KM_PER_DEGREE = 111.2;
 
 export function schemaOf(isJson: boolean): string[] {
   const vector = `VECTOR ${isJson ? "HNSW" : "FLAT"} 6 TYPE FLOAT32 DIM 2 DISTANCE_METRIC L2`;
@@ -80,6 +80,21 @@ const wordsOf = ({ text = "" }: PlainDocument) =>
     .split(/[, ]+/)
     .filter((word) => word !== "the");
 
+function nearLeaf(random: SimRandom): [string, PlainQuery["matches"]] {
+  const families = random.shuffle([...FAMILIES]).slice(0, 2);
+  const [slop, isInOrder] = [random.below(3), random.chance(0.5)];
+  const isNear = (step: number) => Math.abs(step) - 1 <= slop && (step > 0 || !isInOrder);
+  return [
+    `(${families.map((family) => random.pick(family)).join(" ")})=>{$slop: ${slop}; $inorder: ${isInOrder}}`,
+    (document) => {
+      const [ones, others] = families.map((family) =>
+        wordsOf(document).flatMap((word, at) => (family.includes(word) ? at : [])),
+      );
+      return ones!.some((one) => others!.some((other) => isNear(other - one)));
+    },
+  ];
+}
+
 function randomLeaf(random: SimRandom): PlainQuery {
   const [word, other] = [random.pick(WORDS), random.pick(WORDS)];
   const [least, most] = [random.pick(NUMBERS), random.pick(NUMBERS)];
@@ -99,6 +114,9 @@ function randomLeaf(random: SimRandom): PlainQuery {
     ],
     [`@text:${word.slice(0, 3)}*`, hasWord((each) => each.startsWith(word.slice(0, 3)))],
     ["*alk", hasWord((each) => each.endsWith("alk"))],
+    ["w'?al*s'", hasWord((each) => /^.al.*s$/.test(each))],
+    ["@tags:{w'R?d*r'}", hasTag((each) => each === "redder")],
+    nearLeaf(random),
     ["%walk%", hasWord((each) => ["walk", "walks", "wall", "talk"].includes(each))],
     [
       `"${word} ${other}"`,

@@ -51,9 +51,7 @@ test("each command without keys is refused in its place, or is known to be right
       `:${index + 1}\r\n`,
       bulk(`${index + 1}`),
     ]);
-    const isRefused = /in a transaction on another node|needs other nodes|only the nodes/.test(
-      own!,
-    );
+    const isRefused = /in a transaction on another node|outside of MULTI|only the nodes/.test(own!);
     if (!isRefused && !spec.name.endsWith("|help")) forwarded.push(spec.name);
     client.close();
   }

@@ -54,6 +54,15 @@ test("FT.TAGVALS has the tags of all sets, each once", async () => {
   ]);
 });
 
+test("a set sends FT.TAGVALS only the rows with a new tag", async () => {
+  await ask(client, ...Array.from({ length: 50 }, (_, n) => `HSET t:more${n} t a`));
+  const asked = spyOn(fixture.cluster.writer(0).server.context.cluster!.keys, "askSets");
+  await ask(client, "FT.TAGVALS tagged t");
+  const answers = await asked.mock.results.at(-1)!.value;
+  asked.mockRestore();
+  expect(`${answers}`.match(/"key"/g)).toHaveLength(2);
+});
+
 test("a query has no partial result while no set serves a slot, or two do", async () => {
   const { cluster } = fixture;
   const count = async (timeoutMs: number) =>

@@ -42,6 +42,8 @@ export const MODULES_FORMAT = 5;
 
 /** A log with a search index has this format: an older writer would change documents and not the index. */
 export const SEARCH_FORMAT = 6;
+/** An index with LANGUAGE, FILTER or SCORE_FIELD needs this format: an older writer would ignore them. */
+export const SEARCH_RULES_FORMAT = 7;
 
 /** Tables with name blocks or compressed long values need this format (lsm/table/table-format.ts). */
 export const NAMES_FORMAT = 7;

@@ -1,6 +1,5 @@
 /** The commands that change the catalog: FT.CREATE, FT.ALTER, FT.DROPINDEX, and those of aliases. */
 
-import { SEARCH_FORMAT } from "../../base/record/formats.ts";
 import { CommandError, Refusal } from "../../base/reply-errors.ts";
 import { READ, WRITE } from "../../execution/access/rules.ts";
 import type { CommandContext, Handler, Handlers } from "../../execution/handler.ts";
@@ -8,6 +7,7 @@ import {
   type CatalogEntry,
   checkCatalog,
   findDefinition,
+  formatOfEntries,
   type IndexCatalog,
   type IndexDefinition,
   isDeletion,
@@ -178,7 +178,7 @@ function changing(change: CatalogChange): Handler {
     if (isAnsweredHere(context)) indexesOf(store).merge(entries);
     else {
       // Definitions go to every replica set, so it is not enough that one log has their format.
-      const refusal = store.log.refusalOfFormat(SEARCH_FORMAT);
+      const refusal = store.log.refusalOfFormat(formatOfEntries(entries));
       if (refusal !== undefined) throw refusal;
       client.work.isInDoubt = true;
       answersOf(context, { entries });

@@ -8,6 +8,7 @@ import type { IndexFailure } from "../../search/index/search-index.ts";
 import { positionsOf } from "../../store/keyspace/scan.ts";
 import type { Store } from "../../store/store.ts";
 import { FILLED } from "../../store/types/streams/index-root.ts";
+import { cursorCountsOf } from "./cursors.ts";
 import { UNKNOWN_INDEX } from "./definitions.ts";
 import { hasRights, requireRights } from "./index-rights.ts";
 import {
@@ -143,7 +144,7 @@ export function info(context: CommandContext): void {
   const definition = definitionOf(context, request.latin1(1));
   if (definition === undefined) throw UNKNOWN_INDEX;
   requireRights(context, definition);
-  const { name, isJson, prefixes, score, fields, stopWords } = definition;
+  const { name, isJson, prefixes, score, fields, stopWords, language } = definition;
   const sets = isAnsweredHere(context)
     ? [figuresOf(store, name)]
     : store.prepare(() => figuresOfSets(context, name), "figures");
@@ -155,6 +156,7 @@ export function info(context: CommandContext): void {
     index_definition: {
       key_type: isJson ? "JSON" : "HASH",
       prefixes: [...prefixes],
+      ...(language !== undefined && { default_language: language }),
       default_score: double(score),
     },
     attributes: fields.map((field) => attributeOf(field, reply.protocol)),
@@ -179,7 +181,7 @@ export function info(context: CommandContext): void {
       ...zeros(double(0), "bytes_collected total_ms_run total_cycles average_cycle_time_ms"),
       ...zeros(double(0), "last_run_time_ms gc_numeric_trees_missed gc_blocks_denied"),
     },
-    cursor_stats: zeros(0, "global_idle global_total index_capacity index_total"),
+    cursor_stats: cursorCountsOf(context.server, name),
     ...(stopWords !== undefined && { stopwords_list: [...stopWords] }),
     dialect_stats: zeros(0, "dialect_1 dialect_2 dialect_3 dialect_4"),
     "Index Errors": errorsOf(

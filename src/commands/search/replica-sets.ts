@@ -35,6 +35,8 @@ export interface RowsQuestion {
   readonly words: readonly string[];
   /** Missing if a node of 0.7.0 asks. Its stages compute with the texts of a row, so these must not be arrays. */
   readonly readsValues?: true;
+  /** The field of FT.TAGVALS. A node of 0.7.0 ignores it, and answers the words. */
+  readonly tagField?: string;
 }
 
 export type SetChange = { readonly entries: IndexCatalog } | { readonly emptiedIndex: string };

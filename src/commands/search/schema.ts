@@ -44,6 +44,7 @@ export function parseDefinition(
     if (!words.hasMore) throw new CommandError("No schema found");
     takeIndexOption(words, draft);
   }
+  if (draft.language === "english") delete draft.language;
   if (draft.prefixes.length === 0) draft.prefixes = [""];
   return { ...draft, fields: withFields(words, draft) };
 }
@@ -53,7 +54,7 @@ function takeIndexOption(words: SearchArguments, draft: Draft<IndexDefinition>):
   else if (words.take("PREFIX")) draft.prefixes = words.list(PREFIXES_MAX).rest;
   else if (words.take("SCORE")) draft.score = words.number(0, 1);
   else if (words.take("STOPWORDS")) draft.stopWords = words.list().rest.map(folded);
-  else if (words.take("LANGUAGE")) words.oneOf(["ENGLISH"]);
+  else if (words.take("LANGUAGE")) draft.language = words.language();
   else if (words.take("SKIPINITIALSCAN")) draft.skipsScan = true;
   else if (!IGNORED_OPTIONS.some((option) => words.take(option))) throw words.unknown();
 }

@@ -9,9 +9,10 @@ import { findDefinition } from "../../search/index/catalog.ts";
 import { indexesOf } from "../../search/index/indexes.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { SUSPENDED } from "../../store/units/interrupt.ts";
+import { cursorCommand } from "./cursors.ts";
 import { changeSet, DEFINITION_HANDLERS } from "./definitions.ts";
 import { arrivalsOf, figuresOf, info, list } from "./index-info.ts";
-import { query, rowsOfSet, tagValues } from "./queries.ts";
+import { explain, explainInLines, query, rowsOfSet, tagValues } from "./queries.ts";
 import { isNested } from "./query-run.ts";
 import { encodeMessage, type SetQuestion } from "./replica-sets.ts";
 
@@ -65,12 +66,17 @@ const HANDLERS: Handlers = {
   "ft.search": inSteps((context) => query(context, "search")),
   "ft.aggregate": inSteps((context) => query(context, "aggregate")),
   "ft.tagvals": inSteps(tagValues),
+  "ft.explain": explain,
+  "ft.explaincli": explainInLines,
   "ft.info": info,
   "ft._list": list,
   "ft._read": inSteps(readForNode),
   "ft._write": writeForNode,
 };
 
-export const SEARCH_HANDLERS: Handlers = Object.fromEntries(
-  Object.entries(HANDLERS).map(([name, handler]) => [name, onIndexes(handler)]),
-);
+export const SEARCH_HANDLERS: Handlers = {
+  ...Object.fromEntries(
+    Object.entries(HANDLERS).map(([name, handler]) => [name, onIndexes(handler)]),
+  ),
+  "ft.cursor": cursorCommand,
+};

@@ -25,6 +25,9 @@ export function isCrossProtocol(request: Request): boolean {
 export function unknownCommand(client: Pick<Client, "request">): string {
   const request = client.request;
   const name = echoed(request, 0, ECHOED_BYTES_MAX);
+  // Libraries that probe for a command look for the start of this error.
+  if (/^ft\./i.test(name))
+    return `ERR unknown command '${name}': it is not supported by dkv's search`;
   let args = "";
   for (let index = 1; index < request.count && args.length < ECHOED_BYTES_MAX; index++) {
     args += `'${echoed(request, index, ECHOED_BYTES_MAX - args.length)}' `;

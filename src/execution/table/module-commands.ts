@@ -178,6 +178,12 @@ const CREATED = [INDEX, OPTIONS, token("schema"), many(text("field"))];
 const ALTERED = [INDEX, token("schema"), token("add"), many(text("field"))];
 const DROPPED = [INDEX, optional(token("dd"))];
 const QUERY = [INDEX, text("query"), OPTIONS];
+const CURSOR = [
+  { name: "action", type: "oneof", arguments: ["read", "del"].map(token) },
+  INDEX,
+  integer("cursor_id"),
+  option(integer("count")),
+];
 const OF_NODES = "noscript skip_monitor";
 
 export const SEARCH_COMMANDS: readonly AddedCommand[] = [
@@ -195,7 +201,10 @@ export const SEARCH_COMMANDS: readonly AddedCommand[] = [
   searchCommand("ft.aliasupdate", 3, GROWS, "Add or change an alias", [ALIAS, INDEX]),
   searchCommand("ft.alter", -5, GROWS, "Add fields to an index", ALTERED),
   searchCommand("ft.create", -3, GROWS, "Create an index of hashes or JSON documents", CREATED),
+  searchCommand("ft.cursor", -4, "", "Read the next rows of a cursor, or delete it", CURSOR),
   searchCommand("ft.dropindex", -2, SHRINKS, "Drop an index, and with DD its documents", DROPPED),
+  searchCommand("ft.explain", -3, "", "Show the terms that a query looks up", QUERY),
+  searchCommand("ft.explaincli", -3, "", "Show the terms of a query, line by line", QUERY),
   searchCommand("ft.info", 2, "", "Describe an index", [INDEX]),
   searchCommand("ft.search", -3, "", "Return the documents that match a query", QUERY),
   searchCommand("ft.tagvals", 3, "", "List the tags of a field", [INDEX, text("field_name")]),

@@ -38,7 +38,8 @@ export const isWritingScript = among("eval evalsha fcall");
 export const controlsFeeds = among("feed|open feed|mark feed|release feed|close replicaof slaveof");
 /** These show data, although neither their keys nor their flags say so. */
 export const isUnflaggedRead = among(`exec feed|list cluster|countkeysinslot cluster|getkeysinslot
-  function|dump function|list function|stats ft.search ft.aggregate ft.tagvals ft.info ft._list ft._read`);
+  function|dump function|list function|stats ft.search ft.aggregate ft.tagvals ft.info ft._list ft._read
+  ft.explain ft.explaincli`);
 export const onlyDeletes = among(
   "del unlink migrate getdel delex delifeq xtrim flushdb flushall ft.dropindex",
 );

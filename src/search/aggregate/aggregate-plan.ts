@@ -1,4 +1,5 @@
 /** A request of FT.AGGREGATE. A field of the schema is loaded as soon as a stage before the first GROUPBY names it. */
+
 import { lowerCase } from "../../base/bytes/byte-text.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -26,6 +27,12 @@ import { unsupported } from "../query/query-text.ts";
 import type { LoadedField, RowField } from "../query/row-fields.ts";
 import type { FoundRow, RowSelection } from "../query/selection.ts";
 import { folded } from "../text/words.ts";
+import {
+  type CursorResult,
+  CursorRows,
+  type CursorSettings,
+  takeCursorSettings,
+} from "./cursor-rows.ts";
 import { parseExpression } from "./expressions.ts";
 import { REDUCERS } from "./reducers.ts";
 import {
@@ -56,7 +63,7 @@ function hasFoldedCopy({ type, flags }: IndexField): boolean {
   return (type === "TAG" || type === "TEXT") && flags.includes("SORTABLE") && !keepsCase;
 }
 
-export class AggregatePlan implements QueryPlan {
+export class AggregatePlan implements QueryPlan<WriteReply | CursorResult> {
   readonly selection: RowSelection;
   readonly timeoutMs: number;
   readonly #options = new QueryOptions();
@@ -73,6 +80,7 @@ export class AggregatePlan implements QueryPlan {
   readonly #arrangements = new Map<number, Arrangement>();
   /** The last SORTBY since GROUPBY. */
   #lastSort: Arrangement | undefined = undefined;
+  #cursor: CursorSettings | undefined = undefined;
   #isGrouped = false;
   #loadsAll = false;
   #hasScores = false;
@@ -145,6 +153,7 @@ export class AggregatePlan implements QueryPlan {
     else if (words.take("GROUPBY")) this.#takeGroup(words);
     else if (words.take("SORTBY")) this.#takeSort(words);
     else if (words.take("LIMIT")) this.#takeLimit(words);
+    else if (words.take("WITHCURSOR")) this.#cursor = takeCursorSettings(words);
     else this.#options.take(words);
   }
 
@@ -214,15 +223,18 @@ export class AggregatePlan implements QueryPlan {
     return arrangement;
   }
 
-  *answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply> {
+  *answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply | CursorResult> {
+    const cursor = this.#cursor && { ...this.#cursor, rows: new CursorRows() };
     const rows: ShownRow[] = [];
     const keep = (values: ValueRow): void => {
-      memory.use(bytesOfValues(values));
-      rows.push({ values });
+      memory.use(cursor?.rows.add(values) ?? bytesOfValues(values));
+      if (cursor === undefined) rows.push({ values });
     };
     const stages = startStages(this.#stages, keep, memory);
     const total = yield* source((row) => stages[0]!.take(this.#valuesOf(row)));
     for (const { end } of stages) if (end !== undefined) yield* end();
+    if (cursor !== undefined)
+      return { ...cursor, total: this.#isGrouped ? cursor.rows.addedCount : total };
     return (reply) => replyRows(reply, this.#isGrouped ? rows.length : total, rows);
   }
 

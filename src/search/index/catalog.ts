@@ -4,7 +4,9 @@
  * Each name has one entry. Replica sets exchange their entries, and the highest stamp wins. An entry with neither a definition nor a
  * target is a deletion.
  */
+import { SEARCH_FORMAT, SEARCH_RULES_FORMAT } from "../../base/record/formats.ts";
 import { CommandError } from "../../base/reply-errors.ts";
+import type { Language } from "../text/stems.ts";
 import type { VectorSpec } from "../vectors/vector-spec.ts";
 
 export const FIELDS_MAX = 256;
@@ -56,6 +58,8 @@ export interface IndexDefinition {
   readonly isJson: boolean;
   readonly prefixes: readonly string[];
   readonly score: number;
+  /** Undefined for English. */
+  readonly language?: Language;
   /** Undefined for the default list. */
   readonly stopWords?: readonly string[];
   /** Whether documents that are older than the index or one of its fields may be left out. */
@@ -81,6 +85,12 @@ export function isDeletion({ definition, target }: CatalogEntry): boolean {
 
 export function definitionsOf(catalog: IndexCatalog): IndexDefinition[] {
   return catalog.flatMap(({ definition }) => definition ?? []);
+}
+
+/** Returns the format that a log needs for the entries. */
+export function formatOfEntries(entries: IndexCatalog): number {
+  const hasRules = definitionsOf(entries).some(({ language }) => language !== undefined);
+  return hasRules ? SEARCH_RULES_FORMAT : SEARCH_FORMAT;
 }
 
 /** Returns the commands that make all indexes and aliases. */

@@ -5,10 +5,12 @@
  *               sort value for each field. Numbers are decimal, and 0 is empty
  *   term list   for each term: its length (1), its frequency (1), the term
  */
+
 import { LATITUDE_MAX, LONGITUDE_MAX, type Place, scoreOf } from "../../base/geohash.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import { noteWork, Work } from "../shared/long-turns.ts";
-import { folded, stemOf, stopWordsOf, trimmed, wordsOf } from "../text/words.ts";
+import { stemOf } from "../text/stems.ts";
+import { folded, stopWordsOf, trimmed, wordsOf } from "../text/words.ts";
 import { encodeVector, isVector, type VectorSpec } from "../vectors/vector-spec.ts";
 import type { IndexDefinition, IndexField } from "./catalog.ts";
 import type { DocumentReader } from "./document-reader.ts";
@@ -264,7 +266,7 @@ export class DocumentEntry {
     if (text === "" && field.flags.includes("INDEXEMPTY")) this.#addTerm(TermKind.WORD, field, "");
     const hasStems = !field.flags.includes("NOSTEM");
     for (const word of wordsOf(text, stopWordsOf(this.#definition))) {
-      const stem = hasStems ? stemOf(word) : word;
+      const stem = hasStems ? stemOf(word, this.#definition.language) : word;
       this.#addTerm(TermKind.WORD, field, word);
       if (stem !== word) this.#addTerm(TermKind.STEM, field, stem);
       this.length += weight;

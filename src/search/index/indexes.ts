@@ -19,6 +19,7 @@ import { StoreCacheHost } from "../shared/cache-host.ts";
 import {
   coversKey,
   definitionsOf,
+  formatOfEntries,
   type IndexCatalog,
   type IndexDefinition,
   isDeletion,
@@ -132,7 +133,7 @@ class Indexes implements IndexHook {
     const catalog = newestEntries([...before.catalog, ...entries]);
     if (Bun.deepEquals(catalog, before.catalog)) return;
     const definitions = definitionsOf(catalog);
-    this.#records.raiseFormat(SEARCH_FORMAT);
+    this.#records.raiseFormat(formatOfEntries(entries));
     this.asStored(() => {
       this.#records.isFreeing = entries.every(isDeletion);
       this.#writeCatalog(catalog);

@@ -41,6 +41,8 @@ export interface TermRange {
   readonly last: string;
   /** Takes the value of a term. */
   readonly accepts?: ((value: string) => boolean) | undefined;
+  /** Tells FT.EXPLAIN what `accepts` looks for. */
+  readonly label?: string;
 }
 
 export function shortened(value: string): string {

@@ -1,4 +1,5 @@
 /** What FT.SEARCH and FT.AGGREGATE share: their common options, the form of a parsed request, and the frame of their replies. */
+
 import type { ReplyWriter } from "../../resp/reply-writer.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { parsePath } from "../../store/types/json/path.ts";
@@ -6,10 +7,12 @@ import { findField, type IndexDefinition } from "../index/catalog.ts";
 import { NO_SORT_VALUE } from "../index/document-entry.ts";
 import { decodeNumber } from "../index/terms.ts";
 import type { ParsedQuery } from "../query/conditions.ts";
+import { ANY_ORDER, slopOf } from "../query/nearness.ts";
 import type { QueryMemory } from "../query/query-memory.ts";
 import type { QuerySettings } from "../query/query-parser.ts";
 import type { LoadedField } from "../query/row-fields.ts";
 import type { FoundRow, RowSelection } from "../query/selection.ts";
+import type { Language } from "../text/stems.ts";
 import { numberText, type RowValue, ShownValue, type ValueRow } from "./row-values.ts";
 import type { SearchArguments } from "./search-arguments.ts";
 
@@ -30,11 +33,11 @@ export const LOADED_WORDS_MAX = 1024;
 export type MatchSource = (take: (row: FoundRow) => void) => Steps<number>;
 export type WriteReply = (reply: ReplyWriter) => void;
 
-export interface QueryPlan {
+export interface QueryPlan<Answer = WriteReply> {
   readonly selection: RowSelection;
   readonly timeoutMs: number;
   /** Turns the rows into a reply. They may come from several replica sets. */
-  answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply>;
+  answer(source: MatchSource, memory: QueryMemory): Steps<Answer>;
 }
 
 export class QueryOptions implements QuerySettings {
@@ -42,19 +45,30 @@ export class QueryOptions implements QuerySettings {
   readonly parameters = new Map<string, string>();
   isVerbatim = false;
   inFields: readonly string[] | undefined = undefined;
+  language: Language | undefined = undefined;
+  order = ANY_ORDER;
+  keepsStopWords = false;
   timeoutMs = DEFAULT_TIMEOUT_MS;
 
   /** Takes the next option. Throws if it is not one of both commands. */
   take(words: SearchArguments): void {
     if (words.take("DIALECT")) this.dialect = words.integer(1, 4);
-    else if (words.take("VERBATIM")) this.isVerbatim = true;
     else if (words.take("TIMEOUT"))
       this.timeoutMs = words.integer(0, Number.MAX_SAFE_INTEGER) || Infinity;
     else if (words.take("SCORER")) words.oneOf(SCORERS);
-    else if (words.take("LANGUAGE")) words.oneOf(["ENGLISH"]);
     else if (words.take("PARAMS"))
       for (const list = words.list(); list.hasMore; ) this.parameters.set(list.text(), list.text());
-    else if (!words.take("WITHCOUNT") && !words.take("WITHOUTCOUNT")) throw words.unknown();
+    else if (!words.take("WITHCOUNT") && !words.take("WITHOUTCOUNT")) this.#takeOfWords(words);
+  }
+
+  #takeOfWords(words: SearchArguments): void {
+    if (words.take("VERBATIM")) this.isVerbatim = true;
+    else if (words.take("LANGUAGE")) this.language = words.language();
+    else if (words.take("NOSTOPWORDS")) this.keepsStopWords = true;
+    else if (words.take("INORDER")) this.order = { ...this.order, isInOrder: true };
+    else if (words.take("SLOP"))
+      this.order = { ...this.order, slop: slopOf(words.integer(-1, Number.MAX_SAFE_INTEGER)) };
+    else throw words.unknown();
   }
 }
 

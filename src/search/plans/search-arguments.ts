@@ -1,9 +1,11 @@
 /** Reads the arguments of a search command, one after the other. They have one character per byte. */
+
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Request } from "../../resp/request.ts";
 import { numberOfText } from "../index/terms.ts";
 import { unsupported } from "../query/query-text.ts";
 import { ROWS_MAX } from "../query/value-parser.ts";
+import { isLanguage, type Language } from "../text/stems.ts";
 
 const ARGUMENTS_MAX = 16_384;
 const REQUEST_BYTES_MAX = 2 << 20;
@@ -13,10 +15,8 @@ const TOO_LONG = new CommandError(
 );
 /** Options of Redis's search that dkv lacks. */
 const UNSUPPORTED = new Set(
-  `ASYNC EXPANDER EXPLAINSCORE FILTER FORMAT GEOFILTER HIGHLIGHT INDEXALL INORDER LANGUAGE_FIELD NOFIELDS NOFREQS NOSTOPWORDS PAYLOAD
-  PAYLOAD_FIELD SCORE_FIELD SLOP SUMMARIZE TEMPORARY WITHCURSOR WITHPAYLOADS WITHSCHEMA WITHSORTKEYS`.split(
-    /\s+/,
-  ),
+  `ASYNC EXPANDER EXPLAINSCORE FILTER FORMAT INDEXALL LANGUAGE_FIELD NOFIELDS NOFREQS PAYLOAD
+  PAYLOAD_FIELD SCORE_FIELD TEMPORARY WITHCURSOR WITHPAYLOADS WITHSCHEMA WITHSORTKEYS`.split(/\s+/),
 );
 
 /** Returns the arguments after the command's name. */
@@ -74,6 +74,12 @@ export class SearchArguments {
     const word = this.text().toUpperCase() as Word;
     if (!words.includes(word)) throw this.bad(`dkv takes ${words.join(", ")}`);
     return word;
+  }
+
+  language(): Language {
+    const name = this.text().slice(0, SHOWN_BYTES).toLowerCase();
+    if (!isLanguage(name)) throw unsupported(`The language ${name}`);
+    return name;
   }
 
   number(least: number, most: number): number {

@@ -1,10 +1,13 @@
 /** A request of FT.SEARCH. */
+
+import { LATITUDE_MAX, LONGITUDE_MAX } from "../../base/geohash.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
 import { findField, type IndexDefinition } from "../index/catalog.ts";
 import { numberOfText } from "../index/terms.ts";
 import {
   boundedRange,
+  circleRanges,
   joined,
   type NumberBound,
   type ParsedQuery,
@@ -20,6 +23,8 @@ import {
   type RowSelection,
   type SortOrder,
 } from "../query/selection.ts";
+import { METERS } from "../query/value-parser.ts";
+import { Excerpts } from "./excerpts.ts";
 import {
   type MatchSource,
   namedDistances,
@@ -53,6 +58,7 @@ export class SearchPlan implements QueryPlan {
   #sort: { readonly name: string; readonly isDescending: boolean } | undefined = undefined;
   /** Undefined without RETURN. */
   #returned: readonly LoadedField[] | undefined = undefined;
+  #excerpts: Excerpts | undefined = undefined;
   #hasContent = true;
   #hasScores = false;
 
@@ -76,6 +82,7 @@ export class SearchPlan implements QueryPlan {
       loadsAll: this.#hasContent && this.#returned === undefined,
       loadsArrays: this.#options.dialect >= 3,
     };
+    if (this.#hasContent) this.#excerpts?.check(this.selection);
   }
 
   #takeOption(words: SearchArguments): void {
@@ -92,7 +99,31 @@ export class SearchPlan implements QueryPlan {
     else if (words.take("INKEYS"))
       this.#filters.push({ type: "keys", keys: new Set(words.list().rest) });
     else if (words.take("FILTER")) this.#takeFilter(words);
+    else if (words.take("GEOFILTER")) this.#takeGeoFilter(words);
+    else if (words.take("HIGHLIGHT")) this.#withExcerpts().takeHighlight(words);
+    else if (words.take("SUMMARIZE")) this.#withExcerpts().takeSummarize(words);
     else this.#options.take(words);
+  }
+
+  #withExcerpts(): Excerpts {
+    this.#excerpts ??= new Excerpts(this.#definition);
+    return this.#excerpts;
+  }
+
+  #takeGeoFilter(words: SearchArguments): void {
+    const field = findField(this.#definition, words.text());
+    if (field?.type !== "GEO") throw words.bad("expected a GEO field");
+    const center = {
+      longitude: words.number(-LONGITUDE_MAX, LONGITUDE_MAX),
+      latitude: words.number(-LATITUDE_MAX, LATITUDE_MAX),
+    };
+    const radius = words.number(0, Number.MAX_SAFE_INTEGER);
+    const meters = METERS.get(words.text().toLowerCase());
+    if (meters === undefined) throw words.bad("expected m, km, mi or ft");
+    this.#filters.push({
+      type: "terms",
+      ranges: circleRanges(field.number, center, radius * meters),
+    });
   }
 
   #takeFilter(words: SearchArguments): void {
@@ -126,6 +157,8 @@ export class SearchPlan implements QueryPlan {
         values: this.#hasContent ? this.#valuesOf(row) : undefined,
       });
     });
+    if (this.#excerpts !== undefined)
+      yield* this.#excerpts.apply(rows.values(), this.selection, memory);
     return (reply) => replyRows(reply, total, [...rows.values()]);
   }
 

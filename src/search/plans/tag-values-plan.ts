@@ -1,5 +1,6 @@
 /**
  * A request of FT.TAGVALS. It is a search that returns one field of all documents, so replica sets of any version answer it.
+ * A set sends only the rows that bring a new tag; one of 0.7.0 sends all.
  *
  * Why not the postings: they have the tags of hidden documents, and only the start of a long tag.
  */
@@ -8,14 +9,14 @@ import type { Steps } from "../../store/jobs/job.ts";
 import { findField, type IndexDefinition, type IndexField } from "../index/catalog.ts";
 import { tagsIn } from "../index/document-entry.ts";
 import { OBJECT_BYTES, type QueryMemory } from "../query/query-memory.ts";
-import type { RowSelection } from "../query/selection.ts";
+import type { FoundRow, RowSelection } from "../query/selection.ts";
 import { ROWS_MAX } from "../query/value-parser.ts";
 import type { MatchSource, QueryPlan, WriteReply } from "./query-plan.ts";
 import { SearchArguments } from "./search-arguments.ts";
 import { SearchPlan } from "./search-plan.ts";
 
 const TOO_MANY = new CommandError(
-  `ERR FT.TAGVALS reads at most ${ROWS_MAX} documents: use FT.AGGREGATE with GROUPBY`,
+  `ERR a primary of 0.7.0 reads at most ${ROWS_MAX} documents for FT.TAGVALS: upgrade it`,
 );
 
 export class TagValuesPlan implements QueryPlan {
@@ -25,6 +26,7 @@ export class TagValuesPlan implements QueryPlan {
   readonly timeoutMs: number;
   readonly #field: IndexField & { readonly type: "TAG" };
   readonly #isJson: boolean;
+  readonly #tags = new Set<string>();
 
   constructor(name: string, definition: IndexDefinition) {
     const field = findField(definition, name);
@@ -34,19 +36,28 @@ export class TagValuesPlan implements QueryPlan {
     this.#isJson = definition.isJson;
     this.words = ["*", "RETURN", "1", `@${name}`, "DIALECT", "3", "LIMIT", "0", `${ROWS_MAX}`];
     const search = new SearchPlan(new SearchArguments(this.words), definition);
-    this.selection = search.selection;
+    this.selection = { ...search.selection, count: Infinity };
     this.timeoutMs = search.timeoutMs;
   }
 
+  /** Notes the tags of a row. Returns true if one of them is new. */
+  addTags({ fields }: FoundRow, memory: QueryMemory): boolean {
+    const { size } = this.#tags;
+    for (const tag of fields.flatMap(([, text]) => this.#tagsOf(text))) {
+      if (!this.#tags.has(tag)) memory.use(OBJECT_BYTES + tag.length);
+      this.#tags.add(tag);
+    }
+    return this.#tags.size > size;
+  }
+
   *answer(source: MatchSource, memory: QueryMemory): Steps<WriteReply> {
-    const tags = new Set<string>();
-    const total = yield* source(({ fields }) => {
-      for (const tag of fields.flatMap(([, text]) => this.#tagsOf(text))) {
-        if (!tags.has(tag)) memory.use(OBJECT_BYTES + tag.length);
-        tags.add(tag);
-      }
+    const tags = this.#tags;
+    let rowCount = 0;
+    const total = yield* source((row) => {
+      rowCount++;
+      this.addTags(row, memory);
     });
-    if (total > ROWS_MAX) throw TOO_MANY;
+    if (total > Math.max(ROWS_MAX, rowCount)) throw TOO_MANY;
     return (reply) => {
       reply.set(tags.size);
       for (const tag of tags) reply.bulkLatin1(tag);

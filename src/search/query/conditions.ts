@@ -1,17 +1,24 @@
 /** The parsed form of a query, and the ranges of terms that its words, tags, numbers and places stand for. */
+
 import { distanceWithin, type Place, placeOf, scoresAround } from "../../base/geohash.ts";
 import type { IndexField } from "../index/catalog.ts";
 import {
   decodeNumber,
   encodeNumber,
   exactRange,
+  fieldOfTerm,
+  isInRange,
+  isOfText,
   numberRange,
   prefixRange,
+  shortened,
   TermKind,
   type TermRange,
   termOf,
 } from "../index/terms.ts";
-import { decoded, stemOf } from "../text/words.ts";
+import { type Language, stemOf } from "../text/stems.ts";
+import { fixedStartOf, wildcardTest } from "../text/wildcards.ts";
+import { decoded } from "../text/words.ts";
 
 /** KNN or VECTOR_RANGE. */
 export interface VectorClause {
@@ -22,6 +29,17 @@ export interface VectorClause {
   efRuntime: number;
   /** The name of the distance in rows; undefined if they do not have it. */
   alias: string | undefined;
+}
+
+/** SLOP and INORDER (nearness.ts). */
+export interface WordOrder {
+  readonly slop: number;
+  readonly isInOrder: boolean;
+}
+
+export interface Nearness extends WordOrder {
+  /** For each part of an intersection, the words that can stand for it. */
+  readonly places: readonly (readonly TermRange[])[];
 }
 
 export type QueryCondition =
@@ -36,6 +54,8 @@ export type QueryCondition =
       readonly type: "phrase";
       readonly fields: readonly IndexField[];
       readonly words: readonly string[];
+      /** If present, it is tested instead of the words. */
+      readonly nearness?: Nearness;
     }
   | { readonly type: "keys"; readonly keys: ReadonlySet<string> }
   | { readonly type: "near"; readonly clause: VectorClause };
@@ -73,15 +93,38 @@ export function joined(
   return parts.length > 1 ? { type, parts } : parts[0];
 }
 
+/** Without a stem, or in a field without stems, only the word itself matches. */
 export function wordRanges(
   { number, flags }: IndexField,
   word: string,
-  isVerbatim: boolean,
+  stem?: string,
 ): TermRange[] {
-  if (isVerbatim || flags.includes("NOSTEM"))
+  if (stem === undefined || flags.includes("NOSTEM"))
     return [exactRange(termOf(TermKind.WORD, number, word))];
-  const stem = stemOf(word);
   return [TermKind.WORD, TermKind.STEM].map((kind) => exactRange(termOf(kind, number, stem)));
+}
+
+/** Returns the ranges of words that a match may have. */
+export function textRangesOf(condition: QueryCondition): readonly TermRange[] {
+  if ("parts" in condition) return condition.parts.flatMap(textRangesOf);
+  if ("part" in condition) return condition.type === "not" ? [] : textRangesOf(condition.part);
+  return condition.type === "terms" ? condition.ranges.filter(({ first }) => isOfText(first)) : [];
+}
+
+/** Returns a test of whether a range has a document's word or its stem, in whichever field. */
+export function isWordIn(
+  word: string,
+  language: Language | undefined,
+): (range: TermRange) => boolean {
+  const value = shortened(word);
+  let stem: string | undefined;
+  return (range) => {
+    const field = fieldOfTerm(range.first);
+    if (range.first[0] === TermKind.WORD)
+      return isInRange(range, termOf(TermKind.WORD, field) + value);
+    stem ??= stemOf(word, language);
+    return stem !== word && isInRange(range, termOf(TermKind.STEM, field, stem));
+  };
 }
 
 export function affixRange(
@@ -90,16 +133,28 @@ export function affixRange(
   { text, isOpenAtStart, isOpenAtEnd }: Affix,
 ): TermRange {
   if (!isOpenAtStart) return (isOpenAtEnd ? prefixRange : exactRange)(termOf(kind, field, text));
-  return prefixRange(termOf(kind, field), (value) =>
-    isOpenAtEnd ? value.includes(text) : value.endsWith(text),
-  );
+  const accepts = (value: string) => (isOpenAtEnd ? value.includes(text) : value.endsWith(text));
+  const label = isOpenAtEnd ? `INFIX{*${text}*}` : `SUFFIX{*${text}}`;
+  return { ...prefixRange(termOf(kind, field), accepts), label };
+}
+
+export function wildcardRanges(
+  kind: TermKind,
+  fields: readonly IndexField[],
+  pattern: string,
+): TermRange[] {
+  const [start, accepts] = [fixedStartOf(pattern), wildcardTest(pattern)];
+  const label = `WILDCARD{${pattern}}`;
+  return fields.map(({ number }) => ({
+    ...prefixRange(termOf(kind, number, start), accepts),
+    label,
+  }));
 }
 
 export function typoRange(field: number, word: string, edits: number): TermRange {
   const wanted = decoded(word) ?? word;
-  return prefixRange(termOf(TermKind.WORD, field), (value) =>
-    isWithinEdits(wanted, decoded(value) ?? value, edits),
-  );
+  const accepts = (value: string) => isWithinEdits(wanted, decoded(value) ?? value, edits);
+  return { ...prefixRange(termOf(TermKind.WORD, field), accepts), label: `FUZZY{${word}}` };
 }
 
 /** Returns true if so many insertions, deletions and replacements turn one text into the other. */
@@ -133,5 +188,6 @@ export function circleRanges(field: number, center: Place, radius: number): Term
   return scoresAround(circle).map(({ from, to }) => ({
     ...numberRange(TermKind.NUMBER, field, from, to - 1),
     accepts,
+    label: `${center.longitude},${center.latitude} --> ${radius} m`,
   }));
 }

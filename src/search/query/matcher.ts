@@ -4,6 +4,7 @@
  * A condition can also be tested on one document. That serves where few candidates meet a wide range, for phrases, and for the
  * documents that have changed meanwhile. So a document that matches during the whole query is found, however it changes.
  */
+
 import { missingCase } from "../../base/assert.ts";
 import { CommandError } from "../../base/reply-errors.ts";
 import type { Steps } from "../../store/jobs/job.ts";
@@ -21,6 +22,7 @@ import {
 } from "./conditions.ts";
 import type { DocumentSet } from "./document-set.ts";
 import { type IndexView, STEP_ITEMS } from "./index-view.ts";
+import { areWordsNear } from "./nearness.ts";
 import { OBJECT_BYTES } from "./query-memory.ts";
 
 /** The test of one document costs about as much as so many items of a scan. */
@@ -299,6 +301,12 @@ export class Matcher {
       case "terms":
         return condition.ranges.some((range) => hasTermIn(candidate, range));
       case "phrase":
+        if (condition.nearness !== undefined)
+          return areWordsNear(condition.nearness, condition.fields, {
+            definition: this.#view.index.definition,
+            valuesOf: (field) => this.#view.valuesAt(candidate.key, field),
+            spend: (work) => spend(candidate, work),
+          });
         return condition.fields.some((field) => this.#hasPhrase(candidate, field, condition.words));
       case "keys":
         return condition.keys.has(candidate.key);

@@ -5,16 +5,18 @@
  *     union     sequence { "|" sequence }
  *     sequence  factor { factor }
  *     factor    ( "-" | "~" ) factor  |  atom attributes
- *     atom      "(" union ")"  |  "*"  |  word  |  "phrase"  |  %typo%  |  ismissing(@field)  |  @field operator number
+ *     atom      "(" union ")"  |  "*"  |  word  |  "phrase"  |  %typo%  |  w'pattern'  |  ismissing(@field)  |  @field operator number
  *               |  @field ":" ( "{" tags "}" | "[" values "]" | factor )
  *
  * In dialect 1, `-` and `@field:` cover all the words that follow, and there are no vectors.
  *
  * A bare stop word parses to undefined, and is left out. As a parameter or in quotes it matches nothing: its filter must not vanish.
  */
+
 import { CommandError } from "../../base/reply-errors.ts";
 import { findField, type IndexDefinition, type IndexField, WEIGHT_MAX } from "../index/catalog.ts";
 import { exactRange, TermKind, type TermRange, termOf } from "../index/terms.ts";
+import { type Language, stemOf } from "../text/stems.ts";
 import { folded, stopWordsOf, withoutEscapes, wordEnd, wordsOf } from "../text/words.ts";
 import {
   affixRange,
@@ -25,8 +27,11 @@ import {
   type QueryCondition,
   typoRange,
   type VectorClause,
+  type WordOrder,
+  wildcardRanges,
   wordRanges,
 } from "./conditions.ts";
+import { ANY_ORDER, joinedInOrder, slopOf } from "./nearness.ts";
 import { QueryText, unsupported } from "./query-text.ts";
 import { ValueParser } from "./value-parser.ts";
 
@@ -43,6 +48,15 @@ export interface QuerySettings {
   readonly isVerbatim: boolean;
   /** The fields of words that name none; undefined for all. */
   readonly inFields: readonly string[] | undefined;
+  /** Undefined for that of the index. */
+  readonly language?: Language | undefined;
+  readonly order?: WordOrder;
+  readonly keepsStopWords?: boolean;
+}
+
+interface Attributes {
+  weight: number;
+  readonly order: { slop?: number; isInOrder?: boolean };
 }
 
 type Fields = readonly IndexField[];
@@ -62,6 +76,8 @@ class QueryParser {
   readonly #definition: IndexDefinition;
   readonly #settings: QuerySettings;
   readonly #clauses: VectorClause[] = [];
+  /** The factors of each intersection that has no order of its own yet. */
+  readonly #factors = new Map<QueryCondition | undefined, readonly QueryCondition[]>();
   #partCount = 0;
 
   constructor(source: string, definition: IndexDefinition, settings: QuerySettings) {
@@ -122,7 +138,16 @@ class QueryParser {
   #sequence(fields: Fields): QueryCondition | undefined {
     const parts = [this.#factor(fields)];
     while (!")|=".includes(this.#peek() ?? ")")) parts.push(this.#factor(fields));
-    return joined("and", parts);
+    return this.#intersection(parts);
+  }
+
+  #intersection(parts: readonly (QueryCondition | undefined)[]): QueryCondition | undefined {
+    if (parts.length === 1) return parts[0];
+    const factors = parts.flatMap((part) => this.#factors.get(part) ?? part ?? []);
+    const condition = joinedInOrder(factors, this.#settings.order ?? ANY_ORDER, this.#definition);
+    for (const part of parts) this.#factors.delete(part);
+    if (factors.length > 1) this.#factors.set(condition, factors);
+    return condition;
   }
 
   #factor(fields: Fields): QueryCondition | undefined {
@@ -143,7 +168,7 @@ class QueryParser {
     const takesAll = this.#settings.dialect === 1 && isAtWord();
     const parts = [this.#factor(fields)];
     while (takesAll && isAtWord()) parts.push(this.#factor(fields));
-    return joined("and", parts);
+    return this.#intersection(parts);
   }
 
   #atom(fields: Fields): QueryCondition | undefined {
@@ -152,6 +177,9 @@ class QueryParser {
     if (text.isAt("@")) return this.#ofField();
     if (text.match(/\*(?![\w$"'\\\x80-\xff])/y)) return EVERYTHING;
     if (text.match(/ismissing *\(/iy)) return this.#closed(this.#missing(), ")");
+    const pattern = this.#values.wildcard();
+    if (pattern !== undefined)
+      return this.#terms(wildcardRanges(TermKind.WORD, fields, folded(pattern)));
     const marks = text.match(/%{1,3}/y);
     if (marks !== undefined) {
       const word = this.#word();
@@ -191,13 +219,22 @@ class QueryParser {
     if (affix.isOpenAtStart || affix.isOpenAtEnd)
       return this.#terms(fields.map(({ number }) => affixRange(TermKind.WORD, number, affix)));
     if (quoted !== undefined) return this.#ofQuoted(fields, quoted);
-    if (stopWordsOf(this.#definition).has(affix.text)) return isParameter ? NOTHING : undefined;
+    if (stopWordsOf(this.#definition).has(affix.text))
+      return isParameter || this.#settings.keepsStopWords ? NOTHING : undefined;
     return this.#wordIn(fields, affix.text, this.#settings.isVerbatim);
   }
 
   #wordIn(fields: Fields, word: string, isVerbatim: boolean): QueryCondition {
     this.#countParts(fields.length * Math.floor(word.length / BYTES_PER_PART));
-    return this.#terms(fields.flatMap((field) => wordRanges(field, word, isVerbatim)));
+    const { language: own = "english" } = this.#definition;
+    const { language = own } = this.#settings;
+    const stem = isVerbatim ? undefined : stemOf(word, language);
+    const ranges = fields.flatMap((field) => wordRanges(field, word, stem));
+    // The index has the word under another stem.
+    if (language !== own && (stem ?? word) !== word)
+      for (const field of fields)
+        if (!field.flags.includes("NOSTEM")) ranges.push(...wordRanges(field, word));
+    return this.#terms(ranges);
   }
 
   #phrase(fields: Fields, phrase: string): QueryCondition {
@@ -296,16 +333,31 @@ class QueryParser {
   #withAttributes(part: QueryCondition | undefined): QueryCondition | undefined {
     const text = this.#text;
     if (!text.match(/=>\s*\{/y)) return part;
-    let weight = 1;
-    while (!text.take("}")) {
-      text.expect("$");
-      const name = this.#closed(text.word().toUpperCase(), ":");
-      if (name === "WEIGHT")
-        weight = this.#values.number((factor) => factor >= 0 && factor <= WEIGHT_MAX);
-      else if (part?.type === "near") this.#values.setting(part.clause, name);
-      else throw unsupported(`The attribute ${name}`);
-      text.take(";");
-    }
-    return part === undefined || weight === 1 ? part : { type: "weighted", part, weight };
+    const attributes: Attributes = { weight: 1, order: {} };
+    while (!text.take("}")) this.#takeAttribute(attributes, part);
+    const { weight, order } = attributes;
+    const factors = Object.keys(order).length > 0 ? this.#factors.get(part) : undefined;
+    const whole =
+      factors === undefined
+        ? part
+        : joinedInOrder(
+            factors,
+            { ...ANY_ORDER, ...this.#settings.order, ...order },
+            this.#definition,
+          );
+    return whole === undefined || weight === 1 ? whole : { type: "weighted", part: whole, weight };
+  }
+
+  #takeAttribute(attributes: Attributes, part: QueryCondition | undefined): void {
+    const values = this.#values;
+    this.#text.expect("$");
+    const name = this.#closed(this.#text.word().toUpperCase(), ":");
+    if (name === "WEIGHT")
+      attributes.weight = values.number((factor) => factor >= 0 && factor <= WEIGHT_MAX);
+    else if (name === "SLOP") attributes.order.slop = slopOf(values.number(Number.isInteger));
+    else if (name === "INORDER") attributes.order.isInOrder = values.boolean();
+    else if (part?.type === "near") values.setting(part.clause, name);
+    else throw unsupported(`The attribute ${name}`);
+    this.#text.take(";");
   }
 }

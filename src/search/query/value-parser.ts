@@ -15,16 +15,18 @@ import {
   circleRanges,
   type NumberBound,
   type VectorClause,
+  wildcardRanges,
 } from "./conditions.ts";
 import { type QueryText, unsupported } from "./query-text.ts";
 
 export const ROWS_MAX = 1_000_000;
-const METERS = new Map([
+export const METERS = new Map([
   ["m", 1],
   ["km", 1000],
   ["mi", 1609.34],
   ["ft", 0.3048],
 ]);
+const WILDCARDS_MAX = 256;
 const LOWEST: NumberBound = { value: -Infinity, isExcluded: false };
 const HIGHEST: NumberBound = { value: Infinity, isExcluded: false };
 /** These tune Redis's graph, and change no result here. */
@@ -33,6 +35,7 @@ const IGNORED_SETTINGS = ["EPSILON", "HYBRID_POLICY", "BATCH_SIZE"];
 export class ValueParser {
   readonly #text: QueryText;
   readonly #lookUp: (name: string) => string | undefined;
+  #wildcardCount = 0;
 
   constructor(text: QueryText, lookUp: (name: string) => string | undefined) {
     this.#text = text;
@@ -75,7 +78,6 @@ export class ValueParser {
   /** Takes the result of `read` with the stars around it. */
   affix(read: () => string): Affix {
     const isOpenAtStart = this.#text.take("*");
-    if (this.#text.isAt("w'")) throw unsupported("A wildcard pattern w'...'");
     const text = read();
     const isOpenAtEnd = this.#text.takeAdjacent("*");
     if ((isOpenAtStart || isOpenAtEnd) && text.length > VALUE_BYTES_MAX)
@@ -83,7 +85,32 @@ export class ValueParser {
     return { text, isOpenAtStart, isOpenAtEnd };
   }
 
+  /** Takes `w'…'` or `w'$name'`, and returns the pattern; undefined if none begins here. */
+  wildcard(): string | undefined {
+    const text = this.#text;
+    if (!text.isAt("w'")) return undefined;
+    const isParameter = text.match(/w'(?=\$\w+')|w/y) === "w'";
+    const pattern = (isParameter ? this.parameter() : text.quoted())!;
+    if (isParameter) text.expect("'");
+    if (pattern.length > VALUE_BYTES_MAX)
+      throw text.error(`More than ${VALUE_BYTES_MAX} bytes in a pattern`);
+    if (++this.#wildcardCount > WILDCARDS_MAX)
+      throw text.error(`More than ${WILDCARDS_MAX} patterns`);
+    return pattern;
+  }
+
+  boolean(): boolean {
+    const { at } = this.#text;
+    const word = this.token().toLowerCase();
+    if (!["true", "false", "1", "0"].includes(word))
+      throw this.#text.error("Expected true or false", at);
+    return word === "true" || word === "1";
+  }
+
   tag(field: IndexField): TermRange {
+    const pattern = this.wildcard();
+    if (pattern !== undefined)
+      return wildcardRanges(TermKind.TAG, [field], tagOf(pattern, field))[0]!;
     const affix = this.affix(() => tagOf(this.termParameter() ?? this.#literalTag(), field));
     return affixRange(TermKind.TAG, field.number, affix);
   }

@@ -12,7 +12,6 @@ const BACKSLASH = 0x5c;
 const IS_LETTER = Array.from({ length: 256 }, (_, byte) =>
   /[\w\x80-\xff]/.test(String.fromCharCode(byte)),
 );
-const STEMMED_BYTES_MAX = 64;
 
 const ownStopWords = new WeakMap<readonly string[], ReadonlySet<string>>();
 
@@ -79,12 +78,4 @@ export function wordsOf(text: string, stopWords: ReadonlySet<string>): string[] 
     if (!stopWords.has(word)) words.push(word);
   }
   return words;
-}
-
-let stemmer: typeof import("porter2") | undefined;
-
-export function stemOf(word: string): string {
-  // An import would load it at each start.
-  stemmer ??= require("porter2");
-  return word.length > STEMMED_BYTES_MAX ? word : stemmer!.stem(word);
 }

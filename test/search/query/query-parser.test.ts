@@ -20,6 +20,9 @@ const PIECES = [
   "=>",
   "=>[KNN 3 @v $origin AS d]",
   "=>{$weight:2}",
+  "=>{$slop:1;$inorder:true}",
+  "w'",
+  "w'$p'",
   "$p",
   "inf",
   "1e999",
@@ -76,6 +79,8 @@ test.each([
   ["-", "levels"],
   ["@text:", "levels"],
   ["x ", "terms"],
+  ["w'a*' ", "patterns"],
+  ["w'$long' ", "bytes"],
   ["$long ", "terms"],
 ])("'%s' many times is refused for its %s", (piece, reason) => {
   expect(() => parse(piece.repeat(100_000))).toThrow(reason);

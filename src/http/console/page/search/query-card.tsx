@@ -5,7 +5,7 @@ import { usePoll } from "../api.ts";
 import { bytesOfText, showBytes } from "../bytes.ts";
 import { hashOfLocation } from "../keys/location.ts";
 import { countOf, countText } from "../ui/figures.ts";
-import { Button, Card, Empty, Notice, Table } from "../ui/parts.tsx";
+import { Badge, Button, Card, Empty, Notice, Table } from "../ui/parts.tsx";
 import {
   type AskedQuery,
   type FoundDocument,
@@ -47,7 +47,7 @@ function Documents({ fields, documents }: DocumentsProps) {
           <th>Key</th>
           {fields.map(({ name, type }) => (
             <th key={name} class={type === "NUMERIC" ? "number" : undefined}>
-              {showBytes(name)} <span class="muted">{type}</span>
+              {showBytes(name)} <Badge>{type}</Badge>
             </th>
           ))}
         </tr>
